@@ -171,6 +171,7 @@ static void write_health(struct scrape *s)
                k.verdict.unavailable_slots);
     scrape_one(s, "ouro_cluster_read_only_slots", GAUGE, "Slots whose master rejects writes",
                k.verdict.read_only_slots);
+    scrape_one(s, "ouro_cluster_unchecked_nodes", GAUGE, "Reachable nodes that send no health report", k.unchecked);
     checkup_done(&k);
 }
 

@@ -77,7 +77,14 @@ unsigned checkup_symptoms(struct node *n)
 
 /* ---- The other nodes ---- */
 
-/* Redis and Valkey nodes report no symptoms. */
+/* Redis, Valkey and Ouro 0.1.0 send neither symptoms nor digests. */
+static bool sends_symptoms(const struct cluster *c, const struct cluster_node_view *v)
+{
+    struct cluster_figures figures;
+    return cluster_figures(c, cluster_find(c, bytes_of(v->name, CLUSTER_NAME)), &figures) &&
+           figures.digests[CLUSTER_DIGEST_USERS];
+}
+
 static unsigned peer_symptoms(const struct cluster *c, const struct cluster_node_view *v)
 {
     if (v->flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR))
@@ -126,6 +133,7 @@ static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
             .slots = v->slots,
             .symptoms = peer_symptoms(c, v),
         };
+        k->unchecked += i != k->myself && !node->symptoms && !sends_symptoms(c, v);
         int port = v->tls_port && (tls || !v->port) ? v->tls_port : v->port;
         (void)snprintf(node->address, sizeof(node->address), "%s:%d", node->host, port);
     }

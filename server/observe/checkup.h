@@ -13,6 +13,7 @@ struct checkup {
     struct health_node *nodes;       /* ordered by ID, so that all nodes reach the same verdict */
     struct cluster_node_view *views; /* in the same order; NULL outside of a cluster */
     int n, myself;
+    int unchecked; /* other nodes that are reachable but send no symptoms */
 };
 
 unsigned checkup_symptoms(struct node *); /* enum health_symptom */

@@ -200,6 +200,7 @@ void collect_health(struct doctor_collector *l, struct doctor_facts *f, usec_t n
     f->health.state = v->state;
     f->health.refuses = !cluster_ok(machine_of(l));
     f->health.reasons = v->reasons_n;
+    f->health.unchecked_nodes = k.unchecked;
     if (v->reasons_n)
         f->health.reason = v->reasons[0];
     snprintf(f->placement.risk, sizeof(f->placement.risk), "%s", v->risk_text);

@@ -105,7 +105,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     struct {
         enum health_state state;
         struct health_reason reason; /* the first one, unless the state is HEALTH_OK */
-        int reasons;
+        int reasons, unchecked_nodes;
         bool refuses; /* cluster_state is fail */
     } health;
     struct {

@@ -57,6 +57,9 @@ static void write_cluster(struct buf *b, const struct doctor_facts *f)
     if (f->health.reasons > 1)
         buf_printf(b, "; DOCTOR HEALTH lists the %d reasons", f->health.reasons);
     buf_append_str(b, "\n");
+    if (f->health.unchecked_nodes)
+        buf_printf(b, "%*snodes without a health report: %d; run ouro-slots status\n", INDENT, "",
+                   f->health.unchecked_nodes);
     if (!f->health.reasons)
         return;
     write_wrapped(b, f->health.reason.say);

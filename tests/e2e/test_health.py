@@ -1,6 +1,7 @@
 """`ouro-slots status`, DOCTOR, the metrics and /health/cluster give one verdict, and the cluster restores its placement."""
 import contextlib
 import json
+import os
 import re
 import signal
 import time
@@ -10,7 +11,7 @@ import urllib.request
 import pytest
 
 import tls_setups
-from cluster import Cluster
+from cluster import REDIS_SERVER, Cluster
 from harness import free_port, pass_time, wait_until
 from replication_harness import FAST, linked, of_master
 from slots_tool import background, check, fill, form, slots, slots_json
@@ -171,6 +172,26 @@ def test_a_strong_cluster_restores_its_placement_and_reports_a_stopped_shard():
             assert "no-majority" not in agree(node, "down", "stopped")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("automatic", [False, True], ids=["fix", "directive"])
+def test_the_placement_is_restored_while_a_former_master_stays_dead(automatic):
+    """The dead node cannot take its shard back, so both other shards have to hand over."""
+    with on_three_hosts("--cluster-node-timeout", 120000, "--cluster-auto-placement", "yes" if automatic else "no") as cluster:
+        data, (dead, *others) = fill(cluster, tags=10), masters(cluster)
+        successor = cluster.replica_of(dead)
+        wait_until(lambda: successor.cmd("DBSIZE") == dead.cmd("DBSIZE"), 60)
+        kill(dead)
+        assert "a master is unreachable" in slots("fix", successor.address, "--wait", 0, code=1)
+        assert masters(cluster) == others
+        assert successor.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        wait_until(lambda: all(shard[2][1] != dead.port for n in cluster.alive() for shard in n.cmd("CLUSTER", "SLOTS")), 60)
+        if not automatic:
+            assert slots("fix", "%s:%d" % (successor.host, successor.port)).count("Hand over") == 2
+        wait_until(lambda: sorted(n.host for n in masters(cluster)) == ["127.0.0.2", "127.0.0.3", "127.0.0.4"] and
+                   not set(others) & set(masters(cluster)), 120)
+        check(cluster, data)
+
+
 def test_all_reports_agree_on_settings_and_users_that_differ():
     with Cluster(3, args=["--cluster-node-timeout", 30000]) as cluster:
         here, evicting, stranger = form(cluster, 0).nodes
@@ -189,6 +210,23 @@ def test_all_reports_agree_on_settings_and_users_that_differ():
             assert node.cmd("ACL", "SETUSER", "app", "on", ">secret%d" % node.port) == b"OK"
         agree(here, "ok")
         assert any("user app differs" in f["message"] for f in status(here)["findings"])
+
+
+@pytest.mark.parametrize("program", [REDIS_SERVER, os.environ.get("OURO_PREVIOUS")], ids=["redis70", "previous"])
+def test_all_reports_agree_on_a_node_that_sends_no_health_report(program):
+    if not program:
+        pytest.skip("that server is not installed")
+    with Cluster(2, args=["--cluster-node-timeout", 30000]) as cluster:
+        other = cluster.add(program, ["--cluster-node-timeout", 30000])
+        here = form(cluster, 0).nodes[0]
+        here.http = free_port()
+        here.config_set("http-port", here.http)
+        other.config_set("maxmemory-policy", "allkeys-lru")
+        wait_until(lambda: [f["kind"] for f in status(here)["findings"] if "policy differs" in f["message"]] == ["warning"], 60)
+        agree(here, "ok")
+        wait_until(lambda: maps([here.cmd("DOCTOR", "HEALTH")])[0]["unchecked-nodes"] == 1 and
+                   b"without a health report: 1" in here.cmd("DOCTOR") and
+                   "ouro_cluster_unchecked_nodes 1\n" in get(here, "/metrics")[1], 60)
 
 
 def test_a_node_lends_its_certificate_only_to_a_viewer_with_a_password():

@@ -271,6 +271,18 @@ def test_the_overview_follows_another_shard_from_lag_to_outage(tab):
         assert tab.run(row_of % master.address).split()[-2:] == ["master,", "failed"], "no stale load is shown"
 
 
+@pytest.mark.skipif(not REDIS, reason="no redis-server")
+def test_the_page_says_what_a_redis_node_does_not_report(tab):
+    with Cluster(2, args=["--cluster-node-timeout", "30000"]) as cluster:
+        cluster.add(REDIS, ["--cluster-node-timeout", "30000"])
+        tab.open(serve_page(cluster.create().nodes[0]))
+        status_says(tab, "note", "1 node sends no health report")
+        for view in "overview", "doctor":
+            show(tab, view)
+            tab.wait("document.body.innerText.includes('That node does not provide this data')", 60)
+            assert "ERR unknown" not in tab.run("document.body.innerText")
+
+
 def test_the_page_shows_the_keys_findings_and_history_of_other_nodes(tab):
     def shows(selector, text):
         tab.wait("[...document.querySelectorAll('%s')].some(e => e.textContent.includes(%s))" % (selector, json.dumps(text)), 60)

@@ -194,11 +194,24 @@ def test_a_sentinel_group_is_configured_and_rolled_with_a_handover(start):
     assert all(ask(s, "GET", "key") == b"value" and s.config("hz") == "20" for s in (master, replica))
 
 
-@pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
-def test_status_compares_the_settings_of_a_master_that_sends_no_digest():
-    with Cluster(2, args=PATIENT) as c:
-        redis = c.add(REDIS_SERVER, PATIENT[:2])
-        form(c, 0)
-        redis.config_set("maxmemory-policy", "allkeys-lru")
-        findings = slots_json("status", c.nodes[0].address, code=3)[0]["findings"]
-        assert [f["kind"] for f in findings if "maxmemory-policy differs" in f["message"]] == ["problem"]
+def test_a_change_that_reached_only_one_strong_node_is_completed_and_saved():
+    with Cluster(2, args=[*PATIENT, "--strong", "yes"], conf="") as c:
+        master, replica = form(c, 1).nodes
+        for change, line in (("config", "set", "hz", 20), "hz 20"), (("acl", "setuser", "app"), "user app"):
+            command = change[0], master.address, *change[1:]
+            assert slots_json(*command, "--dry-run")[-1]["result"] == "dry-run"
+            assert not any(line in saved(n) or n.info("server")["config_unsaved"] for n in c.nodes)
+            assert replica.cmd(*change) == b"OK"    # A killed run leaves this state.
+            events = slots_json(*command)
+            assert (events[0]["event"], events[-1]["result"]) == ("step", "done") and all(line in saved(n) for n in c.nodes)
+
+
+def test_different_users_outside_a_cluster_are_a_warning(start):
+    master = start(["--repl-diskless-sync-delay", "0"])
+    replica = start(["--replicaof", "127.0.0.1", master.port])
+    assert ask(replica, "ACL", "SETUSER", "app") == b"OK"
+
+    def agreed():
+        said = background("status", "-p", master.port).communicate()[0]
+        return "user app differs" in said and said.startswith("GROUP OK") and ask(master, "DOCTOR", "HEALTH")[1] == b"ok"
+    wait_until(agreed, 60)

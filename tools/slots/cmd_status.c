@@ -204,10 +204,10 @@ static void collect_cluster(struct status *s)
             collect_migrations(s, m);
 }
 
-static void note_drift(void *context, bool serious, const char *text)
+/* Only the differences that the nodes report as symptoms change the state, so that it is the same as theirs. */
+static void note_drift(void *context, const char *text)
 {
-    struct status *s = context;
-    status_note(s, serious && !s->nodes_compare ? "problem" : "warning", NULL, "%s", text);
+    status_note(context, "warning", NULL, "%s", text);
 }
 
 static void collect(struct status *s)

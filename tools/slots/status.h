@@ -39,7 +39,6 @@ struct status {
     enum health_state health;
     struct status_row rows[FLEET_MAX]; /* each master, in slot order, followed by its replicas */
     int rows_n, shards, strong_shards, unavailable_slots, read_only_slots;
-    bool nodes_compare;  /* All nodes compare their settings themselves, and report differences as symptoms. */
     bool handover_helps; /* The verdict has reported the placement. */
     struct status_keys hot, large;
     bool scanning; /* A master has not finished its search for large keys. */

@@ -56,11 +56,10 @@ static unsigned symptoms_in_info(const struct member *m)
     return set;
 }
 
-static unsigned own_symptoms(struct status *s, struct member *m)
+static unsigned own_symptoms(struct member *m)
 {
     redisReply *r = member_ask(m, "DOCTOR HEALTH");
     const redisReply *names = r ? reply_field(r, "symptoms") : NULL;
-    s->nodes_compare &= names != NULL;
     unsigned set = names ? 0 : symptoms_in_info(m);
     for (size_t i = 0; names && i < names->elements; i++)
         set |= names->element[i]->str ? health_symptom_find(names->element[i]->str) : 0;
@@ -68,14 +67,14 @@ static unsigned own_symptoms(struct status *s, struct member *m)
     return set;
 }
 
-static unsigned examine(struct status *s, struct status_row *row)
+static unsigned examine(struct status_row *row)
 {
     struct member *m = row->node;
     if (!m->reachable && strstr(m->error, "LOADING"))
         return SYMPTOM_LOADING;
     if (!m->reachable)
         return m->refuses && !m->failing ? SYMPTOM_NO_LOGIN : SYMPTOM_UNREACHABLE;
-    return own_symptoms(s, m) | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);
+    return own_symptoms(m) | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);
 }
 
 static void describe(struct status *s, struct status_row *row, struct health_node *ret)
@@ -88,7 +87,7 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
         .no_failover = m->nodes && strstr(m->nodes, "myself,slave,nofailover"),
         .master = -1,
         .slots = (unsigned)m->slots,
-        .symptoms = examine(s, row),
+        .symptoms = examine(row),
     };
     (void)snprintf(ret->address, sizeof(ret->address), "%s", m->address);
     for (int i = 0; i < s->rows_n; i++)
@@ -116,7 +115,6 @@ static void note_reason(struct status *s, const struct health_reason *r)
 void status_judge(struct status *s)
 {
     struct health_node *nodes = mem_alloc((size_t)s->rows_n * sizeof(*nodes));
-    s->nodes_compare = !s->fleet->group;
     for (int i = 0; i < s->rows_n; i++)
         describe(s, &s->rows[i], &nodes[i]);
     struct health_verdict v;

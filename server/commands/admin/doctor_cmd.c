@@ -89,7 +89,7 @@ static void cmd_doctor_health(struct call *c)
 {
     struct checkup k;
     checkup_init(&k, c->node);
-    resp_map(c->w, 6);
+    resp_map(c->w, 7);
     put(c, "state", health_state_names[k.verdict.state]);
     put_int(c, "unavailable-slots", k.verdict.unavailable_slots);
     put_int(c, "read-only-slots", k.verdict.read_only_slots);
@@ -114,6 +114,7 @@ static void cmd_doctor_health(struct call *c)
         put(c, "zone", k.nodes[i].zone);
         put(c, "state", health_symptom_name(k.nodes[i].symptoms));
     }
+    put_int(c, "unchecked-nodes", k.unchecked);
     checkup_done(&k);
 }
 

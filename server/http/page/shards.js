@@ -35,12 +35,15 @@ function warningsOf(cluster) {
     ].filter(Boolean);
 }
 
+const uncheckedText = n => n > 0 &&
+    `${several(n, "node sends", "nodes send")} no health report. Run ouro-slots status to check all nodes.`;
+
 /** The verdict is that of DOCTOR HEALTH. The page only adds notes. */
 function clusterStatus(cluster, state, migrations, findings, now) {
     const health = cluster.health, errors = doctorErrors(findings);
     const reasons = reasonLines(health, errors.length > 0), isExplained = reasons.length > 0;
     const warnings = [...reasons, ...isExplained ? [] : errors, ...warningsOf(cluster), ...strongWarnings(now),
-        migrations.failure].filter(Boolean);
+        migrations.failure, uncheckedText(health["unchecked-nodes"])].filter(Boolean);
     if (isStopped(now))
         return stoppedStatus(now, reasons);
     if (health.state === "down" || (health instanceof Trouble && isClusterDown(state)))

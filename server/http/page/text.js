@@ -91,7 +91,9 @@ const answer = (mark, ...text) =>
     el("p", { class: "answer " + mark }, el("span", { class: "mark", "aria-hidden": "true" }), ...text);
 
 /** Explains why something cannot be shown, instead of showing a zero. */
-const missing = (what, trouble) => el("p", { class: "missing" }, what + ": " + trouble.message);
+const missing = (what, trouble) => el("p", { class: "missing" }, what + ": " +
+    trouble.message.replace(/^ERR unknown (sub)?command.*/is,
+        "That node does not provide this data. It may run Redis, Valkey or an earlier version of Ouro."));
 
 /** Renders a result of tryAsk, or its error. */
 const orMissing = (what, reply, show) => reply instanceof Trouble ? missing(what, reply) : show(reply);

@@ -28,6 +28,8 @@ static const struct example {
     { "abcbca", { SYMPTOM_STOPPED | REFUSING }, HEALTH_DOWN, 8192, 0, "stopped ", "reconnect" },
     { "abcbca", { DEAD, REFUSING, REFUSING, ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },
     { "abcbca", { DEAD, REFUSING, REFUSING, DEAD }, HEALTH_DOWN, 8192, 0, "unreachable unreachable ", "--from BACKUP" },
+    { "bbcaca", { DEAD, [3] = ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },
+    { "bbcaca", { [2] = DEAD, [5] = ORPHAN }, HEALTH_DOWN, 4096, 0, "unreachable ", "for the failover" },
     { "bbcaca", { DEAD, DEAD, REFUSING }, HEALTH_DOWN, 12288, 0, "no-majority unreachable unreachable ", "--takeover" },
 };
 
@@ -53,6 +55,7 @@ Test(health, each_situation_has_its_state_reasons_and_fix)
         cr_expect_eq(v.state, e->state, "%s", reasons);
         cr_expect(v.unavailable_slots == e->unavailable && v.read_only_slots == e->read_only, "%s", reasons);
         cr_expect(!e->first_fix || strstr(v.reasons[0].fix, e->first_fix), "%s", reasons);
+        cr_expect_eq(v.handover >= 0, strstr(reasons, "placement") != NULL, "%s", reasons);
         health_verdict_done(&v);
     }
 }

@@ -126,26 +126,6 @@ void survey_json(const struct survey *s, struct bytes name, struct json *j)
     buf_done(&text);
 }
 
-/* Servers of different versions can list the same permissions in different words. */
-static bool has_one_version(struct fleet *f)
-{
-    char version[32] = "";
-    EACH_MEMBER(f, m) {
-        if (!version[0])
-            info_copy(m->info, "redis_version", version, sizeof(version));
-        if (m->reachable && !info_is(m->info, "redis_version", version))
-            return false;
-    }
-    return true;
-}
-
-static bool is_serious(const struct survey *s, struct bytes name)
-{
-    if (s->kind == SETTING_DIRECTIVE)
-        return directive_is(name, DIRECTIVE_GUARANTEE) && survey_differs(s, name, true);
-    return s->kind == SETTING_USER && has_one_version(s->fleet);
-}
-
 void drift_find(struct fleet *f, drift_report *report, void *context)
 {
     static const struct {
@@ -167,17 +147,16 @@ void drift_find(struct fleet *f, drift_report *report, void *context)
             (void)buf_printf(&text, "The %s %.*s differs: ", kinds[kind].noun, SHOW(name));
             survey_describe(&s, name, NODES_SHOWN, &text);
             (void)buf_printf(&text, ". %s.", kinds[kind].fix);
-            report(context, is_serious(&s, name), buf_cstr(&text));
+            report(context, buf_cstr(&text));
             buf_done(&text);
         }
         survey_done(&s);
     }
 }
 
-static void warn(void *context, bool serious, const char *text)
+static void warn(void *context, const char *text)
 {
     (void)context;
-    (void)serious;
     progress_warn("%s", text);
 }
 

@@ -22,8 +22,7 @@ bool survey_differs(const struct survey *, struct bytes name, bool among_masters
 void survey_describe(const struct survey *, struct bytes name, int nodes_max, struct buf *);
 void survey_json(const struct survey *, struct bytes name, struct json *);
 
-/* Reports each difference in users, libraries and shared directives as complete sentences. A difference is `serious`
- * if a key's guarantees or a client's login depend on the node. */
-typedef void drift_report(void *context, bool serious, const char *text);
+/* Reports each difference in users, libraries and shared directives as complete sentences. */
+typedef void drift_report(void *context, const char *text);
 void drift_find(struct fleet *, drift_report *, void *context);
 void drift_warn(struct fleet *);
