@@ -1,6 +1,8 @@
 """ouro-slots import, from real Redis and Valkey servers and from Ouro."""
 
 import contextlib
+import json
+import pathlib
 import random
 import signal
 
@@ -41,9 +43,9 @@ def random_writes(servers, seed=1):
 
 
 @contextlib.contextmanager
-def following(source, target):
-    target = target if isinstance(target, str) else address(target)
-    with background("import", address(source), target, "--follow", "--wait", 60, "--settle", 0.1) as tool:
+def following(source, target, *options):
+    addresses = [side if isinstance(side, str) else address(side) for side in (source, target)]
+    with background("import", *addresses, "--follow", "--wait", 60, "--settle", 0.1, *options) as tool:
         try:
             said = ""
             while "kill -USR1" not in said:
@@ -246,6 +248,32 @@ def test_scan_is_offered_if_the_source_forbids_psync(make, program):
     assert "--scan" in slots(*command, code=1) and "--scan" in slots(*command, "--follow", code=1)
     assert "may be missing" in slots(*command, "--scan")
     assert contents(target) == contents(source)
+
+
+def test_an_import_from_a_sentinel_group_reports_its_lag_as_json(make, start):
+    source, target = make(), make()
+    write(source, sample(2))
+    sentinel = start(["--sentinel"], plain_args=True,
+                     conf="port {port}\nbind 127.0.0.1\nsentinel monitor m 127.0.0.1 %d 1\n" % source.nodes[0].port)
+    with following("127.0.0.1:%d" % sentinel.port, target, "--json") as tool:
+        event = json.loads(next(line for line in tool.stdout if "following: lag" in line))
+        assert event["event"] == "progress" and event["done"] == event["total"]
+        assert "pause_ms" in json.loads(cut_over(tool).splitlines()[-1])
+    assert contents(target) == contents(source)
+
+
+def test_an_import_fails_if_the_target_can_no_longer_write_to_its_disk(make):
+    source, target = make(), make()
+    node = target.nodes[0]
+    with following(source, target) as tool:
+        pathlib.Path(node.dir, "dump.rdb").mkdir()
+        node.config_set("save", "3600 1")
+        assert b"started" in node.cmd("BGSAVE")
+        wait_until(lambda: node.info("persistence")["rdb_last_bgsave_status"] == "err", 60)
+        write(source, [("SET", "a", 1)])
+        assert "MISCONF" in cut_over(tool, code=1)
+    node.config_set("save", "")
+    assert source.nodes[0].cmd("INCR", "a") == 2
 
 
 def test_wrong_arguments_and_small_targets_are_errors(make):

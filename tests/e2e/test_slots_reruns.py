@@ -40,6 +40,21 @@ def test_a_repeated_remove_restores_the_directive_that_a_killed_one_changed():
         check(c, data)
 
 
+def test_a_killed_balance_is_completed():
+    with Cluster(2, args=["--cluster-node-timeout", 30000]) as c:
+        first, second = c.nodes
+        assert first.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16382) == second.cmd("CLUSTER", "ADDSLOTS", 16383) == b"OK"
+        data = fill(form(c, 0))
+        with background("balance", first.address, "--by", "keys", "--keys-per-second", 10) as tool:
+            try:
+                wait_until(lambda: first.cmd("CLUSTER", "GETSLOTMIGRATIONS"), 60)
+            finally:
+                tool.kill()
+        slots("balance", first.address, "--by", "keys")
+        assert second.cmd("DBSIZE") == 300
+        check(c, data)
+
+
 def test_a_repeated_roll_restores_the_roles_that_a_killed_one_swapped(tmp_path, monkeypatch):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     with Cluster(2) as c:

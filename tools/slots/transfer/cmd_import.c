@@ -142,6 +142,7 @@ static void reset(struct import *im)
     freeReplyObject(im->watch.commands);
     keyset_clear(&im->watch.calls);
     keyset_clear(&im->commands);
+    keyset_clear(&im->module_commands);
     keyset_clear(&im->libraries);
     *im = (struct import){ .source = im->source, .target = im->target };
 }

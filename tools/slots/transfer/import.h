@@ -35,6 +35,7 @@ struct import {
     int n;
     redisReply *command_table;
     struct keyset commands; /* by lowercase name. Their `number` is an index into `command_table`. */
+    struct keyset module_commands; /* those that a warning has named */
     struct keyset libraries; /* all that the source has had during this attempt */
     struct target_watch watch;
     double checked_at;

@@ -182,8 +182,19 @@ static bool fetch_batch(struct source_shard *s, const struct keyset_item *keys, 
     return ok;
 }
 
+/* A key whose new value is omitted must not keep its old one. */
+static bool delete_stale_keys(struct source_shard *s)
+{
+    for (size_t i = 0; i < s->stale.n; i++)
+        if (!loader_delete(&s->import->loader, s->stale.items[i].db, s->stale.items[i].key))
+            return false;
+    return sender_drain(s->import->loader.sender);
+}
+
 bool import_fetch(struct source_shard *s, bool following)
 {
+    if (following && s->import->target->o->transfer.skip_unsupported && !delete_stale_keys(s))
+        return false;
     s->fetch_at = progress_now();
     for (size_t at = 0; at < s->stale.n; at += FETCH_BATCH)
         if (!fetch_batch(s, s->stale.items + at, s->stale.n - at < FETCH_BATCH ? s->stale.n - at : FETCH_BATCH,

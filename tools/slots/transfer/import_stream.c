@@ -20,6 +20,7 @@ struct write {
     int argc;
     const struct bytes *argv;
     struct bytes text; /* in RESP */
+    bool from_module;
 };
 
 static bool is_one_of(struct bytes name, const char *const *names)
@@ -45,7 +46,7 @@ bool import_read_commands(struct import *im)
     return true;
 }
 
-/* Returns the command's row, or NULL if that does not give the positions of its keys. */
+/* Returns the command's row, or NULL if the source did not list it. */
 static const redisReply *command_row(const struct import *im, struct bytes name)
 {
     char lower[NAME_MAX_SIZE];
@@ -54,13 +55,29 @@ static const redisReply *command_row(const struct import *im, struct bytes name)
     memcpy(lower, name.p, name.n);
     text_lower(lower, name.n);
     const struct keyset_item *item = keyset_find(&im->commands, 0, bytes_of(lower, name.n));
-    if (!item)
-        return NULL;
-    const redisReply *row = im->command_table->element[item->number], *flags = row->element[COMMAND_FLAGS];
+    return item ? im->command_table->element[item->number] : NULL;
+}
+
+static bool has_flag(const redisReply *row, const char *flag)
+{
+    const redisReply *flags = row->element[COMMAND_FLAGS];
     for (size_t i = 0; i < flags->elements; i++)
-        if (flags->element[i]->str && strcmp(flags->element[i]->str, "movablekeys") == 0)
-            return NULL;
-    return row->element[COMMAND_FIRST_KEY]->integer > 0 && row->element[COMMAND_KEY_STEP]->integer > 0 ? row : NULL;
+        if (flags->element[i]->str && strcmp(flags->element[i]->str, flag) == 0)
+            return true;
+    return false;
+}
+
+static bool has_key_positions(const redisReply *row)
+{
+    return row && !has_flag(row, "movablekeys") && row->element[COMMAND_FIRST_KEY]->integer > 0 &&
+           row->element[COMMAND_KEY_STEP]->integer > 0;
+}
+
+/* The dot also identifies a module that was loaded during the import, or whose server does not report the flag. */
+static bool is_from_module(const struct import *im, struct bytes name)
+{
+    const redisReply *row = command_row(im, name);
+    return memchr(name.p, '.', name.n) || (row && has_flag(row, "module"));
 }
 
 /* ---- One key ---- */
@@ -161,6 +178,13 @@ static void apply_flush(const struct write *w)
     forget_fetches(w->shard);
 }
 
+/* A module can declare a name that belongs to no shard, such as that of a search index. */
+static void fetch_later(const struct write *w, struct bytes key)
+{
+    if (!w->from_module || w->shard->claims[key_slot(key)] == CLAIM_OWNED)
+        make_stale(w->shard, w->shard->db, key);
+}
+
 static void ask_for_keys(const struct write *w)
 {
     struct member *m = w->shard->master;
@@ -172,10 +196,10 @@ static void ask_for_keys(const struct write *w)
     redisReply *keys = member_reply(m);
     if (!m->c)
         (void)member_failed(m);
-    if (!keys || !keys->elements)
+    if (w->from_module ? !keys && strstr(m->error, "NOPERM") : !keys || !keys->elements)
         unsupported(w);
     for (size_t i = 0; keys && i < keys->elements; i++)
-        make_stale(w->shard, w->shard->db, bytes_of(keys->element[i]->str, keys->element[i]->len));
+        fetch_later(w, bytes_of(keys->element[i]->str, keys->element[i]->len));
     freeReplyObject(keys);
 }
 
@@ -183,18 +207,35 @@ static void apply_by_row(const struct write *w)
 {
     struct source_shard *s = w->shard;
     const redisReply *row = command_row(s->import, w->argv[0]);
-    if (!row) {
+    if (!has_key_positions(row)) {
         ask_for_keys(w);
         return;
     }
     long long first = row->element[COMMAND_FIRST_KEY]->integer, last = row->element[COMMAND_LAST_KEY]->integer;
     last += last < 0 ? w->argc : 0;
     for (long long i = first; i <= last && i < w->argc; i += row->element[COMMAND_KEY_STEP]->integer) {
-        if (first == last)
+        if (first == last && !w->from_module)
             replay(s, w->argc, w->argv, (int)i, false);
         else
-            make_stale(s, s->db, w->argv[i]);
+            fetch_later(w, w->argv[i]);
     }
+}
+
+/* A module can change more than the keys that it declares, so even fetching those does not make an exact copy. */
+static void apply_module_command(const struct write *w)
+{
+    struct import *im = w->shard->import;
+    struct bytes name = w->argv[0];
+    if (!im->target->o->transfer.skip_unsupported) {
+        (void)fleet_fail(im->source, "%s has run the module command %.*s; use --skip-unsupported to omit module data",
+                         w->shard->master->address, (int)name.n, name.p);
+        return;
+    }
+    if (keyset_add(&im->module_commands, 0, name)->number++ == 0)
+        progress_warn("omitted the module command %.*s; only the keys that it declares are copied again", (int)name.n,
+                      name.p);
+    im->writes++;
+    apply_by_row(w);
 }
 
 /* A hash field can also expire on the target too early. */
@@ -255,6 +296,8 @@ static void apply(const struct write *w)
         apply_flush(w);
     } else if (bytes_is(name, "swapdb")) {
         needs_new_copy(w);
+    } else if (w->from_module) {
+        apply_module_command(w);
     } else if (w->argc < 2 || IS_ONE_OF(name, "eval", "evalsha")) {
         unsupported(w);
     } else {
@@ -281,7 +324,8 @@ static void apply_received(struct source_shard *s)
             break;
         l->offset += n;
         if (argc)
-            apply(&(struct write){ s, argc, argv, bytes_of(l->in.p + used, (size_t)n) });
+            apply(&(struct write){ s, argc, argv, bytes_of(l->in.p + used, (size_t)n),
+                                   is_from_module(s->import, argv[0]) });
         used += (size_t)n;
     }
     arena_done(&arena);

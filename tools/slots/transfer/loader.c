@@ -158,6 +158,17 @@ bool loader_lost_master(const struct loader *l)
     return l->failed_over || sender_was_disconnected(l->sender);
 }
 
+/* An import fetches such a key again after each write to it. */
+static void note_omitted(struct loader *l, int db, struct bytes key)
+{
+    enum { LISTED = 10 };
+    char text[KEY_TEXT_SIZE];
+    l->sent--;
+    if (++l->omitted <= LISTED)
+        progress_warn("omitted the key %s, whose type is not supported%s", key_text(db, key, text),
+                      l->omitted == LISTED ? "; further such keys are not listed" : "");
+}
+
 static void on_written(const struct request *r, struct bytes key, const struct resp_token *reply)
 {
     struct loader *l = r->context;
@@ -169,7 +180,7 @@ static void on_written(const struct request *r, struct bytes key, const struct r
     else if (reply->kind != '-')
         l->written++;
     else if (unsupported && l->f->o->transfer.skip_unsupported)
-        progress_warn("omitted the key %s, whose type is not supported", key_text(r->db, key, text));
+        note_omitted(l, r->db, key);
     else
         (void)fleet_fail(l->f, "%s rejected the key %s: %.*s%s", l->f->owner[r->slot]->address,
                          key_text(r->db, key, text), (int)reply->text.n, reply->text.p,

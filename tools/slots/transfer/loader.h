@@ -10,6 +10,7 @@ struct loader {
     uint64_t written, kept, expired; /* `kept` counts the keys that already existed. */
     uint64_t persistent;             /* written keys that cannot expire */
     uint64_t sent;                   /* write commands that may have been executed */
+    uint64_t omitted;                /* values of unsupported types */
     bool failed_over;
     struct loader_master *masters; /* as they were at the start */
     int masters_n;
