@@ -7,6 +7,7 @@ import subprocess
 
 import pytest
 
+from cluster import key_slot
 from gateway_harness import gateway_cluster, key_on
 from harness import BINARY, die_with_parent, encode, wait_until
 from slots_tool import TOOL, slots
@@ -38,7 +39,7 @@ def test_copies_of_a_busy_cluster_have_whole_transfers(server, tmp_path):
             wait_until(lambda: int(source.cmd("GET", ACCOUNTS[2]) or 0) > moved, 60, what="more transfers")
             if number < 3:
                 slots("backup", source.address, tmp_path / str(number))
-                slots("restore", tmp_path / str(number), target, "--flush")
+                assert "transaction" not in slots("restore", tmp_path / str(number), target, "--flush")
             else:
                 slots("import", source.address, target, "--flush", "--cutover")
             balances = list(map(int, copy.cmd("MGET", *ACCOUNTS)))
@@ -76,6 +77,34 @@ def test_a_point_in_time_has_whole_transfers_or_is_refused(server, tmp_path):
         for third, options in (([last, c], ("--until", 1001)), ([c[:step], later], until), ([flush, c], ["--before-flush"])):
             files = [[a, last, flush], [b, last, flush], third]
             said, balances = restore(files, *options, code=1)
-            assert "1 transaction across shards would be restored only in part" in said and balances == [0, 0, 0]
+            assert "1 transaction across shards may be restored only in part" in said and balances == [0, 0, 0]
         said, balances = restore(files, *options, "--allow-partial")
         assert "only in part: 1" in said and balances == [-20, 10, 0]
+
+
+@pytest.mark.parametrize("script", [(TRANSFER, 3), (TRANSFER.replace("KEYS[2]", "ARGV[1]").replace("KEYS[3]", "ARGV[2]"), 1)],
+                         ids=["declared", "undeclared"])
+def test_a_missing_or_short_file_is_detected(server, tmp_path, script):
+    def restore(files, *options, code=0):
+        paths = [tmp_path / ("%d.%s" % (i, "rdb" if data.startswith(b"REDIS") else "aof")) for i, data in enumerate(files)]
+        for path, data in zip(paths, files):
+            path.write_bytes(data)
+        assert copy.cmd("FLUSHALL") == b"OK"
+        said = slots("restore", *paths, f"127.0.0.1:{server.port}", *options, code=code)
+        assert copy.cmd("DBSIZE") == (0 if code else len(files))
+        return said
+    with gateway_cluster(aof=True) as cluster, cluster.nodes[0].gateway() as client, server.raw() as copy:
+        cluster.nodes[0].config_set("gateway-open-scripts", "learned")
+        assert client.cmd("EVAL", *script, *ACCOUNTS) == 1
+        a, b, c = logs(cluster)
+        assert cluster.nodes[1].cmd("SAVE") == b"OK"
+        snapshot = pathlib.Path(cluster.nodes[1].dir, "dump.rdb").read_bytes()
+        for files in [a, b, c], [a, snapshot, c]:
+            assert "only a backup can rule one out" in restore(files)
+        assert "is missing or ends too early" in restore([b, c], code=1)
+        assert "is missing or ends too early" in restore([a], code=1)
+        if script[1] == 3:
+            assert "slot %d is missing" % key_slot(ACCOUNTS[2]) in restore([a, b, encode(["SELECT", 0])], code=1)
+            assert "2.aof ends too early" in restore([a, b, c[:c.rindex(encode(["MULTI"]))]], code=1)
+            for options in ["--allow-partial"], ["--keep-existing"], ["--slots", key_slot(ACCOUNTS[1])]:
+                assert "only in part: 1" in restore([b], *options)

@@ -265,7 +265,7 @@ static const char help_acl[] =
     "      --flush               Delete all keys and function libraries of the target first.\n" \
     "      --users               Also create the ACL users that the target lacks.\n" \
     "      --allow-evictions     Continue if the target evicts keys by its maxmemory-policy.\n" \
-    "      --skip-unsupported    Omit data that Ouro does not support, such as module types.\n"
+    "      --skip-unsupported    Omit data that Ouro does not support, such as module types and commands.\n"
 
 static const char help_backup[] =
     "Usage: ouro-slots backup CLUSTER DIR [OPTION]...\n"
@@ -295,7 +295,7 @@ static const char help_restore[] =
     "      --skip-flushes N      With --before-flush, ignore the last N flushes and undo the one before them.\n"
     "      --until TIME          Replay append-only files through this second: a Unix time, or 'YYYY-MM-DD HH:MM:SS'\n"
     "                            in local time or followed by Z or an offset. It needs aof-timestamp-enabled.\n"
-    "      --allow-partial       Let --until or --before-flush restore a part of a transaction across shards.\n"
+    "      --allow-partial       Continue even if only a part of a transaction across shards would be restored.\n"
     SENTINEL_HELP
     WAIT_HELP
     DRY_RUN_HELP;

@@ -2,7 +2,7 @@
 slots_lib = static_library('slots',
   'model.c', 'tags.c', 'plan.c', 'picture.c', 'keyfile.c', 'planfile.c', 'options.c', 'help.c',
   'nodeline.c', 'spread.c',
-  'sheet.c', 'sheet_layout.c', 'sheet_number.c', 'transfer/arguments.c', 'settings/arguments.c',
+  'sheet.c', 'sheet_layout.c', 'sheet_number.c', 'transfer/arguments.c', 'transfer/cut.c', 'settings/arguments.c',
   include_directories: root_inc,
   dependencies: [cli_dep, m_dep, cluster_dep],
 )
@@ -21,7 +21,7 @@ slots_sources = files(
   'cmd_serve.c', 'serve_directory.c', 'serve_nodes.c',
   'transfer/aof_replay.c', 'transfer/archive.c', 'transfer/cmd_backup.c', 'transfer/cmd_import.c',
   'transfer/cmd_restore.c', 'transfer/function_libraries.c', 'transfer/import_copy.c', 'transfer/import_cutover.c',
-  'transfer/cut.c', 'transfer/import_retry.c',
+  'transfer/import_retry.c', 'transfer/ledgers.c',
   'transfer/import_stream.c', 'transfer/keyset.c', 'transfer/loader.c', 'transfer/manifest.c', 'transfer/masters.c',
   'transfer/moment.c', 'transfer/records.c', 'transfer/sender.c', 'transfer/sync_link.c', 'transfer/users.c',
 )

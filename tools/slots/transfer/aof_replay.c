@@ -39,7 +39,8 @@ struct replay {
     struct flush *flushes;
     size_t flushes_n;
     struct cut_block block; /* the one that is being read */
-    struct cut_file cut;
+    struct cut_file cut;    /* the requested point */
+    int index;              /* of the final point in the archive's `cuts` */
 };
 
 static bool copy_failed(struct replay *r, int error)
@@ -95,7 +96,7 @@ static bool scan_preamble(struct replay *r, const char *path)
     const struct record_visitor visitor = { skip_record, r->a->f, NULL, &ledger };
     bool ok = records_read(r->a->f, &reader, path, &visitor, &report);
     rdb_reader_done(&reader);
-    cut_add_records(&r->a->cut, r->a->replays_n, buf_bytes(&ledger));
+    (void)cut_add_records(&r->a->cut, r->index, buf_bytes(&ledger));
     buf_done(&ledger);
     r->block.writes = true;
     end_block(r, report.bytes);
@@ -121,9 +122,7 @@ static void scan_ledger(struct replay *r, struct bytes text)
     size_t prefix = strlen(RDB_LEDGER_PREFIX);
     if (text.n < prefix || memcmp(text.p, RDB_LEDGER_PREFIX, prefix) != 0)
         return;
-    size_t before = r->a->cut.n;
-    cut_add_records(&r->a->cut, r->a->replays_n, bytes_of(text.p + prefix, text.n - prefix));
-    r->block.writes |= r->a->cut.n > before + 1;
+    r->block.writes |= cut_add_records(&r->a->cut, r->index, bytes_of(text.p + prefix, text.n - prefix)) > 1;
 }
 
 static void scan_command(struct replay *r, int argc, const struct bytes *argv)
@@ -287,7 +286,28 @@ static bool server_failed(struct replay *r)
     }
     if (log)
         (void)fclose(log);
-    return fleet_fail(r->a->f, "a temporary server could not replay %s: %s", r->name, reason);
+    return fleet_fail(r->a->f, "a temporary server could not replay %s: %s%s", r->name, reason,
+                      strstr(reason, "Unknown command") && !r->o->skip_unsupported
+                          ? "; use --skip-unsupported to omit module commands"
+                          : "");
+}
+
+/* Only the server's log shows what --skip-unsupported has omitted. */
+static void report_skipped_commands(struct replay *r)
+{
+    char line[400], first[64] = "";
+    FILE *log = fopen(archive_path(r->a, r->directory, "log"), "r");
+    while (log && fgets(line, sizeof(line), log)) {
+        const char *command = strstr(line, " command '"), *total = strstr(line, " # Skipped ");
+        if (command && !first[0] && strstr(line, "append only file"))
+            (void)sscanf(command, " command '%63[^']", first);
+        if (!command && total && strstr(total, "aof-load-skip-failed"))
+            progress_warn("%s: unsupported or failed commands that are omitted: %llu, such as %s. The keys that they "
+                          "changed are missing or have earlier values",
+                          r->name, strtoull(total + strlen(" # Skipped "), NULL, 10), first);
+    }
+    if (log)
+        (void)fclose(log);
 }
 
 /* Returns false while the server is starting or loading. */
@@ -379,10 +399,9 @@ static bool open_copy(struct replay *r)
 
 bool aof_add(struct archive *a, const char *path, bool is_manifest)
 {
-    if (a->replays_n == FLEET_MAX)
-        return fleet_fail(a->f, "the source has more than %d files", FLEET_MAX);
     struct replay *r = arena_zalloc(&a->arena, sizeof(*r));
-    *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = path, .cut.steps = BUF_INIT(BUF_UNLIMITED) };
+    *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = path, .index = a->cuts_n };
+    r->cut = (struct cut_file){ .name = path, .steps = BUF_INIT(BUF_UNLIMITED) };
     int error = a->scratch.janitor ? 0 : scratch_create(&a->scratch, "restore");
     if (error)
         return copy_failed(r, -error);
@@ -397,6 +416,7 @@ bool aof_add(struct archive *a, const char *path, bool is_manifest)
     (void)close(r->fd);
     mem_free(r->flushes);
     a->replays[a->replays_n++] = r;
+    a->cuts[a->cuts_n++] = r->cut;
     return !fleet_error(a->f);
 }
 
@@ -437,46 +457,20 @@ static void convert(struct replay *r, const struct cut_file *cut)
                       r->cut.at - cut->at);
     if (!open_copy(r))
         return;
-    if (!cut->skipped && apply_cut(r, cut))
-        (void)run_server(r);
+    if (!cut->skipped && apply_cut(r, cut) && run_server(r))
+        report_skipped_commands(r);
     if (ftruncate(r->fd, 0) < 0) /* The next shard needs the space. */
         (void)copy_failed(r, errno);
     (void)close(r->fd);
 }
 
-/* Without a choice of the point, there is nothing better to restore. */
-static void report_partial(struct archive *a, const struct cut_result *result)
-{
-    const struct transfer_options *o = &a->f->o->transfer;
-    const char *name = a->replays[result->file]->name;
-    if (o->allow_partial || !(o->until || o->before_flush))
-        progress_warn("transactions across shards that may be restored only in part: %zu (see %s)", result->partial,
-                      name);
-    else
-        (void)fleet_fail(a->f, "%zu transaction%s across shards would be restored only in part, because %s has the "
-                               "rest after %s or not at all. Nothing was changed. Use %s, or accept that with "
-                               "--allow-partial", PLURAL(result->partial), name,
-                         o->before_flush ? "its flush" : "that time",
-                         o->before_flush ? "--until with a time before the flushes instead" : "an earlier time");
-}
-
 bool aof_convert_all(struct archive *a)
 {
-    if (!a->replays_n)
-        return true;
-    struct cut_file *cuts = arena_zalloc(&a->arena, (size_t)a->replays_n * sizeof(*cuts));
-    for (int i = 0; i < a->replays_n; i++)
-        cuts[i] = a->replays[i]->cut;
-    struct cut_result result = cut_choose(&a->cut, cuts, !a->f->o->transfer.before_flush);
-    cut_done(&a->cut);
-    if (result.partial)
-        report_partial(a, &result);
-    if (result.completed && !fleet_error(a->f))
-        progress_step("Complete the transactions across shards that were running (%zu)", result.completed);
     for (int i = 0; i < a->replays_n; i++) {
+        struct cut_file *cut = &a->cuts[a->replays[i]->index];
         if (!fleet_error(a->f))
-            convert(a->replays[i], &cuts[i]);
-        buf_done(&cuts[i].steps);
+            convert(a->replays[i], cut);
+        buf_done(&cut->steps);
     }
     a->replays_n = 0;
     return !fleet_error(a->f);

@@ -146,9 +146,12 @@ static bool add_path(struct archive *a, const char *path, int depth)
         return fleet_fail(a->f, "%s is not a regular file", path);
     if (has_suffix(path, ".incr.aof") || has_suffix(path, "/" MANIFEST_NAME))
         return fleet_fail(a->f, "%s is only a part of the data; give its directory instead", path);
+    if (a->cuts_n == FLEET_MAX)
+        return fleet_fail(a->f, "the source has more than %d files", FLEET_MAX);
     if (has_suffix(path, ".manifest") || has_suffix(path, ".aof"))
         return aof_add(a, path, has_suffix(path, ".manifest"));
-    return accepts_snapshot(a, path) && archive_add_file(a, path);
+    return accepts_snapshot(a, path) && archive_add_file(a, path) &&
+           ledgers_add_snapshot(a, path, (uint64_t)st.st_size);
 }
 
 bool archive_add(struct archive *a, const char *path)
@@ -255,6 +258,7 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     w->visit = visit;
     w->context = context;
     a->keys = 0;
+    ledgers_check(a);
     bool ok = aof_convert_all(a);
     for (int i = 0; ok && i < a->n; i++) {
         struct stat st = { 0 };

@@ -33,6 +33,9 @@ struct archive {
     struct replay *replays[FLEET_MAX]; /* the append-only files that have not been converted yet */
     int replays_n;
     struct cut cut;
+    struct cut_file cuts[FLEET_MAX]; /* one for each file that is not part of a backup */
+    int cuts_n;
+    bool is_supplement; /* The keys are added to live data, so the files of some shards may be left out on purpose. */
     struct scratch scratch;
     struct arena arena;
 };
@@ -53,6 +56,11 @@ bool archive_read_text(struct archive *, const char *path, struct buf *ret_text)
 
 void manifest_format(const struct archive *, struct buf *ret_text);
 bool manifest_read(struct archive *, const char *directory);
+
+/* ---- ledgers.c ---- */
+
+bool ledgers_add_snapshot(struct archive *, const char *path, uint64_t size);
+void ledgers_check(struct archive *); /* Chooses the final `cuts`, and warns or fails if they split a transaction. */
 
 /* ---- aof_replay.c ---- */
 

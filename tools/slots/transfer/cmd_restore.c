@@ -236,6 +236,7 @@ static void restore_free(struct restore *r)
 bool restore_check(struct fleet *f, const char *path)
 {
     struct archive *a = archive_new(f);
+    a->is_supplement = true;
     bool ok = archive_add(a, path) && archive_walk(a, "checking", NULL, NULL);
     archive_free(a);
     return ok;
@@ -245,7 +246,7 @@ bool restore_slots(struct fleet *f, const char *path, const bool slots[SLOTS], u
 {
     struct restore *r = restore_new(f);
     r->existing = EXISTING_KEEP;
-    r->selective = true;
+    r->selective = r->archive->is_supplement = true;
     for (int s = 0; s < SLOTS; s++)
         r->slots[s] = slots[s];
     bool ok = archive_add(r->archive, path) && archive_walk(r->archive, "checking", survey_key, r) &&
@@ -298,6 +299,7 @@ int cmd_restore(const struct options *o)
     r->existing = o->transfer.existing;
     r->match = o->transfer.match && strcmp(o->transfer.match, "*") != 0 ? o->transfer.match : NULL;
     r->selective = o->transfer.match || o->transfer.slots;
+    r->archive->is_supplement = r->selective || r->existing == EXISTING_KEEP;
     (void)slot_ranges_parse(o->transfer.slots ? o->transfer.slots : "0-16383", r->slots, 1);
     if (target_open(f) && read_sources(r) && check_target(r)) {
         show_plan(r);

@@ -4,14 +4,28 @@
 #include <stdlib.h>
 
 #include "cluster/gateway/tx_message.h"
+#include "cluster/gateway/tx_program.h"
 #include "common/memory/alloc.h"
 
 struct cut_record {
     struct tx_id id;
     struct cut_block block;
-    int file;
+    uint16_t file, home_slot, anchor;
     uint8_t kind;
-    bool unlocks;
+    bool unlocks : 1, at_home : 1, read_only : 1;
+    bool in_snapshot : 1; /* for BEGIN, which then follows other records */
+};
+
+struct cut_ending {
+    uint64_t term, block_end;
+    int file;
+    struct tx_ranges numbers;
+};
+
+/* The ended transactions of one term whose writes a file may have without their records. */
+struct term {
+    uint64_t id;
+    struct tx_ranges restored, known; /* `known` includes the skipped files. */
 };
 
 /* The records of one transaction, ordered by file and position. */
@@ -22,17 +36,53 @@ struct span {
 #define EACH_RECORD(tx, r) for (const struct cut_record *(r) = (tx).first; (r) < (tx).end; (r)++)
 #define COMPARE(a, b)      (((a) > (b)) - ((a) < (b)))
 
-void cut_add_records(struct cut *c, int file, struct bytes records)
+static void add_record(struct cut *c, int file, struct tx_id id, const struct tx_message *m)
 {
-    for (struct tx_message m; tx_message_read(&records, &m); tx_message_done(&m)) {
-        if (m.kind > TX_RECORD_BEGIN)
-            continue;
-        if ((c->n & (c->n - 1)) == 0)
-            c->records = mem_realloc(c->records, (2 * c->n + 1) * sizeof(*c->records));
-        c->records[c->n++] = (struct cut_record){
-            .id = m.id, .file = file, .kind = (uint8_t)m.kind, .unlocks = m.last || m.kind == TX_RECORD_RELEASE
-        };
+    if ((c->n & (c->n - 1)) == 0)
+        c->records = mem_realloc(c->records, (2 * c->n + 1) * sizeof(*c->records));
+    c->records[c->n++] = (struct cut_record){
+        .id = id,
+        .file = (uint16_t)file,
+        .home_slot = (uint16_t)m->slot,
+        .anchor = (uint16_t)m->anchor,
+        .kind = (uint8_t)m->kind,
+        .unlocks = m->kind == TX_RECORD_RELEASE || (m->last && m->kind != TX_RECORD_SHARD),
+        .at_home = m->kind == TX_RECORD_LOCK && tx_slots_has(m->slots, (unsigned)m->slot),
+        .read_only = m->kind == TX_RECORD_BEGIN && (m->flags & TX_READ_ONLY),
+    };
+}
+
+static void add_shards(struct cut *c, int file, struct tx_id id, struct bytes data)
+{
+    struct tx_message shard;
+    for (bool last = false; !last && tx_message_read(&data, &shard); tx_message_done(&shard)) {
+        add_record(c, file, id, &shard);
+        last = shard.last;
     }
+}
+
+static void add_ending(struct cut *c, int file, const struct tx_message *m)
+{
+    if ((c->endings_n & (c->endings_n - 1)) == 0)
+        c->endings = mem_realloc(c->endings, (2 * c->endings_n + 1) * sizeof(*c->endings));
+    c->endings[c->endings_n] = (struct cut_ending){ .term = m->id.term, .file = file };
+    tx_ranges_add(&c->endings[c->endings_n++].numbers, &m->ended);
+}
+
+size_t cut_add_records(struct cut *c, int file, struct bytes records)
+{
+    size_t n = 0;
+    for (struct tx_message m; tx_message_read(&records, &m); tx_message_done(&m), n++) {
+        if (m.kind <= TX_RECORD_BEGIN)
+            add_record(c, file, m.id, &m);
+        if (m.kind == TX_RECORD_BEGIN) {
+            c->records[c->n - 1].in_snapshot = n > 0;
+            add_shards(c, file, m.id, m.data);
+        }
+        if (m.kind == TX_RECORD_ENDED && m.ended.n)
+            add_ending(c, file, &m);
+    }
+    return n;
 }
 
 void cut_end_block(struct cut *c, const struct cut_block *block)
@@ -40,18 +90,26 @@ void cut_end_block(struct cut *c, const struct cut_block *block)
     while (block && c->placed < c->n)
         c->records[c->placed++].block = *block;
     c->n = c->placed;
+    while (c->endings_placed < c->endings_n)
+        c->endings[c->endings_placed++].block_end = block ? block->end : UINT64_MAX;
 }
 
 void cut_done(struct cut *c)
 {
+    for (size_t i = 0; i < c->endings_n; i++)
+        tx_ranges_done(&c->endings[i].numbers);
+    mem_free(c->endings);
     mem_free(c->records);
     *c = (struct cut){ 0 };
 }
 
+/* ---- Moving the cuts and completing transactions ---- */
+
 static int by_transaction(const void *a, const void *b)
 {
     const struct cut_record *x = a, *y = b;
-    int order = memcmp(&x->id, &y->id, sizeof(x->id));
+    int order = COMPARE(x->id.term, y->id.term);
+    order = order ? order : COMPARE(x->id.number, y->id.number);
     order = order ? order : COMPARE(x->file, y->file);
     order = order ? order : COMPARE(x->block.start, y->block.start);
     return order ? order : COMPARE(x->kind, y->kind);
@@ -147,24 +205,117 @@ static bool complete(struct span tx, struct cut_file *files)
     return added != NULL;
 }
 
+/* ---- Shards that are in no file ---- */
+
+static bool has_lock(struct span tx, unsigned anchor)
+{
+    EACH_RECORD(tx, r)
+        if (r->kind == TX_RECORD_LOCK && r->anchor == anchor)
+            return true;
+    return false;
+}
+
+/* Each LOCK names the home, and BEGIN names the shards of the declared keys. A script that has written before its BEGIN
+ * needs a second lock, whose slot is not recorded. */
+static bool lacks_shard(struct span tx, int *ret_slot)
+{
+    int home_slot = -1, locks = 0;
+    bool has_home = false, began_late = false;
+    EACH_RECORD(tx, r) {
+        if (r->kind == TX_RECORD_SHARD && !has_lock(tx, r->anchor)) {
+            *ret_slot = r->anchor;
+            return true;
+        }
+        home_slot = r->kind == TX_RECORD_LOCK ? r->home_slot : home_slot;
+        locks += r->kind == TX_RECORD_LOCK;
+        has_home |= r->at_home;
+        began_late |= r->kind == TX_RECORD_BEGIN && r->block.writes && !r->in_snapshot;
+    }
+    if (!has_home)
+        *ret_slot = home_slot;
+    return !has_home || (began_late && locks < 2);
+}
+
+static uint64_t highest(const struct tx_ranges *numbers)
+{
+    return numbers->n ? numbers->v[numbers->n - 1].last : 0;
+}
+
+/* The home takes part in every transaction of its term, so another file cannot have a later one. `last_lock` is the
+ * home's last lock of the term. */
+static bool home_ends_early(const struct cut *c, const struct term *term, const struct cut_record *last_lock)
+{
+    for (size_t i = 0; i < c->endings_n; i++) {
+        const struct cut_ending *e = &c->endings[i];
+        if (e->term == term->id && e->file == last_lock->file && highest(&e->numbers) >= highest(&term->restored))
+            return false;
+    }
+    return last_lock->id.number < highest(&term->restored);
+}
+
+/* ---- The result ---- */
+
+static struct term term_of(const struct cut *c, const struct cut_file *files, uint64_t id)
+{
+    struct term term = { .id = id };
+    for (size_t i = 0; i < c->endings_n; i++) {
+        const struct cut_ending *e = &c->endings[i];
+        if (e->term != id || e->block_end > files[e->file].at)
+            continue;
+        tx_ranges_add(&term.known, &e->numbers);
+        if (!files[e->file].skipped)
+            tx_ranges_add(&term.restored, &e->numbers);
+    }
+    return term;
+}
+
+static bool is_restored(struct span tx, const struct term *term, const struct cut_file *files)
+{
+    EACH_RECORD(tx, r)
+        if (r->read_only)
+            return false;
+    return has_written(tx, files) || tx_ranges_has(&term->restored, tx.first->id.number);
+}
+
+/* Judges the transactions of the term that begins at `first`, and returns the end of its records. */
+static const struct cut_record *judge_term(const struct cut *c, const struct cut_record *first, struct cut_file *files,
+                                           bool may_complete, struct cut_result *result)
+{
+    struct term term = term_of(c, files, first->id.term);
+    const struct cut_record *last_lock = NULL;
+    struct span tx = { .end = first };
+    while (next_transaction(c, &tx) && tx.first->id.term == term.id) {
+        EACH_RECORD(tx, r)
+            last_lock = r->at_home ? r : last_lock;
+        if (!is_restored(tx, &term, files))
+            continue;
+        const struct cut_record *r = obstacle(tx, files, may_complete);
+        if (r) {
+            result->partial++;
+            result->file = r->file;
+            continue;
+        }
+        result->completed += complete(tx, files);
+        result->absent += !tx_ranges_has(&term.known, tx.first->id.number) && lacks_shard(tx, &result->slot);
+    }
+    if (last_lock && !files[last_lock->file].skipped && home_ends_early(c, &term, last_lock)) {
+        result->partial++;
+        result->file = last_lock->file;
+    }
+    tx_ranges_done(&term.restored);
+    tx_ranges_done(&term.known);
+    return tx.first;
+}
+
 struct cut_result cut_choose(struct cut *c, struct cut_file *files, bool may_complete)
 {
-    struct cut_result result = { 0 };
+    struct cut_result result = { .slot = -1 };
     if (!c->n)
         return result;
     qsort(c->records, c->n, sizeof(*c->records), by_transaction);
     for (bool moved = may_complete; moved;)
         moved = exclude_unlocked(c, files);
-    for (struct span tx = { .end = c->records }; next_transaction(c, &tx);) {
-        if (!has_written(tx, files))
-            continue;
-        const struct cut_record *r = obstacle(tx, files, may_complete);
-        if (r) {
-            result.partial++;
-            result.file = r->file;
-        } else {
-            result.completed += complete(tx, files);
-        }
-    }
+    for (const struct cut_record *r = c->records; r < c->records + c->n;)
+        r = judge_term(c, r, files, may_complete, &result);
     return result;
 }

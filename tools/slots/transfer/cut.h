@@ -5,7 +5,9 @@
  * holds a transaction's slots from its LOCK record to its last step. If that record is before the cut, the later steps
  * can therefore be replayed without the commands between them. Otherwise, the cuts move back to before the
  * transaction's writes. A cut never moves forward, because the next command may be the accident that is being undone.
- */
+ *
+ * The records also name a transaction's shards, which reveals a file that is missing or ends too early. They cannot
+ * prove the opposite: a snapshot keeps only the IDs of ended transactions, and a script can lock further shards. */
 #pragma once
 
 #include "common/buf.h"
@@ -18,6 +20,7 @@ struct cut_block {
 };
 
 struct cut_file {
+    const char *name;
     uint64_t at, limit; /* `at` may move back to `limit`. */
     bool skipped;       /* The file is not restored. */
     struct buf steps;   /* the result: the struct cut_block to replay after `at` */
@@ -26,15 +29,18 @@ struct cut_file {
 struct cut {
     struct cut_record *records;
     size_t n, placed;
+    struct cut_ending *endings; /* the IDs from snapshots and slot migrations */
+    size_t endings_n, endings_placed;
 };
 
 struct cut_result {
-    size_t completed, partial; /* transactions */
-    int file;                  /* that lacks a part of one */
+    size_t completed, partial, absent; /* transactions; `absent` ones have a shard that is in no file */
+    int file;                          /* that lacks a part of a partial one */
+    int slot;                          /* of a shard that is in no file, or -1 if it is unknown */
 };
 
-/* Adds ledger records. They belong to the block of the next call of cut_end_block. */
-void cut_add_records(struct cut *, int file, struct bytes records);
+/* Adds ledger records. They belong to the block of the next call of cut_end_block. Returns the number of records. */
+size_t cut_add_records(struct cut *, int file, struct bytes records);
 void cut_end_block(struct cut *, const struct cut_block *); /* NULL discards the records. */
 /* `files` is indexed by the numbers that cut_add_records got. Without `may_complete`, it only counts. */
 struct cut_result cut_choose(struct cut *, struct cut_file *files, bool may_complete);
