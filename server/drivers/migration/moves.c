@@ -98,16 +98,12 @@ bool moves_replicate(struct node *node, int argc, const struct bytes *argv)
 {
     if (replication_is_replica(node_replication(node)))
         return false;
-    /* In strong mode, a member that is disconnected now may continue the stream later, and must not miss this. The
-     * stream also reaches Redis and Valkey replicas, which would reject or misread the plain command. */
-    if (is_strong(node)) {
-        propagate_wrapped(node_propagate(node), argc, argv);
-        return true;
-    }
+    /* In strong mode, a member that is disconnected now may continue the stream later, and must not miss this. */
     struct attached_replicas a = attached(node);
-    if (!a.all_ouro || !a.online)
+    if (!is_strong(node) && (!a.all_ouro || !a.online))
         return false;
-    propagate_to_replicas(node_propagate(node), 0, argc, argv);
+    /* Redis and Valkey would reject or misread the plain command, which could still reach them from the backlog. */
+    propagate_wrapped(node_propagate(node), argc, argv);
     return true;
 }
 

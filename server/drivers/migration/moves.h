@@ -1,7 +1,7 @@
 /* Keeps the replicas of a master in step with its slot migrations, so that a promoted replica can continue them.
  *
  * CLUSTER SETSLOT is first sent to the replicas in the replication stream, as in Valkey 8, and takes effect on the
- * master when they have acknowledged it. Redis would treat the command as an error, so it is sent only if all replicas
+ * master when they have acknowledged it. Other servers would not apply the command, so it is sent only if all replicas
  * run Ouro; otherwise the master just waits until they have caught up. */
 #pragma once
 
@@ -32,6 +32,6 @@ int moves_successors(const struct cluster *, const struct cluster_node *master);
 bool moves_must_wait(struct node *);                  /* a step must wait for the replicas of this node */
 bool moves_replicated(struct node *, int64_t offset); /* they have given it; in strong mode, the offset is committed */
 int moves_replicas_online(struct node *);
-/* Sends a CLUSTER command to the replicas. In strong mode, it is wrapped so that other servers ignore it. Otherwise,
- * unless all replicas run Ouro, this sends nothing and returns false. */
+/* Sends a CLUSTER command to the replicas, wrapped so that other servers ignore it. Outside strong mode, this sends
+ * nothing and returns false unless all replicas run Ouro. */
 bool moves_replicate(struct node *, int argc, const struct bytes *argv);
