@@ -180,7 +180,7 @@ def test_a_script_that_is_stopped_for_its_replies_still_publishes_its_events():
         with cluster.nodes[0].gateway(timeout=60) as c, cluster.nodes[0].raw() as subscriber:
             subscriber.cmd("SUBSCRIBE", "__keyevent@0__:setrange")
             reply = c.cmd(*script("redis.call('SETRANGE', b, 4e6, 1) while true do redis.call('GET', b) end", 1))
-            assert "earlier writes remain" in reply
+            assert "earlier writes remain" in reply and "exceed 64 MB" in reply
             assert subscriber.read()[2] == B.encode()
 
 

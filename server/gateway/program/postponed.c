@@ -1,7 +1,12 @@
 /* See postponed.h. */
 #include "server/gateway/program/postponed.h"
 
+#include "server/base/parts.h"
+#include "server/clients/pubsub.h"
 #include "server/gateway/program/borrowed.h"
+#include "server/gateway/program/scheduler.h"
+#include "server/keyspace/locks.h"
+#include "server/request/dispatch.h"
 
 enum { POSTPONED_BYTES_MAX = 16 << 20 };
 
@@ -39,10 +44,9 @@ void postpone_events(struct run *r, unsigned shard, struct bytes events)
         postpone(r, shard, event.db, 1, &BYTES("PING"), bytes_of(from.p, from.n - d.rest.n));
 }
 
-void postponed_publish(struct run *r)
+static void queue_all(struct run *r, bool at_home)
 {
     const struct step_context current = r->context;
-    run_flush(r);
     r->postpones = false;
     for (struct decoder d = { .rest = buf_bytes(&r->messages) }; d.rest.n;) {
         int argc;
@@ -51,8 +55,36 @@ void postponed_publish(struct run *r)
         r->context.flags = (unsigned)decode_number(&d, UINT32_MAX);
         const struct bytes *argv = decode_strings(&d, &r->arena, &argc);
         struct bytes event = decode_string(&d);
-        run_queue(r, shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
+        run_queue(r, at_home ? RUN_HOME : shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
     }
     buf_clear(&r->messages);
     r->context = current;
+}
+
+void postponed_publish(struct run *r)
+{
+    run_flush(r);
+    queue_all(r, false);
+}
+
+/* A node normally tells the gateways only about the events of its own slots. */
+static void publish_event(void *node, int db, unsigned class, const char *event, struct bytes key)
+{
+    unsigned flags = ks_config(node_keyspace(node))->notify_flags;
+    pubsub_keyspace_event(node_pubsub(node), PUBSUB_ALL_GATEWAYS, flags, db, event, key);
+}
+
+void postponed_publish_here(struct run *r)
+{
+    if (r->outcome != RUN_OK || !r->messages.n)
+        return;
+    struct buf ignored = BUF_INIT(BUF_UNLIMITED);
+    if (r->shards_n)
+        buf_clear(&r->shards[RUN_HOME].step); /* Operations that were queued before the stop must not run. */
+    queue_all(r, true);
+    dispatch_freeze_time(node_dispatch(r->node));
+    ks_divert_events(node_keyspace(r->node), publish_event, r->node); /* until the end of the step */
+    step_run(&r->programs->steps, buf_bytes(&r->shards[RUN_HOME].step), NULL, &ignored);
+    dispatch_thaw_time(node_dispatch(r->node));
+    buf_done(&ignored);
 }

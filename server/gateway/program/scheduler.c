@@ -9,6 +9,7 @@
 #include "server/base/parts.h"
 #include "server/gateway/crossings.h"
 #include "server/gateway/program/interpreter.h"
+#include "server/gateway/program/postponed.h"
 #include "server/gateway/session.h"
 #include "server/gateway/tx/driver.h"
 #include "server/request/dispatch.h"
@@ -425,6 +426,7 @@ static void on_failed(void *ctx, struct tx *tx, enum tx_failure failure, struct 
         end_unstarted(r, failure, text);
         return;
     case TX_STOPPED:
+        postponed_publish_here(r);
         set_stopped(r, text);
         break;
     case TX_BROKEN:
