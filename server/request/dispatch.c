@@ -397,24 +397,38 @@ static inline bool is_exempt(const struct dispatch *d, const struct request *r)
            !gate_touches_data(r->client, r->cmd, (int)r->argc, r->argv);
 }
 
-/* A request that passed parsing, for a client that is alive: gates, queue of MULTI, call. */
-static void run_request(struct dispatch *d, struct request *r)
+static inline bool pass_planned_gates(struct dispatch *d, struct request *r, struct gateway_plan plan, int *slot)
+{
+    if (plan.way == GATEWAY_ELSEWHERE)
+        return gates_pass_client(r->client, r->cmd, (int)r->argc, r->argv);
+    *slot = plan.handler ? -1 : plain_slot(d, r);
+    return pass_gates(d, r, slot);
+}
+
+/* A request that passed parsing, for a client that is alive: gates, queue of MULTI, call. The normal port's plan is a
+ * constant, so inlining removes the gateway's branches there. */
+static inline __attribute__((always_inline)) void run_request(struct dispatch *d, struct request *r,
+                                                              struct gateway_plan plan)
 {
     struct client *client = r->client;
     begin_request(d, r);
-    int slot = plain_slot(d, r);
-    if (!pass_gates(d, r, &slot)) {
+    int slot = -1;
+    if (!pass_planned_gates(d, r, plan, &slot)) {
         end_refused(d, r);
         return;
     }
     client->last_cmd = r->cmd;
-    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && !is_exempt(d, r))
+    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && plan.way != GATEWAY_ELSEWHERE &&
+        !is_exempt(d, r))
         client_note_unanswered(client);
-    if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && command_is_queued(r->cmd)) {
+    if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && !plan.handler && command_is_queued(r->cmd)) {
         queue_request(d, r, slot);
-    } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && dispatch_takes_long(r)) {
-        dispatch_run_aside(d, r, slot, NULL);
+    } else if (__builtin_expect(r->cmd->row->flags & CMD_SCRIPT, 0) && plan.way == GATEWAY_HERE &&
+               dispatch_takes_long(r)) {
+        dispatch_run_aside(d, r, slot, plan.handler);
         return;
+    } else if (plan.handler) {
+        dispatch_call_planned(d, r, plan.handler);
     } else if (__builtin_expect(is_exempt(d, r), 0)) {
         call_exempt(d, r, slot);
     } else {
@@ -487,29 +501,6 @@ void dispatch_call_planned(struct dispatch *d, const struct request *r, void (*h
         serve_others(d);
 }
 
-/* Like run_request, but with the gateway's handler. Without a handler, the request is one that MULTI queues. */
-static void run_planned(struct dispatch *d, struct request *r, struct gateway_plan plan)
-{
-    struct client *client = r->client;
-    int argc = (int)r->argc, slot = -1;
-    begin_request(d, r);
-    d->ticks = 0;
-    if (!(plan.way == GATEWAY_ELSEWHERE ? gates_pass_client(client, r->cmd, argc, r->argv) : ask_gates(d, r, &slot))) {
-        end_refused(d, r);
-        return;
-    }
-    client->last_cmd = r->cmd;
-    if (plan.way == GATEWAY_HERE && (r->cmd->row->flags & CMD_SCRIPT) && dispatch_takes_long(r)) {
-        dispatch_run_aside(d, r, slot, plan.handler);
-        return;
-    }
-    if (plan.handler)
-        dispatch_call_planned(d, r, plan.handler);
-    else
-        queue_request(d, r, -1);
-    dispatch_end_request(d, r);
-}
-
 /* Returns false if the request continues on the normal path, which includes waiting. */
 static __attribute__((noinline)) bool step_gateway(struct dispatch *d, struct request *r)
 {
@@ -530,7 +521,8 @@ static __attribute__((noinline)) bool step_gateway(struct dispatch *d, struct re
         slot_locks_hold(d->locks, client, r->cmd, (int)r->argc, r->argv);
     if (client->wait)
         return false;
-    run_planned(d, r, plan);
+    d->ticks = 0;
+    run_request(d, r, plan);
     return true;
 }
 
@@ -576,7 +568,7 @@ static __attribute__((noinline)) void step(struct dispatch *d, struct request *r
         client_stash(client, k);
         return;
     }
-    run_request(d, r);
+    run_request(d, r, (struct gateway_plan){ GATEWAY_HERE, NULL });
 }
 
 /* ---- a series of data commands from one client ---- */
