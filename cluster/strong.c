@@ -55,15 +55,30 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
     }
 }
 
+static bool serves_our_shard(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->standing == STANDING_SETTLED && same_shard(n, c->me) &&
+           !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+}
+
 static bool has_serving_master(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (serves_our_shard(c, c->nodes[i]))
+            return true;
+    return false;
+}
+
+/* A master whose process has ended loses its link long before it is marked as failed. */
+const char *cluster_force_refusal(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (n->standing == STANDING_SETTLED && same_shard(n, c->me) &&
-            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
-            return true;
+        if (serves_our_shard(c, n) && n->to && n->to->up)
+            return "Strong mode: another master is serving this shard, and its writes would be lost. To discard its "
+                   "data, stop it first. If it has just failed, retry after cluster-node-timeout";
     }
-    return false;
+    return NULL;
 }
 
 /* An election needs a master to replace, and a slot table that the voters agree with. After several faults, the last

@@ -422,6 +422,15 @@ void strong_demoted(struct repl *r)
 
 /* ---- REPLICATION FORCE ---- */
 
+/* A replica has no lease until it has joined, which can take as long as a full sync. */
+static bool awaits_working_master(const struct repl *r, msec_t now)
+{
+    enum { SILENT_MS = 3 * SECOND_MS }; /* A master sends something at least once a second. */
+    const struct strong_link *l = &r->strong.link;
+    return !strong_is_full(r) && r->link.peer && l->id && !l->to_replica && !l->stalled &&
+           now - r->link.last_io < SILENT_MS;
+}
+
 const char *repl_strong_force_refusal(const struct repl *r, msec_t now)
 {
     if (!r->strong.on)
@@ -430,6 +439,9 @@ const char *repl_strong_force_refusal(const struct repl *r, msec_t now)
         return STRONG_SAYS "this node holds a lease, so its shard is working and does not need REPLICATION FORCE";
     if (r->link.state == REPL_LINK_LOADING || (r->link.load_begun && r->link.load_mode == REPL_LOAD_ON_EMPTY))
         return STRONG_SAYS "this replica is loading the data of its master";
+    if (awaits_working_master(r, now))
+        return STRONG_SAYS "this replica is connected to a live master, whose writes would be lost. If the shard has "
+                           "stopped, run REPLICATION FORCE there. To discard that master's data, stop it first";
     return NULL;
 }
 

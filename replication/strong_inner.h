@@ -84,6 +84,7 @@ struct strong_link {
     uint64_t shard, id, number_committed; /* from the master's answer; 0 = none */
     int64_t offset;             /* the master's offset at that moment */
     bool to_replica;            /* that node is a replica itself */
+    bool stalled;               /* it has said on this link that it cannot serve, and has sent no heartbeat since */
     bool trusted;               /* the answer proves that the master has every acknowledged write */
     uint64_t join;              /* the incarnation that we have offered */
     bool told_retired;

@@ -73,10 +73,13 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     s->master_is_strong |= shard != 0;
     if (s->id)
         strong_release(r, retired);
-    if (s->id && field_take_id(&word, &retired))
+    if (field_take_id(&word, &retired) && s->id)
         strong_release(r, retired);
-    if (s->id && membership_find(&s->membership, id) && field_take_number(&word, 0, 1, &stalled))
-        s->author_stalled = stalled;
+    if (field_take_number(&word, 0, 1, &stalled)) {
+        s->link.stalled = stalled;
+        if (s->id && membership_find(&s->membership, id))
+            s->author_stalled = stalled;
+    }
     (void)strong_heard_committed(r, take_word(&rest));
 }
 
@@ -271,11 +274,11 @@ void member_applied(struct repl *r, struct bytes line)
     if (bytes_is(kind, "commit")) {
         apply_commit(r, line);
     } else if (bytes_is(kind, "stalled")) {
-        s->author_stalled = true;
+        s->author_stalled = s->link.stalled = true;
     } else if (bytes_is(kind, "heartbeat")) {
         apply_commit(r, line);
         apply_heartbeat(r);
-        s->author_stalled = false;
+        s->author_stalled = s->link.stalled = false;
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
         s->author_stalled = false;

@@ -209,6 +209,19 @@ def test_a_replica_that_was_removed_takes_the_slots_only_by_force(cluster):
     wait_serving(replica, master)
 
 
+def test_force_does_not_override_a_serving_master():
+    with Cluster(2, args=[*STRONG, "--cluster-replica-no-failover", "yes", "--shutdown-on-sigterm", "now"]) as c:
+        master, replica = c.nodes
+        force(master)
+        form(c, 1)
+        wait_serving(master, replica)
+        replica.config_set("strong", "no")      # This rejects the command until the master's answer has arrived.
+        wait_until(lambda: "another master is serving" in replica.cmd("REPLICATION", "FORCE"), 60)
+        kill(master)
+        replica.config_set("strong", "yes")
+        force(replica)
+
+
 def test_slots_move_only_when_the_members_know_it(cluster):
     source, target, replica = cluster.nodes[0], cluster.nodes[1], cluster.nodes[3]
     with Writer([source, target]):

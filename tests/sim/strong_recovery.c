@@ -6,6 +6,7 @@
  * ruled out for a shard whose servers never restarted and were never told to leave. */
 #include "common/memory/alloc.h"
 #include "common/buf.h"
+#include "tests/sim/bus_node.h"
 #include "tests/sim/strong_play.h"
 #include "tests/sim/strong_standing.h"
 
@@ -263,6 +264,9 @@ static void force(struct play *p, int shard)
     int best = strong_recovery_best(p, shard);
     if (!p->topology->shards_change)
         check_needless_stop(p, shard);
+    const struct cluster *cluster = p->crew ? bus_node_machine(p->crew->nodes[best]) : NULL;
+    if (cluster && cluster_force_refusal(cluster))
+        return;
     r->forcing = true;
     bool accepted = node_force(p->members[best].data);
     r->forcing = false;

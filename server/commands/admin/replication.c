@@ -241,13 +241,16 @@ static void cmd_replication_lag(struct call *c)
 
 static void cmd_replication_force(struct call *c)
 {
-    const char *refusal = strong_driver_force(node_strong(c->node));
+    struct cluster_driver *cluster = node_cluster(c->node);
+    const char *refusal = cluster ? cluster_force_refusal(cluster_driver_machine(cluster)) : NULL;
+    if (!refusal)
+        refusal = strong_driver_force(node_strong(c->node));
     if (refusal)
         resp_errorf(c->w, "ERR %s", refusal);
     else
         reply_ok(c);
-    if (!refusal && node_cluster(c->node)) /* The next command must not read a slot that has moved away. */
-        cluster_driver_replication_changed(node_cluster(c->node));
+    if (!refusal && cluster) /* The next command must not read a slot that has moved away. */
+        cluster_driver_replication_changed(cluster);
 }
 
 static void cmd_replication_help(struct call *c)

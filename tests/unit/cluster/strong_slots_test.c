@@ -415,6 +415,36 @@ static void force(void)
     cr_assert_eq(route(5, false), CLUSTER_ROUTE_DOWN);
 }
 
+static void hear_successor(char standing)
+{
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.slots = slots(2, 0, 5460);
+    f.current_epoch = f.config_epoch = 9;
+    answer(f, standing);
+}
+
+Test(record, force_is_refused_only_while_a_connected_successor_serves)
+{
+    begin_as_master();
+    repl.leased = false;
+    hear_successor(UNSETTLED);
+    cr_assert_null(cluster_force_refusal(m));
+    hear_successor(SETTLED);
+    cr_assert_not_null(cluster_force_refusal(m));
+    link_event(CLUSTER_LINK_DOWN, link_to(D), 0);
+    cr_assert_null(cluster_force_refusal(m));
+}
+
+Test(record, force_is_accepted_once_a_silent_successor_has_timed_out)
+{
+    begin_as_master();
+    hear_successor(SETTLED);
+    for (msec_t until = now + 2 * test_config().node_timeout_ms; now < until;)
+        tick_after(100);
+    cr_assert_null(cluster_force_refusal(m));
+}
+
 /* A dropped member is promoted with the highest epoch, and is sent REPLICATION FORCE right away. */
 static void promote_and_force(void)
 {

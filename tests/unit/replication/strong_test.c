@@ -829,6 +829,38 @@ Test(operator, force_restarts_a_shard_without_members)
     cr_assert_gt(view(b).membership, 1ull << 32);
 }
 
+/* The old master follows its successor, but cannot join. */
+static void replace_master(void)
+{
+    found(2, 3);
+    crash(a);
+    (void)command(b, "REPLICAOF NO ONE");
+    run(3 * TIMEOUT);
+    start(a, b);
+    a->disk_full = true;
+    run(10000);
+    cr_assert(answers(b) && repl_link_up(a->r));
+    event(a, REPL_STRONG_FORCE, 0);
+    is_in(a, "outside");
+    contains(repl_strong_force_refusal(a->r, now), "live master");
+}
+
+Test(operator, force_is_refused_until_the_successor_has_ended)
+{
+    replace_master();
+    crash(b);
+    run(1);
+    cr_assert_null(repl_strong_force_refusal(a->r, now));
+}
+
+Test(operator, force_is_refused_until_the_successor_is_silent)
+{
+    replace_master();
+    b->paused = true;
+    run(3100);
+    cr_assert_null(repl_strong_force_refusal(a->r, now));
+}
+
 Test(operator, after_force_the_old_master_follows_but_is_not_followed)
 {
     found(3, 0);
