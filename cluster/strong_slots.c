@@ -127,7 +127,8 @@ void strong_slots_step(struct cluster *c)
 {
     struct slot_record *r = &c->record;
     /* A successor may have returned an imported slot, so this node must stop insisting on it against its source. */
-    if (c->arrived.n && record_is_adopted(c) && (survey_is_running(c) || has_long_stopped(c))) {
+    if (c->arrived.n && record_is_adopted(c) &&
+        (c->repl.strong.needs_successor || survey_is_running(c) || has_long_stopped(c))) {
         c->arrived.n = 0;
         c->slots_version++;
     }

@@ -466,6 +466,26 @@ Test(record, a_forced_master_does_not_insist_on_a_slot_that_has_returned_to_its_
     cr_assert_not(owns(16000));
 }
 
+/* The source would outbid each of its claims, so both would raise their epochs with every round trip. */
+Test(record, a_deposed_master_does_not_outbid_the_source_of_a_slot)
+{
+    begin_as_master();
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    note_actions();
+    give(MIGRATION_SYNCED, "");
+    commit();
+    repl.leased = false;
+    repl.strong.needs_successor = true;
+    tick_after(1);
+    struct frame update = frame_of(B, WIRE_UPDATE);
+    update.update.name = C;
+    update.update.epoch = 9;
+    update.update.slots = slots(2, 10922, 16383);
+    receive(link_to(B), &update);
+    cr_assert_lt(own_epoch(), 9);
+}
+
 Test(record, a_forced_master_yields_slots_to_a_settled_master_with_a_lower_epoch)
 {
     promote_and_force();
