@@ -165,7 +165,7 @@ static void flush_slots(struct cluster *c, const struct cluster_command *cmd)
 static void bump_epoch(struct cluster *c)
 {
     struct cluster_node *n = c->me->master || c->repl.strong.on ? NULL : possible_successor(c);
-    if (n && !node_is(n, CLUSTER_NODE_FAIL)) {
+    if (n) {
         probe(c, n);
         return reply_error(c, "ERR Node %.40s may have replaced this master. Try again later, or run CLUSTER FORGET "
                               "if that node is permanently down", n->name);

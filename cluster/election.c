@@ -112,6 +112,14 @@ static bool wanted(struct cluster *c)
     return (node_is(m, CLUSTER_NODE_FAIL) && needed) || master_is_unfit(c);
 }
 
+/* A replica that has joined a shard may have an outdated table of its slots. If the master stays down, the corrections
+ * of the voters have to suffice. */
+static bool awaits_new_master(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    return c->joined_at && !(node_is(m, CLUSTER_NODE_FAIL) && c->now - m->fail_at > 3 * auth_timeout(c));
+}
+
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
@@ -119,7 +127,7 @@ static const char *obstacle(struct cluster *c)
         return "The shard is in strong mode, and this replica is not a full member.";
     if (c->foreign_data && !c->manual.can_start)
         return "This replica has not received the data of its master yet.";
-    if (c->joined_at && !c->manual.can_start) /* it would serve only those slots that its outdated table shows */
+    if (awaits_new_master(c) && !c->manual.can_start)
         return "This replica has not heard from its master on the cluster bus yet.";
     if (!c->manual.can_start && possession_bars_election(c))
         return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
@@ -249,7 +257,8 @@ static void while_asking(struct cluster *c)
 {
     struct election *e = &c->election;
     ASSERT(e->epoch <= c->current_epoch);
-    if (e->votes >= quorum(c) && e->votes >= e->needed) {
+    e->needed = quorum(c) > e->needed ? quorum(c) : e->needed;
+    if (e->votes >= e->needed) {
         trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: %s",
               c->repl.strong.on ? "starting the promotion." : "I'm the new master.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)e->epoch);
@@ -499,14 +508,40 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     trace(c, CLUSTER_TRACE_NOTICE, "Failover auth granted to %.40s for epoch %llu", n->name, (unsigned long long)epoch);
 }
 
+/* Without a majority, only its own answers show that a replica has not been elected. An operator who assigns slots to
+ * such a master is recovering from the loss of that majority, though. */
+static struct cluster_node *silent_replica(const struct cluster *c)
+{
+    msec_t since = max_ms(c->lease.since, c->lease.suspect_since);
+    if (has_lease(c) || c->record.gained_at > since + c->config.node_timeout_ms / 2)
+        return NULL;
+    LIST_EACH(&c->me->replicas, r) {
+        struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (n->proved_at <= since || (n->ping_sent && c->now - n->ping_sent >= patience(c, n)))
+            return n;
+    }
+    return NULL;
+}
+
 /* A vote counts until the election expires, so only a later answer shows that the replica has lost. */
-struct cluster_node *possible_successor(const struct cluster *c)
+static struct cluster_node *known_candidate(const struct cluster *c)
 {
     struct cluster_node *n = node_successor(c, c->me);
+    LIST_EACH(&c->me->replicas, r) {
+        struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
+        if (!n && replica->vote_epoch > c->me->config_epoch) /* The other masters may have granted its request. */
+            n = replica;
+    }
     if (n || c->last_vote_epoch <= c->me->config_epoch)
         return n;
     n = node_find(c, c->last_vote_for);
     return n && n->master == c->me && n->answered_at <= n->vote_asked_at + auth_timeout(c) ? n : NULL;
+}
+
+struct cluster_node *possible_successor(const struct cluster *c)
+{
+    struct cluster_node *n = known_candidate(c);
+    return n && !node_is(n, CLUSTER_NODE_FAIL) ? n : silent_replica(c);
 }
 
 /* ---- changing places ---- */

@@ -201,7 +201,7 @@ struct election {
     const char *why_not; /* last reason that was traced */
     struct cluster_node **voters; /* who voted for us, `votes` of them */
     size_t cap_voters;
-    unsigned needed; /* the quorum when it asked, because a failover elsewhere can briefly hide a voting master */
+    unsigned needed; /* the largest quorum since it asked, because a failover or a migration can hide a voter */
 };
 
 struct manual {
@@ -677,7 +677,7 @@ void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 void election_masters_reset(struct cluster *); /* a node goes: forget it as voter */
 void election_won(struct cluster *, uint64_t epoch); /* 0: TAKEOVER, without a vote */
-/* The node that has replaced this master, or the replica that may have done so with its vote. Otherwise NULL. */
+/* The node that has replaced this master, or a replica that may have done so unheard. Otherwise NULL. */
 struct cluster_node *possible_successor(const struct cluster *);
 void take_over(struct cluster *);              /* we are the master now */
 void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
@@ -702,6 +702,9 @@ msec_t manual_deadline(const struct cluster *);
 void epoch_seen(struct cluster *, uint64_t current, struct cluster_node *sender, uint64_t config);
 void epoch_collision(struct cluster *, struct cluster_node *sender);
 bool epoch_bump(struct cluster *); /* without consensus; false: ours is the highest already */
+/* Whether this master has been replaced. It then takes no new epoch on its own, because that would revive its outdated
+ * claims and make its successor look replaced in turn. */
+bool epoch_is_final(const struct cluster *);
 uint64_t epoch_max(const struct cluster *);
 
 void replica_migration_cron(struct cluster *);

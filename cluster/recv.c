@@ -65,6 +65,7 @@ static void take_role(struct cluster *c, struct cluster_node *n, const struct fr
     if (!f->master) {
         if (!node_is(n, CLUSTER_NODE_MASTER)) {
             n->succeeded_me = n->master == c->me;
+            n->config_epoch = f->config_epoch; /* As a replica, it had its master's epoch, which may be higher. */
             node_set_master(c, n, NULL);
             save_later(c);
         }

@@ -236,13 +236,12 @@ void moves_note_departure(struct cluster *c, unsigned slot)
  * snapshot of a standalone server, may hold the only copy, so the slot is opened for `redis-cli --cluster fix`. */
 void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreign)
 {
+    memcpy(c->possession.loaded, slots_with_keys, WIRE_SLOTS);
     EACH_BIT(slots_with_keys, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
         if (owner == c->me || move_get(&c->importing, s))
             continue;
-        if (!owner && !c->me->master)
-            bit_clear(c->possession.lacking, s);
         if (node_is(c->me, CLUSTER_NODE_REPLICA)) { /* it deletes them if it is promoted before its master does */
             if (!foreign && owner != c->me->master)
                 moves_note_departure(c, s);
@@ -260,6 +259,7 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
             moves_note_departure(c, s);
         }
     }
+    possession_recall(c);
 }
 
 /* A replica that is in sync well after the departure has applied its master's deletions. */
@@ -269,10 +269,10 @@ static bool has_followed_departures(const struct cluster *c)
            c->repl.offset >= c->me->master->offset;
 }
 
-/* A successor follows its predecessor once it has no slots, and replaces it again if that has lost data. */
+/* Either of two masters of a shard may come to follow the other, and then replace it because it has lost data. */
 static bool returns_to(const struct cluster *c, const struct cluster_node *owner)
 {
-    return !c->repl.strong.on && same_shard(owner, c->me) && node_is_newer(c->me, owner);
+    return !c->repl.strong.on && owner != c->me && same_shard(owner, c->me);
 }
 
 /* Its owner may have granted it to this shard, in an import that this node forgot when it restarted. */

@@ -70,15 +70,26 @@ void slots_drop_all(struct cluster *c, struct cluster_node *n)
     slot_assign(c, s, NULL);
 }
 
+void slot_vacate(struct cluster *c, unsigned slot)
+{
+    slot_assign(c, slot, NULL);
+    bit_set(c->unclaimed, slot);
+}
+
+void slot_export(struct cluster *c, unsigned slot, struct cluster_node *to)
+{
+    if (to)
+        return slot_assign(c, slot, to);
+    slot_vacate(c, slot);
+    possession_lose(c, slot);
+}
+
 void slots_vacate(struct cluster *c, struct cluster_node *n)
 {
     uint8_t slots[WIRE_SLOTS];
     slots_bitmap(c, n, slots);
     EACH_BIT(slots, s)
-    {
-        slot_assign(c, s, NULL);
-        bit_set(c->unclaimed, s);
-    }
+    slot_vacate(c, s);
 }
 
 /* ---- slots on their way ---- */
@@ -243,8 +254,19 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 
+/* A node leaves its shard only when that has no slots. A successor may have the remaining ones. */
+static struct cluster_node *heir_of_last_slots(const struct cluster *c, struct cluster_node *receiver)
+{
+    for (size_t i = 0; i < c->n_nodes && !same_shard(receiver, c->me); i++)
+        if (c->nodes[i] != c->me && c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
+            return c->nodes[i];
+    return receiver;
+}
+
 void follow_last_slots(struct cluster *c, struct cluster_node *heir)
 {
+    if (!c->repl.strong.on)
+        heir = heir_of_last_slots(c, heir);
     if (!same_shard(heir, c->me) && strong_binds_to_shard(c)) {
         if (!c->me->master) /* a replica will follow its master */
             memcpy(c->record.heir, heir->name, sizeof c->record.heir);
@@ -261,9 +283,8 @@ void follow_last_slots(struct cluster *c, struct cluster_node *heir)
 static void follow_the_slots(struct cluster *c, struct cluster_node *sender, struct cluster_node *loser,
                              unsigned taken, const uint8_t *slots)
 {
-    for (size_t i = 0; i < c->n_nodes && !loser->n_slots && !same_shard(sender, c->me); i++)
-        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
-            sender = c->nodes[i]; /* our successor has the other slots, and gave this one away */
+    if (!loser->n_slots)
+        sender = heir_of_last_slots(c, sender);
     /* A failover of this shard: it holds nothing but what was ours; or more by now, but is of the same shard. */
     bool ids_decide = sender->told_shard && loser->told_shard;
     bool successor = (taken == sender->n_slots && !c->migrations.n_running && !ids_decide) || same_shard(sender, c->me);
@@ -380,7 +401,7 @@ static void log_conflict(struct cluster *c, const struct cluster_node *rival, un
 void slots_insist(struct cluster *c, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots)
 {
     strong_defend(c, owner, epoch, slots);
-    if (epoch < c->me->config_epoch || same_shard(owner, c->me) || !has_lease(c))
+    if (epoch < c->me->config_epoch || same_shard(owner, c->me) || !has_lease(c) || epoch_is_final(c))
         return;
     for (size_t i = 0; i < c->arrived.n; i++) {
         if (!bit_get(slots, c->arrived.v[i].slot) || !same_shard(c->arrived.v[i].node, owner))
@@ -401,7 +422,7 @@ void slots_give(struct cluster *c, const uint8_t *slots, struct cluster_node *to
             continue;
         bit_set(c->lost, s);
         c->any_lost = true;
-        slot_assign(c, s, to);
+        slot_export(c, s, to);
     }
     if (to && !c->me->n_slots && c->config.allow_replica_migration && !cluster_jobs_importing(c))
         follow_last_slots(c, to);
@@ -443,7 +464,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         }
         if (held_back(c, s, sender))
             continue;
-        if (owner == c->me && was_given(c, s, sender)) {
+        if (owner == c->me && was_given(c, s, sender) && !epoch_is_final(c)) {
             insist = true;
             continue;
         }

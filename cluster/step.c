@@ -421,8 +421,13 @@ static void drop_lost_keys(struct cluster *c)
 {
     bool deferred = c->keep_lost_until || c->repl.strong.on;
     EACH_BIT(c->lost, s)
-    if (deferred && (slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back since */
-        bit_clear(c->lost, s);
+    {
+        bool is_orphan = !c->repl.strong.on && !slot_owner(c, s) && !bit_get(c->possession.lacking, s);
+        if (deferred && is_orphan)
+            moves_note_departure(c, s);
+        if (deferred && (is_orphan || slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back */
+            bit_clear(c->lost, s);
+    }
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
             (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;

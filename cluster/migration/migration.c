@@ -178,7 +178,7 @@ static void trim_log(struct cluster *c)
         return;
     for (size_t i = 0; i < m->all.n; i++) {
         struct job *j = m->all.v[i];
-        if (ended > c->config.migration_log_max && !j->slots) {
+        if (ended > c->config.migration_log_max && !j->slots && !(c->me->master && replica_must_revoke(c, j))) {
             job_free(j);
             ended--;
         } else {

@@ -2,6 +2,7 @@
  *
  *   <ID> migration <flags>,<name>,<peer>,<peer's shard or nothing>,<ranges> epoch <the shard's config epoch>
  *   <ID> unclaimed <ranges> owner <ID, or - for none>
+ *   <ID> kept <a range of slots without an owner, whose current keys this node has>
  *   <ID> left <the strong mode incarnation that it had in its previous shard, in decimal>
  *   <ID> receipt <name>,<the source's shard>,<slot>
  *   <ID> incomplete yes
@@ -58,6 +59,17 @@ static void write_unclaimed(const struct cluster *c, struct buf *b)
     write_unclaimed_of(c, s, left, b);
 }
 
+static void write_kept(const struct cluster *c, struct buf *b)
+{
+    for (unsigned s = next_orphan(c, 0); s < CLUSTER_SLOTS; s = next_orphan(c, s + 1)) {
+        unsigned first = s;
+        while (s < CLUSTER_SLOTS && next_orphan(c, s) == s && !bit_get(c->possession.doubtful, s))
+            s++;
+        if (s > first)
+            (void)buf_printf(b, "%s kept %u-%u\n", c->me->name, first, s - 1);
+    }
+}
+
 void job_write(const struct job *j, struct buf *b)
 {
     (void)buf_printf(b, "%c%s%s%s,%s,%s,%s", j->exports ? 'e' : 'i', j->ouro ? "o" : "", j->classic ? "c" : "",
@@ -69,6 +81,7 @@ void job_write(const struct job *j, struct buf *b)
 void cluster_jobs_write(const struct cluster *c, struct buf *b)
 {
     write_unclaimed(c, b);
+    write_kept(c, b);
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i] != c->me && c->nodes[i]->barrier.offset)
             (void)buf_printf(b, "%s barrier %s offset %" PRId64 "\n", c->me->name, c->nodes[i]->name,
@@ -162,6 +175,16 @@ static bool read_unclaimed(struct cluster *c, struct bytes value, const struct b
     return ok;
 }
 
+static bool read_kept(struct cluster *c, struct bytes value)
+{
+    struct range_list list;
+    bool ok = ranges_read(value, &list);
+    EACH_BIT(list.slots, s)
+    bit_set(c->possession.kept, s);
+    mem_free(list.v);
+    return ok;
+}
+
 static bool has_flag(struct bytes flags, char flag)
 {
     return flags.n && memchr(flags.p, flag, flags.n);
@@ -217,6 +240,8 @@ static bool read_line(struct cluster *c, struct bytes line)
         return bytes_eq(label, BYTES("epoch")) && num_parse_u64(detail, &epoch) && read_job(c, value, epoch);
     if (bytes_eq(kind, BYTES("unclaimed")))
         return bytes_eq(label, BYTES("owner")) && detail.n && read_unclaimed(c, value, &detail);
+    if (bytes_eq(kind, BYTES("kept")))
+        return read_kept(c, value);
     if (bytes_eq(kind, BYTES("left")))
         return num_parse_u64(value, &c->left_incarnation);
     if (bytes_eq(kind, BYTES("barrier")))

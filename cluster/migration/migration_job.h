@@ -195,6 +195,8 @@ struct cluster_node *job_peer_master(const struct cluster *, const struct job *)
 void replica_message(struct cluster *, struct words);
 /* The master has answered a PING. `busy` is the bitmap of the slots for which it has a job, or NULL. */
 void replica_heard(struct cluster *, struct job *, const uint8_t *claimed, const uint8_t *busy);
+/* Whether a promotion would have to revoke the decision of this ended job, which therefore stays in the log. */
+bool replica_must_revoke(const struct cluster *, const struct job *);
 void replica_step(struct cluster *, struct job *);
 /* Lets any claim take the slots that only the replication stream has given to a failed master of another shard. */
 void replica_doubt_failed_owners(struct cluster *);

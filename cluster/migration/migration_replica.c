@@ -31,7 +31,7 @@ static void settle(struct cluster *c, struct job *j, bool success)
     {
         if (j->exports != (slot_owner(c, s) == master))
             continue;
-        slot_assign(c, s, to);
+        (j->exports ? slot_export : slot_assign)(c, s, to);
         bit_set(c->migrations.inferred, s);
         if (!j->exports && c->election.state == ELECTION_ASKING)
             election_stop(c); /* the voters have not checked this slot, which may have moved on long ago */
@@ -56,6 +56,26 @@ static void take_record(struct cluster *c, const struct parts *p, bool exports)
         save_durable(c); /* for the same reasons as on the target */
 }
 
+/* The master serves the slots again, and may fail before it says so on the bus. This replica may have heard a claim
+ * that the target's shard has since withdrawn. */
+static void note_resumed(struct cluster *c, const struct job *j)
+{
+    struct cluster_node *master = c->me->master;
+    bool may_return = j->master_owned && node_is(master, CLUSTER_NODE_MASTER) && !c->repl.strong.on;
+    JOB_EACH_SLOT(j, s)
+    {
+        const struct cluster_node *owner = slot_owner(c, s);
+        if (owner == master) {
+            bit_clear(c->unclaimed, s);
+        } else if (may_return && bit_get(c->unclaimed, s) && !bit_get(c->migrations.granted, s) &&
+                   (!owner || job_is_peer(j, owner))) {
+            slot_assign(c, s, master);
+            possession_gain(c, s);
+            bit_set(c->migrations.inferred, s);
+        }
+    }
+}
+
 static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
 {
     char message[JOB_MESSAGE_MAX];
@@ -73,9 +93,8 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
             save_later(c);
         return;
     }
-    JOB_EACH_SLOT(j, s)
-    if (j->exports && slot_owner(c, s) == c->me->master)
-        bit_clear(c->unclaimed, s); /* the master serves them again, and may fail before it says so on the bus */
+    if (j->exports)
+        note_resumed(c, j);
     snprintf(message, sizeof message, "%.*s", (int)(p->message.n < sizeof message ? p->message.n : sizeof message),
              p->message.n ? p->message.p : "");
     job_end(c, j, MIGRATION_STATE_FAILED, message);
@@ -89,9 +108,13 @@ static void take_orphans(struct cluster *c, struct words w)
     c->out->reply = (struct cluster_reply){ 0 };
     if (!valid)
         return;
+    EACH_JOB(c, j)
+    if (!j->exports && !decision_holds(c, j) && bits_overlap(j->slots, ranges.slots))
+        settle(c, j, false); /* After a promotion, this outdated import would delete the keys. */
     EACH_BIT(ranges.slots, s)
     if (!slot_owner(c, s) && !job_of_slot(c, s))
         possession_gain(c, s);
+    save_later(c);
 }
 
 /* A Valkey master relays all messages of its link. Those that only concern the link are ignored. */
@@ -131,8 +154,7 @@ static void keep_dropped_import(struct cluster *c, const struct job *j)
         bool has_left_source = !owner || (job_is_peer(j, owner) && (succeeded || slot_is_disowned(c, s)));
         if (!bit_get(c->unclaimed, s) || !has_left_source)
             continue;
-        slot_assign(c, s, NULL);
-        bit_set(c->unclaimed, s);
+        slot_vacate(c, s);
         possession_gain(c, s);
     }
 }
@@ -194,12 +216,16 @@ void cluster_jobs_history_renamed(struct cluster *c, uint64_t old_id)
 
 /* This node may have learned on the cluster bus that a decided import failed, and is about to delete the copy. Its
  * backlog still has the decision, which a sibling would replay under the new replication ID. */
+bool replica_must_revoke(const struct cluster *c, const struct job *j)
+{
+    return j->state == MIGRATION_STATE_FAILED && !j->exports && decision_holds(c, j);
+}
+
 static void revoke_decisions(struct cluster *c)
 {
     for (size_t i = 0; i < c->migrations.all.n; i++) {
         struct job *j = c->migrations.all.v[i];
-        if (j->state == MIGRATION_STATE_FAILED && !j->exports && decision_holds(c, j) && !job_slots_of(c, j, c->me) &&
-            !job_named(c, bytes_of_str(j->name)))
+        if (replica_must_revoke(c, j) && !job_slots_of(c, j, c->me) && !job_named(c, bytes_of_str(j->name)))
             job_tell_finish(c, j, MIGRATION_REPLICATE, false);
     }
 }

@@ -315,12 +315,21 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
 }
 
 /* The target had no job for these slots when it accepted this one, so it can withhold them only if it has owned them
- * since. That export may be waiting for this one, if its own target has joined this shard. */
+ * since. That export may be waiting for this one, if its own target has joined this shard or has missed this job. */
 static bool has_moved_on(const struct cluster *c, const struct job *j, const struct cluster_node *n,
-                         const uint8_t *withheld)
+                         const struct frame *f)
 {
-    return j->overdue && withheld && memcmp(n->name, j->peer, CLUSTER_NAME) == 0 && !same_shard(n, c->me) &&
-           n->config_epoch > j->owner_epoch && claims_our_slots(c, j, withheld);
+    const uint8_t *granted = bitmap_of(f, n->config_epoch > j->owner_epoch ? BITMAP_WITHHELD : BITMAP_ELSEWHERE);
+    return j->overdue && granted && memcmp(n->name, j->peer, CLUSTER_NAME) == 0 && !same_shard(n, c->me) &&
+           claims_our_slots(c, j, granted);
+}
+
+/* A replica's frames carry the claim of its master, whose promotion and shard this node may not know. */
+static bool reports_unheard_owner(const struct cluster *c, const struct job *j, const struct cluster_node *n,
+                                  const struct frame *f)
+{
+    return n->master && !is_master(n->master) && n->standing == STANDING_PLAIN && f->config_epoch > j->owner_epoch &&
+           f->config_epoch > n->master->config_epoch && bits_overlap(f->slots, j->slots);
 }
 
 static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node *n, const uint8_t *claimed,
@@ -335,8 +344,10 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
     bool speaks = claimed && n->standing != STANDING_UNSETTLED && !same_shard(n, c->me) && !is_replaced(c, n);
     if (j->exports && speaks && receipts_name(f, j))
         source_yield(c, j, n);
-    else if (j->exports && !outdated && has_moved_on(c, j, n, withheld))
+    else if (j->exports && !outdated && has_moved_on(c, j, n, f))
         yield_to_claim(c, j, n, withheld);
+    else if (j->exports && reports_unheard_owner(c, j, n, f))
+        ask_again(c, j);
     else if (j->exports)
         source_heard(c, j, n, claimed, outdated ? NULL : bitmap_of(f, BITMAP_BUSY));
     else
@@ -366,11 +377,21 @@ static void leave_to_successor(struct cluster *c, struct job *j)
     job_end(c, j, MIGRATION_STATE_FAILED, "A failover occurred during slot import");
 }
 
+/* A restart may have lost imported keys, so a copy in the source's shard takes precedence. If no key has survived, that
+ * includes the copy of a replaced master that was last heard waiting for the outcome. */
+static bool source_has_better_copy(const struct cluster *c, const struct job *j)
+{
+    unsigned slot = (unsigned)j->ranges[0].first;
+    const struct cluster_node *owner = slot_owner(c, slot);
+    bool waited = owner && job_is_peer(j, owner) && bit_get(c->migrations.granted, slot);
+    return j->resumed && (j->awaited || (waited && !bits_overlap(j->slots, c->possession.loaded)));
+}
+
 static void conclude(struct cluster *c, struct job *j)
 {
     if (j->exports)
         take_back(c, j, "The target did not claim the slots");
-    else if (j->resumed && j->awaited) /* the source still has the keys, and the restart may have lost some here */
+    else if (source_has_better_copy(c, j))
         job_end(c, j, MIGRATION_STATE_FAILED, "Process restarted");
     else if (j->awaited && !c->repl.strong.on && node_successor(c, c->me))
         leave_to_successor(c, j);
@@ -503,8 +524,11 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
 {
     if (!ping->secret)
         return (struct bytes){ 0 };
-    c->tells_barrier = true;
     const uint8_t *question = asker ? bitmap_of(ping, BITMAP_BUSY) : NULL;
+    /* A replaced master does not speak for its shard, so the asker has to know whom else to ask. */
+    if (question && !c->me->master && epoch_is_final(c))
+        slots_tell_owner(c, c->nodes[asker->index], node_successor(c, c->me), ping->config_epoch, ping->slots);
+    c->tells_barrier = true;
     if (question) {
         c->migrations.asked_at = c->now;
         c->receipts_to_tell = receipts_for(c, asker);

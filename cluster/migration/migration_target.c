@@ -119,7 +119,7 @@ void target_claim(struct cluster *c, struct job *j)
 {
     job_enter(c, j, MIGRATION_STATE_CLAIMING);
     barrier_note_import(c, j);
-    if (!epoch_bump(c) && c->me->config_epoch <= j->source_epoch)
+    if (!epoch_is_final(c) && !epoch_bump(c) && c->me->config_epoch <= j->source_epoch)
         c->me->config_epoch = c->current_epoch = epoch_max(c) + 1;
     JOB_EACH_SLOT(j, s)
     slot_assign(c, s, c->me);

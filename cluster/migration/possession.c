@@ -28,6 +28,9 @@ void possession_started(struct cluster *c)
     c->possession.started_behind = c->possession.recorded && c->me->master;
     if (c->possession.started_behind)
         memset(c->possession.lacking, 0xff, WIRE_SLOTS);
+    EACH_BIT(c->possession.kept, s)
+    if (!slot_owner(c, s))
+        bit_clear(c->possession.lacking, s);
 }
 
 /* After an election despite that doubt, this node's files are the best that its shard has. */
@@ -45,6 +48,22 @@ void possession_gain(struct cluster *c, unsigned slot)
     if (bit_get(p->lacking, slot))
         p->gained = p->changed = true;
     bit_clear(p->lacking, slot);
+    bit_clear(p->doubtful, slot);
+}
+
+/* A restart forgets how the keys got here. If their slot has no owner, they may be its only copy. */
+void possession_recall(struct cluster *c)
+{
+    struct possession *p = &c->possession;
+    if (c->me->master || !bits_overlap(c->departed, c->unclaimed))
+        return;
+    EACH_BIT(c->departed, s)
+    {
+        if (slot_owner(c, s) || !bit_get(p->loaded, s) || !bit_get(p->lacking, s) || job_of_slot(c, s))
+            continue;
+        bit_clear(p->lacking, s);
+        bit_set(p->doubtful, s);
+    }
 }
 
 void possession_save_slot(struct cluster *c, unsigned slot)
@@ -135,13 +154,14 @@ static bool is_returning(const struct cluster *c, unsigned slot)
     return j && !j->exports && j->decided && j->history == c->repl.id;
 }
 
-/* No barrier stops the election against a master that has lost data, so this node may have missed a running export. */
+/* No barrier stops the election against a master that has lost data, and no job waits for a node that has just joined
+ * the shard. In both cases, this node may have missed a running export. */
 bool possession_inherits(const struct cluster *c, unsigned slot, bool leaves_slots)
 {
     if (is_returning(c, slot))
         return false;
-    bool missed_export = c->repl.master_lost && bit_get(c->unclaimed, slot) && bit_get(c->migrations.granted, slot) &&
-                         !bit_get(c->migrations.busy, slot);
+    bool missed_export = (c->repl.master_lost || c->foreign_data) && bit_get(c->unclaimed, slot) &&
+                         bit_get(c->migrations.granted, slot) && !bit_get(c->migrations.busy, slot);
     return !slot_is_disowned(c, slot) && !missed_export && !(leaves_slots && bit_get(c->possession.lacking, slot));
 }
 
@@ -168,6 +188,7 @@ void possession_step(struct cluster *c)
 
 void possession_cron(struct cluster *c)
 {
+    possession_recall(c);
     c->possession.changed |= c->possession.behind;
     if (c->possession.behind && c->me->master && c->repl.link_up)
         probe(c, c->me->master);

@@ -15,6 +15,9 @@ bool protection_is_strong(const struct cluster_node *);
 struct possession {
     uint8_t lacking[WIRE_SLOTS];  /* another shard has owned them since this node last had their keys */
     uint8_t expected[WIRE_SLOTS]; /* the master had their keys at `expected_offset` of the history `expected_id` */
+    uint8_t loaded[WIRE_SLOTS];   /* the data files had keys in them at startup */
+    uint8_t kept[WIRE_SLOTS];     /* the migration file listed them as this shard's at startup, without an owner */
+    uint8_t doubtful[WIRE_SLOTS]; /* they have no owner, and only the data files suggest that they are this shard's */
     int64_t expected_offset;
     uint64_t expected_id;
     uint64_t unsaved;             /* the ticket of the snapshot that will contain the last import, or 0 */
@@ -30,6 +33,7 @@ void possession_started(struct cluster *);
 void possession_assigned(struct cluster *, unsigned slot, const struct cluster_node *owner);
 void possession_promoted(struct cluster *, const struct cluster_node *old_master); /* before it takes the slots */
 void possession_gain(struct cluster *, unsigned slot);
+void possession_recall(struct cluster *); /* counts the loaded keys of slots without an owner */
 void possession_save_slot(struct cluster *, unsigned slot); /* emits MIGRATION_SAVE_SLOT if the node needs it */
 void possession_lose(struct cluster *, unsigned slot);
 void possession_heard(struct cluster *, const struct cluster_node *); /* it has answered a PING */
@@ -80,6 +84,11 @@ bool receipts_name(const struct frame *, const struct job *);
 bool receipts_omit(const struct frame *, const struct job *); /* it has a complete list, without this job */
 void receipts_heard(struct cluster *, const struct cluster_node *, const uint8_t *busy); /* it has answered a PING */
 void receipts_cron(struct cluster *);
+
+/* ---- slots.c: a slot whose owner is unknown differs from one that was never assigned ---- */
+
+void slot_vacate(struct cluster *, unsigned slot);
+void slot_export(struct cluster *, unsigned slot, struct cluster_node *to); /* NULL: the target's master is unknown */
 
 /* ---- split.c ---- */
 

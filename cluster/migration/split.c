@@ -7,6 +7,11 @@
 
 enum { SETTLE_MS = 2000 }; /* in addition to the time in which all nodes hear of a change */
 
+static msec_t settle_time(const struct cluster *c)
+{
+    return 2 * c->config.node_timeout_ms + SETTLE_MS;
+}
+
 static bool is_split(const struct cluster *c)
 {
     if (!c->me->n_slots || c->repl.strong.on || c->migrations.n_running || !has_lease(c))
@@ -15,15 +20,17 @@ static bool is_split(const struct cluster *c)
     return n && n->n_slots && !n->has_jobs && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
 }
 
-/* A replica can win an election after a sibling has taken all slots unheard. Returns that sibling, or NULL. */
+/* A replica can win an election after a sibling has taken all slots unheard, and a replaced master can restart
+ * before it follows its successor. Returns the master that has the shard's slots, or NULL. */
 static struct cluster_node *owner_of_shard(const struct cluster *c)
 {
     if (c->me->master || c->me->n_slots || c->repl.strong.on || c->migrations.n_running || c->importing.n)
         return NULL;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (n->n_slots && same_shard(n, c->me) && n->config_epoch < c->me->config_epoch &&
-            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+        if (!n->n_slots || !same_shard(n, c->me) || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            continue;
+        if (n->config_epoch < c->me->config_epoch || slots_any_of(c, n, c->departed) || slots_any_of(c, n, c->lost))
             return n;
     }
     return NULL;
@@ -41,6 +48,7 @@ static void break_cycle(struct cluster *c)
                memcmp(c->me->name, m->name, CLUSTER_NAME) < 0) {
         trace(c, CLUSTER_TRACE_WARNING, "This node and %.40s are replicas of each other. Taking over.", m->name);
         become_master(c);
+        (void)epoch_bump(c); /* After a restart as a replica, it no longer knows its own last epoch. */
         broadcast_pong(c, NULL);
     }
 }
@@ -92,34 +100,62 @@ static void ask_masters(struct cluster *c)
     }
 }
 
+static bool has_waited(const struct cluster *c, msec_t ms)
+{
+    return c->now - c->orphans_since > ms && masters_are_idle(c, c->orphans_since + ms);
+}
+
 /* A successor leaves out slots that its master did not claim, because they may have moved. If they have not, this
- * shard still has their only copy. */
+ * shard still has their only copy. Data files can also hold keys from before an export, so a node that has no other
+ * evidence lets every other node go first. */
 static void reclaim_orphans(struct cluster *c)
 {
     c->has_orphans = may_reclaim_orphans(c);
     if (!c->has_orphans || !has_lease(c) || !masters_are_idle(c, 0)) {
         c->orphans_since = 0;
-    } else if (!c->orphans_since) {
-        c->orphans_since = c->now;
-    } else if (masters_are_idle(c, c->orphans_since + 2 * c->config.node_timeout_ms + SETTLE_MS) &&
-               c->now - c->orphans_since > 2 * c->config.node_timeout_ms + SETTLE_MS) {
-        trace(c, CLUSTER_TRACE_WARNING, "No master claims slots starting at %u, whose keys this node has. Taking them.",
-              next_orphan(c, 0));
-        for (unsigned s = next_orphan(c, 0); s < CLUSTER_SLOTS; s = next_orphan(c, s + 1))
-            slot_assign(c, s, c->me);
-        (void)epoch_bump(c);
-        save_durable(c);
-        broadcast_pong(c, NULL);
-    } else {
-        ask_masters(c);
+        return;
+    }
+    c->orphans_since = c->orphans_since ? c->orphans_since : c->now;
+    bool sure_are_due = has_waited(c, settle_time(c)), all_are_due = has_waited(c, 3 * settle_time(c));
+    unsigned first = CLUSTER_SLOTS;
+    for (unsigned s = next_orphan(c, 0); sure_are_due && s < CLUSTER_SLOTS; s = next_orphan(c, s + 1)) {
+        if (!all_are_due && bit_get(c->possession.doubtful, s))
+            continue;
+        first = s < first ? s : first;
+        slot_assign(c, s, c->me);
+    }
+    if (first == CLUSTER_SLOTS)
+        return ask_masters(c);
+    trace(c, CLUSTER_TRACE_WARNING, "No master claims slots starting at %u, whose keys this node has. Taking them.",
+          first);
+    (void)epoch_bump(c);
+    save_durable(c);
+    broadcast_pong(c, NULL);
+}
+
+/* A failed master cannot end its jobs. If its successor has none, the slots that it did not claim have no owner, and
+ * must neither count it as a voter nor keep its replicas from following the successor. */
+static void vacate_abandoned_slots(struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes && c->slots_fail && !c->repl.strong.on; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (!node_is(n, CLUSTER_NODE_FAIL) || n->is_strong || !slots_any_of(c, n, c->unclaimed))
+            continue;
+        const struct cluster_node *next = node_successor(c, n);
+        if (!next || (next == c->me ? c->migrations.n_running : next->has_jobs) ||
+            (next == c->me ? c->now : next->proved_at) - max_ms(n->fail_at, n->answered_at) <= settle_time(c))
+            continue;
+        EACH_BIT(c->unclaimed, s)
+        if (slot_owner(c, s) == n)
+            slot_vacate(c, s);
     }
 }
 
-/* A successor that has failed may return without its data, and then the keys of its slots exist only here. */
-static void keep_keys_of_failed_successor(struct cluster *c)
+/* A successor may restart without its data, and then the keys of its slots exist only here. */
+static void keep_keys_of_successor(struct cluster *c)
 {
     const struct cluster_node *n = c->keep_lost_until && !c->repl.strong.on ? node_successor(c, c->me) : NULL;
-    if (n && node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && slots_any_of(c, n, c->lost))
+    if (n && slots_any_of(c, n, c->lost))
         c->keep_lost_until = c->now + c->config.node_timeout_ms + SETTLE_MS;
 }
 
@@ -139,7 +175,8 @@ static void separate(struct cluster *c)
 
 void split_cron(struct cluster *c)
 {
-    keep_keys_of_failed_successor(c);
+    keep_keys_of_successor(c);
+    vacate_abandoned_slots(c);
     reclaim_orphans(c);
     break_cycle(c);
     struct cluster_node *owner = c->orphans_since ? NULL : owner_of_shard(c);
@@ -147,7 +184,7 @@ void split_cron(struct cluster *c)
         c->split_since = 0;
     } else if (!c->split_since) {
         c->split_since = c->now;
-    } else if (c->now - c->split_since > 2 * c->config.node_timeout_ms + SETTLE_MS) {
+    } else if (c->now - c->split_since > settle_time(c)) {
         c->split_since = 0;
         if (owner)
             follow_last_slots(c, owner);

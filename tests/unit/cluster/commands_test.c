@@ -244,11 +244,14 @@ Test(commands, a_replaced_master_keeps_its_keys_until_it_knows_that_it_stays_a_m
     f.current_epoch = f.config_epoch = 4;
     receive(link_to(D), &f);
     cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+    connect_to(A);
+    struct frame voter = frame_of(A, WIRE_PONG);
     bool dropped = false;
     for (int i = 0; i < 300 && !dropped; i++) {
         tick_after(100);
         dropped = find_action(CLUSTER_DROP_SLOT_KEYS) != NULL;
-        receive(link_to(D), &f); /* It would keep them for a successor that has failed. */
+        receive(link_to(D), &f);
+        receive(link_to(A), &voter); /* It needs a majority to continue as a new shard. */
     }
     cr_assert(dropped);
     end();

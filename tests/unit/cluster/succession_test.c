@@ -294,6 +294,9 @@ Test(succession, slots_that_their_former_owner_is_importing_again_do_not_count_a
 Test(succession, a_takeover_with_an_outdated_epoch_does_not_rename_the_shard)
 {
     start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    while (!link_to(D))
+        pass(20, "bc");
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
     char space[64];
     struct frame takeover = claim_of(D, 2, 0, 5460);
@@ -1450,7 +1453,7 @@ Test(succession, a_failed_master_does_not_keep_slots_that_a_replayed_export_gave
 
 Test(succession, a_promoted_replica_revokes_a_decision_that_its_master_has_forgotten)
 {
-    start_without_replica(EMPTY_SHARD);
+    begin(EMPTY_SHARD); /* The log keeps no ended jobs. */
     connect_to_ouro(claim_of(D, 1, 1, 0));
     give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
     give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
@@ -1459,6 +1462,7 @@ Test(succession, a_promoted_replica_revokes_a_decision_that_its_master_has_forgo
         hear(claim_of(D, 1, 1, 0));
     }
     cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    tick_after(200);
     struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
     cr_assert_not_null(strstr(said(), "replicas: FINISH STATE FAILED NAME " JOB));
@@ -1673,4 +1677,201 @@ Test(succession, a_promoted_replica_keeps_loaded_keys_of_a_granted_slot_until_an
     cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
     hear(claim_of(C, 3, 10922, 15999));
     cr_assert_not_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+}
+
+static void take_over_by_force(void)
+{
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+}
+
+Test(succession, an_isolated_master_with_a_replica_refuses_bumpepoch_until_it_is_assigned_a_slot)
+{
+    start_without_replica(WITH_REPLICA(" 1-5460"));
+    pass(2500, "bc");
+    pass(5000, "");
+    cr_assert_not(accepts_bumpepoch());
+    struct cluster_command add = { .kind = CLUSTER_ADDSLOTS, .ranges = &(struct cluster_range){ 0, 0 }, .n_ranges = 1 };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = add });
+    cr_assert(accepts_bumpepoch());
+}
+
+Test(succession, a_master_that_was_just_marked_as_failed_postpones_an_epoch_collision)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    struct frame failed = frame_of(B, WIRE_FAIL);
+    failed.fail.name = A;
+    cr_assert(accepts_bumpepoch());
+    hear(failed);
+    hear(claim_of(C, 4, 10922, 16383));
+    cr_assert_eq(own_epoch(), 4);
+    pass_hearing(2500, "b", claim_of(C, 4, 10922, 16383));
+    cr_assert_eq(own_epoch(), 5);
+}
+
+Test(succession, a_replaced_master_completes_an_import_without_a_new_epoch)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame replica = claim_of(D, 1, 0, 5460);
+    replica.master = A;
+    pass_hearing(200, "bc", replica);
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    for (int i = 0; i < 100; i++) {
+        pass_hearing(20, "b", claim_of(D, 4, 1, 5460));
+        hear(claim_of(C, 3, 10922, 15999));
+    }
+    cr_assert_eq(cluster_owner(m, 16000), node_of(A));
+    cr_assert_eq(own_epoch(), 1);
+}
+
+Test(succession, a_former_master_does_not_keep_the_epoch_under_which_it_was_listed_as_a_replica)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(D, 0, 1, 0));
+    struct cluster_node_view v;
+    cluster_view(m, node_of(D), &v);
+    cr_assert_eq(v.config_epoch, 0);
+}
+
+Test(succession, a_replaced_master_that_exports_its_last_slots_follows_its_successor)
+{
+    start_without_replica(WITH_REPLICA(" 5-7"));
+    pass(2500, "bc");
+    while (!link_to(D))
+        pass(20, "bc");
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 4, 7, 7));
+    give(MIGRATION_MESSAGE, "FINISH");
+    pass_hearing(200, "b", claim_of(C, 1, 5, 6));
+    cr_assert_not_null(strstr(memory_of().p, "myself,slave " D));
+}
+
+Test(succession, a_slot_that_was_exported_to_an_unknown_master_does_not_count_as_never_assigned)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " NOBODY_KNOWN " NAME " JOB " SLOTSRANGE 5 6");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    take_over_by_force();
+    cr_assert_not_null(strstr(migration_file(), "unclaimed 5-6 owner -"));
+}
+
+Test(succession, a_failed_master_with_a_successor_loses_the_slots_that_it_withheld)
+{
+    begin_with_migrations(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 1 connected\n"
+                          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected 5461-10921\n"
+                          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master,fail - 0 0 1 connected 5\n",
+                          A " unclaimed 5-5 owner " D "\n");
+    connect_to(B);
+    pass(2000, "b");
+    cr_assert_eq(cluster_owner(m, 5), node_of(D));
+    pass(8000, "b");
+    cr_assert_null(cluster_owner(m, 5));
+    cr_assert_not_null(strstr(memory_of().p, "myself,slave " B));
+}
+
+/* This replica has a failed master, and the slots of B have no owner. */
+static void start_with_unowned_slots(void)
+{
+    start_without_replica(FAILED_MASTER);
+    struct frame demoted = frame_of(B, WIRE_PONG);
+    demoted.master = C;
+    hear(demoted);
+}
+
+Test(succession, keys_from_the_data_files_justify_a_claim_only_after_all_other_nodes_had_their_turn)
+{
+    start_with_unowned_slots();
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 6000, 6000) });
+    take_over_by_force();
+    pass_hearing(15000, "", claim_of(C, 3, 10922, 15999));
+    cr_assert_null(cluster_owner(m, 6000));
+    pass_hearing(10000, "", claim_of(C, 3, 10922, 15999));
+    cr_assert_eq(cluster_owner(m, 6000), node_of(A));
+}
+
+Test(succession, an_outdated_import_does_not_delete_the_keys_of_a_slot_without_an_owner)
+{
+    start_with_unowned_slots();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000");
+    give(MIGRATION_FROM_MASTER, "UNOWNED 6000 6000");
+    take_over_by_force();
+    pass_hearing(11000, "", claim_of(C, 3, 10922, 15999));
+    cr_assert_eq(cluster_owner(m, 6000), node_of(A));
+}
+
+Test(succession, a_restarted_source_yields_to_a_target_that_has_granted_the_slots_on_under_a_lower_epoch)
+{
+    begin_with_migrations(A " 127.0.0.1:7000@17000 myself,master - 0 0 4 connected 0-5460\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n",
+                          A " migration eo," JOB "," C "," C ",5-5 epoch 1\n");
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    const uint8_t bitmaps[3][WIRE_SLOTS] = { { 1 << 5 }, { 1 << 5 }, { 1 << 5 } };
+    struct frame answer = frame_of(C, WIRE_PONG);
+    add_job_slots(&answer, (const uint8_t *)bitmaps, sizeof bitmaps);
+    pass_hearing(5000, "", answer);
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+}
+
+Test(succession, a_restart_does_not_forget_that_a_slot_without_an_owner_belongs_to_this_shard)
+{
+    start_with_unowned_slots();
+    give(MIGRATION_FROM_MASTER, "UNOWNED 6000 6001");
+    take_over_by_force();
+    const char *conf = memory_of().p, *migrations = migration_file();
+    end();
+    begin_with_migrations(conf, migrations);
+    connect_to(C);
+    pass(12000, "c");
+    cr_assert_eq(cluster_owner(m, 6001), node_of(A));
+    cr_assert_null(cluster_owner(m, 6002));
+}
+
+static void start_as_replaced_master(void)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass_hearing(5000, "bc", claim_of(D, 4, 1, 5460));
+}
+
+Test(succession, a_replaced_master_keeps_loaded_keys_of_its_successor)
+{
+    start_as_replaced_master();
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 5, 5) });
+    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
+}
+
+Test(succession, a_replaced_master_names_its_successor_when_it_is_asked_for_an_outcome)
+{
+    start_as_replaced_master();
+    struct frame question = frame_of(C, WIRE_PING), update;
+    question.secret = 7;
+    add_job_slots(&question, slots(0, 16000, 16000), WIRE_SLOTS);
+    receive(accepted(), &question);
+    cr_assert_neq(place_of_send(link_to(C), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert_arr_eq(update.update.name, D, CLUSTER_NAME);
+}
+
+Test(succession, a_failed_export_returns_slots_whose_claim_the_target_has_withdrawn)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " B " NAME " JOB " SLOTSRANGE 5 6");
+    hear(claim_of(B, 4, 5, 5));
+    hear(claim_of(B, 4, 1, 0));
+    give(MIGRATION_FROM_MASTER, "FINISH STATE FAILED NAME " JOB);
+    cr_assert_eq(cluster_owner(m, 5), node_of(D));
+}
+
+Test(succession, a_replaced_master_that_restarts_without_slots_follows_its_successor)
+{
+    begin(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 1 connected\n"
+          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected 5461-10921\n");
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 6000, 6000) });
+    connect_to(B);
+    pass(7000, "b");
+    cr_assert(cluster_is_replica(m));
 }
