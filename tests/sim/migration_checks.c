@@ -14,6 +14,7 @@ enum { IDS_MAX = 32 };
 
 struct key {
     uint64_t value; /* what the next client must find */
+    uint64_t paused_value; /* at the last pause */
     int shard;      /* which received that value */
     uint32_t decided; /* a bit for each shard that has decided to import it since its last pause */
     write_id head;  /* its dataset right afterward */
@@ -232,6 +233,17 @@ static void paused(struct migration_checks *k, int key, int node)
     expect(k, key, node);
     k->keys[key].rolled_back = rolled_back;
     k->keys[key].decided = 0;
+    k->keys[key].paused_value = k->keys[key].value;
+}
+
+/* A source can resume, write, and be replaced before its replicas hear of either. Its successor then still has the
+ * job, and the value of the pause. */
+static uint64_t value_of_source(const struct migration_checks *k, int key)
+{
+    const struct key *x = &k->keys[key];
+    const struct node *master = data_of(k, k->promoted[x->shard]);
+    bool has_lost_write = x->failed_over && !ledger_contains(k->ledger, node_holds(master), x->head);
+    return has_lost_write ? x->paused_value : x->value;
 }
 
 static void claimed(struct migration_checks *k, int key, int node)
@@ -242,7 +254,7 @@ static void claimed(struct migration_checks *k, int key, int node)
         excuse(k, key, node, "claims it although it has been replaced");
     if (k->shard[node] == x->shard) /* its predecessor has served the key already */
         migration_checks_read(k, key, node);
-    else if (value != x->value && !x->excused)
+    else if (value != x->value && value != value_of_source(k, key) && !x->excused)
         world_fail(k->crew->w, "migration-loses-writes", "node %d claims key %d with %" PRIu64 " instead of %" PRIu64,
                    node, key, value, x->value);
 }
