@@ -120,6 +120,24 @@ static bool awaits_new_master(const struct cluster *c)
     return c->joined_at && !(node_is(m, CLUSTER_NODE_FAIL) && c->now - m->fail_at > 3 * auth_timeout(c));
 }
 
+/* Two candidates can split the votes again and again, because each voter releases its vote at another time. After two
+ * full attempts, the worse one pauses until all votes have been released once. */
+static bool yields_to_sibling(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    msec_t late = c->now - m->fail_at - 2 * auth_timeout(c);
+    if (c->repl.strong.on || !node_is(m, CLUSTER_NODE_FAIL) || late < 0 || late > auth_timeout(c) * 3 / 2)
+        return false;
+    LIST_EACH(&m->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        bool wins_tie = n->offset == c->repl.offset && memcmp(n->name, c->me->name, CLUSTER_NAME) < 0;
+        if (n != c->me && n->stood_at && c->now - n->stood_at < auth_timeout(c) / 2 &&
+            (data_is_ahead(c, n) || wins_tie))
+            return true;
+    }
+    return false;
+}
+
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
@@ -135,6 +153,8 @@ static const char *obstacle(struct cluster *c)
     if (data_too_old(c))
         return "Disconnected from master for longer than allowed. Please check the "
                "'cluster-replica-validity-factor' configuration option.";
+    if (!c->manual.can_start && yields_to_sibling(c))
+        return "The votes may be split. Letting another replica go first.";
     if (master_may_return(c))
         return "This replica was not in sync when its master failed. Waiting for the node timeout.";
     return NULL;
@@ -374,6 +394,7 @@ static void correct_candidate(struct cluster *c, struct cluster_node *n, const s
 
 void recv_vote_request(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
+    n->stood_at = c->now;
     if (n->master == c->me)
         c->arrived.n = 0; /* a successor may give these slots back, and then this node must not insist on them */
     if (node_is(c->me, CLUSTER_NODE_MASTER) && !c->me->n_slots)
@@ -619,8 +640,10 @@ static struct cluster_node *successor_of_master(const struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
             return c->nodes[i];
-    bool abandoned = node_is(m, CLUSTER_NODE_FAIL) && !m->master && !c->repl.strong.on && !c->migrations.n_running;
+    bool abandoned = node_is(m, CLUSTER_NODE_FAIL) && !m->master && !c->repl.strong.on;
     struct cluster_node *next = abandoned ? node_successor(c, m) : m->master;
+    if (abandoned && next && c->migrations.n_running && node_is(next, CLUSTER_NODE_FAIL))
+        return NULL; /* This replica can still be elected to complete its jobs. */
     bool leads = next && next != c->me && node_is(next, CLUSTER_NODE_MASTER) && same_shard(next, c->me);
     return next && (next->n_slots || leads) ? next : NULL;
 }

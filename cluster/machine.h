@@ -131,6 +131,7 @@ struct cluster_node {
 
     uint64_t vote_epoch;     /* its request for our vote, until it is proved; 0 = none */
     msec_t vote_asked_at;
+    msec_t stood_at;         /* when it last requested votes, whether or not this node could grant one */
     char voted_for[8];       /* of a master: to which replica (the head of its name) our last vote went */
     bool voted_for_nofailover; /* that replica had this flag already, so its failover was a manual one */
     bool vote_forced;

@@ -38,6 +38,7 @@ struct job {
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */
     uint64_t source_epoch;
+    uint64_t decided_epoch; /* replica: the epoch in FINISH SUCCESS, or 0 */
     int64_t sync_offset;    /* the replication offset just before the record that the last SYNC covers */
     msec_t barrier_at;      /* when the job raised the barrier (barrier.c), or 0 */
     uint64_t owner_epoch;   /* source: its shard's config epoch when this node learned about the job */

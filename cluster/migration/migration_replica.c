@@ -82,6 +82,7 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
     if (bytes_is(p->state, "SUCCESS")) {
         j->decided = true;
         j->history = c->repl.id;
+        j->decided_epoch = p->epoch;
         j->since = c->now;
         JOB_EACH_SLOT(j, s)
         (j->exports ? possession_lose : possession_gain)(c, s);

@@ -135,6 +135,14 @@ static bool may_be_later_owner(const struct cluster *c, const struct job *j, con
     return false;
 }
 
+/* The peer led its shard when the job began, so a master with the same epoch is its predecessor. */
+static bool has_later_master(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    const struct cluster_node *next = node_successor(c, n);
+    return next && (next->config_epoch > n->config_epoch || !j->exports || next->standing != STANDING_PLAIN ||
+                    memcmp(n->name, j->peer, CLUSTER_NAME) != 0);
+}
+
 static bool must_answer(const struct cluster *c, const struct job *j, const struct cluster_node *n)
 {
     if (n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE))
@@ -144,7 +152,7 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
     if (leads_peers(c, j, n, j->asked_since) || is_unheard_master(c, j, n))
         return true;
     if (job_is_peer(j, n))
-        return !failed || (is_master(n) && !node_successor(c, n));
+        return !failed || (is_master(n) && !has_later_master(c, j, n));
     if (same_shard(n, c->me))
         return !failed;
     if ((j->narrowed ? is_master(n) : may_be_obsolete(c, j) && n->n_slots) && !node_successor(c, n))
@@ -296,6 +304,13 @@ static bool is_former_source(const struct cluster *c, const struct job *j, const
            n->config_epoch < source->config_epoch;
 }
 
+/* A third master has owned the slots since this import, and has granted them in a later job that this node missed. */
+static bool is_superseded_by(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    return j->decided_epoch && n->granted_after > j->decided_epoch && !j->awaited && !job_is_peer(j, n) &&
+           !same_shard(n, c->me) && !c->repl.strong.on && slots_any_of(c, n, j->slots);
+}
+
 /* A master that has granted the slots to a third shard does not claim them, although it has served them meanwhile.
  * While the source still waits for this shard, though, any other grant is an outdated record that waits for the source.
  */
@@ -304,6 +319,8 @@ static void target_heard(struct cluster *c, struct job *j, struct cluster_node *
 {
     if (!claimed || node_successor(c, n) || is_former_source(c, j, n))
         return;
+    if (withheld && bits_overlap(withheld, j->slots) && is_superseded_by(c, j, n))
+        claimed = withheld;
     bool claims = bits_overlap(claimed, j->slots), moved_on = elsewhere && bits_overlap(elsewhere, j->slots);
     if (job_is_peer(j, n))
         j->awaited = !moved_on && withheld && bits_overlap(withheld, j->slots);
@@ -366,6 +383,8 @@ static void take_back(struct cluster *c, struct job *j, const char *message)
         complete_slot_table(c, j);
         (void)epoch_bump(c);
     }
+    JOB_EACH_SLOT(j, s)
+    bit_set(c->possession.loaded, s); /* An outdated claim may have taken the slot, and left it without an owner. */
     source_resume(c, j, message);
 }
 

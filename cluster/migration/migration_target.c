@@ -168,9 +168,16 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
     return true;
 }
 
-/* A replica that replaces the source without knowing the job serves the slots at once. */
+/* A replica that replaces the source without knowing the job serves the slots at once. An inherited job has
+ * asked all known masters, but another one may have answered since. */
 static bool has_rival(const struct cluster *c, const struct job *j)
 {
+    JOB_EACH_SLOT(j, s)
+    {
+        const struct cluster_node *owner = j->inherited ? slot_owner(c, s) : NULL;
+        if (owner && !same_shard(owner, c->me) && !bit_get(c->unclaimed, s) && owner->answered_at >= j->since)
+            return true;
+    }
     const struct cluster_node *source = node_find(c, j->peer);
     return !j->inherited && source && job_slots_of(c, j, source) < j->n_slots;
 }
@@ -192,7 +199,7 @@ static void while_committing(struct cluster *c, struct job *j)
     j->committed = true;
     /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */
     bool certain = !j->ticket && c->ok && has_lease(c) && c->now - j->since < c->config.node_timeout_ms / 2;
-    if (valkey || (certain && !has_rival(c, j) && barrier_permits(c, j)))
+    if (valkey || (certain && !epoch_is_final(c) && !has_rival(c, j) && barrier_permits(c, j)))
         target_claim(c, j);
     else
         resolve_begin(c, j);

@@ -15,7 +15,7 @@ bool protection_is_strong(const struct cluster_node *);
 struct possession {
     uint8_t lacking[WIRE_SLOTS];  /* another shard has owned them since this node last had their keys */
     uint8_t expected[WIRE_SLOTS]; /* the master had their keys at `expected_offset` of the history `expected_id` */
-    uint8_t loaded[WIRE_SLOTS];   /* the data files had keys in them at startup */
+    uint8_t loaded[WIRE_SLOTS];   /* the data files had their keys at startup, or a failed export has left them here */
     uint8_t kept[WIRE_SLOTS];     /* the migration file listed them as this shard's at startup, without an owner */
     uint8_t doubtful[WIRE_SLOTS]; /* they have no owner, and only the data files suggest that they are this shard's */
     int64_t expected_offset;

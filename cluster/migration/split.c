@@ -16,6 +16,12 @@ static bool is_split(const struct cluster *c)
 {
     if (!c->me->n_slots || c->repl.strong.on || c->migrations.n_running || !has_lease(c))
         return false;
+    for (size_t i = 0; i < c->n_nodes; i++) { /* A successor without slots may be about to follow this node. */
+        const struct cluster_node *n = c->nodes[i];
+        if (same_shard(n, c->me) && !n->n_slots && n->config_epoch > c->me->config_epoch &&
+            !node_is(n, CLUSTER_NODE_REPLICA | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            return false;
+    }
     const struct cluster_node *n = node_successor(c, c->me);
     return n && n->n_slots && !n->has_jobs && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
 }
@@ -173,6 +179,15 @@ static void separate(struct cluster *c)
     broadcast_pong(c, NULL);
 }
 
+/* If the replication guard kept such data, this node would be elected again and again without gaining a slot. */
+static bool has_nothing_for(const struct cluster *c, const struct cluster_node *owner)
+{
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        if (slots_word(c, owner, w) & ~bits_word(c->possession.lacking, w))
+            return false;
+    return owner->serves && node_is_newer(c->me, owner) && next_orphan(c, 0) == CLUSTER_SLOTS;
+}
+
 void split_cron(struct cluster *c)
 {
     keep_keys_of_successor(c);
@@ -186,7 +201,9 @@ void split_cron(struct cluster *c)
         c->split_since = c->now;
     } else if (c->now - c->split_since > settle_time(c)) {
         c->split_since = 0;
-        if (owner)
+        if (owner && has_nothing_for(c, owner))
+            become_replica_of(c, owner, true);
+        else if (owner)
             follow_last_slots(c, owner);
         else
             separate(c);

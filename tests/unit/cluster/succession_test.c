@@ -1875,3 +1875,54 @@ Test(succession, a_replaced_master_that_restarts_without_slots_follows_its_succe
     pass(7000, "b");
     cr_assert(cluster_is_replica(m));
 }
+
+Test(succession, an_old_import_does_not_take_a_slot_that_a_later_owner_grants_to_this_shard)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 10922 10922");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB " EPOCH 3");
+    hear(claim_of(C, 5, 10922, 15999));
+    take_over_by_force();
+    uint8_t bitmaps[3][WIRE_SLOTS] = { 0 };
+    for (int i = 0; i < 2; i++)
+        memcpy(bitmaps[i], slots(2, 10922, 10922), WIRE_SLOTS);
+    struct frame answer = claim_of(C, 5, 10923, 15999);
+    add_job_slots(&answer, (const uint8_t *)bitmaps, sizeof bitmaps);
+    pass_hearing(6000, "b", answer);
+    cr_assert_eq(migration_running(m), 0);
+    cr_assert_eq(cluster_owner(m, 10922), node_of(C));
+}
+
+Test(succession, a_candidate_pauses_for_a_better_sibling_when_the_votes_stay_split)
+{
+    start_without_replica(FAILED_MASTER);
+    struct frame sibling = frame_of(B, WIRE_PONG);
+    sibling.master = D;
+    sibling.offset = 100;
+    struct frame request = sibling;
+    request.type = WIRE_AUTH_REQUEST;
+    bool asked_in_second[16] = { false };
+    for (int ms = 0; ms < 16000; ms += 20) {
+        tick_after(20);
+        asked_in_second[ms / 1000] |= sent(0, WIRE_AUTH_REQUEST);
+        hear(sibling);
+        hear(request);
+    }
+    cr_assert(asked_in_second[7]);
+    cr_assert_not(asked_in_second[10]);
+    cr_assert(asked_in_second[15]);
+}
+
+Test(succession, a_promoted_target_does_not_claim_over_a_master_that_answers_during_the_commit)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 10921 10921");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB);
+    take_over_by_force();
+    for (int i = 0; i < 20; i++)
+        pass_hearing(20, "c", claim_of(B, 2, 5461, 10920));
+    hear(claim_of(C, 9, 10921, 16383));
+    give(MIGRATION_SYNCED, "");
+    pass_hearing(300, "", claim_of(B, 2, 5461, 10920));
+    cr_assert_eq(cluster_owner(m, 10921), node_of(C));
+}
