@@ -601,6 +601,7 @@ void become_master(struct cluster *c)
         return;
     node_set_master(c, c->me, NULL);
     election_stop(c);
+    manual_reset(c);
     c->foreign_data = false;
     c->todo_served = true;
     act(c, CLUSTER_BECOME_MASTER);

@@ -265,7 +265,7 @@ static struct cluster_node *heir_of_last_slots(const struct cluster *c, struct c
 
 void follow_last_slots(struct cluster *c, struct cluster_node *heir)
 {
-    if (!c->repl.strong.on)
+    if (!c->me->master && epoch_is_final(c))
         heir = heir_of_last_slots(c, heir);
     if (!same_shard(heir, c->me) && strong_binds_to_shard(c)) {
         if (!c->me->master) /* a replica will follow its master */

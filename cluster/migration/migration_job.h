@@ -34,6 +34,7 @@ struct job {
     bool persisting;  /* target: the copy is not on disk yet */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     bool committed;   /* target: the replicas have acknowledged FINISH SUCCESS */
+    bool abandoned;   /* replica: its master no longer has this import */
     bool master_owned; /* replica: its slot table has shown its master as the owner during this export */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */

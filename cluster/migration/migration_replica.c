@@ -167,8 +167,10 @@ void replica_heard(struct cluster *c, struct job *j, const uint8_t *claimed, con
     if (!master->proves || master->proved_at <= j->since || (busy && bits_overlap(busy, j->slots)))
         return;
     bool has_slots = bits_overlap(claimed, j->slots);
-    if (j->classic && !j->exports && !has_slots && !c->repl.link_up)
+    if (j->classic && !j->exports && !has_slots && !c->repl.link_up) {
+        j->abandoned = true;
         return; /* The slot stays open for importing, so only the job tells a promoted node to delete the copy. */
+    }
     if (has_slots && !j->exports)
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     else

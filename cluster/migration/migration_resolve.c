@@ -361,7 +361,7 @@ static void resolve_heard(struct cluster *c, struct job *j, struct cluster_node 
     bool speaks = claimed && n->standing != STANDING_UNSETTLED && !same_shard(n, c->me) && !is_replaced(c, n);
     if (j->exports && speaks && receipts_name(f, j))
         source_yield(c, j, n);
-    else if (j->exports && !outdated && has_moved_on(c, j, n, f))
+    else if (j->exports && withheld && !outdated && has_moved_on(c, j, n, f))
         yield_to_claim(c, j, n, withheld);
     else if (j->exports && reports_unheard_owner(c, j, n, f))
         ask_again(c, j);
@@ -538,6 +538,18 @@ static bool has_other_owner(const struct cluster *c, unsigned slot, const struct
     return !same_shard(owner, asker) || owner->config_epoch > epoch;
 }
 
+/* No source has to wait for an import that a replica keeps only to delete its copy. */
+static struct bytes slots_of_open_jobs(struct cluster *c)
+{
+    if (!c->migrations.n_running)
+        return (struct bytes){ 0 };
+    uint8_t *busy = memcpy(arena_alloc(&c->out->arena, WIRE_SLOTS), c->migrations.busy, WIRE_SLOTS);
+    EACH_JOB(c, j)
+    for (size_t i = 0; j->abandoned && !j->decided && !c->repl.strong.on && i < WIRE_SLOTS; i++)
+        busy[i] &= (uint8_t)~j->slots[i];
+    return bytes_of(busy, WIRE_SLOTS);
+}
+
 /* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none. */
 struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *asker, const struct frame *ping)
 {
@@ -554,7 +566,7 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
     }
     const uint8_t *withheld = c->migrations.withheld;
     if (c->me->master || !(question || (c->migrations.n_running && bits_overlap(withheld, withheld))))
-        return bytes_of(c->migrations.busy, c->migrations.n_running ? WIRE_SLOTS : 0);
+        return slots_of_open_jobs(c);
     uint8_t *busy = arena_alloc(&c->out->arena, (size_t)BITMAPS * WIRE_SLOTS);
     uint8_t *elsewhere = busy + (size_t)BITMAP_ELSEWHERE * WIRE_SLOTS;
     memcpy(busy, c->migrations.busy, WIRE_SLOTS);

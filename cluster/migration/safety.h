@@ -33,7 +33,7 @@ void possession_started(struct cluster *);
 void possession_assigned(struct cluster *, unsigned slot, const struct cluster_node *owner);
 void possession_promoted(struct cluster *, const struct cluster_node *old_master); /* before it takes the slots */
 void possession_gain(struct cluster *, unsigned slot);
-void possession_recall(struct cluster *); /* counts the loaded keys of slots without an owner */
+void possession_recall(struct cluster *);                   /* counts the loaded keys of slots without an owner */
 void possession_save_slot(struct cluster *, unsigned slot); /* emits MIGRATION_SAVE_SLOT if the node needs it */
 void possession_lose(struct cluster *, unsigned slot);
 void possession_heard(struct cluster *, const struct cluster_node *); /* it has answered a PING */

@@ -1926,3 +1926,17 @@ Test(succession, a_promoted_target_does_not_claim_over_a_master_that_answers_dur
     pass_hearing(300, "", claim_of(B, 2, 5461, 10920));
     cr_assert_eq(cluster_owner(m, 10921), node_of(C));
 }
+
+Test(succession, a_replica_that_ends_a_cycle_gives_up_its_manual_failover)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"
+          B " 127.0.0.1:7001@17001 master - 0 0 2 connected\n");
+    connect_to(B);
+    struct frame follows = frame_of(B, WIRE_PONG);
+    follows.master = A;
+    pass_hearing(3500, "", follows);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_FAILOVER });
+    pass_hearing(4000, "", follows);
+    cr_assert_not(cluster_is_replica(m));
+    cr_assert_gt(cluster_deadline(m), now);
+}
