@@ -322,9 +322,12 @@ static bool beats(const struct cluster *c, const struct cluster_node *sender, un
     bool ties = owner->config_epoch == epoch && same_shard(sender, owner);
     if (ties && node_is_newer(sender, owner))
         return true;
-    /* A failed master cannot say which slots it gave up, and they keep its replica from following the successor. */
+    /* A failed master cannot say which slots it gave up, and they keep its replica from following the successor.
+     * A claim from before its last answer cannot be for one of those. */
+    bool predates = epoch <= owner->granted_after && !bit_get(c->unclaimed, slot) &&
+                    !bit_get(c->migrations.inferred, slot);
     if (owner == c->me->master && node_is(owner, CLUSTER_NODE_FAIL) && !c->repl.strong.on && !c->record.hearsay &&
-        !same_shard(sender, owner) && node_successor(c, owner) && !node_successor(c, sender))
+        !same_shard(sender, owner) && node_successor(c, owner) && !node_successor(c, sender) && !predates)
         return true;
     bool withheld = bit_get(c->migrations.granted, slot) || bit_get(c->migrations.busy, slot);
     if (withheld && same_shard(sender, owner) && (owner->config_epoch > epoch || node_is_newer(owner, sender)))

@@ -1940,3 +1940,19 @@ Test(succession, a_replica_that_ends_a_cycle_gives_up_its_manual_failover)
     cr_assert_not(cluster_is_replica(m));
     cr_assert_gt(cluster_deadline(m), now);
 }
+
+Test(succession, an_earlier_owner_does_not_take_the_slots_of_a_failed_master_that_has_a_successor)
+{
+    start_with_failed_master();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 7, 0, 5460));
+    struct frame sibling = frame_of(B, WIRE_PONG), failed = frame_of(C, WIRE_FAIL);
+    sibling.master = D;
+    hear(sibling);
+    hear(claim_of(B, 8, 0, 0));
+    link_event(CLUSTER_LINK_DOWN, link_to(D), 0);
+    failed.fail.name = D;
+    hear(failed);
+    hear(claim_of(C, 3, 5, 5));
+    cr_assert_eq(cluster_owner(m, 5), node_of(D));
+}
