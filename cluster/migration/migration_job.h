@@ -31,6 +31,7 @@ struct job {
     bool waiting;     /* the next message of this state is due once `ticket` and `saving` are clear */
     bool saving;      /* a durable save has not completed yet */
     bool resumed;     /* target: a promoted node was completing this import when it restarted */
+    bool served;      /* target: another master of this shard has claimed the slots */
     bool persisting;  /* target: the copy is not on disk yet */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     bool committed;   /* target: the replicas have acknowledged FINISH SUCCESS */

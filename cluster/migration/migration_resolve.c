@@ -397,13 +397,15 @@ static void leave_to_successor(struct cluster *c, struct job *j)
 }
 
 /* A restart may have lost imported keys, so a copy in the source's shard takes precedence. If no key has survived, that
- * includes the copy of a replaced master that was last heard waiting for the outcome. */
+ * includes the copy of a replaced master that was last heard waiting for the outcome. Once the predecessor has served
+ * the slots, though, the source's copy is outdated, and its replicas may have given the slots up. */
 static bool source_has_better_copy(const struct cluster *c, const struct job *j)
 {
     unsigned slot = (unsigned)j->ranges[0].first;
     const struct cluster_node *owner = slot_owner(c, slot);
     bool waited = owner && job_is_peer(j, owner) && bit_get(c->migrations.granted, slot);
-    return j->resumed && (j->awaited || (waited && !bits_overlap(j->slots, c->possession.loaded)));
+    bool has_keys = bits_overlap(j->slots, c->possession.loaded);
+    return j->resumed && (has_keys ? j->awaited && !j->served : j->awaited || waited);
 }
 
 static void conclude(struct cluster *c, struct job *j)
@@ -618,6 +620,8 @@ void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct 
     receipts_heard(c, n, busy);
     EACH_JOB(c, j)
     {
+        if (j->resumed && claimed && same_shard(n, c->me) && !c->repl.strong.on && bits_overlap(claimed, j->slots))
+            j->served = j->served || job_slots_of(c, j, n);
         if (j->state == MIGRATION_STATE_RESOLVING)
             resolve_heard(c, j, n, claimed, f);
         else if (j->state == MIGRATION_STATE_ON_MASTER && n == c->me->master && claimed)

@@ -1956,3 +1956,24 @@ Test(succession, an_earlier_owner_does_not_take_the_slots_of_a_failed_master_tha
     hear(claim_of(C, 3, 5, 5));
     cr_assert_eq(cluster_owner(m, 5), node_of(D));
 }
+
+Test(succession, a_restarted_successor_completes_an_import_that_its_predecessor_has_claimed)
+{
+    begin_with_migrations(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,master - 0 0 5 connected 0-5460\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master - 0 0 1 connected\n",
+                          A " migration iod," JOB "," C "," C ",16383-16383 epoch 1\n");
+    step((struct cluster_event){ .kind = CLUSTER_LOADED, .loaded.slots_with_keys = slots(0, 16383, 16383) });
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    uint8_t bitmaps[3][WIRE_SLOTS] = { 0 };
+    for (int i = 0; i < 2; i++)
+        memcpy(bitmaps[i], slots(2, 16383, 16383), WIRE_SLOTS);
+    for (int i = 0; i < 200; i++) {
+        pass_hearing(20, "", claim_of(D, 4, 16383, 16383));
+        struct frame answer = claim_of(C, 3, 10922, 16382);
+        add_job_slots(&answer, (const uint8_t *)bitmaps, sizeof bitmaps);
+        hear(answer);
+    }
+    cr_assert_eq(cluster_owner(m, 16383), node_of(A));
+}
