@@ -42,7 +42,10 @@ static bool election_may_be_unheard(const struct cluster *c)
 void epoch_collision(struct cluster *c, struct cluster_node *sender)
 {
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !node_is(sender, CLUSTER_NODE_MASTER) ||
-        sender->config_epoch != c->me->config_epoch || memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0)
+        sender->config_epoch != c->me->config_epoch)
+        return;
+    bool sender_is_final = !sender->is_strong && !same_shard(sender, c->me) && node_successor(c, sender);
+    if (memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0 && !sender_is_final)
         return;
     if (epoch_is_final(c) || (!c->repl.strong.on && election_may_be_unheard(c)))
         return;

@@ -164,6 +164,8 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
         if ((x.type == WIRE_EXT_HOSTNAME && !bytes_eq(x.text, bytes_of_str(node_hostname(c, n)))) ||
             (x.type == WIRE_EXT_NODENAME && !bytes_eq(x.text, bytes_of_str(node_human(c, n)))) ||
             (x.type == WIRE_EXT_ZONE && !bytes_eq(x.text, bytes_of_str(n->zone ? n->zone : ""))) ||
+            (x.type == WIRE_EXT_SHARD && !f->master && n->told_shard &&
+             memcmp(x.text.p, n->shard, CLUSTER_NAME) != 0) ||
             (x.type == WIRE_EXT_FORGOTTEN && node_find(c, x.name)))
             return true;
     return false;

@@ -1977,3 +1977,12 @@ Test(succession, a_restarted_successor_completes_an_import_that_its_predecessor_
     }
     cr_assert_eq(cluster_owner(m, 16383), node_of(A));
 }
+
+Test(succession, a_master_resolves_an_epoch_collision_with_a_replaced_master_whatever_their_ids_are)
+{
+    begin(D " 127.0.0.1:7003@17003 myself,master - 0 0 2 connected\n"
+          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002" IN(SHARD_A) " master - 0 0 3 connected\n");
+    connect_to(B);
+    cr_assert_not_null(strstr(memory_of().p, "currentEpoch 4"));
+}
