@@ -199,7 +199,7 @@ enum { GATEWAY_OPEN_AUTO, GATEWAY_OPEN_LEARNED, GATEWAY_OPEN_ALL };
 /* server/gateway */
 struct gateway_config {
     int port; /* 0: none */
-    int timeout_ms;
+    int64_t timeout_ms;
     int consistency;  /* GATEWAY_STRICT or GATEWAY_RELAXED */
     int open_scripts; /* GATEWAY_OPEN_* */
     bool reuse_port;

@@ -348,7 +348,7 @@ static void on_connected(void *owner, int err)
     if (err)
         return;
     conn_keepalive(l->conn, o->net.tcp_keepalive);
-    conn_ack_timeout(l->conn, o->gateway.timeout_ms > HANDSHAKE_MS ? o->gateway.timeout_ms : HANDSHAKE_MS);
+    conn_ack_timeout(l->conn, o->gateway.timeout_ms > HANDSHAKE_MS ? (int)o->gateway.timeout_ms : HANDSHAKE_MS);
 }
 
 static void link_connect(struct gateway_link *l, const struct cluster_node_view *v)

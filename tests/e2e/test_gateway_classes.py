@@ -8,7 +8,7 @@ import pytest
 
 from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
-from harness import Error, Push, encode, free_port, wait_until
+from harness import Error, Push, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
 from tls_harness import TlsRaw, tls_args
 
@@ -250,6 +250,15 @@ def test_needless_unsubscribing_queues_nothing_for_a_frozen_node(cluster, connec
     with frozen(cluster.nodes[REPLICA]):
         assert c.cmd("SUNSUBSCRIBE", "x" * 100000)[2] == 1
         assert int(cluster.nodes[0].info("gateway")["gateway_queued_bytes"]) < 100000
+
+
+def test_a_subscription_waits_for_a_frozen_master_with_a_timeout_of_an_hour():
+    with gateway_cluster(args=["--gateway-timeout", 3600000, "--cluster-node-timeout", 30000]) as cluster:
+        with cluster.nodes[0].gateway() as c:
+            with frozen(cluster.nodes[1]):
+                c.send(encode(["SSUBSCRIBE", B]))
+                pass_time(0.3)
+            assert c.read() == [b"ssubscribe", B, 1]
 
 
 def test_a_subscription_inside_a_transaction_reaches_all_shards(connect):
