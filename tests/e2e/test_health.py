@@ -89,9 +89,10 @@ def kill_at_once(nodes):
 
 def crowd_a_host(cluster):
     """Promotes a replica, as the reboot of its master's host would, and returns it."""
-    replica = cluster.replica_of(masters(cluster)[0])
+    former = masters(cluster)[0]
+    replica = cluster.replica_of(former)
     assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
-    wait_until(replica.is_master, 30)
+    wait_until(lambda: replica.is_master() and not former.is_master(), 30)
     return replica
 
 
