@@ -245,14 +245,32 @@ void strong_started(struct repl *r, const struct repl_event *e)
     s->term.waits_for_author = s->membership.members[0].id != s->id;
 }
 
+/* A replica whose full sync has not begun may never see the line in the stream, so it has to repeat the handshake. */
+static void end_shard(struct repl *r)
+{
+    struct bytes argv[] = { BYTES("PING"), BYTES(STRONG_LINE_PREFIX "off") };
+    history_append_command(r, 2, argv);
+    r->strong.ended_shard = r->strong.membership.shard;
+    forget_incarnation(r);
+    LIST_EACH(&r->known, n)
+    {
+        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        p->strong.misinformed = p->capa & CAPA_LINEAGE;
+    }
+    LIST_EACH_SAFE(&r->replicas, n)
+    {
+        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+        p->strong.has_shard = false;
+        if (p->state == WAIT_START)
+            replica_drop(r, p, true);
+    }
+}
+
 static void turn_off(struct repl *r)
 {
     struct strong *s = &r->strong;
-    if (s->term.active && s->term.announced && s->membership.n == 1) { /* its held output is committed */
-        struct bytes argv[] = { BYTES("PING"), BYTES(STRONG_LINE_PREFIX "off") };
-        history_append_command(r, 2, argv);
-        forget_incarnation(r);
-    }
+    if (s->term.active && s->term.announced && s->membership.n == 1) /* its held output is committed */
+        end_shard(r);
     strong_leave_shard(r, "had strong mode turned off");
     s->on = false;
     s->refusal = NULL;

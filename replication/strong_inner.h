@@ -46,7 +46,7 @@ struct strong_peer {
     bool enabled;       /* strong mode is on there */
     bool has_shard;
     bool changes_timeout; /* it adjusts its lease when the timeout changes, which release 523000a2 does not */
-    bool misinformed;   /* our role has changed since we answered its handshake */
+    bool misinformed;   /* our role or mode has changed since we answered its handshake */
     bool told_stalled;  /* that answer said that we cannot serve */
     bool acked;         /* as a member, on this connection */
     uint64_t id;        /* its incarnation; 0 = none */
@@ -145,6 +145,7 @@ struct strong {
 
     bool founding_open;         /* the mode was turned on at run time, so a founding master keeps serving */
     uint64_t shard_seen, number_seen; /* we have no membership, but were told of this shard */
+    uint64_t ended_shard;             /* we turned the mode off as its only member */
     msec_t first_replica_at;          /* the first replica in strong mode contacted this master; 0 = never */
     struct {
         uint64_t shard, number;

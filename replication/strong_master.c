@@ -709,6 +709,8 @@ void term_heard_handshake(struct repl *r, struct replica *p, struct bytes word)
     if (!field_take_id(&word, &shard) || !field_take_id(&word, &id) ||
         !field_take_number(&word, 0, MEMBERSHIP_NUMBER_MAX / 2, &number) || !field_take_number(&word, 0, 1, &restarted))
         return;
+    if (shard == s->ended_shard && !id) /* It has missed the end of that shard. */
+        shard = 0;
     p->strong = (struct strong_peer){ .enabled = true, .has_shard = shard != 0, .id = id };
     p->strong.changes_timeout = changes_timeout(word);
     if (!s->first_replica_at)

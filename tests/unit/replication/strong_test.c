@@ -72,6 +72,45 @@ Test(founding, the_mode_is_turned_on_and_off_at_run_time)
     cr_assert_eq(a->file.n + b->file.n, 0);
 }
 
+static void set_strong(struct node *n, bool on)
+{
+    n->config.strong = on;
+    reconfigure(n);
+    run(0);
+}
+
+Test(founding, a_replica_that_waits_for_a_full_sync_learns_that_the_mode_is_off)
+{
+    found(2, 3);
+    set_strong(b, false);
+    a->config.diskless_sync = true;
+    a->config.diskless_delay_ms = 1000;
+    reconfigure(a);
+    crash(b);
+    start(b, a);
+    run(100);
+    cr_assert_not(repl_strong_may_promote(b->r));
+    set_strong(a, false);
+    write_to(a);
+    run(2000);
+    cr_assert_eq(b->value, 2);
+    cr_assert(repl_strong_may_promote(b->r));
+}
+
+Test(founding, a_replica_that_missed_the_end_of_its_shard_founds_the_next_one)
+{
+    found(2, 3);
+    crash(b);
+    run(3 * TIMEOUT);
+    cr_assert_eq(view(a).members, 1);
+    set_strong(a, false);
+    set_strong(a, true);
+    start(b, a);
+    run(3000);
+    is_in(a, "master");
+    is_in(b, "member");
+}
+
 /* ---- commits and leases ---- */
 
 Test(commit, nobody_shows_a_write_before_all_members_have_it)
