@@ -34,6 +34,8 @@ static void promoted(struct cluster *c, const struct cluster_repl *before)
     c->me->config_epoch = e->state == ELECTION_PROMOTING ? e->epoch : 0;
     if (!c->me->config_epoch)
         (void)epoch_bump(c);
+    if (c->repl.record.n) /* Its master may have joined another shard meanwhile, whose successor this node is not. */
+        node_set_shard(c, c->me, c->record.shard);
     trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Taking over the slots.");
     cluster_jobs_history_renamed(c, before->id); /* replication was promoted first and already has a new ID */
     take_over(c);
@@ -95,7 +97,8 @@ static void take_over_if_abandoned(struct cluster *c)
     }
     if (c->take_over_at && (c->now < c->take_over_at || c->election.state == ELECTION_PROMOTING))
         return;
-    if (c->take_over_at && state_count(c) >= quorum(c)) {
+    unsigned reachable = c->take_over_at ? state_count(c) : 0;
+    if (c->take_over_at && (reachable >= quorum(c) || !c->size)) { /* Without an owner of slots, nobody can vote. */
         trace(c, CLUSTER_TRACE_WARNING, "The shard has no master, and no election has succeeded. Taking over.");
         election_won(c, 0);
     }
@@ -186,6 +189,16 @@ static void remember_shard(struct cluster *c, const struct cluster_repl *before)
     save_durable(c);
 }
 
+/* A master that serves is followed only while this node refuses commands (strong_heard), which an election may end. */
+static void ask_other_masters(struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n != c->me && !n->master && same_shard(n, c->me) && n->to && n->to->up)
+            probe(c, n);
+    }
+}
+
 void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
@@ -194,6 +207,8 @@ void strong_step(struct cluster *c, const struct cluster_repl *before)
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c, before);
     watch_shard(c, before);
+    if (!c->me->master && s->refuses && !before->strong.refuses)
+        ask_other_masters(c);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;
     for (size_t i = 0; i < c->n_nodes && (concerns_all || s->serves != before->strong.serves); i++)
         if (concerns_all || c->nodes[i]->master == c->me)

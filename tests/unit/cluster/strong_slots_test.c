@@ -325,6 +325,55 @@ Test(record, a_member_that_knows_no_owner_of_any_slot_counts_the_vote_of_another
     cr_assert_not_null(find_action(CLUSTER_PROMOTE));
 }
 
+Test(record, a_member_takes_over_if_it_and_its_master_are_replicas_and_no_slot_has_an_owner)
+{
+    begin(A " 127.0.0.1:7000@17000" IN_SHARD " myself,slave " D " 0 0 1 connected\n"
+          D " 127.0.0.1:7003@17003" IN_SHARD " slave " A " 0 0 1 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    repl.strong.on = repl.strong.replica = repl.follows = true;
+    repl.incarnation = 7;
+    has_record(SLOTS "0-16383");
+    for (int i = 0; i < 600 && !find_action(CLUSTER_PROMOTE); i++)
+        tick_after(100);
+    cr_assert_not_null(find_action(CLUSTER_PROMOTE));
+}
+
+/* With the ID of the other shard and a newer epoch, it would count as the successor of that shard's master. */
+Test(record, a_member_without_slots_keeps_its_shard_if_its_master_leaves_during_the_promotion)
+{
+    begin_as(AS_REPLICA);
+    has_record("shard," A ";slots");
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
+    repl.strong.candidate = true;
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = C;
+    answer(f, UNSETTLED);
+    repl.strong.replica = repl.follows = repl.strong.candidate = false;
+    tick_after(1);
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_not(cluster_is_replica(m));
+    cr_assert_str_eq(me.shard, A);
+}
+
+/* Its replica takes over at once, so two dropped members would otherwise never hear of the shard's real master. */
+Test(record, a_master_that_stops_serving_asks_the_other_masters_of_its_shard)
+{
+    begin_as(A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected\n"
+             D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 0 connected\n" OTHER_SHARDS);
+    struct frame f = frame_of(D, WIRE_PONG), ping;
+    f.master = NULL;
+    f.slots = slots(0, 1, 0);
+    f.config_epoch = 0;
+    has_record("shard," A ";slots");
+    answer(f, SETTLED);
+    repl.strong.refuses = true;
+    tick_after(1);
+    cr_assert_neq(place_of_send(link_to(D), WIRE_PING, &ping), SIZE_MAX);
+    answer(f, SETTLED);
+    cr_assert(cluster_is_replica(m));
+}
+
 #define EXPORTING SLOTS "0-5460;job,eo," JOB "," C "," C ",5-6"
 
 Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
