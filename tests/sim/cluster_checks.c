@@ -26,7 +26,7 @@ struct ownership {
     uint64_t epoch;
     bool unclaimed;
     bool failed; /* The same step may clear the flag, once that node has no slots. */
-    bool offered; /* SETSLOT MIGRATING has opened it on this node */
+    bool offered; /* SETSLOT MIGRATING has opened it on this node, or that is asking around after REPLICATION FORCE */
 };
 
 struct cluster_checks *cluster_checks_new(const struct crew *crew, struct promotion_observer observer)
@@ -171,7 +171,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         was[key] = (struct ownership){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
         was[key].failed = owner && node_is(owner, CLUSTER_NODE_FAIL);
         was[key].unclaimed |= bit_get(c->migrations.busy, slot);
-        was[key].offered = owner == c->me && move_get(&c->migrating, slot);
+        was[key].offered = owner == c->me && (move_get(&c->migrating, slot) || survey_is_running(c));
     }
     cluster_step(c, e, out);
     if (world_tracing && tracked)

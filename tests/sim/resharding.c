@@ -440,8 +440,10 @@ static void describe(const struct play *p, int member)
                            &v))
             buf_printf(&text, "(%s)", v.exports ? "export" : "import");
     }
-    world_trace(p->w, bus_node_host(b), "is %s with epoch %llu; owner/value of each key:%s",
-                cluster_ok(bus_node_machine(b)) ? "ok" : "down", (unsigned long long)bus_node_epoch(b),
+    struct cluster_node_view me;
+    cluster_view(bus_node_machine(b), cluster_myself(bus_node_machine(b)), &me);
+    world_trace(p->w, bus_node_host(b), "is %s in shard %.4s with epoch %llu; owner/value of each key:%s",
+                cluster_ok(bus_node_machine(b)) ? "ok" : "down", me.shard, (unsigned long long)bus_node_epoch(b),
                 buf_cstr(&text));
     buf_done(&text);
 }
