@@ -121,6 +121,7 @@ static bool begin_calling(struct tx *tx, bool last)
     }
     tx->state = TX_CALLING;
     tx->since = tx->machine->now;
+    tx->may_give_up = false;
     tx_wake(tx);
     return true;
 }
@@ -130,6 +131,13 @@ void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
     tx->flags |= slots ? 0 : TX_ALL_SLOTS;
     if (begin_calling(tx, false))
         tx_call_lock(tx, tx_slots_of(slots, slots_n));
+}
+
+/* In a recovery, the previous run may have received these locks and written. */
+void tx_lock_or_stop(struct tx *tx, const uint16_t *slots, size_t slots_n)
+{
+    tx_lock(tx, slots, slots_n);
+    tx->may_give_up = tx->expires_at && !tx->recoveries;
 }
 
 void tx_step(struct tx *tx, unsigned shard, struct bytes request, bool last)

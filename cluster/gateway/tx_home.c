@@ -397,6 +397,9 @@ static void advance_started(struct tx *tx)
     } else if (tx->state == TX_CALLING && list_empty(&tx->calls)) {
         tx->state = TX_RUNNING;
         m->hooks.resume(m->hooks.ctx, tx);
+    } else if (tx->state == TX_CALLING && tx->may_give_up && m->now > tx->expires_at &&
+               m->now - tx->since >= TX_LOCK_WAIT_MS) {
+        tx_fail(tx, TX_STOPPED, BYTES("a shard did not answer within gateway-timeout"));
     } else if (tx->state == TX_FAILING) {
         *(tx->failure == TX_BROKEN ? &m->stats.broken : &m->stats.stopped) += 1;
         report(tx, tx->failure, buf_bytes(&tx->check));

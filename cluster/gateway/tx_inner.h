@@ -115,6 +115,7 @@ struct tx {
     uint64_t seed, recoveries;
     msec_t timeout_ms, expires_at; /* for reaching BEGIN */
     msec_t since;                  /* when the current calls began */
+    bool may_give_up;              /* on those calls */
     msec_t rest_until, backoff_ms;
     struct list calls;
     struct tx_shard *shards;

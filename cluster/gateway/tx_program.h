@@ -89,3 +89,5 @@ bool tx_is_full(const struct tx *);
 #define TX_FULL_TEXT "the replies of its commands exceed 64 MB"
 /* Requests further locks, or all slots if `slots` is NULL. No step may be outstanding. `resume` follows. */
 void tx_lock(struct tx *, const uint16_t *slots, size_t slots_n);
+/* The same for a program that has changed nothing yet. It is stopped if it still waits after the request's timeout. */
+void tx_lock_or_stop(struct tx *, const uint16_t *slots, size_t slots_n);

@@ -29,6 +29,21 @@ def test_a_dead_owner_affects_only_the_requests_that_need_it():
         assert gateway.cmd("MGET", a, c).startswith("CROSSSLOT")
 
 
+def test_an_open_script_that_has_not_written_gives_up_on_a_dead_owner():
+    a, b, _ = map(key_on, range(3))
+    script = "redis.call('GET', ARGV[1]) return redis.call('INCR', ARGV[2])"
+    with gateway_cluster(args=[*NO_FAILOVER, "--cluster-require-full-coverage", "no"]) as cluster:
+        home, owner, gateway = cluster.nodes
+        gateway.config_set("gateway-timeout", 120000)
+        with gateway.gateway(timeout=60) as client:
+            assert client.cmd("EVAL", script, 1, a, b, a) == 1
+            kill(owner)
+            home.config_set("gateway-timeout", 4000)
+            assert "did not answer within gateway-timeout" in client.cmd("EVAL", script, 1, a, b, a)
+            home.config_set("gateway-timeout", 120000)
+            assert client.cmd("EVAL", script, 1, a, a, a) == 2
+
+
 @pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
 def test_a_redis_master_makes_commands_for_all_shards_fail_without_an_effect():
     with GatewayCluster(NO_FAILOVER) as cluster:

@@ -159,7 +159,7 @@ void run_lock(struct run *r, const struct instruction *in)
         slots[i] = in->keys[i].slot;
     if (instruction_needs_all_shards(in->cmd))
         r->flags |= TASK_ALL_SLOTS;
-    tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
+    (r->has_written ? tx_lock : tx_lock_or_stop)(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
     run_wait(r);
 }
 

@@ -184,6 +184,19 @@ Test(tx, a_rejected_link_fails_a_new_transaction_at_once_and_a_script_after_30_s
     cr_assert_eq(f.failures[TX_STOPPED], 1);
 }
 
+Test(tx, only_a_script_without_effects_stops_waiting_for_a_lock)
+{
+    start(1, 1, TX_SCRIPT);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    start(2, 2, TX_SCRIPT);
+    tx_lock_or_stop(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    fake_pass(&f, 2000);
+    cr_assert_eq(f.failures[TX_STOPPED], 0);
+    fake_pass(&f, 60000);
+    cr_assert_eq(f.failures[TX_STOPPED], 1);
+    cr_assert(tx_is_locked(f.machine, 1) && !tx_is_locked(f.machine, 2));
+}
+
 Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
