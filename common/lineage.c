@@ -72,7 +72,8 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
     if (m->how != LINEAGE_RESTARTED)
         return LINEAGE_SUPERSEDED;
     /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
-    if (r->how == LINEAGE_RESTARTED && (r->end < m->end || (r->end == m->end && r->at >= m->at)))
+    bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
+    if (r->how == LINEAGE_RESTARTED && (equal_files ? r->at >= m->at : r->end < m->end))
         return LINEAGE_SUPERSEDED;
     *loss = (struct lineage_loss){ m->at, wrote_after(master, m, m->end) };
     return LINEAGE_LOST;

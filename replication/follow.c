@@ -55,8 +55,6 @@ void follow_promote(struct repl *r)
         return;
     bool known = r->link.trusted;
     repl_link_close(r);
-    if (r->alone)
-        history_reclaim_restart(r);
     /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
     history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;

@@ -141,14 +141,6 @@ void history_concede_restart(struct repl *r)
         last->end = r->past.changed;
 }
 
-/* A promoted node's writes count, so a later restart from the same files must not seem to be from newer ones. */
-void history_reclaim_restart(struct repl *r)
-{
-    struct lineage_segment *last = r->past.n ? &r->past.v[r->past.n - 1] : NULL;
-    if (last && last->how == LINEAGE_RESTARTED && strcmp(last->id, r->id2.hex) == 0)
-        last->end = r->second_offset - 1;
-}
-
 void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 {
     struct lineage *past = &r->past;

@@ -424,7 +424,6 @@ void history_lineage(const struct repl *, struct lineage *ret);
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
 void history_new_origin(struct repl *);             /* the data set is empty: a new origin */
 void history_concede_restart(struct repl *);
-void history_reclaim_restart(struct repl *);
 void history_restore(struct repl *, const struct repl_event *started, bool has_id);
 void history_adopt(struct repl *, const struct repl_id *, int64_t offset); /* full sync: all of it is new */
 void history_continue_as(struct repl *, const struct repl_id *);           /* +CONTINUE */

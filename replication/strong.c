@@ -404,6 +404,7 @@ static void change_role(struct repl *r)
         strong_close_held(r, "the role of this node has changed");
     s->candidate = s->was_reset = s->founding_open = false;
     s->refuses = NULL;
+    s->ended_shard = 0; /* REPLICATION FORCE may have continued it on the node that this one follows. */
     s->waiting_since = r->env.now;
     LIST_EACH(&r->known, n)
     {

@@ -58,6 +58,14 @@ Test(lineage, pings_after_the_last_write_are_not_data)
     cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_KEPT);
 }
 
+Test(lineage, pings_do_not_make_the_files_of_a_later_restart_newer)
+{
+    struct lineage later = make(OLD, "ar114@9 co114"), earlier = make(OLD, "ar100@5 bp100 do500");
+    later.changed = 100;
+    cr_assert_eq(lineage_judge(&later, &earlier, NULL), LINEAGE_LOST);
+    cr_assert_eq(lineage_judge(&earlier, &later, NULL), LINEAGE_KEPT);
+}
+
 Test(lineage, unrelated_data_yields_to_the_older_origin_but_never_to_an_empty_master)
 {
     static const struct {

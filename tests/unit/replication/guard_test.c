@@ -300,8 +300,7 @@ Test(guard, a_replica_that_restarted_does_not_accept_a_handover_that_was_meant_f
     bench_done(&b);
 }
 
-/* A master starts from a snapshot whose last write is at offset 100, and then becomes a replica. */
-static struct bench demoted_after_ping(void)
+Test(guard, a_ping_at_the_end_of_an_old_snapshot_does_not_make_it_the_newer_one)
 {
     struct repl_config c = bench_config();
     unsigned char seed[REPL_SEED_BYTES] = { 1 };
@@ -312,21 +311,6 @@ static struct bench demoted_after_ping(void)
     bench_step(&b, &e);
     repl_append(b.r, BYTES("PUBLISH hello\r\n"));
     bench_step(&b, &(struct repl_event){ .kind = REPL_FOLLOW, .follow = { BYTES("m"), 6379 } });
-    return b;
-}
-
-Test(guard, a_ping_at_the_end_of_an_old_snapshot_does_not_make_it_the_newer_one)
-{
-    struct bench b = demoted_after_ping();
     cr_assert(syncs_with(&b, 1, 10000, ID_A ":100 " ID_B ":900 history:5000:5000:900:1:r9000:o0"));
-    bench_done(&b);
-}
-
-/* Its replicas inherit that history, and must see a second restart from the same snapshot as a loss. */
-Test(guard, a_promotion_restores_the_end_of_a_snapshot_that_ends_with_a_ping)
-{
-    struct bench b = demoted_after_ping();
-    says(&b, 9, "REPLICAOF NO ONE");
-    does_have(says(&b, 5, "REPLCONF capa ouro capa lineage"), ID_A ":114 ");
     bench_done(&b);
 }

@@ -111,6 +111,21 @@ Test(founding, a_replica_that_missed_the_end_of_its_shard_founds_the_next_one)
     is_in(b, "member");
 }
 
+/* REPLICATION FORCE on another node continues the shard under the same ID. */
+Test(founding, a_master_that_has_been_a_replica_no_longer_knows_that_its_shard_has_ended)
+{
+    found(2, 3);
+    crash(b);
+    run(3 * TIMEOUT);
+    set_strong(a, false);
+    point(a, c);
+    command(a, "REPLICAOF NO ONE");
+    set_strong(a, true);
+    start(b, a);
+    run(3000);
+    is_in(a, "founding");
+}
+
 /* ---- commits and leases ---- */
 
 Test(commit, nobody_shows_a_write_before_all_members_have_it)
