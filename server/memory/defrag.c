@@ -52,7 +52,7 @@ enum {
     IDLE_KEPT = 120, /* Free pages are released down to this level, */
     IDLE_MAX = 140,  /* once they take the process above this one. */
     LOAN_MAX = 50,   /* see release_idle */
-    LARGE_BLOCK_MIN = 20,
+    LARGE_BLOCK_MIN = 5, /* A script can allocate several smaller blocks between two measurements. */
     ORDINARY_WRITE_MAX = 90, /* see extra_room */
     EXTRA_ROOM_MAX = 50,
     PURGE_MIN = 15,
@@ -98,7 +98,6 @@ struct defrag {
     size_t overrun; /* its growth under critical pressure, less what has been paid for with work */
     bool is_close;  /* to the bound, including free pages */
     size_t surplus; /* bytes that are to be released regardless of time */
-    bool is_borrowing; /* see release_idle */
     usec_t debt, paid_in_turn;
 };
 
@@ -259,7 +258,6 @@ static size_t release_idle(struct defrag *d, const struct footprint *f, size_t l
 {
     size_t room = excess(part(scale, IDLE_MAX + LOAN_MAX), excess(level, f->own_idle));
     size_t loan = may_borrow ? least(least(f->own_idle, part(scale, LOAN_MAX)), room) : 0;
-    d->is_borrowing = loan && level > part(scale, IDLE_KEPT);
     if (level <= loan + part(scale, IDLE_MAX))
         return 0;
     size_t bytes = purge_heap(f, mapping_release_spares(level - loan - part(scale, IDLE_KEPT)), scale);
@@ -295,7 +293,6 @@ static void change_limit(struct defrag *d, uint64_t limit)
     d->limit = limit;
     d->next_look = 0;
     d->pressure = 0;
-    d->is_borrowing = false;
     mem_release_padding(false);
     footprint_guard(&d->empty, 0, 0);
 }
@@ -332,7 +329,7 @@ static void look(struct defrag *d, uint64_t growth, uint64_t grown)
     bool is_mostly_values = value_heap_stats().used > f.used / 2;
     size_t size = is_mostly_values ? least(f.total, f.resident) : f.total;
     size_t left = release_idle(d, &f, excess(size, base) + extra_room(grown, scale), scale, is_mostly_values);
-    footprint_guard(&d->empty, part(scale, LARGE_BLOCK_MIN), d->is_borrowing ? base + part(scale, CEILING) : 0);
+    footprint_guard(&d->empty, part(scale, LARGE_BLOCK_MIN), is_mostly_values ? base + part(scale, CEILING) : 0);
     d->is_close = d->has_grown && is_critical(above, grown, scale);
     /* Large values cannot use empty slabs, and one such value can displace more slabs than a time slice releases. */
     d->surplus = d->is_close ? left : 0;
