@@ -150,8 +150,9 @@ bool possession_leaves_slots(const struct cluster *c)
 /* The table may show the master as the owner from before the slot left, so the import has to find its outcome. */
 static bool is_returning(const struct cluster *c, unsigned slot)
 {
-    const struct job *j = bit_get(c->unclaimed, slot) && !c->repl.strong.on ? job_of_slot(c, slot) : NULL;
-    return j && !j->exports && j->decided && j->history == c->repl.id;
+    const struct job *j = c->repl.strong.on ? NULL : job_of_slot(c, slot);
+    return j && !j->exports && j->decided && j->history == c->repl.id &&
+           (bit_get(c->unclaimed, slot) || slot_owner(c, slot)->config_epoch < j->decided_epoch);
 }
 
 /* No barrier stops the election against a master that has lost data, and no job waits for a node that has just joined

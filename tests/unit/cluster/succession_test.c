@@ -1242,6 +1242,18 @@ Test(succession, an_outdated_table_does_not_complete_the_import_of_a_slot_that_i
     cr_assert_neq(cluster_owner(m, 0), node_of(A));
 }
 
+/* An UPDATE from a node with an old table can make the master the owner again, although the slot has left since. */
+Test(succession, a_claim_from_before_the_decision_does_not_complete_an_import)
+{
+    start_with_failed_master();
+    give(MIGRATION_FROM_MASTER, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 0 0");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB " EPOCH 5");
+    struct cluster_command takeover = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = takeover });
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+    cr_assert_neq(cluster_owner(m, 0), node_of(A));
+}
+
 Test(succession, a_replaced_target_neither_claims_the_slots_nor_reports_an_outcome)
 {
     start_without_replica(WITH_REPLICA(" 0-5460"));
