@@ -107,12 +107,21 @@ enum node_standing strong_standing_in(const struct frame *f)
     return STANDING_PLAIN;
 }
 
+/* A master that is founding a shard serves commands, but without slots it has nothing to lose. */
+static bool needs_master(const struct cluster *c)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    bool is_idle_founder = s->on && !c->me->master && !c->repl.incarnation && !c->me->n_slots &&
+                           !c->migrations.n_running && !c->importing.n;
+    return (s->refuses || is_idle_founder) && !s->candidate;
+}
+
 /* No conflict between claims shows a node its shard's master if all of its own slots have moved on. */
 void strong_heard(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     const struct cluster_node *master = c->me->master;
     n->disputes = survey_is_running(c) && !f->master && slots_any_of(c, c->me, f->slots);
-    if (n->standing != STANDING_SETTLED || !c->repl.strong.refuses || c->repl.strong.candidate || !same_shard(n, c->me))
+    if (n->standing != STANDING_SETTLED || !needs_master(c) || !same_shard(n, c->me))
         return;
     if (n == master || (master && !master->master && same_shard(master, n) && n->config_epoch < master->config_epoch))
         return;

@@ -374,6 +374,22 @@ Test(record, a_master_that_stops_serving_asks_the_other_masters_of_its_shard)
     cr_assert(cluster_is_replica(m));
 }
 
+Test(record, a_founding_master_without_slots_follows_a_settled_master_of_its_shard)
+{
+    begin(A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected\n"
+          D " 127.0.0.1:7003@17003" IN_SHARD " master - 0 0 0 connected\n" OTHER_SHARDS);
+    repl.strong.on = true;
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = NULL;
+    f.slots = slots(0, 1, 0);
+    f.config_epoch = 0;
+    answer(f, UNSETTLED);
+    cr_assert_not(cluster_is_replica(m));
+    answer(f, SETTLED);
+    cr_assert(cluster_is_replica(m));
+}
+
 #define EXPORTING SLOTS "0-5460;job,eo," JOB "," C "," C ",5-6"
 
 Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
