@@ -249,6 +249,8 @@ void strong_started(struct repl *r, const struct repl_event *e)
 static void end_shard(struct repl *r)
 {
     struct bytes argv[] = { BYTES("PING"), BYTES(STRONG_LINE_PREFIX "off") };
+    if (!r->strong.term.announced) /* Otherwise, the held output is committed. */
+        strong_close_held(r, "strong mode was turned off before strong.conf was saved");
     history_append_command(r, 2, argv);
     r->strong.ended_shard = r->strong.membership.shard;
     forget_incarnation(r);
@@ -269,7 +271,7 @@ static void end_shard(struct repl *r)
 static void turn_off(struct repl *r)
 {
     struct strong *s = &r->strong;
-    if (s->term.active && s->term.announced && s->membership.n == 1) /* its held output is committed */
+    if (s->term.active && s->membership.n == 1 && s->membership.number >= s->term.number_needed)
         end_shard(r);
     strong_leave_shard(r, "had strong mode turned off");
     s->on = false;

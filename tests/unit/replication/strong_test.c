@@ -111,6 +111,24 @@ Test(founding, a_replica_that_missed_the_end_of_its_shard_founds_the_next_one)
     is_in(b, "member");
 }
 
+Test(founding, a_master_with_a_full_disk_ends_its_shard_without_releasing_held_output)
+{
+    found(2, 3);
+    crash(b);
+    run(3 * TIMEOUT);
+    a->disk_full = true;
+    step(a, (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = BYTES("slots,1-2") });
+    int closes = a->closes;
+    set_strong(a, false);
+    cr_assert_gt(a->closes, closes);
+    a->disk_full = false;
+    set_strong(a, true);
+    start(b, a);
+    run(3000);
+    is_in(a, "master");
+    is_in(b, "member");
+}
+
 /* REPLICATION FORCE on another node continues the shard under the same ID. */
 Test(founding, a_master_that_has_been_a_replica_no_longer_knows_that_its_shard_has_ended)
 {
