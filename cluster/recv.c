@@ -72,6 +72,8 @@ static void take_role(struct cluster *c, struct cluster_node *n, const struct fr
         return;
     }
     if (node_is(n, CLUSTER_NODE_MASTER)) {
+        if (master && n->n_slots) /* Its successor may be an earlier master that we never saw as a replica. */
+            master->deposed = false;
         slots_vacate(c, n);
         n->flags = (uint16_t)((n->flags & ~(CLUSTER_NODE_MASTER | CLUSTER_NODE_MIGRATE_TO)) | CLUSTER_NODE_REPLICA);
         c->todo_state = true;
@@ -208,14 +210,13 @@ static void follow_empty_successor(struct cluster *c, struct cluster_node *n, co
     become_replica_of(c, n, false);
 }
 
-/* Two masters of a shard can take the same epoch without hearing of each other. If the one that this node believed has
- * failed, no epoch collision will decide between them. */
+/* A claim that lost a tie has to be examined again when the owner has failed. */
 static bool ties_with_failed_master(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
 {
-    for (size_t i = 0; c->slots_fail && !n->n_slots && !f->master && i < c->n_nodes; i++) {
+    for (size_t i = 0; c->slots_fail && i < c->n_nodes; i++) {
         const struct cluster_node *other = c->nodes[i];
-        if (node_is(other, CLUSTER_NODE_FAIL) && other->config_epoch == f->config_epoch && same_shard(other, n) &&
-            slots_any_of(c, other, f->slots))
+        if (other != n && node_is(other, CLUSTER_NODE_FAIL) && other->config_epoch == f->config_epoch &&
+            same_shard(other, n) && slots_any_of(c, other, f->slots))
             return true;
     }
     return false;
@@ -245,10 +246,9 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     take_role(c, n, f);
     take_extensions(c, n, f);
     if (node_is(n, CLUSTER_NODE_MASTER)) {
-        bool outlives = ties_with_failed_master(c, n, f);
-        if (outlives || !slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
+        if (ties_with_failed_master(c, n, f) || !slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
             slots_note_unclaimed(c, n, f->slots);
-            slots_claim(c, n, f->config_epoch + (wins_tie || outlives), f->slots);
+            slots_claim(c, n, f->config_epoch + wins_tie, f->slots);
         }
         epoch_collision(c, n);
     }

@@ -319,8 +319,10 @@ static bool beats(const struct cluster *c, const struct cluster_node *sender, un
     const struct cluster_node *owner = slot_owner(c, slot);
     if (!owner || owner->config_epoch < epoch)
         return true;
+    /* Two masters of a shard can take the same epoch without hearing of each other. If the one that this node believed
+     * has failed, no epoch collision will decide between them. */
     bool ties = owner->config_epoch == epoch && same_shard(sender, owner);
-    if (ties && node_is_newer(sender, owner))
+    if (ties && (node_is_newer(sender, owner) || (node_is(owner, CLUSTER_NODE_FAIL) && !c->record.hearsay)))
         return true;
     /* A failed master cannot say which slots it gave up, and they keep its replica from following the successor.
      * A claim from before its last answer cannot be for one of those. */

@@ -1998,3 +1998,41 @@ Test(succession, a_master_resolves_an_epoch_collision_with_a_replaced_master_wha
     connect_to(B);
     cr_assert_not_null(strstr(memory_of().p, "currentEpoch 4"));
 }
+
+#define SHARD_B "4444444444444444444444444444444444444444"
+
+/* B and D are masters of one shard, and both have epoch 4. */
+#define TIED_MASTERS                                                                                                   \
+    A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"                                                 \
+    B " 127.0.0.1:7001@17001" IN(SHARD_B) " master,fail - 0 0 4 connected 5461-9999\n"                                 \
+    C " 127.0.0.1:7002@17002 master - 0 0 4 connected 10922-16383\n"                                                   \
+    D " 127.0.0.1:7003@17003" IN(SHARD_B) " master - 0 0 4 connected 10000-10921\n"                                    \
+    "vars currentEpoch 4 lastVoteEpoch 0\n"
+
+Test(succession, a_live_master_with_slots_wins_a_tie_only_against_a_failed_master_of_its_shard)
+{
+    begin(TIED_MASTERS);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 4, 5461, 11000));
+    cr_assert_eq(cluster_owner(m, 5461), node_of(D));
+    cr_assert_eq(cluster_owner(m, 11000), node_of(C));
+}
+
+Test(succession, a_master_that_has_replaced_its_own_successor_does_not_lose_a_tie)
+{
+    begin(A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"
+          B " 127.0.0.1:7001@17001" IN(SHARD_B) " master - 0 0 2 connected 5461-10921\n"
+          C " 127.0.0.1:7002@17002" IN(SHARD_B) " slave " B " 0 0 2 connected\n"
+          D " 127.0.0.1:7003@17003" IN(SHARD_B) " slave " B " 0 0 2 connected\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 4, 5461, 10921));
+    struct frame follows = claim_of(D, 5, 5461, 10921);
+    follows.master = B;
+    follows.flags = CLUSTER_NODE_REPLICA | CLUSTER_NODE_MYSELF;
+    hear(follows);
+    hear(claim_of(B, 5, 5461, 10921));
+    hear(claim_of(C, 5, 5461, 10921));
+    cr_assert_eq(cluster_owner(m, 5461), node_of(B));
+}
