@@ -719,6 +719,8 @@ struct bytes cluster_jobs_question(const struct cluster *, const struct cluster_
 struct bytes cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
 /* This node has granted the slot to the shard of that node, and a claim with this epoch is newer than the job. */
 bool cluster_jobs_granted_to(const struct cluster *, unsigned slot, const struct cluster_node *, uint64_t epoch);
+/* Adds the slots that this node has granted, and for which that claim is older than the job. */
+void cluster_jobs_add_outdated(const struct cluster *, uint8_t *slots, const uint8_t *claimed, uint64_t epoch);
 bool cluster_jobs_need_master(const struct cluster *); /* this shard has a job, or another shard waits for its answer */
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);

@@ -251,6 +251,8 @@ void slots_tell_owner(struct cluster *c, struct cluster_node *to, struct cluster
         if (owner == c->me->master && c->possession.behind) /* this replica may know them only from an UPDATE */
             space[i] &= (uint8_t)~c->possession.lacking[i];
     }
+    if (owner == c->me && to->master) /* Otherwise, a candidate would repeat the claim that costs it our vote. */
+        cluster_jobs_add_outdated(c, space, claimed, epoch);
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
 }
 

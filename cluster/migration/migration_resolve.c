@@ -501,7 +501,7 @@ static void note_granted(struct cluster *c, struct cluster_node *n, const uint8_
 {
     if (!withheld || !bits_overlap(withheld, withheld))
         n->granted_after = n->config_epoch;
-    if (!withheld && !n->has_jobs)
+    if (!withheld && !bits_overlap(c->migrations.granted, c->unclaimed))
         return;
     EACH_BIT(c->unclaimed, s)
     {
@@ -589,6 +589,15 @@ bool cluster_jobs_granted_to(const struct cluster *c, unsigned slot, const struc
 {
     const struct job *j = job_of_slot(c, slot);
     return j && job_withholds(j) && job_is_peer(j, n) && (epoch > j->owner_epoch || j->has_receipt);
+}
+
+void cluster_jobs_add_outdated(const struct cluster *c, uint8_t *slots, const uint8_t *claimed, uint64_t epoch)
+{
+    EACH_JOB(c, j)
+    JOB_EACH_SLOT(j, s)
+    if (job_withholds(j) && epoch <= j->owner_epoch && !j->has_receipt && bit_get(claimed, s) &&
+        slot_owner(c, s) == c->me)
+        bit_set(slots, s);
 }
 
 bool cluster_jobs_need_master(const struct cluster *c)

@@ -2036,3 +2036,27 @@ Test(succession, a_master_that_has_replaced_its_own_successor_does_not_lose_a_ti
     hear(claim_of(C, 5, 5461, 10921));
     cr_assert_eq(cluster_owner(m, 5461), node_of(B));
 }
+
+Test(succession, a_source_tells_a_candidate_with_an_outdated_claim_about_its_granted_slots)
+{
+    cr_assert_not(source_votes_for_a_replica_of_the_target(1, false));
+    struct frame update;
+    cr_assert_neq(place_of_send(link_to(D), WIRE_UPDATE, &update), SIZE_MAX);
+    cr_assert(cluster_serves(update.update.slots, 5));
+}
+
+Test(succession, slots_that_an_update_omitted_are_released_when_the_master_itself_omits_them)
+{
+    start_without_replica(EMPTY_SHARD);
+    struct frame f = frame_of(B, WIRE_UPDATE);
+    f.update.name = D;
+    for (int slot = 5; slot <= 6; slot++) {
+        f.update.epoch = (uint64_t)slot;
+        f.update.slots = slots(3, slot, slot);
+        hear(f);
+    }
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 6, 6, 6));
+    hear(claim_of(B, 4, 5, 5));
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
+}
