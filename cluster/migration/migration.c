@@ -465,7 +465,7 @@ static void take_link_event(struct cluster *c, const struct migration_event *e)
     struct job *j = job_by_id(c, e->job);
     if (!j || !j->linked)
         return;
-    if (e->kind != MIGRATION_DRAINED && e->kind != MIGRATION_COPIED)
+    if (e->kind != MIGRATION_DRAINED && e->kind != MIGRATION_LOCKED && e->kind != MIGRATION_COPIED)
         j->heard_at = c->now;
     if (e->kind == MIGRATION_MESSAGE)
         take_message(c, j, (struct words){ e->argv, e->argc });
@@ -577,6 +577,9 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return "Timed out after too long with no interaction";
     if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? JOB_HANDOFF_MS : timeout))
         return "Timed out waiting for the replicas to acknowledge";
+    /* That transaction may need a slot whose recovery waits until this node and the target have no jobs. */
+    if (j->locked_at && c->now - j->locked_at > timeout)
+        return "Timed out waiting for a transaction across shards, which may need a shard that is down";
     if (j->handoff_at && c->now - j->handoff_at > JOB_HANDOFF_MS)
         return j->exports ? "Unpaused before failover completed"
                           : "Timed out waiting for the source to grant the slots";

@@ -50,6 +50,7 @@ struct job {
     msec_t heard_at;   /* the last sign of life on the link */
     msec_t ack_at;     /* when the next ACK is due; 0 if none is */
     msec_t handoff_at; /* when the source paused, or the target sent REQUEST-FAILOVER */
+    msec_t locked_at;  /* source: since when a transaction across shards has delayed the pause, or 0 */
     msec_t paused_ms;
     msec_t created_wall, updated_wall, acked_wall;
 
@@ -189,6 +190,7 @@ void target_drop_keys(struct cluster *, const uint8_t *imported);
 
 /* Starts asking the other nodes for the outcome of a job that has lost its link. */
 void resolve_begin(struct cluster *, struct job *);
+bool job_awaits_own_election(const struct cluster *); /* a replica of this master may be about to replace it */
 void resolve_step(struct cluster *, struct job *);
 /* Settles an unknown outcome in favor of the `owner` that CLUSTER SETSLOT has named. */
 void resolve_by_operator(struct cluster *, struct job *, struct cluster_node *owner);

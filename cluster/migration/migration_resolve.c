@@ -433,6 +433,13 @@ static void note_overdue(struct cluster *c, struct job *j)
           j->name, j->peer, j->n_slots, j->ranges[0].first, c->me->name);
 }
 
+/* A conclusion takes a new epoch, which would make the winner of that election look replaced. */
+bool job_awaits_own_election(const struct cluster *c)
+{
+    const struct cluster_node *n = c->repl.strong.on ? NULL : possible_successor(c);
+    return n && n->master == c->me;
+}
+
 void resolve_step(struct cluster *c, struct job *j)
 {
     if (j->exports && !job_slots_of(c, j, c->me))
@@ -442,7 +449,7 @@ void resolve_step(struct cluster *c, struct job *j)
         return;
     /* A Valkey target does not tell whether it has a job, so it gets time to read the grant. */
     bool too_early = j->exports && !j->ouro && j->asked_since - j->since < JOB_VALKEY_GRANT_MS;
-    if (too_early || strong_is_unsettled(c) || !peers_have_decided(c, j))
+    if (too_early || job_awaits_own_election(c) || strong_is_unsettled(c) || !peers_have_decided(c, j))
         ask_again(c, j);
     else if (++j->rounds < ROUNDS)
         ask_from(j, c->now + 1);

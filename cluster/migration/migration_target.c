@@ -199,7 +199,8 @@ static void while_committing(struct cluster *c, struct job *j)
     j->committed = true;
     /* After a long wait or without a majority, a replica may have been elected that is completing this job too. */
     bool certain = !j->ticket && c->ok && has_lease(c) && c->now - j->since < c->config.node_timeout_ms / 2;
-    if (valkey || (certain && !epoch_is_final(c) && !has_rival(c, j) && barrier_permits(c, j)))
+    certain = certain && !epoch_is_final(c) && !job_awaits_own_election(c);
+    if (valkey || (certain && !has_rival(c, j) && barrier_permits(c, j)))
         target_claim(c, j);
     else
         resolve_begin(c, j);

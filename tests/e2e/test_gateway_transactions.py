@@ -205,6 +205,20 @@ def test_a_handoff_waits_for_the_transaction_and_passes_on_its_id(cluster):
     assert int(source.info("persistence")["rdb_changes_since_last_save"]) > changes     # The slot has no keys.
 
 
+def test_a_handoff_gives_up_if_the_transaction_does_not_end(cluster):
+    target, source, _ = cluster.nodes
+    timeout = source.cmd("CONFIG", "GET", "repl-timeout")[1]
+    with halfway(*cluster.nodes) as client:
+        migration_harness.start(source, target, key_slot(B))
+        migration_harness.in_state(source, "waiting-to-pause")
+        source.cmd("CONFIG", "SET", "repl-timeout", 5)
+        job = migration_harness.ended(source)
+        source.cmd("CONFIG", "SET", "repl-timeout", timeout)
+    assert job["state"] == "failed" and "transaction across shards" in job["message"]
+    assert result(client) == [2, 2, 0]
+    assert_applied_once(cluster)
+
+
 def test_a_key_by_key_migration_waits_for_the_transaction_and_delays_new_ones(cluster):
     target, source, _ = cluster.nodes
     with halfway(*cluster.nodes) as client:

@@ -330,8 +330,10 @@ static void drain(struct migration_node *m, const struct link *l)
     uint32_t keys = 0;
     for (int key = 0; key < m->crew->keys; key++)
         keys |= (uint32_t)moves_key(m, l, key) << key;
-    if (!tx_play_export(m->crew->transactions, m->i, keys, &state))
-        return later(m, l->job, WORK_DRAIN, 30);
+    if (!tx_play_export(m->crew->transactions, m->i, keys, &state)) {
+        later(m, l->job, WORK_DRAIN, 30);
+        return (void)give(m, (struct migration_event){ MIGRATION_LOCKED, l->job });
+    }
     if (state.n)
         send_command(m, l, 2, (struct bytes[]){ BYTES("ACCOUNTS"), buf_bytes(&state) });
     buf_done(&state);

@@ -47,7 +47,7 @@ struct export
     bool heard;         /* the target has sent a message, so it is known whether it runs Ouro */
 
     struct slot_copy *copy; /* from COPY on */
-    bool copied, draining;
+    bool copied, draining, told_locked;
     usec_t paused_at; /* 0 before writes are held; nothing is forwarded from then on */
     usec_t resume_at; /* of the copy, under a rate limit */
     uint64_t rate;    /* the limit that resume_at is based on */
@@ -427,6 +427,14 @@ static void send_ended_transactions(struct export *x)
     buf_done(&ended);
 }
 
+static void report_locked(struct export *x)
+{
+    if (x->told_locked)
+        return;
+    x->told_locked = true;
+    slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_LOCKED });
+}
+
 static void check_drained(struct export *x)
 {
     int64_t limit = node_options(node_of(x))->cluster.migration_failover_bytes;
@@ -434,7 +442,9 @@ static void check_drained(struct export *x)
         return;
     if (migrations_pending(node_migrations(node_of(x)))) /* a MIGRATE may still delete keys of the slots */
         return;
-    if (!tx_driver_vacate(node_of(x), x->link.slots) || awaits_transaction(x))
+    if (!tx_driver_vacate(node_of(x), x->link.slots))
+        return report_locked(x);
+    if (awaits_transaction(x))
         return;
     send_ended_transactions(x);
     slot_functions_send(node_of(x), &x->out.w); /* They may have changed while the target synced its copy. */
@@ -534,6 +544,7 @@ void slot_export_perform(struct slot_link *l, const struct migration_action *a)
         x->copy = slot_copy_new(node_keyspace(node_of(x)), l->slots, &x->out);
     } else if (a->kind == MIGRATION_DRAIN) {
         x->draining = true;
+        x->told_locked = false;
         x->drain_began = io_now_monotonic(node_io(node_of(x)));
     } else {
         close_export(x);

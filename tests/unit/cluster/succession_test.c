@@ -2060,3 +2060,25 @@ Test(succession, slots_that_an_update_omitted_are_released_when_the_master_itsel
     hear(claim_of(B, 4, 5, 5));
     cr_assert_eq(cluster_owner(m, 5), node_of(B));
 }
+
+/* Its new epoch would be higher than that of the election. */
+Test(succession, a_source_that_has_voted_for_its_own_replica_resumes_only_after_that_election)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    grant_and_lose_link();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
+    f.master = A;
+    f.current_epoch = 8;
+    f.slots = slots(3, 0, 5460);
+    f.mflags[0] |= WIRE_FORCEACK;
+    hear(f);
+    f.type = WIRE_PONG;
+    hear(f);
+    cr_assert(sent(0, WIRE_AUTH_ACK));
+    pass_hearing(1500, "bc", f);
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+    pass_hearing(2 * test_config().node_timeout_ms + 2000, "bc", f);
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+}
