@@ -457,7 +457,7 @@ static void on_turn(void *self, struct node *data, enum node_news news)
     world_timer(b->w, b->host, world_now(b->w), TAG_REPLICATION);
 }
 
-static void replication_changed(struct bus_node *b)
+void bus_node_replication_changed(struct bus_node *b)
 {
     b->told_soon = false;
     step(b, &(struct cluster_event){ .kind = CLUSTER_REPL });
@@ -487,7 +487,7 @@ static void on_timer(void *self, uint64_t tag)
 {
     struct bus_node *b = self;
     if (tag == TAG_REPLICATION)
-        replication_changed(b);
+        bus_node_replication_changed(b);
     else if (tag == TAG_MEASURE)
         measure(b);
     else if (tag == TAG_SAVED)

@@ -272,6 +272,8 @@ static void force(struct play *p, int shard)
     r->forcing = false;
     if (!accepted)
         return;
+    if (cluster) /* as the command does */
+        bus_node_replication_changed(p->crew->nodes[best]);
     if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))
         strong_checks_resume(p->strong->checks, shard);
     r->forced++;
