@@ -77,8 +77,9 @@ static bool has_answered(const struct cluster *c, const struct job *j, const str
 static bool missed_failover(const struct cluster *c, const struct cluster_node *replica)
 {
     const struct cluster_node *m = replica->master;
-    const struct cluster_node *next = is_master(m) && node_is(m, CLUSTER_NODE_FAIL) ? node_successor(c, m) : NULL;
-    return next && next->standing == STANDING_PLAIN && next->config_epoch > replica->config_epoch;
+    const struct cluster_node *next = is_master(m) ? node_successor(c, m) : m->master;
+    return node_is(m, CLUSTER_NODE_FAIL) && next && is_master(next) && next->standing == STANDING_PLAIN &&
+           next->config_epoch > replica->config_epoch;
 }
 
 /* Whether a peer that has answered since `since` is a replica of `n`, which may be a master of another shard. */
@@ -160,10 +161,13 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
     return is_master(n) && ((!failed && !node_is(n, CLUSTER_NODE_PFAIL)) || may_be_later_owner(c, j, n));
 }
 
-/* In strong mode, only a settled master speaks for its shard. A target that has joined this shard has none left. */
+/* In strong mode, only a settled master speaks for its shard. A target that has joined this shard has none left.
+ * A silent target may have committed the import, which a successor with `strong no` cannot know. */
 static bool peers_have_decided(const struct cluster *c, const struct job *j)
 {
-    bool strong = false;
+    const struct cluster_node *peer = j->exports ? node_find(c, j->peer) : NULL;
+    bool strong = peer && is_master(peer) && peer->standing != STANDING_PLAIN && !same_shard(peer, c->me) &&
+                  !has_answered(c, j, peer);
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         if (memcmp(n->shard, j->peer_shard, CLUSTER_NAME) != 0 || same_shard(n, c->me) || !has_answered(c, j, n))

@@ -403,6 +403,36 @@ Test(record, a_successor_resumes_an_export_only_on_the_word_of_a_settled_target)
     cr_assert_str_eq(proposed, SLOTS "0-5460");
 }
 
+/* The target has committed the import without its former member B, which was then promoted with `strong no`. */
+Test(record, a_source_does_not_resume_on_the_word_of_a_master_outside_strong_mode)
+{
+    begin_as(A " 127.0.0.1:7000@17000" IN_SHARD " myself,master - 0 0 1 connected 0-5460\n"
+             B " 127.0.0.1:7001@17001,,shard-id=" C " slave " C " 0 0 3 connected\n"
+             C " 127.0.0.1:7002@17002,,shard-id=" C " master - 0 0 3 connected 10922-16383\n"
+             D " 127.0.0.1:7003@17003 master - 0 0 2 connected 5461-10921\nvars currentEpoch 3 lastVoteEpoch 0\n");
+    answer(frame_of(C, WIRE_PONG), SETTLED);
+    repl.incarnation++;
+    has_record(EXPORTING);
+    snprintf(proposed, sizeof proposed, "%s", EXPORTING);
+    struct frame failed = frame_of(D, WIRE_FAIL);
+    failed.fail.name = C;
+    for (int i = 0; i < 300; i++) {
+        tick_after(20);
+        commit();
+        struct frame f = frame_of(B, WIRE_PONG);
+        f.slots = slots(2, 10922, 16383);
+        f.current_epoch = f.config_epoch = 4;
+        receive(link_to(B), &f);
+        f = frame_of(D, WIRE_PONG);
+        f.master = NULL;
+        f.slots = slots(2, 5461, 10921);
+        answer(f, SETTLED);
+        receive(link_to(D), &failed);
+    }
+    cr_assert(flags_of(C) & CLUSTER_NODE_FAIL);
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+}
+
 Test(record, a_target_that_has_joined_and_taken_over_the_shard_of_its_source_ends_the_export)
 {
     promote_with(SLOTS "0-5460;job,eo," JOB "," A "," A ",5-6");

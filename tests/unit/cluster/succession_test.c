@@ -1614,16 +1614,20 @@ Test(succession, a_successor_with_other_slots_keeps_the_keys_of_slots_that_its_p
     cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
 }
 
+#define WITH_REPLACED_TARGET(role)                                                                                     \
+    A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"                                                 \
+    B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 4 connected 5461-10921\n"                                     \
+    C " 127.0.0.1:7002@17002" IN(SHARD_A) " " role " 0 0 3 connected\n"                                                \
+    D " 127.0.0.1:7003@17003" IN(SHARD_A) " slave " C " 0 0 3 connected\n"                                             \
+    "vars currentEpoch 5 lastVoteEpoch 0\n"
+
 Test(succession, a_source_does_not_wait_for_a_replaced_target_that_an_outdated_replica_follows)
 {
-    for (uint64_t epoch = 3; epoch <= 5; epoch += 2) { /* With epoch 5, the target may have been promoted again. */
-        if (epoch == 5)
+    for (int round = 0; round < 4; round++) {
+        uint64_t epoch = round % 2 ? 5 : 3; /* With epoch 5, the target may have been promoted again. */
+        if (round)
             end();
-        begin_with_migrations(A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-5460\n"
-                              B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 4 connected 5461-10921\n"
-                              C " 127.0.0.1:7002@17002" IN(SHARD_A) " master,fail - 0 0 3 connected\n"
-                              D " 127.0.0.1:7003@17003" IN(SHARD_A) " slave " C " 0 0 3 connected\n"
-                              "vars currentEpoch 5 lastVoteEpoch 0\n",
+        begin_with_migrations(round < 2 ? WITH_REPLACED_TARGET("master,fail -") : WITH_REPLACED_TARGET("slave,fail " B),
                               A " migration eo," JOB "," C "," SHARD_A ",5-6 epoch 1\n");
         connect_to(B);
         link_event(CLUSTER_LINK_UP, link_to(D), 0);
