@@ -276,7 +276,8 @@ static void yield_to_claim(struct cluster *c, struct job *j, struct cluster_node
         taken[i] = j->slots[i] & claimed[i];
         rest[i] = j->slots[i] & (uint8_t)~claimed[i];
     }
-    if (!j->inherited || c->repl.strong.on || (job_is_peer(j, n) && !n->proves) || !slots_any_of(c, c->me, rest))
+    bool is_valkey_target = job_is_peer(j, n) && !j->ouro && !n->proves;
+    if (!j->inherited || c->repl.strong.on || is_valkey_target || !slots_any_of(c, c->me, rest))
         return source_yield(c, j, n);
     slots_give(c, taken, n);
     ask_again(c, j);

@@ -2086,3 +2086,17 @@ Test(succession, a_source_that_has_voted_for_its_own_replica_resumes_only_after_
     pass_hearing(2 * test_config().node_timeout_ms + 2000, "bc", f);
     cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
 }
+
+/* The first answer on a link does not show yet that the sender is an Ouro node. */
+Test(succession, a_restarted_source_gives_the_shard_of_its_target_only_the_slots_that_it_claims)
+{
+    begin_with_migrations(A " 127.0.0.1:7000@17000 myself,master - 0 0 4 connected 0-5460\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          "vars currentEpoch 4 lastVoteEpoch 0\n",
+                          A " migration eo," JOB "," C "," C ",5-6 epoch 4\n");
+    tick_after(20);
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    hear(claim_of(C, 3, 5, 5));
+    cr_assert_eq(cluster_owner(m, 5), node_of(C));
+    cr_assert_eq(cluster_owner(m, 6), node_of(A));
+}
