@@ -249,7 +249,9 @@ void record_step(struct cluster *c, const struct cluster_repl *before)
     }
     if (c->rivals.n && c->repl.strong.on && !before->strong.on)
         c->slots_version++; /* claims that open slots held back during loading are examined again */
-    if (c->me->master && (c->repl.strong.on || before->strong.on))
+    /* REPLICATION FORCE discards the record, but must not move this node to a shard that its master has joined. */
+    bool promoted = c->repl.strong.on && before->strong.replica && !c->repl.strong.replica;
+    if (c->me->master && !promoted && (c->repl.strong.on || before->strong.on))
         node_set_shard(c, c->me, record_names_shard(c) ? c->record.shard : c->me->master->shard);
     if (!c->me->master && !c->repl.follows && !record_is_adopted(c))
         (void)record_adopt(c);

@@ -356,6 +356,21 @@ Test(record, a_member_without_slots_keeps_its_shard_if_its_master_leaves_during_
     cr_assert_str_eq(me.shard, A);
 }
 
+Test(record, a_forced_member_keeps_its_shard_if_its_master_has_left)
+{
+    begin_as(AS_REPLICA);
+    struct frame f = frame_of(D, WIRE_PONG);
+    f.master = C;
+    answer(f, UNSETTLED);
+    repl.strong.replica = repl.follows = false;
+    repl.incarnation++;
+    has_record("");
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_not(cluster_is_replica(m));
+    cr_assert_str_eq(me.shard, A);
+}
+
 /* Its replica takes over at once, so two dropped members would otherwise never hear of the shard's real master. */
 Test(record, a_master_that_stops_serving_asks_the_other_masters_of_its_shard)
 {
