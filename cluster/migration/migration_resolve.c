@@ -35,10 +35,28 @@ static void complete_slot_table(struct cluster *c, const struct job *j)
     }
 }
 
+/* These slots have left since, and have returned to another master of this shard. If the job still named them, the
+ * other nodes would take them from that master, and nobody would claim them. */
+static void omit_returned_slots(struct cluster *c, struct job *j)
+{
+    uint8_t returned[WIRE_SLOTS] = { 0 };
+    JOB_EACH_SLOT(j, s)
+    {
+        const struct cluster_node *owner = slot_owner(c, s);
+        if (owner && owner != c->me && same_shard(owner, c->me) && !bit_get(c->unclaimed, s) &&
+            bit_get(c->possession.lacking, s))
+            bit_set(returned, s);
+    }
+    if (!c->repl.strong.on && bits_overlap(returned, returned))
+        (void)job_narrow(c, j, returned);
+}
+
 void resolve_begin(struct cluster *c, struct job *j)
 {
-    if (j->exports && j->inherited && c->first_step_done)
+    if (j->exports && j->inherited && c->first_step_done) {
         complete_slot_table(c, j);
+        omit_returned_slots(c, j);
+    }
     job_enter(c, j, MIGRATION_STATE_RESOLVING);
     j->rounds = 0;
     ask_from(j, c->now + 1);
@@ -156,7 +174,7 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
         return !failed || (is_master(n) && !has_later_master(c, j, n));
     if (same_shard(n, c->me))
         return !failed;
-    if ((j->narrowed ? is_master(n) : may_be_obsolete(c, j) && n->n_slots) && !node_successor(c, n))
+    if ((j->narrowed && !j->exports ? is_master(n) : may_be_obsolete(c, j) && n->n_slots) && !node_successor(c, n))
         return true;
     return is_master(n) && ((!failed && !node_is(n, CLUSTER_NODE_PFAIL)) || may_be_later_owner(c, j, n));
 }

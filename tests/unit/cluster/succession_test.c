@@ -2100,3 +2100,22 @@ Test(succession, a_restarted_source_gives_the_shard_of_its_target_only_the_slots
     cr_assert_eq(cluster_owner(m, 5), node_of(C));
     cr_assert_eq(cluster_owner(m, 6), node_of(A));
 }
+
+Test(succession, an_inherited_export_does_not_name_a_slot_that_has_returned_to_a_sibling)
+{
+    begin(A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 1 connected\n"
+          B " 127.0.0.1:7001@17001" IN(SHARD_A) " master - 0 0 2 connected\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+          D " 127.0.0.1:7003@17003" IN(SHARD_A) " master - 0 0 1 connected 0-5460\n"
+          "vars currentEpoch 3 lastVoteEpoch 0\n");
+    link_event(CLUSTER_LINK_UP, link_to(B), 0);
+    link_event(CLUSTER_LINK_UP, link_to(C), 0);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+    hear(claim_of(C, 4, 6, 6));
+    hear(claim_of(B, 5, 6, 6));
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
+    cr_assert_neq(migration_of_slot(m, 5), 0);
+    cr_assert_eq(migration_of_slot(m, 6), 0);
+    cr_assert_eq(cluster_owner(m, 6), node_of(B));
+}
