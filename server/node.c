@@ -72,8 +72,7 @@ static void on_notify(void *ctx, int db, enum notify_class class, const char *ev
     struct node *n = ctx;
     if (slot_events_withhold(n, db, class, event, key))
         return;
-    pubsub_keyspace_event(n->pubsub, gateway_event_audience(n, event, key), ks_config(n->ks)->notify_flags, db, event,
-                          key);
+    pubsub_keyspace_event(n->pubsub, gateway_event_audience(n, key), ks_config(n->ks)->notify_flags, db, event, key);
     dispatch_retarget(n->dispatch);
 }
 

@@ -196,11 +196,21 @@ static bool refuses_for_state(struct session *s)
     return true;
 }
 
+/* The gateway sends a request without keys to any master, which may have been demoted since. A request with a note is
+ * meant for this very node. */
+static bool refuses_without_keys(struct session *s, const struct command_entry *cmd)
+{
+    if (s->flags & FRAME_NOTED)
+        return false;
+    if (cmd->row->flags & (CMD_SCRIPT | CMD_WRITE))
+        return refuses_as_home(s, GATEWAY_ANY_SLOT) || refuses_for_state(s);
+    return cluster_is_replica(node_gateway(s->client->node)->cluster) && refuse_later(s, NULL);
+}
+
 static bool refuses(struct session *s, const struct gateway_request *r, struct gateway_slots slots)
 {
     if (slots.first == GATEWAY_ANY_SLOT)
-        return (r->cmd->row->flags & CMD_SCRIPT) && !(s->flags & FRAME_NOTED) &&
-               (refuses_as_home(s, slots.first) || refuses_for_state(s));
+        return refuses_without_keys(s, r->cmd);
     if (!slots.all_plain && (slots.several ? refuses_as_home(s, slots.first) : refuses_slot(s, r, slots.first)))
         return true;
     return refuses_for_state(s);

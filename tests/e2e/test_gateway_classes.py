@@ -10,6 +10,7 @@ from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
 from harness import Error, Push, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
+from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
 from tls_harness import TlsRaw, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -529,6 +530,32 @@ def test_waiting_clients_follow_a_migration_key_by_key(cluster, connect):
         assert node.cmd("CLUSTER", "SETSLOT", slot, "STABLE") == b"OK"
     c.cmd("RPUSH", B, "x")
     assert waiter.read() == [B, b"x"]
+
+
+def test_only_the_deletions_of_migrate_are_hidden_from_subscribers(cluster, connect):
+    c, subscriber, source, target = connect(), connect(), cluster.nodes[1], cluster.nodes[2]
+    moved, expiring = b"{%s}moved" % B, b"{%s}expiring" % B
+    c.cmd("CONFIG", "SET", "notify-keyspace-events", "Eg")
+    c.cmd("SET", moved, 1)
+    c.cmd("HSET", expiring, "f", 1)
+    subscriber.cmd("SUBSCRIBE", "__keyevent@0__:del")
+    open_slot(source, target, key_slot(B))
+    try:
+        assert source.cmd("MIGRATE", "127.0.0.1", target.port, moved, 0, 20000) == b"OK"
+        assert c.cmd("HPEXPIRE", expiring, 1, "FIELDS", 1, "f") == [1]
+        assert subscriber.read()[2] == expiring
+    finally:
+        c.cmd("DEL", moved)
+        for node in (target, source):
+            assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "STABLE") == b"OK"
+
+
+@pytest.mark.parametrize("command", [["FLUSHALL"], ["FUNCTION", "FLUSH"], ["FUNCTION", "LIST"], ["ROLE"]], ids=" ".join)
+def test_a_replica_refuses_a_request_without_keys(cluster, command):
+    """A gateway sends it one if it has not learned of a failover yet, and must then try the new master."""
+    with open_link(cluster.nodes[REPLICA]) as link:
+        link.send(OPEN.replace(b"-@admin", b"+@admin") + frame(REQUEST, encode(command), FIRST))
+        assert link.socket.recv(1)[0] == REFUSED
 
 
 def test_scan_misses_nothing_while_its_slot_moves(cluster, connect):

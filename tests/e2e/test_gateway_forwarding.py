@@ -131,6 +131,9 @@ def test_an_error_that_looks_like_a_redirect_is_not_retried(c):
 def test_commands_for_one_node_are_rejected(nodes, c):
     for command in (["CLUSTER", "INFO"], ["READONLY"], ["ASKING"], ["CLUSTER", "GATEWAY", 1, "a" * 40]):
         assert c.cmd(*command) == "ERR This instance has cluster support disabled"
+    for node in nodes:  # One of them owns the cursor's slot.
+        with node.gateway() as other:
+            assert other.cmd("CLUSTERSCAN", 0) == "ERR This instance has cluster support disabled"
     for command in (["SHUTDOWN"], ["PSYNC", "?", -1], ["REPLICAOF", "NO", "ONE"]):
         assert "normal port (%d)" % nodes[0].port in c.cmd(*command)
     assert pipeline(c, ["MULTI"], ["INCR", REMOTE], ["FAILOVER"], ["EXEC"])[-1].startswith("EXECABORT")

@@ -14,7 +14,7 @@
 
 bool cluster_is_on(struct call *c)
 {
-    if (node_cluster(c->node))
+    if (node_cluster(c->node) && !client_is_gateway(c->client)) /* CLUSTERSCAN of a local slot bypasses the gateway. */
         return true;
     reply_error(c, "ERR This instance has cluster support disabled");
     return false;

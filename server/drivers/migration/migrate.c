@@ -93,6 +93,7 @@ struct migrations {
     struct heap deadlines;
     size_t lookups; /* under way */
     size_t moving;  /* migrations without COPY */
+    bool deleting;  /* within delete_moved */
 };
 
 static msec_t now_ms(const struct migrations *all)
@@ -508,6 +509,7 @@ static bool delete_moved(struct migration *m)
     int n = 0;
     argv[n++] = BYTES("DEL");
     propagate_multi_begin(p);
+    m->all->deleting = true;
     for (int i = 0; i < m->keys_n; i++) {
         struct moved_key *k = &m->keys[i];
         struct bytes name = guarded_key(k->name);
@@ -516,6 +518,7 @@ static bool delete_moved(struct migration *m)
         ks_changed(db, name, NOTIFY_GENERIC, "del");
         argv[n++] = name;
     }
+    m->all->deleting = false;
     struct client *client = client_by_id(node_clients(node), m->client_id);
     if (n > 1)
         propagate_command(p, m->source_db, n, argv);
@@ -753,6 +756,11 @@ void migrations_free(struct migrations *all)
 bool migrations_pending(const struct migrations *all)
 {
     return all && all->moving > 0;
+}
+
+bool migrations_deleting(const struct migrations *all)
+{
+    return all && all->deleting;
 }
 
 uint64_t migrations_sockets(const struct migrations *all)

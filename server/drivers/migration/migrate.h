@@ -31,6 +31,8 @@ void migrations_cron(struct migrations *, usec_t now); /* closes idle connection
 usec_t migrations_deadline(const struct migrations *); /* INT64_MAX none */
 /* A MIGRATE without COPY is running. Planned failovers and SHUTDOWN wait for it. Accepts NULL. */
 bool migrations_pending(const struct migrations *);
+/* A MIGRATE is deleting the keys that it has moved, and so causes the current keyspace event. Accepts NULL. */
+bool migrations_deleting(const struct migrations *);
 uint64_t migrations_sockets(const struct migrations *); /* open connections to other servers */
 
 /* ---- what both ways share ---- */

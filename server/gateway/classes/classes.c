@@ -7,6 +7,7 @@
 #include "server/clients/blocked.h"
 #include "server/clients/tracking.h"
 #include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/migrate.h"
 #include "server/drivers/observer.h"
 #include "server/gateway/classes/round.h"
 #include "server/gateway/identity.h"
@@ -173,21 +174,22 @@ bool gateway_owns_key(struct node *node, struct bytes key)
 }
 
 /* MIGRATE usually deletes its keys between commands. */
-static bool is_from_migrate(struct node *node, const char *event)
+static bool is_from_migrate(struct node *node)
 {
     const struct call *c = dispatch_current(node_dispatch(node));
-    return c ? (c->cmd->row->flags & CMD_ASKING) || c->cmd->row->routing == ROUTING_MIGRATE : strcmp(event, "del") == 0;
+    return migrations_deleting(node_migrations(node)) ||
+           (c && ((c->cmd->row->flags & CMD_ASKING) || c->cmd->row->routing == ROUTING_MIGRATE));
 }
 
 /* A replica and the target of an atomic migration repeat the owner's events, and a key that moves has not changed. */
-enum pubsub_audience gateway_event_audience(struct node *node, const char *event, struct bytes key)
+enum pubsub_audience gateway_event_audience(struct node *node, struct bytes key)
 {
     const struct cluster *cluster = node_cluster(node) ? classes_cluster(node) : NULL;
     if (!cluster || cluster_is_replica(cluster))
         return PUBSUB_NORMAL_PORT;
     unsigned slot = key_slot(key);
     bool moves = cluster_importing_from(cluster, slot) || cluster_migrating_to(cluster, slot);
-    bool original = moves ? !is_from_migrate(node, event) : classes_owns(node, slot);
+    bool original = moves ? !is_from_migrate(node) : classes_owns(node, slot);
     return original ? PUBSUB_ALL_GATEWAYS : PUBSUB_NORMAL_PORT;
 }
 

@@ -21,7 +21,7 @@ const char *gateway_node_of_client(struct node *, uint64_t id); /* another node 
 bool gateway_shows_client(const struct client *asker, const struct client *, bool by_id);
 
 bool gateway_owns_key(struct node *, struct bytes key);
-enum pubsub_audience gateway_event_audience(struct node *, const char *event, struct bytes key);
+enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);
 /* Whether the command changes subscriptions, MONITOR or tracking, which other nodes must learn. If it has run with its
  * own handler, as in EXEC, call gateway_refresh_mirrors. */
 bool gateway_is_mirrored(const struct command_entry *);
