@@ -1,5 +1,7 @@
 """Multi-key commands and MULTI/EXEC/WATCH across shards (server/gateway/program)."""
 
+import contextlib
+import re
 import signal
 
 import pytest
@@ -211,6 +213,23 @@ def test_the_requests_of_closed_connections_do_not_pile_up(cluster):
         home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 0)
     wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
     assert [node.cmd("DBSIZE") for node in cluster.nodes] == [8, 8, 0]
+
+
+def test_requests_for_all_slots_compete_for_locks_one_at_a_time(cluster):
+    """Each waiter costs every shard time for all of its slots, so a few hundred of them would stall the cluster."""
+    home = cluster.nodes[0]
+    wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(home.gateway()) for _ in range(8)]
+        home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 60000)
+        try:
+            for client in clients:
+                client.send(encode(["FLUSHDB"]))
+            wait_until(lambda: len(re.findall(rb" flags=\w*g.* cmd=flushdb ", home.cmd("CLIENT", "LIST"))) == len(clients))
+            assert len(wait_until(lambda: home.cmd("CLUSTER", "TRANSACTIONS"))) == 1
+        finally:
+            home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 0)
+        assert [client.read() for client in clients] == [b"OK"] * len(clients)
 
 
 def test_nothing_is_applied_if_a_shard_lacks_the_database():

@@ -26,6 +26,7 @@ enum {
     ORPHAN_BYTES_MAX = 8 << 20,
 };
 
+#define NOT_LOCKED     BYTES("-CLUSTERDOWN The slots of this request could not be locked within gateway-timeout\r\n")
 #define WATCH_FAILED   BYTES("*-1\r\n")
 #define SCRIPT_IS_OPEN BYTES("+OPEN\r\n")
 
@@ -82,13 +83,18 @@ static uint16_t find_home_slot(const struct run *r)
     return owned;
 }
 
+/* The error must reach the gateway before its own timeout, which would disconnect the client. */
+static msec_t time_left(const struct task *task)
+{
+    struct node *node = task->programs->node;
+    return node_options(node)->gateway.timeout_ms * 3 / 4 - (io_now_monotonic(node_io(node)) - task->arrived) / 1000;
+}
+
 static struct tx_request make_request(struct run *r, unsigned flags)
 {
     uint16_t home = find_home_slot(r);
     (void)buf_insert(&r->slots, 0, bytes_of(&home, sizeof(home)));
-    msec_t waited = (io_now_monotonic(node_io(r->node)) - first_task(&r->tasks)->arrived) / 1000;
-    /* The error must reach the gateway before its own timeout, which would disconnect the client. */
-    msec_t left = node_options(r->node)->gateway.timeout_ms * 3 / 4 - waited;
+    msec_t left = time_left(first_task(&r->tasks));
     return (struct tx_request){
         .program = buf_bytes(&r->program),
         .slots = slot_list_items(&r->slots),
@@ -128,6 +134,8 @@ static void start_transaction(struct run *r)
     r->tx = tx_start(tx_driver_machine(r->node), &request);
     r->is_locking = true;
     buf_done(&check);
+    if (flags & TASK_ALL_SLOTS)
+        p->locking_all = r;
     p->stats.open_runs += (flags & TASK_OPEN) != 0;
     if (!p->by_slot)
         p->by_slot = (struct run **)mem_zalloc(KEY_SLOTS * sizeof(struct run *));
@@ -195,6 +203,11 @@ static usec_t followers_deadline(const struct programs *p)
     return LIST_ITEM(list_first(&p->leaders), struct run, in_leaders)->followed_until;
 }
 
+static bool may_lock_all(const struct programs *p)
+{
+    return !p->locking_all || !p->locking_all->is_locking;
+}
+
 static void start_task(struct programs *p, struct task *task)
 {
     if (task->flags & TASK_DROPPED) {
@@ -228,6 +241,8 @@ static void retire(struct run *r)
     for (size_t i = 0; p->by_slot && i < slot_list_size(&r->slots); i++)
         if (p->by_slot[slot_list_items(&r->slots)[i]] == r)
             p->by_slot[slot_list_items(&r->slots)[i]] = NULL;
+    if (p->locking_all == r)
+        p->locking_all = NULL;
     list_remove(&r->in_leaders);
     if (p->stopping)
         submit_again(p, &r->followers, 0);
@@ -335,8 +350,7 @@ static void end_unstarted(struct run *r, enum tx_failure failure, struct bytes r
     else if (failure == TX_MOVED)
         task_reroute(task_pop(&r->tasks));
     else
-        task_reply(task_pop(&r->tasks), BYTES("-CLUSTERDOWN The slots of this request could not be locked within "
-                                              "gateway-timeout\r\n"));
+        task_reply(task_pop(&r->tasks), NOT_LOCKED);
     retire(r);
 }
 
@@ -458,12 +472,20 @@ void programs_execute(struct programs *p)
         submit_again(p, &LIST_ITEM(list_pop_front(&p->leaders), struct run, in_leaders)->followers, TASK_ALONE);
     resume_ready(p);
     for (struct task *task; (task = task_pop(&p->submitted));)
-        start_task(p, task);
+        if (task->flags & TASK_ALL_SLOTS)
+            list_push_back(&p->needing_all, &task->in_queue);
+        else
+            start_task(p, task);
+    for (struct task *task; may_lock_all(p) && (task = task_pop(&p->needing_all));)
+        if (time_left(task) > 0)
+            start_task(p, task);
+        else
+            task_reply(task, NOT_LOCKED);
 }
 
 usec_t programs_deadline(const struct programs *p)
 {
-    if (!list_empty(&p->submitted) || !list_empty(&p->ready))
+    if (!list_empty(&p->submitted) || !list_empty(&p->ready) || (!list_empty(&p->needing_all) && may_lock_all(p)))
         return 0;
     usec_t followers = followers_deadline(p), reads = reads_deadline(&p->reads);
     return followers < reads ? followers : reads;
@@ -481,6 +503,7 @@ struct programs *programs_new(struct node *node)
     list_init(&p->submitted);
     list_init(&p->ready);
     list_init(&p->leaders);
+    list_init(&p->needing_all);
     step_runner_init(&p->steps, node);
     reads_init(p);
     tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_failed });
@@ -495,6 +518,7 @@ void programs_free(struct programs *p)
     tx_driver_stop(p->node);
     resume_ready(p);
     reads_expire(p, INT64_MAX);
+    list_splice(&p->submitted, &p->needing_all);
     for (struct task *task; (task = task_pop(&p->submitted));)
         task_reroute(task);
     run_free_stacks(p);

@@ -1,7 +1,10 @@
 /* Starts runs for tasks, and answers or retries the tasks when a run ends. It also holds this directory's state.
  *
  * A task that needs a slot of a running transaction of this home becomes its follower. All followers then share the
- * next transaction, so a hot key allows many requests per round trip. */
+ * next transaction, so a hot key allows many requests per round trip.
+ *
+ * Only one task that needs all slots asks for its locks at a time. A participant examines every slot of every waiter
+ * whenever a lock ends, so hundreds of such waiters would leave it no time for anything else. */
 #pragma once
 
 #include "server/gateway/program/task.h"
@@ -11,10 +14,12 @@
 
 struct programs {
     struct node *node;
-    struct list submitted; /* tasks */
-    struct list ready;     /* runs that have yielded */
-    struct list leaders;   /* runs with followers, the longest waiting first */
-    struct run **by_slot;  /* the latest transaction that needs each slot; allocated on first use */
+    struct list submitted;   /* tasks */
+    struct list ready;       /* runs that have yielded */
+    struct list leaders;     /* runs with followers, the longest waiting first */
+    struct run **by_slot;    /* the latest transaction that needs each slot; allocated on first use */
+    struct list needing_all; /* tasks that need all slots and wait for `locking_all` */
+    struct run *locking_all; /* the latest run that needs all slots, or NULL */
     struct run_stack *idle_stacks;
     unsigned idle_stacks_n;
     size_t orphan_bytes; /* of the tasks whose sessions have closed */
