@@ -8,7 +8,7 @@ import signal
 import pytest
 from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
-from harness import Raw, encode, free_port, pass_time, wait_until
+from harness import Error, Raw, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
 from replication_harness import Threads
 from tls_harness import TlsRaw, tls_args
@@ -73,13 +73,26 @@ def test_migrations_cause_no_error():
         assert watcher.read() == 2, "a request for keys on both sides waits"
 
 
+def fail_over_while_a_key_expires(gateway, master, replica):
+    """The successor removes the key as soon as it is promoted. In strong mode, that is before it takes over the slots."""
+    replica.config_set("notify-keyspace-events", "Ex")
+    with gateway.gateway() as remote, replica.raw() as direct, master.raw() as c:
+        for subscriber in (remote, direct):
+            subscriber.cmd("SUBSCRIBE", "__keyevent@0__:expired")
+        wait_until(lambda: replica.cmd("CLIENT", "LIST").count(b" sub=1 ") == 2)
+        assert c.atomically(["SET", TAGS[1], 1, "PX", 1], ["CLIENT", "PAUSE", 60000, "WRITE"]) == [b"OK", b"OK"]
+        assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        assert [subscriber.read()[2] for subscriber in (remote, direct)] == [TAGS[1].encode()] * 2
+        assert c.cmd("CLIENT", "UNPAUSE") == b"OK"
+
+
 @pytest.mark.parametrize("strong", [False, True])
 def test_planned_failovers_cause_no_error(strong):
     with gateway_cluster(replicas=True, strong=strong, args=["--shutdown-timeout", 30]) as cluster:
         master, replica = cluster.nodes[1], cluster.nodes[4]
         with Counters([cluster.nodes[0], cluster.nodes[5]]) as counters:
             counters.progress()
-            assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+            fail_over_while_a_key_expires(cluster.nodes[0], master, replica)
             wait_until(lambda: replica.is_master() and master.in_sync(), 30)
             if strong:
                 wait_strong(replica, master)
@@ -93,6 +106,23 @@ def test_planned_failovers_cause_no_error(strong):
             assert master.is_master()
         for node in cluster.alive():
             node.config_set("shutdown-timeout", 0)
+
+
+def test_subscribers_do_not_hear_a_node_replay_its_append_only_file():
+    with gateway_cluster(aof=True, args=["--notify-keyspace-events", "E$", "--cluster-node-timeout", 60000]) as cluster:
+        gateway, owner = cluster.nodes[:2]
+        assert owner.cmd("MSET", *(word for n in range(1000) for word in ("{%s}%d" % (TAGS[1], n), 1))) == b"OK"
+        assert not isinstance(owner.cmd("BGREWRITEAOF"), Error)
+        wait_until(lambda: owner.info("persistence")["aof_rewrite_in_progress"] == "0")
+        assert owner.cmd("SET", key_on(1, "old"), 1) == b"OK"
+        owner.stop()
+        owner.args += ["--key-load-delay", "100000", "--loading-process-events-interval-bytes", "1024"]
+        owner.start()
+        with gateway.gateway(timeout=60) as subscriber, gateway.gateway(timeout=60) as c:
+            assert subscriber.cmd("SUBSCRIBE", "__keyevent@0__:set")[0] == b"subscribe"
+            owner.config_set("key-load-delay", 0)
+            assert c.cmd("SET", TAGS[1], 1) == b"OK"
+            assert subscriber.read()[2] == TAGS[1].encode()
 
 
 def test_strong_mode_commits_a_local_write_before_the_next_one_leaves():

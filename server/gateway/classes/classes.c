@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/migration/migrate.h"
 #include "server/drivers/observer.h"
+#include "server/drivers/replication/replication.h"
 #include "server/gateway/classes/round.h"
 #include "server/gateway/identity.h"
 #include "server/request/dispatch.h"
@@ -181,12 +182,15 @@ static bool is_from_migrate(struct node *node)
            (c && ((c->cmd->row->flags & CMD_ASKING) || c->cmd->row->routing == ROUTING_MIGRATE));
 }
 
-/* A replica and the target of an atomic migration repeat the owner's events, and a key that moves has not changed. */
+/* A replica, the target of an atomic migration and a node that replays its append-only file repeat earlier events. A
+ * key that moves has not changed. */
 enum pubsub_audience gateway_event_audience(struct node *node, struct bytes key)
 {
     const struct cluster *cluster = node_cluster(node) ? classes_cluster(node) : NULL;
-    if (!cluster || cluster_is_replica(cluster))
+    if (!cluster || (node_gates(node) & GATE_LOADING))
         return PUBSUB_NORMAL_PORT;
+    if (cluster_is_replica(cluster)) /* In strong mode, a successor expires keys before it takes over the slots. */
+        return replication_is_replica(node_replication(node)) ? PUBSUB_NORMAL_PORT : PUBSUB_ALL_GATEWAYS;
     unsigned slot = key_slot(key);
     bool moves = cluster_importing_from(cluster, slot) || cluster_migrating_to(cluster, slot);
     bool original = moves ? !is_from_migrate(node) : classes_owns(node, slot);
