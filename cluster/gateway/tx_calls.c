@@ -206,6 +206,16 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
                                   .locks = s->slots.n, .last = s->last, .data = buf_bytes(&s->data) });
 }
 
+/* A started transaction cannot give locks back, so it asks for none of these while it could not get all of them. */
+static bool needs_failed_shard(const struct tx *tx, const struct tx_call *call)
+{
+    struct tx_peer owner;
+    for (size_t i = 0; tx_has_begun(tx) && !call->sent && i < call->slots.n; i++)
+        if (tx_locate(tx->machine, call->slots.v[i], &owner) == TX_UNREACHABLE)
+            return true;
+    return false;
+}
+
 void tx_calls_send(struct tx *tx)
 {
     LIST_EACH(&tx->calls, at) {
@@ -223,7 +233,7 @@ void tx_calls_send(struct tx *tx)
                     BYTES("the owner of one of its slots does not support transactions across shards"));
             return;
         }
-        if (location != TX_UNREACHABLE && (moved || tx->machine->now >= call->due))
+        if (location != TX_UNREACHABLE && (moved || tx->machine->now >= call->due) && !needs_failed_shard(tx, call))
             send_call(tx, call, &owner);
     }
 }

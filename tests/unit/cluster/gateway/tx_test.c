@@ -197,6 +197,18 @@ Test(tx, only_a_script_without_effects_stops_waiting_for_a_lock)
     cr_assert(tx_is_locked(f.machine, 1) && !tx_is_locked(f.machine, 2));
 }
 
+Test(tx, a_script_that_needs_all_slots_takes_none_while_a_shard_is_down)
+{
+    start(1, 1, TX_SCRIPT);
+    f.remote = TX_UNREACHABLE;
+    tx_lock(f.running, NULL, 0);
+    fake_pass(&f, 2000);
+    cr_assert(!tx_is_locked(f.machine, 2));
+    f.remote = TX_REMOTE;
+    fake_pass(&f, 100);
+    cr_assert(tx_is_locked(f.machine, 2));
+}
+
 Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
