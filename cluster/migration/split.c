@@ -14,7 +14,7 @@ static msec_t settle_time(const struct cluster *c)
 
 static bool is_split(const struct cluster *c)
 {
-    if (!c->me->n_slots || c->repl.strong.on || c->migrations.n_running || !has_lease(c))
+    if (!c->me->n_slots || strong_standing(c) != STANDING_PLAIN || c->migrations.n_running || !has_lease(c))
         return false;
     for (size_t i = 0; i < c->n_nodes; i++) { /* A successor without slots may be about to follow this node. */
         const struct cluster_node *n = c->nodes[i];

@@ -2119,3 +2119,16 @@ Test(succession, an_inherited_export_does_not_name_a_slot_that_has_returned_to_a
     cr_assert_eq(migration_of_slot(m, 6), 0);
     cr_assert_eq(cluster_owner(m, 6), node_of(B));
 }
+
+Test(succession, a_replaced_master_that_has_not_founded_a_strong_shard_keeps_its_slots_as_a_new_shard)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    pass_hearing(100, "bc", claim_of(D, 4, 1, 5460));
+    repl.strong.on = true;
+    pass_hearing(10000, "bc", claim_of(D, 4, 1, 5460));
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_eq(me.slots, 1);
+    cr_assert_str_neq(me.shard, SHARD_A);
+}
