@@ -347,7 +347,8 @@ static bool held_back(struct cluster *c, unsigned slot, struct cluster_node *sen
         return false;
     bool goes_on = same_shard(from, sender) || from->placeholder; /* its shard is unknown, so the slot stays open */
     /* In strong mode, the slot may have been opened by give_up, and its owner may have migrated it since. */
-    goes_on |= c->repl.strong.on && sender->standing == STANDING_SETTLED && slot_owner(c, slot) == from &&
+    const struct cluster_node *owner = slot_owner(c, slot);
+    goes_on |= c->repl.strong.on && sender->standing == STANDING_SETTLED && (!owner || owner == from) &&
                bit_get(c->unclaimed, slot);
     if (goes_on || c->me->master) {
         move_set(&c->importing, slot, goes_on ? sender : NULL);

@@ -251,6 +251,18 @@ Test(record, the_loser_of_a_conflict_follows_the_slot_once_its_next_owner_is_set
     cr_assert_eq(cluster_owner(m, 5), node_of(B));
 }
 
+Test(record, the_loser_of_a_conflict_follows_the_slot_after_the_winner_has_become_a_replica)
+{
+    begin_as_master();
+    c_claims(0, 99, 9, SETTLED);
+    struct frame f = frame_of(C, WIRE_PONG);
+    f.master = D;
+    answer(f, UNSETTLED);
+    cr_assert_null(cluster_owner(m, 5));
+    b_claims_lost_slots(SETTLED);
+    cr_assert_eq(cluster_owner(m, 5), node_of(B));
+}
+
 Test(record, a_target_gives_up_if_a_valkey_source_would_resume_before_the_commit)
 {
     begin_as_master();
