@@ -179,6 +179,7 @@ struct session {
     struct list_node in_attended;
     /* of the current request */
     bool exempt, spans;
+    usec_t arrived;               /* see gateway_session_arrival; 0 if it has not been noted */
     unsigned flags;               /* enum frame_flags */
     enum forward_refusal refusal; /* if `refusing`; the payload is in `reply` */
     struct buf prefix;            /* the note, or an array of struct gateway_watch */

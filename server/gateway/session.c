@@ -126,6 +126,7 @@ static void request_ended(struct client *c)
     send_buffer(s, &s->reply, s->refusing ? FRAME_REFUSED : FRAME_REPLY, s->refusal);
     s->refusal = FORWARD_BEHIND;
     s->exempt = s->spans = false;
+    s->arrived = 0;
     session_send_pushes(s);
 }
 
@@ -212,6 +213,11 @@ struct bytes gateway_session_note(const struct client *c)
 {
     const struct session *s = session_of(c);
     return s->flags & FRAME_NOTED ? buf_bytes(&s->prefix) : BYTES("");
+}
+
+usec_t gateway_session_arrival(const struct client *c)
+{
+    return session_of(c)->arrived;
 }
 
 size_t gateway_session_watches(const struct client *c, const struct gateway_watch **ret_watches)

@@ -11,6 +11,8 @@
  * wait_finish. The gateway sends the request again, to the node that owns its slot by then. */
 void gateway_session_refuse(struct client *session);
 struct bytes gateway_session_note(const struct client *session); /* from gateway_ask, for the current request */
+/* When the current request had its first turn (monotonic). Not for plain data commands with one key. */
+usec_t gateway_session_arrival(const struct client *session);
 
 /* For a slot of this node. An export cannot forward an effect that names several slots. */
 bool gateway_slot_is_exported(struct node *, unsigned slot);

@@ -248,6 +248,8 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
     if (gateway_session_note(c).n && gateway_session_note(c).p[0] == GATEWAY_NOTE_BATCH)
         return (struct gateway_plan){ GATEWAY_LOCKING, gateway_run_batch };
     struct gateway_plan plan = { GATEWAY_HERE, gateway_session_handler(c, r->cmd, r->argc, r->argv) };
+    if (plan.handler && command_is_flush(r->cmd) && !gateway_session_note(c).n) /* It runs as a transaction. */
+        plan.way = GATEWAY_LOCKING;
     if (plan.handler || c->wait)
         return plan;
     if (command_is_exec(r->cmd)) {
@@ -272,6 +274,8 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
 
 static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session *s, const struct gateway_request *r)
 {
+    if (!s->arrived)
+        s->arrived = io_now_monotonic(node_io(s->client->node));
     if (s->refusing) {
         session_refuse(s, FORWARD_BEHIND, NULL);
         return (struct gateway_plan){ GATEWAY_TAKEN, NULL };

@@ -7,8 +7,10 @@ import signal
 import pytest
 
 from gateway_harness import GatewayCluster, key_on, shared_fixtures
-from harness import Error, Server, encode, wait_until
+from harness import Error, Server, encode, pass_time, wait_until
 from migration_harness import form
+from test_gateway_forwarding import FIRST, OPEN, REPLY, REQUEST, frame, open_link
+from test_gateway_transactions import halfway, result
 
 pytestmark = pytest.mark.ouro_only
 
@@ -230,6 +232,34 @@ def test_requests_for_all_slots_compete_for_locks_one_at_a_time(cluster):
         finally:
             home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 0)
         assert [client.read() for client in clients] == [b"OK"] * len(clients)
+
+
+@contextlib.contextmanager
+def flush_that_times_out(home):
+    """Sends FLUSHDB on a bare link, because the timeout of a gateway would race with the error of the home."""
+    home.config_set("gateway-timeout", 100)
+    try:
+        with open_link(home) as link:
+            link.send(OPEN + frame(REQUEST, encode(["FLUSHDB"]), FIRST))
+            yield
+            link.exactly(frame(REPLY, b"-CLUSTERDOWN The slots of this request could not be locked within gateway-timeout\r\n"))
+    finally:
+        home.config_set("gateway-timeout", 30000)
+
+
+def test_a_flush_times_out_while_its_home_has_a_locked_slot(cluster):
+    with halfway(*cluster.nodes) as script, flush_that_times_out(cluster.nodes[1]):
+        pass
+    assert result(script)[:2] == [2, 2]
+
+
+def test_a_wait_before_the_transaction_counts_toward_its_timeout(cluster):
+    home = cluster.nodes[0]
+    home.cmd("CLIENT", "PAUSE", 60000, "WRITE")
+    with flush_that_times_out(home):
+        wait_until(lambda: home.info("clients")["blocked_clients"] == "1")
+        pass_time(0.1)
+        home.cmd("CLIENT", "UNPAUSE")
 
 
 def test_nothing_is_applied_if_a_shard_lacks_the_database():

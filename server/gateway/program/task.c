@@ -146,7 +146,7 @@ static struct task *begin_task(struct call *c, struct bytes journal, size_t repl
     task->text = task->slots = task->watches = BUF_INIT(BUF_UNLIMITED);
     task->programs = c->node->programs;
     task->last_db = db_id(c->db);
-    task->arrived = io_now_monotonic(node_io(c->node));
+    task->arrived = gateway_session_arrival(c->client);
     add_context(task, c->client, reply_max);
     encode_string(&task->text, journal);
     return task;
