@@ -44,6 +44,9 @@ gateway_handler *gateway_session_handler(struct client *, const struct command_e
 gateway_handler *gateway_program_handler(struct client *, const struct command_entry *, int argc,
                                          const struct bytes *argv, bool spans);
 void gateway_class_refused(struct client *); /* The request that they were asked about will not run. */
+/* Call this instead of wait_finish after a program has changed function libraries and has written its reply. It
+ * finishes the session's wait later, unless it returns false. */
+bool gateway_share_libraries(struct client *session);
 /* Runs a part of a pipeline, whose requests are the note. Any reply but an array means that none has run. */
 void gateway_run_batch(struct call *);
 enum { GATEWAY_NOTE_BATCH = '*' }; /* the first byte of that note */

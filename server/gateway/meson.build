@@ -5,6 +5,7 @@ gateway_sources = files(
   'classes/classes.c',
   'classes/classify.c',
   'classes/invalidations.c',
+  'classes/libraries.c',
   'classes/mirror_session.c',
   'classes/mirrors.c',
   'classes/replicas_wait.c',

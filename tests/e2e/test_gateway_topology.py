@@ -73,6 +73,21 @@ def test_migrations_cause_no_error():
         assert watcher.read() == 2, "a request for keys on both sides waits"
 
 
+def test_a_deleted_library_does_not_return_with_a_master_that_had_no_slots():
+    with gateway_cluster(shards=2, args=["--cluster-allow-replica-migration", "no", "--cluster-node-timeout", 60000]) as cluster:
+        first, drained = cluster.nodes
+        load = ["FUNCTION", "LOAD", "REPLACE", "#!lua name=l\nredis.register_function('f', function() return 1 end)"]
+        move(drained, first, 8192, 16383)
+        cluster.wait_ok()
+        with drained.gateway() as c:
+            # A change skips a master without slots that is slow, so each one may need another attempt.
+            for removal in (lambda: c.cmd("FUNCTION", "FLUSH"), lambda: c.atomically(load, ["FUNCTION", "DELETE", "l"])):
+                assert drained.cmd(*load) == b"l"
+                wait_until(lambda: removal() and drained.cmd("FUNCTION", "LIST") == [])
+            move(first, drained, key_slot(TAGS[0]))
+            assert c.cmd("FCALL", "f", 1, TAGS[0]) == "ERR Function not found"
+
+
 def fail_over_while_a_key_expires(gateway, master, replica):
     """The successor removes the key as soon as it is promoted. In strong mode, that is before it takes over the slots."""
     replica.config_set("notify-keyspace-events", "Ex")

@@ -115,7 +115,7 @@ void gateway_class_forget(struct client *c, bool closed)
         return;
     waiters_forget(c);
     relation_unlink_side(&node_classes(c->node)->trackers, &s->tracker);
-    round_free(s->script_search);
+    round_free(s->round);
     mem_free(s);
     *gateway_class_state(c) = NULL;
 }

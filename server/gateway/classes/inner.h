@@ -37,7 +37,7 @@ struct gateway_classes {
 struct class_state {
     struct mirrors *mirrors;
     struct relation_side waiters, tracker;
-    struct round *script_search;
+    struct round *round;   /* for which a session waits */
     int scripts_searched;  /* commands of the current request */
     bool wrote_anywhere;   /* It has run a script or a flush. */
     bool lost_writes;      /* A master has failed before WAIT confirmed its writes. */

@@ -17,8 +17,8 @@ static void on_done(struct client *session, const struct round_part *parts, size
             (void)scripting_add(node_scripting(session->node), text.text, false, &error);
     }
     buf_done(&error);
-    round_free(s->script_search);
-    s->script_search = NULL;
+    round_free(s->round);
+    s->round = NULL;
     wait_end(session);
 }
 
@@ -36,7 +36,7 @@ static bool search(struct client *session, const struct command_entry *cmd, cons
         .timeout_ms = PATIENCE_MS,
         .done = on_done,
     };
-    class_state(session)->script_search = round_start(session, &r);
+    class_state(session)->round = round_start(session, &r);
     wait_hold(session);
     return true;
 }

@@ -17,12 +17,14 @@
 
 struct task_wait {
     struct wait wait;
-    struct task *task;
+    struct task *task; /* NULL once it has written its reply */
 };
 
 static void release(struct wait *w)
 {
     struct task *task = ((struct task_wait *)w)->task;
+    if (!task)
+        return;
     task->session = NULL;
     if (list_linked(&task->in_queue))
         scheduler_orphan(task);
@@ -78,6 +80,8 @@ static void add_command(struct task *task, struct call *c, const struct command_
         task->flags |= TASK_LOCKS;
     if (instruction_needs_all_shards(cmd))
         task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
+    if ((flags & CMD_WRITE) && cmd->parent && command_is(cmd->parent, "function"))
+        task->flags |= TASK_LIBRARIES;
     if (command_routing(cmd) == ROUTING_BORROWED && instruction_crosses_slots(&in))
         task->flags |= TASK_ALONE; /* A transaction keeps the copied values of all its tasks until it ends. */
     int db = db_id(multi_select(c->db, cmd, argc, argv));
@@ -189,7 +193,10 @@ void task_reply(struct task *task, struct bytes reply)
         if ((task->flags & TASK_BATCH) && token_is_error(reply))
             reply = REPLY_SEPARATELY; /* It must not count as an error. */
         writer_append(client_writer(task->session), reply);
-        wait_finish(task->session->wait, token_is_error(reply));
+        ((struct task_wait *)task->session->wait)->task = NULL;
+        bool shares = (task->flags & TASK_LIBRARIES) && !token_is_error(reply) && !token_peek(reply).null;
+        if (!shares || !gateway_share_libraries(task->session))
+            wait_finish(task->session->wait, token_is_error(reply));
     }
     task_free(task);
 }

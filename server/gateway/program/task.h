@@ -21,6 +21,7 @@ enum task_flags {
     TASK_BATCH = 1 << 10,    /* It is a part of a pipeline, which the gateway sends separately after any error. */
     TASK_DROPPED = 1 << 11,  /* Its session has closed, and it must not start again. */
     TASK_ADDS_SLOT_0 = 1 << 12, /* It locks slot 0 only because it is open. */
+    TASK_LIBRARIES = 1 << 13,   /* It changes function libraries. */
 };
 
 #define REPLY_SEPARATELY BYTES("+SEPARATELY\r\n")
