@@ -177,6 +177,30 @@ static void put_field(struct section *s, size_t node, struct bytes line)
     (void)buf_append_str(s->out, "\r\n");
 }
 
+/* Returns INT64_MAX if there are no more lines. */
+static int64_t first_database(struct bytes lines)
+{
+    int64_t db;
+    (void)cut(&lines, "db");
+    return lines.n && num_parse_i64(cut(&lines, ":"), &db) ? db : INT64_MAX;
+}
+
+/* Each node lists its databases in ascending order. */
+static void put_databases(struct section *s)
+{
+    struct bytes *rest = mem_dup(s->texts, s->n * sizeof(*rest));
+    for (;;) {
+        size_t next = 0;
+        for (size_t i = 1; i < s->n; i++)
+            if (first_database(rest[i]) < first_database(rest[next]))
+                next = i;
+        if (!rest[next].n)
+            break;
+        put_field(s, next, cut(&rest[next], "\r\n"));
+    }
+    mem_free(rest);
+}
+
 static void put_section(struct section *s, struct bytes title)
 {
     const struct merge_info *m = s->info;
@@ -187,6 +211,10 @@ static void put_section(struct section *s, struct bytes title)
     for (size_t i = 0; i < s->n; i++)
         s->texts[i] = find(merge_text_of(m->replies[from + i]), title, "\r\n\r\n");
     (void)buf_printf(s->out, "%s%.*s\r\n", s->out->n ? "\r\n" : "", (int)title.n, title.p);
+    if (bytes_is(title, "# Keyspace")) {
+        put_databases(s);
+        return;
+    }
     for (size_t i = 0; i < s->n; i++)
         for (struct bytes lines = s->texts[i]; lines.n;)
             put_field(s, i, cut(&lines, "\r\n"));

@@ -13,6 +13,7 @@
 #include "server/drivers/migration/migrations.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/shutdown/ending.h"
+#include "server/gateway/classes/classes.h"
 #include "server/request/functions.h"
 #include "server/observe/info.h"
 #include "server/clients/listeners.h"
@@ -102,7 +103,7 @@ void info_clients(struct node *n, struct buf *b)
     struct clients *all = node_clients(n);
     size_t in_max, out_max;
     clients_recent_max(clients_stats(all), io_now_monotonic(node_io(n)) / 1000, &in_max, &out_max);
-    info_u64(b, "connected_clients", clients_count(all));
+    info_u64(b, "connected_clients", gateway_count_clients(n));
     info_u64(b, "cluster_connections", bus_figures(n).connections);
     info_u64(b, "maxclients", (uint64_t)node_options(n)->net.maxclients);
     info_u64(b, "client_recent_max_input_buffer", in_max);

@@ -356,6 +356,12 @@ def test_a_reply_above_the_output_limit_disconnects_its_client(cluster, connect,
         owner.config_set("client-output-buffer-limit", "normal 0 0 0")
 
 
+@pytest.mark.parametrize("node", [0, REPLICA])
+def test_info_does_not_count_links_as_clients(connect, node):
+    c = connect(node)
+    wait_until(lambda: int(info(c, "clients")["connected_clients"]) == len(c.cmd("CLIENT", "LIST").splitlines()))
+
+
 def test_a_replica_describes_a_standalone_master(cluster, connect):
     c = connect(REPLICA)
     fields, hello = info(c, "everything"), c.cmd("HELLO", 3)

@@ -5,6 +5,7 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "server/clients/blocked.h"
+#include "server/clients/clients.h"
 #include "server/clients/tracking.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/migration/migrate.h"
@@ -167,6 +168,18 @@ bool gateway_shows_client(const struct client *asker, const struct client *c, bo
     if (!gateway_origin(asker))
         return true;
     return client_is_gateway(c) ? !client_is_session(c) : !by_id && !c->kind->is_link;
+}
+
+uint64_t gateway_count_clients(struct node *node)
+{
+    const struct call *call = dispatch_current(node_dispatch(node));
+    if (!call || !gateway_origin(call->client))
+        return clients_count(node_clients(node));
+    uint64_t n = 0;
+    LIST_EACH(clients_list(node_clients(node)), at) {
+        n += gateway_shows_client(call->client, LIST_ITEM(at, struct client, all), false);
+    }
+    return n;
 }
 
 bool gateway_owns_key(struct node *node, struct bytes key)

@@ -19,6 +19,8 @@ uint64_t gateway_origin(const struct client *); /* the ID of the gateway client 
 const char *gateway_node_of_client(struct node *, uint64_t id); /* another node that may have it, or NULL */
 /* Whether CLIENT LIST, KILL and UNBLOCK of `asker` apply to the other client. */
 bool gateway_shows_client(const struct client *asker, const struct client *, bool by_id);
+/* For connected_clients. Through the gateway, the links between nodes do not count. */
+uint64_t gateway_count_clients(struct node *);
 
 bool gateway_owns_key(struct node *, struct bytes key);
 enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);

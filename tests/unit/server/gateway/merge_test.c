@@ -60,3 +60,10 @@ Test(merge, info_adds_counters_but_not_flags_or_identities)
     expect_info("# K\r\ndb1:keys=1,avg_ttl=0\r\n", "# K\r\ndb1:keys=2,avg_ttl=8\r\ndb11:keys=4,avg_ttl=0\r\n",
                 "# K\r\ndb1:keys=3,avg_ttl=8\r\ndb11:keys=4,avg_ttl=0\r\n");
 }
+
+Test(merge, info_lists_databases_in_ascending_order)
+{
+    expect_info("# Keyspace\r\ndb2:keys=1\r\ndb10:keys=1\r\n",
+                "# Keyspace\r\ndb0:keys=2\r\ndb2:keys=2\r\ndb9:keys=2\r\n",
+                "# Keyspace\r\ndb0:keys=2\r\ndb2:keys=3\r\ndb9:keys=2\r\ndb10:keys=1\r\n");
+}
