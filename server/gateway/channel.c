@@ -223,8 +223,9 @@ bool lanes_receive(struct gateway_link *link, const struct link_frame *f)
 /* In strong mode, the reply of another node proves that its write is committed, but a local reply is only held by the
  * fence. If the next request left before the commit, it could survive a failover that loses the earlier write.
  *
- * Offsets say nothing after a reset of the fence. The write is then safe if its reply has left. */
-static bool awaits_commit(struct gateway_channel *ch)
+ * Offsets say nothing after a reset of the fence. The write is then safe if its reply has left. If the client has gone
+ * by then, nothing can prove that anymore, so waiting is hopeless. */
+static bool awaits_commit(struct gateway_channel *ch, bool *ret_hopeless)
 {
     const struct client *c = ch->client;
     struct replication *replication = node_replication(c->node);
@@ -234,7 +235,8 @@ static bool awaits_commit(struct gateway_channel *ch)
     uint64_t resets = io_stats(node_io(c->node))->fence_resets;
     bool comparable = fence.on && resets == ch->fence_resets && !replication_is_replica(replication) &&
                       c->write_offset <= propagate_offset(node_propagate(c->node));
-    if (comparable ? c->write_offset > fence.commit : !client_stays_open(c) || client_output_bytes(c))
+    *ret_hopeless = !comparable && !client_stays_open(c);
+    if (comparable ? c->write_offset > fence.commit : *ret_hopeless || client_output_bytes(c))
         return true;
     ch->committed_offset = c->write_offset;
     ch->fence_resets = resets;
@@ -251,7 +253,7 @@ static struct forward_lane *on_route(struct forward *f, struct forward_request *
     ((struct request *)r)->peer = p;
     if (!p)
         return NULL;
-    if (p->index != PEER_SELF && awaits_commit(ch)) {
+    if (p->index != PEER_SELF && awaits_commit(ch, ret_hopeless)) {
         ((struct request *)r)->peer = g->peers[PEER_SELF];
         if (!list_linked(&ch->in_committing))
             list_push_back(&g->committing, &ch->in_committing);
@@ -400,7 +402,8 @@ void channels_tick(struct gateway *g)
     read_clock(g);
     LIST_EACH_SAFE(&g->committing, at) {
         struct gateway_channel *ch = LIST_ITEM(at, struct gateway_channel, in_committing);
-        if (awaits_commit(ch))
+        bool hopeless = false;
+        if (awaits_commit(ch, &hopeless) && !hopeless)
             continue;
         list_remove(at);
         forward_wake(&ch->queue);

@@ -4,6 +4,8 @@ import select
 import os
 import shutil
 import signal
+import socket
+import struct
 
 import pytest
 from cluster import key_slot
@@ -156,6 +158,21 @@ def test_strong_mode_commits_a_local_write_before_the_next_one_leaves():
             replica.send_signal(signal.SIGCONT)
             assert not any(early), early
             assert [c.read() for c in (direct, by_session) * 2] == [1] * 4
+
+
+def test_a_closed_client_does_not_wait_for_a_commit_on_a_demoted_master():
+    with gateway_cluster(strong=True, args=["--gateway-timeout", 600000]) as cluster:
+        master, replica = cluster.nodes[0], cluster.nodes[3]
+        with master.gateway() as c:
+            assert c.cmd("SET", TAGS[0], 1) == b"OK"
+            master.cmd("CLIENT", "PAUSE", 60000, "WRITE")
+            c.send(encode(["MSET", TAGS[0], 2, TAGS[0], 3]))
+            wait_until(lambda: master.info("clients")["blocked_clients"] == "1")
+            c.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: replica.is_master() and not master.is_master(), 30)
+        master.cmd("CLIENT", "UNPAUSE")
+        wait_until(lambda: master.info("gateway")["gateway_clients"] == "0")
 
 
 def test_a_restart_delays_requests_unless_a_write_may_have_run():
