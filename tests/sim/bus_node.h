@@ -69,7 +69,7 @@ enum bus_answer { BUS_DONE, BUS_MOVED, BUS_ASK, BUS_REFUSED };
 enum bus_answer bus_node_count(struct bus_node *, int key, bool asking, uint64_t *ret_value, int *ret_to);
 bool bus_node_accepts(struct bus_node *, int key); /* it would execute a write of the key now */
 void bus_node_begin_turn(struct bus_node *);
-void bus_node_replication_changed(struct bus_node *); /* at once, and not at the end of the turn */
+void bus_node_replication_changed(struct bus_node *); /* without waiting for its timer */
 bool bus_node_routes(const struct bus_node *, int key, bool write); /* for a client that has sent READONLY */
 int bus_node_key_owner(const struct bus_node *, int key); /* as it sees it; -1: nobody */
 /* CLUSTER SETSLOT for the key's slot; `other` is the node that it names. False: an error, or nobody answers. */

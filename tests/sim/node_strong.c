@@ -251,9 +251,14 @@ void node_set_faulty_disk(struct node *n, bool faulty)
     n->strong.faulty_disk = faulty;
 }
 
+const char *node_force_refusal(const struct node *n)
+{
+    return repl_strong_force_refusal(n->repl, node_now(n));
+}
+
 bool node_force(struct node *n)
 {
-    const char *refusal = repl_strong_force_refusal(n->repl, node_now(n));
+    const char *refusal = node_force_refusal(n);
     world_trace(n->w, n->host, "is sent REPLICATION FORCE%s%s", refusal ? ": " : "", refusal ? refusal : "");
     if (!refusal)
         node_event(n, &(struct repl_event){ .kind = REPL_STRONG_FORCE });

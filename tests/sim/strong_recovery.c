@@ -258,10 +258,22 @@ static void check_needless_stop(struct play *p, int shard)
                shard);
 }
 
+/* A replica that is connected to its master refuses the command, and its error says to run it there. */
+static int node_to_force(const struct play *p, int shard)
+{
+    int best = strong_recovery_best(p, shard);
+    const struct node *data = p->members[best].data;
+    const char *refusal = node_force_refusal(data);
+    for (int i = 0; i < p->n && refusal && strstr(refusal, "run REPLICATION FORCE there"); i++)
+        if (p->members[i].hosts[0] == node_master(data) && play_is_up(p, i) && repl_link_up(node_repl(data)))
+            return i;
+    return best;
+}
+
 static void force(struct play *p, int shard)
 {
     struct strong_recovery *r = p->strong->recovery;
-    int best = strong_recovery_best(p, shard);
+    int best = node_to_force(p, shard);
     if (!p->topology->shards_change)
         check_needless_stop(p, shard);
     const struct cluster *cluster = p->crew ? bus_node_machine(p->crew->nodes[best]) : NULL;
