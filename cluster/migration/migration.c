@@ -578,7 +578,7 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
     if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? JOB_HANDOFF_MS : timeout))
         return "Timed out waiting for the replicas to acknowledge";
     /* That transaction may need a slot whose recovery waits until this node and the target have no jobs. */
-    if (j->locked_at && c->now - j->locked_at > timeout)
+    if (j->still_locked_at - j->locked_at > timeout)
         return "Timed out waiting for a transaction across shards, which may need a shard that is down";
     if (j->handoff_at && c->now - j->handoff_at > JOB_HANDOFF_MS)
         return j->exports ? "Unpaused before failover completed"

@@ -61,7 +61,7 @@ enum migration_event_kind {
     MIGRATION_REPLY,          /* `text` is the line that answers ESTABLISH, with its '+' or '-' and without CRLF */
     MIGRATION_COPIED,         /* every key is queued on the link, and database 0 is selected on it */
     MIGRATION_DRAINED,        /* answers DRAIN */
-    MIGRATION_LOCKED,         /* DRAIN is waiting for a transaction across shards. Once per DRAIN is enough. */
+    MIGRATION_LOCKED,         /* DRAIN is waiting for a transaction across shards. Once a second is enough. */
     MIGRATION_HEARD,          /* target: data has arrived on the link. Once a second is enough. */
     /* The link has ended or could not be opened, or the driver cannot continue (a command failed, memory is short,
      * the data was flushed, a key is outside the job). `text` is the job's message; if it is empty, the message says

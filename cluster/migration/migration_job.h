@@ -50,7 +50,7 @@ struct job {
     msec_t heard_at;   /* the last sign of life on the link */
     msec_t ack_at;     /* when the next ACK is due; 0 if none is */
     msec_t handoff_at; /* when the source paused, or the target sent REQUEST-FAILOVER */
-    msec_t locked_at;  /* source: since when a transaction across shards has delayed the pause, or 0 */
+    msec_t locked_at, still_locked_at; /* source: the first and the last MIGRATION_LOCKED of this drain, or 0 */
     msec_t paused_ms;
     msec_t created_wall, updated_wall, acked_wall;
 

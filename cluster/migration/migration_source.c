@@ -192,10 +192,11 @@ void source_event(struct cluster *c, struct job *j, const struct migration_event
         job_send(c, j, "SNAPSHOT-EOF");
         job_start_acks(c, j);
     } else if (e->kind == MIGRATION_DRAINED && state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->waiting) {
-        j->locked_at = 0;
+        j->locked_at = j->still_locked_at = 0;
         pause_writes(c, j);
-    } else if (e->kind == MIGRATION_LOCKED && state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->locked_at) {
-        j->locked_at = c->now;
+    } else if (e->kind == MIGRATION_LOCKED && state == MIGRATION_STATE_WAITING_TO_PAUSE) {
+        j->locked_at = j->locked_at ? j->locked_at : c->now;
+        j->still_locked_at = c->now;
     }
 }
 

@@ -47,11 +47,11 @@ struct export
     bool heard;         /* the target has sent a message, so it is known whether it runs Ouro */
 
     struct slot_copy *copy; /* from COPY on */
-    bool copied, draining, told_locked;
+    bool copied, draining;
     usec_t paused_at; /* 0 before writes are held; nothing is forwarded from then on */
     usec_t resume_at; /* of the copy, under a rate limit */
     uint64_t rate;    /* the limit that resume_at is based on */
-    usec_t sent_at, drain_began;
+    usec_t sent_at, drain_began, told_locked_at;
     usec_t rest_until, target_busy_until;
     struct snapshot_ticket ticket;
     bool forked;                    /* The running snapshot belongs to this export. */
@@ -429,9 +429,11 @@ static void send_ended_transactions(struct export *x)
 
 static void report_locked(struct export *x)
 {
-    if (x->told_locked)
+    enum { INTERVAL_US = 250000 };
+    usec_t now = io_now_monotonic(node_io(node_of(x)));
+    if (now - x->told_locked_at < INTERVAL_US)
         return;
-    x->told_locked = true;
+    x->told_locked_at = now;
     slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_LOCKED });
 }
 
@@ -544,7 +546,6 @@ void slot_export_perform(struct slot_link *l, const struct migration_action *a)
         x->copy = slot_copy_new(node_keyspace(node_of(x)), l->slots, &x->out);
     } else if (a->kind == MIGRATION_DRAIN) {
         x->draining = true;
-        x->told_locked = false;
         x->drain_began = io_now_monotonic(node_io(node_of(x)));
     } else {
         close_export(x);
