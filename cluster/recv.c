@@ -131,7 +131,8 @@ static bool stayed_in_old_shard(const struct cluster *c, const struct cluster_no
 {
     size_t at = 0;
     struct wire_ext x;
-    return n->echo && n->master && n->master->told_shard &&
+    bool is_ouro = n->echo || f->protection; /* The first answer after a start can precede its PING. */
+    return is_ouro && n->master && n->master->told_shard &&
            wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) && memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
 }
 

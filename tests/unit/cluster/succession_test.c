@@ -880,7 +880,7 @@ Test(succession, an_export_does_not_wait_for_an_older_export_in_the_shard_that_i
     cr_assert_eq(cluster_owner(m, 5), node_of(A));
 }
 
-Test(succession, a_takeover_by_a_replica_from_an_earlier_shard_does_not_change_the_shard_of_its_master)
+static void replica_from_earlier_shard_takes_over(bool has_pinged)
 {
     start_without_replica(WITH_REPLICA(" 0-5460"));
     struct frame f = claim_of(D, 1, 0, 10);
@@ -889,11 +889,21 @@ Test(succession, a_takeover_by_a_replica_from_an_earlier_shard_does_not_change_t
     f.extensions = 1;
     f.mflags[0] |= WIRE_EXT_DATA;
     f.secret = 7;
-    receive(accepted(), &f);
+    if (has_pinged)
+        receive(accepted(), &f);
+    else
+        f.protection = CLUSTER_PERSISTENCE_NONE;
     link_event(CLUSTER_LINK_UP, link_to(D), 0);
     hear(f);
     cr_assert_str_eq(cluster_myshardid(m), SHARD_A);
     cr_assert_eq(cluster_owner(m, 0), node_of(A));
+}
+
+Test(succession, a_takeover_by_a_replica_from_an_earlier_shard_does_not_change_the_shard_of_its_master)
+{
+    replica_from_earlier_shard_takes_over(true);
+    end();
+    replica_from_earlier_shard_takes_over(false);
 }
 
 Test(succession, an_empty_master_is_not_released_by_the_first_frame_of_its_promoted_replica)
