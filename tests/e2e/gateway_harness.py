@@ -63,10 +63,13 @@ def wait_strong(master: Node, *replicas: Node, witnesses: int = SHARDS) -> None:
 @contextlib.contextmanager
 def gateway_cluster(shards: int = SHARDS, replicas: bool = False, strong: bool = False, aof: bool = False,
                     args: Sequence[Any] = ()) -> Iterator[GatewayCluster]:
-    """Node i is the master of shard i, and node shards + i is its replica. Strong mode implies replicas."""
+    """Node i is the master of shard i, and node shards + i is its replica. Strong mode implies replicas.
+
+    The append-only file survives a killed process, which it would not always do with `appendfsync everysec`.
+    """
     common = ["--shutdown-timeout", 1, "--cluster-node-timeout", 5000,
               *(["--strong", "yes", "--strong-timeout", 3000] if strong else []),
-              *(["--appendonly", "yes"] if aof else []), *args]
+              *(["--appendonly", "yes", "--appendfsync", "no"] if aof else []), *args]
     with GatewayCluster(common) as cluster:
         for _ in range(2 * shards if replicas or strong else shards):
             cluster.add()

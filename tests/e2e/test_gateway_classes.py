@@ -634,7 +634,7 @@ def test_a_silent_master_invalidates_the_cache():
 
 @pytest.mark.slow
 def test_wait_does_not_confirm_a_transaction_whose_participant_has_restarted():
-    with gateway_cluster(aof=True, args=["--cluster-node-timeout", 30000]) as cluster, \
+    with gateway_cluster(aof=True, args=["--cluster-node-timeout", 30000, "--appendfsync", "always"]) as cluster, \
             cluster.nodes[0].gateway() as c, cluster.nodes[0].gateway() as other:
         assert c.cmd("MSET", B, 1, C, 1) == b"OK"
         assert other.cmd("SET", B, 2) == b"OK" and other.cmd("GET", C) == b"1"

@@ -84,7 +84,7 @@ def rng():
 
 @pytest.fixture(scope="module")
 def node():
-    with gateway_cluster(shards=1, aof=True, args=["--appendfsync", "no", "--notify-keyspace-events", "KEA"]) as cluster:
+    with gateway_cluster(shards=1, aof=True, args=["--notify-keyspace-events", "KEA"]) as cluster:
         yield cluster.nodes[0]
 
 

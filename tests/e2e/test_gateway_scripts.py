@@ -23,7 +23,7 @@ def script(body, declared=3):
 
 
 shared, cluster, c = shared_fixtures(0, aof=True, args=["--cluster-databases", 2, "--busy-reply-threshold", 60000,
-                                                        "--cluster-node-timeout", 60000, "--appendfsync", "no"])
+                                                        "--cluster-node-timeout", 60000])
 
 
 @pytest.fixture(autouse=True)
