@@ -202,7 +202,7 @@ def test_a_replica_that_was_removed_takes_the_slots_only_by_force(cluster):
         assert "REPLICATION FORCE" in replica.cmd("CLUSTER", "FAILOVER", option)
     assert not replica.is_master() and isinstance(read_on(replica, "GET", KEY), Error)
 
-    assert replica.cmd("REPLICATION", "FORCE") == b"OK"
+    force(replica)    # It refuses until it has noticed that the connection to its master has ended.
     wait_until(lambda: cluster.nodes[1].nodes()[replica.id()]["slots"], what="the other nodes know the new owner")
     wait_until(lambda: replica.cmd("GET", KEY) in (b"shared", b"only on the master"), what="the new master serves")
     restart(master)
