@@ -1155,11 +1155,9 @@ Test(succession, a_master_that_has_just_started_names_the_history_of_its_paused_
     cr_assert_eq(paused.lineage, 10);
 }
 
-Test(succession, a_source_that_has_voted_for_its_own_replica_grants_no_slots)
+/* Returns the answer of that replica. */
+static struct frame vote_for_own_replica(void)
 {
-    start_without_replica(WITH_REPLICA(" 0-5460"));
-    pass(2500, "bc");
-    export_until_paused(true);
     link_event(CLUSTER_LINK_UP, link_to(D), 0);
     struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
     f.master = A;
@@ -1170,6 +1168,15 @@ Test(succession, a_source_that_has_voted_for_its_own_replica_grants_no_slots)
     f.type = WIRE_PONG;
     hear(f);
     cr_assert(sent(0, WIRE_AUTH_ACK));
+    return f;
+}
+
+Test(succession, a_source_that_has_voted_for_its_own_replica_grants_no_slots)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    export_until_paused(true);
+    (void)vote_for_own_replica();
     cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
 }
 
@@ -2081,16 +2088,7 @@ Test(succession, a_source_that_has_voted_for_its_own_replica_resumes_only_after_
     start_without_replica(WITH_REPLICA(" 0-5460"));
     pass(2500, "bc");
     grant_and_lose_link();
-    link_event(CLUSTER_LINK_UP, link_to(D), 0);
-    struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
-    f.master = A;
-    f.current_epoch = 8;
-    f.slots = slots(3, 0, 5460);
-    f.mflags[0] |= WIRE_FORCEACK;
-    hear(f);
-    f.type = WIRE_PONG;
-    hear(f);
-    cr_assert(sent(0, WIRE_AUTH_ACK));
+    struct frame f = vote_for_own_replica();
     pass_hearing(1500, "bc", f);
     cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
     pass_hearing(2 * test_config().node_timeout_ms + 2000, "bc", f);
