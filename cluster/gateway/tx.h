@@ -83,7 +83,7 @@ bool tx_import_ended(struct tx_machine *, struct bytes records);
 
 struct tx_stats {
     uint64_t committed, retried, recovered, stopped, broken; /* at this home, since the start */
-    uint64_t running;                                        /* programs with a BEGIN and no END */
+    uint64_t running;                                        /* programs that have started and not ended */
     uint64_t locked_slots, entries;                          /* as a participant; one entry per transaction */
 };
 const struct tx_stats *tx_stats(const struct tx_machine *);

@@ -48,7 +48,8 @@ static int compare_anchors(const void *a, const void *b)
 /* The order of the answers differs in a recovery, but the anchors are recorded. */
 static void number_shards(struct tx *tx)
 {
-    qsort(tx->shards + tx->numbered, tx->shards_n - tx->numbered, sizeof(*tx->shards), compare_anchors);
+    if (tx->shards_n > tx->numbered)
+        qsort(tx->shards + tx->numbered, tx->shards_n - tx->numbered, sizeof(*tx->shards), compare_anchors);
     tx->numbered = tx->shards_n;
 }
 
@@ -95,14 +96,24 @@ void tx_calls_drop(struct tx *tx)
     }
 }
 
-void tx_call_lock(struct tx *tx, struct tx_slots take)
+void tx_call_lock(struct tx *tx, struct tx_slots take, bool probes)
 {
+    tx->probes = probes;
+    tx->since = tx->machine->now;
     for (unsigned i = 0; i < tx->shards_n; i++)
         tx_slots_remove(&take, tx->shards[i].slots);
     if (take.n)
         add_call(tx)->slots = take;
     else
         tx_slots_done(&take);
+}
+
+void tx_calls_add_slots(const struct tx *tx, struct tx_slots *slots)
+{
+    LIST_EACH(&tx->calls, at) {
+        const struct tx_call *call = call_at(at);
+        tx_slots_add(slots, call->slots.n ? call->slots : tx->shards[call->shard].slots);
+    }
 }
 
 bool tx_is_full(const struct tx *tx)
@@ -121,7 +132,6 @@ static bool begin_calling(struct tx *tx, bool last)
     }
     tx->state = TX_CALLING;
     tx->since = tx->machine->now;
-    tx->may_give_up = false;
     tx_wake(tx);
     return true;
 }
@@ -130,14 +140,7 @@ void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
 {
     tx->flags |= slots ? 0 : TX_ALL_SLOTS;
     if (begin_calling(tx, false))
-        tx_call_lock(tx, tx_slots_of(slots, slots_n));
-}
-
-/* In a recovery, the previous run may have received these locks and written. */
-void tx_lock_or_stop(struct tx *tx, const uint16_t *slots, size_t slots_n)
-{
-    tx_lock(tx, slots, slots_n);
-    tx->may_give_up = tx->expires_at && !tx->recoveries;
+        tx_call_lock(tx, tx_slots_of(slots, slots_n), !slots);
 }
 
 void tx_step(struct tx *tx, unsigned shard, struct bytes request, bool last)
@@ -196,8 +199,10 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
     if (call->slots.n) {
         split_by_owner(tx, call);
         tx_send(m, to,
-                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = tx->flags,
-                                      .rank = tx->rank, .slots = call->slots, .data = buf_bytes(&tx->check) });
+                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot,
+                                      .flags = tx->flags | (tx->probes ? TX_PROBE : 0), .rank = tx->rank,
+                                      .slots = call->slots,
+                                      .data = tx->probes || tx_has_begun(tx) ? BYTES("") : buf_bytes(&tx->check) });
         return;
     }
     const struct tx_shard *s = &tx->shards[call->shard];
@@ -206,7 +211,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
                                   .locks = s->slots.n, .last = s->last, .data = buf_bytes(&s->data) });
 }
 
-/* A started transaction cannot give locks back, so it asks for none of these while it could not get all of them. */
+/* A started transaction cannot return single locks, so it asks for none of these unless it could get all. */
 static bool needs_failed_shard(const struct tx *tx, const struct tx_call *call)
 {
     struct tx_peer owner;
@@ -218,6 +223,7 @@ static bool needs_failed_shard(const struct tx *tx, const struct tx_call *call)
 
 void tx_calls_send(struct tx *tx)
 {
+    tx_note_waiting(tx);
     LIST_EACH(&tx->calls, at) {
         struct tx_call *call = call_at(at);
         struct tx_peer owner;
@@ -259,8 +265,8 @@ static void answer_for_link(const struct tx *tx, const struct tx_call *call, con
 
 void tx_link_lost(struct tx_machine *m, const struct tx_peer *peer, const char *refusal)
 {
-    LIST_EACH(&m->attempts.order, in_order) {
-        const struct tx *tx = tx_item_at(in_order);
+    LIST_EACH(&m->active, in_all) {
+        const struct tx *tx = LIST_ITEM(in_all, struct tx, in_all);
         LIST_EACH(&tx->calls, at) {
             if (call_at(at)->sent && tx_same_peer(&call_at(at)->peer, peer))
                 answer_for_link(tx, call_at(at), refusal);
@@ -273,7 +279,8 @@ void tx_link_lost(struct tx_machine *m, const struct tx_peer *peer, const char *
 static void complete(struct tx *tx, struct tx_call *call, const struct tx_message *answer)
 {
     if (call->slots.n) {
-        tx_add_shard(tx, (unsigned)answer->anchor, call->slots);
+        if (!tx->probes)
+            tx_add_shard(tx, (unsigned)answer->anchor, call->slots);
     } else {
         struct tx_shard *s = &tx->shards[call->shard];
         s->steps++;
@@ -307,7 +314,7 @@ static void take_answer(struct tx *tx, struct tx_call *call, const struct tx_mes
 void tx_calls_answered(struct tx_machine *m, const struct tx_message *answer)
 {
     struct tx *tx = tx_index_find(&m->attempts, answer->id);
-    if (!tx || (tx->state != TX_LOCKING_HOME && tx->state != TX_LOCKING && tx->state != TX_CALLING))
+    if (!tx || !((tx->state >= TX_PROBING && tx->state <= TX_LOCKING) || tx->state == TX_CALLING))
         return;
     LIST_EACH(&tx->calls, at) {
         if (call_at(at)->tag == answer->tag) {

@@ -9,6 +9,7 @@
 enum {
     ADMITTED_MAX = 1024,
     BACKOFF_MAX_MS = 64,
+    BACKOFF_SLOTS_PER_MS = 32, /* Many restarted scripts can wait for all slots, and each attempt looks them up. */
     SCRIPT_RECOVERIES_MAX = 3,
 };
 
@@ -26,20 +27,36 @@ static void enter(struct tx *tx, enum tx_state state)
     tx_wake(tx);
 }
 
-static void admit(struct tx *tx, enum tx_state state)
+static void move_to(struct list *list, struct tx *tx, enum tx_state state)
 {
     list_remove(&tx->in_all);
-    list_push_back(&tx->machine->admitted, &tx->in_all);
-    tx->machine->admitted_n++;
-    tx->admitted = true;
+    list_push_back(list, &tx->in_all);
     enter(tx, state);
+}
+
+static void admit(struct tx *tx, enum tx_state state)
+{
+    tx->machine->admitted_n += !tx->admitted;
+    tx->admitted = true;
+    move_to(&tx->machine->active, tx, state);
+}
+
+static void give_up_admission(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    m->admitted_n -= tx->admitted;
+    tx->admitted = false;
+    if (m->admitted_n < ADMITTED_MAX && !list_empty(&m->queued)) {
+        struct tx *next = LIST_ITEM(list_first(&m->queued), struct tx, in_all);
+        admit(next, next->state == TX_QUEUED ? TX_RESTING : next->state);
+    }
 }
 
 static struct tx *create(struct tx_machine *m)
 {
     struct tx *tx = mem_zalloc(sizeof(*tx));
     tx->machine = m;
-    tx->program = tx->check = BUF_INIT(BUF_UNLIMITED);
+    tx->program = tx->check = tx->first_shards = BUF_INIT(BUF_UNLIMITED);
     list_init(&tx->calls);
     return tx;
 }
@@ -79,19 +96,17 @@ static void forget_attempt(struct tx *tx)
 
 static void destroy(struct tx *tx)
 {
-    struct tx_machine *m = tx->machine;
+    tx->machine->stats.running -= tx->tentative && tx_has_begun(tx);
     forget_attempt(tx);
     list_remove(&tx->in_all);
     list_remove(&tx->in_ready);
-    m->admitted_n -= tx->admitted;
+    give_up_admission(tx);
     tx_slots_done(&tx->declared);
+    tx_slots_done(&tx->awaited);
     buf_done(&tx->program);
     buf_done(&tx->check);
+    buf_done(&tx->first_shards);
     mem_free(tx);
-    if (m->admitted_n < ADMITTED_MAX && !list_empty(&m->queued)) {
-        struct tx *next = LIST_ITEM(list_first(&m->queued), struct tx, in_all);
-        admit(next, next->state == TX_QUEUED ? TX_RESTING : next->state);
-    }
 }
 
 /* ---- releasing ---- */
@@ -164,27 +179,43 @@ void tx_fail(struct tx *tx, enum tx_failure failure, struct bytes text)
         return;
     }
     tx->failure = failure;
+    buf_clear(&tx->check);
     (void)buf_append(&tx->check, text);
     enter(tx, TX_FAILING);
 }
 
 static void rest(struct tx *tx, msec_t ms)
 {
-    tx->machine->stats.retried += tx->item.id.number != 0;
+    tx->machine->stats.retried += tx->state >= TX_LOCKING_HOME;
     release_attempt(tx);
     tx->rest_until = tx->machine->now + ms;
     enter(tx, TX_RESTING);
 }
 
-void tx_retry(struct tx *tx)
+static void back_off(struct tx *tx, msec_t extra_ms)
 {
-    tx->backoff_ms = tx->backoff_ms < BACKOFF_MAX_MS / 2 ? 2 * tx->backoff_ms + 1 : BACKOFF_MAX_MS;
-    rest(tx, tx->backoff_ms);
+    msec_t most = BACKOFF_MAX_MS + (msec_t)tx->awaited.n / BACKOFF_SLOTS_PER_MS;
+    tx->backoff_ms = tx->backoff_ms < most / 2 ? 2 * tx->backoff_ms + 1 : most;
+    tx->has_probed = false;
+    give_up_admission(tx);
+    rest(tx, tx->backoff_ms + extra_ms);
 }
 
-static bool awaits_lock(const struct tx *tx)
+void tx_retry(struct tx *tx)
 {
-    return !list_empty(&tx->calls) && LIST_ITEM(list_first(&tx->calls), struct tx_call, in_calls)->slots.n;
+    back_off(tx, 0);
+}
+
+/* No copy of the ledger has this run's BEGIN, so no successor can continue it in addition to the next run. */
+static void restart(struct tx *tx)
+{
+    struct tx_machine *m = tx->machine;
+    tx_calls_add_slots(tx, &tx->awaited);
+    tx->rank.level = TX_LEVEL_UNSTARTED;
+    tx->recorded_bytes = 0;
+    m->stats.running--;
+    tx_retry(tx);
+    m->hooks.restart(m->hooks.ctx, tx);
 }
 
 void tx_home_yield(struct tx_machine *m, const struct tx_message *yield)
@@ -192,21 +223,28 @@ void tx_home_yield(struct tx_machine *m, const struct tx_message *yield)
     struct tx *tx = tx_index_find(&m->attempts, yield->id);
     if (!tx || !tx_outranks(yield->rank, tx->rank))
         return;
-    if (tx->state == TX_LOCKING_HOME || (tx->state == TX_LOCKING && awaits_lock(tx)))
+    if (tx->state == TX_LOCKING_HOME || (tx->state == TX_LOCKING && tx_awaits_lock(tx)))
         rest(tx, 0);
-    else if (tx->state == TX_CALLING && awaits_lock(tx) && m->now - tx->since >= TX_LOCK_WAIT_MS)
+    else if (tx->state == TX_CALLING && tx_awaits_lock(tx) && m->now - tx->since >= TX_LOCK_WAIT_MS)
         tx_fail(tx, TX_STOPPED, BYTES("it reached an undeclared key after a write and blocked another script"));
 }
 
 /* ---- BEGIN and END ---- */
 
-static void record_begin(struct tx *tx)
+static void keep_first_shards(struct tx *tx)
 {
-    struct buf data = BUF_INIT(BUF_UNLIMITED);
+    buf_clear(&tx->first_shards);
     for (unsigned i = 0; i < tx->shards_n; i++)
         tx_message_write(&(struct tx_message){ TX_RECORD_SHARD, .anchor = tx->shards[i].anchor,
                                                .slots = tx->shards[i].slots, .last = i + 1 == tx->shards_n },
-                         &data);
+                         &tx->first_shards);
+}
+
+static void record_begin(struct tx *tx)
+{
+    struct buf data = tx->first_shards;
+    tx->first_shards = BUF_INIT(BUF_UNLIMITED);
+    buf_done(&tx->check);
     (void)buf_append(&data, buf_bytes(&tx->program));
     tx_record(tx->machine, &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->home_slot,
                                                  .count = tx->recoveries, .time = (uint64_t)tx->time,
@@ -220,10 +258,20 @@ static void begin(struct tx *tx)
     tx->rank.level = tx->flags & TX_OPEN ? TX_LEVEL_OPEN : TX_LEVEL_STARTED;
     tx->time = m->host.wall(m->host.ctx);
     tx->seed = prng_u64(&m->prng);
-    buf_done(&tx->check);
-    record_begin(tx);
-    m->stats.committed++;
+    keep_first_shards(tx);
+    if (tx->tentative)
+        m->stats.running++; /* The ledger counts the others. */
+    else
+        record_begin(tx);
+    m->stats.committed += tx->awaited.n == 0;
     enter(tx, TX_BEGUN);
+}
+
+static void commit(struct tx *tx)
+{
+    tx->tentative = false;
+    tx->machine->stats.running--;
+    record_begin(tx);
 }
 
 static void end(struct tx *tx)
@@ -252,6 +300,7 @@ static struct tx *restore(struct tx_machine *m, struct bytes record)
     for (; !shard.last && tx_message_read(&r.data, &shard); tx_message_done(&shard))
         tx_add_shard(tx, (unsigned)shard.anchor, shard.slots);
     tx->numbered = tx->shards_n;
+    keep_first_shards(tx);
     (void)buf_append(&tx->program, r.data);
     tx_message_done(&r);
     return tx;
@@ -285,7 +334,7 @@ void tx_home_end_term(struct tx_machine *m)
 {
     struct list all;
     list_init(&all);
-    list_splice(&all, &m->admitted);
+    list_splice(&all, &m->active);
     list_splice(&all, &m->queued);
     m->last_id.term = 0;
     for (struct list_node *at; (at = list_pop_front(&all));) {
@@ -321,6 +370,20 @@ static enum tx_location survey(const struct tx *tx, struct tx_slots *ret_local)
     return worst;
 }
 
+/* Any number of transactions may be probing. Their IDs are outside of the term and of `attempts.order`, so that they do
+ * not lengthen each RELEASE. */
+static void probe(struct tx *tx)
+{
+    struct tx_slots all = { 0 };
+    tx_slots_add(&all, tx->declared);
+    tx_slots_add(&all, tx->awaited);
+    give_up_admission(tx);
+    tx_index_add(&tx->machine->attempts, &tx->item, (struct tx_id){ 0, ++tx->machine->last_tag });
+    list_remove(&tx->item.in_order);
+    tx_call_lock(tx, all, true);
+    enter(tx, TX_PROBING);
+}
+
 /* The home locks its own slots first, so transactions on a hot key queue here without holding remote locks. That
  * record also keeps the home's slot from moving while participants may ask about the attempt. */
 static void attempt(struct tx *tx)
@@ -331,10 +394,14 @@ static void attempt(struct tx *tx)
         tx_fail(tx, TX_MOVED, BYTES("its first slot has moved"));
     } else if (worst == TX_UNREACHABLE || tx->machine->mode != TX_SERVING) {
         tx_retry(tx);
+    } else if (tx_must_probe(tx)) {
+        probe(tx);
+    } else if (!tx->admitted && tx->machine->admitted_n >= ADMITTED_MAX) {
+        move_to(&tx->machine->queued, tx, TX_QUEUED);
     } else {
+        admit(tx, TX_LOCKING_HOME);
         take_id(tx);
-        tx->state = TX_LOCKING_HOME;
-        tx_call_lock(tx, local);
+        tx_call_lock(tx, local, false);
         tx_calls_send(tx);
         return;
     }
@@ -345,9 +412,15 @@ static void lock_others(struct tx *tx)
 {
     struct tx_slots all = { 0 };
     tx_slots_add(&all, tx->declared);
-    tx_call_lock(tx, all);
-    tx->since = tx->machine->now;
+    tx_call_lock(tx, all, false);
     enter(tx, TX_LOCKING);
+}
+
+static void end_probing(struct tx *tx)
+{
+    forget_attempt(tx);
+    tx->has_probed = true;
+    enter(tx, TX_RESTING);
 }
 
 static void advance_attempt(struct tx *tx)
@@ -355,10 +428,12 @@ static void advance_attempt(struct tx *tx)
     struct tx_machine *m = tx->machine;
     if (m->mode != TX_SERVING || !tx_may_write(m))
         tx_retry(tx);
+    else if (list_empty(&tx->calls) && tx->state == TX_PROBING)
+        end_probing(tx);
     else if (list_empty(&tx->calls))
         (tx->state == TX_LOCKING ? begin : lock_others)(tx);
     else if (tx->state == TX_LOCKING && m->now - tx->since >= TX_LOCK_WAIT_MS)
-        rest(tx, TX_LOCK_WAIT_MS / 4); /* A participant may be frozen, so leave the other slots free for a while. */
+        back_off(tx, TX_LOCK_WAIT_MS / 4); /* A long script may have a slot, so leave the others free for a while. */
     else
         tx_calls_send(tx);
 }
@@ -371,7 +446,7 @@ static void advance_unstarted(struct tx *tx)
         end(tx);
     else if (tx->machine->now > tx->expires_at)
         tx_fail(tx, TX_TIMED_OUT, BYTES("its slots could not be locked in time"));
-    else if (tx->state >= TX_LOCKING_HOME)
+    else if (tx->state >= TX_PROBING)
         advance_attempt(tx);
     else if (tx->state == TX_RESTING && !is_resting(tx))
         attempt(tx);
@@ -394,16 +469,21 @@ static void advance_started(struct tx *tx)
     if (tx->state == TX_BEGUN || (tx->state == TX_RECOVERING && !is_resting(tx))) {
         tx->state = TX_RUNNING;
         m->hooks.run(m->hooks.ctx, tx, buf_bytes(&tx->program));
+    } else if (tx->state == TX_CALLING && list_empty(&tx->calls) && tx->probes) {
+        /* After a long wait for one shard, the answers of the others are outdated. */
+        tx_call_lock(tx, tx_slots_of(NULL, 0), tx_loses_patience(tx));
+        tx_wake(tx);
     } else if (tx->state == TX_CALLING && list_empty(&tx->calls)) {
         tx->state = TX_RUNNING;
         m->hooks.resume(m->hooks.ctx, tx);
-    } else if (tx->state == TX_CALLING && tx->may_give_up && m->now > tx->expires_at &&
-               m->now - tx->since >= TX_LOCK_WAIT_MS) {
-        tx_fail(tx, TX_STOPPED, BYTES("a shard did not answer within gateway-timeout"));
+    } else if (tx->state == TX_CALLING && tx->tentative && !tx->commits && tx_loses_patience(tx)) {
+        restart(tx);
     } else if (tx->state == TX_FAILING) {
         *(tx->failure == TX_BROKEN ? &m->stats.broken : &m->stats.stopped) += 1;
         report(tx, tx->failure, buf_bytes(&tx->check));
     }
+    if (tx->state == TX_CALLING && tx->tentative && tx->commits)
+        commit(tx);
     if (tx->state == TX_CALLING && is_at_home(tx))
         tx_calls_send(tx);
     else if (tx->state == TX_ENDING)
@@ -420,14 +500,13 @@ void tx_home_advance(struct tx *tx)
 
 void tx_home_tick(struct tx_machine *m)
 {
-    LIST_EACH(&m->admitted, at) {
+    LIST_EACH(&m->active, at) {
         tx_wake(LIST_ITEM(at, struct tx, in_all));
     }
     LIST_EACH(&m->queued, at) {
         struct tx *tx = LIST_ITEM(at, struct tx, in_all);
-        if (tx->expires_at >= m->now)
-            break;
-        tx_wake(tx);
+        if (tx->expires_at < m->now)
+            tx_wake(tx);
     }
 }
 
@@ -436,10 +515,8 @@ void tx_home_tick(struct tx_machine *m)
 struct tx *tx_start(struct tx_machine *m, const struct tx_request *q)
 {
     struct tx *tx = create_from(m, q);
-    list_push_back(&m->queued, &tx->in_all);
-    enter(tx, TX_QUEUED);
-    if (m->admitted_n < ADMITTED_MAX)
-        admit(tx, TX_RESTING);
+    tx->tentative = q->tentative;
+    move_to(&m->active, tx, TX_RESTING);
     return tx;
 }
 
@@ -463,6 +540,11 @@ struct tx *tx_start_late(struct tx_machine *m, const struct tx_request *q)
     admit(tx, TX_BEGUN);
     begin(tx);
     return tx;
+}
+
+void tx_commit(struct tx *tx)
+{
+    tx->commits = true;
 }
 
 void tx_finish(struct tx *tx)

@@ -54,6 +54,7 @@ struct tx_entry {
     /* Only in memory: */
     struct tx_rank rank; /* a lower bound */
     msec_t ask_at, yield_at;
+    msec_t stalls_at;      /* unless the transaction gets another lock or runs a step here */
     unsigned foreign_asks; /* consecutive ASKs for which the home was TX_FOREIGN */
 };
 
@@ -83,16 +84,21 @@ struct tx_shard {
     bool last;
 };
 
-/*   QUEUED -> RESTING <-> LOCKING_HOME -> LOCKING -> BEGUN -> RUNNING <-> CALLING -> FAILING
- *                ^---------------------------'         ^         '------> ENDING <-----'
- *                                                  RECOVERING */
+/*   PROBING, QUEUED                                RECOVERING
+ *         ^                                               |
+ *         v                                               v
+ *      RESTING <-> LOCKING_HOME -> LOCKING -> BEGUN -> RUNNING <-> CALLING -> FAILING
+ *         ^---------------------------'                   |           |          v
+ *         ^-----------------------------------------------|-----------'       ENDING
+ *                         if it is tentative              '----------------------^ */
 enum tx_state {
     TX_QUEUED,  /* Too many transactions have been admitted. */
     TX_RESTING, /* before an attempt */
+    TX_PROBING,
     TX_LOCKING_HOME,
     TX_LOCKING,
     TX_CANCELED,
-    TX_RECOVERING, /* From here on, the ledger has the program. */
+    TX_RECOVERING, /* From here on, the ledger has the program unless it is tentative. */
     TX_BEGUN,
     TX_RUNNING, /* The program has control. */
     TX_CALLING,
@@ -105,17 +111,21 @@ struct tx {
     struct tx_machine *machine;
     struct list_node in_all, in_ready;
     enum tx_state state;
-    bool admitted;
+    bool admitted;           /* It counts toward the limit on transactions that may hold locks. */
+    bool tentative, commits; /* BEGIN has not been recorded; it must be before the next call. */
+    bool probes, has_probed; /* The current calls are probes; they were answered since the last obstacle. */
     unsigned flags, home_slot;
     struct tx_slots declared;
+    struct tx_slots awaited; /* what a restarted program was waiting for */
     struct buf program, check;
+    struct buf first_shards; /* for BEGIN: the shards with which the program started */
     void *owner;
     struct tx_rank rank;
     msec_t time;
     uint64_t seed, recoveries;
     msec_t timeout_ms, expires_at; /* for reaching BEGIN */
     msec_t since;                  /* when the current calls began */
-    bool may_give_up;              /* on those calls */
+    msec_t longest_wait_ms;        /* at which it lost patience */
     msec_t rest_until, backoff_ms;
     struct list calls;
     struct tx_shard *shards;
@@ -147,7 +157,8 @@ struct tx_machine {
 
     struct tx_id last_id; /* The term is 0 until this node can write as a master. */
     uint64_t last_tag, last_tie;
-    struct list queued, admitted, ready; /* of struct tx */
+    msec_t wary_until;
+    struct list queued, active, ready; /* of struct tx */
     size_t admitted_n;
     struct tx_index attempts;
 };
@@ -172,6 +183,11 @@ static inline bool tx_same_peer(const struct tx_peer *a, const struct tx_peer *b
 static inline bool tx_has_begun(const struct tx *tx)
 {
     return tx->state >= TX_RECOVERING;
+}
+
+static inline bool tx_awaits_lock(const struct tx *tx)
+{
+    return !list_empty(&tx->calls) && LIST_ITEM(list_first(&tx->calls), struct tx_call, in_calls)->slots.n;
 }
 
 /* tx_machine.c */
@@ -211,8 +227,15 @@ void tx_wake(struct tx *);
 void tx_retry(struct tx *); /* ends an attempt that has not begun */
 void tx_fail(struct tx *, enum tx_failure, struct bytes text);
 
+/* tx_patience.c */
+void tx_note_waiting(const struct tx *);
+bool tx_must_probe(const struct tx *); /* before its next attempt */
+/* Whether the current calls have taken too long. The limit then rises, so that a slow shard can still be used. */
+bool tx_loses_patience(struct tx *);
+
 /* tx_calls.c */
-void tx_call_lock(struct tx *, struct tx_slots take);
+void tx_call_lock(struct tx *, struct tx_slots take, bool probes);
+void tx_calls_add_slots(const struct tx *, struct tx_slots *); /* those of the unanswered calls */
 void tx_calls_send(struct tx *); /* those that are due */
 void tx_calls_answered(struct tx_machine *, const struct tx_message *);
 void tx_calls_drop(struct tx *);

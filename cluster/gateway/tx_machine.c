@@ -186,7 +186,8 @@ void tx_run(struct tx_machine *m, enum tx_mode mode, msec_t now)
     }
     m->clients_first = false;
     recycle(&m->scratch);
-    if (m->admitted_n || m->vacating_periods || (tx_may_write(m) && m->stats.entries))
+    if (!list_empty(&m->active) || !list_empty(&m->waiters) || m->vacating_periods ||
+        (tx_may_write(m) && m->stats.entries))
         tx_tick_by(m, now + TX_TICK_MS);
 }
 
@@ -210,7 +211,7 @@ struct tx_machine *tx_machine_new(const struct tx_host *host, const struct tx_ho
     index_init(&m->attempts);
     list_init(&m->waiters);
     list_init(&m->queued);
-    list_init(&m->admitted);
+    list_init(&m->active);
     list_init(&m->ready);
     return m;
 }
@@ -219,7 +220,7 @@ void tx_machine_free(struct tx_machine *m)
 {
     if (!m)
         return;
-    while (m->admitted_n) /* The hook `failed` may start the transaction that was next in its own queue. */
+    while (!list_empty(&m->active)) /* The hook `failed` may start the transaction that was next in its own queue. */
         tx_home_end_term(m);
     tx_participant_drop_waiters(m);
     tx_clear(m);
@@ -244,7 +245,7 @@ const struct tx_stats *tx_stats(const struct tx_machine *m)
 static struct tx_view view_of_home(const struct tx *tx)
 {
     struct tx_view v = { .term = tx->item.id.term,
-                         .number = tx->item.id.number,
+                         .number = tx->state == TX_PROBING ? 0 : tx->item.id.number,
                          .is_home = true,
                          .home_slot = tx->home_slot,
                          .since = (msec_t)tx->rank.born };
@@ -261,7 +262,7 @@ static struct tx_view view_of_home(const struct tx *tx)
 
 void tx_each(const struct tx_machine *m, void (*visit)(void *ctx, const struct tx_view *), void *ctx)
 {
-    LIST_EACH(&m->admitted, at) {
+    LIST_EACH(&m->active, at) {
         struct tx_view v = view_of_home(LIST_ITEM(at, struct tx, in_all));
         visit(ctx, &v);
     }

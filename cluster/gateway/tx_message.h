@@ -30,6 +30,9 @@ enum tx_kind {
     TX_YIELD, /* rank (of the waiter) */
 };
 
+/* A LOCK with this flag locks nothing. GRANTED then means that a real one would not have to wait long. */
+enum { TX_PROBE = 1 << 7 };
+
 struct tx_id {
     uint64_t term, number;
 };

@@ -1,7 +1,10 @@
 /* A participant grants locks by rank, runs each step once, and keeps its records until the home releases them.
  *
  * A LOCK waits here only for other transactions. For any other obstacle the answer is RETRY, which makes a transaction
- * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle. */
+ * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle.
+ *
+ * A holder that has done nothing here for a second is stalled, and may stay so for as long as another shard is down.
+ * Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile. */
 #include "cluster/gateway/tx_inner.h"
 
 #include "common/memory/alloc.h"
@@ -9,6 +12,7 @@
 
 enum {
     WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A home that still needs the lock has asked again by then. */
+    RESERVED_MS = 100,                /* from the answer to a probe until its LOCK arrives */
     VACATING_PERIOD_MS = 40,
     FOREIGN_ASKS_MAX = 50, /* leaves time to correct an outdated view of the slot's owner */
 };
@@ -18,8 +22,12 @@ struct waiter {
     struct tx_peer from;
     struct tx_message lock; /* owns its slots; its data is `check` */
     msec_t expires_at;
+    int stalled_slot;    /* whose stalled holder it has waited for, or -1 */
+    bool is_reservation; /* an answered probe, which keeps its place for the LOCK */
     char check[];
 };
+
+enum verdict { ANSWERED, WAITS_IN_LINE, WAITS_ASIDE };
 
 static void answer(struct tx_machine *m, const struct tx_peer *to, const struct tx_message *request, enum tx_kind kind,
                    struct bytes data)
@@ -50,13 +58,18 @@ void tx_participant_drop_waiters(struct tx_machine *m)
     }
 }
 
+/* The home has repeated its request, or is using its reservation. */
+static bool is_superseded(const struct waiter *w, const struct tx_message *lock)
+{
+    return w->lock.tag == lock->tag || (w->is_reservation && !tx_outranks(w->lock.rank, lock->rank));
+}
+
 void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *lock)
 {
     if (lock->slots.n == 0)
         return;
     struct waiter *w = mem_alloc(sizeof(*w) + lock->data.n);
-    w->from = *from;
-    w->expires_at = m->now + WAITER_MS;
+    *w = (struct waiter){ .from = *from, .expires_at = m->now + WAITER_MS, .stalled_slot = -1 };
     w->lock = (struct tx_message){ TX_LOCK, lock->id, .tag = lock->tag, .slot = lock->slot, .rank = lock->rank };
     w->lock.flags = lock->flags;
     w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);
@@ -65,8 +78,8 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     while (before != &m->waiters.head && tx_outranks(lock->rank, waiter_at(before)->lock.rank))
         before = before->prev;
     list_insert_between(before, &w->in_waiters, before->next);
-    if (before != &m->waiters.head && waiter_at(before)->lock.tag == lock->tag)
-        drop_waiter(waiter_at(before)); /* The home has repeated its request. */
+    if (before != &m->waiters.head && is_superseded(waiter_at(before), lock))
+        drop_waiter(waiter_at(before));
     m->may_grant = true;
 }
 
@@ -120,12 +133,30 @@ static bool contend(struct tx_machine *m, const struct tx_message *lock)
     return locked;
 }
 
+static bool is_stalled(const struct tx_machine *m, unsigned slot)
+{
+    const struct tx_entry *holder = tx_holder(m, slot);
+    return holder && m->now >= holder->stalls_at;
+}
+
+static bool meets_stalled_holder(const struct tx_machine *m, struct waiter *w)
+{
+    for (size_t i = 0; i < w->lock.slots.n; i++) {
+        if (!is_stalled(m, w->lock.slots.v[i]))
+            continue;
+        w->stalled_slot = w->lock.slots.v[i];
+        return true;
+    }
+    return false;
+}
+
 static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_message *lock)
 {
     tx_record(m, &(struct tx_message){ TX_RECORD_LOCK, lock->id, .slot = lock->slot, .anchor = lock->slots.v[0],
                                        .slots = lock->slots, .time = (uint64_t)m->host.wall(m->host.ctx) });
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     e->rank = lock->rank;
+    e->stalls_at = m->now + TX_LOCK_WAIT_MS;
     e->ask_at = m->now + TX_ASK_MS;
     return e;
 }
@@ -150,32 +181,63 @@ static bool admit(struct tx_machine *m, const struct waiter *w)
     return admitted;
 }
 
-/* Returns false if the waiter must keep waiting. `wanted` has the slots for which higher ranks wait. A started
- * transaction overtakes them, because they may be waiting for its end. */
-static bool serve_waiter(struct tx_machine *m, struct waiter *w, const uint8_t *wanted)
+/* Without a reservation, the transactions of this node would always get a slot before a remote one that has waited. */
+static enum verdict serve_probe(struct tx_machine *m, struct waiter *w)
+{
+    if (meets_stalled_holder(m, w)) {
+        (void)contend(m, &w->lock);
+        return WAITS_ASIDE;
+    }
+    if (has_started(&w->lock) && w->lock.slots.n && !admit(m, w))
+        return ANSWERED;
+    answer(m, &w->from, &w->lock, TX_GRANTED, BYTES(""));
+    w->is_reservation = true;
+    w->expires_at = m->now + RESERVED_MS;
+    return w->stalled_slot >= 0 ? WAITS_IN_LINE : ANSWERED;
+}
+
+static enum verdict wait_for_holders(struct tx_machine *m, struct waiter *w)
+{
+    if (!meets_stalled_holder(m, w))
+        return WAITS_IN_LINE;
+    if (has_started(&w->lock))
+        return WAITS_ASIDE;
+    answer(m, &w->from, &w->lock, TX_RETRY, BYTES(""));
+    return ANSWERED;
+}
+
+/* `wanted` has the slots for which higher ranks wait. A started transaction overtakes them, because they may be waiting
+ * for its end. */
+static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const uint8_t *wanted)
 {
     struct tx_message *lock = &w->lock;
+    if (w->is_reservation)
+        return WAITS_IN_LINE;
+    if (!has_started(lock) && w->stalled_slot >= 0 && is_stalled(m, (unsigned)w->stalled_slot))
+        return WAITS_ASIDE; /* There may be many such probes, each for thousands of slots. */
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     if (e)
         tx_slots_remove(&lock->slots, e->slots);
     const char *obstacle = tx_may_write(m) ? slots_obstacle(m, lock) : "";
     if (obstacle) {
         answer(m, &w->from, lock, TX_RETRY, bytes_of_str(obstacle));
-        return true;
+        return ANSWERED;
     }
+    if (lock->flags & TX_PROBE)
+        return serve_probe(m, w);
     if (!e || lock->slots.n) {
         if (lock->slots.n == 0 || (e && e->unlocked) || tx_has_ended(m, lock->id)) {
             answer(m, &w->from, lock, TX_LOST, BYTES(""));
-            return true;
+            return ANSWERED;
         }
         if (contend(m, lock) || (!has_started(lock) && tx_slots_overlap(lock->slots, wanted)))
-            return false;
+            return wait_for_holders(m, w);
         if (!admit(m, w))
-            return true;
+            return ANSWERED;
         e = record_lock(m, lock);
     }
     tx_send(m, &w->from, &(struct tx_message){ TX_GRANTED, lock->id, .tag = lock->tag, .anchor = e->anchor });
-    return true;
+    return ANSWERED;
 }
 
 void tx_participant_grant(struct tx_machine *m)
@@ -184,12 +246,11 @@ void tx_participant_grant(struct tx_machine *m)
     m->may_grant = false;
     LIST_EACH_SAFE(&m->waiters, at) {
         struct waiter *w = waiter_at(at);
-        if (m->now >= w->expires_at || serve_waiter(m, w, wanted)) {
-            drop_waiter(w);
-            continue;
-        }
-        for (size_t i = 0; i < w->lock.slots.n; i++)
+        enum verdict verdict = m->now >= w->expires_at ? ANSWERED : serve_waiter(m, w, wanted);
+        for (size_t i = 0; verdict == WAITS_IN_LINE && i < w->lock.slots.n; i++)
             bit_set(wanted, w->lock.slots.v[i]);
+        if (verdict == ANSWERED)
+            drop_waiter(w);
     }
 }
 
@@ -203,9 +264,10 @@ bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
 
 /* ---- steps ---- */
 
-static void run_step(struct tx_machine *m, const struct tx_entry *e, const struct tx_message *step, uint64_t hash)
+static void run_step(struct tx_machine *m, struct tx_entry *e, const struct tx_message *step, uint64_t hash)
 {
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    e->stalls_at = m->now + TX_LOCK_WAIT_MS;
     m->host.step_begins(m->host.ctx, e->time);
     m->hooks.step(m->hooks.ctx, step->data, &reply);
     if (!m->replaced) /* The step may have been DEBUG RELOAD. */
@@ -225,7 +287,7 @@ static bool is_responsible(const struct tx_machine *m, const struct tx_entry *e,
 
 void tx_participant_step(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *step)
 {
-    const struct tx_entry *e = tx_index_find(&m->entries, step->id);
+    struct tx_entry *e = tx_index_find(&m->entries, step->id);
     if (!tx_may_write(m) || !is_responsible(m, e, (unsigned)step->anchor)) {
         answer(m, from, step, TX_RETRY, BYTES(""));
         return;

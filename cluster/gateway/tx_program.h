@@ -28,6 +28,7 @@ struct tx_request {
     const uint16_t *slots; /* At least one, in any order and possibly repeated. This node must own the first. */
     size_t slots_n;
     unsigned flags;
+    bool tentative;    /* The program only reads until it calls tx_commit, and can be restarted until then. */
     msec_t timeout_ms; /* for getting the locks */
     void *owner;       /* see tx_owner */
 };
@@ -52,10 +53,12 @@ struct tx_hooks {
     bool (*admit)(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal);
     /* Participant: runs a step to its end and appends the reply. It is called at most once per step. */
     void (*step)(void *ctx, struct bytes request, struct buf *ret_reply);
-    /* Home: the slots are locked and the program is recorded, so run it. In a recovery, tx_owner is NULL. The program
-     * stays valid until the transaction ends. */
+    /* Home: the slots are locked, so run the program. In a recovery, tx_owner is NULL. The program stays valid until
+     * the transaction ends. */
     void (*run)(void *ctx, struct tx *, struct bytes program);
     void (*resume)(void *ctx, struct tx *); /* Home: all requested steps or locks are done. */
+    /* Home: a tentative program has waited too long. Discard its run; the transaction is again as after tx_start. */
+    void (*restart)(void *ctx, struct tx *);
     /* Home: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
     void (*failed)(void *ctx, struct tx *, enum tx_failure, struct bytes text);
 };
@@ -80,6 +83,8 @@ uint64_t tx_seed(const struct tx *); /* It is the same in a recovery. */
 unsigned tx_shards(const struct tx *);
 int tx_shard_of(const struct tx *, unsigned slot); /* -1 if the transaction has not locked the slot */
 
+/* Call before requesting a step that writes. A tentative program is then recorded before that step is sent. */
+void tx_commit(struct tx *);
 /* Requests a step. Call it at most once per shard before `resume`; those steps run in parallel. With `last`, the step
  * also unlocks the shard, and neither tx_lock nor another step for that shard may follow. */
 void tx_step(struct tx *, unsigned shard, struct bytes request, bool last);
@@ -89,5 +94,3 @@ bool tx_is_full(const struct tx *);
 #define TX_FULL_TEXT "the replies of its commands exceed 64 MB"
 /* Requests further locks, or all slots if `slots` is NULL. No step may be outstanding. `resume` follows. */
 void tx_lock(struct tx *, const uint16_t *slots, size_t slots_n);
-/* The same for a program that has changed nothing yet. It is stopped if it still waits after the request's timeout. */
-void tx_lock_or_stop(struct tx *, const uint16_t *slots, size_t slots_n);

@@ -8,6 +8,7 @@ A node's `raw`, `cmd` and `info` use its normal port. The tests of a file can sh
 
 import contextlib
 import itertools
+import signal
 from typing import Any, Iterator, Optional, Sequence
 
 import pytest
@@ -97,6 +98,15 @@ def shared_fixtures(gateway: int, **options: Any) -> tuple[Any, Any, Any]:
         with cluster.nodes[gateway].gateway() as client:
             yield client
     return shared, cluster, c
+
+
+@contextlib.contextmanager
+def frozen(node: Node) -> Iterator[None]:
+    node.send_signal(signal.SIGSTOP)
+    try:
+        yield
+    finally:
+        node.send_signal(signal.SIGCONT)
 
 
 def key_on(shard: int, name: str = "key", shards: int = SHARDS) -> str:

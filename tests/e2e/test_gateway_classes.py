@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster import key_slot
-from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
+from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wait_strong
 from harness import Error, Push, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
 from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
@@ -85,15 +85,6 @@ def moved(cluster, key, source, target):
 def open_slot(source, target, slot):
     assert target.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id()) == b"OK"
     assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
-
-
-@contextlib.contextmanager
-def frozen(node):
-    node.send_signal(signal.SIGSTOP)
-    try:
-        yield
-    finally:
-        node.send_signal(signal.SIGCONT)
 
 
 # ---- blocking commands ----

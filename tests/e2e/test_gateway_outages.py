@@ -39,7 +39,7 @@ def test_an_open_script_that_has_not_written_gives_up_on_a_dead_owner():
             assert client.cmd("EVAL", script, 1, a, b, a) == 1
             kill(owner)
             home.config_set("gateway-timeout", 4000)
-            assert "did not answer within gateway-timeout" in client.cmd("EVAL", script, 1, a, b, a)
+            assert client.cmd("EVAL", script, 1, a, b, a).startswith("CLUSTERDOWN")
             home.config_set("gateway-timeout", 120000)
             assert client.cmd("EVAL", script, 1, a, a, a) == 2
 

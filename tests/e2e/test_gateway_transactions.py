@@ -384,7 +384,7 @@ def test_a_full_sync_and_a_snapshot_in_the_middle_of_a_borrowed_command(method):
             wait_until(lambda: [t["steps"] for t in transactions(node) if t["state"] == b"locked"] == [steps], 30)
         with home.gateway() as c:
             move_pause(destination, source)
-            c.send(encode(["EVAL", "redis.call('RENAME', ARGV[1], ARGV[2])", 1, A, C, B]))
+            c.send(encode(["EVAL", "redis.call('INCR', KEYS[1]) redis.call('RENAME', ARGV[1], ARGV[2])", 1, A, C, B]))
             # The command advances until it needs the paused node: lock, lock, fetch, compute, and store.
             for steps in 0, 1:
                 wait_steps(destination, steps)

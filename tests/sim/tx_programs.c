@@ -9,6 +9,7 @@ enum { TIMEOUT_MS = 4000 };
 struct run {
     int program, next;
     account_value last; /* the previous reply */
+    int reads;          /* that have been requested */
     int awaited;        /* the shard of the current step, or -1 */
 };
 
@@ -65,15 +66,21 @@ static void send_batch(const struct tx_node *n, struct tx *tx, const struct prog
     r->next = p->n;
 }
 
+/* Every other script reads its accounts before its first write, and a few lock all slots as KEYS does. */
 static void send_next(const struct tx_node *n, struct tx *tx, const struct program *p, struct run *r)
 {
-    uint16_t slot = account_slot(n, p->accounts[r->next]);
+    bool reads = r->program % 2 && r->next == 0 && r->reads < p->n;
+    uint16_t slot = account_slot(n, p->accounts[reads ? r->reads : r->next]);
     r->awaited = tx_shard_of(tx, slot);
     if (r->awaited < 0) {
-        tx_lock(tx, &slot, 1);
+        bool locks_all = !n->t->p->crew->partial_coverage && (r->program == 4 || r->program == 5);
+        tx_lock(tx, locks_all ? NULL : &slot, 1);
         return;
     }
-    struct step s = { r->program, 1U << r->next++, r->last };
+    struct step s = { r->program, reads ? 0 : 1U << r->next++, r->last };
+    r->reads += reads;
+    if (!reads)
+        tx_commit(tx);
     tx_step(tx, (unsigned)r->awaited, bytes_of(&s, sizeof(s)), false);
 }
 
@@ -103,6 +110,13 @@ static void run(void *ctx, struct tx *tx, struct bytes program)
     resume(ctx, tx);
 }
 
+static void restart(void *ctx, struct tx *tx)
+{
+    const struct tx_node *n = ctx;
+    const struct run *r = tx_owner(tx);
+    world_trace(n->t->w, node_host(n->data), "program %d gives its locks back", r->program);
+}
+
 static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct bytes text)
 {
     struct tx_node *n = ctx;
@@ -122,7 +136,7 @@ static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct byt
 
 struct tx_hooks tx_programs_hooks(struct tx_node *n)
 {
-    return (struct tx_hooks){ n, admit, run_step, run, resume, failed };
+    return (struct tx_hooks){ n, admit, run_step, run, resume, restart, failed };
 }
 
 /* ---- requests ---- */
@@ -138,6 +152,7 @@ void tx_programs_submit(struct tx_node *n, int program)
     q.slots_n = p->kind < PROGRAM_LATE ? (size_t)p->n : 1;
     q.flags = (p->kind >= PROGRAM_SCRIPT ? TX_SCRIPT : 0) | (p->kind == PROGRAM_OPEN ? TX_OPEN : 0);
     if (p->kind != PROGRAM_PLAIN && p->kind != PROGRAM_LATE) {
+        q.tentative = q.flags & TX_SCRIPT;
         tx_set_owner(tx_start(n->machine, &q), mem_dup(&r, sizeof(r)));
         return;
     }

@@ -64,6 +64,7 @@ static void queue_all(struct run *r, bool at_home)
 void postponed_publish(struct run *r)
 {
     run_flush(r);
+    r->has_written |= r->messages.n > 0;
     queue_all(r, false);
 }
 

@@ -159,7 +159,7 @@ void run_lock(struct run *r, const struct instruction *in)
         slots[i] = in->keys[i].slot;
     if (instruction_needs_all_shards(in->cmd))
         r->flags |= TASK_ALL_SLOTS;
-    (r->has_written ? tx_lock : tx_lock_or_stop)(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
+    tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
     run_wait(r);
 }
 
@@ -229,6 +229,8 @@ bool run_take_replies(struct run *r, unsigned shard, struct bytes replies)
 static void exchange_steps(struct run *r, bool last)
 {
     bool any = false;
+    if (r->has_written)
+        tx_commit(r->tx);
     for (unsigned i = 0; i < r->shards_n; i++) {
         if (!r->shards[i].step.n)
             continue;

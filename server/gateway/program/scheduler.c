@@ -131,6 +131,7 @@ static void start_transaction(struct run *r)
     encode_number(&check, first_task(&r->tasks)->script);
     (void)buf_append(&check, buf_bytes(&first_task(&r->tasks)->watches));
     request.check = buf_bytes(&check);
+    request.tentative = flags & TASK_SCRIPT;
     r->tx = tx_start(tx_driver_machine(r->node), &request);
     r->is_locking = true;
     buf_done(&check);
@@ -426,6 +427,20 @@ static void on_resume(void *ctx, struct tx *tx)
     run_resume(tx_owner(tx));
 }
 
+/* A new run takes over the transaction and its only task, because the old one has to unwind its fiber. */
+static void on_restart(void *ctx, struct tx *tx)
+{
+    struct run *old = tx_owner(tx), *r = run_new(ctx);
+    add_task(r, task_pop(&old->tasks));
+    r->tx = tx;
+    r->is_locking = true;
+    tx_set_owner(tx, r);
+    old->tx = NULL;
+    postponed_publish_here(old);
+    run_fail(old, RUN_LOST);
+    run_resume(old);
+}
+
 static void on_failed(void *ctx, struct tx *tx, enum tx_failure failure, struct bytes text)
 {
     struct run *r = tx_owner(tx);
@@ -506,7 +521,7 @@ struct programs *programs_new(struct node *node)
     list_init(&p->needing_all);
     step_runner_init(&p->steps, node);
     reads_init(p);
-    tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_failed });
+    tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_restart, on_failed });
     return p;
 }
 

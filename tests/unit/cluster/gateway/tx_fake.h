@@ -89,6 +89,11 @@ static void fake_run(void *ctx, struct tx *tx, struct bytes program)
     fake_resume(ctx, tx);
 }
 
+static void fake_restart(void *ctx, struct tx *tx)
+{
+    ((struct fake *)ctx)->running = NULL;
+}
+
 static void fake_failed(void *ctx, struct tx *tx, enum tx_failure failure, struct bytes text)
 {
     struct fake *f = ctx;
@@ -110,7 +115,7 @@ static void fake_init(struct fake *f)
 {
     struct tx_host host = { f,         fake_wall,   fake_locate,      fake_service,   fake_obstacle,
                             fake_send, fake_record, fake_step_begins, fake_step_ends, fake_set_locked };
-    struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_failed };
+    struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_restart, fake_failed };
     *f = (struct fake){ tx_machine_new(&host, &hooks, 1), .now = 1000, .remote = TX_REMOTE };
     f->sent = f->stream = BUF_INIT(BUF_UNLIMITED);
 }

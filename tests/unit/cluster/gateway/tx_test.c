@@ -55,6 +55,27 @@ static void start(uint16_t slot, uint16_t other, unsigned flags)
     fake_pass(&f, 0);
 }
 
+static void start_tentative(uint16_t slot, uint16_t other)
+{
+    struct tx_request q = { .slots = (uint16_t[]){ slot, other }, 2, TX_SCRIPT, .tentative = true, .timeout_ms = 9000 };
+    (void)tx_start(f.machine, &q);
+    fake_pass(&f, 0);
+}
+
+/* Answers the last message. */
+static void respond(enum tx_kind kind)
+{
+    (void)ask((struct tx_message){ kind, last_sent().id, .tag = last_sent().tag, .anchor = REMOTE_SLOT });
+}
+
+static void assert_stays_unlocked(uint16_t slot, msec_t ms)
+{
+    for (; ms > 0; ms -= 10) {
+        cr_assert(!tx_is_locked(f.machine, slot));
+        fake_pass(&f, 10);
+    }
+}
+
 /* Returns the size of the snapshot. */
 static size_t restart(void)
 {
@@ -164,9 +185,9 @@ Test(tx, a_silent_participant_does_not_keep_the_other_slots_locked)
     start(1, REMOTE_SLOT, 0);
     cr_assert(tx_is_locked(f.machine, 1));
     fake_pass(&f, 1100);
-    cr_assert(!tx_is_locked(f.machine, 1));
-    fake_pass(&f, 4000);
-    cr_assert_eq(f.failures[TX_TIMED_OUT], 1);
+    start(1, REMOTE_SLOT, 0);
+    assert_stays_unlocked(1, 5100);
+    cr_assert_eq(f.failures[TX_TIMED_OUT], 2);
     cr_assert_eq(tx_stats(f.machine)->entries + f.runs, 0);
 }
 
@@ -184,29 +205,111 @@ Test(tx, a_rejected_link_fails_a_new_transaction_at_once_and_a_script_after_30_s
     cr_assert_eq(f.failures[TX_STOPPED], 1);
 }
 
-Test(tx, only_a_script_without_effects_stops_waiting_for_a_lock)
+Test(tx, transactions_that_wait_for_a_shard_do_not_count_toward_the_limit)
 {
-    start(1, 1, TX_SCRIPT);
-    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
-    start(2, 2, TX_SCRIPT);
-    tx_lock_or_stop(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
-    fake_pass(&f, 2000);
-    cr_assert_eq(f.failures[TX_STOPPED], 0);
-    fake_pass(&f, 60000);
-    cr_assert_eq(f.failures[TX_STOPPED], 1);
-    cr_assert(tx_is_locked(f.machine, 1) && !tx_is_locked(f.machine, 2));
+    for (uint16_t slot = 0; slot < 2000; slot++)
+        start(slot, REMOTE_SLOT, 0);
+    fake_pass(&f, 1100);
+    start(5000, 5001, 0);
+    cr_assert_eq(f.runs, 1);
+    f.remote = TX_UNREACHABLE;
+    fake_pass(&f, 500);
+    start(5002, 5003, 0);
+    cr_assert_eq(f.runs, 2);
 }
 
-Test(tx, a_script_that_needs_all_slots_takes_none_while_a_shard_is_down)
+Test(tx, a_transaction_of_all_slots_locks_none_until_every_shard_has_answered)
+{
+    start(1, 1, TX_ALL_SLOTS);
+    assert_stays_unlocked(1, 3000);
+    respond(TX_GRANTED);
+    cr_assert_eq(f.runs, 0);
+    respond(TX_GRANTED);
+    cr_assert_eq(f.runs, 1);
+}
+
+Test(tx, only_a_script_without_effects_gives_its_locks_back)
+{
+    for (uint16_t slot = 1; slot <= 2; slot++) {
+        start_tentative(slot, slot);
+        if (slot == 1)
+            tx_commit(f.running);
+        tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    }
+    fake_pass(&f, 1100);
+    assert_stays_unlocked(2, 10000);
+    cr_assert_eq(f.failures[TX_TIMED_OUT], 1);
+    cr_assert_eq(tx_stats(f.machine)->running, 1);
+    cr_assert(tx_is_locked(f.machine, 1));
+}
+
+/* The successor may lack every later record, although the next run has written on other shards. */
+Test(tx, a_successor_does_not_continue_a_script_that_could_still_start_again)
+{
+    start_tentative(1, 1);
+    cr_assert_eq(tx_stats(f.machine)->running, 1);
+    (void)restart();
+    fake_pass(&f, 200);
+    cr_assert_eq(f.runs, 1);
+    cr_assert_eq(tx_stats(f.machine)->running + tx_stats(f.machine)->entries, 0);
+}
+
+Test(tx, a_recovered_script_starts_with_the_locks_that_it_had_at_first)
+{
+    start_tentative(1, 1);
+    tx_lock(f.running, &(uint16_t){ 2 }, 1);
+    fake_pass(&f, 0);
+    tx_commit(f.running);
+    tx_step(f.running, 0, BYTES("write"), false);
+    fake_pass(&f, 0);
+    (void)restart();
+    cr_assert_eq(f.runs, 2);
+    cr_assert(tx_shard_of(f.running, 1) == 0 && tx_shard_of(f.running, 2) < 0);
+}
+
+Test(tx, a_slow_step_does_not_restart_a_script_forever)
+{
+    start_tentative(1, REMOTE_SLOT);
+    for (int run = 1; run <= 2; run++) {
+        for (int answers = 0; answers < run; answers++)
+            respond(TX_GRANTED);
+        tx_step(f.running, 1, BYTES("read"), false);
+        fake_pass(&f, 3000);
+        cr_assert_eq(tx_is_locked(f.machine, 1), run == 2);
+    }
+}
+
+Test(tx, a_script_that_needs_all_slots_takes_none_until_all_shards_answer_promptly)
 {
     start(1, 1, TX_SCRIPT);
     f.remote = TX_UNREACHABLE;
     tx_lock(f.running, NULL, 0);
-    fake_pass(&f, 2000);
-    cr_assert(!tx_is_locked(f.machine, 2));
+    assert_stays_unlocked(2, 500);
     f.remote = TX_REMOTE;
-    fake_pass(&f, 100);
+    assert_stays_unlocked(2, 2000);
+    respond(TX_GRANTED);
+    assert_stays_unlocked(2, 100);
+    respond(TX_GRANTED);
     cr_assert(tx_is_locked(f.machine, 2));
+}
+
+Test(tx, a_probe_waits_for_a_stalled_holder_and_then_keeps_its_place_for_a_moment)
+{
+    struct tx_message probe = { TX_LOCK, { 0, 1 }, .tag = 1, .flags = TX_PROBE, .slots = { (uint16_t[]){ 5, 6 }, 2 } };
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert_eq(ask(probe), TX_GRANTED);
+    fake_pass(&f, 1100);
+    cr_assert_eq(lock(8, 5), TX_RETRY);
+    cr_assert_eq(ask(probe), 0);
+    start(6, 6, 0);
+    cr_assert_eq(f.runs, 1);
+    tx_finish(f.running);
+    release(7);
+    cr_assert_eq(last_sent().kind, TX_GRANTED);
+    start(5, 5, 0);
+    cr_assert_eq(f.runs, 1);
+    fake_pass(&f, 150);
+    cr_assert_eq(f.runs, 2);
 }
 
 Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)

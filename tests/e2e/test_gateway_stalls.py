@@ -1,0 +1,159 @@
+"""Requests that wait for an unavailable shard leave the other shards alone, and run once when it returns.
+
+No timeout of the servers ends during a test, so a lock that is kept makes the test fail instead of making it slow.
+"""
+
+import contextlib
+
+import pytest
+
+from cluster import key_slot
+from gateway_harness import frozen, gateway_cluster, key_on, shared_fixtures
+from harness import encode, pass_time, wait_until
+from test_gateway_transactions import kill, result, transactions, wait_ended
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+
+ARGS = ["--cluster-node-timeout", 120_000, "--gateway-timeout", 240_000]
+A, B, C = (key_on(shard) for shard in range(3))
+X, Y = (key_on(shard, "unrelated") for shard in range(2))
+LIST_KEYS = "local n = #redis.call('KEYS', 'key:*') "
+INCR_ALL = "local n for _, key in ipairs(ARGV) do n = redis.call('INCR', key) end return n"
+
+shared, cluster, c = shared_fixtures(1, args=ARGS)
+
+
+@contextlib.contextmanager
+def paused(node):
+    assert node.cmd("CLIENT", "PAUSE", 240_000, "WRITE") == b"OK"
+    try:
+        yield
+    finally:
+        assert node.cmd("CLIENT", "UNPAUSE") == b"OK"
+
+
+@contextlib.contextmanager
+def migrating_keys(node):
+    target = next(line.split()[0] for line in node.cmd("CLUSTER", "NODES").splitlines() if b"myself" not in line)
+    assert node.cmd("CLUSTER", "SETSLOT", key_slot(C), "MIGRATING", target) == b"OK"
+    try:
+        yield
+    finally:
+        assert node.cmd("CLUSTER", "SETSLOT", key_slot(C), "STABLE") == b"OK"
+
+
+def begin(home, *commands):
+    """Returns a connection on which only the last command has not been answered."""
+    client = home.gateway(timeout=60)
+    before = len(homed(home))
+    for command in commands[:-1]:
+        assert client.cmd(*command) in (b"OK", b"QUEUED")
+    client.send(encode(commands[-1]))
+    wait_until(lambda: len(homed(home)) > before, 30, what="the home has the request")
+    return client
+
+
+def homed(node):
+    return [t for t in transactions(node) if t["role"] == b"home"]
+
+
+def locked_slots(nodes):
+    return sum(t["slots"] for node in nodes for t in transactions(node) if t["state"] == b"locked")
+
+
+def wait_settled(nodes, slots):
+    """Waits until that many slots stay locked for longer than the pause between two attempts."""
+    def stays():
+        for _ in range(20):
+            if locked_slots(nodes) != slots:
+                return False
+            pass_time(0.02)
+        return True
+    wait_until(stays, 20, what=f"{slots} slots stay locked")
+
+
+def assert_serves(client):
+    assert [client.cmd("MSET", X, 1, Y, 1), client.cmd("INCR", X), client.cmd("MGET", X, Y)] == [b"OK", 2, [b"2", b"1"]]
+
+
+@pytest.mark.parametrize("commands, reply", [
+    ([["FLUSHALL"]], b"OK"),
+    ([["FUNCTION", "FLUSH"]], b"OK"),
+    ([["MULTI"], ["INCR", A], ["KEYS", C], ["EXEC"]], [2, [C.encode()]]),
+    ([["DEL", A, B, C]], 3),
+    ([["EVAL", LIST_KEYS + "return redis.call('INCRBY', KEYS[1], n)", 1, A]], 4),
+    ([["MULTI"], ["GET", A], ["EVAL", INCR_ALL, 0, C, B], ["EXEC"]], [b"1", 2]),
+], ids=["flush", "function", "multi", "del", "script", "script-in-multi"])
+def test_a_request_that_waits_for_a_frozen_shard_holds_no_lock(cluster, c, commands, reply):
+    assert c.cmd("MSET", A, 1, B, 1, C, 1) == b"OK"
+    wait_ended(*cluster.nodes)
+    with frozen(cluster.nodes[2]):
+        client = begin(cluster.nodes[0], *commands)
+        wait_settled(cluster.nodes[:2], 0)
+        assert_serves(c)
+        assert c.cmd("EVAL", INCR_ALL, 0, X, Y) == 2
+    assert result(client) == reply
+    wait_ended(*cluster.nodes)
+
+
+@pytest.mark.parametrize("fault", [frozen, paused, migrating_keys])
+def test_a_script_that_has_written_locks_all_slots_only_when_it_can_get_them(cluster, c, fault):
+    assert c.cmd("SET", C, 1) == b"OK"
+    with fault(cluster.nodes[2]):
+        script = "redis.call('INCR', KEYS[1]) " + LIST_KEYS + "return redis.call('INCRBY', KEYS[1], n)"
+        client = begin(cluster.nodes[0], ["EVAL", script, 1, A])
+        wait_settled(cluster.nodes[:2], 2)      # its key and slot 0
+        assert_serves(c)
+    assert result(client) == 3
+    wait_ended(*cluster.nodes)
+
+
+def test_requests_behind_a_stuck_transaction_neither_hold_nor_reserve_other_slots(cluster, c):
+    first, second, last = cluster.nodes
+    with frozen(last):
+        stuck = begin(first, ["EVAL", INCR_ALL, 1, A, A, C])
+        wait_settled([first, second], 2)
+        clients = [begin(first, ["MSET", A, 5, X, 5, B, 5]), begin(second, ["MSET", Y, 5, A, 5]),
+                   begin(first, ["FUNCTION", "FLUSH"])]
+        wait_settled([first, second], 2)
+        assert_serves(c)
+    assert [result(client) for client in (stuck, *clients)] == [1, b"OK", b"OK", b"OK"]
+    wait_ended(*cluster.nodes)
+
+
+def test_a_script_that_only_reads_lets_go_if_a_shard_freezes_after_the_lock(cluster, c):
+    home, _, last = cluster.nodes
+    script = LIST_KEYS + "while not redis.call('GET', KEYS[1]) do redis.call('GET', ARGV[1]) end return 1"
+    client = begin(home, ["EVAL", script, 1, A, C])
+    wait_until(lambda: locked_slots(cluster.nodes) == 16384, 20, what="the script has all slots")
+    with frozen(last):
+        wait_settled(cluster.nodes[:2], 0)
+        assert c.cmd("SET", A, 1) == b"OK"
+    assert result(client) == 1
+    wait_ended(*cluster.nodes)
+
+
+def test_a_script_that_starts_again_checks_its_watches_again(cluster, c):
+    with frozen(cluster.nodes[2]):
+        client = begin(cluster.nodes[0], ["WATCH", A], ["MULTI"], ["EVAL", INCR_ALL, 1, A, C], ["EXEC"])
+        wait_settled(cluster.nodes[:2], 0)
+        assert c.cmd("SET", A, 1) == b"OK"
+    assert [result(client), c.cmd("GET", C)] == [None, None]
+    wait_ended(*cluster.nodes)
+
+
+@pytest.mark.parametrize("strong", [False, True], ids=["async", "strong"])
+def test_a_waiting_script_runs_once_after_failovers_of_its_home_and_of_the_shard(strong):
+    with gateway_cluster(replicas=True, strong=strong, args=["--gateway-timeout", 240_000]) as cluster:
+        home, gateway, last, new_home, _, new_last = cluster.nodes
+        assert last.cmd("CLIENT", "PAUSE", 240_000, "WRITE") == b"OK"
+        with gateway.gateway(timeout=90) as client:
+            client.send(encode(["EVAL", INCR_ALL, 1, A, C, B, A]))
+            wait_until(lambda: homed(home), 30, what="the home has the request")
+            wait_settled([home, gateway], 0)
+            assert new_home.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(lambda: homed(new_home), 30, what="the successor has the request")
+            kill(last)
+            assert client.read() == 1
+            wait_ended(new_home, gateway, new_last)
+            assert client.cmd("MGET", A, B, C) == [b"1"] * 3
