@@ -7,10 +7,10 @@ import time
 
 import pytest
 
-from cluster import REDIS_CLI
-from harness import Error, encode, wait_until
+from cluster import REDIS_CLI, Cluster
+from harness import Error, encode, preload, wait_until
 from migration_harness import (OTHER, SLOT, VALKEY_CLI, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended,
-                               fill_slot, in_state, jobs, make_cluster, move, run_all, start)
+                               fill_slot, form as form_cluster, in_state, jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 from strong_harness import stopped
 
@@ -309,6 +309,23 @@ def test_a_pipeline_at_maxmemory_gets_the_replies_of_single_requests(side, way, 
     assert ("OOM" in alone) == (policy == "noeviction")
     if side == "target":
         assert {reply for request, reply in zip(requests, alone) if "{b}old" in request} == {"MOVED"}
+
+
+def test_a_finished_deletion_admits_no_write_above_maxmemory(tmp_path, monkeypatch):
+    """Each time slice of the target ends after one step, so one ends with the last key of the failed import."""
+    args = ["--cluster-node-timeout", 100_000_000, "--repl-timeout", 100_000]
+    with Cluster(1, args=args) as pair:
+        for name, value in preload("preempted", tmp_path).items():
+            monkeypatch.setenv(name, value)
+        pair.add(args=args)
+        source, target = form_cluster(pair, 2).nodes
+        with FakeSource(source, target) as link, target.raw() as c:
+            link.write(["SET", "{b}old", "v"])
+            wait_until(lambda: count(target) == 1)
+            target.config_set("maxmemory", int(target.info("memory")["used_memory"]) + 2_000_000)
+            c.send(encode(["SETRANGE", "{own}large", 3_999_999, "x"]) + encode(["SET", "{own}small", 1]))
+            assert c.read() == 4_000_000
+            assert str(c.read()).startswith("OOM")
 
 
 @pytest.mark.parametrize("outcome", ["success", "failed"])

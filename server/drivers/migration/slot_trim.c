@@ -58,10 +58,11 @@ static void step(struct slot_jobs *j)
     for (int i = 0; i < ks_databases(ks); i++) {
         if (db_slot_size(ks_db(ks, i), t->slot)) {
             t->cursor = delete_some(j->node, ks_db(ks, i), t->slot, t->cursor);
-            return;
+            break;
         }
     }
-    remove_slot(t, t->slot);
+    if (ks_slot_size(ks, t->slot) == 0) /* A pending deletion admits writes above maxmemory, so it must not linger. */
+        remove_slot(t, t->slot);
 }
 
 /* Whether a failover, an import or a write that needs memory is waiting for the deletion. */
