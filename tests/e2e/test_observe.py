@@ -702,13 +702,15 @@ def test_time_goes_on_within_a_pipeline(shared, raw):
     """A key's time is over for what comes after it in one pipeline, whatever that takes; a new one begins when it is set."""
     raw.cmd("SETRANGE", "long", 8 << 20, "x")
     busy = encode(["BITCOUNT", "long"])
-    raw.send(encode(["SET", "k", 1, "PX", 20]) + busy * 1000 + encode(["GET", "k"]) + encode(["SET", "j", 1, "PX", 10000]) +
-             encode(["PTTL", "j"]))
+    raw.send(encode(["SET", "k", 1, "PX", 20]) + busy * 1000 + encode(["GET", "k"]) + encode(["TIME"]) + busy * 500 +
+             encode(["SET", "j", 1, "PX", 100_000]) + encode(["PEXPIRETIME", "j"]))
+    assert raw.read(60) == b"OK"
+    assert {raw.read(60) for _ in range(1000)} == {4}
+    assert raw.read(60) is None
+    seconds, microseconds = map(int, raw.read(60))
+    assert {raw.read(60) for _ in range(500)} == {4}
     assert raw.read() == b"OK"
-    assert {raw.read(30) for _ in range(1000)} == {4}
-    assert raw.read() is None
-    assert raw.read() == b"OK"
-    assert raw.read() > 9990.0
+    assert raw.read() - 100_000 > seconds * 1000 + microseconds // 1000
     raw.cmd("DEL", "long")
 
 
