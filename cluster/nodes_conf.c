@@ -405,6 +405,8 @@ static bool read_node(struct reader *r, struct bytes name)
         struct cluster_node *m = node_named(r, master);
         if (!m || m == n)
             return broken(r, "invalid master ID", master);
+        if (!r->defined[m->index]) /* Its random ID would make this node's replicas seem to have changed shards. */
+            memcpy(m->shard, n->shard, CLUSTER_NAME);
         node_set_master(c, n, m);
     }
     for (struct bytes word = next_word(r); word.n; word = next_word(r))

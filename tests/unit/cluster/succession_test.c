@@ -2140,3 +2140,43 @@ Test(succession, a_replaced_master_that_has_not_founded_a_strong_shard_keeps_its
     cr_assert_eq(me.slots, 1);
     cr_assert_str_neq(me.shard, SHARD_A);
 }
+
+/* We are A, the replica of D, which has become the replica of B. */
+#define CHAIN(role_of_b)                                                                                               \
+    A " 127.0.0.1:7000@17000" IN(SHARD_A) " myself,slave " D " 0 0 1 connected\n"                                      \
+    D " 127.0.0.1:7003@17003" IN(SHARD_A) " slave " B " 0 0 1 connected\n"                                             \
+    B " 127.0.0.1:7001@17001" IN(SHARD_A) " " role_of_b " 0 0 1 connected\n"
+
+static const struct cluster_action *action_to_follow_b(void)
+{
+    for (size_t i = 0; i < acts.n; i++)
+        if (acts.v[i].kind == CLUSTER_FOLLOW && acts.v[i].follow.port == 7001)
+            return &acts.v[i];
+    return NULL;
+}
+
+static void check_that_the_guard_stays_on(const char *conf)
+{
+    begin(conf);
+    if (!action_to_follow_b()) {
+        link_event(CLUSTER_LINK_UP, link_to(B), 0);
+        hear(claim_of(B, 4, 0, 16383));
+    }
+    for (int i = 0; i < 20 && !action_to_follow_b(); i++)
+        tick_after(20);
+    cr_assert_not_null(action_to_follow_b());
+    cr_assert_not(action_to_follow_b()->follow.ordered);
+    struct cluster_node_view me;
+    cluster_view(m, cluster_myself(m), &me);
+    cr_assert_str_eq(me.shard, SHARD_A);
+}
+
+Test(succession, a_replica_that_restarts_in_a_chain_stays_in_its_shard)
+{
+    check_that_the_guard_stays_on(CHAIN("master -"));
+}
+
+Test(succession, a_replica_that_restarts_behind_a_cycle_stays_in_its_shard)
+{
+    check_that_the_guard_stays_on(CHAIN("slave " D));
+}
