@@ -570,16 +570,29 @@ static bool has_other_owner(const struct cluster *c, unsigned slot, const struct
     return !same_shard(owner, asker) || owner->config_epoch > epoch;
 }
 
-/* No source has to wait for an import that a replica keeps only to delete its copy. */
-static struct bytes slots_of_open_jobs(struct cluster *c)
+/* An undecided import is left out in two cases. No source has to wait for one that a replica keeps only to delete its
+ * copy. Another master of this shard would give up the slots (inherit_withheld), although the import can still fail. */
+static bool is_reported(const struct cluster *c, const struct job *j, const struct cluster_node *asker,
+                        const struct frame *ping)
 {
-    if (!c->migrations.n_running)
-        return (struct bytes){ 0 };
-    uint8_t *busy = memcpy(arena_alloc(&c->out->arena, WIRE_SLOTS), c->migrations.busy, WIRE_SLOTS);
+    if (j->exports || j->decided || c->repl.strong.on)
+        return true;
+    if (c->me->master)
+        return !j->abandoned;
+    return !asker || ping->master || !same_shard(asker, c->me) || job_is_peer(j, asker);
+}
+
+static void write_busy_slots(const struct cluster *c, const struct cluster_node *asker, const struct frame *ping,
+                             uint8_t *ret_busy)
+{
+    memcpy(ret_busy, c->migrations.busy, WIRE_SLOTS);
     EACH_JOB(c, j)
-    for (size_t i = 0; j->abandoned && !j->decided && !c->repl.strong.on && i < WIRE_SLOTS; i++)
-        busy[i] &= (uint8_t)~j->slots[i];
-    return bytes_of(busy, WIRE_SLOTS);
+    {
+        if (is_reported(c, j, asker, ping))
+            continue;
+        for (size_t i = 0; i < WIRE_SLOTS; i++)
+            ret_busy[i] &= (uint8_t)~j->slots[i];
+    }
 }
 
 /* Every answer to an Ouro node names the slots that have a job, so an answer without them means that there are none. */
@@ -597,11 +610,13 @@ struct bytes cluster_jobs_answer(struct cluster *c, const struct cluster_node *a
         c->receipts_to_tell = receipts_for(c, asker);
     }
     const uint8_t *withheld = c->migrations.withheld;
-    if (c->me->master || !(question || (c->migrations.n_running && bits_overlap(withheld, withheld))))
-        return slots_of_open_jobs(c);
+    if (!c->migrations.n_running && (c->me->master || !question))
+        return (struct bytes){ 0 };
     uint8_t *busy = arena_alloc(&c->out->arena, (size_t)BITMAPS * WIRE_SLOTS);
+    write_busy_slots(c, asker, ping, busy);
+    if (c->me->master || !(question || bits_overlap(withheld, withheld)))
+        return bytes_of(busy, WIRE_SLOTS);
     uint8_t *elsewhere = busy + (size_t)BITMAP_ELSEWHERE * WIRE_SLOTS;
-    memcpy(busy, c->migrations.busy, WIRE_SLOTS);
     memcpy(busy + (size_t)BITMAP_WITHHELD * WIRE_SLOTS, withheld, WIRE_SLOTS);
     if (question) {
         EACH_BIT(question, s)

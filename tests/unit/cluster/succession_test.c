@@ -2180,3 +2180,38 @@ Test(succession, a_replica_that_restarts_behind_a_cycle_stays_in_its_shard)
 {
     check_that_the_guard_stays_on(CHAIN("slave " D));
 }
+
+/* Returns the extension of this type in the answer to a PING of an Ouro node. */
+static struct bytes extension_in_answer_to(struct frame ping, uint16_t type)
+{
+    struct frame pong;
+    struct wire_ext x;
+    size_t at = 0;
+    cluster_link_id link = accepted();
+    ping.type = WIRE_PING;
+    ping.secret = 7;
+    ping.flags |= CLUSTER_NODE_EXTENSIONS;
+    receive(link, &ping);
+    cr_assert_neq(place_of_send(link, WIRE_PONG, &pong), SIZE_MAX);
+    cr_assert(wire_ext_find(pong.ext, type, &at, &x));
+    return x.text;
+}
+
+static bool reports_import_to(struct frame ping)
+{
+    return cluster_serves((const uint8_t *)extension_in_answer_to(ping, WIRE_EXT_MIGRATIONS).p, 16000);
+}
+
+Test(succession, another_master_of_the_shard_hears_of_an_import_only_once_it_is_decided)
+{
+    start_without_replica(WITH_REPLICA(" 0-5460"));
+    pass(2500, "bc");
+    import_until_requested(true);
+    struct frame sibling = claim_of(D, 0, 16000, 16001), replica = sibling;
+    replica.master = A;
+    cr_assert(reports_import_to(frame_of(C, WIRE_PING)));
+    cr_assert(reports_import_to(replica));
+    cr_assert_not(reports_import_to(sibling));
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    cr_assert(reports_import_to(sibling));
+}
