@@ -589,7 +589,7 @@ void take_over(struct cluster *c)
     bool has_record = record_adopt(c);
     moves_take_over(c); /* The record may still list these slots as importing. */
     if (!has_record)
-        cluster_jobs_promoted(c);
+        cluster_jobs_promoted(c, old);
     save_durable(c);
     broadcast_pong(c, NULL);
     address_tell_replaced(c, old);

@@ -459,6 +459,7 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
 bool node_is_newer(const struct cluster_node *, const struct cluster_node *than);
 /* The newest master of its shard, if that is another node than this master. Otherwise NULL. */
 struct cluster_node *node_successor(const struct cluster *, const struct cluster_node *);
+bool node_may_be_master(const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);
 
@@ -728,7 +729,7 @@ void cluster_jobs_cron(struct cluster *);
 msec_t cluster_jobs_deadline(const struct cluster *);
 void cluster_jobs_started(struct cluster *); /* in the first step */
 void cluster_jobs_history_renamed(struct cluster *, uint64_t old_id); /* repl.id continues that history */
-void cluster_jobs_promoted(struct cluster *);
+void cluster_jobs_promoted(struct cluster *, const struct cluster_node *old_master);
 void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
 bool cluster_jobs_completing(const struct cluster *);             /* an import that its predecessor had decided */
 bool cluster_jobs_importing(const struct cluster *);

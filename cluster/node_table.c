@@ -295,6 +295,12 @@ bool node_is_newer(const struct cluster_node *a, const struct cluster_node *b)
     return a->config_epoch == b->config_epoch ? b->deposed && !a->deposed : a->config_epoch > b->config_epoch;
 }
 
+/* A node that has replicas may have been promoted without being heard. */
+bool node_may_be_master(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_MASTER) || !list_empty(&n->replicas);
+}
+
 struct cluster_node *node_successor(const struct cluster *c, const struct cluster_node *old)
 {
     struct cluster_node *best = NULL;

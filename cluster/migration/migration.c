@@ -352,7 +352,8 @@ bool job_narrow(struct cluster *c, struct job *j, const uint8_t *slots)
     }
     update_ranges(j);
     target_drop_keys(c, removed);
-    j->narrowed = m->holds_changed = c->todo_served = true;
+    j->may_be_stale |= !j->exports;
+    m->holds_changed = c->todo_served = true;
     return true;
 }
 

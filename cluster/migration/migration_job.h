@@ -59,7 +59,7 @@ struct job {
     unsigned rounds;
     bool awaited; /* target: in its last answer, the source still withheld the slots for this shard */
     bool has_receipt; /* source: a replica of the target has reported that the import succeeded */
-    bool narrowed; /* it has left some of its slots to another master */
+    bool may_be_stale; /* this node may have missed later jobs for the slots, so any master could own them */
     bool may_have_moved; /* source: the target's last answer did not rule out that a third shard has the slots */
     bool overdue; /* the outcome has been unknown for so long that clients get an error */
 };

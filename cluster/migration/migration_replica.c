@@ -233,11 +233,21 @@ static void revoke_decisions(struct cluster *c)
     }
 }
 
-void cluster_jobs_promoted(struct cluster *c)
+/* No barrier stops the election against a master that has lost data. If it has served since, it may have ended an
+ * export and granted the slots to another shard. Its frames name a lineage until it serves (data.c). */
+static bool may_have_missed_export(const struct cluster *c, const struct cluster_node *master)
+{
+    return c->repl.master_lost && !master->lineage;
+}
+
+void cluster_jobs_promoted(struct cluster *c, const struct cluster_node *old_master)
 {
     revoke_decisions(c);
     EACH_JOB(c, j)
-    adopt(c, j, "A failover occurred during slot import");
+    {
+        j->may_be_stale |= j->exports && may_have_missed_export(c, old_master);
+        adopt(c, j, "A failover occurred during slot import");
+    }
 }
 
 /* An export must be withheld from the first frame on. An import waits until its keys can be deleted. */

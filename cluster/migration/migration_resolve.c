@@ -174,7 +174,7 @@ static bool must_answer(const struct cluster *c, const struct job *j, const stru
         return !failed || (is_master(n) && !has_later_master(c, j, n));
     if (same_shard(n, c->me))
         return !failed;
-    if ((j->narrowed && !j->exports ? is_master(n) : may_be_obsolete(c, j) && n->n_slots) && !node_successor(c, n))
+    if ((j->may_be_stale ? node_may_be_master(n) : may_be_obsolete(c, j) && n->n_slots) && !node_successor(c, n))
         return true;
     return is_master(n) && ((!failed && !node_is(n, CLUSTER_NODE_PFAIL)) || may_be_later_owner(c, j, n));
 }

@@ -77,18 +77,12 @@ bool may_reclaim_orphans(const struct cluster *c)
     return !c->me->master && !c->repl.strong.on && next_orphan(c, 0) < CLUSTER_SLOTS && !node_successor(c, c->me);
 }
 
-/* A node that has replicas may have been promoted without being heard. */
-static bool may_be_master(const struct cluster_node *n)
-{
-    return node_is(n, CLUSTER_NODE_MASTER) || !list_empty(&n->replicas);
-}
-
 /* A silent master may own the slots, unless it has been replaced, and a job may be deciding about them. */
 static bool masters_are_idle(const struct cluster *c, msec_t since)
 {
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (n == c->me || !may_be_master(n) || (node_is(n, CLUSTER_NODE_FAIL) && node_successor(c, n)))
+        if (n == c->me || !node_may_be_master(n) || (node_is(n, CLUSTER_NODE_FAIL) && node_successor(c, n)))
             continue;
         if (n->has_jobs || n->proved_at < since)
             return false;
@@ -101,7 +95,7 @@ static void ask_masters(struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (n != c->me && may_be_master(n) && !n->n_probes && c->now - n->proved_at > SETTLE_MS)
+        if (n != c->me && node_may_be_master(n) && !n->n_probes && c->now - n->proved_at > SETTLE_MS)
             probe(c, n);
     }
 }

@@ -2215,3 +2215,22 @@ Test(succession, another_master_of_the_shard_hears_of_an_import_only_once_it_is_
     give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
     cr_assert(reports_import_to(sibling));
 }
+
+Test(succession, the_successor_of_a_master_that_lost_data_asks_every_master_before_it_resumes_an_export)
+{
+    start_without_replica(A " 127.0.0.1:7000@17000 myself,slave " D " 0 0 1 connected\n"
+                          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          D " 127.0.0.1:7003@17003 master,fail - 0 0 1 connected 0-5460\n"
+                          NOBODY_KNOWN " 127.0.0.1:7004@17004 master,fail - 0 0 0 connected\n");
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+    repl.master_lost = true;
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                 .command = { .kind = CLUSTER_FAILOVER, .failover = CLUSTER_FAILOVER_TAKEOVER } });
+    repl.master_lost = false;
+    pass(500, "bc");
+    cr_assert_eq(job().state, MIGRATION_STATE_RESOLVING);
+    link_event(CLUSTER_LINK_UP, link_to(NOBODY_KNOWN), 0);
+    pass_hearing(500, "bc", claim_of(NOBODY_KNOWN, 2, 5, 6));
+    cr_assert_eq(cluster_owner(m, 5), node_of(NOBODY_KNOWN));
+}
