@@ -29,6 +29,7 @@ struct job {
     bool recorded;    /* the replicas have been told about it */
     bool decided;     /* FINISH SUCCESS is in the replication stream */
     bool waiting;     /* the next message of this state is due once `ticket` and `saving` are clear */
+    bool requested;   /* source: REQUEST-FAILOVER has arrived */
     bool saving;      /* a durable save has not completed yet */
     bool resumed;     /* target: a promoted node was completing this import when it restarted */
     bool served;      /* target: another master of this shard has claimed the slots */
@@ -40,6 +41,7 @@ struct job {
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */
     uint64_t source_epoch;
+    uint64_t peer_epoch;    /* the current epoch in the peer's last answer on the cluster bus, or 0 */
     uint64_t decided_epoch; /* replica: the epoch in FINISH SUCCESS, or 0 */
     int64_t sync_offset;    /* the replication offset just before the record that the last SYNC covers */
     msec_t barrier_at;      /* when the job raised the barrier (barrier.c), or 0 */

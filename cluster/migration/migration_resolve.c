@@ -674,6 +674,8 @@ void cluster_jobs_heard(struct cluster *c, struct cluster_node *n, const struct 
     receipts_heard(c, n, busy);
     EACH_JOB(c, j)
     {
+        if (memcmp(n->name, j->peer, CLUSTER_NAME) == 0)
+            j->peer_epoch = f->current_epoch;
         if (j->resumed && claimed && same_shard(n, c->me) && !c->repl.strong.on && bits_overlap(claimed, j->slots))
             j->served = j->served || job_slots_of(c, j, n);
         if (j->state == MIGRATION_STATE_RESOLVING)

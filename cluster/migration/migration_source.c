@@ -219,6 +219,17 @@ static void grant(struct cluster *c, struct job *j)
         c->record.stays_until = c->now + TOOL_MS;
 }
 
+/* The grant to a Valkey target cannot name an epoch. If this node has taken a new one during the job, the target has to
+ * hear of it first. Otherwise, the target's claim would lose against what the other nodes remember about this node. */
+static void grant_once_epoch_is_known(struct cluster *c, struct job *j)
+{
+    struct cluster_node *target = node_find(c, j->peer);
+    if (j->ouro || c->me->config_epoch <= j->owner_epoch || c->me->config_epoch <= j->peer_epoch)
+        grant(c, j);
+    else if (!target->n_probes)
+        probe(c, target);
+}
+
 /* An Ouro target sends FINISH FAILED only if its shard will never claim the slots. */
 static bool take_finish(struct cluster *c, struct job *j, struct words w)
 {
@@ -239,7 +250,7 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
     if (j->state == MIGRATION_STATE_REPLICATING && words_take(&w, "REQUEST-PAUSE"))
         prepare(c, j);
     else if (j->state == MIGRATION_STATE_PAUSED && !j->waiting && words_take(&w, "REQUEST-FAILOVER"))
-        grant(c, j);
+        j->requested = true;
     else
         return j->ouro && words_take(&w, "FINISH") && take_finish(c, j, w);
     return true;
@@ -256,6 +267,8 @@ void source_step(struct cluster *c, struct job *j)
         j->waiting = false;
         job_send(c, j, "PAUSED");
     }
+    if (j->state == MIGRATION_STATE_PAUSED && j->requested)
+        grant_once_epoch_is_known(c, j);
     if (j->state != MIGRATION_STATE_GRANTED)
         return;
     if (!job_slots_of(c, j, c->me))

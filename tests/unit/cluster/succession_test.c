@@ -2234,3 +2234,18 @@ Test(succession, the_successor_of_a_master_that_lost_data_asks_every_master_befo
     pass_hearing(500, "bc", claim_of(NOBODY_KNOWN, 2, 5, 6));
     cr_assert_eq(cluster_owner(m, 5), node_of(NOBODY_KNOWN));
 }
+
+Test(succession, a_valkey_target_gets_the_grant_only_after_it_has_heard_the_new_epoch_of_the_source)
+{
+    serving(THREE_MASTERS);
+    export_until_paused(false);
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    saved(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    pass(100, "bcd");
+    cr_assert_eq(job().state, MIGRATION_STATE_PAUSED);
+    struct frame answer = frame_of(C, WIRE_PONG);
+    answer.current_epoch = 4;
+    hear(answer);
+    cr_assert_str_eq(said(), "link: FAILOVER-GRANTED;");
+}
