@@ -465,6 +465,8 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         enum claim_verdict verdict = owner == c->me ? strong_judge_claim(c, s, sender) : CLAIM_BY_EPOCH;
         refused |= verdict == CLAIM_REFUSED;
         bool wins = verdict == CLAIM_ACCEPTED || verdict == CLAIM_OVERRULES;
+        bool defends = owner == c->me && was_given(c, s, sender) && !epoch_is_final(c);
+        insist |= defends && epoch == owner->config_epoch && !c->repl.strong.on; /* In a tie, both nodes would serve. */
         if (verdict == CLAIM_REFUSED || (!wins && !beats(c, sender, s, epoch))) {
             bool tells_tie = sender->standing == STANDING_SETTLED; /* the owner may never resolve the collision */
             newer = owner->config_epoch + tells_tie > epoch ? owner : newer;
@@ -472,7 +474,7 @@ void slots_claim(struct cluster *c, struct cluster_node *sender, uint64_t epoch,
         }
         if (held_back(c, s, sender))
             continue;
-        if (owner == c->me && was_given(c, s, sender) && !epoch_is_final(c)) {
+        if (defends) {
             insist = true;
             continue;
         }

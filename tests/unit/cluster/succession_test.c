@@ -2249,3 +2249,18 @@ Test(succession, a_valkey_target_gets_the_grant_only_after_it_has_heard_the_new_
     hear(answer);
     cr_assert_str_eq(said(), "link: FAILOVER-GRANTED;");
 }
+
+Test(succession, a_target_outbids_a_claim_with_its_own_epoch_from_the_shard_of_the_source)
+{
+    serving(THREE_MASTERS);
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
+    give(MIGRATION_SYNCED, "");
+    saved(true);
+    struct frame tie = claim_of(C, 4, 10922, 16383), pong;
+    tie.current_epoch = 5;
+    hear(tie);
+    cr_assert_neq(place_of_send(link_to(C), WIRE_PONG, &pong), SIZE_MAX);
+    cr_assert_eq(pong.config_epoch, 6);
+    cr_assert(cluster_serves(pong.slots, 16000));
+}
