@@ -730,6 +730,7 @@ msec_t cluster_jobs_deadline(const struct cluster *);
 void cluster_jobs_started(struct cluster *); /* in the first step */
 void cluster_jobs_history_renamed(struct cluster *, uint64_t old_id); /* repl.id continues that history */
 void cluster_jobs_promoted(struct cluster *, const struct cluster_node *old_master);
+void cluster_jobs_master_claims(struct cluster *, uint64_t epoch, const uint8_t *slots); /* according to an UPDATE */
 void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
 bool cluster_jobs_completing(const struct cluster *);             /* an import that its predecessor had decided */
 bool cluster_jobs_importing(const struct cluster *);

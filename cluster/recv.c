@@ -440,6 +440,8 @@ static void recv_update(struct cluster *c, const struct frame *f, bool counts)
         doubt_other_slots(c, n, f->update.slots);
     epoch_seen(c, 0, n, f->update.epoch);
     slots_claim_by_hearsay(c, node_find(c, f->sender), n, f->update.epoch, f->update.slots);
+    if (n == c->me->master)
+        cluster_jobs_master_claims(c, f->update.epoch, f->update.slots);
     /* Some of them may have left the shard before that epoch, so this node must not report them under it. */
     for (unsigned w = 0; w < SLOT_WORDS && unconfirmed; w++)
         bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) | slots_word(c, n, w));

@@ -179,6 +179,18 @@ void replica_heard(struct cluster *c, struct job *j, const uint8_t *claimed, con
         keep_dropped_import(c, j);
 }
 
+/* The master has claimed these slots under an epoch that it took after their export, so they have returned. The old job
+ * would hide that this replica lacks their keys, and would give them to its target after a promotion. */
+void cluster_jobs_master_claims(struct cluster *c, uint64_t epoch, const uint8_t *slots)
+{
+    EACH_JOB(c, j)
+    {
+        bool is_older = j->exports && j->decided_epoch && j->decided_epoch < epoch && !c->repl.strong.on;
+        if (is_older && bits_overlap(j->slots, slots) && !job_narrow(c, j, slots))
+            job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+    }
+}
+
 /* A replayed export can name an owner that gave the slots away long ago. Once it has failed, it cannot say so. */
 void replica_doubt_failed_owners(struct cluster *c)
 {

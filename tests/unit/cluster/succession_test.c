@@ -2264,3 +2264,20 @@ Test(succession, a_target_outbids_a_claim_with_its_own_epoch_from_the_shard_of_t
     cr_assert_eq(pong.config_epoch, 6);
     cr_assert(cluster_serves(pong.slots, 16000));
 }
+
+Test(succession, an_old_export_does_not_hide_that_a_replica_lacks_a_slot_that_has_returned)
+{
+    start_without_replica(FAILED_MASTER);
+    give(MIGRATION_FROM_MASTER, "EXPORT TARGET " C " NAME " JOB " SLOTSRANGE 5 6 CAPA ouro");
+    give(MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " JOB " EPOCH 4");
+    struct frame f = frame_of(B, WIRE_UPDATE), ping = frame_of(B, WIRE_PING);
+    f.update.name = D;
+    f.update.slots = slots(3, 0, 5);
+    f.update.epoch = 4;
+    hear(f);
+    cr_assert_neq(migration_of_slot(m, 5), 0);
+    f.update.epoch = 5;
+    hear(f);
+    cr_assert_not(asks_for_votes_within(6000, &ping));
+    cr_assert_neq(migration_of_slot(m, 6), 0);
+}
