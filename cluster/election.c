@@ -35,7 +35,7 @@ void election_stop(struct cluster *c)
     struct election *e = &c->election;
     e->state = ELECTION_IDLE;
     e->votes = 0;
-    e->again_at = 0;
+    e->again_at = e->wanted_at = 0;
     e->why_not = NULL;
 }
 
@@ -125,8 +125,9 @@ static bool awaits_new_master(const struct cluster *c)
 static bool yields_to_sibling(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    msec_t late = c->now - m->fail_at - 2 * auth_timeout(c);
-    if (c->repl.strong.on || !node_is(m, CLUSTER_NODE_FAIL) || late < 0 || late > auth_timeout(c) * 3 / 2)
+    msec_t since = node_is(m, CLUSTER_NODE_FAIL) ? m->fail_at : c->election.wanted_at;
+    msec_t late = c->now - since - 2 * auth_timeout(c);
+    if (c->repl.strong.on || late < 0 || late > auth_timeout(c) * 3 / 2)
         return false;
     LIST_EACH(&m->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
@@ -308,8 +309,10 @@ void election_step(struct cluster *c)
         if (e->state != ELECTION_IDLE || e->why_not)
             election_stop(c);
         e->failed_promotions = 0;
+        e->wanted_at = 0;
         return;
     }
+    e->wanted_at = e->wanted_at ? e->wanted_at : c->now;
     const char *reason = obstacle(c);
     if (reason) {
         why_not(c, reason);

@@ -194,6 +194,7 @@ struct election {
     msec_t start_at;   /* waiting: when to ask */
     msec_t deadline;   /* asking, promoting: until when */
     msec_t again_at;   /* asking: when to ask again those who did not answer; idle: not before */
+    msec_t wanted_at;  /* since when the master has needed a successor, or 0 */
     uint64_t epoch;    /* promoting: 0 if there was no vote */
     uint64_t step;     /* promoting: the step in which that began */
     unsigned votes, rank;

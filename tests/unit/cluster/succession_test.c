@@ -2281,3 +2281,20 @@ Test(succession, an_old_export_does_not_hide_that_a_replica_lacks_a_slot_that_ha
     cr_assert_not(asks_for_votes_within(6000, &ping));
     cr_assert_neq(migration_of_slot(m, 6), 0);
 }
+
+Test(succession, a_candidate_against_a_master_that_lost_data_pauses_for_a_better_sibling)
+{
+    start_without_replica(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"
+                          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"
+                          C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"
+                          D " 127.0.0.1:7003@17003 slave " B " 0 0 2 connected\n");
+    connect_to(D);
+    repl.master_lost = true;
+    struct frame sibling = frame_of(D, WIRE_PONG);
+    sibling.offset = 100;
+    pass_hearing(4 * test_config().node_timeout_ms + 100, "bc", sibling);
+    sibling.type = WIRE_AUTH_REQUEST;
+    hear(sibling);
+    cr_assert_not(asks_for_votes_within(5000, &sibling));
+    cr_assert(asks_for_votes_within(3000, &sibling));
+}
