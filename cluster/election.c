@@ -701,6 +701,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     c->record.adopted_by = 0;
     c->record.heir[0] = '\0';
     c->keep_lost_until = 0;
+    c->followed = c->followed_before = (struct progress){ 0 };
     EACH_BIT(c->lost, s)
     moves_note_departure(c, s); /* this node may be promoted again before it has synced */
     c->any_lost = false; /* all of the data will be its master's */

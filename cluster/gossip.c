@@ -257,14 +257,14 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
-    uint64_t barrier[] = { htobe64((uint64_t)c->me->barrier.offset), htobe64(c->repl.id) };
+    uint64_t barrier[BARRIER_WORDS];
     const struct {
         uint16_t type;
         struct bytes text;
     } of_jobs[] = {
         { WIRE_EXT_MIGRATIONS, c->job_slots },
         { WIRE_EXT_RECEIPTS, c->receipts_to_tell },
-        { WIRE_EXT_BARRIER, bytes_of(barrier, barrier[0] && c->tells_barrier ? sizeof barrier : 0) },
+        { WIRE_EXT_BARRIER, c->tells_barrier ? barrier_text(c, barrier) : (struct bytes){ 0 } },
     };
     for (size_t i = 0; i < sizeof of_jobs / sizeof of_jobs[0]; i++)
         if (of_jobs[i].text.n) {

@@ -330,6 +330,7 @@ struct cluster {
     bool has_orphans;              /* master: it has the keys of slots that nobody claims */
     msec_t orphans_since;          /* when it began the wait before it claims them, or 0 */
     msec_t cycle_since;            /* replica: its master has been its replica since then; 0: it is not */
+    struct progress followed, followed_before; /* replica: in its master's last two histories */
     bool tells_barrier;            /* the next PING or PONG goes to an Ouro node */
     msec_t split_since;            /* another master of this shard has had slots since then; 0: none has */
     uint8_t served[WIRE_SLOTS];

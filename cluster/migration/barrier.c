@@ -87,9 +87,20 @@ static bool imports_by_key(const struct cluster *c)
     return false;
 }
 
+static void note_progress(struct cluster *c)
+{
+    if (c->repl.link_up && c->repl.id != c->followed.history) {
+        c->followed_before = c->followed;
+        c->followed.history = c->repl.id;
+    }
+    if (c->repl.id == c->followed.history)
+        c->followed.offset = c->repl.offset;
+}
+
 /* MIGRATE does not wait for a failed replica either, and no voter can tell which keys it has brought. */
 void barrier_step(struct cluster *c)
 {
+    note_progress(c);
     bool by_key = !c->me->master && c->ok && imports_by_key(c), needed = by_key;
     int64_t before = c->me->barrier.offset;
     EACH_JOB(c, j)
@@ -104,14 +115,35 @@ void barrier_step(struct cluster *c)
         announce(c);
 }
 
-static struct barrier barrier_in(const struct cluster *c, const struct frame *f)
+/* The words of WIRE_EXT_BARRIER. Only a candidate sends the last two. */
+enum word { WORD_OFFSET, WORD_HISTORY, WORD_EARLIER_OFFSET, WORD_EARLIER_HISTORY };
+
+struct bytes barrier_text(const struct cluster *c, uint64_t space[BARRIER_WORDS])
+{
+    space[WORD_OFFSET] = htobe64((uint64_t)c->me->barrier.offset);
+    space[WORD_HISTORY] = htobe64(c->repl.id);
+    space[WORD_EARLIER_OFFSET] = htobe64((uint64_t)c->followed_before.offset);
+    space[WORD_EARLIER_HISTORY] = htobe64(c->followed_before.history);
+    if (c->election.state == ELECTION_ASKING && c->followed_before.history && c->followed.history == c->repl.id)
+        return bytes_of(space, BARRIER_WORDS * sizeof *space);
+    return bytes_of(space, c->me->barrier.offset ? WORD_EARLIER_OFFSET * sizeof *space : 0);
+}
+
+/* Returns 0 if the frame does not have that word. */
+static uint64_t word_in(const struct frame *f, enum word which)
 {
     size_t at = 0;
     struct wire_ext x;
-    uint64_t words[2] = { 0 };
+    uint64_t words[BARRIER_WORDS] = { 0 };
     if (wire_ext_find(f->ext, WIRE_EXT_BARRIER, &at, &x))
         memcpy(words, x.text.p, x.text.n < sizeof words ? x.text.n : sizeof words);
-    return (struct barrier){ (int64_t)(be64toh(words[0]) & INT64_MAX), c->now, be64toh(words[1]) };
+    return be64toh(words[which]);
+}
+
+static struct barrier barrier_in(const struct cluster *c, const struct frame *f)
+{
+    int64_t offset = (int64_t)(word_in(f, WORD_OFFSET) & INT64_MAX);
+    return (struct barrier){ offset, c->now, offset ? word_in(f, WORD_HISTORY) : 0 };
 }
 
 /* A barrier is not lowered while the master has slots of which this node could not tell a candidate the new owner. */
@@ -134,9 +166,16 @@ void barrier_take(struct cluster *c, struct cluster_node *n, const struct frame 
     }
 }
 
+/* The candidate passed the barrier and then synced with a later process of its master, which this node has missed. */
+static bool was_passed_earlier(const struct barrier *b, const struct frame *candidate)
+{
+    return b->history && word_in(candidate, WORD_EARLIER_HISTORY) == b->history &&
+           (int64_t)word_in(candidate, WORD_EARLIER_OFFSET) >= b->offset;
+}
+
 bool barrier_stops(const struct cluster_node *master, const struct frame *candidate)
 {
     if (master->barrier.offset && is_other_history(candidate->lineage, master->barrier.history))
-        return true;
+        return !was_passed_earlier(&master->barrier, candidate);
     return (int64_t)candidate->offset < master->barrier.offset;
 }

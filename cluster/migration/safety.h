@@ -51,11 +51,20 @@ struct barrier {
     uint64_t history; /* in which the offset counts, as in cluster_repl.id; 0: unknown */
 };
 
+/* How far a replica has followed one replication history. */
+struct progress {
+    uint64_t history; /* as in cluster_repl.id; 0: none */
+    int64_t offset;
+};
+
+enum { BARRIER_WORDS = 4 };
+
 struct job;
 /* Whether the job may hand its slots over. Call it after the live replicas have acknowledged the job's last record. */
 bool barrier_permits(struct cluster *, struct job *);
 void barrier_note_import(struct cluster *, const struct job *); /* this master claims the slots */
 void barrier_step(struct cluster *);
+struct bytes barrier_text(const struct cluster *, uint64_t space[BARRIER_WORDS]); /* of WIRE_EXT_BARRIER, or empty */
 void barrier_take(struct cluster *, struct cluster_node *sender, const struct frame *, bool is_answer);
 bool barrier_stops(const struct cluster_node *master, const struct frame *candidate);
 

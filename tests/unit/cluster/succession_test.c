@@ -517,18 +517,27 @@ Test(succession, a_replaced_source_resumes_without_overtaking_the_epoch_of_its_s
     cr_assert_eq(me.config_epoch, 1);
 }
 
-/* C has announced a barrier at offset 256 and failed. D is its replica. */
-static bool votes_for_a_replica_at(uint64_t offset)
+static void add_barrier(struct frame *f, const uint64_t *words, size_t size)
 {
-    static const char barrier[8] = { [6] = 1 };
-    char space[16];
+    static char space[64];
+    f->ext = bytes_of(space, wire_ext_put(space, &(struct wire_ext){ WIRE_EXT_BARRIER, bytes_of(words, size) }));
+    f->extensions = 1;
+    f->mflags[0] |= WIRE_EXT_DATA;
+}
+
+enum { HISTORY = 0x102, LATER_HISTORY = 0x202, OTHER_HISTORY = 0x302 };
+
+/* C has announced a barrier at offset 256 of HISTORY and failed. D is its replica. If `earlier` is not 0, D has left
+ * that history at the offset. */
+static bool votes_for_a_replica_at(uint64_t offset, uint64_t earlier)
+{
+    const uint64_t barrier[] = { htobe64(256), htobe64(HISTORY) };
+    const uint64_t progress[] = { 0, htobe64(LATER_HISTORY), htobe64(offset), htobe64(earlier) };
     start_without_replica(WITH_NODES("master", " slave " C " 0 0 3"));
     link_event(CLUSTER_LINK_UP, link_to(D), 0);
     pass(200, "bc");
     struct frame f = frame_of(C, WIRE_PONG);
-    f.ext = bytes_of(space, wire_ext_put(space, &(struct wire_ext){ WIRE_EXT_BARRIER, bytes_of(barrier, 8) }));
-    f.extensions = 1;
-    f.mflags[0] |= WIRE_EXT_DATA;
+    add_barrier(&f, barrier, sizeof barrier);
     hear(f);
     cr_assert_not_null(strstr(migration_file(), " barrier " C " offset 256\n"));
     pass(2 * test_config().node_timeout_ms, "b");
@@ -542,20 +551,32 @@ static bool votes_for_a_replica_at(uint64_t offset)
     f.config_epoch = 3;
     f.slots = slots(3, 10922, 16383);
     f.offset = offset;
+    f.lineage = earlier ? LATER_HISTORY : 0;
     hear(f);
     f.type = WIRE_PONG;
+    if (earlier)
+        add_barrier(&f, progress, sizeof progress);
     hear(f);
     return sent(0, WIRE_AUTH_ACK);
 }
 
 Test(succession, a_replica_below_the_barrier_of_its_master_gets_no_vote)
 {
-    cr_assert_not(votes_for_a_replica_at(255));
+    cr_assert_not(votes_for_a_replica_at(255, 0));
 }
 
 Test(succession, a_replica_that_has_reached_the_barrier_gets_a_vote)
 {
-    cr_assert(votes_for_a_replica_at(256));
+    cr_assert(votes_for_a_replica_at(256, 0));
+}
+
+Test(succession, a_replica_in_a_later_history_gets_a_vote_only_if_it_had_reached_the_barrier)
+{
+    cr_assert_not(votes_for_a_replica_at(255, HISTORY));
+    end();
+    cr_assert_not(votes_for_a_replica_at(256, OTHER_HISTORY));
+    end();
+    cr_assert(votes_for_a_replica_at(256, HISTORY));
 }
 
 static bool source_votes_for_a_replica_of_the_target(uint64_t claim_epoch, bool has_receipt)
@@ -2297,4 +2318,16 @@ Test(succession, a_candidate_against_a_master_that_lost_data_pauses_for_a_better
     hear(sibling);
     cr_assert_not(asks_for_votes_within(5000, &sibling));
     cr_assert(asks_for_votes_within(3000, &sibling));
+}
+
+Test(succession, a_candidate_reports_how_far_it_followed_the_previous_history_of_its_master)
+{
+    start_without_replica(FAILED_MASTER);
+    repl = (struct cluster_repl){ .link_up = true, .id = HISTORY, .offset = 300 };
+    tick_after(1);
+    repl = (struct cluster_repl){ .link_up = true, .id = LATER_HISTORY, .offset = 400 };
+    struct frame ping = frame_of(B, WIRE_PING);
+    cr_assert(asks_for_votes_within(6000, &ping));
+    const uint64_t expected[] = { 0, htobe64(LATER_HISTORY), htobe64(300), htobe64(HISTORY) };
+    cr_assert(bytes_eq(extension_in_answer_to(ping, WIRE_EXT_BARRIER), bytes_of(expected, sizeof expected)));
 }
