@@ -135,16 +135,17 @@ static const struct cluster_node *any_sibling(struct cluster *c)
 }
 
 /* A member may be unable to take over until it hears that this node has retired. Retirements are reported only in the
- * replication handshake, so while the master stays down, this node contacts a sibling now and then. */
+ * replication handshake, so while the master is down or cannot serve, this node contacts a sibling now and then. */
 static void visit_siblings(struct cluster *c)
 {
     enum { VISIT_MS = 1000 };
     const struct cluster_node *m = c->me->master;
     bool stranded = m && c->repl.strong.on && !c->repl.incarnation && !c->foreign_data &&
-                    node_is(m, CLUSTER_NODE_FAIL);
+                    (node_is(m, CLUSTER_NODE_FAIL) || (m->needs_successor && (c->repl.link_up || c->visiting)));
     if (stranded && c->now < c->visit_at)
         return;
-    const struct cluster_node *n = stranded && c->visit_at && !c->visiting && !c->repl.link_up ? any_sibling(c) : NULL;
+    bool is_due = stranded && c->visit_at && !c->visiting && (!c->repl.link_up || m->needs_successor);
+    const struct cluster_node *n = is_due ? any_sibling(c) : NULL;
     if (n)
         (void)follow_node(c, n);
     else if (c->visiting && m)

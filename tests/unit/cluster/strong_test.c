@@ -355,3 +355,21 @@ Test(promotion, a_decided_import_survives_the_new_replication_id_of_the_promotio
     cr_assert(migration_running(m));
     end();
 }
+
+Test(promotion, a_retired_replica_of_a_deposed_master_reports_to_a_sibling_and_returns)
+{
+    begin(AS_REPLICA);
+    repl = (struct cluster_repl){ .link_up = true, .strong = { .on = true, .replica = true, .barred = true } };
+    join(B, true);
+    join(D, true);
+    char followed[3] = "";
+    for (int i = 0, n = 0; i < 600 && n < 2; i++) {
+        hear(link_to(B), B, (struct witness_line){ WITNESS_HERE, 22 }, true);
+        hear(link_to(D), D, (struct witness_line){ WITNESS_HERE, 44 }, false);
+        tick_after(20);
+        if (find_action(CLUSTER_FOLLOW))
+            followed[n++] = find_action(CLUSTER_FOLLOW)->follow.name[0];
+    }
+    cr_assert_str_eq(followed, "db");
+    end();
+}
