@@ -108,11 +108,13 @@ void tx_call_lock(struct tx *tx, struct tx_slots take, bool probes)
         tx_slots_done(&take);
 }
 
-void tx_calls_add_slots(const struct tx *tx, struct tx_slots *slots)
+/* The obstacle is usually a whole shard. One slot of it is then enough, and is much cheaper to probe than thousands. */
+void tx_calls_note_awaited(struct tx *tx)
 {
     LIST_EACH(&tx->calls, at) {
         const struct tx_call *call = call_at(at);
-        tx_slots_add(slots, call->slots.n ? call->slots : tx->shards[call->shard].slots);
+        struct tx_slots slots = call->slots.n ? call->slots : tx->shards[call->shard].slots;
+        tx_slots_add(&tx->awaited, (struct tx_slots){ slots.v, tx->restarts ? slots.n : 1 });
     }
 }
 
@@ -138,7 +140,7 @@ static bool begin_calling(struct tx *tx, bool last)
 
 void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
 {
-    tx->flags |= slots ? 0 : TX_ALL_SLOTS;
+    tx->locks_all |= !slots;
     if (begin_calling(tx, false))
         tx_call_lock(tx, tx_slots_of(slots, slots_n), !slots);
 }
@@ -197,11 +199,11 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
     call->due = m->now + call->interval + transfer_ms(tx, call);
     call->interval = call->interval < TX_RESEND_MAX_MS ? 2 * call->interval : TX_RESEND_MAX_MS;
     if (call->slots.n) {
+        unsigned flags = tx->flags | (tx->locks_all ? TX_ALL_SLOTS : 0) | (tx->probes ? TX_PROBE : 0);
         split_by_owner(tx, call);
         tx_send(m, to,
-                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot,
-                                      .flags = tx->flags | (tx->probes ? TX_PROBE : 0), .rank = tx->rank,
-                                      .slots = call->slots,
+                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = flags,
+                                      .rank = tx->rank, .slots = call->slots,
                                       .data = tx->probes || tx_has_begun(tx) ? BYTES("") : buf_bytes(&tx->check) });
         return;
     }
@@ -214,11 +216,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
 /* A started transaction cannot return single locks, so it asks for none of these unless it could get all. */
 static bool needs_failed_shard(const struct tx *tx, const struct tx_call *call)
 {
-    struct tx_peer owner;
-    for (size_t i = 0; tx_has_begun(tx) && !call->sent && i < call->slots.n; i++)
-        if (tx_locate(tx->machine, call->slots.v[i], &owner) == TX_UNREACHABLE)
-            return true;
-    return false;
+    return tx_has_begun(tx) && !tx->probes && !call->sent && tx_any_unreachable(tx->machine, call->slots);
 }
 
 void tx_calls_send(struct tx *tx)
@@ -288,6 +286,7 @@ static void complete(struct tx *tx, struct tx_call *call, const struct tx_messag
         (void)buf_append(&s->data, answer->data);
         tx->recorded_bytes += STEP_RECORD_BYTES + answer->data.n;
     }
+    tx_note_completed(tx->machine, &call->peer);
     drop_call(call);
     if (!list_empty(&tx->calls))
         return;

@@ -151,7 +151,10 @@ static void release_attempt(struct tx *tx)
 /* During a handoff, the new owner may already be the home of transactions that this node has never seen. */
 void tx_home_ask(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *ask)
 {
-    if (!m->last_id.term || tx_index_find(&m->attempts, ask->id))
+    const struct tx *tx = tx_index_find(&m->attempts, ask->id);
+    if (tx && tx_may_write(m) && !tx_is_delayed(tx))
+        tx_send(m, from, &(struct tx_message){ .kind = TX_BUSY, .id = ask->id });
+    if (!m->last_id.term || tx)
         return;
     bool is_own = ask->id.term == m->last_id.term;
     if (!is_own && !(tx_may_write(m) && m->host.service(m->host.ctx, (unsigned)ask->slot) == TX_SERVED))
@@ -210,7 +213,9 @@ void tx_retry(struct tx *tx)
 static void restart(struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
-    tx_calls_add_slots(tx, &tx->awaited);
+    tx_calls_note_awaited(tx);
+    tx->restarts++;
+    tx->locks_all = false;
     tx->rank.level = TX_LEVEL_UNSTARTED;
     tx->recorded_bytes = 0;
     m->stats.running--;
@@ -263,7 +268,7 @@ static void begin(struct tx *tx)
         m->stats.running++; /* The ledger counts the others. */
     else
         record_begin(tx);
-    m->stats.committed += tx->awaited.n == 0;
+    m->stats.committed += tx->restarts == 0;
     enter(tx, TX_BEGUN);
 }
 
@@ -351,7 +356,8 @@ static bool is_resting(struct tx *tx)
 {
     if (tx->machine->now >= tx->rest_until)
         return false;
-    tx_tick_by(tx->machine, tx->rest_until);
+    if (tx->backoff_ms < TX_TICK_MS) /* Each tick visits all transactions, so long rests share the regular ones. */
+        tx_tick_by(tx->machine, tx->rest_until);
     return true;
 }
 
@@ -392,7 +398,8 @@ static void attempt(struct tx *tx)
     enum tx_location worst = survey(tx, &local);
     if (!tx_slots_has(local, tx->home_slot)) {
         tx_fail(tx, TX_MOVED, BYTES("its first slot has moved"));
-    } else if (worst == TX_UNREACHABLE || tx->machine->mode != TX_SERVING) {
+    } else if (worst == TX_UNREACHABLE || tx_any_unreachable(tx->machine, tx->awaited) ||
+               tx->machine->mode != TX_SERVING) {
         tx_retry(tx);
     } else if (tx_must_probe(tx)) {
         probe(tx);
@@ -476,8 +483,6 @@ static void advance_started(struct tx *tx)
     } else if (tx->state == TX_CALLING && list_empty(&tx->calls)) {
         tx->state = TX_RUNNING;
         m->hooks.resume(m->hooks.ctx, tx);
-    } else if (tx->state == TX_CALLING && tx->tentative && !tx->commits && tx_loses_patience(tx)) {
-        restart(tx);
     } else if (tx->state == TX_FAILING) {
         *(tx->failure == TX_BROKEN ? &m->stats.broken : &m->stats.stopped) += 1;
         report(tx, tx->failure, buf_bytes(&tx->check));
@@ -486,6 +491,8 @@ static void advance_started(struct tx *tx)
         commit(tx);
     if (tx->state == TX_CALLING && is_at_home(tx))
         tx_calls_send(tx);
+    if (tx->state == TX_CALLING && tx->tentative && !list_empty(&tx->calls) && tx_loses_patience(tx))
+        restart(tx);
     else if (tx->state == TX_ENDING)
         end(tx);
 }

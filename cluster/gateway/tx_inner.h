@@ -13,6 +13,7 @@ enum {
     TX_ASK_MS = 100,        /* between two ASKs or YIELDs about a record */
     TX_LOCK_WAIT_MS = 1000, /* before an attempt ends, or a started transaction obeys YIELD */
     TX_RESEND_MAX_MS = 2000,
+    TX_SLOW_PEERS = 8,
 };
 
 /* ---- objects by ID, in the order of their insertion (tx_machine.c) ---- */
@@ -54,7 +55,7 @@ struct tx_entry {
     /* Only in memory: */
     struct tx_rank rank; /* a lower bound */
     msec_t ask_at, yield_at;
-    msec_t stalls_at;      /* unless the transaction gets another lock or runs a step here */
+    msec_t stalls_at;      /* unless the home reports progress */
     unsigned foreign_asks; /* consecutive ASKs for which the home was TX_FOREIGN */
 };
 
@@ -114,7 +115,8 @@ struct tx {
     bool admitted;           /* It counts toward the limit on transactions that may hold locks. */
     bool tentative, commits; /* BEGIN has not been recorded; it must be before the next call. */
     bool probes, has_probed; /* The current calls are probes; they were answered since the last obstacle. */
-    unsigned flags, home_slot;
+    bool locks_all;          /* This run has asked for all slots. */
+    unsigned flags, home_slot, restarts;
     struct tx_slots declared;
     struct tx_slots awaited; /* what a restarted program was waiting for */
     struct buf program, check;
@@ -158,6 +160,8 @@ struct tx_machine {
     struct tx_id last_id; /* The term is 0 until this node can write as a master. */
     uint64_t last_tag, last_tie;
     msec_t wary_until;
+    struct tx_peer slow_peers[TX_SLOW_PEERS]; /* They have completed no call since one was slow. */
+    unsigned slow_peers_n;
     struct list queued, active, ready; /* of struct tx */
     size_t admitted_n;
     struct tx_index attempts;
@@ -192,6 +196,7 @@ static inline bool tx_awaits_lock(const struct tx *tx)
 
 /* tx_machine.c */
 enum tx_location tx_locate(const struct tx_machine *, unsigned slot, struct tx_peer *ret);
+bool tx_any_unreachable(const struct tx_machine *, struct tx_slots);
 void tx_send(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 enum tx_location tx_send_to_owner(struct tx_machine *, unsigned slot, const struct tx_message *);
 void tx_tick_by(struct tx_machine *, msec_t);
@@ -210,6 +215,7 @@ struct bytes tx_entry_reply(const struct tx_entry *, size_t step, uint64_t *ret_
 void tx_participant_lock(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 void tx_participant_step(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 void tx_participant_release(struct tx_machine *, const struct tx_message *);
+void tx_participant_busy(struct tx_machine *, const struct tx_message *);
 void tx_participant_grant(struct tx_machine *);
 /* Locks the slots of a LOCK without queuing. Returns false if that is not possible now. */
 bool tx_participant_seize(struct tx_machine *, const struct tx_message *);
@@ -228,14 +234,16 @@ void tx_retry(struct tx *); /* ends an attempt that has not begun */
 void tx_fail(struct tx *, enum tx_failure, struct bytes text);
 
 /* tx_patience.c */
+bool tx_is_delayed(const struct tx *);
 void tx_note_waiting(const struct tx *);
+void tx_note_completed(struct tx_machine *, const struct tx_peer *);
 bool tx_must_probe(const struct tx *); /* before its next attempt */
 /* Whether the current calls have taken too long. The limit then rises, so that a slow shard can still be used. */
 bool tx_loses_patience(struct tx *);
 
 /* tx_calls.c */
 void tx_call_lock(struct tx *, struct tx_slots take, bool probes);
-void tx_calls_add_slots(const struct tx *, struct tx_slots *); /* those of the unanswered calls */
+void tx_calls_note_awaited(struct tx *);
 void tx_calls_send(struct tx *); /* those that are due */
 void tx_calls_answered(struct tx_machine *, const struct tx_message *);
 void tx_calls_drop(struct tx *);

@@ -59,6 +59,15 @@ enum tx_location tx_locate(const struct tx_machine *m, unsigned slot, struct tx_
     return m->host.locate(m->host.ctx, slot, ret);
 }
 
+bool tx_any_unreachable(const struct tx_machine *m, struct tx_slots slots)
+{
+    struct tx_peer owner;
+    for (size_t i = 0; i < slots.n; i++)
+        if (tx_locate(m, slots.v[i], &owner) == TX_UNREACHABLE)
+            return true;
+    return false;
+}
+
 void tx_received(struct tx_machine *m, const struct tx_peer *from, struct bytes message)
 {
     (void)buf_append(&m->inbox, bytes_of(from, sizeof(*from)));
@@ -109,6 +118,9 @@ static void handle(struct tx_machine *m, const struct tx_peer *from, const struc
         break;
     case TX_YIELD:
         tx_home_yield(m, message);
+        break;
+    case TX_BUSY:
+        tx_participant_busy(m, message);
         break;
     case TX_RECORD_ENDED:
         if (tx_may_write(m))

@@ -28,6 +28,8 @@ enum tx_kind {
     /* from a participant */
     TX_ASK,   /* slot */
     TX_YIELD, /* rank (of the waiter) */
+    /* the answer to ASK if the transaction is making progress */
+    TX_BUSY,
 };
 
 /* A LOCK with this flag locks nothing. GRANTED then means that a real one would not have to wait long. */

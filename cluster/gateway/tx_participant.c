@@ -3,8 +3,8 @@
  * A LOCK waits here only for other transactions. For any other obstacle the answer is RETRY, which makes a transaction
  * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle.
  *
- * A holder that has done nothing here for a second is stalled, and may stay so for as long as another shard is down.
- * Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile. */
+ * A holder is stalled if its home has reported no progress for a second, which can last as long as another shard is
+ * down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile. */
 #include "cluster/gateway/tx_inner.h"
 
 #include "common/memory/alloc.h"
@@ -108,7 +108,7 @@ static const char *slots_obstacle(const struct tx_machine *m, const struct tx_me
         if (service != TX_SERVED)
             return service == TX_MOVING_KEYS ? "one of its slots is being migrated key by key" : "";
     }
-    if ((lock->flags & TX_ALL_SLOTS) && is_handing_off(m))
+    if ((lock->flags & (TX_ALL_SLOTS | TX_PROBE)) == TX_ALL_SLOTS && is_handing_off(m))
         return "";
     if (has_started(lock))
         return NULL;
@@ -264,10 +264,9 @@ bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
 
 /* ---- steps ---- */
 
-static void run_step(struct tx_machine *m, struct tx_entry *e, const struct tx_message *step, uint64_t hash)
+static void run_step(struct tx_machine *m, const struct tx_entry *e, const struct tx_message *step, uint64_t hash)
 {
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
-    e->stalls_at = m->now + TX_LOCK_WAIT_MS;
     m->host.step_begins(m->host.ctx, e->time);
     m->hooks.step(m->hooks.ctx, step->data, &reply);
     if (!m->replaced) /* The step may have been DEBUG RELOAD. */
@@ -287,7 +286,7 @@ static bool is_responsible(const struct tx_machine *m, const struct tx_entry *e,
 
 void tx_participant_step(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *step)
 {
-    struct tx_entry *e = tx_index_find(&m->entries, step->id);
+    const struct tx_entry *e = tx_index_find(&m->entries, step->id);
     if (!tx_may_write(m) || !is_responsible(m, e, (unsigned)step->anchor)) {
         answer(m, from, step, TX_RETRY, BYTES(""));
         return;
@@ -329,6 +328,13 @@ static void ask_home(struct tx_machine *m, struct tx_entry *e)
         return;
     struct tx_range only = { id.number, id.number };
     tx_participant_release(m, &(struct tx_message){ TX_RELEASE, id, .ended = { &only, 1, 1 } });
+}
+
+void tx_participant_busy(struct tx_machine *m, const struct tx_message *busy)
+{
+    struct tx_entry *e = tx_index_find(&m->entries, busy->id);
+    if (e)
+        e->stalls_at = m->now + TX_LOCK_WAIT_MS;
 }
 
 bool tx_vacate(struct tx_machine *m, const uint8_t *slots)

@@ -312,6 +312,40 @@ Test(tx, a_probe_waits_for_a_stalled_holder_and_then_keeps_its_place_for_a_momen
     cr_assert_eq(f.runs, 2);
 }
 
+Test(tx, a_script_that_computes_for_long_is_not_stalled)
+{
+    start(5, 5, TX_SCRIPT);
+    fake_pass(&f, 3000);
+    cr_assert_eq(lock(8, 5), 0);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    fake_pass(&f, 1500);
+    cr_assert_eq(lock(9, 5), TX_RETRY);
+}
+
+Test(tx, a_script_does_not_wait_with_locks_for_a_shard_that_is_known_to_be_slow)
+{
+    start(1, REMOTE_SLOT, 0);
+    fake_pass(&f, 500);
+    start_tentative(2, 2);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    fake_pass(&f, 0);
+    cr_assert(!tx_is_locked(f.machine, 2));
+    fake_pass(&f, 10);
+    respond(TX_GRANTED);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    fake_pass(&f, 0);
+    cr_assert(tx_is_locked(f.machine, 2));
+}
+
+/* A participant looks at every slot whenever it considers a waiter with that flag. */
+Test(tx, a_restarted_script_does_not_queue_as_a_transaction_of_all_slots)
+{
+    start_tentative(1, 1);
+    tx_lock(f.running, NULL, 0);
+    fake_pass(&f, 1100);
+    cr_assert_eq(last_sent().flags, TX_SCRIPT | TX_PROBE);
+}
+
 Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
