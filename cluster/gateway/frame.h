@@ -7,9 +7,8 @@
 
 #include "common/buf.h"
 
-#define FRAME_VERSION "1"
-
 enum {
+    FRAME_VERSION = 2, /* the newest version of the protocol; a link falls back to an older one */
     FRAME_HEADER = 12,
     FRAME_SESSIONS = 1 << 22,   /* on one link */
     FRAME_WINDOW = 1024 * 1024, /* A session sends no more while this many bytes are in flight. */

@@ -7,6 +7,7 @@
 
 #include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/num.h"
 #include "common/text.h"
 #include "server/clients/clients.h"
 #include "server/request/client_input.h"
@@ -137,7 +138,7 @@ static void on_closed(void *owner, int err)
     inlet_free(in);
 }
 
-static const char *obstacle_to_link(const struct call *c)
+static const char *obstacle_to_link(const struct call *c, uint64_t *ret_version)
 {
     const unsigned special = CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_TRACKING;
     char id[CLUSTER_NAME / 2];
@@ -145,8 +146,8 @@ static const char *obstacle_to_link(const struct call *c)
         return "NOPERM A gateway link needs a user with all permissions";
     if (c->client->kind != &client_kind_normal || (c->client->flags & special) || !call_may_block(c))
         return "ERR This connection cannot become a gateway link";
-    if (!bytes_eq(c->argv[2], BYTES(FRAME_VERSION)))
-        return "ERR This node supports only version " FRAME_VERSION " of the gateway protocol";
+    if (!num_parse_u64(c->argv[2], ret_version) || *ret_version < 1 || *ret_version > FRAME_VERSION)
+        return "ERR This node does not support that version of the gateway protocol";
     return text_unhex(id, sizeof(id), c->argv[3]) ? NULL : "ERR Invalid node ID";
 }
 
@@ -154,14 +155,15 @@ void gateway_accept_link(struct call *c)
 {
     static const struct client_kind link_kind = { .gates = CLIENT_GATES_ALL, .letter = 'G', .is_link = true };
     static const struct conn_handler handler = { .input = on_input, .closed = on_closed };
-    const char *obstacle = obstacle_to_link(c);
+    uint64_t version;
+    const char *obstacle = obstacle_to_link(c, &version);
     if (obstacle) {
         reply_error(c, obstacle);
         return;
     }
     struct gateway *g = node_gateway(c->node);
     struct inlet *in = mem_alloc(sizeof(*in));
-    *in = (struct inlet){ .gateway = g, .client = c->client, .partial = BUF_INIT(BUF_IF_ANY) };
+    *in = (struct inlet){ .gateway = g, .client = c->client, .version = (int)version, .partial = BUF_INIT(BUF_IF_ANY) };
     memcpy(in->id, c->argv[3].p, CLUSTER_NAME);
     list_push_back(&g->inlets, &in->in_gateway);
     g->used = true;

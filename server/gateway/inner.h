@@ -23,6 +23,7 @@ struct gateway_link {
     enum { LINK_DOWN, LINK_CONNECTING, LINK_UP } state;
     struct conn *conn;
     struct buf out, partial;
+    int version;           /* of the protocol; while connecting, the one that is being offered */
     int greetings;         /* replies that the handshake still expects */
     bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */
     msec_t until;          /* of the pause after a failure, or of the handshake */
@@ -47,6 +48,7 @@ struct inlet {
     struct conn *conn;
     struct client *client; /* that sent CLUSTER GATEWAY */
     char id[CLUSTER_NAME + 1];
+    int version; /* of the protocol */
     bool has_messages;
     struct buf partial;
     struct inlet_slot *slots; /* by session number */

@@ -25,6 +25,7 @@ static struct gateway_peer *peer_add(struct gateway *g, const char *id)
     p->requests = p->messages = (struct gateway_link){
         .peer = p,
         .state = p->index == PEER_SELF ? LINK_UP : LINK_DOWN,
+        .version = FRAME_VERSION,
         .out = BUF_INIT(BUF_UNLIMITED),
         .partial = BUF_INIT(BUF_IF_ANY),
     };
@@ -282,6 +283,15 @@ static bool is_rejection(const struct gateway_link *l, const struct resp_token *
     return t->kind == '-' && (l->greetings == 1 || t->text.n < 8 || memcmp(t->text.p, "ERR AUTH", 8) != 0);
 }
 
+static void offer_version(struct gateway_link *l, int version)
+{
+    const char digit = (char)('0' + version);
+    struct bytes me = bytes_of_str(cluster_myid(l->peer->gateway->cluster));
+    l->version = version;
+    resp_request(conn_writer(l->conn, 2), 4,
+                 (struct bytes[]){ BYTES("CLUSTER"), BYTES("GATEWAY"), bytes_of(&digit, 1), me });
+}
+
 static void read_greetings(struct gateway_link *l, struct bytes in)
 {
     (void)buf_append(&l->partial, in);
@@ -290,6 +300,11 @@ static void read_greetings(struct gateway_link *l, struct bytes in)
         enum resp_read_status status = resp_read(buf_bytes(&l->partial), 0, &t);
         if (status == RESP_READ_MORE)
             return;
+        if (status == RESP_READ_TOKEN && t.kind == '-' && l->greetings == 1 && l->version > 1) {
+            buf_clear(&l->partial);
+            offer_version(l, l->version - 1);
+            return;
+        }
         if (status == RESP_READ_TOKEN && is_rejection(l, &t)) {
             link_rejected(l, t.text);
             return;
@@ -372,10 +387,8 @@ static void link_connect(struct gateway_link *l, const struct cluster_node_view 
     conn_send_quietly(l->conn, true);
     l->state = LINK_CONNECTING;
     l->until = gateway_now(g) + HANDSHAKE_MS;
-    struct writer *w = conn_writer(l->conn, 2);
-    l->greetings = 1 + peer_auth_as_replica(w, g->node);
-    struct bytes me = bytes_of_str(cluster_myid(g->cluster));
-    resp_request(w, 4, (struct bytes[]){ BYTES("CLUSTER"), BYTES("GATEWAY"), BYTES(FRAME_VERSION), me });
+    l->greetings = 1 + peer_auth_as_replica(conn_writer(l->conn, 2), g->node);
+    offer_version(l, FRAME_VERSION);
 }
 
 bool link_request(struct gateway_link *l)
@@ -397,6 +410,27 @@ void gateway_connect(struct node *node, const char *other)
     struct gateway_link *l = &peer_by_id(node_gateway(node), other)->requests;
     if (l->state == LINK_DOWN)
         (void)link_request(l);
+}
+
+static int link_version(struct gateway_link *l)
+{
+    if (l->state == LINK_UP)
+        return l->version;
+    l->peer->gateway->used = true;
+    (void)link_request(l);
+    return 0;
+}
+
+int gateway_request_version(struct node *node, const char *other)
+{
+    struct gateway *g = node_gateway(node);
+    return gateway_is_running(g) ? link_version(&peer_by_id(g, other)->requests) : 0;
+}
+
+int gateway_message_version(struct node *node, const char *other)
+{
+    struct gateway *g = node_gateway(node);
+    return gateway_is_running(g) ? link_version(&peer_by_id(g, other)->messages) : 0;
 }
 
 /* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. */
