@@ -1,9 +1,9 @@
 /* The command line of ouro-slots. */
 #pragma once
 
+#include "analyze/sheet.h"
 #include "model.h"
 #include "settings/arguments.h"
-#include "sheet.h"
 #include "tools/cli/connection.h"
 #include "transfer/arguments.h"
 

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "replace.h"
-#include "tools/slots/join.h"
+#include "tools/slots/resize/join.h"
 
 enum { DEFAULT_NODE_TIMEOUT_MS = 15000, MARGIN_S = 10 };
 

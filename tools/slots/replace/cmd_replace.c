@@ -4,9 +4,9 @@
 #include "common/memory/alloc.h"
 #include "replace.h"
 #include "tools/slots/commands.h"
-#include "tools/slots/mover.h"
+#include "tools/slots/resize/inherit.h"
+#include "tools/slots/resize/mover.h"
 #include "tools/slots/settings/drift.h"
-#include "tools/slots/settings/inherit.h"
 #include "tools/slots/transfer/masters.h"
 #include "tools/slots/transfer/restore.h"
 

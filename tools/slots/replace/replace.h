@@ -1,7 +1,7 @@
 /* The parts of `ouro-slots replace`. New nodes are `named`, and the dead nodes to forget are `outside`. */
 #pragma once
 
-#include "tools/slots/fleet.h"
+#include "tools/slots/fleet/fleet.h"
 
 /* ---- casualties.c ---- */
 

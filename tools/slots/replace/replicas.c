@@ -2,7 +2,7 @@
  * replica once another server has been promoted. */
 #include "common/memory/alloc.h"
 #include "replace.h"
-#include "tools/slots/settings/inherit.h"
+#include "tools/slots/resize/inherit.h"
 #include "tools/slots/settings/settings.h"
 
 static bool has_master(struct fleet *f)

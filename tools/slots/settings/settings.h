@@ -3,7 +3,7 @@
 #pragma once
 
 #include "directives.h"
-#include "tools/slots/fleet.h"
+#include "tools/slots/fleet/fleet.h"
 #include "tools/slots/transfer/keyset.h"
 
 enum setting_kind { SETTING_DIRECTIVE, SETTING_USER, SETTING_LIBRARY, SETTING_KINDS };

@@ -1,7 +1,7 @@
 /* Requests to all masters of a fleet, and what their replies say. */
 #pragma once
 
-#include "tools/slots/fleet.h"
+#include "tools/slots/fleet/fleet.h"
 
 enum { DATABASES_MAX = 10000 };
 

@@ -1,7 +1,7 @@
 /* Restoring for other commands. `path` is anything that `ouro-slots restore` accepts. */
 #pragma once
 
-#include "tools/slots/fleet.h"
+#include "tools/slots/fleet/fleet.h"
 
 /* Reads and checks all files, without contacting a server. */
 bool restore_check(struct fleet *, const char *path);

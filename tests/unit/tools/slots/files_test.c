@@ -2,8 +2,8 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
-#include "tools/slots/keyfile.h"
-#include "tools/slots/planfile.h"
+#include "tools/slots/analyze/keyfile.h"
+#include "tools/slots/analyze/planfile.h"
 
 static struct slot_map map;
 

@@ -1,5 +1,5 @@
 /* Parsing CLUSTER NODES and INFO. */
-#include "tools/slots/nodeline.h"
+#include "tools/slots/fleet/nodeline.h"
 
 #include <criterion/criterion.h>
 

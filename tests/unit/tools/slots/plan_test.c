@@ -1,5 +1,5 @@
 /* Packing: bounds, how near plans come, what they leave alone. */
-#include "tools/slots/plan.h"
+#include "tools/slots/analyze/plan.h"
 
 #include <criterion/criterion.h>
 #include <math.h>

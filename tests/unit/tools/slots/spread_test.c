@@ -1,5 +1,5 @@
 /* Placing masters and replicas on hosts and zones. */
-#include "tools/slots/spread.h"
+#include "tools/slots/fleet/spread.h"
 
 #include <criterion/criterion.h>
 #include <stdlib.h>

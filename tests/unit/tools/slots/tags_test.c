@@ -1,5 +1,5 @@
 /* Tags and lone keys: sums, the heaviest, chance. */
-#include "tools/slots/tags.h"
+#include "tools/slots/analyze/tags.h"
 
 #include <criterion/criterion.h>
 #include <math.h>

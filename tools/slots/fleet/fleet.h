@@ -1,0 +1,175 @@
+/* A cluster as all of its nodes see it, with a connection to each node.
+ *
+ * fleet_refresh asks every node, and it is the only function that reconnects. A node that restarts in the middle of a
+ * step therefore makes that step fail. Functions that return false have recorded the reason in `error`. */
+#pragma once
+
+#include "cluster/placement.h"
+#include "live.h"
+#include "nodeline.h"
+#include "tools/slots/progress.h"
+
+enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, STOP_REASON_SIZE = 512, ID_PREFIX_MIN = 8 };
+
+#define FLEET_DEAD_ADVICE ". If it will not return, see 'ouro-slots replace --help'"
+
+struct member {
+    struct fleet *fleet;
+    redisContext *c;
+    char id[NODE_ID_SIZE];
+    char host[256], address[280]; /* as announced to the cluster */
+    int port, bus_port;
+    char given_host[256], ip[64]; /* as named on the command line, and the IP address that was reached */
+    int given_port;
+    bool named;   /* The command adds or removes this node. */
+    bool outside; /* It has not joined yet or is leaving, so the others need not agree with it or about it. */
+    bool joins_full_cache; /* It is a new master of a cluster that evicts keys, so clients may fill it at any time. */
+
+    /* The rest is set by fleet_refresh. */
+    bool reachable;
+    bool refuses;  /* It is running, but answers with an error such as NOAUTH. */
+    bool replaced; /* A node with another ID answers at its address. */
+    bool failing;  /* Some node flags it as failed or possibly failed. */
+    bool replica, state_ok;
+    struct member *master; /* NULL for a master, or if the master is unknown */
+    int slots, claimed;    /* the slots that it owns, and those that it believes it owns */
+    int peers;             /* the number of other nodes that it knows */
+    uint64_t view;         /* a hash of the roles and slot owners that it reports */
+    char *info, *nodes;    /* INFO and CLUSTER NODES; NULL if it is unreachable */
+    char zone[64], run_id[NODE_ID_SIZE];
+    char error[320]; /* of the last request */
+    double retry_at;
+};
+
+/* A slot that a master has marked as migrating or importing. */
+struct slot_mark {
+    int slot;
+    bool importing;
+    struct member *at, *peer; /* `peer` is the current master of the other shard, or NULL if it is unknown. */
+};
+
+struct fleet {
+    const struct options *o;
+    struct live *live;
+    struct member *members[FLEET_MAX], *by_id[2 * FLEET_MAX];
+    int n;
+    struct member *owner[SLOTS];
+    struct slot_mark *marks;
+    int marks_n;
+    char lock_name[80]; /* empty until fleet_lock */
+    char error[900], pending[640];
+    bool interrupted; /* `error` reports a signal. */
+    bool recovering;  /* Nodes may join although the cluster is down. */
+
+    bool group;              /* It is a master with its replicas, not a cluster. The master owns all slots. */
+    struct fleet *sentinels; /* of the group, or NULL. The `master` of each is the member that it considers master. */
+    char master_name[256];   /* by which the Sentinels know the group */
+    struct options *own_options;
+};
+
+#define EACH_MEMBER(f, m) for (struct member **m##_at = (f)->members, *(m) = *m##_at; (m); (m) = *++m##_at)
+
+/* ---- member.c ---- */
+
+/* These take hiredis formats, in which each %s is one argument. Free replies with freeReplyObject. */
+redisReply *member_ask(struct member *, const char *format, ...); /* On failure, see the member's `error`. */
+bool member_try(struct member *, const char *format, ...);        /* likewise */
+bool member_do(struct member *, const char *format, ...);         /* A failure is also the fleet's failure. */
+redisReply *member_reply(struct member *);                        /* of a command that was appended to `c` */
+bool member_failed(struct member *);                              /* makes its `error` the fleet's; returns false */
+bool member_try_words(struct member *, int n, const struct bytes *words);
+bool member_directive_is(struct member *, const char *name, const char *value); /* false if it cannot be read */
+int member_index(const struct member *);                                        /* in `members`; -1 for NULL */
+bool member_update_info(struct member *);
+void member_probe(struct member *); /* connects if necessary, and reads INFO and CLUSTER NODES */
+void member_set_timeout(struct member *, int seconds);
+bool member_knows(const struct member *, const struct member *other);
+struct member *member_shard(struct member *); /* its master, or the node itself */
+int member_replicas(const struct member *);
+/* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
+bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
+
+/* The value of a field in a reply that is a flat list of names and values. */
+const redisReply *reply_field(const redisReply *, const char *name); /* NULL if it is missing */
+const char *reply_text(const redisReply *, const char *name);        /* "" if it is missing */
+
+/* ---- fleet.c ---- */
+
+struct fleet *fleet_new(const struct options *);
+void fleet_free(struct fleet *);
+bool fleet_fail(struct fleet *, const char *format, ...) PRINTF_LIKE(2); /* keeps the first error; returns false */
+const char *fleet_error(const struct fleet *);                           /* NULL if there is none */
+
+/* Connects to the node that the options name, which becomes members[0], and discovers the others. */
+bool fleet_open(struct fleet *);
+/* Connects to a node that need not be in the cluster, trying for `seconds`. It returns NULL on failure. */
+struct member *fleet_dial(struct fleet *, const char *address, double seconds);
+void fleet_refresh(struct fleet *);
+/* Takes the member. It returns the one that the fleet has for this ID, or NULL if the fleet is full. */
+struct member *fleet_enroll(struct fleet *, struct member *);
+struct member *fleet_by_id(const struct fleet *, const char *id);
+/* Finds a node by address, ID or unique ID prefix. An address that no member announces is dialed, which can add a
+ * member. It returns NULL without recording an error. */
+struct member *fleet_lookup(struct fleet *, const char *name);
+bool fleet_slot_is_open(const struct fleet *, int slot);
+/* The load of every slot, from the masters. */
+bool fleet_loads(struct fleet *, struct load ret_loads[SLOTS]);
+
+/* ---- group.c ---- */
+
+/* Like fleet_open, but the address can also be that of a standalone master, a replica, a Sentinel or a gateway.
+ * The members of a group have no `nodes`. */
+bool fleet_open_any(struct fleet *);
+/* Finds or adds the server at an address, even if it is unreachable. It returns NULL for an invalid address. */
+struct member *group_server(struct fleet *, const char *host, int port);
+void group_refresh(struct fleet *); /* what fleet_refresh does for a group */
+
+/* ---- checks.c ---- */
+
+/* A condition that does not hold yet calls fleet_pending, which records the reason and returns false. */
+typedef bool fleet_condition(struct fleet *, void *context);
+bool fleet_pending(struct fleet *, const char *format, ...) PRINTF_LIKE(2);
+/* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. */
+bool fleet_wait(struct fleet *, double seconds, fleet_condition *, void *context);
+bool fleet_continues(struct fleet *); /* false after an error or an interruption */
+
+fleet_condition fleet_agrees;   /* All reachable nodes report the same roles and slot owners. */
+fleet_condition fleet_serves;   /* They agree, and every slot has a working master. */
+fleet_condition fleet_is_quiet; /* No atomic migration is running. */
+/* A cluster that is unhealthy before a command starts is reported after this time, not after --wait. */
+double fleet_patience(const struct fleet *);
+
+/* Fails if another ouro-slots is changing the cluster. The lock ends with the process. A dry run takes none. */
+bool fleet_lock(struct fleet *);
+bool migration_is_running(const redisReply *job); /* an element of CLUSTER GETSLOTMIGRATIONS */
+
+/* ---- handover.c ---- */
+
+/* Waits until the replica has every write that its master had executed when the link was first seen up. */
+bool fleet_wait_for_replica(struct member *replica);
+/* Makes the replica the master of its shard, without losing a write. */
+bool fleet_promote(struct member *replica);
+/* The connected replica that should take over, other than a `named` one; NULL if there is none. */
+struct member *fleet_successor(struct member *master);
+/* Waits until clients have stopped sending requests that the node has to redirect. */
+bool fleet_settle(struct member *);
+
+/* ---- safe_placement.c ---- */
+
+/* Hands over and swaps replicas until the cluster survives the loss of any host or zone, and warns if it cannot. It
+ * counts its steps in *changes. The cluster must be serving. */
+bool fleet_place_safely(struct fleet *, int *changes);
+/* Returns an unreachable node if handovers among the others cannot make the placement safe, or else NULL. */
+const struct member *fleet_placement_needs(struct fleet *);
+/* Gives shards in strong mode a few seconds to adapt their witnesses to new nodes and roles, and warns if the loss of
+ * a host or zone would still stop one. */
+bool fleet_await_witnesses(struct fleet *);
+struct placement_witnesses member_witnesses(const struct member *); /* as indexes in `members` */
+int member_min_replicas(struct member *);                           /* min-replicas-to-write, if it is in effect */
+
+/* ---- group_failover.c ---- */
+
+fleet_condition group_is_monitored; /* Every Sentinel is reachable and sees every server in its role. */
+/* Whether Sentinels monitor a group that was opened through one of its servers. */
+bool group_has_unknown_sentinels(struct fleet *);
+bool group_fail_over(struct fleet *); /* has the Sentinels promote a replica, without losing a write */

@@ -1,0 +1,226 @@
+/* ouro-slots remove: takes nodes out of a cluster and resets them.
+ *
+ * A master hands over to a replica that stays. If none stays, its slots move to the other masters. Each run looks only
+ * at the current roles, so running the command again continues an interrupted run. */
+#include "common/memory/alloc.h"
+#include "join.h"
+#include "mover.h"
+#include "tools/slots/commands.h"
+
+static bool knows_cluster(const struct member *m, int members)
+{
+    for (int i = 0; i < members; i++)
+        if (member_knows(m, m->fleet->members[i]))
+            return true;
+    return false;
+}
+
+static bool mark_one(struct fleet *f, const char *name, int members)
+{
+    struct member *m = fleet_lookup(f, name);
+    bool member = false;
+    for (int i = 0; i < members; i++)
+        member |= f->members[i] == m;
+    if (!m || (!member && !knows_cluster(m, members) && (m->peers || info_keys(m->info) > 0)))
+        return fleet_fail(f, "%s is not a node of this cluster", name);
+    m->named = member || knows_cluster(m, members); /* An earlier run may have stopped before resetting it. */
+    m->outside = !m->named;
+    if (!m->named)
+        progress_warn("%s is not in this cluster; it may have been removed already", name);
+    return true;
+}
+
+static bool mark_nodes(struct fleet *f)
+{
+    for (int i = 0, members = f->n; i < f->o->nodes_n; i++)
+        if (!mark_one(f, f->o->nodes[i], members))
+            return false;
+    fleet_refresh(f);
+    /* A drained node follows another master, so the shard of a replica may not be the one that the operator means. */
+    EACH_MEMBER(f, m) {
+        if (f->o->shard && m->named && !m->reachable && !m->slots && !m->master && !member_replicas(m))
+            return fleet_fail(f,
+                              "%s is unreachable and has no slots, so a replica may have replaced it. To remove only "
+                              "this node, omit --shard. To remove a shard that has slots, name its current master",
+                              m->address);
+        if (!f->o->shard || !m->named || !m->master || m->master->named)
+            continue;
+        if (m->master->slots)
+            return fleet_fail(f,
+                              "%s is a replica of %s, which it may have joined after its own shard was drained. To "
+                              "remove only this node, omit --shard. To remove a shard that has slots, name its master",
+                              m->address, m->master->address);
+        m->master->named = true;
+    }
+    EACH_MEMBER(f, m)
+        if (f->o->shard && m->master && m->master->named)
+            m->named = true;
+    EACH_MEMBER(f, m)
+        m->outside |= m->named && !m->slots;
+    return true;
+}
+
+static int staying_replicas(const struct member *master)
+{
+    int n = 0;
+    EACH_MEMBER(master->fleet, m)
+        n += m->master == master && !m->named;
+    return n;
+}
+
+/* Lists the masters to drain, and checks that the others can hand over. */
+static bool classify(struct fleet *f, struct member **ret_drained)
+{
+    int masters = 0, drained = 0;
+    EACH_MEMBER(f, m) {
+        int replicas = staying_replicas(m);
+        bool stays = m->slots && (!m->named || replicas);
+        masters += stays;
+        if (m->slots && !stays)
+            ret_drained[drained++] = m;
+        else if (m->named && replicas && (!m->slots || !fleet_successor(m)))
+            return fleet_fail(f, "%s has replicas, but none can take over. Repair them, or use --shard", m->address);
+        else if (stays && member_replicas(m) && replicas - m->named == 0)
+            progress_warn("the shard of %s will have no replica", m->address);
+        if (!m->named && !m->reachable)
+            progress_warn("%s is unreachable, so it will still list the removed nodes when it returns", m->address);
+    }
+    if (masters == 0)
+        return fleet_fail(f, "cannot remove the last master, because its slots would have nowhere to go");
+    if (drained && masters < 3)
+        progress_warn("automatic failover needs three masters, and %d will remain", masters);
+    return true;
+}
+
+static bool hand_over(struct fleet *f)
+{
+    EACH_MEMBER(f, m) {
+        struct member *successor = m->named && m->slots ? fleet_successor(m) : NULL;
+        if (successor)
+            progress_step("Hand over from %s to %s", m->address, successor->address);
+        if (successor && !f->o->dry_run && !fleet_promote(successor))
+            return false;
+    }
+    return true;
+}
+
+static bool replica_migration_is(struct member *m, const char *value)
+{
+    return member_directive_is(m, "cluster-allow-replica-migration", value);
+}
+
+/* A run that was killed during the drain could not turn the directive on again, and its old value is not recorded. The
+ * removed nodes therefore get the value that all remaining nodes have. */
+static void restore_replica_migration(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (!m->named && !m->outside && m->reachable && !replica_migration_is(m, "yes"))
+            return;
+    EACH_MEMBER(f, m)
+        if (m->named && replica_migration_is(m, "no"))
+            (void)member_try(m, "CONFIG SET cluster-allow-replica-migration yes");
+}
+
+/* A shard that loses its last slot would otherwise follow another master, and copy all of its data for nothing. */
+static bool drain(struct mover *v, const struct transfer *list, int n)
+{
+    struct fleet *f = v->fleet;
+    bool changed[FLEET_MAX] = { false };
+    for (int i = 0; n && i < f->n; i++) {
+        struct member *m = f->members[i];
+        changed[i] = m->named && replica_migration_is(m, "yes") &&
+                     member_try(m, "CONFIG SET cluster-allow-replica-migration no");
+    }
+    bool ok = mover_run(v, list, n);
+    for (int i = 0; i < f->n; i++)
+        if (changed[i])
+            (void)member_try(f->members[i], "CONFIG SET cluster-allow-replica-migration yes");
+    return ok;
+}
+
+static bool may_leave(struct fleet *f, void *context)
+{
+    EACH_MEMBER(f, m) {
+        if (m->named && (m->slots || m->claimed))
+            return fleet_fail(f, "%s still owns slots; run the command again", m->address);
+        if (m->named && !m->replica && info_keys(m->info) > 0)
+            return fleet_pending(f, "%s has no slots, but it still has keys", m->address);
+        if (!m->named && m->reachable && m->master && m->master->named)
+            return fleet_pending(f, "%s still replicates %s", m->address, m->master->address);
+    }
+    return fleet_serves(f, context);
+}
+
+static bool forget(struct fleet *f, const struct member *gone)
+{
+    EACH_MEMBER(f, m)
+        if (!m->named && !m->outside && m->reachable && !member_try(m, "CLUSTER FORGET %s", gone->id) &&
+            !strstr(m->error, "Unknown node"))
+            return member_failed(m);
+    return true;
+}
+
+static bool settle(struct fleet *f, bool of_remaining_shards)
+{
+    EACH_MEMBER(f, m)
+        if (m->named && m->reachable && (member_shard(m)->slots > 0) == of_remaining_shards && !fleet_settle(m))
+            return false;
+    return true;
+}
+
+/* A node keeps redirecting clients until it is reset. A drained shard has left the slot map already, but the replica of
+ * a remaining shard leaves it only when the others forget it. */
+static bool dismiss(struct fleet *f)
+{
+    if (!fleet_wait(f, f->o->wait_s, may_leave, NULL) || !settle(f, false))
+        return false;
+    EACH_MEMBER(f, m)
+        if (m->named && !forget(f, m))
+            return false;
+    if (!settle(f, true))
+        return false;
+    restore_replica_migration(f);
+    for (int replicas = 1; replicas >= 0; replicas--)
+        EACH_MEMBER(f, m)
+            if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))
+                return false;
+    return true;
+}
+
+static bool remove_nodes(struct fleet *f, struct mover *v)
+{
+    struct member *drained[FLEET_MAX] = { NULL };
+    if (!fleet_open(f) || !mark_nodes(f) || !rebalance_prepare(v) || !classify(f, drained))
+        return false;
+    int n = 0;
+    struct transfer *list = drained[0] ? rebalance_plan(v, NULL, drained, &n) : NULL;
+    bool ok = !fleet_error(f) && hand_over(f);
+    for (int i = 0; ok && i < n; i++)
+        list[i].to = member_shard(list[i].to);
+    if (ok)
+        rebalance_describe(v, list, n);
+    ok = ok && (f->o->dry_run || drain(v, list, n));
+    mem_free(list);
+    EACH_MEMBER(f, m)
+        if (ok && m->named)
+            progress_step(m->reachable ? "Remove and reset %s" : "Remove %s, which is unreachable", m->address);
+    return ok && (f->o->dry_run || dismiss(f));
+}
+
+int cmd_remove(const struct options *o)
+{
+    progress_start(o, true);
+    struct fleet *f = fleet_new(o);
+    struct mover *v = mover_new(f);
+    (void)remove_nodes(f, v);
+    int remaining = 0;
+    EACH_MEMBER(f, m)
+        remaining += !m->named && !m->outside;
+    int code = progress_finish(fleet_error(f),
+                               "Done. The cluster has %d node%s. Moved %d slot%s with %.0f key%s. "
+                               "You can stop the removed nodes.",
+                               PLURAL(remaining), PLURAL(v->done), PLURAL(v->keys));
+    mem_free(v);
+    fleet_free(f);
+    return code;
+}

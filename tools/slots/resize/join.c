@@ -1,0 +1,165 @@
+/* See join.h. */
+#include "join.h"
+
+#include "cluster/placement.h"
+#include "common/memory/alloc.h"
+#include "tools/slots/transfer/function_libraries.h"
+
+bool join_dial(struct fleet *f, double seconds, struct member *ret_nodes[])
+{
+    double end = progress_now() + seconds;
+    for (int i = 0; i < f->o->nodes_n; i++) {
+        struct member *m = ret_nodes[i] = fleet_dial(f, f->o->nodes[i], end - progress_now());
+        if (!m)
+            return false;
+        if (m->named)
+            return fleet_fail(f, "%s is listed twice, or two nodes have the ID %s", f->o->nodes[i], m->id);
+        m->named = true;
+    }
+    return true;
+}
+
+bool join_admit(struct fleet *f, int members)
+{
+    for (int i = members; i < f->n; i++) {
+        struct member *m = f->members[i];
+        bool joining = member_knows(m, f->members[0]), stranger = false;
+        struct node_line line;
+        for (const char *at = m->nodes; node_line_next(&at, &line);) {
+            struct slot_word w;
+            const struct member *known = fleet_by_id(f, line.id);
+            stranger |= !known;
+            if (line.myself && node_line_slots(&line.slots, &w))
+                return fleet_fail(f, "%s is not empty: it owns slots. " JOIN_NEEDS_EMPTY, m->address);
+        }
+        if (stranger && !joining)
+            return fleet_fail(f, "%s belongs to another cluster. " JOIN_NEEDS_REMOVAL, m->address);
+        if (info_keys(m->info) > 0)
+            return fleet_fail(f, "%s is not empty: it has keys. " JOIN_NEEDS_EMPTY, m->address);
+        m->outside = true;
+    }
+    return true;
+}
+
+struct seat *join_seats(const struct fleet *f)
+{
+    struct seat *seats = mem_zalloc((size_t)f->n * sizeof(*seats));
+    for (int i = 0; i < f->n; i++) {
+        const struct member *m = f->members[i];
+        seats[i] = (struct seat){ .host = m->host, .zone = m->zone, .role = SEAT_REPLICA, .master = -1 };
+        if (m->slots || m->claimed || (m->named && !m->replica && member_replicas(m)))
+            seats[i].role = SEAT_MASTER;
+        else if (m->named && !m->replica)
+            seats[i].role = SEAT_UNDECIDED;
+        if (m->reachable)
+            seats[i].master = member_index(m->master);
+    }
+    return seats;
+}
+
+static bool becomes_replica(const struct fleet *f, const struct seat *seats, int i)
+{
+    return f->members[i]->named && !f->members[i]->replica && seats[i].role == SEAT_REPLICA && seats[i].master >= 0;
+}
+
+void join_describe(const struct fleet *f, const struct seat *seats)
+{
+    for (int i = 0; i < f->n; i++)
+        if (f->members[i]->named && !f->members[i]->slots && seats[i].role == SEAT_MASTER)
+            progress_step("Add %s as a master", f->members[i]->address);
+    for (int i = 0; i < f->n; i++)
+        if (becomes_replica(f, seats, i))
+            progress_step("Add %s as a replica of %s", f->members[i]->address, f->members[seats[i].master]->address);
+}
+
+void join_warn_of_risk(const struct fleet *f, const struct seat *seats)
+{
+    char risk[512];
+    int masters = 0, replicas = 0;
+    for (int i = 0; i < f->n; i++) {
+        masters += seats[i].role == SEAT_MASTER;
+        replicas += seats[i].role == SEAT_REPLICA && seats[i].master >= 0;
+    }
+    if (placement_lacks_voters(masters, replicas))
+        progress_warn("the " PLACEMENT_FEW_SHARDS);
+    if (spread_risk(seats, f->n, risk, sizeof(risk)))
+        progress_warn("%s", risk);
+}
+
+static bool all_joined(struct fleet *f, void *context)
+{
+    EACH_MEMBER(f, m)
+        if (m->named && !m->reachable)
+            return fleet_pending(f, "%s", m->error);
+    if (!f->recovering)
+        return fleet_serves(f, context);
+    EACH_MEMBER(f, m) {
+        if (!m->named)
+            continue;
+        EACH_MEMBER(f, other)
+            if (other->reachable && !(member_knows(m, other) && member_knows(other, m)))
+                return fleet_pending(f, "%s and %s have not met yet", m->address, other->address);
+    }
+    return true;
+}
+
+struct meeting {
+    struct member *via;
+    double sent_at;
+};
+
+static bool send_meets(struct fleet *f, struct meeting *meeting)
+{
+    struct member *via = meeting->via;
+    meeting->sent_at = progress_now();
+    EACH_MEMBER(f, m)
+        if (m->named && m != via && !(member_knows(via, m) && member_knows(m, via)) &&
+            !member_do(via, "CLUSTER MEET %s %d %d", m->ip, m->port, m->bus_port))
+            return false;
+    return true;
+}
+
+/* A node abandons a handshake after the node timeout and never tries again, so a slow one needs another MEET. */
+static bool all_met(struct fleet *f, void *context)
+{
+    enum { REPEAT_S = 5 };
+    struct meeting *meeting = context;
+    if (all_joined(f, NULL))
+        return true;
+    if (meeting->via->reachable && progress_now() - meeting->sent_at >= REPEAT_S)
+        (void)send_meets(f, meeting); /* A failure ends the wait. */
+    return false;
+}
+
+bool join_meet(struct fleet *f, struct member *via)
+{
+    struct meeting meeting = { .via = via };
+    EACH_MEMBER(f, m)
+        m->outside &= !m->named;
+    return send_meets(f, &meeting) && fleet_wait(f, f->o->wait_s, all_met, &meeting);
+}
+
+bool join_replicate(struct fleet *f, const struct seat *seats, int seats_n)
+{
+    for (int i = 0; i < seats_n; i++)
+        if (becomes_replica(f, seats, i) &&
+            !member_do(f->members[i], "CLUSTER REPLICATE %s", member_shard(f->members[seats[i].master])->id))
+            return false;
+    return fleet_wait(f, f->o->wait_s, all_joined, NULL);
+}
+
+bool join_copy_libraries(struct fleet *f, struct member *to)
+{
+    struct keyset wanted = { 0 };
+    EACH_MEMBER(f, from) {
+        if (!from->slots || from == to || libraries_read(from, &wanted))
+            continue;
+        if (strstr(from->error, "NOPERM"))
+            progress_warn("no functions are copied from %s", from->error);
+        else
+            (void)fleet_fail(f, "cannot copy the cluster's functions: %s", from->error);
+    }
+    bool ok = !fleet_error(f) && libraries_load_missing(to, &wanted);
+    keyset_clear(&wanted);
+    return ok;
+}

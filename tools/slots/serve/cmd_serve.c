@@ -1,0 +1,101 @@
+/* ouro-slots serve: runs a persistent cluster on the CPUs of one host, behind one port, until interrupted. */
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <unistd.h>
+
+#include "serve.h"
+#include "tools/slots/commands.h"
+#include "tools/slots/launch.h"
+
+/* The nodes run in their own directories. The path can be a pattern, so it is not resolved any further. */
+static bool locate_config(struct served *s, const char *path)
+{
+    char current[PATH_MAX] = "";
+    if (!path)
+        return true;
+    if ((!strpbrk(path, "*?[") && access(path, R_OK) < 0) || (path[0] != '/' && !getcwd(current, sizeof(current))))
+        return SERVE_FAIL(s, "%s: %s", path, strerror(errno));
+    (void)snprintf(s->config, sizeof(s->config), "%s%s%s", current, current[0] ? "/" : "", path);
+    return true;
+}
+
+static bool port_is_free(struct served *s, int port, const char *option)
+{
+    int error = launch_probe_port(port);
+    return error == 0 || SERVE_FAIL(s, "cannot use port %d (%s): %s", port, option, strerror(-error));
+}
+
+/* The kernel would let a second cluster share the gateway port, and would then spread the clients over both. */
+static bool ports_are_free(struct served *s)
+{
+    bool ok = port_is_free(s, s->gateway_port, "-p");
+    for (int i = 0; ok && i < s->n; i++)
+        ok = port_is_free(s, s->nodes[i].port, "--node-port") && port_is_free(s, s->nodes[i].bus_port, "--node-port");
+    return ok;
+}
+
+static void notify_systemd(const char *message)
+{
+    const char *name = getenv("NOTIFY_SOCKET");
+    struct sockaddr_un to = { .sun_family = AF_UNIX };
+    size_t n = name ? strlen(name) : 0;
+    if (n == 0 || n >= sizeof(to.sun_path))
+        return;
+    size_t abstract = name[0] == '@';
+    memcpy(to.sun_path + abstract, name + abstract, n - abstract);
+    int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
+    if (fd < 0 ||
+        sendto(fd, message, strlen(message), 0, (struct sockaddr *)&to, (socklen_t)(sizeof(to.sun_family) + n)) < 0)
+        progress_warn("cannot notify systemd: %s", strerror(errno));
+    if (fd >= 0)
+        (void)close(fd);
+}
+
+static void announce(const struct served *s, const struct options *o)
+{
+    notify_systemd("READY=1\n");
+    if (!o->json) {
+        progress_step("Ready. Connect with 'redis-cli -p %d', and inspect the cluster with 'ouro-slots status "
+                      "127.0.0.1:%d'.",
+                      s->gateway_port, s->nodes[0].port);
+        return;
+    }
+    struct json j = JSON_INIT;
+    json_object(&j, NULL);
+    json_str(&j, "event", "ready");
+    json_int(&j, "gateway_port", s->gateway_port);
+    json_array(&j, "servers");
+    for (int i = 0; i < s->n; i++) {
+        json_object(&j, NULL);
+        json_int(&j, "port", s->nodes[i].port);
+        json_int(&j, "pid", s->nodes[i].pid);
+        json_end_object(&j);
+    }
+    json_end_array(&j);
+    json_end_object(&j);
+    json_print(&j, stdout);
+    (void)fflush(stdout);
+}
+
+static void serve(struct served *s, const struct options *o)
+{
+    if (!locate_config(s, o->config) || !serve_open(s, o))
+        return;
+    progress_step("%s cluster in %s, with masters on ports %d to %d and the shared port %d",
+                  s->exists ? "Start the" : "Create a", o->what, s->nodes[0].port, s->nodes[s->n - 1].port,
+                  s->gateway_port);
+    if (o->dry_run || !ports_are_free(s) || (!s->exists && !serve_create(s)) || !serve_start(s))
+        return;
+    announce(s, o);
+    serve_supervise(s);
+}
+
+int cmd_serve(const struct options *o)
+{
+    progress_start(o, true);
+    struct served s = { .gateway_port = o->server.port };
+    serve(&s, o);
+    return progress_finish(serve_stop(&s) ? NULL : s.error, "The cluster has stopped. Its data is in %s.", o->what);
+}

@@ -1,0 +1,141 @@
+/* The directory of `ouro-slots serve` (see serve.h).
+ *
+ * A new cluster is formed by writing each node's nodes.conf. That needs no password and no certificate, and the shared
+ * port is never open on a node that has not joined yet. */
+#include <errno.h>
+#include <fcntl.h>
+#include <sched.h>
+#include <sys/file.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include "common/clock.h"
+#include "common/durable.h"
+#include "common/text.h"
+#include "serve.h"
+#include "tools/slots/fleet/nodeline.h"
+
+enum { DEFAULT_FIRST_PORT = 7401 };
+
+#define STAGING "nodes.new"
+
+static int default_shards(void)
+{
+    cpu_set_t cpus;
+    int n = sched_getaffinity(0, sizeof(cpus), &cpus) == 0 ? CPU_COUNT(&cpus) : SERVE_SHARDS_MAX;
+    return n < SERVE_SHARDS_MAX ? n : SERVE_SHARDS_MAX;
+}
+
+static bool lay_out(struct served *s, int shards, int first)
+{
+    int last = first + 2 * shards - 1;
+    if (last > UINT16_MAX)
+        return SERVE_FAIL(s, "--node-port must be at most %d", UINT16_MAX + 1 - 2 * shards);
+    if (s->gateway_port >= first && s->gateway_port <= last)
+        return SERVE_FAIL(s, "the shared port must not be one of the nodes' own ports, %d to %d", first, last);
+    for (s->n = 0; s->n < shards; s->n++)
+        s->nodes[s->n] = (struct served_node){ .port = first + s->n, .bus_port = first + shards + s->n };
+    return true;
+}
+
+static bool read_layout(struct served *s, const struct options *o)
+{
+    char text[256] = "";
+    FILE *f = fopen("nodes/layout", "re");
+    if (!f)
+        return SERVE_FAIL(s, "%s/nodes/layout: %s", o->what, strerror(errno));
+    text[fread(text, 1, sizeof(text) - 1, f)] = '\0';
+    (void)fclose(f);
+    double shards = info_number(text, "shards"), first = info_number(text, "first-port");
+    if (!(shards >= 1 && shards <= SERVE_SHARDS_MAX && first >= 1 && first <= UINT16_MAX))
+        return SERVE_FAIL(s, "%s/nodes/layout is damaged: it needs the lines shards:N and first-port:PORT", o->what);
+    if ((o->shards && o->shards != (int)shards) || (o->node_port && o->node_port != (int)first))
+        return SERVE_FAIL(s,
+                          "%s was created with --shards %.0f --node-port %.0f. To change that, serve a new "
+                          "directory and copy the data with 'ouro-slots import'",
+                          o->what, shards, first);
+    return lay_out(s, (int)shards, (int)first);
+}
+
+/* Without this file, a node would start with a new identity and still accept clients on the shared port. */
+static bool check_identities(struct served *s, const char *directory)
+{
+    for (int i = 0; i < s->n; i++) {
+        char path[64];
+        (void)snprintf(path, sizeof(path), "nodes/%d/nodes.conf", s->nodes[i].port);
+        if (access(path, R_OK) < 0)
+            return SERVE_FAIL(s, "%s/%s: %s", directory, path, strerror(errno));
+    }
+    return true;
+}
+
+static bool lock_directory(struct served *s, const char *name)
+{
+    int fd = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
+        return true;
+    return SERVE_FAIL(s, "%s: %s", name, errno == EWOULDBLOCK ? "another ouro-slots is serving it" : strerror(errno));
+}
+
+bool serve_open(struct served *s, const struct options *o)
+{
+    bool entered = (o->dry_run || mkdir(o->what, 0700) == 0 || errno == EEXIST) && chdir(o->what) == 0;
+    if (!entered && !(o->dry_run && errno == ENOENT))
+        return SERVE_FAIL(s, "%s: %s", o->what, strerror(errno));
+    if (!o->dry_run && !lock_directory(s, o->what))
+        return false;
+    s->exists = entered && access("nodes", F_OK) == 0;
+    if (s->exists)
+        return read_layout(s, o) && check_identities(s, o->what);
+    if (entered && (access("dump.rdb", F_OK) == 0 || access("appendonlydir", F_OK) == 0))
+        return SERVE_FAIL(s,
+                          "%s has the data of a single server. Serve a new directory, and load that data with "
+                          "'ouro-slots restore'",
+                          o->what);
+    return lay_out(s, o->shards ? o->shards : default_shards(), o->node_port ? o->node_port : DEFAULT_FIRST_PORT);
+}
+
+static bool write_file(struct served *s, const char *directory, const char *name, struct buf *take_text)
+{
+    char path[64];
+    (void)snprintf(path, sizeof(path), "%s/%s", directory, name);
+    int error =
+        mkdir(directory, 0700) < 0 && errno != EEXIST ? -errno : durable_replace(path, buf_bytes(take_text), 0600);
+    buf_done(take_text);
+    return error >= 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-error));
+}
+
+static bool write_nodes_file(struct served *s, int self, char ids[][NODE_ID_SIZE])
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    for (int i = 0; i < s->n; i++)
+        buf_printf(&text, "%s 127.0.0.1:%d@%d %smaster - 0 0 %d connected %d-%d\n", ids[i], s->nodes[i].port,
+                   s->nodes[i].bus_port, i == self ? "myself," : "", i + 1, SLOTS * i / s->n,
+                   SLOTS * (i + 1) / s->n - 1);
+    buf_printf(&text, "vars currentEpoch %d lastVoteEpoch 0\n", s->n);
+    char directory[32];
+    (void)snprintf(directory, sizeof(directory), STAGING "/%d", s->nodes[self].port);
+    return write_file(s, directory, "nodes.conf", &text);
+}
+
+bool serve_create(struct served *s)
+{
+    char ids[SERVE_SHARDS_MAX][NODE_ID_SIZE] = { 0 };
+    for (int i = 0; i < s->n; i++) {
+        char random[NODE_ID_SIZE / 2];
+        clock_random(random, sizeof(random));
+        text_hex(ids[i], random, sizeof(random));
+    }
+    struct buf layout = BUF_INIT(BUF_UNLIMITED);
+    buf_printf(&layout, "shards:%d\nfirst-port:%d\n", s->n, s->nodes[0].port);
+    if (!write_file(s, STAGING, "layout", &layout))
+        return false;
+    for (int i = 0; i < s->n; i++)
+        if (!write_nodes_file(s, i, ids))
+            return false;
+    int fd = open(STAGING, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int error = fd < 0 ? -errno : durable_rename(AT_FDCWD, fd, STAGING, "nodes");
+    if (fd >= 0)
+        (void)close(fd);
+    return error >= 0 || SERVE_FAIL(s, "cannot rename " STAGING ": %s", strerror(-error));
+}

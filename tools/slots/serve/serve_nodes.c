@@ -1,0 +1,155 @@
+/* Starts, restarts and stops the nodes of `ouro-slots serve` (see serve.h).
+ *
+ * A node reports that it has loaded its data as it would to systemd, so this process never has to log in. */
+#include <errno.h>
+#include <signal.h>
+#include <stdlib.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include "serve.h"
+#include "tools/slots/launch.h"
+
+enum { RESTART_DELAY_S = 1, POLL_US = 20000 };
+
+#define EACH_SERVED(s, node) for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + (s)->n; (node)++)
+
+static _Noreturn void be_node(const struct served *s, const struct served_node *node, const char *notify_socket)
+{
+    char port[12], bus_port[12], gateway_port[12];
+    (void)snprintf(port, sizeof(port), "%d", node->port);
+    (void)snprintf(bus_port, sizeof(bus_port), "%d", node->bus_port);
+    (void)snprintf(gateway_port, sizeof(gateway_port), "%d", s->gateway_port);
+    /* clang-format off */
+    const char *argv[] = {
+        "ouro-server",
+        /* The user's files can override these. */
+        "--bind", "127.0.0.1", "--appendonly", "yes", "--save", "", "--loglevel", "warning",
+        "--cluster-databases", "16", "--cluster-require-full-coverage", "no",
+        "--include", s->config[0] ? s->config : "/dev/null", "--include", "local*.conf",
+        /* They cannot override these. */
+        "--port", port, "--cluster-port", bus_port, "--gateway-port", gateway_port, "--gateway-reuse-port", "yes",
+        "--dir", getcwd(NULL, 0), "--cluster-enabled", "yes", "--cluster-config-file", "nodes.conf",
+        "--daemonize", "no", "--pidfile", "", "--supervised", "systemd", NULL,
+    };
+    /* clang-format on */
+    if (setenv("NOTIFY_SOCKET", notify_socket, 1) < 0 || dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
+        _exit(1);
+    launch_exec_server(argv);
+}
+
+/* Returns 0 or -errno. Binding a socket without a name makes the kernel choose an abstract one. */
+static int start_node(const struct served *s, struct served_node *node)
+{
+    char directory[32];
+    (void)snprintf(directory, sizeof(directory), "nodes/%d", node->port);
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    socklen_t size = sizeof(address);
+    node->start_at = progress_now() + RESTART_DELAY_S;
+    node->notices = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (node->notices < 0)
+        return -errno;
+    bool named = bind(node->notices, (struct sockaddr *)&address, sizeof(address.sun_family)) == 0 &&
+                 getsockname(node->notices, (struct sockaddr *)&address, &size) == 0;
+    pid_t child = named ? launch_child(directory, SIGTERM) : -1;
+    if (child < 0) {
+        int error = errno;
+        (void)close(node->notices);
+        return -error;
+    }
+    address.sun_path[0] = '@';
+    if (child == 0)
+        be_node(s, node, address.sun_path);
+    node->pid = child;
+    return 0;
+}
+
+/* Reads the node's notices. Returns true if it has just exited. */
+static bool poll_node(struct served_node *node, int *ret_status)
+{
+    char text[256];
+    if (!node->pid)
+        return false;
+    for (ssize_t n; (n = recv(node->notices, text, sizeof(text), 0)) > 0;) {
+        node->ready |= memmem(text, (size_t)n, "READY=1", strlen("READY=1")) != NULL;
+        node->drained |= memmem(text, (size_t)n, "X_DRAINED=1", strlen("X_DRAINED=1")) != NULL;
+    }
+    if (waitpid(node->pid, ret_status, WNOHANG) != node->pid)
+        return false;
+    (void)close(node->notices);
+    node->pid = 0;
+    node->ready = node->drained = false;
+    return true;
+}
+
+static bool await_nodes(struct served *s)
+{
+    for (int ready = 0, status; ready < s->n; (void)usleep(POLL_US)) {
+        if (progress_interrupted())
+            return SERVE_FAIL(s, "stopped before all nodes were ready");
+        progress_bar(ready, s->n, "waiting for the nodes to load their data");
+        ready = 0;
+        EACH_SERVED(s, node) {
+            if (poll_node(node, &status))
+                return SERVE_FAIL(s, "the node on port %d did not start; its log has the reason", node->port);
+            ready += node->ready;
+        }
+    }
+    return true;
+}
+
+bool serve_start(struct served *s)
+{
+    EACH_SERVED(s, node) {
+        int error = start_node(s, node);
+        if (error < 0)
+            return SERVE_FAIL(s, "cannot start a process: %s", strerror(-error));
+    }
+    if (!await_nodes(s))
+        return false;
+    EACH_SERVED(s, node)
+        if (launch_probe_port(node->bus_port) == 0)
+            return SERVE_FAIL(s, "the directive bind must include 127.0.0.1, where the nodes reach each other");
+    return true;
+}
+
+void serve_supervise(struct served *s)
+{
+    for (int status; !progress_interrupted(); progress_sleep(0.1)) {
+        EACH_SERVED(s, node) {
+            if (poll_node(node, &status))
+                progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
+                              WIFSIGNALED(status) ? "signal" : "status",
+                              WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
+            int error = node->pid || progress_now() < node->start_at ? 0 : start_node(s, node);
+            if (error < 0)
+                progress_warn("cannot restart the node on port %d: %s", node->port, strerror(-error));
+        }
+    }
+}
+
+/* Sends the signal to all nodes, and waits until each has exited or, if that is enough, drained. */
+static void signal_nodes(struct served *s, int signo, bool until_drained)
+{
+    EACH_SERVED(s, node)
+        if (node->pid)
+            (void)kill(node->pid, signo);
+    EACH_SERVED(s, node) {
+        int status = 0;
+        for (; node->pid && !poll_node(node, &status) && !(until_drained && node->drained); (void)usleep(POLL_US))
+            progress_bar((double)(node - s->nodes), s->n, "waiting for the node on port %d to %s", node->port,
+                         until_drained ? "answer its clients" : "save its data");
+        if (status != 0 && !s->error[0])
+            (void)SERVE_FAIL(s, "the node on port %d did not shut down cleanly; see its log", node->port);
+    }
+}
+
+/* A request of one node's client may need any other node, so none stops before all have drained. */
+bool serve_stop(struct served *s)
+{
+    signal_nodes(s, SIGUSR1, true);
+    signal_nodes(s, SIGTERM, false);
+    return !s->error[0];
+}
