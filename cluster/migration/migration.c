@@ -111,6 +111,7 @@ struct job *job_new(struct cluster *c, enum migration_state state, bool exports,
     ASSERT(!bits_overlap(ranges->slots, m->busy));
     struct job *j = mem_zalloc(sizeof *j);
     j->id = ++m->last_id;
+    j->ended = BUF_INIT(BUF_UNLIMITED);
     j->state = state;
     j->exports = exports;
     j->inherited = j->recorded = state == MIGRATION_STATE_ON_MASTER;
@@ -138,6 +139,7 @@ struct job *job_new(struct cluster *c, enum migration_state state, bool exports,
 
 static void job_free(struct job *j)
 {
+    buf_done(&j->ended);
     mem_free(j->ranges);
     mem_free(j->slots);
     mem_free(j);
@@ -163,6 +165,7 @@ static void sweep(struct cluster_jobs *m)
             m->running.v[kept++] = j;
             continue;
         }
+        buf_done(&j->ended);
         mem_free(j->slots);
         j->slots = NULL;
     }

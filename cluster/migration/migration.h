@@ -60,7 +60,7 @@ enum migration_event_kind {
     MIGRATION_CONNECTED,      /* the link is connected, and authenticated if that is necessary */
     MIGRATION_REPLY,          /* `text` is the line that answers ESTABLISH, with its '+' or '-' and without CRLF */
     MIGRATION_COPIED,         /* every key is queued on the link, and database 0 is selected on it */
-    MIGRATION_DRAINED,        /* answers DRAIN */
+    MIGRATION_DRAINED,        /* answers DRAIN; `text` has the IDs of ended transactions (tx_export_ended) */
     MIGRATION_LOCKED,         /* DRAIN is waiting for a transaction across shards. Once a second is enough. */
     MIGRATION_HEARD,          /* target: data has arrived on the link. Once a second is enough. */
     /* The link has ended or could not be opened, or the driver cannot continue (a command failed, memory is short,

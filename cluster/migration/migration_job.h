@@ -21,6 +21,7 @@ struct job {
     size_t n_ranges;
     uint8_t *slots; /* the ranges as a bitmap; NULL once the job has ended */
     unsigned n_slots;
+    struct buf ended; /* source: the text of DRAINED, until it is sent */
 
     bool exports, classic;
     bool ouro;        /* the peer is known to run Ouro, normally from its CAPA */
@@ -149,6 +150,7 @@ struct parts {
 bool words_take_parts(struct cluster *, struct words *, bool one_owner, struct parts *ret);
 
 void job_send(struct cluster *, struct job *, const char *word);
+void job_send_paused(struct cluster *, struct job *);
 void job_send_capa(struct cluster *, struct job *);
 void job_send_establish(struct cluster *, struct job *);
 void job_send_grant(struct cluster *, struct job *);

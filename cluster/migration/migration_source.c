@@ -174,7 +174,7 @@ static void pause_writes(struct cluster *c, struct job *j)
     if (c->repl.strong.on && c->repl.incarnation)
         job_sync(c, j);
     else
-        job_send(c, j, "PAUSED");
+        job_send_paused(c, j);
 }
 
 void source_event(struct cluster *c, struct job *j, const struct migration_event *e)
@@ -193,6 +193,8 @@ void source_event(struct cluster *c, struct job *j, const struct migration_event
         job_start_acks(c, j);
     } else if (e->kind == MIGRATION_DRAINED && state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->waiting) {
         j->locked_at = j->still_locked_at = 0;
+        buf_clear(&j->ended);
+        (void)buf_append(&j->ended, e->text);
         pause_writes(c, j);
     } else if (e->kind == MIGRATION_LOCKED && state == MIGRATION_STATE_WAITING_TO_PAUSE) {
         j->locked_at = j->locked_at ? j->locked_at : c->now;
@@ -265,7 +267,7 @@ void source_step(struct cluster *c, struct job *j)
     }
     if (j->state == MIGRATION_STATE_PAUSED && j->waiting && !j->ticket) {
         j->waiting = false;
-        job_send(c, j, "PAUSED");
+        job_send_paused(c, j);
     }
     if (j->state == MIGRATION_STATE_PAUSED && j->requested)
         grant_once_epoch_is_known(c, j);

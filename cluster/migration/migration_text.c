@@ -191,6 +191,19 @@ void job_send(struct cluster *c, struct job *j, const char *word)
     (void)compose(c, j, MIGRATION_SEND, word, 0);
 }
 
+/* The target keeps the ended IDs even if the job fails. In strong mode they therefore wait for the same commit as
+ * PAUSED: otherwise, a successor of this node could recover a transaction that the target refuses as ended. */
+void job_send_paused(struct cluster *c, struct job *j)
+{
+    if (j->ended.n) {
+        struct message m = compose(c, j, MIGRATION_SEND, "CAPA", 0);
+        add(&m, "ouro-tx");
+        m.argv[m.action->argc++] = arena_copy(&c->out->arena, buf_bytes(&j->ended));
+    }
+    buf_done(&j->ended);
+    job_send(c, j, "PAUSED");
+}
+
 void job_send_capa(struct cluster *c, struct job *j)
 {
     struct message m = compose(c, j, MIGRATION_SEND, "CAPA", 0);

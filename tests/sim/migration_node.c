@@ -168,6 +168,8 @@ static void run(struct migration_node *m, struct link *l, const struct resp_comm
         take_key(m, l, cmd);
     else if (bytes_is(cmd->argv[0], "accounts"))
         tx_play_import(m->crew->transactions, m->i, cmd->argv[1]);
+    else if (e.argc == 3 && bytes_is(e.argv[1], "ouro-tx"))
+        tx_play_import_ended(m->crew->transactions, m->i, e.argv[2]);
     else if (!l->job)
         take_request(m, l, e);
     else if (!m->crew->like_valkey || !bytes_is(e.argv[0], "capa"))
@@ -326,18 +328,19 @@ static void persist(struct migration_node *m, migration_id job)
 
 static void drain(struct migration_node *m, const struct link *l)
 {
-    struct buf state = BUF_INIT(BUF_UNLIMITED);
+    struct buf state = BUF_INIT(BUF_UNLIMITED), ended = BUF_INIT(BUF_UNLIMITED);
     uint32_t keys = 0;
     for (int key = 0; key < m->crew->keys; key++)
         keys |= (uint32_t)moves_key(m, l, key) << key;
-    if (!tx_play_export(m->crew->transactions, m->i, keys, &state)) {
+    if (!tx_play_export(m->crew->transactions, m->i, keys, &state, &ended)) {
         later(m, l->job, WORK_DRAIN, 30);
         return (void)give(m, (struct migration_event){ MIGRATION_LOCKED, l->job });
     }
     if (state.n)
         send_command(m, l, 2, (struct bytes[]){ BYTES("ACCOUNTS"), buf_bytes(&state) });
     buf_done(&state);
-    (void)give(m, (struct migration_event){ MIGRATION_DRAINED, l->job });
+    (void)give(m, (struct migration_event){ MIGRATION_DRAINED, l->job, .text = buf_bytes(&ended) });
+    buf_done(&ended);
 }
 
 void migration_node_timer(struct migration_node *m, uint64_t tag)

@@ -16,7 +16,7 @@ struct block {
     account_value accounts[ACCOUNTS];
 };
 
-struct handoff { /* The ended IDs follow. */
+struct handoff {
     uint32_t keys;
     account_value accounts[ACCOUNTS];
 };
@@ -288,7 +288,7 @@ void tx_node_lose_link(struct tx_node *n, int peer)
 
 /* ---- handoffs ---- */
 
-bool tx_play_export(struct tx_play *t, int member, uint32_t keys, struct buf *ret_state)
+bool tx_play_export(struct tx_play *t, int member, uint32_t keys, struct buf *ret_state, struct buf *ret_ended)
 {
     if (!t)
         return true;
@@ -302,7 +302,7 @@ bool tx_play_export(struct tx_play *t, int member, uint32_t keys, struct buf *re
         return false;
     memcpy(h.accounts, n->accounts, sizeof(h.accounts));
     buf_append(ret_state, bytes_of(&h, sizeof(h)));
-    tx_export_ended(n->machine, ret_state);
+    tx_export_ended(n->machine, ret_ended);
     return true;
 }
 
@@ -315,7 +315,16 @@ void tx_play_import(struct tx_play *t, int member, struct bytes state)
     tx_node_multi(n);
     for (int a = 0; a < ACCOUNTS; a++)
         n->accounts[a] = h.keys >> a & 1 ? h.accounts[a] : n->accounts[a];
-    bool valid = tx_import_ended(n->machine, bytes_of(state.p + sizeof(h), state.n - sizeof(h)));
+    tx_node_exec(n);
+    write_blocks(n, 0);
+}
+
+void tx_play_import_ended(struct tx_play *t, int member, struct bytes ended)
+{
+    struct tx_node *n = &t->nodes[member];
+    catch_up(n);
+    tx_node_multi(n);
+    bool valid = tx_import_ended(n->machine, ended);
     ASSERT(valid);
     tx_node_exec(n);
     write_blocks(n, 0);

@@ -16,5 +16,6 @@ void tx_play_finish(struct tx_play *, struct run_result *); /* after the recover
 void tx_play_observe(struct tx_play *, int member, enum node_news);
 void tx_play_crashed(struct tx_play *, int member);
 /* Before a handoff of these keys (a bit for each). Returns false if it must wait, or else what the target needs. */
-bool tx_play_export(struct tx_play *, int member, uint32_t keys, struct buf *ret_state);
+bool tx_play_export(struct tx_play *, int member, uint32_t keys, struct buf *ret_state, struct buf *ret_ended);
 void tx_play_import(struct tx_play *, int member, struct bytes state);
+void tx_play_import_ended(struct tx_play *, int member, struct bytes ended);

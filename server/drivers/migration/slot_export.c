@@ -417,16 +417,6 @@ static bool awaits_transaction(struct export *x)
     return false;
 }
 
-static void send_ended_transactions(struct export *x)
-{
-    struct buf ended = BUF_INIT(BUF_UNLIMITED);
-    tx_driver_export_ended(node_of(x), &ended);
-    struct bytes argv[] = { BYTES("CLUSTER"), BYTES("SYNCSLOTS"), BYTES("CAPA"), BYTES("ouro-tx"), buf_bytes(&ended) };
-    if (ended.n)
-        resp_request(&x->out.w, 5, argv);
-    buf_done(&ended);
-}
-
 static void report_locked(struct export *x)
 {
     enum { INTERVAL_US = 250000 };
@@ -448,10 +438,12 @@ static void check_drained(struct export *x)
         return report_locked(x);
     if (awaits_transaction(x))
         return;
-    send_ended_transactions(x);
     slot_functions_send(node_of(x), &x->out.w); /* They may have changed while the target synced its copy. */
     x->draining = false;
-    slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_DRAINED });
+    struct buf ended = BUF_INIT(BUF_UNLIMITED);
+    tx_driver_export_ended(node_of(x), &ended);
+    slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_DRAINED, .text = buf_bytes(&ended) });
+    buf_done(&ended);
     if (is_in_state(x, MIGRATION_STATE_PAUSED)) /* otherwise the machine asks again later */
         x->paused_at = clock_monotonic_us();
 }

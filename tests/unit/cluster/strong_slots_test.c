@@ -184,11 +184,11 @@ Test(record, a_source_hands_over_only_writes_that_its_shard_has_committed)
     commit();
     give(MIGRATION_SYNCED, "");
     saved(true);
-    give(MIGRATION_DRAINED, "");
+    give(MIGRATION_DRAINED, "ended-ids");
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_HOLD);
     cr_assert_str_empty(said());
     give(MIGRATION_SYNCED, "");
-    cr_assert_str_eq(said(), "link: PAUSED;");
+    cr_assert_str_eq(said(), "link: CAPA ouro-tx ended-ids;link: PAUSED;");
 }
 
 Test(record, a_replaced_target_drops_its_decision_once_the_source_has_resumed)
