@@ -8,11 +8,17 @@
  * than that besides the backlog. The oldest block leaves memory when repl-backlog-size is kept without it and nobody
  * needs it. When somebody does, memory may grow to memory_max; then the block goes into the spill file, and who needs
  * it is fed from there; if his connection is cut, the file waits for him for repl-timeout. Without a spill file, or
- * beyond its size, whoever needs it is closed: he will copy all. */
+ * beyond its size, whoever needs it is closed: he will copy all.
+ *
+ * An observer must cost the server little. While one lags, blocks that no replica needs are spilled at once. It also
+ * needs what it has not acknowledged, and keeps that place after any disconnect, up to observer_room. */
 #include "common/crc64.h"
 #include "replication/inner.h"
 
 #define SPILL_PIECE (256u * 1024) /* most bytes of the file that are read at once */
+#define OBSERVER_SPILL_MAX (1ull << 30)
+
+enum { REPLICAS, OBSERVERS }; /* indexes of spill.kept */
 
 /* Waiting for its image, or in the stream: it will want the bytes from `next` on. */
 static bool needs_stream(const struct replica *p)
@@ -48,8 +54,8 @@ static void lose(struct repl *r, struct replica *p, const char *why)
 {
     repl_trace(r, REPL_WARNING, "Closing replica %s, %llu bytes behind: %s. It will need a full sync.", p->name,
           (unsigned long long)feed_unsent(r, p), why);
-    repl_note(r, REPL_ABOUT_REPLICA, "%s was disconnected, %llu bytes behind: %s", p->name,
-              (unsigned long long)feed_unsent(r, p), why);
+    note_replica(r, p, "%s was disconnected, %llu bytes behind: %s", p->name, (unsigned long long)feed_unsent(r, p),
+                 why);
     replica_drop(r, p, true);
 }
 
@@ -75,9 +81,8 @@ static void ask_spill(struct repl *r, struct replica *p)
     const struct spill_piece *piece = spill_at(&r->spill, p->next);
     p->spill_wanted = true;
     p->spill_from = piece->from;
-    LIST_EACH(&r->replicas, n)
-    {
-        const struct replica *q = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        const struct replica *q = LIST_ITEM(n, struct replica, in_fed);
         if (q != p && q->spill_wanted && q->spill_from == piece->from)
             return; /* it is on its way */
     }
@@ -121,9 +126,8 @@ void feed_spill_read(struct repl *r, int64_t from, struct blob *blob)
         const struct spill_piece *piece = spill_at(&r->spill, from);
         good = piece->from == from && blob && blob->n == piece->n && crc64(0, blob_bytes(blob)) == piece->crc;
     }
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (!p->spill_wanted || p->spill_from != from)
             continue;
         p->spill_wanted = false;
@@ -146,14 +150,13 @@ void feed_spill_failed(struct repl *r, struct bytes why)
     size_t size = text.n < sizeof(r->spill.failure) - 1 ? text.n : sizeof(r->spill.failure) - 1;
     memcpy(r->spill.failure, text.p, size);
     r->spill.failure[size] = 0;
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (needs_stream(p) && p->next < r->backlog.first)
             lose(r, p, "the spill file could not be written");
     }
     spill_clear(&r->spill);
-    r->spill.kept_n = 0;
+    feed_forget(r);
 }
 
 /* ---- those who were cut off ---- */
@@ -167,24 +170,33 @@ int64_t feed_first(const struct repl *r)
 void feed_keep(struct repl *r, const struct replica *p)
 {
     struct spill *s = &r->spill;
-    if (p->state != ONLINE || p->sync_only || p->next >= r->backlog.first || !spill_has(s, p->base))
+    struct kept_place *k = &s->kept[p->observer];
+    bool is_spilled = p->next < r->backlog.first && spill_has(s, p->base);
+    if (p->state != ONLINE || p->sync_only || !(is_spilled || p->observer))
         return;
-    s->kept_from = s->kept_n && s->kept_from < p->base ? s->kept_from : p->base;
-    s->kept_n++;
-    s->kept_until = r->env.now + r->config.timeout_ms;
+    int64_t from = p->observer && p->base < feed_first(r) ? feed_first(r) : p->base;
+    k->from = k->n && k->from < from ? k->from : from;
+    k->n++;
+    k->until = r->env.now + r->config.timeout_ms;
     repl_trace(r, REPL_NOTICE, "Keeping the unread data of replica %s in the spill file for %lld s.", p->name,
                (long long)(r->config.timeout_ms / SECOND_MS));
 }
 
 void feed_returned(struct repl *r, const struct replica *p)
 {
-    if (r->spill.kept_n && p->next >= r->spill.kept_from && p->next < r->backlog.first)
-        r->spill.kept_n--;
+    struct kept_place *k = &r->spill.kept[p->observer];
+    if (k->n && p->next >= k->from && (p->observer || p->next < r->backlog.first))
+        k->n--;
+}
+
+bool feed_awaits_observer(const struct repl *r)
+{
+    return r->spill.kept[OBSERVERS].n > 0;
 }
 
 void feed_forget(struct repl *r)
 {
-    r->spill.kept_n = 0;
+    r->spill.kept[REPLICAS].n = r->spill.kept[OBSERVERS].n = 0;
 }
 
 /* ---- what stays in memory ---- */
@@ -195,29 +207,34 @@ static size_t memory_max(const struct repl *r)
     return n > r->config.backlog_size ? n : r->config.backlog_size;
 }
 
-/* What p needs: a slow one also what it has not acknowledged, in case that it is cut off, though no more than half of
- * memory_max of that. For others the backlog must do: what is kept longer has left the caches. */
+/* What p needs: a slow one or an observer also what it has not acknowledged, in case that it is cut off, though no more
+ * than half of memory_max of that. For others the backlog must do: what is kept longer has left the caches. */
 static int64_t needed_by(const struct repl *r, const struct replica *p)
 {
     int64_t tail = (int64_t)memory_max(r) / 2;
     bool slow = p->next < r->backlog.shown && p->queued >= feed_window(r);
-    if (!slow || p->sync_only || p->base >= p->next)
+    if (!(slow || p->observer) || p->sync_only || p->base >= p->next)
         return p->next;
     return p->next - p->base > tail ? p->next - tail : p->base;
 }
 
-/* The lowest position that somebody needs; `urgent`: without which he is lost. */
-static int64_t lowest(const struct repl *r, bool urgent)
+/* The lowest position that the replicas or the observers need; `urgent`: without which one of them is lost. */
+static int64_t lowest_of(const struct repl *r, bool observers, bool urgent)
 {
-    int64_t from = r->spill.kept_n ? r->spill.kept_from : INT64_MAX;
-    LIST_EACH(&r->replicas, n)
-    {
-        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    int64_t from = r->spill.kept[observers].n ? r->spill.kept[observers].from : INT64_MAX;
+    LIST_EACH(&r->fed, n) {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         int64_t position = urgent ? p->next : needed_by(r, p);
-        if (needs_stream(p) && position < from)
+        if (p->observer == observers && needs_stream(p) && position < from)
             from = position;
     }
     return from;
+}
+
+static int64_t lowest(const struct repl *r, bool urgent)
+{
+    int64_t replicas = lowest_of(r, REPLICAS, urgent), observers = lowest_of(r, OBSERVERS, urgent);
+    return replicas < observers ? replicas : observers;
 }
 
 static int64_t needed_from(const struct repl *r)
@@ -225,27 +242,49 @@ static int64_t needed_from(const struct repl *r)
     return lowest(r, false);
 }
 
-static void lose_below(struct repl *r, int64_t position, const char *why)
+static void lose_below(struct repl *r, int64_t position, bool only_observers, const char *why)
 {
-    if (r->spill.kept_from < position)
-        r->spill.kept_n = 0;
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
-        if (needs_stream(p) && p->next < position)
+    struct kept_place *kept = r->spill.kept;
+    if (!only_observers && kept[REPLICAS].from < position)
+        kept[REPLICAS].n = 0;
+    if (kept[OBSERVERS].n && kept[OBSERVERS].from < position) {
+        repl_trace(r, REPL_WARNING, "Discarding the data that was kept for a disconnected observer: %s.", why);
+        kept[OBSERVERS].n = 0;
+    }
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
+        if (needs_stream(p) && p->next < position && (p->observer || !only_observers))
             lose(r, p, why);
     }
 }
 
+/* How much of the spill file observers may need: at most half of the disk space that is free without it. */
+static uint64_t observer_room(const struct repl *r)
+{
+    uint64_t half = r->env.spill_room / 2 + (uint64_t)(r->spill.end - r->spill.first) / 2;
+    return r->env.spill_room && half < OBSERVER_SPILL_MAX ? half : OBSERVER_SPILL_MAX;
+}
+
+/* Whether a block that somebody needs, and that ends at `to`, stays in memory. Observers that keep up need no disk.
+ * After the disk has failed once, they use memory first, as replicas do. */
+static bool stays_in_memory(const struct repl *r, int64_t to)
+{
+    bool observer_lags = lowest_of(r, OBSERVERS, true) < r->backlog.shown - (int64_t)r->config.backlog_size;
+    bool spills_early = observer_lags && r->config.spill_size && !r->spill.failure[0];
+    return r->backlog.memory <= memory_max(r) && (!spills_early || lowest_of(r, REPLICAS, false) < to);
+}
+
 static void spill_write(struct repl *r, const struct backlog_block *block)
 {
-    if (!r->spill.open) {
+    int64_t replicas_from = lowest_of(r, REPLICAS, false);
+    if (!r->spill.for_replica && replicas_from < block->from + (int64_t)block->n) {
+        r->spill.for_replica = true;
         repl_trace(r, REPL_NOTICE,
                    "A replica is %lld bytes behind; writing the data that does not fit in memory to "
                    "the spill file.",
-                   (long long)(r->backlog.shown - needed_from(r)));
+                   (long long)(r->backlog.shown - replicas_from));
         repl_note(r, REPL_ABOUT_SPILL, "started: a replica is %lld bytes behind",
-                  (long long)(r->backlog.shown - needed_from(r)));
+                  (long long)(r->backlog.shown - replicas_from));
     }
     r->spill.size = r->spill.open ? r->spill.size : r->config.spill_size;
     r->spill.open = true;
@@ -259,6 +298,7 @@ static void spill_write(struct repl *r, const struct backlog_block *block)
         a->blob = block->blob;
         a->off = block->off + done;
         spill_add(&r->spill, a->from, bytes_of(block->blob->data + a->off, n));
+        a->offset = r->spill.first;
         done += n;
     }
 }
@@ -272,11 +312,12 @@ static bool spill_room(struct repl *r, const struct backlog_block *block)
     int64_t to = block->from + (int64_t)block->n;
     if (ring_count(&r->spill.pieces) == 0)
         return true;
+    lose_below(r, to - (int64_t)observer_room(r), true, "an observer may lag by 1 GB or half of the free disk space");
     spill_drop_to(&r->spill, needed_from(r));
     if ((uint64_t)(to - r->spill.first) > size)
         spill_drop_to(&r->spill, lowest(r, true));
     if ((uint64_t)(to - r->spill.first) > size) {
-        lose_below(r, to - (int64_t)size + SPILL_PIECE, "its lag exceeds repl-backlog-spill-size");
+        lose_below(r, to - (int64_t)size + SPILL_PIECE, false, "its lag exceeds repl-backlog-spill-size");
         spill_drop_to(&r->spill, lowest(r, true));
     }
     return ring_count(&r->spill.pieces) == 0 || (uint64_t)(to - r->spill.first) <= size;
@@ -284,13 +325,15 @@ static bool spill_room(struct repl *r, const struct backlog_block *block)
 
 static void spill_done(struct repl *r)
 {
-    if (r->spill.kept_n && r->env.now >= r->spill.kept_until)
-        r->spill.kept_n = 0;
+    for (int i = REPLICAS; i <= OBSERVERS; i++)
+        if (r->env.now >= r->spill.kept[i].until)
+            r->spill.kept[i].n = 0;
     if (!r->spill.open || needed_from(r) < r->backlog.first)
         return;
     spill_clear(&r->spill);
-    r->spill.open = false;
-    repl_note(r, REPL_ABOUT_SPILL, "ended");
+    if (r->spill.for_replica)
+        repl_note(r, REPL_ABOUT_SPILL, "ended");
+    r->spill.open = r->spill.for_replica = false;
     repl_act(r, REPL_SPILL_CLOSE);
 }
 
@@ -311,13 +354,13 @@ static void trim(struct repl *r)
         if (r->backlog.shown - to < (int64_t)r->config.backlog_size)
             break;
         if (needed_from(r) < to) {
-            if (r->backlog.memory <= memory_max(r))
+            if (stays_in_memory(r, to))
                 break;
             if (spill_room(r, block)) {
                 if (needed_from(r) < to) /* room may have been made by losing all who need it */
                     spill_write(r, block);
             } else {
-                lose_below(r, to, "the memory for slow replicas is exhausted and no spill file is available");
+                lose_below(r, to, false, "the memory for slow replicas is exhausted and no spill file is available");
                 spill_drop_to(&r->spill, to); /* it would have a hole */
             }
         }
@@ -355,9 +398,8 @@ void feed(struct repl *r)
     if (!r->has_backlog)
         return;
     r->feed_more = false;
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->next >= r->backlog.shown) {
             p->soft_since = -1;
             continue;
@@ -373,10 +415,12 @@ void feed(struct repl *r)
 
 msec_t feed_deadline(const struct repl *r)
 {
-    msec_t t = r->feed_more ? r->env.now : r->spill.kept_n ? r->spill.kept_until : REPL_NEVER;
-    LIST_EACH(&r->replicas, n)
-    {
-        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    msec_t t = r->feed_more ? r->env.now : REPL_NEVER;
+    for (int i = REPLICAS; i <= OBSERVERS; i++)
+        if (r->spill.kept[i].n)
+            t = sooner(t, r->spill.kept[i].until);
+    LIST_EACH(&r->fed, n) {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->soft_since >= 0)
             t = sooner(t, p->soft_since + r->config.limit_soft_ms);
     }

@@ -278,7 +278,7 @@ void history_append_command(struct repl *r, int argc, const struct bytes *argv)
 
 static bool may_speak(const struct repl *r)
 {
-    return !r->replica && r->has_backlog && r->replicas_n > 0 && !r->env.paused;
+    return !r->replica && r->has_backlog && !list_empty(&r->fed) && !r->env.paused;
 }
 
 void history_getack(struct repl *r)
@@ -286,7 +286,7 @@ void history_getack(struct repl *r)
     if (!r->getack_wanted)
         return;
     r->getack_wanted = false;
-    if (!may_speak(r))
+    if (!may_speak(r) || r->replicas_n == 0)
         return;
     struct bytes argv[] = { BYTES("REPLCONF"), BYTES("GETACK"), BYTES("*") };
     history_append_command(r, 3, argv);
@@ -295,7 +295,7 @@ void history_getack(struct repl *r)
 
 static void ping(struct repl *r)
 {
-    if (r->replica || r->replicas_n == 0 || r->env.now < r->ping_at)
+    if (r->replica || list_empty(&r->fed) || r->env.now < r->ping_at)
         return;
     r->ping_at = r->env.now + r->config.ping_period_ms;
     struct bytes argv[] = { BYTES("PING") };
@@ -305,7 +305,8 @@ static void ping(struct repl *r)
 
 static bool backlog_dies(const struct repl *r)
 {
-    return !r->replica && r->has_backlog && r->replicas_n == 0 && r->config.backlog_ttl_ms > 0 && !r->strong.id;
+    bool is_used = !list_empty(&r->fed) || feed_awaits_observer(r) || r->strong.id;
+    return !r->replica && r->has_backlog && !is_used && r->config.backlog_ttl_ms > 0;
 }
 
 void history_tick(struct repl *r)
@@ -322,7 +323,7 @@ void history_tick(struct repl *r)
 
 msec_t history_deadline(const struct repl *r)
 {
-    msec_t t = !r->replica && r->replicas_n > 0 ? r->ping_at : REPL_NEVER;
+    msec_t t = !r->replica && !list_empty(&r->fed) ? r->ping_at : REPL_NEVER;
     if (backlog_dies(r))
         t = sooner(t, r->no_replicas_since + r->config.backlog_ttl_ms);
     return t;

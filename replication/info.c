@@ -121,8 +121,8 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
 static size_t queued_memory(const struct repl *r)
 {
     int64_t oldest = r->backlog.first, sum = 0;
-    LIST_EACH(&r->replicas, n) {
-        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         int64_t from = p->next - (int64_t)p->queued, to = p->next < r->backlog.first ? p->next : r->backlog.first;
         if (p->state != ONLINE || from >= to)
             continue;
@@ -134,8 +134,24 @@ static size_t queued_memory(const struct repl *r)
     return (size_t)(queued > leaving ? queued : leaving);
 }
 
+size_t repl_replicas_behind(const struct repl *r)
+{
+    size_t memory = r->backlog.memory + queued_memory(r);
+    if (r->observers_n || feed_awaits_observer(r)) { /* Some of that memory may be theirs. */
+        size_t unsent = 0;
+        LIST_EACH(&r->replicas, n) {
+            size_t its = feed_unsent(r, LIST_ITEM(n, struct replica, in_list));
+            unsent = its > unsent ? its : unsent;
+        }
+        memory = unsent < memory ? unsent : memory;
+    }
+    return memory > r->config.backlog_size ? memory - r->config.backlog_size : 0;
+}
+
 void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)
 {
+    size_t queued = queued_memory(r), memory = r->backlog.memory + queued;
+    size_t counted_max = r->observed_only && !r->replica ? 0 : r->config.backlog_size;
     *ret_view = (struct repl_view){
         .replica = r->replica,
         .replid = r->id.hex,
@@ -146,13 +162,15 @@ void repl_view(const struct repl *r, msec_t now, struct repl_view *ret_view)
         .backlog = r->has_backlog,
         .backlog_size = r->config.backlog_size,
         .backlog_memory = r->backlog.memory,
-        .queued_memory = queued_memory(r),
+        .queued_memory = queued,
+        .counted_memory = memory < counted_max ? memory : counted_max,
         .backlog_first = r->has_backlog ? r->backlog.first + 1 : 0,
         .backlog_histlen = r->backlog.shown - r->backlog.first,
         .spilled = (uint64_t)(r->spill.end - r->spill.first),
         .spill_failure = now < r->spill.retry_at ? r->spill.failure : NULL,
         .failover = r->failover.state,
         .replicas = r->replicas_n,
+        .observers = r->observers_n,
         .sync_full = r->stats.full,
         .sync_partial_ok = r->stats.partial_ok,
         .sync_partial_err = r->stats.partial_err,

@@ -77,12 +77,14 @@ enum replica_capa {
 struct snapshot;
 
 struct replica {
-    struct list_node in_list;    /* r->replicas (attached) or r->known */
+    struct list_node in_list; /* r->replicas, r->observers or r->known */
+    struct list_node in_fed;  /* r->fed, once it is attached */
     struct list_node in_bucket;
     uint64_t peer;
     enum replica_state state;
     unsigned capa, filter;
     bool rdb_only;
+    bool observer;               /* a tool that reads the stream, and never counts as a replica */
     bool sync_only;              /* came with SYNC: acknowledges a mark, if anything */
     bool hold_for_ack;           /* after a payload with a mark: no byte before its first ACK */
     bool acked_once;
@@ -138,6 +140,12 @@ struct spill_piece {
     uint64_t crc;
 };
 
+struct kept_place { /* of the links that were cut off and may resume */
+    int n;
+    int64_t from;
+    msec_t until;
+};
+
 struct spill {
     struct ring pieces;
     int64_t first, end;
@@ -145,9 +153,8 @@ struct spill {
     uint64_t size;               /* spill_size when it was opened: positions in it depend on that */
     msec_t retry_at;             /* after a failure: not before */
     char failure[160];           /* and why */
-    int kept_n;                  /* replicas that were fed from it, were cut off, and may come back ... */
-    int64_t kept_from;           /* ... for bytes from here on ... */
-    msec_t kept_until;           /* ... so long */
+    bool for_replica;            /* a replica has needed it since it was opened */
+    struct kept_place kept[2];   /* for replicas, and for observers */
 };
 
 /* ---- the link to our master ---- */
@@ -365,9 +372,12 @@ struct repl {
     msec_t ping_at;              /* next PING */
     msec_t no_replicas_since;    /* for the backlog's life; -1 = there are some */
 
-    struct list replicas, known; /* struct replica */
+    /* Lists of struct replica. Whatever counts, waits for or chooses replicas reads `replicas`. Only feeding, snapshots
+     * and timeouts read `fed`, which has the replicas and the observers. */
+    struct list replicas, observers, known, fed;
     struct list buckets[BUCKETS];
-    int replicas_n;
+    int replicas_n, observers_n;
+    bool observed_only;          /* the backlog exists only because of observers */
     struct ring leaving;         /* struct blob *: left the backlog in this step, named by its actions */
     int64_t leaving_from;        /* position of the first of them */
     bool feed_more;              /* there was more to send than fits in a step */
@@ -410,6 +420,8 @@ void send_bytes(struct repl *, uint64_t peer, struct bytes); /* must live until 
 void send_text(struct repl *, uint64_t peer, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void repl_trace(struct repl *, enum repl_level, const char *format, ...) __attribute__((format(printf, 3, 4)));
 void repl_note(struct repl *, enum repl_about, const char *format, ...) __attribute__((format(printf, 3, 4)));
+/* A note about the loss or return of a replica. Observers come and go without one. */
+void note_replica(struct repl *, const struct replica *, const char *format, ...) __attribute__((format(printf, 3, 4)));
 struct bytes encode(struct repl *, int argc, const struct bytes *argv); /* RESP array, in the arena */
 struct bytes shown(struct repl *, struct bytes); /* text of a peer, safe for a log: cut, printable, NUL-terminated */
 
@@ -452,6 +464,7 @@ void master_acked(struct repl *, struct replica *, int64_t offset, int64_t fsync
 /* ---- snapshot.c ---- */
 void snapshot_want(struct repl *, struct replica *);
 bool snapshot_fits(const struct repl *, const struct replica *); /* it can read a version that holds our data */
+bool snapshot_delays_replica(const struct repl *, const struct replica *); /* its snapshot is ahead of a replica's */
 void snapshot_leave(struct repl *, struct replica *); /* it went, or has its image */
 void snapshot_ready(struct repl *, uint32_t number, uint64_t size);
 void snapshot_failed(struct repl *, uint32_t number, struct bytes text);
@@ -463,6 +476,7 @@ msec_t snapshot_deadline(const struct repl *);
 void feed(struct repl *);                   /* all replicas as far as their windows go, then trims the memory */
 void feed_spill_read(struct repl *, int64_t from, struct blob *);
 void feed_spill_failed(struct repl *, struct bytes why);
+bool feed_awaits_observer(const struct repl *);            /* one has disconnected and keeps its place */
 void feed_keep(struct repl *, const struct replica *);     /* its connection ended: it may come back for the rest */
 void feed_returned(struct repl *, const struct replica *); /* somebody goes on from `next` */
 void feed_forget(struct repl *);                           /* the history is another: who comes back finds nothing */

@@ -1,12 +1,16 @@
 /* Attached replicas: what they tell of themselves (REPLCONF), how they get in (PSYNC, SYNC), how they are lost.
  *
  * A client is known here from its first REPLCONF on, and attached (a replica) from its PSYNC or SYNC on. The drawing of
- * its states is in inner.h; the table below says the same and is checked. */
+ * its states is in inner.h; the table below says the same and is checked.
+ *
+ * An observer (REPLCONF observer 1) is synced and fed like a replica, but it is not in r->replicas. */
 #include "replication/inner.h"
 
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/text.h"
+
+#define STALL_MS 2000 /* how long an observer may leave its snapshot unread while a replica waits for the next one */
 
 static const unsigned char moves[REPLICA_STATES][REPLICA_STATES] = {
     [KNOWN] = { [WAIT_START] = 1, [ONLINE] = 1 },
@@ -39,7 +43,8 @@ static void set_name(struct replica *p)
     struct buf b = BUF_INIT(sizeof(p->name) - 1);
     const char *ip = p->ip[0] ? p->ip : p->ip_seen;
     (void)buf_printf(&b, strchr(ip, ':') ? "[%s]:" : "%s:", ip);
-    (void)(p->port ? buf_printf(&b, "%d", p->port) : buf_append_str(&b, "<unknown-replica-port>"));
+    const char *no_port = p->observer ? "<observer>" : "<unknown-replica-port>";
+    (void)(p->port ? buf_printf(&b, "%d", p->port) : buf_append_str(&b, no_port));
     if (b.n)
         memcpy(p->name, b.p, b.n);
     p->name[b.n] = 0;
@@ -64,8 +69,13 @@ static struct replica *replica_new(struct repl *r, uint64_t peer, struct bytes i
 void replica_drop(struct repl *r, struct replica *p, bool close)
 {
     snapshot_leave(r, p);
-    if (p->state != KNOWN && --r->replicas_n == 0)
-        r->no_replicas_since = r->env.now;
+    if (p->state != KNOWN) {
+        list_remove(&p->in_fed);
+        if (p->observer)
+            r->observers_n--;
+        else if (--r->replicas_n == 0)
+            r->no_replicas_since = r->env.now;
+    }
     list_remove(&p->in_list);
     list_remove(&p->in_bucket);
     if (close)
@@ -78,16 +88,18 @@ void replica_drop_all(struct repl *r, const char *why)
     if (r->replicas_n)
         repl_trace(r, REPL_NOTICE, "Disconnecting %d replicas: %s. They will request a partial resync.", r->replicas_n,
                    why);
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        replica_drop(r, LIST_ITEM(n, struct replica, in_list), true);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
+        if (p->observer)
+            feed_keep(r, p);
+        replica_drop(r, p, true);
     }
 }
 
 void master_done(struct repl *r)
 {
-    struct list *lists[] = { &r->replicas, &r->known };
-    for (int i = 0; i < 2; i++) {
+    struct list *lists[] = { &r->replicas, &r->observers, &r->known };
+    for (int i = 0; i < 3; i++) {
         LIST_EACH_SAFE(lists[i], n)
         {
             mem_free(LIST_ITEM(n, struct replica, in_list));
@@ -99,15 +111,21 @@ void master_done(struct repl *r)
     }
 }
 
-/* From now on the client is a replica. */
+/* From now on the client is a replica or an observer. */
 static void attach(struct repl *r, struct replica *p, enum replica_state state)
 {
     list_remove(&p->in_list);
-    list_push_back(&r->replicas, &p->in_list);
-    if (r->replicas_n++ == 0)
+    if (list_empty(&r->fed))
         r->ping_at = r->env.now + r->config.ping_period_ms;
+    list_push_back(&r->fed, &p->in_fed);
+    list_push_back(p->observer ? &r->observers : &r->replicas, &p->in_list);
+    if (p->observer) {
+        r->observers_n++;
+    } else {
+        r->replicas_n++;
+        r->alone = r->observed_only = false;
+    }
     p->ack_at = r->env.now;
-    r->alone = false;
     replica_move(r, p, state);
     act_peer(r, REPL_ATTACH, p->peer);
 }
@@ -129,6 +147,22 @@ void replica_online(struct repl *r, struct replica *p)
         return;
     }
     repl_trace(r, REPL_NOTICE, "Synchronization with replica %s succeeded", p->name);
+}
+
+/* `had` is the offset that p has asked for, or 0. */
+static void ensure_backlog(struct repl *r, const struct replica *p, int64_t had)
+{
+    if (p->observer && !r->replica && (!r->has_backlog || r->alone))
+        r->observed_only = true;
+    if (r->has_backlog)
+        return;
+    /* What was written while nobody listened is in no backlog: the old id must not mean it. */
+    ASSERT(!r->replica);
+    history_new_id(r, false, LINEAGE_RENAMED);
+    history_backlog_make(r, guard_first_position(r, p, had));
+    r->no_replicas_since = r->env.now;
+    repl_trace(r, REPL_NOTICE, "Replication backlog created, my new replication IDs are '%s' and '%s'", r->id.hex,
+               r->id2.hex);
 }
 
 /* ---- REPLCONF ---- */
@@ -223,12 +257,12 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
             return "WRONGNODE This server is not the cluster node that the replica asks for";
     } else if (bytes_is(name, "version")) {
         set_version(p, value);
-    } else if (bytes_is(name, "rdb-only")) {
+    } else if (bytes_is(name, "rdb-only") || bytes_is(name, "observer")) {
         if (!parse_int(value, INT64_MIN, INT64_MAX, &v))
             return err_integer;
         if (v < 0 || v > 1)
             return "ERR value is out of range, value must between 0 and 1";
-        p->rdb_only = v;
+        *(bytes_is(name, "observer") ? &p->observer : &p->rdb_only) = v;
     } else if (bytes_is(name, "rdb-no-delay") && bytes_is(value, "1")) {
         p->capa |= CAPA_NO_DELAY;
     } else if (bytes_is(name, "rdb-filter-only")) {
@@ -258,7 +292,8 @@ static void replconf_ack(struct repl *r, struct replica *p, const struct repl_co
         else if (bytes_is(c->argv[i], "marks") && parse_int(c->argv[i + 1], 0, INT32_MAX, &ms))
             p->marks_ms = ms && ms < 2 * MARK_MS ? 2 * MARK_MS : ms;
     }
-    term_heard_ack(r, p, offset, c);
+    if (!p->observer)
+        term_heard_ack(r, p, offset, c);
     master_acked(r, p, offset, fsynced);
 }
 
@@ -295,6 +330,8 @@ static void replconf(struct repl *r, const struct repl_event *e)
     }
     if (p)
         set_name(p);
+    if (p && p->observer && r->started && !r->replica) /* so that it can begin with a partial sync */
+        ensure_backlog(r, p, 0);
     if (ouro) /* one of us: it learns our time, which is that of the master at the top of the chain, our role and age */
         send_text(r, e->peer, "+OK ouro %lld %s %lld%s%s\r\n",
                   (long long)(r->env.stamp + (r->replica ? r->link.clock_ahead : 0)), r->replica ? "replica" : "master",
@@ -337,6 +374,8 @@ void master_acked(struct repl *r, struct replica *p, int64_t offset, int64_t fsy
 
 static const char *refusal(struct repl *r, const struct replica *p, const struct repl_command *c, bool failover)
 {
+    if (failover && p && p->observer)
+        return "ERR PSYNC FAILOVER can't be sent by an observer.";
     if (failover && !r->replica)
         return "ERR PSYNC FAILOVER can't be sent to a master.";
     if (failover && !bytes_is(c->argv[1], r->id.hex))
@@ -391,7 +430,7 @@ static void accept_partial(struct repl *r, struct replica *p, int64_t offset)
 {
     attach(r, p, ONLINE);
     p->next = p->base = offset - 1;
-    if (!r->replica && p->next > history_common(r))
+    if (!r->replica && !p->observer && p->next > history_common(r))
         r->resumed_at = history_offset(r);
     feed_returned(r, p);
     r->stats.partial_ok++;
@@ -402,8 +441,7 @@ static void accept_partial(struct repl *r, struct replica *p, int64_t offset)
     repl_trace(r, REPL_NOTICE, "Partial resynchronization request from %s accepted. Sending %lld bytes of backlog "
           "starting from "
           "offset %lld.", p->name, (long long)(history_offset(r) - p->next), (long long)offset);
-    repl_note(r, REPL_ABOUT_REPLICA, "%s reconnected, %lld bytes behind", p->name,
-              (long long)(history_offset(r) - p->next));
+    note_replica(r, p, "%s reconnected, %lld bytes behind", p->name, (long long)(history_offset(r) - p->next));
 }
 
 /* Why its request could not be answered with a part of the stream. */
@@ -438,14 +476,7 @@ static void accept_full(struct repl *r, struct replica *p, enum psync_answer ans
         return;
     }
     r->stats.full++;
-    if (!r->has_backlog) {
-        /* What was written while nobody listened is in no backlog: the old id must not mean it. */
-        ASSERT(!r->replica);
-        history_new_id(r, false, LINEAGE_RENAMED);
-        history_backlog_make(r, guard_first_position(r, p, had));
-        repl_trace(r, REPL_NOTICE, "Replication backlog created, my new replication IDs are '%s' and '%s'", r->id.hex,
-              r->id2.hex);
-    }
+    ensure_backlog(r, p, had);
     repl_note(r, REPL_ABOUT_FULL_SYNC, "to %s started: %s", p->name, full_reason(answer));
     p->full_since = r->env.now;
     attach(r, p, WAIT_START);
@@ -555,8 +586,10 @@ void master_sent(struct repl *r, const struct repl_event *e)
 /* When it has been silent for too long. One that does not acknowledge by design is left to TCP. */
 static msec_t timeout_at(const struct repl *r, const struct replica *p)
 {
+    msec_t patience = p->observer && snapshot_delays_replica(r, p) ? STALL_MS : r->config.timeout_ms;
     switch (p->state) {
-    case SENDING: return p->queued ? p->last_io + r->config.timeout_ms : REPL_NEVER; /* else the child is slow */
+    case SENDING:
+        return p->queued ? p->last_io + patience : REPL_NEVER; /* else the child is slow */
     case ONLINE: return p->sync_only && !p->hold_for_ack ? REPL_NEVER : p->ack_at + r->config.timeout_ms;
     default: return REPL_NEVER;
     }
@@ -569,13 +602,12 @@ static bool gets_newlines(const struct replica *p)
 
 void master_tick(struct repl *r)
 {
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (r->env.now >= timeout_at(r, p)) {
             repl_trace(r, REPL_WARNING, "Disconnecting timedout replica (%s): %s",
                   p->state == ONLINE ? "streaming sync" : "full sync", p->name);
-            repl_note(r, REPL_ABOUT_REPLICA, "%s was disconnected: timeout", p->name);
+            note_replica(r, p, "%s was disconnected: timeout", p->name);
             feed_keep(r, p);
             replica_drop(r, p, true);
         } else if (gets_newlines(p) && r->env.now >= p->newline_at) {
@@ -588,9 +620,8 @@ void master_tick(struct repl *r)
 msec_t master_deadline(const struct repl *r)
 {
     msec_t t = REPL_NEVER;
-    LIST_EACH(&r->replicas, n)
-    {
-        const struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         t = sooner(t, timeout_at(r, p));
         if (gets_newlines(p))
             t = sooner(t, p->newline_at);

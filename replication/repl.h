@@ -101,6 +101,7 @@ struct repl_env {
     bool paused;         /* writes are paused (CLIENT PAUSE, manual failover): the stream must stand still too */
     bool writes_pending; /* a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
+    uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
 };
 
@@ -292,7 +293,7 @@ enum repl_action_kind {
 
     /* the spill file: a ring of spill_size bytes, as that was at the first SPILL_WRITE after SPILL_CLOSE; position =
      * offset % spill_size, wrapping */
-    REPL_SPILL_WRITE,      /* [from, to) = blob->data[off ..) */
+    REPL_SPILL_WRITE,      /* [from, to) = blob->data[off ..). Nothing below `offset` is needed any more */
     REPL_SPILL_READ,       /* [from, to): bring it as SPILL_READ_DONE with from as its offset */
     REPL_SPILL_CLOSE,      /* nothing in it is needed: delete */
 
@@ -403,6 +404,7 @@ msec_t repl_staleness(const struct repl *, msec_t now);
 bool repl_too_stale(const struct repl *, msec_t now); /* by max_staleness_ms */
 /* How often the driver should ask the master for its offset on a second connection; 0 = not at all. */
 msec_t repl_poll_interval(const struct repl *, msec_t now);
+size_t repl_replicas_behind(const struct repl *); /* memory beyond repl-backlog-size that slow replicas hold */
 bool repl_caught_up(const struct repl *);     /* every replica acknowledged repl_offset (SHUTDOWN) */
 
 enum repl_link_state {
@@ -425,11 +427,13 @@ struct repl_view {
     bool backlog;
     size_t backlog_size, backlog_memory; /* configured; blocks in memory, all of them */
     size_t queued_memory;            /* older blocks, which only the output of slow replicas holds */
+    size_t counted_memory;           /* the part of these two that counts toward maxmemory */
     int64_t backlog_first, backlog_histlen;
     uint64_t spilled;                /* bytes in the spill file */
     const char *spill_failure;       /* why there is none for a while; NULL: there may be one */
     enum repl_failover_state failover;
     int replicas;                    /* for repl_replica_at */
+    int observers;                   /* tools that read the stream; they are not among the replicas */
     uint64_t sync_full, sync_partial_ok, sync_partial_err;
     /* replica */
     const char *master_host;

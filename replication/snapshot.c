@@ -13,6 +13,7 @@ struct class {
     int version;
     bool short_edges;
     unsigned filter;
+    bool observers; /* A stream runs at the pace of its slowest reader, so observers share none with replicas. */
 };
 
 /* The oldest RDB version that holds our data, if the replica reads it; 0: it reads none. Who tells no port is a tool
@@ -45,12 +46,13 @@ static struct class class_of(const struct repl *r, const struct replica *p)
     /* A filtered image is never a file, nor is one for Valkey alone: the file is the node's own. */
     bool special = p->filter || version == REPL_RDB_VALKEY || short_edges;
     bool stream = ((r->config.diskless_sync && !silent) || special || is_urgent(p)) && (p->capa & CAPA_EOF);
-    return (struct class){ stream, version, short_edges, p->filter };
+    return (struct class){ stream, version, short_edges, p->filter, stream && p->observer };
 }
 
 static bool class_eq(struct class a, struct class b)
 {
-    return a.stream == b.stream && a.version == b.version && a.short_edges == b.short_edges && a.filter == b.filter;
+    return a.stream == b.stream && a.version == b.version && a.short_edges == b.short_edges && a.filter == b.filter &&
+           a.observers == b.observers;
 }
 
 static struct snapshot *running(const struct repl *r)
@@ -144,9 +146,8 @@ void snapshot_ready(struct repl *r, uint32_t number, uint64_t size)
     s->size = size;
     if (s->stream)
         return; /* SNAPSHOT_SENT of each says when it has all */
-    LIST_EACH(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->snapshot != s)
             continue;
         ASSERT(p->state == WAIT_END);
@@ -168,9 +169,8 @@ void snapshot_failed(struct repl *r, uint32_t number, struct bytes text)
     repl_note(r, REPL_ABOUT_FULL_SYNC, "failed: %s", shown(r, text).p);
     s->running = false;
     s->users++; /* ours, so that it lives until the end of this */
-    LIST_EACH_SAFE(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH_SAFE(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->snapshot == s)
             replica_drop(r, p, true);
     }
@@ -201,16 +201,21 @@ static struct replica *oldest_waiting(const struct repl *r, int *ret_n)
 {
     struct replica *oldest = NULL;
     *ret_n = 0;
-    LIST_EACH(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->state != WAIT_START)
             continue;
-        ++*ret_n;
+        *ret_n += !p->observer;
         if (!oldest || p->since < oldest->since)
             oldest = p;
     }
     return oldest;
+}
+
+bool snapshot_delays_replica(const struct repl *r, const struct replica *p)
+{
+    int waiting;
+    return p->snapshot && p->snapshot->running && oldest_waiting(r, &waiting) && waiting > 0;
 }
 
 /* `p` has waited longest of the `n` replicas that need a snapshot. REPL_NEVER means that an event must come first. */
@@ -253,9 +258,8 @@ static void begin(struct repl *r, struct replica *oldest)
     a->filter = s->filter;
     a->offset = s->offset;
     a->text = arena_printf(&r->arena, "%s", r->id.hex);
-    LIST_EACH(&r->replicas, n)
-    {
-        struct replica *p = LIST_ITEM(n, struct replica, in_list);
+    LIST_EACH(&r->fed, n) {
+        struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->state == WAIT_START && class_eq(class_of(r, p), c))
             join(r, p, s);
     }

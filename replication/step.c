@@ -55,6 +55,16 @@ void repl_note(struct repl *r, enum repl_about about, const char *format, ...)
     va_end(ap);
 }
 
+void note_replica(struct repl *r, const struct replica *p, const char *format, ...)
+{
+    if (p->observer)
+        return;
+    va_list ap;
+    va_start(ap, format);
+    repl_note(r, REPL_ABOUT_REPLICA, "%s", arena_vprintf(&r->arena, format, ap).p);
+    va_end(ap);
+}
+
 void send_bytes(struct repl *r, uint64_t peer, struct bytes b)
 {
     act_peer(r, REPL_SEND, peer)->bytes = b;
@@ -141,7 +151,9 @@ struct repl *repl_new(const struct repl_config *c, const unsigned char seed[REPL
     r->second_offset = -1;
     backlog_init(&r->backlog, 0, r->config.backlog_size);
     list_init(&r->replicas);
+    list_init(&r->observers);
     list_init(&r->known);
+    list_init(&r->fed);
     list_init(&r->snapshots);
     for (int i = 0; i < BUCKETS; i++)
         list_init(&r->buckets[i]);
@@ -230,7 +242,7 @@ static void on_peer(struct repl *r, const struct repl_event *e)
         if (e->kind == REPL_PEER_DOWN && p) {
             if (p->state != KNOWN) {
                 repl_trace(r, REPL_NOTICE, "Connection with replica %s lost.", p->name);
-                repl_note(r, REPL_ABOUT_REPLICA, "%s disconnected: the connection was lost", p->name);
+                note_replica(r, p, "%s disconnected: the connection was lost", p->name);
             }
             feed_keep(r, p);
             replica_drop(r, p, false);

@@ -361,6 +361,7 @@ struct io_scratch;
 int io_scratch_open(const char *path, struct io_scratch **ret_scratch); /* the name is gone at once; 0 or -errno */
 int io_scratch_write(struct io_scratch *, uint64_t at, struct bytes);       /* 0 or -errno */
 int io_scratch_read(struct io_scratch *, uint64_t at, char *dst, size_t n); /* all n bytes: 0, or -errno */
+void io_scratch_release(struct io_scratch *, uint64_t at, size_t n); /* frees their disk space, if that is possible */
 uint64_t io_scratch_room(const struct io_scratch *); /* bytes that its file system has left; UINT64_MAX: not known */
 void io_scratch_close(struct io_scratch *);                                 /* NULL is fine */
 /* ---- a file that grows at its end: the append-only file ---- */

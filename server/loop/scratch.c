@@ -45,6 +45,11 @@ int io_scratch_read(struct io_scratch *s, uint64_t at, char *dst, size_t n)
     return 0;
 }
 
+void io_scratch_release(struct io_scratch *s, uint64_t at, size_t n)
+{
+    (void)fallocate(s->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)at, (off_t)n);
+}
+
 uint64_t io_scratch_room(const struct io_scratch *s)
 {
     struct statvfs v;

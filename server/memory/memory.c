@@ -28,8 +28,7 @@ struct memory_buffers memory_buffers(struct node *n)
     struct repl_view v;
     repl_view(replication_machine(node_replication(n)), replication_now(node_replication(n)), &v);
     size_t stream = v.backlog_memory + v.queued_memory;
-    size_t backlog = stream < v.backlog_size ? stream : v.backlog_size;
-    return (struct memory_buffers){ backlog, stream - backlog, aof_memory(node_aof(n)) };
+    return (struct memory_buffers){ v.counted_memory, stream - v.counted_memory, aof_memory(node_aof(n)) };
 }
 
 static size_t snapshot_buffers(struct node *n)

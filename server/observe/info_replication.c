@@ -188,6 +188,8 @@ void info_replication(struct node *n, struct buf *b)
     }
     info_strong(n, machine, now, b);
     info_guards(n, machine, &v, b);
+    if (v.observers)
+        info_line(b, "connected_observers", "%d", v.observers);
     if (v.spill_failure)
         info_line(b, "repl_spill_error", "%s", v.spill_failure);
     if (v.spilled)

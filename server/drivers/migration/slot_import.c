@@ -56,10 +56,7 @@ static struct import *import_of_client(struct client *c)
 /* The bytes of the replication stream that only slow replicas still need. */
 static size_t replicas_behind(struct node *node)
 {
-    struct repl_view v;
-    repl_view(replication_machine(node_replication(node)), replication_now(node_replication(node)), &v);
-    size_t stream = v.backlog_memory + v.queued_memory;
-    return stream > v.backlog_size ? stream - v.backlog_size : 0;
+    return repl_replicas_behind(replication_machine(node_replication(node)));
 }
 
 /* Returns how many bytes can be added before this node would evict keys or refuse writes. */
@@ -68,7 +65,9 @@ static uint64_t room_left(struct node *node)
     uint64_t limit = ks_config(node_keyspace(node))->maxmemory;
     if (limit == 0)
         return UINT64_MAX;
-    limit += replicas_behind(node) + aof_memory(node_aof(node));
+    struct repl_view v;
+    repl_view(replication_machine(node_replication(node)), replication_now(node_replication(node)), &v);
+    limit += v.backlog_memory + v.queued_memory - v.counted_memory + aof_memory(node_aof(node));
     return limit > mem_used() ? limit - mem_used() : 0;
 }
 

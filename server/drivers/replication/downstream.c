@@ -402,12 +402,12 @@ void downstream_free(struct replication *r)
 
 /* ---- the spill file: a ring of the stream behind what the memory holds. The machine knows what is in it. ---- */
 
-static int spillfile_open(struct replication *r)
+static int spillfile_open(struct replication *r, int64_t from)
 {
     char path[64];
     (void)snprintf(path, sizeof(path), "spill-%d.tmp", node_options(r->node)->net.port);
     r->spill_size = r->config->repl_backlog_spill_size;
-    r->spill_used = 0;
+    r->spill_from = from;
     return io_scratch_open(path, &r->spill);
 }
 
@@ -422,20 +422,36 @@ static size_t piece_of(uint64_t at, int64_t from, int64_t to, uint64_t ring)
 static bool leaves_room(struct replication *r, size_t n, struct buf *why)
 {
     uint64_t reserve = r->config->repl_backlog_spill_reserve;
-    if (r->spill_used >= r->spill_size || reserve == 0)
-        return true;
     uint64_t room = io_scratch_room(r->spill);
-    if (room >= n && room - n >= reserve)
+    bool fits = room >= n && room - n >= reserve;
+    r->spill_room = fits ? room - reserve : 1;
+    if (fits || reserve == 0)
         return true;
     (void)buf_printf(why, "the disk has %llu MB free and repl-backlog-spill-reserve is %llu MB",
                      (unsigned long long)(room >> 20), (unsigned long long)(reserve >> 20));
     return false;
 }
 
+/* Otherwise, a reader that always lags a little would make the file grow to its full size. */
+static void release_unneeded(struct replication *r, const struct repl_action *a)
+{
+    enum { STEP = 1 << 20 };
+    int64_t overwritten = a->from - (int64_t)r->spill_size;
+    r->spill_from = r->spill_from > overwritten ? r->spill_from : overwritten;
+    if (a->offset - r->spill_from < STEP)
+        return;
+    uint64_t at = (uint64_t)r->spill_from % r->spill_size;
+    size_t n = piece_of(at, r->spill_from, r->spill_from + STEP, r->spill_size);
+    io_scratch_release(r->spill, at, n);
+    r->spill_from += (int64_t)n;
+}
+
 void spillfile_write(struct replication *r, const struct repl_action *a)
 {
     struct buf why = BUF_INIT(256);
-    int e = r->spill ? 0 : spillfile_open(r);
+    int e = r->spill ? 0 : spillfile_open(r, a->from);
+    if (e == 0)
+        release_unneeded(r, a);
     if (e == 0 && !leaves_room(r, (size_t)(a->to - a->from), &why))
         e = -ENOSPC;
     const char *p = a->blob->data + a->off;
@@ -445,7 +461,6 @@ void spillfile_write(struct replication *r, const struct repl_action *a)
         e = io_scratch_write(r->spill, at, bytes_of(p, n));
         p += n;
         from += (int64_t)n;
-        r->spill_used += n;
     }
     if (e < 0)
         repl_heard(r, &(struct repl_event){ .kind = REPL_SPILL_FAILED,
@@ -475,4 +490,5 @@ void spillfile_close(struct replication *r)
 {
     io_scratch_close(r->spill);
     r->spill = NULL;
+    r->spill_room = 0;
 }

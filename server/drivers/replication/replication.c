@@ -112,6 +112,7 @@ static struct repl_env environment(struct replication *r)
         .wall = io_now_wall(io) / 1000,
         .keys = ks_keys(ks),
         .writes_pending = drivers_activity(r->node).migrates_keys,
+        .spill_room = r->spill_room,
         .field_times = ks_timed_hashes(ks) > 0,
     };
     return env;

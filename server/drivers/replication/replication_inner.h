@@ -48,7 +48,8 @@ struct replication {
     int64_t sync_offset;  /* while a snapshot for a full sync starts: the offset in FULLRESYNC; otherwise -1 */
     struct io_scratch *spill; /* NULL: none */
     uint64_t spill_size;   /* as it was when the file was made */
-    uint64_t spill_used;   /* bytes written since; beyond spill_size they take the place of others */
+    int64_t spill_from;    /* the disk space of the stream below this position has been released */
+    uint64_t spill_room;   /* see repl_env */
 
     struct master_link *link; /* the newest; NULL: none */
     struct command_entry probe; /* stands in for REPLCONF in calls that are not counted */

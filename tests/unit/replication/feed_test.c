@@ -65,6 +65,25 @@ Test(feed, without_a_spill_file_a_replica_too_far_behind_is_closed)
     bench_done(&b);
 }
 
+Test(feed, an_observer_is_closed_at_half_of_the_free_disk_space)
+{
+    struct bench b = slow_bench(4096 * KB, 0, true);
+    says(&b, 6, "REPLCONF observer 1");
+    char psync[80];
+    (void)snprintf(psync, sizeof(psync), "PSYNC %s 1", repl_replid(b.r));
+    does_have(says(&b, 6, psync), "CONTINUE");
+    struct repl_view v = { .observers = 1 };
+    while (v.observers) {
+        cr_assert_lt(v.spilled, 1100 * KB);
+        b.env.spill_room = 2000 * KB - v.spilled;
+        appends(&b, 50 * KB);
+        repl_view(b.r, b.env.now, &v);
+    }
+    cr_assert_gt(v.spilled, 900 * KB);
+    cr_assert_eq(v.replicas, 1, "a replica that is as far behind may use all of the disk");
+    bench_done(&b);
+}
+
 /* The file, in memory. */
 struct file {
     char bytes[4096 * KB];
