@@ -9,7 +9,7 @@
 void merge_replies(const struct command_entry *, int argc, const struct bytes *argv, const struct bytes *replies,
                    size_t n, struct buf *out);
 
-/* For DEBUG and CLIENT KILL, the rule depends on the arguments. MERGE_NONE means that one node is enough. */
+/* For some commands, the rule depends on the arguments. MERGE_NONE means that one node is enough. */
 enum command_merge merge_rule(const struct command_entry *, int argc, const struct bytes *argv);
 
 struct merge_info {
@@ -20,6 +20,10 @@ struct merge_info {
     int port;                /* for tcp_port; 0 keeps the first node's */
 };
 void merge_info(const struct merge_info *, struct buf *out);
+
+/* Whether this is a CONFIG GET that matches `maxmemory`, which is the total of all masters, as in INFO. */
+bool merge_sums_config(const struct command_entry *, int argc, const struct bytes *argv);
+void merge_config(const struct merge_info *, struct buf *out); /* Other directives are the first node's. */
 
 /* For replies that are a bulk string in RESP2 and a verbatim string in RESP3. */
 struct bytes merge_text_of(struct bytes reply);

@@ -375,6 +375,31 @@ def test_a_replica_describes_a_standalone_master(cluster, connect):
     assert c.cmd("CONFIG", "GET", "databases") == {b"databases": b"4"}
 
 
+def test_all_gateways_report_the_same_server(cluster, connect):
+    fields = [info(connect(node), "everything") for node in range(6)]
+    for name in ("run_id", "master_replid", "master_replid2"):
+        assert {len(node[name]) for node in fields} == {40} and len({node[name] for node in fields}) == 1
+    assert [node["gateway_node_run_id"] for node in fields] == [node.info("server")["run_id"] for node in cluster.nodes]
+
+
+def test_a_backup_job_for_one_server_is_referred_to_the_tool(cluster, connect):
+    c = connect()
+    fill(c, KEYS)
+    for request in (["SAVE"], ["CONFIG", "GET", "dir"], ["CONFIG", "GET", "maxmemory", "DIR"], ["SYNC"],
+                    ["PSYNC", "?", -1], ["REPLCONF", "rdb-only", 1], ["BGSAVE"]):
+        reply = c.cmd(*request)
+        assert isinstance(reply, Error) and "ouro-slots backup" in reply, request
+        assert all(node.info("persistence")["rdb_changes_since_last_save"] == "0" for node in cluster.nodes[:3])
+    assert b"dir" not in c.cmd("CONFIG", "GET", "*") and b"dir" in cluster.nodes[0].cmd("CONFIG", "GET", "*")
+    wait_until(lambda: info(c, "persistence")["rdb_bgsave_in_progress"] == "0")
+    assert "ouro-slots backup" in [c.cmd("MULTI"), c.cmd("BGSAVE"), c.cmd("EXEC")][2][0]
+
+
+def test_the_only_shard_can_be_backed_up_like_one_server():
+    with gateway_cluster(1) as cluster, cluster.nodes[0].gateway() as c:
+        assert c.cmd("SAVE") == b"OK" and c.cmd("CONFIG", "GET", "dir") == cluster.nodes[0].cmd("CONFIG", "GET", "dir")
+
+
 def test_debug_agrees_with_one_server(connect, raw):
     c = connect()
     for request in (["DEBUG", "POPULATE", 50], ["SELECT", 1], ["SET", C, 1], ["DEBUG", "DIGEST"], ["SELECT", 0],
@@ -388,6 +413,11 @@ def test_settings_reach_all_nodes(cluster, connect):
     assert c.cmd("CONFIG", "SET", "maxmemory", "1gb", "slowlog-log-slower-than", 0) == b"OK"
     assert all(node.cmd("CONFIG", "GET", "maxmemory")[1] == b"1073741824" for node in cluster.nodes)
     assert info(c, "memory")["maxmemory_human"] == "3.00G"
+    total = b"%d" % (3 * 2 ** 30)
+    assert connect(REPLICA, 3).cmd("CONFIG", "GET", "MAXMEM*", "port")[b"maxmemory"] == total
+    assert [c.cmd("MULTI"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")][2] == [[b"maxmemory", total]]
+    cluster.nodes[1].config_set("maxmemory", 0)
+    assert c.cmd("CONFIG", "GET", "maxmemory")[1] == info(c, "memory")["maxmemory"].encode() == b"0"
     assert c.cmd("ACL", "SETUSER", "app", "on", ">secret", "+ping") == b"OK"
     c.cmd("STRLEN", C)
     log = c.cmd("SLOWLOG", "GET", -1)

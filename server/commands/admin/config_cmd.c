@@ -19,12 +19,15 @@ enum { ERROR_MAX_BYTES = 1024 };
 struct get_reply {
     struct writer *w;
     int gateway_databases, gateway_port; /* 0 on the normal port */
+    bool hides_dir;
     int64_t n;
 };
 
 static void emit_pair(void *ctx, struct bytes name, struct bytes value)
 {
     struct get_reply *g = ctx;
+    if (g->hides_dir && bytes_is(name, "dir"))
+        return;
     resp_bulk(g->w, name);
     if (g->gateway_databases && bytes_is(name, "databases"))
         resp_bulk_i64(g->w, g->gateway_databases);
@@ -43,6 +46,14 @@ static void cmd_config_get(struct call *c)
     if (gateway_origin(c->client)) {
         g.gateway_databases = ks_databases(c->ks);
         g.gateway_port = node_options(c->node)->gateway.port;
+        g.hides_dir = !gateway_owns_all_slots(c->node);
+    }
+    for (int i = 2; i < c->argc && g.hides_dir; i++) {
+        if (!arg_is(c, i, "dir"))
+            continue;
+        reply_error(c, "ERR Each node has its own dir, and its files have only one shard's keys. To back up the "
+                       "cluster, run ouro-slots backup");
+        return;
     }
     struct writer_mark m = resp_later(c->w);
     config_get(node_config(c->node), c->argc - 2, c->argv + 2, emit_pair, &g);

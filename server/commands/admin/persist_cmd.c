@@ -134,9 +134,9 @@ static void cmd_shutdown(struct call *c)
 
 const struct command persist_commands[] = {
     { "save", cmd_save, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL,
-      ROUTING_ALL_SHARDS, MERGE_FIRST },
+      ROUTING_ALL_SHARDS, MERGE_CUSTOM },
     { "bgsave", cmd_bgsave, -1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
-      ROUTING_ALL_SHARDS, MERGE_FIRST },
+      ROUTING_ALL_SHARDS, MERGE_CUSTOM },
     { "bgrewriteaof", cmd_bgrewriteaof, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
       ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "lastsave", cmd_lastsave, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_MIN },

@@ -15,6 +15,12 @@ static bool is_named(const struct command_entry *cmd, const char *full_name)
     return strcmp(cmd->full_name, full_name) == 0;
 }
 
+/* Such a reply describes this node, with the totals of all masters. */
+static bool adds_totals(const struct command_entry *cmd)
+{
+    return command_is(cmd, "info") || is_named(cmd, "config|get");
+}
+
 /* A node that misses SCRIPT LOAD fetches the script when it needs it. */
 static bool needs_every_reply(const struct command_entry *cmd)
 {
@@ -65,9 +71,10 @@ static void merge_parts(const struct wait *w, const struct round_part *parts, si
         if (start && !token_peek(replies[i]).null)
             break;
     }
-    if (command_is(w->cmd, "info") && !has_failed(parts)) {
-        int port = node_options(node)->gateway.port;
-        merge_info(&(struct merge_info){ replies, used, !parts[0].has_slots, n - used, port }, out);
+    if (adds_totals(w->cmd) && !has_failed(parts)) {
+        const struct merge_info all = { replies, used, !parts[0].has_slots, n - used,
+                                        node_options(node)->gateway.port };
+        (command_is(w->cmd, "info") ? merge_info : merge_config)(&all, out);
     } else {
         merge_replies(w->cmd, w->request->argc, w->request->argv, replies, used, out);
     }
@@ -160,9 +167,9 @@ void broadcast_begin(struct call *c)
         .done = on_done,
     };
     /* Client libraries send these when they connect, which must work while a shard is frozen. */
-    if (command_is(c->cmd, "info") || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
+    if (adds_totals(c->cmd) || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
         r.timeout_ms = PATIENCE_MS;
-    if (command_is(c->cmd, "info"))
+    if (adds_totals(c->cmd))
         r.includes = masters_and_this_node;
     struct round_wait *w = wait_in_call(c, &for_nodes);
     w->wait.shown = c->redacted ? shown_request(c) : NULL;

@@ -182,6 +182,11 @@ uint64_t gateway_count_clients(struct node *node)
     return n;
 }
 
+bool gateway_owns_all_slots(struct node *node)
+{
+    return classes_view(node, cluster_myid(classes_cluster(node))).slots == KEY_SLOTS;
+}
+
 bool gateway_owns_key(struct node *node, struct bytes key)
 {
     return classes_owns(node, key_slot(key));

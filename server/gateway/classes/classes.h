@@ -22,6 +22,7 @@ bool gateway_shows_client(const struct client *asker, const struct client *, boo
 /* For connected_clients. Through the gateway, the links between nodes do not count. */
 uint64_t gateway_count_clients(struct node *);
 
+bool gateway_owns_all_slots(struct node *);
 bool gateway_owns_key(struct node *, struct bytes key);
 enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);
 /* Whether the command changes subscriptions, MONITOR or tracking, which other nodes must learn. If it has run with its

@@ -97,7 +97,8 @@ static struct result *without_keys(struct run *r, const struct instruction *in)
 {
     if (command_routing(in->cmd) == ROUTING_CURSOR)
         return interpret_scan(r, in);
-    if (instruction_needs_all_shards(in->cmd) && r->tx) {
+    bool sums = (r->flags & TASK_ALL_SLOTS) && merge_sums_config(in->cmd, in->argc, in->argv);
+    if ((sums || instruction_needs_all_shards(in->cmd)) && r->tx) {
         struct result *result = result_new(r, in, (int)tx_shards(r->tx));
         for (int i = 0; i < result->n; i++)
             run_queue(r, (unsigned)i, OP_CALL, in->argc, in->argv, BYTES(""), &result->parts[i]);

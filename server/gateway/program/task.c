@@ -10,6 +10,7 @@
 #include "server/gateway/crossings.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
+#include "server/gateway/merge.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/gateway/session.h"
 #include "server/request/gates.h"
@@ -78,7 +79,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
     if (!instruction_only_reads(cmd))
         task->flags |= TASK_LOCKS;
-    if (instruction_needs_all_shards(cmd))
+    if (instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv))
         task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
     if ((flags & CMD_WRITE) && cmd->parent && command_is(cmd->parent, "function"))
         task->flags |= TASK_LIBRARIES;
@@ -283,7 +284,7 @@ static void reject_transaction(struct call *c)
 
 static bool may_leave_shard(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd);
+    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv);
 }
 
 gateway_handler *gateway_program_handler(struct client *session, const struct command_entry *cmd, int argc,

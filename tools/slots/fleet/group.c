@@ -147,7 +147,9 @@ static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
     *f->own_options = *f->o;
     f->own_options->server.port = port ? (int)strtol(port + strlen(",port="), NULL, 10) : 0;
     f->o = f->own_options;
-    if (port && fleet_open(f) && strcmp(f->members[0]->run_id, gateway->run_id) == 0)
+    char run_id[NODE_ID_SIZE]; /* An older gateway reports its node's as run_id. */
+    info_copy(gateway->info, "gateway_node_run_id", run_id, sizeof(run_id));
+    if (port && fleet_open(f) && strcmp(f->members[0]->run_id, run_id[0] ? run_id : gateway->run_id) == 0)
         return true;
     f->error[0] = '\0';
     return fleet_fail(f, "%s is a gateway port; give the normal port of a node", gateway->address);
