@@ -8,44 +8,68 @@
 #include <sys/resource.h>
 
 #include "common/memory/alloc.h"
-#include "tools/bench/link.h"
 
 #define GROUP 100 /* below every server's backlog */
+#define TIMEOUT_S        10
 #define FILES_SPARE 64
 #define OUTPUT_BYTES_MAX ((uint64_t)8 << 30)
 
-static int tell(struct buf *error, const struct options *o, const char *what, int e)
+/* Starts to connect, and queues HELLO and SELECT as needed, and PING. `login` must outlive the greeting. */
+static struct remote *greet(const struct options *o, struct connection_options *login)
 {
-    if (error->n == 0) {
-        if (o->socket)
-            (void)buf_printf(error, "%s %s: %s", what, o->socket, strerror(-e));
-        else
-            (void)buf_printf(error, "%s %s:%u: %s", what, o->server.host, (unsigned)o->server.port, strerror(-e));
-    }
-    return e;
+    *login = o->server;
+    login->user = login->user ? login->user : "default";
+    struct remote *c = remote_open(&(struct dialer){ login, o->side }, o->socket ? o->socket : login->host,
+                                   o->socket ? 0 : login->port, TIMEOUT_S);
+    if (o->resp3)
+        remote_send(c, "HELLO 3");
+    if (login->db)
+        remote_send(c, "SELECT %lld", (long long)login->db);
+    remote_send(c, "PING");
+    return c;
 }
 
-static int greet_all(struct conn *conns, uint32_t n, const struct options *o, struct buf *ret_error)
+static int settle(struct remote *c, const struct options *o, struct buf *ret_error)
 {
-    int e = 0;
-    for (uint32_t i = 0; i < n && e == 0; i++)
-        e = link_settle(&(struct wire){ conns[i].fd, conns[i].tls }, o, ret_error);
-    return e;
+    struct fault fault = { 0 };
+    for (int replies = 1 + o->resp3 + (o->server.db != 0); replies > 0 && !fault.kind; replies--)
+        reply_free(remote_reply(c, &fault));
+    if (fault.kind)
+        (void)buf_printf(ret_error, "%s%s", c->state == REMOTE_CONNECTING ? "cannot connect to " : "", fault.text);
+    return fault.kind ? -EPROTO : 0;
 }
 
 int conns_probe(const struct options *o, struct target *ret_target, struct buf *ret_error)
 {
-    struct wire wire;
-    int e = link_open(o, &wire, ret_error);
-    if (e < 0)
-        return tell(ret_error, o, "cannot connect to", e);
-    e = link_greet(&wire, o);
-    if (e == 0)
-        e = link_settle(&wire, o, ret_error);
-    if (e == 0)
-        e = target_probe(ret_target, o, &wire);
-    wire_close(&wire);
-    return e < 0 ? tell(ret_error, o, "invalid reply from", e) : 0;
+    struct connection_options login;
+    struct remote *c = greet(o, &login);
+    int e = settle(c, o, ret_error);
+    if (e == 0 && !target_probe(ret_target, o, c)) {
+        (void)buf_append_str(ret_error, c->fault.text);
+        e = -EPROTO;
+    }
+    remote_close(c);
+    return e;
+}
+
+/* The engines take over the sockets. */
+static int open_group(struct conn *conns, uint32_t n, const struct options *o, struct buf *ret_error)
+{
+    struct connection_options login;
+    struct remote *group[GROUP] = { 0 };
+    for (uint32_t i = 0; i < n; i++)
+        group[i] = greet(o, &login);
+    remote_await(group, n);
+    int e = 0;
+    for (uint32_t i = 0; i < n; i++) {
+        e = e ? e : settle(group[i], o, ret_error);
+        conns[i].fd = group[i]->wire.fd;
+        conns[i].tls = group[i]->wire.tls;
+        group[i]->wire.fd = -1;
+        group[i]->wire.tls = NULL;
+        remote_close(group[i]);
+    }
+    return e;
 }
 
 static void allow_files(uint32_t n)
@@ -86,28 +110,14 @@ int conns_open(const struct options *o, const struct workload *w, struct conn **
             .fd = -1, .index = i, .sealed = BUF_INIT(BUF_UNLIMITED), .answers = BUF_INIT(BUF_UNLIMITED)
         };
     int e = 0;
-    uint32_t group = 0; /* first of the connections not settled yet */
-    for (uint32_t i = 0; i < n && e == 0; i++) {
-        struct wire wire;
-        e = link_open(o, &wire, ret_error);
-        if (e < 0) {
-            (void)tell(ret_error, o, "cannot connect to", e);
-            break;
-        }
-        conns[i].fd = wire.fd;
-        conns[i].tls = wire.tls;
-        if (!o->idle)
-            equip(&conns[i], o, w);
-        e = link_greet(&wire, o);
-        if (e == 0 && (i + 1 - group == GROUP || i + 1 == n)) {
-            e = greet_all(conns + group, i + 1 - group, o, ret_error);
-            group = i + 1;
-        }
-    }
+    for (uint32_t i = 0; i < n && e == 0; i += GROUP)
+        e = open_group(conns + i, n - i < GROUP ? n - i : GROUP, o, ret_error);
     if (e < 0) {
         conns_close(conns, n);
-        return tell(ret_error, o, "cannot greet", e);
+        return e;
     }
+    for (uint32_t i = 0; i < n && !o->idle; i++)
+        equip(&conns[i], o, w);
     *ret_conns = conns;
     *ret_n = n;
     return 0;

@@ -12,7 +12,6 @@
 
 #include "common/buf.h"
 #include "tools/bench/clock.h"
-#include "tools/bench/link.h"
 
 static bool info_field(const char *info, const char *name, char *ret_value, size_t size)
 {
@@ -33,12 +32,11 @@ static bool is_local(const struct options *o)
            strcmp(o->server.host, "::1") == 0;
 }
 
-int target_probe(struct target *t, const struct options *o, const struct wire *wire)
+bool target_probe(struct target *t, const struct options *o, struct remote *c)
 {
     *t = (struct target){ .version = "?", .pid = o->pid };
-    struct buf info = BUF_INIT(16 << 20);
-    int r = link_ask(wire, (const char *[]){ "INFO", "server" }, 2, &info);
-    const char *text = r == 0 ? buf_cstr(&info) : NULL;
+    struct reply *info = remote_ask(c, NULL, "INFO server");
+    const char *text = info ? info->str : NULL;
     if (text) {
         char redis[24] = "", own[24] = "", pid[24] = "";
         (void)info_field(text, "redis_version", redis, sizeof redis);
@@ -52,8 +50,9 @@ int target_probe(struct target *t, const struct options *o, const struct wire *w
         if (!t->pid && is_local(o) && info_field(text, "process_id", pid, sizeof pid))
             t->pid = strtoll(pid, NULL, 10);
     }
-    buf_done(&info);
-    return r == -EPROTO || (r == -ECONNRESET && o->pid) ? 0 : r; /* INFO may be forbidden, and nutcracker hangs up. */
+    reply_free(info);
+    return !c->fault.kind ||
+           (c->fault.kind == FAULT_CLOSED && o->pid); /* INFO may be forbidden, and nutcracker hangs up. */
 }
 
 static bool read_small(const char *path, char *ret_text, size_t size)

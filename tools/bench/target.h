@@ -6,7 +6,7 @@
 #include <stdint.h>
 
 #include "tools/bench/options.h"
-#include "tools/tls/wire.h"
+#include "tools/client/remote.h"
 
 struct target {
     int64_t pid;      /* 0 = not local, or it did not say */
@@ -20,8 +20,7 @@ struct target_sample {
     uint64_t rss_bytes;
 };
 
-/* Asks a blocking connection for INFO; o->pid overrides. Returns negative errno only when the link
- * failed. */
-int target_probe(struct target *, const struct options *, const struct wire *);
+/* Asks for INFO; o->pid overrides. It returns false only if the connection has failed. */
+bool target_probe(struct target *, const struct options *, struct remote *);
 
 void target_sample(const struct target *, struct target_sample *ret_sample);

@@ -4,10 +4,7 @@ paths = { 'bin': get_option('prefix') / get_option('bindir'), 'etc': etc_dir }
 doc_dir = get_option('datadir') / 'doc' / 'ouro'
 
 make_man = find_program('make-man')
-programs = [server, bench, lag, check_rdb, check_aof]
-if hiredis_dep.found()
-  programs += slots
-endif
+programs = [server, bench, lag, check_rdb, check_aof, slots]
 # A man page includes the output of --help, so a cross build has none.
 foreach program : meson.is_cross_build() ? [] : programs
   name = program.name() + '.1'
@@ -35,10 +32,7 @@ if get_option('service')
   unit_dir = get_option('prefix') / 'lib/systemd/system'
   install_data('ouro.conf', 'sentinel.conf', 'create-config', install_dir: get_option('datadir') / 'ouro')
   meson.add_install_script('create-config', meson.current_source_dir(), etc_dir)
-  units = ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service']
-  if hiredis_dep.found()
-    units += 'ouro-cluster.service'
-  endif
+  units = ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service', 'ouro-cluster.service']
   foreach unit : units
     configure_file(input: unit + '.in', output: unit, configuration: paths, install_dir: unit_dir)
   endforeach

@@ -33,7 +33,7 @@ int main(int argc, char **argv)
     int code = 0;
     if (options_parse(argc, argv, &o, &code) < 0)
         return code;
-    (void)signal(SIGPIPE, SIG_IGN); /* hiredis uses write(): a node that ends is an error with a text, not our end */
+    (void)signal(SIGPIPE, SIG_IGN); /* A closed pipe must not end a command between two steps. */
     hash_seed(1, 2); /* the same input gives the same output */
     static int (*const commands[COMMANDS])(const struct options *) = {
         [COMMAND_DEMO] = cmd_demo,     [COMMAND_CREATE] = cmd_create, [COMMAND_STATUS] = cmd_status,

@@ -1,4 +1,4 @@
-# ouro-slots: the reckoning (a library that tests link), and what asks servers (hiredis; without it there is no ouro-slots).
+# ouro-slots: the reckoning (a library that tests link), and what asks servers.
 slots_lib = static_library('slots',
   'help.c', 'model.c', 'options.c',
   'analyze/keyfile.c', 'analyze/picture.c', 'analyze/plan.c', 'analyze/planfile.c', 'analyze/sheet.c',
@@ -10,12 +10,11 @@ slots_lib = static_library('slots',
   dependencies: [cli_dep, m_dep, cluster_dep],
 )
 slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_dep, cluster_dep])
-hiredis_dep = dependency('hiredis', required: false)
 slots_sources = files(
   'launch.c', 'main.c', 'progress.c', 'scratch.c',
-  'analyze/cmd_analyse.c', 'analyze/cmd_plan.c', 'analyze/hot_keys.c',
-  'fleet/checks.c', 'fleet/fleet.c', 'fleet/group.c', 'fleet/group_failover.c', 'fleet/handover.c', 'fleet/limits.c',
-  'fleet/live.c', 'fleet/member.c', 'fleet/open.c', 'fleet/safe_placement.c',
+  'analyze/cmd_analyse.c', 'analyze/cmd_plan.c', 'analyze/hot_keys.c', 'analyze/survey.c',
+  'fleet/checks.c', 'fleet/fleet.c', 'fleet/group.c', 'fleet/group_failover.c', 'fleet/handover.c', 'fleet/loads.c',
+  'fleet/member.c', 'fleet/probe.c', 'fleet/safe_placement.c',
   'replace/casualties.c', 'replace/cmd_replace.c', 'replace/replicas.c', 'replace/takeover.c',
   'resize/cmd_add.c', 'resize/cmd_balance.c', 'resize/cmd_create.c', 'resize/cmd_fix.c', 'resize/cmd_remove.c',
   'resize/cmd_run.c', 'resize/inherit.c', 'resize/join.c', 'resize/move_atomic.c', 'resize/move_keys.c',

@@ -9,9 +9,9 @@
 #include "keyfile.h"
 #include "picture.h"
 #include "plan.h"
+#include "survey.h"
 #include "tags.h"
 #include "tools/slots/commands.h"
-#include "tools/slots/fleet/live.h"
 #include "tools/slots/progress.h"
 
 enum { SAMPLE = 20000, SEED = 1, TOP_SLOTS = 10, IDLE_REQUESTS = 20 };
@@ -96,25 +96,19 @@ static void find_top_slots(struct analysis *a, enum metric by)
     }
 }
 
-static bool has_slot_stats(struct live *l, const struct slot_map *map)
+static bool has_slot_stats(struct fleet *f, const struct slot_map *map)
 {
-    for (int i = 0; i < map->masters_n; i++) {
-        redisContext *c = live_master(l, i);
-        redisReply *r = c ? live_words(l, c, "CLUSTER SLOT-STATS SLOTSRANGE 0 0") : NULL;
-        if (!r) {
-            live_forget_error(l);
+    for (int i = 0; i < map->masters_n; i++)
+        if (!member_try(survey_master(f, map, i), "CLUSTER SLOT-STATS SLOTSRANGE 0 0"))
             return false;
-        }
-        freeReplyObject(r);
-    }
     return true;
 }
 
 /* Replaces the totals since startup with their increase, because a key that was hot yesterday would hide today's. */
-static bool measure_current_load(struct analysis *a, struct live *l)
+static bool measure_current_load(struct analysis *a, struct fleet *f)
 {
     progress_sleep(a->o->over_s > 0 ? a->o->over_s : 1);
-    if (!live_slot_loads(l, &a->map, 1, a->has))
+    if (!fleet_slot_totals(f, 1, a->map.loads, a->has))
         return false;
     for (int s = 0; s < SLOTS; s++)
         for (int by = BY_CPU; by <= BY_OPS; by++)
@@ -125,32 +119,30 @@ static bool measure_current_load(struct analysis *a, struct live *l)
     return true;
 }
 
-static bool watch_standalone(struct analysis *a, struct live *l)
+static bool watch_standalone(struct analysis *a, struct fleet *f)
 {
-    if (a->o->by == BY_CPU) {
-        live_fail(l, "a standalone server has no per-key data for cpu; use --by ops");
-        return false;
-    }
+    if (a->o->by == BY_CPU)
+        return fleet_fail(f, "a standalone server has no per-key data for cpu; use --by ops");
     a->slots = mem_zalloc(sizeof(a->map.loads));
     a->hot = hot_keys_new();
     a->has[BY_OPS] = true;
-    return hot_keys_observe_all(a->hot, l, &a->map, a->o->over_s, a->slots);
+    return hot_keys_observe_all(a->hot, f->members[0], a->o->over_s, a->slots);
 }
 
 /* The masters' counters show which slots deserve a closer look. */
-static bool read_slots(struct analysis *a, struct live *l, int sample)
+static bool read_slots(struct analysis *a, struct fleet *f, int sample)
 {
     enum metric by = a->o->by_given ? a->o->by : BY_MEMORY;
     bool by_load = by == BY_CPU || by == BY_OPS;
-    if (!live_is_cluster(l))
-        return !by_load || watch_standalone(a, l);
-    if (!has_slot_stats(l, &a->map))
+    if (f->group)
+        return !by_load || watch_standalone(a, f);
+    if (!has_slot_stats(f, &a->map))
         return true;
-    if (!live_slot_loads(l, &a->map, 1, a->has))
+    if (!fleet_slot_totals(f, 1, a->map.loads, a->has))
         return false;
     a->slots = mem_alloc(sizeof(a->map.loads));
     memcpy(a->slots, a->map.loads, sizeof(a->map.loads));
-    if (by_load && a->has[by] && !measure_current_load(a, l))
+    if (by_load && a->has[by] && !measure_current_load(a, f))
         return false;
     memset(a->map.loads, 0, sizeof(a->map.loads));
     find_top_slots(a, by);
@@ -162,27 +154,25 @@ static bool read_slots(struct analysis *a, struct live *l, int sample)
             a->shares[s] = fmin(1, sample * a->slots[s].of[BY_MEMORY] / memory / a->slots[s].of[BY_KEYS]);
     if (by_load && a->has[by]) {
         a->hot = hot_keys_new();
-        hot_keys_observe(a->hot, l, &a->map, a->top_slots, a->top_slots_n);
+        hot_keys_observe(a->hot, f, a->top_slots, a->top_slots_n);
     }
     return true;
 }
 
 static bool read_live(struct analysis *a)
 {
-    struct live *l = live_open(a->o, &a->map);
+    struct fleet *f = survey_open(a->o, &a->map);
     int sample = a->o->sample ? a->o->sample : SAMPLE;
     memset(a->shares, 0, sizeof(a->shares));
-    bool ok = !live_error(l) && read_slots(a, l, sample);
+    bool ok = !fleet_error(f) && read_slots(a, f, sample);
     if (a->o->slot >= 0)
         a->shares[a->o->slot] = 1;
-    ok = ok && live_keys(l, &a->map, sample, take_key, a, a->shares);
+    ok = ok && survey_keys(f, &a->map, sample, take_key, a, a->shares);
     if (!ok)
-        (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the server");
-    for (int i = 0; ok && i < (live_is_cluster(l) ? a->map.masters_n : 1); i++) {
-        redisContext *c = live_master(l, i);
-        a->other_databases |= c && live_next_db(l, c, 1) >= 0;
-    }
-    live_close(l);
+        (void)complain("%s", fleet_error(f));
+    EACH_MEMBER(f, m)
+        a->other_databases |= !m->replica && info_has_other_databases(m->info);
+    fleet_free(f);
     if (ok && a->hot) {
         hot_keys_each(a->hot, take_missing_key, a);
         memcpy(a->map.loads, a->slots, sizeof(a->map.loads)); /* a slot without keys can be hot too */

@@ -8,13 +8,10 @@
 #include "picture.h"
 #include "plan.h"
 #include "planfile.h"
+#include "survey.h"
 #include "tools/slots/commands.h"
-#include "tools/slots/fleet/limits.h"
-#include "tools/slots/fleet/live.h"
-#include "tools/slots/fleet/open.h"
-#include "tools/slots/progress.h"
 
-enum { SAMPLE = 5, LIMIT_TEXT_MAX = 400 };
+enum { LIMIT_TEXT_MAX = 400 };
 
 struct planning {
     const struct options *o;
@@ -35,36 +32,28 @@ static bool read_table(struct planning *p)
 }
 
 /* Planning goes on: the plan that began a move may be at hand. */
-static void warn_of_open_slots(const struct planning *p, struct live *l)
+static void warn_of_open_slots(const struct fleet *f)
 {
-    struct open_slots open;
-    (void)open_slots_find(l, &p->map, &open);
-    for (int i = 0; i < open.n; i++)
-        if (open.list[i].importing)
+    for (const struct slot_mark *mark = f->marks; mark && mark < f->marks + f->marks_n; mark++)
+        if (mark->importing)
             (void)complain("warning: slot %d is migrating from %s to %s, and both have its keys. To finish the "
                            "migration, rerun the plan that started it or run ouro-slots fix",
-                           open.list[i].slot, open.list[i].other, p->map.masters[open.list[i].master].id);
-    open_slots_done(&open);
+                           mark->slot, mark->peer ? mark->peer->id : "an unknown node", mark->at->id);
 }
 
 static bool read_cluster(struct planning *p)
 {
-    struct live *l = live_open(p->o, &p->map);
-    int sample = p->o->sample ? p->o->sample : SAMPLE;
-    bool has[METRICS] = { false };
-    if (!live_error(l) && !live_is_cluster(l))
-        live_fail(l, "%s is not a cluster node", p->o->what);
-    if (!live_error(l))
-        warn_of_open_slots(p, l);
-    bool ok = !live_error(l) && limits_read(l, &p->map) && live_slot_loads(l, &p->map, sample, has);
-    if (ok && p->o->over_s > 0)
-        ok = live_slot_rates(l, &p->map, sample, has);
-    if (ok && !has[p->o->by])
-        live_fail(l, "not all nodes report %s per slot", metric_names[p->o->by]);
-    ok = ok && !live_error(l);
+    struct fleet *f = survey_open(p->o, &p->map);
+    if (f->group)
+        (void)fleet_fail(f, "%s is not a cluster node", p->o->what);
+    warn_of_open_slots(f);
+    EACH_MEMBER(f, m)
+        if (m->reachable && !m->replica && !(info_find(m->info, "used_memory") && info_find(m->info, "maxmemory")))
+            (void)fleet_fail(f, "%s: INFO does not report used_memory and maxmemory", m->address);
+    bool ok = !fleet_error(f) && fleet_loads(f, p->map.loads);
     if (!ok)
-        (void)complain("%s", live_error(l) ? live_error(l) : "unexpected reply from the cluster");
-    live_close(l);
+        (void)complain("%s", fleet_error(f));
+    fleet_free(f);
     return ok;
 }
 

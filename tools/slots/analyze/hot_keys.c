@@ -20,7 +20,7 @@ struct hot_keys {
     bool wanted[SLOTS];
     unsigned requests[SLOTS];
     bool covers_all;
-    redisReply *commands; /* the reply to COMMAND, or NULL */
+    struct reply *commands; /* the reply to COMMAND, or NULL */
 };
 
 static struct bytes seen_key(const void *item)
@@ -56,7 +56,7 @@ void hot_keys_free(struct hot_keys *h)
     uint64_t pos = 0;
     while (!table_clear_some(&h->table, &pos, free_item, NULL))
         continue;
-    freeReplyObject(h->commands);
+    reply_free(h->commands);
     mem_free(h);
 }
 
@@ -83,7 +83,7 @@ static void count(struct hot_keys *h, struct bytes key)
 static bool starts_with_key(const struct hot_keys *h, struct bytes name)
 {
     for (size_t i = 0; h->commands && i < h->commands->elements; i++) {
-        redisReply **all = h->commands->element, *entry = all[i];
+        struct reply **all = h->commands->element, *entry = all[i];
         if (entry->elements < 4 || !entry->element[0]->str || !bytes_is(name, entry->element[0]->str))
             continue;
         all[i] = all[i / 2]; /* Frequent commands move to the front. */
@@ -127,54 +127,53 @@ static void read_line(struct hot_keys *h, const char *line)
     arena_done(&arena);
 }
 
-static bool watch(struct hot_keys *h, struct live *l, const struct master *m, usec_t duration, int commands_max)
+static bool watch(struct hot_keys *h, struct member *m, usec_t duration, int commands_max)
 {
-    redisContext *c = live_dial(l, m->host, m->port);
-    if (c && !h->commands) {
-        h->commands = live_words(l, c, "COMMAND");
-        live_forget_error(l);
-    }
-    redisReply *r = c ? live_words(l, c, "MONITOR") : NULL;
+    if (!h->commands)
+        h->commands = member_ask(m, "COMMAND");
+    struct remote *c = member_connect(m);
+    if (!c)
+        return false;
+    struct fault fault;
+    struct reply *r = remote_ask(c, &fault, "MONITOR");
     bool accepted = r != NULL;
+    if (!accepted)
+        member_set_fault(m, &fault);
     usec_t end = clock_monotonic_us() + duration;
-    if (r)
-        (void)redisSetTimeout(c, (struct timeval){ .tv_sec = duration / 1000000, .tv_usec = duration % 1000000 });
+    c->timeout = (double)duration / 1e6; /* An idle server makes the last read time out. */
     for (int commands = 0; r; commands++) {
         if (r->str)
             read_line(h, r->str);
-        freeReplyObject(r);
-        r = commands < commands_max && clock_monotonic_us() < end ? live_reply(l, c) : NULL;
+        reply_free(r);
+        r = commands < commands_max && clock_monotonic_us() < end ? remote_reply(c, NULL) : NULL;
     }
-    redisFree(c);
+    remote_close(c);
     return accepted;
 }
 
-bool hot_keys_observe_all(struct hot_keys *h, struct live *l, const struct slot_map *map, double seconds,
-                          struct load ret_slots[SLOTS])
+bool hot_keys_observe_all(struct hot_keys *h, struct member *m, double seconds, struct load ret_slots[SLOTS])
 {
     h->covers_all = true;
     for (int s = 0; s < SLOTS; s++)
         h->wanted[s] = true;
-    if (!watch(h, l, map->masters, seconds > 0 ? (usec_t)(seconds * 1e6) : WATCH_US,
+    if (!watch(h, m, seconds > 0 ? (usec_t)(seconds * 1e6) : WATCH_US,
                seconds > 0 ? COMMANDS_ON_REQUEST : COMMANDS_MAX))
-        return false;
-    live_forget_error(l); /* An idle server makes the last read time out. */
+        return member_failed(m);
     for (int s = 0; s < SLOTS; s++)
         ret_slots[s].of[BY_OPS] = h->requests[s];
     return true;
 }
 
-void hot_keys_observe(struct hot_keys *h, struct live *l, const struct slot_map *map, const int *slots, int slots_n)
+void hot_keys_observe(struct hot_keys *h, struct fleet *f, const int *slots, int slots_n)
 {
-    for (int master = 0; master < map->masters_n; master++) {
+    EACH_MEMBER(f, m) {
         bool owns_any = false;
         for (int i = 0; i < slots_n; i++) {
-            h->wanted[slots[i]] = map->owner[slots[i]] == master;
+            h->wanted[slots[i]] = f->owner[slots[i]] == m;
             owns_any |= h->wanted[slots[i]];
         }
         if (owns_any)
-            (void)watch(h, l, &map->masters[master], WATCH_US, COMMANDS_MAX);
-        live_forget_error(l);
+            (void)watch(h, m, WATCH_US, COMMANDS_MAX);
     }
 }
 

@@ -78,7 +78,7 @@ bool fleet_serves(struct fleet *f, void *context)
     return fleet_agrees(f, context);
 }
 
-bool migration_is_running(const redisReply *job)
+bool migration_is_running(const struct reply *job)
 {
     const char *state = reply_text(job, "state");
     return strcmp(state, "success") != 0 && strcmp(state, "failed") != 0 && strncmp(state, "cancel", 6) != 0;
@@ -91,14 +91,14 @@ bool fleet_is_quiet(struct fleet *f, void *context)
     if (f->group)
         return true;
     EACH_MEMBER(f, m) {
-        redisReply *jobs = quiet && m->reachable && !m->replica ? member_ask(m, "CLUSTER GETSLOTMIGRATIONS") : NULL;
+        struct reply *jobs = quiet && m->reachable && !m->replica ? member_ask(m, "CLUSTER GETSLOTMIGRATIONS") : NULL;
         if (!jobs)
             continue;
         for (size_t i = 0; i < jobs->elements; i++)
             if (migration_is_running(jobs->element[i]))
                 quiet = fleet_pending(f, "%s is migrating slots %.60s", m->address,
                                       reply_text(jobs->element[i], "slot_ranges"));
-        freeReplyObject(jobs);
+        reply_free(jobs);
     }
     return quiet;
 }
@@ -121,7 +121,7 @@ static bool set_names(struct fleet *f)
 static bool is_alone(struct member *m, bool *ret_checked)
 {
     struct fleet *f = m->fleet;
-    redisReply *r = member_ask(m, "CLIENT LIST TYPE normal");
+    struct reply *r = member_ask(m, "CLIENT LIST TYPE normal");
     *ret_checked &= r != NULL;
     if (!r)
         return true;
@@ -137,7 +137,7 @@ static bool is_alone(struct member *m, bool *ret_checked)
         alone = fleet_pending(f, "another 'ouro-slots %.*s' is changing this cluster (client %s of %s)",
                               (int)strcspn(command, ": "), command, client, m->address);
     }
-    freeReplyObject(r);
+    reply_free(r);
     return alone;
 }
 

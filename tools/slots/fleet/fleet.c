@@ -10,20 +10,17 @@
 #include "common/memory/alloc.h"
 #include "common/crc64.h"
 
-enum { SAMPLE_KEYS = 5 };
-
 struct fleet *fleet_new(const struct options *o)
 {
     struct fleet *f = mem_zalloc(sizeof(*f));
     f->o = o;
-    f->live = live_bare(o);
+    f->dialer.options = &o->server;
     return f;
 }
 
 static void member_free(struct member *m)
 {
-    if (m->c)
-        redisFree(m->c);
+    remote_close(m->c);
     mem_free(m->info);
     mem_free(m->nodes);
     mem_free(m);
@@ -35,7 +32,7 @@ void fleet_free(struct fleet *f)
         return;
     EACH_MEMBER(f, m)
         member_free(m);
-    live_close(f->live);
+    tls_side_free(f->dialer.side);
     fleet_free(f->sentinels);
     mem_free(f->own_options);
     mem_free(f->marks);
@@ -120,8 +117,8 @@ struct member *fleet_dial(struct fleet *f, const char *address, double seconds)
         set_address(m, m->ip, to.port);
         m->peers = -1;
         struct node_line line;
-        for (const char *at = m->nodes; node_line_next(&at, &line);)
-            m->peers++;
+        for (const char *at = m->nodes; node_line_next(&at, &line); m->peers++)
+            f->behind_nat |= line.myself && !f->n && line.host[0] && strcmp(line.host, m->ip) != 0;
         return fleet_enroll(f, m);
     }
     if (strstr(m->error, "cluster support disabled"))
@@ -147,7 +144,7 @@ struct member *fleet_lookup(struct fleet *f, const char *name)
     struct member *found = NULL;
     int matches = 0;
     EACH_MEMBER(f, m) {
-        if (is_address ? m->port == at.port && strcmp(m->host, at.host) == 0
+        if (is_address ? m->port == at.port && (strcmp(m->host, at.host) == 0 || strcmp(m->hostname, at.host) == 0)
                        : strlen(name) >= ID_PREFIX_MIN && strncmp(m->id, name, strlen(name)) == 0) {
             found = m;
             matches++;
@@ -184,9 +181,12 @@ static void discover(struct fleet *f, struct member *from)
                 return;
         }
         from->peers += m != from;
-        if (m == from || !m->reachable)
-            m->bus_port = line.bus_port;
-        if ((m == from || !m->reachable) && line.host[0] && line.port)
+        if (m != from && m->reachable)
+            continue;
+        m->bus_port = line.bus_port;
+        if (m == from || line.hostname[0])
+            memcpy(m->hostname, line.hostname, sizeof(m->hostname));
+        if (line.host[0] && line.port)
             set_address(m, line.host, line.port);
     }
 }
@@ -246,8 +246,12 @@ void fleet_refresh(struct fleet *f)
         group_refresh(f);
         return;
     }
-    EACH_MEMBER(f, m) { /* This also visits the members that it discovers. */
-        member_probe(m);
+    for (int i = 0, probed = 0; i < f->n; i++) { /* This also visits the members that it discovers. */
+        struct member *m = f->members[i];
+        if (i == probed) {
+            members_probe(f->members + i, f->n - i);
+            probed = f->n;
+        }
         discover(f, m);
         m->failing = false;
         m->slots = m->claimed = 0;
@@ -265,26 +269,4 @@ void fleet_refresh(struct fleet *f)
     for (int i = 0; i < f->marks_n; i++)
         if (f->marks[i].peer)
             f->marks[i].peer = member_shard(f->marks[i].peer);
-}
-
-bool fleet_loads(struct fleet *f, struct load ret_loads[SLOTS])
-{
-    const struct options *o = f->o;
-    struct slot_map *map = mem_alloc(sizeof(*map));
-    slot_map_init(map);
-    struct live *l = live_open(o, map);
-    bool has[METRICS] = { false };
-    if (!live_error(l) && live_slot_loads(l, map, o->sample ? o->sample : SAMPLE_KEYS, has) && !has[o->by])
-        live_fail(l, "not all nodes report %s per slot", metric_names[o->by]);
-    if (!live_error(l) && o->over_s > 0 && (o->by == BY_CPU || o->by == BY_OPS)) {
-        progress_step("Measure the load for %g s", o->over_s);
-        (void)live_slot_rates(l, map, o->sample ? o->sample : SAMPLE_KEYS, has);
-    }
-    if (live_error(l))
-        (void)fleet_fail(f, "%s", live_error(l));
-    memcpy(ret_loads, map->loads, sizeof(map->loads));
-    live_close(l);
-    slot_map_done(map);
-    mem_free(map);
-    return !fleet_error(f);
 }

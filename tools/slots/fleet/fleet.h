@@ -5,19 +5,20 @@
 #pragma once
 
 #include "cluster/placement.h"
-#include "live.h"
 #include "nodeline.h"
+#include "tools/client/remote.h"
 #include "tools/slots/progress.h"
 
-enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, STOP_REASON_SIZE = 512, ID_PREFIX_MIN = 8 };
+enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, PROBE_TIMEOUT_S = 5, STOP_REASON_SIZE = 512, ID_PREFIX_MIN = 8 };
 
 #define FLEET_DEAD_ADVICE ". If it will not return, see 'ouro-slots replace --help'"
 
 struct member {
     struct fleet *fleet;
-    redisContext *c;
+    struct remote *c;
     char id[NODE_ID_SIZE];
     char host[256], address[280]; /* as announced to the cluster */
+    char hostname[256];           /* from cluster-announce-hostname, or empty */
     int port, bus_port;
     char given_host[256], ip[64]; /* as named on the command line, and the IP address that was reached */
     int given_port;
@@ -37,7 +38,9 @@ struct member {
     uint64_t view;         /* a hash of the roles and slot owners that it reports */
     char *info, *nodes;    /* INFO and CLUSTER NODES; NULL if it is unreachable */
     char zone[64], run_id[NODE_ID_SIZE];
-    char error[320]; /* of the last request */
+    char error[FAULT_TEXT_SIZE]; /* of the last request that failed, with its kind and the server's error code */
+    enum fault_kind fault;
+    char code[FAULT_CODE_SIZE];
     double retry_at;
 };
 
@@ -50,7 +53,7 @@ struct slot_mark {
 
 struct fleet {
     const struct options *o;
-    struct live *live;
+    struct dialer dialer;
     struct member *members[FLEET_MAX], *by_id[2 * FLEET_MAX];
     int n;
     struct member *owner[SLOTS];
@@ -60,6 +63,8 @@ struct fleet {
     char error[900], pending[640];
     bool interrupted; /* `error` reports a signal. */
     bool recovering;  /* Nodes may join although the cluster is down. */
+    bool ignores_state; /* CLUSTER INFO is not read, so the user needs no permission for it. */
+    bool behind_nat;    /* The first node is not reached at the IP address that it announces. */
 
     bool group;              /* It is a master with its replicas, not a cluster. The master owns all slots. */
     struct fleet *sentinels; /* of the group, or NULL. The `master` of each is the member that it considers master. */
@@ -71,17 +76,26 @@ struct fleet {
 
 /* ---- member.c ---- */
 
-/* These take hiredis formats, in which each %s is one argument. Free replies with freeReplyObject. */
-redisReply *member_ask(struct member *, const char *format, ...); /* On failure, see the member's `error`. */
+/* These take the formats of remote_send. Free replies with reply_free. */
+struct reply *member_ask(struct member *, const char *format, ...); /* On failure, see the member's `error`. */
 bool member_try(struct member *, const char *format, ...);        /* likewise */
 bool member_do(struct member *, const char *format, ...);         /* A failure is also the fleet's failure. */
-redisReply *member_reply(struct member *);                        /* of a command that was appended to `c` */
+struct reply *member_reply(struct member *);                      /* of a command that was sent to `c` */
 bool member_failed(struct member *);                              /* makes its `error` the fleet's; returns false */
+bool member_replied(const struct member *, const char *code);     /* whether its `error` has this code */
+/* Sets `error` to a finding of our own, which has no code. It returns false. */
+bool member_set_error(struct member *, const char *format, ...) PRINTF_LIKE(2);
+void member_set_fault(struct member *, const struct fault *);
+void member_disconnect(struct member *);
+/* Opens another connection to a member. It returns NULL and sets the member's `error` on failure. */
+struct remote *member_connect(struct member *);
+/* Sends a command to the connected ones among `n` members, and waits for all of them at once. Then call member_reply
+ * for each of the `n`. */
+void members_send(struct member *const *, int n, const char *format, ...);
 bool member_try_words(struct member *, int n, const struct bytes *words);
 bool member_directive_is(struct member *, const char *name, const char *value); /* false if it cannot be read */
 int member_index(const struct member *);                                        /* in `members`; -1 for NULL */
 bool member_update_info(struct member *);
-void member_probe(struct member *); /* connects if necessary, and reads INFO and CLUSTER NODES */
 void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);
 struct member *member_shard(struct member *); /* its master, or the node itself */
@@ -89,9 +103,11 @@ int member_replicas(const struct member *);
 /* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
 bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
 
-/* The value of a field in a reply that is a flat list of names and values. */
-const redisReply *reply_field(const redisReply *, const char *name); /* NULL if it is missing */
-const char *reply_text(const redisReply *, const char *name);        /* "" if it is missing */
+/* ---- probe.c ---- */
+
+/* Connects where necessary, and reads INFO and CLUSTER NODES. All `n` members are asked at once. */
+void members_probe(struct member *const *, int n);
+void member_probe(struct member *);
 
 /* ---- fleet.c ---- */
 
@@ -112,8 +128,20 @@ struct member *fleet_by_id(const struct fleet *, const char *id);
  * member. It returns NULL without recording an error. */
 struct member *fleet_lookup(struct fleet *, const char *name);
 bool fleet_slot_is_open(const struct fleet *, int slot);
-/* The load of every slot, from the masters. */
+
+/* ---- loads.c ---- */
+
+/* Reads the masters' counters for each slot. Without CLUSTER SLOT-STATS, it counts the keys and measures `sample` keys
+ * per slot. `ret_has` tells which metrics all masters report. The slots of a master that has failed have no load. */
+bool fleet_slot_totals(struct fleet *, int sample, struct load ret_loads[SLOTS], bool ret_has[METRICS]);
+/* The same, as --sample, --by and --over direct. With --over, cpu and ops are the increase during that time. */
 bool fleet_loads(struct fleet *, struct load ret_loads[SLOTS]);
+/* The keys of a slot in all databases at one moment, or -1 on failure. It is also 0 if the node has no CLUSTER
+ * SLOT-STATS and only database 0 has keys. */
+long long member_slot_keys(struct member *, int slot);
+/* Reads the reply to MEMORY USAGE. It is negative if the key is gone or is being migrated, or if the fleet fails. */
+double member_memory_reply(struct member *);
+bool member_is_down(const struct member *); /* It is unreachable, and the cluster knows that. */
 
 /* ---- group.c ---- */
 
@@ -141,7 +169,7 @@ double fleet_patience(const struct fleet *);
 
 /* Fails if another ouro-slots is changing the cluster. The lock ends with the process. A dry run takes none. */
 bool fleet_lock(struct fleet *);
-bool migration_is_running(const redisReply *job); /* an element of CLUSTER GETSLOTMIGRATIONS */
+bool migration_is_running(const struct reply *job); /* an element of CLUSTER GETSLOTMIGRATIONS */
 
 /* ---- handover.c ---- */
 

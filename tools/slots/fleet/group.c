@@ -35,17 +35,17 @@ struct member *group_server(struct fleet *f, const char *host, int port)
     return fleet_enroll(f, added);
 }
 
-static struct member *listed_member(struct fleet *f, const redisReply *entry)
+static struct member *listed_member(struct fleet *f, const struct reply *entry)
 {
     return group_server(f, reply_text(entry, "ip"), (int)strtol(reply_text(entry, "port"), NULL, 10));
 }
 
 static void add_listed(struct fleet *to, struct member *sentinel, const char *what, const char *name)
 {
-    redisReply *r = member_ask(sentinel, "SENTINEL %s %s", what, name);
+    struct reply *r = member_ask(sentinel, "SENTINEL %s %s", what, name);
     for (size_t i = 0; r && i < r->elements; i++)
         (void)listed_member(to, r->element[i]);
-    freeReplyObject(r);
+    reply_free(r);
 }
 
 /* Returns the master that the Sentinel with the newest configuration names. */
@@ -53,9 +53,9 @@ static struct member *ask_sentinels(struct fleet *f)
 {
     struct member *master = NULL;
     long long newest = -1;
+    members_probe(f->sentinels->members, f->sentinels->n);
     EACH_MEMBER(f->sentinels, s) {
-        member_probe(s);
-        redisReply *r = s->reachable ? member_ask(s, "SENTINEL MASTER %s", f->master_name) : NULL;
+        struct reply *r = s->reachable ? member_ask(s, "SENTINEL MASTER %s", f->master_name) : NULL;
         s->master = r ? listed_member(f, r) : NULL;
         if (!r)
             continue;
@@ -64,7 +64,7 @@ static struct member *ask_sentinels(struct fleet *f)
             newest = epoch;
             master = s->master;
         }
-        freeReplyObject(r);
+        reply_free(r);
         add_listed(f, s, "REPLICAS", f->master_name);
         add_listed(f->sentinels, s, "SENTINELS", f->master_name);
     }
@@ -98,8 +98,7 @@ static struct member *top_of_chain(struct fleet *f)
 
 void group_refresh(struct fleet *f)
 {
-    EACH_MEMBER(f, m)
-        member_probe(m);
+    members_probe(f->members, f->n);
     struct member *master = f->sentinels ? ask_sentinels(f) : NULL;
     EACH_MEMBER(f, m)
         if (m->reachable)
@@ -121,7 +120,7 @@ void group_refresh(struct fleet *f)
 
 static bool choose_master_name(struct fleet *f, struct member *sentinel)
 {
-    redisReply *r = member_ask(sentinel, "SENTINEL MASTERS");
+    struct reply *r = member_ask(sentinel, "SENTINEL MASTERS");
     if (!r)
         return fleet_fail(f, "%s", sentinel->error);
     for (size_t i = 0; i < r->elements; i++) {
@@ -134,7 +133,7 @@ static bool choose_master_name(struct fleet *f, struct member *sentinel)
     else if (!f->master_name[0])
         (void)fleet_fail(f, "the Sentinel %s monitors %zu masters; choose one with --master-name", sentinel->address,
                          r->elements);
-    freeReplyObject(r);
+    reply_free(r);
     return !fleet_error(f);
 }
 

@@ -7,14 +7,14 @@ enum { FAILOVER_RETRY_S = 2 };
 
 static bool sees_healthy_group(struct fleet *f, struct member *sentinel)
 {
-    redisReply *master = member_ask(sentinel, "SENTINEL MASTER %s", f->master_name);
-    redisReply *replicas = member_ask(sentinel, "SENTINEL REPLICAS %s", f->master_name);
+    struct reply *master = member_ask(sentinel, "SENTINEL MASTER %s", f->master_name);
+    struct reply *replicas = member_ask(sentinel, "SENTINEL REPLICAS %s", f->master_name);
     bool healthy = master && replicas && strcmp(reply_text(master, "flags"), "master") == 0 &&
                    (int)replicas->elements >= member_replicas(f->owner[0]);
     for (size_t i = 0; healthy && i < replicas->elements; i++)
         healthy = strcmp(reply_text(replicas->element[i], "flags"), "slave") == 0;
-    freeReplyObject(master);
-    freeReplyObject(replicas);
+    reply_free(master);
+    reply_free(replicas);
     return healthy;
 }
 
@@ -32,9 +32,9 @@ bool group_is_monitored(struct fleet *f, void *context)
 
 bool group_has_unknown_sentinels(struct fleet *f)
 {
-    redisReply *r = f->sentinels ? NULL : member_ask(f->owner[0], "PUBSUB NUMSUB __sentinel__:hello");
+    struct reply *r = f->sentinels ? NULL : member_ask(f->owner[0], "PUBSUB NUMSUB __sentinel__:hello");
     bool subscribed = r && r->elements == 2 && r->element[1]->integer > 0;
-    freeReplyObject(r);
+    reply_free(r);
     return subscribed;
 }
 
@@ -54,7 +54,7 @@ static bool has_failed_over(struct fleet *f, void *context)
     k->ask_at = progress_now() + FAILOVER_RETRY_S;
     if (member_try(sentinel, "SENTINEL FAILOVER %s COORDINATED", f->master_name))
         return fleet_pending(f, "the Sentinels are promoting a replica");
-    if (strstr(sentinel->error, "INPROG") || strstr(sentinel->error, "NOGOOD"))
+    if (member_replied(sentinel, "INPROG") || member_replied(sentinel, "NOGOODSLAVE"))
         return fleet_pending(f, "%s", sentinel->error);
     return fleet_fail(f, "SENTINEL FAILOVER COORDINATED failed: %s", sentinel->error);
 }

@@ -14,10 +14,14 @@ static bool is_host_name(const char *text)
     return text[0] != '-' && text[strspn(text, allowed)] == '\0';
 }
 
-/* The format is "10.0.0.1:7000@17000,hostname". */
+/* The format is "10.0.0.1:7000@17000,hostname,name=value,...". */
 static void parse_address(char *text, struct node_line *line)
 {
-    text[strcspn(text, ",")] = '\0';
+    char *rest = text;
+    (void)strsep(&rest, ",");
+    const char *hostname = strsep(&rest, ",");
+    if (hostname && is_host_name(hostname))
+        (void)snprintf(line->hostname, sizeof(line->hostname), "%.255s", hostname);
     char *bus = strchr(text, '@');
     if (bus)
         *bus++ = '\0';
@@ -114,4 +118,12 @@ double info_keys(const char *info)
             keys += strtod(rest + 6, NULL);
     }
     return keys;
+}
+
+bool info_has_other_databases(const char *info)
+{
+    for (const char *at = info; at && (at = strstr(at, "\ndb")); at++)
+        if (at[3] >= '1' && at[3] <= '9')
+            return true;
+    return false;
 }

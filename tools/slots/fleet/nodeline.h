@@ -9,6 +9,7 @@
 struct node_line {
     char id[NODE_ID_SIZE], master_id[NODE_ID_SIZE];
     char host[256]; /* empty if the address is unknown, or if it has characters that no host name has */
+    char hostname[256]; /* from cluster-announce-hostname; likewise */
     int port, bus_port;
     bool myself, replica, failing;
     bool linked; /* The bus link to the node is up, and the last ping has been answered. */
@@ -31,4 +32,5 @@ const char *info_find(const char *info, const char *name);
 double info_number(const char *info, const char *name); /* 0 if it is missing */
 bool info_is(const char *info, const char *name, const char *value);
 void info_copy(const char *info, const char *name, char *ret_text, size_t size);
+bool info_has_other_databases(const char *info); /* whether a database other than 0 has keys */
 double info_keys(const char *info); /* in all databases */

@@ -29,13 +29,13 @@ int member_min_replicas(struct member *m)
 {
     if (!m->reachable || !info_find(m->info, "min_slaves_good_slaves"))
         return 0;
-    redisReply *r = member_ask(m, "CONFIG GET min-replicas-*");
+    struct reply *r = member_ask(m, "CONFIG GET min-replicas-*");
     if (!r)
         return 1;
     bool in_effect = strtol(reply_text(r, "min-replicas-max-lag"), NULL, 10) ||
                      strtol(reply_text(r, "min-replicas-max-staleness-ms"), NULL, 10);
     int count = in_effect ? (int)strtol(reply_text(r, "min-replicas-to-write"), NULL, 10) : 0;
-    freeReplyObject(r);
+    reply_free(r);
     return count;
 }
 
@@ -148,7 +148,7 @@ static const struct member *unreachable_node(struct fleet *f)
 {
     const struct member *found = NULL;
     EACH_MEMBER(f, m)
-        if (!m->reachable && !m->outside && (!found || strstr(m->error, "LOADING")))
+        if (!m->reachable && !m->outside && (!found || member_replied(m, "LOADING")))
             found = m;
     return found;
 }

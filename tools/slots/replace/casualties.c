@@ -9,9 +9,9 @@ enum { DEFAULT_NODE_TIMEOUT_MS = 15000, MARGIN_S = 10 };
 
 double casualties_patience(struct fleet *f)
 {
-    redisReply *r = member_ask(f->members[0], "CONFIG GET cluster-node-timeout");
+    struct reply *r = member_ask(f->members[0], "CONFIG GET cluster-node-timeout");
     double ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : DEFAULT_NODE_TIMEOUT_MS;
-    freeReplyObject(r);
+    reply_free(r);
     return fmin(f->o->wait_s, 2 * ms / 1000 + MARGIN_S);
 }
 
@@ -39,7 +39,7 @@ static bool unreachable_are_dead(struct fleet *f, void *context)
     EACH_MEMBER(f, m) {
         if (m->reachable || m->replaced)
             continue;
-        if (m->refuses || strstr(m->error, "LOADING") || strstr(m->error, "BUSY"))
+        if (m->refuses || member_replied(m, "LOADING") || member_replied(m, "BUSY"))
             return fleet_pending(f, "a node is running, but cannot be queried: %s", m->error);
         EACH_MEMBER(f, observer)
             if (!observer->named && considers_alive(observer, m))
@@ -112,7 +112,7 @@ bool casualties_select(struct fleet *f)
     int members = f->n, new_nodes = 0;
     bool selected = false;
     char unknown[sizeof(f->error)] = "";
-    live_allow_anonymous(f->live);
+    f->dialer.allows_anonymous = true;
     for (int i = 0; i < f->o->nodes_n; i++) {
         if (select_dead(f, f->o->nodes[i])) {
             selected = true;

@@ -50,7 +50,7 @@ static bool select_operand(struct fleet *f, const char *address)
 static bool select_servers(struct fleet *f)
 {
     int added = 0, dead = 0, selected = 0;
-    live_allow_anonymous(f->live);
+    f->dialer.allows_anonymous = true;
     for (int i = 0; i < f->o->nodes_n; i++)
         if (!select_operand(f, f->o->nodes[i]))
             return false;

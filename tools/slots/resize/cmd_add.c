@@ -123,7 +123,7 @@ static bool prepare(struct fleet *f, struct mover *v)
     if (!fleet_open(f))
         return false;
     int members = f->n;
-    live_allow_anonymous(f->live);
+    f->dialer.allows_anonymous = true;
     return join_dial(f, fleet_patience(f), nodes) && is_in_right_order(f, members, nodes) && join_admit(f, members) &&
            rebalance_prepare(v);
 }

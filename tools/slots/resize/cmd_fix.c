@@ -83,7 +83,7 @@ static bool is_ready_to_place(struct fleet *f, void *context)
     if (!fleet_serves(f, NULL))
         return false;
     const struct member *m = fleet_placement_needs(f);
-    if (m && (strstr(m->error, "LOADING") || progress_now() < *patient_until))
+    if (m && (member_replied(m, "LOADING") || progress_now() < *patient_until))
         return fleet_pending(f, "a safe placement may need a node that is not ready: %s", m->error);
     return true;
 }

@@ -154,7 +154,7 @@ bool join_copy_libraries(struct fleet *f, struct member *to)
     EACH_MEMBER(f, from) {
         if (!from->slots || from == to || libraries_read(from, &wanted))
             continue;
-        if (strstr(from->error, "NOPERM"))
+        if (member_replied(from, "NOPERM"))
             progress_warn("no functions are copied from %s", from->error);
         else
             (void)fleet_fail(f, "cannot copy the cluster's functions: %s", from->error);

@@ -11,8 +11,8 @@ enum { ATTEMPTS = 5, POLL_MIN_US = 2000, POLL_MAX_US = 100000 };
 /* A node that is down, loading or busy may well have the command. Its trouble is no reason to move keys less safely. */
 static bool lacks_support(struct member *m)
 {
-    return m->reachable && !member_try(m, "CLUSTER GETSLOTMIGRATIONS") && m->c && !strstr(m->error, "LOADING") &&
-           !strstr(m->error, "BUSY");
+    return m->reachable && !member_try(m, "CLUSTER GETSLOTMIGRATIONS") && m->c && !member_replied(m, "LOADING") &&
+           !member_replied(m, "BUSY");
 }
 
 /* The replicas count too, because they receive the import in their replication stream. */
@@ -54,21 +54,22 @@ static bool await_job(struct mover *v, struct member *from, const char *ranges)
     for (useconds_t pause = POLL_MIN_US;; pause += pause < POLL_MAX_US ? pause / 4 : 0) {
         (void)usleep(pause);
         mover_count_keys(v, 0);
-        redisReply *jobs = member_ask(from, "CLUSTER GETSLOTMIGRATIONS");
-        if (!jobs && strstr(from->error, "LOADING")) /* A master that has lost its last slot becomes a replica. */
+        struct reply *jobs = member_ask(from, "CLUSTER GETSLOTMIGRATIONS");
+        if (!jobs && member_replied(from, "LOADING")) /* A master that has lost its last slot becomes a replica. */
             continue;
         if (!jobs)
             return false;
-        const redisReply *job = NULL;
+        const struct reply *job = NULL;
         for (size_t i = 0; i < jobs->elements && !job; i++)
             if (strcmp(reply_text(jobs->element[i], "slot_ranges"), ranges) == 0 &&
                 strcmp(reply_text(jobs->element[i], "operation"), "EXPORT") == 0)
                 job = jobs->element[i];
         const char *state = job ? reply_text(job, "state") : "no longer listed";
         bool running = job && migration_is_running(job), succeeded = strcmp(state, "success") == 0;
-        (void)snprintf(from->error, sizeof(from->error), "%.60s: the migration %s%.20s. %.200s", from->address,
-                       strcmp(state, "failed") == 0 ? "" : "was ", state, job ? reply_text(job, "message") : "");
-        freeReplyObject(jobs);
+        (void)member_set_error(from, "%.60s: the migration %s%.20s. %.200s", from->address,
+                               strcmp(state, "failed") == 0 ? "" : "was ", state,
+                               job ? reply_text(job, "message") : "");
+        reply_free(jobs);
         if (!running)
             return succeeded;
     }

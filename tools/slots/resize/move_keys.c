@@ -28,13 +28,13 @@ long long keys_count(struct member *m, int slot)
     for (int db = 0; db >= 0; db = keys_next_database(m, db + 1)) {
         if (db > 0 && !member_do(m, "SELECT %d", db))
             return -1;
-        redisReply *r = member_ask(m, "CLUSTER COUNTKEYSINSLOT %d", slot);
+        struct reply *r = member_ask(m, "CLUSTER COUNTKEYSINSLOT %d", slot);
         if (!r) {
             (void)member_failed(m);
             return -1;
         }
         keys += r->integer;
-        freeReplyObject(r);
+        reply_free(r);
         if (db > 0 && !member_do(m, "SELECT 0"))
             return -1;
     }
@@ -43,29 +43,27 @@ long long keys_count(struct member *m, int slot)
 
 /* RESTORE makes the target evict keys like any other write. The target briefly holds both the payloads and the
  * values, and it may need more memory per key than the source. */
-static bool page_fits(struct member *from, struct member *to, const redisReply *keys)
+static bool page_fits(struct member *from, struct member *to, const struct reply *keys)
 {
     if (info_number(to->info, "maxmemory") <= 0 || mover_may_evict(to))
         return true;
     for (size_t i = 0; i < keys->elements; i++) {
-        (void)redisAppendCommand(from->c, "ASKING"); /* for keys on a node that does not own the slot */
-        (void)redisAppendCommand(from->c, "MEMORY USAGE %b SAMPLES 0", keys->element[i]->str,
-                                 (size_t)keys->element[i]->len);
+        remote_send(from->c, "ASKING"); /* for keys on a node that does not own the slot */
+        remote_send(from->c, "MEMORY USAGE %b SAMPLES 0", keys->element[i]->str, keys->element[i]->len);
     }
     double bytes = 0;
     for (size_t i = 0; i < 2 * keys->elements; i++) {
-        redisReply *r = member_reply(from);
-        if (!r && !strstr(from->error, ": ASK ")) /* ASK means that the key has expired or was deleted. */
+        struct reply *r = member_reply(from);
+        if (!r && !member_replied(from, "ASK")) /* ASK means that the key has expired or was deleted. */
             (void)member_failed(from);
-        if (r && r->type == REDIS_REPLY_INTEGER)
+        if (r && r->type == REPLY_INTEGER)
             bytes += 2 * (double)r->integer + KEY_OVERHEAD;
-        if (r)
-            freeReplyObject(r);
+        reply_free(r);
     }
     return !fleet_error(to->fleet) && member_update_info(to) && mover_has_room(to, bytes);
 }
 
-static bool migrate_page(struct member *from, const struct member *to, int db, const redisReply *keys, bool replace)
+static bool migrate_page(struct member *from, const struct member *to, int db, const struct reply *keys, bool replace)
 {
     const struct options *o = from->fleet->o;
     char port[12], timeout[16], number[12];
@@ -83,22 +81,16 @@ static bool migrate_page(struct member *from, const struct member *to, int db, c
         head[argc++] = o->server.password;
     }
     head[argc++] = "KEYS";
-    const char **argv = mem_alloc((argc + keys->elements) * sizeof(*argv));
-    size_t *lens = mem_alloc((argc + keys->elements) * sizeof(*lens));
-    for (size_t i = 0; i < argc + keys->elements; i++) {
-        argv[i] = i < argc ? head[i] : keys->element[i - argc]->str;
-        lens[i] = i < argc ? strlen(head[i]) : (size_t)keys->element[i - argc]->len;
-    }
-    (void)redisAppendCommandArgv(from->c, (int)(argc + keys->elements), argv, lens);
-    mem_free((void *)argv);
-    mem_free(lens);
+    struct bytes *words = mem_alloc((argc + keys->elements) * sizeof(*words));
+    for (size_t i = 0; i < argc; i++)
+        words[i] = bytes_of_str(head[i]);
+    for (size_t i = 0; i < keys->elements; i++)
+        words[argc + i] = bytes_of(keys->element[i]->str, keys->element[i]->len);
     member_set_timeout(from, FLEET_TIMEOUT_S + o->timeout_ms / 1000);
-    redisReply *r = member_reply(from);
+    bool ok = member_try_words(from, (int)(argc + keys->elements), words);
     member_set_timeout(from, FLEET_TIMEOUT_S);
-    if (!r)
-        return member_failed(from);
-    freeReplyObject(r);
-    return true;
+    mem_free(words);
+    return ok || member_failed(from);
 }
 
 static bool drain_database(struct mover *v, int slot, struct member *from, struct member *to, int db, bool replace)
@@ -106,12 +98,12 @@ static bool drain_database(struct mover *v, int slot, struct member *from, struc
     if (!member_do(from, "SELECT %d", db))
         return false;
     for (;;) {
-        redisReply *keys = member_ask(from, "CLUSTER GETKEYSINSLOT %d %d", slot, v->fleet->o->batch);
+        struct reply *keys = member_ask(from, "CLUSTER GETKEYSINSLOT %d %d", slot, v->fleet->o->batch);
         if (!keys)
             return member_failed(from);
         size_t n = keys->elements;
         bool ok = n == 0 || (page_fits(from, to, keys) && migrate_page(from, to, db, keys, replace));
-        freeReplyObject(keys);
+        reply_free(keys);
         if (!ok || n == 0)
             return ok;
         mover_count_keys(v, (double)n);
@@ -124,14 +116,9 @@ static bool drain_database(struct mover *v, int slot, struct member *from, struc
  * all of them must be empty at one moment, which only CLUSTER SLOT-STATS can show. */
 static long long keys_left(struct member *m, int slot)
 {
-    struct live *l = m->fleet->live;
     if (m->fleet->owner[slot] != m)
         return member_update_info(m) ? keys_count(m, slot) : -1;
-    live_forget_error(l);
-    long long keys = live_slot_keys(l, m->c, slot);
-    if (keys < 0)
-        (void)fleet_fail(m->fleet, "%s", live_error(l));
-    return keys;
+    return member_slot_keys(m, slot);
 }
 
 bool keys_drain(struct mover *v, int slot, struct member *from, struct member *to, bool replace)
@@ -153,7 +140,7 @@ static bool assign(int slot, struct member *from, struct member *to)
         return false;
     /* The source may have heard already, and is a replica now if this was its last slot. */
     return !from || member_try(from, "CLUSTER SETSLOT %d NODE %s", slot, to->id) ||
-           strstr(from->error, "only with masters") || strstr(from->error, "LOADING") || member_failed(from);
+           strstr(from->error, "only with masters") || member_replied(from, "LOADING") || member_failed(from);
 }
 
 static bool open_slot(int slot, struct member *from, struct member *to)

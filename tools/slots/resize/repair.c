@@ -43,33 +43,31 @@ static bool close_migration(struct mover *v, int slot, struct member *owner, str
 
 /* ---- Keys on a node that clients are not sent to ---- */
 
-static redisReply *dump(struct member *m, const redisReply *key)
+static struct reply *dump(struct member *m, const struct reply *key)
 {
-    redisReply *r = member_try(m, "ASKING") ? member_ask(m, "DUMP %b", key->str, (size_t)key->len) : NULL;
+    struct reply *r = member_try(m, "ASKING") ? member_ask(m, "DUMP %b", key->str, key->len) : NULL;
     if (!r)
         (void)member_failed(m);
     return r;
 }
 
 /* Deletes the stray copy of a key if the owner has the same value, or if the operator prefers the owner's. */
-static bool resolve_copy(struct member *stray, struct member *owner, const redisReply *key)
+static bool resolve_copy(struct member *stray, struct member *owner, const struct reply *key)
 {
     struct fleet *f = stray->fleet;
-    redisReply *ours = dump(stray, key), *theirs = ours ? dump(owner, key) : NULL;
+    struct reply *ours = dump(stray, key), *theirs = ours ? dump(owner, key) : NULL;
     if (theirs && ours->str && theirs->str) {
         bool same = ours->len == theirs->len && memcmp(ours->str, theirs->str, (size_t)ours->len) == 0;
         if (same || f->o->prefer == PREFER_OWNER)
-            (void)(member_do(stray, "ASKING") && member_do(stray, "DEL %b", key->str, (size_t)key->len));
+            (void)(member_do(stray, "ASKING") && member_do(stray, "DEL %b", key->str, key->len));
         else
             (void)fleet_fail(f,
                              "the key '%.100s' has different values on its owner %s and on %s, and either may be "
                              "newer. Choose with 'ouro-slots fix --prefer owner' or '--prefer stray'",
                              key->str, owner->address, stray->address);
     }
-    if (ours)
-        freeReplyObject(ours);
-    if (theirs)
-        freeReplyObject(theirs);
+    reply_free(ours);
+    reply_free(theirs);
     return !fleet_error(f);
 }
 
@@ -79,12 +77,12 @@ static bool resolve_copies(int slot, struct member *stray, struct member *owner,
     for (int db = 0; ok && (db = keys_next_database(stray, db)) >= 0; db++) {
         if (!member_do(stray, "SELECT %d", db) || !member_do(owner, "SELECT %d", db))
             return false;
-        redisReply *keys = member_ask(stray, "CLUSTER GETKEYSINSLOT %d %lld", slot, count);
+        struct reply *keys = member_ask(stray, "CLUSTER GETKEYSINSLOT %d %lld", slot, count);
         if (!keys)
             return member_failed(stray);
         for (size_t i = 0; ok && i < keys->elements; i++)
             ok = resolve_copy(stray, owner, keys->element[i]) && fleet_continues(stray->fleet);
-        freeReplyObject(keys);
+        reply_free(keys);
     }
     return ok && member_do(stray, "SELECT 0") && member_do(owner, "SELECT 0");
 }

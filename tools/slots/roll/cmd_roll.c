@@ -53,10 +53,9 @@ static bool can_hand_over(const struct member *master)
 
 static bool is_persistent(struct member *m)
 {
-    redisReply *r = member_ask(m, "CONFIG GET save");
+    struct reply *r = member_ask(m, "CONFIG GET save");
     bool saves = r && reply_text(r, "save")[0];
-    if (r)
-        freeReplyObject(r);
+    reply_free(r);
     return saves || info_is(m->info, "aof_enabled", "1");
 }
 
@@ -130,7 +129,7 @@ static bool has_restarted(struct fleet *f, void *context)
     const struct member *m = r->node;
     if (m->replaced)
         return fleet_fail(f, "%s came back with another node ID, so it has lost its nodes.conf", m->address);
-    if (m->refuses && strstr(m->error, "WRONGPASS"))
+    if (m->refuses && member_replied(m, "WRONGPASS"))
         return fleet_fail(f, "%s no longer accepts your login, which may not have been saved", m->address);
     if (!m->reachable)
         return fleet_pending(f, "%s", m->error);
@@ -294,7 +293,7 @@ static bool prepare(struct roll *r)
     struct fleet *f = r->fleet;
     if (!fleet_open_any(f) || !fleet_lock(f))
         return false;
-    live_allow_anonymous(f->live); /* The operator's own user may be unsaved. */
+    f->dialer.allows_anonymous = true; /* The operator's own user may be unsaved. */
     if (!fleet_wait(f, fleet_patience(f), has_recovered, NULL))
         return false;
     if (f->group && group_has_unknown_sentinels(f))

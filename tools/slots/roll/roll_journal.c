@@ -254,7 +254,7 @@ bool roll_journal_restore_replicas(struct fleet *f)
         return true;
     struct fleet *probe = fleet_new(f->o);
     probe->group = true;
-    live_allow_anonymous(probe->live);
+    probe->dialer.allows_anonymous = true;
     bool ok = true;
     struct replica_record r;
     for (size_t i = 0; ok && i < found.gl_pathc; i++)

@@ -1,10 +1,10 @@
 /* The servers of `ouro-slots demo` and their sample load. */
 #pragma once
 
-#include <hiredis/hiredis.h>
 #include <limits.h>
 #include <sys/types.h>
 
+#include "tools/client/remote.h"
 #include "tools/slots/progress.h"
 #include "tools/slots/scratch.h"
 
@@ -35,7 +35,7 @@ bool demo_start(struct demo *, double seconds);
 bool demo_await_strong(struct demo *, double seconds);
 void demo_stop(struct demo *);
 struct demo_server *demo_reap(struct demo *); /* a server that has exited since the last call, or NULL */
-redisContext *demo_connect(int port);         /* NULL on failure */
+struct remote *demo_connect(int port);
 
 /* ---- demo_load.c ---- */
 

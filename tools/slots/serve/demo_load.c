@@ -12,7 +12,7 @@ struct demo_load {
     const struct demo *demo;
     struct link {
         int port;
-        redisContext *c;
+        struct remote *c;
     } links[LINKS_MAX];
     int port_of[SLOTS]; /* 0 if the slot's master is unknown */
     int guess;          /* the index of the server to try in that case */
@@ -30,15 +30,15 @@ struct demo_load *demo_load_new(const struct demo *d)
 void demo_load_free(struct demo_load *l)
 {
     for (int i = 0; i < LINKS_MAX; i++)
-        redisFree(l->links[i].c);
+        remote_close(l->links[i].c);
     mem_free(l);
 }
 
-static redisContext *link_to(struct demo_load *l, int port)
+static struct remote *link_to(struct demo_load *l, int port)
 {
     struct link *link = &l->links[port % LINKS_MAX];
-    if (link->port != port || !link->c || link->c->err) {
-        redisFree(link->c);
+    if (link->port != port || !link->c || link->c->fault.kind) {
+        remote_close(link->c);
         *link = (struct link){ port, demo_connect(port) };
     }
     return link->c;
@@ -51,7 +51,7 @@ static void try_next_server(struct demo_load *l)
     while (l->guess && (l->demo->servers[l->guess].sentinel || !l->demo->servers[l->guess].pid));
 }
 
-static redisContext *link_to_guess(struct demo_load *l)
+static struct remote *link_to_guess(struct demo_load *l)
 {
     const struct demo_server *guess = &l->demo->servers[l->guess];
     return guess->pid ? link_to(l, guess->port) : NULL;
@@ -59,28 +59,28 @@ static redisContext *link_to_guess(struct demo_load *l)
 
 static void read_slot_map(struct demo_load *l)
 {
-    redisContext *c = link_to_guess(l);
-    redisReply *r = c ? redisCommand(c, "CLUSTER NODES") : NULL;
-    l->has_map = r && r->type == REDIS_REPLY_STRING;
+    struct remote *c = link_to_guess(l);
+    struct reply *r = c ? remote_ask(c, NULL, "CLUSTER NODES") : NULL;
+    l->has_map = r && r->type == REPLY_STRING;
     struct node_line line;
     struct slot_word w;
     for (const char *text = l->has_map ? r->str : ""; node_line_next(&text, &line);)
         while (node_line_slots(&line.slots, &w))
             for (int slot = w.first; !w.direction && slot <= w.last; slot++)
                 l->port_of[slot] = line.port;
-    freeReplyObject(r);
+    reply_free(r);
 }
 
 static void send_request(struct demo_load *l, const char *format, const char *key, int number)
 {
     int port = l->port_of[key_slot(bytes_of_str(key))];
-    redisContext *c = port ? link_to(l, port) : link_to_guess(l);
-    redisReply *r = c ? redisCommand(c, format, key, number) : NULL;
-    if (!r || r->type == REDIS_REPLY_ERROR) {
+    struct remote *c = port ? link_to(l, port) : link_to_guess(l);
+    struct reply *r = c ? remote_ask(c, NULL, format, key, number) : NULL;
+    if (!r) {
         l->has_map = false;
         try_next_server(l);
     }
-    freeReplyObject(r);
+    reply_free(r);
 }
 
 void demo_load_step(struct demo_load *l)

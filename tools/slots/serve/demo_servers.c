@@ -14,14 +14,9 @@ enum { PATH_SIZE = PATH_MAX + 64 };
 
 #define FAIL(d, ...) ((void)snprintf((d)->error, sizeof((d)->error), __VA_ARGS__), false)
 
-redisContext *demo_connect(int port)
+struct remote *demo_connect(int port)
 {
-    struct timeval timeout = { .tv_sec = 1 };
-    redisContext *c = redisConnectWithTimeout("127.0.0.1", port, timeout);
-    if (c && !c->err && redisSetTimeout(c, timeout) == REDIS_OK)
-        return c;
-    redisFree(c);
-    return NULL;
+    return remote_open(&(struct dialer){ 0 }, "127.0.0.1", port, 1);
 }
 
 static bool port_is_free(struct demo *d, int port)
@@ -92,12 +87,11 @@ static bool is_protected(const struct demo *d, const struct demo_server *s, cons
 /* The PID shows that this is our server, and not one that has taken the port in the meantime. */
 static bool is_ready(const struct demo *d, const struct demo_server *s, info_condition *holds)
 {
-    redisContext *c = demo_connect(s->port);
-    redisReply *r = c ? redisCommand(c, "INFO") : NULL;
+    struct remote *c = demo_connect(s->port);
+    struct reply *r = remote_ask(c, NULL, "INFO");
     bool ready = r && info_number(r->str, "process_id") == s->pid && holds(d, s, r->str);
-    if (r)
-        freeReplyObject(r);
-    redisFree(c);
+    reply_free(r);
+    remote_close(c);
     return ready;
 }
 

@@ -73,10 +73,10 @@ static bool may_set_directive(const struct survey *s, const char *name)
     if (f->n > 1 && directive_is(bytes_of_str(name), DIRECTIVE_IDENTITY))
         return fleet_fail(f, "each node needs its own value of %s, so use CONFIG SET on one node at a time", name);
     EACH_MEMBER(f, m) {
-        redisReply *r = m->reachable ? member_ask(m, "CONFIG GET %s", name) : NULL;
+        struct reply *r = m->reachable ? member_ask(m, "CONFIG GET %s", name) : NULL;
         if (r && !r->elements)
             (void)fleet_fail(f, "%s has no directive named %s", m->address, name);
-        freeReplyObject(r);
+        reply_free(r);
     }
     return !fleet_error(f);
 }

@@ -21,14 +21,14 @@ bool settings_read(struct member *m, enum setting_kind kind, struct keyset *ret_
 {
     if (kind != SETTING_DIRECTIVE)
         return kind == SETTING_USER ? users_read(m, ret_set) : libraries_read(m, ret_set);
-    redisReply *r = member_ask(m, "CONFIG GET *");
+    struct reply *r = member_ask(m, "CONFIG GET *");
     if (!r)
         return false;
     for (size_t i = 0; i + 1 < r->elements; i += 2) {
-        const redisReply *name = r->element[i], *value = r->element[i + 1];
+        const struct reply *name = r->element[i], *value = r->element[i + 1];
         settings_put(ret_set, bytes_of(name->str, name->len), bytes_of(value->str, value->len));
     }
-    freeReplyObject(r);
+    reply_free(r);
     return true;
 }
 
@@ -157,19 +157,20 @@ bool settings_save(struct member *m, enum setting_kind kind)
 
 static bool rejects_login(const struct member *m, struct bytes user, struct bytes password)
 {
-    struct options anonymous = *m->fleet->o;
-    anonymous.server.password = NULL;
-    struct live *l = live_bare(&anonymous);
-    struct member probe = { .fleet = m->fleet, .c = live_dial(l, m->ip, m->c->tcp.port) };
+    struct connection_options anonymous = m->fleet->o->server;
+    anonymous.password = NULL;
+    struct dialer dialer = { &anonymous, m->fleet->dialer.side };
+    struct remote *c = remote_open(&dialer, m->ip, m->c->port, PROBE_TIMEOUT_S);
     if (!password.n)
-        (void)member_try(&probe, "PING");
+        remote_send(c, "PING");
     else if (user.n)
-        (void)member_try(&probe, "AUTH %b %b", user.p, user.n, password.p, password.n);
+        remote_send(c, "AUTH %b %b", user.p, user.n, password.p, password.n);
     else
-        (void)member_try(&probe, "AUTH %b", password.p, password.n);
-    redisFree(probe.c);
-    live_close(l);
-    return strstr(probe.error, "NOAUTH") || strstr(probe.error, "WRONGPASS");
+        remote_send(c, "AUTH %b", password.p, password.n);
+    struct fault fault = { 0 };
+    reply_free(remote_reply(c, &fault));
+    remote_close(c);
+    return strcmp(fault.code, "NOAUTH") == 0 || strcmp(fault.code, "WRONGPASS") == 0;
 }
 
 bool settings_login_fails(struct member *replica, const struct member *master)

@@ -18,7 +18,7 @@ static double counter(const char *line, const char *name)
 }
 
 /* Whether the command has succeeded at least once. */
-static bool has_run(const redisReply *statistics, const char *command)
+static bool has_run(const struct reply *statistics, const char *command)
 {
     const char *line = statistics && statistics->str ? strstr(statistics->str, command) : NULL;
     return line && counter(line, ":calls=") > counter(line, ",failed_calls=");
@@ -26,18 +26,18 @@ static bool has_run(const redisReply *statistics, const char *command)
 
 bool unsaved_was_reconfigured(struct member *m)
 {
-    redisReply *stats = member_ask(m, "INFO commandstats");
+    struct reply *stats = member_ask(m, "INFO commandstats");
     bool changed = !stats || has_run(stats, "config|set") || has_run(stats, "acl|setuser") ||
                    has_run(stats, "acl|deluser") || has_run(stats, "acl|load");
-    freeReplyObject(stats);
+    reply_free(stats);
     return changed;
 }
 
 bool unsaved_has_changed_master(struct member *m)
 {
-    redisReply *stats = member_ask(m, "INFO commandstats");
+    struct reply *stats = member_ask(m, "INFO commandstats");
     bool changed = !stats || has_run(stats, "cmdstat_replicaof") || has_run(stats, "cmdstat_slaveof");
-    freeReplyObject(stats);
+    reply_free(stats);
     return changed;
 }
 
@@ -45,11 +45,11 @@ bool unsaved_has_changed_master(struct member *m)
 static void mark_unsaved(struct unsaved *u, struct member *m)
 {
     const char *list = info_find(m->info, "config_unsaved");
-    redisReply *stats = list ? NULL : member_ask(m, "INFO commandstats");
+    struct reply *stats = list ? NULL : member_ask(m, "INFO commandstats");
     bool directives = has_run(stats, "config|set") && !has_run(stats, "config|rewrite");
     bool users = (has_run(stats, "acl|setuser") || has_run(stats, "acl|deluser")) &&
                  !has_run(stats, settings_value(&u->directives, "aclfile").n ? "acl|save" : "config|rewrite");
-    freeReplyObject(stats);
+    reply_free(stats);
     for (size_t i = 0; i < u->directives.n; i++) {
         struct bytes name = u->directives.items[i].key;
         bool guessed = directives && (directive_is(name, DIRECTIVE_SHARED) || bytes_is(name, "maxmemory")) &&

@@ -63,27 +63,26 @@ static void collect_rows(struct status *s)
 
 static void collect_load(struct status *s)
 {
-    redisReply *r = NULL;
+    struct reply *r = NULL;
     EACH_MEMBER(s->fleet, m)
         r = r ? r : member_ask(m, "CLUSTER LOAD");
     for (size_t i = 0; r && i < r->elements; i++) {
-        const redisReply *busy = reply_field(r->element[i], "busy");
+        const struct reply *busy = reply_field(r->element[i], "busy");
         const struct member *m = fleet_by_id(s->fleet, reply_text(r->element[i], "id"));
         for (int k = 0; busy && busy->str && m && m->reachable && k < s->rows_n; k++)
             if (s->rows[k].node == m)
                 s->rows[k].busy = strtod(busy->str, NULL);
     }
-    if (r)
-        freeReplyObject(r);
+    reply_free(r);
 }
 
 static void collect_migrations(struct status *s, struct member *m)
 {
-    redisReply *jobs = member_ask(m, "CLUSTER GETSLOTMIGRATIONS PROGRESS");
+    struct reply *jobs = member_ask(m, "CLUSTER GETSLOTMIGRATIONS PROGRESS");
     jobs = jobs ? jobs : member_ask(m, "CLUSTER GETSLOTMIGRATIONS");
     for (size_t i = 0; jobs && i < jobs->elements; i++) {
-        const redisReply *job = jobs->element[i], *done = reply_field(job, "keys_done");
-        const redisReply *total = reply_field(job, "keys_total");
+        const struct reply *job = jobs->element[i], *done = reply_field(job, "keys_done");
+        const struct reply *total = reply_field(job, "keys_total");
         if (!migration_is_running(job) || strcmp(reply_text(job, "operation"), "EXPORT") != 0)
             continue;
         const struct member *to = fleet_by_id(s->fleet, reply_text(job, "target_node"));
@@ -93,8 +92,7 @@ static void collect_migrations(struct status *s, struct member *m)
         status_note(s, "migration", m, "Slots %.60s are moving to %s: %s%s.", reply_text(job, "slot_ranges"),
                     to ? to->address : "an unknown node", reply_text(job, "state"), keys);
     }
-    if (jobs)
-        freeReplyObject(jobs);
+    reply_free(jobs);
 }
 
 static bool is_judged_afresh(const char *check)
@@ -105,9 +103,9 @@ static bool is_judged_afresh(const char *check)
 
 static void collect_findings(struct status *s, struct member *m)
 {
-    redisReply *r = member_ask(m, "DOCTOR LIST");
+    struct reply *r = member_ask(m, "DOCTOR LIST");
     for (size_t i = 0; r && i < r->elements; i++) {
-        const redisReply *found = r->element[i];
+        const struct reply *found = r->element[i];
         if (strcmp(reply_text(found, "state"), "ended") == 0)
             continue; /* DOCTOR keeps it for a minute, but it says nothing about the cluster now */
         if (is_judged_afresh(reply_text(found, "id")))
@@ -125,15 +123,14 @@ static void collect_findings(struct status *s, struct member *m)
         printable(n->id);
         printable(n->fix);
     }
-    if (r)
-        freeReplyObject(r);
+    reply_free(r);
 }
 
-static void rank_keys(struct status_keys *keys, const struct member *m, const redisReply *list, const char *field)
+static void rank_keys(struct status_keys *keys, const struct member *m, const struct reply *list, const char *field)
 {
     for (size_t i = 0; list && i < list->elements; i++) {
-        const redisReply *entry = list->element[i], *name = reply_field(entry, "key"), *db = reply_field(entry, "db");
-        const redisReply *amount = reply_field(entry, field), *truncated = reply_field(entry, "truncated");
+        const struct reply *entry = list->element[i], *name = reply_field(entry, "key"), *db = reply_field(entry, "db");
+        const struct reply *amount = reply_field(entry, field), *truncated = reply_field(entry, "truncated");
         if (!name || !name->str || (size_t)name->len > sizeof(keys->top->name) || !db || !amount || !truncated)
             continue;
         if (keys->n == STATUS_KEYS && amount->integer <= keys->top[STATUS_KEYS - 1].amount)
@@ -153,15 +150,15 @@ static void collect_keys(struct status *s)
     s->hot.n = s->large.n = 0;
     s->scanning = false;
     EACH_MEMBER(s->fleet, m) {
-        redisReply *r = m->reachable ? member_ask(m, "DOCTOR KEYS") : NULL;
-        const redisReply *scanned = r ? reply_field(r, "scanned-percent") : NULL;
+        struct reply *r = m->reachable ? member_ask(m, "DOCTOR KEYS") : NULL;
+        const struct reply *scanned = r ? reply_field(r, "scanned-percent") : NULL;
         if (scanned)
             rank_keys(&s->hot, m, reply_field(r, "hot"), "requests-per-second");
         if (scanned && !m->replica) {
             rank_keys(&s->large, m, reply_field(r, "large"), "bytes");
             s->scanning |= scanned->integer < 100;
         }
-        freeReplyObject(r);
+        reply_free(r);
     }
 }
 

@@ -58,19 +58,19 @@ static unsigned symptoms_in_info(const struct member *m)
 
 static unsigned own_symptoms(struct member *m)
 {
-    redisReply *r = member_ask(m, "DOCTOR HEALTH");
-    const redisReply *names = r ? reply_field(r, "symptoms") : NULL;
+    struct reply *r = member_ask(m, "DOCTOR HEALTH");
+    const struct reply *names = r ? reply_field(r, "symptoms") : NULL;
     unsigned set = names ? 0 : symptoms_in_info(m);
     for (size_t i = 0; names && i < names->elements; i++)
         set |= names->element[i]->str ? health_symptom_find(names->element[i]->str) : 0;
-    freeReplyObject(r);
+    reply_free(r);
     return set;
 }
 
 static unsigned examine(struct status_row *row)
 {
     struct member *m = row->node;
-    if (!m->reachable && strstr(m->error, "LOADING"))
+    if (!m->reachable && member_replied(m, "LOADING"))
         return SYMPTOM_LOADING;
     if (!m->reachable)
         return m->refuses && !m->failing ? SYMPTOM_NO_LOGIN : SYMPTOM_UNREACHABLE;
@@ -199,6 +199,6 @@ void status_judge_sentinels(struct status *s)
         else
             asked = m;
     }
-    if (asked && !member_try(asked, "SENTINEL CKQUORUM %s", f->master_name) && strstr(asked->error, "NOQUORUM"))
+    if (asked && !member_try(asked, "SENTINEL CKQUORUM %s", f->master_name) && member_replied(asked, "NOQUORUM"))
         status_note(s, "problem", NULL, "The Sentinels cannot fail over: %s", asked->error);
 }

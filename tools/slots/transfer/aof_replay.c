@@ -334,13 +334,14 @@ static void report_skipped_commands(struct replay *r)
 /* Returns false while the server is starting or loading. */
 static bool try_to_save(struct replay *r, const char *socket)
 {
-    redisContext *c = redisConnectUnix(socket);
-    redisReply *reply = c && !c->err ? redisCommand(c, "SAVE") : NULL;
-    bool answered = reply && reply->str && !strstr(reply->str, "LOADING") && !strstr(reply->str, "BUSY");
-    if (answered && reply->type == REDIS_REPLY_ERROR)
+    struct remote *c = remote_open(&(struct dialer){ 0 }, socket, 0, INT_MAX); /* Saving can take any time. */
+    struct fault fault = { 0 };
+    reply_free(remote_ask(c, &fault, "SAVE"));
+    bool answered =
+        !fault.kind || (fault.code[0] && strcmp(fault.code, "LOADING") != 0 && strcmp(fault.code, "BUSY") != 0);
+    if (answered && fault.kind)
         (void)server_failed(r);
-    freeReplyObject(reply);
-    redisFree(c);
+    remote_close(c);
     return answered;
 }
 

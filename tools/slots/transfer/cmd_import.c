@@ -138,8 +138,8 @@ static void reset(struct import *im)
     }
     mem_free(im->shards);
     mem_free(im->links);
-    freeReplyObject(im->command_table);
-    freeReplyObject(im->watch.commands);
+    reply_free(im->command_table);
+    reply_free(im->watch.commands);
     keyset_clear(&im->watch.calls);
     keyset_clear(&im->commands);
     keyset_clear(&im->module_commands);

@@ -118,9 +118,9 @@ static bool compare(struct restore *r)
 
 static bool accepts_size(struct member *m, const char *directive, uint64_t size)
 {
-    redisReply *reply = member_ask(m, "CONFIG GET %s", directive);
+    struct reply *reply = member_ask(m, "CONFIG GET %s", directive);
     uint64_t limit = reply ? strtoull(reply_text(reply, directive), NULL, 10) : 0;
-    freeReplyObject(reply);
+    reply_free(reply);
     return !limit || size <= limit ||
            fleet_fail(m->fleet, "the largest value has %" PRIu64 " bytes; raise %s on %s above that", size, directive,
                       m->address);

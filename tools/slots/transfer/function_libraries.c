@@ -26,17 +26,17 @@ bool libraries_add(struct keyset *set, struct bytes code)
 
 bool libraries_read(struct member *m, struct keyset *set)
 {
-    redisReply *list = member_ask(m, "FUNCTION LIST WITHCODE");
+    struct reply *list = member_ask(m, "FUNCTION LIST WITHCODE");
     if (!list) /* Redis 6 has no functions. */
         return strstr(m->error, "unknown command");
     bool ok = true;
     for (size_t i = 0; ok && i < list->elements; i++) {
-        const redisReply *code = reply_field(list->element[i], "library_code");
+        const struct reply *code = reply_field(list->element[i], "library_code");
         ok = code && code->str && libraries_add(set, bytes_of(code->str, code->len));
     }
     if (!ok)
-        (void)snprintf(m->error, sizeof(m->error), "%.200s did not return the code of a function library", m->address);
-    freeReplyObject(list);
+        (void)member_set_error(m, "%.200s did not return the code of a function library", m->address);
+    reply_free(list);
     return ok;
 }
 

@@ -21,7 +21,7 @@ struct source_shard {
 
 /* Compares the writes that the target's masters report with those that the import has sent. */
 struct target_watch {
-    redisReply *commands; /* the names of all write commands, or NULL if they are unknown */
+    struct reply *commands; /* the names of all write commands, or NULL if they are unknown */
     struct keyset calls;  /* by run ID. Their `number` is the master's last count of writes. */
     uint64_t writes;
     bool has_other_writers;
@@ -33,7 +33,7 @@ struct import {
     struct source_shard *shards;
     struct sync_link *links;
     int n;
-    redisReply *command_table;
+    struct reply *command_table;
     struct keyset commands; /* by lowercase name. Their `number` is an index into `command_table`. */
     struct keyset module_commands; /* those that a warning has named */
     struct keyset libraries; /* all that the source has had during this attempt */

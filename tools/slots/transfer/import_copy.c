@@ -113,10 +113,10 @@ bool import_snapshot(struct source_shard *s)
 static bool expect_replies(struct member *m, int n)
 {
     for (int i = 0; i < n; i++) {
-        redisReply *r = member_reply(m);
+        struct reply *r = member_reply(m);
         if (!r)
             return member_failed(m);
-        freeReplyObject(r);
+        reply_free(r);
     }
     return true;
 }
@@ -129,23 +129,23 @@ static bool has_absolute_ttls(const struct member *m)
 /* The transaction ties the value to its TTL and to the replication offset that ROLE reports. */
 static void request_key(struct member *m, const struct keyset_item *k, bool following)
 {
-    (void)redisAppendCommand(m->c, "MULTI");
-    (void)redisAppendCommand(m->c, "DUMP %b", k->key.p, k->key.n);
-    (void)redisAppendCommand(m->c, has_absolute_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b", k->key.p, k->key.n);
+    remote_send(m->c, "MULTI");
+    remote_send(m->c, "DUMP %b", k->key.p, k->key.n);
+    remote_send(m->c, has_absolute_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b", k->key.p, k->key.n);
     if (following)
-        (void)redisAppendCommand(m->c, "ROLE");
-    (void)redisAppendCommand(m->c, "EXEC");
+        remote_send(m->c, "ROLE");
+    remote_send(m->c, "EXEC");
 }
 
-static bool copy_key(struct source_shard *s, const struct keyset_item *k, const redisReply *r, bool following)
+static bool copy_key(struct source_shard *s, const struct keyset_item *k, const struct reply *r, bool following)
 {
     struct import *im = s->import;
     char text[KEY_TEXT_SIZE];
-    if (r->elements != 2U + following || r->element[0]->type == REDIS_REPLY_ERROR ||
-        r->element[1]->type != REDIS_REPLY_INTEGER || (following && r->element[2]->elements != 3))
+    if (r->elements != 2U + following || r->element[0]->type == REPLY_ERROR || r->element[1]->type != REPLY_INTEGER ||
+        (following && r->element[2]->elements != 3))
         return fleet_fail(im->source, "%s did not return the key %s as a master", s->master->address,
                           key_text(k->db, k->key, text));
-    const redisReply *dump = r->element[0];
+    const struct reply *dump = r->element[0];
     long long ttl = r->element[1]->integer;
     if (following)
         s->fetched_until = keyset_add(&s->fetched, k->db, k->key)->number = r->element[2]->element[1]->integer;
@@ -165,20 +165,18 @@ static bool fetch_batch(struct source_shard *s, const struct keyset_item *keys, 
         return member_failed(m);
     for (size_t i = 0; i < n; i++) {
         if (i == 0 || keys[i].db != keys[i - 1].db)
-            (void)redisAppendCommand(m->c, "SELECT %d", keys[i].db);
+            remote_send(m->c, "SELECT %d", keys[i].db);
         request_key(m, &keys[i], following);
     }
     bool ok = true;
     for (size_t i = 0; ok && i < n; i++) {
         bool selects = i == 0 || keys[i].db != keys[i - 1].db;
-        redisReply *r = expect_replies(m, 3 + selects + following) ? member_reply(m) : NULL;
+        struct reply *r = expect_replies(m, 3 + selects + following) ? member_reply(m) : NULL;
         ok = r ? copy_key(s, &keys[i], r, following) : member_failed(m);
-        freeReplyObject(r);
+        reply_free(r);
     }
-    if (!ok) { /* Replies are still pending. */
-        redisFree(m->c);
-        m->c = NULL;
-    }
+    if (!ok) /* Replies are still pending. */
+        member_disconnect(m);
     return ok;
 }
 
@@ -208,10 +206,10 @@ static bool scan_database(struct source_shard *s, int db)
 {
     char cursor[64] = "0";
     do {
-        redisReply *r = member_ask(s->master, "SCAN %s COUNT %d", cursor, SCAN_COUNT);
+        struct reply *r = member_ask(s->master, "SCAN %s COUNT %d", cursor, SCAN_COUNT);
         if (!r || r->elements != 2 || !r->element[0]->str) {
             (void)fleet_fail(s->import->source, "SCAN failed: %s", r ? "invalid reply" : s->master->error);
-            freeReplyObject(r);
+            reply_free(r);
             return false;
         }
         (void)snprintf(cursor, sizeof(cursor), "%s", r->element[0]->str);
@@ -220,7 +218,7 @@ static bool scan_database(struct source_shard *s, int db)
             if (s->claims[key_slot(key)] == CLAIM_OWNED)
                 (void)keyset_add(&s->stale, db, key);
         }
-        freeReplyObject(r);
+        reply_free(r);
         s->import->copied += s->stale.n;
         show_progress(s->import);
     } while (import_fetch(s, false) && loader_check(&s->import->loader) && strcmp(cursor, "0") != 0);
@@ -284,11 +282,11 @@ bool import_check_slots(struct import *im)
 {
     for (int i = 0; i < im->n && !im->source->group; i++) {
         uint8_t claims[SLOTS];
-        redisReply *r = member_ask(im->shards[i].master, "CLUSTER NODES");
+        struct reply *r = member_ask(im->shards[i].master, "CLUSTER NODES");
         if (!r)
             return member_failed(im->shards[i].master);
         claims_parse(r->str ? r->str : "", claims);
-        freeReplyObject(r);
+        reply_free(r);
         if (memcmp(claims, im->shards[i].claims, SLOTS) != 0)
             return import_slots_moved(im);
     }

@@ -9,7 +9,7 @@
 /* ---- Other writers ---- */
 
 /* Flushes and function libraries do not go through the loader, so they are not counted. */
-static uint64_t count_writes(const redisReply *commands, const char *statistics)
+static uint64_t count_writes(const struct reply *commands, const char *statistics)
 {
     uint64_t calls = 0;
     for (size_t i = 0; i < commands->elements; i++) {
@@ -30,14 +30,14 @@ void import_watch_target(struct import *im)
     EACH_MASTER(im->target, m)
     {
         w->commands = w->commands ? w->commands : member_ask(m, "ACL CAT write");
-        redisReply *info = w->commands ? member_ask(m, "INFO commandstats replication") : NULL;
+        struct reply *info = w->commands ? member_ask(m, "INFO commandstats replication") : NULL;
         if (info && info_is(info->str, "role", "master")) {
             struct keyset_item *last = keyset_find(&w->calls, 0, bytes_of_str(m->run_id));
             int64_t calls = (int64_t)count_writes(w->commands, info->str);
             w->writes += last && calls > last->number ? (uint64_t)(calls - last->number) : 0;
             keyset_add(&w->calls, 0, bytes_of_str(m->run_id))->number = calls;
         }
-        freeReplyObject(info);
+        reply_free(info);
     }
     w->has_other_writers |= w->writes > im->loader.sent;
 }

@@ -36,8 +36,8 @@ bool import_read_commands(struct import *im)
     if (!(im->command_table = member_ask(m, "COMMAND")))
         return member_failed(m);
     for (size_t i = 0; i < im->command_table->elements; i++) {
-        const redisReply *row = im->command_table->element[i];
-        redisReply *name = row->elements >= COMMAND_FIELDS ? row->element[COMMAND_NAME] : NULL;
+        const struct reply *row = im->command_table->element[i];
+        struct reply *name = row->elements >= COMMAND_FIELDS ? row->element[COMMAND_NAME] : NULL;
         if (!name || !name->str)
             continue;
         text_lower(name->str, name->len);
@@ -47,7 +47,7 @@ bool import_read_commands(struct import *im)
 }
 
 /* Returns the command's row, or NULL if the source did not list it. */
-static const redisReply *command_row(const struct import *im, struct bytes name)
+static const struct reply *command_row(const struct import *im, struct bytes name)
 {
     char lower[NAME_MAX_SIZE];
     if (name.n > sizeof(lower))
@@ -58,16 +58,16 @@ static const redisReply *command_row(const struct import *im, struct bytes name)
     return item ? im->command_table->element[item->number] : NULL;
 }
 
-static bool has_flag(const redisReply *row, const char *flag)
+static bool has_flag(const struct reply *row, const char *flag)
 {
-    const redisReply *flags = row->element[COMMAND_FLAGS];
+    const struct reply *flags = row->element[COMMAND_FLAGS];
     for (size_t i = 0; i < flags->elements; i++)
         if (flags->element[i]->str && strcmp(flags->element[i]->str, flag) == 0)
             return true;
     return false;
 }
 
-static bool has_key_positions(const redisReply *row)
+static bool has_key_positions(const struct reply *row)
 {
     return row && !has_flag(row, "movablekeys") && row->element[COMMAND_FIRST_KEY]->integer > 0 &&
            row->element[COMMAND_KEY_STEP]->integer > 0;
@@ -76,7 +76,7 @@ static bool has_key_positions(const redisReply *row)
 /* The dot also identifies a module that was loaded during the import, or whose server does not report the flag. */
 static bool is_from_module(const struct import *im, struct bytes name)
 {
-    const redisReply *row = command_row(im, name);
+    const struct reply *row = command_row(im, name);
     return memchr(name.p, '.', name.n) || (row && has_flag(row, "module"));
 }
 
@@ -191,22 +191,22 @@ static void ask_for_keys(const struct write *w)
     const char *arguments = (const char *)memchr(w->text.p, '\n', w->text.n) + 1;
     char head[64];
     int n = snprintf(head, sizeof(head), "*%d\r\n$7\r\nCOMMAND\r\n$7\r\nGETKEYS\r\n", w->argc + 2);
-    if (m->c && redisAppendFormattedCommand(m->c, head, (size_t)n) == REDIS_OK)
-        (void)redisAppendFormattedCommand(m->c, arguments, (size_t)(w->text.p + w->text.n - arguments));
-    redisReply *keys = member_reply(m);
+    remote_write(m->c, bytes_of(head, (size_t)n));
+    remote_write(m->c, bytes_of(arguments, (size_t)(w->text.p + w->text.n - arguments)));
+    struct reply *keys = member_reply(m);
     if (!m->c)
         (void)member_failed(m);
-    if (w->from_module ? !keys && strstr(m->error, "NOPERM") : !keys || !keys->elements)
+    if (w->from_module ? !keys && member_replied(m, "NOPERM") : !keys || !keys->elements)
         unsupported(w);
     for (size_t i = 0; keys && i < keys->elements; i++)
         fetch_later(w, bytes_of(keys->element[i]->str, keys->element[i]->len));
-    freeReplyObject(keys);
+    reply_free(keys);
 }
 
 static void apply_by_row(const struct write *w)
 {
     struct source_shard *s = w->shard;
-    const redisReply *row = command_row(s->import, w->argv[0]);
+    const struct reply *row = command_row(s->import, w->argv[0]);
     if (!has_key_positions(row)) {
         ask_for_keys(w);
         return;

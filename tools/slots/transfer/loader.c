@@ -59,10 +59,10 @@ bool target_has_room(struct fleet *f, const uint64_t bytes[SLOTS], bool flushed)
 }
 
 /* The flush ends an OOM error, and the key of the check can be redirected or forbidden, so those do not count. */
-static bool prevents_restore(const char *error)
+static bool prevents_restore(const struct member *m)
 {
-    return strstr(error, "to run") || strstr(error, "unknown command") || strstr(error, "MISCONF") ||
-           strstr(error, "NOREPLICAS");
+    return strstr(m->error, "to run") || strstr(m->error, "unknown command") || member_replied(m, "MISCONF") ||
+           member_replied(m, "NOREPLICAS");
 }
 
 /* Queuing a command checks that the server would accept it, without running it. */
@@ -74,7 +74,7 @@ static bool may_flush_and_write(struct member *m)
     if (!member_try(m, "MULTI"))
         return true;
     for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
-        if (!member_try(m, commands[i]) && prevents_restore(m->error))
+        if (!member_try(m, commands[i]) && prevents_restore(m))
             (void)fleet_fail(m->fleet, "no key was deleted, because a required command is rejected: %s", m->error);
     return member_do(m, "DISCARD") && !fleet_error(m->fleet);
 }

@@ -23,21 +23,11 @@ bool masters_serve(struct fleet *f, void *context)
     return true;
 }
 
-redisContext *member_connect(struct member *m)
-{
-    struct live *l = m->fleet->live;
-    live_forget_error(l);
-    redisContext *c = live_dial(l, m->c ? m->ip : m->host, m->c ? m->c->tcp.port : m->port);
-    if (!c)
-        (void)snprintf(m->error, sizeof(m->error), "%s", live_error(l));
-    return c;
-}
-
 void masters_send(struct fleet *f, const char *command)
 {
     EACH_MASTER(f, m) {
-        if (m->c && redisAppendCommand(m->c, command) == REDIS_OK)
-            (void)redisBufferWrite(m->c, NULL);
+        remote_send(m->c, command);
+        remote_flush(m->c);
     }
 }
 
@@ -45,10 +35,10 @@ bool masters_succeed(struct fleet *f)
 {
     bool ok = true;
     EACH_MASTER(f, m) {
-        redisReply *r = member_reply(m);
+        struct reply *r = member_reply(m);
         if (!r)
             ok = member_failed(m);
-        freeReplyObject(r);
+        reply_free(r);
     }
     return ok;
 }
@@ -83,12 +73,12 @@ static bool no_transaction_runs(struct fleet *f)
     bool none = true;
     masters_send(f, "INFO gateway");
     EACH_MASTER(f, m) {
-        redisReply *info = member_reply(m);
+        struct reply *info = member_reply(m);
         if (!info)
             none = member_failed(m);
         else if (info_number(info->str, "gateway_running_transactions") > 0)
             none = fleet_pending(f, "%s has unfinished transactions; see CLUSTER TRANSACTIONS there", m->address);
-        freeReplyObject(info);
+        reply_free(info);
     }
     return none;
 }
@@ -123,10 +113,10 @@ void masters_unpause(struct fleet *f)
 void masters_finish_unpause(struct fleet *f)
 {
     EACH_MASTER(f, m) {
-        redisReply *r = member_reply(m);
+        struct reply *r = member_reply(m);
         if (!r)
             progress_warn("cannot end the write pause before its timeout: %s", m->error);
-        freeReplyObject(r);
+        reply_free(r);
     }
     (void)hold_transactions(f, 0);
 }

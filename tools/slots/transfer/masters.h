@@ -18,9 +18,6 @@ static inline bool member_is_master(const struct member *m)
 /* Every slot has a master that serves it. Unlike fleet_serves, this also holds while slots keep moving. */
 fleet_condition masters_serve;
 
-/* Opens another connection to a member. It returns NULL and sets the member's `error` on failure. */
-redisContext *member_connect(struct member *);
-
 /* Sends a command to all masters without waiting. Read each reply with member_reply. */
 void masters_send(struct fleet *, const char *command);
 bool masters_succeed(struct fleet *); /* reads one reply of each master; an error is the fleet's failure */

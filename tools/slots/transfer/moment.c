@@ -36,7 +36,7 @@ static bool link_failed(struct fleet *f, const struct sync_link *l)
  * far do not count, even if the slot is also marked as importing. */
 static void read_claims(struct member *m, uint8_t ret_claims[SLOTS])
 {
-    redisReply *nodes = member_reply(m), *jobs = member_reply(m);
+    struct reply *nodes = member_reply(m), *jobs = member_reply(m);
     uint8_t copying[SLOTS] = { 0 };
     claims_parse(nodes && nodes->str ? nodes->str : "", ret_claims);
     for (size_t i = 0; jobs && i < jobs->elements; i++)
@@ -45,8 +45,8 @@ static void read_claims(struct member *m, uint8_t ret_claims[SLOTS])
     for (int s = 0; s < SLOTS; s++)
         if (copying[s] && ret_claims[s] == CLAIM_IMPORTING)
             ret_claims[s] = CLAIM_NONE;
-    freeReplyObject(nodes);
-    freeReplyObject(jobs);
+    reply_free(nodes);
+    reply_free(jobs);
 }
 
 static void request_claims(struct fleet *f)
@@ -63,9 +63,9 @@ static bool read_slot_map(struct fleet *f, struct moment *m)
     masters_send(f, "INFO persistence");
     for (int i = 0; i < m->n; i++) {
         read_claims(m->links[i].master, m->claims[i]);
-        redisReply *info = member_reply(m->links[i].master);
+        struct reply *info = member_reply(m->links[i].master);
         idle &= is_idle(m->links[i].master, info ? info->str : NULL);
-        freeReplyObject(info);
+        reply_free(info);
         for (int s = 0; s < SLOTS; s++)
             owners[s] += m->claims[i][s] == CLAIM_OWNED;
     }
@@ -81,10 +81,10 @@ static uint64_t count_unpauses(struct fleet *f)
     uint64_t calls = 0;
     EACH_MASTER(f, master)
     {
-        redisReply *info = member_reply(master);
+        struct reply *info = member_reply(master);
         const char *line = info ? info_find(info->str, "cmdstat_client|unpause") : NULL;
         calls += line && strncmp(line, "calls=", 6) == 0 ? strtoull(line + 6, NULL, 10) : 0;
-        freeReplyObject(info);
+        reply_free(info);
     }
     return calls;
 }

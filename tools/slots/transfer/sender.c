@@ -2,13 +2,11 @@
  * SELECT would go to the wrong database. */
 #include "sender.h"
 
-#include <errno.h>
 #include <poll.h>
-#include <sys/socket.h>
 
 #include "common/memory/alloc.h"
 
-enum { BATCH_COMMANDS = 16384, BATCH_BYTES = 4 << 20, SEND_BYTES = 32 << 10, READ_BYTES = 256 << 10, IDLE_LINKS = 256 };
+enum { BATCH_COMMANDS = 16384, BATCH_BYTES = 4 << 20, SEND_BYTES = 32 << 10, IDLE_LINKS = 256 };
 
 struct queued {
     struct request request;
@@ -26,11 +24,9 @@ struct queue {
 struct link {
     struct member *to;
     int db;
-    redisContext *c;
+    struct remote *c;
     struct queue queue;
-    size_t sent, offered, answered; /* bytes, bytes and commands of the queue */
-    int64_t nested;                 /* tokens of the last reply that have not been read yet */
-    struct buf in;
+    size_t offered, answered; /* bytes and commands of the queue */
 };
 
 struct sender {
@@ -78,9 +74,8 @@ struct sender *sender_new(struct fleet *f)
 
 static void drop_link(struct sender *s, size_t i)
 {
-    redisFree(s->links[i].c);
+    remote_close(s->links[i].c);
     queue_done(&s->links[i].queue);
-    buf_done(&s->links[i].in);
     s->links[i] = s->links[--s->links_n];
 }
 
@@ -105,16 +100,10 @@ bool sender_was_disconnected(const struct sender *s)
     return s->disconnected;
 }
 
-static void link_lost(struct sender *s, const struct link *l, const char *why)
-{
-    s->disconnected |= !fleet_error(s->f);
-    (void)fleet_fail(s->f, "%s: lost the connection: %s", l->to->address, why);
-}
-
 /* A server with the directive `timeout` closes idle connections. */
 static bool drop_if_closed(struct sender *s, size_t i)
 {
-    if (s->links[i].queue.n || poll(&(struct pollfd){ s->links[i].c->fd, POLLIN, 0 }, 1, 0) <= 0)
+    if (s->links[i].queue.n || poll(&(struct pollfd){ s->links[i].c->wire.fd, POLLIN, 0 }, 1, 0) <= 0)
         return false;
     drop_link(s, i);
     return true;
@@ -125,35 +114,33 @@ static struct link *link_to(struct sender *s, struct member *m, int db)
     for (size_t i = 0; i < s->links_n; i++)
         if (s->links[i].to == m && s->links[i].db == db && !drop_if_closed(s, i))
             return &s->links[i];
-    redisContext *c = member_connect(m);
+    struct remote *c = member_connect(m);
     if (!c) {
         s->disconnected = true;
         (void)member_failed(m);
         return NULL;
     }
-    if (db) {
-        (void)redisAppendCommand(c, "SELECT %d", db);
-        freeReplyObject(live_reply(s->f->live, c));
-    }
-    if (live_error(s->f->live)) {
-        s->disconnected = c->err != 0;
-        (void)fleet_fail(s->f, "cannot select database %d: %s", db, live_error(s->f->live));
-        redisFree(c);
+    c->timeout = FLEET_TIMEOUT_S;
+    struct fault fault = { 0 };
+    if (db)
+        reply_free(remote_ask(c, &fault, "SELECT %d", db));
+    if (fault.kind) {
+        s->disconnected = c->fault.kind != FAULT_NONE;
+        (void)fleet_fail(s->f, "cannot select database %d: %s", db, fault.text);
+        remote_close(c);
         return NULL;
     }
     s->links = mem_realloc(s->links, (s->links_n + 1) * sizeof(*s->links));
-    s->links[s->links_n] = (struct link){ .to = m, .db = db, .c = c, .in = BUF_INIT(BUF_UNLIMITED) };
+    s->links[s->links_n] = (struct link){ .to = m, .db = db, .c = c };
     return &s->links[s->links_n++];
 }
 
-static void link_send(struct sender *s, struct link *l)
+static void link_send(struct link *l)
 {
+    if (l->offered < l->queue.text.n)
+        remote_write(l->c, bytes_of(l->queue.text.p + l->offered, l->queue.text.n - l->offered));
     l->offered = l->queue.text.n;
-    ssize_t n = send(l->c->fd, l->queue.text.p + l->sent, l->offered - l->sent, MSG_DONTWAIT | MSG_NOSIGNAL);
-    if (n >= 0)
-        l->sent += (size_t)n;
-    else if (errno != EAGAIN && errno != EINTR)
-        link_lost(s, l, strerror(errno));
+    remote_flush(l->c);
 }
 
 /* ---- Replies ---- */
@@ -191,64 +178,39 @@ static void take_reply(struct sender *s, struct link *l, const struct resp_token
     }
 }
 
-static bool link_is_waiting(const struct link *l)
+/* Returns true if the link still waits for replies. */
+static bool link_receive(struct sender *s, struct link *l)
 {
-    return l->answered < l->queue.n || l->nested;
-}
-
-static void link_receive(struct sender *s, struct link *l)
-{
-    (void)buf_reserve(&l->in, READ_BYTES);
-    ssize_t n = recv(l->c->fd, l->in.p + l->in.n, READ_BYTES, MSG_DONTWAIT);
-    if (n == 0 || (n < 0 && errno != EAGAIN && errno != EINTR))
-        link_lost(s, l, n ? strerror(errno) : "the server closed it");
-    l->in.n += n > 0 ? (size_t)n : 0;
-    size_t at = 0;
-    for (struct resp_token t; link_is_waiting(l); at += t.used) {
-        enum resp_read_status status = resp_read(bytes_of(l->in.p + at, l->in.n - at), SIZE_MAX / 2, &t);
-        if (status == RESP_READ_ERROR)
-            link_lost(s, l, "invalid reply");
-        if (status != RESP_READ_TOKEN)
-            break;
-        if (l->nested)
-            l->nested--;
-        else
-            take_reply(s, l, &t);
-        l->nested += t.kind == '*' && !t.null ? t.n : 0;
+    struct resp_token first;
+    for (struct bytes reply; l->answered < l->queue.n && remote_take(l->c, &reply);) {
+        (void)resp_read_own(reply, &first);
+        take_reply(s, l, &first);
     }
-    if (at)
-        buf_consume(&l->in, at);
+    if (l->answered < l->queue.n && l->c->fault.kind) {
+        s->disconnected |= !fleet_error(s->f);
+        return fleet_fail(s->f, "%s", l->c->fault.text);
+    }
+    return l->answered < l->queue.n;
 }
 
 /* Sends all queued commands and reads their replies. */
 static bool exchange(struct sender *s)
 {
-    struct pollfd *fds = mem_zalloc((s->links_n + 1) * sizeof(*fds));
-    for (double heard = progress_now(); fleet_continues(s->f);) {
-        const struct link *waiting = NULL;
-        for (size_t i = 0; i < s->links_n; i++) {
-            const struct link *l = &s->links[i];
-            waiting = link_is_waiting(l) ? l : waiting;
-            fds[i] = (struct pollfd){ .fd = link_is_waiting(l) ? l->c->fd : -1,
-                                      .events = l->sent < l->queue.text.n ? POLLIN | POLLOUT : POLLIN };
-        }
-        if (!waiting)
-            break;
-        if (poll(fds, s->links_n, 100) > 0)
-            heard = progress_now();
-        else if (progress_now() - heard > FLEET_TIMEOUT_S)
-            link_lost(s, waiting, "timed out");
-        for (size_t i = 0; i < s->links_n; i++) {
-            if (fds[i].revents & ~POLLOUT)
-                link_receive(s, &s->links[i]);
-            if (fds[i].revents & POLLOUT)
-                link_send(s, &s->links[i]);
-        }
+    struct remote **waiting = mem_zalloc((s->links_n + 1) * sizeof(*waiting));
+    for (size_t i = 0; i < s->links_n && fleet_continues(s->f); i++)
+        link_send(&s->links[i]);
+    for (size_t n = 1; n && fleet_continues(s->f);) {
+        n = 0;
+        for (size_t i = 0; i < s->links_n; i++)
+            if (link_receive(s, &s->links[i]))
+                waiting[n++] = s->links[i].c;
+        if (n)
+            remote_poll(waiting, n, 100);
     }
-    mem_free(fds);
+    mem_free((void *)waiting);
     for (size_t i = 0; i < s->links_n; i++) {
         struct link *l = &s->links[i];
-        l->sent = l->offered = l->answered = l->queue.n = l->queue.text.n = 0;
+        l->offered = l->answered = l->queue.n = l->queue.text.n = 0;
     }
     s->commands = s->bytes = 0;
     return !fleet_error(s->f);
@@ -297,21 +259,6 @@ bool sender_drain(struct sender *s)
 
 /* ---- Commands ---- */
 
-static void put_line_end(struct buf *b)
-{
-    b->p[b->n++] = '\r';
-    b->p[b->n++] = '\n';
-}
-
-/* Also reserves room for `n` bytes and a line end. */
-static void put_header(struct buf *b, char kind, size_t n)
-{
-    (void)buf_reserve(b, n + NUM_I64_MAX + 8);
-    b->p[b->n++] = kind;
-    b->n += num_format_i64(b->p + b->n, (int64_t)n);
-    put_line_end(b);
-}
-
 bool sender_add(struct sender *s, const struct request *r, int argc, const struct bytes *argv, int key)
 {
     if (s->links_n > IDLE_LINKS + (size_t)s->f->n && sender_drain(s))
@@ -321,20 +268,18 @@ bool sender_add(struct sender *s, const struct request *r, int argc, const struc
         return false;
     struct queued *item = queue_push(&l->queue);
     struct buf *text = &l->queue.text;
-    put_header(text, '*', (size_t)argc);
+    remote_encode_count(text, (size_t)argc);
     for (int i = 0; i < argc; i++) {
-        put_header(text, '$', argv[i].n);
+        size_t start = remote_encode_word(text, argv[i]);
         if (i == key)
-            item->key_start = text->n - item->start;
-        (void)buf_append(text, argv[i]);
-        put_line_end(text);
+            item->key_start = start - item->start;
     }
     item->request = *r;
     item->key_n = argv[key].n;
     item->size = text->n - item->start;
     s->bytes += item->size;
     if (text->n - l->offered >= SEND_BYTES) /* The servers work while the batch is being filled. */
-        link_send(s, l);
+        link_send(l);
     return (++s->commands < BATCH_COMMANDS && s->bytes < BATCH_BYTES) || sender_drain(s);
 }
 

@@ -1,13 +1,11 @@
 /* See sync_link.h. */
 #include "sync_link.h"
 
-#include <errno.h>
 #include <inttypes.h>
 #include <poll.h>
 #include <stdlib.h>
-#include <sys/socket.h>
 
-enum { READ_BYTES = 256 << 10, REPLY_MAX = 4096 };
+enum { REPLY_MAX = 4096 };
 
 static bool sync_fail(struct sync_link *l, const char *why)
 {
@@ -15,11 +13,18 @@ static bool sync_fail(struct sync_link *l, const char *why)
     return false;
 }
 
+static bool is_open(struct sync_link *l)
+{
+    if (l->c->fault.kind)
+        (void)snprintf(l->error, sizeof(l->error), "cannot replicate from %s; see its log", l->c->fault.text);
+    return !l->c->fault.kind;
+}
+
 static bool offer(struct sync_link *l, const char *option, const char *value)
 {
-    redisReply *r = redisCommand(l->c, "REPLCONF %s %s", option, value);
-    bool accepted = r && r->type != REDIS_REPLY_ERROR;
-    freeReplyObject(r);
+    struct reply *r = remote_ask(l->c, NULL, "REPLCONF %s %s", option, value);
+    bool accepted = r != NULL;
+    reply_free(r);
     return accepted;
 }
 
@@ -37,21 +42,22 @@ bool sync_open(struct sync_link *l, struct member *m, unsigned flags)
         (void)offer(l, "rdb-only", "1");
     if (offer(l, "rdb-no-delay", "1") || !(flags & SYNC_AT_ONCE))
         (void)offer(l, "capa", "eof");
-    return !l->c->err || sync_fail(l, l->c->errstr);
+    l->c->timeout = SYNC_SILENCE_S;
+    return is_open(l);
 }
 
 void sync_close(struct sync_link *l)
 {
-    redisFree(l->c);
+    remote_close(l->c);
     l->c = NULL;
     buf_done(&l->in);
 }
 
 static bool send_command(struct sync_link *l, const char *name, const char *argument, long long number)
 {
-    int done = 0;
-    (void)redisAppendCommand(l->c, "%s %s %lld", name, argument, number);
-    return (redisBufferWrite(l->c, &done) == REDIS_OK && done) || sync_fail(l, "lost the connection");
+    remote_send(l->c, "%s %s %lld", name, argument, number);
+    remote_flush(l->c);
+    return is_open(l);
 }
 
 bool sync_request(struct sync_link *l, bool resume)
@@ -67,7 +73,8 @@ bool sync_acknowledge(struct sync_link *l)
 
 void sync_keep_alive(struct sync_link *l)
 {
-    (void)send(l->c->fd, "\n", 1, MSG_DONTWAIT | MSG_NOSIGNAL);
+    remote_write(l->c, bytes_of_str("\n"));
+    remote_flush(l->c);
 }
 
 static bool take_line(struct sync_link *l, const char *line)
@@ -92,15 +99,9 @@ static bool take_line(struct sync_link *l, const char *line)
 
 bool sync_receive(struct sync_link *l, int ms)
 {
-    if (ms)
-        sync_wait(l, 1, ms);
-    (void)buf_reserve(&l->in, READ_BYTES);
-    ssize_t n = recv(l->c->fd, l->in.p + l->in.n, READ_BYTES, MSG_DONTWAIT);
-    if (n < 0 && (errno == EAGAIN || errno == EINTR))
-        return progress_now() - l->heard_at < SYNC_SILENCE_S || sync_fail(l, "timed out");
-    if (n <= 0)
-        return sync_fail(l, n ? strerror(errno) : "it closed the connection; see its log");
-    l->in.n += (size_t)n;
+    remote_poll(&l->c, 1, ms);
+    if (!remote_take_input(l->c, &l->in))
+        return is_open(l) && (progress_now() - l->heard_at < SYNC_SILENCE_S || sync_fail(l, "timed out"));
     l->heard_at = progress_now();
     while (l->state < SYNC_SNAPSHOT) {
         char *end = memchr(l->in.p, '\n', l->in.n);
@@ -119,6 +120,6 @@ void sync_wait(const struct sync_link *links, int n, int ms)
 {
     struct pollfd fds[FLEET_MAX];
     for (int i = 0; i < n; i++)
-        fds[i] = (struct pollfd){ .fd = links[i].c ? links[i].c->fd : -1, .events = POLLIN };
+        fds[i] = (struct pollfd){ .fd = links[i].c ? links[i].c->wire.fd : -1, .events = POLLIN };
     (void)poll(fds, (nfds_t)n, ms);
 }

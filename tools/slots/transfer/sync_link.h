@@ -19,7 +19,7 @@ enum sync_flags {
 
 struct sync_link {
     struct member *master;
-    redisContext *c;
+    struct remote *c;
     enum sync_state state;
     struct buf in;
     char replid[NODE_ID_SIZE];

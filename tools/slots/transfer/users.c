@@ -5,7 +5,7 @@
 
 bool users_read(struct member *m, struct keyset *set)
 {
-    redisReply *list = member_ask(m, "ACL LIST");
+    struct reply *list = member_ask(m, "ACL LIST");
     if (!list)
         return false;
     for (size_t i = 0; i < list->elements; i++) {
@@ -14,7 +14,7 @@ bool users_read(struct member *m, struct keyset *set)
         if (user && !user->text.n)
             user->text = arena_copy(&set->arena, bytes_of_str(line));
     }
-    freeReplyObject(list);
+    reply_free(list);
     return true;
 }
 

@@ -1,0 +1,425 @@
+/* See remote.h. */
+#include "tools/client/remote.h"
+
+#include <errno.h>
+#include <fcntl.h>
+#include <netdb.h>
+#include <netinet/tcp.h>
+#include <poll.h>
+#include <stdio.h>
+#include <sys/socket.h>
+#include <sys/un.h>
+
+#include "common/assert.h"
+#include "common/clock.h"
+#include "common/memory/alloc.h"
+#include "common/num.h"
+
+enum { POLL_MS = 100 };
+
+static double now(void)
+{
+    return (double)clock_monotonic_us() / 1e6;
+}
+
+__attribute__((format(printf, 3, 4))) static void fail(struct remote *c, enum fault_kind kind, const char *format, ...)
+{
+    if (c->fault.kind)
+        return;
+    c->fault.kind = kind;
+    int used = snprintf(c->fault.text, sizeof(c->fault.text), "%s: ", c->address);
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(c->fault.text + used, sizeof(c->fault.text) - (size_t)used, format, args);
+    va_end(args);
+}
+
+/* In TLS 1.3, a server rejects a client's certificate only after the client has finished its handshake. */
+static void fail_transfer(struct remote *c, int error)
+{
+    const char *why = error == -EPROTO && c->wire.tls ? tls_why(c->wire.tls) : "";
+    if (why[0] && !c->answered)
+        fail(c, FAULT_DENIED, "TLS handshake: %s%s", why,
+             strstr(why, "certificate required") ? "; give one with --cert and --key" : "");
+    else
+        fail(c, FAULT_CLOSED, "%s: %s", c->wire.shaking ? "TLS handshake" : "lost the connection",
+             why[0] ? why : (error == -ECONNRESET ? "the server closed it" : strerror(-error)));
+}
+
+/* ---- Connecting ---- */
+
+/* The socket is left in blocking mode for callers that take over the wire. */
+static int start_connecting(struct remote *c, const struct sockaddr *address, socklen_t size)
+{
+    wire_close(&c->wire);
+    c->active_at = now();
+    int fd = c->wire.fd = socket(address->sa_family, SOCK_STREAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (fd < 0 || (connect(fd, address, size) < 0 && errno != EINPROGRESS))
+        return errno;
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){ 1 }, sizeof(int));
+    (void)fcntl(fd, F_SETFL, 0);
+    return 0;
+}
+
+/* IPv4 comes first, because the address that reaches a new node becomes its address in the cluster. */
+static const struct addrinfo *nth_address(const struct addrinfo *list, int n)
+{
+    for (int ipv4 = 1; ipv4 >= 0; ipv4--)
+        for (const struct addrinfo *a = list; a; a = a->ai_next)
+            if ((a->ai_family == AF_INET) == ipv4 && n-- == 0)
+                return a;
+    return NULL;
+}
+
+static void try_next_address(struct remote *c, int error)
+{
+    for (const struct addrinfo *a; error && (a = nth_address(c->addresses, c->tried++));) {
+        (void)getnameinfo(a->ai_addr, a->ai_addrlen, c->ip, sizeof(c->ip), NULL, 0, NI_NUMERICHOST);
+        error = start_connecting(c, a->ai_addr, a->ai_addrlen);
+    }
+    if (error == ETIMEDOUT)
+        fail(c, FAULT_TIMEOUT, "timed out after %g s while connecting", c->timeout);
+    else if (error)
+        fail(c, FAULT_CLOSED, "%s", strerror(error));
+}
+
+static void dial(struct remote *c, const char *host)
+{
+    if (!c->port) {
+        struct sockaddr_un a = { .sun_family = AF_UNIX };
+        bool fits = snprintf(a.sun_path, sizeof(a.sun_path), "%s", host) < (int)sizeof(a.sun_path);
+        try_next_address(c, fits ? start_connecting(c, (struct sockaddr *)&a, sizeof(a)) : ENAMETOOLONG);
+        return;
+    }
+    char port[12];
+    (void)snprintf(port, sizeof(port), "%d", c->port);
+    int error = getaddrinfo(host, port, &(struct addrinfo){ .ai_socktype = SOCK_STREAM }, &c->addresses);
+    if (error)
+        fail(c, FAULT_CLOSED, "%s", gai_strerror(error));
+    else
+        try_next_address(c, EHOSTUNREACH);
+}
+
+struct remote *remote_open(struct dialer *d, const char *host, int port, double timeout)
+{
+    struct remote *c = mem_zalloc(sizeof(*c));
+    c->port = port;
+    c->timeout = timeout;
+    c->wire.fd = -1;
+    c->out = c->in = BUF_INIT(BUF_UNLIMITED);
+    (void)snprintf(c->address, sizeof(c->address), port ? "%s:%d" : "%s", host, port);
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    if (d->options && !d->side && connection_load_tls(d->options, &d->side, &why) < 0)
+        fail(c, FAULT_DENIED, "%s", buf_cstr(&why));
+    else
+        dial(c, host);
+    buf_done(&why);
+    c->dialer = *d;
+    return c;
+}
+
+void remote_close(struct remote *c)
+{
+    if (!c)
+        return;
+    wire_close(&c->wire);
+    if (c->addresses)
+        freeaddrinfo(c->addresses);
+    buf_done(&c->out);
+    buf_done(&c->in);
+    mem_free(c);
+}
+
+/* ---- Commands ---- */
+
+static void put_header(struct buf *b, char kind, size_t n)
+{
+    (void)buf_reserve(b, NUM_I64_MAX + 3);
+    b->p[b->n++] = kind;
+    b->n += num_format_i64(b->p + b->n, (int64_t)n);
+    b->p[b->n++] = '\r';
+    b->p[b->n++] = '\n';
+}
+
+void remote_encode_count(struct buf *b, size_t words)
+{
+    put_header(b, '*', words);
+}
+
+size_t remote_encode_word(struct buf *b, struct bytes word)
+{
+    put_header(b, '$', word.n);
+    size_t start = b->n;
+    (void)buf_append(b, word);
+    (void)buf_append(b, bytes_of("\r\n", 2));
+    return start;
+}
+
+static void encode(struct buf *b, size_t n, const struct bytes *words)
+{
+    remote_encode_count(b, n);
+    for (size_t i = 0; i < n; i++)
+        (void)remote_encode_word(b, words[i]);
+}
+
+void remote_send_words(struct remote *c, size_t n, const struct bytes *words)
+{
+    if (c)
+        encode(&c->out, n, words);
+}
+
+void remote_write(struct remote *c, struct bytes encoded)
+{
+    if (c)
+        (void)buf_append(&c->out, encoded);
+}
+
+void remote_vsend(struct remote *c, const char *format, va_list args)
+{
+    if (!c)
+        return;
+    size_t words = 0;
+    for (const char *at = format; *at; at++)
+        words += *at != ' ' && (at[1] == ' ' || !at[1]);
+    remote_encode_count(&c->out, words);
+    struct buf word = BUF_INIT(BUF_UNLIMITED);
+    for (const char *at = format; *at; at++) {
+        if (*at == ' ')
+            continue;
+        if (*at != '%') {
+            (void)buf_append_char(&word, *at);
+        } else if (*++at == 's') {
+            (void)buf_append_str(&word, va_arg(args, const char *));
+        } else if (*at == 'b') {
+            const char *start = va_arg(args, const char *);
+            (void)buf_append(&word, bytes_of(start, va_arg(args, size_t)));
+        } else if (*at == 'd') {
+            (void)buf_printf(&word, "%d", va_arg(args, int));
+        } else {
+            ASSERT(strncmp(at, "lld", 3) == 0);
+            (void)buf_printf(&word, "%lld", va_arg(args, long long));
+            at += 2;
+        }
+        if (at[1] == ' ' || !at[1]) {
+            (void)remote_encode_word(&c->out, buf_bytes(&word));
+            buf_clear(&word);
+        }
+    }
+    buf_done(&word);
+}
+
+void remote_send(struct remote *c, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    remote_vsend(c, format, args);
+    va_end(args);
+}
+
+void remote_flush(struct remote *c)
+{
+    if (!c || c->fault.kind || c->state == REMOTE_CONNECTING)
+        return;
+    int error = 0;
+    if (c->state == REMOTE_READY && c->out.n) {
+        error = wire_put(&c->wire, buf_bytes(&c->out));
+        buf_clear(&c->out);
+        c->active_at = now();
+    }
+    if (error || (error = wire_flush(&c->wire))) {
+        int cause = wire_get(&c->wire, &c->in); /* The server may have said why it has closed the connection. */
+        fail_transfer(c, cause ? cause : error);
+    }
+}
+
+/* ---- Replies ---- */
+
+static bool has_reply(struct remote *c)
+{
+    if (c->taken == c->in.n)
+        return false;
+    enum resp_read_status status = reply_scan(&c->scan, bytes_of(c->in.p + c->taken, c->in.n - c->taken));
+    if (status == RESP_READ_ERROR)
+        fail(c, FAULT_CLOSED, "invalid reply: this is not the Redis protocol");
+    return status == RESP_READ_TOKEN;
+}
+
+static struct bytes take(struct remote *c)
+{
+    struct bytes whole = bytes_of(c->in.p + c->taken, c->scan.size);
+    c->taken += whole.n;
+    c->scan = (struct reply_scan){ 0 };
+    return whole;
+}
+
+bool remote_take(struct remote *c, struct bytes *ret_whole)
+{
+    if (c->state != REMOTE_READY || !has_reply(c))
+        return false;
+    *ret_whole = take(c);
+    return true;
+}
+
+size_t remote_take_input(struct remote *c, struct buf *to)
+{
+    size_t n = c->in.n - c->taken;
+    if (n)
+        (void)buf_append(to, bytes_of(c->in.p + c->taken, n));
+    c->in.n = c->taken = 0;
+    c->scan = (struct reply_scan){ 0 };
+    return n;
+}
+
+/* ---- Logging in ---- */
+
+static void send_before_queue(struct remote *c, size_t n, const struct bytes *words)
+{
+    struct buf command = BUF_INIT(BUF_UNLIMITED);
+    encode(&command, n, words);
+    int error = wire_put(&c->wire, buf_bytes(&command));
+    if (error)
+        fail_transfer(c, error);
+    buf_done(&command);
+}
+
+static void start_login(struct remote *c)
+{
+    const struct connection_options *o = c->dialer.options;
+    c->state = o && o->password ? REMOTE_LOGGING_IN : REMOTE_READY;
+    if (c->state == REMOTE_READY)
+        return;
+    struct bytes password = bytes_of_str(o->password), user = o->user ? bytes_of_str(o->user) : password;
+    send_before_queue(c, o->user ? 3 : 2, (struct bytes[]){ bytes_of_str("AUTH"), user, password });
+}
+
+/* Takes the reply to AUTH, or to the PING that shows whether the server needs a login at all. */
+static void continue_login(struct remote *c)
+{
+    struct resp_token t;
+    (void)resp_read_own(take(c), &t);
+    if (t.kind != '-') {
+        c->state = REMOTE_READY;
+        return;
+    }
+    if (!c->login_fault.kind) {
+        c->login_fault = fault_of_error(c->address, t.text);
+        c->login_fault.kind = FAULT_DENIED;
+        if (c->dialer.allows_anonymous && !c->fault.kind) {
+            send_before_queue(c, 1, (struct bytes[]){ bytes_of_str("PING") });
+            return;
+        }
+    }
+    c->fault = c->login_fault;
+}
+
+/* ---- Waiting ---- */
+
+static void finish_connecting(struct remote *c)
+{
+    int error = 0;
+    (void)getsockopt(c->wire.fd, SOL_SOCKET, SO_ERROR, &error, &(socklen_t){ sizeof(error) });
+    if (error) {
+        try_next_address(c, error);
+        return;
+    }
+    c->state = REMOTE_SECURING;
+    if (c->dialer.side)
+        wire_secure(&c->wire, c->dialer.side, c->dialer.options->sni);
+}
+
+static void receive(struct remote *c)
+{
+    if (c->taken)
+        buf_consume(&c->in, c->taken);
+    c->taken = 0;
+    int error = wire_get(&c->wire, &c->in);
+    c->answered |= c->in.n > 0;
+    if (error)
+        fail_transfer(c, error);
+}
+
+static void advance(struct remote *c)
+{
+    c->active_at = now();
+    if (c->state == REMOTE_CONNECTING)
+        finish_connecting(c);
+    else
+        receive(c);
+    if (c->state == REMOTE_SECURING && !c->wire.shaking && !c->fault.kind)
+        start_login(c);
+    if (c->state == REMOTE_LOGGING_IN && has_reply(c))
+        continue_login(c);
+    remote_flush(c);
+}
+
+void remote_poll(struct remote *const *all, size_t n, int ms)
+{
+    struct pollfd *fds = mem_alloc((n + 1) * sizeof(*fds));
+    for (size_t i = 0; i < n; i++) {
+        struct remote *c = all[i];
+        bool was_open = c && !c->fault.kind;
+        remote_flush(c);
+        bool is_open = c && !c->fault.kind, writes = is_open && (c->state == REMOTE_CONNECTING || c->wire.unsent.n);
+        fds[i] = (struct pollfd){ .fd = is_open ? c->wire.fd : -1, .events = writes ? POLLIN | POLLOUT : POLLIN };
+        ms = was_open == is_open ? ms : 0;
+    }
+    bool polled = poll(fds, n, ms) >= 0;
+    for (size_t i = 0; polled && i < n; i++) {
+        struct remote *c = all[i];
+        if (fds[i].revents)
+            advance(c);
+        else if (fds[i].fd < 0 || now() - c->active_at < c->timeout)
+            continue;
+        else if (c->state == REMOTE_CONNECTING)
+            try_next_address(c, ETIMEDOUT);
+        else
+            fail(c, FAULT_TIMEOUT, "timed out after %g s without a reply", c->timeout);
+    }
+    mem_free(fds);
+}
+
+void remote_await(struct remote *const *all, size_t n)
+{
+    struct remote **waiting = mem_alloc((n + 1) * sizeof(*waiting));
+    for (size_t i = 0; i < n; i++)
+        if ((waiting[i] = all[i]))
+            all[i]->active_at = now();
+    while (n) {
+        size_t left = 0;
+        for (size_t i = 0; i < n; i++)
+            if (waiting[i] && !(waiting[i]->state == REMOTE_READY && has_reply(waiting[i])) && !waiting[i]->fault.kind)
+                waiting[left++] = waiting[i];
+        if ((n = left))
+            remote_poll(waiting, n, POLL_MS);
+    }
+    mem_free((void *)waiting);
+}
+
+bool remote_ready(struct remote *c)
+{
+    while (c->state != REMOTE_READY && !c->fault.kind)
+        remote_poll(&c, 1, POLL_MS);
+    return !c->fault.kind;
+}
+
+struct reply *remote_reply(struct remote *c, struct fault *ret_fault)
+{
+    struct bytes whole;
+    remote_await(&c, 1);
+    struct reply *r = remote_take(c, &whole) ? reply_parse(whole) : NULL;
+    if (r && r->type != REPLY_ERROR)
+        return r;
+    if (ret_fault)
+        *ret_fault = r ? fault_of_error(c->address, bytes_of(r->str, r->len)) : c->fault;
+    reply_free(r);
+    return NULL;
+}
+
+struct reply *remote_ask(struct remote *c, struct fault *ret_fault, const char *format, ...)
+{
+    va_list args;
+    va_start(args, format);
+    remote_vsend(c, format, args);
+    va_end(args);
+    return remote_reply(c, ret_fault);
+}

@@ -1,0 +1,129 @@
+/* See survey.h. */
+#include "survey.h"
+
+#include "common/memory/alloc.h"
+
+static void add_master(struct slot_map *map, struct member *m)
+{
+    struct fleet *f = m->fleet;
+    int index = slot_map_add_master(map, f->group ? "server" : m->id, m->host, m->port);
+    if (index < 0) {
+        (void)fleet_fail(f, "the cluster has more than %d masters", MASTERS_MAX);
+        return;
+    }
+    map->masters[index].used_memory = info_number(m->info, "used_memory");
+    map->masters[index].maxmemory = info_number(m->info, "maxmemory");
+    for (int s = 0; s < SLOTS; s++)
+        if (f->group || f->owner[s] == m)
+            map->owner[s] = (int16_t)index;
+}
+
+struct fleet *survey_open(const struct options *o, struct slot_map *map)
+{
+    struct fleet *f = fleet_new(o);
+    f->group = true;
+    struct member *first = group_server(f, o->server.host, o->server.port);
+    if (!first)
+        (void)fleet_fail(f, "%s is not a host name", o->server.host);
+    if (first && info_is(first->info, "cluster_enabled", "1")) {
+        fleet_free(f);
+        f = fleet_new(o);
+        f->ignores_state = true;
+        (void)fleet_open(f);
+    }
+    EACH_MEMBER(f, m) {
+        if (m->reachable && !m->replica)
+            add_master(map, m);
+        else if (!m->replica && !member_is_down(m))
+            (void)member_failed(m);
+    }
+    if (!map->masters_n)
+        (void)fleet_fail(f, "the cluster has no reachable masters");
+    return f;
+}
+
+struct member *survey_master(const struct fleet *f, const struct slot_map *map, int index)
+{
+    return f->group ? f->members[0] : fleet_by_id(f, map->masters[index].id);
+}
+
+struct walk {
+    struct member *m;
+    const double *shares; /* by slot: the fraction of the keys whose memory is measured */
+    double due;
+    double sum, measured; /* bytes, keys */
+    void (*key)(void *ctx, struct bytes, double memory);
+    void *ctx;
+};
+
+static double share_of(const struct walk *w, const struct reply *key)
+{
+    return w->shares[key_slot(bytes_of(key->str, key->len))];
+}
+
+static bool take_page(struct walk *w, const struct reply *keys)
+{
+    bool *measured = mem_zalloc(keys->elements + 1);
+    for (size_t i = 0; i < keys->elements; i++) {
+        w->due += share_of(w, keys->element[i]);
+        measured[i] = w->due >= 1;
+        if (!measured[i])
+            continue;
+        w->due -= 1;
+        remote_send(w->m->c, "MEMORY USAGE %b", keys->element[i]->str, keys->element[i]->len);
+    }
+    for (size_t i = 0; i < keys->elements; i++) {
+        double memory = measured[i] ? member_memory_reply(w->m) : 0;
+        if (measured[i] && memory >= 0) {
+            w->sum += memory;
+            w->measured++;
+        } else if (measured[i]) {
+            memory = w->measured > 0 ? w->sum / w->measured : 0;
+        }
+        memory /= share_of(w, keys->element[i]);
+        w->key(w->ctx, bytes_of(keys->element[i]->str, keys->element[i]->len), memory);
+    }
+    mem_free(measured);
+    return !fleet_error(w->m->fleet);
+}
+
+static bool walk_node(struct walk *w)
+{
+    char cursor[32] = "0";
+    do {
+        struct reply *r = member_ask(w->m, "SCAN %s COUNT 1000", cursor);
+        if (r && (r->elements != 2 || !r->element[0]->str))
+            (void)member_set_error(w->m, "%.200s: unexpected reply to SCAN", w->m->address);
+        bool ok = r && r->elements == 2 && r->element[0]->str && take_page(w, r->element[1]);
+        if (ok)
+            (void)snprintf(cursor, sizeof(cursor), "%s", r->element[0]->str);
+        reply_free(r);
+        if (!ok)
+            return member_failed(w->m);
+    } while (strcmp(cursor, "0") != 0);
+    return true;
+}
+
+bool survey_keys(struct fleet *f, const struct slot_map *map, int sample,
+                 void (*key)(void *ctx, struct bytes, double memory), void *ctx, double shares[SLOTS])
+{
+    double all = 0;
+    for (int i = 0; i < map->masters_n; i++) {
+        struct member *m = survey_master(f, map, i);
+        struct reply *r = member_ask(m, "DBSIZE");
+        if (!r)
+            return member_failed(m);
+        all += (double)r->integer;
+        reply_free(r);
+    }
+    struct walk w = { .shares = shares, .key = key, .ctx = ctx };
+    double share = all > sample ? sample / all : 1;
+    for (int s = 0; s < SLOTS; s++)
+        shares[s] = shares[s] > share ? shares[s] : share;
+    for (int i = 0; i < map->masters_n; i++) {
+        w.m = survey_master(f, map, i);
+        if (!walk_node(&w))
+            return false;
+    }
+    return true;
+}

@@ -1,0 +1,183 @@
+/* Connects to the members and reads their state (see fleet.h). Each step goes to all members at once, so any number of
+ * silent nodes cost one timeout. */
+#include "common/memory/alloc.h"
+#include "fleet.h"
+
+enum { RETRY_SILENT_S = 10, ROUTES = 3 };
+
+struct probe {
+    struct member *m;
+    int route;     /* the next one to try */
+    bool dialed;   /* A new connection has failed. Its error is kept unless another route reaches a server. */
+    bool fresh;    /* The connection was opened by this probe. */
+    bool finished; /* No other route is to be tried. */
+};
+
+/* The routes to a node are the address on the command line, and the announced IP address and host name. */
+static bool dial_next_route(struct probe *p)
+{
+    struct member *m = p->m;
+    const char *hosts[ROUTES] = { m->given_host, m->fleet->behind_nat ? m->hostname : m->host,
+                                  m->fleet->behind_nat ? m->host : m->hostname };
+    for (; p->route < ROUTES && !m->c; p->route++) {
+        const char *host = hosts[p->route];
+        int port = p->route ? m->port : m->given_port;
+        if (host[0] && port && !(p->route && port == m->given_port && strcmp(host, m->given_host) == 0))
+            m->c = remote_open(&m->fleet->dialer, host, port, PROBE_TIMEOUT_S);
+    }
+    if (!m->c && !p->dialed)
+        (void)member_set_error(m, "%s: the cluster has no address for this node", m->id);
+    p->fresh = m->c != NULL;
+    return p->fresh;
+}
+
+static bool read_text(struct member *m, char **text)
+{
+    struct reply *r = member_reply(m);
+    mem_free(*text);
+    *text = r ? mem_strdup(r->str ? r->str : "") : NULL;
+    reply_free(r);
+    return *text != NULL;
+}
+
+static bool check_identity(struct member *m)
+{
+    struct node_line line;
+    for (const char *at = m->nodes; node_line_next(&at, &line);) {
+        if (!line.myself)
+            continue;
+        if (!m->id[0])
+            memcpy(m->id, line.id, sizeof(m->id));
+        if (strcmp(m->id, line.id) == 0)
+            return true;
+    }
+    m->replaced = true;
+    member_disconnect(m);
+    return member_set_error(m, "%.200s: the node at this address is not %s", m->address, m->id);
+}
+
+static void take_first_reply(struct probe *p)
+{
+    struct member *m = p->m;
+    bool connected = m->c->state != REMOTE_CONNECTING;
+    if (p->dialed && !connected) {
+        member_disconnect(m);
+        return;
+    }
+    if (connected)
+        (void)snprintf(m->ip, sizeof(m->ip), "%s", m->c->ip);
+    m->replaced = false;
+    m->reachable = m->fleet->group ? read_text(m, &m->info) : read_text(m, &m->nodes) && check_identity(m);
+    /* A server that refuses us or is silent may well be the node, so another route must not overrule its error. */
+    p->finished = m->reachable || (connected && !m->replaced && m->fault != FAULT_CLOSED);
+    p->dialed |= p->fresh;
+}
+
+/* Sends the first question over each member's connection or its next route. It returns false if none is left. */
+static bool try_routes(struct probe *probes, int n)
+{
+    struct member *asked[FLEET_MAX], *fresh[FLEET_MAX];
+    struct fleet *f = probes->m->fleet;
+    int asked_n = 0, fresh_n = 0;
+    for (struct probe *p = probes; p < probes + n; p++) {
+        p->finished = p->finished || !(p->m->c || dial_next_route(p));
+        if (p->finished)
+            continue;
+        asked[asked_n++] = p->m;
+        if (p->fresh && f->lock_name[0])
+            fresh[fresh_n++] = p->m;
+        member_set_timeout(p->m, PROBE_TIMEOUT_S);
+    }
+    if (!asked_n)
+        return false;
+    if (fresh_n)
+        members_send(fresh, fresh_n, "CLIENT SETNAME %s", f->lock_name);
+    for (int i = 0; i < fresh_n; i++)
+        reply_free(remote_reply(fresh[i]->c, NULL));
+    members_send(asked, asked_n, f->group ? "INFO" : "CLUSTER NODES");
+    for (struct probe *p = probes; p < probes + n; p++)
+        if (!p->finished)
+            take_first_reply(p);
+    return true;
+}
+
+/* A node that loads its own files cannot tell what data it has, so no decision may rest on its report. A replica that
+ * loads a full sync reports truthfully that it is not in sync. */
+static bool take_info(struct member *m)
+{
+    if (!read_text(m, &m->info))
+        return false;
+    if (!info_is(m->info, "loading", "1") || info_is(m->info, "master_sync_in_progress", "1"))
+        return true;
+    struct fault loading = fault_of_error(m->address, bytes_of_str("LOADING the node is loading its dataset"));
+    member_set_fault(m, &loading);
+    return false;
+}
+
+static bool take_state(struct member *m)
+{
+    struct reply *r = member_reply(m);
+    bool received = r != NULL;
+    m->state_ok = received && info_is(r->str, "cluster_state", "ok");
+    reply_free(r);
+    return received;
+}
+
+static void ask_reachable(const struct probe *probes, int n, const char *command, bool (*take)(struct member *))
+{
+    struct member *asked[FLEET_MAX];
+    int asked_n = 0;
+    for (const struct probe *p = probes; p < probes + n; p++)
+        if (p->m->reachable)
+            asked[asked_n++] = p->m;
+    if (asked_n)
+        members_send(asked, asked_n, command);
+    for (int i = 0; i < asked_n; i++)
+        asked[i]->reachable = take(asked[i]);
+}
+
+static void conclude(struct member *m)
+{
+    member_set_timeout(m, FLEET_TIMEOUT_S);
+    m->refuses = !m->reachable && (m->fault == FAULT_DENIED || member_replied(m, "ERR"));
+    if (m->reachable) {
+        info_copy(m->info, "run_id", m->run_id, sizeof(m->run_id));
+        info_copy(m->info, "availability_zone", m->zone, sizeof(m->zone));
+        printable(m->zone);
+        return;
+    }
+    mem_free(m->info);
+    mem_free(m->nodes);
+    m->info = m->nodes = NULL;
+    if (m->fault == FAULT_TIMEOUT) /* A silent node must not delay every refresh. */
+        m->retry_at = progress_now() + RETRY_SILENT_S;
+}
+
+void members_probe(struct member *const *members, int members_n)
+{
+    struct probe probes[FLEET_MAX];
+    int n = 0;
+    for (int i = 0; i < members_n; i++) {
+        struct member *m = members[i];
+        if (progress_now() < m->retry_at)
+            continue;
+        m->reachable = m->replaced = m->state_ok = false;
+        probes[n++] = (struct probe){ .m = m };
+    }
+    if (!n)
+        return;
+    while (try_routes(probes, n))
+        continue;
+    const struct fleet *f = probes->m->fleet;
+    if (!f->group)
+        ask_reachable(probes, n, "INFO", take_info);
+    if (!f->group && !f->ignores_state)
+        ask_reachable(probes, n, "CLUSTER INFO", take_state);
+    for (int i = 0; i < n; i++)
+        conclude(probes[i].m);
+}
+
+void member_probe(struct member *m)
+{
+    members_probe(&m, 1);
+}
