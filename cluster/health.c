@@ -1,4 +1,6 @@
-/* See health.h. One failure gives many nodes a symptom, so a reason is left out if another one explains it. */
+/* See health.h. One failure gives many nodes a symptom, so a reason is left out if another one explains it.
+ *
+ * One `ouro-slots replace` has to deal with all unreachable nodes at once, so their reasons share one plan. */
 #include "cluster/health.h"
 
 #include <stdio.h>
@@ -79,7 +81,13 @@ struct judge {
     } * shards; /* by the index of the master */
     int masters, unreachable_masters;
     unsigned assigned;
+    char plan[sizeof((struct health_reason){ 0 }.fix)]; /* empty outside a cluster, and if all nodes are reachable */
 };
+
+static bool is_unreachable(const struct health_node *node)
+{
+    return node->symptoms & SYMPTOM_UNREACHABLE;
+}
 
 static struct shard *shard_of(const struct judge *j, int node)
 {
@@ -90,13 +98,13 @@ static void count(struct judge *j)
 {
     for (int i = 0; i < j->in->n; i++) {
         const struct health_node *node = &j->in->nodes[i];
-        bool unreachable = node->symptoms & SYMPTOM_UNREACHABLE;
+        bool unreachable = is_unreachable(node);
         shard_of(j, i)->live_replicas += node->replica && !unreachable;
         shard_of(j, i)->symptoms |= node->symptoms;
         j->assigned += node->slots;
         j->masters += node->slots > 0;
         j->unreachable_masters += node->slots && unreachable;
-        if (node->symptoms & SERVES_NOTHING)
+        if (node->symptoms & (SERVES_NOTHING | SYMPTOM_CLUSTERDOWN))
             j->verdict->unavailable_slots += node->slots;
         else if (node->symptoms & REJECTS_WRITES)
             j->verdict->read_only_slots += node->slots;
@@ -121,40 +129,15 @@ static struct health_reason *add_symptom(struct judge *j, enum health_state stat
     struct health_reason *r = add_reason(j, state, s->name, i);
     const char *role = node->slots ? "master" : "node";
     FORMAT(r->say, "The %s %s %s%s.", node->replica ? "replica" : role, node->address, s->say, consequence);
-    FORMAT(r->fix, "%s", s->fix);
+    FORMAT(r->fix, "%s", j->plan[0] && is_unreachable(node) ? j->plan : s->fix);
     return r;
 }
 
-/* ---- Outages ---- */
+/* ---- The plan ---- */
 
-static void judge_coverage(struct judge *j)
+static bool lacks_majority(const struct judge *j)
 {
-    if (j->assigned >= KEY_SLOTS)
-        return;
-    struct health_reason *r = add_reason(j, HEALTH_DOWN, "unassigned", -1);
-    j->verdict->unavailable_slots += KEY_SLOTS - j->assigned;
-    FORMAT(r->say, "%u of %d slots belong to no node.", KEY_SLOTS - j->assigned, KEY_SLOTS);
-    if (j->assigned)
-        FORMAT(r->fix, "ouro-slots fix %s", j->in->seed);
-    else
-        FORMAT(r->fix, "run ouro-slots create with the addresses of all nodes");
-}
-
-/* The observer may be the one that is cut off, so a takeover is never advised without its condition. */
-static void judge_majority(struct judge *j)
-{
-    bool has_candidate = false;
-    for (int i = 0; i < j->in->n; i++)
-        has_candidate |= (j->in->nodes[i].symptoms & SYMPTOM_UNREACHABLE) && j->shards[i].live_replicas;
-    if (!j->unreachable_masters || 2 * j->unreachable_masters < j->masters)
-        return;
-    struct health_reason *r = add_reason(j, HEALTH_DOWN, "no-majority", -1);
-    FORMAT(r->say, "No replica can be elected without a majority of the masters (%d of %d unreachable).",
-           j->unreachable_masters, j->masters);
-    if (has_candidate)
-        FORMAT(r->fix, "restart them; if lost for good: ouro-slots replace %s --takeover", j->in->seed);
-    else
-        FORMAT(r->fix, "restart them; if lost for good: ouro-slots replace %s", j->in->seed);
+    return j->unreachable_masters && 2 * j->unreachable_masters >= j->masters;
 }
 
 static bool lacks_witnesses(const struct judge *j, const struct health_node *node)
@@ -166,14 +149,22 @@ static bool lacks_witnesses(const struct judge *j, const struct health_node *nod
     return w->n > 0 && 2 * reachable <= w->n;
 }
 
-/* Returns why none of the working replicas of an unreachable master will replace it, or NULL. */
-static const char *failover_obstacle(const struct judge *j, int master)
+/* Returns why a shard that has a live node but no working master will not recover by itself, or NULL. */
+static const char *obstacle(const struct judge *j, int master)
 {
-    const char *why = ". None of its replicas may take over";
-    if (2 * j->unreachable_masters >= j->masters)
+    const struct health_node *node = &j->in->nodes[master];
+    if (!is_unreachable(node)) {
+        bool stuck = (node->symptoms & SYMPTOM_STOPPED) && lacks_witnesses(j, node) &&
+                     (j->shards[master].symptoms & SYMPTOM_UNREACHABLE);
+        return stuck ? ". Too few of the shard's witnesses are reachable" : NULL;
+    }
+    if (!j->in->cluster || !j->shards[master].live_replicas)
+        return NULL;
+    if (lacks_majority(j))
         return ". No replica can be elected";
-    for (const struct health_node *node = j->in->nodes; node < j->in->nodes + j->in->n; node++) {
-        if (node->master != master || (node->symptoms & SYMPTOM_UNREACHABLE) || node->no_failover)
+    const char *why = ". None of its replicas may take over";
+    for (node = j->in->nodes; node < j->in->nodes + j->in->n; node++) {
+        if (node->master != master || is_unreachable(node) || node->no_failover)
             continue;
         if (!lacks_witnesses(j, node))
             return NULL;
@@ -182,39 +173,140 @@ static const char *failover_obstacle(const struct judge *j, int master)
     return why;
 }
 
+/* The observer may be the one that is cut off, so a replacement is never advised without its condition. `replace`
+ * waits for the failovers that can happen, so --takeover is harmless for a shard that is about to recover. */
+static void make_plan(struct judge *j)
+{
+    int dead = 0;
+    bool lost = false, leaderless = false, stuck = false;
+    for (int i = 0; i < j->in->n; i++) {
+        const struct health_node *node = &j->in->nodes[i];
+        bool no_copy = is_unreachable(node) && node->slots && !j->shards[i].live_replicas;
+        dead += is_unreachable(node);
+        lost |= no_copy || (is_unreachable(node) && !node->replica && j->assigned < KEY_SLOTS);
+        leaderless |= node->slots && !no_copy && (node->symptoms & (SYMPTOM_UNREACHABLE | SYMPTOM_STOPPED));
+        stuck |= node->slots && obstacle(j, i);
+    }
+    if (!dead)
+        return;
+    char start[48], restart[48];
+    FORMAT(restart, "restart the %s", dead == 1 ? "unreachable node" : "unreachable nodes");
+    FORMAT(start, "start %d empty node%s", dead, dead == 1 ? "" : "s");
+    if (lost)
+        FORMAT(j->plan,
+               "%s; if lost for good, save the survivors (backup --allow-partial), %s, and run this with an earlier, "
+               "complete backup (or --empty): ouro-slots replace %s NEW... --from BACKUP%s",
+               restart, start, j->in->seed, leaderless ? " --takeover" : "");
+    else if (stuck)
+        FORMAT(j->plan, "%s; if lost for good, save the survivors (backup --allow-partial), and run: ouro-slots replace %s "
+               "--takeover", restart, j->in->seed);
+    else if (leaderless)
+        FORMAT(j->plan, "wait for the failover, or %s; if lost for good and no failover happens: ouro-slots replace %s "
+               "--takeover", restart, j->in->seed);
+    else
+        FORMAT(j->plan, "%s; if lost for good, %s, and run: ouro-slots replace %s NEW%s", restart, start, j->in->seed,
+               dead == 1 ? "" : "...");
+    j->verdict->needs_repair = lost || stuck;
+}
+
+/* ---- Hosts ---- */
+
+/* Returns true if the node's host has several nodes and none is reachable. */
+static bool host_is_dead(const struct judge *j, int i)
+{
+    const struct health_node *nodes = j->in->nodes;
+    int n = 0;
+    if (!j->in->cluster || !is_unreachable(&nodes[i]) || !nodes[i].host[0])
+        return false;
+    for (int k = 0; k < j->in->n; k++) {
+        if (strcmp(nodes[k].host, nodes[i].host) != 0)
+            continue;
+        if (!is_unreachable(&nodes[k]))
+            return false;
+        n++;
+    }
+    return n > 1;
+}
+
+/* Adds the one reason of a dead host, unless an earlier node of that host has added it. */
+static void judge_host(struct judge *j, int i)
+{
+    const struct health_node *nodes = j->in->nodes;
+    for (int k = 0; k < j->verdict->reasons_n; k++)
+        if (j->verdict->reasons[k].whole_host && strcmp(nodes[j->verdict->reasons[k].node].host, nodes[i].host) == 0)
+            return;
+    unsigned n = 0, slots = 0, lost = 0;
+    const char *why = NULL;
+    for (int k = 0; k < j->in->n; k++) {
+        if (strcmp(nodes[k].host, nodes[i].host) != 0)
+            continue;
+        n++;
+        slots += nodes[k].slots;
+        lost += j->shards[k].live_replicas ? 0 : nodes[k].slots;
+        why = why || !nodes[k].slots ? why : obstacle(j, k);
+    }
+    struct health_reason *r = add_reason(j, slots ? HEALTH_DOWN : HEALTH_DEGRADED, "unreachable", i);
+    char masters[64] = "", copies[64] = "";
+    if (slots)
+        FORMAT(masters, ", so %u %s no master", slots, slots == 1 ? "slot has" : "slots have");
+    if (lost)
+        FORMAT(copies, ". No working replica has a copy of %u of them", lost);
+    FORMAT(r->say, "All %u nodes on host %s are unreachable%s%s%s.", n, nodes[i].host, masters, copies, why ? why : "");
+    FORMAT(r->fix, "%s", j->plan);
+    r->whole_host = true;
+}
+
+/* ---- Outages ---- */
+
+static void judge_majority(struct judge *j)
+{
+    if (!lacks_majority(j))
+        return;
+    struct health_reason *r = add_reason(j, HEALTH_DOWN, "no-majority", -1);
+    FORMAT(r->say, "No replica can be elected without a majority of the masters (%d of %d unreachable).",
+           j->unreachable_masters, j->masters);
+    FORMAT(r->fix, "%s", j->plan);
+}
+
+static void judge_coverage(struct judge *j)
+{
+    if (j->assigned >= KEY_SLOTS)
+        return;
+    struct health_reason *r = add_reason(j, HEALTH_DOWN, "unassigned", -1);
+    j->verdict->unavailable_slots += KEY_SLOTS - j->assigned;
+    FORMAT(r->say, "%u of %d slots belong to no node.", KEY_SLOTS - j->assigned, KEY_SLOTS);
+    if (!j->assigned)
+        FORMAT(r->fix, "run ouro-slots create with the addresses of all nodes");
+    else if (j->verdict->needs_repair) /* `fix` refuses while an unreachable master may have these slots. */
+        FORMAT(r->fix, "%s", j->plan);
+    else
+        FORMAT(r->fix, "ouro-slots fix %s", j->in->seed);
+}
+
 static void judge_master(struct judge *j, int i)
 {
     const struct health_node *node = &j->in->nodes[i];
-    bool unreachable = node->symptoms & SYMPTOM_UNREACHABLE, lost = unreachable && !j->shards[i].live_replicas;
-    bool stuck = !unreachable && (node->symptoms & SYMPTOM_STOPPED) && lacks_witnesses(j, node) &&
-                 (j->shards[i].symptoms & SYMPTOM_UNREACHABLE);
-    const char *obstacle = stuck ? ". Too few of the shard's witnesses are reachable" : NULL;
-    if (unreachable && !lost && j->in->cluster)
-        obstacle = failover_obstacle(j, i);
-    const char *replicas = lost ? ". It has no working replica" : unreachable ? ". No replica has taken over" : "";
+    const char *why = obstacle(j, i);
+    const char *replicas = j->shards[i].live_replicas ? ". No replica has taken over" : ". It has no working replica";
     char slots[48] = "", consequence[160];
     if (j->in->cluster)
         FORMAT(slots, ", so %u %s unavailable", node->slots, node->slots == 1 ? "slot is" : "slots are");
-    FORMAT(consequence, "%s%s", slots, obstacle ? obstacle : replicas);
+    FORMAT(consequence, "%s%s", slots, why ? why : is_unreachable(node) ? replicas : "");
     struct health_reason *r = add_symptom(j, HEALTH_DOWN, i, node->symptoms & SERVES_NOTHING, consequence);
-    if (lost && j->in->cluster)
-        FORMAT(r->fix, "restart it; if lost: ouro-slots replace %s NEW... --from BACKUP", j->in->seed);
-    else if (obstacle)
-        FORMAT(r->fix, "restart the unreachable nodes; if lost for good: ouro-slots replace %s --takeover",
-               j->in->seed);
-    else if (unreachable && j->in->cluster)
-        FORMAT(r->fix, "wait for the failover, or restart it; if lost: ouro-slots replace %s", j->in->seed);
+    if (j->verdict->needs_repair && (node->symptoms & SYMPTOM_STOPPED))
+        FORMAT(r->fix, "%s", j->plan);
 }
 
 static void judge_outages(struct judge *j)
 {
     if (j->in->cluster) {
+        make_plan(j);
         judge_majority(j);
         judge_coverage(j);
     }
     for (int i = 0; i < j->in->n; i++)
         if (j->in->nodes[i].slots && (j->in->nodes[i].symptoms & SERVES_NOTHING))
-            judge_master(j, i);
+            (host_is_dead(j, i) ? judge_host : judge_master)(j, i);
     bool explained = j->verdict->state == HEALTH_DOWN;
     for (int i = 0; i < j->in->n && !explained; i++)
         if (j->in->nodes[i].slots && (j->in->nodes[i].symptoms & SYMPTOM_CLUSTERDOWN))
@@ -230,14 +322,15 @@ static void judge_problem(struct judge *j, int i)
     if (node->slots && (node->symptoms & SERVES_NOTHING))
         return;
     if (node->master >= 0 && (j->in->nodes[node->master].symptoms & SYMPTOM_UNREACHABLE))
-        explained |= SYMPTOM_DISCONNECTED | SYMPTOM_LAGGING;
+        explained |= SYMPTOM_DISCONNECTED | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
     if (most_serious(shard_of(j, i)->symptoms)->bit != SYMPTOM_FINDING)
         explained |= SYMPTOM_FINDING;
     if (!most_serious(node->symptoms & ~explained)->bit)
         return;
-    struct health_reason *r = add_symptom(j, HEALTH_DEGRADED, i, node->symptoms & ~explained, "");
-    if (j->in->cluster && j->verdict->state != HEALTH_DOWN && (node->symptoms & SYMPTOM_UNREACHABLE))
-        FORMAT(r->fix, "restart it; if lost: ouro-slots replace %s NEW", j->in->seed);
+    if (host_is_dead(j, i))
+        judge_host(j, i);
+    else
+        (void)add_symptom(j, HEALTH_DEGRADED, i, node->symptoms & ~explained, "");
 }
 
 /* An inherent risk is only a warning. So is one that another reason may explain, unless a handover removes it. */

@@ -60,15 +60,17 @@ struct health_reason {
     enum health_state state;
     const char *id; /* a symptom's name, "unassigned", "no-majority" or "placement" */
     int node;       /* -1 if it is about the whole cluster */
-    char say[560], fix[640];
+    bool whole_host; /* It stands for all nodes on the host of `node`. */
+    char say[560], fix[768];
 };
 
 struct health_verdict {
     enum health_state state;
-    unsigned unavailable_slots;    /* Their master is missing, unreachable, loading or stopped. */
+    unsigned unavailable_slots;    /* Their master is missing, unreachable, loading, stopped or in CLUSTERDOWN. */
     unsigned read_only_slots;      /* Their master rejects writes. */
     struct health_reason *reasons; /* outages first */
     int reasons_n;
+    bool needs_repair; /* The cluster stays down until unreachable nodes return or an operator intervenes. */
 
     /* The rest is set only for a cluster that is not down. */
     struct placement_risk *places; /* see placement_survey */

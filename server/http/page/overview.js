@@ -22,7 +22,8 @@ const isCurrent = f => f.state !== "ended";
 
 /** The reasons of DOCTOR HEALTH. One that only points to a finding is left out if the findings are shown. */
 const reasonLines = (health, hasFindings) => (health.reasons || []).filter(r => r.id !== "finding" || !hasFindings)
-    .map(r => [r.say, " ", el("small", {}, "Fix: " + r.do)]);
+    .map((r, i, all) => all.slice(i + 1).some(later => later.do === r.do) ? r.say : // a shared plan appears once
+        [r.say, " ", el("small", {}, "Fix: " + r.do)]);
 
 const doctorErrors = findings => findings instanceof Trouble ? [] :
     findings.filter(f => f.severity === "error" && isCurrent(f) && !SHOWN_LIVE.includes(f.id)).map(f =>

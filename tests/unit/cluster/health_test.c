@@ -24,30 +24,56 @@ static const struct example {
     { "abcbca", { SYMPTOM_FINDING }, HEALTH_DEGRADED, 0, 0, "finding ", "DOCTOR" },
     { "abcbca", { SYMPTOM_FINDING, [3] = DEAD }, HEALTH_DEGRADED, 0, 0, "unreachable ", "replace SEED NEW" },
     { "abcbca", { SYMPTOM_NO_LOGIN }, HEALTH_DEGRADED, 0, 0, "refused ", "password" },
-    { "abcbca", { REFUSING }, HEALTH_DOWN, 0, 0, "clusterdown ", "CLUSTER NODES" },
+    { "abcbca", { REFUSING }, HEALTH_DOWN, 8192, 0, "clusterdown ", "CLUSTER NODES" },
     { "abcbca", { SYMPTOM_STOPPED | REFUSING }, HEALTH_DOWN, 8192, 0, "stopped ", "reconnect" },
-    { "abcbca", { DEAD, REFUSING, REFUSING, ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },
-    { "abcbca", { DEAD, REFUSING, REFUSING, DEAD }, HEALTH_DOWN, 8192, 0, "unreachable unreachable ", "--from BACKUP" },
+    { "abcbca", { DEAD, REFUSING, REFUSING, ORPHAN }, HEALTH_DOWN, 16384, 0, "unreachable ", "for the failover" },
+    { "abcbca", { DEAD, REFUSING, 0, DEAD }, HEALTH_DOWN, 12288, 0, "unreachable unreachable ", "--from BACKUP" },
     { "bbcaca", { DEAD, [3] = ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },
     { "bbcaca", { [2] = DEAD, [5] = ORPHAN }, HEALTH_DOWN, 4096, 0, "unreachable ", "for the failover" },
-    { "bbcaca", { DEAD, DEAD, REFUSING }, HEALTH_DOWN, 12288, 0, "no-majority unreachable unreachable ", "--takeover" },
+    { "bbcaca", { DEAD, DEAD, REFUSING }, HEALTH_DOWN, 16384, 0, "no-majority unreachable ", "--takeover" },
+    { "abcbca", { DEAD, DEAD, REFUSING, DEAD, ORPHAN, DEAD }, HEALTH_DOWN, 16384, 0,
+      "no-majority unreachable unreachable ", "replace SEED NEW... --from BACKUP --takeover" },
+    { "abcddd", { [3] = DEAD, DEAD, DEAD }, HEALTH_DEGRADED, 0, 0, "unreachable ", "start 3 empty nodes" },
 };
+
+static struct health_verdict judge_six(const char *host_of, const unsigned symptoms[NODES])
+{
+    static const char *const hosts[] = { "a", "b", "c", "d" };
+    static const unsigned slots[NODES] = { 8192, 4096, 4096 };
+    struct health_node nodes[NODES];
+    for (int i = 0; i < NODES; i++)
+        nodes[i] = (struct health_node){ .host = hosts[host_of[i] - 'a'],
+                                         .zone = "",
+                                         .replica = i >= 3,
+                                         .master = i >= 3 ? i - 3 : -1,
+                                         .slots = slots[i],
+                                         .symptoms = symptoms[i] };
+    struct health_verdict v;
+    health_judge(&(struct health_input){ nodes, NODES, true, "SEED" }, &v);
+    return v;
+}
+
+Test(health, every_set_of_dead_nodes_gets_one_plan_with_the_options_that_it_needs)
+{
+    for (unsigned dead = 1; dead < (1U << NODES) - 1; dead++) {
+        unsigned symptoms[NODES], masters = dead & 7, replicas = dead >> 3;
+        for (int i = 0; i < NODES; i++)
+            symptoms[i] = dead >> i & 1 ? DEAD : 0;
+        struct health_verdict v = judge_six("abcbca", symptoms);
+        const char *plan = v.reasons[0].fix;
+        for (int i = 0; i < v.reasons_n; i++)
+            cr_assert_str_eq(v.reasons[i].fix, plan, "%#x", dead);
+        cr_expect_eq(!strstr(plan, "--from BACKUP"), !(masters & replicas), "%#x: %s", dead, plan);
+        cr_expect_eq(!strstr(plan, "--takeover"), !(masters & ~replicas), "%#x: %s", dead, plan);
+        cr_expect(!strstr(plan, "wait") || __builtin_popcount(masters) == 1, "%#x: %s", dead, plan);
+        health_verdict_done(&v);
+    }
+}
 
 Test(health, each_situation_has_its_state_reasons_and_fix)
 {
-    static const char *const hosts[] = { "a", "b", "c" };
-    static const unsigned slots[NODES] = { 8192, 4096, 4096 };
     for (const struct example *e = examples; e < examples + sizeof(examples) / sizeof(*examples); e++) {
-        struct health_node nodes[NODES];
-        for (int i = 0; i < NODES; i++)
-            nodes[i] = (struct health_node){ .host = hosts[e->hosts[i] - 'a'],
-                                             .zone = "",
-                                             .replica = i >= 3,
-                                             .master = i >= 3 ? i - 3 : -1,
-                                             .slots = slots[i],
-                                             .symptoms = e->symptoms[i] };
-        struct health_verdict v;
-        health_judge(&(struct health_input){ nodes, NODES, true, "SEED" }, &v);
+        struct health_verdict v = judge_six(e->hosts, e->symptoms);
         char reasons[128] = "";
         for (int i = 0; i < v.reasons_n; i++)
             (void)snprintf(reasons + strlen(reasons), sizeof(reasons) - strlen(reasons), "%s ", v.reasons[i].id);
