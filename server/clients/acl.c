@@ -520,6 +520,21 @@ const char *acl_check_words(int n, const struct bytes *words)
     return strcmp(wrong.why, "Syntax error") == 0 ? wrong.why : NULL;
 }
 
+/* A configuration file cannot undefine a user of an included file. CONFIG REWRITE therefore records a deletion as a user
+ * that may do nothing, which is also safe for releases that take the line literally. */
+static bool is_blank(const struct acl_user *u)
+{
+    struct acl_user *blank = acl_user_new(bytes_of_str(u->name), false);
+    bool same = same_user(u, blank);
+    acl_user_free(blank);
+    return same;
+}
+
+static bool records_deletion(const struct config_line *line, const struct acl_user *u)
+{
+    return bytes_is(line->argv[line->argc - 1], "-@all") && is_blank(u) && strcmp(u->name, "default") != 0;
+}
+
 static int start_with_line(struct acl *a, const struct config_line *line)
 {
     struct bytes name = line->argv[1];
@@ -534,7 +549,10 @@ static int start_with_line(struct acl *a, const struct config_line *line)
         acl_user_reset(before, all_channels_by_default(a));
     struct acl_user *u = make_user(a, name, line->argc - 2, line->argv + 2, &wrong);
     if (u) {
+        bool deleted = before && records_deletion(line, u);
         take_over(a, u);
+        if (deleted)
+            (void)acl_delete(a, name);
         return 0;
     }
     name = log_user_bytes(name);
@@ -602,8 +620,7 @@ static void state_line(struct config *config, const struct config_row *row, stru
     buf_done(&line);
 }
 
-/* Included files bring back their users at the next start: only changes are stated. One that was deleted is stated as
- * one that may do nothing. */
+/* Included files bring back their users at the next start: only changes are stated. For deleted ones, see is_blank. */
 static void state_deleted(const struct acl *a, const struct acl *included, struct config *config,
                           const struct config_row *row)
 {
@@ -636,6 +653,8 @@ void acl_state_lines(struct node *node, struct config *config, const struct conf
             continue;
         struct buf text = BUF_INIT(BUF_UNLIMITED);
         acl_user_text(u, &text);
+        if (before && is_blank(u)) /* This rule has no effect, except that the line does not record a deletion. */
+            (void)buf_append_str(&text, " resetkeys");
         state_line(config, row, buf_bytes(&text), before || !same_user(u, plain));
         buf_done(&text);
     }

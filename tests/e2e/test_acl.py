@@ -349,12 +349,13 @@ def test_rewrite_with_users_of_an_included_file(start, tmp_path):
     """Redis writes them once more, and does not start again."""
     included = tmp_path / "users.conf"
     included.write_text("user same on nopass ~a +get\nuser changed on nopass ~a +get\nuser gone on nopass ~a +get\n"
-                        "user default on nopass ~* &* +@all -debug\n")
+                        "user default on nopass ~* &* +@all -debug\nuser blank on\n")
     s = start(conf="port {port}\nbind 127.0.0.1\ndir {dir}\ninclude %s\nuser own on nopass ~o +get\n" % included, plain_args=True)
     with s.raw() as c:
         if c.cmd("INFO", "server").find(b"ouro_version") < 0:
             pytest.skip("not Ouro")
         assert c.cmd("ACL", "SETUSER", "changed", "+set") == c.cmd("ACL", "SETUSER", "new", "on") == b"OK"
+        assert c.cmd("ACL", "SETUSER", "blank", "off") == b"OK"
         assert c.cmd("ACL", "DELUSER", "gone") == 1 and c.cmd("CONFIG", "REWRITE") == b"OK"
         users = c.cmd("ACL", "LIST")
     text = open(s.conf_path, encoding="utf-8").read()
@@ -362,9 +363,7 @@ def test_rewrite_with_users_of_an_included_file(start, tmp_path):
     for _ in range(2):
         again(s)
         with s.raw() as c:
-            listed = c.cmd("ACL", "LIST")
-            assert [u for u in listed if b" gone " not in u] == users
-            assert [u for u in listed if b" gone " in u] in ([], [b"user gone off sanitize-payload resetchannels -@all"])
+            assert c.cmd("ACL", "LIST") == users
             assert isinstance(c.cmd("AUTH", "gone", "x"), Error) and c.cmd("CONFIG", "REWRITE") == b"OK"
 
 
