@@ -156,7 +156,8 @@ static void update(struct doctor *d, struct record *r, const struct doctor_check
     if (holds && !r->hold.holds && !r->hold.told)
         r->since = d->facts.now;
     r->state = state;
-    if (holds || !r->hold.told) /* keep the text of an ended finding while it is shown */
+    /* An ended finding keeps its text while it is shown, unless the check has described it in the past tense. */
+    if (holds || !r->hold.told || (state == DOCTOR_FINE && words.say[0]))
         r->words = words;
     if (state == DOCTOR_IGNORED) /* it ends at once */
         r->hold = (struct doctor_hold){ .told = r->hold.told, .changed = now - LINGER_S * (usec_t)SECOND_US };
@@ -268,8 +269,8 @@ bool doctor_finding(const struct doctor *d, int number, struct doctor_finding *r
         ret_finding->severity = severity_of(d, i);
         ret_finding->since = r->since;
         ret_finding->say = r->words.say;
-        ret_finding->fix = r->words.fix;
         ret_finding->ended = r->state != DOCTOR_FOUND;
+        ret_finding->fix = ret_finding->ended ? "" : r->words.fix;
         return true;
     }
     return false;

@@ -110,14 +110,19 @@ static enum doctor_state nearly_full(const struct doctor_facts *f, struct doctor
     double most = (double)f->options->keyspace.maxmemory, used = (double)f->counted;
     if (most <= 0 || (f->replica && f->options->replication.replica_ignore_maxmemory))
         return DOCTOR_FINE;
-    if (!f->oom_lately && (evicts(f) || used <= 0.9 * most))
+    bool can_evict = evicts(f) && (f->options->keyspace.maxmemory_policy > POLICY_VOLATILE_TTL || f->keys_expiring);
+    bool rejects = f->oom_lately && (f->last[SERIES_OOM_REFUSED] > 0 || (!can_evict && used > 0.99 * most));
+    if (!rejects && (evicts(f) || used <= 0.9 * most)) {
+        if (f->oom_lately)
+            (void)doctor_found(w, "Writes were rejected because the data had reached maxmemory.");
         return DOCTOR_FINE;
+    }
     char outlook[64];
     write_outlook(f, outlook, sizeof(outlook));
     suggest_more_memory(f, w, "allkeys-lru");
     return doctor_found(w,
-                        f->oom_lately ? "Writes are rejected because the data has reached maxmemory, %s (%s)."
-                                      : "Writes will be rejected once the data reaches maxmemory, %s (%s).",
+                        rejects ? "Writes are rejected because the data has reached maxmemory, %s (%s)."
+                                : "Writes will be rejected once the data reaches maxmemory, %s (%s).",
                         doctor_size(most).s, outlook);
 }
 

@@ -303,6 +303,9 @@ def test_the_advice_for_full_memory_makes_room(start, values):
         wait_until(lambda: refused() and b"; memory is the limit" in c.cmd("DOCTOR"), 30, what="DOCTOR names the memory")
         assert c.cmd(*found(server, "nearly-full")["do"].split()) == b"OK"
         assert not refused()
+        assert c.cmd("CONFIG", "SET", "maxmemory", "1gb") == b"OK"
+        ended, = wait_until(lambda: [f for f in maps(c.cmd("DOCTOR", "LIST")) if (f["id"], f["state"]) == ("nearly-full", "ended")], 30)
+        assert ended["say"].startswith("Writes were rejected") and not ended["do"]
 
 
 def test_clients_fill_the_server(start):

@@ -9,7 +9,7 @@ const cure = text => /^([A-Z]{3}|sysctl|echo|redis-cli|ouro-slots)/.test(text) &
 const finding = f => el("li", { class: "finding " + (WORDS[f.severity] || "note") },
     el("h2", {}, el("span", { class: "mark", "aria-hidden": "true" }), f.say),
     f.do && el("p", {}, cure(f.do)),
-    el("p", { class: "small" }, `${f.severity}, ${f.id}, since ${clock(f.since, false)}`,
+    el("p", { class: "small" }, `${f.state === "ended" ? "resolved" : f.severity}, ${f.id}, since ${clock(f.since, false)}`,
         f.nodes && `, on ${f.nodes.map(addressOf).join(", ")}`));
 
 views.doctor = {
