@@ -2,6 +2,7 @@
 
 import json
 import os
+import pathlib
 import select
 import subprocess
 import tempfile
@@ -56,16 +57,21 @@ def check(cluster, data):
             assert client.cmd("MGET", *keys) == [data[key] for key in keys]
 
 
-def roll_with(restart, address, *args, code=0):
-    """Runs `roll` with a command that makes this process call restart(host, port, ID, role), and returns the output."""
+def roll_with(restart, address, *args, code=0, blocking=False):
+    """Runs `roll` with a command that makes this process call restart(host, port, ID, role), and returns the output.
+    With `blocking`, the command returns only when that call has returned."""
     with tempfile.TemporaryDirectory() as directory:
         path = os.path.join(directory, "requests")
         os.mkfifo(path)
         command = 'echo "$OURO_HOST,$OURO_PORT,$OURO_ID,$OURO_ROLE" > ' + path
+        if blocking:
+            command += "; until [ -e {0}/$OURO_PORT ] || [ ! -d {0} ]; do sleep 0.05; done".format(directory)
         with open(path, "r+b", 0) as requests, background("roll", address, "--exec", command, "--wait", 60, *args) as tool:
             while tool.poll() is None:
                 if select.select([requests], [], [], 0.05)[0]:
-                    restart(*requests.readline().decode().strip().split(","))
+                    host, port, *rest = requests.readline().decode().strip().split(",")
+                    restart(host, port, *rest)
+                    pathlib.Path(directory, port).touch()
             said = tool.stdout.read()
     harness.check_exit_code(tool.returncode, code, said)
     return said
