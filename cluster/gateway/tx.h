@@ -45,6 +45,8 @@ struct tx_host {
     /* Also called on replicas. Returns true if requests have waited for these slots: they may then run before the next
      * tx_run, and no lock is granted until then. */
     bool (*set_locked)(void *ctx, const uint16_t *slots, size_t n, bool locked);
+    bool (*may_share)(void *ctx); /* whether all replicas can keep a ledger in which a slot has several holders */
+    void (*warn)(void *ctx, const char *text); /* for the log; may be NULL */
 };
 
 enum tx_mode {
@@ -72,6 +74,7 @@ void tx_clear(struct tx_machine *);                        /* The data set is be
 void tx_reset(struct tx_machine *); /* The node has left its cluster: records the end of every transaction. */
 void tx_save(const struct tx_machine *, struct buf *ret_records);
 bool tx_is_locked(const struct tx_machine *, unsigned slot);
+bool tx_step_has_lock(const struct tx_machine *, unsigned slot); /* false outside of the hook `step` */
 
 /* ---- slot handoffs ---- */
 
@@ -88,6 +91,7 @@ struct tx_stats {
     uint64_t committed, retried, recovered, stopped, broken; /* at this home, since the start */
     uint64_t running;                                        /* programs that have started and not ended */
     uint64_t locked_slots, entries;                          /* as a participant; one entry per transaction */
+    uint64_t loans;                                          /* that this participant has granted */
 };
 const struct tx_stats *tx_stats(const struct tx_machine *);
 

@@ -140,8 +140,17 @@ static bool begin_calling(struct tx *tx, bool last)
 void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
 {
     tx->locks_all |= !slots;
-    if (begin_calling(tx, false))
+    if (!begin_calling(tx, false))
+        return;
+    ASSERT(list_empty(&tx->calls));
+    bool is_late = (tx->flags & (TX_LOANS | TX_OPEN)) == TX_LOANS && !tx->has_escaped;
+    tx->has_escaped = true;
+    if (is_late) {
+        tx->deferred = tx_slots_of(slots, slots_n);
+        tx_call_lock(tx, tx_slots_of(&(uint16_t){ 0 }, 1), false);
+    } else {
         tx_call_lock(tx, tx_slots_of(slots, slots_n), !slots);
+    }
 }
 
 void tx_step(struct tx *tx, unsigned shard, struct bytes request, bool last)
@@ -149,6 +158,9 @@ void tx_step(struct tx *tx, unsigned shard, struct bytes request, bool last)
     if (!begin_calling(tx, last))
         return;
     ASSERT(shard < tx->numbered);
+    ASSERT(!tx_awaits_lock(tx));
+    /* A lender continues as soon as it gets slot 0, so a possible borrower keeps that slot until its END. */
+    last &= !(tx->has_escaped && tx_slots_has(tx->shards[shard].slots, 0));
     struct buf copy = BUF_INIT(BUF_UNLIMITED); /* The request may be a part of the previous reply. */
     (void)buf_append(&copy, request);
     buf_done(&tx->shards[shard].data);
@@ -201,6 +213,8 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         unsigned flags = tx->flags | (tx->locks_all ? TX_ALL_SLOTS : 0) | (tx->probes ? TX_PROBE : 0);
         if (tx_has_written(tx))
             flags |= TX_READ_ONLY; /* In a LOCK, this flag only makes the participant skip its gates. */
+        else if (tx_has_begun(tx))
+            flags |= TX_TENTATIVE;
         split_by_owner(tx, call);
         tx_send(m, to,
                 &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = flags,
@@ -307,6 +321,8 @@ static void take_answer(struct tx *tx, struct tx_call *call, const struct tx_mes
         tx_fail(tx, TX_BROKEN, BYTES("a shard has lost its records, or the program ran differently in a recovery"));
     else if (answer->data.n && answer->data.p[0] == '-' && !tx_has_written(tx) && tx_may_write(tx->machine))
         tx_refuse_tentative(tx, answer->data);
+    else if ((answer->flags & TX_TENTATIVE) && !tx_has_written(tx) && tx_may_write(tx->machine))
+        tx_restart(tx);
     else
         repeat_soon(tx, call);
 }

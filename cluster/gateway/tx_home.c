@@ -104,6 +104,7 @@ static void destroy(struct tx *tx)
     give_up_admission(tx);
     tx_slots_done(&tx->declared);
     tx_slots_done(&tx->awaited);
+    tx_slots_done(&tx->deferred);
     buf_done(&tx->program);
     buf_done(&tx->check);
     buf_done(&tx->first_shards);
@@ -211,12 +212,14 @@ void tx_retry(struct tx *tx)
 }
 
 /* No copy of the ledger has this run's BEGIN, so no successor can continue it in addition to the next run. */
-static void restart(struct tx *tx)
+void tx_restart(struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
+    ASSERT(tx->tentative);
     tx_calls_note_awaited(tx);
     tx->restarts++;
-    tx->locks_all = false;
+    tx->locks_all = tx->has_escaped = false;
+    tx_slots_done(&tx->deferred);
     tx->rank.level = TX_LEVEL_UNSTARTED;
     tx->recorded_bytes = 0;
     m->stats.running--;
@@ -230,7 +233,7 @@ void tx_refuse_tentative(struct tx *tx, struct bytes error)
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append(&reply, error);
     (void)buf_append_str(&reply, "\r\n");
-    restart(tx);
+    tx_restart(tx);
     tx_fail(tx, TX_REFUSED, buf_bytes(&reply));
     buf_done(&reply);
 }
@@ -245,14 +248,19 @@ bool tx_kill(struct tx_machine *m, uint64_t term, uint64_t number)
     return true;
 }
 
-void tx_home_yield(struct tx_machine *m, const struct tx_message *yield)
+/* While another script is open, a started one can be waiting only for slot 0, and cannot continue before that script's
+ * END. The exception is a failover that has lost the lock of slot 0. A loan then still lets both scripts finish. */
+void tx_home_yield(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *yield)
 {
     struct tx *tx = tx_index_find(&m->attempts, yield->id);
     if (!tx || !tx_outranks(yield->rank, tx->rank))
         return;
+    bool is_blocked = tx->state == TX_CALLING && tx_awaits_lock(tx), lends = tx->flags & yield->flags & TX_LOANS;
     if (tx->state == TX_LOCKING_HOME || (tx->state == TX_LOCKING && tx_awaits_lock(tx)))
         rest(tx, 0);
-    else if (tx->state == TX_CALLING && tx_awaits_lock(tx) && m->now - tx->since >= TX_LOCK_WAIT_MS)
+    else if (is_blocked && lends && yield->rank.level == TX_LEVEL_OPEN)
+        tx_send(m, from, &(struct tx_message){ TX_OFFER, yield->id, .rank = yield->rank });
+    else if (is_blocked && !lends && m->now - tx->since >= TX_LOCK_WAIT_MS)
         tx_fail(tx, TX_STOPPED, BYTES("it reached an undeclared key after a write and blocked another script"));
 }
 
@@ -269,6 +277,7 @@ static void keep_first_shards(struct tx *tx)
 
 static void record_begin(struct tx *tx)
 {
+    ASSERT(!tx->tentative);
     struct buf data = tx->first_shards;
     tx->first_shards = BUF_INIT(BUF_UNLIMITED);
     buf_done(&tx->check);
@@ -500,12 +509,24 @@ static bool is_at_home(struct tx *tx)
     return location == TX_HERE;
 }
 
+/* With slot 0, a late script is the open one. */
+static void lock_deferred(struct tx *tx)
+{
+    ASSERT(tx_shard_of(tx, 0) >= 0);
+    tx->rank.level = TX_LEVEL_OPEN;
+    tx_call_lock(tx, tx->deferred, tx->locks_all);
+    tx->deferred = (struct tx_slots){ 0 };
+    tx_wake(tx);
+}
+
 static void advance_started(struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
     if (tx->state == TX_BEGUN || (tx->state == TX_RECOVERING && !is_resting(tx))) {
         tx->state = TX_RUNNING;
         m->hooks.run(m->hooks.ctx, tx, buf_bytes(&tx->program));
+    } else if (tx->state == TX_CALLING && list_empty(&tx->calls) && tx->deferred.n) {
+        lock_deferred(tx);
     } else if (tx->state == TX_CALLING && list_empty(&tx->calls) && tx->probes) {
         /* After a long wait for one shard, the answers of the others are outdated. */
         tx_call_lock(tx, tx_slots_of(NULL, 0), tx_loses_patience(tx));
@@ -522,7 +543,7 @@ static void advance_started(struct tx *tx)
     if (tx->state == TX_CALLING && is_at_home(tx))
         tx_calls_send(tx);
     if (tx->state == TX_CALLING && tx->tentative && !list_empty(&tx->calls) && tx_loses_patience(tx))
-        restart(tx);
+        tx_restart(tx);
     else if (tx->state == TX_ENDING)
         end(tx);
 }

@@ -11,7 +11,7 @@
 enum {
     TX_TICK_MS = 20,        /* while there is any transaction */
     TX_ASK_MS = 100,        /* between two ASKs or YIELDs about a record */
-    TX_LOCK_WAIT_MS = 1000, /* before an attempt ends, or a started transaction obeys YIELD */
+    TX_LOCK_WAIT_MS = 1000, /* before an attempt ends, or a script that cannot lend obeys YIELD */
     TX_RESEND_MAX_MS = 2000,
     TX_SLOW_PEERS = 8,
 };
@@ -50,13 +50,21 @@ struct tx_entry {
     unsigned home_slot, anchor;
     struct tx_slots slots;
     bool unlocked; /* by the last step */
+    bool shares;   /* One of its records has TX_SHARED. */
     msec_t time;
     struct buf steps, replies; /* `steps` is an array of struct tx_done_step. */
     /* Only in memory: */
-    struct tx_rank rank; /* a lower bound */
+    struct tx_rank rank;     /* a lower bound */
+    struct tx_rank borrower; /* from the latest OFFER */
     msec_t ask_at, yield_at;
     msec_t stalls_at;      /* unless the home reports progress */
     unsigned foreign_asks; /* consecutive ASKs for which the home was TX_FOREIGN */
+};
+
+/* An element of the list of a slot's holders. */
+struct tx_hold {
+    struct tx_entry *entry;
+    struct tx_hold *next;
 };
 
 struct tx_begun {
@@ -116,9 +124,11 @@ struct tx {
     bool tentative, commits; /* BEGIN has not been recorded; it must be before the next call. */
     bool probes, has_probed; /* The current calls are probes; they were answered since the last obstacle. */
     bool locks_all;          /* This run has asked for all slots. */
+    bool has_escaped;        /* This run has called tx_lock. */
     unsigned flags, home_slot, restarts;
     struct tx_slots declared;
-    struct tx_slots awaited; /* what a restarted program was waiting for */
+    struct tx_slots awaited;  /* what a restarted program was waiting for */
+    struct tx_slots deferred; /* what a late script will lock once it has slot 0 */
     struct buf program, check;
     struct buf first_shards; /* for BEGIN: the shards with which the program started */
     void *owner;
@@ -147,8 +157,9 @@ struct tx_machine {
     struct buf scratch;
 
     struct tx_index entries, begun, terms;
-    struct tx_entry **holders; /* by slot; NULL until the first lock */
-    bool replaced;             /* A master or a file has changed the ledger, which ends this node's term. */
+    struct tx_hold **holds;          /* by slot; NULL until the first lock */
+    const struct tx_entry *stepping; /* during the hook `step` */
+    bool replaced;                   /* A master or a file has changed the ledger, which ends this node's term. */
 
     struct list waiters;                    /* by descending rank */
     bool may_grant;                         /* Something has changed for them. */
@@ -207,7 +218,7 @@ void tx_record(struct tx_machine *, const struct tx_message *); /* applies the r
  * answer then needs a commit, which a replaced master cannot get even if a wrong clock has extended its lease. */
 void tx_prove_mastership(struct tx_machine *);
 bool tx_has_ended(const struct tx_machine *, struct tx_id);
-struct tx_entry *tx_holder(const struct tx_machine *, unsigned slot);
+struct tx_hold *tx_holds(const struct tx_machine *, unsigned slot); /* NULL if the slot is free */
 size_t tx_entry_steps(const struct tx_entry *);
 struct bytes tx_entry_reply(const struct tx_entry *, size_t step, uint64_t *ret_hash);
 
@@ -216,6 +227,7 @@ void tx_participant_lock(struct tx_machine *, const struct tx_peer *, const stru
 void tx_participant_step(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 void tx_participant_release(struct tx_machine *, const struct tx_message *);
 void tx_participant_busy(struct tx_machine *, const struct tx_message *);
+void tx_participant_offer(struct tx_machine *, const struct tx_message *);
 void tx_participant_grant(struct tx_machine *);
 /* Locks the slots of a LOCK without queuing. Returns false if that is not possible now. */
 bool tx_participant_seize(struct tx_machine *, const struct tx_message *);
@@ -228,9 +240,10 @@ void tx_home_end_term(struct tx_machine *);
 void tx_home_advance(struct tx *); /* for one that was in `ready` */
 void tx_home_tick(struct tx_machine *);
 void tx_home_ask(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
-void tx_home_yield(struct tx_machine *, const struct tx_message *);
+void tx_home_yield(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 void tx_wake(struct tx *);
 void tx_retry(struct tx *); /* ends an attempt that has not begun */
+void tx_restart(struct tx *); /* discards the run of a tentative program */
 void tx_fail(struct tx *, enum tx_failure, struct bytes text);
 void tx_refuse_tentative(struct tx *, struct bytes error); /* `error` is a RESP error without its line ending. */
 

@@ -16,14 +16,22 @@ struct term {
 
 /* ---- queries ---- */
 
-struct tx_entry *tx_holder(const struct tx_machine *m, unsigned slot)
+struct tx_hold *tx_holds(const struct tx_machine *m, unsigned slot)
 {
-    return m->holders ? m->holders[slot] : NULL;
+    return m->holds ? m->holds[slot] : NULL;
 }
 
 bool tx_is_locked(const struct tx_machine *m, unsigned slot)
 {
-    return tx_holder(m, slot) != NULL;
+    return tx_holds(m, slot) != NULL;
+}
+
+bool tx_step_has_lock(const struct tx_machine *m, unsigned slot)
+{
+    for (const struct tx_hold *h = tx_holds(m, slot); h; h = h->next)
+        if (h->entry == m->stepping)
+            return true;
+    return false;
 }
 
 bool tx_has_ended(const struct tx_machine *m, struct tx_id id)
@@ -47,14 +55,43 @@ struct bytes tx_entry_reply(const struct tx_entry *e, size_t step, uint64_t *ret
 
 /* ---- applying records ---- */
 
-static void set_holder(struct tx_machine *m, struct tx_slots slots, struct tx_entry *holder)
+static void add_hold(struct tx_hold **list, struct tx_entry *e)
 {
-    if (!m->holders)
-        m->holders = mem_zalloc(CLUSTER_SLOTS * sizeof(struct tx_entry *));
-    for (size_t i = 0; i < slots.n; i++)
-        m->holders[slots.v[i]] = holder;
-    m->stats.locked_slots += holder ? slots.n : -slots.n;
-    m->clients_first |= m->host.set_locked(m->host.ctx, slots.v, slots.n, holder != NULL);
+    struct tx_hold *h = mem_alloc(sizeof(*h));
+    *h = (struct tx_hold){ e, *list };
+    *list = h;
+}
+
+static void remove_hold(struct tx_hold **list, const struct tx_entry *e)
+{
+    while (*list && (*list)->entry != e)
+        list = &(*list)->next;
+    struct tx_hold *h = *list;
+    ASSERT(h);
+    *list = h->next;
+    mem_free(h);
+}
+
+/* The host learns only about a slot's first lock and its last unlock. */
+static void set_held(struct tx_machine *m, struct tx_slots slots, struct tx_entry *e, bool held)
+{
+    if (!m->holds)
+        m->holds = (struct tx_hold **)mem_zalloc(CLUSTER_SLOTS * sizeof(struct tx_hold *));
+    struct tx_slots changed = { mem_alloc((slots.n + 1) * sizeof(*slots.v)), 0 };
+    for (size_t i = 0; i < slots.n; i++) {
+        struct tx_hold **list = &m->holds[slots.v[i]];
+        bool was_free = !*list;
+        if (held)
+            add_hold(list, e);
+        else
+            remove_hold(list, e);
+        if (was_free || !*list)
+            changed.v[changed.n++] = slots.v[i];
+    }
+    m->stats.locked_slots += held ? changed.n : -changed.n;
+    if (changed.n)
+        m->clients_first |= m->host.set_locked(m->host.ctx, changed.v, changed.n, held);
+    tx_slots_done(&changed);
 }
 
 static void unlock(struct tx_machine *m, struct tx_entry *e)
@@ -62,8 +99,18 @@ static void unlock(struct tx_machine *m, struct tx_entry *e)
     if (e->unlocked)
         return;
     e->unlocked = true;
-    set_holder(m, e->slots, NULL);
+    set_held(m, e->slots, e, false);
     m->may_grant |= !list_empty(&m->waiters);
+}
+
+/* A snapshot may list a slot's holders in any order, so either side can have the flag. */
+static bool conflicts(const struct tx_machine *m, const struct tx_message *r, const struct tx_entry *e)
+{
+    for (size_t i = 0; i < r->slots.n; i++)
+        for (const struct tx_hold *h = tx_holds(m, r->slots.v[i]); h; h = h->next)
+            if (h->entry == e || !((r->flags & TX_SHARED) || h->entry->shares))
+                return true;
+    return false;
 }
 
 static bool apply_lock(struct tx_machine *m, const struct tx_message *r)
@@ -71,9 +118,8 @@ static bool apply_lock(struct tx_machine *m, const struct tx_message *r)
     struct tx_entry *e = tx_index_find(&m->entries, r->id);
     if (e && (e->unlocked || r->last))
         return false;
-    for (size_t i = 0; i < r->slots.n && !r->last; i++)
-        if (tx_holder(m, r->slots.v[i]))
-            return false;
+    if (!r->last && conflicts(m, r, e))
+        return false;
     if (!e) {
         e = mem_alloc(sizeof(*e));
         *e = (struct tx_entry){ .home_slot = (unsigned)r->slot,
@@ -85,9 +131,10 @@ static bool apply_lock(struct tx_machine *m, const struct tx_message *r)
         tx_index_add(&m->entries, &e->item, r->id);
         m->stats.entries++;
     }
+    e->shares |= (r->flags & TX_SHARED) != 0;
     tx_slots_add(&e->slots, r->slots);
     if (!e->unlocked)
-        set_holder(m, r->slots, e);
+        set_held(m, r->slots, e, true);
     return true;
 }
 
@@ -297,6 +344,7 @@ static void save_entry(const struct tx_entry *e, struct buf *out)
                                .anchor = e->anchor,
                                .slots = e->slots,
                                .time = (uint64_t)e->time,
+                               .flags = e->shares ? TX_SHARED : 0,
                                .last = e->unlocked };
     tx_message_write(&lock, out);
     for (size_t i = 0; i < tx_entry_steps(e); i++) {

@@ -117,7 +117,10 @@ static void handle(struct tx_machine *m, const struct tx_peer *from, const struc
         tx_home_ask(m, from, message);
         break;
     case TX_YIELD:
-        tx_home_yield(m, message);
+        tx_home_yield(m, from, message);
+        break;
+    case TX_OFFER:
+        tx_participant_offer(m, message);
         break;
     case TX_BUSY:
         tx_participant_busy(m, message);
@@ -243,7 +246,7 @@ void tx_machine_free(struct tx_machine *m)
     buf_done(&m->inbox);
     buf_done(&m->reading);
     buf_done(&m->scratch);
-    mem_free(m->holders);
+    mem_free((void *)m->holds);
     mem_free(m);
 }
 

@@ -78,7 +78,7 @@ static bool take(struct bytes *in, uint64_t max, uint64_t *ret)
 static bool take_fields(struct bytes *in, struct tx_message *m)
 {
     uint64_t value, present;
-    if (!take(in, TX_BUSY, &value) || !take(in, (1U << FIELDS) - 1, &present))
+    if (!take(in, TX_OFFER, &value) || !take(in, (1U << FIELDS) - 1, &present))
         return false;
     m->kind = (enum tx_kind)value;
     for (; present; present &= present - 1) {

@@ -8,7 +8,7 @@
 /* These values are stored in files. Every kind has `id`, and the comments name the other fields that it uses. */
 enum tx_kind {
     /* records */
-    TX_RECORD_LOCK = 1, /* slot (of the home), anchor, slots, time, last (already unlocked) */
+    TX_RECORD_LOCK = 1, /* slot (of the home), anchor, slots, time, last (already unlocked), flags (TX_SHARED) */
     TX_RECORD_STEP,     /* count (earlier steps), tag (hash of the request), data (reply), last */
     TX_RECORD_RELEASE,  /* ended */
     TX_RECORD_BEGIN,    /* slot, rank, flags, time, tag (seed), count (recoveries), data (see TX_RECORD_SHARD) */
@@ -23,17 +23,24 @@ enum tx_kind {
     TX_GRANTED, /* anchor */
     TX_REPLY,   /* data */
     TX_REFUSAL, /* data */
-    TX_RETRY,   /* data ("-" and an error if a gate is closed; earlier releases send other texts) */
+    TX_RETRY,   /* data ("-" and an error if a gate is closed; earlier releases send other texts), flags */
     TX_LOST,    /* The request contradicts the participant's ledger. */
     /* from a participant */
     TX_ASK,   /* slot */
-    TX_YIELD, /* rank (of the waiter) */
+    TX_YIELD, /* rank (of the waiter), flags (TX_LOANS if the holder need not stop) */
     /* the answer to ASK if the transaction is making progress */
     TX_BUSY,
+    /* the answer to YIELD if the transaction has started and is waiting for a lock */
+    TX_OFFER, /* rank (of the open script that may borrow its slots) */
 };
 
-/* A LOCK with this flag locks nothing. GRANTED then means that a real one would not have to wait long. */
-enum { TX_PROBE = 1 << 7 };
+/* These share the field `flags` with enum tx_flags. */
+enum {
+    TX_TENTATIVE = 1 << 5, /* In a LOCK, the script can still start again. In RETRY, it must do so. */
+    TX_SHARED = 1 << 6,    /* The slots of this record may have other holders. */
+    /* A LOCK with this flag locks nothing. GRANTED then means that a real one would not have to wait long. */
+    TX_PROBE = 1 << 7,
+};
 
 struct tx_id {
     uint64_t term, number;

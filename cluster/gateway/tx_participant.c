@@ -4,9 +4,15 @@
  * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle.
  *
  * A holder is stalled if its home has reported no progress for a second, which can last as long as another shard is
- * down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile. */
+ * down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile.
+ *
+ * A late script waits only for slot 0, which the open script holds. If that script needs one of the late script's
+ * slots, the late script's home answers YIELD with OFFER, and the slot gets both holders. This is a loan. */
 #include "cluster/gateway/tx_inner.h"
 
+#include <stdio.h>
+
+#include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
 
@@ -90,6 +96,40 @@ static bool has_started(const struct tx_message *lock)
     return lock->rank.level != TX_LEVEL_UNSTARTED;
 }
 
+static bool may_borrow(const struct tx_machine *m, const struct tx_message *lock)
+{
+    return lock->rank.level == TX_LEVEL_OPEN && (lock->flags & (TX_LOANS | TX_TENTATIVE)) == TX_LOANS &&
+           m->host.may_share(m->host.ctx);
+}
+
+static bool has_offered(const struct tx_entry *holder, const struct tx_message *lock)
+{
+    return lock->rank.level == TX_LEVEL_OPEN && memcmp(&holder->borrower, &lock->rank, sizeof(lock->rank)) == 0;
+}
+
+static bool excludes(const struct tx_machine *m, const struct tx_entry *holder, const struct tx_message *lock)
+{
+    return !has_offered(holder, lock) || !may_borrow(m, lock);
+}
+
+/* Returns a holder of one of the slots that has made an offer to this request, or NULL. */
+static const struct tx_entry *find_lender(const struct tx_machine *m, const struct tx_message *lock)
+{
+    for (size_t i = 0; lock->rank.level == TX_LEVEL_OPEN && i < lock->slots.n; i++)
+        for (const struct tx_hold *h = tx_holds(m, lock->slots.v[i]); h; h = h->next)
+            if (has_offered(h->entry, lock))
+                return h->entry;
+    return NULL;
+}
+
+/* A key-by-key migration moves no key while the slot is locked. Its holder may be waiting for the open script, so that
+ * script must not wait for the migration. */
+static bool is_available(const struct tx_machine *m, const struct tx_message *lock, unsigned slot)
+{
+    enum tx_service service = m->host.service(m->host.ctx, slot);
+    return service == TX_SERVED || (service == TX_MOVING_KEYS && has_started(lock) && tx_is_locked(m, slot));
+}
+
 /* The target of a handoff serves a slot before the source hides its keys, so KEYS and DBSIZE would see them twice. */
 static bool is_handing_off(const struct tx_machine *m)
 {
@@ -103,7 +143,7 @@ static bool is_handing_off(const struct tx_machine *m)
 static bool slots_are_unavailable(const struct tx_machine *m, const struct tx_message *lock)
 {
     for (size_t i = 0; i < lock->slots.n; i++)
-        if (m->host.service(m->host.ctx, lock->slots.v[i]) != TX_SERVED)
+        if (!is_available(m, lock, lock->slots.v[i]))
             return true;
     if ((lock->flags & (TX_ALL_SLOTS | TX_PROBE)) == TX_ALL_SLOTS && is_handing_off(m))
         return true;
@@ -114,32 +154,44 @@ static bool slots_are_unavailable(const struct tx_machine *m, const struct tx_me
     return vacating || m->mode != TX_SERVING;
 }
 
-/* Returns true if any of the slots is locked, and sends YIELD to the holders that may have a lower rank. */
-static bool contend(struct tx_machine *m, const struct tx_message *lock)
+/* If the waiter can neither borrow nor start again, a holder that has written must stop. */
+static void send_yield(struct tx_machine *m, struct tx_entry *holder, const struct tx_message *lock)
 {
-    bool locked = false;
-    for (size_t i = 0; i < lock->slots.n; i++) {
-        struct tx_entry *holder = tx_holder(m, lock->slots.v[i]);
-        locked |= holder != NULL;
-        if (!holder || m->now < holder->yield_at || !tx_outranks(lock->rank, holder->rank))
-            continue;
-        holder->yield_at = m->now + TX_ASK_MS;
-        struct tx_message yield = { TX_YIELD, holder->item.id, .rank = lock->rank };
-        (void)tx_send_to_owner(m, holder->home_slot, &yield);
-    }
-    return locked;
+    bool spares = lock->rank.level == TX_LEVEL_STARTED || (lock->flags & TX_TENTATIVE) || may_borrow(m, lock);
+    holder->yield_at = m->now + TX_ASK_MS;
+    struct tx_message yield = { TX_YIELD, holder->item.id, .flags = spares ? lock->flags & TX_LOANS : 0,
+                                .rank = lock->rank };
+    (void)tx_send_to_owner(m, holder->home_slot, &yield);
 }
 
-static bool is_stalled(const struct tx_machine *m, unsigned slot)
+/* Returns true if a holder excludes the request, and sends YIELD to those that may have a lower rank. */
+static bool contend(struct tx_machine *m, const struct tx_message *lock)
 {
-    const struct tx_entry *holder = tx_holder(m, slot);
-    return holder && m->now >= holder->stalls_at;
+    bool excluded = false;
+    for (size_t i = 0; i < lock->slots.n; i++) {
+        for (const struct tx_hold *h = tx_holds(m, lock->slots.v[i]); h; h = h->next) {
+            if (!excludes(m, h->entry, lock))
+                continue;
+            excluded = true;
+            if (m->now >= h->entry->yield_at && tx_outranks(lock->rank, h->entry->rank))
+                send_yield(m, h->entry, lock);
+        }
+    }
+    return excluded;
+}
+
+static bool is_stalled(const struct tx_machine *m, const struct tx_message *lock, unsigned slot)
+{
+    for (const struct tx_hold *h = tx_holds(m, slot); h; h = h->next)
+        if (m->now >= h->entry->stalls_at && excludes(m, h->entry, lock))
+            return true;
+    return false;
 }
 
 static bool meets_stalled_holder(const struct tx_machine *m, struct waiter *w)
 {
     for (size_t i = 0; i < w->lock.slots.n; i++) {
-        if (!is_stalled(m, w->lock.slots.v[i]))
+        if (!is_stalled(m, &w->lock, w->lock.slots.v[i]))
             continue;
         w->stalled_slot = w->lock.slots.v[i];
         return true;
@@ -147,10 +199,27 @@ static bool meets_stalled_holder(const struct tx_machine *m, struct waiter *w)
     return false;
 }
 
+static void report_loan(struct tx_machine *m, struct tx_id borrower, struct tx_id lender)
+{
+    char text[256];
+    (void)snprintf(text, sizeof(text),
+                   "To resolve a deadlock, script " TX_ID_FORMAT
+                   " borrows a slot of the unfinished script " TX_ID_FORMAT
+                   ". Both will finish, but they are not isolated from each other.",
+                   borrower.term, borrower.number, lender.term, lender.number);
+    m->stats.loans++;
+    if (m->host.warn)
+        m->host.warn(m->host.ctx, text);
+}
+
 static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_message *lock)
 {
+    const struct tx_entry *lender = find_lender(m, lock);
+    if (lender)
+        report_loan(m, lock->id, lender->item.id);
     tx_record(m, &(struct tx_message){ TX_RECORD_LOCK, lock->id, .slot = lock->slot, .anchor = lock->slots.v[0],
-                                       .slots = lock->slots, .time = (uint64_t)m->host.wall(m->host.ctx) });
+                                       .slots = lock->slots, .time = (uint64_t)m->host.wall(m->host.ctx),
+                                       .flags = lender ? TX_SHARED : 0 });
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     e->rank = lock->rank;
     e->stalls_at = m->now + TX_LOCK_WAIT_MS;
@@ -207,13 +276,17 @@ static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const u
     struct tx_message *lock = &w->lock;
     if (w->is_reservation)
         return WAITS_IN_LINE;
-    if (!has_started(lock) && w->stalled_slot >= 0 && is_stalled(m, (unsigned)w->stalled_slot))
+    if (!has_started(lock) && w->stalled_slot >= 0 && is_stalled(m, lock, (unsigned)w->stalled_slot))
         return WAITS_ASIDE; /* There may be many such probes, each for thousands of slots. */
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     if (e)
         tx_slots_remove(&lock->slots, e->slots);
     if (!tx_may_write(m) || slots_are_unavailable(m, lock)) {
         answer(m, &w->from, lock, TX_RETRY, BYTES(""));
+        return ANSWERED;
+    }
+    if ((lock->flags & TX_TENTATIVE) && find_lender(m, lock)) {
+        tx_send(m, &w->from, &(struct tx_message){ TX_RETRY, lock->id, .tag = lock->tag, .flags = TX_TENTATIVE });
         return ANSWERED;
     }
     if (lock->flags & TX_PROBE)
@@ -247,6 +320,15 @@ void tx_participant_grant(struct tx_machine *m)
     }
 }
 
+void tx_participant_offer(struct tx_machine *m, const struct tx_message *offer)
+{
+    struct tx_entry *e = tx_index_find(&m->entries, offer->id);
+    if (!e)
+        return;
+    e->borrower = offer->rank;
+    m->may_grant = true;
+}
+
 bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
 {
     if (slots_are_unavailable(m, lock) || m->host.obstacle(m->host.ctx, false) || contend(m, lock))
@@ -260,8 +342,12 @@ bool tx_participant_seize(struct tx_machine *m, const struct tx_message *lock)
 static void run_step(struct tx_machine *m, const struct tx_entry *e, const struct tx_message *step, uint64_t hash)
 {
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    ASSERT(tx_may_write(m));
+    ASSERT(!e->unlocked);
     m->host.step_begins(m->host.ctx, e->time);
+    m->stepping = e;
     m->hooks.step(m->hooks.ctx, step->data, &reply);
+    m->stepping = NULL;
     if (!m->replaced) /* The step may have been DEBUG RELOAD. */
         tx_record(m, &(struct tx_message){ TX_RECORD_STEP, step->id, .tag = hash, .count = step->count,
                                            .last = step->last, .data = buf_bytes(&reply) });

@@ -20,6 +20,9 @@ enum tx_flags {
     TX_SCRIPT = 1 << 1,    /* The limit on records applies, and an operator can stop it. */
     TX_OPEN = 1 << 2,      /* It also locks slot 0, and has the highest rank once it has started. */
     TX_READ_ONLY = 1 << 3, /* Its further locks ignore disk errors and missing replicas. */
+    /* Unless it is open, it locks slot 0 before any further slot. It then lends or borrows slots instead of losing a
+     * deadlock. Set this only if every possible successor understands it. */
+    TX_LOANS = 1 << 4,
 };
 
 struct tx_request {
@@ -40,7 +43,7 @@ enum tx_failure {
     TX_MOVED,     /* This node does not own the first slot. Route the request again. */
     TX_TIMED_OUT, /* The locks were not granted in time. */
     /* After `run`. Earlier steps remain applied. */
-    TX_STOPPED,  /* It lost a deadlock, exceeded a limit or was killed. The text names the cause. */
+    TX_STOPPED,  /* It deadlocked without TX_LOANS, exceeded a limit or was killed. The text says why. */
     TX_BROKEN,   /* A participant has lost its records, or a replay diverged. Disconnect the client. */
     TX_REPLACED, /* This node is no longer the master, and a successor continues. Disconnect the client. */
 };
@@ -68,7 +71,7 @@ struct tx_hooks {
 struct tx *tx_start(struct tx_machine *, const struct tx_request *);
 /* For a script that has written and now needs another shard: locks the slots and records the program before it
  * returns, so that the records join the script's effects. The program must contain the replies so far. `run` follows.
- * Returns NULL if a slot is locked or not served here. Only TX_SCRIPT is allowed as a flag. */
+ * Returns NULL if a slot is locked or not served here. Only TX_SCRIPT and TX_LOANS are allowed as flags. */
 struct tx *tx_start_late(struct tx_machine *, const struct tx_request *);
 /* Ends and frees the transaction; no hook follows. The client may get its reply at once. Before `run`, this cancels a
  * transaction from tx_start. Afterward, a program must run to its end even if its client has left. */
@@ -90,7 +93,7 @@ void tx_commit(struct tx *);
 /* False only while the program is tentative. In a recovery, it is true even before the steps have been repeated. */
 bool tx_has_written(const struct tx *);
 /* Requests a step. Call it at most once per shard before `resume`; those steps run in parallel. With `last`, the step
- * also unlocks the shard, and neither tx_lock nor another step for that shard may follow. */
+ * may also unlock the shard, and neither tx_lock nor another step for that shard may follow. */
 void tx_step(struct tx *, unsigned shard, struct bytes request, bool last);
 struct bytes tx_reply(const struct tx *, unsigned shard); /* valid from `resume` until the shard's next tx_step */
 /* Whether a script has recorded so much that anything but its last steps would stop it, with this text. */

@@ -14,6 +14,7 @@ struct tx_history {
     struct world *w;
     struct program programs[PROGRAMS_MAX];
     int programs_n;
+    unsigned lent;                           /* a bit for each account */
     struct buf operations, reads, snapshots; /* arrays */
 };
 
@@ -66,6 +67,11 @@ account_value tx_history_append(struct tx_history *h, account_value value, int p
     return (account_value)(h->operations.n / sizeof(o) - 1);
 }
 
+void tx_history_note_loan(struct tx_history *h, int account)
+{
+    h->lent |= 1U << account;
+}
+
 void tx_history_read(struct tx_history *h, struct account_read read)
 {
     buf_append(&h->reads, bytes_of(&read, sizeof(read)));
@@ -104,6 +110,18 @@ static void check_outcome(const struct tx_history *h, int number, struct presenc
         world_fail(h->w, "tx-not-atomic", "program %d has failed, but took effect", number);
 }
 
+/* A borrower counts as earlier than its lender, although it sees what the lender wrote before it needed a lock. */
+static bool may_be_borrowed(const struct tx_history *h, int account, const struct operation *o)
+{
+    const struct operation *earlier = last_of(h, o->parent);
+    const struct program *lender = &h->programs[earlier->program];
+    int local = 0;
+    while (local < lender->n && lender->accounts[local] == lender->accounts[0])
+        local++;
+    return (h->lent >> account & 1) && lender->kind == PROGRAM_LATE && local < lender->n &&
+           earlier->index == local - 1 && h->programs[o->program].kind >= PROGRAM_LATE;
+}
+
 /* The programs must have a serial order, and each must have got the replies that belong to the final data. */
 static void check_order(const struct tx_history *h, const account_value final[ACCOUNTS])
 {
@@ -113,7 +131,7 @@ static void check_order(const struct tx_history *h, const account_value final[AC
         for (account_value v = final[a]; v; v = last_of(h, v)->parent) {
             const struct operation *o = last_of(h, v);
             results[o->program][o->index] = v;
-            if (o->parent && last_of(h, o->parent)->program != o->program)
+            if (o->parent && last_of(h, o->parent)->program != o->program && !may_be_borrowed(h, a, o))
                 after[o->program] |= BIT(last_of(h, o->parent)->program);
         }
     for (int via = 0; via < h->programs_n; via++)

@@ -24,7 +24,7 @@ enum program_outcome { OUTCOME_UNKNOWN, OUTCOME_DONE, OUTCOME_REJECTED, OUTCOME_
 struct program {
     enum program_kind kind;
     int n, accounts[OPERATIONS_MAX];
-    bool stopped;                 /* by a deadlock, so it may be partly applied */
+    bool stopped;                 /* by a deadlock without a loan, so it may be partly applied */
     enum program_outcome outcome; /* as it has passed the fence */
     msec_t answered_at;
 };
@@ -44,6 +44,7 @@ int tx_history_add(struct tx_history *, struct program); /* returns its number, 
 struct program *tx_history_program(struct tx_history *, int number);
 /* `argument` is the result of the program's previous operation, or 0. */
 account_value tx_history_append(struct tx_history *, account_value, int program, int operation, account_value argument);
+void tx_history_note_loan(struct tx_history *, int account);
 void tx_history_read(struct tx_history *, struct account_read);              /* of an unlocked slot */
 void tx_history_snapshot(struct tx_history *, const struct account_read[2]); /* two reads that were validated */
 

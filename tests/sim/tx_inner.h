@@ -62,6 +62,7 @@ struct tx_play {
     unsigned kinds, stray_percent, loss_percent, crashes;
     int first_account, accounts_n;
     msec_t delay_max;
+    unsigned old_percent; /* how often a node acts as if it had a replica of an older release */
 };
 
 /* tx_play.c */

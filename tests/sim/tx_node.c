@@ -6,6 +6,7 @@
 #include "tests/sim/tx_inner.h"
 
 #include "cluster/gateway/tx_cluster.h"
+#include "cluster/gateway/tx_message.h"
 #include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/node_strong.h"
@@ -174,6 +175,12 @@ static void record(void *ctx, struct bytes r)
 {
     struct tx_node *n = ctx;
     buf_append(&n->records, r);
+    struct tx_message m;
+    (void)tx_message_read(&r, &m);
+    for (int a = 0; a < ACCOUNTS && m.kind == TX_RECORD_LOCK && (m.flags & TX_SHARED); a++)
+        if (tx_slots_has(m.slots, account_slot(n, a)))
+            tx_history_note_loan(n->t->history, a);
+    tx_message_done(&m);
     if (!n->in_multi)
         tx_node_exec(n);
 }
@@ -194,11 +201,18 @@ static bool set_locked(void *ctx, const uint16_t *slots, size_t slots_n, bool lo
     return !locked && world_chance(n->t->w, 20);
 }
 
+static bool may_share(void *ctx)
+{
+    const struct tx_node *n = ctx;
+    return !n->t->old_percent || n->member % 2;
+}
+
 static struct tx_machine *machine_of(struct tx_node *n)
 {
     if (n->machine)
         return n->machine;
-    struct tx_host host = { n, wall, locate, service, obstacle, send_to, record, step_begins, step_ends, set_locked };
+    struct tx_host host = { n,      wall,        locate,    service,    obstacle, send_to,
+                            record, step_begins, step_ends, set_locked, may_share };
     struct tx_hooks hooks = tx_programs_hooks(n);
     return n->machine = tx_machine_new(&host, &hooks, prng_u64(world_prng(n->t->w)));
 }

@@ -239,6 +239,7 @@ struct tx_play *tx_play_new(struct play *p)
     t->crashes = world_chance(t->w, 25);
     t->first_account = any_below(t, ACCOUNTS);
     t->accounts_n = 2 + any_below(t, ACCOUNTS - 1);
+    t->old_percent = world_chance(t->w, 15) ? 50 : 0;
     t->delay_max = (msec_t)4 << 2 * any_below(t, 3);
     for (int i = 0; i < p->n; i++)
         tx_node_init(&t->nodes[i], t, i);

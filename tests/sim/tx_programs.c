@@ -49,8 +49,13 @@ static bool admit(void *ctx, struct bytes check, const uint16_t *slots, size_t s
 
 static void run_step(void *ctx, struct bytes request, struct buf *ret_reply)
 {
+    const struct tx_node *n = ctx;
     struct step s;
     memcpy(&s, request.p, sizeof(s));
+    const struct program *p = tx_history_program(n->t->history, s.program);
+    for (int i = 0; i < p->n && !n->t->may_lose_writes; i++)
+        if ((s.operations >> i & 1) && !tx_step_has_lock(n->machine, account_slot(n, p->accounts[i])))
+            world_fail(n->t->w, "tx-not-isolated", "operation %d of program %d runs without its lock", i, s.program);
     account_value result = execute(ctx, s);
     buf_append(ret_reply, bytes_of(&result, sizeof(result)));
 }
@@ -78,10 +83,11 @@ static void send_next(const struct tx_node *n, struct tx *tx, const struct progr
         return;
     }
     struct step s = { r->program, reads ? 0 : 1U << r->next++, r->last };
+    bool last = r->next == p->n;
     r->reads += reads;
     if (!reads)
         tx_commit(tx);
-    tx_step(tx, (unsigned)r->awaited, bytes_of(&s, sizeof(s)), false);
+    tx_step(tx, (unsigned)r->awaited, bytes_of(&s, sizeof(s)), last);
 }
 
 static void resume(void *ctx, struct tx *tx)
@@ -124,7 +130,8 @@ static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct byt
     memcpy(&r, tx_program(tx).p, sizeof(r));
     world_trace(n->t->w, node_host(n->data), "program %d fails: %.*s", r.program, (int)text.n, text.n ? text.p : "");
     struct program *p = tx_history_program(n->t->history, r.program);
-    bool yielded = failure == TX_STOPPED && memmem(text.p, text.n, "undeclared", strlen("undeclared"));
+    bool yielded =
+        n->t->old_percent && failure == TX_STOPPED && memmem(text.p, text.n, "undeclared", strlen("undeclared"));
     if (failure == TX_STOPPED && !yielded)
         world_fail(n->t->w, "tx-script-stopped", "program %d: %.*s", r.program, (int)text.n, text.p);
     p->stopped |= yielded;
@@ -154,6 +161,8 @@ void tx_programs_submit(struct tx_node *n, int program)
     struct tx_request q = { .program = bytes_of(&r, sizeof(r)), .slots = slots, .timeout_ms = TIMEOUT_MS };
     q.slots_n = p->kind < PROGRAM_LATE ? (size_t)p->n : 1;
     q.flags = (p->kind >= PROGRAM_SCRIPT ? TX_SCRIPT : 0) | (p->kind == PROGRAM_OPEN ? TX_OPEN : 0);
+    if (q.flags && !world_chance(n->t->w, n->t->old_percent))
+        q.flags |= TX_LOANS;
     if (p->kind != PROGRAM_PLAIN && p->kind != PROGRAM_LATE) {
         q.tentative = q.flags & TX_SCRIPT;
         tx_set_owner(tx_start(n->machine, &q), mem_dup(&r, sizeof(r)));

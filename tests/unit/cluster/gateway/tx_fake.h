@@ -14,6 +14,7 @@ struct fake {
     msec_t now;
     enum tx_location remote;
     unsigned handing_off;    /* The slots below this one are owned, but not served. */
+    bool has_old_replica, moves_keys;
     struct buf sent, stream; /* the last message, and all records */
     struct tx *running;      /* the last program that got control */
     unsigned steps, runs, failures[TX_REPLACED + 1];
@@ -34,6 +35,8 @@ static enum tx_location fake_locate(void *ctx, unsigned slot, struct tx_peer *re
 
 static enum tx_service fake_service(void *ctx, unsigned slot)
 {
+    if (((struct fake *)ctx)->moves_keys)
+        return TX_MOVING_KEYS;
     return slot >= ((struct fake *)ctx)->handing_off && slot < REMOTE_SLOT ? TX_SERVED : TX_NOT_SERVED;
 }
 
@@ -66,6 +69,11 @@ static void fake_step_ends(void *ctx)
 static bool fake_set_locked(void *ctx, const uint16_t *slots, size_t n, bool locked)
 {
     return false;
+}
+
+static bool fake_may_share(void *ctx)
+{
+    return !((struct fake *)ctx)->has_old_replica;
 }
 
 static bool fake_admit(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal)
@@ -113,8 +121,8 @@ static void fake_pass(struct fake *f, msec_t ms)
 
 static void fake_init(struct fake *f)
 {
-    struct tx_host host = { f,         fake_wall,   fake_locate,      fake_service,   fake_obstacle,
-                            fake_send, fake_record, fake_step_begins, fake_step_ends, fake_set_locked };
+    struct tx_host host = { f,           fake_wall,        fake_locate,    fake_service,    fake_obstacle, fake_send,
+                            fake_record, fake_step_begins, fake_step_ends, fake_set_locked, fake_may_share };
     struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_restart, fake_failed };
     *f = (struct fake){ tx_machine_new(&host, &hooks, 1), .now = 1000, .remote = TX_REMOTE };
     f->sent = f->stream = BUF_INIT(BUF_UNLIMITED);

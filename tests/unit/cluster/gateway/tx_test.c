@@ -390,6 +390,83 @@ Test(tx, a_restarted_script_does_not_queue_as_a_transaction_of_all_slots)
     cr_assert_eq(last_sent().flags, TX_SCRIPT | TX_PROBE);
 }
 
+static const struct tx_rank open_rank = { TX_LEVEL_OPEN, 1, 1 };
+
+/* Transaction 7 has slot 5, and the open script 8 asks for it. */
+static enum tx_kind ask_for_held_slot(unsigned flags)
+{
+    return ask((struct tx_message){
+        TX_LOCK, { 8, 1 }, .slot = REMOTE_SLOT, .flags = flags, .rank = open_rank, .slots = { &(uint16_t){ 5 }, 1 } });
+}
+
+static void keep_id_of_home(void *id, const struct tx_view *v)
+{
+    if (v->is_home)
+        *(struct tx_id *)id = (struct tx_id){ v->term, v->number };
+}
+
+static enum tx_kind offer(void)
+{
+    return ask((struct tx_message){ TX_OFFER, { 7, 1 }, .rank = open_rank });
+}
+
+Test(tx, a_loan_survives_a_restart_and_keeps_the_slot_locked_until_both_have_ended)
+{
+    cr_assert_eq(lock(8, 4), TX_GRANTED); /* so that a snapshot lists the borrower first */
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert_eq(ask_for_held_slot(TX_LOANS), TX_YIELD);
+    cr_assert_eq(last_sent().flags, TX_LOANS);
+    cr_assert_eq(offer(), TX_GRANTED);
+    cr_assert_eq(tx_stats(f.machine)->loans, 1);
+    (void)restart();
+    cr_assert_eq(tx_stats(f.machine)->locked_slots, 2);
+    release(7);
+    cr_assert(tx_is_locked(f.machine, 5));
+    release(8);
+    cr_assert_eq(tx_stats(f.machine)->locked_slots, 0);
+}
+
+Test(tx, a_held_slot_is_lent_even_if_a_migration_is_waiting_for_it)
+{
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    f.moves_keys = true;
+    cr_assert_eq(lock(9, 5), TX_RETRY);
+    cr_assert_eq(ask_for_held_slot(TX_LOANS), TX_YIELD);
+    cr_assert_eq(offer(), TX_GRANTED);
+}
+
+Test(tx, nothing_is_lent_to_a_script_that_can_start_again_or_beside_an_older_node)
+{
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert_eq(ask_for_held_slot(TX_LOANS | TX_TENTATIVE), TX_YIELD);
+    cr_assert_eq(offer(), TX_RETRY);
+    cr_assert_eq(last_sent().flags, TX_TENTATIVE);
+    for (int old_replica = 0; old_replica <= 1; old_replica++) {
+        f.has_old_replica = old_replica;
+        (void)ask_for_held_slot(old_replica ? TX_LOANS : 0);
+        (void)offer();
+        cr_assert_eq(tx_stats(f.machine)->loans, 0);
+    }
+}
+
+Test(tx, a_late_script_locks_slot_0_first_offers_its_slots_and_keeps_slot_0_until_its_end)
+{
+    cr_assert_eq(lock(8, 0), TX_GRANTED);
+    start(1, 1, TX_SCRIPT | TX_LOANS);
+    struct tx_message yield = { TX_YIELD, .flags = TX_LOANS, .rank = open_rank };
+    tx_each(f.machine, keep_id_of_home, &yield.id);
+    tx_lock(f.running, &(uint16_t){ 2 }, 1);
+    assert_stays_unlocked(2, 2000);
+    cr_assert_eq(ask(yield), TX_OFFER);
+    release(8);
+    cr_assert(tx_is_locked(f.machine, 2));
+    cr_assert_eq(ask(yield), 0);
+    tx_step(f.running, 0, BYTES("a"), true);
+    fake_pass(&f, 0);
+    cr_assert(tx_is_locked(f.machine, 0));
+    cr_assert_eq(f.failures[TX_STOPPED], 0);
+}
+
 Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
