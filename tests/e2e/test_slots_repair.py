@@ -125,7 +125,9 @@ def test_stray_keys_return_and_a_conflict_needs_a_decision(c, prefer):
 def test_an_unassigned_slot_goes_to_the_node_with_its_keys(c, everywhere):
     for n in c.nodes if everywhere else [c.source]:
         assert n.cmd("CLUSTER", "DELSLOTS", SLOT) == b"OK"
-    assert slots_json("status", c.seed, code=1)[0]["unavailable_slots"] == 1
+    report, = slots_json("status", c.seed, code=1)
+    assert any(f["message"].startswith("1 of 16384 slots belong to no node") for f in report["findings"])
+    assert report["unavailable_slots"] > 5000       # A master that misses a slot answers CLUSTERDOWN for all of its own.
     assert "Assign 1 slot " in slots("fix", c.seed)
     assert_closed(c, c.source)
 
