@@ -36,6 +36,7 @@ bool sync_open(struct sync_link *l, struct member *m, unsigned flags)
     if (!(l->c = member_connect(m)))
         return sync_fail(l, m->error);
     (void)offer(l, "capa", "psync2");
+    l->observer = offer(l, "observer", "1");
     /* The master chooses the RDB version by this. */
     (void)offer(l, "version", info_find(m->info, "valkey_version") ? "9.0.0" : "7.2.4");
     if (flags & SYNC_ONLY_SNAPSHOT)
@@ -66,9 +67,11 @@ bool sync_request(struct sync_link *l, bool resume)
     return send_command(l, "PSYNC", resume ? l->replid : "?", resume ? l->offset + 1 : -1);
 }
 
+/* A server without observers takes the link for a replica. At offset 0, WAIT does not count it and FAILOVER does not
+ * choose it, but the stream continues. */
 bool sync_acknowledge(struct sync_link *l)
 {
-    return send_command(l, "REPLCONF", "ACK", l->offset);
+    return send_command(l, "REPLCONF", "ACK", l->observer ? l->offset : 0);
 }
 
 void sync_keep_alive(struct sync_link *l)

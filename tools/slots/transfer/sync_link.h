@@ -1,4 +1,4 @@
-/* The replica's side of a replication connection. Functions that fail set `error`. */
+/* A replication connection that reads a server without counting as its replica. Functions that fail set `error`. */
 #pragma once
 
 #include "masters.h"
@@ -27,6 +27,7 @@ struct sync_link {
     char mark[SYNC_MARK_SIZE + 1]; /* It follows the snapshot. If it is empty, `size` is known instead. */
     uint64_t size;
     double heard_at;
+    bool observer;  /* The master knows that this link is not a replica. */
     bool forbidden; /* The master does not allow PSYNC. */
     char error[640];
 };
