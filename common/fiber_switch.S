@@ -1,11 +1,21 @@
 /* void fiber_switch(void **ret_stack, void *to_stack): saves what a call must keep on the stack that runs, leaves its
  * pointer in *ret_stack, and goes on where the other stack was left. swapcontext does the same with two system calls,
- * for signal masks that never differ here. fiber_entry is where a new stack begins (see fiber.c). */
+ * for signal masks that never differ here. fiber_entry is where a new stack begins (see fiber.c).
+ *
+ * The linker keeps a protection only if every object claims it. This file claims landing pads for indirect branches (IBT
+ * and BTI). It must not claim shadow stacks, because it returns to an address that the shadow stack does not have. */
 #if defined(__x86_64__)
+#if defined(__CET__) && (__CET__ & 1)
+#define LANDING_PAD  endbr64
+#define FEATURE_TYPE 0xc0000002 /* GNU_PROPERTY_X86_FEATURE_1_AND */
+#else
+#define LANDING_PAD
+#endif
     .text
     .globl fiber_switch
     .type fiber_switch, @function
 fiber_switch:
+    LANDING_PAD
     pushq %rbp
     pushq %rbx
     pushq %r12
@@ -32,10 +42,17 @@ fiber_entry:
     ud2
     .size fiber_entry, .-fiber_entry
 #elif defined(__aarch64__)
+#if defined(__ARM_FEATURE_BTI_DEFAULT)
+#define LANDING_PAD  hint #34   /* bti c */
+#define FEATURE_TYPE 0xc0000000 /* GNU_PROPERTY_AARCH64_FEATURE_1_AND */
+#else
+#define LANDING_PAD
+#endif
     .text
     .globl fiber_switch
     .type fiber_switch, %function
 fiber_switch:
+    LANDING_PAD
     sub sp, sp, #160
     stp x19, x20, [sp, #0]
     stp x21, x22, [sp, #16]
@@ -74,5 +91,12 @@ fiber_entry:
     .size fiber_entry, .-fiber_entry
 #else
 #error "this processor's registers are not known here"
+#endif
+#if defined(FEATURE_TYPE)
+    .section .note.gnu.property, "a"
+    .balign 8
+    .long 4, 16, 5 /* the sizes of the name and of the property, and NT_GNU_PROPERTY_TYPE_0 */
+    .asciz "GNU"
+    .long FEATURE_TYPE, 4, 1, 0 /* Bit 0 is IBT or BTI. */
 #endif
     .section .note.GNU-stack, "", %progbits

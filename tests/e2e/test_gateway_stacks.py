@@ -1,14 +1,16 @@
 """Requests across shards wait or fail cleanly when a node cannot map another stack."""
 
 import contextlib
+import platform
 import re
 import resource
+import subprocess
 from pathlib import Path
 
 import pytest
 
 from gateway_harness import frozen, gateway_cluster, key_on
-from harness import Error, encode, wait_until
+from harness import ROOT, Error, encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
@@ -45,3 +47,9 @@ def test_concurrent_requests_do_not_abort_a_node_with_little_address_space():
             assert reply == 2 or (isinstance(reply, Error) and reply.startswith("OOM"))
             assert clients[0].cmd("MGET", *pair) == [b"2" if reply == 2 else b"1"] * 2
         resource.prlimit(home.pid, resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="the flag is for x86")
+def test_the_code_that_switches_stacks_keeps_the_mark_for_indirect_branch_tracking(tmp_path):
+    subprocess.run(["cc", "-fcf-protection", "-c", f"{ROOT}/common/fiber_switch.S", "-o", tmp_path / "o"], check=True)
+    assert b"x86 feature: IBT\n" in subprocess.check_output(["readelf", "-n", tmp_path / "o"])
