@@ -7,6 +7,10 @@ nettle_dep = dependency('nettle')
 # This C++ library is called from C (num_print.c), so no C++ compiler is needed.
 double_conversion_dep = meson.get_compiler('c').find_library('double-conversion')
 
+if meson.get_compiler('c').get_define('__CET__') in ['2', '3']
+    warning('ouro-server will keep the IBT mark of -fcf-protection, but not the shadow stack mark (common/fiber_switch.S).')
+endif
+
 # The value heap poisons its own headers, so AddressSanitizer must not check its accesses.
 value_heap_lib = static_library('value_heap', 'memory/value_heap.c', include_directories: common_inc,
     c_args: get_option('b_sanitize').contains('address') ? ['-fno-sanitize=address', '-DWITH_ASAN=1'] : [])
@@ -19,6 +23,7 @@ common_lib = static_library('common',
     'bitset.c',
     'memory/blob.c',
     'buf.c',
+    'cgroup.c',
     'clock.c',
     'clock_random.c',
     'clock_ticks.c',

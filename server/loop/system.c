@@ -13,44 +13,17 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "common/cgroup.h"
 #include "common/clock.h"
 #include "common/memory/alloc.h"
 #include "server/loop/process.h"
 
-enum { PATH_BYTES = 1024, TEXT_BYTES = 16384 };
-
-/* Reads the start of a small kernel file. Returns false if it is missing or empty. */
-static bool read_file(const char *root, const char *path, char *text, size_t size)
-{
-    char whole[PATH_BYTES];
-    *text = '\0';
-    if (snprintf(whole, sizeof(whole), "%s%s", root, path) >= (int)sizeof(whole))
-        return false;
-    int fd = open(whole, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t n = read(fd, text, size - 1);
-    close(fd);
-    text[n > 0 ? n : 0] = '\0';
-    return n > 0;
-}
+enum { TEXT_BYTES = 16384 };
 
 static int64_t read_number(const char *root, const char *path)
 {
     char text[64];
-    return read_file(root, path, text, sizeof(text)) ? strtoll(text, NULL, 10) : -1;
-}
-
-/* Returns the number after a word at the start of a line, as in "VmSwap:   12 kB", or -1. */
-static int64_t number_of(const char *text, const char *word)
-{
-    size_t n = strlen(word);
-    for (const char *line = text; line; line = strchr(line, '\n')) {
-        line += *line == '\n';
-        if (strncmp(line, word, n) == 0)
-            return strtoll(line + n, NULL, 10);
-    }
-    return -1;
+    return kernel_file_read(root, path, text, sizeof(text)) ? strtoll(text, NULL, 10) : -1;
 }
 
 void process_read_settings(const char *root, struct process_system *s)
@@ -59,11 +32,11 @@ void process_read_settings(const char *root, struct process_system *s)
     *s = (struct process_system){ .cpu_periods = -1, .listen_overflows = -1, .swapped = -1, .memory_limit = -1 };
     s->overcommit = (int)read_number(root, "/proc/sys/vm/overcommit_memory");
     s->somaxconn = (int)read_number(root, "/proc/sys/net/core/somaxconn");
-    s->huge_pages = read_file(root, "/sys/kernel/mm/transparent_hugepage/enabled", mode, sizeof(mode))
+    s->huge_pages = kernel_file_read(root, "/sys/kernel/mm/transparent_hugepage/enabled", mode, sizeof(mode))
                         ? strstr(mode, "[always]") != NULL
                         : -1;
-    if (read_file(root, "/sys/devices/system/clocksource/clocksource0/current_clocksource", s->clock_source,
-                  sizeof(s->clock_source)))
+    if (kernel_file_read(root, "/sys/devices/system/clocksource/clocksource0/current_clocksource", s->clock_source,
+                         sizeof(s->clock_source)))
         s->clock_source[strcspn(s->clock_source, "\n")] = '\0';
 }
 
@@ -106,73 +79,6 @@ void process_time_clock(struct process_system *s)
 
 /* ---- the container ---- */
 
-/* Finds this process's cgroup for a controller, such as "/a/b", or "" for the root. *ret_old is true for cgroup v1.
- * Returns false if there is none. */
-static bool find_group(const char *root, const char *controller, char *ret_path, size_t size, bool *ret_old)
-{
-    char text[TEXT_BYTES], word[64];
-    bool found = false;
-    if (!read_file(root, "/proc/self/cgroup", text, sizeof(text)))
-        return false;
-    snprintf(word, sizeof(word), ",%s,", controller);
-    char *rest = text;
-    for (char *line; (line = strsep(&rest, "\n"));) {
-        char *controllers = strchr(line, ':'), *path = controllers ? strchr(controllers + 1, ':') : NULL;
-        if (!path)
-            continue;
-        *path++ = '\0';
-        *controllers = ',';
-        char list[256];
-        snprintf(list, sizeof(list), "%s,", controllers);
-        bool old = strstr(list, word) != NULL;
-        if (!old && (found || strcmp(list, ",,") != 0))
-            continue;
-        snprintf(ret_path, size, "%s", strcmp(path, "/") == 0 ? "" : path);
-        *ret_old = old;
-        found = true;
-        if (old)
-            break;
-    }
-    return found;
-}
-
-struct group {
-    const char *root, *controller;
-    char path[512];
-    bool old; /* cgroup v1 */
-};
-
-static bool group_read(const struct group *g, const char *name, char *text, size_t size)
-{
-    char path[PATH_BYTES];
-    snprintf(path, sizeof(path), "/sys/fs/cgroup%s%s%s/%s", g->old ? "/" : "", g->old ? g->controller : "", g->path,
-             name);
-    return read_file(g->root, path, text, size);
-}
-
-/* Returns the number after `word` in the file, or -1. The value "max" is read as 0. */
-static int64_t group_number(const struct group *g, const char *name, const char *word)
-{
-    char text[TEXT_BYTES];
-    return group_read(g, name, text, sizeof(text)) ? number_of(text, word) : -1;
-}
-
-/* Visits this process's cgroup and each ancestor, because any of them may set a limit. In a container, only the root
- * may exist, while /proc shows the host's path. */
-static void each_group(const char *root, const char *controller, void (*visit)(const struct group *, void *), void *ctx)
-{
-    struct group g = { .root = root, .controller = controller };
-    if (!find_group(root, controller, g.path, sizeof(g.path), &g.old))
-        return;
-    for (;;) {
-        visit(&g, ctx);
-        char *last = strrchr(g.path, '/');
-        if (!last)
-            return;
-        *last = '\0';
-    }
-}
-
 /* A limit is positive, 0 if there is none, or -1 if it is unknown. */
 static int64_t lower_limit(int64_t a, int64_t b)
 {
@@ -183,16 +89,16 @@ static int64_t lower_limit(int64_t a, int64_t b)
 
 /* Above memory.high, the kernel throttles the process. The hierarchical limit includes the ancestors that a container
  * cannot see. */
-static int64_t group_memory_limit(const struct group *g)
+static int64_t group_memory_limit(const struct cgroup *g)
 {
     if (!g->old)
-        return lower_limit(group_number(g, "memory.max", ""), group_number(g, "memory.high", ""));
-    int64_t limit = lower_limit(group_number(g, "memory.limit_in_bytes", ""),
-                                group_number(g, "memory.stat", "hierarchical_memory_limit "));
+        return lower_limit(cgroup_number(g, "memory.max", ""), cgroup_number(g, "memory.high", ""));
+    int64_t limit = lower_limit(cgroup_number(g, "memory.limit_in_bytes", ""),
+                                cgroup_number(g, "memory.stat", "hierarchical_memory_limit "));
     return limit < INT64_C(1) << 60 ? limit : 0; /* Without a limit, cgroup v1 reports a huge number. */
 }
 
-static void take_memory_limit(const struct group *g, void *ctx)
+static void take_memory_limit(const struct cgroup *g, void *ctx)
 {
     int64_t *lowest = ctx;
     *lowest = lower_limit(*lowest, group_memory_limit(g));
@@ -201,19 +107,19 @@ static void take_memory_limit(const struct group *g, void *ctx)
 uint64_t process_memory_available(const char *root)
 {
     int64_t lowest = process_memory_total();
-    each_group(root, "memory", take_memory_limit, &lowest);
+    cgroup_each(root, "memory", take_memory_limit, &lowest);
     return (uint64_t)lowest;
 }
 
 /* Keeps the values of the cgroup that was throttled most. */
-static void take_throttling(const struct group *g, void *ctx)
+static void take_throttling(const struct cgroup *g, void *ctx)
 {
     struct process_system *s = ctx;
     char text[4096];
-    if (!group_read(g, "cpu.stat", text, sizeof(text)))
+    if (!cgroup_read(g, "cpu.stat", text, sizeof(text)))
         return;
-    int64_t periods = number_of(text, "nr_periods "), stopped = number_of(text, "nr_throttled ");
-    int64_t us = number_of(text, "throttled_usec "), ns = number_of(text, "throttled_time ");
+    int64_t periods = kernel_file_number(text, "nr_periods "), stopped = kernel_file_number(text, "nr_throttled ");
+    int64_t us = kernel_file_number(text, "throttled_usec "), ns = kernel_file_number(text, "throttled_time ");
     if (s->cpu_periods < 0)
         s->cpu_periods = 0;
     if (periods <= 0 || stopped < s->cpu_throttled)
@@ -229,7 +135,7 @@ static void take_throttling(const struct group *g, void *ctx)
 static int64_t listen_overflows(const char *root)
 {
     char text[TEXT_BYTES], *names = NULL, *values = NULL;
-    if (!read_file(root, "/proc/net/netstat", text, sizeof(text)))
+    if (!kernel_file_read(root, "/proc/net/netstat", text, sizeof(text)))
         return -1;
     char *rest = text;
     for (char *line; !values && (line = strsep(&rest, "\n"));) {
@@ -251,16 +157,17 @@ static int64_t listen_overflows(const char *root)
 static void read_memory(const char *root, struct process_system *s)
 {
     char text[4096];
-    if (read_file(root, "/proc/self/status", text, sizeof(text))) {
-        int64_t swapped = number_of(text, "VmSwap:"), resident = number_of(text, "VmRSS:");
+    if (kernel_file_read(root, "/proc/self/status", text, sizeof(text))) {
+        int64_t swapped = kernel_file_number(text, "VmSwap:"), resident = kernel_file_number(text, "VmRSS:");
         s->swapped = swapped < 0 ? -1 : swapped * 1024;
         s->resident = resident < 0 ? 0 : resident * 1024;
     }
     /* Reading smaps_rollup walks all memory, so do it only if huge pages are in effect on a kernel that copies them
      * whole after a fork. The server requests none there. */
     if (s->huge_pages == 1 && !mem_huge_pages_are_enabled() && prctl(PR_GET_THP_DISABLE, 0, 0, 0, 0) == 0 &&
-        read_file(root, "/proc/self/smaps_rollup", text, sizeof(text)) && number_of(text, "AnonHugePages:") > 0)
-        s->huge_bytes = number_of(text, "AnonHugePages:") * 1024;
+        kernel_file_read(root, "/proc/self/smaps_rollup", text, sizeof(text)) &&
+        kernel_file_number(text, "AnonHugePages:") > 0)
+        s->huge_bytes = kernel_file_number(text, "AnonHugePages:") * 1024;
 }
 
 static void read_disk(const char *snapshot, struct process_system *s)
@@ -279,8 +186,8 @@ void process_read_system(const char *root, const char *snapshot, struct process_
 {
     process_read_settings(root, s);
     process_time_clock(s);
-    each_group(root, "memory", take_memory_limit, &s->memory_limit);
-    each_group(root, "cpu", take_throttling, s);
+    cgroup_each(root, "memory", take_memory_limit, &s->memory_limit);
+    cgroup_each(root, "cpu", take_throttling, s);
     s->listen_overflows = listen_overflows(root);
     read_memory(root, s);
     read_disk(snapshot, s);
@@ -301,14 +208,14 @@ bool process_is_supervised(void)
 
 /* Keeps the highest fraction of a limit that is in use, excluding reclaimable page cache such as a snapshot that was
  * just written. */
-static void take_memory_share(const struct group *g, void *ctx)
+static void take_memory_share(const struct cgroup *g, void *ctx)
 {
     struct process_limits *l = ctx;
     int64_t limit = group_memory_limit(g);
     if (limit <= 0)
         return;
-    int64_t used = group_number(g, g->old ? "memory.usage_in_bytes" : "memory.current", "");
-    int64_t files = group_number(g, "memory.stat", g->old ? "total_inactive_file " : "inactive_file ");
+    int64_t used = cgroup_number(g, g->old ? "memory.usage_in_bytes" : "memory.current", "");
+    int64_t files = cgroup_number(g, "memory.stat", g->old ? "total_inactive_file " : "inactive_file ");
     double share = (double)(used - (files > 0 ? files : 0)) / (double)limit;
     if (share > l->memory_share)
         l->memory_share = share;
@@ -322,6 +229,6 @@ void process_read_limits(const char *root, struct process_limits *ret_limits)
     process_load_get(&load);
     l.throttled_s = load.throttled_s;
     l.disk_free = statvfs(".", &disk) == 0 ? (double)disk.f_bavail * (double)disk.f_frsize : 0;
-    each_group(root, "memory", take_memory_share, &l);
+    cgroup_each(root, "memory", take_memory_share, &l);
     *ret_limits = l;
 }

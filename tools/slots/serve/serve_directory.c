@@ -9,6 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "common/cgroup.h"
 #include "common/clock.h"
 #include "common/durable.h"
 #include "common/text.h"
@@ -23,6 +24,7 @@ static int default_shards(void)
 {
     cpu_set_t cpus;
     int n = sched_getaffinity(0, sizeof(cpus), &cpus) == 0 ? CPU_COUNT(&cpus) : SERVE_SHARDS_MAX;
+    n = cgroup_limit_cpus("", n);
     return n < SERVE_SHARDS_MAX ? n : SERVE_SHARDS_MAX;
 }
 
