@@ -19,6 +19,7 @@
 #include "server/io.h"
 #include "server/clients/listeners.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 #include "server/node.h"
 #include "server/config/options_rows.h"
 #include "server/base/version.h"
@@ -261,8 +262,15 @@ static int serve(struct options *o, struct config *config, int argc, char **argv
 /* Everything from the configuration to the end of the node. The exit status. */
 static int run(struct options *o, struct config *config, int argc, char **argv)
 {
+    int detached = supervisor_attach();
+    if (detached < 0) {
+        (void)fprintf(stderr, "Can't attach to ouro-slots serve: %s\n", strerror(-detached));
+        return 1;
+    }
     if (config_load(config, argc, argv) < 0)
         return 1;
+    if (supervisor_state())
+        config_save_every_change(config, SAVED_CONFIG);
     apply_at_start(o);
     int unwritable = log_probe();
     if (unwritable < 0) {

@@ -17,7 +17,6 @@
 #include "server/memory/defrag.h"
 #include "server/disk/aof.h"
 #include "server/disk/aof_load.h"
-#include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
 #include "server/drivers/balance/balance.h"
@@ -254,7 +253,7 @@ usec_t turn_before_wait(void *ctx)
                   earlier(s->next_cron, dispatch_deadline(n->dispatch)));
     if (transactions)
         due = earlier(due, earlier(programs_deadline(n->programs), tx_driver_deadline(n)));
-    due = earlier(due, earlier(http, aof_position_deadline(n->aof)));
+    due = earlier(due, earlier(http, aof_deadline(n->aof)));
     return earlier(due, earlier(waits_deadline(n->waits), migrations_deadline(n->migrations)));
 }
 

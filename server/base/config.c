@@ -382,8 +382,10 @@ int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_s
         if (s && end)
             end(s->e->owner);
     }
-    if (r == 0)
+    if (r == 0) {
         tell_changes(c, n, settings);
+        config_note_change(c);
+    }
     for (int i = 0; i < n; i++)
         buf_done(&settings[i].old);
     mem_free(settings);

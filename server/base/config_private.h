@@ -36,7 +36,10 @@ struct config {
     void (*changed)(void *ctx, const struct config_row *, struct bytes old); /* or NULL */
     void *changed_ctx;
     bool users_unsaved;
+    const char *saved_file; /* see config_save_every_change; or NULL */
 };
+
+void config_note_change(struct config *); /* config_rewrite.c */
 
 struct config_entry *config_entry_find(const struct config *, struct bytes name,
                                        bool *ret_by_alias);

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 
 #include "common/memory/alloc.h"
+#include "common/log.h"
 #include "common/text.h"
 #include "common/textfile.h"
 #include "server/base/config_private.h"
@@ -353,6 +354,7 @@ void config_list_unsaved(const struct config *c, struct buf *b)
 void config_set_users_unsaved(struct config *c, bool unsaved)
 {
     c->users_unsaved = unsaved;
+    config_note_change(c);
 }
 
 static void mark_saved(struct config *c)
@@ -375,12 +377,9 @@ static int replace_file(const struct config *c, struct bytes text, unsigned mode
     return is_sentinel && spare_can_help(r) ? spare_replace(c->file, text, NULL) : r;
 }
 
-int config_rewrite(struct config *c, bool force_all, struct buf *error)
+/* `copy` names another file that gets the same text, or is NULL. */
+static int rewrite(struct config *c, bool force_all, const char *copy)
 {
-    if (!c->file) {
-        (void)buf_append_str(error, "ERR The server is running without a config file");
-        return -ENOENT;
-    }
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     struct buf file = BUF_INIT(BUF_UNLIMITED);
     unsigned mode = 0644;
@@ -402,10 +401,8 @@ int config_rewrite(struct config *c, bool force_all, struct buf *error)
         build(&w, &file);
         r = replace_file(c, buf_bytes(&file), mode);
     }
-    if (r < 0)
-        (void)buf_printf(error, "ERR Rewriting config file: %s", strerror(-r));
-    else
-        mark_saved(c);
+    if (r >= 0 && copy)
+        r = io_replace_file(copy, buf_bytes(&file), mode);
     mem_free(w.old);
     mem_free(w.wanted);
     buf_done(&w.tail);
@@ -413,4 +410,30 @@ int config_rewrite(struct config *c, bool force_all, struct buf *error)
     buf_done(&file);
     buf_done(&text);
     return r < 0 ? r : 0;
+}
+
+int config_rewrite(struct config *c, bool force_all, struct buf *error)
+{
+    if (!c->file) {
+        (void)buf_append_str(error, "ERR The server is running without a config file");
+        return -ENOENT;
+    }
+    int r = rewrite(c, force_all, c->saved_file);
+    if (r < 0)
+        (void)buf_printf(error, "ERR Rewriting config file: %s", strerror(-r));
+    else
+        mark_saved(c);
+    return r;
+}
+
+void config_save_every_change(struct config *c, const char *saved_file)
+{
+    c->saved_file = saved_file;
+}
+
+void config_note_change(struct config *c)
+{
+    int r = c->saved_file && c->file ? rewrite(c, false, NULL) : 0;
+    if (r < 0)
+        log_warning("Can't write %s, so this change will be lost if the node restarts: %s", c->file, strerror(-r));
 }

@@ -18,6 +18,7 @@
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
 #include "server/clients/wait.h"
+#include "server/loop/supervisor.h"
 
 struct acl {
     struct node *node;
@@ -463,18 +464,18 @@ static void replace_users(struct acl *a, struct acl *set)
     mem_free(set->users);
 }
 
-int acl_load(struct acl *a, struct buf *ret_error)
+static int load_from(struct acl *a, const char *path, struct buf *ret_error)
 {
     struct buf text;
-    int r = io_read_file(file_of(a), INT_MAX, &text);
+    int r = io_read_file(path, INT_MAX, &text);
     if (r < 0) {
-        (void)buf_printf(ret_error, "Error loading ACLs, opening file '%s': %s", file_of(a), strerror(-r));
+        (void)buf_printf(ret_error, "Error loading ACLs, opening file '%s': %s", path, strerror(-r));
         return -EINVAL;
     }
     struct acl set = { .node = a->node };
     const char *cause = textfile_decode_commands(&text, NULL);
     if (cause)
-        (void)buf_printf(ret_error, "The file %s %s. ", file_of(a), cause);
+        (void)buf_printf(ret_error, "The file %s %s. ", path, cause);
     else
         read_lines(&set, buf_bytes(&text), ret_error);
     buf_done(&text);
@@ -491,7 +492,12 @@ int acl_load(struct acl *a, struct buf *ret_error)
     return 0;
 }
 
-int acl_save(struct acl *a)
+int acl_load(struct acl *a, struct buf *ret_error)
+{
+    return load_from(a, file_of(a), ret_error);
+}
+
+static int save_to(struct acl *a, const char *path)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     for (size_t i = 0; i < a->n; i++) {
@@ -500,11 +506,23 @@ int acl_save(struct acl *a)
     }
     unsigned mode = 0644;
     (void)io_file_mode(file_of(a), &mode); /* as readable as it was, not more */
-    int r = io_replace_file(file_of(a), buf_bytes(&b), mode);
+    int r = io_replace_file(path, buf_bytes(&b), mode);
     if (r < 0)
         log_warning("Failed to save the ACL file: %s", strerror(-r));
     buf_done(&b);
     return r < 0 ? r : 0;
+}
+
+int acl_save(struct acl *a)
+{
+    return save_to(a, file_of(a));
+}
+
+void acl_note_change(struct acl *a, bool unsaved)
+{
+    config_set_users_unsaved(node_config(a->node), unsaved);
+    if (supervisor_state() && file_of(a)[0])
+        (void)save_to(a, RUNNING_USERS);
 }
 
 const char *acl_check_words(int n, const struct bytes *words)
@@ -684,7 +702,9 @@ int acl_start(struct acl *a)
         return -EINVAL;
     }
     struct buf error = BUF_INIT(BUF_UNLIMITED);
-    int r = acl_load(a, &error);
+    unsigned mode;
+    bool is_restart = supervisor_state() && io_file_mode(RUNNING_USERS, &mode) == 0;
+    int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), &error);
     if (r < 0)
         log_warning("Aborting startup because of ACL errors: %s", buf_cstr(&error));
     buf_done(&error);

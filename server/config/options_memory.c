@@ -6,6 +6,7 @@
 #include "common/text.h"
 #include "server/config/options_private.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 
 static int fail(const char **ret_error, const char *text)
 {
@@ -27,6 +28,8 @@ static int maxmemory_set(void *base, const struct config_row *row, int argc, con
         if (!num_parse_i64(bytes_of(word.p, word.n - 1), &percent) || percent < 1 || percent > 100)
             return fail(ret_error, "percentage argument must be a whole number between 1 and 100");
         bytes = process_memory_available("") * (uint64_t)percent / 100;
+        if (percent * supervisor_nodes() >= 100) /* The nodes of `ouro-slots serve` cannot each have that much. */
+            bytes /= (uint64_t)supervisor_nodes();
     } else if (!text_parse_memory(word, &bytes)) {
         return fail(ret_error, "argument must be a memory value");
     }

@@ -114,6 +114,7 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
     end_tail(a);
     a->tail = next;
     aof_position_forget(a);
+    aof_checkpoint_request(a);
     a->told_second = 0;
     a->sync.size = a->always_synced = 0;
     listen_to_effects(a, true);
@@ -158,7 +159,7 @@ static int open_last(struct aof *a)
     return r;
 }
 
-int aof_start(struct aof *a)
+static int open_files(struct aof *a)
 {
     if (!a->config->appendonly || a->state == AOF_BEGINS) /* switched on while other data were loaded: a base follows */
         return 0;
@@ -178,9 +179,22 @@ int aof_start(struct aof *a)
     return 0;
 }
 
+int aof_start(struct aof *a)
+{
+    int r = open_files(a);
+    if (r == 0)
+        aof_checkpoint_start(a);
+    return r;
+}
+
 static void kill_child(struct aof *a)
 {
     struct snapshots *images = node_snapshots(a->node);
+    if (a->rewrite.complete) {
+        a->rewrite.result.killed = true;
+        aof_finish_rewrite(a);
+        return;
+    }
     log_notice("Killing running AOF rewrite child: %d", snapshot_pid(images));
     snapshot_cancel_and_wait(images);
 }

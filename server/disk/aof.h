@@ -26,6 +26,7 @@ bool aof_is_on(const struct aof *);
 
 /* Before the replies of the turn are sent: what they promise is in the file. */
 void aof_end_of_turn(struct aof *);
+usec_t aof_deadline(const struct aof *); /* when aof_end_of_turn must be called again */
 void aof_cron(struct aof *); /* about every 100 ms */
 /* All that was written is on the disk when this returns: 0 or -errno. */
 int aof_sync(struct aof *);

@@ -44,6 +44,8 @@ struct aof {
         uint64_t started, failures; /* failures: in a row */
         int rest_minutes;           /* after the last of too many failures */
         usec_t rests_until;
+        bool complete; /* The snapshot has ended with `result`, but a checkpoint needs the old files. */
+        struct snapshot_result result;
         uint64_t settles; /* size of the file that is synced beside, before a rewrite that can wait; 0: none */
     } rewrite;
     struct rdb_replication base_history; /* of the base that is requested */
@@ -52,6 +54,13 @@ struct aof {
         int pause_s; /* after the last failure */
         usec_t next;
     } recovery;
+    struct {
+        struct supervised_node *shared; /* NULL unless this is a node of `ouro-slots serve` */
+        uint64_t stale_version;         /* The offsets up to this version belong to another stream. */
+        uint64_t seen_version;          /* the newest durable version, and when it was last known to be current */
+        usec_t seen_at;
+        bool requested, overdue;
+    } checkpoint;
 };
 
 /* ---- aof.c ---- */
@@ -59,7 +68,18 @@ struct aof {
 int aof_turn_page(struct aof *, int64_t seq, const char *when);
 void aof_close_tail(struct aof *); /* nothing is appended any more */
 
+/* ---- aof_checkpoint.c ---- */
+void aof_checkpoint_start(struct aof *);
+void aof_checkpoint_turn(struct aof *, usec_t now); /* only if checkpoint.shared is set */
+/* If this is true, the node's own fsync makes nothing durable, because the file may be truncated to a checkpoint. */
+bool aof_uses_checkpoints(const struct aof *);
+void aof_checkpoint_request(struct aof *);  /* Asks for a checkpoint at the end of this iteration. */
+void aof_checkpoint_withdraw(struct aof *); /* Ensures that the file is never truncated below its current size. */
+void aof_checkpoint_forget(struct aof *);   /* Ignores the offsets that have been published so far. */
+bool aof_checkpoint_needs_files_before(const struct aof *, int64_t sequence);
+
 /* ---- aof_rewrite.c ---- */
+void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless a checkpoint needs the old files. */
 void aof_fill_base_request(struct aof *, struct snapshot_request *ret); /* rewrite.seq and .as_commands are set */
 /* If a sync has failed, abandons that file and continues as if the append-only file had just been enabled. */
 void aof_leave_spoilt_file(struct aof *);

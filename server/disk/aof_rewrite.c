@@ -42,10 +42,13 @@ static void rewrite_failed(struct aof *a)
     a->rewrite.scheduled = true;
 }
 
-static void rewrite_done(void *ctx, const struct snapshot_result *result)
+void aof_finish_rewrite(struct aof *a)
 {
-    struct aof *a = ctx;
-    a->rewrite.running = false;
+    const struct snapshot_result *result = &a->rewrite.result;
+    bool succeeded = !result->killed && result->error == 0;
+    if (!a->rewrite.complete || (succeeded && aof_checkpoint_needs_files_before(a, a->rewrite.first_incr)))
+        return;
+    a->rewrite.running = a->rewrite.complete = false;
     a->rewrite.last_s = (clock_monotonic_us() - a->rewrite.began) / 1000000;
     if (result->killed)
         return;
@@ -78,6 +81,14 @@ static void rewrite_done(void *ctx, const struct snapshot_result *result)
     }
     a->size_after_rewrite = aof_files_size(&a->files) + (a->tail ? io_tail_size(a->tail) : 0);
     log_notice("Background AOF rewrite finished successfully");
+}
+
+static void rewrite_done(void *ctx, const struct snapshot_result *result)
+{
+    struct aof *a = ctx;
+    a->rewrite.result = *result;
+    a->rewrite.complete = true;
+    aof_finish_rewrite(a);
 }
 
 void aof_fill_base_request(struct aof *a, struct snapshot_request *ret)
@@ -213,6 +224,7 @@ static bool may_rewrite(const struct aof *a)
 
 void aof_cron(struct aof *a)
 {
+    aof_finish_rewrite(a);
     if (a->rewrite.running || !may_rewrite(a))
         return;
     bool wanted = a->rewrite.scheduled || a->recovery.needed;

@@ -59,7 +59,7 @@ static void tell_synced(struct aof *a, uint64_t synced)
     if (!a->sync.size || synced < a->sync.size)
         return;
     a->sync.size = 0;
-    if (a->state == AOF_ON)
+    if (a->state == AOF_ON && !aof_uses_checkpoints(a))
         aof_tell_offset(a, a->sync.offset);
 }
 
@@ -68,7 +68,7 @@ static void tell_idle(struct aof *a)
 {
     bool busy;
     int error;
-    if (a->state == AOF_ON && !a->recovery.needed && !a->pending.n &&
+    if (a->state == AOF_ON && !a->recovery.needed && !a->pending.n && !aof_uses_checkpoints(a) &&
         io_tail_synced(a->tail, &busy, &error) == io_tail_size(a->tail))
         aof_tell_offset(a, replication_offset(node_replication(a->node)));
 }
@@ -77,6 +77,7 @@ void aof_stream_begins(struct aof *a, int64_t offset)
 {
     a->sync.offset = a->sync.offset < offset ? a->sync.offset : offset;
     a->told_offset = a->told_offset < offset ? a->told_offset : offset;
+    aof_checkpoint_forget(a);
 }
 
 bool aof_has_synced(const struct aof *a, int64_t offset)
@@ -85,7 +86,8 @@ bool aof_has_synced(const struct aof *a, int64_t offset)
     int error;
     if (a->state != AOF_ON && !a->recovery.needed)
         return false;
-    bool news = a->state == AOF_ON && a->sync.size && io_tail_synced(a->tail, &busy, &error) >= a->sync.size;
+    bool news = a->state == AOF_ON && a->sync.size && !aof_uses_checkpoints(a) &&
+                io_tail_synced(a->tail, &busy, &error) >= a->sync.size;
     return (news ? a->sync.offset : a->told_offset) >= offset;
 }
 
@@ -97,6 +99,7 @@ void aof_write_promptly(struct aof *a)
 void aof_hurry(struct aof *a)
 {
     a->synced_at = 0;
+    aof_checkpoint_request(a);
 }
 
 /* ---- a spoilt file ----
@@ -298,11 +301,9 @@ static void trim_pending(struct aof *a, usec_t now)
         buf_done(&a->pending);
 }
 
-void aof_end_of_turn(struct aof *a)
+static void write_and_sync(struct aof *a)
 {
     enum { LARGE_WRITE = 16 * 1024 }; /* Merging two such writes saves more than collecting all input costs. */
-    if (__builtin_expect(!a->tail, 1))
-        return;
     usec_t now = io_now_monotonic(node_io(a->node));
     if (a->pending.n >= LARGE_WRITE)
         io_prefer_large_batches(node_io(a->node));
@@ -320,6 +321,14 @@ void aof_end_of_turn(struct aof *a)
         sync_by_policy(a, now);
     tell_idle(a);
     aof_position_turn(a, now);
+}
+
+void aof_end_of_turn(struct aof *a)
+{
+    if (__builtin_expect(a->tail != NULL, 0))
+        write_and_sync(a);
+    if (__builtin_expect(a->checkpoint.shared != NULL, 0))
+        aof_checkpoint_turn(a, io_now_monotonic(node_io(a->node)));
 }
 
 enum aof_safety aof_safety(const struct aof *a, int64_t *ret_sequence)
@@ -343,6 +352,7 @@ int aof_sync(struct aof *a)
     if (r < 0)
         aof_spoil(a, r);
     if (r == 0) {
+        aof_checkpoint_withdraw(a);
         note_sync(a, clock_monotonic_us());
         tell_synced(a, io_tail_size(a->tail));
     }

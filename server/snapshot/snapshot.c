@@ -13,6 +13,7 @@
 #include "server/keyspace/huge.h"
 #include "server/keyspace/walk.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
 #include "server/snapshot/pace.h"
@@ -55,7 +56,8 @@ static void measure_memory(struct snapshots *s)
     double free_share = limits.memory_share < 1 ? 1 - limits.memory_share : 0;
     uint64_t in_container = (uint64_t)((double)s->memory_limit * free_share);
     uint64_t on_host = unused_on_host();
-    s->memory_unused = in_container < on_host ? in_container : on_host;
+    /* The nodes of `ouro-slots serve` may all fork at once, so each counts only on its share. */
+    s->memory_unused = (in_container < on_host ? in_container : on_host) / (uint64_t)supervisor_nodes();
 }
 
 struct snapshots *snapshots_new(struct node *node)

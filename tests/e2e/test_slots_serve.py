@@ -30,10 +30,10 @@ def layout(port):
 
 
 @contextlib.contextmanager
-def serving(directory, *args, **options):
+def serving(directory, *args, launcher=(), **options):
     """Yields the process and its nodes. At the end, it stops the process and waits for the nodes to close their log."""
-    with subprocess.Popen([TOOL, *map(str, args), "--json"], cwd=directory, stdout=subprocess.PIPE, stderr=subprocess.PIPE,
-                          preexec_fn=die_with_parent, **options) as tool:
+    with subprocess.Popen([*launcher, TOOL, *map(str, args), "--json"], cwd=directory, stdout=subprocess.PIPE,
+                          stderr=subprocess.PIPE, preexec_fn=die_with_parent, **options) as tool:
         try:
             yield tool, next(e for e in map(json.loads, tool.stdout) if e.get("event") not in ("step", "progress"))["servers"]
         finally:

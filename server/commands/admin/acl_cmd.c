@@ -91,7 +91,7 @@ static void cmd_getuser(struct call *c)
 /* What users may do, and their passwords, is nobody's business who reads the history. */
 static void note_change(struct call *c, const char *what, struct bytes user)
 {
-    config_set_users_unsaved(node_config(c->node), true);
+    acl_note_change(acl_of(c), true);
     int n = user.n < 40 ? (int)user.n : 40;
     events_note(node_events(c->node), EVENT_ACL, "user %.*s %s by %s", n, user.p, what, c->client->user->name);
 }
@@ -220,7 +220,7 @@ static void cmd_load(struct call *c)
         return;
     if (acl_load(acl_of(c), &error) == 0) {
         events_note(node_events(c->node), EVENT_ACL, "ACL file reloaded by %s", c->client->user->name);
-        config_set_users_unsaved(node_config(c->node), false);
+        acl_note_change(acl_of(c), false);
         reply_ok(c);
     } else {
         resp_errorf(c->w, "ERR %s", buf_cstr(&error));
@@ -233,7 +233,7 @@ static void cmd_save(struct call *c)
     if (!has_file(c))
         return;
     if (acl_save(acl_of(c)) == 0) {
-        config_set_users_unsaved(node_config(c->node), false);
+        acl_note_change(acl_of(c), false);
         reply_ok(c);
     } else {
         reply_error(c, "ERR There was an error trying to save the ACLs. Please check the server logs for more "

@@ -1,7 +1,8 @@
 /* The cluster of `ouro-slots serve`: masters on one host that share a gateway port.
  *
- *     DIR/nodes/layout    "shards:N" and "first-port:P", one per line
- *     DIR/nodes/PORT/     the data directory of each node
+ *     DIR/nodes/layout      "shards:N" and "first-port:P", one per line
+ *     DIR/nodes/PORT/       the data directory of each node, with its configuration files
+ *     DIR/nodes/checkpoint  where the append-only files end after a power failure
  *
  * Node i has the client port P + i and the bus port P + N + i. Functions that return false have set `error`. */
 #pragma once
@@ -9,6 +10,7 @@
 #include <limits.h>
 #include <sys/types.h>
 
+#include "common/supervision.h"
 #include "tools/slots/progress.h"
 
 struct served_node {
@@ -25,6 +27,8 @@ struct served {
     int n, gateway_port;
     bool exists;               /* The directory already has a cluster. */
     char config[2 * PATH_MAX]; /* an absolute path, or "" */
+    struct checkpoints *checkpoints; /* NULL until the nodes can be started */
+    int segment;                     /* the ID of the memory that is shared with the nodes */
     char error[PATH_MAX + 512];
 };
 
@@ -36,6 +40,17 @@ struct served {
  */
 bool serve_open(struct served *, const struct options *);
 bool serve_create(struct served *); /* writes the files of a new cluster, atomically */
+
+/* ---- serve_config.c ---- */
+
+bool serve_configure(struct served *); /* Writes the nodes' configuration, without any unsaved change. */
+
+/* ---- serve_checkpoint.c ---- */
+
+bool serve_checkpoints_start(struct served *); /* After a power failure, it first truncates the nodes' files. */
+/* Saves a checkpoint if one is due. Returns true if a node has written since the last call. */
+bool serve_checkpoint(struct served *, bool at_once);
+void serve_checkpoints_stop(struct served *); /* Call it when all nodes have exited. */
 
 /* ---- serve_nodes.c ---- */
 

@@ -2,6 +2,7 @@
  *
  * A node reports that it has loaded its data as it would to systemd, so this process never has to log in. */
 #include <errno.h>
+#include <poll.h>
 #include <signal.h>
 #include <stdlib.h>
 #include <sys/socket.h>
@@ -12,30 +13,17 @@
 #include "serve.h"
 #include "tools/slots/launch.h"
 
-enum { RESTART_DELAY_S = 1, POLL_US = 20000 };
+enum { RESTART_DELAY_S = 1, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
 
 #define EACH_SERVED(s, node) for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + (s)->n; (node)++)
 
 static _Noreturn void be_node(const struct served *s, const struct served_node *node, const char *notify_socket)
 {
-    char port[12], bus_port[12], gateway_port[12];
-    (void)snprintf(port, sizeof(port), "%d", node->port);
-    (void)snprintf(bus_port, sizeof(bus_port), "%d", node->bus_port);
-    (void)snprintf(gateway_port, sizeof(gateway_port), "%d", s->gateway_port);
-    /* clang-format off */
-    const char *argv[] = {
-        "ouro-server",
-        /* The user's files can override these. */
-        "--bind", "127.0.0.1", "--appendonly", "yes", "--save", "", "--loglevel", "warning",
-        "--cluster-databases", "16", "--cluster-require-full-coverage", "no",
-        "--include", s->config[0] ? s->config : "/dev/null", "--include", "local*.conf",
-        /* They cannot override these. */
-        "--port", port, "--cluster-port", bus_port, "--gateway-port", gateway_port, "--gateway-reuse-port", "yes",
-        "--dir", getcwd(NULL, 0), "--cluster-enabled", "yes", "--cluster-config-file", "nodes.conf",
-        "--daemonize", "no", "--pidfile", "", "--supervised", "systemd", NULL,
-    };
-    /* clang-format on */
-    if (setenv("NOTIFY_SOCKET", notify_socket, 1) < 0 || dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
+    char supervision[32];
+    const char *argv[] = { "ouro-server", RUNNING_CONFIG, NULL };
+    (void)snprintf(supervision, sizeof(supervision), "%d %d", s->segment, (int)(node - s->nodes));
+    if (setenv("NOTIFY_SOCKET", notify_socket, 1) < 0 || setenv(SUPERVISION_VARIABLE, supervision, 1) < 0 ||
+        dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
         _exit(1);
     launch_exec_server(argv);
 }
@@ -84,9 +72,19 @@ static bool poll_node(struct served_node *node, int *ret_status)
     return true;
 }
 
+/* Saves a checkpoint if one is due, and waits for a moment or until a node sends a notice. */
+static void attend(struct served *s, int longest_ms)
+{
+    struct pollfd fds[SERVE_SHARDS_MAX];
+    bool busy = serve_checkpoint(s, false);
+    for (int i = 0; i < s->n; i++)
+        fds[i] = (struct pollfd){ .fd = s->nodes[i].pid ? s->nodes[i].notices : -1, .events = POLLIN };
+    (void)poll(fds, (nfds_t)s->n, busy ? BUSY_POLL_MS : longest_ms);
+}
+
 static bool await_nodes(struct served *s)
 {
-    for (int ready = 0, status; ready < s->n; (void)usleep(POLL_US)) {
+    for (int ready = 0, status; ready < s->n; attend(s, BUSY_POLL_MS)) {
         if (progress_interrupted())
             return SERVE_FAIL(s, "stopped before all nodes were ready");
         progress_bar(ready, s->n, "waiting for the nodes to load their data");
@@ -102,6 +100,8 @@ static bool await_nodes(struct served *s)
 
 bool serve_start(struct served *s)
 {
+    if (!serve_configure(s) || !serve_checkpoints_start(s))
+        return false;
     EACH_SERVED(s, node) {
         int error = start_node(s, node);
         if (error < 0)
@@ -117,7 +117,7 @@ bool serve_start(struct served *s)
 
 void serve_supervise(struct served *s)
 {
-    for (int status; !progress_interrupted(); progress_sleep(0.1)) {
+    for (int status; !progress_interrupted(); attend(s, IDLE_POLL_MS)) {
         EACH_SERVED(s, node) {
             if (poll_node(node, &status))
                 progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
@@ -136,20 +136,37 @@ static void signal_nodes(struct served *s, int signo, bool until_drained)
     EACH_SERVED(s, node)
         if (node->pid)
             (void)kill(node->pid, signo);
-    EACH_SERVED(s, node) {
-        int status = 0;
-        for (; node->pid && !poll_node(node, &status) && !(until_drained && node->drained); (void)usleep(POLL_US))
-            progress_bar((double)(node - s->nodes), s->n, "waiting for the node on port %d to %s", node->port,
-                         until_drained ? "answer its clients" : "save its data");
-        if (status != 0 && !s->error[0])
-            (void)SERVE_FAIL(s, "the node on port %d did not shut down cleanly; see its log", node->port);
+    for (;; attend(s, BUSY_POLL_MS)) {
+        const struct served_node *awaited = NULL;
+        int done = 0;
+        EACH_SERVED(s, node) {
+            int status;
+            /* A node that is still starting has no signal handler yet, and has changed nothing. */
+            bool failed =
+                poll_node(node, &status) && status != 0 && !(WIFSIGNALED(status) && WTERMSIG(status) == signo);
+            if (failed && !s->error[0])
+                (void)SERVE_FAIL(s, "the node on port %d did not shut down cleanly; see its log", node->port);
+            if (node->pid && !(until_drained && node->drained))
+                awaited = node;
+            else
+                done++;
+        }
+        if (!awaited)
+            return;
+        progress_bar(done, s->n, "waiting for the node on port %d to %s", awaited->port,
+                     until_drained ? "answer its clients" : "save its data");
     }
 }
 
-/* A request of one node's client may need any other node, so none stops before all have drained. */
+/* A request of one node's client may need any other node, so none stops before all have drained. The first node that
+ * stops withdraws the checkpoint, so all files are synced before that. */
 bool serve_stop(struct served *s)
 {
+    if (!s->checkpoints)
+        return !s->error[0];
     signal_nodes(s, SIGUSR1, true);
+    (void)serve_checkpoint(s, true);
     signal_nodes(s, SIGTERM, false);
+    serve_checkpoints_stop(s);
     return !s->error[0];
 }

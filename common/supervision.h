@@ -1,0 +1,56 @@
+/* The memory that `ouro-slots serve` shares with its nodes, so that a power failure cannot split a transaction.
+ *
+ * A node writes a transaction's records before its messages leave. The sizes of all append-only files at one instant
+ * therefore describe a state that killing all nodes could have left, and ordinary recovery repairs such a state. Each
+ * node publishes the end of its file here. The supervisor reads all ends at one instant, syncs the files, and saves the
+ * ends as a checkpoint. After a power failure, it truncates the files to that checkpoint.
+ *
+ * The truncation must not undo what a node has reported as durable. So a node either waits for a checkpoint, or
+ * withdraws the current one by deleting CHECKPOINT_DRAFT and then CHECKPOINT_FILE. The supervisor creates the draft
+ * before it reads the ends, so it cannot install a checkpoint that is older than a withdrawal. */
+#pragma once
+
+#include <stdatomic.h>
+#include <stdbool.h>
+#include <stdint.h>
+
+/* "<ID of the System V segment> <index of the node>". Rename the variable whenever the layout changes. */
+#define SUPERVISION_VARIABLE "OURO_SUPERVISION_1"
+
+/* These are in the parent of the nodes' directories. */
+#define CHECKPOINT_FILE  "checkpoint"
+#define CHECKPOINT_DRAFT "checkpoint.new"
+
+/* These are in a node's directory. The supervisor resets the first two when it starts, but not when a node restarts. */
+#define RUNNING_CONFIG "running.conf" /* the configuration, with every change at run time */
+#define RUNNING_USERS  "running.acl"  /* the same for the users of an aclfile */
+#define SAVED_CONFIG   "saved.conf"   /* the result of CONFIG REWRITE */
+
+enum { FILE_END_PREFIX_SIZE = 512 };
+
+struct file_end {
+    enum {
+        FILE_END_UNKNOWN,     /* The node has not finished loading since the supervisor started. */
+        FILE_END_INDEPENDENT, /* It has no usable file, or uses appendfsync always. No checkpoint may exist. */
+        FILE_END_SHARED,
+    } kind;
+    int interval_s; /* how often the node wants its file to be synced */
+    int64_t sequence, size;
+    int64_t offset;                    /* of the replication stream */
+    char prefix[FILE_END_PREFIX_SIZE]; /* The file is "<prefix>.<sequence>.incr.aof". */
+};
+
+struct supervised_node {
+    /* The node writes these. */
+    _Alignas(64) _Atomic uint64_t version; /* of `end`; it is odd while that changes, and never goes back */
+    _Atomic uint64_t wanted;               /* A client waits for this version to be durable. */
+    struct file_end end;
+    /* The supervisor writes these, and the version last. They describe the newest end that survives a power failure. */
+    _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
+    _Atomic uint64_t durable_version;
+};
+
+struct supervision {
+    int n;
+    struct supervised_node nodes[];
+};

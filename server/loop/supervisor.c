@@ -1,0 +1,53 @@
+/* See supervisor.h. The segment has no name or descriptor, so it survives DEBUG RESTART and ends with its last user. */
+#include "server/loop/supervisor.h"
+
+#include <errno.h>
+#include <stdlib.h>
+#include <sys/shm.h>
+#include <unistd.h>
+
+#include "common/durable.h"
+#include "server/loop/process.h"
+
+static struct supervision *shared;
+static struct supervised_node *own;
+
+int supervisor_attach(void)
+{
+    char *text = getenv(SUPERVISION_VARIABLE);
+    if (!text)
+        return 0;
+    long id = strtol(text, &text, 10), index = strtol(text, NULL, 10);
+    void *address = shmat((int)id, NULL, 0);
+    if ((intptr_t)address == -1)
+        return -errno;
+    shared = address;
+    if (index < 0 || index >= shared->n)
+        return -EINVAL;
+    own = &shared->nodes[index];
+    return 0;
+}
+
+struct supervised_node *supervisor_state(void)
+{
+    return own;
+}
+
+int supervisor_nodes(void)
+{
+    return own ? shared->n : 1;
+}
+
+void supervisor_wake(void)
+{
+    (void)process_notify_systemd("X_CHECKPOINT=1\n");
+}
+
+int supervisor_withdraw_checkpoint(void)
+{
+    if (unlink("../" CHECKPOINT_DRAFT) < 0 && errno != ENOENT)
+        return -errno;
+    if (unlink("../" CHECKPOINT_FILE) < 0 && errno != ENOENT)
+        return -errno;
+    return durable_sync_folder_of("../" CHECKPOINT_FILE); /* Another node may have deleted it without syncing yet. */
+}

@@ -1,0 +1,191 @@
+"""The nodes of ouro-slots serve fail like one server: a power failure splits no transaction, and a crash undoes no change."""
+
+import contextlib
+import fcntl
+import os
+import pathlib
+import random
+import signal
+import struct
+import subprocess
+import time
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from guide import answers, ask
+from harness import Closed, Raw, encode, wait_until
+from slots_tool import TOOL
+from test_slots_demo import listens
+from test_slots_serve import layout, port, serving   # noqa: F401 (fixtures)
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
+
+EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
+FAILURES = int(os.environ.get("OURO_RANDOM_RUNS", 3))
+ACCOUNTS = ["a", "b", "c"]      # Each is on another shard.
+TRANSFER = "redis.call('DECRBY', KEYS[1], 5) redis.call('INCRBY', KEYS[2], 5)"
+
+
+def succeeds(*command):
+    return subprocess.run(list(map(str, command)), capture_output=True, check=False).returncode == 0
+
+
+class Disk:
+    """An ext4 file system whose power can fail."""
+
+    def __init__(self, folder):
+        self.image, self.path, self.boot_id = folder / "image", folder / "disk", folder / "boot_id"
+        self.path.mkdir()
+        self.boot_id.write_text(f"{uuid.uuid4()}\n")
+        with open(self.image, "wb") as image:
+            image.truncate(256 << 20)
+
+    def mount(self):
+        return succeeds("mount", "-o", "loop,noinit_itable", self.image, self.path)
+
+    def on_this_boot(self):
+        return ["unshare", "--mount", "--propagation", "private", "sh", "-c",
+                'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', str(self.boot_id)]
+
+    def cut_power(self):
+        with open(self.path / "syslog", "a") as log:    # Another program's fsync commits the sizes of all files.
+            print("The power is about to fail.", file=log, flush=True)
+            os.fsync(log.fileno())
+            fcntl.ioctl(log, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
+
+    def reboot(self, new_boot_id):
+        wait_until(lambda: succeeds("umount", self.path), 60)
+        wait_until(self.mount, 60)
+        if new_boot_id:
+            self.boot_id.write_text(f"{uuid.uuid4()}\n")
+
+
+@pytest.fixture
+def disk(tmp_path):
+    disk = Disk(tmp_path)
+    if not (succeeds("mkfs.ext4", "-q", "-b4096", "-Elazy_journal_init=1,nodiscard", disk.image) and disk.mount()):
+        pytest.skip("no file system can be mounted here")
+    yield disk
+    succeeds("umount", "-l", disk.path)
+
+
+def signal_all(tool, nodes, signo):
+    """The nodes come first, because the death of the tool makes them shut down."""
+    for node in nodes:
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(node["pid"], signo)
+    os.kill(tool.pid, signo)
+
+
+def transfer_until_closed(gateway, seed):
+    dice = random.Random(seed)
+    with contextlib.suppress(ConnectionError, Closed), Raw(("127.0.0.1", gateway)) as c:
+        while True:
+            source, target = dice.sample(ACCOUNTS, 2)
+            if dice.random() < 0.5:
+                c.cmd("EVAL", TRANSFER, 2, source, target)
+            else:
+                c.send(b"".join(map(encode, [["MULTI"], ["DECRBY", source, 5], ["INCRBY", target, 5], ["EXEC"]])))
+                for _ in range(4):
+                    c.read()
+            c.cmd("LMOVE", f"{{{source}}}jobs", f"{{{target}}}jobs", "LEFT", "RIGHT")
+
+
+def check_totals(gateway):
+    assert sum(map(int, ask(gateway, "MGET", *ACCOUNTS))) == 0
+    with Raw(("127.0.0.1", gateway)) as c:
+        c.cmd("MULTI")
+        for account in ACCOUNTS:
+            c.cmd("LRANGE", f"{{{account}}}jobs", 0, -1)
+        assert sorted(int(job) for jobs in c.cmd("EXEC") for job in jobs) == list(range(300))
+
+
+def test_a_power_failure_splits_no_transaction_and_loses_nothing_that_was_confirmed(disk, port):   # noqa: F811
+    dice = random.Random(int(os.environ.get("OURO_RANDOM_SEED", 20261231)))
+    for failure in range(FAILURES + 1):
+        with ThreadPoolExecutor(4) as pool, \
+                serving(disk.path, "serve", "data", *layout(port), launcher=disk.on_this_boot()) as (tool, nodes):
+            if failure == 0:
+                ask(port, "MSET", "a", 0, "b", 0, "c", 0, "confirmed", -1)
+                for i, account in enumerate(ACCOUNTS):
+                    ask(port, "RPUSH", f"{{{account}}}jobs", *range(100 * i, 100 * i + 100))
+            check_totals(port)
+            assert int(ask(port, "GET", "confirmed")) == failure - 1
+            if failure == FAILURES:
+                break
+            for seed in range(4):
+                pool.submit(transfer_until_closed, port, seed)
+            time.sleep(dice.uniform(0.2, 1.2))
+            with Raw(("127.0.0.1", port)) as c:     # This also makes the shards sync at different times.
+                c.cmd("SET", "confirmed", failure)
+                assert c.cmd("WAITAOF", 1, 0, 0) == [1, 0]
+            time.sleep(dice.uniform(0, 0.3))
+            if failure % 2:
+                rewriter = dice.choice(nodes)["port"]
+                ask(rewriter, "BGREWRITEAOF")
+                wait_until(lambda: dice.random() < 0.1 or b"aof_rewrite_in_progress:0" in ask(rewriter, "INFO"))
+            signal_all(tool, nodes, signal.SIGSTOP)
+            disk.cut_power()
+            signal_all(tool, nodes, signal.SIGKILL)
+        disk.reboot(new_boot_id=failure != 2)
+
+
+@pytest.mark.parametrize("promise", ["always", "stop"])
+def test_a_power_failure_undoes_no_write_that_a_node_has_synced_itself(disk, port, promise):   # noqa: F811
+    with serving(disk.path, "serve", "data", *layout(port), launcher=disk.on_this_boot()) as (tool, nodes):
+        with Raw(("127.0.0.1", nodes[0]["port"])) as c:
+            wait_until(lambda: c.cmd("SET", "b", "old") == b"OK")
+            assert c.cmd("WAITAOF", 1, 0, 0) == [1, 0]
+            tool.send_signal(signal.SIGSTOP)
+            if promise == "always":
+                c.cmd("CONFIG", "SET", "appendfsync", "always")
+            c.cmd("SET", "b", "new")
+        if promise == "stop":
+            tool.kill()
+            wait_until(lambda: not any(listens(node["port"]) for node in nodes))
+            tool.stderr.read()
+        disk.cut_power()
+        if promise == "always":
+            signal_all(tool, nodes, signal.SIGKILL)
+    disk.reboot(new_boot_id=True)
+    with serving(disk.path, "serve", "data", "-p", port, launcher=disk.on_this_boot()):
+        assert ask(port, "GET", "b") == b"new"
+
+
+def test_killing_all_processes_loses_no_write(tmp_path, port):   # noqa: F811
+    with serving(tmp_path, "serve", "data", *layout(port)) as (tool, nodes), Raw(("127.0.0.1", port)) as c:
+        assert [c.cmd("MSET", "a", 1, "b", 1), c.cmd("WAITAOF", 1, 0, 0)] == [b"OK", [1, 0]]
+        tool.send_signal(signal.SIGSTOP)
+        assert c.cmd("MSET", "a", 2, "b", 2) == b"OK"
+        signal_all(tool, nodes, signal.SIGKILL)
+    with serving(tmp_path, "serve", "data", "-p", port):
+        assert ask(port, "MGET", "a", "b") == [b"2", b"2"]
+
+
+@pytest.mark.parametrize("place", ["config", "aclfile"])
+def test_a_restarted_node_keeps_the_users_and_directives_of_the_others(tmp_path, port, place):   # noqa: F811
+    user = "user app on >secret ~* +@all\n"
+    (tmp_path / "users").write_text(user)
+    (tmp_path / "conf").write_text("maxclients 70\n" + (user if place == "config" else f"aclfile {tmp_path}/users\n"))
+
+    def settings(node):
+        return ask(node["port"], "AUTH", "app", "secret") == b"OK", int(ask(node["port"], "CONFIG", "GET", "maxclients")[1])
+
+    def change():
+        assert [ask(port, "ACL", "DELUSER", "app"), ask(port, "CONFIG", "SET", "maxclients", 80)] == [1, b"OK"]
+
+    with serving(tmp_path, "serve", "data", "--config", "conf", *layout(port)) as (tool, nodes):
+        change()
+        os.kill(nodes[1]["pid"], signal.SIGKILL)
+        assert b"exited with signal 9" in tool.stdout.readline()
+        wait_until(lambda: answers(nodes[1]["port"]), 60)
+        assert list(map(settings, nodes)) == [(False, 80)] * 3
+    with serving(tmp_path, "serve", "data", "--config", "conf", "-p", port) as (_, nodes):
+        assert list(map(settings, nodes)) == [(True, 70)] * 3
+        change()
+        assert ask(port, "CONFIG", "REWRITE") == b"OK" and (place == "config" or ask(port, "ACL", "SAVE") == b"OK")
+    pathlib.Path(tmp_path / "data").rename(tmp_path / "moved")
+    with serving(tmp_path, "serve", "moved", "--config", "conf", "-p", port + 11) as (_, nodes):
+        assert list(map(settings, nodes)) == [(False, 80)] * 3 and answers(port + 11)

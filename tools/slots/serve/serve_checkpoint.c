@@ -1,0 +1,377 @@
+/* Saves the checkpoints of `ouro-slots serve`, and returns to the last one after a power failure (see
+ * common/supervision.h). The file has these lines:
+ *
+ *     ouro-checkpoint 1 <boot ID>:<device> <number> <Unix time>
+ *     <sequence> <size> "<prefix>"              for each node in order; the sequence is 0 if it was still loading
+ *     end
+ *
+ * Killing all processes loses nothing, so the files must then stay as they are. To tell that from a power failure, the
+ * newest ends are also kept in UNSYNCED_FILE. The kernel's cache has survived if that file is from this boot, is not
+ * older than the checkpoint, and describes no more data than there is. */
+#include <errno.h>
+#include <fcntl.h>
+#include <inttypes.h>
+#include <stdlib.h>
+#include <sys/shm.h>
+#include <sys/stat.h>
+#include <sys/sysmacros.h>
+#include <time.h>
+#include <unistd.h>
+
+#include "common/arena.h"
+#include "common/cgroup.h"
+#include "common/durable.h"
+#include "common/num.h"
+#include "common/text.h"
+#include "serve.h"
+
+#define CHECKPOINT    "nodes/" CHECKPOINT_FILE
+#define DRAFT         "nodes/" CHECKPOINT_DRAFT
+#define UNSYNCED_FILE CHECKPOINT ".unsynced"
+#define DISCARDED     "discarded.aof"
+
+enum { BOOT_SIZE = 96, PATH_SIZE = FILE_END_PREFIX_SIZE + 64, TEXT_MAX = 1 << 18 };
+
+struct checkpoint {
+    char boot[BOOT_SIZE];
+    int64_t number, time;
+    uint64_t versions[SERVE_SHARDS_MAX];
+    struct file_end ends[SERVE_SHARDS_MAX];
+};
+
+struct checkpoints {
+    struct supervision *shared;
+    struct checkpoint newest;
+    int unsynced_fd;
+    double saved_at;
+    int error; /* of the last attempt */
+};
+
+/* A copy of a disk that is mounted on the same host has lost the cache too. Other devices have no stable number. */
+static void read_boot(char boot[BOOT_SIZE])
+{
+    char id[64];
+    struct stat directory;
+    bool is_disk = stat("nodes", &directory) == 0 && major(directory.st_dev) != 0;
+    (void)kernel_file_read("", "/proc/sys/kernel/random/boot_id", id, sizeof(id));
+    (void)snprintf(boot, BOOT_SIZE, "%.*s:%jx", (int)strcspn(id, " \n"), id, is_disk ? (uintmax_t)directory.st_dev : 0);
+}
+
+static const char *path_of(const struct served *s, int node, const struct file_end *end, int64_t sequence,
+                           char path[PATH_SIZE])
+{
+    (void)snprintf(path, PATH_SIZE, "nodes/%d/%.*s.%" PRId64 ".incr.aof", s->nodes[node].port, FILE_END_PREFIX_SIZE,
+                   end->prefix, sequence);
+    return path;
+}
+
+/* ---- the file ---- */
+
+static struct buf format(const struct checkpoint *c, int n)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    buf_printf(&text, "ouro-checkpoint 1 %s %" PRId64 " %" PRId64 "\n", c->boot, c->number, c->time);
+    for (int i = 0; i < n; i++) {
+        buf_printf(&text, "%" PRId64 " %" PRId64 " ", c->ends[i].sequence, c->ends[i].size);
+        text_quote(&text, bytes_of_str(c->ends[i].prefix));
+        buf_append_char(&text, '\n');
+    }
+    buf_append_str(&text, "end\n");
+    return text;
+}
+
+/* Returns the words of the next line if there are exactly n, or NULL. */
+static const struct bytes *take_words(char **rest, struct arena *arena, size_t n)
+{
+    const char *line = strsep(rest, "\n");
+    struct bytes *words;
+    size_t found;
+    return line && text_split(bytes_of_str(line), arena, &words, &found) && found == n ? words : NULL;
+}
+
+static bool parse(char *text, struct arena *arena, int n, struct checkpoint *c)
+{
+    const struct bytes *w = take_words(&text, arena, 5);
+    if (!w || !bytes_is(w[0], "ouro-checkpoint") || !bytes_is(w[1], "1") || !num_parse_i64(w[3], &c->number) ||
+        !num_parse_i64(w[4], &c->time))
+        return false;
+    (void)snprintf(c->boot, sizeof(c->boot), "%.*s", (int)w[2].n, w[2].p);
+    for (struct file_end *end = c->ends; end < c->ends + n; end++) {
+        w = take_words(&text, arena, 3);
+        if (!w || !num_parse_i64(w[0], &end->sequence) || !num_parse_i64(w[1], &end->size) || end->size < 0)
+            return false;
+        (void)snprintf(end->prefix, sizeof(end->prefix), "%.*s", (int)w[2].n, w[2].n ? w[2].p : "");
+    }
+    w = take_words(&text, arena, 1);
+    return w && bytes_is(w[0], "end");
+}
+
+static bool load(const char *path, int n, struct checkpoint *c)
+{
+    static char text[TEXT_MAX];
+    struct arena arena;
+    arena_init(&arena);
+    bool ok = kernel_file_read("", path, text, sizeof(text)) && parse(text, &arena, n, c);
+    arena_done(&arena);
+    return ok;
+}
+
+/* ---- saving ---- */
+
+/* Reads the ends that all nodes had at one instant. That fails if one is descheduled or dead in the middle of an
+ * update.
+ */
+static bool read_ends(const struct supervision *shared, struct checkpoint *c)
+{
+    enum { TRIES = 10000 };
+    for (int tries = 0; tries < TRIES; tries++) {
+        bool stable = tries > 0;
+        atomic_thread_fence(memory_order_acquire);
+        for (int i = 0; i < shared->n; i++) {
+            uint64_t version = atomic_load(&shared->nodes[i].version);
+            if (tries > 0 && version == c->versions[i] && version % 2 == 0)
+                continue;
+            stable = false;
+            c->versions[i] = version;
+            c->ends[i] = shared->nodes[i].end;
+        }
+        if (stable)
+            return true;
+    }
+    return false;
+}
+
+static bool note_ends(struct checkpoints *k)
+{
+    if (!read_ends(k->shared, &k->newest)) {
+        memset(k->newest.versions, 0, sizeof(k->newest.versions));
+        return false;
+    }
+    k->newest.time = time(NULL);
+    struct buf text = format(&k->newest, k->shared->n);
+    (void)!pwrite(k->unsynced_fd, text.p, text.n, 0); /* After a failure, the next start truncates the files. */
+    buf_done(&text);
+    return true;
+}
+
+/* The node has synced its earlier files itself. */
+static int sync_file(const struct served *s, int node, const struct file_end *end)
+{
+    char path[PATH_SIZE];
+    int fd = open(path_of(s, node, end, end->sequence, path), O_RDONLY | O_CLOEXEC);
+    int r = fd < 0 ? -errno : durable_sync_data(fd);
+    if (fd >= 0)
+        (void)close(fd);
+    return r;
+}
+
+static int remove_checkpoint(void)
+{
+    return unlink(CHECKPOINT) == 0 || errno == ENOENT ? durable_sync_folder_of(CHECKPOINT) : -errno;
+}
+
+/* Returns 0 if the files can no longer be truncated below these ends. */
+static int install(struct checkpoints *k, int draft_fd)
+{
+    bool possible = true;
+    for (int i = 0; i < k->shared->n; i++)
+        possible &= k->newest.ends[i].kind != FILE_END_INDEPENDENT;
+    if (!possible)
+        return remove_checkpoint();
+    struct buf text = format(&k->newest, k->shared->n);
+    int r = draft_fd < 0 ? draft_fd : file_write_all(draft_fd, buf_bytes(&text));
+    buf_done(&text);
+    if (r == 0)
+        r = durable_rename(AT_FDCWD, draft_fd, DRAFT, CHECKPOINT);
+    if (r < 0 && r != -ENOENT && r != k->error) /* ENOENT means that a node has withdrawn it. */
+        progress_warn("cannot save %s, so a power failure can leave transactions partly applied: %s", CHECKPOINT,
+                      strerror(-r));
+    k->error = r;
+    return r == 0 ? 0 : remove_checkpoint();
+}
+
+static void save(const struct served *s, struct checkpoints *k, int draft_fd)
+{
+    k->newest.number++;
+    if (!note_ends(k))
+        return;
+    k->saved_at = progress_now();
+    for (int i = 0; i < s->n; i++) {
+        const struct file_end *end = &k->newest.ends[i];
+        bool changed = k->newest.versions[i] != atomic_load(&k->shared->nodes[i].durable_version);
+        if (end->kind == FILE_END_SHARED && changed && sync_file(s, i, end) < 0)
+            return; /* The node's own fsync fails too, and it then replaces the file. */
+    }
+    if (install(k, draft_fd) < 0)
+        return;
+    for (int i = 0; i < s->n; i++) {
+        struct supervised_node *node = &k->shared->nodes[i];
+        atomic_store(&node->durable_sequence, k->newest.ends[i].sequence);
+        atomic_store(&node->durable_offset, k->newest.ends[i].offset);
+        atomic_store(&node->durable_version, k->newest.versions[i]);
+    }
+}
+
+bool serve_checkpoint(struct served *s, bool at_once)
+{
+    struct checkpoints *k = s->checkpoints;
+    bool moved = false, due = at_once;
+    for (int i = 0; i < s->n; i++) {
+        const struct supervised_node *node = &k->shared->nodes[i];
+        uint64_t version = atomic_load(&node->version), durable = atomic_load(&node->durable_version);
+        moved |= version != k->newest.versions[i];
+        due |= atomic_load(&node->wanted) > durable ||
+               (version != durable && progress_now() - k->saved_at >= k->newest.ends[i].interval_s);
+    }
+    if (due) {
+        int fd = open(DRAFT, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+        save(s, k, fd < 0 ? -errno : fd);
+        if (fd >= 0)
+            (void)close(fd);
+    }
+    if (moved || due)
+        (void)note_ends(k);
+    return moved;
+}
+
+/* ---- returning to a checkpoint ---- */
+
+static bool cache_survived(const struct served *s, const struct checkpoint *c)
+{
+    static struct checkpoint newest;
+    char boot[BOOT_SIZE], path[PATH_SIZE];
+    read_boot(boot);
+    if (!load(UNSYNCED_FILE, s->n, &newest) || strcmp(newest.boot, boot) != 0 || newest.number < c->number)
+        return false;
+    for (int i = 0; i < s->n; i++) {
+        const struct file_end *end = &newest.ends[i];
+        struct stat file;
+        uint64_t written;
+        if (end->sequence && (stat(path_of(s, i, end, end->sequence, path), &file) < 0 || file.st_size < end->size ||
+                              file_written_size(path, &written) < 0 || written < (uint64_t)file.st_size))
+            return false;
+    }
+    return true;
+}
+
+/* Returns the sequence of the node's last file. */
+static int64_t last_file(const struct served *s, int node, const struct file_end *end)
+{
+    char path[PATH_SIZE];
+    int64_t last = end->sequence;
+    while (access(path_of(s, node, end, last + 1, path), F_OK) == 0)
+        last++;
+    return last;
+}
+
+/* A release without checkpoints may have used the directory since, or someone may have replaced the files. */
+static bool describes_files(const struct served *s, const struct checkpoint *c)
+{
+    enum { LONG_AFTER_S = 3600 };
+    for (int i = 0; i < s->n; i++) {
+        const struct file_end *end = &c->ends[i];
+        char path[PATH_SIZE];
+        struct stat first, last;
+        if (!end->sequence)
+            continue;
+        if (stat(path_of(s, i, end, end->sequence, path), &first) < 0 || first.st_size < end->size ||
+            stat(path_of(s, i, end, last_file(s, i, end), path), &last) < 0)
+            return false;
+        bool is_truncated = last.st_size == (last.st_ino == first.st_ino ? end->size : 0);
+        if (!is_truncated && last.st_mtime > c->time + LONG_AFTER_S)
+            return false;
+    }
+    return true;
+}
+
+/* Appends what the file has after `from` to *out, which it opens on first use. Returns the number of those bytes. */
+static int64_t set_aside(const char *path, off_t from, int port, int *out)
+{
+    char block[1 << 16], name[64];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    off_t at = from;
+    (void)snprintf(name, sizeof(name), "nodes/%d/" DISCARDED, port);
+    for (ssize_t n; fd >= 0 && (n = pread(fd, block, sizeof(block), at)) > 0; at += n) {
+        if (*out < 0)
+            *out = open(name, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+        (void)file_write_all(*out, bytes_of(block, (size_t)n)); /* A full disk must not prevent the start. */
+    }
+    if (fd >= 0)
+        (void)close(fd);
+    return at - from;
+}
+
+/* Later files are replaced, because a replication offset that names the last file vouches for all earlier ones. */
+static bool truncate_node(struct served *s, int node, const struct file_end *end, int64_t *discarded)
+{
+    char path[PATH_SIZE];
+    int64_t last = last_file(s, node, end);
+    int out = -1, r = 0;
+    for (int64_t i = end->sequence; i <= last; i++)
+        *discarded +=
+            set_aside(path_of(s, node, end, i, path), i == end->sequence ? end->size : 0, s->nodes[node].port, &out);
+    if (out >= 0)
+        (void)close(out);
+    for (int64_t i = last; r == 0 && i > end->sequence; i--)
+        r = durable_replace(path_of(s, node, end, i, path), BYTES(""), 0644);
+    if (r == 0)
+        r = truncate(path_of(s, node, end, end->sequence, path), end->size) < 0 ? -errno : 0;
+    return r == 0 || SERVE_FAIL(s, "cannot truncate %s: %s", path, strerror(r < 0 ? -r : EIO));
+}
+
+/* Afterward, the files are synced and no checkpoint exists. */
+static bool recover(struct served *s)
+{
+    static struct checkpoint c;
+    if (access(CHECKPOINT, F_OK) < 0)
+        return true;
+    bool usable = load(CHECKPOINT, s->n, &c), lost_power = !usable || !cache_survived(s, &c);
+    int64_t discarded = 0;
+    usable = usable && describes_files(s, &c);
+    if (lost_power && !usable)
+        progress_warn("%s is damaged or does not match the append-only files, so they are loaded as they are. After a "
+                      "power failure, the last transactions may be partly applied.",
+                      CHECKPOINT);
+    for (int i = 0; usable && i < s->n; i++) {
+        struct file_end end = c.ends[i];
+        if (!end.sequence)
+            continue;
+        if (lost_power && !truncate_node(s, i, &end, &discarded))
+            return false;
+        for (int64_t last = last_file(s, i, &end); end.sequence <= last; end.sequence++)
+            (void)sync_file(s, i, &end);
+    }
+    if (discarded)
+        progress_step("The host did not shut down cleanly. All nodes return to the last instant at which their files "
+                      "were complete, and the %" PRId64 " bytes after it are kept in nodes/*/" DISCARDED ".",
+                      discarded);
+    int r = remove_checkpoint();
+    return r == 0 || SERVE_FAIL(s, "cannot delete " CHECKPOINT ": %s", strerror(-r));
+}
+
+/* ---- starting and stopping ---- */
+
+bool serve_checkpoints_start(struct served *s)
+{
+    static struct checkpoints k;
+    if (!recover(s))
+        return false;
+    s->segment = shmget(IPC_PRIVATE, sizeof(*k.shared) + ((size_t)s->n * sizeof(*k.shared->nodes)), 0600);
+    void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
+    if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
+        return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
+    k.shared = address;
+    k.shared->n = s->n;
+    k.unsynced_fd = open(UNSYNCED_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
+    read_boot(k.newest.boot);
+    s->checkpoints = &k;
+    return true;
+}
+
+void serve_checkpoints_stop(struct served *s)
+{
+    (void)serve_checkpoint(s, true); /* This syncs the file of a node that has crashed. */
+    (void)remove_checkpoint();
+    (void)unlink(DRAFT);
+    (void)unlink(UNSYNCED_FILE);
+}

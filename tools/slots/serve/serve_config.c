@@ -1,0 +1,83 @@
+/* Writes the configuration files of the nodes of `ouro-slots serve` (see serve.h).
+ *
+ * The nodes must behave like one server, which keeps a change at run time until it stops, or for good after CONFIG
+ * REWRITE. So each node records every change in RUNNING_CONFIG, and has the same users and directives as the others
+ * after a crash. When the whole cluster starts, that file is reset to SAVED_CONFIG. */
+#include <errno.h>
+#include <fcntl.h>
+#include <unistd.h>
+
+#include "common/durable.h"
+#include "common/text.h"
+#include "serve.h"
+
+#define GENERATED "serve.conf"
+
+static const char *path_of(const struct served_node *node, const char *name, char path[64])
+{
+    (void)snprintf(path, 64, "nodes/%d/%s", node->port, name);
+    return path;
+}
+
+/* These files are written again at each start, so they need no fsync, and a full disk can reuse their blocks. */
+static bool write_file(struct served *s, const struct served_node *node, const char *name, struct buf *take_text)
+{
+    char path[64];
+    int fd = open(path_of(node, name, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int r = fd < 0 ? -errno : file_write_all(fd, buf_bytes(take_text));
+    if (r == 0 && ftruncate(fd, (off_t)take_text->n) < 0)
+        r = -errno;
+    if (fd >= 0)
+        (void)close(fd);
+    buf_done(take_text);
+    return r == 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-r));
+}
+
+static bool write_generated(struct served *s, const struct served_node *node, const char *directory)
+{
+    char own[PATH_MAX + 32];
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    buf_append_str(&text, "# ouro-slots serve writes this file at each start. Put changes in local.conf.\n"
+                          "bind 127.0.0.1\nappendonly yes\nsave \"\"\nloglevel warning\n"
+                          "cluster-databases 16\ncluster-require-full-coverage no\ninclude ");
+    text_quote(&text, bytes_of_str(s->config[0] ? s->config : "/dev/null"));
+    buf_printf(&text,
+               "\ninclude local*.conf\n"
+               "port %d\ncluster-port %d\ngateway-port %d\ngateway-reuse-port yes\n"
+               "cluster-enabled yes\ncluster-config-file nodes.conf\n"
+               "daemonize no\npidfile \"\"\nsupervised systemd\ndir ",
+               node->port, node->bus_port, s->gateway_port);
+    (void)snprintf(own, sizeof(own), "%s/nodes/%d", directory, node->port);
+    text_quote(&text, bytes_of_str(own));
+    buf_append_char(&text, '\n');
+    return write_file(s, node, GENERATED, &text);
+}
+
+static bool reset_running(struct served *s, const struct served_node *node)
+{
+    char path[64], block[4096];
+    if (unlink(path_of(node, RUNNING_USERS, path)) < 0 && errno != ENOENT)
+        return SERVE_FAIL(s, "cannot delete %s: %s", path, strerror(errno));
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    int fd = open(path_of(node, SAVED_CONFIG, path), O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd < 0 && errno != ENOENT ? -1 : 0;
+    while (fd >= 0 && (n = read(fd, block, sizeof(block))) > 0)
+        buf_append(&text, bytes_of(block, (size_t)n));
+    bool ok = n == 0 || SERVE_FAIL(s, "cannot read %s: %s", path, strerror(errno));
+    if (fd >= 0)
+        (void)close(fd);
+    else
+        buf_append_str(&text, "include " GENERATED "\n");
+    ok = ok && write_file(s, node, RUNNING_CONFIG, &text);
+    buf_done(&text);
+    return ok;
+}
+
+bool serve_configure(struct served *s)
+{
+    char directory[PATH_MAX];
+    bool ok = getcwd(directory, sizeof(directory)) || SERVE_FAIL(s, "cannot name the directory: %s", strerror(errno));
+    for (int i = 0; ok && i < s->n; i++)
+        ok = write_generated(s, &s->nodes[i], directory) && reset_running(s, &s->nodes[i]);
+    return ok;
+}
