@@ -263,6 +263,11 @@ msec_t forward_deadline(const struct forward *f)
     return f->retry_at && f->retry_at < deadline ? f->retry_at : deadline;
 }
 
+void forward_progressed(struct forward *f)
+{
+    f->replied_at = f->driver->now;
+}
+
 void forward_wake(struct forward *f)
 {
     if (f->retry_at)

@@ -99,6 +99,7 @@ void forward_replied(struct forward *, struct forward_lane *, struct bytes reply
 void forward_refused(struct forward *, struct forward_lane *, enum forward_refusal, int peer);
 /* The lane has ended, and `route` no longer returns it. `orderly` means that none of its requests has run. */
 void forward_lost(struct forward *, struct forward_lane *, bool orderly);
+void forward_progressed(struct forward *); /* A part of a request or reply has arrived, so the timeout restarts. */
 void forward_answer_merged(struct forward *, struct bytes reply); /* finishes the first request */
 void forward_wake(struct forward *); /* A link or the slot map has changed. This only moves the deadline. */
 bool forward_awaits_write(const struct forward *); /* A write may have run, and `finish` has not been called for it. */

@@ -59,6 +59,26 @@ enum frame_status frame_read(struct buf *partial, struct bytes *in, size_t paylo
     return partial->n == FRAME_HEADER + ret_frame->payload.n ? FRAME_COPIED : FRAME_INCOMPLETE;
 }
 
+struct link_frame frame_take_piece(struct link_frame *rest)
+{
+    if (rest->payload.n > FRAME_PIECE_MAX)
+        return (struct link_frame){ FRAME_PIECE, 0, rest->session, take(&rest->payload, FRAME_PIECE_MAX) };
+    struct link_frame last = *rest;
+    *rest = (struct link_frame){ 0 };
+    return last;
+}
+
+bool frame_add_piece(struct frame_pieces *p, const struct link_frame *f)
+{
+    size_t missing = p->blob ? p->blob->n - p->filled : 0;
+    if (f->kind == FRAME_PIECE ? f->payload.n > missing : f->payload.n != missing)
+        return false;
+    if (f->payload.n)
+        memcpy(p->blob->data + p->filled, f->payload.p, f->payload.n);
+    p->filled += f->payload.n;
+    return true;
+}
+
 void frame_put_number(struct buf *b, uint64_t number)
 {
     number = htole64(number);

@@ -6,12 +6,14 @@
 #include <endian.h>
 
 #include "common/buf.h"
+#include "common/memory/blob.h"
 
 enum {
     FRAME_VERSION = 2, /* the newest version of the protocol; a link falls back to an older one */
     FRAME_HEADER = 12,
     FRAME_SESSIONS = 1 << 22,   /* on one link */
     FRAME_WINDOW = 1024 * 1024, /* A session sends no more while this many bytes are in flight. */
+    FRAME_PIECE_MAX = 256 * 1024,
 };
 
 enum frame_kind {
@@ -19,7 +21,7 @@ enum frame_kind {
     FRAME_STATE = 1, /* Opens or updates a session. The payload is the client's identity. */
     FRAME_REQUEST,
     FRAME_UNWATCH,
-    FRAME_CREDIT,  /* the number of payload bytes that the gateway has consumed */
+    FRAME_CREDIT,  /* the number of payload bytes consumed; the owner sends it for the pieces of requests */
     FRAME_MESSAGE, /* of a transaction; it has no session */
     /* Each side sends this once. The session's number is free when both have. With flags, a reply was too large. */
     FRAME_CLOSE,
@@ -28,6 +30,9 @@ enum frame_kind {
     FRAME_REFUSED, /* The flags are an enum forward_refusal. The payload is a node ID or an error text. */
     FRAME_PUSH,
     FRAME_BYE, /* No unanswered request of any open session has run or will run. */
+    /* From both sides, since version 2. With FRAME_FIRST, the payload is the size of the session's next REQUEST or
+     * REPLY. Otherwise it is a part of that frame's payload, or empty to report progress. */
+    FRAME_PIECE,
     FRAME_KINDS,
 };
 
@@ -69,6 +74,22 @@ enum frame_status {
 };
 /* Takes the next frame from `in`. `partial` collects a frame that arrives in pieces, and grows only as they arrive. */
 enum frame_status frame_read(struct buf *partial, struct bytes *in, size_t payload_max, struct link_frame *ret_frame);
+
+/* Takes the next piece off a large frame. The last one has the frame's kind and flags, and leaves `rest` zeroed. */
+struct link_frame frame_take_piece(struct link_frame *rest);
+
+/* Joins the pieces of one frame. The driver allocates the blob when their size is announced. */
+struct frame_pieces {
+    struct blob *blob;
+    size_t filled;
+};
+bool frame_add_piece(struct frame_pieces *, const struct link_frame *); /* false if it contradicts that size */
+static inline struct blob *frame_take_pieces(struct frame_pieces *p)    /* may return NULL */
+{
+    struct blob *blob = p->blob;
+    *p = (struct frame_pieces){ 0 };
+    return blob;
+}
 
 /* The parts of payloads: 64-bit numbers, and prefixes, which are a number and that many bytes. */
 void frame_put_number(struct buf *, uint64_t);

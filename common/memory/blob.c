@@ -179,6 +179,12 @@ struct blob *blob_copy_of(struct bytes s)
     return b;
 }
 
+struct blob *blob_adopt(char *take, size_t n)
+{
+    char *data = mem_try_realloc(take, n);
+    return apart(data ? data : take, n, n);
+}
+
 struct blob *blob_relocate(struct blob *b)
 {
     if (b->refs > 1)

@@ -33,6 +33,7 @@ struct blob *blob_try_new_lazy(size_t n);
 /* A copy of a value that is to be stored. Up to BLOB_SLAB_MAX bytes it comes from the slabs, so only the loop's thread
  * may call this. */
 struct blob *blob_copy_of(struct bytes);
+struct blob *blob_adopt(char *take, size_t n); /* for a large block of mem_alloc, whose spare room it releases */
 struct blob *blob_relocate(struct blob *); /* see relocate.h; a blob with other references stays */
 struct blob *blob_ref(struct blob *);
 /* For a second key with the same value. Compaction cannot move a shared blob, so this shares only large ones. */

@@ -8,6 +8,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/buf.h"
 #include "common/copy.h"
 #include "common/num.h"
 
@@ -294,25 +295,35 @@ void resp_later_set(struct writer *w, struct writer_mark m, int64_t n)
 
 /* ---- a writer over memory of its own ---- */
 
-/* Above the maximum, the writer starts over, so that the writes that follow have a place to go. */
+static bool buf_enlarge(struct writer_buf *b, size_t need)
+{
+    size_t cap = b->n_cap ? b->n_cap * 2 : 256;
+    while (cap < need)
+        cap *= 2;
+    cap = b->max && cap > b->max ? b->max : cap;
+    if (cap < need)
+        return false;
+    char *p = b->max && b->max < BUF_UNLIMITED ? mem_try_realloc(b->p, cap) : mem_realloc(b->p, cap);
+    if (!p)
+        return false;
+    b->p = p;
+    b->n_cap = cap;
+    return true;
+}
+
+/* If it cannot grow, the writer starts over, so that the writes that follow have a place to go. */
 static void buf_grow(struct writer *w, size_t n)
 {
     struct writer_buf *b = (struct writer_buf *)w;
     size_t used = (size_t)(w->cur - b->p);
-    size_t cap = b->n_cap ? b->n_cap * 2 : 256;
-    if (w->muted || (b->max && used + n > b->max)) {
+    if (w->muted || !buf_enlarge(b, used + n)) {
         w->muted = true;
         used = 0;
-        cap = b->n_cap > WRITER_ROOM_MAX ? b->n_cap : WRITER_ROOM_MAX;
-    } else {
-        while (cap - used < n)
-            cap *= 2;
-        cap = b->max && cap > b->max ? b->max : cap;
+        b->n_cap = WRITER_ROOM_MAX;
+        b->p = mem_realloc(b->p, b->n_cap);
     }
-    b->p = mem_realloc(b->p, cap);
-    b->n_cap = cap;
     w->cur = b->p + used;
-    w->end = b->p + cap;
+    w->end = b->p + b->n_cap;
 }
 
 static void buf_copy(struct writer *w, struct bytes raw)

@@ -93,7 +93,9 @@ struct writer_buf {
     struct writer w; /* first */
     char *p;
     size_t n_cap;
-    size_t max; /* 0, or a size at which it stops growing: it is then muted, and its bytes are void until a reset */
+    /* 0, or a size at which it stops growing: it is then muted, and its bytes are void until a reset. With a maximum
+     * below BUF_UNLIMITED, a lack of memory has the same effect. */
+    size_t max;
 };
 void writer_buf_init(struct writer_buf *, int resp);
 struct bytes writer_buf_bytes(struct writer_buf *); /* what was written so far; borrowed */

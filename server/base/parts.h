@@ -18,6 +18,7 @@ struct aof;
 struct balancer;
 struct blocked;
 struct certificates;
+struct changes;
 struct clients;
 struct cluster_driver;
 struct config;
@@ -130,6 +131,7 @@ struct node {
     struct gateway_classes *classes;
     struct programs *programs;
     struct tx_driver *tx;
+    struct changes *changes; /* NULL until a read across shards has used this node */
 };
 
 static inline struct io *node_io(struct node *n) { return n->io; }

@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/log.h"
+#include "server/clients/client_evict.h"
 #include "server/clients/clients.h"
 #include "server/clients/slowlog.h"
 #include "server/clients/wait.h"
@@ -206,19 +207,55 @@ static bool over_output_limit(struct client *c)
     return now - c->soft_limit_since > (uint64_t)limit->soft_s * 1000;
 }
 
-void client_check_output_limit(struct client *c)
+static void close_for_output_limit(struct client *c, size_t bytes)
 {
-    client_memory_changed(c);
-    if (!c->conn || (c->flags & CLIENT_CLOSE_ASAP) || c->kind->is_link || !over_output_limit(c))
-        return; /* The driver of a link limits its output. */
     clients_stats(node_clients(c->node))->output_limit_closed++;
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     client_describe_for_log(c, &line);
     log_warning("Client %s scheduled to be closed ASAP for overcoming of output buffer limits.",
                 line.n ? buf_cstr(&line) : "");
     buf_done(&line);
-    client_note_killed(c, "client-output-buffer-limit", conn_out_bytes(c->conn));
+    client_note_killed(c, "client-output-buffer-limit", bytes);
+    c->oversized = true;
     client_close(c);
+}
+
+/* The driver of a link limits its output. */
+void client_check_output_limit(struct client *c)
+{
+    client_memory_changed(c);
+    if (c->conn && !(c->flags & CLIENT_CLOSE_ASAP) && !c->kind->is_link && over_output_limit(c))
+        close_for_output_limit(c, conn_out_bytes(c->conn));
+}
+
+static uint64_t hard_output_limit(const struct client *c)
+{
+    return node_options(c->node)->client.output_limit[client_class(c)].hard;
+}
+
+size_t client_reply_max(const struct client *c)
+{
+    uint64_t max = hard_output_limit(c) ? hard_output_limit(c) : BUF_IF_ANY;
+    if (node_options(c->node)->client.maxmemory_clients == 0 || (c->flags & CLIENT_NO_EVICT))
+        return max;
+    uint64_t of_all = clients_memory_limit(node_clients(c->node));
+    return of_all && of_all < max ? of_all : max;
+}
+
+void client_close_oversized(struct client *c, size_t bytes)
+{
+    if (!client_has_peer(c) || (c->flags & CLIENT_CLOSE_ASAP))
+        return;
+    size_t max = client_reply_max(c);
+    if (max == hard_output_limit(c)) {
+        close_for_output_limit(c, bytes);
+    } else if (max != BUF_IF_ANY) {
+        client_evict(c, bytes);
+    } else {
+        log_warning("Closing client %s: out of memory for its reply", client_peer_name(c));
+        c->oversized = true;
+        client_close(c);
+    }
 }
 
 void client_count_waited(struct client *c, const struct command_entry *cmd, const struct kept *request, bool failed)

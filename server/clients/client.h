@@ -104,6 +104,7 @@ struct client {
     bool cluster_cli : 1;      /* it began like redis-cli --cluster (slot_classic.h) */
     bool job_refused : 1;      /* a migration job that its MIGRATE started could not begin */
     bool behind : 1;           /* see client_set_behind */
+    bool oversized : 1;        /* It was closed for the size of its buffers. */
     bool overran : 1;          /* It has exceeded its time budget before. */
     uint8_t surveyed_at : 3;   /* `commands` at its last CLUSTER NODES, if that was one of its first; otherwise 0 */
     size_t query_used;         /* bytes of `query` that are parsed; they stay at least while it is pinned */
@@ -236,6 +237,9 @@ int client_class(const struct client *);        /* CLIENT_CLASS_* of options.h *
 size_t client_memory(const struct client *);    /* tot-mem */
 size_t client_query_bytes(const struct client *);
 void client_check_output_limit(struct client *); /* after output was added outside of its own command */
+/* The size of the largest reply that its output limit and maxmemory-clients allow, or BUF_IF_ANY. */
+size_t client_reply_max(const struct client *);
+void client_close_oversized(struct client *, size_t bytes); /* for a reply that is too large to be queued */
 void client_count_memory(struct client *);       /* brings clients_stats' memory up to date for this client */
 void client_uncount_memory(struct client *);     /* removes this client from those sums */
 void client_note_buffers(struct client *, msec_t now); /* for clients_recent_max */

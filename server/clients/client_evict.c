@@ -37,14 +37,15 @@ static unsigned bucket_of(const struct client *c)
     return 63 - (unsigned)__builtin_clzll(c->memory_counted | 1);
 }
 
-static void evict(struct clients *all, struct client *c)
+void client_evict(struct client *c, size_t bytes)
 {
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     client_describe_for_log(c, &line);
     log_notice("Evicting client: %s", line.n ? buf_cstr(&line) : "");
     buf_done(&line);
-    client_note_killed(c, "maxmemory-clients", c->memory_counted);
-    clients_stats(all)->evicted++;
+    client_note_killed(c, "maxmemory-clients", bytes);
+    clients_stats(node_clients(c->node))->evicted++;
+    c->oversized = true;
     client_close(c);
 }
 
@@ -67,7 +68,7 @@ static void evict_largest(struct clients *all, uint64_t limit)
             if (stats->memory_normal <= limit)
                 break;
             if (may_go(c) && bucket_of(c) == (unsigned)b)
-                evict(all, c);
+                client_evict(c, c->memory_counted);
         }
     }
 }

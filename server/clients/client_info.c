@@ -87,6 +87,8 @@ size_t client_memory(const struct client *c)
 {
     size_t n = sizeof(*c) + query_memory(c) + multi_memory(c) + watch_client_memory(c) + pubsub_client_memory(c) +
                tracking_client_memory(c);
+    if (c->kind->memory)
+        n += c->kind->memory(c);
     if (c->conn)
         n += conn_output(c->conn).memory + CONN_BYTES + (client_is_secure(c) ? TLS_BYTES : 0);
     return n;
@@ -150,7 +152,7 @@ void clients_recent_max(const struct clients_stats *stats, msec_t now, size_t *r
 
 void client_memory_changed(struct client *c)
 {
-    if (__builtin_expect(node_options(c->node)->client.maxmemory_clients != 0, 0) && c->conn)
+    if (__builtin_expect(node_options(c->node)->client.maxmemory_clients != 0, 0) && client_has_peer(c))
         client_count_memory(c);
 }
 

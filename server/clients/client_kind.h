@@ -37,6 +37,7 @@ struct client_kind {
     bool is_scripted; /* The server itself issues the commands, and reads the replies with client_scripted_reply. */
     size_t extra;     /* the size of client_extra */
     const char *(*peer_name)(const struct client *); /* optional, for a client without a connection */
+    size_t (*memory)(const struct client *);         /* optional: the bytes that client_extra holds */
     const struct client_transport *transport;        /* optional */
 };
 

@@ -1,10 +1,13 @@
 /* Channels (see channel.h): the driver of cluster/gateway/forward.h. */
 #include "server/gateway/inner.h"
 
+#include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
+#include "common/sizes.h"
 #include "replication/strong.h"
 #include "server/clients/acl.h"
+#include "server/clients/client_evict.h"
 #include "server/clients/multi.h"
 #include "server/clients/tracking.h"
 #include "server/drivers/replication/replication.h"
@@ -21,6 +24,9 @@ struct lane {
     bool open;                 /* FRAME_CLOSE has not been received. */
     uint64_t identity_version; /* that the session has */
     size_t consumed;           /* bytes since the last FRAME_CREDIT */
+    struct frame_pieces reply; /* that is arriving */
+    struct link_frame unsent;  /* the rest of a large request, which is the last one in `queue` */
+    size_t unacknowledged;     /* bytes of its pieces */
 };
 
 struct contact {
@@ -34,7 +40,8 @@ struct gateway_channel {
     struct client *client;    /* NULL once it is closed */
     struct contact *contacts; /* by peer */
     int contacts_n;
-    size_t pipelined; /* requests */
+    size_t pipelined;   /* requests */
+    size_t reply_bytes; /* in the blobs of its lanes and requests */
     bool outdated;
     bool may_have_strayed; /* The reply to a write has lacked FRAME_CONFINED. */
     uint64_t identity_version, acl_version;
@@ -51,9 +58,11 @@ struct request {
     struct forward_request forward;
     struct gateway_peer *peer; /* that it was last routed to, or NULL */
     char *refusal;             /* the error text with which that peer refused it, or NULL */
+    struct blob *reply;        /* NULL unless it is large */
     void (*done)(void *ctx, const struct gateway_answer *);
     void *ctx;
     unsigned frame_flags;
+    bool oversized; /* It or its reply has exceeded a limit of the client. */
     bool pipelined;
     uint16_t merged; /* of a batch, the number of its requests */
     char payload[];
@@ -129,8 +138,16 @@ static __attribute__((noinline)) struct lane *lane_open(struct gateway_channel *
     return lane;
 }
 
+static void drop_reply(struct gateway_channel *ch, struct blob *take)
+{
+    ch->reply_bytes -= take ? take->n : 0;
+    blob_unref(take);
+}
+
 static void lane_close(struct lane *lane)
 {
+    drop_reply(lane->channel, frame_take_pieces(&lane->reply));
+    lane->unsent = (struct link_frame){ 0 };
     lane->channel->contacts[lane->link->peer->index].lane = NULL;
     lane->channel = NULL;
     lane_send(lane, FRAME_CLOSE, 0, BYTES(""));
@@ -176,6 +193,75 @@ static void give_credit(struct lane *lane, size_t bytes)
     lane->consumed = 0;
 }
 
+static void send_pieces(struct lane *lane)
+{
+    while (lane->unsent.kind && lane->unacknowledged < FRAME_WINDOW) {
+        struct link_frame piece = frame_take_piece(&lane->unsent);
+        lane->unacknowledged += piece.kind == FRAME_PIECE ? piece.payload.n : 0;
+        lane_send(lane, piece.kind, piece.flags, piece.payload);
+    }
+}
+
+/* Repeating the request would only exceed the limit again, so its outcome becomes unknown, like that of a write. */
+static void lane_oversized(struct lane *lane)
+{
+    if (lane->queue.first) {
+        lane->queue.first->flags |= FORWARD_WRITES;
+        ((struct request *)lane->queue.first)->oversized = true;
+    }
+    lane_lost(lane, false);
+}
+
+static void expect_reply(struct gateway_channel *ch, struct lane *lane, size_t size)
+{
+    if (size <= excess(client_reply_max(ch->client), ch->reply_bytes))
+        lane->reply.blob = blob_try_new_lazy(size);
+    if (lane->reply.blob) {
+        ch->reply_bytes += size;
+        client_memory_changed(ch->client);
+    } else {
+        client_close_oversized(ch->client, ch->reply_bytes + size);
+        lane_oversized(lane);
+    }
+}
+
+/* For FRAME_PIECE and FRAME_CREDIT. */
+static bool receive_progress(struct gateway_channel *ch, struct lane *lane, const struct link_frame *f)
+{
+    forward_progressed(&ch->queue);
+    if (client_is_session(ch->client))
+        gateway_session_progress(ch->client);
+    if (f->kind == FRAME_PIECE && !(f->flags & FRAME_FIRST)) {
+        give_credit(lane, f->payload.n);
+        return frame_add_piece(&lane->reply, f);
+    }
+    uint64_t bytes;
+    struct bytes payload = f->payload;
+    if (!frame_take_number(&payload, &bytes))
+        return false;
+    if (f->kind == FRAME_CREDIT && bytes <= lane->unacknowledged) {
+        lane->unacknowledged -= bytes;
+        send_pieces(lane);
+        return true;
+    }
+    if (f->kind == FRAME_CREDIT || lane->reply.blob || !lane->queue.first)
+        return false;
+    expect_reply(ch, lane, bytes);
+    return true;
+}
+
+static bool receive_reply(struct gateway_channel *ch, struct lane *lane, const struct link_frame *f)
+{
+    struct request *r = (struct request *)lane->queue.first;
+    if (!(f->flags & FRAME_CONFINED))
+        ch->may_have_strayed |= (r->forward.flags & FORWARD_WRITES) != 0;
+    if (lane->reply.blob && !frame_add_piece(&lane->reply, f))
+        return false;
+    r->reply = frame_take_pieces(&lane->reply);
+    forward_replied(&ch->queue, &lane->queue, r->reply ? BYTES("") : f->payload);
+    return true;
+}
+
 static void receive_refusal(struct gateway_channel *ch, struct lane *lane, const struct link_frame *f)
 {
     struct gateway *g = ch->gateway;
@@ -194,9 +280,10 @@ bool lanes_receive(struct gateway_link *link, const struct link_frame *f)
     if (!lane || !lane->open)
         return false;
     if (f->kind == FRAME_CLOSE) {
-        if (f->flags && lane->queue.first) /* Like a write, it must not be repeated. */
-            lane->queue.first->flags |= FORWARD_WRITES;
-        lane_lost(lane, false);
+        if (f->flags)
+            lane_oversized(lane);
+        else
+            lane_lost(lane, false);
         lane->open = false;
         lane->next_free = link->free_lanes;
         link->free_lanes = lane;
@@ -206,19 +293,33 @@ bool lanes_receive(struct gateway_link *link, const struct link_frame *f)
     if (!ch)
         return true;
     read_clock(ch->gateway);
+    if (f->kind == FRAME_PIECE || f->kind == FRAME_CREDIT)
+        return receive_progress(ch, lane, f);
     give_credit(lane, f->payload.n);
-    if (f->kind == FRAME_REPLY && !(f->flags & FRAME_CONFINED) && lane->queue.first)
-        ch->may_have_strayed |= (lane->queue.first->flags & FORWARD_WRITES) != 0;
-    if (f->kind == FRAME_REPLY && lane->queue.first)
-        forward_replied(&ch->queue, &lane->queue, f->payload);
-    else if (f->kind == FRAME_REFUSED && lane->queue.first && f->flags <= FORWARD_ASK)
+    bool valid = true, awaits = lane->queue.first && !(lane->unsent.kind && lane->queue.first == lane->queue.last);
+    if (f->kind == FRAME_REPLY && awaits)
+        valid = receive_reply(ch, lane, f);
+    else if (f->kind == FRAME_REFUSED && awaits && f->flags <= FORWARD_ASK)
         receive_refusal(ch, lane, f);
     else if (f->kind != FRAME_PUSH)
         return false;
     else if (ch->events && ch->events->pushed)
         ch->events->pushed(ch->ctx, link->peer->id, f->payload);
     schedule(ch);
-    return true;
+    return valid;
+}
+
+void lanes_receive_large(struct gateway *g, uint32_t session, unsigned flags, struct blob *take)
+{
+    struct gateway_link *link = &g->peers[PEER_SELF]->requests;
+    struct lane *lane = gateway_is_running(g) ? link->lanes[session] : NULL;
+    if (!lane || !lane->channel) {
+        blob_unref(take);
+        return;
+    }
+    lane->reply = (struct frame_pieces){ take, take->n };
+    lane->channel->reply_bytes += take->n;
+    (void)lanes_receive(link, &(struct link_frame){ FRAME_REPLY, flags, session, BYTES("") });
 }
 
 /* ---- the state machine's callbacks ---- */
@@ -286,8 +387,16 @@ static void on_send(struct forward *f, struct forward_lane *queue, struct forwar
     send_identity(ch, lane);
     if (r->flags & FORWARD_WRITES)
         ch->contacts[request->peer->index].wrote = true;
-    lane_send(lane, FRAME_REQUEST, request->frame_flags | (first ? FRAME_FIRST : 0) | (r->asking ? FRAME_ASKING : 0),
-              bytes_of(request->payload, r->size));
+    unsigned flags = request->frame_flags | (first ? FRAME_FIRST : 0) | (r->asking ? FRAME_ASKING : 0);
+    ASSERT(!lane->unsent.kind); /* A request of FRAME_WINDOW bytes fills its lane. */
+    if (r->size < FRAME_WINDOW || lane->link->version < 2) {
+        lane_send(lane, FRAME_REQUEST, flags, bytes_of(request->payload, r->size));
+        return;
+    }
+    uint64_t size = htole64(r->size);
+    lane_send(lane, FRAME_PIECE, FRAME_FIRST, bytes_of(&size, sizeof(size)));
+    lane->unsent = (struct link_frame){ FRAME_REQUEST, flags, lane->number, bytes_of(request->payload, r->size) };
+    send_pieces(lane);
 }
 
 static void on_abandon(struct forward *f, struct forward_lane *queue)
@@ -308,11 +417,13 @@ static void channel_close(struct gateway_channel *ch)
 {
     for (struct forward_request *r = forward_clear(&ch->queue), *next; r; r = next) {
         next = r->next;
+        drop_reply(ch, ((struct request *)r)->reply);
         request_free(ch->gateway, (struct request *)r);
     }
     for (int i = 0; i < ch->contacts_n; i++)
         if (ch->contacts[i].lane)
             lane_close(ch->contacts[i].lane);
+    ASSERT(ch->reply_bytes == 0);
     list_remove(&ch->in_committing);
     ch->client = NULL;
     ch->pipelined = 0;
@@ -343,7 +454,8 @@ static __attribute__((noinline)) void fail(struct gateway_channel *ch, const str
 {
     struct client *client = ch->client;
     if (outcome == FORWARD_UNKNOWN) {
-        ch->gateway->stats.unknown_outcomes++;
+        ch->gateway->stats.unknown_outcomes += !r->oversized;
+        client->oversized |= r->oversized; /* A session passes this on to its own gateway. */
         if (r->pipelined)
             channel_close(ch);
         answer(client, r, &(struct gateway_answer){ GATEWAY_UNKNOWN, BYTES(""), NULL });
@@ -377,14 +489,19 @@ static void on_finish(struct forward *f, struct forward_request *take, enum forw
     struct gateway_channel *ch = (struct gateway_channel *)f;
     struct request *r = (struct request *)take;
     ch->pipelined -= r->pipelined;
+    if (r->reply) {
+        reply = blob_bytes(r->reply);
+        ch->reply_bytes -= reply.n;
+    }
     if (r->merged && outcome != FORWARD_UNKNOWN) {
         finish_batch(ch, r, reply);
     } else if (outcome == FORWARD_REPLIED) {
         ch->gateway->stats.forwarded += r->peer->index != PEER_SELF;
-        answer(ch->client, r, &(struct gateway_answer){ GATEWAY_REPLIED, reply, r->peer->id });
+        answer(ch->client, r, &(struct gateway_answer){ GATEWAY_REPLIED, reply, r->peer->id, r->reply });
     } else {
         fail(ch, r, outcome);
     }
+    blob_unref(r->reply);
     request_free(ch->gateway, r);
 }
 
@@ -495,9 +612,19 @@ bool channel_has_pipeline(const struct gateway_channel *ch)
     return ch->pipelined > 0;
 }
 
+size_t channel_memory(const struct gateway_channel *ch)
+{
+    return ch ? ch->queue.bytes + (ch->pipelined * sizeof(struct request)) + ch->reply_bytes : 0;
+}
+
+/* The gateway chooses how far it reads ahead, so that alone must not make maxmemory-clients evict a client. */
 bool channel_has_room(const struct gateway_channel *ch, bool plenty)
 {
-    return ch->queue.bytes + (ch->pipelined * sizeof(struct request)) < (plenty ? FRAME_WINDOW / 2 : FRAME_WINDOW);
+    enum { WINDOWS_PER_LIMIT = 128 };
+    struct node *node = ch->gateway->node;
+    size_t limit = node_options(node)->client.maxmemory_clients ? clients_memory_limit(node_clients(node)) : 0;
+    size_t window = limit ? least(limit / WINDOWS_PER_LIMIT, FRAME_WINDOW) : FRAME_WINDOW;
+    return channel_memory(ch) < (plenty ? window / 2 : window);
 }
 
 bool gateway_wrote_to(const struct gateway_channel *ch, const char *node)
@@ -598,6 +725,8 @@ static void submit(struct gateway_channel *ch, struct request *r)
     ch->gateway->stats.queued_bytes += r->forward.size;
     read_clock(ch->gateway);
     forward_submit(&ch->queue, &r->forward);
+    if (r->forward.size > FRAME_PIECE_MAX)
+        client_memory_changed(ch->client);
     schedule(ch);
 }
 

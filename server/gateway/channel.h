@@ -21,6 +21,7 @@ struct gateway_answer {
     enum gateway_outcome outcome;
     struct bytes reply; /* borrowed */
     const char *node;   /* the ID of the node that replied, or NULL */
+    struct blob *blob;  /* NULL, or a large reply; a reference keeps it without a copy */
 };
 
 enum gateway_ask_flags {

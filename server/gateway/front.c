@@ -13,7 +13,16 @@
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
 
-static const struct client_kind front_kind = { .gates = CLIENT_GATES_GATEWAY, .extra = sizeof(struct front) };
+static size_t memory(const struct client *c)
+{
+    return channel_memory(((const struct front *)client_extra(c))->channel);
+}
+
+static const struct client_kind front_kind = {
+    .gates = CLIENT_GATES_GATEWAY,
+    .extra = sizeof(struct front),
+    .memory = memory,
+};
 
 /* ---- connections ---- */
 
@@ -122,8 +131,11 @@ void gateway_relay(struct client *c, const struct gateway_answer *a)
     }
     bool exempt = front_exempts(c, a);
     size_t mark = exempt ? client_output_bytes(c) : 0;
-    if (a->reply.n)
-        writer_append(client_writer(c), a->reply);
+    struct writer *w = client_writer(c);
+    if (a->blob && a->reply.p == a->blob->data)
+        w->ops->ref(w, a->blob, 0, a->reply.n);
+    else if (a->reply.n)
+        writer_append(w, a->reply);
     if (exempt)
         (void)client_exempt_output(c, mark);
     if (a->outcome == GATEWAY_FAILED)

@@ -44,7 +44,7 @@ static void detach(struct inlet_slot *slot)
 
 void inlet_close_session(struct inlet *in, uint32_t number)
 {
-    unsigned flags = in->slots[number].session->overflowed;
+    unsigned flags = in->slots[number].session->client->oversized;
     detach(&in->slots[number]);
     inlet_send(in, &(struct link_frame){ .kind = FRAME_CLOSE, .flags = flags, .session = number }, true);
 }
@@ -79,7 +79,7 @@ static bool receive(struct inlet *in, const struct link_frame *f)
 }
 
 /* A frame holds a request, or the program and values of a transaction. */
-static size_t payload_max(const struct inlet *in)
+size_t inlet_payload_max(const struct inlet *in)
 {
     const struct options *o = node_options(in->gateway->node);
     enum { AT_LEAST = 1 << 30 };
@@ -89,7 +89,7 @@ static size_t payload_max(const struct inlet *in)
 
 bool inlet_input(struct inlet *in, struct bytes bytes)
 {
-    const size_t max = payload_max(in);
+    const size_t max = inlet_payload_max(in);
     struct link_frame f;
     for (enum frame_status status; (status = frame_read(&in->partial, &bytes, max, &f)) != FRAME_INCOMPLETE;) {
         if (status == FRAME_INVALID || (!in->gateway->stopped && !receive(in, &f)))
@@ -179,6 +179,8 @@ void inlets_shutdown(struct gateway *g)
         struct inlet *in = LIST_ITEM(at, struct inlet, in_gateway);
         for (uint32_t i = 0; i < in->slots_n; i++) {
             struct session *s = in->slots[i].session;
+            if (s)
+                session_send_pieces(s, SIZE_MAX);
             if (s && (session_is_running(s) || client_is_closing(s->client)))
                 inlet_close_session(in, i);
             detach(&in->slots[i]);

@@ -116,10 +116,12 @@ void channels_wake(struct gateway *);
 bool channels_await_writes(const struct gateway *); /* A client of this gateway has a write in flight. */
 void channels_sweep(struct gateway *);                                /* frees those that were closed */
 bool lanes_receive(struct gateway_link *, const struct link_frame *); /* false: a protocol error */
+void lanes_receive_large(struct gateway *, uint32_t session, unsigned flags, struct blob *take); /* a local reply */
 void lanes_end(struct gateway_link *, bool orderly);
 /* The client's identity may have changed. With `diverged`, that of its sessions may have changed too. */
 void channel_outdate(struct gateway_channel *, bool diverged);
 bool channel_has_pipeline(const struct gateway_channel *); /* unanswered requests from channel_pipeline */
+size_t channel_memory(const struct gateway_channel *);     /* of requests and replies; accepts NULL */
 bool channel_has_room(const struct gateway_channel *, bool plenty);
 /* Queues a request whose answer goes to front_answered. `flags` are enum forward_flags. */
 void channel_pipeline(struct gateway_channel *, const struct gateway_request *, int slot, unsigned flags);
@@ -159,6 +161,7 @@ bool front_splits(const struct client *, const struct command_entry *, int argc)
 void front_split(struct call *);
 
 /* ---- inlet.c ---- */
+size_t inlet_payload_max(const struct inlet *);
 bool inlet_input(struct inlet *, struct bytes); /* false: a protocol error. The bytes must last until dispatch_run. */
 void inlet_send(struct inlet *, const struct link_frame *, bool exempt);
 void inlet_close_session(struct inlet *, uint32_t number);
@@ -175,11 +178,13 @@ struct session {
     bool invalid;  /* Its identity cannot be used on this node. */
     bool refusing; /* until FRAME_FIRST */
     bool awaits_credit;
-    bool overflowed;        /* A reply has exceeded client-output-buffer-limit. */
     msec_t watches_checked; /* for expired keys */
     int64_t shared_offset;  /* the last write_offset that the real client got from it */
     size_t unacknowledged;  /* bytes */
     struct writer_buf reply, pushes;
+    struct frame_pieces request; /* that is arriving */
+    struct blob *large_reply;    /* that is leaving, or NULL */
+    struct link_frame unsent;    /* its rest */
     struct list_node in_attended;
     /* of the current request */
     bool exempt, spans;
@@ -195,6 +200,7 @@ bool session_receive(struct session *, const struct link_frame *); /* false: a p
 bool session_is_running(const struct session *);                   /* A command has begun and has not replied. */
 void session_refuse(struct session *, enum forward_refusal, const char *text);
 void session_send_pushes(struct session *);
+void session_send_pieces(struct session *, size_t window); /* of a large reply, until that much is unacknowledged */
 void session_leaves(struct session *);
 void sessions_attend(struct gateway *);
 

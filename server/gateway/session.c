@@ -69,17 +69,61 @@ static void exempt_output(struct client *c)
     session_of(c)->exempt = true;
 }
 
-/* A muted buffer has exceeded its limit. */
+static void send_frame(struct session *s, const struct link_frame *f)
+{
+    s->unacknowledged += f->payload.n;
+    if (!(s->client->flags & CLIENT_CLOSE_ASAP))
+        inlet_send(s->inlet, f, s->exempt && f->kind != FRAME_PUSH);
+}
+
+static void send_number(struct session *s, enum frame_kind kind, unsigned flags, uint64_t number)
+{
+    number = htole64(number);
+    inlet_send(s->inlet, &(struct link_frame){ kind, flags, s->number, bytes_of(&number, sizeof(number)) }, s->exempt);
+}
+
+/* No other request runs until the last piece has left, because the window stays full. */
+void session_send_pieces(struct session *s, size_t window)
+{
+    if (!s->large_reply)
+        return;
+    while (s->unsent.kind && s->unacknowledged < window) {
+        struct link_frame piece = frame_take_piece(&s->unsent);
+        send_frame(s, &piece);
+    }
+    if (!s->unsent.kind) {
+        blob_unref(s->large_reply);
+        s->large_reply = NULL;
+        s->exempt = false;
+    }
+    client_memory_changed(s->client);
+}
+
+static void send_large_reply(struct session *s, unsigned flags)
+{
+    struct blob *reply = blob_adopt(s->reply.p, writer_buf_bytes(&s->reply).n);
+    writer_buf_init(&s->reply, 2);
+    if (!s->inlet->conn) {
+        lanes_receive_large(s->inlet->gateway, s->number, flags, reply);
+        return;
+    }
+    s->large_reply = reply;
+    s->unsent = (struct link_frame){ FRAME_REPLY, flags, s->number, blob_bytes(reply) };
+    send_number(s, FRAME_PIECE, FRAME_FIRST, reply->n);
+    session_send_pieces(s, client_is_closing(s->client) ? SIZE_MAX : FRAME_WINDOW);
+}
+
 static void send_buffer(struct session *s, struct writer_buf *b, enum frame_kind kind, unsigned flags)
 {
     enum { KEPT = 4096 };
     const struct link_frame f = { kind, flags, s->number, writer_buf_bytes(b) };
-    s->unacknowledged += f.payload.n;
-    s->overflowed |= b->w.muted;
-    if (s->overflowed)
-        client_close(s->client);
-    if (!(s->client->flags & CLIENT_CLOSE_ASAP))
-        inlet_send(s->inlet, &f, s->exempt && kind != FRAME_PUSH);
+    if (b->w.muted)
+        client_close_oversized(s->client, b->max == BUF_IF_ANY ? 0 : b->max);
+    if (f.payload.n > FRAME_PIECE_MAX && kind == FRAME_REPLY && !(s->client->flags & CLIENT_CLOSE_ASAP) &&
+        s->inlet->version >= 2)
+        send_large_reply(s, flags);
+    else
+        send_frame(s, &f);
     (b->n_cap > KEPT ? writer_buf_done : writer_buf_reset)(b);
 }
 
@@ -116,7 +160,7 @@ static void request_ended(struct client *c)
 {
     struct session *s = session_of(c);
     struct bytes reply = writer_buf_bytes(&s->reply);
-    if (reply.n == 0 && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
+    if (reply.n == 0 && !s->reply.w.muted && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
         client_close(c);
     node_gateway(c->node)->stats.spanning += s->spans && !s->refusing;
     if (s->inlet && !s->inlet->conn && node_options(c->node)->replication.strong)
@@ -128,7 +172,8 @@ static void request_ended(struct client *c)
     else
         send_buffer(s, &s->reply, FRAME_REPLY, s->strayed ? 0 : FRAME_CONFINED);
     s->refusal = FORWARD_BEHIND;
-    s->exempt = s->spans = s->strayed = false;
+    s->exempt &= s->large_reply != NULL;
+    s->spans = s->strayed = false;
     s->arrived = 0;
     session_send_pushes(s);
 }
@@ -155,6 +200,36 @@ void gateway_session_strayed(struct client *c)
     session_of(c)->strayed = true;
 }
 
+void gateway_session_take_reply(struct client *c, struct buf *reply)
+{
+    struct writer_buf *b = &session_of(c)->reply;
+    if (reply->n <= FRAME_PIECE_MAX || reply->n > b->max || b->w.cur != b->p) {
+        writer_append(client_writer(c), buf_bytes(reply));
+        buf_done(reply);
+        return;
+    }
+    mem_free(b->p);
+    b->p = reply->p;
+    b->n_cap = reply->n;
+    b->w.cur = b->w.end = b->p + reply->n;
+    buf_init(reply, reply->max);
+}
+
+void gateway_session_progress(struct client *c)
+{
+    struct session *s = session_of(c);
+    if (!client_is_closing(c) && s->inlet->version >= 2)
+        inlet_send(s->inlet, &(struct link_frame){ FRAME_PIECE, 0, s->number, BYTES("") }, true);
+}
+
+/* The pieces that have left count toward the link. */
+static size_t memory(const struct client *c)
+{
+    const struct session *s = session_of(c);
+    return writer_buf_bytes((struct writer_buf *)&s->reply).n + s->pushes.n_cap + s->prefix.cap + s->unsent.payload.n +
+           (s->request.blob ? s->request.blob->n : 0);
+}
+
 /* ---- beginning and end ---- */
 
 struct session *session_new(struct inlet *in, uint32_t number)
@@ -168,6 +243,7 @@ struct session *session_new(struct inlet *in, uint32_t number)
         .letter = 'g',
         .extra = sizeof(struct session),
         .peer_name = gateway_identity_address,
+        .memory = memory,
         .transport = &transport,
     };
     struct client *c = clients_add_session(node_clients(in->gateway->node), &kind);
@@ -190,6 +266,8 @@ void session_leaves(struct session *s)
     writer_buf_done(&s->reply);
     writer_buf_done(&s->pushes);
     buf_done(&s->prefix);
+    blob_unref(s->large_reply);
+    blob_unref(s->request.blob);
     gateway_identity_done(s->client);
     node_gateway(s->client->node)->stats.sessions--;
 }
@@ -308,12 +386,42 @@ static bool receive_request(struct session *s, const struct link_frame *f)
     return true;
 }
 
+static bool receive_piece(struct session *s, const struct link_frame *f)
+{
+    if (!(f->flags & FRAME_FIRST)) {
+        send_number(s, FRAME_CREDIT, 0, f->payload.n);
+        return frame_add_piece(&s->request, f);
+    }
+    uint64_t size;
+    struct bytes payload = f->payload;
+    if (s->inlet->version < 2 || s->request.blob || !frame_take_number(&payload, &size) ||
+        size > inlet_payload_max(s->inlet))
+        return false;
+    s->request.blob = blob_try_new_lazy(size);
+    if (!s->request.blob)
+        client_close_oversized(s->client, size);
+    client_memory_changed(s->client);
+    return true;
+}
+
+static bool receive_last_piece(struct session *s, const struct link_frame *f)
+{
+    if (!frame_add_piece(&s->request, f))
+        return false;
+    struct blob *whole = frame_take_pieces(&s->request);
+    bool valid = receive_request(s, &(struct link_frame){ f->kind, f->flags, f->session, blob_bytes(whole) });
+    dispatch_run(node_dispatch(s->client->node)); /* The gathered request points into the blob. */
+    blob_unref(whole);
+    return valid;
+}
+
 static bool receive_credit(struct session *s, struct bytes payload)
 {
     uint64_t bytes;
     if (!frame_take_number(&payload, &bytes) || bytes > s->unacknowledged)
         return false;
     s->unacknowledged -= bytes;
+    session_send_pieces(s, FRAME_WINDOW);
     if (s->awaits_credit)
         wait_end(s->client);
     s->awaits_credit = false;
@@ -326,7 +434,9 @@ bool session_receive(struct session *s, const struct link_frame *f)
         return true;
     switch (f->kind) {
     case FRAME_REQUEST:
-        return receive_request(s, f);
+        return s->request.blob ? receive_last_piece(s, f) : receive_request(s, f);
+    case FRAME_PIECE:
+        return receive_piece(s, f);
     case FRAME_CREDIT:
         return receive_credit(s, f->payload);
     case FRAME_STATE:

@@ -294,11 +294,11 @@ static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session
     return plan_here(s->client, r, s->spans);
 }
 
-/* A reply is built in memory before the gateway sees it, so the client's output limit has to apply here already. */
+/* A reply is built in memory before the gateway sees it, so the client's limits have to apply here already. */
 static void limit_reply(struct session *s)
 {
-    uint64_t limit = node_options(s->client->node)->client.output_limit[CLIENT_CLASS_NORMAL].hard;
-    s->reply.max = limit && limit < FRAME_WINDOW ? FRAME_WINDOW : limit;
+    size_t limit = client_reply_max(s->client);
+    s->reply.max = limit < FRAME_WINDOW ? FRAME_WINDOW : limit;
 }
 
 struct gateway_plan session_intercept(struct client *c, const struct gateway_request *r)
