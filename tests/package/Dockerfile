@@ -4,7 +4,7 @@ ARG BASE=debian:bookworm-slim
 FROM ${BASE}
 RUN apt-get update && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends systemd adduser meson redis-server \
-        liburing2 libjemalloc2 libxxhash0 libnettle8 libhiredis0.14 libssl3 libdouble-conversion3 \
+        liburing2 libjemalloc2 libxxhash0 libnettle8 libssl3 libdouble-conversion3 \
         openssh-server sudo procps curl && \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/docker && \
     systemctl disable redis-server ssh apt-daily.timer apt-daily-upgrade.timer && \
