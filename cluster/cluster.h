@@ -435,6 +435,11 @@ struct cluster_redirect {
 
 enum cluster_route cluster_route(const struct cluster *, const struct cluster_query *, struct cluster_redirect *ret);
 
+/* Whether the current keys of a slot are on this master. The last two values describe a migration key by key. A slot
+ * that has been granted to another node, and any slot of a master that may have been replaced, is not held. */
+enum cluster_holding { CLUSTER_HOLDS_NOTHING, CLUSTER_HOLDS_ALL, CLUSTER_HOLDS_MIGRATING, CLUSTER_HOLDS_IMPORTING };
+enum cluster_holding cluster_holding(const struct cluster *, unsigned slot);
+
 /* The fast way: slots for which any command may be executed here without further questions (ours, not moving, cluster
  * up). 2048 bytes, valid as long as the cluster, content changes with steps only. Slot n = bit n % 8 of byte n / 8. */
 const uint8_t *cluster_served(const struct cluster *);

@@ -360,6 +360,7 @@ struct cluster {
     unsigned size;                 /* masters with slots */
     uint64_t size_version;
     bool ok;
+    bool confirmed;                /* like `ok`, but without cluster-require-full-coverage */
     unsigned slots_ok, slots_pfail, slots_fail; /* as of the last look */
 
     struct election election;

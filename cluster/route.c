@@ -79,6 +79,20 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
     return point(ret, CLUSTER_ROUTE_MOVED, owner);
 }
 
+enum cluster_holding cluster_holding(const struct cluster *c, unsigned slot)
+{
+    if (!c->confirmed || !node_is(c->me, CLUSTER_NODE_MASTER) || cluster_holds_back(c))
+        return CLUSTER_HOLDS_NOTHING;
+    if (bit_get(c->migrations.busy, slot)) {
+        struct cluster_redirect to;
+        bool serves = cluster_jobs_route(c, &(struct cluster_query){ .slot = (int)slot }, &to) == CLUSTER_ROUTE_SERVE;
+        return serves ? CLUSTER_HOLDS_ALL : CLUSTER_HOLDS_NOTHING;
+    }
+    if (slot_owner(c, slot) == c->me)
+        return move_get(&c->migrating, slot) ? CLUSTER_HOLDS_MIGRATING : CLUSTER_HOLDS_ALL;
+    return move_get(&c->importing, slot) ? CLUSTER_HOLDS_IMPORTING : CLUSTER_HOLDS_NOTHING;
+}
+
 const char *cluster_endpoint(const struct cluster *c, const struct cluster_node *n)
 {
     switch (c->config.endpoint) {

@@ -315,10 +315,6 @@ void state_update(struct cluster *c)
 {
     unsigned reachable = state_count(c);
     const char *why = c->loaded ? NULL : "the dataset is loading";
-    if (c->config.require_full_coverage && c->slots_assigned < CLUSTER_SLOTS)
-        why = "some slots are unassigned";
-    if (c->config.require_full_coverage && c->slots_fail > 0)
-        why = "some slots belong to failed nodes";
     if (reachable < quorum(c))
         why = "a majority of masters is unreachable";
     bool serves = node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0;
@@ -328,6 +324,11 @@ void state_update(struct cluster *c)
         why = "this node is checking which of its slots have moved to other shards";
     if (serves && c->lease.minority)
         why = "a majority of masters is not responding to this node";
+    c->confirmed = !why;
+    if (!why && c->config.require_full_coverage && c->slots_fail > 0)
+        why = "some slots belong to failed nodes";
+    if (!why && c->config.require_full_coverage && c->slots_assigned < CLUSTER_SLOTS)
+        why = "some slots are unassigned";
     bool ok = !why;
     if (ok != c->ok) {
         c->ok = ok;

@@ -110,6 +110,10 @@ static void on_flushed(void *ctx, int db, uint64_t keys)
     if (!(n->gates & GATE_LOADING)) /* else it is in the append-only file */
         events_note(n->events, EVENT_FLUSH, "%s by %s: %llu keys", db == KS_ALL ? "FLUSHALL" : "FLUSHDB",
                     client_who(dispatch_actor(n->dispatch), who), (unsigned long long)keys);
+    if (keys && !(n->gates & GATE_LOADING)) {
+        n->stats->backup.flushes++;
+        n->stats->backup.flush_offset = repl_offset(replication_machine(n->replication));
+    }
     slot_jobs_flushed(n);
     if (db == KS_ALL)
         saving_flushed(n->saving);

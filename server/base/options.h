@@ -160,6 +160,7 @@ struct persist_config {
     int snapshot_method;  /* enum snapshot_setting */
     int rdb_save_version; /* enum rdb_save_version */
     bool rdb_skip_unsupported_keys, aof_load_skip_failed;
+    int backup_max_age; /* seconds */
     /* the append-only file: server/disk/aof.c */
     bool appendonly, no_appendfsync_on_rewrite, aof_load_truncated, aof_rewrite_incremental_fsync;
     bool aof_timestamp_enabled, aof_use_rdb_preamble, aof_disable_auto_gc;

@@ -44,7 +44,13 @@ void stats_reset(struct stats *s)
     struct error_codes *codes = s->error_codes;
     uint64_t startup = s->startup_memory;
     codes->n = 0;
-    *s = (struct stats){ .error_codes = codes, .startup_memory = startup };
+    *s = (struct stats){ .error_codes = codes, .startup_memory = startup, .backup = s->backup };
+}
+
+int64_t stats_backup_age(const struct stats *s, msec_t started, msec_t now)
+{
+    msec_t since = s->backup.newest_s ? s->backup.current_at : started;
+    return now > since ? (now - since) / 1000 : 0;
 }
 
 /* The first word of an error; "ERR" for texts without a code. */

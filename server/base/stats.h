@@ -7,6 +7,15 @@
 #define TURN_STEPS 7
 extern const uint64_t turn_steps_us[TURN_STEPS]; /* ouro_turn_duration_seconds */
 
+/* What REPLICATION POSITION and BACKED-UP keep for backup tools. CONFIG RESETSTAT does not reset it. */
+struct stats_backup {
+    uint64_t slot_changes;             /* changes of slot owners, and MIGRATE commands that deleted keys */
+    uint64_t flushes;                  /* that deleted keys */
+    int64_t flush_offset;              /* in the replication stream, at or before the last of them */
+    int64_t oldest_s, newest_s, gap_s; /* of the last report; 0 without one */
+    msec_t current_at;                 /* `newest_s`, or the time of the report if that is earlier */
+};
+
 struct stats {
     uint64_t commands;          /* total_commands_processed */
     uint64_t errors;            /* total_error_replies */
@@ -38,6 +47,7 @@ struct stats {
     struct stats_worst {        /* us, since the sampler took them: watch/sampler.c */
         uint64_t turn, cron, fork, aof_write, aof_fsync; /* aof_fsync: with appendfsync always */
     } worst;
+    struct stats_backup backup;
     void *error_codes;          /* counts by first word: stats.c */
 };
 enum stats_rate { RATE_COMMANDS, RATE_BYTES_IN, RATE_BYTES_OUT, RATE_TURNS, RATE_REPL_IN, RATE_REPL_OUT, RATE_TURN_US };
@@ -52,6 +62,8 @@ static inline void stats_at_most(uint64_t *worst, usec_t took)
     if ((uint64_t)took > *worst)
         *worst = (uint64_t)took;
 }
+/* The seconds since the last backup, or since `started` if none has been reported. */
+int64_t stats_backup_age(const struct stats *, msec_t started, msec_t now);
 void stats_reset(struct stats *);                        /* CONFIG RESETSTAT's part */
 void stats_error(struct stats *, struct bytes text);     /* counts the error by its first word (at most 128 kinds) */
 void stats_sample(struct stats *, enum stats_rate, uint64_t value_now, msec_t now); /* about every 100 ms */

@@ -152,6 +152,7 @@ const struct config_row persist_rows[] = {
     BOOL("no-appendfsync-on-rewrite", no_appendfsync_on_rewrite, "no"),
     INT("auto-aof-rewrite-percentage", auto_aof_rewrite_percentage, "100", 0, INT_MAX),
     MEMORY("auto-aof-rewrite-min-size", auto_aof_rewrite_min_size, "64mb", 0, INT64_MAX),
+    INT("backup-max-age", backup_max_age, "0", 0, INT_MAX),
     BOOL("aof-load-truncated", aof_load_truncated, "yes"),
     BOOL("aof-load-skip-failed", aof_load_skip_failed, "no"),
     BOOL("aof-use-rdb-preamble", aof_use_rdb_preamble, "yes"),

@@ -37,6 +37,8 @@ static const struct {
     { "*_prefixes", MAX },
     { "aof_enabled", MIN },
     { "rdb_last_save_time", MIN },
+    { "backup_newest_time", MIN },
+    { "backup_*", MAX },
     { "rdb_saves", MIN },
     { "aof_rewrites", MIN },
     { "*_oldest_*", MAX },

@@ -223,6 +223,8 @@ void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     f->writes_refused = node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR);
     f->aof_on = aof_is_on(node_aof(n));
     f->last_save = saved.last_save_ms;
+    f->backup_age_s = stats_backup_age(node_stats(n), f->started, f->now);
+    f->backup_reported = node_stats(n)->backup.newest_s > 0;
     f->changes = saved.dirty;
     f->child = snapshot_running(node_snapshots(n));
     const struct snapshot_figures *last = snapshot_figures(node_snapshots(n));

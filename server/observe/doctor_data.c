@@ -39,6 +39,19 @@ static enum doctor_state save_old(const struct doctor_facts *f, struct doctor_wo
                         doctor_count((double)f->changes).s, doctor_time((double)age / 1000).s);
 }
 
+static enum doctor_state backup_old(const struct doctor_facts *f, struct doctor_words *w)
+{
+    int limit = f->options->persist.backup_max_age;
+    if (f->replica || !limit || f->backup_age_s <= limit)
+        return DOCTOR_FINE;
+    doctor_fix(w, "start the archiver (ouro-archive.service) or read its log, or run your backup job");
+    return doctor_found(w,
+                        f->backup_reported ? "The last backup is %s old, and backup-max-age is %d seconds."
+                                           : "No backup has been reported since this node started %s ago, and "
+                                             "backup-max-age is %d seconds.",
+                        doctor_time((double)f->backup_age_s).s, limit);
+}
+
 static enum doctor_state memory_only_master(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (f->replica || f->replicas == 0 || !f->supervised || f->options->persist.save_n > 0 ||
@@ -93,6 +106,7 @@ static enum doctor_state stray_keys(const struct doctor_facts *f, struct doctor_
 const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
     { "save-failed", DOCTOR_ERROR, save_failed, "the last snapshot or the last write to the append-only file failed" },
     { "save-old", DOCTOR_WARNING, save_old, "save points are configured, but changes have not been saved for 24 h" },
+    { "backup-old", DOCTOR_ERROR, backup_old, "the last backup of a master is older than backup-max-age" },
     { "memory-only-master", DOCTOR_ERROR, memory_only_master,
       "a master with replicas has no persistence and is restarted automatically" },
     { "fsync-slow", DOCTOR_WARNING, fsync_slow, "three fsyncs took over 1 s within 10 min" },

@@ -54,6 +54,8 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     bool saves_fail, appends_fail, writes_refused;
     bool aof_on;
     msec_t last_save;
+    int64_t backup_age_s;
+    bool backup_reported;
     uint64_t changes;
     usec_t fork_us;
     char stray_file[256]; /* see server/disk/stray_keys.h */
@@ -220,7 +222,7 @@ struct doctor_check {
 enum {
     SYSTEM_CHECKS = 10,
     MEMORY_CHECKS = 6,
-    PERSISTENCE_CHECKS = 6,
+    PERSISTENCE_CHECKS = 7,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 12,

@@ -237,6 +237,12 @@ void info_persistence(struct node *n, struct buf *b)
     info_u64(b, "module_fork_last_cow_size", 0);
     aof_info_files(node_aof(n), b);
     loading_info(node_loading(n), b);
+    const struct stats *stats = node_stats(n);
+    info_u64(b, "backup_oldest_time", (uint64_t)stats->backup.oldest_s);
+    info_u64(b, "backup_newest_time", (uint64_t)stats->backup.newest_s);
+    info_u64(b, "backup_age_seconds",
+             (uint64_t)stats_backup_age(stats, node_start_ms(n), io_now_wall(node_io(n)) / 1000));
+    info_u64(b, "backup_gap_seconds", (uint64_t)stats->backup.gap_s);
 }
 
 void info_cpu(struct node *n, struct buf *b)

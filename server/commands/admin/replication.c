@@ -13,6 +13,8 @@
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/drivers/replication/strong.h"
 #include "server/base/parts.h"
+#include "server/base/options.h"
+#include "server/base/stats.h"
 #include "server/drivers/replication/waiting.h"
 
 /* REPLICAOF SLAVEOF REPLCONF PSYNC SYNC FAILOVER */
@@ -253,9 +255,87 @@ static void cmd_replication_force(struct call *c)
         cluster_driver_replication_changed(cluster);
 }
 
+/* ---- REPLICATION POSITION and BACKED-UP, for backup tools ---- */
+
+static void put_slots(struct call *c, const char *field, const uint8_t *holdings, enum cluster_holding wanted)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    for (const uint8_t *at = holdings, *end = at + CLUSTER_SLOTS; (at = memchr(at, (int)wanted, (size_t)(end - at)));) {
+        const uint8_t *first = at;
+        while (at < end && *at == wanted)
+            at++;
+        (void)buf_printf(&text, "%s%td-%td", text.n ? "," : "", first - holdings, at - 1 - holdings);
+    }
+    put_text(c, field, text.n ? buf_cstr(&text) : "");
+    buf_done(&text);
+}
+
+/* Whether a snapshot of this node has exactly the data of its replication ID and offset. */
+static bool is_exact_copy(struct call *c, const struct repl_view *v)
+{
+    const struct replication_config *o = &node_options(c->node)->replication;
+    return !v->replica || (v->link == REPL_LINK_CONNECTED && !v->unequal && !v->omit_text && o->replica_read_only &&
+                           o->replica_ignore_maxmemory &&
+                           repl_data_offset(replication_machine(node_replication(c->node))) == v->offset);
+}
+
+static void cmd_replication_position(struct call *c)
+{
+    struct replication *rep = node_replication(c->node);
+    const struct repl *machine = replication_machine(rep);
+    const struct cluster *cluster = node_cluster(c->node) ? cluster_driver_machine(node_cluster(c->node)) : NULL;
+    const struct stats_backup *counters = &node_stats(c->node)->backup;
+    struct strong_fence fence = repl_strong_fence(machine);
+    struct cluster_node_view me = { .name = "" };
+    struct repl_view v;
+    repl_view(machine, replication_now(rep), &v);
+    if (cluster)
+        cluster_view(cluster, cluster_myself(cluster), &me);
+    bool commits = fence.on && fence.serving && fence.commit >= 0 && !v.replica;
+    bool serves = fence.on ? commits && fence.lease_until > replication_now(rep) : !v.replica && !repl_is_held(machine);
+    uint8_t holdings[CLUSTER_SLOTS];
+    memset(holdings, serves ? CLUSTER_HOLDS_ALL : CLUSTER_HOLDS_NOTHING, sizeof(holdings));
+    for (unsigned slot = 0; cluster && serves && slot < CLUSTER_SLOTS; slot++)
+        holdings[slot] = (uint8_t)cluster_holding(cluster, slot);
+    resp_map(c->w, 17);
+    put_text(c, "role", v.replica ? "slave" : "master");
+    put_text(c, "replid", v.replid);
+    put_number(c, "offset", commits ? fence.commit : v.offset);
+    put_text(c, "previous_replid", v.second_offset < 0 ? "" : v.replid2);
+    put_number(c, "previous_end", v.second_offset < 0 ? -1 : v.second_offset - 1);
+    put_number(c, "backlog_first", v.backlog ? v.backlog_first : -1);
+    put_number(c, "exact", is_exact_copy(c, &v));
+    put_text(c, "node_id", me.name);
+    put_number(c, "known_nodes", cluster ? (int64_t)cluster_size(cluster) : 0);
+    put_number(c, "config_epoch", (int64_t)me.config_epoch);
+    put_slots(c, "slots", holdings, CLUSTER_HOLDS_ALL);
+    put_slots(c, "migrating", holdings, CLUSTER_HOLDS_MIGRATING);
+    put_slots(c, "importing", holdings, CLUSTER_HOLDS_IMPORTING);
+    put_number(c, "slot_changes", (int64_t)counters->slot_changes);
+    put_number(c, "flushes", (int64_t)counters->flushes);
+    put_number(c, "flush_offset", counters->flushes ? counters->flush_offset : -1);
+    put_number(c, "time_ms", c->now);
+}
+
+static void cmd_replication_backed_up(struct call *c)
+{
+    int64_t oldest, newest, gap;
+    if (!arg_i64_range(c, 3, 0, INT64_MAX / 1000, &newest) || !arg_i64_range(c, 2, 0, newest, &oldest) ||
+        !arg_i64_range(c, 4, 0, INT32_MAX, &gap))
+        return;
+    struct stats_backup *b = &node_stats(c->node)->backup;
+    b->oldest_s = oldest;
+    b->newest_s = newest;
+    b->gap_s = gap;
+    b->current_at = newest * 1000 < c->now ? newest * 1000 : c->now; /* A fast clock must not hide a dead archiver. */
+    reply_ok(c);
+}
+
 static const struct command replication_subs[] = {
+    { "backed-up", cmd_replication_backed_up, 5, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "force", cmd_replication_force, 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "lag", cmd_replication_lag, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "position", cmd_replication_position, 2, CMD_NOSCRIPT | CMD_STALE | CMD_NO_MULTI, NO_KEYS, NULL },
     { "help", reply_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };

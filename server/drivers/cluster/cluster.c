@@ -32,6 +32,7 @@
 #include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/base/stats.h"
 #include "server/clients/pubsub.h"
 #include "server/request/propagate.h"
 
@@ -221,7 +222,10 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_CLOSE: bus_close(d->bus, a->close.id); break;
     case CLUSTER_SEND: do_send(d, a); break;
     case CLUSTER_SAVE: do_save(d, a); break;
-    case CLUSTER_SLOTS_CHANGED: cluster_clients_slots_changed(d->node); break;
+    case CLUSTER_SLOTS_CHANGED:
+        node_stats(d->node)->backup.slot_changes++;
+        cluster_clients_slots_changed(d->node);
+        break;
     case CLUSTER_BECOME_MASTER:
     case CLUSTER_FOLLOW:
     case CLUSTER_PROMOTE:

@@ -519,6 +519,7 @@ static bool delete_moved(struct migration *m)
         argv[n++] = name;
     }
     m->all->deleting = false;
+    node_stats(node)->backup.slot_changes += n > 1;
     struct client *client = client_by_id(node_clients(node), m->client_id);
     if (n > 1)
         propagate_command(p, m->source_db, n, argv);

@@ -13,6 +13,7 @@
 #include "server/drivers/migration/migrate.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/base/stats.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
@@ -204,6 +205,7 @@ static void delete_moved(struct call *c, int n, struct bytes *effect)
         ks_changed(c->db, effect[i], NOTIFY_GENERIC, "del");
         effect[gone++] = effect[i];
     }
+    node_stats(c->node)->backup.slot_changes += gone > 1;
     if (gone > 1)
         effect_replace(c, gone, effect);
     else

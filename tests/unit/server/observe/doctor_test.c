@@ -157,6 +157,11 @@ MAKE(save_old)
 {
     f->last_save = f->now - 25 * 3600 * 1000;
 }
+MAKE(backup_old)
+{
+    options.persist.backup_max_age = 300;
+    f->backup_age_s = 7200;
+}
 MAKE(memory_only_master)
 {
     options.persist.save_n = 0;
@@ -401,6 +406,7 @@ static const struct {
     { "expiry-late", expiry_late, "deleted 30 s late", "CONFIG SET active-expire-effort 4" },
     { "save-failed", save_failed, "(unsaved changes: 10); writes are rejected", "BGSAVE" },
     { "save-old", save_old, "unsaved changes: 10. The last snapshot is 25 h old", "BGSAVE" },
+    { "backup-old", backup_old, "No backup has been reported", "ouro-archive.service" },
     { "memory-only-master", memory_only_master, "its replicas (1)", "CONFIG SET appendonly yes" },
     { "fsync-slow", fsync_slow, "3 times in 10 minutes", "disk" },
     { "fork-slow", fork_slow, "for 400 ms", "snapshot-method walk" },

@@ -1,0 +1,49 @@
+"""REPLICATION POSITION and BACKED-UP, through which backup tools talk to a server."""
+
+import time
+
+from harness import Error, wait_until
+from transfer_harness import make_fixture  # noqa: F401
+
+
+def position(node):
+    reply = node.cmd("REPLICATION", "POSITION")
+    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
+
+
+def findings(node):
+    return [dict(zip(found[::2], found[1::2])) for found in node.cmd("DOCTOR", "LIST")]
+
+
+def test_a_position_has_the_offset_and_the_slots(make):
+    source, target = sorted(make(2).nodes, key=lambda node: position(node)["slots"])
+    assert source.cmd("REPLCONF", "observer", 1) == b"OK"
+    assert source.cmd("SET", "b", 1) == b"OK"
+    before = position(source)
+    assert (before["slots"], before["node_id"].decode(), before["flush_offset"]) == (b"0-8191", source.id(), -1)
+    assert before["offset"] == int(source.info("replication")["master_repl_offset"]) > 0
+    assert target.cmd("CLUSTER", "SETSLOT", 7, "IMPORTING", source.id()) == b"OK"
+    assert source.cmd("CLUSTER", "SETSLOT", 7, "MIGRATING", target.id()) == b"OK"
+    assert (position(source)["slots"], position(source)["migrating"]) == (b"0-6,8-8191", b"7-7")
+    assert position(target)["importing"] == b"7-7"
+    assert source.cmd("FLUSHALL") == source.cmd("FLUSHALL") == source.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"
+    after = position(source)
+    assert after["flushes"] == 1 and before["offset"] <= after["flush_offset"] < after["offset"]
+    assert source.cmd("CLIENT", "UNPAUSE") == b"OK"
+
+
+def test_a_strong_master_without_a_lease_lists_no_slots(make):
+    assert position(make(0, "--strong", "yes").nodes[0])["slots"] == b""
+
+
+def test_an_old_backup_is_an_error(make):
+    node, now = make(0, "--backup-max-age", "300").nodes[0], int(time.time())
+    assert node.info("persistence")["backup_newest_time"] == "0"
+    assert isinstance(node.cmd("REPLICATION", "BACKED-UP", now, now - 1, 0), Error)
+    assert node.cmd("REPLICATION", "BACKED-UP", now - 9000, now - 7200, 5) == node.cmd("CONFIG", "RESETSTAT") == b"OK"
+    info = node.info("persistence")
+    assert [int(info["backup_" + name]) for name in ("oldest_time", "newest_time", "gap_seconds")] == [now - 9000, now - 7200, 5]
+    assert int(info["backup_age_seconds"]) >= 7200
+    wait_until(lambda: any(f[b"id"] == b"backup-old" and f[b"severity"] == b"error" for f in findings(node)))
+    assert node.cmd("REPLICATION", "BACKED-UP", now, now + 10 ** 6, 0) == b"OK"
+    wait_until(lambda: 0 < int(node.info("persistence")["backup_age_seconds"]) < 300)
