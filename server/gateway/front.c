@@ -222,9 +222,9 @@ void gateway_reject(struct call *c)
         resp_errorf(c->w, "ERR The gateway port does not allow '%s' inside a transaction", c->cmd->full_name);
     else if (command_is(c->cmd, "sync") || command_is(c->cmd, "psync") || command_is(c->cmd, "replconf"))
         resp_errorf(c->w,
-                    "ERR The gateway port does not allow '%s', and a node's normal port has only one shard. To back "
-                    "up the cluster, run ouro-slots backup",
-                    c->cmd->full_name);
+                    "ERR The gateway port does not allow '%s', and the node's normal port (%d) has only one shard. "
+                    "To back up the cluster, run ouro-slots backup",
+                    c->cmd->full_name, o->net.port ? o->net.port : o->tls.port);
     else
         resp_errorf(c->w, "ERR The gateway port does not allow '%s'. Use the node's normal port (%d)",
                     c->cmd->full_name, o->net.port ? o->net.port : o->tls.port);

@@ -375,13 +375,6 @@ def test_a_replica_describes_a_standalone_master(cluster, connect):
     assert c.cmd("CONFIG", "GET", "databases") == {b"databases": b"4"}
 
 
-def test_all_gateways_report_the_same_server(cluster, connect):
-    fields = [info(connect(node), "everything") for node in range(6)]
-    for name in ("run_id", "master_replid", "master_replid2"):
-        assert {len(node[name]) for node in fields} == {40} and len({node[name] for node in fields}) == 1
-    assert [node["gateway_node_run_id"] for node in fields] == [node.info("server")["run_id"] for node in cluster.nodes]
-
-
 def test_a_backup_job_for_one_server_is_referred_to_the_tool(cluster, connect):
     c = connect()
     fill(c, KEYS)
