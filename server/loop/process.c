@@ -10,15 +10,14 @@
 #include <string.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
-#include <sys/socket.h>
 #include <sys/stat.h>
-#include <sys/un.h>
 #include <sys/utsname.h>
 #include <time.h>
 #include <unistd.h>
 
 #include "common/buf.h"
 #include "common/log.h"
+#include "common/notify.h"
 #include "common/memory/alloc.h"
 #include "common/memory/small_pages.h"
 #include "common/thread.h"
@@ -78,22 +77,10 @@ void process_remove_pidfile(const char *path)
 
 bool process_notify_systemd(const char *state)
 {
-    const char *path = getenv("NOTIFY_SOCKET");
-    struct sockaddr_un sa = { .sun_family = AF_UNIX };
-    if (!path || (path[0] != '@' && path[0] != '/') || strlen(path) >= sizeof(sa.sun_path))
-        return false;
-    memcpy(sa.sun_path, path, strlen(path));
-    if (path[0] == '@')
-        sa.sun_path[0] = '\0';
-    int fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd < 0)
-        return false;
-    socklen_t len = (socklen_t)(offsetof(struct sockaddr_un, sun_path) + strlen(path));
-    ssize_t r = sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&sa, len);
-    if (r < 0)
-        log_warning("Can't send notification to systemd: %s", strerror(errno));
-    close(fd);
-    return r >= 0;
+    int result = notify_systemd(state);
+    if (result < 0)
+        log_warning("Can't send notification to systemd: %s", strerror(-result));
+    return result > 0;
 }
 
 bool process_notify_upstart(void)

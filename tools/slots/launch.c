@@ -3,9 +3,11 @@
 
 #include <arpa/inet.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/prctl.h>
 #include <unistd.h>
@@ -23,7 +25,7 @@ int launch_probe_port(int port)
     return error;
 }
 
-pid_t launch_child(const char *directory, int death_signal)
+static pid_t fork_child(const char *directory, int death_signal)
 {
     /* The handler of this process must not swallow a SIGTERM that is meant for the new server. */
     sigset_t all, before;
@@ -40,8 +42,18 @@ pid_t launch_child(const char *directory, int death_signal)
     return child;
 }
 
-void launch_exec_server(const char *argv[])
+pid_t launch_server(const struct launch *l)
 {
+    pid_t child = fork_child(l->directory, l->death_signal);
+    if (child != 0)
+        return child;
+    int log = l->log ? open(l->log, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600) : STDERR_FILENO;
+    if (log < 0 || dup2(log, STDOUT_FILENO) < 0 || dup2(log, STDERR_FILENO) < 0)
+        _exit(1);
+    for (char *const *variable = l->variables; variable && *variable; variable++)
+        if (putenv(*variable) != 0)
+            _exit(1);
+    const char *argv[] = { NULL, l->config, l->option, NULL };
     char path[PATH_MAX + 64] = "";
     char *slash = readlink("/proc/self/exe", path, PATH_MAX) > 0 ? strrchr(path, '/') : NULL;
     if (slash) {

@@ -4,8 +4,16 @@
 #include <sys/types.h>
 
 int launch_probe_port(int port); /* 0 if a server could listen on this port of 127.0.0.1, or -errno */
-/* Returns as fork does. The child is in `directory` and gets the signal when this process dies. It has its own process
- * group, so Ctrl-C reaches only this process. */
-pid_t launch_child(const char *directory, int death_signal);
-/* Becomes the ouro-server that is installed next to this program, or else the one in PATH. It sets argv[0]. */
-_Noreturn void launch_exec_server(const char *argv[]);
+
+struct launch {
+    const char *directory;  /* in which the server runs */
+    const char *config;     /* its configuration file */
+    const char *option;     /* or NULL */
+    const char *log;        /* the file for its output, or NULL for the standard error of this process */
+    char *const *variables; /* NAME=VALUE for its environment, ending with NULL; or NULL */
+    int death_signal;       /* that it gets when this process dies */
+};
+
+/* Starts the ouro-server that is installed next to this program, or else the one in PATH. The server has its own
+ * process group, so Ctrl-C reaches only this process. Returns its PID, or -1 and sets errno. */
+pid_t launch_server(const struct launch *);

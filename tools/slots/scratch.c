@@ -67,11 +67,5 @@ void scratch_remove(struct scratch *s)
 
 pid_t scratch_start_server(const char *directory, const char *option)
 {
-    pid_t child = launch_child(directory, SIGKILL);
-    if (child != 0)
-        return child;
-    int log = open("log", O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
-    if (log < 0 || dup2(log, STDOUT_FILENO) < 0 || dup2(log, STDERR_FILENO) < 0)
-        _exit(1);
-    launch_exec_server((const char *[]){ "ouro-server", "ouro.conf", option, NULL });
+    return launch_server(&(struct launch){ directory, "ouro.conf", option, .log = "log", .death_signal = SIGKILL });
 }

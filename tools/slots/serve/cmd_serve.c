@@ -1,10 +1,8 @@
 /* ouro-slots serve: runs a persistent cluster on the CPUs of one host, behind one port, until interrupted. */
 #include <errno.h>
-#include <stdlib.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
+#include "common/notify.h"
 #include "serve.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/launch.h"
@@ -36,26 +34,11 @@ static bool ports_are_free(struct served *s)
     return ok;
 }
 
-static void notify_systemd(const char *message)
-{
-    const char *name = getenv("NOTIFY_SOCKET");
-    struct sockaddr_un to = { .sun_family = AF_UNIX };
-    size_t n = name ? strlen(name) : 0;
-    if (n == 0 || n >= sizeof(to.sun_path))
-        return;
-    size_t abstract = name[0] == '@';
-    memcpy(to.sun_path + abstract, name + abstract, n - abstract);
-    int fd = socket(AF_UNIX, SOCK_DGRAM, 0);
-    if (fd < 0 ||
-        sendto(fd, message, strlen(message), 0, (struct sockaddr *)&to, (socklen_t)(sizeof(to.sun_family) + n)) < 0)
-        progress_warn("cannot notify systemd: %s", strerror(errno));
-    if (fd >= 0)
-        (void)close(fd);
-}
-
 static void announce(const struct served *s, const struct options *o)
 {
-    notify_systemd("READY=1\n");
+    int notified = notify_systemd("READY=1\n");
+    if (notified < 0)
+        progress_warn("cannot notify systemd: %s", strerror(-notified));
     if (!o->json) {
         progress_step("Ready. Connect with 'redis-cli -p %d', and inspect the cluster with 'ouro-slots status "
                       "127.0.0.1:%d'.",

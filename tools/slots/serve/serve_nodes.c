@@ -4,7 +4,6 @@
 #include <errno.h>
 #include <poll.h>
 #include <signal.h>
-#include <stdlib.h>
 #include <sys/socket.h>
 #include <sys/un.h>
 #include <sys/wait.h>
@@ -17,22 +16,20 @@ enum { RESTART_DELAY_S = 1, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
 
 #define EACH_SERVED(s, node) for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + (s)->n; (node)++)
 
-static _Noreturn void be_node(const struct served *s, const struct served_node *node, const char *notify_socket)
+static pid_t launch_node(const struct served *s, const struct served_node *node, const char *notify_socket)
 {
-    char supervision[32];
-    const char *argv[] = { "ouro-server", RUNNING_CONFIG, NULL };
-    (void)snprintf(supervision, sizeof(supervision), "%d %d", s->segment, (int)(node - s->nodes));
-    if (setenv("NOTIFY_SOCKET", notify_socket, 1) < 0 || setenv(SUPERVISION_VARIABLE, supervision, 1) < 0 ||
-        dup2(STDERR_FILENO, STDOUT_FILENO) < 0)
-        _exit(1);
-    launch_exec_server(argv);
+    char directory[32], notify[128], supervision[64];
+    (void)snprintf(directory, sizeof(directory), "nodes/%d", node->port);
+    (void)snprintf(notify, sizeof(notify), "NOTIFY_SOCKET=@%s", notify_socket);
+    (void)snprintf(supervision, sizeof(supervision), SUPERVISION_VARIABLE "=%d %d", s->segment, (int)(node - s->nodes));
+    char *variables[] = { notify, supervision, NULL };
+    return launch_server(
+        &(struct launch){ directory, RUNNING_CONFIG, .variables = variables, .death_signal = SIGTERM });
 }
 
 /* Returns 0 or -errno. Binding a socket without a name makes the kernel choose an abstract one. */
 static int start_node(const struct served *s, struct served_node *node)
 {
-    char directory[32];
-    (void)snprintf(directory, sizeof(directory), "nodes/%d", node->port);
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     socklen_t size = sizeof(address);
     node->start_at = progress_now() + RESTART_DELAY_S;
@@ -41,15 +38,12 @@ static int start_node(const struct served *s, struct served_node *node)
         return -errno;
     bool named = bind(node->notices, (struct sockaddr *)&address, sizeof(address.sun_family)) == 0 &&
                  getsockname(node->notices, (struct sockaddr *)&address, &size) == 0;
-    pid_t child = named ? launch_child(directory, SIGTERM) : -1;
+    pid_t child = named ? launch_node(s, node, address.sun_path + 1) : -1;
     if (child < 0) {
         int error = errno;
         (void)close(node->notices);
         return -error;
     }
-    address.sun_path[0] = '@';
-    if (child == 0)
-        be_node(s, node, address.sun_path);
     node->pid = child;
     return 0;
 }
