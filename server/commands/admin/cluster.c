@@ -427,8 +427,8 @@ static const struct command cluster_subs[] = {
     { "flushslots", cmd_flushslots, 2, ADMIN, NO_KEYS, NULL },
     { "forget", cmd_forget, 3, ADMIN, NO_KEYS, NULL },
     { "gateway", cmd_gateway, 4,
-      CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG | CMD_NO_MULTI | CMD_ALLOW_BUSY,
-      NO_KEYS, NULL },
+      CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG | CMD_NO_MULTI | CMD_ALLOW_BUSY, NO_KEYS,
+      NULL },
     { "getkeysinslot", cmd_getkeysinslot, 4, CMD_STALE | CMD_UNNAMED_KEYS, NO_KEYS, NULL },
     { "getslotmigrations", cmd_cluster_getslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "help", cmd_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
@@ -454,6 +454,7 @@ static const struct command cluster_subs[] = {
     { "slots", cmd_cluster_slots, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "syncslots", cmd_cluster_syncslots, -3, ADMIN, NO_KEYS, NULL },
     { "transactions", cmd_cluster_transactions, -2, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
+    { "view", cmd_cluster_view, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };
 

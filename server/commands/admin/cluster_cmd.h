@@ -19,6 +19,7 @@ void cmd_cluster_shards(struct call *);
 void cmd_cluster_links(struct call *);
 void cmd_cluster_transactions(struct call *); /* cluster_transactions.c */
 void cmd_cluster_nodes(struct call *);
+void cmd_cluster_view(struct call *);
 void cmd_cluster_info(struct call *);
 void cmd_cluster_replicas(struct call *);
 /* cluster_scan.c */

@@ -1,4 +1,7 @@
-/* CLUSTER NODES INFO SLOTS SHARDS LINKS REPLICAS: the cluster as this node sees it. */
+/* CLUSTER NODES VIEW INFO SLOTS SHARDS LINKS REPLICAS: the cluster as this node sees it. */
+#include <inttypes.h>
+
+#include "cluster/view.h"
 #include "common/arena.h"
 #include "server/clients/client.h"
 #include "server/commands/admin/cluster_cmd.h"
@@ -22,6 +25,26 @@ void cmd_cluster_nodes(struct call *c)
     slot_classic_surveyed(c);
     cluster_write_nodes(cluster_of(c), dispatch_is_secure(c), &b);
     reply_text(c, &b);
+}
+
+void cmd_cluster_view(struct call *c)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    if (!cluster_is_on(c))
+        return;
+    const struct cluster *machine = cluster_of(c);
+    resp_map(c->w, 2);
+    cluster_write_node(machine, cluster_myself(machine), dispatch_is_secure(c), &b);
+    resp_bulk_str(c->w, "myself");
+    reply_bulk(c, buf_bytes(&b));
+    buf_clear(&b);
+    cluster_write_nodes(machine, dispatch_is_secure(c), &b);
+    uint64_t digest = view_digest(buf_cstr(&b));
+    buf_clear(&b);
+    (void)buf_printf(&b, "%016" PRIx64, digest);
+    resp_bulk_str(c->w, "digest");
+    reply_bulk(c, buf_bytes(&b));
+    buf_done(&b);
 }
 
 void cmd_cluster_info(struct call *c)

@@ -23,6 +23,7 @@ static void member_free(struct member *m)
     remote_close(m->c);
     mem_free(m->info);
     mem_free(m->nodes);
+    mem_free(m->own_line);
     mem_free(m);
 }
 
@@ -167,11 +168,21 @@ bool fleet_slot_is_open(const struct fleet *f, int slot)
 
 /* ---- Merging the views ---- */
 
+/* Returns an earlier member with the same view. Only the own line of `m` then says anything new. */
+static const struct member *twin_of(const struct member *m)
+{
+    for (struct member *const *other = m->fleet->members; m->nodes && *other != m; other++)
+        if ((*other)->nodes && (*other)->digest == m->digest)
+            return *other;
+    return NULL;
+}
+
 static void discover(struct fleet *f, struct member *from)
 {
     struct node_line line;
-    from->peers = 0;
-    for (const char *at = from->nodes; node_line_next(&at, &line);) {
+    const struct member *twin = twin_of(from);
+    from->peers = twin ? twin->peers : 0;
+    for (const char *at = twin ? from->own_line : from->nodes; node_line_next(&at, &line);) {
         struct member *m = fleet_by_id(f, line.id);
         if (!m) {
             m = member_new(f);
@@ -224,7 +235,8 @@ static void believe(struct member *m, const struct node_line *line, unsigned lon
 static void merge_view(struct fleet *f, struct member *from, unsigned long long epochs[SLOTS])
 {
     struct node_line line;
-    for (const char *at = from->nodes; node_line_next(&at, &line);) {
+    const struct member *twin = twin_of(from);
+    for (const char *at = twin ? from->own_line : from->nodes; node_line_next(&at, &line);) {
         struct member *m = fleet_by_id(f, line.id);
         if (!m)
             continue;
@@ -238,6 +250,8 @@ static void merge_view(struct fleet *f, struct member *from, unsigned long long 
             hash = crc64(hash, bytes_of((const char *)(int[]){ w.first, w.last }, 2 * sizeof(int)));
         from->view += counts ? hash : 0;
     }
+    if (twin)
+        from->view = twin->view;
 }
 
 void fleet_refresh(struct fleet *f)

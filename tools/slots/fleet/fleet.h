@@ -37,6 +37,9 @@ struct member {
     int peers;             /* the number of other nodes that it knows */
     uint64_t view;         /* a hash of the roles and slot owners that it reports */
     char *info, *nodes;    /* INFO and CLUSTER NODES; NULL if it is unreachable */
+    char *own_line;        /* of `nodes` */
+    uint64_t digest;       /* of `nodes`; see cluster/view.h */
+    bool lacks_digest;     /* It has rejected CLUSTER VIEW on this connection. */
     char zone[64], run_id[NODE_ID_SIZE];
     char error[FAULT_TEXT_SIZE]; /* of the last request that failed, with its kind and the server's error code */
     enum fault_kind fault;
@@ -64,6 +67,8 @@ struct fleet {
     bool interrupted; /* `error` reports a signal. */
     bool recovering;  /* Nodes may join although the cluster is down. */
     bool ignores_state; /* CLUSTER INFO is not read, so the user needs no permission for it. */
+    bool has_ouro;      /* Some member is an Ouro node, so CLUSTER VIEW is worth trying. */
+    bool reads_links;   /* Each member's `nodes` is its own reply. Otherwise it may lack ping times and link states. */
     bool behind_nat;    /* The first node is not reached at the IP address that it announces. */
 
     bool group;              /* It is a master with its replicas, not a cluster. The master owns all slots. */

@@ -106,7 +106,12 @@ bool fleet_promote(struct member *replica)
 {
     struct fleet *f = replica->fleet;
     struct promotion p = { .replica = replica };
-    return fleet_wait_for_replica(replica) && fleet_continues(f) && fleet_wait(f, f->o->wait_s, is_promoted, &p);
+    if (!fleet_wait_for_replica(replica) || !fleet_continues(f))
+        return false;
+    f->reads_links = true;
+    bool promoted = fleet_wait(f, f->o->wait_s, is_promoted, &p);
+    f->reads_links = false;
+    return promoted;
 }
 
 static int masters_on_host(const struct member *of)

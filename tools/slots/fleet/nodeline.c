@@ -54,6 +54,7 @@ bool node_line_next(const char **at, struct node_line *ret_line)
         line.replica = strstr(flags, "slave");
         line.failing = strstr(flags, ",fail") || strncmp(flags, "fail", 4) == 0;
         line.linked = strcmp(link, "connected") == 0 && strcmp(ping_sent, "0") == 0;
+        line.text = start;
         line.slots = start + used;
         *ret_line = line;
         return true;

@@ -12,8 +12,9 @@ struct node_line {
     char hostname[256]; /* from cluster-announce-hostname; likewise */
     int port, bus_port;
     bool myself, replica, failing;
-    bool linked; /* The bus link to the node is up, and the last ping has been answered. */
+    bool linked; /* The bus link to the node is up, and the last ping has been answered. See `reads_links`. */
     unsigned long long epoch;
+    const char *text;  /* the start of the line */
     const char *slots; /* the rest of the line, for node_line_slots */
 };
 

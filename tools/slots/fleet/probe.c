@@ -1,5 +1,11 @@
 /* Connects to the members and reads their state (see fleet.h). Each step goes to all members at once, so any number of
- * silent nodes cost one timeout. */
+ * silent nodes cost one timeout.
+ *
+ * Ouro nodes report only their own line and the digest of their view. CLUSTER NODES is read from one node for each
+ * digest that is new, so the traffic of a round is linear in the number of nodes. */
+#include <stdlib.h>
+
+#include "cluster/view.h"
 #include "common/memory/alloc.h"
 #include "fleet.h"
 
@@ -10,6 +16,8 @@ struct probe {
     int route;     /* the next one to try */
     bool dialed;   /* A new connection has failed. Its error is kept unless another route reaches a server. */
     bool fresh;    /* The connection was opened by this probe. */
+    bool lacks_view; /* The member's `nodes` does not match `digest` and its `own_line` yet. */
+    uint64_t digest;
     bool finished; /* No other route is to be tried. */
 };
 
@@ -27,6 +35,7 @@ static bool dial_next_route(struct probe *p)
     }
     if (!m->c && !p->dialed)
         (void)member_set_error(m, "%s: the cluster has no address for this node", m->id);
+    m->lacks_digest = false;
     p->fresh = m->c != NULL;
     return p->fresh;
 }
@@ -40,20 +49,54 @@ static bool read_text(struct member *m, char **text)
     return *text != NULL;
 }
 
-static bool check_identity(struct member *m)
+/* Sets `own_line`. */
+static bool check_identity(struct member *m, const char *nodes)
 {
     struct node_line line;
-    for (const char *at = m->nodes; node_line_next(&at, &line);) {
+    for (const char *at = nodes; node_line_next(&at, &line);) {
         if (!line.myself)
             continue;
         if (!m->id[0])
             memcpy(m->id, line.id, sizeof(m->id));
-        if (strcmp(m->id, line.id) == 0)
-            return true;
+        if (strcmp(m->id, line.id) != 0)
+            break;
+        size_t length = strcspn(line.text, "\n");
+        mem_free(m->own_line);
+        m->own_line = mem_dup(line.text, length + 1);
+        m->own_line[length] = '\0';
+        return true;
     }
     m->replaced = true;
     member_disconnect(m);
     return member_set_error(m, "%.200s: the node at this address is not %s", m->address, m->id);
+}
+
+static bool take_nodes(struct member *m)
+{
+    bool ok = read_text(m, &m->nodes) && check_identity(m, m->nodes);
+    m->digest = ok ? view_digest(m->nodes) : 0;
+    return ok;
+}
+
+static bool asks_for_digest(const struct member *m)
+{
+    return m->fleet->has_ouro && !m->fleet->reads_links && !m->lacks_digest;
+}
+
+static bool take_digest(struct probe *p)
+{
+    struct member *m = p->m;
+    struct reply *r = member_reply(m);
+    if (!r) {
+        m->lacks_digest = m->c && (member_replied(m, "ERR") || member_replied(m, "NOPERM"));
+        return false;
+    }
+    const char *line = reply_text(r, "myself");
+    p->digest = strtoull(reply_text(r, "digest"), NULL, 16);
+    p->lacks_view = !m->nodes || m->digest != p->digest || strcmp(m->own_line, line) != 0;
+    bool ok = check_identity(m, line);
+    reply_free(r);
+    return ok;
 }
 
 static void take_first_reply(struct probe *p)
@@ -67,7 +110,10 @@ static void take_first_reply(struct probe *p)
     if (connected)
         (void)snprintf(m->ip, sizeof(m->ip), "%s", m->c->ip);
     m->replaced = false;
-    m->reachable = m->fleet->group ? read_text(m, &m->info) : read_text(m, &m->nodes) && check_identity(m);
+    bool brief = asks_for_digest(m);
+    m->reachable = m->fleet->group ? read_text(m, &m->info) : (brief ? take_digest(p) : take_nodes(m));
+    if (brief && m->lacks_digest)
+        return; /* The next attempt asks for CLUSTER NODES. */
     /* A server that refuses us or is silent may well be the node, so another route must not overrule its error. */
     p->finished = m->reachable || (connected && !m->replaced && m->fault != FAULT_CLOSED);
     p->dialed |= p->fresh;
@@ -76,14 +122,15 @@ static void take_first_reply(struct probe *p)
 /* Sends the first question over each member's connection or its next route. It returns false if none is left. */
 static bool try_routes(struct probe *probes, int n)
 {
-    struct member *asked[FLEET_MAX], *fresh[FLEET_MAX];
+    struct remote *asked[FLEET_MAX];
+    struct member *fresh[FLEET_MAX];
     struct fleet *f = probes->m->fleet;
     int asked_n = 0, fresh_n = 0;
     for (struct probe *p = probes; p < probes + n; p++) {
         p->finished = p->finished || !(p->m->c || dial_next_route(p));
         if (p->finished)
             continue;
-        asked[asked_n++] = p->m;
+        asked[asked_n++] = p->m->c;
         if (p->fresh && f->lock_name[0])
             fresh[fresh_n++] = p->m;
         member_set_timeout(p->m, PROBE_TIMEOUT_S);
@@ -94,11 +141,57 @@ static bool try_routes(struct probe *probes, int n)
         members_send(fresh, fresh_n, "CLIENT SETNAME %s", f->lock_name);
     for (int i = 0; i < fresh_n; i++)
         reply_free(remote_reply(fresh[i]->c, NULL));
-    members_send(asked, asked_n, f->group ? "INFO" : "CLUSTER NODES");
+    for (struct probe *p = probes; p < probes + n; p++)
+        if (!p->finished)
+            remote_send(p->m->c, f->group ? "INFO" : (asks_for_digest(p->m) ? "CLUSTER VIEW" : "CLUSTER NODES"));
+    remote_await(asked, (size_t)asked_n);
     for (struct probe *p = probes; p < probes + n; p++)
         if (!p->finished)
             take_first_reply(p);
     return true;
+}
+
+static void borrow_view(struct probe *p)
+{
+    struct member *m = p->m;
+    EACH_MEMBER(m->fleet, donor) {
+        if (!donor->nodes || donor->digest != p->digest)
+            continue;
+        struct buf text = BUF_INIT(BUF_UNLIMITED);
+        (void)buf_printf(&text, "%s\n", m->own_line);
+        view_write(donor->nodes, m->id, &text);
+        mem_free(m->nodes);
+        m->nodes = mem_strdup(buf_cstr(&text));
+        m->digest = p->digest;
+        p->lacks_view = false;
+        buf_done(&text);
+        return;
+    }
+}
+
+/* Reads each view that no member has yet from one node. It returns false if all members have their views. */
+static bool read_new_views(struct probe *probes, int n)
+{
+    struct member *asked[FLEET_MAX];
+    uint64_t digests[FLEET_MAX];
+    int asked_n = 0;
+    for (struct probe *p = probes; p < probes + n; p++) {
+        if (p->m->reachable && p->lacks_view)
+            borrow_view(p);
+        bool is_new = p->m->reachable && p->lacks_view;
+        for (int i = 0; is_new && i < asked_n; i++)
+            is_new = digests[i] != p->digest;
+        if (!is_new)
+            continue;
+        p->lacks_view = false;
+        digests[asked_n] = p->digest;
+        asked[asked_n++] = p->m;
+    }
+    if (asked_n)
+        members_send(asked, asked_n, "CLUSTER NODES");
+    for (int i = 0; i < asked_n; i++)
+        asked[i]->reachable = take_nodes(asked[i]);
+    return asked_n > 0;
 }
 
 /* A node that loads its own files cannot tell what data it has, so no decision may rest on its report. A replica that
@@ -141,6 +234,7 @@ static void conclude(struct member *m)
     member_set_timeout(m, FLEET_TIMEOUT_S);
     m->refuses = !m->reachable && (m->fault == FAULT_DENIED || member_replied(m, "ERR"));
     if (m->reachable) {
+        m->fleet->has_ouro |= !m->fleet->group && info_find(m->info, "ouro_version");
         info_copy(m->info, "run_id", m->run_id, sizeof(m->run_id));
         info_copy(m->info, "availability_zone", m->zone, sizeof(m->zone));
         printable(m->zone);
@@ -167,6 +261,8 @@ void members_probe(struct member *const *members, int members_n)
     if (!n)
         return;
     while (try_routes(probes, n))
+        continue;
+    while (read_new_views(probes, n))
         continue;
     const struct fleet *f = probes->m->fleet;
     if (!f->group)

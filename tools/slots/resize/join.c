@@ -108,13 +108,35 @@ struct meeting {
     double sent_at;
 };
 
+/* Gossip takes long to spread a new node through a large cluster, so each node is told to meet it. That is only a
+ * shortcut, except for `via`. Of two new nodes, the earlier one meets the later one. */
+static bool introduce(struct member *m, struct member *via)
+{
+    struct member *strangers[FLEET_MAX];
+    int n = 0;
+    bool earlier = true;
+    EACH_MEMBER(m->fleet, other) {
+        earlier &= other != m;
+        bool introduces = other == via || (other->reachable && (other->named ? earlier : member_knows(via, other)));
+        if (introduces && !(member_knows(other, m) && member_knows(m, other)))
+            strangers[n++] = other;
+    }
+    if (n)
+        members_send(strangers, n, "CLUSTER MEET %s %d %d", m->ip, m->port, m->bus_port);
+    for (int i = 0; i < n; i++) {
+        struct reply *r = member_reply(strangers[i]);
+        if (!r && strangers[i] == via && !(via->replica && member_replied(via, "LOADING")))
+            (void)member_failed(via);
+        reply_free(r);
+    }
+    return !fleet_error(m->fleet);
+}
+
 static bool send_meets(struct fleet *f, struct meeting *meeting)
 {
-    struct member *via = meeting->via;
     meeting->sent_at = progress_now();
     EACH_MEMBER(f, m)
-        if (m->named && m != via && !(member_knows(via, m) && member_knows(m, via)) &&
-            !member_do(via, "CLUSTER MEET %s %d %d", m->ip, m->port, m->bus_port))
+        if (m->named && m != meeting->via && !introduce(m, meeting->via))
             return false;
     return true;
 }

@@ -1,0 +1,94 @@
+"""How ouro-slots reaches the nodes: all at once, by their announced names, and without reading every view each time."""
+
+import contextlib
+import os
+import re
+import select
+import signal
+import socket
+
+import pytest
+
+from cluster import REDIS_SERVER, Cluster
+from harness import wait_until
+from slots_tool import TOOL, background, check, fill, form, slots, slots_json
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
+PATIENT = ["--cluster-node-timeout", "120000"]
+
+
+def calls(node, command):
+    found = re.search(r"cmdstat_%s:calls=(\d+)" % re.escape(command), node.cmd("INFO", "commandstats").decode())
+    return int(found[1]) if found else 0
+
+
+def listen_in_place_of(node):
+    def listen():  # The kernel releases the port some time after the process has ended.
+        with contextlib.suppress(OSError):
+            return socket.create_server(("127.0.0.1", node.port))
+    node.send_signal(signal.SIGKILL)
+    node.wait_exit()
+    listener = wait_until(listen)
+    listener.settimeout(60)
+    return listener
+
+
+def test_silent_nodes_are_asked_at_the_same_time():
+    with Cluster(4, args=PATIENT) as c, contextlib.ExitStack() as stack:
+        seed, *others = form(c, 0).nodes
+        listeners = [stack.enter_context(listen_in_place_of(node)) for node in others]
+        tool = stack.enter_context(background("status", seed.address))
+        asked = [stack.enter_context(listener.accept()[0]) for listener in listeners]
+        for connection in asked:
+            assert b"CLUSTER" in connection.recv(4096)
+        assert not select.select(asked, [], [], 0)[0], "the tool gave up on one node before it asked the last one"
+        said = tool.communicate()[0]
+        assert "timed out after 5 s without a reply" in said and "Resource temporarily unavailable" not in said
+
+
+def test_nodes_are_reached_by_their_announced_host_names(tmp_path):
+    with Cluster(3, args=[*PATIENT, "--cluster-announce-hostname", "localhost"]) as c:
+        seed = form(c, 0).nodes[0]
+        data = fill(c)
+        for node in c.nodes:  # Nothing listens at this address.
+            assert node.cmd("CONFIG", "SET", "cluster-announce-ip", "127.0.0.77") == b"OK"
+        wait_until(lambda: seed.cmd("CLUSTER", "NODES").count(b" 127.0.0.77:") == 3)
+        assert slots_json("backup", seed.address, tmp_path / "backup")[-1]["keys"] == len(data)
+        assert "%d keys" % len(data) in slots("analyze", seed.address)
+
+
+def test_add_reads_few_whole_views():
+    with Cluster(10, args=PATIENT) as c:
+        seed = form(c, 0).nodes[0]
+        data = fill(c)
+        for node in c.nodes:
+            assert node.cmd("CONFIG", "RESETSTAT") == b"OK"
+        master, replica = c.add(), c.add()
+        slots("add", seed.address, master.address, replica.address, "--by", "keys")
+        views = sum(calls(node, "cluster|nodes") for node in c.nodes)
+        print("full rounds: %.1f" % (views / len(c.nodes)))
+        assert views <= 20 * len(c.nodes)
+        assert all(calls(node, "cluster|meet") >= 2 for node in c.nodes[:10])
+        assert master.cmd("DBSIZE") > 0 and replica.in_sync()
+        check(c, data)
+
+
+def test_the_digest_follows_the_view_and_is_optional():
+    with Cluster(2, args=PATIENT) as c:
+        c.add(REDIS_SERVER)
+        first, second, redis = form(c, 0).nodes
+
+        def view(node):
+            reply = node.cmd("CLUSTER", "VIEW")
+            return dict(zip(reply[::2], reply[1::2]))
+        wait_until(lambda: view(first)[b"digest"] == view(second)[b"digest"])
+        digest = view(first)[b"digest"]
+        slot = next(s for s in (0, 8000, 16000) if c.owner(s) is redis)
+        assert second.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", redis.id()) == b"OK"
+        assert view(second)[b"digest"] == digest and view(second)[b"myself"].endswith(b"-<-%s]" % redis.id().encode())
+        assert slots("plan", first.address).count("slot %d is migrating" % slot) == 1
+        assert second.cmd("ACL", "SETUSER", "default", "-cluster|view", "-cluster|info") == b"OK"
+        assert slots("plan", first.address).count("slot %d is migrating" % slot) == 1
+        assert second.cmd("ACL", "SETUSER", "default", "+@all") == b"OK"
+        assert second.cmd("CLUSTER", "SETSLOT", slot, "NODE", second.id()) == b"OK"
+        assert view(second)[b"digest"] != digest
