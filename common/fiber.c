@@ -117,7 +117,8 @@ struct fiber *fiber_try_new(size_t stack_bytes, size_t spare_bytes, void (*run)(
 struct fiber *fiber_new(size_t stack_bytes, void (*run)(void *ctx), void *ctx)
 {
     struct fiber *f = fiber_try_new(stack_bytes, 0, run, ctx);
-    ASSERT(f);
+    if (!f)
+        PANIC("Cannot map a stack of %zu bytes. Raise the limit on the address space (ulimit -v)", stack_bytes);
     return f;
 }
 

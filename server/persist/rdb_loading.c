@@ -133,7 +133,7 @@ static struct rdb_loading *begin(struct keyspace *ks, const struct rdb_loading_o
                                  .ctx = l,
                                  .size = file ? io_file_size(file) : RDB_SIZE_UNKNOWN };
     rdb_reader_init(&l->reader, &source, o->checksum);
-    l->fiber = fiber_new(STACK_BYTES, load, l);
+    l->fiber = fiber_try_new(STACK_BYTES, 0, load, l);
     l->state = file ? RDB_LOADING_MORE : RDB_LOADING_HUNGRY;
     return l;
 }
@@ -173,7 +173,11 @@ static void go_on(struct rdb_loading *l)
 {
     l->slice_bytes_end = l->bytes + l->o.slice_bytes;
     l->slice_us_end = clock_monotonic_us() + SLICE_US;
-    if (!fiber_resume(l->fiber))
+    if (!l->fiber) {
+        l->report.error = (struct rdb_error){ .failure = RDB_NO_MEMORY, .reason = "no address space for a stack" };
+        l->state = RDB_LOADING_FAILED;
+    }
+    if (!l->fiber || !fiber_resume(l->fiber))
         settle(l);
 }
 

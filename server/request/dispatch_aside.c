@@ -21,7 +21,7 @@ enum { STACK_BYTES = 8 << 20 }; /* only what is used takes memory: values nest, 
 
 struct aside {
     struct dispatch *dispatch;
-    struct fiber *fiber; /* made for the first */
+    struct fiber *fiber; /* mapped at startup, because clients may use up the address space later */
     struct request request;
     struct kept *kept; /* its arguments */
     int slot;
@@ -40,15 +40,6 @@ struct aside {
     } away;
 };
 
-struct aside *aside_new(struct dispatch *d)
-{
-    struct aside *a = mem_zalloc(sizeof(*a));
-    a->dispatch = d;
-    arena_init(&a->arena);
-    list_init(&a->streams);
-    return a;
-}
-
 static void run(void *ctx)
 {
     struct aside *a = ctx;
@@ -65,16 +56,24 @@ static void run(void *ctx)
     }
 }
 
+struct aside *aside_new(struct dispatch *d)
+{
+    struct aside *a = mem_zalloc(sizeof(*a));
+    a->dispatch = d;
+    a->fiber = fiber_new(STACK_BYTES, run, a);
+    arena_init(&a->arena);
+    list_init(&a->streams);
+    return a;
+}
+
 void aside_free(struct aside *a)
 {
     if (!a)
         return;
-    if (a->fiber) {
-        ASSERT(a->state == ASIDE_IDLE); /* dispatch_end_aside */
-        a->state = ASIDE_QUITS;
-        (void)fiber_resume(a->fiber);
-        fiber_free(a->fiber);
-    }
+    ASSERT(a->state == ASIDE_IDLE); /* dispatch_end_aside */
+    a->state = ASIDE_QUITS;
+    (void)fiber_resume(a->fiber);
+    fiber_free(a->fiber);
     arena_done(&a->arena);
     mem_free(a);
 }
@@ -152,8 +151,6 @@ static void advance(struct aside *a)
 static bool begin(struct aside *a, const struct request *r)
 {
     ASSERT(a->state == ASIDE_IDLE);
-    if (!a->fiber)
-        a->fiber = fiber_new(STACK_BYTES, run, a);
     a->kept = kept_new((int)r->argc, r->argv, r->blobs);
     a->request = *r;
     a->request.argv = a->kept->argv;

@@ -25,7 +25,7 @@ struct encoder {
     } *sizes; /* of each database at the start; cleared once they are written */
     uint64_t keys;
 
-    struct fiber *fiber;
+    struct fiber *fiber;       /* NULL if no stack could be mapped; large values are then encoded at once */
     const struct entry *entry; /* the key that the fiber is encoding, or NULL */
     uint64_t part_began;       /* large.written */
     size_t part_work;
@@ -80,6 +80,10 @@ static void encode_large_values(void *ctx)
 
 bool encoder_put_part(struct encoder *e, int db, const struct entry *entry)
 {
+    if (!e->fiber) {
+        encoder_put(e, db, entry);
+        return true;
+    }
     if (!e->entry) {
         (void)rdb_writer_flush(&e->small);
         select_db(e, &e->large, db);
@@ -112,7 +116,7 @@ struct encoder *encoder_new(struct keyspace *ks, const struct rdb_save_options *
     e->small.short_edges = e->large.short_edges = o->short_edges;
     e->small.in_pieces = e->large.in_pieces = true;
     e->large.pause = pause_large;
-    e->fiber = fiber_new(STACK_BYTES, encode_large_values, e);
+    e->fiber = fiber_try_new(STACK_BYTES, 0, encode_large_values, e);
     e->sizes = mem_alloc((size_t)ks_databases(ks) * sizeof(*e->sizes));
     for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db))
         e->sizes[db_id(db)] = (struct db_sizes){ db_size(db), db_volatile(db) };
@@ -123,7 +127,7 @@ struct encoder *encoder_new(struct keyspace *ks, const struct rdb_save_options *
 void encoder_free(struct encoder *e)
 {
     e->large.error = -ECANCELED; /* rdb_save_key then skips the remaining elements. */
-    while (fiber_resume(e->fiber))
+    while (e->fiber && fiber_resume(e->fiber))
         ;
     fiber_free(e->fiber);
     rdb_writer_done(&e->small);
