@@ -41,6 +41,7 @@ int tx_history_add(struct tx_history *h, struct program p)
 {
     if (h->programs_n == PROGRAMS_MAX)
         return -1;
+    p.submitted_at = world_now(h->w);
     h->programs[h->programs_n] = p;
     return h->programs_n++;
 }
@@ -166,6 +167,14 @@ static void check_reads(const struct tx_history *h)
     }
 }
 
+static void check_snapshot_order(const struct tx_history *h, struct presence r)
+{
+    for (int p = 0; p < h->programs_n; p++)
+        for (int q = 0; q < h->programs_n && (r.missing & BIT(p)) && h->programs[p].outcome == OUTCOME_DONE; q++)
+            if ((r.present & BIT(q)) && h->programs[p].answered_at < h->programs[q].submitted_at)
+                world_fail(h->w, "tx-torn-snapshot", "a read sees program %d, but not the earlier program %d", q, p);
+}
+
 static void check_snapshots(const struct tx_history *h)
 {
     const struct account_read *reads = (const void *)h->snapshots.p;
@@ -174,8 +183,9 @@ static void check_snapshots(const struct tx_history *h)
         look_at(h, reads[i].account, reads[i].value, &r);
         look_at(h, reads[i + 1].account, reads[i + 1].value, &r);
         if (r.present & r.missing)
-            world_fail(h->w, "tx-torn-snapshot", "a validated read sees a part of program %d",
+            world_fail(h->w, "tx-torn-snapshot", "a read sees a part of program %d",
                        __builtin_ctzll(r.present & r.missing));
+        check_snapshot_order(h, r);
     }
 }
 

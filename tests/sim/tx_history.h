@@ -26,7 +26,7 @@ struct program {
     int n, accounts[OPERATIONS_MAX];
     bool stopped;                 /* by a deadlock without a loan, so it may be partly applied */
     enum program_outcome outcome; /* as it has passed the fence */
-    msec_t answered_at;
+    msec_t submitted_at, answered_at;
 };
 
 struct account_read {
@@ -46,7 +46,7 @@ struct program *tx_history_program(struct tx_history *, int number);
 account_value tx_history_append(struct tx_history *, account_value, int program, int operation, account_value argument);
 void tx_history_note_loan(struct tx_history *, int account);
 void tx_history_read(struct tx_history *, struct account_read);              /* of an unlocked slot */
-void tx_history_snapshot(struct tx_history *, const struct account_read[2]); /* two reads that were validated */
+void tx_history_snapshot(struct tx_history *, const struct account_read[2]); /* the result of a read */
 
 /* For a run in which no shard may have lost a write. Returns the number of programs that took effect. */
 unsigned tx_history_check(struct tx_history *, const account_value final[ACCOUNTS]);

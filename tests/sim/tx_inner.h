@@ -2,6 +2,7 @@
  * tx_programs.c (the hooks). */
 #pragma once
 
+#include "cluster/gateway/changes.h"
 #include "cluster/gateway/tx.h"
 #include "common/fence.h"
 #include "common/list.h"
@@ -15,9 +16,11 @@ enum { READERS = 2 };
 struct packet {
     struct list_node in_list;
     enum { PACKET_MESSAGE, PACKET_OUTCOME, PACKET_READ } kind;
-    int from, to; /* `to` is a member, a program or a reader. */
+    int from, to; /* `to` is a member, a program or the ticket of a read. */
     enum program_outcome outcome;
     struct account_read read;
+    uint64_t changes; /* the node's count at the read */
+    bool has_changed; /* since the count in the request */
     size_t n;
     char message[];
 };
@@ -38,13 +41,18 @@ struct tx_node {
     size_t unsent;
     struct fence fence;
     struct fence_output fenced;
+    struct changes *changes; /* NULL until the first read */
 };
 
-/* Reads two accounts, and then confirms that neither has changed or is locked. */
+/* A gateway that reads two accounts without locks, a model of server/gateway/program/reads.c. */
 struct reader {
+    uint64_t known[CREW_MAX], known_before[CREW_MAX]; /* each member's count, now and before the current read */
+    int attempt, attempts_left;
     struct account_read reads[2];
-    int done;       /* of the four reads */
-    msec_t sent_at; /* of the read that it awaits, or 0 */
+    int members[2];     /* that have answered */
+    uint64_t counts[2]; /* of those answers */
+    int awaited;
+    bool needs_confirmation, confirms;
 };
 
 struct tx_play {

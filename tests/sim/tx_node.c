@@ -22,6 +22,12 @@ struct handoff {
     account_value accounts[ACCOUNTS];
 };
 
+static void note_change_of_all(struct tx_node *n)
+{
+    if (n->changes)
+        changes_note_all(n->changes);
+}
+
 /* ---- the stream ---- */
 
 static const struct block *block_at(const struct tx_play *t, uint32_t number)
@@ -88,6 +94,7 @@ static void load(struct tx_node *n, uint32_t last)
     mem_free(chain);
     memcpy(n->accounts, block_at(t, last)->accounts, sizeof(n->accounts));
     n->block = n->written = last;
+    note_change_of_all(n);
 }
 
 /* ---- output ---- */
@@ -122,6 +129,7 @@ static void drop_output(struct tx_node *n)
     for (; n->unsent; n->unsent--)
         mem_free(LIST_ITEM(list_pop_front(&n->output), struct packet, in_list));
     n->fenced = (struct fence_output){ 0 };
+    note_change_of_all(n);
 }
 
 void tx_play_observe(struct tx_play *t, int member, enum node_news news)
@@ -198,6 +206,8 @@ static void step_ends(void *ctx)
 static bool set_locked(void *ctx, const uint16_t *slots, size_t slots_n, bool locked)
 {
     const struct tx_node *n = ctx;
+    for (size_t i = 0; i < slots_n && !locked && n->changes; i++)
+        changes_note_unlock(n->changes, slots[i]);
     return !locked && world_chance(n->t->w, 20);
 }
 
@@ -329,6 +339,7 @@ void tx_play_import(struct tx_play *t, int member, struct bytes state)
     tx_node_multi(n);
     for (int a = 0; a < ACCOUNTS; a++)
         n->accounts[a] = h.keys >> a & 1 ? h.accounts[a] : n->accounts[a];
+    note_change_of_all(n);
     tx_node_exec(n);
     write_blocks(n, 0);
 }
@@ -359,6 +370,7 @@ void tx_node_done(struct tx_node *n)
     drop_output(n);
     fence_done(&n->fence);
     buf_done(&n->records);
+    mem_free(n->changes);
 }
 
 void tx_play_crashed(struct tx_play *t, int member)

@@ -139,35 +139,83 @@ static void request(struct tx_play *t)
     tx_node_end_turn(n);
 }
 
-static void send_read(struct tx_play *t, int reader)
+/* A ticket names one of the two accounts in one attempt of one reader. */
+static struct reader *reader_of(struct tx_play *t, int ticket)
 {
-    struct reader *r = &t->readers[reader];
-    int account = r->reads[r->done % 2].account;
-    struct tx_node *n = reach_owner(t, account);
+    struct reader *r = &t->readers[ticket / 2 % READERS];
+    return ticket / 2 / READERS == r->attempt ? r : NULL;
+}
+
+static void begin_round(struct tx_play *t, struct reader *r)
+{
+    r->awaited = 2;
+    for (int i = 0; i < 2; i++)
+        after(t, any_delay(t) * (1 + 3 * any_below(t, 2)), DEED_READ,
+              (uint64_t)((r->attempt * READERS + (r - t->readers)) * 2 + i));
+}
+
+static void begin_read(struct tx_play *t, struct reader *r)
+{
+    r->attempt++;
+    if (r->attempts_left-- == 0)
+        return;
+    memcpy(r->known_before, r->known, sizeof(r->known));
+    r->needs_confirmation = r->confirms = false;
+    for (int i = 0; i < 2; i++)
+        r->reads[i] = (struct account_read){ .account = any_account(t), .began = world_now(t->w) };
+    begin_round(t, r);
+}
+
+static void serve_read(struct tx_play *t, int ticket)
+{
+    struct reader *r = reader_of(t, ticket);
+    int i = ticket % 2, account = r ? r->reads[i].account : 0;
+    struct tx_node *n = r ? reach_owner(t, account) : NULL;
     if (!n)
         return;
-    struct account_read read = { account, n->accounts[account], r->sent_at = world_now(t->w) };
-    if (!tx_is_locked(n->machine, account_slot(n, account)))
-        tx_node_output(n, &(struct packet){ .kind = PACKET_READ, .to = reader, .read = read }, BYTES(""));
-    else if (r->done < 2 && world_chance(t->w, 90))
-        after(t, any_delay(t), DEED_READ, (uint64_t)reader);
+    if (!n->changes)
+        changes_begin(n->changes = mem_zalloc(sizeof(*n->changes)), prng_u64(world_prng(t->w)));
+    struct packet answer = { .kind = PACKET_READ, .to = ticket, .changes = n->changes->count };
+    answer.read = (struct account_read){ account, n->accounts[account], world_now(t->w) };
+    struct changes_key key = { account_slot(n, account), (uint16_t)account };
+    answer.has_changed = changes_key_since(n->changes, key, r->confirms ? r->counts[i] : r->known_before[n->member]);
+    if (!tx_is_locked(n->machine, key.slot) && (!r->confirms || n->member == r->members[i]))
+        tx_node_output(n, &answer, BYTES(""));
+    else if (!r->confirms && world_chance(t->w, 80)) /* The request may just as well have been slower. */
+        after(t, any_delay(t), DEED_READ, (uint64_t)ticket);
+    else
+        begin_read(t, r);
     tx_node_end_turn(n);
 }
 
-static void take_read(struct tx_play *t, int reader, struct account_read read)
+static void take_read(struct tx_play *t, struct packet *answer)
 {
-    struct reader *r = &t->readers[reader];
-    struct account_read *first = &r->reads[r->done % 2];
-    read.ended = world_now(t->w);
-    tx_history_read(t->history, read);
-    if (read.began != r->sent_at || read.account != first->account || (r->done >= 2 && read.value != first->value))
+    struct reader *r = reader_of(t, answer->to);
+    int i = answer->to % 2;
+    answer->read.ended = world_now(t->w);
+    tx_history_read(t->history, answer->read);
+    if (!r)
         return;
-    r->sent_at = 0;
-    *first = read;
-    if (++r->done < 4)
-        after(t, r->done == 1 ? 2 * any_delay(t) : 1, DEED_READ, (uint64_t)reader);
-    else
-        tx_history_snapshot(t->history, r->reads);
+    r->known[answer->from] = answer->changes;
+    if (r->confirms && answer->has_changed) {
+        begin_read(t, r);
+        return;
+    }
+    if (!r->confirms) {
+        r->reads[i].value = answer->read.value;
+        r->members[i] = answer->from;
+        r->counts[i] = answer->changes;
+        r->needs_confirmation |= answer->has_changed;
+    }
+    if (--r->awaited > 0)
+        return;
+    if (r->needs_confirmation && !r->confirms) {
+        r->confirms = true;
+        begin_round(t, r);
+        return;
+    }
+    tx_history_snapshot(t->history, r->reads);
+    begin_read(t, r);
 }
 
 void tx_play_release(struct tx_play *t, struct packet *p)
@@ -177,7 +225,7 @@ void tx_play_release(struct tx_play *t, struct packet *p)
         return;
     }
     if (p->kind == PACKET_READ) {
-        take_read(t, p->to, p->read);
+        take_read(t, p);
     } else {
         tx_history_program(t->history, p->to)->outcome = p->outcome;
         tx_history_program(t->history, p->to)->answered_at = world_now(t->w);
@@ -195,9 +243,8 @@ void tx_play_serve(struct tx_play *t)
     for (int i = any_below(t, 4); i >= 0; i--)
         after(t, any_delay(t), DEED_REQUEST, 0);
     for (int i = 0; i < READERS && !t->may_lose_writes && !t->p->strong->wild_clocks; i++) {
-        t->readers[i] = (struct reader){ .reads[0].account = any_account(t) };
-        t->readers[i].reads[1].account = any_account(t);
-        after(t, i * any_delay(t), DEED_READ, (uint64_t)i);
+        t->readers[i].attempts_left = 1 + any_below(t, 6);
+        begin_read(t, &t->readers[i]);
     }
 }
 
@@ -214,7 +261,7 @@ static void on_timer(void *self, uint64_t tag)
     else if (tag % DEEDS == DEED_REQUEST)
         request(t);
     else if (tag % DEEDS == DEED_READ)
-        send_read(t, argument);
+        serve_read(t, argument);
     else if (t->nodes[argument].armed == world_now(t->w))
         turn(&t->nodes[argument]);
 }

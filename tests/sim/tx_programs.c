@@ -30,6 +30,8 @@ static account_value execute(struct tx_node *n, struct step s)
         world_trace(n->t->w, node_host(n->data), "program %d: operation %d on account %d", s.program, i,
                     p->accounts[i]);
         result = *value = tx_history_append(n->t->history, *value, s.program, i, s.argument);
+        if (n->changes)
+            changes_note_key(n->changes, (uint64_t)p->accounts[i]);
     }
     return result;
 }
