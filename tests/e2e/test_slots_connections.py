@@ -10,7 +10,7 @@ import socket
 import pytest
 
 from cluster import REDIS_SERVER, Cluster
-from harness import wait_until
+from harness import free_port, wait_until
 from slots_tool import TOOL, background, check, fill, form, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -33,17 +33,34 @@ def listen_in_place_of(node):
     return listener
 
 
+def expect_parallel_questions(stack, seed, listeners):
+    tool = stack.enter_context(background("status", seed))
+    asked = [stack.enter_context(listener.accept()[0]) for listener in listeners]
+    assert all(connection.recv(4096) for connection in asked)
+    assert not select.select(asked, [], [], 0)[0], "the tool gave up on one node before it asked the last one"
+    return tool
+
+
 def test_silent_nodes_are_asked_at_the_same_time():
     with Cluster(4, args=PATIENT) as c, contextlib.ExitStack() as stack:
         seed, *others = form(c, 0).nodes
         listeners = [stack.enter_context(listen_in_place_of(node)) for node in others]
-        tool = stack.enter_context(background("status", seed.address))
-        asked = [stack.enter_context(listener.accept()[0]) for listener in listeners]
-        for connection in asked:
-            assert b"CLUSTER" in connection.recv(4096)
-        assert not select.select(asked, [], [], 0)[0], "the tool gave up on one node before it asked the last one"
-        said = tool.communicate()[0]
+        said = expect_parallel_questions(stack, seed.address, listeners).communicate()[0]
         assert "timed out after 5 s without a reply" in said and "Resource temporarily unavailable" not in said
+
+
+def test_silent_replicas_of_a_standalone_master_are_asked_at_the_same_time(start):
+    master = start()
+    with contextlib.ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server(("127.0.0.1", free_port()))) for _ in range(3)]
+        for listener in listeners:
+            listener.settimeout(60)
+            replica = stack.enter_context(master.raw())
+            assert replica.cmd("REPLCONF", "listening-port", listener.getsockname()[1]) == b"OK"
+            replica.send(b"PSYNC ? -1\r\n")
+        with master.raw() as client:
+            wait_until(lambda: b"connected_slaves:3" in client.cmd("INFO", "replication"))
+        expect_parallel_questions(stack, "127.0.0.1:%d" % master.port, listeners).kill()
 
 
 def test_nodes_are_reached_by_their_announced_host_names(tmp_path):
@@ -66,7 +83,6 @@ def test_add_reads_few_whole_views():
         master, replica = c.add(), c.add()
         slots("add", seed.address, master.address, replica.address, "--by", "keys")
         views = sum(calls(node, "cluster|nodes") for node in c.nodes)
-        print("full rounds: %.1f" % (views / len(c.nodes)))
         assert views <= 20 * len(c.nodes)
         assert all(calls(node, "cluster|meet") >= 2 for node in c.nodes[:10])
         assert master.cmd("DBSIZE") > 0 and replica.in_sync()

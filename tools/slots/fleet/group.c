@@ -13,39 +13,65 @@ static bool is_at(const struct member *m, const char *host, int port)
     return m->port == port && (strcmp(m->host, host) == 0 || strcmp(m->ip, host) == 0);
 }
 
-/* One server can have several addresses, which its run ID reveals. */
-struct member *group_server(struct fleet *f, const char *host, int port)
+/* Servers that have been heard of, and that are to be asked at once. */
+struct newcomers {
+    struct member *members[FLEET_MAX];
+    int n;
+};
+
+/* Returns the member at this address, if there is one already. */
+static struct member *hear_of(struct fleet *f, struct newcomers *list, const char *host, int port)
 {
-    if (port <= 0 || !host[0] ||
+    if (port <= 0 || !host[0] || list->n == FLEET_MAX ||
         host[strspn(host, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_-")])
         return NULL;
     EACH_MEMBER(f, m)
         if (is_at(m, host, port))
             return m;
-    struct member *added = mem_zalloc(sizeof(*added));
+    struct member *added = list->members[list->n++] = mem_zalloc(sizeof(*added));
     added->fleet = f;
     added->port = port;
     (void)snprintf(added->host, sizeof(added->host), "%s", host);
     (void)snprintf(added->address, sizeof(added->address), "%s:%d", host, port);
     (void)snprintf(added->id, sizeof(added->id), "%016" PRIx64 "%024d", crc64(0, bytes_of_str(added->address)), port);
-    member_probe(added);
-    EACH_MEMBER(f, m)
-        if (added->reachable && strcmp(m->run_id, added->run_id) == 0)
-            memcpy(added->id, m->id, sizeof(added->id));
-    return fleet_enroll(f, added);
+    return NULL;
 }
 
-static struct member *listed_member(struct fleet *f, const struct reply *entry)
+/* Returns the last of them. One server can have several addresses, which its run ID reveals. */
+static struct member *admit(struct fleet *f, const struct newcomers *list)
 {
-    return group_server(f, reply_text(entry, "ip"), (int)strtol(reply_text(entry, "port"), NULL, 10));
+    struct member *added = NULL;
+    members_probe(list->members, list->n);
+    for (int i = 0; i < list->n; i++) {
+        added = list->members[i];
+        EACH_MEMBER(f, m)
+            if (added->reachable && strcmp(m->run_id, added->run_id) == 0)
+                memcpy(added->id, m->id, sizeof(added->id));
+        added = fleet_enroll(f, added);
+    }
+    return added;
+}
+
+struct member *group_server(struct fleet *f, const char *host, int port)
+{
+    struct newcomers list = { .n = 0 };
+    struct member *known = hear_of(f, &list, host, port);
+    return known ? known : admit(f, &list);
+}
+
+static int listed_port(const struct reply *entry)
+{
+    return (int)strtol(reply_text(entry, "port"), NULL, 10);
 }
 
 static void add_listed(struct fleet *to, struct member *sentinel, const char *what, const char *name)
 {
     struct reply *r = member_ask(sentinel, "SENTINEL %s %s", what, name);
+    struct newcomers list = { .n = 0 };
     for (size_t i = 0; r && i < r->elements; i++)
-        (void)listed_member(to, r->element[i]);
+        (void)hear_of(to, &list, reply_text(r->element[i], "ip"), listed_port(r->element[i]));
     reply_free(r);
+    (void)admit(to, &list);
 }
 
 /* Returns the master that the Sentinel with the newest configuration names. */
@@ -56,7 +82,7 @@ static struct member *ask_sentinels(struct fleet *f)
     members_probe(f->sentinels->members, f->sentinels->n);
     EACH_MEMBER(f->sentinels, s) {
         struct reply *r = s->reachable ? member_ask(s, "SENTINEL MASTER %s", f->master_name) : NULL;
-        s->master = r ? listed_member(f, r) : NULL;
+        s->master = r ? group_server(f, reply_text(r, "ip"), listed_port(r)) : NULL;
         if (!r)
             continue;
         long long epoch = strtoll(reply_text(r, "config-epoch"), NULL, 10);
@@ -74,6 +100,7 @@ static struct member *ask_sentinels(struct fleet *f)
 static void follow_links(struct member *m)
 {
     char host[256], field[32], port[8];
+    struct newcomers replicas = { .n = 0 };
     info_copy(m->info, "master_host", host, sizeof(host));
     m->replica = info_is(m->info, "role", "slave");
     m->master = m->replica ? group_server(m->fleet, host, (int)info_number(m->info, "master_port")) : NULL;
@@ -81,8 +108,9 @@ static void follow_links(struct member *m)
         (void)snprintf(field, sizeof(field), "slave%d", i);
         const char *line = info_find(m->info, field);
         if (line && sscanf(line, "ip=%255[^,],port=%7[0-9]", host, port) == 2)
-            (void)group_server(m->fleet, host, (int)strtol(port, NULL, 10));
+            (void)hear_of(m->fleet, &replicas, host, (int)strtol(port, NULL, 10));
     }
+    (void)admit(m->fleet, &replicas);
 }
 
 static struct member *top_of_chain(struct fleet *f)
