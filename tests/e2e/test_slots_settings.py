@@ -3,11 +3,13 @@
 import os
 import pathlib
 import re
+import shlex
+import subprocess
 
 import pytest
 
 from cluster import REDIS_SERVER, Cluster
-from harness import wait_until
+from harness import BINARY, free_port, wait_until
 from slots_tool import TOOL, background, check, fill, form, roll, roll_with, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -59,7 +61,7 @@ def test_config_changes_all_nodes_or_none():
         slots(*config, "sync")
         assert slots(*config, "get", "maxmemory-policy") == "maxmemory-policy: 'noeviction' on all nodes\n"
 
-        assert "Set masterauth" in slots(*config, "set", "requirepass", "secret")
+        assert "Set masterauth" in slots(*config, "set", "requirepass", "secret", "--force")
         assert "warning" not in slots(*config, "set", "requirepass", "", "-a", "secret")
         assert "own value" in slots(*config, "set", "port", 1, code=1)
         assert "no directive" in slots(*config, "set", "nonsense", 1, "--dry-run", code=1)
@@ -100,6 +102,60 @@ def test_acl_changes_all_nodes_or_none():
         third.config_set("masteruser", "")
         slots(*acl, "deluser", "app")
         assert not any(n.cmd("ACL", "GETUSER", "app") or "user app" in saved(n) for n in c.nodes)
+
+
+def test_harmful_changes_need_force():
+    conf = ("maxmemory-policy allkeys-lru\nmasteruser copy\nmasterauth right\nuser copy on >right +psync +replconf +ping\n"
+            "user app on >secret ~* +@all\nuser admin on >password +@all\n")
+    with Cluster(2, args=PATIENT, conf=conf) as c, c.nodes[1].raw() as application:
+        master = form(c, 1).nodes[0]
+        data, files = fill(c, tags=5), [saved(n) for n in c.nodes]
+        assert application.cmd("AUTH", "app", "secret") == b"OK"
+        for change, harm in (
+                ("config set maxmemory 8", "would evict keys"), ("config set maxmemory 8 --dry-run", "would evict keys"),
+                ("config set MAXMEMORY 1k maxmemory-policy noeviction", "would reject writes"),
+                ("config set min-replicas-to-write 2", "would reject writes"), ("config set maxclients 1", "refuse new"),
+                ("config set maxmemory-clients 64", "unit"), ("config set 'client-output-buffer-limit' 'normal 256 0 0'", "unit"),
+                ("config set cluster-node-timeout 15", "milliseconds"), ("config set repl-timeout 1 repl-ping-replica-period 5", "idle"),
+                ("config set masterauth typo", "stop replication"), ("config set masteruser typo", "stop replication"),
+                ("acl setuser copy -@dangerous", "stop replication"), ("acl setuser copy resetpass >new", "stop replication"),
+                ("acl setuser copy off", "stop replication"), ("acl setuser default -@admin", "could not undo"),
+                ("acl setuser app -@all", "lock out"), ("acl deluser app", "lock out"),
+                ("config set bind 127.0.0.9", "previous settings")):
+            command, *words = shlex.split(change)
+            said = slots(command, master.address, *words, code=1)
+            assert harm in said and "--force" in said, change
+        assert files == [saved(n) for n in c.nodes] and master.config("bind") == "127.0.0.1"
+        check(c, data)
+
+        for change in ("acl setuser copy >new", "config set masterauth new", "acl setuser copy <right", "acl deluser admin",
+                       "acl setuser app reset on >secret (+get)", "config set min-replicas-to-write 1"):
+            command, *words = change.split()
+            if "<" in change:
+                assert master.cmd("ACL", *words) == b"OK"       # A killed run leaves this state.
+            assert "warning" not in slots(command, master.address, *words)
+            slots(command, master.address, *words)
+        assert "Set maxmemory to '8' on %s (was: '0')" % master.address in slots("config", master.address, "set", "maxmemory", 8, "--force")
+        slots("config", master.address, "set", "maxmemory", "1gb")
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="mounting needs root")
+def test_read_only_files_get_a_warning(tmp_path):
+    (tmp_path / "users").touch()
+    (tmp_path / "conf").write_text("aclfile %s/users\n" % tmp_path)
+    port = free_port()
+    script = 'mount --bind -o ro "$1" "$1" && exec "$2" "$1/conf" --port "$3" --bind 127.0.0.1 --save ""'
+    with subprocess.Popen(["unshare", "-m", "sh", "-c", script, "sh", tmp_path, BINARY, str(port)], cwd="/",
+                          stdout=subprocess.DEVNULL) as server:
+        try:
+            wait_until(lambda: server.poll() is not None or background("status", "-p", port).wait() == 0, 30)
+            if server.poll() is not None:
+                pytest.skip("this machine does not provide mount namespaces")
+            assert "read-only file" in slots("config", "-p", port, "set", "hz", 20)
+            assert "read-only file" in slots("acl", "-p", port, "setuser", "app")
+            assert "could not be saved" in slots("config", "-p", port, "save", code=1)
+        finally:
+            server.kill()
 
 
 def test_add_copies_users_and_guarantees_or_refuses():

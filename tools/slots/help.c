@@ -206,7 +206,8 @@ static const char help_replace[] =
     "\n"
     "Options:\n"
     "      --takeover            Promote replicas that cannot be elected, and force stopped shards in strong mode.\n"
-    "                            Writes that only the dead nodes have are lost. This needs no new nodes.\n"
+    "                            Writes that only the dead nodes have are lost. Without new nodes, this leaves\n"
+    "                            shards that have no live node as they are, so that they can still return.\n"
     "      --from BACKUP         Rebuild shards that have no live node from a backup, or another source of 'restore'.\n"
     "      --empty               Rebuild them without their keys. Without new nodes, the other masters get the slots.\n"
     KEEP_SETTINGS_HELP
@@ -227,10 +228,12 @@ static const char help_balance[] =
 
 #define SETTINGS_HELP \
     "\n" \
-    "A change is saved once all nodes have accepted it, and undone if one rejects it. CLUSTER can also be a\n" \
-    "standalone server or a Sentinel. The exit status of diff is 3 if there are differences.\n" \
+    "A change is saved once all nodes have accepted it, and undone if one rejects it or then refuses\n" \
+    "connections. CLUSTER can also be a standalone server or a Sentinel. The exit status of diff is 3 if there\n" \
+    "are differences.\n" \
     "\n" \
     "Options:\n" \
+    "      --force               Make a change that deletes data, or stops writes, logins or replication.\n" \
     "      --skip-unreachable    Continue without the nodes that cannot be reached.\n" \
     SENTINEL_HELP \
     DRY_RUN_HELP

@@ -205,6 +205,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "keep-roles", 0, CLI_FLAG, &o->keep_roles },
         { "discard-unsaved", 0, CLI_FLAG, &o->discard_unsaved },
         { "skip-unreachable", 0, CLI_FLAG, &o->skip_unreachable },
+        { "force", 0, CLI_FLAG, &o->force },
         { "sentinels", 0, CLI_FLAG, &o->sentinels },
         { "takeover", 0, CLI_FLAG, &o->takeover },
         { "empty", 0, CLI_FLAG, &o->empty },

@@ -43,7 +43,7 @@ struct options {
     uint64_t since; /* Unix time; 0 if not given */
     enum prefer prefer;
     enum settings_action action;
-    bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels;
+    bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels, force;
     bool takeover, empty;
     const char *from; /* the backup of a lost shard */
     int shards, node_port; /* 0 if not given */

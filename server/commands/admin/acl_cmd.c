@@ -1,4 +1,6 @@
 /* ACL. The machinery is server/clients/acl.c (users), acl_rules.c (what they may do), acl_log.c. */
+#include <errno.h>
+
 #include "common/buf.h"
 #include "common/clock.h"
 #include "common/num.h"
@@ -232,12 +234,16 @@ static void cmd_save(struct call *c)
 {
     if (!has_file(c))
         return;
-    if (acl_save(acl_of(c)) == 0) {
+    int error = -acl_save(acl_of(c));
+    if (!error) {
         acl_note_change(acl_of(c), false);
         reply_ok(c);
     } else {
-        reply_error(c, "ERR There was an error trying to save the ACLs. Please check the server logs for more "
-                       "information");
+        bool read_only = error == EROFS || error == EACCES; /* ouro-slots tells this from a failure by the cause. */
+        resp_errorf(c->w,
+                    "ERR There was an error trying to save the ACLs. Please check the server logs for more "
+                    "information%s%s",
+                    read_only ? ": " : "", read_only ? strerror(error) : "");
     }
 }
 

@@ -1,8 +1,9 @@
 /* ouro-slots config and acl: compare, change and save the directives or users of all nodes.
  *
- * A change is saved only after every node has accepted it. If one rejects it, the others get their old values back. */
+ * A change is saved only after every node has accepted it. If one rejects it, or if nodes then refuse
+ * connections or their replicas' logins, all get their old values back. harm.c refuses what can be foreseen. */
 #include "common/glob.h"
-#include "drift.h"
+#include "harm.h"
 #include "tools/slots/commands.h"
 
 enum { EXIT_DIFFERENT = 3 };
@@ -81,16 +82,6 @@ static bool may_set_directive(const struct survey *s, const char *name)
     return !fleet_error(f);
 }
 
-static bool may_delete_user(struct fleet *f, const char *name)
-{
-    if (f->o->server.user && strcmp(f->o->server.user, name) == 0)
-        return fleet_fail(f, "you are logged in as %s; log in as another user to delete it", name);
-    EACH_MEMBER(f, m)
-        if (m->reachable && member_directive_is(m, "masteruser", name))
-            return fleet_fail(f, "%s is the masteruser of %s, so deleting it would stop replication", name, m->address);
-    return true;
-}
-
 static bool may_change(const struct survey *s)
 {
     struct fleet *f = s->fleet;
@@ -100,34 +91,13 @@ static bool may_change(const struct survey *s)
             (void)may_set_directive(s, name);
         else if (f->o->action == ACTION_DELETE && !keyset_find(&s->names, 0, bytes_of_str(name)))
             progress_warn("no node has the user %s", name);
-        else if (f->o->action == ACTION_DELETE)
-            (void)may_delete_user(f, name);
+        else if (f->o->action == ACTION_DELETE && f->o->server.user && strcmp(f->o->server.user, name) == 0)
+            (void)fleet_fail(f, "you are logged in as %s; log in as another user to delete it", name);
     }
-    return fleet_continues(f);
+    return fleet_continues(f) && (f->o->force || harm_rule_out(s));
 }
 
 /* ---- Changing ---- */
-
-/* The member whose settings `sync` copies. */
-static int source_index(const struct fleet *f)
-{
-    for (int i = 0; f->sentinels && i < f->n; i++)
-        if (f->members[i]->slots)
-            return i;
-    return 0;
-}
-
-/* The value that the command gives a directive; `p` is NULL if it gives none. */
-static struct bytes new_value(const struct survey *s, const char *name)
-{
-    const struct options *o = s->fleet->o;
-    if (s->kind == SETTING_DIRECTIVE && o->action == ACTION_SYNC && directive_is(bytes_of_str(name), DIRECTIVE_SHARED))
-        return settings_value(&s->of[source_index(s->fleet)], name);
-    for (int i = 0; s->kind == SETTING_DIRECTIVE && i < o->nodes_n; i += 2)
-        if (strcasecmp(o->nodes[i], name) == 0)
-            return bytes_of_str(o->nodes[i + 1]);
-    return bytes_of(NULL, 0);
-}
 
 /* Gives a node the users, or the directives that the command affects, that member `from` had at the start. */
 static bool copy_from(const struct survey *s, int from, struct member *m)
@@ -140,12 +110,50 @@ static bool copy_from(const struct survey *s, int from, struct member *m)
         const struct keyset_item *item = &s->of[from].items[i];
         char name[128];
         (void)snprintf(name, sizeof(name), "%.*s", SHOW(item->key));
-        if (new_value(s, name).p)
+        if (change_value(s, name).p)
             settings_put(&wanted, item->key, item->text);
     }
     bool ok = settings_set_directives(m, &wanted, &changes);
     keyset_clear(&wanted);
     return ok;
+}
+
+/* Describes what happens to the directive or user that operand `i` names. */
+static void describe_change(const struct survey *s, struct member *m, int i)
+{
+    const struct options *o = s->fleet->o;
+    struct bytes name = bytes_of_str(o->nodes[i]);
+    const struct keyset_item *old = keyset_find(&s->of[member_index(m)], 0, name);
+    if (s->kind == SETTING_DIRECTIVE) {
+        settings_describe_set(m, old, &(struct keyset_item){ .key = name, .text = bytes_of_str(o->nodes[i + 1]) });
+        return;
+    }
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    for (int k = 1; o->action == ACTION_SET && k < o->nodes_n; k++)
+        (void)buf_printf(&text, "%s %s", k == 1 ? ":" : "",
+                         o->nodes[k][0] && strchr("><#!", o->nodes[k][0]) ? "(password)" : o->nodes[k]);
+    if (old) {
+        (void)buf_append_str(&text, " (was: ");
+        settings_format(SETTING_USER, old, &text);
+        (void)buf_append_char(&text, ')');
+    }
+    progress_step("%s the user %s on %s%s", o->action == ACTION_SET ? "Set" : "Delete", o->nodes[i], m->address,
+                  printable(buf_cstr(&text)));
+    buf_done(&text);
+}
+
+/* A node rejects the removal of a password that it lacks. That must not fail a repeated command, which finds the
+ * password on no node, or only missing on those whose change an interrupted run has left unsaved. */
+static bool is_removed_already(const struct survey *s, struct member *m, const char *rule)
+{
+    if ((rule[0] != '<' && rule[0] != '!') || change_finds_password(s, member_index(m), rule))
+        return false;
+    const char *unsaved = info_find(m->info, "config_unsaved");
+    for (int i = 0; i < s->n; i++)
+        if (change_finds_password(s, i, rule))
+            return unsaved && strncmp(unsaved, "user", strlen("user")) == 0;
+    progress_warn("%s does not have the password to remove; check it if this is not a repeated command", m->address);
+    return true;
 }
 
 static bool send_change(const struct survey *s, struct member *m)
@@ -155,13 +163,14 @@ static bool send_change(const struct survey *s, struct member *m)
     struct bytes words[2 + NODES_MAX] = { bytes_of_str(user ? "ACL" : "CONFIG"), bytes_of_str(deletes ? "DELUSER"
                                                                                               : user  ? "SETUSER"
                                                                                                       : "SET") };
+    int n = 2;
     for (int i = 0; i < o->nodes_n; i++) {
-        words[2 + i] = bytes_of_str(o->nodes[i]);
+        if (!user || deletes || i == 0 || !is_removed_already(s, m, o->nodes[i]))
+            words[n++] = bytes_of_str(o->nodes[i]);
         if (deletes || (user ? i == 0 : i % 2 == 0))
-            progress_step("%s %s%s on %s", deletes ? "Delete" : "Set", user ? "the user " : "", o->nodes[i],
-                          m->address);
+            describe_change(s, m, i);
     }
-    return o->dry_run || member_try_words(m, 2 + o->nodes_n, words) || member_failed(m);
+    return o->dry_run || member_try_words(m, n, words) || member_failed(m);
 }
 
 static bool replicas_have_left(struct fleet *f, void *context)
@@ -177,7 +186,7 @@ static bool replicas_have_left(struct fleet *f, void *context)
 static bool change_nodes(const struct survey *s, bool undo, bool changed[])
 {
     struct fleet *f = s->fleet;
-    bool replicas_first = bytes_is(new_value(s, "strong"), undo ? "yes" : "no"), second[FLEET_MAX] = { false };
+    bool replicas_first = bytes_is(change_value(s, "strong"), undo ? "yes" : "no"), second[FLEET_MAX] = { false };
     for (int i = 0; i < s->n; i++)
         second[i] = f->members[i]->replica != replicas_first;
     for (int round = 0; round < 2; round++) {
@@ -189,7 +198,7 @@ static bool change_nodes(const struct survey *s, bool undo, bool changed[])
             changed[i] = !undo;
             if (undo)
                 (void)copy_from(s, i, f->members[i]);
-            else if (!(f->o->action == ACTION_SYNC ? copy_from(s, source_index(f), f->members[i])
+            else if (!(f->o->action == ACTION_SYNC ? copy_from(s, change_source(f), f->members[i])
                                                    : send_change(s, f->members[i])))
                 return false;
         }
@@ -197,11 +206,36 @@ static bool change_nodes(const struct survey *s, bool undo, bool changed[])
     return !fleet_error(f);
 }
 
+/* Open connections survive most changes, so this opens new ones. It describes a failure in the fleet's `pending`. */
+static bool admits_connections(struct member *m)
+{
+    struct fleet *f = m->fleet;
+    if (!settings_accepts_connection(m))
+        return fleet_pending(f, "%s refuses new connections", m->address);
+    return !m->master || !settings_login_fails(m, m->master) ||
+           fleet_pending(f, SETTINGS_LOGIN_FAILS, m->address, m->master->address);
+}
+
+static bool passes_check(const struct survey *s, const bool admitted[])
+{
+    struct fleet *f = s->fleet;
+    for (int i = 0; i < s->n; i++) {
+        if (!s->known[i] || admits_connections(f->members[i]))
+            continue;
+        if (admitted[i] && !f->o->force)
+            return fleet_fail(f, "after the change, %s. " HARM_FORCE, f->pending);
+        progress_warn("%s", f->pending);
+    }
+    return true;
+}
+
 static bool change(const struct survey *s)
 {
     struct fleet *f = s->fleet;
-    bool changed[FLEET_MAX] = { false };
-    if (change_nodes(s, false, changed))
+    bool changed[FLEET_MAX] = { false }, admitted[FLEET_MAX] = { false };
+    for (int i = 0; i < s->n; i++)
+        admitted[i] = s->known[i] && admits_connections(f->members[i]);
+    if (change_nodes(s, false, changed) && passes_check(s, admitted))
         return true;
     char cause[sizeof(f->error)];
     memcpy(cause, f->error, sizeof(cause));
@@ -217,19 +251,9 @@ static void save(const struct survey *s, struct member *m)
     bool everything = s->fleet->o->action == ACTION_SAVE;
     if (everything)
         progress_step("Save the settings of %s", m->address);
-    if (settings_save(m, s->kind) && s->kind == SETTING_DIRECTIVE && (everything || new_value(s, "requirepass").p) &&
+    if (settings_save(m, s->kind) && s->kind == SETTING_DIRECTIVE && (everything || change_value(s, "requirepass").p) &&
         !member_directive_is(m, "aclfile", ""))
         (void)settings_save(m, SETTING_USER);
-}
-
-/* Replicas and Sentinels keep their connections, so a wrong password would show only when they reconnect. */
-static void warn_of_logins(const struct survey *s)
-{
-    EACH_MEMBER(s->fleet, m)
-        if (m->master && settings_login_fails(m, m->master))
-            progress_warn(SETTINGS_LOGIN_FAILS, m->address, m->master->address);
-    if (s->fleet->sentinels && new_value(s, "requirepass").p)
-        progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
 }
 
 static bool all_have_answered(const struct survey *s)
@@ -237,7 +261,7 @@ static bool all_have_answered(const struct survey *s)
     struct fleet *f = s->fleet;
     for (int i = 0; i < s->n; i++) {
         struct member *m = f->members[i];
-        if (!s->known[i] && (m->reachable || (f->o->action == ACTION_SYNC && i == source_index(f))))
+        if (!s->known[i] && (m->reachable || (f->o->action == ACTION_SYNC && i == change_source(f))))
             return member_failed(m);
         if (!s->known[i] && !f->o->skip_unreachable)
             return fleet_fail(f, "a node is unreachable: %s. To continue without it, use --skip-unreachable", m->error);
@@ -263,8 +287,8 @@ int cmd_settings(const struct options *o)
         if (s.known[i])
             save(&s, f->members[i]);
     }
-    if (ok && !reads)
-        warn_of_logins(&s);
+    if (ok && !reads && f->sentinels && change_value(&s, "requirepass").p)
+        progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
     int code = ok && reads ? show(&s) : progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
     survey_done(&s);
     fleet_free(f);

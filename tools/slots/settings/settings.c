@@ -32,8 +32,7 @@ bool settings_read(struct member *m, enum setting_kind kind, struct keyset *ret_
     return true;
 }
 
-/* Cuts the next word from a line of ACL LIST. It skips the defaults that only some servers list. */
-static struct bytes next_rule(struct bytes *line)
+struct bytes settings_next_rule(struct bytes *line)
 {
     while (line->n) {
         const char *space = memchr(line->p, ' ', line->n);
@@ -52,7 +51,7 @@ bool settings_equal(enum setting_kind kind, struct bytes a, struct bytes b)
     if (kind != SETTING_USER)
         return bytes_eq(a, b);
     while (a.n || b.n)
-        if (!bytes_eq(next_rule(&a), next_rule(&b)))
+        if (!bytes_eq(settings_next_rule(&a), settings_next_rule(&b)))
             return false;
     return true;
 }
@@ -66,13 +65,27 @@ void settings_format(enum setting_kind kind, const struct keyset_item *item, str
         (void)buf_append(out, text.n && directive_is(item->key, DIRECTIVE_SECRET) ? BYTES("(password)") : text);
     } else {
         struct bytes rule;
-        for (int i = 0; (rule = next_rule(&text)).n; i++) {
+        for (int i = 0; (rule = settings_next_rule(&text)).n; i++) {
             if (i > 2) /* The line starts with "user NAME". */
                 (void)buf_append_char(out, ' ');
             if (i >= 2)
                 (void)buf_append(out, rule.p[0] == '#' ? BYTES("(password)") : rule);
         }
     }
+}
+
+void settings_describe_set(const struct member *m, const struct keyset_item *old, const struct keyset_item *wanted)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    settings_format(SETTING_DIRECTIVE, wanted, &text);
+    (void)buf_printf(&text, "' on %s", m->address);
+    if (old) {
+        (void)buf_append_str(&text, " (was: '");
+        settings_format(SETTING_DIRECTIVE, old, &text);
+        (void)buf_append_str(&text, "')");
+    }
+    progress_step("Set %.*s to '%s", SHOW(wanted->key), printable(buf_cstr(&text)));
+    buf_done(&text);
 }
 
 bool settings_set_directives(struct member *m, const struct keyset *wanted, int *changes)
@@ -88,10 +101,7 @@ bool settings_set_directives(struct member *m, const struct keyset *wanted, int 
         const struct keyset_item *item = &wanted->items[i], *has = keyset_find(&present, 0, item->key);
         if (!has || bytes_eq(has->text, item->text))
             continue;
-        struct buf value = BUF_INIT(BUF_UNLIMITED);
-        settings_format(SETTING_DIRECTIVE, item, &value);
-        progress_step("Set %.*s to '%s' on %s", SHOW(item->key), buf_cstr(&value), m->address);
-        buf_done(&value);
+        settings_describe_set(m, has, item);
         words[n++] = item->key;
         words[n++] = item->text;
         ++*changes;
@@ -144,18 +154,32 @@ bool settings_set_users(struct member *m, const struct keyset *wanted, bool exac
     return ok;
 }
 
+/* The server gives the cause only as text, and only for the configuration file. */
+static bool is_read_only(const char *error)
+{
+    return strstr(error, "Read-only file system") || strstr(error, "Permission denied") ||
+           strstr(error, "Operation not permitted");
+}
+
 bool settings_save(struct member *m, enum setting_kind kind)
 {
-    if (m->fleet->o->dry_run || (kind == SETTING_USER ? users_save(m) : member_try(m, "CONFIG REWRITE")))
+    const struct options *o = m->fleet->o;
+    if (o->dry_run || (kind == SETTING_USER ? users_save(m) : member_try(m, "CONFIG REWRITE")))
         return true;
     const char *what = kind == SETTING_USER ? "users" : "directives";
-    if (!strstr(m->error, "without a config file"))
+    if (strstr(m->error, "without a config file"))
+        progress_warn("%s has no configuration file, so a restart discards the changes to its %s", m->address, what);
+    else if (is_read_only(m->error) && o->action != ACTION_SAVE)
+        progress_warn("%s has a read-only file, so a restart discards the changes to its %s. Also make them at the "
+                      "file's source, such as a ConfigMap or Secret",
+                      m->address, what);
+    else
         return fleet_fail(m->fleet, "the %s are in effect, but they could not be saved: %s", what, m->error);
-    progress_warn("%s has no configuration file, so a restart discards the changes to its %s", m->address, what);
     return true;
 }
 
-static bool rejects_login(const struct member *m, struct bytes user, struct bytes password)
+/* Logs in on a new connection. Without a password, it sends PING. */
+static struct fault try_login(const struct member *m, struct bytes user, struct bytes password)
 {
     struct connection_options anonymous = m->fleet->o->server;
     anonymous.password = NULL;
@@ -170,7 +194,21 @@ static bool rejects_login(const struct member *m, struct bytes user, struct byte
     struct fault fault = { 0 };
     reply_free(remote_reply(c, &fault));
     remote_close(c);
+    return fault;
+}
+
+static bool is_login_error(struct fault fault)
+{
     return strcmp(fault.code, "NOAUTH") == 0 || strcmp(fault.code, "WRONGPASS") == 0;
+}
+
+/* A node that is at maxclients answers with ERR, and one in protected mode with DENIED. */
+bool settings_accepts_connection(const struct member *m)
+{
+    if (!m->c)
+        return false;
+    struct fault fault = try_login(m, BYTES(""), BYTES(""));
+    return !fault.text[0] || (fault.code[0] && strcmp(fault.code, "ERR") != 0 && strcmp(fault.code, "DENIED") != 0);
 }
 
 bool settings_login_fails(struct member *replica, const struct member *master)
@@ -179,8 +217,9 @@ bool settings_login_fails(struct member *replica, const struct member *master)
     if (!master->c || !settings_read(replica, SETTING_DIRECTIVE, &own))
         return false;
     struct bytes by_certificate = settings_value(&own, "tls-auth-clients-user");
-    bool fails = (!by_certificate.n || bytes_is(by_certificate, "off")) &&
-                 rejects_login(master, settings_value(&own, "masteruser"), settings_value(&own, "masterauth"));
+    bool fails =
+        (!by_certificate.n || bytes_is(by_certificate, "off")) &&
+        is_login_error(try_login(master, settings_value(&own, "masteruser"), settings_value(&own, "masterauth")));
     keyset_clear(&own);
     return fails;
 }

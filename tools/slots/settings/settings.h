@@ -16,8 +16,12 @@ bool settings_read(struct member *, enum setting_kind, struct keyset *ret_set);
 bool settings_equal(enum setting_kind, struct bytes a, struct bytes b);
 struct bytes settings_value(const struct keyset *, const char *name); /* empty if it is missing */
 void settings_put(struct keyset *, struct bytes name, struct bytes text);
+/* Cuts the next word from a line of ACL LIST. It skips the defaults that only some servers list. */
+struct bytes settings_next_rule(struct bytes *line);
 /* Appends a setting's value without passwords or their hashes. */
 void settings_format(enum setting_kind, const struct keyset_item *, struct buf *);
+/* Prints the step that sets a directive. `old` can be NULL. */
+void settings_describe_set(const struct member *, const struct keyset_item *old, const struct keyset_item *wanted);
 
 /* These change only what differs, print each change as a step, and count it in *changes. A dry run only prints. */
 /* Sets all or none of the directives. It skips those that the node does not have. */
@@ -25,7 +29,7 @@ bool settings_set_directives(struct member *, const struct keyset *wanted, int *
 /* With `exactly`, it also deletes all other users. */
 bool settings_set_users(struct member *, const struct keyset *wanted, bool exactly, int *changes);
 
-/* Writes the directives or the users to the node's files. It only warns if the node has no such file. */
+/* Writes the directives or the users to the node's files. It only warns if there is none, or it is read-only. */
 bool settings_save(struct member *, enum setting_kind);
 
 #define SETTINGS_LOGIN_FAILS                                                                                           \
@@ -34,3 +38,4 @@ bool settings_save(struct member *, enum setting_kind);
 
 /* Logs in to the master as the replica would. It returns false if that works or the result is inconclusive. */
 bool settings_login_fails(struct member *replica, const struct member *master);
+bool settings_accepts_connection(const struct member *); /* whether a new connection gets as far as the login */
