@@ -2,6 +2,7 @@
  * later "done SLOT". */
 #include "planfile.h"
 
+#include <ctype.h>
 #include <errno.h>
 #include <stdio.h>
 
@@ -56,24 +57,43 @@ static bool has_another_newline(FILE *f)
     return c != EOF;
 }
 
+/* `run` appends only these lines, so only they can be cut off. The rest of "done 12" would name another slot. */
+static bool may_be_cut_off(const char *line)
+{
+    return strncmp(line, "done", strnlen(line, strlen("done"))) == 0;
+}
+
+static char *trim(char *line)
+{
+    static const char bom[] = "\xEF\xBB\xBF";
+    for (size_t n = strlen(line); n && isspace((unsigned char)line[n - 1]); n--)
+        line[n - 1] = '\0';
+    line += strncmp(line, bom, strlen(bom)) == 0 ? strlen(bom) : 0;
+    return line + strspn(line, " \t");
+}
+
 bool planfile_read(FILE *f, struct planfile *p, long *ret_line)
 {
     char line[512];
+    bool begun = false;
     *p = (struct planfile){ .moves = mem_alloc(SLOTS * sizeof(*p->moves)) };
     for (*ret_line = 1; fgets(line, sizeof(line), f); ++*ret_line) {
-        size_t n = strcspn(line, "\r\n");
-        if (line[n] == '\0') { /* A crash can leave a part of a line, or zeros, but only at the end. */
-            if (fseek(f, p->size, SEEK_SET) < 0 || has_another_newline(f))
-                return false;
-            break;
-        }
-        p->size = ftell(f);
-        line[n] = '\0';
-        bool ok = *ret_line == 1 ? strcmp(line, head) == 0 : read_line(p, line);
-        if (!ok)
+        size_t n = strlen(line);
+        bool complete = n && line[n - 1] == '\n';
+        p->is_utf16 = !p->size && (strncmp(line, "\xFF\xFE", 2) == 0 || strncmp(line, "\xFE\xFF", 2) == 0);
+        /* A crash can leave a part of a line, or zeros, but only at the end. */
+        if (!complete && (n == sizeof(line) - 1 || fseek(f, p->size, SEEK_SET) < 0 || has_another_newline(f)))
             return false;
+        const char *text = trim(line);
+        if (!complete && may_be_cut_off(text))
+            break;
+        p->size += (long)n;
+        p->lacks_newline = !complete;
+        if (text[0] && !(begun ? read_line(p, text) : strcmp(text, head) == 0))
+            return false;
+        begun |= text[0] != '\0';
     }
-    return *ret_line > 2 && p->seeds_n && !ferror(f);
+    return p->seeds_n && !ferror(f);
 }
 
 void planfile_done(struct planfile *p)

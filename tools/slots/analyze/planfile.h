@@ -21,7 +21,9 @@ struct planfile {
     int seeds_n;
     struct planned_move *moves;
     int moves_n;
-    long size; /* bytes up to the end of the last complete line */
+    long size;          /* bytes up to the end of the last line that counts */
+    bool lacks_newline; /* after that line */
+    bool is_utf16;      /* why it could not be read */
 };
 
 /* The seed, and some of the masters in case it is gone. 0 or -errno of the stream. */

@@ -160,8 +160,9 @@ static int connect_and_work(struct running *r)
     if (!r->journal)
         return complain("%s: %s", r->o.what, strerror(errno));
     /* A new line must not continue what a crash left of the last one. */
-    int code = ftruncate(fileno(r->journal), r->plan.size) < 0 ? complain("%s: %s", r->o.what, strerror(errno))
-                                                               : work_off(r);
+    bool ready =
+        ftruncate(fileno(r->journal), r->plan.size) == 0 && (!r->plan.lacks_newline || fputc('\n', r->journal) != EOF);
+    int code = ready ? work_off(r) : complain("%s: %s", r->o.what, strerror(errno));
     (void)fclose(r->journal);
     return code;
 }
@@ -175,7 +176,8 @@ static bool read_plan(struct running *r)
     bool ok = planfile_read(f, &r->plan, &line);
     (void)fclose(f);
     if (!ok)
-        (void)complain("%s, line %ld: not an ouro-slots plan", r->o.what, line);
+        (void)complain("%s, line %ld: not an ouro-slots plan%s", r->o.what, line,
+                       r->plan.is_utf16 ? "; it is in UTF-16, so save it as UTF-8" : "");
     for (int i = 0; i < r->plan.moves_n; i++)
         r->left += !r->plan.moves[i].done;
     return ok;

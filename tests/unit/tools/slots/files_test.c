@@ -220,6 +220,24 @@ Test(slots_files, a_plan_is_worked_off_line_by_line)
     slot_map_done(&map);
 }
 
+Test(slots_files, a_plan_reads_the_same_after_an_editor_has_saved_it)
+{
+    static const char *const files[] = {
+        "ouro-slots plan 1\nseed h 1\nmove 1 a b\nmove 12 a b",
+        "\xEF\xBB\xBFouro-slots plan 1 \r\n\r\nseed h 1\r\n  move 1 a b\t\r\nmove 12 a b \r\n\r\n",
+    };
+    for (int i = 0; i < 2; i++) {
+        struct planfile p;
+        long line;
+        FILE *f = text(files[i]);
+        cr_assert(planfile_read(f, &p, &line), "file %d, line %ld", i, line);
+        cr_expect(p.moves_n == 2 && p.moves[1].slot == 12 && strcmp(p.moves[1].to, "b") == 0);
+        cr_expect(p.size == (long)strlen(files[i]) && p.lacks_newline == !i);
+        planfile_done(&p);
+        fclose(f);
+    }
+}
+
 Test(slots_files, a_plan_may_end_in_zeros_but_not_contain_them)
 {
     static const char whole[] = "ouro-slots plan 1\nseed h 1\nmove 1 a b\nmove 12 a b\n";
