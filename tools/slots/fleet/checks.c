@@ -6,7 +6,10 @@
 
 #define LOCK_PREFIX "ouro-slots-lock:"
 
-enum { PATIENCE_S = 10, LOCK_ATTEMPTS = 3 };
+enum { PATIENCE_S = 10, LOCK_ATTEMPTS = 3, STALL_S = 2 };
+
+static bool may_proceed(struct fleet *);
+static bool retake_lock(struct fleet *);
 
 bool fleet_pending(struct fleet *f, const char *format, ...)
 {
@@ -26,21 +29,34 @@ bool fleet_continues(struct fleet *f)
     return !fleet_error(f);
 }
 
-bool fleet_wait(struct fleet *f, double seconds, fleet_condition *holds, void *context)
+/* Returns true if the condition holds and the lock, if any, is held again. */
+static bool poll_until(struct fleet *f, double seconds, fleet_condition *holds, void *context)
 {
     double start = progress_now();
     for (int round = 1; !fleet_error(f); round++) {
         fleet_refresh(f);
-        if (holds(f, context))
+        f->advancing = false;
+        if (may_proceed(f) && holds(f, context) && retake_lock(f))
             return !fleet_error(f);
-        if (!fleet_continues(f))
+        if (!fleet_continues(f) || progress_now() - start >= seconds)
             break;
-        if (progress_now() - start >= seconds)
-            return fleet_fail(f, "gave up after %.0f s: %s", seconds, f->pending);
         progress_waiting(f->pending);
+        fleet_tend_lock(f, progress_now() - start);
         progress_sleep(round < 20 ? 0.01 * round : 0.2);
     }
     return false;
+}
+
+bool fleet_wait(struct fleet *f, double seconds, fleet_condition *holds, void *context)
+{
+    return poll_until(f, seconds, holds, context) || fleet_fail(f, "gave up after %.0f s: %s", seconds, f->pending);
+}
+
+bool fleet_wait_at_most(struct fleet *f, double seconds, fleet_condition *holds, void *context)
+{
+    if (!poll_until(f, seconds, holds, context) && !fleet_error(f) && !retake_lock(f))
+        return fleet_fail(f, "%s", f->pending);
+    return fleet_continues(f);
 }
 
 double fleet_patience(const struct fleet *f)
@@ -64,7 +80,7 @@ bool fleet_agrees(struct fleet *f, void *context)
 
 bool fleet_serves(struct fleet *f, void *context)
 {
-    if (!f->members[0]->peers && !f->members[0]->claimed)
+    if (f->members[0]->reachable && !f->members[0]->peers && !f->members[0]->claimed)
         return fleet_pending(f, "%s is not part of a cluster", f->members[0]->address);
     for (int s = 0; s < SLOTS; s++)
         if (!f->owner[s])
@@ -100,6 +116,7 @@ bool fleet_is_quiet(struct fleet *f, void *context)
                                       reply_text(jobs->element[i], "slot_ranges"));
         reply_free(jobs);
     }
+    f->advancing |= !quiet;
     return quiet;
 }
 
@@ -128,7 +145,7 @@ static bool is_alone(struct member *m, bool *ret_checked)
     bool alone = true;
     for (const char *at = r->str; alone && at && (at = strstr(at, " name=" LOCK_PREFIX)); at++) {
         const char *name = at + strlen(" name="), *command = name + strlen(LOCK_PREFIX), *line = at;
-        if (strncmp(name, f->lock_name, strlen(f->lock_name)) == 0)
+        if (f->lock_name[0] && strncmp(name, f->lock_name, strlen(f->lock_name)) == 0)
             continue;
         while (line > r->str && line[-1] != '\n')
             line--;
@@ -141,24 +158,96 @@ static bool is_alone(struct member *m, bool *ret_checked)
     return alone;
 }
 
+static bool has_rival(struct fleet *f, bool *ret_checked)
+{
+    EACH_MEMBER(f, m)
+        if (m->reachable && !is_alone(m, ret_checked))
+            return true;
+    return false;
+}
+
+static void release_lock(struct fleet *f)
+{
+    f->lock_name[0] = '\0';
+    (void)set_names(f);
+}
+
+static bool try_lock(struct fleet *f)
+{
+    uint32_t token;
+    clock_random(&token, sizeof(token));
+    (void)snprintf(f->lock_name, sizeof(f->lock_name), LOCK_PREFIX "%s:%08x", f->o->command, token);
+    bool checked = set_names(f);
+    if (has_rival(f, &checked)) {
+        release_lock(f);
+        progress_sleep(0.05 + (token % 256) / 1000.0);
+        return false;
+    }
+    if (!checked && !f->absence.node)
+        progress_warn("cannot check for other operators, which requires CLIENT SETNAME and CLIENT LIST");
+    f->absence.node = NULL;
+    return true;
+}
+
+/* The cluster's verdict is preferred, but a group has none, and neither has a node that died before it joined. */
+static const struct member *dead_member(struct fleet *f, double waited_s)
+{
+    EACH_MEMBER(f, m)
+        if (!m->reachable && !m->outside && !m->refuses && !member_replied(m, "LOADING") &&
+            waited_s >= (m->failing || m->replaced ? STALL_S : PATIENCE_S))
+            return m;
+    return NULL;
+}
+
 bool fleet_lock(struct fleet *f)
 {
-    for (int attempt = 0; !f->o->dry_run; attempt++) {
-        uint32_t token;
-        clock_random(&token, sizeof(token));
-        (void)snprintf(f->lock_name, sizeof(f->lock_name), LOCK_PREFIX "%s:%08x", f->o->command, token);
-        bool checked = set_names(f), alone = true;
-        EACH_MEMBER(f, m)
-            alone = alone && (!m->reachable || is_alone(m, &checked));
-        if (alone && !checked)
-            progress_warn("cannot check for other operators, which requires CLIENT SETNAME and CLIENT LIST");
-        if (alone)
-            break;
-        f->lock_name[0] = '\0';
-        (void)set_names(f);
-        if (attempt + 1 == LOCK_ATTEMPTS)
+    double end = progress_now() + 2 * fleet_patience(f);
+    for (int attempt = 1; !f->o->dry_run && !try_lock(f); attempt++) {
+        /* If a node is dead, the holder may be about to release the lock. */
+        if (attempt >= LOCK_ATTEMPTS && !(dead_member(f, PATIENCE_S) && progress_now() < end && fleet_continues(f)))
             return fleet_fail(f, "%s", f->pending);
-        progress_sleep(0.05 + (token % 256) / 1000.0);
+        progress_waiting(f->pending);
+        fleet_refresh(f);
     }
     return true;
+}
+
+static bool is_listed(const struct member *node)
+{
+    EACH_MEMBER(node->fleet, m)
+        if (m != node && member_knows(m, node))
+            return true;
+    return false;
+}
+
+void fleet_tend_lock(struct fleet *f, double waited_s)
+{
+    const struct member *dead = f->advancing ? NULL : dead_member(f, waited_s);
+    if (dead && f->lock_name[0]) {
+        release_lock(f);
+        f->absence.node = dead;
+        f->absence.members = f->n;
+        f->absence.was_listed = is_listed(dead);
+    } else if (!dead && f->absence.node && (f->advancing || !dead_member(f, PATIENCE_S)) && may_proceed(f)) {
+        (void)try_lock(f);
+    }
+}
+
+static bool retake_lock(struct fleet *f)
+{
+    return !f->absence.node || try_lock(f);
+}
+
+/* Some conditions act on the cluster, so none is evaluated while another command has the lock. */
+static bool may_proceed(struct fleet *f)
+{
+    bool checked = true;
+    if (!f->absence.node)
+        return true;
+    if (f->n != f->absence.members || (f->absence.was_listed && !is_listed(f->absence.node)))
+        return fleet_fail(f,
+                          "another command has changed the cluster while this one waited for %s. Check it with "
+                          "'ouro-slots status', and run this command again if it is still needed",
+                          f->absence.node->address);
+    return !has_rival(f, &checked);
 }

@@ -62,7 +62,13 @@ struct fleet {
     struct member *owner[SLOTS];
     struct slot_mark *marks;
     int marks_n;
-    char lock_name[80]; /* empty until fleet_lock */
+    char lock_name[80]; /* empty unless the lock is held */
+    struct {
+        const struct member *node; /* The lock is released because this node is dead. Otherwise NULL. */
+        int members;               /* `n` at that time */
+        bool was_listed;
+    } absence;
+    bool advancing; /* The pending condition needs only time, as for a full sync. */
     char error[900], pending[640];
     bool interrupted; /* `error` reports a signal. */
     bool recovering;  /* Nodes may join although the cluster is down. */
@@ -164,6 +170,8 @@ typedef bool fleet_condition(struct fleet *, void *context);
 bool fleet_pending(struct fleet *, const char *format, ...) PRINTF_LIKE(2);
 /* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. */
 bool fleet_wait(struct fleet *, double seconds, fleet_condition *, void *context);
+/* Like fleet_wait, but running out of time is not an error. */
+bool fleet_wait_at_most(struct fleet *, double seconds, fleet_condition *, void *context);
 bool fleet_continues(struct fleet *); /* false after an error or an interruption */
 
 fleet_condition fleet_agrees;   /* All reachable nodes report the same roles and slot owners. */
@@ -174,6 +182,9 @@ double fleet_patience(const struct fleet *);
 
 /* Fails if another ouro-slots is changing the cluster. The lock ends with the process. A dry run takes none. */
 bool fleet_lock(struct fleet *);
+/* Releases the lock if a wait has stalled while a node is dead, so that `replace` can run, and takes it again when the
+ * node is back. fleet_wait calls it after each refresh, and fails if another command has changed the members. */
+void fleet_tend_lock(struct fleet *, double waited_s);
 bool migration_is_running(const struct reply *job); /* an element of CLUSTER GETSLOTMIGRATIONS */
 
 /* ---- handover.c ---- */

@@ -22,13 +22,16 @@ static bool has_caught_up(struct fleet *f, void *context)
     const struct member *m = k->replica;
     if (!m->reachable)
         return fleet_pending(f, "%s", m->error);
+    if (!m->replica && (m->slots || (!f->group && member_replicas(m))))
+        return true; /* A failover has promoted it, so no other node has more data. */
     if (!m->master || !m->master->reachable)
         return fleet_pending(f, "%s is not the replica of a reachable master", m->address);
+    char reason[STOP_REASON_SIZE];
+    f->advancing = !member_is_stopped(m->master, reason);
     char history[NODE_ID_SIZE];
     info_copy(m->master->info, "master_replid", history, sizeof(history));
     if (!info_is(m->info, "master_link_status", "up") || !info_is(m->info, "master_replid", history))
         return fleet_pending(f, "%s has not synced with %s", m->address, m->master->address);
-    char reason[STOP_REASON_SIZE];
     if (member_is_stopped(m, reason))
         return fleet_pending(f, "%s is not a member of its shard yet: %s", m->address, reason);
     if (k->master != m->master)

@@ -189,10 +189,8 @@ bool fleet_await_witnesses(struct fleet *f)
         strong |= member_witnesses(m).n > 0;
     if (!strong || f->o->dry_run || fleet_error(f))
         return !fleet_error(f);
-    if (!fleet_wait(f, WITNESS_WAIT_S, witnesses_are_spread, NULL) && !f->interrupted) {
-        f->error[0] = '\0';
+    if (fleet_wait_at_most(f, WITNESS_WAIT_S, witnesses_are_spread, NULL) && !witnesses_are_spread(f, NULL))
         progress_warn("%s. See 'ouro-slots status'", f->pending);
-    }
     return fleet_continues(f);
 }
 

@@ -148,6 +148,9 @@ static bool all_met(struct fleet *f, void *context)
     struct meeting *meeting = context;
     if (all_joined(f, NULL))
         return true;
+    EACH_MEMBER(f, m) /* Any other node of the cluster can stand in for one that has died. */
+        if (!meeting->via->reachable && m->reachable && !m->named && !m->outside)
+            meeting->via = m;
     if (meeting->via->reachable && progress_now() - meeting->sent_at >= REPEAT_S)
         (void)send_meets(f, meeting); /* A failure ends the wait. */
     return false;
