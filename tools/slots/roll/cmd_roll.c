@@ -3,6 +3,8 @@
  * In each shard the replicas restart first. The master then hands over, restarts as a replica and takes its role back,
  * which preserves the placement of masters on hosts. The whole cluster must be healthy before each restart.
  *
+ * Failovers and cluster-auto-placement can change the roles at any time, so each step starts from the current ones.
+ *
  * Sentinels choose the successor themselves, and it stays the master. Without Sentinel or a cluster, clients would not
  * find a successor, so the master restarts in place. */
 #include <errno.h>
@@ -18,6 +20,8 @@
 #include "tools/slots/fleet/fleet.h"
 #include "tools/slots/settings/drift.h"
 #include "tools/slots/settings/unsaved.h"
+
+enum { HANDOVERS_MAX = 3, REFRESH_POLLS = 25, POLL_US = 10000 };
 
 struct roll {
     struct fleet *fleet;
@@ -104,12 +108,19 @@ static bool execute(struct fleet *f, const struct member *m)
     if (child == 0)
         become_command(f->o->exec, descriptors);
     int status = 0;
-    for (double end = progress_now() + f->o->wait_s; waitpid(child, &status, WNOHANG) == 0; (void)usleep(10000))
-        if (progress_now() > end)
+    double start = progress_now();
+    for (int polls = 1; waitpid(child, &status, WNOHANG) == 0; polls++) {
+        (void)usleep(POLL_US);
+        if (polls % REFRESH_POLLS == 0) { /* The restarted node would otherwise not know of the lock. */
+            fleet_refresh(f);
+            fleet_tend_lock(f, progress_now() - start);
+        }
+        if (progress_now() - start > f->o->wait_s)
             return fleet_fail(f,
                               "the command for %s (PID %d) is still running after %d s. It must return once it has "
                               "started the node",
                               m->address, child, f->o->wait_s);
+    }
     if (WIFSIGNALED(status))
         return fleet_fail(f, "the command for %s was ended by signal %d", m->address, WTERMSIG(status));
     return WEXITSTATUS(status) == 0 ||
@@ -164,8 +175,6 @@ static bool restore_master(struct member *m, const struct member *master)
 static bool restart_server(struct roll *r, struct member *m)
 {
     struct fleet *f = r->fleet;
-    if (m->slots && can_hand_over(m))
-        return fleet_fail(f, "%s has become a master in the meantime", m->address);
     if (m->slots && !may_restart_alone(m))
         return false;
     double durable_keys = m->slots ? info_keys(m->info) : 0;
@@ -192,21 +201,21 @@ static bool restart_server(struct roll *r, struct member *m)
     return !replica || fleet_wait_for_replica(m);
 }
 
+static bool await_health(struct fleet *f)
+{
+    return f->o->dry_run || (fleet_wait(f, f->o->wait_s, is_healthy, NULL) && fleet_continues(f));
+}
+
+/* The cluster must be healthy. */
 static bool restart_member(struct roll *r, struct member *m)
 {
     struct fleet *f = r->fleet;
     progress_step("Restart %s (%d of %d)", m->address, r->restarted + 1, r->total);
-    if (!f->o->dry_run && (!fleet_wait(f, f->o->wait_s, is_healthy, NULL) || !fleet_continues(f) ||
-                           !(m->fleet == f ? restart_server(r, m) : restart_process(r, m)) ||
-                           !fleet_wait(f, f->o->wait_s, is_healthy, NULL)))
+    if (!f->o->dry_run && !((m->fleet == f ? restart_server(r, m) : restart_process(r, m)) &&
+                            fleet_wait(f, f->o->wait_s, is_healthy, NULL)))
         return false;
     progress_bar(++r->restarted, r->total, "%s has restarted", m->address);
     return true;
-}
-
-static bool restart(struct roll *r, int index)
-{
-    return r->done[index] = restart_member(r, r->fleet->members[index]);
 }
 
 static bool hand_over(struct member *from, struct member *to)
@@ -239,26 +248,44 @@ static bool restore_roles(struct fleet *f)
     return true;
 }
 
+/* Sentinels choose a successor that stays, so they leave *ret_successor as it is. */
+static bool step_down(struct member *master, struct member **ret_successor)
+{
+    struct fleet *f = master->fleet;
+    if (f->sentinels) {
+        progress_step("Hand over from %s to the replica that the Sentinels choose", master->address);
+        return f->o->dry_run || group_fail_over(f);
+    }
+    *ret_successor = fleet_successor(master); /* All replicas of a healthy cluster are connected. */
+    if (!f->o->dry_run)
+        roll_journal_add(master, *ret_successor);
+    return hand_over(master, *ret_successor) && (f->o->dry_run || fleet_settle(master));
+}
+
+static bool roll_node(struct roll *r, int index)
+{
+    struct fleet *f = r->fleet;
+    struct member *m = f->members[index], *successor = NULL;
+    for (int handovers = 0; !r->done[index]; handovers++) {
+        if (!await_health(f))
+            return false;
+        if (!m->slots || !can_hand_over(m) || (f->o->dry_run && handovers))
+            return r->done[index] = restart_member(r, m) && (!successor || hand_back(successor, m));
+        if (handovers == HANDOVERS_MAX)
+            return fleet_fail(f, "%s keeps becoming a master again; see its log", m->address);
+        if (!step_down(m, &successor))
+            return false;
+    }
+    return true;
+}
+
 static bool roll_shard(struct roll *r, int index)
 {
     struct fleet *f = r->fleet;
-    struct member *master = f->members[index];
     for (int i = 0; i < f->n; i++)
-        if ((f->group ? i != index : f->members[i]->master == master) && !r->done[i] && !restart(r, i))
+        if ((f->group ? i != index : f->members[i]->master == f->members[index]) && !roll_node(r, i))
             return false;
-    if (r->done[index])
-        return true;
-    if (f->sentinels && can_hand_over(master)) {
-        progress_step("Hand over from %s to the replica that the Sentinels choose", master->address);
-        return (f->o->dry_run || group_fail_over(f)) && restart(r, index);
-    }
-    struct member *successor = master->slots && !f->group ? fleet_successor(master) : NULL;
-    if (!successor)
-        return restart(r, index);
-    if (!f->o->dry_run)
-        roll_journal_add(master, successor);
-    return hand_over(master, successor) && (f->o->dry_run || fleet_settle(master)) && restart(r, index) &&
-           hand_back(successor, master);
+    return roll_node(r, index);
 }
 
 /* Uptime is counted in whole seconds. In case of doubt, a node is restarted again. */
@@ -315,7 +342,7 @@ static bool roll_sentinels(struct roll *r)
     EACH_MEMBER(sentinels, s)
         r->total += !is_skipped(s);
     EACH_MEMBER(sentinels, s)
-        if (!is_skipped(s) && !restart_member(r, s))
+        if (!is_skipped(s) && !(await_health(r->fleet) && restart_member(r, s)))
             return false;
     return true;
 }
@@ -330,8 +357,8 @@ static bool roll_all(struct roll *r)
         if (!f->members[i]->replica && !roll_shard(r, i))
             return false;
     for (int i = 0; i < f->n; i++)
-        if (!r->done[i])
-            return fleet_fail(f, "%s was not restarted, because the cluster changed", f->members[i]->address);
+        if (!roll_node(r, i)) /* A failover may have hidden it from the loop above. */
+            return false;
     drift_warn(f);
     /* A master that has just handed over may need a full sync before it is a working replica. */
     return fleet_wait(f, f->o->wait_s, is_healthy, NULL) && fleet_place_safely(f, &handovers) &&
