@@ -9,7 +9,9 @@ enum { DEFAULT_NODE_TIMEOUT_MS = 15000, MARGIN_S = 10 };
 
 double casualties_patience(struct fleet *f)
 {
-    struct reply *r = member_ask(f->members[0], "CONFIG GET cluster-node-timeout");
+    struct reply *r = NULL;
+    EACH_MEMBER(f, m)
+        r = r || !m->reachable ? r : member_ask(m, "CONFIG GET cluster-node-timeout");
     double ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : DEFAULT_NODE_TIMEOUT_MS;
     reply_free(r);
     return fmin(f->o->wait_s, 2 * ms / 1000 + MARGIN_S);

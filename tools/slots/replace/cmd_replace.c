@@ -17,13 +17,15 @@ struct replacement {
     struct member *lost[FLEET_MAX]; /* the masters of lost shards. NULL stands for the slots without an owner. */
     int lost_n;
     struct member *heir[SLOTS]; /* of each lost slot */
+    int spared;                 /* lost slots that a takeover leaves as they are */
     uint64_t restored;
 };
 
 /* ---- Planning ---- */
 
-/* A node deletes its keys of the slots that another node gets, so a remaining copy must stop the command. */
-static bool has_no_lost_keys(struct member *m)
+/* A node deletes its keys of the slots that another node gets, so a remaining copy must stop the command. But `fix`
+ * refuses to run while a master is dead, so a master then inherits the unassigned slots whose keys it has. */
+static bool protect_remaining_keys(struct replacement *r, struct member *m, bool can_fix)
 {
     struct fleet *f = m->fleet;
     if (info_keys(m->info) == 0)
@@ -33,9 +35,13 @@ static bool has_no_lost_keys(struct member *m)
                           "%s has keys, but its master has no slots, so it may have the last copy of a lost shard. "
                           "Run SAVE on it, stop it, and give its snapshot to --from",
                           m->address);
-    for (int s = 0; !m->replica && s < SLOTS && fleet_continues(f); s++)
-        if (!f->owner[s] && keys_count(m, s) > 0)
+    for (int s = 0; !m->replica && s < SLOTS && fleet_continues(f); s++) {
+        if (f->owner[s] || keys_count(m, s) <= 0)
+            continue;
+        if (can_fix || r->heir[s])
             return fleet_fail(f, "slot %d has no owner, but %s has its keys; run 'ouro-slots fix'", s, m->address);
+        r->heir[s] = m;
+    }
     return !fleet_error(f);
 }
 
@@ -43,12 +49,14 @@ static bool find_lost_shards(struct replacement *r)
 {
     struct fleet *f = r->f;
     int slots = 0, new_nodes = 0;
+    bool can_fix = true;
     for (int s = 0; s < SLOTS; s++)
         slots += !f->owner[s];
     if (slots)
         r->lost[r->lost_n++] = NULL;
     EACH_MEMBER(f, m) {
         new_nodes += m->named;
+        can_fix &= m->reachable || m->replica;
         if (!m->reachable && !m->outside && shard_is_lost(member_shard(m)))
             return fleet_fail(f, "%s belongs to a shard that has no live node. Restart it, or list it too", m->address);
         if (!shard_is_lost(m))
@@ -57,7 +65,7 @@ static bool find_lost_shards(struct replacement *r)
         slots += m->slots;
     }
     EACH_MEMBER(f, m)
-        if (slots && !has_no_lost_keys(m))
+        if (slots && !protect_remaining_keys(r, m, can_fix))
             return false;
     if (slots && !f->o->empty && !f->o->from)
         return fleet_fail(f,
@@ -113,9 +121,9 @@ static bool choose_heirs(struct replacement *r)
         struct member **heirs = next < f->n ? &f->members[next] : masters;
         int total = 0, heirs_n = next < f->n ? 1 : n;
         for (int s = 0; s < SLOTS; s++)
-            total += f->owner[s] == r->lost[k];
+            total += f->owner[s] == r->lost[k] && !r->heir[s];
         for (int s = 0, done = 0; done < total; s++)
-            if (f->owner[s] == r->lost[k])
+            if (f->owner[s] == r->lost[k] && !r->heir[s])
                 r->heir[s] = heirs[done++ * heirs_n / total];
     }
     for (int i = 0; i < f->marks_n; i++) /* A master that was importing a lost slot has its only remaining keys. */
@@ -145,11 +153,8 @@ static bool new_nodes_suffice(const struct replacement *r)
 static bool plan(struct replacement *r)
 {
     struct fleet *f = r->f;
-    if (!f->members[0]->peers)
-        return fleet_fail(f, "%s knows no other node. A live node of the cluster must come first",
-                          f->members[0]->address);
-    if (!fleet_lock(f) || !casualties_confirm(f) || !casualties_select(f) || !find_lost_shards(r) ||
-        (f->o->from && !restore_check(f, f->o->from)) || !takeover_offer(f))
+    if (!casualties_select(f) || !find_lost_shards(r) || (f->o->from && !restore_check(f, f->o->from)) ||
+        !takeover_offer(f))
         return false;
     choose_seats(r);
     if (!choose_heirs(r) || !inherit_settings(f, r->seats) || !new_nodes_suffice(r))
@@ -232,11 +237,30 @@ static bool restore_lost_keys(struct replacement *r)
     return true;
 }
 
+/* With only --takeover, the nodes of a lost shard stay in the cluster, because they may still return with its data. */
+static int count_spared_slots(const struct fleet *f)
+{
+    const struct options *o = f->o;
+    int n = 0;
+    for (int s = 0; o->takeover && !o->nodes_n && !o->empty && !o->from && s < SLOTS; s++)
+        n += !f->owner[s] || shard_is_lost(f->owner[s]);
+    return n;
+}
+
 static bool replace_in_cluster(struct replacement *r)
 {
     struct fleet *f = r->f;
     const struct options *o = f->o;
     int handovers = 0;
+    if (!f->members[0]->peers)
+        return fleet_fail(f, "%s knows no other node. A live node of the cluster must come first",
+                          f->members[0]->address);
+    /* The first wait can be long, and it is also what makes a command that waits for these nodes release the lock. */
+    if (!casualties_confirm(f) || !fleet_lock(f) || !casualties_confirm(f))
+        return false;
+    r->spared = count_spared_slots(f);
+    if (r->spared)
+        return takeover_offer(f) && (o->dry_run || takeover_run(f));
     return plan(r) && (o->dry_run || exchange_nodes(r)) && assign_lost_slots(r) && (!o->from || restore_lost_keys(r)) &&
            (o->dry_run || (sync_new_replicas(f, false) && fleet_place_safely(f, &handovers)));
 }
@@ -255,8 +279,14 @@ int cmd_replace(const struct options *o)
     if (o->from)
         (void)snprintf(restored, sizeof(restored), " The backup had %" PRIu64 " lost key%s.", PLURAL(r->restored));
     progress_count("restored", (double)r->restored);
-    int code = progress_finish(fleet_error(f), "Done. The %s %d live node%s.%s",
-                               f->group ? "group has" : "cluster serves all slots with", PLURAL(nodes), restored);
+    progress_count("unavailable_slots", r->spared);
+    int code =
+        r->spared ? progress_finish(fleet_error(f),
+                                    "Every surviving shard has a master, but %d lost slot%s still unavailable. Restart "
+                                    "a node that has them, or see 'ouro-slots status' for how to rebuild them.",
+                                    r->spared, r->spared == 1 ? " is" : "s are")
+                  : progress_finish(fleet_error(f), "Done. The %s %d live node%s.%s",
+                                    f->group ? "group has" : "cluster serves all slots with", PLURAL(nodes), restored);
     mem_free(r->seats);
     mem_free(r);
     fleet_free(f);

@@ -46,14 +46,6 @@ static bool shards_have_masters(struct fleet *f, void *context)
     return true;
 }
 
-/* Like fleet_wait, but running out of time is not an error. */
-static bool wait_at_most(struct fleet *f, double seconds)
-{
-    if (!fleet_wait(f, seconds, shards_have_masters, NULL) && !f->interrupted)
-        f->error[0] = '\0';
-    return fleet_continues(f);
-}
-
 /* Offsets of different histories cannot be compared, and a restart can reset them. */
 static bool is_clear_choice(struct member *master, const struct member *chosen)
 {
@@ -92,7 +84,7 @@ bool takeover_offer(struct fleet *f)
         alive += m->slots && m->reachable;
     }
     bool majority = 2 * alive > masters;
-    if (majority && !wait_at_most(f, casualties_patience(f)))
+    if (majority && !fleet_wait_at_most(f, casualties_patience(f), shards_have_masters, NULL))
         return false;
     EACH_MEMBER(f, m) {
         const struct member *chosen = takeover_candidate(m);
@@ -131,7 +123,7 @@ static bool promote(struct member *master, struct member *chosen)
         return true;
     if (!accepted && !strstr(chosen->error, "to a replica"))
         return member_failed(chosen);
-    return fleet_wait(f, f->o->wait_s, has_taken_over, master);
+    return fleet_wait(f, casualties_patience(f), has_taken_over, master);
 }
 
 bool takeover_run(struct fleet *f)
@@ -143,7 +135,7 @@ bool takeover_run(struct fleet *f)
         if (chosen && !m->reachable && !promote(m, chosen))
             return false;
     }
-    if (!wait_at_most(f, PROOF_S))
+    if (!fleet_wait_at_most(f, PROOF_S, shards_have_masters, NULL))
         return false;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);

@@ -85,6 +85,17 @@ static int row_of(const struct status *s, const struct member *m)
     return -1;
 }
 
+/* Masters do not vote for the replica of a node that they have forgotten. */
+static bool is_forgotten(const struct member *master)
+{
+    if (!master || master->reachable || !master->slots || master->fleet->group)
+        return false;
+    EACH_MEMBER(master->fleet, m)
+        if (m->reachable && m->slots && !member_knows(m, master))
+            return true;
+    return false;
+}
+
 static void describe(struct status *s, struct status_row *row, struct health_node *ret)
 {
     struct member *m = row->node;
@@ -92,7 +103,7 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
         .host = m->host,
         .zone = m->zone,
         .replica = m->replica,
-        .no_failover = m->nodes && strstr(m->nodes, "myself,slave,nofailover"),
+        .no_failover = (m->nodes && strstr(m->nodes, "myself,slave,nofailover")) || is_forgotten(m->master),
         .master = row_of(s, m->master),
         .slots = (unsigned)m->slots,
         .symptoms = examine(row),
@@ -106,18 +117,6 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
     row->state = health_symptom_name(ret->symptoms & ~only_in_notes);
 }
 
-/* Masters do not vote for the replica of a node that they have forgotten. */
-static bool needs_takeover(struct fleet *f, const struct member *dead)
-{
-    bool has_replica = false;
-    bool is_forgotten = false;
-    EACH_MEMBER(f, m) {
-        has_replica |= m->reachable && m->master == dead;
-        is_forgotten |= m->reachable && m->slots && !member_knows(m, dead);
-    }
-    return !f->group && !dead->reachable && has_replica && is_forgotten;
-}
-
 static void note_reason(struct status *s, const struct health_reason *r)
 {
     if (health_symptom_find(r->id) & (SYMPTOM_FINDING | SYMPTOM_OPEN_SLOT))
@@ -125,15 +124,13 @@ static void note_reason(struct status *s, const struct health_reason *r)
     const struct member *m = r->node >= 0 ? s->rows[r->node].node : NULL;
     char reason[STOP_REASON_SIZE] = "";
     const char *detail = m && !member_is_stopped(m, reason) && !m->reachable ? m->error : reason;
+    if (r->whole_host || is_forgotten(m))
+        detail = r->whole_host ? "" : "other masters have forgotten it";
     struct status_note *n = status_note(s, r->state == HEALTH_DOWN ? "outage" : "problem", m, "%s%s%s%s", r->say,
                                         detail[0] ? " (" : "", detail, detail[0] ? ")" : "");
     n->names_node = true;
     (void)snprintf(n->id, sizeof(n->id), "%s", r->state == HEALTH_DOWN && !s->fleet->group ? "cluster-down" : r->id);
     (void)snprintf(n->fix, sizeof(n->fix), "%s", r->fix);
-    if (m && r->state == HEALTH_DOWN && needs_takeover(s->fleet, m))
-        (void)snprintf(n->fix, sizeof(n->fix),
-                       "other masters have forgotten it; if lost: ouro-slots replace %s --takeover",
-                       s->fleet->members[0]->address);
     printable(n->fix);
 }
 
@@ -181,6 +178,11 @@ void status_judge(struct status *s)
     s->read_only_slots = (int)v.read_only_slots;
     for (int i = 0; i < v.reasons_n; i++)
         note_reason(s, &v.reasons[i]);
+    if (v.needs_repair) {
+        struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
+        (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots backup %s survivors --allow-partial",
+                       s->fleet->members[0]->address);
+    }
     note_places(s, &v);
     health_verdict_done(&v);
     mem_free(nodes);

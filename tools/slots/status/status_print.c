@@ -98,6 +98,17 @@ static void print_table(const struct status *s)
     }
 }
 
+/* A plan that several failures share is printed once, after the last of the most serious ones. */
+static bool prints_fix(const struct status *s, const struct status_note *n)
+{
+    for (const struct status_note *other = s->notes; n->names_node && other < s->notes + s->notes_n; other++) {
+        bool same_kind = strcmp(other->kind, n->kind) == 0;
+        if (strcmp(other->fix, n->fix) == 0 && (same_kind ? other > n : strcmp(other->kind, "outage") == 0))
+            return false;
+    }
+    return n->fix[0];
+}
+
 static void print_notes(const struct status *s, const char *kind, bool loud)
 {
     for (int i = 0; i < s->notes_n; i++) {
@@ -113,7 +124,7 @@ static void print_notes(const struct status *s, const char *kind, bool loud)
         if (n->nodes > 1)
             printf(" and %d more", n->nodes - 1);
         printf("%s%s\n", n->node[0] && !n->names_node ? ": " : "", n->text);
-        if (n->fix[0])
+        if (prints_fix(s, n))
             printf("%10sFix: %s\n", "", n->fix);
     }
 }
