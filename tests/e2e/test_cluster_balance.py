@@ -129,8 +129,9 @@ def test_automatic_balancing_respects_maxmemory_and_operators(three):
         node.config_set("cluster-balance-rate", 0, "cluster-auto-balance-interval", 100, "cluster-auto-balance", "yes")
     wait_for(third, b"paused", b"canceled a run")
 
-    assert second.cmd("CLUSTER", "BALANCE", "RUN") == b"OK"
-    wait_for(first, b"monitoring", b"maxmemory")
+    with third.raw() as tool:       # A change of settings does not pause it.
+        assert tool.cmd("CLIENT", "SETNAME", "ouro-slots-lock:config:0") == second.cmd("CLUSTER", "BALANCE", "RUN") == b"OK"
+        wait_for(first, b"monitoring", b"maxmemory")
     assert third.info("stats")["evicted_keys"] == "0" and third.cmd("DBSIZE") > 0
 
     third.config_set("maxmemory", 0)

@@ -111,11 +111,18 @@ static bool has_other_migrations(const struct balance_local *l)
     return cluster_next_move(c, 0) < CLUSTER_SLOTS;
 }
 
+static bool starts_with(const char *text, const char *prefix)
+{
+    return strncmp(text, prefix, strlen(prefix)) == 0;
+}
+
+/* A lock pauses balancing for the whole cooldown. Changes of settings, such as enabling it, have no need for that. */
 static bool is_locked_by_tool(const struct balance_local *l)
 {
     LIST_EACH(clients_list(node_clients(l->node)), item) {
         const char *name = LIST_ITEM(item, struct client, all)->name;
-        if (name && strncmp(name, TOOL_LOCK, strlen(TOOL_LOCK)) == 0)
+        if (name && starts_with(name, TOOL_LOCK) && !starts_with(name, TOOL_LOCK "config:") &&
+            !starts_with(name, TOOL_LOCK "acl:"))
             return true;
     }
     return false;
