@@ -35,6 +35,8 @@ const struct gateway_field gateway_fields[] = {
     { "broken_transactions", TOTAL(transactions.broken), "Transactions that lost writes have left partly applied" },
     { "locked_slots", CURRENT(transactions.locked_slots), "Slots that transactions have locked" },
     { "open_script_runs", TOTAL(programs.open_runs), "Runs of scripts that use undeclared keys" },
+    { "contained_script_runs", TOTAL(programs.contained_runs), "Open runs of scripts that never left their slots" },
+    { "script_loans", TOTAL(transactions.loans), "Deadlocks resolved by lending a slot of an unfinished script" },
     { "stopped_scripts", TOTAL(programs.stopped_scripts), "Scripts that were stopped and may be partly applied" },
     { 0 },
 };

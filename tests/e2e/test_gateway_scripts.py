@@ -6,9 +6,11 @@ import signal
 
 import pytest
 
+from cluster import key_slot
 from gateway_harness import gateway_cluster, key_on, shared_fixtures
 from harness import Error, encode, wait_until
 from test_gateway_programs import A, B, C, counter, pipeline, run
+from test_gateway_script_limits import has_input
 
 pytestmark = pytest.mark.ouro_only
 
@@ -113,6 +115,31 @@ def test_new_scripts_that_lock_in_opposite_orders_all_finish(cluster, c):
         finally:
             cluster.nodes[2].cmd("CLIENT", "UNPAUSE")
         assert [c.read(), other.read(), run(c, "MGET A B")] == [0, 0, [b"2", b"2"]]
+
+
+@pytest.mark.parametrize("migrating", [False, True])
+def test_late_scripts_that_lock_in_opposite_orders_both_finish(cluster, migrating):
+    first, source, other = cluster.nodes
+    loans, body = counter(cluster, "gateway_script_loans"), "redis.call('INCR', KEYS[1]) return redis.call('INCR', a)"
+    with source.gateway() as one, other.gateway() as two:
+        first.cmd("CLIENT", "PAUSE", 60000, "WRITE")    # Both scripts wait for slot 0.
+        try:
+            for client, node, keys in (two, other, [C, B]), (one, source, [B, C]):
+                client.send(encode([*script(body)[:2], 1, *keys]))
+                wait_until(lambda node=node: node.cmd("DBSIZE"))
+            if migrating:
+                for node, slot in (source, key_slot(B)), (other, key_slot(C)):
+                    assert node.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", first.id()) == b"OK"
+        finally:
+            first.cmd("CLIENT", "UNPAUSE")
+        try:
+            assert wait_until(lambda: [client for client in (one, two) if has_input(client)])[0].read() == 2
+        finally:
+            for node, slot in (source, key_slot(B)), (other, key_slot(C)):
+                node.cmd("CLUSTER", "SETSLOT", slot, "STABLE")
+    with first.gateway() as c:
+        assert run(c, "MGET B C") == [b"2", b"2"]
+    assert counter(cluster, "gateway_script_loans") == loans + 1
 
 
 @pytest.mark.parametrize("declared", [2, 1])

@@ -44,7 +44,7 @@ void gateway_scan_run(struct call *c, const struct gateway_scan *range)
     struct key_scan_options o;
     if (!parse_options(c, &o))
         return;
-    o.count = range->count;
+    o.count = range->count > range->grown_count ? range->count : range->grown_count;
     uint64_t fingerprint = hash_bytes(BYTES("cursor")) % FINGERPRINTS, position = 0;
     unsigned slot = (unsigned)(range->cursor >> GATEWAY_CURSOR_SLOT_SHIFT);
     if (range->cursor / POSITIONS % FINGERPRINTS == fingerprint)
@@ -56,7 +56,7 @@ void gateway_scan_run(struct call *c, const struct gateway_scan *range)
         bool has_keys = db_slot_size(c->db, slot) > 0;
         position = has_keys ? db_scan_slot(c->db, slot, position, key_scan_visit, &walk) : 0;
         slot += position == 0;
-        more = !has_keys || key_scan_may_continue(&walk);
+        more = !has_keys || (key_scan_may_continue(&walk) && (walk.seen < range->count || walk.n < range->matches));
     }
     uint64_t cursor = ((uint64_t)slot * FINGERPRINTS + fingerprint) * POSITIONS + position / POSITION_UNIT;
     reply_int(c, more ? (int64_t)(o.count - walk.seen) : 0);

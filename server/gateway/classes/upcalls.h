@@ -29,10 +29,12 @@ struct gateway_scan {
     uint64_t cursor;
     uint64_t count;    /* keys to visit */
     unsigned end_slot; /* the first slot that must not be visited */
+    /* Once `count` keys have been visited, the scan may continue up to this many, until it has `matches` matches. */
+    uint64_t grown_count, matches;
 };
 
 /* Parses a SCAN request. A pattern with a hash tag narrows the slots. Returns false after an error reply. */
 bool gateway_scan_parse(struct call *, struct gateway_scan *ret);
-/* Scans the local keys with the request's filters. It replies with what is left of `count`, and then as SCAN does,
- * except that the last cursor is the start of `end_slot`. */
+/* Scans the local keys with the request's filters. It replies with what is left of the larger count, and then as
+ * SCAN does, except that the last cursor is the start of `end_slot`. */
 void gateway_scan_run(struct call *, const struct gateway_scan *);

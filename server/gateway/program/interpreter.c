@@ -165,7 +165,7 @@ void program_script_name(struct node *node, struct bytes program, char ret_name[
     struct decoder tasks = { .rest = program };
     struct instruction in;
     ret_name[0] = '\0';
-    if (decode_number(&tasks, UINT64_MAX) != PROGRAM_VERSION)
+    if (!decode_number(&tasks, PROGRAM_VERSION))
         return;
     struct decoder d = decode_task(&r, &tasks); /* A script is never merged with other tasks. */
     for (; !ret_name[0] && d.rest.n && instruction_decode(&d, &r.arena, &in); (void)decode_string(&d))
@@ -201,7 +201,8 @@ void interpret_program(struct run *r)
 {
     struct decoder d = { .rest = buf_bytes(&r->program) };
     struct task_results *tasks = NULL;
-    if (decode_number(&d, UINT64_MAX) != PROGRAM_VERSION)
+    r->version = (unsigned)decode_number(&d, PROGRAM_VERSION);
+    if (!r->version)
         run_fail(r, RUN_LOST);
     for (struct task_results **end = &tasks; d.rest.n && r->outcome == RUN_OK; end = &(*end)->next)
         *end = interpret_task(r, &d);

@@ -1,12 +1,13 @@
 /* Turns the commands of a program into operations, according to their classes. It runs on the fiber of a run.
  *
- * A program is PROGRAM_VERSION, followed by the stored flags and the text of each task (task.h). */
+ * A program is its version, followed by the stored flags and the text of each task (task.h). */
 #pragma once
 
 #include "server/gateway/program/run.h"
 
-/* A successor must derive the same steps from a stored program. Raise this if a change would break that. */
-enum { PROGRAM_VERSION = 1 };
+/* A successor must derive the same steps from a stored program. Raise this if a change would break that, and keep
+ * the old steps for older programs. A home whose replicas know only version 1 still stores that one. */
+enum { PROGRAM_VERSION = 2 };
 
 /* The reply to a command, which is complete after the next flush. It is in the arena. */
 struct result {

@@ -24,8 +24,10 @@ struct program_stats {
     uint64_t borrowed_bytes;     /* of the values that this node has copied for commands such as RENAME */
     uint64_t open_scripts;       /* scripts and functions that are known to use undeclared keys */
     uint64_t open_runs;          /* transactions that ran such a script */
+    uint64_t contained_runs;     /* those whose script has never needed an undeclared slot */
     uint64_t stopped_scripts;    /* by a deadlock, a limit, a replay that diverged or an operator */
-    char last_open_script[SCRIPT_NAME_SIZE];
+    char last_open_script[SCRIPT_NAME_SIZE], last_escaped_script[SCRIPT_NAME_SIZE];
     struct crossings *crossings; /* NULL until a request has spanned shards */
+    struct crossings *escapes;   /* a declared and an undeclared key of scripts that needed a further lock; or NULL */
 };
 const struct program_stats *programs_stats(const struct programs *);

@@ -177,16 +177,19 @@ bool run_has_locks(const struct run *r, const struct instruction *in)
     return !instruction_needs_all_shards(in->cmd);
 }
 
-void run_lock(struct run *r, const struct instruction *in)
+void run_lock(struct run *r, const struct instruction *instructions, size_t n)
 {
     if (r->outcome != RUN_OK)
         return;
-    uint16_t *slots = arena_array(&r->arena, (size_t)in->keys_n, sizeof(*slots));
-    for (int i = 0; i < in->keys_n; i++)
-        slots[i] = in->keys[i].slot;
-    if (instruction_needs_all_shards(in->cmd))
-        r->flags |= TASK_ALL_SLOTS;
-    tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slots, (size_t)in->keys_n);
+    struct buf slots = BUF_INIT(BUF_UNLIMITED);
+    for (const struct instruction *in = instructions; in < instructions + n; in++) {
+        for (int i = 0; i < in->keys_n; i++)
+            slot_list_add(&slots, in->keys[i].slot);
+        if (instruction_needs_all_shards(in->cmd))
+            r->flags |= TASK_ALL_SLOTS;
+    }
+    tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slot_list_items(&slots), slot_list_size(&slots));
+    buf_done(&slots);
     run_wait(r);
 }
 

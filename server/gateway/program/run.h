@@ -45,6 +45,7 @@ struct run {
     struct buf replies; /* one encoded string per task */
 
     /* The program's state. */
+    unsigned version; /* see PROGRAM_VERSION */
     struct arena arena;
     struct step_context context;
     unsigned flags;         /* enum task_flags of the current task */
@@ -54,6 +55,7 @@ struct run {
     bool has_written, has_read_too_much;
     bool has_strayed; /* see gateway_session_strayed */
     uint64_t scripts_begun;
+    uint64_t scan_cursor, scan_count; /* the result and the COUNT of the latest SCAN */
     size_t borrowed_bytes;    /* of the current task */
     struct buf messages;      /* the operations that are postponed (postponed.h) */
     bool postpones;
@@ -97,6 +99,6 @@ void run_flush(struct run *);
 void run_flush_last(struct run *); /* also unlocks the shards, or confirms the reads */
 struct bytes run_ask(struct run *, unsigned shard, enum op_kind, const struct instruction *); /* queues and flushes */
 bool run_has_locks(const struct run *, const struct instruction *);
-void run_lock(struct run *, const struct instruction *);
+void run_lock(struct run *, const struct instruction *, size_t instructions_n);
 void run_wait(struct run *);  /* until the next run_resume */
 void run_yield(struct run *); /* until the next event loop iteration */

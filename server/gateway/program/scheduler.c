@@ -59,8 +59,11 @@ static void submit_again(struct programs *p, struct list *tasks, unsigned more_f
 
 static void add_task(struct run *r, struct task *task)
 {
-    if (list_empty(&r->tasks))
-        encode_number(&r->program, PROGRAM_VERSION);
+    if (list_empty(&r->tasks)) {
+        if (!r->version)
+            r->version = tx_driver_has_current_replicas(r->node) ? PROGRAM_VERSION : 1;
+        encode_number(&r->program, r->version);
+    }
     list_push_back(&r->tasks, &task->in_queue);
     task->run = r;
     encode_number(&r->program, task->flags & TASK_STORED);
@@ -102,7 +105,8 @@ static struct tx_request make_request(struct run *r, unsigned flags)
         .slots = slot_list_items(&r->slots),
         .slots_n = slot_list_size(&r->slots),
         .flags = (flags & TASK_ALL_SLOTS ? TX_ALL_SLOTS : 0) | (flags & TASK_SCRIPT ? TX_SCRIPT : 0) |
-                 (flags & TASK_OPEN ? TX_OPEN : 0) | (flags & (TASK_WRITES | TASK_MAY_WRITE) ? 0 : TX_READ_ONLY),
+                 (flags & TASK_OPEN ? TX_OPEN : 0) | (flags & (TASK_WRITES | TASK_MAY_WRITE) ? 0 : TX_READ_ONLY) |
+                 ((flags & TASK_SCRIPT) && r->version >= 2 ? TX_LOANS : 0),
         .timeout_ms = is_merged(r) || (flags & TASK_BATCH) || left < MERGE_PATIENCE_MS ? MERGE_PATIENCE_MS : left,
         .owner = r,
     };
@@ -266,6 +270,7 @@ static void end_task(struct run *r, struct task *task, struct bytes reply)
     switch (r->outcome) {
     case RUN_OK:
         p->stats.lock_free_reads += r->reads != NULL;
+        p->stats.contained_runs += (task->flags & TASK_OPEN) && !scripts_find_open(&p->scripts, task->script);
         task_reply(task, reply);
         break;
     case RUN_CONFLICT:
@@ -454,6 +459,7 @@ static void on_resume(void *ctx, struct tx *tx)
 static void on_restart(void *ctx, struct tx *tx)
 {
     struct run *old = tx_owner(tx), *r = run_new(ctx);
+    r->version = old->version; /* The transaction keeps the old run's program. */
     add_task(r, task_pop(&old->tasks));
     r->tx = tx;
     r->is_locking = true;
@@ -567,6 +573,7 @@ void programs_free(struct programs *p)
         task_reroute(task);
     run_free_stacks(p);
     crossings_free(p->stats.crossings);
+    crossings_free(p->stats.escapes);
     scripts_free_all(&p->scripts);
     step_runner_done(&p->steps);
     mem_free((void *)p->by_slot);

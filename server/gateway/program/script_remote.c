@@ -123,7 +123,7 @@ static void lock_undeclared(struct remote_script *s, const struct instruction *i
     if (!(r->flags & TASK_OPEN) && !r->has_written)
         run_fail(r, RUN_REOPEN);
     s->has_undeclared = true;
-    run_lock(r, in);
+    run_lock(r, in, 1);
 }
 
 /* The shard of slot 0 admits an open script without this check if it has none of the declared keys. */

@@ -7,7 +7,8 @@
  * An open script may lock slots in any order, because only one runs in the cluster at a time. By default, a script that
  * can write is open unless script_proof.h shows that it needs no further locks. A script that has needed an undeclared
  * slot is also remembered as open. With "gateway-open-scripts learned", that is the only rule, so a script can need a
- * slot after a write. It is then late: its second run first gets the replies from the journal, and can lose a deadlock.
+ * slot after a write. It is then late: its second run first gets the replies from the journal, and it becomes the open
+ * script by locking slot 0. While it waits for that, the current open script may borrow its slots (tx_participant.c).
  */
 #pragma once
 

@@ -2,6 +2,7 @@
 #include "server/gateway/tx/inner.h"
 
 #include "cluster/gateway/tx_cluster.h"
+#include "common/log.h"
 #include "common/memory/alloc.h"
 #include "replication/strong.h"
 #include "server/drivers/cluster/cluster.h"
@@ -126,6 +127,22 @@ static bool set_locked(void *ctx, const uint16_t *slots, size_t n, bool locked)
     return slot_locks_set(d->locks, slots, n, locked);
 }
 
+bool tx_driver_has_current_replicas(struct node *node)
+{
+    return repl_keeps_ledger_2(replication_machine(node_replication(node)));
+}
+
+static bool may_share(void *ctx)
+{
+    const struct tx_driver *d = ctx;
+    return tx_driver_has_current_replicas(d->node);
+}
+
+static void warn(void *ctx, const char *text)
+{
+    log_warning("%s", text);
+}
+
 /* ---- other drivers ---- */
 
 static void on_cluster_action(struct node *node, const struct cluster_action *a)
@@ -177,7 +194,9 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
                             .record = tx_driver_record,
                             .step_begins = step_begins,
                             .step_ends = step_ends,
-                            .set_locked = set_locked };
+                            .set_locked = set_locked,
+                            .may_share = may_share,
+                            .warn = warn };
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
     d->node = node;
