@@ -366,10 +366,10 @@ void remote_poll(struct remote *const *all, size_t n, int ms)
     bool polled = poll(fds, n, ms) >= 0;
     for (size_t i = 0; polled && i < n; i++) {
         struct remote *c = all[i];
+        if (!c || c->fault.kind || (!fds[i].revents && now() - c->active_at < c->timeout))
+            continue;
         if (fds[i].revents)
             advance(c);
-        else if (fds[i].fd < 0 || now() - c->active_at < c->timeout)
-            continue;
         else if (c->state == REMOTE_CONNECTING)
             try_next_address(c, ETIMEDOUT);
         else
