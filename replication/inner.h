@@ -383,6 +383,8 @@ struct repl {
     bool feed_more;              /* there was more to send than fits in a step */
     struct list snapshots;
     uint32_t snapshot_number;
+    msec_t reserved_until;       /* Until then, only a backup may start a snapshot (REPLCONF rdb-reserve). */
+    uint64_t reserved_by;        /* the peer of that backup */
     struct spill spill;
 
     struct link link;
@@ -462,6 +464,8 @@ msec_t master_deadline(const struct repl *);
 void master_acked(struct repl *, struct replica *, int64_t offset, int64_t fsynced);
 
 /* ---- snapshot.c ---- */
+bool snapshot_is_for_backup(const struct replica *);
+bool snapshot_has_source(const struct repl *, const struct replica *); /* This node's data may be sent to it now. */
 void snapshot_want(struct repl *, struct replica *);
 bool snapshot_fits(const struct repl *, const struct replica *); /* it can read a version that holds our data */
 bool snapshot_delays_replica(const struct repl *, const struct replica *); /* its snapshot is ahead of a replica's */

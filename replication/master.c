@@ -10,6 +10,7 @@
 #include "common/num.h"
 #include "common/text.h"
 
+#define RESERVE_MS 10000 /* A backup that has stopped running delays other snapshots for only this long. */
 #define STALL_MS 2000 /* how long an observer may leave its snapshot unread while a replica waits for the next one */
 
 static const unsigned char moves[REPLICA_STATES][REPLICA_STATES] = {
@@ -69,6 +70,8 @@ static struct replica *replica_new(struct repl *r, uint64_t peer, struct bytes i
 void replica_drop(struct repl *r, struct replica *p, bool close)
 {
     snapshot_leave(r, p);
+    if (p->peer == r->reserved_by)
+        r->reserved_until = 0;
     if (p->state != KNOWN) {
         list_remove(&p->in_fed);
         if (p->observer)
@@ -265,6 +268,9 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
         *(bytes_is(name, "observer") ? &p->observer : &p->rdb_only) = v;
     } else if (bytes_is(name, "rdb-no-delay") && bytes_is(value, "1")) {
         p->capa |= CAPA_NO_DELAY;
+    } else if (bytes_is(name, "rdb-reserve") && bytes_is(value, "1")) {
+        r->reserved_by = p->peer;
+        r->reserved_until = r->env.now + RESERVE_MS;
     } else if (bytes_is(name, "rdb-filter-only")) {
         return set_filter(r, p, value);
     } else if (bytes_is(name, "set-cluster-node-id")) {
@@ -390,7 +396,7 @@ static const char *refusal(struct repl *r, const struct replica *p, const struct
         return "NOMASTERLINK Can't SYNC from a master in strong mode that may have lost data";
     if (r->failover.state == REPL_FAILOVER_IN_PROGRESS)
         return "NOMASTERLINK Can't SYNC while failing over";
-    if (!failover && r->replica && r->link.state != REPL_LINK_CONNECTED)
+    if (!failover && !snapshot_has_source(r, p))
         return "NOMASTERLINK Can't SYNC while not connected with my master";
     if (c->pending_output)
         return "ERR SYNC and PSYNC are invalid with pending output";

@@ -357,6 +357,7 @@ void repl_actions_done(struct repl_actions *); /* a zeroed list is empty */
 struct repl *repl_new(const struct repl_config *, const unsigned char seed[REPL_SEED_BYTES]);
 void repl_free(struct repl *);
 void repl_step(struct repl *, const struct repl_event *, struct repl_actions *);
+msec_t repl_reserved_until(const struct repl *); /* monotonic; until then, other snapshots should wait for a backup */
 msec_t repl_deadline(const struct repl *); /* monotonic; REPL_NEVER. Only repl_step changes it */
 
 /* Bytes of whole commands that all replicas shall execute; only as a master, only outside of MULTI. One copy into the

@@ -32,9 +32,20 @@ bool snapshot_fits(const struct repl *r, const struct replica *p)
     return version_for(r, p) != 0;
 }
 
-static bool is_urgent(const struct replica *p)
+bool snapshot_is_for_backup(const struct replica *p)
 {
     return p->rdb_only && (p->capa & CAPA_NO_DELAY);
+}
+
+/* The data of a disconnected replica may be outdated or about to be replaced, but it may also be the last copy. */
+bool snapshot_has_source(const struct repl *r, const struct replica *p)
+{
+    return !r->replica || r->link.state == REPL_LINK_CONNECTED || (p && snapshot_is_for_backup(p) && r->has_backlog);
+}
+
+msec_t repl_reserved_until(const struct repl *r)
+{
+    return r->reserved_until;
 }
 
 static struct class class_of(const struct repl *r, const struct replica *p)
@@ -45,7 +56,8 @@ static struct class class_of(const struct repl *r, const struct replica *p)
     bool short_edges = p->version >= 901 && !(p->capa & CAPA_OURO);
     /* A filtered image is never a file, nor is one for Valkey alone: the file is the node's own. */
     bool special = p->filter || version == REPL_RDB_VALKEY || short_edges;
-    bool stream = ((r->config.diskless_sync && !silent) || special || is_urgent(p)) && (p->capa & CAPA_EOF);
+    bool diskless = (r->config.diskless_sync && !silent) || special || snapshot_is_for_backup(p);
+    bool stream = diskless && (p->capa & CAPA_EOF);
     return (struct class){ stream, version, short_edges, p->filter, stream && p->observer };
 }
 
@@ -206,8 +218,9 @@ static struct replica *oldest_waiting(const struct repl *r, int *ret_n)
         if (p->state != WAIT_START)
             continue;
         *ret_n += !p->observer;
-        if (!oldest || p->since < oldest->since)
-            oldest = p;
+        bool same_kind = oldest && snapshot_is_for_backup(p) == snapshot_is_for_backup(oldest);
+        if (!oldest || (same_kind ? p->since < oldest->since : snapshot_is_for_backup(p)))
+            oldest = p; /* A backup goes first, because it has paused writes. */
     }
     return oldest;
 }
@@ -223,12 +236,14 @@ static msec_t due_at(const struct repl *r, const struct replica *p, int n)
 {
     if (r->env.child_busy || running(r))
         return REPL_NEVER;
-    if (r->replica && r->link.state != REPL_LINK_CONNECTED)
-        return REPL_NEVER; /* our own data are about to be replaced, or not sure */
+    if (!snapshot_has_source(r, p))
+        return REPL_NEVER;
     if (r->env.now < term_sync_at(r))
         return term_sync_at(r);
     bool enough = r->config.diskless_max_replicas > 0 && n >= r->config.diskless_max_replicas;
     bool stalls_shard = strong_member_of(r, p) != REPL_MEMBER_NO; /* until the sync makes it retire */
+    if (r->env.now < r->reserved_until && !snapshot_is_for_backup(p) && !stalls_shard)
+        return r->reserved_until;
     if (!class_of(r, p).stream || enough || stalls_shard || (p->capa & CAPA_NO_DELAY))
         return r->env.now;
     return p->since + r->config.diskless_delay_ms;
@@ -254,7 +269,9 @@ static void begin(struct repl *r, struct replica *oldest)
     a->stream = s->stream;
     a->rdb_version = s->rdb_version;
     a->short_edges = c.short_edges;
-    a->urgent = is_urgent(oldest);
+    a->urgent = snapshot_is_for_backup(oldest);
+    if (a->urgent)
+        r->reserved_until = 0;
     a->filter = s->filter;
     a->offset = s->offset;
     a->text = arena_printf(&r->arena, "%s", r->id.hex);

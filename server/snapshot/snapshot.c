@@ -22,6 +22,8 @@ struct snapshots {
     struct node *node;
     struct list queue;                    /* of struct snapshot_ticket */
     const struct snapshot_ticket *called; /* the ticket whose `ready` is running */
+    struct snapshot_ticket *reserved_for;
+    msec_t reserved_until;
     struct snapshot_figures figures;
     struct pace pace;
     uint64_t memory_limit;  /* of the container or the host, as of the last snapshot */
@@ -105,10 +107,21 @@ static bool is_free(const struct snapshots *s)
     return snapshot_may_start(s) && !ks_walk_is_active(node_keyspace(s->node));
 }
 
+void snapshots_reserve(struct snapshots *s, struct snapshot_ticket *t, msec_t until)
+{
+    s->reserved_for = t;
+    s->reserved_until = until;
+}
+
+static bool is_reserved(const struct snapshots *s)
+{
+    return s->reserved_until && s->reserved_until > clock_monotonic_us() / 1000;
+}
+
 bool snapshot_take_turn(struct snapshots *s, struct snapshot_ticket *t)
 {
     bool is_next = list_empty(&s->queue) || list_first(&s->queue) == &t->in_queue || s->called == t;
-    if (is_next && is_free(s)) {
+    if ((is_reserved(s) ? t == s->reserved_for : is_next) && is_free(s)) {
         snapshot_leave_queue(t);
         return true;
     }
@@ -120,8 +133,13 @@ bool snapshot_take_turn(struct snapshots *s, struct snapshot_ticket *t)
 static void call_next(struct snapshots *s)
 {
     while (!list_empty(&s->queue) && is_free(s) && !dispatch_is_busy(node_dispatch(s->node))) {
-        s->called = LIST_ITEM(list_pop_front(&s->queue), struct snapshot_ticket, in_queue);
-        s->called->ready(s->called->ctx);
+        struct snapshot_ticket *next =
+            is_reserved(s) ? s->reserved_for : LIST_ITEM(list_first(&s->queue), struct snapshot_ticket, in_queue);
+        if (!list_linked(&next->in_queue))
+            break;
+        snapshot_leave_queue(next);
+        s->called = next;
+        next->ready(next->ctx);
         s->called = NULL;
     }
 }

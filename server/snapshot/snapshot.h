@@ -73,6 +73,8 @@ static inline void snapshot_leave_queue(struct snapshot_ticket *t) /* required b
 {
     list_remove(&t->in_queue);
 }
+/* Until then (in monotonic ms), no other ticket gets a turn. Each call replaces the previous reservation. */
+void snapshots_reserve(struct snapshots *, struct snapshot_ticket *, msec_t until);
 bool snapshot_may_start(const struct snapshots *); /* for a request that does not wait, such as BGSAVE */
 
 /* Returns 0, -EBUSY if a snapshot is running, or the -errno of fork, which the caller logs. */

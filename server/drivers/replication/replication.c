@@ -275,6 +275,7 @@ static void step(struct replication *r, struct repl_event *e)
     r->performing = true;
     repl_step(r->machine, e, &r->actions);
     r->stepped = true;
+    snapshots_reserve(node_snapshots(r->node), &r->ticket, repl_reserved_until(r->machine));
     for (size_t i = 0; i < r->actions.n; i++)
         perform(r, &r->actions.v[i]);
     r->performing = false;
