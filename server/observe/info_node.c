@@ -116,6 +116,7 @@ void info_clients(struct node *n, struct buf *b)
     info_u64(b, "pubsub_clients", pubsub_clients(node_pubsub(n))); /* from here on: fields of Redis 7.4 */
     info_u64(b, "watching_clients", watch_clients(node_watches(n)));
     info_u64(b, "total_watched_keys", watch_keys(node_watches(n)));
+    dispatch_pause_info(node_dispatch(n), b);
 }
 
 static void info_memory_scripts(struct node *n, struct buf *b)

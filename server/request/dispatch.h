@@ -97,6 +97,11 @@ enum pause_kind { PAUSE_NONE, PAUSE_WRITE, PAUSE_ALL };
 enum pause_reason { PAUSE_BY_COMMAND, PAUSE_FOR_FAILOVER, PAUSE_FOR_SHUTDOWN, PAUSE_FOR_DEBUGGER, PAUSE_REASONS };
 void dispatch_pause(struct dispatch *, enum pause_reason, enum pause_kind, msec_t until /* monotonic ms */);
 void dispatch_unpause(struct dispatch *, enum pause_reason);
+/* A write pause with an owner is independent of the others. Unpausing PAUSE_BY_COMMAND ends it too. */
+enum { PAUSE_OWNERS_MAX = 16, PAUSE_OWNER_SIZE = 65 };
+bool dispatch_pause_for(struct dispatch *, const char *owner, msec_t until); /* false if there are too many owners */
+bool dispatch_unpause_for(struct dispatch *, const char *owner);             /* false if its pause has already ended */
+void dispatch_pause_info(const struct dispatch *, struct buf *);             /* appends the fields of INFO */
 void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those that are over */
 enum pause_kind dispatch_paused(const struct dispatch *);
 bool dispatch_holds_writes(const struct dispatch *); /* a pause, or the handover of migrating slots */

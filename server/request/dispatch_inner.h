@@ -77,11 +77,12 @@ struct dispatch {
     uint64_t clock_ticks;  /* when the loop's clock was read, or a little later */
     uint64_t ticks;        /* when it ended, if nothing but the way to the next came since; else 0 */
     enum pause_kind pause; /* the strictest of those below */
-    enum pause_kind pause_of_streams; /* PAUSE_BY_COMMAND alone */
+    enum pause_kind pause_of_streams; /* of CLIENT PAUSE alone */
     struct {
         enum pause_kind kind;
         msec_t until; /* monotonic ms */
-    } pauses[PAUSE_REASONS];
+        char owner[PAUSE_OWNER_SIZE];
+    } pauses[PAUSE_REASONS + PAUSE_OWNERS_MAX]; /* one for each reason, followed by those with owners */
     struct list paused;  /* clients held by the pause */
     struct command_entry *ping, *replconf;
     struct list guarded; /* clients held by a key under way */

@@ -1,11 +1,18 @@
 /* CLIENT PAUSE and the pauses that the node takes by itself: which is in force, and who waits for its end. */
 #include "server/request/dispatch_inner.h"
+
+#include <stdio.h>
+#include <string.h>
+
 #include "server/request/upcalls.h"
 #include "server/clients/guard.h"
 #include "server/clients/multi.h"
+#include "server/base/info_line.h"
 #include "server/base/parts.h"
 #include "server/request/route.h"
 #include "server/request/scripting.h"
+
+enum { PAUSES = PAUSE_REASONS + PAUSE_OWNERS_MAX };
 
 /* Commands that change data, here or, like PUBLISH, elsewhere; a script may unless it says that it does not. */
 static bool may_write(void *ctx, const struct command_entry *cmd, int argc, const struct bytes *argv)
@@ -41,7 +48,7 @@ bool dispatch_pause_applies(const struct dispatch *d, const struct request *r)
     if (d->pause == PAUSE_NONE || client_is_replica(r->client))
         return false;
     /* The node's own pauses are about clients: the stream of a new master goes on. */
-    enum pause_kind kind = client_is_master(r->client) ? d->pauses[PAUSE_BY_COMMAND].kind : d->pause;
+    enum pause_kind kind = client_is_master(r->client) ? d->pause_of_streams : d->pause;
     if (kind != PAUSE_WRITE)
         return kind == PAUSE_ALL;
     return r->cmd &&
@@ -79,25 +86,32 @@ bool dispatch_migration_holds(struct dispatch *d, const struct request *r)
     return route_holds(client, cmd, route.slot, queued || request_may_write(d, r));
 }
 
+static bool is_by_command(int index)
+{
+    return index == PAUSE_BY_COMMAND || index >= PAUSE_REASONS;
+}
+
 /* The pause in force, from those that were asked for. Who was held by more than that goes on, and may be held again. */
 static void settle_pause(struct dispatch *d)
 {
     enum pause_kind before = d->pause, of_streams = d->pause_of_streams;
-    d->pause = PAUSE_NONE;
-    d->pause_of_streams = d->pauses[PAUSE_BY_COMMAND].kind;
-    for (int i = 0; i < PAUSE_REASONS; i++)
+    d->pause = d->pause_of_streams = PAUSE_NONE;
+    for (int i = 0; i < PAUSES; i++) {
         if (d->pauses[i].kind > d->pause)
             d->pause = d->pauses[i].kind;
+        if (d->pauses[i].kind > d->pause_of_streams && is_by_command(i))
+            d->pause_of_streams = d->pauses[i].kind;
+    }
     ks_set_paused(d->ks, d->pause != PAUSE_NONE);
     if (d->pause < before || d->pause_of_streams < of_streams)
         wait_end_queue(&d->paused);
 }
 
-void dispatch_pause(struct dispatch *d, enum pause_reason why, enum pause_kind kind, msec_t until)
+static void begin_pause(struct dispatch *d, int why, enum pause_kind kind, msec_t until)
 {
     /* A client's pause is told to replicas. FAILOVER tells them by itself. At the end of a server the image may be
      * written already, and who has lost its cluster may be a master no more: they must not have more than it has. */
-    if (why == PAUSE_BY_COMMAND && d->pause == PAUSE_NONE && kind != PAUSE_NONE) {
+    if (is_by_command(why) && d->pause == PAUSE_NONE && kind != PAUSE_NONE) {
         replication_pausing(node_replication(d->node), until);
         dispatch_retarget(d);
     }
@@ -108,18 +122,75 @@ void dispatch_pause(struct dispatch *d, enum pause_reason why, enum pause_kind k
     settle_pause(d);
 }
 
-void dispatch_unpause(struct dispatch *d, enum pause_reason why)
+static void end_pause(struct dispatch *d, int why)
 {
     d->pauses[why].kind = PAUSE_NONE;
     d->pauses[why].until = 0;
+    d->pauses[why].owner[0] = '\0';
     settle_pause(d);
+}
+
+void dispatch_pause(struct dispatch *d, enum pause_reason why, enum pause_kind kind, msec_t until)
+{
+    begin_pause(d, (int)why, kind, until);
+}
+
+void dispatch_unpause(struct dispatch *d, enum pause_reason why)
+{
+    for (int i = PAUSE_REASONS; why == PAUSE_BY_COMMAND && i < PAUSES; i++)
+        end_pause(d, i);
+    end_pause(d, (int)why);
+}
+
+/* Returns the index of the owner's pause, or -1. The owner "" finds an unused one. */
+static int find_owner(const struct dispatch *d, const char *owner)
+{
+    for (int i = PAUSE_REASONS; i < PAUSES; i++)
+        if (strcmp(d->pauses[i].owner, owner) == 0)
+            return i;
+    return -1;
+}
+
+bool dispatch_pause_for(struct dispatch *d, const char *owner, msec_t until)
+{
+    int i = find_owner(d, owner);
+    if (i < 0)
+        i = find_owner(d, "");
+    if (i < 0)
+        return false;
+    (void)snprintf(d->pauses[i].owner, PAUSE_OWNER_SIZE, "%s", owner);
+    begin_pause(d, i, PAUSE_WRITE, until);
+    return true;
+}
+
+bool dispatch_unpause_for(struct dispatch *d, const char *owner)
+{
+    int i = find_owner(d, owner);
+    if (i >= 0)
+        end_pause(d, i);
+    return i >= 0;
+}
+
+void dispatch_pause_info(const struct dispatch *d, struct buf *b)
+{
+    static const char *const actions[] = { [PAUSE_NONE] = "none", [PAUSE_WRITE] = "write", [PAUSE_ALL] = "all" };
+    const char *separator = "";
+    info_line(b, "paused_actions", "%s", actions[d->pause]);
+    (void)buf_append_str(b, "paused_owners:");
+    for (int i = PAUSE_REASONS; i < PAUSES; i++) {
+        if (!d->pauses[i].owner[0])
+            continue;
+        (void)buf_printf(b, "%s%s", separator, d->pauses[i].owner);
+        separator = ",";
+    }
+    (void)buf_append_str(b, "\r\n");
 }
 
 void dispatch_end_pauses(struct dispatch *d, msec_t now)
 {
-    for (int i = 0; i < PAUSE_REASONS; i++)
+    for (int i = 0; d->pause != PAUSE_NONE && i < PAUSES; i++)
         if (d->pauses[i].kind != PAUSE_NONE && d->pauses[i].until <= now)
-            dispatch_unpause(d, (enum pause_reason)i);
+            end_pause(d, i);
 }
 
 enum pause_kind dispatch_paused(const struct dispatch *d)
@@ -137,7 +208,7 @@ usec_t dispatch_deadline(const struct dispatch *d)
     usec_t first = INT64_MAX;
     if (d->pause == PAUSE_NONE)
         return first;
-    for (int i = 0; i < PAUSE_REASONS; i++)
+    for (int i = 0; i < PAUSES; i++)
         if (d->pauses[i].kind != PAUSE_NONE && clock_deadline_us(d->pauses[i].until) < first)
             first = clock_deadline_us(d->pauses[i].until);
     return first;

@@ -1,6 +1,8 @@
 /* CLIENT and its subcommands, but KILL and LIST's filters (client_kill.c) and tracking (client_tracking.c). */
 #include "server/commands/admin/client_cmd.h"
 
+#include <ctype.h>
+
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/clients/wait.h"
@@ -130,13 +132,32 @@ static void cmd_client_unblock(struct call *c)
     reply_int(c, done);
 }
 
+/* INFO lists the owners, so a name cannot contain its separators. */
+static bool read_pause_owner(struct call *c, struct bytes name, char ret_owner[static PAUSE_OWNER_SIZE])
+{
+    bool valid = name.n > 0 && name.n < PAUSE_OWNER_SIZE;
+    for (size_t i = 0; valid && i < name.n; i++)
+        valid = isalnum((unsigned char)name.p[i]) || name.p[i] == '-' || name.p[i] == '_' || name.p[i] == '.';
+    if (!valid) {
+        reply_error(c, "ERR the owner of a pause must be 1 to 64 letters, digits, dashes, underscores or periods");
+        return false;
+    }
+    memcpy(ret_owner, name.p, name.n);
+    ret_owner[name.n] = '\0';
+    return true;
+}
+
 static void cmd_client_pause(struct call *c)
 {
     enum pause_kind kind = PAUSE_ALL;
-    if (c->argc > 4) {
+    char owner[PAUSE_OWNER_SIZE];
+    bool owned = c->argc == 6 && arg_is(c, 3, "write") && arg_is(c, 4, "owner");
+    if (c->argc > 4 && !owned) {
         reply_subcommand_error(c);
         return;
     }
+    if (owned && !read_pause_owner(c, c->argv[5], owner))
+        return;
     if (c->argc == 4) {
         if (arg_is(c, 3, "write"))
             kind = PAUSE_WRITE;
@@ -155,14 +176,25 @@ static void cmd_client_pause(struct call *c)
         reply_error(c, "ERR timeout is negative");
         return;
     }
-    dispatch_pause(node_dispatch(c->node), PAUSE_BY_COMMAND, kind, now + ms);
-    reply_ok(c);
+    if (!owned)
+        dispatch_pause(node_dispatch(c->node), PAUSE_BY_COMMAND, kind, now + ms);
+    if (owned && !dispatch_pause_for(node_dispatch(c->node), owner, now + ms))
+        resp_errorf(c->w, "ERR at most %d owners can pause a server at the same time", PAUSE_OWNERS_MAX);
+    else
+        reply_ok(c);
 }
 
 static void cmd_client_unpause(struct call *c)
 {
-    dispatch_unpause(node_dispatch(c->node), PAUSE_BY_COMMAND);
-    reply_ok(c);
+    char owner[PAUSE_OWNER_SIZE];
+    if (c->argc == 2) {
+        dispatch_unpause(node_dispatch(c->node), PAUSE_BY_COMMAND);
+        reply_ok(c);
+    } else if (c->argc != 4 || !arg_is(c, 2, "owner")) {
+        reply_error(c, "ERR wrong number of arguments for 'client|unpause' command");
+    } else if (read_pause_owner(c, c->argv[3], owner)) {
+        resp_int(c->w, dispatch_unpause_for(node_dispatch(c->node), owner));
+    }
 }
 
 #define OWN (CMD_NOSCRIPT | CMD_LOADING | CMD_STALE)
@@ -186,7 +218,7 @@ static const struct command client_subs[] = {
     { "tracking", cmd_client_tracking, -3, OWN, NO_KEYS, NULL },
     { "trackinginfo", cmd_client_trackinginfo, 2, OWN, NO_KEYS, NULL },
     { "unblock", cmd_client_unblock, -3, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_SUM },
-    { "unpause", cmd_client_unpause, 2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
+    { "unpause", cmd_client_unpause, -2, ADMIN, NO_KEYS, NULL, ROUTING_ALL_NODES, MERGE_FIRST },
     COMMANDS_END,
 };
 
