@@ -18,6 +18,8 @@
 #include "server/loop/jobs.h"
 #include "server/observe/history.h"
 #include "server/memory/memory.h"
+#include "server/request/functions.h"
+#include "server/request/scripting.h"
 
 #define SECOND ((usec_t)1000000)
 
@@ -41,6 +43,8 @@ void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     f->loading = loading_state(node_loading(n)) != LOADING_NONE;
     f->now = io_now_wall(io) / 1000;
     f->started = node_start_ms(n);
+    const struct functions *functions = scripting_functions(node_scripting(n));
+    f->restore_unfinished = functions_find(functions, BYTES("ouro_unfinished_restore")) != NULL;
     stray_keys_find(n, f->stray_file, sizeof(f->stray_file));
     f->uring = strcmp(io_backend_name(io), "io_uring") == 0;
     f->uring_reason = io_backend_reason(io);

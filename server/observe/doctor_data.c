@@ -103,6 +103,15 @@ static enum doctor_state stray_keys(const struct doctor_facts *f, struct doctor_
                            "they are from a backup; after a crash, they are outdated. Then delete the file.");
 }
 
+static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->restore_unfinished || f->replica)
+        return DOCTOR_FINE;
+    doctor_fix(w, "unless the restore is still running, run the same command again");
+    return doctor_found(w, "A restore has deleted this node's keys and is unfinished, so keys may be missing. To keep the "
+                           "data as it is, run FUNCTION DELETE ouro_unfinished_restore on each master.");
+}
+
 const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
     { "save-failed", DOCTOR_ERROR, save_failed, "the last snapshot or the last write to the append-only file failed" },
     { "save-old", DOCTOR_WARNING, save_old, "save points are configured, but changes have not been saved for 24 h" },
@@ -111,6 +120,7 @@ const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
       "a master with replicas has no persistence and is restarted automatically" },
     { "fsync-slow", DOCTOR_WARNING, fsync_slow, "three fsyncs took over 1 s within 10 min" },
     { "fork-slow", DOCTOR_WARNING, fork_slow, "the last fork took more than 200 ms" },
+    { "restore-unfinished", DOCTOR_ERROR, restore_unfinished, "a restore has flushed the node and has not finished" },
     { "stray-keys", DOCTOR_WARNING, stray_keys, "the data directory has a file with keys that the node discarded" },
 };
 

@@ -58,6 +58,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     bool backup_reported;
     uint64_t changes;
     usec_t fork_us;
+    bool restore_unfinished; /* ouro-slots has left its mark; see tools/slots/transfer/flush.c. */
     char stray_file[256]; /* see server/disk/stray_keys.h */
     bool walks;         /* Snapshots and rewrites currently do not fork. */
     uint64_t cow_bytes; /* copied during the last forked save or rewrite, whichever is more */
@@ -222,7 +223,7 @@ struct doctor_check {
 enum {
     SYSTEM_CHECKS = 10,
     MEMORY_CHECKS = 6,
-    PERSISTENCE_CHECKS = 7,
+    PERSISTENCE_CHECKS = 8,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 12,

@@ -166,6 +166,10 @@ MAKE(memory_only_master)
 {
     options.persist.save_n = 0;
 }
+MAKE(restore_unfinished)
+{
+    f->restore_unfinished = true;
+}
 MAKE(stray_keys)
 {
     strcpy(f->stray_file, "/data/stray.rdb");
@@ -410,6 +414,7 @@ static const struct {
     { "memory-only-master", memory_only_master, "its replicas (1)", "CONFIG SET appendonly yes" },
     { "fsync-slow", fsync_slow, "3 times in 10 minutes", "disk" },
     { "fork-slow", fork_slow, "for 400 ms", "snapshot-method walk" },
+    { "restore-unfinished", restore_unfinished, "keys may be missing", "unless the restore" },
     { "stray-keys", stray_keys, "kept in a file", "ouro-slots restore /data/stray.rdb" },
     { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "DOCTOR RESET" },
     { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, so its data is getting stale: it answered",
