@@ -37,12 +37,13 @@ static void send_auth(struct repl *r)
 /* A master ignores the capabilities that it does not know. */
 static void send_capabilities(struct repl *r)
 {
-    enum { WORDS = 9 };
+    enum { WORDS = 10 };
     struct bytes ledger = r->env.node_id.n ? BYTES("ouro-tx") : BYTES(""); /* Only a cluster node keeps it. */
-    struct bytes words[WORDS] = {
-        BYTES("eof"),      BYTES("psync2"),          BYTES("ouro"),       BYTES("lineage"),
-        guard_position(r), ledger, strong_committed_word(r), member_handshake(r), member_veto_word(r)
-    };
+    struct bytes ledger_2 = ledger.n ? BYTES("ouro-tx2") : BYTES("");
+    struct bytes words[WORDS] = { BYTES("eof"),       BYTES("psync2"),          BYTES("ouro"),
+                                  BYTES("lineage"),   guard_position(r),        ledger,
+                                  ledger_2,           strong_committed_word(r), member_handshake(r),
+                                  member_veto_word(r) };
     struct bytes argv[3 + 2 * WORDS] = { BYTES("REPLCONF") };
     int n = 1;
     if (r->link.node_id.hex[0]) { /* first, so that another node refuses before it acts on the other words */

@@ -197,7 +197,7 @@ bool repl_strong_keeps_ledger(const struct repl *r)
 bool repl_keeps_ledger_2(const struct repl *r)
 {
     LIST_EACH(&r->replicas, n) {
-        if (LIST_ITEM(n, struct replica, in_list)->capa & CAPA_LEDGER)
+        if ((LIST_ITEM(n, struct replica, in_list)->capa & (CAPA_LEDGER | CAPA_LEDGER_2)) == CAPA_LEDGER)
             return false;
     }
     return true;

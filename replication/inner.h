@@ -68,10 +68,11 @@ enum replica_capa {
     CAPA_EOF = 1,
     CAPA_PSYNC2 = 2,
     CAPA_OURO = 4,
-    CAPA_LINEAGE = 1 << 8,       /* it judges our history itself (guard.c) */
-    CAPA_NO_DELAY = 1 << 9,      /* a backup, which pauses writes until its snapshot has begun */
-    CAPA_LEDGER = 1 << 10,       /* It keeps the records of transactions across shards. */
-    CAPA_RDB_CHANNEL = 8,        /* Redis 8.0 or later, which names no version */
+    CAPA_LINEAGE = 1 << 8,   /* it judges our history itself (guard.c) */
+    CAPA_NO_DELAY = 1 << 9,  /* a backup, which pauses writes until its snapshot has begun */
+    CAPA_LEDGER = 1 << 10,   /* It keeps the records of transactions across shards. */
+    CAPA_LEDGER_2 = 1 << 11, /* It also knows shared slots and programs of version 2. */
+    CAPA_RDB_CHANNEL = 8,    /* Redis 8.0 or later, which names no version */
 };
 
 struct snapshot;

@@ -213,6 +213,8 @@ static void set_capa(struct repl *r, struct replica *p, struct bytes word)
         p->capa |= CAPA_LINEAGE;
     else if (bytes_is(word, "ouro-tx"))
         p->capa |= CAPA_LEDGER;
+    else if (bytes_is(word, "ouro-tx2"))
+        p->capa |= CAPA_LEDGER_2;
     else if (bytes_is(word, "rdb-channel-repl"))
         p->capa |= CAPA_RDB_CHANNEL;
     else if (field_skip(&word, STRONG_LINE_PREFIX))
