@@ -18,11 +18,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
-#include "server/disk/loading.h"
-#include "server/drivers/shutdown/ending.h"
-#include "server/drivers/replication/replication.h"
 #include "server/http/http_inner.h"
-#include "server/observe/checkup.h"
 
 #define SECOND ((usec_t)1000000)
 #define HEAD_US (10 * SECOND) /* timeout for receiving a request */
@@ -68,55 +64,6 @@ static void answer_scrape(struct http_conn *c, usec_t now)
 
 /* ---- paths ---- */
 
-/* A replica that is empty and not connected, or in its first full sync, does not have its master's data. */
-static bool lacks_data(struct node *n)
-{
-    const struct replication *rep = node_replication(n);
-    struct repl_view v;
-    repl_view(replication_machine(rep), replication_now(rep), &v);
-    if (!v.replica || v.link == REPL_LINK_CONNECTED)
-        return false;
-    return ks_keys(node_keyspace(n)) == 0 || (v.sync_in_progress && v.down_ms < 0);
-}
-
-/* A master that cannot serve in strong mode still counts as ready, because its replicas must be able to reach it. */
-static bool refuses_reads(struct node *n)
-{
-    const struct replication *r = node_replication(n);
-    return replication_is_stale(r) || replication_too_old(r) ||
-           (replication_is_replica(r) && (node_gates(n) & GATE_STRONG));
-}
-
-static void health(struct http_conn *c, usec_t now)
-{
-    struct node *n = c->http->node;
-    if (ending_waits(node_ending(n)))
-        http_say(c, 503, NULL, "stopping\n", now);
-    else if (loading_state(node_loading(n)) == LOADING_BLOCKING || (node_gates(n) & GATE_LOADING))
-        http_say(c, 503, NULL, "loading\n", now);
-    else if (lacks_data(n))
-        http_say(c, 503, NULL, "syncing\n", now);
-    else if (refuses_reads(n))
-        http_say(c, 503, NULL, "stale\n", now);
-    else
-        http_say(c, 200, NULL, "ok\n", now);
-}
-
-/* Like /health, this route needs no login, so it does not give the reasons. */
-static void cluster_health(struct http_conn *c, usec_t now)
-{
-    if (!node_cluster(c->http->node)) {
-        http_say(c, 404, NULL, "Cluster mode is disabled.\n", now);
-        return;
-    }
-    struct checkup k;
-    char text[16];
-    checkup_init(&k, c->http->node);
-    (void)snprintf(text, sizeof(text), "%s\n", health_state_names[k.verdict.state]);
-    http_say(c, k.verdict.state == HEALTH_DOWN ? 503 : 200, NULL, text, now);
-    checkup_done(&k);
-}
-
 static size_t waiting_output(const struct http *h)
 {
     size_t n = 0;
@@ -153,6 +100,7 @@ static enum scrape_path path_of(struct bytes path)
     static const struct bytes paths[SCRAPE_PATHS] = {
         [SCRAPE_METRICS] = BYTES("/metrics"), [SCRAPE_HEALTH] = BYTES("/health"),
         [SCRAPE_READS] = BYTES("/r"), [SCRAPE_PAGE] = BYTES("/"), [SCRAPE_CLUSTER] = BYTES("/health/cluster"),
+        [SCRAPE_READY] = BYTES("/health/ready"),
     };
     for (int i = 0; i < SCRAPE_PATHS; i++)
         if (bytes_eq(path, paths[i]))
@@ -164,8 +112,9 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
 {
     switch (c->path) {
     case SCRAPE_METRICS: metrics(c, r, now, busy); return;
-    case SCRAPE_HEALTH: health(c, now); return;
-    case SCRAPE_CLUSTER: cluster_health(c, now); return;
+    case SCRAPE_HEALTH: http_health(c, now); return;
+    case SCRAPE_READY: http_health_ready(c, now); return;
+    case SCRAPE_CLUSTER: http_health_cluster(c, now); return;
     case SCRAPE_PAGE: http_page(c, now); return;
     case SCRAPE_READS:
         if (!is_overloaded(c, now, busy))
@@ -174,7 +123,8 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_OTHER:
     case SCRAPE_PATHS: break;
     }
-    http_say(c, 404, NULL, "Not found. The available paths are /, /metrics, /health, /health/cluster and /r.\n", now);
+    http_say(c, 404, NULL,
+             "Not found. The available paths are /, /metrics, /health, /health/ready, /health/cluster and /r.\n", now);
 }
 
 static void serve(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)

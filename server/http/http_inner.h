@@ -40,6 +40,7 @@ struct http {
     struct buf out;
     struct buf page_fields; /* see http_page.c */
     struct http_logins logins;
+    char ready_in_shard[41]; /* the shard in which /health/ready last succeeded, or "" */
 };
 
 struct http_body {
@@ -75,3 +76,8 @@ void http_relays_free(struct http *);                 /* after the loop has stop
 
 /* ---- http_page.c ---- */
 void http_page(struct http_conn *, usec_t now);
+
+/* ---- http_health.c ---- */
+void http_health(struct http_conn *, usec_t now);
+void http_health_ready(struct http_conn *, usec_t now);
+void http_health_cluster(struct http_conn *, usec_t now);

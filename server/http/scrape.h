@@ -23,6 +23,7 @@ enum scrape_path {
     SCRAPE_READS,
     SCRAPE_PAGE,
     SCRAPE_CLUSTER,
+    SCRAPE_READY,
     SCRAPE_PATHS
 };
 void scrape_count(struct scrape *, enum scrape_path, int status);

@@ -209,7 +209,9 @@ void scrape_count(struct scrape *s, enum scrape_path path, int status)
 bool scrape_requests(struct scrape *s)
 {
     static const struct family requests = { "ouro_http_requests_total", COUNTER, "HTTP requests received" };
-    static const char *const paths[SCRAPE_PATHS] = { "other", "/metrics", "/health", "/r", "/", "/health/cluster" };
+    static const char *const paths[SCRAPE_PATHS] = {
+        "other", "/metrics", "/health", "/r", "/", "/health/cluster", "/health/ready",
+    };
     for (int i = 0; i < SCRAPE_STATUSES * SCRAPE_PATHS; i++) {
         int status = s->requests[i / SCRAPE_PATHS].status;
         uint64_t n = s->requests[i / SCRAPE_PATHS].n[i % SCRAPE_PATHS];

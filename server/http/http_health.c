@@ -1,0 +1,125 @@
+/* The health checks. They need no login, so they give no details. */
+#include <stdio.h>
+#include <string.h>
+
+#include "cluster/cluster.h"
+#include "server/base/parts.h"
+#include "server/disk/loading.h"
+#include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/replication.h"
+#include "server/drivers/shutdown/ending.h"
+#include "server/http/http_inner.h"
+#include "server/observe/checkup.h"
+
+static void answer(struct http_conn *c, bool good, const char *word, usec_t now)
+{
+    char text[16];
+    (void)snprintf(text, sizeof(text), "%s\n", word);
+    http_say(c, good ? 200 : 503, NULL, text, now);
+}
+
+static struct repl_view view_replication(struct node *n)
+{
+    const struct replication *rep = node_replication(n);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    return v;
+}
+
+static const char *lifecycle_obstacle(struct node *n)
+{
+    if (ending_waits(node_ending(n)))
+        return "stopping";
+    return loading_state(node_loading(n)) == LOADING_BLOCKING || (node_gates(n) & GATE_LOADING) ? "loading" : NULL;
+}
+
+/* ---- /health ---- */
+
+/* A replica that is empty and not connected, or in its first full sync, does not have its master's data. */
+static bool lacks_data(struct node *n)
+{
+    struct repl_view v = view_replication(n);
+    if (!v.replica || v.link == REPL_LINK_CONNECTED)
+        return false;
+    return ks_keys(node_keyspace(n)) == 0 || (v.sync_in_progress && v.down_ms < 0);
+}
+
+/* A master that cannot serve in strong mode still counts as healthy, because its replicas must be able to reach it. */
+static bool refuses_reads(struct node *n)
+{
+    const struct replication *r = node_replication(n);
+    return replication_is_stale(r) || replication_too_old(r) ||
+           (replication_is_replica(r) && (node_gates(n) & GATE_STRONG));
+}
+
+void http_health(struct http_conn *c, usec_t now)
+{
+    struct node *n = c->http->node;
+    const char *obstacle = lifecycle_obstacle(n);
+    if (!obstacle)
+        obstacle = lacks_data(n) ? "syncing" : refuses_reads(n) ? "stale" : NULL;
+    answer(c, !obstacle, obstacle ? obstacle : "ok", now);
+}
+
+/* ---- /health/ready ---- */
+
+static const struct cluster *machine_of(struct node *n)
+{
+    return node_cluster(n) ? cluster_driver_machine(node_cluster(n)) : NULL;
+}
+
+static unsigned assigned_slots(const struct cluster *cluster)
+{
+    unsigned slots = 0;
+    for (size_t i = 0; i < cluster_size(cluster); i++) {
+        struct cluster_node_view v;
+        cluster_view(cluster, cluster_at(cluster, i), &v);
+        slots += v.slots;
+    }
+    return slots;
+}
+
+/* What keeps this node from becoming ready in its current shard. */
+static const char *first_obstacle(struct node *n, unsigned slots)
+{
+    const struct cluster *cluster = machine_of(n);
+    struct repl_view v = view_replication(n);
+    if (cluster && slots < CLUSTER_SLOTS)
+        return "unjoined";
+    if (v.replica ? v.link != REPL_LINK_CONNECTED || refuses_reads(n) : cluster && cluster_is_replica(cluster))
+        return "syncing";
+    return (cluster && !cluster_ok(cluster)) || (node_gates(n) & GATE_STRONG) ? "down" : NULL;
+}
+
+/* A node stays ready while others fail, because one lost shard would otherwise remove all nodes from a load balancer.
+ * It starts over when it leaves its cluster or follows another shard. */
+void http_health_ready(struct http_conn *c, usec_t now)
+{
+    struct http *h = c->http;
+    const struct cluster *cluster = machine_of(h->node);
+    const char *shard = cluster ? cluster_myshardid(cluster) : "standalone", *obstacle = lifecycle_obstacle(h->node);
+    unsigned slots = cluster ? assigned_slots(cluster) : CLUSTER_SLOTS;
+    if (slots == 0)
+        h->ready_in_shard[0] = '\0';
+    if (!obstacle && strcmp(h->ready_in_shard, shard) != 0)
+        obstacle = first_obstacle(h->node, slots);
+    if (!obstacle && !cluster && refuses_reads(h->node)) /* It has no gateway that could ask another node. */
+        obstacle = "stale";
+    if (!obstacle)
+        (void)snprintf(h->ready_in_shard, sizeof(h->ready_in_shard), "%s", shard);
+    answer(c, !obstacle, obstacle ? obstacle : "ok", now);
+}
+
+/* ---- /health/cluster ---- */
+
+void http_health_cluster(struct http_conn *c, usec_t now)
+{
+    if (!node_cluster(c->http->node)) {
+        http_say(c, 404, NULL, "Cluster mode is disabled.\n", now);
+        return;
+    }
+    struct checkup k;
+    checkup_init(&k, c->http->node);
+    answer(c, k.verdict.state != HEALTH_DOWN, health_state_names[k.verdict.state], now);
+    checkup_done(&k);
+}
