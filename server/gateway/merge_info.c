@@ -150,6 +150,23 @@ static void put_parts(struct section *s, struct bytes first)
     }
 }
 
+/* The run_id of the cluster is the XOR of its masters', so it changes when one of them restarts. */
+static void put_run_id(struct section *s, struct bytes own)
+{
+    enum { DIGITS = 40 };
+    static const char hex[] = "0123456789abcdef";
+    const struct merge_info *m = s->info;
+    unsigned char digits[DIGITS] = { 0 };
+    for (size_t i = m->first_has_no_slots && m->n > 1; i < m->n; i++) {
+        struct bytes id = find(merge_text_of(m->replies[i]), BYTES("run_id:"), "\r\n");
+        for (size_t k = 0; k < id.n && k < DIGITS; k++)
+            digits[k] ^= (id.p[k] <= '9' ? id.p[k] - '0' : id.p[k] - 'a' + 10) & 15;
+    }
+    for (size_t k = 0; k < DIGITS; k++)
+        (void)buf_append_char(s->out, hex[digits[k]]);
+    (void)buf_printf(s->out, "\r\ngateway_node_run_id:%.*s", (int)own.n, own.p);
+}
+
 /* Writes a line of one node, unless an earlier node has the same field. */
 static void put_field(struct section *s, size_t node, struct bytes line)
 {
@@ -164,6 +181,8 @@ static void put_field(struct section *s, size_t node, struct bytes line)
     (void)buf_append(s->out, bytes_of(name.p, name.n + 1));
     if (bytes_is(name, "redis_mode"))
         (void)buf_append_str(s->out, "standalone");
+    else if (bytes_is(name, "run_id"))
+        put_run_id(s, line);
     else if (bytes_is(name, "role"))
         (void)buf_append_str(s->out, "master");
     else if (bytes_is(name, "cluster_enabled") || bytes_is(name, "cluster_connections"))
@@ -203,6 +222,20 @@ static void put_databases(struct section *s)
     mem_free(rest);
 }
 
+static struct bytes replication_id(struct bytes reply)
+{
+    return find(merge_text_of(reply), BYTES("master_replid:"), "\r\n");
+}
+
+/* Offsets mean something only with their ID, so all gateways show the section of the same master. */
+static size_t choose_replication(const struct merge_info *m, size_t from)
+{
+    for (size_t i = from + 1; i < m->n; i++)
+        if (bytes_cmp(replication_id(m->replies[i]), replication_id(m->replies[from])) < 0)
+            from = i;
+    return from;
+}
+
 static void put_section(struct section *s, struct bytes title)
 {
     const struct merge_info *m = s->info;
@@ -210,6 +243,8 @@ static void put_section(struct section *s, struct bytes title)
     bool of_clients = bytes_is(title, "# Clients") || bytes_is(title, "# Gateway");
     size_t from = m->first_has_no_slots && m->n > 1 && !of_process && !of_clients;
     s->n = of_process || bytes_is(title, "# Replication") ? 1 : m->n - from;
+    if (bytes_is(title, "# Replication"))
+        from = choose_replication(m, from);
     for (size_t i = 0; i < s->n; i++)
         s->texts[i] = find(merge_text_of(m->replies[from + i]), title, "\r\n\r\n");
     (void)buf_printf(s->out, "%s%.*s\r\n", s->out->n ? "\r\n" : "", (int)title.n, title.p);
