@@ -496,6 +496,7 @@ struct cluster_node_view {
     unsigned replicas;                 /* how many it has */
     int64_t offset;                    /* replication offset, as it last said */
     uint64_t config_epoch;
+    uint64_t messages_sent, messages_received; /* of PUBLISH, on the current links to and from it */
     bool connected;
     bool needs_successor;              /* a master in strong mode that is alive but cannot serve */
 };

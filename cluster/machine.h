@@ -168,6 +168,7 @@ struct cluster_link {
     bool proved;                /* accepted: it is the node's indeed (trust.c) */
     uint64_t proved_for;        /* ... the one with this secret */
     bool takes_short;           /* opened: the node has said on this link that it accepts the short header */
+    uint64_t messages;          /* of PUBLISH that it has carried */
     msec_t published_at;        /* opened: when it last carried a message with the full header */
     char sender[CLUSTER_NAME];  /* in the last full header that it has received; short headers have none */
     msec_t created, created_wall;

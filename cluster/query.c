@@ -75,6 +75,8 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .replicas = n->n_replicas,
         .offset = me ? c->repl.offset : n->offset,
         .config_epoch = n->config_epoch,
+        .messages_sent = n->to ? n->to->messages : 0,
+        .messages_received = n->from ? n->from->messages : 0,
         .connected = me || (n->to && n->to->up),
         .needs_successor = me ? c->repl.strong.needs_successor : n->needs_successor && !n->master,
     };

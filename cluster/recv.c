@@ -523,6 +523,7 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
     struct frame f;
     if (!wire_decode(bytes, &f))
         return;
+    l->messages += f.type == WIRE_PUBLISH;
     if (f.is_short && !l->sender[0])
         return;
     if (f.is_short)

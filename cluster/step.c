@@ -333,6 +333,7 @@ static void publish_to(struct cluster *c, struct cluster_node *n, const struct c
     }
     if (!is_short)
         n->to->published_at = c->now;
+    n->to->messages += type == WIRE_PUBLISH;
     link_send(c, n->to, frames[is_short], type);
 }
 

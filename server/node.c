@@ -383,6 +383,7 @@ void node_free(struct node *n)
     if (n->io)
         io_take_back(n->io);
     http_free(n->http);
+    classes_stop(n->classes);
     clients_free(n->clients);
     gateway_free(n->gateway);
     classes_free(n->classes);

@@ -25,7 +25,7 @@ struct relation_link {
     struct relation_name *name;   /* these two are the link's key */
     struct relation_side *side;
     void *owner;                  /* whose side it is: the client */
-    uint8_t mark;                 /* the user's */
+    uint32_t mark;                /* the user's */
 };
 
 struct relation_name {

@@ -121,6 +121,14 @@ struct writer *client_writer(struct client *c)
     return conn_writer(c->conn, c->resp);
 }
 
+/* Its request runs on another node, where it may cause a push that must follow the reply. */
+static bool awaits_forwarded_reply(const struct client *c)
+{
+    enum { DEFERRED_MAX = 1024 * 1024 };
+    return client_is_gateway(c) && ((c->flags & CLIENT_FORWARDING) || (c->wait && c->wait->kind->relays)) &&
+           !(c->pushes && writer_buf_bytes(c->pushes).n > DEFERRED_MAX);
+}
+
 struct writer *client_push_writer(struct client *c)
 {
     if (!client_has_peer(c) || client_is_closing(c)) /* nothing comes behind the last reply */
@@ -129,8 +137,11 @@ struct writer *client_push_writer(struct client *c)
         return c->kind->transport->push_writer(c);
     if (c->wait)
         c->wait->exempt = false;
-    if (!(c->flags & CLIENT_PROTECTED))
+    if (!(c->flags & CLIENT_PROTECTED) && !awaits_forwarded_reply(c)) {
+        if (c->pushes && client_is_gateway(c))
+            client_flush_pushes(c);
         return conn_writer(c->conn, c->resp);
+    }
     if (!c->pushes) {
         c->pushes = mem_alloc(sizeof(*c->pushes));
         writer_buf_init(c->pushes, c->resp);
@@ -284,7 +295,7 @@ void client_end_of_request(struct client *c)
         unsigned skip = c->flags & CLIENT_REPLY_SKIP_NEXT ? CLIENT_REPLY_SKIP : 0;
         c->flags = (c->flags & ~(unsigned)(CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT)) | skip;
     }
-    if (c->pushes)
+    if (c->pushes && !awaits_forwarded_reply(c))
         client_flush_pushes(c);
     if (c->flags & CLIENT_CLOSE_AFTER)
         conn_close_after_output(c->conn);

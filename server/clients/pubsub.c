@@ -28,6 +28,7 @@ struct pubsub {
     struct sort_keyed *matches;  /* scratch space for one message, with room to sort */
     size_t matches_n, matches_cap;
     struct pubsub *of_sessions; /* The sessions of gateways have their own tables, so that no figure counts them. */
+    bool has_sessions;          /* These are such tables. */
     enum pubsub_audience audience; /* of the current message */
 };
 
@@ -59,8 +60,10 @@ void pubsub_free(struct pubsub *p)
 
 static struct pubsub *tables_of(struct pubsub *p, const struct client *c)
 {
-    if (client_is_session(c) && !p->of_sessions)
+    if (client_is_session(c) && !p->of_sessions) {
         p->of_sessions = pubsub_new();
+        p->of_sessions->has_sessions = true;
+    }
     return client_is_session(c) ? p->of_sessions : p;
 }
 
@@ -138,6 +141,13 @@ static struct relation_link *find_link(struct pubsub *p, const struct client *c,
     return name ? relation_find_link(&p->names[kind], name, &c->subs->side[kind]) : NULL;
 }
 
+void pubsub_add_shared(struct pubsub *p, struct client *session, enum pubsub_kind kind, struct bytes name,
+                       uint32_t subscribers)
+{
+    (void)pubsub_add(p, session, kind, name);
+    find_link(tables_of(p, session), session, kind, name)->mark = subscribers - 1;
+}
+
 bool pubsub_has(struct pubsub *p, const struct client *c, enum pubsub_kind kind, struct bytes text)
 {
     return find_link(tables_of(p, c), c, kind, text) != NULL;
@@ -166,6 +176,16 @@ void pubsub_forget(struct pubsub *p, struct client *c)
 }
 
 /* ---- publishing ---- */
+
+/* A link's mark counts the further clients that a shared session stands for. */
+static uint64_t subscribers_of(const struct relation_name *name, bool of_sessions)
+{
+    uint64_t n = name->links_n;
+    if (of_sessions)
+        LIST_EACH(&name->links, at)
+            n += LIST_ITEM(at, struct relation_link, in_name)->mark;
+    return n;
+}
 
 static void send_message(struct client *c, const char *kind, const struct bytes *pattern, struct bytes channel,
                          struct bytes message, struct blob *shared)
@@ -208,7 +228,7 @@ static uint64_t send_all(const struct pubsub *p, struct relation_name *name, con
             (void)client_exempt_output(l->owner, mark);
     }
     blob_unref(shared);
-    return name->links_n;
+    return subscribers_of(name, p->has_sessions);
 }
 
 static bool note_match(void *ctx, void *item)
@@ -308,19 +328,30 @@ void pubsub_end_channel(struct pubsub *p, enum pubsub_kind kind, struct bytes te
 
 /* ---- figures ---- */
 
-static bool count_receivers(void *sum, void *pattern)
+struct receivers {
+    uint64_t n;
+    bool of_sessions;
+};
+
+static bool count_receivers(void *ctx, void *pattern)
 {
-    *(uint64_t *)sum += ((const struct pattern *)pattern)->name->links_n;
+    struct receivers *sum = ctx;
+    sum->n += subscribers_of(((const struct pattern *)pattern)->name, sum->of_sessions);
     return false;
 }
 
-uint64_t pubsub_receivers(struct pubsub *p, struct bytes channel)
+uint64_t pubsub_receivers(struct pubsub *p, struct bytes channel, bool shard)
 {
-    const struct relation_name *name = find_name(p, PUBSUB_CHANNEL, channel);
-    uint64_t receivers = name ? name->links_n : 0;
-    if (pubsub_count(p, PUBSUB_PATTERN))
-        (void)glob_index_search(p->patterns, channel, count_receivers, &receivers);
-    return receivers;
+    const struct relation_name *name = find_name(p, shard ? PUBSUB_SHARD : PUBSUB_CHANNEL, channel);
+    struct receivers sum = { name ? subscribers_of(name, p->has_sessions) : 0, p->has_sessions };
+    if (!shard && pubsub_count(p, PUBSUB_PATTERN))
+        (void)glob_index_search(p->patterns, channel, count_receivers, &sum);
+    return sum.n;
+}
+
+uint64_t pubsub_remote_receivers(struct pubsub *p, struct bytes channel, bool shard)
+{
+    return p->of_sessions ? pubsub_receivers(p->of_sessions, channel, shard) : 0;
 }
 
 uint64_t pubsub_delivered(const struct pubsub *p)

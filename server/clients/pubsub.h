@@ -18,6 +18,9 @@ struct pubsub *pubsub_new(void);
 void pubsub_free(struct pubsub *);
 bool pubsub_add(struct pubsub *, struct client *, enum pubsub_kind, struct bytes name);    /* false: had it already */
 bool pubsub_remove(struct pubsub *, struct client *, enum pubsub_kind, struct bytes name); /* false: had it not */
+/* For a session that stands for this many clients of a gateway. */
+void pubsub_add_shared(struct pubsub *, struct client *session, enum pubsub_kind, struct bytes name,
+                       uint32_t subscribers);
 bool pubsub_has(struct pubsub *, const struct client *, enum pubsub_kind, struct bytes name);
 void pubsub_forget(struct pubsub *, struct client *); /* the client goes: all without replies */
 uint64_t pubsub_clients(const struct pubsub *); /* that have subscriptions */
@@ -27,7 +30,9 @@ uint64_t pubsub_client_total(const struct client *);
 uint64_t pubsub_publish(struct pubsub *, struct bytes channel, struct bytes message, bool shard); /* receivers */
 /* For SPUBLISH on this node. pubsub_publish is for the shard messages that arrive on the cluster bus. */
 uint64_t pubsub_publish_to_shard(struct pubsub *, struct bytes channel, struct bytes message);
-uint64_t pubsub_receivers(struct pubsub *, struct bytes channel); /* what PUBLISH would return */
+/* The subscribers that would get a message, among this node's own clients and among those of other gateways. */
+uint64_t pubsub_receivers(struct pubsub *, struct bytes channel, bool shard);
+uint64_t pubsub_remote_receivers(struct pubsub *, struct bytes channel, bool shard);
 uint64_t pubsub_delivered(const struct pubsub *); /* messages to subscribers, since the start */
 uint64_t pubsub_count(const struct pubsub *, enum pubsub_kind);       /* distinct names */
 uint64_t pubsub_subscribers(const struct pubsub *, enum pubsub_kind, struct bytes name);

@@ -12,7 +12,7 @@
 
 struct key_reader {
     struct table keys;     /* once the reader is retired, this is only cleared */
-    struct client *client; /* NULL once the reader is retired */
+    void *owner;           /* NULL once the reader is retired */
     uint64_t refs;         /* one for each array that has it, and one until its table is cleared */
     uint64_t clear_pos;
     struct list_node in_retired;
@@ -65,10 +65,10 @@ void tracked_keys_done(struct tracked_keys *t)
 
 /* ---- readers ---- */
 
-struct key_reader *key_reader_new(struct client *client)
+struct key_reader *key_reader_new(void *owner)
 {
     struct key_reader *r = mem_alloc(sizeof(*r));
-    *r = (struct key_reader){ .client = client, .refs = 1 };
+    *r = (struct key_reader){ .owner = owner, .refs = 1 };
     table_init(&r->keys);
     return r;
 }
@@ -110,7 +110,7 @@ static void prune_readers(struct tracked_key *k, bool keep_active)
     work_count(n);
     k->readers_n = 0;
     for (uint32_t i = 0; i < n; i++) {
-        if (keep_active && old[i]->client)
+        if (keep_active && old[i]->owner)
             append_reader(k, old[i]);
         else
             reader_unref(old[i]);
@@ -177,7 +177,7 @@ struct tracked_key *tracked_keys_find(const struct tracked_keys *t, struct bytes
 }
 
 void tracked_keys_remove(struct tracked_keys *t, struct tracked_key *k,
-                         void (*notify)(void *ctx, struct client *, struct bytes key), void *ctx)
+                         void (*notify)(void *ctx, void *owner, struct bytes key), void *ctx)
 {
     uint64_t hash = hash_bytes(key_text(k));
     take_out(&t->keys, hash, k);
@@ -185,12 +185,12 @@ void tracked_keys_remove(struct tracked_keys *t, struct tracked_key *k,
     t->text_bytes -= k->n;
     for (uint32_t i = 0; i < k->readers_n; i++) {
         struct key_reader *r = readers_of(k)[i];
-        if (!r->client)
+        if (!r->owner)
             continue;
         take_out(&r->keys, hash, k);
         k->refs--;
         t->pairs--;
-        notify(ctx, r->client, key_text(k));
+        notify(ctx, r->owner, key_text(k));
     }
     prune_readers(k, false);
     if (k->refs == 0)
@@ -201,7 +201,7 @@ void tracked_keys_remove(struct tracked_keys *t, struct tracked_key *k,
 
 void tracked_keys_retire(struct tracked_keys *t, struct key_reader *r)
 {
-    r->client = NULL;
+    r->owner = NULL;
     list_push_back(&t->retired, &r->in_retired);
     t->pairs -= r->keys.count;
     t->obsolete_pairs += r->keys.count;

@@ -13,7 +13,6 @@
 
 #define TRACKED_PAIR_BYTES 24 /* the typical memory of a pair, without its key */
 
-struct client;
 struct key_reader;
 struct tracked_key;
 
@@ -27,7 +26,7 @@ struct tracked_keys {
 void tracked_keys_init(struct tracked_keys *);
 void tracked_keys_done(struct tracked_keys *); /* all readers must be retired */
 
-struct key_reader *key_reader_new(struct client *);
+struct key_reader *key_reader_new(void *owner);
 uint64_t key_reader_count(const struct key_reader *);
 void tracked_keys_retire(struct tracked_keys *, struct key_reader *); /* takes ownership of the reader */
 /* Frees up to `pairs` obsolete pairs. It can exceed that number by about 30. */
@@ -45,4 +44,4 @@ struct tracked_key *tracked_keys_find(const struct tracked_keys *, struct bytes 
 /* Removes the key and calls `notify` for each of its readers that is not retired, in the order of their first reads.
  * `notify` may retire readers, but it must not change the table in any other way. */
 void tracked_keys_remove(struct tracked_keys *, struct tracked_key *,
-                         void (*notify)(void *ctx, struct client *, struct bytes key), void *ctx);
+                         void (*notify)(void *ctx, void *owner, struct bytes key), void *ctx);

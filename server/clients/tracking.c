@@ -39,18 +39,61 @@ struct tracking {
     struct relation prefixes;
     struct list all_prefixes; /* of struct prefix */
     uint64_t clients, sessions; /* The first includes the second. */
-    tracking_stand_in *stand_in;
+    const struct tracking_gateways *gateways;
+    struct relation remote; /* A name is a client's ID, and the owner of its link is a struct tracking_reader. */
+    struct relation_side all_remote;
     struct list changed;      /* the prefixes that have changes */
     uint64_t keys_after_trim; /* the size of `keys` at the end of the previous event loop iteration */
     struct prng rng;
     uint8_t foreign_slots[KEY_SLOTS / 8];
 };
 
-static void detach_keys(struct tracking *t, struct client *c)
+static void detach_keys(struct tracking *t, struct tracking_reader *r)
 {
-    if (c->tracking->keys)
-        tracked_keys_retire(&t->keys, c->tracking->keys);
-    c->tracking->keys = NULL;
+    if (r->keys)
+        tracked_keys_retire(&t->keys, r->keys);
+    r->keys = NULL;
+}
+
+static void free_remote(struct tracking *t, struct relation_link *l)
+{
+    detach_keys(t, l->owner);
+    mem_free(l->owner);
+    relation_unlink(&t->remote, l);
+}
+
+static struct relation_link *find_remote(const struct tracking *t, uint64_t id)
+{
+    struct relation_name *name = relation_find(&t->remote, 0, bytes_of(&id, sizeof(id)));
+    return name ? LIST_ITEM(list_first(&name->links), struct relation_link, in_name) : NULL;
+}
+
+void tracking_forget_remote(struct tracking *t, uint64_t id)
+{
+    struct relation_link *l = find_remote(t, id);
+    if (l)
+        free_remote(t, l);
+}
+
+static void forget_remote_readers(struct tracking *t, bool all)
+{
+    LIST_EACH_SAFE(&t->all_remote.links, at) {
+        struct relation_link *l = LIST_ITEM(at, struct relation_link, in_side);
+        if (all || !t->gateways->stand_in(t->node, ((struct tracking_reader *)l->owner)->id))
+            free_remote(t, l);
+    }
+}
+
+void tracking_forget_abandoned(struct tracking *t)
+{
+    forget_remote_readers(t, false);
+}
+
+/* The ID that NOLOOP compares. */
+static uint64_t id_of(const struct tracking *t, const struct client *c)
+{
+    uint64_t origin = t->gateways ? t->gateways->origin(c) : 0;
+    return origin ? origin : c->id;
 }
 
 bool tracking_has_garbage(const struct tracking *t)
@@ -69,6 +112,8 @@ struct tracking *tracking_new(struct node *node)
     t->node = node;
     tracked_keys_init(&t->keys);
     relation_init(&t->prefixes);
+    relation_init(&t->remote);
+    relation_side_init(&t->all_remote);
     list_init(&t->all_prefixes);
     list_init(&t->changed);
     prng_init(&t->rng, (uint64_t)(uintptr_t)t);
@@ -79,6 +124,8 @@ void tracking_free(struct tracking *t)
 {
     if (!t)
         return;
+    forget_remote_readers(t, true);
+    relation_done(&t->remote);
     tracked_keys_done(&t->keys);
     relation_done(&t->prefixes);
     mem_free(t);
@@ -115,7 +162,7 @@ size_t tracking_client_memory(const struct client *c)
 {
     if (!c->tracking)
         return 0;
-    size_t pairs = c->tracking->keys ? key_reader_count(c->tracking->keys) : 0;
+    size_t pairs = c->tracking->reader.keys ? key_reader_count(c->tracking->reader.keys) : 0;
     return sizeof(*c->tracking) + pairs * TRACKED_PAIR_BYTES +
            c->tracking->prefixes.links_n * sizeof(struct relation_link);
 }
@@ -202,6 +249,7 @@ void tracking_enable(struct tracking *t, struct client *c, const struct tracking
 {
     if (!c->tracking) {
         c->tracking = mem_zalloc(sizeof(*c->tracking));
+        c->tracking->reader.client = c;
         relation_side_init(&c->tracking->prefixes);
         t->clients++;
         t->sessions += client_is_session(c);
@@ -244,12 +292,30 @@ static void unlink_prefix(struct tracking *t, struct relation_link *l)
     relation_unlink(&t->prefixes, l);
 }
 
+static struct relation_link *find_prefix(const struct tracking *t, const struct client *c, struct bytes text)
+{
+    struct relation_name *name = c->tracking ? relation_find(&t->prefixes, 0, text) : NULL;
+    return name ? relation_find_link(&t->prefixes, name, &c->tracking->prefixes) : NULL;
+}
+
+bool tracking_has_prefix(const struct tracking *t, const struct client *c, struct bytes text)
+{
+    return find_prefix(t, c, text) != NULL;
+}
+
+void tracking_remove_prefix(struct tracking *t, struct client *c, struct bytes text)
+{
+    struct relation_link *l = find_prefix(t, c, text);
+    if (l)
+        unlink_prefix(t, l);
+}
+
 void tracking_forget(struct tracking *t, struct client *c)
 {
     if (!c->tracking)
         return;
     struct list *prefixes = &c->tracking->prefixes.links;
-    detach_keys(t, c);
+    detach_keys(t, &c->tracking->reader);
     while (!list_empty(prefixes))
         unlink_prefix(t, LIST_ITEM(list_first(prefixes), struct relation_link, in_side));
     mem_free(c->tracking);
@@ -261,9 +327,19 @@ void tracking_forget(struct tracking *t, struct client *c)
 
 /* ---- reading ---- */
 
-void tracking_set_stand_in(struct tracking *t, tracking_stand_in *stand_in)
+void tracking_set_gateways(struct tracking *t, const struct tracking_gateways *gateways)
 {
-    t->stand_in = stand_in;
+    t->gateways = gateways;
+}
+
+static struct tracking_reader *remote_reader(struct tracking *t, uint64_t id)
+{
+    struct relation_link *l = find_remote(t, id);
+    if (l)
+        return l->owner;
+    struct tracking_reader *r = mem_dup(&(struct tracking_reader){ .id = id }, sizeof(*r));
+    (void)relation_link(&t->remote, &t->all_remote, r, 0, bytes_of(&id, sizeof(id)));
+    return r;
 }
 
 /* Returns where the client's current reads are remembered, or NULL if they are not. A session has only the flag. */
@@ -273,12 +349,14 @@ static struct key_reader *reader_of(struct tracking *t, struct client *c)
     if (!(c->flags & CLIENT_TRACKING) ||
         (ct && (ct->o.bcast || (ct->o.optin && !ct->caching) || (ct->o.optout && ct->caching))))
         return NULL;
-    c = t->stand_in ? t->stand_in(c) : c;
+    uint64_t origin = t->gateways ? t->gateways->origin(c) : 0;
+    c = origin ? t->gateways->stand_in(t->node, origin) : c;
     if (!c || !c->tracking)
         return NULL;
-    if (!c->tracking->keys)
-        c->tracking->keys = key_reader_new(c);
-    return c->tracking->keys;
+    struct tracking_reader *r = c->tracking->o.shared ? remote_reader(t, origin) : &c->tracking->reader;
+    if (!r->keys)
+        r->keys = key_reader_new(r);
+    return r->keys;
 }
 
 void tracking_remember_key(struct tracking *t, struct client *c, struct bytes key)
@@ -348,18 +426,25 @@ static void touch_prefixes(struct tracking *t, struct bytes key, uint64_t by)
 
 struct invalidation {
     struct tracking *t;
-    const struct client *by;
+    uint64_t by;
 };
 
-static void notify_reader(void *ctx, struct client *c, struct bytes key)
+static void notify_reader(void *ctx, void *owner, struct bytes key)
 {
     const struct invalidation *i = ctx;
-    if (c != i->by || !c->tracking->o.noloop)
-        send_key(i->t, c, key);
+    const struct tracking_reader *r = owner;
+    if (r->client) {
+        if (!r->client->tracking->o.noloop || id_of(i->t, r->client) != i->by)
+            send_key(i->t, r->client, key);
+        return;
+    }
+    i->t->gateways->invalidate(i->t->node, r->id, i->by, key);
+    if (key_reader_count(r->keys) == 0)
+        tracking_forget_remote(i->t, r->id);
 }
 
 /* Notifies all clients that read the key, and forgets it. */
-static void invalidate(struct tracking *t, struct tracked_key *key, const struct client *by)
+static void invalidate(struct tracking *t, struct tracked_key *key, uint64_t by)
 {
     tracked_keys_remove(&t->keys, key, notify_reader, &(struct invalidation){ t, by });
 }
@@ -367,12 +452,13 @@ static void invalidate(struct tracking *t, struct tracked_key *key, const struct
 static void invalidate_all(struct tracking *t, bool only_broadcast)
 {
     struct list *all = clients_list(node_clients(t->node));
+    forget_remote_readers(t, true); /* Their sessions get the message in both cases. */
     LIST_EACH(all, n) {
         struct client *c = LIST_ITEM(n, struct client, all);
         if (!c->tracking || (only_broadcast && !c->tracking->o.bcast))
             continue;
         send_flush(t, c);
-        detach_keys(t, c);
+        detach_keys(t, &c->tracking->reader);
     }
 }
 
@@ -384,13 +470,13 @@ void tracking_touched(struct tracking *t, struct db *db, struct bytes key, struc
             invalidate_all(t, false);
         return;
     }
-    by = by && t->stand_in ? t->stand_in(by) : by;
+    uint64_t writer = by ? id_of(t, by) : 0;
     /* With BCAST, Redis tells a client what its scripts have changed in spite of NOLOOP: it cannot know that itself. */
     if (!list_empty(&t->all_prefixes))
-        touch_prefixes(t, key, by && !scripted ? by->id : 0);
+        touch_prefixes(t, key, scripted ? 0 : writer);
     struct tracked_key *tracked = tracked_keys_find(&t->keys, key);
     if (tracked)
-        invalidate(t, tracked, by);
+        invalidate(t, tracked, writer);
 }
 
 struct lost_slots {
@@ -430,7 +516,7 @@ void tracking_set_foreign_slots(struct tracking *t, const uint8_t *slots)
         cursor = table_scan(&t->keys.keys, cursor, collect_lost, &lost);
     while (cursor);
     for (size_t i = 0; i < lost.keys_n; i++)
-        invalidate(t, lost.keys[i], NULL);
+        invalidate(t, lost.keys[i], 0);
     mem_free((void *)lost.keys);
 }
 
@@ -469,14 +555,30 @@ static void sort_changes(struct prefix *p)
 /* The next change that the client is told of, from ch on: another's, or its own unless it asked for NOLOOP. */
 static const struct change *next_change(const struct change *ch, const struct client *c)
 {
-    while (ch && c->tracking->o.noloop && ch->by == c->id)
+    while (ch && c->tracking->o.noloop && ch->by == id_of(node_tracking(c->node), c))
         ch = ch->next;
     return ch;
+}
+
+static void send_shared_changes(const struct prefix *p, struct client *session)
+{
+    struct writer *w = client_push_writer(session);
+    resp_push(w, 2 + 2 * (int64_t)p->changes_n);
+    resp_bulk_str(w, TRACKING_PUSH_PREFIX);
+    resp_bulk(w, relation_text(p->name));
+    for (const struct change *ch = p->changes; ch; ch = ch->next) {
+        resp_int(w, (int64_t)ch->by);
+        resp_bulk(w, change_key(ch));
+    }
 }
 
 /* The prefix's changes for one client, without its own when it asked for that. */
 static void send_changes(struct tracking *t, const struct prefix *p, struct client *c)
 {
+    if (c->tracking->o.shared) {
+        send_shared_changes(p, c);
+        return;
+    }
     int64_t n = 0;
     for (const struct change *ch = next_change(p->changes, c); ch; ch = next_change(ch->next, c))
         n++;
@@ -550,6 +652,6 @@ void tracking_end_of_turn(struct tracking *t)
         send_pending(t);
     tracking_free_garbage(t);
     for (uint64_t left = trim_budget(t); left && is_over_limit(t); left--)
-        invalidate(t, table_random(&t->keys.keys, &t->rng), NULL);
+        invalidate(t, table_random(&t->keys.keys, &t->rng), 0);
     t->keys_after_trim = t->keys.keys.count;
 }

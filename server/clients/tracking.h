@@ -12,11 +12,19 @@ struct key_reader;
 struct tracking_options {
     uint64_t redirect; /* client id that gets the messages, 0: itself */
     bool bcast, optin, optout, noloop;
+    bool shared; /* The client is a session that tracks for all clients of a gateway. */
+};
+
+/* Whose keys a key_reader has: those of a client on this node, or else those of the gateway's client with this ID. */
+struct tracking_reader {
+    struct client *client;
+    uint64_t id;
+    struct key_reader *keys; /* NULL until it reads one */
 };
 
 struct client_tracking { /* of a client that tracks */
     struct tracking_options o;
-    struct key_reader *keys; /* NULL until it reads one */
+    struct tracking_reader reader;
     struct relation_side prefixes;
     bool caching; /* CLIENT CACHING was given for the next command */
 };
@@ -27,6 +35,8 @@ bool tracking_active(const struct tracking *); /* some client tracks */
 
 void tracking_enable(struct tracking *, struct client *, const struct tracking_options *); /* or changes the options */
 void tracking_add_prefix(struct tracking *, struct client *, struct bytes prefix); /* "" = every key */
+void tracking_remove_prefix(struct tracking *, struct client *, struct bytes prefix);
+bool tracking_has_prefix(const struct tracking *, const struct client *, struct bytes prefix);
 void tracking_forget(struct tracking *, struct client *); /* CLIENT TRACKING off, or the client goes */
 
 /* A read-only command of a tracking client ran: remembers its keys. */
@@ -54,10 +64,19 @@ size_t tracking_client_memory(const struct client *);
 void tracking_set_foreign_slots(struct tracking *, const uint8_t *slots);
 
 /* ---- clients of the gateway ----
- * A session tracks keys in place of such a client, on every node. The function returns that session, NULL if there is
- * none, or the client itself if it does not come through a gateway. */
-typedef struct client *tracking_stand_in(struct client *);
-void tracking_set_stand_in(struct tracking *, tracking_stand_in *);
+ * A session tracks in place of such a client, on every node. If the session is shared, the table knows the client only
+ * by its ID, and only while it has a key of that client. The session then gets these messages instead of "invalidate",
+ * except for a flush. They name the writer, because the gateway applies NOLOOP. */
+#define TRACKING_PUSH_KEY    "key"    /* the reader's ID, the writer's ID and the key */
+#define TRACKING_PUSH_PREFIX "prefix" /* the prefix, and then the writer's ID and the key of each change */
+struct tracking_gateways {
+    uint64_t (*origin)(const struct client *); /* the ID of the gateway's client that it is or acts for, or 0 */
+    struct client *(*stand_in)(struct node *, uint64_t origin); /* the session that tracks for it, or NULL */
+    void (*invalidate)(struct node *, uint64_t reader, uint64_t writer, struct bytes key); /* TRACKING_PUSH_KEY */
+};
+void tracking_set_gateways(struct tracking *, const struct tracking_gateways *);
+void tracking_forget_remote(struct tracking *, uint64_t id);
+void tracking_forget_abandoned(struct tracking *); /* the keys of the clients that no longer have a session */
 /* Passes on what a session has reported. `keys` is a RESP array, or empty for all keys. */
 void tracking_relay(struct client *to, bool redirected, struct bytes keys);
 void tracking_redirection_broken(struct client *);

@@ -146,6 +146,8 @@ void front_answered(struct client *c, const struct gateway_answer *a)
 {
     struct front *f = client_extra(c);
     gateway_relay(c, a);
+    if (c->pushes && c->conn)
+        client_flush_pushes(c);
     bool idle = !channel_has_pipeline(f->channel);
     if (idle) {
         c->flags &= ~(unsigned)CLIENT_FORWARDING;
@@ -291,6 +293,8 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         front_unwatch(c);
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
+    if (handler && r->slot < 0 && gateway_awaits_messages(c, r->cmd))
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (r->cmd && (r->slot < 0 || (c->flags & CLIENT_MULTI)))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
     if (handler == gateway_forward && may_pipeline(c, r))

@@ -12,6 +12,7 @@
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
 #include "server/clients/watch.h"
+#include "server/gateway/classes/classes.h"
 #include "server/request/client_input.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
@@ -159,6 +160,8 @@ static void share_write_offset(struct session *s)
 static void request_ended(struct client *c)
 {
     struct session *s = session_of(c);
+    if (!s->refusing && gateway_awaits_messages(c, c->last_cmd))
+        return;
     struct bytes reply = writer_buf_bytes(&s->reply);
     if (reply.n == 0 && !s->reply.w.muted && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
         client_close(c);
@@ -274,7 +277,7 @@ void session_leaves(struct session *s)
 
 bool session_is_running(const struct session *s)
 {
-    return s->client->flags & (CLIENT_BLOCKED | CLIENT_PROTECTED);
+    return (s->client->flags & (CLIENT_BLOCKED | CLIENT_PROTECTED)) || gateway_holds_reply(s->client);
 }
 
 void sessions_attend(struct gateway *g)

@@ -8,7 +8,7 @@ import pytest
 
 from cluster import key_slot
 from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wait_strong
-from harness import Error, Push, encode, free_port, pass_time, wait_until
+from harness import Error, Push, Raw, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
 from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
 from tls_harness import TlsRaw, tls_args
@@ -133,6 +133,32 @@ def test_clients_of_both_ports_are_served_in_order_of_arrival(cluster, connect):
         assert sorted(served) == [b"1", b"2", b"3"] and served[0] < served[2]   # A slow gateway can lose its turn.
 
 
+@pytest.mark.parametrize("push, pop", [
+    (["RPUSH", B, "x"], ["BLPOP", B, 0.05]),
+    (["RPUSH", B, "x"], ["BRPOP", A, B, 0.05]),
+    (["RPUSH", B, "x"], ["BLMOVE", B, C, "LEFT", "LEFT", 0.05]),
+    (["RPUSH", B, "x"], ["BLMPOP", 0.05, 1, B, "LEFT", "COUNT", 5]),
+    (["ZADD", B, 1, "x"], ["BZPOPMIN", B, 0.05]),
+    (["ZADD", B, 1, "x"], ["BZMPOP", 0.05, 2, A, B, "MAX"]),
+])
+def test_a_pipelined_pop_does_not_overtake_a_blocked_client(connect, raw, push, pop):
+    def replies(c, waiter):
+        block(c, waiter, *[0 if word == 0.05 else word for word in pop])
+        c.send(encode(push) + encode([-1 if word == 0.05 else word for word in pop]) + encode(pop))
+        return [c.read(), c.read(), c.read(), waiter.read()]
+    with Raw(raw.socket.getpeername()) as other:
+        assert replies(connect(1), connect()) == replies(raw, other)
+
+
+def test_a_pop_takes_the_elements_that_no_blocked_client_needs(cluster, connect):
+    c, waiter = connect(1), connect(2)
+    block(c, waiter, "BLPOP", B, 0)
+    with frozen(cluster.nodes[2]):
+        c.send(encode(["RPUSH", B, 1, 1]) + encode(["BLPOP", B, 0.001]))
+        assert [c.read(), c.read()] == [2, [B, b"1"]]
+    assert waiter.read() == [B, b"1"]
+
+
 def test_a_frozen_gateway_or_a_closed_client_keeps_no_element(cluster, connect):
     c, gone, stuck, waiter = connect(), connect(), connect(REPLICA), connect()
     ids = [block(c, client, "BLPOP", B, 0) for client in (gone, stuck, waiter)]
@@ -226,6 +252,87 @@ def test_each_message_arrives_once(connect, node, resp):
     assert listener.cmd("SUNSUBSCRIBE", B) == [b"sunsubscribe", B, 2]
     wait_until(lambda: c.cmd("SPUBLISH", B, "m") == 0)
     assert listener.cmd("RESET") == b"RESET"
+
+
+def test_all_clients_of_a_gateway_share_one_session_on_each_node(cluster, connect):
+    def sessions():
+        return sum(int(node.info("gateway")["gateway_sessions"]) for node in cluster.nodes)
+    wait_until(lambda: sessions() == 0)
+    c, clients = connect(1), [connect(0, 3) for _ in range(20)]
+    for client in clients:
+        for request in (["CLIENT", "TRACKING", "ON", "BCAST"], ["SSUBSCRIBE", B], ["SUBSCRIBE", "__keyevent@0__:set"]):
+            client.cmd(*request)
+    assert sessions() <= len(cluster.nodes)
+    assert clients.pop().cmd("SUNSUBSCRIBE", B) == [b"sunsubscribe", B, 0]
+    wait_until(lambda: cluster.nodes[1].cmd("SPUBLISH", B, "m") == len(clients))
+    assert all(client.read() == [b"smessage", B, b"m"] for client in clients) and c.cmd("PING") == b"PONG"
+
+
+def test_each_tracking_client_hears_only_of_its_own_keys(cluster, connect, raw):
+    def invalidations(make):
+        other = b"{%s}other" % B
+        options = [["NOLOOP"], [], [], ["BCAST", "PREFIX", B, "NOLOOP"], ["BCAST", "PREFIX", "k", "PREFIX", "{"]]
+        c, *caches = (make() for _ in range(len(options) + 1))
+        for cache, option, key in zip(caches, options, [B, B, other, B, B]):
+            assert [cache.cmd("CLIENT", "TRACKING", "ON", *option), cache.cmd("GET", key)] == [b"OK", None]
+        assert [caches[1].cmd("CLIENT", "TRACKING", "OFF"), caches[1].cmd("CLIENT", "TRACKING", "ON")] == [b"OK"] * 2
+        assert caches[0].cmd("SET", B, 1) == b"OK"
+        heard = [caches[3].read(), caches[4].read()]
+        assert caches[3].cmd("DEL", B) == 1
+        heard.append(caches[4].read())
+        assert caches[1].cmd("EVAL", "return redis.call('GET', ARGV[1])", 0, other) is None
+        c.cmd("SET", other, 1)
+        heard += [caches[i].read() for i in (1, 2, 4)]
+        return heard, [cache.cmd("PING") for cache in caches]
+
+    with contextlib.ExitStack() as stack:
+        def direct():
+            c = stack.enter_context(Raw(raw.socket.getpeername()))
+            return c.cmd("HELLO", 3) and c
+        assert invalidations(lambda: connect(0, 3)) == invalidations(direct)
+    assert cluster.nodes[1].info("stats")["tracking_total_items"] == "0"
+
+
+PUBLISHERS = {
+    "multi": [["MULTI"], ["SET", B, 1], ["PUBLISH", "news", "@"], ["EXEC"]],
+    "script": [["EVAL", "return redis.call('PUBLISH', 'news', ARGV[1])", 1, B, "@"]],
+    "open script": [["EVAL", "redis.call('SET', ARGV[2], 1) return redis.call('PUBLISH', 'news', ARGV[1])", 1, B, "@", A]],
+}
+
+
+def publish(requests, message):
+    return b"".join(encode([message if word == "@" else word for word in request]) for request in requests)
+
+
+@pytest.mark.parametrize("requests", [[["PUBLISH", "news", "@"]], *PUBLISHERS.values()], ids=["plain", *PUBLISHERS])
+def test_publish_counts_the_subscribers_of_all_gateways(connect, requests):
+    c = connect()
+    wait_until(lambda: c.cmd("PUBLISH", "news", 0) == 0)
+    for node, *request in ((2, "SUBSCRIBE", "news"), (2, "SUBSCRIBE", "news"), (REPLICA, "PSUBSCRIBE", "n*")):
+        connect(node).cmd(*request)
+    c.send(publish(requests, 1))
+    assert [c.read() for _ in requests][-1] in (3, [b"OK", 3])
+
+
+@pytest.mark.parametrize("name", PUBLISHERS)
+def test_the_messages_of_one_connection_stay_in_order(cluster, connect, name):
+    c, subscriber = connect(), connect(2)
+    subscriber.cmd("SUBSCRIBE", "news")
+    with frozen(cluster.nodes[2]):      # It then finds the messages of two nodes at once.
+        c.send(b"".join(encode(["PUBLISH", "news", i]) + publish(PUBLISHERS[name], i + 1) for i in range(0, 40, 2)))
+        pass_time(0.1)
+    assert [int(subscriber.read()[2]) for _ in range(40)] == list(range(40))
+
+
+@pytest.mark.parametrize("name", PUBLISHERS)
+def test_a_subscriber_gets_its_own_message_after_the_reply(connect, raw, name):
+    def replies(c):
+        wait_until(lambda: c.cmd("PUBLISH", "news", 0) == 0)
+        c.cmd("SUBSCRIBE", "news")
+        c.send(publish(PUBLISHERS[name], 1))
+        return [c.read() for _ in range(len(PUBLISHERS[name]) + 1)]
+    raw.cmd("HELLO", 3)
+    assert replies(connect(0, 3)) == replies(raw)
 
 
 def test_a_pattern_counts_once_on_all_gateways(connect):
@@ -375,6 +482,13 @@ def test_a_replica_describes_a_standalone_master(cluster, connect):
     assert c.cmd("CONFIG", "GET", "databases") == {b"databases": b"4"}
 
 
+def test_all_gateways_report_the_same_server(cluster, connect):
+    fields = [info(connect(node), "everything") for node in range(6)]
+    for name in ("run_id", "master_replid", "master_replid2"):
+        assert {len(node[name]) for node in fields} == {40} and len({node[name] for node in fields}) == 1
+    assert [node["gateway_node_run_id"] for node in fields] == [node.info("server")["run_id"] for node in cluster.nodes]
+
+
 def test_a_backup_job_for_one_server_is_referred_to_the_tool(cluster, connect):
     c = connect()
     fill(c, KEYS)
@@ -474,8 +588,7 @@ def test_a_long_script_on_one_shard_can_be_killed_or_leave_its_shard(connect, ke
 
 def test_a_large_session_is_evicted_instead_of_other_clients(cluster, connect):
     c, owner = connect(), cluster.nodes[1]
-    c.cmd("CLIENT", "TRACKING", "ON")
-    c.cmd("EXISTS", *(b"{%s}%d" % (B, i) for i in range(30000)))
+    c.cmd("WATCH", *(b"{%s}%d" % (B, i) for i in range(10000)))
     with owner.raw() as bystander:
         assert bystander.cmd("CONFIG", "SET", "maxmemory-clients", 500000) == b"OK"
         assert b"evicted_clients:1\r" in bystander.cmd("INFO", "stats")

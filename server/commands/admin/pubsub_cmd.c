@@ -8,6 +8,7 @@
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/base/parts.h"
 #include "server/clients/pubsub.h"
+#include "server/gateway/classes/classes.h"
 #include "server/request/upcalls.h"
 
 static const char *const verbs[] = { "subscribe", "psubscribe", "ssubscribe" };
@@ -98,6 +99,8 @@ static void publish(struct call *c, bool shard)
         receivers = pubsub_publish_to_shard(node_pubsub(c->node), c->argv[1], c->argv[2]);
     else if (!consumed)
         receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], false);
+    if (!shard && node_cluster(c->node))
+        receivers += gateway_note_message(c->node, c->argv[1]);
     if (consumed)
         effect_none(c);
     else if (node_cluster(c->node)) /* the bus reaches the replicas, so the stream would deliver the message twice */

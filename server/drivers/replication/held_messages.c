@@ -27,6 +27,17 @@ void held_messages_add(struct held_messages *h, struct bytes channel, struct byt
     (void)buf_append(&h->bytes, message);
 }
 
+uint64_t held_messages_count(const struct held_messages *h)
+{
+    uint64_t n = 0;
+    struct header header;
+    for (size_t at = 0; at < h->bytes.n; at += sizeof(header) + header.channel_n + header.message_n) {
+        memcpy(&header, h->bytes.p + at, sizeof(header));
+        n += !header.sharded;
+    }
+    return n;
+}
+
 static void advance(struct held_messages *h, const struct fence_state *s)
 {
     for (struct fence_entry e; fence_release(&h->queue, s, &e);)

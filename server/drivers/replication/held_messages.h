@@ -16,6 +16,7 @@ typedef void held_messages_sender(void *ctx, struct bytes channel, struct bytes 
 void held_messages_init(struct held_messages *);
 void held_messages_done(struct held_messages *);
 void held_messages_add(struct held_messages *, struct bytes channel, struct bytes message, bool sharded);
+uint64_t held_messages_count(const struct held_messages *); /* without those of SPUBLISH */
 /* Call after the commands of an event loop iteration. Sends the messages that may leave, in order. */
 void held_messages_send(struct held_messages *, const struct fence_state *, held_messages_sender *, void *ctx);
 /* Discards the messages that `last` does not allow to leave. The next held_messages_send sends the others. */

@@ -107,6 +107,11 @@ bool strong_driver_hold_message(struct strong_driver *s, struct bytes channel, s
     return true;
 }
 
+uint64_t strong_driver_held_messages(const struct strong_driver *s)
+{
+    return held_messages_count(&s->messages);
+}
+
 void strong_driver_send_messages(struct strong_driver *s, held_messages_sender *send, void *ctx)
 {
     int64_t sequence;

@@ -24,6 +24,7 @@ bool strong_driver_after_step(struct strong_driver *);
 /* ---- for drivers/cluster/cluster.c: Pub/Sub messages for other nodes ---- */
 /* Returns false if the message need not wait, and the caller should send it now. */
 bool strong_driver_hold_message(struct strong_driver *, struct bytes channel, struct bytes message, bool sharded);
+uint64_t strong_driver_held_messages(const struct strong_driver *); /* see held_messages_count */
 void strong_driver_send_messages(struct strong_driver *, held_messages_sender *, void *ctx); /* in each iteration */
 
 /* ---- each event loop iteration, while `strong` is on ---- */

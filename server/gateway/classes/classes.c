@@ -18,6 +18,8 @@
 
 static void on_cluster_action(struct node *node, const struct cluster_action *a)
 {
+    if (a->kind == CLUSTER_PUBLISH)
+        mirror_sessions_received(node_classes(node));
     if (a->kind != CLUSTER_SLOTS_CHANGED)
         return;
     node_classes(node)->slots_changed = true;
@@ -30,7 +32,7 @@ static void on_cluster_command(struct node *node, const struct cluster_command *
     if (command->kind < CLUSTER_SETSLOT_MIGRATING || command->kind > CLUSTER_SETSLOT_NODE)
         return;
     waiters_wake_slot(node_classes(node), (unsigned)command->slot);
-    mirror_trackers_invalidate(node_classes(node));
+    mirror_sessions_invalidate(node_classes(node));
 }
 
 struct gateway_classes *classes_new(struct node *node)
@@ -42,21 +44,33 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->rounds);
     list_init(&all->blocked);
     list_init(&all->woken);
-    list_init(&all->mirrored);
+    list_init(&all->mirrors);
+    list_init(&all->awaiting);
+    list_init(&all->early);
+    list_init(&all->receiving);
+    all->changes = 1;
     relation_init(&all->waiters);
-    relation_init(&all->trackers);
+    relation_init(&all->interests);
+    relation_init(&all->mirror_sessions);
     drivers_observe(node, &observer);
-    tracking_set_stand_in(node_tracking(node), mirror_tracker);
+    tracking_set_gateways(node_tracking(node), &mirror_session_hooks);
     return all;
+}
+
+void classes_stop(struct gateway_classes *all)
+{
+    if (all)
+        mirrors_close(all);
 }
 
 void classes_free(struct gateway_classes *all)
 {
     if (!all)
         return;
-    tracking_set_stand_in(node_tracking(all->node), NULL);
+    tracking_set_gateways(node_tracking(all->node), NULL);
     relation_done(&all->waiters);
-    relation_done(&all->trackers);
+    relation_done(&all->interests);
+    relation_done(&all->mirror_sessions);
     mem_free(all);
 }
 
@@ -68,17 +82,13 @@ static bool may_pass_turns(struct node *node)
 
 usec_t classes_deadline(const struct gateway_classes *all)
 {
-    if (all->slots_changed || blocked_any_ready(all->node) || may_pass_turns(all->node))
+    if (all->slots_changed || all->mirrors_due || blocked_any_ready(all->node) || may_pass_turns(all->node))
         return 0;
-    return list_empty(&all->rounds) && list_empty(&all->woken) && list_empty(&all->mirrored) ? INT64_MAX : all->tick_at;
+    return list_empty(&all->rounds) && list_empty(&all->woken) && !all->mirror_client ? INT64_MAX : all->tick_at;
 }
 
-void classes_execute(struct gateway_classes *all)
+static void tick(struct gateway_classes *all)
 {
-    if (may_pass_turns(all->node))
-        blocked_serve_passed(node_blocked(all->node));
-    if (classes_now(all->node) < all->tick_at && !all->slots_changed)
-        return;
     all->tick_at = classes_now(all->node) + CLASSES_TICK_US;
     if (all->slots_changed) {
         all->slots_changed = false;
@@ -92,6 +102,16 @@ void classes_execute(struct gateway_classes *all)
     waiters_tick(all);
 }
 
+void classes_execute(struct gateway_classes *all)
+{
+    if (may_pass_turns(all->node))
+        blocked_serve_passed(node_blocked(all->node));
+    if (classes_now(all->node) >= all->tick_at || all->slots_changed)
+        tick(all);
+    if (all->mirrors_due)
+        mirrors_execute(all);
+}
+
 /* ---- clients ---- */
 
 struct class_state *class_state(struct client *c)
@@ -100,7 +120,9 @@ struct class_state *class_state(struct client *c)
     if (!*place) {
         struct class_state *s = *place = mem_zalloc(sizeof(*s));
         relation_side_init(&s->waiters);
-        relation_side_init(&s->tracker);
+        relation_side_init(&s->interests);
+        relation_side_init(&s->mirror);
+        s->client = c;
     }
     return *place;
 }
@@ -110,12 +132,11 @@ void gateway_class_forget(struct client *c, bool closed)
     struct class_state *s = *gateway_class_state(c);
     if (!s)
         return;
-    mirrors_free(s->mirrors);
-    s->mirrors = NULL;
+    subscriptions_forget(c);
     if (!closed)
         return;
     waiters_forget(c);
-    relation_unlink_side(&node_classes(c->node)->trackers, &s->tracker);
+    mirror_session_forget(c);
     round_free(s->round);
     mem_free(s);
     *gateway_class_state(c) = NULL;
@@ -131,15 +152,15 @@ void classes_reply(struct wait *w, struct bytes reply)
 }
 
 /* An ID has 53 bits, so that it fits a JavaScript number. The top bit separates it from the IDs of the normal port. */
-static uint64_t id_prefix(const char *node)
+uint64_t classes_id_prefix(struct bytes node)
 {
     enum { TOP = 1 << 20 };
-    return TOP | crc64(0, bytes_of_str(node)) % TOP;
+    return TOP | crc64(0, node) % TOP;
 }
 
 uint64_t gateway_new_client_id(struct node *node)
 {
-    uint64_t prefix = id_prefix(cluster_myid(classes_cluster(node))), id;
+    uint64_t prefix = classes_id_prefix(bytes_of_str(cluster_myid(classes_cluster(node)))), id;
     do
         id = prefix << 32 | ++node_classes(node)->last_client;
     while (client_by_id(node_clients(node), id));
@@ -157,7 +178,7 @@ const char *gateway_node_of_client(struct node *node, uint64_t id)
 {
     struct cluster_node_view v;
     for (size_t i = 0; classes_view_at(node, i, &v); i++)
-        if (!(v.flags & CLUSTER_NODE_MYSELF) && id >> 32 == id_prefix(v.name))
+        if (!(v.flags & CLUSTER_NODE_MYSELF) && id >> 32 == classes_id_prefix(bytes_of_str(v.name)))
             return v.name;
     return NULL;
 }

@@ -9,6 +9,7 @@
 struct gateway_classes;
 
 struct gateway_classes *classes_new(struct node *);
+void classes_stop(struct gateway_classes *); /* before the clients are freed; accepts NULL */
 void classes_free(struct gateway_classes *);
 void classes_execute(struct gateway_classes *);          /* once per event loop iteration, between commands */
 usec_t classes_deadline(const struct gateway_classes *); /* monotonic */
@@ -29,5 +30,11 @@ enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);
  * own handler, as in EXEC, call gateway_refresh_mirrors. */
 bool gateway_is_mirrored(const struct command_entry *);
 void gateway_refresh_mirrors(struct client *);
+/* For PUBLISH in a cluster. If it comes from a gateway's client, returns its receivers on the other gateways. */
+uint64_t gateway_note_message(struct node *, struct bytes channel);
+/* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held
+ * until its earlier messages have been delivered. A session then gets client_end_of_request again. */
+bool gateway_awaits_messages(struct client *, const struct command_entry *);
+bool gateway_holds_reply(struct client *session);
 /* For WAIT: a request may write through a transaction, and so on nodes that its channel never sees. */
 void gateway_note_writes(struct client *, const struct command_entry *, int argc, const struct bytes *argv);

@@ -42,7 +42,7 @@ static void reject_busy(struct call *c)
 
 gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    gateway_handler *mirrored = mirrors_handler(cmd);
+    gateway_handler *mirrored = subscriptions_handler(cmd);
     if (mirrored)
         return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;
     if (gateway_is_rejected(cmd))

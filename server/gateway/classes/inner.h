@@ -15,18 +15,36 @@ enum {
     NODE_ID_SIZE = 41,
     CLASSES_TICK_US = 50 * 1000,
     PATIENCE_MS = 2000, /* for a node whose answer is optional */
+    PUBLISHER_PLACES = 256,
 };
 
 struct gateway_classes {
     struct node *node;
-    struct list rounds;       /* round.c */
-    struct list blocked;      /* blocking.c */
-    struct list woken;        /* waiters.c, oldest first */
-    struct list mirrored;     /* mirrors.c */
-    struct relation waiters;  /* by session and key number */
-    struct relation trackers; /* the sessions that track keys, by the ID of their client */
-    usec_t tick_at, repair_at, connect_at;
-    size_t reachable;        /* nodes, at the last tick */
+    struct list rounds;      /* round.c */
+    struct list blocked;     /* blocking.c */
+    struct list woken;       /* waiters.c, oldest first */
+    struct relation waiters; /* by session and key number */
+
+    /* mirrors.c */
+    struct relation interests; /* The space is an enum mirror_op. */
+    struct list mirrors;
+    size_t mirrors_n;
+    struct client *mirror_client; /* for their channels */
+    uint64_t changes;             /* the number of the latest one */
+    struct list awaiting;         /* clients that wait for a change, oldest first */
+    struct list early;            /* tracking clients whose change has not reached all nodes */
+    bool mirrors_due;
+    usec_t opened_at, needed_at;
+    size_t reachable; /* nodes, at the last tick */
+
+    /* mirror_session.c */
+    struct relation mirror_sessions;
+    struct list receiving;
+
+    /* publishing.c; the messages that have subscribers on other gateways are numbered */
+    uint64_t messages, confirmed, last_message[PUBLISHER_PLACES];
+
+    usec_t tick_at, connect_at;
     msec_t slots_changed_at; /* monotonic */
     bool slots_changed;      /* since classes_execute */
     bool had_slots;          /* at the last tick */
@@ -35,14 +53,22 @@ struct gateway_classes {
 
 /* Of a gateway client or a session. */
 struct class_state {
-    struct mirrors *mirrors;
-    struct relation_side waiters, tracker;
-    struct round *round;   /* for which a session waits */
-    int scripts_searched;  /* commands of the current request */
-    bool wrote_anywhere;   /* It has run a write without keys, such as a flush. */
-    bool ran_script;       /* that may write */
-    bool lost_writes;      /* A master has failed before WAIT confirmed its writes. */
-    uint64_t confirmed_at; /* client->commands at the last WAIT that found a replica */
+    struct client *client;
+    struct relation_side waiters, interests, mirror;
+    struct list_node in_awaiting, in_early;
+    uint64_t awaited, tracks_since; /* numbers of changes */
+    uint64_t confirms;              /* the number of a message; 0 unless the current request has waited for one */
+    void (*resume)(struct client *);
+    struct invalidations *invalidations; /* created on first use */
+    bool may_have_cached;                /* CLIENT TRACKING ON has been answered. */
+    bool is_shared;                      /* see MIRROR_SHARE */
+    struct round *round;                 /* for which a session waits */
+    int scripts_searched;                /* commands of the current request */
+    bool wrote_anywhere;                 /* It has run a write without keys, such as a flush. */
+    bool found_first_key_empty;          /* in its last blocking command */
+    bool ran_script;                     /* that may write */
+    bool lost_writes;                    /* A master has failed before WAIT confirmed its writes. */
+    uint64_t confirmed_at;               /* client->commands at the last WAIT that found a replica */
 };
 
 /* A note is one of these bytes, followed by RESP values (docs/protocols/gateway.md). */
@@ -88,6 +114,7 @@ const char *classes_owner(struct node *, unsigned slot);              /* its ID,
 bool classes_owns(struct node *, unsigned slot);
 bool classes_is_reachable(const struct cluster_node_view *);
 bool classes_view_at(struct node *, size_t i, struct cluster_node_view *ret); /* false after the last node */
+uint64_t classes_id_prefix(struct bytes node); /* the high 32 bits of the IDs of its gateway clients */
 bool classes_is_temporary(struct bytes error_reply);
 /* Ends a wait that has kept its request. */
 void classes_reply(struct wait *, struct bytes reply);
@@ -98,31 +125,79 @@ void replicas_wait_check_role(struct gateway_classes *);
 
 gateway_handler blocking_begin, waiter_serve;
 bool blocking_applies(const struct command_entry *, int argc, const struct bytes *argv); /* false without BLOCK */
+/* Returns NULL unless the try must find nothing, because the elements belong to clients that came earlier. */
+gateway_handler *blocking_try_handler(struct client *session, const struct command_entry *, int argc,
+                                      const struct bytes *argv);
+/* Whether popping `count` elements would leave too few for the clients that are ahead of the session's client. */
+bool waiters_need(struct client *session, const struct entry *, uint64_t count);
 void blocking_slots_changed(struct gateway_classes *);
 void waiters_tick(struct gateway_classes *);
 void waiters_wake_slot(struct gateway_classes *, unsigned slot); /* Their gateways then look for the keys again. */
 void waiters_slots_changed(struct gateway_classes *);
 void waiters_forget(struct client *session);
 
-/* The operations of a NOTE_MIRROR. The first two are added to an enum pubsub_kind. */
-enum mirror_op { MIRROR_ADD = 0, MIRROR_REMOVE = 4, MIRROR_MONITOR = 8, MIRROR_TRACK, MIRROR_PREFIX, MIRROR_UNTRACK };
-gateway_handler *mirrors_handler(const struct command_entry *); /* NULL if the command concerns no mirror */
-gateway_handler mirror_serve;
+/* A NOTE_MIRROR is a list of operations, each an integer and a name. The integer's higher bits can hold a number. Nodes
+ * ignore the operations that they do not know, and older ones know none with a number or after MIRROR_UNTRACK. */
+enum mirror_op {
+    MIRROR_ADD = 0,    /* plus an enum pubsub_kind; the number counts the subscribers if there are several */
+    MIRROR_REMOVE = 4, /* plus an enum pubsub_kind */
+    MIRROR_MONITOR = 8,
+    MIRROR_TRACK,
+    MIRROR_PREFIX, /* A shared session ignores it. */
+    MIRROR_UNTRACK,
+    MIRROR_SHARE, /* The session stands for all clients of the named gateway. */
+    MIRROR_UNMONITOR,
+    MIRROR_BROADCAST, /* a prefix of BCAST */
+    MIRROR_UNBROADCAST,
+    MIRROR_FORGET,  /* the keys that the client with this ID has read */
+    MIRROR_CONFIRM, /* The reply waits until this number of messages has arrived from the named node. */
+};
+enum { MIRROR_OP_BITS = 8, MIRROR_OP_MASK = (1 << MIRROR_OP_BITS) - 1 };
+
+static inline void mirror_put_op(struct buf *ops, int64_t op, struct bytes name)
+{
+    token_put(ops, ':', op);
+    token_put_bulk(ops, name);
+}
+
+/* mirrors.c */
+void interest_add(struct client *, int op, struct bytes name);
+void interest_unlink(struct relation_link *);
+void mirrors_connect(struct gateway_classes *);
+void mirrors_send(struct gateway_classes *, const char *node_or_all, int64_t op, struct bytes name);
+/* Calls `resume` for a waiting client, repeatedly until it unlinks in_awaiting, once the nodes that answer have all
+ * changes up to now. */
+void mirrors_await(struct client *, void (*resume)(struct client *));
+bool mirror_has(struct gateway_classes *, const char *node, uint64_t change);
+void mirrors_execute(struct gateway_classes *); /* if mirrors_due */
 void mirrors_tick(struct gateway_classes *);
 void mirrors_slots_changed(struct gateway_classes *);
-void mirrors_free(struct mirrors *);
+void mirrors_close(struct gateway_classes *);
+
+/* subscriptions.c */
+gateway_handler *subscriptions_handler(const struct command_entry *); /* NULL if the command concerns no mirror */
+void subscriptions_report_gap(struct gateway_classes *, const char *master);
+void subscriptions_fail(struct gateway_classes *, const char *node, struct bytes error); /* those that wait for it */
+void subscriptions_forget(struct client *);
+
+/* mirror_session.c */
+extern const struct tracking_gateways mirror_session_hooks;
+gateway_handler mirror_serve;
+bool mirror_session_subscribes(struct node *, const char *gateway);
+void mirror_sessions_invalidate(struct gateway_classes *); /* the whole cache of every client of every gateway */
+void mirror_sessions_received(struct gateway_classes *);   /* A message has arrived on the cluster bus. */
+void mirror_session_forget(struct client *);
+
 /* Sends a note that stands for itself, in a request that passes every gate. */
 void note_send(struct gateway_channel *, const char *node, struct bytes note,
                void (*done)(void *ctx, const struct gateway_answer *), void *ctx);
-void mirror_trackers_invalidate(struct gateway_classes *); /* the whole cache of every client with a session here */
-struct client *mirror_tracker(struct client *);            /* see tracking_set_stand_in */
 
 /* invalidations.c */
 #define ALL_KEYS BYTES("_\r\n")
-struct invalidations;
-struct invalidations *invalidations_new(struct client *);
-void invalidations_free(struct invalidations *);
-void invalidations_add(struct invalidations *, struct bytes keys); /* a RESP array, or a null for all keys */
+void invalidations_free(struct invalidations *);                       /* accepts NULL */
+void invalidations_add(struct client *, struct bytes keys);            /* a RESP array, or a null for all keys */
+void invalidations_add_unfiltered(struct client *, struct bytes keys); /* The client may not have read them. */
+void invalidations_add_changes(struct client *, struct bytes changes); /* pairs of a writer's ID and a key */
 gateway_handler invalidation_serve;
 
 /* script_search.c: returns true if the session now waits for the text of a script. */

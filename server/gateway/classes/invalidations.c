@@ -1,4 +1,4 @@
-/* Delivers the invalidations that a tracking client's mirrors report.
+/* Delivers the invalidations that the mirrors report for a tracking client.
  *
  * An invalidation must not overtake the reply that it invalidates, or the client would cache that reply forever. The
  * two can come from different nodes, so an invalidation waits for the requests that were under way when it arrived. */
@@ -7,27 +7,34 @@
 #include "common/memory/alloc.h"
 #include "server/clients/tracking.h"
 
-enum { HELD_MAX = 1024 * 1024 }; /* bytes; more are replaced by an invalidation of all keys */
+/* More than this is replaced by an invalidation of all keys. */
+enum { HELD_MAX = 1024 * 1024 /* bytes */, UNFILTERED_MAX = 1000 /* messages */ };
 
 struct invalidations {
     struct client *client;
     struct buf waiting;  /* for the barrier that is under way */
     struct buf later;    /* for the next one */
     uint64_t emptied_at; /* client->commands when its whole cache was last invalidated */
+    unsigned unfiltered; /* messages */
     struct gateway_channel *redirect;
     struct buf unsent; /* for the next request on that channel */
 };
 
-struct invalidations *invalidations_new(struct client *c)
+static struct invalidations *invalidations_of(struct client *c)
 {
-    struct invalidations *all = mem_zalloc(sizeof(*all));
-    all->client = c;
-    all->waiting = all->later = all->unsent = BUF_INIT(BUF_UNLIMITED);
-    return all;
+    struct class_state *s = class_state(c);
+    if (!s->invalidations) {
+        struct invalidations *all = s->invalidations = mem_zalloc(sizeof(*all));
+        all->client = c;
+        all->waiting = all->later = all->unsent = BUF_INIT(BUF_UNLIMITED);
+    }
+    return s->invalidations;
 }
 
 void invalidations_free(struct invalidations *all)
 {
+    if (!all)
+        return;
     if (all->waiting.n)
         gateway_cancel(gateway_channel_of(all->client), all);
     gateway_channel_free(all->redirect);
@@ -148,8 +155,63 @@ static void on_barrier(void *ctx, const struct gateway_answer *a)
     advance(all);
 }
 
-void invalidations_add(struct invalidations *all, struct bytes keys)
+void invalidations_add(struct client *c, struct bytes keys)
 {
+    struct invalidations *all = invalidations_of(c);
     hold(&all->later, keys);
     advance(all);
+}
+
+static void add_list(struct client *c, int64_t n, struct buf take_keys)
+{
+    struct buf array = BUF_INIT(BUF_UNLIMITED);
+    token_put(&array, '*', n);
+    (void)buf_append(&array, buf_bytes(&take_keys));
+    if (n)
+        invalidations_add(c, buf_bytes(&array));
+    buf_done(&array);
+    buf_done(&take_keys);
+}
+
+void invalidations_add_changes(struct client *c, struct bytes changes)
+{
+    struct buf keys = BUF_INIT(BUF_UNLIMITED);
+    int64_t n = 0;
+    while (c->tracking && changes.n) {
+        bool is_own = (uint64_t)token_take(&changes).n == c->id;
+        struct bytes key = token_take_value(&changes);
+        if (!(is_own && c->tracking->o.noloop))
+            n += buf_append(&keys, key) == 0;
+    }
+    add_list(c, n, keys);
+}
+
+static bool has_prefix_of(const struct client *c, struct bytes key)
+{
+    LIST_EACH(&c->tracking->prefixes.links, at) {
+        struct bytes prefix = relation_text(LIST_ITEM(at, struct relation_link, in_side)->name);
+        if (prefix.n <= key.n && memcmp(prefix.p, key.p, prefix.n) == 0)
+            return true;
+    }
+    return false;
+}
+
+/* Only an older node sends keys this way. A client whose cache has been emptied needs none until it reads again. */
+void invalidations_add_unfiltered(struct client *c, struct bytes keys)
+{
+    struct invalidations *all = invalidations_of(c);
+    if (!c->tracking || token_peek(keys).null) {
+        invalidations_add(c, ALL_KEYS);
+    } else if (c->tracking->o.bcast) {
+        struct buf matching = BUF_INIT(BUF_UNLIMITED);
+        int64_t n = 0;
+        for ((void)token_take(&keys); keys.n;) {
+            struct bytes key = token_take_value(&keys);
+            if (has_prefix_of(c, token_peek(key).text))
+                n += buf_append(&matching, key) == 0;
+        }
+        add_list(c, n, matching);
+    } else if (all->emptied_at != c->commands) {
+        invalidations_add(c, ++all->unfiltered % UNFILTERED_MAX ? keys : ALL_KEYS);
+    }
 }

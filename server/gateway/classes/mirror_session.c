@@ -1,69 +1,180 @@
-/* The session of a mirror (see mirrors.c): it subscribes, monitors and tracks on this node for a gateway's client. */
+/* The session of a mirror (see mirrors.c): it subscribes, monitors and tracks on this node for a gateway.
+ *
+ * Older gateways open one for each of their clients. Such a session never sends MIRROR_SHARE. */
 #include "server/gateway/classes/inner.h"
+
+#include <stdio.h>
 
 #include "server/clients/monitor.h"
 #include "server/clients/tracking.h"
 
-/* The newest session counts, because an older one may belong to a link that is broken. */
-static struct client *session_of(const struct relation_name *tracker)
+/* A session is filed under the ID of its client or, if it is shared, under the prefix of all IDs of its gateway. Two
+ * gateways can have the same prefix, and an older session may belong to a link that is broken. */
+static struct relation_name *sessions_under(struct node *node, uint64_t id)
 {
-    return LIST_ITEM(list_last(&tracker->links), struct relation_link, in_name)->owner;
+    return relation_find(&node_classes(node)->mirror_sessions, 0, bytes_of(&id, sizeof(id)));
 }
 
-static void invalidate(void *unused, void *tracker)
+static void file_under(struct client *session, uint64_t id)
 {
-    tracking_relay(session_of(tracker), false, BYTES(""));
+    (void)relation_link(&node_classes(session->node)->mirror_sessions, &class_state(session)->mirror, session, 0,
+                        bytes_of(&id, sizeof(id)));
 }
 
-void mirror_trackers_invalidate(struct gateway_classes *all)
+static struct client *session_at(struct list_node *at)
+{
+    return LIST_ITEM(at, struct relation_link, in_name)->owner;
+}
+
+bool mirror_session_subscribes(struct node *node, const char *gateway)
+{
+    struct relation_name *name = sessions_under(node, classes_id_prefix(bytes_of_str(gateway)));
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at))
+        if (session_at(at)->flags & CLIENT_PUBSUB)
+            return true;
+    return false;
+}
+
+/* ---- tracking ---- */
+
+static void invalidate_all(void *unused, void *name)
+{
+    LIST_EACH(&((struct relation_name *)name)->links, at)
+        if (session_at(at)->tracking)
+            tracking_relay(session_at(at), false, BYTES(""));
+}
+
+void mirror_sessions_invalidate(struct gateway_classes *all)
 {
     uint64_t cursor = 0;
     do
-        cursor = table_scan(&all->trackers.names, cursor, invalidate, NULL);
+        cursor = table_scan(&all->mirror_sessions.names, cursor, invalidate_all, NULL);
     while (cursor);
 }
 
-struct client *mirror_tracker(struct client *c)
+static struct client *stand_in(struct node *node, uint64_t origin)
 {
-    uint64_t origin = gateway_origin(c);
-    if (!origin)
-        return c;
-    struct relation_name *name = relation_find(&node_classes(c->node)->trackers, 0, bytes_of(&origin, sizeof(origin)));
-    return name ? session_of(name) : NULL;
+    struct relation_name *name = sessions_under(node, origin);
+    name = name ? name : sessions_under(node, origin >> 32);
+    struct client *newest = NULL;
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at))
+        newest = session_at(at)->tracking ? session_at(at) : newest;
+    return newest;
 }
+
+static void invalidate_key(struct node *node, uint64_t reader, uint64_t writer, struct bytes key)
+{
+    struct relation_name *name = sessions_under(node, reader >> 32);
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at)) {
+        struct writer *w = client_push_writer(session_at(at));
+        resp_push(w, 4);
+        resp_bulk_str(w, TRACKING_PUSH_KEY);
+        resp_int(w, (int64_t)reader);
+        resp_int(w, (int64_t)writer);
+        resp_bulk(w, key);
+    }
+}
+
+const struct tracking_gateways mirror_session_hooks = { gateway_origin, stand_in, invalidate_key };
 
 static void track(struct client *session, struct bytes letters)
 {
-    uint64_t origin = gateway_origin(session);
     struct tracking_options o = { .bcast = memchr(letters.p, 'b', letters.n) != NULL,
-                                  .noloop = memchr(letters.p, 'n', letters.n) != NULL };
+                                  .noloop = memchr(letters.p, 'n', letters.n) != NULL,
+                                  .shared = class_state(session)->is_shared };
     tracking_enable(node_tracking(session->node), session, &o);
-    (void)relation_link(&node_classes(session->node)->trackers, &class_state(session)->tracker, session, 0,
-                        bytes_of(&origin, sizeof(origin)));
+    if (!o.shared)
+        file_under(session, gateway_origin(session));
 }
 
-static void apply(struct client *session, int64_t op, struct bytes name)
+void mirror_session_forget(struct client *session)
+{
+    struct class_state *s = class_state(session);
+    relation_unlink_side(&node_classes(session->node)->mirror_sessions, &s->mirror);
+    if (s->is_shared)
+        tracking_forget_abandoned(node_tracking(session->node));
+}
+
+/* ---- MIRROR_CONFIRM: waiting for the messages that the gateway's node has sent on the cluster bus ---- */
+
+struct receiving {
+    struct wait wait;
+    char sender[NODE_ID_SIZE];
+    uint64_t messages;
+};
+
+static bool has_received(struct node *node, const struct receiving *r)
+{
+    return classes_view(node, r->sender).messages_received >= r->messages;
+}
+
+static void confirm(struct wait *w, bool writes_paused)
+{
+    classes_reply(w, BYTES("+OK\r\n"));
+}
+
+void mirror_sessions_received(struct gateway_classes *all)
+{
+    LIST_EACH(&all->receiving, at) {
+        struct receiving *r = LIST_ITEM(at, struct receiving, wait.in_queue);
+        if (has_received(all->node, r))
+            wait_wake(&r->wait);
+    }
+}
+
+/* ---- operations ---- */
+
+static void apply(struct client *session, int op, uint64_t number, struct bytes name)
 {
     struct node *node = session->node;
-    if (op >= MIRROR_ADD && op <= MIRROR_ADD + PUBSUB_SHARD)
-        (void)pubsub_add(node_pubsub(node), session, (enum pubsub_kind)(op - MIRROR_ADD), name);
-    else if (op >= MIRROR_REMOVE && op <= MIRROR_REMOVE + PUBSUB_SHARD)
+    struct tracking *tracking = node_tracking(node);
+    struct class_state *s = class_state(session);
+    if (op <= MIRROR_ADD + PUBSUB_SHARD) {
+        pubsub_add_shared(node_pubsub(node), session, (enum pubsub_kind)op, name, number ? (uint32_t)number : 1);
+    } else if (op >= MIRROR_REMOVE && op <= MIRROR_REMOVE + PUBSUB_SHARD) {
         (void)pubsub_remove(node_pubsub(node), session, (enum pubsub_kind)(op - MIRROR_REMOVE), name);
-    else if (op == MIRROR_MONITOR)
+    } else if (op == MIRROR_MONITOR) {
         monitors_add(node_monitors(node), session);
-    else if (op == MIRROR_TRACK)
+    } else if (op == MIRROR_UNMONITOR) {
+        monitors_forget(node_monitors(node), session);
+    } else if (op == MIRROR_TRACK) {
         track(session, name);
-    else if (op == MIRROR_PREFIX && session->tracking)
-        tracking_add_prefix(node_tracking(node), session, name);
-    else if (op == MIRROR_UNTRACK)
-        tracking_forget(node_tracking(node), session);
+    } else if (op == (s->is_shared ? MIRROR_BROADCAST : MIRROR_PREFIX) && session->tracking) {
+        tracking_add_prefix(tracking, session, name);
+    } else if (op == MIRROR_UNBROADCAST && session->tracking) {
+        tracking_remove_prefix(tracking, session, name);
+    } else if (op == MIRROR_UNTRACK) {
+        tracking_forget(tracking, session);
+    } else if (op == MIRROR_FORGET) {
+        tracking_forget_remote(tracking, number);
+    } else if (op == MIRROR_SHARE) {
+        s->is_shared = true;
+        session->flags |= CLIENT_NO_EVICT; /* Its clients are evicted on their gateway. */
+        file_under(session, classes_id_prefix(name));
+    }
 }
 
 void mirror_serve(struct call *c)
 {
+    static const struct wait_kind for_messages = { sizeof(struct receiving), .retries = true, .relays = true,
+                                                   .time_out = confirm };
+    struct receiving awaited = { .messages = 0 };
     for (struct bytes ops = note_values(c); ops.n;) {
-        int64_t op = token_take(&ops).n;
-        apply(c->client, op, token_take(&ops).text);
+        uint64_t op = (uint64_t)token_take(&ops).n;
+        struct bytes name = token_take(&ops).text;
+        apply(c->client, op & MIRROR_OP_MASK, op >> MIRROR_OP_BITS, name);
+        if ((op & MIRROR_OP_MASK) != MIRROR_CONFIRM)
+            continue;
+        snprintf(awaited.sender, sizeof(awaited.sender), "%.*s", (int)name.n, name.p);
+        awaited.messages = op >> MIRROR_OP_BITS;
     }
-    reply_ok(c);
+    if (has_received(c->node, &awaited)) {
+        reply_ok(c);
+        return;
+    }
+    struct receiving *r = wait_in_call(c, &for_messages);
+    awaited.wait = r->wait;
+    *r = awaited;
+    list_push_back(&node_classes(c->node)->receiving, &r->wait.in_queue);
+    wait_set_deadline(&r->wait, classes_now(c->node) + PATIENCE_MS * 1000 / 2); /* The bus may have lost them. */
 }

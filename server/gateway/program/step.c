@@ -165,7 +165,7 @@ static struct bytes op_source(struct step_runner *s, const struct instruction *i
 static uint64_t count_receivers(struct step_runner *s, const struct instruction *in, struct bytes channel)
 {
     struct pubsub *pubsub = node_pubsub(s->node);
-    return in->keys_n ? pubsub_subscribers(pubsub, PUBSUB_SHARD, channel) : pubsub_receivers(pubsub, channel);
+    return pubsub_receivers(pubsub, channel, in->keys_n) + pubsub_remote_receivers(pubsub, channel, in->keys_n);
 }
 
 static struct bytes op_database(struct step_runner *s, struct bytes data)

@@ -12,17 +12,17 @@ static struct tracked_keys t;
 static struct key_reader *readers[READERS];
 static bool has_read[READERS][KEYS];
 
-/* The table never looks into a client, so its row of the model can stand for it. */
+/* The table never looks into an owner, so its row of the model can stand for it. */
 static struct key_reader *new_reader(int i)
 {
     memset(has_read[i], 0, sizeof has_read[i]);
-    return key_reader_new((struct client *)has_read[i]);
+    return key_reader_new(has_read[i]);
 }
 
-static void notified(void *ctx, struct client *client, struct bytes key)
+static void notified(void *ctx, void *owner, struct bytes key)
 {
     int k = *(int *)ctx;
-    bool *row = (bool *)client;
+    bool *row = owner;
     if (!row[k] || !bytes_eq(key, bytes_of(&k, sizeof k)))
         cr_assert_fail("a client was notified of a key that it does not track");
     row[k] = false;
