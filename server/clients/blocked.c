@@ -309,6 +309,22 @@ void block_waiter_add(struct call *c, struct bytes key, struct block_waiter *w)
         link_group(c, k, w->group);
 }
 
+uint64_t block_waiters_ahead(struct node *node, struct db *db, const struct entry *e, uint64_t origin, uint64_t limit)
+{
+    struct relation_name *name = relation_find(&node_blocked(node)->keys, db_id(db), entry_key(e));
+    uint64_t n = 0;
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at && n < limit;) {
+        const struct block *k = LIST_ITEM(at, struct relation_link, in_name)->owner;
+        at = list_next(&name->links, at);
+        if (k->type != entry_type(e) || client_is_closing(k->wait.client))
+            continue;
+        if (k->waiter && k->waiter->origin == origin)
+            break;
+        n += !k->waiter || !k->waiter->overdue;
+    }
+    return n;
+}
+
 void block_waiter_remove(struct block_waiter *w)
 {
     on_release(&w->block->wait);

@@ -32,10 +32,15 @@ struct block_waiter {
     bool claims;        /* It gets every turn, even if another member of its group does. */
     /* Its client is about to take the data, so the turn ends here. Later turns skip it until this is cleared. */
     bool woken;
+    bool overdue;    /* Its client has not used its turn, so no element is left for it. */
+    uint64_t origin; /* the ID of its client */
     void (*turn)(struct block_waiter *, const struct entry *); /* may set `woken`; the entry may be NULL */
     struct block *block;
 };
 void block_waiter_add(struct call *, struct bytes key, struct block_waiter *);
+/* Counts, up to `limit`, the clients that wait for this entry ahead of the waiter with this origin, or all of them if
+ * there is no such waiter. */
+uint64_t block_waiters_ahead(struct node *, struct db *, const struct entry *, uint64_t origin, uint64_t limit);
 void block_waiter_remove(struct block_waiter *);
 /* The next clients get their turn in blocked_serve_passed, which may write and so must not run during a pause. */
 void block_waiter_pass_turn(struct block_waiter *, unsigned successors);

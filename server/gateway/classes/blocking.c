@@ -7,12 +7,13 @@
 
 #include <stdio.h>
 
+#include "common/assert.h"
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/types/stream_id_text.h"
 
-enum { PROMPT_US = 200 * 1000 };
+enum { PROMPT_US = 200 * 1000, PROBES_MAX = 16 /* at the same time on one node */ };
 
 /* Where the arguments of a blocking command are. A position of 0 means that it has no such argument. */
 struct shape {
@@ -32,11 +33,12 @@ struct key {
 
 struct blocking {
     struct wait wait;
-    struct gateway_channel *channel; /* for the probes */
+    struct gateway_channel *channels[PROBES_MAX]; /* A channel has one probe in flight on each node. */
     struct shape shape;
     struct key *keys;
     int unregistered, ready; /* numbers of keys */
     bool trying;
+    uint64_t tries;
     usec_t deadline, retry_at; /* monotonic; INT64_MAX if there is none */
     struct buf error;          /* of a probe */
 };
@@ -80,6 +82,12 @@ bool blocking_applies(const struct command_entry *cmd, int argc, const struct by
     return s.timeout_at && s.keys_n;
 }
 
+/* Returns the text of the COUNT of BLMPOP and BZMPOP, or nothing. */
+static struct bytes pop_count(const struct shape *s, int argc, const struct bytes *argv)
+{
+    return s->count_at && argc == s->keys_at + s->keys_n + 3 ? argv[argc - 1] : BYTES("");
+}
+
 static usec_t deadline_of(const struct call *c, const struct shape *s)
 {
     long double timeout = 0;
@@ -109,7 +117,8 @@ static void on_release(struct wait *w)
     struct blocking *b = (struct blocking *)w;
     if (b->trying)
         gateway_cancel(gateway_channel_of(w->client), b);
-    gateway_channel_free(b->channel);
+    for (int i = 0; i < PROBES_MAX; i++)
+        gateway_channel_free(b->channels[i]);
     buf_done(&b->error);
     mem_free(b->keys);
 }
@@ -136,6 +145,18 @@ static void set_ready(struct key *k, bool ready)
 /* ---- probes ---- */
 
 static void probe(struct key *);
+static void on_woken(void *ctx, const char *node, struct bytes numbers);
+static void on_lost(void *ctx, const char *node);
+
+static struct gateway_channel *channel_of(const struct key *k)
+{
+    static const struct gateway_channel_events events = { on_woken, on_lost };
+    struct blocking *b = k->blocking;
+    struct gateway_channel **place = &b->channels[(k - b->keys) % PROBES_MAX];
+    if (!*place)
+        *place = gateway_channel_new(b->wait.client, &events, b);
+    return *place;
+}
 
 static void take_probe_reply(struct key *k, const char *node, struct bytes in)
 {
@@ -178,7 +199,7 @@ static void probe(struct key *k)
     token_put(&note, ':', k - b->keys);
     token_put(&note, ':', s->type);
     token_put(&note, ':', !k->node[0]);
-    token_put_bulk(&note, s->type == TYPE_STREAM ? *stream_id_of(k) : BYTES(""));
+    token_put_bulk(&note, s->type == TYPE_STREAM ? *stream_id_of(k) : pop_count(s, b->wait.request->argc, argv));
     token_put_bulk(&note, s->claim_at ? argv[s->claim_at] : BYTES(""));
     if (s->group_at)
         token_put_bulk(&note, argv[s->group_at]);
@@ -190,7 +211,7 @@ static void probe(struct key *k)
                                .flags = GATEWAY_UNCHECKED,
                                .done = on_probed,
                                .ctx = k };
-    gateway_ask(b->channel, &ask);
+    gateway_ask(channel_of(k), &ask);
     buf_done(&note);
 }
 
@@ -235,7 +256,10 @@ static void send_probes(struct blocking *b)
 static void on_tried(void *ctx, const struct gateway_answer *a)
 {
     struct blocking *b = ctx;
+    ASSERT(b->trying);
     b->trying = false;
+    if (b->tries++ == 0)
+        class_state(b->wait.client)->found_first_key_empty = token_peek(a->reply).null;
     if (a->outcome == GATEWAY_UNKNOWN) {
         wait_disconnect(&b->wait, NULL);
     } else if (!token_peek(a->reply).null) {
@@ -251,6 +275,7 @@ static void on_tried(void *ctx, const struct gateway_answer *a)
  * this key, and the keys after it that have not been probed yet. */
 static void try_key(struct blocking *b, int key)
 {
+    ASSERT(!b->trying);
     const struct shape *s = &b->shape;
     const struct kept *r = b->wait.request;
     int from = s->type == TYPE_STREAM ? 0 : key, to = s->type == TYPE_STREAM ? s->keys_n : key + 1, argc = 0;
@@ -282,19 +307,26 @@ static void try_key(struct blocking *b, int key)
     mem_free(argv);
 }
 
+/* Returns -1 if no key is ready, or if an earlier one has not been looked at. */
+static int first_ready(const struct blocking *b)
+{
+    for (int i = 0; b->ready && (b->keys[i].ready || b->keys[i].node[0]); i++)
+        if (b->keys[i].ready)
+            return i;
+    return -1;
+}
+
 /* Decides what follows any event. The client cannot time out before every key has been looked at once. */
 static void advance(struct blocking *b)
 {
     usec_t now = classes_now(b->wait.client->node);
     if (b->trying || client_is_closing(b->wait.client))
         return;
+    int first = first_ready(b);
     if (gateway_input_ended(b->wait.client)) {
         wait_change_kind(&b->wait, &for_slow_owners);
-    } else if (b->ready || now >= b->retry_at) {
-        int first = 0;
-        while (b->ready && !b->keys[first].ready)
-            first++;
-        try_key(b, first);
+    } else if (first >= 0 || now >= b->retry_at) {
+        try_key(b, first >= 0 ? first : 0);
     } else if (b->error.n) {
         classes_reply(&b->wait, buf_bytes(&b->error));
     } else if (b->unregistered == 0 && now >= b->deadline) {
@@ -309,11 +341,9 @@ static void advance(struct blocking *b)
 
 void blocking_begin(struct call *c)
 {
-    static const struct gateway_channel_events events = { on_woken, on_lost };
     struct blocking *b = wait_in_call(c, &for_owners);
     b->shape = shape_of(c->cmd, c->argc, c->argv);
     b->deadline = deadline_of(c, &b->shape);
-    b->channel = gateway_channel_new(c->client, &events, b);
     b->error = BUF_INIT(BUF_UNLIMITED);
     b->unregistered = b->shape.keys_n;
     b->keys = mem_alloc((size_t)b->shape.keys_n * sizeof(*b->keys));
@@ -324,5 +354,35 @@ void blocking_begin(struct call *c)
     if (b->shape.type == TYPE_STREAM && !b->shape.group_at) { /* "$" must be resolved before later writes arrive. */
         b->wait.shown = kept_new(c->argc, c->argv, NULL);
         send_probes(b);
+    } else if (b->shape.type != TYPE_STREAM && b->shape.keys_n > 1 && class_state(c->client)->found_first_key_empty) {
+        send_probes(b); /* A worker's first queue usually stays empty, so this saves a round trip. */
     }
+}
+
+/* ---- in the session of a try ---- */
+
+/* The handler still validates the arguments. */
+static void find_nothing(struct call *c)
+{
+    struct call without_keys = *c;
+    without_keys.ks = ks_new(1, ks_config(c->ks), &(struct ks_hooks){ 0 });
+    without_keys.db = ks_db(without_keys.ks, 0);
+    c->cmd->row->handler(&without_keys);
+    ks_free(without_keys.ks);
+}
+
+gateway_handler *blocking_try_handler(struct client *session, const struct command_entry *cmd, int argc,
+                                      const struct bytes *argv)
+{
+    if (!(cmd->row->flags & CMD_BLOCKING))
+        return gateway_reject;
+    struct shape s = shape_of(cmd, argc, argv);
+    int64_t count = 1;
+    (void)num_parse_i64(pop_count(&s, argc, argv), &count);
+    for (int i = 0; i < s.keys_n; i++) {
+        const struct entry *e = ks_find(session->db, argv[s.keys_at + i], KS_ASIDE);
+        if (e)
+            return entry_type(e) == s.type && waiters_need(session, e, (uint64_t)count) ? find_nothing : NULL;
+    }
+    return NULL;
 }

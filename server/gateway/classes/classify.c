@@ -77,6 +77,8 @@ gateway_handler *gateway_session_handler(struct client *session, const struct co
         return replicas_wait_serve;
     case NOTE_SCAN:
         return command_is(cmd, "scan") ? cursor_serve : gateway_reject;
+    case NOTE_TRY:
+        return blocking_try_handler(session, cmd, argc, argv);
     case NOTE_PROBE:
         return argc == 2 ? waiter_serve : gateway_reject;
     case NOTE_MIRROR:

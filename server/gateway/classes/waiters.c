@@ -2,7 +2,8 @@
  *
  * A waiter stands in the key's queue among the clients of the normal port. When its turn comes, it wakes its gateway
  * and is skipped until the next probe, but keeps its place. The turn passes on when the waiter leaves, or after a short
- * time, so that a frozen gateway cannot keep data from the other clients. */
+ * time, so that a frozen gateway cannot keep data from the other clients. A try leaves one element for each client that
+ * is ahead of its own in the queue. */
 #include "server/gateway/classes/inner.h"
 
 #include "common/keyslot.h"
@@ -45,9 +46,19 @@ static msec_t ready_in(const struct waiter *w, const struct entry *e)
     return at > now ? at - now : 0;
 }
 
+bool waiters_need(struct client *session, const struct entry *e, uint64_t count)
+{
+    if (!e || (entry_type(e) != TYPE_LIST && entry_type(e) != TYPE_ZSET))
+        return false;
+    uint64_t elements = value_ops(entry_type(e))->elements(entry_object(e), entry_encoding(e));
+    uint64_t spare = elements > count ? elements - count : 0;
+    return block_waiters_ahead(session->node, session->db, e, gateway_origin(session), spare + 1) > spare;
+}
+
 static void set_woken(struct waiter *w, bool woken)
 {
     w->queued.woken = woken;
+    w->queued.overdue = false;
     w->turn_ends = classes_now(w->session->node) + TURN_US;
     list_remove(&w->in_woken);
     if (woken)
@@ -123,12 +134,16 @@ void waiter_serve(struct call *c)
 {
     struct bytes note = note_values(c);
     struct waiter like = { .queued.turn = on_turn, .session = c->client, .min_idle = NEVER };
+    like.queued.origin = gateway_origin(c->client);
     like.slot = key_slot(c->argv[1]);
     like.number = token_take(&note).n;
     like.queued.type = (enum value_type)token_take(&note).n;
     bool first = token_take(&note).n;
     struct bytes id = token_take(&note).text;
     (void)num_parse_i64(token_take(&note).text, &like.min_idle);
+    int64_t count = 1;
+    if (like.queued.type != TYPE_STREAM)
+        (void)num_parse_i64(id, &count);
     like.queued.group = note.n ? token_take(&note).text : bytes_of(NULL, 0);
     like.queued.claims = like.min_idle >= 0;
     const struct entry *e = ks_find(c->db, c->argv[1], KS_NO_TOUCH | KS_NO_STATS | KS_NO_NOTIFY);
@@ -140,6 +155,8 @@ void waiter_serve(struct call *c)
     struct waiter *w = find_or_add(c, &like);
     /* A key of another type is an error when the command starts, but it does not end a wait. */
     msec_t ms = first && e && entry_type(e) != w->queued.type ? 0 : ready_in(w, e);
+    if (ms == 0 && e && entry_type(e) == w->queued.type && waiters_need(c->client, e, (uint64_t)count))
+        ms = NEVER;
     set_woken(w, ms == 0);
     if (ms != 0 && w->queued.type == TYPE_STREAM && cluster_migrating_to(classes_cluster(c->node), w->slot))
         ms = TURN_US / 1000; /* MIGRATE can take the stream at any time, so the gateway polls. */
@@ -156,6 +173,7 @@ void waiters_tick(struct gateway_classes *all)
         if (w->turn_ends > classes_now(all->node))
             return;
         list_remove(at);
+        w->queued.overdue = true;
         block_waiter_pass_turn(&w->queued, 2);
     }
 }
