@@ -2,6 +2,7 @@
 #include "cluster/gateway/frame.h"
 
 #include "common/assert.h"
+#include "common/memory/alloc.h"
 #include "common/sizes.h"
 
 void frame_append(struct buf *b, const struct link_frame *f)
@@ -66,6 +67,14 @@ struct link_frame frame_take_piece(struct link_frame *rest)
     struct link_frame last = *rest;
     *rest = (struct link_frame){ 0 };
     return last;
+}
+
+/* The memory is from the general allocator, so that the buffers that follow can reuse it. */
+bool frame_expect_pieces(struct frame_pieces *p, size_t size)
+{
+    char *data = mem_try_alloc(size);
+    p->blob = data ? blob_adopt(data, size) : NULL;
+    return data != NULL;
 }
 
 bool frame_add_piece(struct frame_pieces *p, const struct link_frame *f)

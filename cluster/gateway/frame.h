@@ -78,11 +78,12 @@ enum frame_status frame_read(struct buf *partial, struct bytes *in, size_t paylo
 /* Takes the next piece off a large frame. The last one has the frame's kind and flags, and leaves `rest` zeroed. */
 struct link_frame frame_take_piece(struct link_frame *rest);
 
-/* Joins the pieces of one frame. The driver allocates the blob when their size is announced. */
+/* Joins the pieces of one frame. */
 struct frame_pieces {
     struct blob *blob;
     size_t filled;
 };
+bool frame_expect_pieces(struct frame_pieces *, size_t size);           /* false if there is no memory */
 bool frame_add_piece(struct frame_pieces *, const struct link_frame *); /* false if it contradicts that size */
 static inline struct blob *frame_take_pieces(struct frame_pieces *p)    /* may return NULL */
 {

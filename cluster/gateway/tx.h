@@ -65,6 +65,8 @@ msec_t tx_deadline(const struct tx_machine *);                               /* 
 void tx_received(struct tx_machine *, const struct tx_peer *, struct bytes); /* An invalid message is ignored. */
 /* `refusal` is an error for clients if the peer has rejected the link, or else NULL. */
 void tx_link_lost(struct tx_machine *, const struct tx_peer *, const char *refusal);
+/* A large message is moving to or from the peer. The waits for its steps start again, so that none is sent twice. */
+void tx_link_progressed(struct tx_machine *, const struct tx_peer *, msec_t now);
 
 /* ---- the ledger; each `records` is a sequence of any length ---- */
 

@@ -287,6 +287,23 @@ void tx_link_lost(struct tx_machine *m, const struct tx_peer *peer, const char *
     }
 }
 
+void tx_link_progressed(struct tx_machine *m, const struct tx_peer *peer, msec_t now)
+{
+    LIST_EACH(&m->active, in_all) {
+        struct tx *tx = LIST_ITEM(in_all, struct tx, in_all);
+        LIST_EACH(&tx->calls, at) {
+            struct tx_call *call = call_at(at);
+            if (!call->sent || call->slots.n || !tx_same_peer(&call->peer, peer))
+                continue;
+            if (call->due < now + TX_RESEND_MAX_MS)
+                call->due = now + TX_RESEND_MAX_MS;
+            tx->since = now;
+            if (m->hooks.progressed && tx->state == TX_CALLING)
+                m->hooks.progressed(m->hooks.ctx, tx);
+        }
+    }
+}
+
 /* ---- answers ---- */
 
 static void complete(struct tx *tx, struct tx_call *call, const struct tx_message *answer)

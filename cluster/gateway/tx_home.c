@@ -281,10 +281,10 @@ static void record_begin(struct tx *tx)
     struct buf data = tx->first_shards;
     tx->first_shards = BUF_INIT(BUF_UNLIMITED);
     buf_done(&tx->check);
-    (void)buf_append(&data, buf_bytes(&tx->program));
-    tx_record(tx->machine, &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->home_slot,
-                                                 .count = tx->recoveries, .time = (uint64_t)tx->time,
-                                                 .flags = tx->flags, .rank = tx->rank, .data = buf_bytes(&data) });
+    tx_record(tx->machine,
+              &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->home_slot,
+                                    .count = tx->recoveries, .time = (uint64_t)tx->time, .flags = tx->flags,
+                                    .rank = tx->rank, .data = buf_bytes(&data), .data_rest = buf_bytes(&tx->program) });
     buf_done(&data);
 }
 

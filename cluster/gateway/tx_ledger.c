@@ -239,6 +239,10 @@ void tx_record(struct tx_machine *m, const struct tx_message *r)
 {
     bool applied = apply(m, r);
     ASSERT(applied);
+    if (r->kind == TX_RECORD_BEGIN) { /* It may be large, and the ledger has it already encoded. */
+        m->host.record(m->host.ctx, buf_bytes(&((struct tx_begun *)tx_index_find(&m->begun, r->id))->record));
+        return;
+    }
     buf_clear(&m->scratch);
     tx_message_write(r, &m->scratch);
     m->host.record(m->host.ctx, buf_bytes(&m->scratch));

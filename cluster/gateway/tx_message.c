@@ -42,12 +42,13 @@ static char *put(char *p, uint64_t v)
 
 void tx_message_write(const struct tx_message *m, struct buf *out)
 {
+    const size_t data_n = m->data.n + m->data_rest.n;
     uint64_t values[FIELDS], present = 0;
     for (unsigned i = 0; i < FIELDS; i++) {
         memcpy(&values[i], (const char *)m + fields[i].offset, sizeof(*values));
         present |= (uint64_t)(values[i] != 0) << i;
     }
-    (void)buf_reserve(out, (FIELDS + 5 + 2 * m->ended.n) * NUMBER_BYTES_MAX + 2 * m->slots.n + m->data.n);
+    (void)buf_reserve(out, (FIELDS + 5 + 2 * m->ended.n) * NUMBER_BYTES_MAX + 2 * m->slots.n + data_n);
     char *p = put(put(out->p + out->n, m->kind), present);
     for (unsigned i = 0; i < FIELDS; i++)
         p = values[i] ? put(p, values[i]) : p;
@@ -57,8 +58,9 @@ void tx_message_write(const struct tx_message *m, struct buf *out)
     p = put(p, m->ended.n);
     for (uint64_t i = 0, next = 0; i < m->ended.n; next = m->ended.v[i++].last + 1)
         p = put(put(p, m->ended.v[i].first - next), m->ended.v[i].last - m->ended.v[i].first);
-    out->n = (size_t)(put(p, m->data.n) - out->p);
+    out->n = (size_t)(put(p, data_n) - out->p);
     (void)buf_append(out, m->data);
+    (void)buf_append(out, m->data_rest);
 }
 
 static bool take(struct bytes *in, uint64_t max, uint64_t *ret)

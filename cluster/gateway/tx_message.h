@@ -65,6 +65,7 @@ struct tx_message {
     struct tx_slots slots;
     struct tx_ranges ended; /* numbers of the ID's term */
     struct bytes data;
+    struct bytes data_rest; /* is written as the end of `data`, which saves joining the two */
 };
 
 void tx_message_write(const struct tx_message *, struct buf *);

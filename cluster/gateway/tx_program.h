@@ -65,6 +65,7 @@ struct tx_hooks {
     void (*restart)(void *ctx, struct tx *);
     /* Home: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
     void (*failed)(void *ctx, struct tx *, enum tx_failure, struct bytes text);
+    void (*progressed)(void *ctx, struct tx *); /* Home, optional, at any time: see tx_link_progressed. */
 };
 
 /* Attempts are repeated until the timeout. Either `run` or `failed` follows. */

@@ -295,15 +295,35 @@ void resp_later_set(struct writer *w, struct writer_mark m, int64_t n)
 
 /* ---- a writer over memory of its own ---- */
 
+/* Releases the old pages as it goes. They would otherwise stay resident, and all of them together are as large as the
+ * new buffer. Returns NULL if there is no memory. */
+static char *move_large(struct writer_buf *b, size_t cap)
+{
+    enum { PART = 2 << 20 };
+    char *p = mem_try_alloc(cap);
+    if (!p)
+        return NULL;
+    for (size_t at = 0; at < b->n_cap; at += PART) {
+        size_t n = b->n_cap - at < PART ? b->n_cap - at : PART;
+        memcpy(p + at, b->p + at, n);
+        mem_zero_by_release(b->p + at, n);
+    }
+    mem_free(b->p);
+    return p;
+}
+
 static bool buf_enlarge(struct writer_buf *b, size_t need)
 {
+    enum { LARGE = 4 << 20 };
     size_t cap = b->n_cap ? b->n_cap * 2 : 256;
     while (cap < need)
         cap *= 2;
     cap = b->max && cap > b->max ? b->max : cap;
     if (cap < need)
         return false;
-    char *p = b->max && b->max < BUF_UNLIMITED ? mem_try_realloc(b->p, cap) : mem_realloc(b->p, cap);
+    char *p = !b->max || b->max >= BUF_UNLIMITED    ? mem_realloc(b->p, cap)
+              : b->n_cap >= LARGE && cap > b->n_cap ? move_large(b, cap)
+                                                    : mem_try_realloc(b->p, cap);
     if (!p)
         return false;
     b->p = p;

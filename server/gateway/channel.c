@@ -214,9 +214,7 @@ static void lane_oversized(struct lane *lane)
 
 static void expect_reply(struct gateway_channel *ch, struct lane *lane, size_t size)
 {
-    if (size <= excess(client_reply_max(ch->client), ch->reply_bytes))
-        lane->reply.blob = blob_try_new_lazy(size);
-    if (lane->reply.blob) {
+    if (size <= excess(client_reply_max(ch->client), ch->reply_bytes) && frame_expect_pieces(&lane->reply, size)) {
         ch->reply_bytes += size;
         client_memory_changed(ch->client);
     } else {
@@ -244,7 +242,7 @@ static bool receive_progress(struct gateway_channel *ch, struct lane *lane, cons
         send_pieces(lane);
         return true;
     }
-    if (f->kind == FRAME_CREDIT || lane->reply.blob || !lane->queue.first)
+    if (f->kind == FRAME_CREDIT || bytes <= FRAME_PIECE_MAX || lane->reply.blob || !lane->queue.first)
         return false;
     expect_reply(ch, lane, bytes);
     return true;

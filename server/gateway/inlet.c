@@ -102,6 +102,18 @@ bool inlet_input(struct inlet *in, struct bytes bytes)
     return true;
 }
 
+/* Messages keep their order, so a large one is a single frame. Both nodes learn that it is still arriving. */
+static void report_progress(struct inlet *in, msec_t now)
+{
+    enum { REPORT_MS = 50, LARGE = 64 * 1024 };
+    if (in->partial.n < LARGE || in->partial.p[0] != FRAME_MESSAGE || now < in->progress_due)
+        return;
+    in->progress_due = now + REPORT_MS;
+    if (in->version >= 2)
+        inlet_send(in, &(struct link_frame){ .kind = FRAME_PIECE }, true);
+    messages_progressed(in->gateway, in->id);
+}
+
 static void on_input(void *owner, struct bytes bytes)
 {
     struct inlet *in = owner;
@@ -109,8 +121,12 @@ static void on_input(void *owner, struct bytes bytes)
     c->bytes_in += bytes.n;
     c->last_active = gateway_now(in->gateway);
     bool restricted = c->flags & CLIENT_RESTRICTED;
-    if (client_is_closing(c) || (!restricted && inlet_input(in, bytes)))
+    if (client_is_closing(c))
         return;
+    if (!restricted && inlet_input(in, bytes)) {
+        report_progress(in, c->last_active);
+        return;
+    }
     log_warning("Closing the gateway link from %s: %s", client_peer_name(c),
                 restricted ? "its user no longer has all permissions" : "it sent an invalid frame");
     client_close(c);

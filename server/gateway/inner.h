@@ -50,6 +50,7 @@ struct inlet {
     char id[CLUSTER_NAME + 1];
     int version; /* of the protocol */
     bool has_messages;
+    msec_t progress_due; /* the earliest time to report the progress of a large message again */
     struct buf partial;
     struct inlet_slot *slots; /* by session number */
     uint32_t slots_n;
@@ -104,6 +105,7 @@ void peers_forget_slots(struct gateway *);
 /* Asks for a link that is not up. Returns false if an attempt has just failed, or if the node is known to be down. */
 bool link_request(struct gateway_link *);
 void messages_lost(struct gateway *, const char *peer, const char *refusal); /* tells all listeners */
+void messages_progressed(struct gateway *, const char *peer);
 void links_tick(struct gateway *);
 bool links_deliver_local(struct gateway *); /* Returns false if there was nothing. */
 bool links_flush(struct gateway *);         /* Returns true if links_deliver_local has work. */

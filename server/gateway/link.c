@@ -137,6 +137,13 @@ void messages_lost(struct gateway *g, const char *peer, const char *refusal)
         g->listeners[topic]->lost(g->node, peer, refusal);
 }
 
+void messages_progressed(struct gateway *g, const char *peer)
+{
+    for (int topic = 0; topic < GATEWAY_TOPICS && gateway_is_running(g); topic++)
+        if (g->listeners[topic]->progressed)
+            g->listeners[topic]->progressed(g->node, peer);
+}
+
 static void report_loss(struct gateway_link *l)
 {
     if (l == &l->peer->messages)
@@ -336,7 +343,9 @@ static void on_input(void *owner, struct bytes in)
             link_end(l, true);
             return;
         }
-        if (status == FRAME_INVALID || !lanes_receive(l, &f)) {
+        if (status != FRAME_INVALID && f.kind == FRAME_PIECE && l == &l->peer->messages) {
+            messages_progressed(l->peer->gateway, l->peer->id);
+        } else if (status == FRAME_INVALID || !lanes_receive(l, &f)) {
             link_fail(l, "it sent an invalid frame");
             return;
         }

@@ -16,6 +16,8 @@ struct gateway_message_events {
     /* Messages to or from this node may have been lost. `refusal` is NULL, or an error for clients if the node has
      * rejected the link, for example because it runs Redis. */
     void (*lost)(struct node *, const char *peer, const char *refusal);
+    /* Optional. A large message to or from this node has made progress. */
+    void (*progressed)(struct node *, const char *peer);
 };
 void gateway_listen(struct node *, enum gateway_topic, const struct gateway_message_events *must_outlive);
 

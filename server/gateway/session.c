@@ -397,11 +397,10 @@ static bool receive_piece(struct session *s, const struct link_frame *f)
     }
     uint64_t size;
     struct bytes payload = f->payload;
-    if (s->inlet->version < 2 || s->request.blob || !frame_take_number(&payload, &size) ||
+    if (s->inlet->version < 2 || s->request.blob || !frame_take_number(&payload, &size) || size < FRAME_WINDOW ||
         size > inlet_payload_max(s->inlet))
         return false;
-    s->request.blob = blob_try_new_lazy(size);
-    if (!s->request.blob)
+    if (!frame_expect_pieces(&s->request, size))
         client_close_oversized(s->client, size);
     client_memory_changed(s->client);
     return true;

@@ -88,6 +88,7 @@ static struct result *split(struct run *r, const struct instruction *in)
     for (int i = 0; i < in->keys_n; i++) {
         memcpy(argv + 1, in->argv + in->keys[i].index, (size_t)width * sizeof(*argv));
         run_queue(r, run_shard_of(r, in->keys[i].slot), OP_CALL, 1 + width, argv, BYTES(""), &result->parts[i]);
+        run_flush_if_large(r);
     }
     result->merge = in->cmd->row->merge == MERGE_BY_KEY ? result_merge_elements : merge_by_rule;
     return result;
@@ -189,6 +190,7 @@ static struct task_results *interpret_task(struct run *r, struct decoder *progra
         }
         struct bytes source = decode_string(&d);
         *end = in.cmd->row->flags & CMD_SCRIPT ? result_of(r, scripts_run(r, &in, source)) : interpret_command(r, &in);
+        run_flush_if_large(r);
     }
     if (d.failed)
         run_fail(r, RUN_LOST);
@@ -199,7 +201,7 @@ static struct task_results *interpret_task(struct run *r, struct decoder *progra
 
 void interpret_program(struct run *r)
 {
-    struct decoder d = { .rest = buf_bytes(&r->program) };
+    struct decoder d = { .rest = r->tx ? tx_program(r->tx) : buf_bytes(&r->program) };
     struct task_results *tasks = NULL;
     r->version = (unsigned)decode_number(&d, PROGRAM_VERSION);
     if (!r->version)

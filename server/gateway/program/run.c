@@ -6,6 +6,7 @@
 #include "server/gateway/program/interpreter.h"
 #include "server/gateway/program/postponed.h"
 #include "server/gateway/program/scheduler.h"
+#include "server/gateway/session.h"
 
 enum {
     STACK_BYTES = 1 << 20,        /* Only the pages that are used take memory. */
@@ -226,9 +227,11 @@ void run_queue(struct run *r, unsigned shard, enum op_kind kind, int argc, const
     }
     if (is_first && r->postpones)
         run_queue_data(r, shard, OP_KEEP_EVENTS, BYTES(""), NULL);
+    size_t before = s->step.n;
     encode_number(&s->step, kind);
     encode_strings(&s->step, argc, argv);
     encode_string(&s->step, data);
+    r->queued_bytes += s->step.n - before;
     (void)buf_append(&s->targets, bytes_of((const void *)&ret_reply, sizeof(struct bytes *)));
 }
 
@@ -278,6 +281,7 @@ static void flush(struct run *r, bool last)
 {
     if (r->outcome != RUN_OK)
         return;
+    r->queued_bytes = 0;
     if (r->reads)
         reading_exchange(r->reads, last);
     else
@@ -287,6 +291,25 @@ static void flush(struct run *r, bool last)
 void run_flush(struct run *r)
 {
     flush(r, false);
+}
+
+void run_report_progress(struct run *r)
+{
+    LIST_EACH(&r->tasks, at)
+        if (LIST_ITEM(at, struct task, in_queue)->session)
+            gateway_session_progress(LIST_ITEM(at, struct task, in_queue)->session);
+}
+
+/* The limit grows with the program, so that a large one needs only a few more rounds. */
+void run_flush_if_large(struct run *r)
+{
+    enum { QUEUED_MIN = 1 << 20, ROUNDS_MAX = 32 };
+    if (r->queued_bytes < QUEUED_MIN || r->outcome != RUN_OK || !r->tx || r->version < 2 ||
+        r->queued_bytes < tx_program(r->tx).n / ROUNDS_MAX)
+        return;
+    run_flush(r);
+    if (r->outcome == RUN_OK && !tx_is_script(r->tx))
+        run_report_progress(r);
 }
 
 void run_flush_last(struct run *r)

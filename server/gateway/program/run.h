@@ -39,7 +39,7 @@ struct run {
     struct list tasks;     /* empty in a recovery */
     struct tx *tx;         /* NULL for a lock-free read, and once the transaction has failed */
     struct reading *reads; /* only for a lock-free read */
-    struct buf program;
+    struct buf program;    /* empty once the transaction has a copy */
     enum run_outcome outcome;
     struct buf error;
     struct buf replies; /* one encoded string per task */
@@ -62,6 +62,7 @@ struct run {
     unsigned admitted_shards; /* The shards below this number have checked their gates. */
     struct run_shard *shards;
     unsigned shards_n;
+    size_t queued_bytes; /* of their steps */
     struct run_stack *stack;
 
     /* The scheduler's state. */
@@ -84,6 +85,7 @@ void run_free(struct run *);
 void run_resume(struct run *); /* Starts or continues the program, and calls scheduler_run_ended at its end. */
 void run_free_stacks(struct programs *);
 
+void run_report_progress(struct run *);        /* restarts gateway-timeout for its tasks */
 void run_fail(struct run *, enum run_outcome); /* Only the first failure counts. */
 /* Hands out the replies to the step of this shard. Returns false if they are incomplete. */
 bool run_take_replies(struct run *, unsigned shard, struct bytes replies);
@@ -96,6 +98,7 @@ void run_queue(struct run *, unsigned shard, enum op_kind, int argc, const struc
 /* The same for an operation that needs no command. */
 void run_queue_data(struct run *, unsigned shard, enum op_kind, struct bytes data, struct bytes *ret_reply);
 void run_flush(struct run *);
+void run_flush_if_large(struct run *); /* Steps are copied several times on their way, so they must stay small. */
 void run_flush_last(struct run *); /* also unlocks the shards, or confirms the reads */
 struct bytes run_ask(struct run *, unsigned shard, enum op_kind, const struct instruction *); /* queues and flushes */
 bool run_has_locks(const struct run *, const struct instruction *);

@@ -66,6 +66,7 @@ static void add_task(struct run *r, struct task *task)
     }
     list_push_back(&r->tasks, &task->in_queue);
     task->run = r;
+    task->size = task->text.n;
     encode_number(&r->program, task->flags & TASK_STORED);
     encode_string(&r->program, buf_bytes(&task->text));
     (void)buf_append(&r->slots, buf_bytes(&task->slots));
@@ -138,7 +139,10 @@ static void start_transaction(struct run *r)
     (void)buf_append(&check, buf_bytes(&first_task(&r->tasks)->watches));
     request.check = buf_bytes(&check);
     request.tentative = flags & TASK_SCRIPT;
+    if (!is_merged(r) && !(flags & TASK_SCRIPT)) /* It will not be submitted again. */
+        buf_done(&first_task(&r->tasks)->text);
     r->tx = tx_start(tx_driver_machine(r->node), &request);
+    buf_done(&r->program);
     r->is_locking = true;
     buf_done(&check);
     if (flags & TASK_ALL_SLOTS)
@@ -329,7 +333,7 @@ void scheduler_orphan(struct task *task)
     enum { OVERHEAD = 1024 };
     struct run *r = task->run;
     if (task->programs->orphan_bytes < ORPHAN_BYTES_MAX) {
-        task->orphan_bytes = task->text.n + OVERHEAD;
+        task->orphan_bytes = (task->text.n ? task->text.n : task->size) + OVERHEAD;
         task->programs->orphan_bytes += task->orphan_bytes;
     } else if (r && r->is_locking && !is_merged(r)) {
         run_fail(r, RUN_LOST);
@@ -443,7 +447,6 @@ static void on_run(void *ctx, struct tx *tx, struct bytes program)
     } else {
         r = run_new(ctx);
         r->tx = tx;
-        (void)buf_append(&r->program, program);
         tx_set_owner(tx, r);
     }
     r->admitted_shards = tx_shards(tx);
@@ -455,12 +458,18 @@ static void on_resume(void *ctx, struct tx *tx)
     run_resume(tx_owner(tx));
 }
 
+static void on_progressed(void *ctx, struct tx *tx)
+{
+    run_report_progress(tx_owner(tx));
+}
+
 /* A new run takes over the transaction and its only task, because the old one has to unwind its fiber. */
 static void on_restart(void *ctx, struct tx *tx)
 {
     struct run *old = tx_owner(tx), *r = run_new(ctx);
     r->version = old->version; /* The transaction keeps the old run's program. */
     add_task(r, task_pop(&old->tasks));
+    buf_done(&r->program);
     r->tx = tx;
     r->is_locking = true;
     tx_set_owner(tx, r);
@@ -556,7 +565,8 @@ struct programs *programs_new(struct node *node)
     list_init(&p->needing_all);
     step_runner_init(&p->steps, node);
     reads_init(p);
-    tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_restart, on_failed });
+    tx_driver_start(
+        node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_restart, on_failed, on_progressed });
     return p;
 }
 

@@ -61,6 +61,13 @@ static void on_lost(struct node *node, const char *id, const char *refusal)
     *foreign_until(d, &peer) = tx_driver_now(d) + FOREIGN_MS;
 }
 
+static void on_progressed(struct node *node, const char *id)
+{
+    struct tx_peer peer = peer_of(id);
+    if (node->tx)
+        tx_link_progressed(node->tx->machine, &peer, tx_driver_now(node->tx));
+}
+
 static void send_to(void *ctx, const struct tx_peer *to, struct bytes message)
 {
     const struct tx_driver *d = ctx;
@@ -179,7 +186,7 @@ static void on_cluster_command(struct node *node, const struct cluster_command *
 
 void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
 {
-    static const struct gateway_message_events events = { on_received, on_lost };
+    static const struct gateway_message_events events = { on_received, on_lost, on_progressed };
     static const struct driver_observer observer = { .activity = tx_driver_activity,
                                                      .cluster_action = on_cluster_action,
                                                      .cluster_stepped = on_cluster_stepped,
