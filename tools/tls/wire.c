@@ -54,7 +54,10 @@ static int decrypt(struct wire *w, struct bytes cipher, struct buf *in)
         size_t n = 0;
         if (buf_reserve(in, RECORD) < 0)
             return -ENOMEM;
-        state = tls_take(w->tls, in->p + in->n, RECORD, &n, &w->unsent);
+        struct buf answers = BUF_INIT(BUF_UNLIMITED); /* tls_take limits these, so queued requests must not count. */
+        state = tls_take(w->tls, in->p + in->n, RECORD, &n, &answers);
+        (void)buf_append(&w->unsent, buf_bytes(&answers));
+        buf_done(&answers);
         in->n += n;
     }
     return state == TLS_FAILED ? -EPROTO : state == TLS_ENDED ? -ECONNRESET : 0;
