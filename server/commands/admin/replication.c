@@ -297,10 +297,11 @@ static void cmd_replication_position(struct call *c)
     memset(holdings, serves ? CLUSTER_HOLDS_ALL : CLUSTER_HOLDS_NOTHING, sizeof(holdings));
     for (unsigned slot = 0; cluster && serves && slot < CLUSTER_SLOTS; slot++)
         holdings[slot] = (uint8_t)cluster_holding(cluster, slot);
-    resp_map(c->w, 17);
+    resp_map(c->w, 18);
     put_text(c, "role", v.replica ? "slave" : "master");
     put_text(c, "replid", v.replid);
     put_number(c, "offset", commits ? fence.commit : v.offset);
+    put_number(c, "last_change", repl_last_change(machine));
     put_text(c, "previous_replid", v.second_offset < 0 ? "" : v.replid2);
     put_number(c, "previous_end", v.second_offset < 0 ? -1 : v.second_offset - 1);
     put_number(c, "backlog_first", v.backlog ? v.backlog_first : -1);
