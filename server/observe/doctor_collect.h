@@ -73,7 +73,7 @@ struct cluster_tracking {
 
 struct gateway_tracking {
     usec_t since;
-    uint64_t spanning, open_runs; /* the counters at that time */
+    uint64_t spanning, open_runs, contained_runs; /* the counters at that time */
 };
 
 /* The slowest command of earlier runs. It comes from the history, because a restart clears the slow log. */

@@ -29,6 +29,16 @@ static void collect_oldest_script(struct node *node, struct doctor_facts *f)
     f->gateway.script_s = (double)(now - oldest.since) / 1000;
 }
 
+/* Finds the most frequent kind that a hash tag would avoid. Its `command` is NULL if there is none. */
+static void find_taggable(const struct crossings *crossings, struct crossing *ret)
+{
+    struct crossing c;
+    ret->command = NULL;
+    for (int rank = 0; !ret->command && crossings_get(crossings, rank, &c); rank++)
+        if (c.remedy != CROSSING_UNRELATED)
+            *ret = c;
+}
+
 void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct gateway_tracking *t = &l->gateway;
@@ -48,11 +58,10 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
         return;
     f->gateway.spanning = r.forwarding.spanning - t->spanning;
     f->gateway.open_runs = r.programs.open_runs - t->open_runs;
-    *t = (struct gateway_tracking){ now, r.forwarding.spanning, r.programs.open_runs };
+    f->gateway.contained_runs = r.programs.contained_runs - t->contained_runs;
+    *t = (struct gateway_tracking){ now, r.forwarding.spanning, r.programs.open_runs, r.programs.contained_runs };
+    doctor_copy_name(f->gateway.escaped_script, bytes_of_str(r.programs.last_escaped_script));
+    find_taggable(r.programs.escapes, &f->gateway.escape);
     doctor_copy_name(f->gateway.open_script, bytes_of_str(r.programs.last_open_script));
-    f->gateway.crossing.command = NULL;
-    struct crossing c;
-    for (int rank = 0; !f->gateway.crossing.command && crossings_get(r.programs.crossings, rank, &c); rank++)
-        if (c.remedy != CROSSING_UNRELATED)
-            f->gateway.crossing = c;
+    find_taggable(r.programs.crossings, &f->gateway.crossing);
 }

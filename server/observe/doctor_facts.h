@@ -157,7 +157,9 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         double script_s;                                  /* its age */
         uint64_t broken, stopped, broken_at_reset, stopped_at_reset; /* transactions and scripts */
         uint64_t spanning, open_runs;                                /* in the last minute */
-        char open_script[DOCTOR_NAME];
+        uint64_t contained_runs; /* the open runs that `learned` would have avoided */
+        char open_script[DOCTOR_NAME], escaped_script[DOCTOR_NAME]; /* The second has needed an undeclared slot. */
+        struct crossing escape;   /* a declared and an undeclared key of such scripts; `command` may be NULL */
         struct crossing crossing; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
     } gateway;
 

@@ -1,7 +1,9 @@
 /* Checks of DOCTOR: the gateway. */
 #include "server/observe/doctor_facts.h"
 
-enum { OLD_LOCK_S = 5, OFTEN_PER_MINUTE = 100 };
+#include "server/base/options.h"
+
+enum { OLD_LOCK_S = 5, OFTEN_PER_MINUTE = 100, NEARLY_ALL_PERCENT = 95 };
 
 static enum doctor_state link_rejected(const struct doctor_facts *f, struct doctor_words *w)
 {
@@ -16,7 +18,8 @@ static enum doctor_state old_lock(const struct doctor_facts *f, struct doctor_wo
     if (f->gateway.lock_s < OLD_LOCK_S)
         return DOCTOR_FINE;
     if (f->gateway.script_s >= OLD_LOCK_S) {
-        doctor_fix(w, "restore any failed shard, or run CLUSTER TRANSACTIONS KILL %s", f->gateway.script_id);
+        doctor_fix(w, "restore any failed shard, finish any slot migration, or run CLUSTER TRANSACTIONS KILL %s",
+                   f->gateway.script_id);
         return doctor_found(w,
                             "The script %s has not finished after %s, and requests for its slots wait. If you kill it, "
                             "its earlier writes remain.",
@@ -41,15 +44,35 @@ static enum doctor_state partial(const struct doctor_facts *f, struct doctor_wor
                         doctor_count((double)broken).s, doctor_count((double)stopped).s);
 }
 
+static enum doctor_state needlessly_open(const struct doctor_facts *f, struct doctor_words *w)
+{
+    doctor_fix(w, "run CONFIG SET gateway-open-scripts learned on the gateway port");
+    return doctor_found(w,
+                        "Scripts such as %s run %s times per minute, and only one at a time in the cluster, although "
+                        "nearly all stay in their declared slots. With 'learned', they run in parallel. The one "
+                        "difference is that the first time a script leaves its slots after a write, another script "
+                        "may see its earlier writes and change what it has read.",
+                        f->gateway.open_script, doctor_count((double)f->gateway.open_runs).s);
+}
+
 static enum doctor_state open_scripts(const struct doctor_facts *f, struct doctor_words *w)
 {
+    const struct crossing *c = &f->gateway.escape;
     if (f->gateway.open_runs < OFTEN_PER_MINUTE)
         return DOCTOR_FINE;
-    doctor_fix(w, "pass all keys in KEYS, and give them to redis.call directly");
+    bool are_contained = 100 * f->gateway.contained_runs >= NEARLY_ALL_PERCENT * f->gateway.open_runs;
+    if (are_contained && f->options->gateway.open_scripts != GATEWAY_OPEN_LEARNED)
+        return needlessly_open(f, w);
+    if (c->command)
+        doctor_fix(w, "pass all keys in KEYS, or name the keys %s and %s", c->tagged[0], c->tagged[1]);
+    else
+        doctor_fix(w, "pass all keys in KEYS, or give a script's keys a common hash tag, for example in BullMQ's "
+                      "prefix or Dramatiq's namespace");
     return doctor_found(w,
                         "Scripts such as %s, which may use undeclared keys, run %s times per minute. Only one such "
                         "script runs in the cluster at a time.",
-                        f->gateway.open_script, doctor_count((double)f->gateway.open_runs).s);
+                        f->gateway.escaped_script[0] ? f->gateway.escaped_script : f->gateway.open_script,
+                        doctor_count((double)f->gateway.open_runs).s);
 }
 
 static enum doctor_state missing_tags(const struct doctor_facts *f, struct doctor_words *w)

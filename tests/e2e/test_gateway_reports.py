@@ -73,6 +73,14 @@ def test_doctor_suggests_hash_tags_and_names_open_scripts(cluster):
     now = wait_until(both_findings, 120, 0.5)
     assert now["gateway-tags"]["do"] == "name the keys {tag}c and {tag}a"
     assert home.cmd("SCRIPT", "LOAD", script).decode() in str(now["gateway-scripts"])
+    assert now["gateway-scripts"]["do"].endswith("name the keys {tag}c and {tag}a")
+
+    requests = [["EVAL", "return redis.call('DEL', KEYS[1]:lower())", 1, "c"]] * 100
+
+    def recommends_learned():
+        run_all(cluster, requests)
+        return "gateway-open-scripts learned" in findings(home).get("gateway-scripts", {}).get("do", "")
+    wait_until(recommends_learned, 120, 0.5)
 
 
 def test_doctor_reports_a_missing_masterauth():
