@@ -37,6 +37,7 @@ gateway_sources = files(
   'program/scheduler.c',
   'program/scratch.c',
   'program/script_flow.c',
+  'program/script_forecast.c',
   'program/script_local.c',
   'program/script_proof.c',
   'program/script_remote.c',

@@ -488,7 +488,11 @@ static struct bytes run_command(struct scripting *s, struct script_call *c)
 static struct bytes call_command(void *ctx, int resp, size_t reply_max, int argc, struct bytes *argv, bool *ret_counted)
 {
     struct scripting *s = ctx;
-    struct script_call call = { s->inner, command_resolve(argv, argc), argc, argv, 0, s->flags & SCRIPT_ALLOW_OOM };
+    bool is_marked = s->host.rewrite && argc > 1 && bytes_eq(argv[0], BYTES(SCRIPT_STATEMENT_MARK));
+    argc -= is_marked;
+    argv += is_marked;
+    struct script_call call = { s->inner, command_resolve(argv, argc), argc,     argv,
+                                0,        s->flags & SCRIPT_ALLOW_OOM, is_marked };
     struct bytes reply = BYTES("");
     if (s->detour && (s->detour->stop || s->killed))
         return reply;
@@ -881,13 +885,18 @@ void scripting_take_functions(struct scripting *s, struct functions *take)
 
 /* ---- life ---- */
 
-struct scripting *scripting_new(struct node *node)
+static struct scripting *create(struct node *node, void (*rewrite)(struct bytes, struct buf *))
 {
     struct scripting *s = mem_zalloc(sizeof(*s));
     s->node = node;
-    s->host = (struct script_host){ s, call_command, may_call, set_repl, pause_script,
+    s->host = (struct script_host){ s,
+                                    call_command,
+                                    may_call,
+                                    set_repl,
+                                    pause_script,
                                     redis_version_parse(node_options(node)->process.announce_redis_version),
-                                    watch_engine };
+                                    watch_engine,
+                                    rewrite };
     s->engine = engine_new(&s->host);
     ASSERT(s->engine);
     s->engine_start = engine_memory(s->engine);
@@ -900,9 +909,14 @@ struct scripting *scripting_new(struct node *node)
     return s;
 }
 
-struct scripting *scripting_new_apart(struct scripting *parent)
+struct scripting *scripting_new(struct node *node)
 {
-    struct scripting *s = scripting_new(parent->node);
+    return create(node, NULL);
+}
+
+struct scripting *scripting_new_apart(struct scripting *parent, void (*mark)(struct bytes source, struct buf *ret))
+{
+    struct scripting *s = create(parent->node, mark);
     list_push_back(&parent->apart, &s->in_parent);
     return s;
 }

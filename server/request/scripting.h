@@ -48,7 +48,9 @@ struct script_call {
     struct bytes *argv;
     unsigned flags; /* CALL_UNHEARD */
     bool allows_oom; /* The script has the flag allow-oom. */
+    bool ignores_reply; /* It had SCRIPT_STATEMENT_MARK, which is not in `argv`. */
 };
+#define SCRIPT_STATEMENT_MARK "\001ouro-statement"
 
 /* It takes the place of all cluster checks. A function that returns true has answered the call. */
 struct script_detour {
@@ -62,8 +64,9 @@ struct script_detour {
 };
 /* Runs the handler of EVAL, FCALL or a variant. It uses `call` and `answered`, and sets `random`. */
 void scripting_call_with(struct call *, struct script_detour *);
-/* Returns further engines, whose script can be suspended while others run. Free them before `parent`. */
-struct scripting *scripting_new_apart(struct scripting *parent);
+/* Returns further engines, whose script can be suspended while others run. Free them before `parent`.
+ * They compile what `mark` makes of a source, in which calls may have SCRIPT_STATEMENT_MARK as their first argument. */
+struct scripting *scripting_new_apart(struct scripting *parent, void (*mark)(struct bytes source, struct buf *ret));
 /* Runs the script, or the call's function from this library, independently of the node's state. It uses `replay`,
  * `call`, `pause` and `random`. The functions may suspend the fiber, and `call` must answer. */
 void scripting_run_apart(struct scripting *, struct call *, struct bytes source, int keys_n, struct script_detour *);

@@ -190,7 +190,7 @@ static int compile(lua_State *L, void *ctx)
     return 1;
 }
 
-int engine_compile_as(struct engine *e, const char *chunk, struct bytes source, struct buf *ret_error)
+static int compile_source(struct engine *e, const char *chunk, struct bytes source, struct buf *ret_error)
 {
     lua_State *L = e->L;
     struct source s = { source, chunk };
@@ -201,6 +201,19 @@ int engine_compile_as(struct engine *e, const char *chunk, struct bytes source, 
         (void)buf_append_str(ret_error, failed ? "not enough memory" : lua_tostring(L, -1));
     lua_pop(L, 1);
     return compiled;
+}
+
+int engine_compile_as(struct engine *e, const char *chunk, struct bytes source, struct buf *ret_error)
+{
+    int compiled = -EINVAL;
+    if (e->host.rewrite && source.n) {
+        struct buf rewritten = BUF_INIT(BUF_UNLIMITED), ignored = BUF_INIT(BUF_UNLIMITED);
+        e->host.rewrite(source, &rewritten);
+        compiled = compile_source(e, chunk, buf_bytes(&rewritten), &ignored);
+        buf_done(&rewritten);
+        buf_done(&ignored);
+    }
+    return compiled < 0 ? compile_source(e, chunk, source, ret_error) : compiled;
 }
 
 int engine_compile(struct engine *e, struct bytes source, struct buf *ret_error)

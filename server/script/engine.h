@@ -27,6 +27,8 @@ struct script_host {
     /* Optional. Called with the engine before it runs Lua code, and with NULL afterward. In between, the host should
      * call engine_interrupt from a timer. */
     void (*watch)(void *ctx, struct engine *);
+    /* Optional. Writes an equivalent source with the same line numbers, which is used instead if it compiles. */
+    void (*rewrite)(struct bytes source, struct buf *ret_source);
 };
 
 struct engine *engine_new(const struct script_host *); /* NULL: no memory */

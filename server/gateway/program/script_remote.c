@@ -1,13 +1,20 @@
-/* A script inside a transaction (see scripts.h). Other clients are served while it computes or waits for a step. */
+/* A script inside a transaction (see scripts.h). Other clients are served while it computes or waits for a step.
+ *
+ * After its first write, the calls that script_forecast.h can answer are queued. They run, with one request for their
+ * new slots, before the next other call, when the queue is full, and at the end of the script. */
+#include "common/assert.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
+#include "server/gateway/crossings.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/program/interpreter.h"
 #include "server/gateway/program/scheduler.h"
+#include "server/gateway/program/script_forecast.h"
+#include "server/gateway/program/script_tokens.h"
 #include "server/request/functions.h"
 #include "server/request/scripting.h"
 
@@ -17,6 +24,8 @@ enum {
     TIME_MARGIN_MS = 5000,    /* The error must reach the gateway before its own timeout. */
     COUNTED_WAIT_US = 100000, /* A longer wait is not the script's fault, but that of a failover or another lock. */
     IDLE_ENGINE_BYTES_MAX = 1 << 20, /* with its cached scripts and garbage */
+    QUEUED_CALLS_MAX = 1000,
+    QUEUED_BYTES_MAX = 1 << 20,
 };
 
 static const char err_too_slow[] = "The script was stopped before its first write: it could not finish within "
@@ -30,19 +39,25 @@ struct remote_script {
     struct bytes source;
     struct decoder journal;
     uint64_t hash, journal_hash;
-    bool replays, has_written, has_undeclared;
+    bool replays, has_written, has_undeclared, allows_oom;
     int checked_db;          /* This database exists */
     unsigned checked_shards; /* on the shards below this number. */
     usec_t time; /* what TIME returns; 0 until its first call */
     usec_t suspended, resumed, spent_us;
     struct buf reply;
+    struct script_forecast forecast;
+    struct buf queue;         /* an array of struct instruction */
+    struct arena queue_arena; /* for their arguments and keys */
+    size_t queued_bytes;
 };
 
 /* ---- engines; there is always one, because a script that holds locks must not wait for another script ---- */
 
 static struct scripting *take_engine(struct programs *p)
 {
-    return p->scripts.idle_n ? p->scripts.idle[--p->scripts.idle_n] : scripting_new_apart(node_scripting(p->node));
+    if (p->scripts.idle_n)
+        return p->scripts.idle[--p->scripts.idle_n];
+    return scripting_new_apart(node_scripting(p->node), script_mark_statements);
 }
 
 static void return_engine(struct programs *p, struct scripting *engine)
@@ -115,15 +130,43 @@ static bool on_replay(struct script_detour *detour, const struct script_call *ca
     return true;
 }
 
-static void lock_undeclared(struct remote_script *s, const struct instruction *in)
+/* DOCTOR names the script, and a hash tag that its declared and undeclared keys could share. */
+static void note_escape(const struct remote_script *s, const struct instruction *in)
+{
+    struct program_stats *stats = &s->run->programs->stats;
+    (void)scripts_mark_open(s->run->programs, s->in, s->source);
+    scripts_name(s->in, stats->last_escaped_script);
+    for (int i = 0; i < in->keys_n && s->in->keys_n; i++) {
+        if (tx_shard_of(s->run->tx, in->keys[i].slot) >= 0)
+            continue;
+        stats->escapes = stats->escapes ? stats->escapes : crossings_new();
+        crossings_note(stats->escapes, "eval", instruction_key(s->in, 0), instruction_key(in, i));
+        return;
+    }
+}
+
+/* Without slot 0, the script may lend its slots while it waits for a further lock. */
+static bool has_slot_0(const struct run *r)
+{
+    return r->outcome == RUN_OK && tx_shard_of(r->tx, 0) >= 0;
+}
+
+static void lock_undeclared(struct remote_script *s, const struct instruction *calls, size_t n)
 {
     struct run *r = s->run;
+    size_t first = 0;
+    while (first < n && run_has_locks(r, &calls[first]))
+        first++;
+    if (first == n)
+        return;
     if (!s->has_undeclared)
-        (void)scripts_mark_open(r->programs, s->in, s->source);
+        note_escape(s, &calls[first]);
     if (!(r->flags & TASK_OPEN) && !r->has_written)
         run_fail(r, RUN_REOPEN);
+    if (!has_slot_0(r))
+        script_forecast_forget(&s->forecast);
     s->has_undeclared = true;
-    run_lock(r, in, 1);
+    run_lock(r, calls + first, n - first);
 }
 
 /* The shard of slot 0 admits an open script without this check if it has none of the declared keys. */
@@ -142,15 +185,16 @@ static bool has_checked_maxmemory(const struct remote_script *s, unsigned slot)
 /* Returns a slot that the command may add data to, on a shard that has not checked maxmemory. Otherwise returns -1. */
 static int find_unchecked_slot(const struct remote_script *s, const struct instruction *in)
 {
-    for (int i = 0; i < in->keys_n && (in->cmd->row->flags & CMD_DENY_OOM); i++)
+    for (int i = 0; i < in->keys_n && (in->cmd->row->flags & CMD_DENY_OOM) && !s->allows_oom; i++)
         if ((in->keys[i].flags & (KEY_INSERT | KEY_UPDATE)) && !has_checked_maxmemory(s, in->keys[i].slot))
             return in->keys[i].slot;
     return -1;
 }
 
-static const struct result *call_within_maxmemory(struct remote_script *s, const struct instruction *in, int slot)
+static const struct result *call_within_maxmemory(struct remote_script *s, const struct instruction *in)
 {
     struct run *r = s->run;
+    int slot = find_unchecked_slot(s, in);
     struct bytes error = BYTES("");
     if (slot >= 0)
         run_queue_data(r, run_shard_of(r, (unsigned)slot), OP_ROOM, BYTES(""), &error);
@@ -208,36 +252,124 @@ static bool strays(const struct remote_script *s, const struct instruction *in)
     return in->keys_n == 0;
 }
 
-static struct bytes call_in_steps(struct remote_script *s, const struct script_call *call)
+/* ---- the queue ---- */
+
+/* The question whether a shard has room, which is asked once per round. */
+struct room_check {
+    bool is_asked;
+    int slot;
+    struct bytes error;
+};
+
+static void run_queued(struct remote_script *s, const struct instruction *calls, size_t n)
+{
+    struct run *r = s->run;
+    lock_undeclared(s, calls, n);
+    if (r->outcome != RUN_OK)
+        return;
+    unsigned shards = tx_shards(r->tx);
+    struct room_check *checks = arena_zalloc(&r->arena, shards * sizeof(*checks));
+    for (const struct instruction *in = calls; in < calls + n; in++) {
+        int slot = find_unchecked_slot(s, in);
+        unsigned shard = slot < 0 ? RUN_HOME : run_shard_of(r, (unsigned)slot);
+        if (slot >= 0 && !checks[shard].is_asked) {
+            checks[shard] = (struct room_check){ true, slot };
+            run_queue_data(r, shard, OP_ROOM, BYTES(""), &checks[shard].error);
+        }
+        r->has_strayed = r->has_strayed || strays(s, in);
+        (void)interpret_command(r, in);
+    }
+    run_flush(r);
+    for (unsigned i = 0; i < shards; i++)
+        if (reply_has_code(checks[i].error, "OOM"))
+            scripts_mark_open(r->programs, s->in, s->source)->full_slot = checks[i].slot;
+}
+
+static void send_queue(struct remote_script *s)
+{
+    if (!s->queue.n)
+        return;
+    struct arena_mark mark = arena_mark(&s->run->arena);
+    suspend_clock(s);
+    run_queued(s, (const struct instruction *)(const void *)s->queue.p, s->queue.n / sizeof(struct instruction));
+    resume_clock(s);
+    arena_release(&s->run->arena, mark);
+    arena_reset(&s->queue_arena);
+    buf_clear(&s->queue);
+    s->queued_bytes = 0;
+}
+
+static void enqueue(struct remote_script *s, const struct script_call *call)
+{
+    ASSERT(tx_has_written(s->run->tx)); /* A restart would lose the queue. */
+    struct bytes *argv = arena_array(&s->queue_arena, (size_t)call->argc, sizeof(*argv));
+    for (int i = 0; i < call->argc; i++) {
+        argv[i] = arena_copy(&s->queue_arena, call->argv[i]);
+        s->queued_bytes += argv[i].n + sizeof(*argv);
+    }
+    struct instruction in = instruction_of(&s->queue_arena, call->cmd, call->argc, argv);
+    (void)buf_append(&s->queue, bytes_of(&in, sizeof(in)));
+    if (s->queue.n == QUEUED_CALLS_MAX * sizeof(in) || s->queued_bytes >= QUEUED_BYTES_MAX)
+        send_queue(s);
+}
+
+/* Only the first write can meet a closed gate. A new shard may lack the database, which check_database must find. */
+static bool may_queue(const struct remote_script *s, const struct instruction *in)
+{
+    const struct run *r = s->run;
+    if (r->version < 2 || r->outcome != RUN_OK || !s->has_written || !tx_has_written(r->tx))
+        return false;
+    if (r->context.db == 0)
+        return has_slot_0(r) || run_has_locks(r, in);
+    return r->context.db <= s->checked_db && s->checked_shards == tx_shards(r->tx) && run_has_locks(r, in);
+}
+
+/* ---- answering ---- */
+
+static void call_in_steps(struct remote_script *s, const struct script_call *call, const struct instruction *in)
+{
+    struct run *r = s->run;
+    suspend_clock(s);
+    lock_undeclared(s, in, 1);
+    r->has_strayed = r->has_strayed || strays(s, in);
+    const struct result *result = check_database(s, in);
+    if (!result)
+        result = call_within_maxmemory(s, in);
+    resume_clock(s);
+    if (!s->detour.stop)
+        result_write(result, &s->reply);
+    script_forecast_learn(&s->forecast, r->context.db, in, buf_bytes(&s->reply));
+    call->inner->db = ks_db(node_keyspace(r->node), r->context.db);
+}
+
+static struct bytes answer_call(struct remote_script *s, const struct script_call *call)
 {
     struct run *r = s->run;
     struct arena_mark mark = arena_mark(&r->arena);
     struct instruction in = instruction_of(&r->arena, call->cmd, call->argc, call->argv);
-    suspend_clock(s);
-    if (!run_has_locks(r, &in))
-        lock_undeclared(s, &in);
-    r->has_strayed = r->has_strayed || strays(s, &in);
+    ASSERT(!s->queue.n || r->context.db == db_id(call->inner->db)); /* SELECT is never queued. */
     r->context.db = db_id(call->inner->db);
     r->context.resp = call->inner->resp;
     r->context.flags = call->flags | CALL_SCRIPTED;
     r->context.reply_max = r->script_reply_max;
-    const struct result *result = check_database(s, &in);
-    if (!result)
-        result = call_within_maxmemory(s, &in, call->allows_oom ? -1 : find_unchecked_slot(s, &in));
-    call->inner->db = ks_db(node_keyspace(r->node), r->context.db);
-    resume_clock(s);
+    s->allows_oom = call->allows_oom;
     buf_clear(&s->reply);
-    if (!s->detour.stop)
-        result_write(result, &s->reply);
+    if (may_queue(s, &in) && script_forecast_answer(&s->forecast, r->context.db, &in, call->ignores_reply, &s->reply)) {
+        enqueue(s, call);
+    } else {
+        send_queue(s);
+        call_in_steps(s, call, &in);
+    }
     arena_release(&r->arena, mark);
-    /* An empty reply raises the error of lua-memory-limit. */
-    return bytes_eq(buf_bytes(&s->reply), REPLY_TOO_LARGE) ? BYTES("") : buf_bytes(&s->reply);
+    /* An empty reply raises the error of lua-memory-limit, unless the script has been stopped. */
+    return s->detour.stop || bytes_eq(buf_bytes(&s->reply), REPLY_TOO_LARGE) ? BYTES("") : buf_bytes(&s->reply);
 }
 
 /* It is a step, so that a recovery gets the same time. */
 static usec_t ask_time(struct remote_script *s, const struct script_call *call)
 {
     int64_t seconds, microseconds;
+    send_queue(s);
     s->run->context.flags = 0;
     suspend_clock(s);
     struct bytes reply = run_ask(s->run, RUN_HOME, OP_CALL, &(struct instruction){ .argc = 1, .argv = call->argv });
@@ -277,7 +409,7 @@ static bool on_call(struct script_detour *detour, const struct script_call *call
     else if (command_is(call->cmd, "time"))
         *ret_reply = tell_time(s, call);
     else
-        *ret_reply = call_in_steps(s, call);
+        *ret_reply = answer_call(s, call);
     return true;
 }
 
@@ -316,6 +448,7 @@ static struct bytes run_for(struct remote_script *s, struct client *caller)
     prepare(s);
     scripting_run_apart(engine, &call, s->source, s->in->keys_n, &s->detour);
     return_engine(r->programs, engine);
+    send_queue(s);
     r->context = outside;
     if ((s->replays || s->detour.stop) && s->detour.stop != err_too_slow && r->outcome == RUN_OK)
         r->programs->stats.stopped_scripts++;
@@ -338,8 +471,13 @@ struct bytes scripts_run(struct run *r, const struct instruction *in, struct byt
         run_fail(r, RUN_LOST);
         return BYTES("");
     }
-    struct remote_script s = { .run = r, .in = in, .source = source, .reply = BUF_INIT(BUF_UNLIMITED) };
+    struct remote_script s = { .run = r, .in = in, .source = source };
+    s.reply = s.queue = BUF_INIT(BUF_UNLIMITED);
+    script_forecast_init(&s.forecast);
     struct bytes reply = run_for(&s, caller);
+    script_forecast_done(&s.forecast);
+    arena_done(&s.queue_arena);
+    buf_done(&s.queue);
     buf_done(&s.reply);
     gateway_identity_client_free(caller);
     return reply;

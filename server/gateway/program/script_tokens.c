@@ -4,6 +4,7 @@
 #include <ctype.h>
 
 #include "common/sizes.h"
+#include "server/request/scripting.h"
 
 static int char_at(struct bytes text, size_t i)
 {
@@ -121,4 +122,61 @@ bool script_token_is_name(struct bytes token)
 bool script_token_is_string(struct bytes token)
 {
     return char_at(token, 0) == '"' || char_at(token, 0) == '\'' || bracket_length(token, 0, '[');
+}
+
+/* ---- marking statements ---- */
+
+/* A declaration or an assignment would have the name without a field. */
+static bool names_the_library(struct bytes source, const char *name)
+{
+    for (struct script_tokens t = script_tokens_of(source); t.current.n;)
+        if (script_token_in(script_token_take(&t), name) && !script_token_in(t.current, "."))
+            return false;
+    return true;
+}
+
+/* Whether a name after this token begins a statement. In a table constructor, a semicolon separates expressions. */
+static bool precedes_statement(struct bytes token, int open_tables)
+{
+    if (script_token_is_name(token))
+        return !script_token_in(token, "and elseif for function if in local not or return until while");
+    return !token.n || script_token_is_string(token) || isdigit(char_at(token, 0)) ||
+           script_token_in(token, open_tables ? ") ] } ..." : ") ] } ... ;");
+}
+
+/* `t` follows the library's name. Returns the call's first argument if that is a string literal and nothing is applied
+ * to the result. Otherwise returns NULL. */
+static const char *find_unused_call(struct script_tokens t)
+{
+    if (!script_token_skip(&t, ".") || !script_token_skip(&t, "call pcall") || !script_token_skip(&t, "(") ||
+        !script_token_is_string(t.current))
+        return NULL;
+    const char *first = t.current.p;
+    for (int depth = 1; depth && t.current.n; (void)script_token_take(&t))
+        depth += (t.current.p[0] == '(') - (t.current.p[0] == ')');
+    return script_token_in(t.current, "( [ { . :") || script_token_is_string(t.current) ? NULL : first;
+}
+
+void script_mark_statements(struct bytes source, struct buf *ret_marked)
+{
+    enum { DEPTH_MAX = 4 }; /* of parentheses, so that nested calls do not take quadratic time */
+    bool has_redis = names_the_library(source, "redis"), has_server = names_the_library(source, "server");
+    const char *copied = source.p;
+    struct bytes previous = BYTES("");
+    int open_tables = 0, depth = 0;
+    for (struct script_tokens t = script_tokens_of(source); t.current.n;) {
+        struct bytes token = script_token_take(&t);
+        open_tables += (token.p[0] == '{') - (token.p[0] == '}');
+        depth += (token.p[0] == '(') - (token.p[0] == ')');
+        bool is_library = script_token_in(token, "redis") ? has_redis : has_server && script_token_in(token, "server");
+        bool may_mark = is_library && depth <= DEPTH_MAX && precedes_statement(previous, open_tables);
+        const char *first = may_mark ? find_unused_call(t) : NULL;
+        previous = token;
+        if (!first)
+            continue;
+        (void)buf_append(ret_marked, bytes_of(copied, (size_t)(first - copied)));
+        (void)buf_append_str(ret_marked, "'" SCRIPT_STATEMENT_MARK "',");
+        copied = first;
+    }
+    (void)buf_append(ret_marked, bytes_of(copied, (size_t)(source.p + source.n - copied)));
 }

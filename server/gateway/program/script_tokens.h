@@ -1,7 +1,7 @@
 /* Splits a Lua 5.1 script into tokens. The script must compile, because errors are not detected. */
 #pragma once
 
-#include "common/bytes.h"
+#include "common/buf.h"
 
 struct script_tokens {
     struct bytes current; /* empty at the end */
@@ -15,3 +15,7 @@ bool script_token_skip(struct script_tokens *, const char *words); /* takes the 
 bool script_token_in(struct bytes token, const char *words); /* The words are separated by spaces. */
 bool script_token_is_name(struct bytes token);               /* or a keyword */
 bool script_token_is_string(struct bytes token);
+
+/* Copies the source, and gives each redis.call or redis.pcall that is certainly a whole statement a first argument
+ * SCRIPT_STATEMENT_MARK, because Lua cannot tell a C function that its result is unused. Line numbers stay the same. */
+void script_mark_statements(struct bytes source, struct buf *ret_marked);

@@ -1,9 +1,10 @@
-/* Which scripts provably stay in the slots of their declared keys. */
+/* Which scripts provably stay in the slots of their declared keys, and which of their calls are statements. */
 #include <criterion/criterion.h>
 
 #include "common/buf.h"
 #include "server/base/command.h"
 #include "server/gateway/program/script_proof.h"
+#include "server/gateway/program/script_tokens.h"
 
 TestSuite(script_proof, .init = command_table_init);
 
@@ -134,5 +135,36 @@ Test(script_proof, exceeding_a_limit_proves_nothing)
             (void)buf_append(&text, bytes_of_str(parts[i][(n > 0) + (n == 2000)]));
         cr_expect_not(script_prove(buf_bytes(&text), false).holds, "%s", parts[i][1]);
         buf_done(&text);
+    }
+}
+
+Test(script_proof, only_calls_that_are_whole_statements_are_marked)
+{
+    static const struct {
+        const char *text;
+        bool marked;
+    } cases[] = {
+        { DEL("f(')')"), true },
+        { "#!lua\nlocal a = 1" DEL("a") "return a", true },
+        { "if a then b(); server.pcall [[x]] else server . pcall --[[(]] ([[DEL]], k) end", true },
+        { "local t = { f = function()" DEL("k") "end }", true },
+        { "return" DEL("k"), false },
+        { "n = n +" DEL("k"), false },
+        { "local a = b or" DEL("k"), false },
+        { "repeat until" DEL("k"), false },
+        { "local t = { 1;" DEL("k") "}", false },
+        { DEL("k") ".x = 1", false },
+        { DEL("k") "\n(f)()", false },
+        { DEL("k") "'x'", false },
+        { "t." DEL("k"), false },
+        { "local function f(redis)" DEL("k") "end", false },
+        { "redis.call(unpack(ARGV))", false },
+        { "local s = [[" DEL("k") "]] --" DEL("k"), false },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct buf marked = BUF_INIT(BUF_UNLIMITED);
+        script_mark_statements(bytes_of_str(cases[i].text), &marked);
+        cr_expect_eq(!bytes_eq(buf_bytes(&marked), bytes_of_str(cases[i].text)), cases[i].marked, "%s", cases[i].text);
+        buf_done(&marked);
     }
 }
