@@ -158,3 +158,36 @@ int connection_load_tls(const struct connection_options *c, struct tls_side **re
     };
     return tls_side_new(&rules, TLS_DIALS, ret_side, ret_why);
 }
+
+void connection_append_word(struct buf *b, const char *word)
+{
+    static const char plain[] = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-./:@+";
+    const char *quote = word[0] && !word[strspn(word, plain)] ? "" : "'";
+    (void)buf_printf(b, " %s", quote);
+    for (const char *c = word; *c; c++)
+        (void)(*c == '\'' ? buf_append_str(b, "'\\''") : buf_append_char(b, *c));
+    (void)buf_append_str(b, quote);
+}
+
+static void append_option(struct buf *b, const char *name, const char *value)
+{
+    if (!value)
+        return;
+    connection_append_word(b, name);
+    connection_append_word(b, value);
+}
+
+void connection_append_options(struct buf *b, const struct connection_options *o)
+{
+    append_option(b, "--user", o->user);
+    if (!o->tls)
+        return;
+    (void)buf_append_str(b, o->insecure ? " --tls --insecure" : " --tls");
+    append_option(b, "--sni", o->sni);
+    append_option(b, "--cacert", o->cacert);
+    append_option(b, "--cacertdir", o->cacertdir);
+    append_option(b, "--cert", o->cert);
+    append_option(b, "--key", o->key);
+    append_option(b, "--tls-ciphers", o->ciphers);
+    append_option(b, "--tls-ciphersuites", o->ciphersuites);
+}

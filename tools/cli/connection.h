@@ -43,3 +43,7 @@ bool connection_set_uri(struct connection_options *, const char *uri);
 
 /* Loads the TLS files. *ret_side is NULL without --tls. On failure it returns a negative errno and fills `ret_why`. */
 int connection_load_tls(const struct connection_options *, struct tls_side **ret_side, struct buf *ret_why);
+
+/* These extend a shell command that a user can paste. The options are those for the user and TLS, never a password. */
+void connection_append_word(struct buf *, const char *word); /* after a space, and quoted if necessary */
+void connection_append_options(struct buf *, const struct connection_options *);
