@@ -227,7 +227,9 @@ static bool put_all(struct load *l)
 
 static bool visit(struct load *l, struct entry *take)
 {
-    bool goes_on = l->o->visit(l->o->ctx, db_id(l->db), take);
+    const struct key_usage usage = { l->prefix.has_freq ? l->prefix.freq : -1,
+                                     l->prefix.has_idle ? (int64_t)(l->prefix.idle_s & INT32_MAX) : -1 };
+    bool goes_on = l->o->visit(l->o->ctx, db_id(l->db), take, usage);
     l->report->keys++;
     ks_drop_made(l->db, take);
     while (ks_has_garbage(l->ks))

@@ -76,6 +76,11 @@ bool rdb_dump_load(struct bytes body, int version, const struct types_limits *, 
 int rdb_header_version(const char header[RDB_HEADER_BYTES]);
 bool rdb_header_is_possible(const char header[RDB_HEADER_BYTES], int version); /* that dialect has the version */
 
+/* What the eviction policy knows about a key. A field is -1 if it is unknown. */
+struct key_usage {
+    int64_t freq, idle_s;
+};
+
 struct rdb_load_options {
     const struct types_limits *limits;
     msec_t now; /* ms since 1970 */
@@ -102,7 +107,7 @@ struct rdb_load_options {
     bool (*progress)(void *ctx, uint64_t bytes, uint64_t keys);
     uint64_t progress_bytes;
     /* If set, each key is passed to it and then freed, instead of being stored. Returning false cancels the load. */
-    bool (*visit)(void *ctx, int db, const struct entry *);
+    bool (*visit)(void *ctx, int db, const struct entry *, struct key_usage);
     void *ctx; /* of progress and visit */
 };
 

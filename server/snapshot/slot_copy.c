@@ -7,6 +7,7 @@
 #include "common/keyslot.h"
 #include "common/list.h"
 #include "common/table/table.h"
+#include "server/base/effect.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/listpack.h"

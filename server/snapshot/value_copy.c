@@ -11,6 +11,7 @@
 #include "common/memory/alloc.h"
 #include "common/hash.h"
 #include "common/num.h"
+#include "server/base/effect.h"
 #include "server/keyspace/slots.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/hash.h"
@@ -271,9 +272,10 @@ static bool list_moved(struct value_copy *v, const struct effect *fx, int key_at
     return key_at == 1 || !left;
 }
 
+/* ouro-slots links this file without the command table, so it cannot call command_is. */
 static bool is_one_of(const struct effect *fx, const char *const *names)
 {
-    while (*names && !command_is(fx->cmd, *names))
+    while (*names && (fx->cmd->parent || strcmp(fx->cmd->row->name, *names) != 0))
         names++;
     return *names != NULL;
 }
@@ -292,12 +294,12 @@ static bool list_follow(struct value_copy *v, const struct effect *fx, int key_a
         return true;
     }
     if (IS_ONE_OF(fx, "lpop", "rpop") && (fx->argc == 2 || num_parse_i64(fx->argv[2], &n))) {
-        list_popped(v, fx->argv[1], command_is(fx->cmd, "lpop") ? LIST_HEAD : LIST_TAIL, (uint64_t)n);
+        list_popped(v, fx->argv[1], IS_ONE_OF(fx, "lpop") ? LIST_HEAD : LIST_TAIL, (uint64_t)n);
         return true;
     }
     if (IS_ONE_OF(fx, "lmove", "rpoplpush"))
         return list_moved(v, fx, key_at);
-    return command_is(fx->cmd, "ltrim") && list_trimmed(v, fx);
+    return IS_ONE_OF(fx, "ltrim") && list_trimmed(v, fx);
 }
 
 /* ---- streams ---- */
@@ -322,7 +324,8 @@ static void note_claim(struct value_copy *v, struct bytes text)
 }
 
 /* Copies the consumers, and as many of the oldest pending entries as *room allows. */
-static void copy_group(struct value_copy *v, const struct stream_group *from, struct stream *to, size_t *room)
+static void copy_group(struct value_copy *v, const struct stream *s, const struct stream_group *from, struct stream *to,
+                       size_t *room)
 {
     struct stream_group *g = stream_group_add(to, stream_name_bytes(from->name), STREAM_ID_MIN, STREAM_READ_UNKNOWN);
     size_t n;
@@ -333,7 +336,12 @@ static void copy_group(struct value_copy *v, const struct stream_group *from, st
     }
     mem_free(consumers);
     struct id_at at = id_tree_first(&from->pending);
-    for (; at.leaf && *room; id_at_next(&at), --*room) {
+    for (; at.leaf && (*room || v->keeps_pending); id_at_next(&at)) {
+        if (!*room && stream_has(s, id_at_id(at))) {
+            claim_later(v, id_at_id(at));
+            continue;
+        }
+        *room -= *room > 0;
         const struct stream_pending *p = id_at_value(at);
         struct stream_consumer *consumer = stream_consumer_find(g, stream_name_bytes(p->consumer->name));
         struct stream_pending *copy = stream_pend(g, consumer, id_at_id(at));
@@ -373,7 +381,7 @@ static void put_groups(struct value_copy *v, struct bytes key, const struct stre
     size_t n, room = RESTORED_PENDING;
     struct stream_group **groups = stream_groups_sorted(s, &n);
     for (size_t i = 0; i < n; i++)
-        copy_group(v, groups[i], empty, &room);
+        copy_group(v, s, groups[i], empty, &room);
     mem_free(groups);
     (void)rdb_dump_stream(empty, &payload);
     resp_request(v->out, 4, (struct bytes[]){ BYTES("RESTORE"), key, BYTES("0"), buf_bytes(&payload) });
@@ -507,7 +515,7 @@ bool value_copy_piece(struct value_copy *v, const struct entry *e)
 /* Later pieces include the result of these writes. */
 static bool comes_later(const struct value_copy *v, const struct effect *fx)
 {
-    return IS_ONE_OF(fx, "pexpireat", "persist") || (v->type == TYPE_STRING && command_is(fx->cmd, "append")) ||
+    return IS_ONE_OF(fx, "pexpireat", "persist") || (v->type == TYPE_STRING && IS_ONE_OF(fx, "append")) ||
            (v->type == TYPE_STREAM && !v->stream.in_groups && IS_ONE_OF(fx, "xadd", "xtrim"));
 }
 
@@ -524,7 +532,7 @@ static bool is_forwarded(const struct value_copy *v, const struct effect *fx)
         return IS_ONE_OF(fx, "hset", "hmset", "hsetnx", "hdel", "hincrby", "hsetex", "hpexpireat", "hpersist");
     case TYPE_STREAM:
         return IS_ONE_OF(fx, "xadd", "xtrim", "xdel", "xack", "xclaim") ||
-               (fx->cmd->parent && command_is(fx->cmd->parent, "xgroup"));
+               (fx->cmd->parent && strcmp(fx->cmd->parent->row->name, "xgroup") == 0);
     default:
         return false;
     }
@@ -538,7 +546,7 @@ bool value_copy_follow(struct value_copy *v, const struct effect *fx, int key_at
         return list_follow(v, fx, key_at);
     if (!is_forwarded(v, fx))
         return false;
-    if (v->type == TYPE_STREAM && !v->stream.in_groups && command_is(fx->cmd, "xclaim"))
+    if (v->type == TYPE_STREAM && !v->stream.in_groups && IS_ONE_OF(fx, "xclaim"))
         note_claim(v, fx->argv[5]);
     resp_request(v->out, fx->argc, fx->argv);
     return true;

@@ -6,13 +6,15 @@
 
 #include "common/buf.h"
 #include "common/resp/write.h"
-#include "server/base/effect.h"
 #include "server/keyspace/keyspace.h"
 #include "server/types/stream_id.h"
+
+struct effect;
 
 struct value_copy {
     struct writer *out;
     bool no_restore; /* the target would reject RESTORE */
+    bool keeps_pending; /* The first piece of a stream has all pending entries of deleted messages, at any cost. */
     enum value_type type;
     uint64_t at;     /* the scan cursor, or the number of list elements or string bytes on the target */
     uint64_t length; /* of a list on this node */

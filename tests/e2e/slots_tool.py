@@ -11,11 +11,18 @@ import harness
 from cluster import key_slot
 
 TOOL = os.environ.get("OURO_SLOTS") or os.path.join(os.path.dirname(harness.BINARY), "ouro-slots")
+UNDO = tempfile.TemporaryDirectory(prefix="ouro-undo-")
+
+
+def away_from_sources(args, options):
+    """--flush saves its target in the working directory."""
+    return {"cwd": UNDO.name, **options} if "--flush" in args else options
 
 
 def slots(*args, code=0, **options):
     """Returns stdout followed by stderr."""
-    done = subprocess.run([TOOL, *map(str, args)], capture_output=True, text=True, timeout=180, check=False, **options)
+    done = subprocess.run([TOOL, *map(str, args)], capture_output=True, text=True, timeout=180, check=False,
+                          **away_from_sources(args, options))
     harness.check_exit_code(done.returncode, code, "%s\n%s%s" % (args, done.stdout[-3000:], done.stderr[-3000:]))
     return done.stdout + done.stderr
 
@@ -29,7 +36,7 @@ def slots_json(*args, code=0):
 def background(*args, **options):
     """The tool gets the default signal handling, even if the tests run under nohup or as a background job."""
     return subprocess.Popen(["env", "--default-signal=HUP,INT", TOOL, *map(str, args)], stdout=subprocess.PIPE,
-                            stderr=subprocess.STDOUT, text=True, **options)
+                            stderr=subprocess.STDOUT, text=True, **away_from_sources(args, options))
 
 
 def form(cluster, replicas, *options):

@@ -266,7 +266,11 @@ static const char help_acl[] =
 #define LOAD_HELP \
     "      --keep-existing       Skip the keys and function libraries that the target already has.\n" \
     "      --replace             Overwrite them.\n" \
-    "      --flush               Delete all keys and function libraries of the target first.\n" \
+    "      --flush               Delete all keys and function libraries of the target first. It saves them in\n" \
+    "                            ./undo-TIME, and asks for confirmation on a terminal.\n" \
+    "      --no-undo             With --flush, do not save the target first.\n" \
+    "      --yes                 With --flush, do not ask.\n" \
+    "      --allow-mismatch      With --flush, accept a source that looks incomplete or is from another deployment.\n" \
     "      --users               Also create the ACL users that the target lacks.\n" \
     "      --allow-evictions     Continue if the target evicts keys by its maxmemory-policy.\n" \
     "      --skip-unsupported    Omit data that Ouro does not support, such as module types and commands.\n"
@@ -277,6 +281,8 @@ static const char help_backup[] =
     "its snapshot. CLUSTER can also be a standalone server or a Sentinel. DIR must be new or empty.\n"
     "\n"
     "Options:\n"
+    "      --from-replicas       Take each snapshot on a replica. Outside a cluster, a replica's address is enough.\n"
+    "      --allow-partial       If some shards are down, save the most current reachable node of each shard.\n"
     "      --verify              Check the existing backup in DIR. Omit CLUSTER; no server is needed.\n"
     "      --skip-unsupported    Accept snapshots with data that Ouro cannot restore, such as module types.\n"
     SENTINEL_HELP
@@ -299,7 +305,7 @@ static const char help_restore[] =
     "      --skip-flushes N      With --before-flush, ignore the last N flushes and undo the one before them.\n"
     "      --until TIME          Replay append-only files through this second: a Unix time, or 'YYYY-MM-DD HH:MM:SS'\n"
     "                            in local time or followed by Z or an offset. It needs aof-timestamp-enabled.\n"
-    "      --allow-partial       Continue even if only a part of a transaction across shards would be restored.\n"
+    "      --allow-partial       Accept a partial backup, or files that have only a part of a transaction.\n"
     SENTINEL_HELP
     WAIT_HELP
     DRY_RUN_HELP;

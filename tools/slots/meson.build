@@ -28,6 +28,8 @@ slots_sources = files(
   'transfer/aof_replay.c', 'transfer/archive.c', 'transfer/cmd_backup.c', 'transfer/cmd_import.c',
   'transfer/cmd_restore.c', 'transfer/function_libraries.c', 'transfer/import_copy.c', 'transfer/import_cutover.c',
   'transfer/import_retry.c', 'transfer/import_stream.c', 'transfer/keyset.c', 'transfer/ledgers.c',
+  'transfer/flush.c', 'transfer/pause.c', 'transfer/pieces.c', 'transfer/target.c',
+  '../../server/snapshot/value_copy.c',
   'transfer/loader.c', 'transfer/manifest.c', 'transfer/masters.c', 'transfer/moment.c', 'transfer/records.c',
   'transfer/sender.c', 'transfer/sync_link.c', 'transfer/users.c',
 )

@@ -7,6 +7,7 @@
 #include "status.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/transfer/flush.h"
 
 enum { EXIT_DOWN = 1, EXIT_DEGRADED = 3 };
 
@@ -98,7 +99,22 @@ static void collect_migrations(struct status *s, struct member *m)
 static bool is_judged_afresh(const char *check)
 {
     return strcmp(check, "cluster-down") == 0 || strcmp(check, "strong-stopped") == 0 ||
-           strcmp(check, "placement") == 0 || strcmp(check, "few-shards") == 0;
+           strcmp(check, "placement") == 0 || strcmp(check, "few-shards") == 0 ||
+           strcmp(check, "restore-unfinished") == 0;
+}
+
+/* DOCTOR reports it only after ten seconds, and only on Ouro. */
+static void collect_restore(struct status *s)
+{
+    struct buf mark = BUF_INIT(BUF_UNLIMITED);
+    if (flush_read_mark(s->fleet, &mark)) {
+        const char *undo = strchr(printable((char *)buf_cstr(&mark)), ' ');
+        struct status_note *n = status_note(s, "problem", NULL, "A restore is unfinished, so keys may be missing.");
+        (void)snprintf(n->fix, sizeof(n->fix), "unless it is still running, run the same restore again");
+        if (undo && undo[1])
+            status_note(s, "warning", NULL, "To undo that restore instead, run this on its host:%s", undo);
+    }
+    buf_done(&mark);
 }
 
 static void collect_findings(struct status *s, struct member *m)
@@ -213,6 +229,7 @@ static void collect(struct status *s)
     status_judge(s);
     (f->group ? collect_group : collect_cluster)(s);
     drift_find(f, note_drift, s);
+    collect_restore(s);
     collect_keys(s);
     for (int i = 0; i < 3 && s->scanning; i++) {
         progress_sleep(0.1);

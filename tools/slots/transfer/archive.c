@@ -26,6 +26,7 @@ void archive_free(struct archive *a)
 {
     keyset_clear(&a->libraries);
     keyset_clear(&a->users);
+    keyset_clear(&a->identity);
     cut_done(&a->cut);
     scratch_remove(&a->scratch);
     arena_done(&a->arena);
@@ -49,9 +50,39 @@ struct archive_file *archive_add_file(struct archive *a, const char *path)
     return a->files[a->n++] = file;
 }
 
+static bool starts_with(const char *path, const char *magic)
+{
+    char start[8] = "";
+    int fd = open(path, O_RDONLY | O_NONBLOCK | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    (void)!read(fd, start, sizeof(start) - 1);
+    (void)close(fd);
+    return strncmp(start, magic, strlen(magic)) == 0;
+}
+
+bool archive_check_file(struct archive *a, const char *path)
+{
+    static const struct {
+        const char *program, *suffix, *magic;
+    } formats[] = {
+        { "gzip", ".gz", "\x1f\x8b" }, { "zstd", ".zst", "\x28\xb5\x2f\xfd" }, { "xz", ".xz", "\xfd\x37zXZ" },
+        { "bzip2", ".bz2", "BZh" },    { "lz4", ".lz4", "\x04\x22\x4d\x18" },  { "zip", ".zip", "PK\x03\x04" },
+    };
+    int error = access(path, R_OK) < 0 ? errno : 0;
+    for (size_t i = 0; i < sizeof(formats) / sizeof(*formats); i++) {
+        const char *found = error ? arena_printf(&a->arena, "%s%s", path, formats[i].suffix).p : path;
+        if (starts_with(found, formats[i].magic))
+            return fleet_fail(a->f, "%s is compressed with %s; decompress it first", found, formats[i].program);
+    }
+    return !error || fleet_fail(a->f, "%s: %s", path, strerror(error));
+}
+
 bool archive_read_text(struct archive *a, const char *path, struct buf *ret_text)
 {
     *ret_text = BUF_INIT(TEXT_MAX);
+    if (!archive_check_file(a, path))
+        return false;
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0)
         return fleet_fail(a->f, "%s: %s", path, strerror(errno));
@@ -84,6 +115,22 @@ static bool accepts_snapshot(struct archive *a, const char *path)
 
 static bool add_path(struct archive *, const char *path, int depth);
 
+/* A data directory can have old copies, but a flush must not lose a shard because of the name of its file. */
+static void skip_file(struct archive *a, const char *path, const char *name, const char *suffix)
+{
+    const struct transfer_options *o = &a->f->o->transfer;
+    bool wants_snapshots = strcmp(suffix, ".rdb") == 0;
+    bool named_as_data = strstr(name, suffix) || (wants_snapshots && strstr(name, ".aof"));
+    if (named_as_data ? !archive_check_file(a, path)
+                      : !wants_snapshots || !(starts_with(path, "REDIS0") || starts_with(path, "VALKEY0")))
+        return;
+    if (o->flush && !o->allow_mismatch)
+        (void)fleet_fail(a->f, "%s would be skipped, because its name does not end in %s. Rename it or move it away",
+                         path, suffix);
+    else
+        progress_warn("skipped %s, because its name does not end in %s", path, suffix);
+}
+
 /* As in a server, an append-only file takes precedence over the snapshots next to it. */
 static void add_entries(struct archive *a, const char *directory, struct dirent **entries, int n, int depth)
 {
@@ -106,8 +153,8 @@ static void add_entries(struct archive *a, const char *directory, struct dirent 
             (void)fleet_fail(a->f, "the manifest of %s is missing, so other files may be missing too", directory);
         else if (matches || (depth < DEPTH_MAX && stat(path, &st) == 0 && S_ISDIR(st.st_mode)))
             (void)add_path(a, path, depth + 1);
-        else if (strstr(name, ".rdb") && strcmp(suffix, ".rdb") == 0)
-            progress_warn("skipped %s, because its name does not end in .rdb", path);
+        else
+            skip_file(a, path, name, suffix);
     }
 }
 
@@ -137,13 +184,15 @@ static bool add_path(struct archive *a, const char *path, int depth)
 {
     struct stat st;
     if (stat(path, &st) < 0)
-        return fleet_fail(a->f, "%s: %s", path, strerror(errno));
+        return archive_check_file(a, path) && fleet_fail(a->f, "%s: %s", path, strerror(errno));
     if (a->is_backup)
         return fleet_fail(a->f, "%s cannot be combined with a backup; restore one backup at a time", path);
     if (S_ISDIR(st.st_mode))
         return add_directory(a, path, depth);
     if (!S_ISREG(st.st_mode))
         return fleet_fail(a->f, "%s is not a regular file", path);
+    if (!archive_check_file(a, path))
+        return false;
     if (has_suffix(path, ".incr.aof") || has_suffix(path, "/" MANIFEST_NAME))
         return fleet_fail(a->f, "%s is only a part of the data; give its directory instead", path);
     if (a->cuts_n == FLEET_MAX)
@@ -262,7 +311,8 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     bool ok = aof_convert_all(a);
     for (int i = 0; ok && i < a->n; i++) {
         struct stat st = { 0 };
-        ok = stat(a->files[i]->path, &st) == 0 || fleet_fail(a->f, "%s: %s", a->files[i]->name, strerror(errno));
+        ok = archive_check_file(a, a->files[i]->path);
+        (void)stat(a->files[i]->path, &st);
         w->total += (double)st.st_size;
         for (int s = 0; s < SLOTS; s++)
             w->open[s] |= a->files[i]->claims[s] == CLAIM_IMPORTING;

@@ -23,7 +23,9 @@ struct archive {
     struct archive_file *files[FLEET_MAX];
     int n;
     bool is_backup; /* It has a manifest. */
+    bool is_partial; /* Some shards were not serving, so they are missing or may be outdated. */
     msec_t time;    /* of the backup */
+    struct keyset identity; /* of the deployment; see masters_identify */
     struct keyset libraries;
     struct keyset users; /* An item's key is the name, and its text is the line of ACL LIST. */
     uint64_t keys;       /* after a walk */
@@ -50,12 +52,16 @@ struct archive_file *archive_add_file(struct archive *, const char *path); /* wi
 bool archive_add(struct archive *, const char *path);
 /* Reads and checks all files, and visits each key once. `visit` may be NULL. `activity` is for the progress bar. */
 bool archive_walk(struct archive *, const char *activity, bool (*visit)(void *, const struct record *), void *context);
+/* Fails if the file is missing or compressed, or if only a compressed copy exists. */
+bool archive_check_file(struct archive *, const char *path);
 bool archive_read_text(struct archive *, const char *path, struct buf *ret_text);
 
 /* ---- manifest.c ---- */
 
 void manifest_format(const struct archive *, struct buf *ret_text);
 bool manifest_read(struct archive *, const char *directory);
+int manifest_missing_slots(const struct archive *,
+                           uint8_t ret_missing[SLOTS]); /* of a partial backup; returns how many */
 
 /* ---- ledgers.c ---- */
 

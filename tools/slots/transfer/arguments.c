@@ -119,6 +119,12 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     }
     o->nodes_n = n;
     memcpy(o->nodes, operands, (size_t)n * sizeof(*o->nodes));
+    for (int i = 0; ok && o->which != COMMAND_IMPORT && i < n; i++)
+        if (strcmp(operands[i], "-") == 0 || strstr(operands[i], "://"))
+            return cli_error(cli,
+                             "'%s' needs a local path, not a pipe or a URL. Copy a backup's directory with a tool "
+                             "such as tar, restic or rclone",
+                             o->command);
     if (ok && (o->which == COMMAND_RESTORE ? n > 0 : n == 1) && (o->which != COMMAND_IMPORT || take_source(o)))
         return CLI_RUN;
     return cli_error(cli, "'%s' needs %s", o->command,

@@ -8,7 +8,7 @@ enum existing { EXISTING_REFUSE, EXISTING_KEEP, EXISTING_REPLACE, EXISTING_FLUSH
 
 struct transfer_options {
     bool verify, users, skip_unsupported, before_flush, follow, cutover, scan;
-    bool keep, replace, flush, allow_partial;
+    bool keep, replace, flush, allow_partial, allow_mismatch, no_undo, yes, from_replicas;
     enum existing existing;
     const char *match, *slots;
     int64_t until; /* Unix time; 0 if not given */
@@ -31,6 +31,10 @@ struct transfer_options {
     { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                               \
     { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                        \
     { "allow-partial", 0, CLI_FLAG, &(t)->allow_partial },                                                             \
+    { "allow-mismatch", 0, CLI_FLAG, &(t)->allow_mismatch },                                                           \
+    { "no-undo", 0, CLI_FLAG, &(t)->no_undo },                                                                         \
+    { "yes", 0, CLI_FLAG, &(t)->yes },                                                                                 \
+    { "from-replicas", 0, CLI_FLAG, &(t)->from_replicas },                                                             \
     { "follow", 0, CLI_FLAG, &(t)->follow },                                                                           \
     { "cutover", 0, CLI_FLAG, &(t)->cutover },                                                                         \
     { "scan", 0, CLI_FLAG, &(t)->scan },                                                                               \

@@ -6,11 +6,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
+#include <libgen.h>
 #include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "archive.h"
+#include "backup.h"
 #include "common/durable.h"
 #include "common/memory/alloc.h"
 #include "common/text.h"
@@ -36,8 +38,13 @@ static bool file_failed(struct backup *b, const char *path, int error)
 static bool check_directory(struct backup *b, bool delete_snapshots)
 {
     DIR *d = opendir(b->directory);
-    if (!d)
-        return errno == ENOENT || file_failed(b, b->directory, errno);
+    if (!d && errno != ENOENT)
+        return file_failed(b, b->directory, errno);
+    if (!d) {
+        const char *parent = dirname((char *)arena_printf(&b->archive->arena, "%s", b->directory).p);
+        return access(parent, W_OK) == 0 ||
+               fleet_fail(b->f, "cannot create %s: %s: %s", b->directory, parent, strerror(errno));
+    }
     bool incomplete = access(b->marker_path, F_OK) == 0;
     for (const struct dirent *e; (e = readdir(d));) {
         if (e->d_name[0] == '.' || strcmp(e->d_name, INCOMPLETE_NAME) == 0 || strcmp(e->d_name, "lost+found") == 0)
@@ -116,8 +123,9 @@ static bool download(struct backup *b)
             (void)file_failed(b, path, errno);
             break;
         }
+        (void)keyset_add(&a->identity, 0, bytes_of_str(b->moment.links[opened].replid));
         file->origin = b->moment.links[opened].master->address;
-        memcpy(file->claims, b->moment.claims[opened], SLOTS);
+        memcpy(file->claims, b->moment.shards[opened].claims, SLOTS);
     }
     receive_all(b, fds);
     for (int i = 0; i < opened; i++) {
@@ -143,24 +151,70 @@ static bool commit(struct backup *b)
     return error == 0 || file_failed(b, path, error < 0 ? -error : EIO);
 }
 
+static bool save(struct backup *b)
+{
+    struct fleet *f = b->f;
+    if (!claim_directory(b))
+        return false;
+    users_collect(f, &b->archive->users);
+    if (!moment_capture(f, &b->moment))
+        return false;
+    masters_identify(f, &b->archive->identity);
+    b->archive->is_partial = b->moment.is_partial && b->moment.allows_partial;
+    if (download(b) && archive_walk(b->archive, "checking", NULL, NULL) && commit(b))
+        return true;
+    (void)check_directory(b, true); /* The disk may be full. */
+    return false;
+}
+
+static void describe_sources(struct backup *b)
+{
+    for (int i = 0; i < b->moment.n; i++) {
+        const struct moment_shard *shard = &b->moment.shards[i];
+        const struct member *source = shard->source;
+        progress_step("%s a snapshot of %s%s (keys: %.0f)", b->f->o->dry_run ? "Save" : "Saved",
+                      source->replica ? "the replica " : "", source->address, info_keys(source->info));
+        if (!shard->master)
+            progress_warn("the shard of %s is not serving, so its snapshot may lack recent writes", source->address);
+        else if (b->moment.from_replicas && source == shard->master && source->slots)
+            progress_warn("%s has no connected replica, so it takes the snapshot itself", source->address);
+    }
+}
+
+static bool wait_for_sources(struct backup *b)
+{
+    struct fleet *f = b->f;
+    if (fleet_wait(f, fleet_patience(f), moment_choose_sources, &b->moment))
+        return true;
+    size_t n = strlen(f->error);
+    if (!b->moment.allows_partial && !f->interrupted)
+        (void)snprintf(f->error + n, sizeof(f->error) - n,
+                       ". To save the data that is still reachable, add --allow-partial");
+    return false;
+}
+
+/* Older servers reject this, and the user may lack the permission. Replicas get it too, in case of a failover. */
+static void report_success(struct backup *b)
+{
+    long long time = b->archive->time / 1000;
+    members_send(b->f->members, b->f->n, "REPLICATION BACKED-UP %lld %lld 0", time, time);
+    EACH_MEMBER(b->f, m)
+        reply_free(member_reply(m));
+}
+
 static void take_backup(struct backup *b)
 {
     struct fleet *f = b->f;
-    if (!fleet_open_any(f) || !fleet_wait(f, fleet_patience(f), masters_serve, NULL) || !check_directory(b, false))
+    b->moment.from_replicas = f->o->transfer.from_replicas;
+    b->moment.allows_partial = f->o->transfer.allow_partial;
+    if (!check_directory(b, false) || !fleet_open_any(f) || !wait_for_sources(b) || (!f->o->dry_run && !save(b)))
         return;
-    EACH_MASTER(f, m) {
-        progress_step("Save a snapshot of %s (keys: %.0f)", m->address, info_keys(m->info));
-    }
-    if (f->o->dry_run || !claim_directory(b))
-        return;
-    users_collect(f, &b->archive->users);
-    if (!moment_capture(f, &b->moment))
-        return;
-    if (!f->group)
+    describe_sources(b);
+    if (!f->o->dry_run && !b->moment.is_partial && !masters_are_archived(f))
+        report_success(b);
+    if (!f->group && !f->o->dry_run)
         progress_step("Writes were paused for %.0f ms", b->moment.pause_s * 1000);
     progress_count("pause_ms", b->moment.pause_s * 1000);
-    if (!download(b) || !archive_walk(b->archive, "checking", NULL, NULL) || !commit(b))
-        (void)check_directory(b, true); /* The disk may be full. */
 }
 
 static void verify_backup(struct backup *b)
@@ -171,25 +225,60 @@ static void verify_backup(struct backup *b)
         (void)archive_walk(b->archive, "checking", NULL, NULL);
 }
 
+static struct backup *backup_new(struct fleet *f, const char *directory)
+{
+    struct backup *b = mem_zalloc(sizeof(*b));
+    b->f = f;
+    b->directory = directory;
+    b->marker = -1;
+    b->archive = archive_new(f);
+    b->marker_path = archive_path(b->archive, directory, INCOMPLETE_NAME);
+    return b;
+}
+
+static void backup_free(struct backup *b)
+{
+    if (b->marker >= 0)
+        (void)close(b->marker);
+    moment_done(&b->moment);
+    archive_free(b->archive);
+    mem_free(b);
+}
+
+bool backup_for_undo(struct fleet *f, const char *directory)
+{
+    struct backup *b = backup_new(f, directory);
+    bool saved = save(b);
+    if (!saved && b->marker >= 0 && unlink(b->marker_path) == 0)
+        (void)rmdir(directory);
+    backup_free(b);
+    return saved;
+}
+
 int cmd_backup(const struct options *o)
 {
     progress_start(o, true);
-    struct backup b = { .f = fleet_new(o), .directory = o->nodes[0], .marker = -1 };
-    struct archive *a = b.archive = archive_new(b.f);
-    b.marker_path = archive_path(a, b.directory, INCOMPLETE_NAME);
+    struct fleet *f = fleet_new(o);
+    struct backup *b = backup_new(f, o->nodes[0]);
+    const struct archive *a = b->archive;
     if (o->transfer.verify)
-        verify_backup(&b);
+        verify_backup(b);
     else
-        take_backup(&b);
+        take_backup(b);
     char text[TIME_TEXT_SIZE];
+    uint8_t missing[SLOTS];
+    int missing_n = manifest_missing_slots(a, missing);
+    if (a->is_partial && !fleet_error(f))
+        progress_warn("the backup is partial, because not all shards were serving. Missing slots: %d", missing_n);
     progress_count("keys", (double)a->keys);
-    int code = progress_finish(fleet_error(b.f), "%s is a complete backup as of %s. Shards: %d, keys: %" PRIu64
-                               ", function libraries: %zu, users: %zu.", b.directory, time_text(a->time / 1000, text),
+    progress_count("missing_slots", missing_n);
+    progress_count("partial", a->is_partial);
+    int code = progress_finish(fleet_error(f),
+                               "%s is a %s backup as of %s. Shards: %d, keys: %" PRIu64
+                               ", function libraries: %zu, users: %zu.",
+                               b->directory, a->is_partial ? "partial" : "complete", time_text(a->time / 1000, text),
                                a->n, a->keys, a->libraries.n, a->users.n);
-    if (b.marker >= 0)
-        (void)close(b.marker);
-    moment_done(&b.moment);
-    archive_free(a);
-    fleet_free(b.f);
+    backup_free(b);
+    fleet_free(f);
     return code;
 }

@@ -3,9 +3,9 @@
  * Each step reads the files again, so memory does not grow with the number of keys. A key that already has the right
  * value is not a conflict, which lets an interrupted restore run again without any saved state. */
 #include <inttypes.h>
-#include <stdlib.h>
 
 #include "archive.h"
+#include "common/crc64.h"
 #include "common/glob.h"
 #include "common/memory/alloc.h"
 #include "function_libraries.h"
@@ -14,7 +14,12 @@
 #include "tools/slots/commands.h"
 #include "users.h"
 
-enum { ATTEMPTS = 4, COMPARE_BYTES = 4 << 20, CLOCK_SKEW_MS = 1000 };
+enum {
+    ATTEMPTS = 4,
+    COMPARE_BYTES = 1 << 20, /* Replies take memory on the servers. */
+    COMPARED_MAX = 16 << 20, /* For a mere report, a larger value is not worth the delay of a DUMP. */
+    LISTED = 20,
+};
 
 struct restore {
     struct fleet *f;
@@ -23,10 +28,13 @@ struct restore {
     const char *match; /* NULL selects all keys. */
     uint8_t slots[SLOTS];
     bool selective;
-    uint64_t keys, largest, memory[SLOTS]; /* `memory` excludes the keys that already exist. */
-    int last_db;
+    uint64_t keys;
+    struct demand demand; /* It excludes the keys that already exist and are not overwritten. */
+    char fingerprint[24]; /* of the files */
+    struct buf note;      /* for the mark of an unfinished restore: the fingerprint and the command that undoes it */
+    bool resumes;         /* The target has that mark from an earlier run. */
     struct loader loader;
-    uint64_t present, problems, requested_bytes;
+    uint64_t present, different, not_compared, problems, requested_bytes;
     char example[KEY_TEXT_SIZE]; /* the first key with a problem */
 };
 
@@ -61,23 +69,46 @@ static bool survey_key(void *context, const struct record *k)
     struct restore *r = context;
     if (!is_wanted(r, k))
         return true;
-    uint64_t size = entry_type(k->entry) == TYPE_STRING ? entry_string_len(k->entry) : k->encoded_size;
     r->keys++;
-    r->memory[k->slot] += record_memory(k);
-    r->largest = size > r->largest ? size : r->largest;
-    r->last_db = k->db > r->last_db ? k->db : r->last_db;
+    demand_add(&r->demand, r->f, k);
     return true;
+}
+
+static void note_different(struct restore *r, int db, struct bytes key)
+{
+    char text[KEY_TEXT_SIZE];
+    if (r->existing == EXISTING_REFUSE)
+        note_problem(r, db, key);
+    else if ((++r->different <= LISTED || r->f->o->dry_run) && r->existing == EXISTING_KEEP)
+        progress_step("Keep the key %s, whose value differs from the source's", key_text(db, key, text));
 }
 
 static void on_compared(const struct request *q, struct bytes key, const struct resp_token *reply)
 {
     struct restore *r = q->context;
+    if (r->existing != EXISTING_REFUSE && reply->kind == '-') { /* The user may not read it. */
+        r->not_compared++;
+        return;
+    }
     if (!key_exists(q, reply))
         return;
     r->present++;
-    r->memory[q->slot] -= (uint64_t)q->number < r->memory[q->slot] ? (uint64_t)q->number : r->memory[q->slot];
+    r->not_compared += r->existing != EXISTING_REPLACE && reply->kind != '$';
+    uint64_t *memory = &r->demand.memory[q->slot];
+    *memory -= (uint64_t)q->number < *memory ? (uint64_t)q->number : *memory;
+    r->demand.keys[q->slot] -= r->demand.keys[q->slot] > 0;
     if (reply->kind == '$' && !payload_has_digest(reply->text, q->digest))
-        note_problem(r, q->db, key);
+        note_different(r, q->db, key);
+}
+
+/* An overwritten key frees only the memory that it has now. */
+static void on_measured(const struct request *q, struct bytes key, const struct resp_token *reply)
+{
+    struct request smaller = *q;
+    if (reply->kind == ':' && reply->n < q->number)
+        smaller.number = reply->n;
+    if (reply->kind != '-') /* The user may lack the permission. */
+        on_compared(&smaller, key, reply);
 }
 
 static void on_expiry_compared(const struct request *q, struct bytes key, const struct resp_token *reply)
@@ -92,16 +123,21 @@ static bool compare_key(void *context, const struct record *k)
     struct sender *s = r->loader.sender;
     if (!is_wanted(r, k))
         return true;
-    struct request value = { k->db, k->slot, on_compared, r, .number = (int64_t)record_memory(k) };
+    struct request value = { k->db, k->slot, on_compared, r, .number = (int64_t)k->memory };
     const struct request expiry = { k->db, k->slot, on_expiry_compared, r, .number = k->expire };
-    if (r->existing != EXISTING_REFUSE)
+    if (r->existing == EXISTING_REPLACE) {
+        value.done = on_measured;
+        return sender_add(s, &value, 3, (struct bytes[]){ BYTES("MEMORY"), BYTES("USAGE"), k->key }, 2);
+    }
+    if (r->existing != EXISTING_REFUSE && k->memory > COMPARED_MAX)
         return sender_add(s, &value, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
-    if (r->requested_bytes > COMPARE_BYTES && sender_drain(s)) /* Replies take memory on the servers. */
+    if (r->requested_bytes > COMPARE_BYTES && sender_drain(s))
         r->requested_bytes = 0;
     r->requested_bytes += k->encoded_size;
     record_digest(k, value.digest);
     return !r->problems && sender_add(s, &value, 2, (struct bytes[]){ BYTES("DUMP"), k->key }, 1) &&
-           sender_add(s, &expiry, 2, (struct bytes[]){ BYTES("PEXPIRETIME"), k->key }, 1);
+           (r->existing != EXISTING_REFUSE ||
+            sender_add(s, &expiry, 2, (struct bytes[]){ BYTES("PEXPIRETIME"), k->key }, 1));
 }
 
 static bool compare(struct restore *r)
@@ -113,44 +149,93 @@ static bool compare(struct restore *r)
         return fleet_fail(r->f, "the target already has keys with other values or TTLs, such as %s. Nothing was "
                                 "changed. Use --keep-existing to skip them, or --replace to overwrite them",
                           r->example);
+    if (r->existing == EXISTING_FLUSH)
+        return ok;
+    if (r->different > LISTED && !r->f->o->dry_run)
+        progress_warn("kept keys whose values differ from the source's: %" PRIu64 "; --dry-run lists all of them",
+                      r->different);
+    if (r->not_compared)
+        progress_warn("keys that are too large or not permitted to be compared: %" PRIu64, r->not_compared);
     return ok;
 }
 
-static bool accepts_size(struct member *m, const char *directive, uint64_t size)
+/* Keys that are added to live data need only their own slots. */
+static bool is_complete(struct restore *r)
 {
-    struct reply *reply = member_ask(m, "CONFIG GET %s", directive);
-    uint64_t limit = reply ? strtoull(reply_text(reply, directive), NULL, 10) : 0;
-    reply_free(reply);
-    return !limit || size <= limit ||
-           fleet_fail(m->fleet, "the largest value has %" PRIu64 " bytes; raise %s on %s above that", size, directive,
-                      m->address);
+    const struct archive *a = r->archive;
+    uint8_t missing[SLOTS];
+    int n = 0;
+    if (!a->is_partial)
+        return true;
+    (void)manifest_missing_slots(a, missing);
+    for (int s = 0; s < SLOTS; s++)
+        n += missing[s] && r->slots[s];
+    if (!r->f->o->transfer.allow_partial && (n || !a->is_supplement))
+        return fleet_fail(r->f,
+                          "the backup is partial: it lacks %d of the slots, and other shards may be outdated. No key "
+                          "was changed. To restore what it has, add --allow-partial",
+                          n);
+    progress_warn("the backup is partial: it lacks %d of the slots, and other shards may be outdated", n);
+    return true;
 }
 
-/* Without a manifest, only the keys can show that the file of a shard was forgotten. */
-static bool may_flush(struct restore *r, const struct member *m)
+static void look_for_earlier_run(struct restore *r)
 {
-    bool covered = r->archive->is_backup || info_keys(m->info) == 0 || !m->slots;
-    for (int s = 0; s < SLOTS; s++)
-        covered |= r->f->owner[s] == m && r->memory[s];
-    return covered || fleet_fail(r->f, "--flush would empty %s, because the source has no keys for its slots. Nothing "
-                                       "was changed. Check that no file is missing, or use --replace", m->address);
+    uint64_t crc = 0;
+    for (int i = 0; i < r->archive->n; i++) /* Replaying an append-only file gives another checksum each time. */
+        crc = crc64(crc, bytes_of(r->archive->files[i]->name, strlen(r->archive->files[i]->name)));
+    crc = crc64(crc, bytes_of(&r->archive->keys, sizeof(r->archive->keys)));
+    (void)snprintf(r->fingerprint, sizeof(r->fingerprint), "%016" PRIx64 " ", crc ^ (uint64_t)r->archive->time);
+    if (r->selective || !flush_read_mark(r->f, &r->note))
+        return;
+    const char *note = printable((char *)buf_cstr(&r->note));
+    const char *undo = strchr(note, ' ');
+    r->resumes = strncmp(note, r->fingerprint, strlen(r->fingerprint)) == 0;
+    if (undo && undo[1])
+        progress_step("An earlier restore is unfinished. To return to the data from before it, run:%s", undo);
+}
+
+static uint64_t count_equal(void *context)
+{
+    struct restore *r = context;
+    uint64_t unequal = compare(r) ? r->different + r->not_compared : r->present;
+    uint64_t equal = r->present > unequal ? r->present - unequal : 0;
+    r->present = r->different = 0;
+    return equal;
+}
+
+static bool prepare_flush(struct restore *r)
+{
+    const struct replacement_data data = { .keys = r->keys,
+                                           .demand = &r->demand,
+                                           .counts_slots = true,
+                                           .may_lack_shards = !r->archive->is_backup,
+                                           .identity = &r->archive->identity,
+                                           .count_equal = count_equal,
+                                           .context = r,
+                                           .was_accepted = r->resumes };
+    if (!flush_prepare(r->f, &data))
+        return false;
+    if (!r->resumes) {
+        buf_clear(&r->note);
+        (void)buf_printf(&r->note, "%s%s", r->fingerprint, flush_undo_command());
+    }
+    return true;
 }
 
 static bool check_target(struct restore *r)
 {
     struct fleet *f = r->f;
-    bool flush = r->existing == EXISTING_FLUSH;
-    if (!fleet_wait(f, f->o->wait_s, masters_serve, NULL) || !target_has_database(f, r->last_db))
+    if (!is_complete(r) || !fleet_wait(f, f->o->wait_s, masters_serve, NULL) ||
+        !target_has_database(f, r->demand.last_db))
         return false;
-    EACH_MASTER(f, m) {
-        if (!accepts_size(m, "proto-max-bulk-len", r->largest) ||
-            !accepts_size(m, "client-query-buffer-limit", r->largest) || (flush && !may_flush(r, m)))
-            return false;
-    }
     if (r->selective)
         keyset_clear(&r->archive->libraries);
+    look_for_earlier_run(r);
+    if (r->existing == EXISTING_FLUSH)
+        return prepare_flush(r);
     return (r->existing != EXISTING_REFUSE || libraries_match(f, &r->archive->libraries)) &&
-           (flush || !masters_keys(f) || compare(r)) && target_has_room(f, r->memory, flush);
+           (!masters_keys(f) || compare(r)) && target_fits(f, &r->demand, false);
 }
 
 /* ---- Writing and verifying ---- */
@@ -194,7 +279,7 @@ static bool verify(struct restore *r, uint64_t keys_before)
 
 static bool write_once(struct restore *r)
 {
-    if (r->existing == EXISTING_FLUSH && !target_flush(r->f))
+    if (r->existing == EXISTING_FLUSH && !flush_and_mark(r->f, buf_cstr(&r->note)))
         return false;
     uint64_t keys_before = masters_keys(r->f);
     return libraries_load(r->f, &r->archive->libraries, r->loader.replace) &&
@@ -209,6 +294,8 @@ static bool write_all(struct restore *r)
         loader_init(&r->loader, f, r->existing == EXISTING_REPLACE || r->existing == EXISTING_FLUSH);
         bool ok = write_once(r), again = !ok && loader_lost_master(&r->loader);
         loader_done(&r->loader);
+        if (ok && (r->resumes || r->existing == EXISTING_FLUSH))
+            flush_clear_mark(f);
         if (!again || attempt == ATTEMPTS)
             return ok;
         progress_warn("%s; starting over when all slots are served", f->error);
@@ -224,13 +311,23 @@ static struct restore *restore_new(struct fleet *f)
     struct restore *r = mem_zalloc(sizeof(*r));
     r->f = f;
     r->archive = archive_new(f);
+    r->note = BUF_INIT(BUF_UNLIMITED);
     return r;
 }
 
 static void restore_free(struct restore *r)
 {
     archive_free(r->archive);
+    buf_done(&r->note);
     mem_free(r);
+}
+
+static bool is_lost(const struct fleet *f, int slot)
+{
+    bool lost = true;
+    for (int i = 0; lost && f->owner[slot] && i < f->n; i++)
+        lost = !f->members[i]->reachable || member_shard(f->members[i]) != f->owner[slot];
+    return lost;
 }
 
 bool restore_check(struct fleet *f, const char *path)
@@ -238,6 +335,11 @@ bool restore_check(struct fleet *f, const char *path)
     struct archive *a = archive_new(f);
     a->is_supplement = true;
     bool ok = archive_add(a, path) && archive_walk(a, "checking", NULL, NULL);
+    uint8_t missing[SLOTS];
+    (void)manifest_missing_slots(a, missing);
+    for (int s = 0; ok && !f->o->transfer.allow_partial && s < SLOTS; s++)
+        if (missing[s] && is_lost(f, s))
+            ok = fleet_fail(f, "%s is a partial backup that lacks the lost slot %d; use an earlier backup", path, s);
     archive_free(a);
     return ok;
 }
@@ -249,6 +351,7 @@ bool restore_slots(struct fleet *f, const char *path, const bool slots[SLOTS], u
     r->selective = r->archive->is_supplement = true;
     for (int s = 0; s < SLOTS; s++)
         r->slots[s] = slots[s];
+    target_adopt_encodings(f);
     bool ok = archive_add(r->archive, path) && archive_walk(r->archive, "checking", survey_key, r) &&
               (f->o->dry_run || (check_target(r) && write_all(r)));
     if (ok && r->loader.kept)
@@ -305,10 +408,14 @@ int cmd_restore(const struct options *o)
         show_plan(r);
         if (o->dry_run || write_all(r))
             (void)users_restore(f, &r->archive->users, o->transfer.users);
+        else if (r->existing == EXISTING_FLUSH)
+            progress_warn("the restore is unfinished. Run it again%s%s",
+                          flush_undo_command()[0] ? ", or undo it with: " : "", flush_undo_command());
     }
     const struct loader *l = &r->loader;
     progress_count("written", (double)l->written);
     progress_count("kept", (double)l->kept);
+    progress_count("different", (double)r->different);
     progress_count("expired", (double)l->expired);
     int code = progress_finish(fleet_error(f), "The restore is complete and verified. Keys: %" PRIu64 " written, %"
                                PRIu64 " already present, %" PRIu64 " expired.", l->written, l->kept, l->expired);

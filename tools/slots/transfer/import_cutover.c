@@ -6,6 +6,7 @@
 
 #include "common/text.h"
 #include "import.h"
+#include "pause.h"
 
 /* The first pause is short, so that the source resumes automatically if this process is killed. */
 enum { DRAIN_PAUSE_MS = 10000, DRAIN_S = 5, REPLICAS_WAIT_MS = 500, HOLD_MS = 24 * 3600 * 1000, ATTEMPTS = 3 };
@@ -119,7 +120,7 @@ static bool cut_over(struct import *im)
          (im->writes == writes || fleet_pending(im->target, "the source accepted writes during the pause")) &&
          (!im->libraries_unsettled || import_libraries(im, false));
     if (!ok) {
-        masters_unpause(im->source);
+        (void)masters_unpause(im->source);
         return false;
     }
     progress_step("The target was complete %.0f ms after the source paused writes", (progress_now() - start) * 1000);

@@ -3,7 +3,7 @@
 
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
-#include "common/text.h"
+#include "pieces.h"
 #include "server/persist/rdb_format.h"
 
 enum { COMPRESS_FROM = 1 << 20, REPLICAS_WAIT_MS = 20000 };
@@ -16,88 +16,10 @@ struct loader_master {
     double evicted;
 };
 
-bool target_open(struct fleet *f)
-{
-    if (!fleet_open_any(f))
-        return false;
-    if (f->group && !f->sentinels && f->members[0]->replica)
-        return fleet_fail(f, "%s is a replica; give the address of the master that should receive the keys",
-                          f->members[0]->address);
-    return fleet_lock(f) && fleet_wait(f, fleet_patience(f), masters_serve, NULL);
-}
-
-bool target_has_database(struct fleet *f, int db)
-{
-    EACH_MASTER(f, m) {
-        if (db && !(member_try(m, "SELECT %d", db) && member_try(m, "SELECT 0")))
-            return fleet_fail(f, "the source uses database %d, so the target needs '%s %d' or more (%s)", db,
-                              f->group ? "databases" : "cluster-databases", db + 1, m->error);
-    }
-    return true;
-}
-
-bool target_has_room(struct fleet *f, const uint64_t bytes[SLOTS], bool flushed)
-{
-    EACH_MASTER(f, m) {
-        double limit = info_number(m->info, "maxmemory");
-        double used = flushed ? info_number(m->info, "used_memory_startup")
-                              : info_number(m->info, "used_memory") - info_number(m->info, "mem_not_counted_for_evict");
-        bool evicts = !info_is(m->info, "maxmemory_policy", "noeviction");
-        uint64_t needed = 0;
-        for (int s = 0; s < SLOTS; s++)
-            needed += f->owner[s] == m ? bytes[s] : 0;
-        if (limit <= 0 || !needed || used + (double)needed <= limit || (evicts && f->o->allow_evictions))
-            continue;
-        char need[TEXT_MEMORY_MAX], room[TEXT_MEMORY_MAX];
-        text_format_memory(need, needed);
-        text_format_memory(room, limit > used ? (uint64_t)(limit - used) : 0);
-        return fleet_fail(f, "%s needs at least %s for its keys, but its maxmemory leaves %s. Nothing was changed. "
-                             "Raise the limit or add shards%s", m->address, need, room,
-                          evicts ? ", or use --allow-evictions" : "");
-    }
-    return true;
-}
-
-/* The flush ends an OOM error, and the key of the check can be redirected or forbidden, so those do not count. */
-static bool prevents_restore(const struct member *m)
-{
-    return strstr(m->error, "to run") || strstr(m->error, "unknown command") || member_replied(m, "MISCONF") ||
-           member_replied(m, "NOREPLICAS");
-}
-
-/* Queuing a command checks that the server would accept it, without running it. */
-static bool may_flush_and_write(struct member *m)
-{
-    static const char *const commands[] = { "FUNCTION FLUSH", "FLUSHALL SYNC", "SET key 0", "RESTORE key 0 0" };
-    if (!member_try(m, "DISCARD") && !strstr(m->error, "without MULTI"))
-        return true; /* The transaction could not be ended. */
-    if (!member_try(m, "MULTI"))
-        return true;
-    for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
-        if (!member_try(m, commands[i]) && prevents_restore(m))
-            (void)fleet_fail(m->fleet, "no key was deleted, because a required command is rejected: %s", m->error);
-    return member_do(m, "DISCARD") && !fleet_error(m->fleet);
-}
-
-bool target_flush(struct fleet *f)
-{
-    EACH_MASTER(f, m)
-    {
-        if (!may_flush_and_write(m))
-            return false;
-    }
-    EACH_MASTER(f, m) {
-        member_set_timeout(m, f->o->wait_s);
-        if ((m->slots || info_keys(m->info) > 0) && !(member_do(m, "FUNCTION FLUSH") && member_do(m, "FLUSHALL SYNC")))
-            return false;
-        member_set_timeout(m, FLEET_TIMEOUT_S);
-    }
-    return masters_update_info(f);
-}
-
 void loader_init(struct loader *l, struct fleet *f, bool replace)
 {
     *l = (struct loader){ .f = f, .sender = sender_new(f), .replace = replace, .payload = BUF_INIT(BUF_UNLIMITED) };
+    l->accepted = (struct request_size){ SENDER_LINK_BYTES, SENDER_LINK_BYTES };
     l->masters = mem_zalloc((size_t)f->n * sizeof(*l->masters));
     EACH_MASTER(f, m) {
         struct loader_master *was = &l->masters[l->masters_n++];
@@ -187,12 +109,21 @@ static void on_written(const struct request *r, struct bytes key, const struct r
                          unsupported ? "; use --skip-unsupported to omit such data" : "");
 }
 
+static bool is_accepted(struct loader *l, struct request_size size)
+{
+    if (size.string <= l->accepted.string && size.whole <= l->accepted.whole)
+        return true;
+    l->accepted.string = size.string > l->accepted.string ? size.string : l->accepted.string;
+    l->accepted.whole = size.whole > l->accepted.whole ? size.whole : l->accepted.whole;
+    return target_accepts(l->f, l->accepted);
+}
+
 static bool write_key(struct loader *l, int db, int argc, const struct bytes *argv, bool persistent)
 {
     const struct request r = { db, (int)key_slot(argv[1]), on_written, l, .number = persistent };
     uint64_t before = l->written;
     l->sent++;
-    if (!sender_add(l->sender, &r, argc, argv, 1))
+    if (!is_accepted(l, request_size(argc, argv)) || !sender_add(l->sender, &r, argc, argv, 1))
         return false;
     bool batch_ended = l->written != before;
     return !batch_ended || progress_now() - l->checked_at < CHECK_PERIOD_S || loader_check(l);
@@ -203,25 +134,23 @@ bool loader_delete(struct loader *l, int db, struct bytes key)
     return write_key(l, db, 2, (struct bytes[]){ BYTES("UNLINK"), key }, false);
 }
 
-bool loader_put_payload(struct loader *l, int db, struct bytes key, struct bytes dump, msec_t expire)
+static bool write_dump(struct loader *l, const struct record *r, struct bytes dump)
 {
-    char text[NUM_I64_MAX];
-    struct bytes when = bytes_of(text, num_format_i64(text, expire == NO_EXPIRE ? 0 : expire));
-    const struct bytes argv[] = { BYTES("RESTORE"), key, when, dump, BYTES("ABSTTL"), BYTES("REPLACE") };
+    char when[NUM_I64_MAX];
+    char usage[NUM_I64_MAX];
+    struct bytes expire = bytes_of(when, num_format_i64(when, r->expire == NO_EXPIRE ? 0 : r->expire));
+    struct bytes argv[8] = { BYTES("RESTORE"), r->key, expire, dump, BYTES("ABSTTL"), BYTES("REPLACE") };
+    int argc = usage_append(r->usage, argv, l->replace ? 6 : 5, usage);
     bool may_have_field_ttls = dump.n && (uint8_t)dump.p[0] > RDB_TYPE_MAX_7_2;
-    return write_key(l, db, l->replace ? 6 : 5, argv, expire == NO_EXPIRE && !may_have_field_ttls);
+    return write_key(l, r->db, argc, argv, r->expire == NO_EXPIRE && !may_have_field_ttls);
 }
 
-bool loader_put(struct loader *l, const struct record *r)
+static bool write_whole(struct loader *l, const struct record *r)
 {
-    if (r->expire != NO_EXPIRE && r->expire <= wall_ms()) {
-        l->expired++;
-        return true;
-    }
-    if (entry_type(r->entry) != TYPE_STRING) {
+    if (entry_type(r->entry) != TYPE_STRING || r->usage.freq >= 0 || r->usage.idle_s >= 0) {
         buf_clear(&l->payload);
         (void)rdb_dump(r->entry, r->encoded_size >= COMPRESS_FROM, &l->payload);
-        return loader_put_payload(l, r->db, r->key, buf_bytes(&l->payload), r->expire);
+        return write_dump(l, r, buf_bytes(&l->payload));
     }
     char scratch[ELEMENT_SCRATCH], when[NUM_I64_MAX];
     struct bytes argv[6] = { BYTES("SET"), r->key, entry_string(r->entry, scratch), BYTES("NX") };
@@ -231,4 +160,156 @@ bool loader_put(struct loader *l, const struct record *r)
         argv[argc++] = bytes_of(when, num_format_i64(when, r->expire));
     }
     return write_key(l, r->db, argc, argv, r->expire == NO_EXPIRE);
+}
+
+/* ---- Large values ----
+ *
+ * Pieces must arrive in order and exactly once, so after any redirect or temporary error the value begins again. */
+
+enum outcome { PIECES_FINE, PIECES_INTERRUPTED, PIECES_FORBIDDEN, PIECES_VANISHED };
+
+struct upload {
+    struct loader *loader;
+    const struct record *record;
+    struct bytes name;
+    enum outcome outcome;
+    int64_t reply; /* the last one, if it was an integer */
+};
+
+static bool contains(struct bytes text, const char *word)
+{
+    return memmem(text.p, text.n, word, strlen(word)) != NULL;
+}
+
+static void on_piece(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    struct upload *u = r->context;
+    (void)key;
+    u->reply = reply->kind == ':' ? reply->n : 1;
+    if (reply->kind != '-' || u->outcome != PIECES_FINE)
+        return;
+    if (sender_is_temporary(reply->text))
+        u->outcome = PIECES_INTERRUPTED;
+    else if (contains(reply->text, "NOPERM") || contains(reply->text, "unknown command"))
+        u->outcome = PIECES_FORBIDDEN;
+    else if (contains(reply->text, "no such key") || contains(reply->text, "NOGROUP"))
+        u->outcome = PIECES_VANISHED;
+    else
+        on_written(&(struct request){ r->db, r->slot, .context = u->loader }, u->record->key, reply);
+}
+
+static bool send_piece(void *context, int argc, const struct bytes *argv, int key)
+{
+    struct upload *u = context;
+    struct loader *l = u->loader;
+    const struct request r = { u->record->db, u->record->slot, on_piece, u, .once = true };
+    l->sent += !bytes_is(argv[0], "exists");
+    return is_accepted(l, request_size(argc, argv)) && sender_add(l->sender, &r, argc, argv, key) &&
+           u->outcome == PIECES_FINE;
+}
+
+/* Sends a command with a key and at most one more argument, and waits for all replies. */
+static bool ask(struct upload *u, const char *command, struct bytes key, struct bytes argument)
+{
+    (void)send_piece(u, argument.p ? 3 : 2, (struct bytes[]){ bytes_of_str(command), key, argument }, 1);
+    return sender_drain(u->loader->sender) && u->outcome == PIECES_FINE;
+}
+
+/* Returns true if the key has been written or kept. */
+static bool upload_once(struct upload *u)
+{
+    struct loader *l = u->loader;
+    const struct record *r = u->record;
+    const struct bytes none = { 0 };
+    char when[NUM_I64_MAX];
+    if (!l->replace && !ask(u, "EXISTS", r->key, none))
+        return false;
+    if (!l->replace && u->reply) {
+        l->kept++;
+        return true;
+    }
+    if (!pieces_build(r, u->name, send_piece, u) || !ask(u, "PERSIST", u->name, none))
+        return false;
+    if (!u->reply) {
+        u->outcome = PIECES_VANISHED;
+        return false;
+    }
+    if (r->expire != NO_EXPIRE && !ask(u, "PEXPIREAT", u->name, bytes_of(when, num_format_i64(when, r->expire))))
+        return false;
+    if (!ask(u, l->replace ? "RENAME" : "RENAMENX", u->name, r->key))
+        return false;
+    bool renamed = u->reply != 0;
+    l->written += renamed;
+    l->kept += !renamed;
+    l->persistent += renamed && r->expire == NO_EXPIRE && record_field_expiry(r) == NO_EXPIRE;
+    return true;
+}
+
+static bool note_vanished(struct loader *l, const struct record *r)
+{
+    char text[KEY_TEXT_SIZE];
+    msec_t now = wall_ms() + CLOCK_SKEW_MS;
+    if ((uint64_t)r->expire <= (uint64_t)now || (uint64_t)record_field_expiry(r) <= (uint64_t)now) {
+        l->expired++;
+        return true;
+    }
+    if (!l->f->o->allow_evictions)
+        return loader_check(l) && fleet_fail(l->f, "the key %s was evicted or deleted while it was being written",
+                                             key_text(r->db, r->key, text));
+    progress_warn("omitted the key %s, which was evicted while it was being written", key_text(r->db, r->key, text));
+    return true;
+}
+
+static bool write_in_pieces(struct loader *l, const struct record *r)
+{
+    char name[PIECES_NAME_SIZE];
+    char text[KEY_TEXT_SIZE];
+    struct upload u = { l, r, bytes_of_str(pieces_name(r->slot, name)) };
+    if (entry_type(r->entry) == TYPE_STRING && !is_accepted(l, (struct request_size){ entry_string_len(r->entry), 0 }))
+        return false;
+    double end = progress_now() + l->f->o->wait_s;
+    bool done;
+    do {
+        u.outcome = PIECES_FINE;
+        done = upload_once(&u);
+    } while (sender_drain(l->sender) && u.outcome == PIECES_INTERRUPTED && target_takes_pieces(l->f, r) &&
+             progress_now() < end);
+    if (!done || !l->replace) { /* The temporary key may remain. */
+        struct upload cleanup = { l, r, u.name, PIECES_FORBIDDEN };
+        (void)ask(&cleanup, "UNLINK", u.name, (struct bytes){ 0 });
+    }
+    if (done || fleet_error(l->f))
+        return !fleet_error(l->f) && loader_check(l);
+    if (u.outcome == PIECES_VANISHED)
+        return note_vanished(l, r);
+    if (u.outcome == PIECES_INTERRUPTED && target_takes_pieces(l->f, r))
+        return fleet_fail(l->f, "gave up after %d s: the target keeps redirecting or rejecting the key %s",
+                          l->f->o->wait_s, key_text(r->db, r->key, text));
+    return write_whole(l, r);
+}
+
+bool loader_put(struct loader *l, const struct record *r)
+{
+    if (r->expire != NO_EXPIRE && r->expire <= wall_ms()) {
+        l->expired++;
+        return true;
+    }
+    return target_takes_pieces(l->f, r) ? write_in_pieces(l, r) : write_whole(l, r);
+}
+
+/* A small payload can hold a compressed large value, but restoring that is quick and within all limits. */
+bool loader_put_dump(struct loader *l, int db, struct bytes key, struct bytes dump, msec_t expire,
+                     struct key_usage usage)
+{
+    struct record r = { .db = db, .slot = (int)key_slot(key), .key = key, .expire = expire, .usage = usage };
+    if (dump.n < PIECES_FROM || !record_decode(&r, dump))
+        return write_dump(l, &r, dump);
+    bool ok = target_takes_pieces(l->f, &r) ? write_in_pieces(l, &r) : write_dump(l, &r, dump);
+    record_done(&r);
+    return ok;
+}
+
+bool loader_put_payload(struct loader *l, int db, struct bytes key, struct bytes dump, msec_t expire)
+{
+    return loader_put_dump(l, db, key, dump, expire, (struct key_usage){ -1, -1 });
 }

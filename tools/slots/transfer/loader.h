@@ -1,6 +1,7 @@
 /* Writes keys to a running cluster or server. Both `restore` and `import` use it. */
 #pragma once
 
+#include "flush.h"
 #include "sender.h"
 
 struct loader {
@@ -16,19 +17,16 @@ struct loader {
     int masters_n;
     double checked_at;
     struct buf payload;
+    struct request_size accepted; /* The target's limits have been checked up to this size. */
 };
-
-/* Connects to the target, takes the operator lock, and waits until all slots are served. */
-bool target_open(struct fleet *);
-bool target_has_database(struct fleet *, int db);
-/* Fails if a master would exceed its maxmemory. With `flushed`, its present keys do not count. */
-bool target_has_room(struct fleet *, const uint64_t bytes[SLOTS], bool flushed);
-bool target_flush(struct fleet *); /* deletes all keys and function libraries */
 
 void loader_init(struct loader *, struct fleet *, bool replace);
 void loader_done(struct loader *);
+/* These send a large value in pieces, and then return only after it has been written. */
 bool loader_put(struct loader *, const struct record *);
-bool loader_put_payload(struct loader *, int db, struct bytes key, struct bytes dump, msec_t expire);
+bool loader_put_dump(struct loader *, int db, struct bytes key, struct bytes dump, msec_t expire, struct key_usage);
+bool loader_put_payload(struct loader *, int db, struct bytes key, struct bytes dump,
+                        msec_t expire); /* without usage */
 bool loader_delete(struct loader *, int db, struct bytes key);
 /* Updates the masters' INFO. It fails if a failover or evictions may have removed keys that were written. */
 bool loader_check(struct loader *);

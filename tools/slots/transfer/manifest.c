@@ -7,6 +7,9 @@
 
 enum { SHARD_WORDS = 14 };
 
+/* Earlier releases refuse this version, and so cannot take a partial backup for a complete one. */
+#define PARTIAL_VERSION "1-partial"
+
 static void put_slots(struct buf *text, const struct archive_file *file, const char *name, enum claim claim)
 {
     const char *separator = "";
@@ -31,7 +34,10 @@ static void put_items(struct buf *text, const char *kind, const struct keyset *s
 
 void manifest_format(const struct archive *a, struct buf *ret_text)
 {
-    (void)buf_printf(ret_text, "ouro-backup 1\ntime %" PRId64 "\nkeys %" PRIu64 "\n", a->time, a->keys);
+    (void)buf_printf(ret_text, "ouro-backup %s\ntime %" PRId64 "\nkeys %" PRIu64 "\n",
+                     a->is_partial ? PARTIAL_VERSION : "1", a->time, a->keys);
+    for (size_t i = 0; i < a->identity.n; i++)
+        keyset_format_item(&a->identity.items[i], "id", ret_text);
     for (int i = 0; i < a->n; i++) {
         const struct archive_file *file = a->files[i];
         (void)buf_printf(ret_text, "shard %s master %s bytes %" PRIu64 " crc64 %" PRIu64 " keys %" PRIu64,
@@ -71,6 +77,8 @@ static bool read_line(struct archive *a, const char *directory, const struct byt
         return n >= SHARD_WORDS && read_shard(a, directory, words);
     if (bytes_is(words[0], "time"))
         return num_parse_i64(words[1], &a->time);
+    if (bytes_is(words[0], "id"))
+        (void)keyset_add(&a->identity, 0, words[1]);
     if (bytes_is(words[0], "user") && n >= 3)
         keyset_add(&a->users, 0, words[1])->text = arena_copy(&a->arena, words[2]);
     return true;
@@ -85,7 +93,8 @@ static bool read_lines(struct archive *a, const char *directory, char *text)
         size_t n;
         if (!text_split(bytes_of_str(line), &a->arena, &words, &n) || n < 2)
             return false;
-        if (bytes_is(words[0], "ouro-backup") && !bytes_is(words[1], "1"))
+        a->is_partial |= bytes_is(words[0], "ouro-backup") && bytes_is(words[1], PARTIAL_VERSION);
+        if (bytes_is(words[0], "ouro-backup") && !bytes_is(words[1], "1") && !a->is_partial)
             return fleet_fail(a->f, "the backup %s has format version %.20s, which needs a newer ouro-slots", directory,
                               string_of(a, words[1]));
         if (bytes_is(words[0], "end"))
@@ -95,6 +104,18 @@ static bool read_lines(struct archive *a, const char *directory, char *text)
         crc = crc64(crc64(crc, bytes_of_str(line)), BYTES("\n"));
     }
     return false;
+}
+
+int manifest_missing_slots(const struct archive *a, uint8_t ret_missing[SLOTS])
+{
+    int n = 0;
+    for (int s = 0; s < SLOTS; s++) {
+        ret_missing[s] = a->is_partial;
+        for (int i = 0; ret_missing[s] && i < a->n; i++)
+            ret_missing[s] = a->files[i]->claims[s] != CLAIM_OWNED;
+        n += ret_missing[s];
+    }
+    return n;
 }
 
 bool manifest_read(struct archive *a, const char *directory)

@@ -49,82 +49,39 @@ bool masters_do(struct fleet *f, const char *command)
     return masters_succeed(f);
 }
 
-/* ---- Pausing writes ----
- *
- * A pause would also stop a gateway's transaction between two of its shards. So the masters first hold new transactions
- * and finish the others. Once writes are paused, no transaction is partly applied unless its home still counts it. */
-
-static bool uses_transactions(const struct member *m)
+static void add_identifier(struct keyset *set, const char *text)
 {
-    return info_number(m->info, "gateway_transactions") > 0 || info_number(m->info, "gateway_running_transactions") > 0;
+    if (text[strspn(text, "0")])
+        (void)keyset_add(set, 0, bytes_of_str(text));
 }
 
-static bool hold_transactions(struct fleet *f, int ms)
+void masters_identify(struct fleet *f, struct keyset *set)
 {
-    bool ok = true;
-    EACH_MASTER(f, m) {
-        ok &= !uses_transactions(m) || member_do(m, "CLUSTER TRANSACTIONS HOLD %d", ms);
+    char id[NODE_ID_SIZE];
+    EACH_MEMBER(f, m) {
+        add_identifier(set, f->group ? m->address : m->id);
+        info_copy(m->info, "master_replid", id, sizeof(id));
+        add_identifier(set, id);
+        info_copy(m->info, "master_replid2", id, sizeof(id));
+        add_identifier(set, id);
     }
-    return ok;
-}
-
-static bool no_transaction_runs(struct fleet *f)
-{
-    bool none = true;
-    masters_send(f, "INFO gateway");
-    EACH_MASTER(f, m) {
-        struct reply *info = member_reply(m);
-        if (!info)
-            none = member_failed(m);
-        else if (info_number(info->str, "gateway_running_transactions") > 0)
-            none = fleet_pending(f, "%s has unfinished transactions; see CLUSTER TRANSACTIONS there", m->address);
-        reply_free(info);
-    }
-    return none;
-}
-
-bool masters_finish_transactions(struct fleet *f)
-{
-    enum { HOLD_S = 2 };
-    double end = progress_now() + HOLD_S;
-    if (!hold_transactions(f, HOLD_S * 1000))
-        return false;
-    while (!no_transaction_runs(f)) {
-        if (progress_now() > end || !fleet_continues(f))
-            return false;
-        progress_sleep(0.001);
-    }
-    return true;
-}
-
-bool masters_pause(struct fleet *f, int ms)
-{
-    char command[64];
-    (void)snprintf(command, sizeof(command), "CLIENT PAUSE %d WRITE", ms);
-    return masters_do(f, command) && no_transaction_runs(f);
-}
-
-void masters_unpause(struct fleet *f)
-{
-    masters_send(f, "CLIENT UNPAUSE");
-    masters_finish_unpause(f);
-}
-
-void masters_finish_unpause(struct fleet *f)
-{
-    EACH_MASTER(f, m) {
-        struct reply *r = member_reply(m);
-        if (!r)
-            progress_warn("cannot end the write pause before its timeout: %s", m->error);
-        reply_free(r);
-    }
-    (void)hold_transactions(f, 0);
 }
 
 bool masters_update_info(struct fleet *f)
 {
     EACH_MASTER(f, m) {
         if (!member_update_info(m))
+            return false;
+    }
+    return true;
+}
+
+bool masters_are_archived(struct fleet *f)
+{
+    enum { CURRENT_S = 3 };
+    EACH_MASTER(f, m) {
+        if (!(info_number(m->info, "backup_oldest_time") < info_number(m->info, "backup_newest_time") &&
+              info_number(m->info, "backup_age_seconds") <= CURRENT_S))
             return false;
     }
     return true;

@@ -1,6 +1,7 @@
 /* Requests to all masters of a fleet, and what their replies say. */
 #pragma once
 
+#include "keyset.h"
 #include "tools/slots/fleet/fleet.h"
 
 enum { DATABASES_MAX = 10000 };
@@ -22,14 +23,12 @@ fleet_condition masters_serve;
 void masters_send(struct fleet *, const char *command);
 bool masters_succeed(struct fleet *); /* reads one reply of each master; an error is the fleet's failure */
 bool masters_do(struct fleet *, const char *command);
-/* Call this before masters_pause, which fails while a transaction across shards is partly applied. */
-bool masters_finish_transactions(struct fleet *);
-bool masters_pause(struct fleet *, int ms); /* pauses writes */
-void masters_unpause(struct fleet *);       /* It only warns if it fails. */
-void masters_finish_unpause(struct fleet *); /* the same, after masters_send has sent CLIENT UNPAUSE */
 bool masters_update_info(struct fleet *);
 
 /* These use the last INFO. */
+/* Adds the node IDs, the replication IDs and, outside a cluster, the addresses. Different deployments share none. */
+void masters_identify(struct fleet *, struct keyset *);
+bool masters_are_archived(struct fleet *); /* A running `ouro-slots archive` has their latest writes. */
 uint64_t masters_keys(struct fleet *);
 int masters_last_db(struct fleet *);                       /* the highest database that has keys, or 0 */
 uint64_t masters_persistent_keys(struct fleet *, int db); /* keys without a TTL */

@@ -4,6 +4,7 @@
 #include <inttypes.h>
 #include <time.h>
 
+#include "common/clock.h"
 #include "common/keyslot.h"
 #include "common/log.h"
 #include "common/sha.h"
@@ -12,7 +13,11 @@
 #include "server/types/hash.h"
 #include "tools/repair/repair.h"
 
-enum { KEY_OVERHEAD = 16, MEMORY_SAMPLES = 16, KEY_SHOWN = 48 };
+enum {
+    TABLE_BYTES = 24,  /* for each key beyond entry_memory, while a table grows */
+    EXPIRY_BYTES = 32, /* for each key in the index of TTLs */
+    KEY_SHOWN = 48,
+};
 
 struct reading {
     const struct record_visitor *visitor;
@@ -32,12 +37,26 @@ static struct keyspace *empty_keyspace(void)
     return ks;
 }
 
-static bool on_key(void *context, int db, const struct entry *e)
+struct types_limits *records_limits(void)
+{
+    static struct types_limits limits;
+    if (!limits.list_max_listpack_size)
+        limits = image_limits;
+    return &limits;
+}
+
+static uint64_t memory_of(const struct entry *e)
+{
+    return entry_memory(e, 0) + TABLE_BYTES + (entry_expire(e) != NO_EXPIRE ? EXPIRY_BYTES : 0);
+}
+
+static bool on_key(void *context, int db, const struct entry *e, struct key_usage usage)
 {
     struct reading *r = context;
     struct bytes key = entry_key(e);
     uint64_t offset = rdb_reader_offset(r->reader);
-    const struct record record = { db, (int)key_slot(key), key, entry_expire(e), e, offset - r->offset };
+    const struct record record = { db, (int)key_slot(key), key,          entry_expire(e),
+                                   e,  offset - r->offset, memory_of(e), usage };
     r->offset = offset;
     return r->visitor->visit(r->visitor->context, &record);
 }
@@ -58,7 +77,7 @@ bool records_read(struct fleet *f, struct rdb_reader *reader, const char *name, 
 {
     struct reading r = { v, reader, 0 };
     const struct rdb_load_options options = {
-        .limits = &image_limits,
+        .limits = records_limits(),
         .onto = true,
         .skip_foreign = f->o->transfer.skip_unsupported,
         .function = v->libraries ? on_library : NULL,
@@ -75,13 +94,31 @@ bool records_read(struct fleet *f, struct rdb_reader *reader, const char *name, 
                       failure == RDB_FOREIGN ? "; use --skip-unsupported to omit such data" : "");
 }
 
-uint64_t record_memory(const struct record *r)
+static bool decode(struct bytes payload, struct rdb_value *ret_value)
 {
-    uint64_t base = KEY_OVERHEAD + r->key.n;
-    if (entry_type(r->entry) == TYPE_STRING)
-        return base + entry_string_len(r->entry);
-    struct value_ref ref = entry_collection(r->entry);
-    return base + value_ops(entry_type(r->entry))->memory(ref.object, ref.enc, MEMORY_SAMPLES);
+    struct bytes body;
+    return rdb_dump_check(payload, false, &body) &&
+           rdb_dump_load(body, rdb_dump_version(payload), records_limits(), ret_value, NULL);
+}
+
+bool record_decode(struct record *r, struct bytes payload)
+{
+    struct rdb_value v;
+    if (!decode(payload, &v))
+        return false;
+    r->entry = rdb_value_make(&v, ks_db(empty_keyspace(), 0), r->key, r->expire);
+    r->memory = memory_of(r->entry);
+    r->encoded_size = payload.n;
+    return true;
+}
+
+void record_done(struct record *r)
+{
+    struct keyspace *ks = empty_keyspace();
+    ks_drop_made(ks_db(ks, 0), (struct entry *)r->entry);
+    while (ks_has_garbage(ks))
+        (void)ks_lazyfree_step(ks, clock_monotonic_us, 0);
+    r->entry = NULL;
 }
 
 msec_t record_field_expiry(const struct record *r)
@@ -112,11 +149,9 @@ void record_digest(const struct record *r, unsigned char ret_digest[DIGEST_SIZE]
 
 bool payload_has_digest(struct bytes payload, const unsigned char digest[DIGEST_SIZE])
 {
-    struct bytes body;
     struct rdb_value v;
     unsigned char actual[DIGEST_SIZE];
-    if (!rdb_dump_check(payload, false, &body) ||
-        !rdb_dump_load(body, rdb_dump_version(payload), &image_limits, &v, NULL))
+    if (!decode(payload, &v))
         return false;
     value_digest(&v, actual);
     rdb_value_done(&v);

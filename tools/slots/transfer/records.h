@@ -5,7 +5,7 @@
 #include "masters.h"
 #include "server/persist/rdb_load.h"
 
-enum { DIGEST_SIZE = 20, KEY_TEXT_SIZE = 256 };
+enum { DIGEST_SIZE = 20, KEY_TEXT_SIZE = 256, CLOCK_SKEW_MS = 1000 };
 
 struct record {
     int db, slot;
@@ -13,6 +13,8 @@ struct record {
     msec_t expire; /* NO_EXPIRE, or milliseconds since 1970 */
     const struct entry *entry;
     uint64_t encoded_size; /* approximately */
+    uint64_t memory;       /* an upper bound of the bytes that it needs in a server, with its share of the tables */
+    struct key_usage usage;
 };
 
 struct record_visitor {
@@ -26,7 +28,11 @@ struct record_visitor {
 bool records_read(struct fleet *, struct rdb_reader *, const char *name, const struct record_visitor *,
                   struct rdb_load_report *ret_report);
 
-uint64_t record_memory(const struct record *); /* a low estimate of the bytes that it needs in a server */
+struct types_limits *records_limits(void); /* the encodings into which values are decoded; the caller may change them */
+/* Decodes a DUMP reply into `entry`, `memory` and `encoded_size` of a record that has the other fields. Returns false
+ * if Ouro cannot read it. Otherwise, call record_done later. */
+bool record_decode(struct record *, struct bytes payload);
+void record_done(struct record *);
 msec_t record_field_expiry(const struct record *); /* when its first hash field expires, or NO_EXPIRE */
 
 /* Equal values have equal digests, regardless of their encodings. */

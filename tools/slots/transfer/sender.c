@@ -5,6 +5,7 @@
 #include <poll.h>
 
 #include "common/memory/alloc.h"
+#include "target.h"
 
 enum { BATCH_COMMANDS = 16384, BATCH_BYTES = 4 << 20, SEND_BYTES = 32 << 10, IDLE_LINKS = 256 };
 
@@ -122,6 +123,10 @@ static struct link *link_to(struct sender *s, struct member *m, int db)
     }
     c->timeout = FLEET_TIMEOUT_S;
     struct fault fault = { 0 };
+    remote_send(c, "CLIENT NO-EVICT ON"); /* Both are optional. */
+    remote_send(c, "CLIENT NO-TOUCH ON");
+    reply_free(remote_reply(c, NULL));
+    reply_free(remote_reply(c, NULL));
     if (db)
         reply_free(remote_ask(c, &fault, "SELECT %d", db));
     if (fault.kind) {
@@ -151,7 +156,7 @@ static bool has_code(struct bytes error, const char *code)
     return error.n > n && memcmp(error.p, code, n) == 0 && error.p[n] == ' ';
 }
 
-static bool is_temporary(struct bytes error)
+bool sender_is_temporary(struct bytes error)
 {
     static const char *const codes[] = { "MOVED",      "ASK",      "TRYAGAIN",   "CLUSTERDOWN", "LOADING",
                                          "MASTERDOWN", "READONLY", "NOREPLICAS", "BUSY" };
@@ -166,7 +171,7 @@ static void take_reply(struct sender *s, struct link *l, const struct resp_token
     struct queued *item = &l->queue.items[l->answered++];
     if (!item->request.done)
         return;
-    bool temporary = t->kind == '-' && is_temporary(t->text);
+    bool temporary = t->kind == '-' && sender_is_temporary(t->text);
     if (temporary && !s->rejected)
         (void)snprintf(s->rejection, sizeof(s->rejection), "%s: %.*s", l->to->address, (int)t->text.n, t->text.p);
     s->rejected |= temporary;
@@ -186,11 +191,15 @@ static bool link_receive(struct sender *s, struct link *l)
         (void)resp_read_own(reply, &first);
         take_reply(s, l, &first);
     }
-    if (l->answered < l->queue.n && l->c->fault.kind) {
-        s->disconnected |= !fleet_error(s->f);
-        return fleet_fail(s->f, "%s", l->c->fault.text);
-    }
-    return l->answered < l->queue.n;
+    if (l->answered == l->queue.n || !l->c->fault.kind)
+        return l->answered < l->queue.n;
+    if (l->c->fault.kind == FAULT_CLOSED && l->queue.text.n > SENDER_LINK_BYTES) /* It may be a refusal. */
+        return fleet_fail(s->f,
+                          "%s, during a request of %zu bytes; check its log, proto-max-bulk-len, "
+                          "client-query-buffer-limit and maxmemory-clients",
+                          l->c->fault.text, l->queue.text.n);
+    s->disconnected |= !fleet_error(s->f);
+    return fleet_fail(s->f, "%s", l->c->fault.text);
 }
 
 /* Sends all queued commands and reads their replies. */
@@ -266,6 +275,8 @@ bool sender_add(struct sender *s, const struct request *r, int argc, const struc
     struct link *l = fleet_error(s->f) ? NULL : link_to(s, s->f->owner[r->slot], r->db);
     if (!l)
         return false;
+    if (l->queue.n && l->queue.text.n + request_size(argc, argv).whole > SENDER_LINK_BYTES)
+        return sender_drain(s) && sender_add(s, r, argc, argv, key);
     struct queued *item = queue_push(&l->queue);
     struct buf *text = &l->queue.text;
     remote_encode_count(text, (size_t)argc);

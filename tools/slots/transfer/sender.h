@@ -7,6 +7,10 @@
 #include "common/resp/read.h"
 #include "records.h"
 
+/* A connection has at most this much in flight, unless a single request is larger. That is below the lowest
+ * client-query-buffer-limit, which counts the input that waits during a pause. */
+enum { SENDER_LINK_BYTES = 768 << 10 };
+
 struct sender;
 
 struct request {
@@ -27,4 +31,5 @@ bool sender_add(struct sender *, const struct request *, int argc, const struct 
 bool sender_drain(struct sender *); /* waits for all replies */
 /* Drains, and waits until the connected replicas have all writes. It only warns if they take longer than `ms`. */
 bool sender_replicate(struct sender *, int ms);
+bool sender_is_temporary(struct bytes error);        /* A later attempt may succeed, possibly on another node. */
 bool sender_was_disconnected(const struct sender *); /* The error is a lost connection. */

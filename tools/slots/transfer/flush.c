@@ -1,0 +1,317 @@
+/* See flush.h. The mark of an unfinished restore is a function library, because servers save and replicate those, and
+ * FLUSHALL keeps them. DOCTOR looks for it. */
+#include "flush.h"
+
+#include <inttypes.h>
+#include <limits.h>
+#include <stdlib.h>
+#include <unistd.h>
+
+#include "backup.h"
+#include "common/keyslot.h"
+#include "common/memory/alloc.h"
+#include "function_libraries.h"
+
+#define MARK      "ouro_unfinished_restore"
+#define MARK_CODE "#!lua name=" MARK "\nredis.register_function('" MARK "', function() return 1 end)\n-- "
+#define UNCHANGED "Nothing was changed. Check that this is the right source and that no file is missing"
+#define OVERRIDE  ". To delete the target's keys anyway, add --allow-mismatch"
+
+enum { FEW_KEYS = 100 };
+
+static struct buf undo_command;
+
+/* ---- Permissions ---- */
+
+/* The flush ends an OOM error, and the key of the check can be redirected or forbidden, so those do not count. */
+static bool prevents_restore(const struct member *m)
+{
+    return strstr(m->error, "to run") || strstr(m->error, "unknown command") || member_replied(m, "MISCONF") ||
+           member_replied(m, "NOREPLICAS");
+}
+
+/* Queuing a command checks that the server would accept it, without running it. */
+static bool may_flush_and_write(struct member *m)
+{
+    static const char *const commands[] = { "FUNCTION FLUSH", "FLUSHALL SYNC", "SET key 0", "RESTORE key 0 0" };
+    if (!member_try(m, "DISCARD") && !strstr(m->error, "without MULTI"))
+        return true; /* The transaction could not be ended. */
+    if (!member_try(m, "MULTI"))
+        return true;
+    for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
+        if (!member_try(m, commands[i]) && prevents_restore(m))
+            (void)fleet_fail(m->fleet, "no key was deleted, because a required command is rejected: %s", m->error);
+    return member_do(m, "DISCARD") && !fleet_error(m->fleet);
+}
+
+static bool all_may_flush_and_write(struct fleet *f)
+{
+    EACH_MASTER(f, m)
+    {
+        if (!may_flush_and_write(m))
+            return false;
+    }
+    return true;
+}
+
+/* ---- Whether the data belongs to the target ---- */
+
+static bool count_database(struct member *m, int db, uint64_t counts[SLOTS])
+{
+    char cursor[NUM_I64_MAX + 1] = "0";
+    bool ok = !db || member_try(m, "SELECT %d", db);
+    for (bool more = ok; more && fleet_continues(m->fleet);) {
+        struct reply *r = member_ask(m, "SCAN %s COUNT 1000", cursor);
+        ok = r && r->elements == 2 && r->element[0]->str;
+        for (size_t i = 0; ok && i < r->element[1]->elements; i++)
+            counts[key_slot(bytes_of(r->element[1]->element[i]->str, r->element[1]->element[i]->len))]++;
+        (void)snprintf(cursor, sizeof(cursor), "%s", ok ? r->element[0]->str : "0");
+        more = strcmp(cursor, "0") != 0;
+        reply_free(r);
+    }
+    return (!db || member_do(m, "SELECT 0")) && ok;
+}
+
+static void count_slots(struct fleet *f, uint64_t counts[SLOTS])
+{
+    int last_db = masters_last_db(f);
+    EACH_MASTER(f, m)
+    {
+        progress_bar(member_index(m), f->n, "comparing the slots of the source and the target");
+        for (int db = 0; db <= last_db; db++) {
+            char field[16];
+            (void)snprintf(field, sizeof(field), "db%d", db);
+            if (info_find(m->info, field) && !count_database(m, db, counts))
+                progress_warn("cannot check that the source has keys for all slots of the target: %s", m->error);
+        }
+    }
+}
+
+/* The file of a forgotten shard shows as adjacent slots that have keys only in the target. */
+static bool covers_slots(struct fleet *f, const uint64_t source[SLOTS], uint64_t total)
+{
+    bool has_gap = false;
+    for (int s = 0; s < SLOTS; s++)
+        has_gap |= !source[s];
+    if (!has_gap || total < FEW_KEYS)
+        return true;
+    uint64_t *counts = mem_zalloc(SLOTS * sizeof(*counts));
+    count_slots(f, counts);
+    for (int first = 0, end = 0; first < SLOTS && !fleet_error(f); first = ++end) {
+        uint64_t keys = 0;
+        for (; end < SLOTS && !source[end]; end++)
+            keys += counts[end];
+        if (keys >= FEW_KEYS && keys * 100 >= total)
+            (void)fleet_fail(
+                f, "the source has no keys in slots %d-%d, where the target has %" PRIu64 ". " UNCHANGED OVERRIDE,
+                first, end - 1, keys);
+    }
+    mem_free(counts);
+    return !fleet_error(f);
+}
+
+static bool covers_masters(struct fleet *f, const uint64_t source[SLOTS])
+{
+    EACH_MASTER(f, m)
+    {
+        bool covered = info_keys(m->info) == 0 || !m->slots;
+        for (int s = 0; s < SLOTS; s++)
+            covered |= f->owner[s] == m && source[s];
+        if (!covered)
+            return fleet_fail(f, "the source has no keys for the slots of %s. " UNCHANGED OVERRIDE, m->address);
+    }
+    return true;
+}
+
+/* A target that mostly has the same keys and values is a copy, such as a test system that is refreshed regularly. */
+static bool is_same_deployment(struct fleet *f, const struct replacement_data *data, uint64_t keys)
+{
+    const struct keyset *identity = data->identity;
+    struct keyset own = { 0 };
+    bool same = !identity || !identity->n;
+    masters_identify(f, &own);
+    for (size_t i = 0; !same && i < own.n; i++)
+        same = keyset_find(identity, 0, own.items[i].key) != NULL;
+    keyset_clear(&own);
+    same = same || (data->count_equal && 2 * data->count_equal(data->context) > keys);
+    return same ||
+           fleet_fail(f, "the backup is from another deployment than %s, which has keys. Nothing was changed" OVERRIDE,
+                      f->members[0]->address);
+}
+
+static bool matches_target(struct fleet *f, const struct replacement_data *data)
+{
+    uint64_t keys = masters_keys(f);
+    if (!keys || data->was_accepted || f->o->transfer.allow_mismatch)
+        return true;
+    if (2 * data->keys < keys)
+        return fleet_fail(f,
+                          "the source has only %" PRIu64 " keys, but the target has %" PRIu64 ". " UNCHANGED OVERRIDE,
+                          data->keys, keys);
+    const uint64_t *slots = data->counts_slots ? data->demand->keys : NULL;
+    return (!slots || !data->may_lack_shards || covers_masters(f, slots)) && (!slots || covers_slots(f, slots, keys)) &&
+           is_same_deployment(f, data, keys);
+}
+
+/* ---- Asking, and saving the target ---- */
+
+static bool is_confirmed(struct fleet *f)
+{
+    if (f->o->transfer.yes || tcgetpgrp(STDIN_FILENO) != getpgrp() || !isatty(STDERR_FILENO))
+        return true;
+    char line[64] = "";
+    progress_clear();
+    (void)fflush(stdout);
+    (void)fprintf(stderr,
+                  "This deletes all %" PRIu64 " keys and the function libraries of %s%s. Type yes to continue: ",
+                  masters_keys(f), f->group ? "" : "the cluster of ", f->members[0]->address);
+    (void)!read(STDIN_FILENO, line, sizeof(line) - 1);
+    line[strcspn(line, "\r\n")] = '\0';
+    if (strcasecmp(line, "yes") != 0 && strcasecmp(line, "y") != 0)
+        return fleet_fail(f, "canceled. Nothing was changed");
+    fleet_refresh(f); /* The servers may have closed the idle connections. */
+    return fleet_lock(f);
+}
+
+static void format_undo_command(struct fleet *f, const char *directory, const char *until)
+{
+    const struct member *m = f->owner[0];
+    bool evicts = info_number(m->info, "maxmemory") > 0 && !info_is(m->info, "maxmemory_policy", "noeviction");
+    undo_command = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append_str(&undo_command, "ouro-slots restore");
+    connection_append_word(&undo_command, directory);
+    connection_append_word(&undo_command, (f->group ? m : f->members[0])->address);
+    if (until)
+        (void)buf_printf(&undo_command, " --until %s", until);
+    (void)buf_printf(&undo_command, " --flush --allow-mismatch%s", evicts ? " --allow-evictions" : "");
+    connection_append_options(&undo_command, &f->o->server);
+}
+
+/* A service often runs in a directory that it cannot write to. */
+static bool save_target(struct fleet *f)
+{
+    char parent[PATH_MAX];
+    char directory[PATH_MAX + 64];
+    char time[TIME_TEXT_SIZE];
+    const char *temporary = getenv("TMPDIR");
+    if (access(".", W_OK) < 0 || !getcwd(parent, sizeof(parent)))
+        (void)snprintf(parent, sizeof(parent), "%s", temporary && temporary[0] ? temporary : "/var/tmp");
+    (void)time_text(wall_ms() / 1000, time);
+    for (char *colon; (colon = strchr(time, ':'));) /* tar, scp and rsync take a colon for a host. */
+        *colon = '-';
+    int n = 1;
+    do
+        (void)snprintf(directory, sizeof(directory), n == 1 ? "%s/undo-%s" : "%s/undo-%s.%d", parent, time, n);
+    while (n++ < 1000 && access(directory, F_OK) == 0);
+    if (!backup_for_undo(f, directory)) {
+        char reason[sizeof(f->error)];
+        memcpy(reason, f->error, sizeof(reason));
+        f->error[0] = '\0';
+        return fleet_fail(f,
+                          "cannot save the target before the flush: %.600s. Nothing was changed. Correct that, or add "
+                          "--no-undo",
+                          reason);
+    }
+    format_undo_command(f, directory, NULL);
+    progress_step("Saved the target. To undo the flush, run: %s", flush_undo_command());
+    return true;
+}
+
+static bool rely_on_archive(struct fleet *f)
+{
+    char time[TIME_TEXT_SIZE];
+    if (!masters_update_info(f) || !masters_are_archived(f))
+        return false;
+    int64_t next_second = wall_ms() / 1000 + 1;
+    format_undo_command(f, "ARCHIVE", time_text(next_second, time));
+    progress_sleep((double)(next_second * 1000 + CLOCK_SKEW_MS - wall_ms()) / 1000); /* The flush must come later. */
+    progress_step("The archive is current. To undo the flush, run this with its directory: %s", flush_undo_command());
+    return true;
+}
+
+const char *flush_undo_command(void)
+{
+    return undo_command.n ? printable((char *)buf_cstr(&undo_command)) : "";
+}
+
+static bool is_empty(struct fleet *f)
+{
+    bool empty = masters_keys(f) == 0;
+    EACH_MASTER(f, m)
+    {
+        empty &= !(info_number(m->info, "number_of_libraries") > 0);
+    }
+    return empty;
+}
+
+bool flush_prepare(struct fleet *f, const struct replacement_data *data)
+{
+    if (!all_may_flush_and_write(f) || (data->demand && !target_fits(f, data->demand, true)) ||
+        !matches_target(f, data))
+        return false;
+    if (f->o->dry_run || is_empty(f))
+        return true;
+    return is_confirmed(f) && (f->o->transfer.no_undo || rely_on_archive(f) || save_target(f)) && fleet_continues(f);
+}
+
+/* ---- Flushing ---- */
+
+/* The commands are sent together, so that killing the tool cannot leave an empty master without the mark. */
+static bool flush_master(struct member *m, const char *mark)
+{
+    member_set_timeout(m, m->fleet->o->wait_s);
+    remote_send(m->c, "FUNCTION FLUSH");
+    remote_send(m->c, "FLUSHALL SYNC");
+    if (mark)
+        remote_send(m->c, "FUNCTION LOAD REPLACE %s", mark);
+    for (int i = 0; i < (mark ? 3 : 2); i++) {
+        struct reply *r = member_reply(m);
+        if (!r && i < 2) /* The user may lack the permission for the mark. */
+            (void)member_failed(m);
+        reply_free(r);
+    }
+    member_set_timeout(m, FLEET_TIMEOUT_S);
+    return !fleet_error(m->fleet);
+}
+
+bool flush_and_mark(struct fleet *f, const char *note)
+{
+    struct buf mark = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&mark, MARK_CODE "%s", note ? note : "");
+    bool ok = all_may_flush_and_write(f);
+    EACH_MASTER(f, m)
+    {
+        if (ok && (m->slots || info_keys(m->info) > 0))
+            ok = flush_master(m, note ? buf_cstr(&mark) : NULL);
+    }
+    buf_done(&mark);
+    return ok && masters_update_info(f);
+}
+
+bool flush_read_mark(struct fleet *f, struct buf *ret_note)
+{
+    bool found = false;
+    EACH_MASTER(f, m)
+    {
+        struct keyset libraries = { 0 };
+        if (!found && info_number(m->info, "number_of_libraries") > 0)
+            (void)libraries_read(m, &libraries);
+        const struct keyset_item *mark = keyset_find(&libraries, 0, BYTES(MARK));
+        if (mark && mark->text.n >= strlen(MARK_CODE)) {
+            (void)buf_append(ret_note, bytes_of(mark->text.p + strlen(MARK_CODE), mark->text.n - strlen(MARK_CODE)));
+            found = true;
+        }
+        keyset_clear(&libraries);
+    }
+    return found;
+}
+
+void flush_clear_mark(struct fleet *f)
+{
+    EACH_MASTER(f, m)
+    {
+        if (info_number(m->info, "number_of_libraries") > 0 && !member_try(m, "FUNCTION DELETE " MARK) &&
+            !strstr(m->error, "not found"))
+            progress_warn("run FUNCTION DELETE " MARK " to end the report of an unfinished restore: %s", m->error);
+    }
+}
