@@ -9,7 +9,7 @@
 #include "server/observe/file.h"
 #include "server/observe/report.h"
 #include "server/observe/samples.h"
-#include "server/observe/local_time.h"
+#include "common/local_time.h"
 
 enum { HOUR_S = 3600 };
 

@@ -6,7 +6,7 @@
 #include <string.h>
 
 #include "server/observe/escape.h"
-#include "server/observe/local_time.h"
+#include "common/local_time.h"
 
 enum { COLUMNS = 100, OF_A_KIND = 6, VALUE_MAX = 24 };
 

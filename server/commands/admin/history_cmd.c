@@ -14,7 +14,7 @@
 #include "server/observe/history.h"
 #include "server/observe/report_job.h"
 #include "server/observe/samples.h"
-#include "server/observe/local_time.h"
+#include "common/local_time.h"
 
 /* ---- arguments ---- */
 

@@ -23,6 +23,7 @@ foreach name : [
     'histogram',
     'http',
     'json',
+    'local_time',
     'log',
     'lineage',
     'witness',

@@ -53,7 +53,6 @@ server_tests = [
   ['observe/image', [], server_dep],
   ['observe/print', [], server_dep],
   ['observe/report', [], server_dep],
-  ['observe/local_time', [], server_dep],
   ['observe/sampler', ['node_harness.c'], [server_dep, thread_dep]],
   ['commands/docs', [], server_dep],
   ['commands/bitmap', ['commands/harness.c'], server_dep],

@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "common/thread.h"
-#include "server/observe/local_time.h"
+#include "common/local_time.h"
 
 enum { DAY = 86400 };
 static const int64_t midnight = 1766102400; /* 2025-12-19T00:00:00 UTC */

@@ -1,5 +1,5 @@
 /* See local_time.h. */
-#include "server/observe/local_time.h"
+#include "common/local_time.h"
 
 #include <time.h>
 
@@ -27,13 +27,22 @@ static int64_t seconds_of(char unit)
     }
 }
 
+bool local_time_parse_duration(struct bytes text, int64_t *ret_s)
+{
+    int64_t unit = text.n > 1 ? seconds_of(text.p[text.n - 1]) : 0;
+    uint64_t n;
+    if (!unit || !num_parse_u64(bytes_of(text.p, text.n - 1), &n) || n > (uint64_t)LATEST_S)
+        return false;
+    *ret_s = (int64_t)n * unit;
+    return true;
+}
+
 static bool parse_ago(struct bytes text, int64_t now_s, int64_t *ret_s)
 {
-    int64_t unit = text.n > 2 && text.p[0] == '-' ? seconds_of(text.p[text.n - 1]) : 0;
-    uint64_t n;
-    if (!unit || !num_parse_u64(bytes_of(text.p + 1, text.n - 2), &n) || n > (uint64_t)LATEST_S)
+    int64_t ago;
+    if (!text.n || text.p[0] != '-' || !local_time_parse_duration(bytes_of(text.p + 1, text.n - 1), &ago))
         return false;
-    *ret_s = now_s - (int64_t)n * unit;
+    *ret_s = now_s - ago;
     return true;
 }
 
