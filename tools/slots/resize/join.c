@@ -59,7 +59,9 @@ struct seat *join_seats(const struct fleet *f)
 
 static bool becomes_replica(const struct fleet *f, const struct seat *seats, int i)
 {
-    return f->members[i]->named && !f->members[i]->replica && seats[i].role == SEAT_REPLICA && seats[i].master >= 0;
+    const struct member *m = f->members[i];
+    return m->named && !m->replica && seats[i].role == SEAT_REPLICA && seats[i].master >= 0 &&
+           member_shard(f->members[seats[i].master]) != m; /* A failover may have swapped the two. */
 }
 
 void join_describe(const struct fleet *f, const struct seat *seats)

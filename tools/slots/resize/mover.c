@@ -7,7 +7,7 @@
 
 /* A batch is what an interruption waits for, and what a failure has to repeat. */
 enum { ATOMIC_SLOTS_MAX = 1024, ATOMIC_KEYS_MAX = 200000, ATOMIC_BYTES_MAX = 256 << 20, KEYS_SLOTS_MAX = 32 };
-enum { SNAPSHOT_SHARE = 8 };
+enum { SNAPSHOT_SHARE = 8, FAILOVERS_MAX = 8 };
 
 /* Plans fill a node to PLANNER_FILL. This leaves a margin for the data to grow while a plan runs. */
 static const double fill_max = 0.95;
@@ -115,6 +115,14 @@ static bool target_kept_everything(const struct batch *b, double evicted_before)
            fleet_fail(to->fleet, "%s lost its role as a master during the migration", to->address);
 }
 
+static void count_move(struct mover *v, int slot, bool *moved)
+{
+    moved[slot] = true;
+    v->done++;
+    if (v->on_moved)
+        v->on_moved(v, slot);
+}
+
 static bool move_batch(struct mover *v, struct batch *b, bool *moved)
 {
     for (int i = 0; i < b->n; i++)
@@ -133,12 +141,8 @@ static bool move_batch(struct mover *v, struct batch *b, bool *moved)
         n++;
     if (!target_kept_everything(b, evicted))
         return false;
-    for (int i = 0; i < n; i++) {
-        moved[b->slots[i]] = true;
-        v->done++;
-        if (v->on_moved)
-            v->on_moved(v, b->slots[i]);
-    }
+    for (int i = 0; i < n; i++)
+        count_move(v, b->slots[i], moved);
     mover_count_keys(v, b->atomic && n ? b->load.of[BY_KEYS] : 0);
     return !fleet_error(v->fleet);
 }
@@ -209,15 +213,60 @@ static bool move_round(struct mover *v, const struct transfer *list, int n, bool
     return fleet_wait(f, f->o->wait_s, fleet_agrees, NULL);
 }
 
+static bool has_settled(struct fleet *f, void *context)
+{
+    EACH_MEMBER(f, m)
+        if (m->slots && !m->reachable)
+            return true; /* Waiting would only delay the error. */
+    return fleet_serves(f, context) && fleet_is_quiet(f, context);
+}
+
+/* Replaces the masters that have become replicas with their successors. It returns false if there is none. */
+static bool follow_shards(struct mover *v, struct transfer *list, int n, bool *moved)
+{
+    bool changed = false;
+    for (struct transfer *t = list; t < list + n; t++) {
+        struct transfer now = { t->slot, t->from ? member_shard(t->from) : NULL, member_shard(t->to) };
+        if (moved[t->slot])
+            continue;
+        changed |= now.from != t->from || now.to != t->to;
+        *t = now;
+        if (v->fleet->owner[t->slot] == t->to && !fleet_slot_is_open(v->fleet, t->slot))
+            count_move(v, t->slot, moved);
+    }
+    return changed;
+}
+
+/* Returns true, and forgets the fleet's error, if a failover explains it. */
+static bool resumes_after_failover(struct mover *v, struct transfer *list, int n, bool *moved)
+{
+    struct fleet *f = v->fleet;
+    char cause[sizeof(f->error)];
+    if (!fleet_error(f) || f->interrupted)
+        return false;
+    memcpy(cause, f->error, sizeof(cause));
+    f->error[0] = '\0';
+    if (!fleet_wait_at_most(f, fleet_patience(f), has_settled, NULL) || !follow_shards(v, list, n, moved))
+        return fleet_fail(f, "%s", cause);
+    progress_step("Continue with the new masters after a failover");
+    return true;
+}
+
 bool mover_run(struct mover *v, const struct transfer *list, int n)
 {
     struct fleet *f = v->fleet;
     bool *moved = mem_zalloc(SLOTS * sizeof(*moved));
+    struct transfer *current = mem_alloc(((size_t)n + 1) * sizeof(*current));
+    for (int i = 0; i < n; i++)
+        current[i] = list[i];
     v->started = progress_now();
     v->keys = v->done = 0;
     v->total = n;
-    for (bool more = true; more;)
-        more = move_round(v, list, n, moved);
+    int failovers = 0;
+    while (move_round(v, current, n, moved) ||
+           (failovers++ < FAILOVERS_MAX && resumes_after_failover(v, current, n, moved)))
+        continue;
+    mem_free(current);
     mem_free(moved);
     if (fleet_error(f) || (n && !fleet_wait(f, f->o->wait_s, fleet_agrees, NULL)))
         return false;
