@@ -52,10 +52,14 @@ def test_two_lost_hosts_get_one_plan_that_works(tmp_path):
             assert "still unavailable" in slots("replace", seed.address, "--takeover")
             assert all(node.is_master() for node in c.alive()) and lost.address.encode() in seed.cmd("CLUSTER", "NODES")
         new = " ".join(node.address for node in start_on(c, 1, 1, 2, 2))
-        for _ in range(2):
-            slots(*shlex.split(plan.split("ouro-slots ")[1].replace("NEW...", new).replace("BACKUP", str(tmp_path / "nightly"))))
-        assert is_safe(c) and len(kept) < len(data)
+        replace = shlex.split(plan.split("ouro-slots ")[1].replace("NEW...", new).replace("BACKUP", str(tmp_path / "nightly")))
+        slots(*replace)
         check(c, data)
+        deleted = next(key for key in data if key not in kept)
+        assert c.owner(key_slot(deleted)).cmd("DEL", deleted) == 1
+        slots(*replace)
+        assert is_safe(c)
+        check(c, {**data, deleted: None})
 
 
 def test_replace_neither_needs_its_first_node_nor_keeps_the_lock_for_a_dead_one():
@@ -87,6 +91,25 @@ def test_replace_neither_needs_its_first_node_nor_keeps_the_lock_for_a_dead_one(
             master.config_set("repl-diskless-sync-delay", 0)
             assert "Done" in adding.communicate()[0]
         check(c, data)
+
+
+def test_moving_slots_continues_after_both_shards_have_failed_over():
+    with Cluster(4, args=["--cluster-node-timeout", "15000"]) as c:
+        data = fill(form(c, 1), tags=20)
+        synced(c)
+        leaving, staying = masters(c)
+        successors = [c.replica_of(leaving), c.replica_of(staying)]
+        with background("remove", staying.address, leaving.address, "--shard", "--keys-per-second", 40, "--settle", 0) as tool:
+            wait_until(lambda: leaving.cmd("CLUSTER", "GETSLOTMIGRATIONS"), 60)
+            tool.send_signal(signal.SIGSTOP)
+            try:
+                for node in successors:
+                    wait_until(lambda node=node: node.is_master() or not node.cmd("CLUSTER", "FAILOVER"), 60, 0.3)
+            finally:
+                tool.send_signal(signal.SIGCONT)
+            said = tool.communicate()[0]
+        assert tool.returncode == 0 and "after a failover" in said, said
+        assert successors[1].cmd("DBSIZE") == len(data)
 
 
 def test_roll_accepts_roles_that_change_by_themselves():

@@ -2,6 +2,7 @@
 #include <inttypes.h>
 
 #include "common/memory/alloc.h"
+#include "common/sha.h"
 #include "replace.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/resize/inherit.h"
@@ -215,23 +216,51 @@ static bool assign_lost_slots(struct replacement *r)
     return true;
 }
 
+/* A repeated restore would bring back the keys that were deleted since the first one. All nodes therefore remember a
+ * finished one in their script cache, which is not part of the data. This asks them for that record, or adds it. */
+static bool ask_about_restore(const struct member *node, bool record)
+{
+    struct fleet *f = node->fleet;
+    char backup[2 * SHA1_BYTES], script[160], sha[2 * SHA1_BYTES];
+    bool known = false;
+    sha1_hex(backup, bytes_of_str(f->o->from));
+    (void)snprintf(script, sizeof(script), "-- ouro-slots replace restored %.*s into %s", (int)sizeof(backup), backup,
+                   node->id);
+    sha1_hex(sha, bytes_of_str(script));
+    EACH_MEMBER(f, m) {
+        struct reply *r =
+            record ? member_ask(m, "SCRIPT LOAD %s", script) : member_ask(m, "SCRIPT EXISTS %b", sha, sizeof(sha));
+        known |= r && r->elements == 1 && r->element[0]->integer;
+        reply_free(r);
+    }
+    return known;
+}
+
 static bool restore_lost_keys(struct replacement *r)
 {
     struct fleet *f = r->f;
     bool slots[SLOTS];
     int n = 0;
-    for (int s = 0; s < SLOTS; s++) {
-        slots[s] = r->heir[s] || (f->owner[s] && has_only_new_nodes(f->owner[s]));
-        n += slots[s];
+    for (int s = 0; s < SLOTS; s++)
+        slots[s] = r->heir[s];
+    EACH_MEMBER(f, m) {
+        bool unfinished = m->slots && has_only_new_nodes(m) && !ask_about_restore(m, false);
+        for (int s = 0; unfinished && s < SLOTS; s++)
+            slots[s] |= f->owner[s] == m;
     }
+    for (int s = 0; s < SLOTS; s++)
+        n += slots[s];
     if (!n) {
-        progress_warn("the backup is not used, because every shard has a surviving node. To add missing keys, run "
-                      "'ouro-slots restore --keep-existing'");
+        progress_warn("the backup is not used, because every shard has a surviving node or is restored already. To add "
+                      "missing keys, run 'ouro-slots restore --keep-existing'");
         return true;
     }
     progress_step("Restore the keys of %d slot%s from %s", PLURAL(n), f->o->from);
     if (!restore_slots(f, f->o->from, slots, &r->restored))
         return false;
+    EACH_MEMBER(f, m)
+        if (m->named && !f->o->dry_run && has_only_new_nodes(member_shard(m)))
+            (void)ask_about_restore(m, true);
     if (!r->restored)
         progress_warn("%s has no keys for the lost slots", f->o->from);
     return true;
