@@ -198,11 +198,15 @@ static void make_plan(struct judge *j)
                "complete backup (or --empty): ouro-slots replace %s NEW... --from BACKUP%s",
                restart, start, j->in->seed, leaderless ? " --takeover" : "");
     else if (stuck)
-        FORMAT(j->plan, "%s; if lost for good, save the survivors (backup --allow-partial), and run: ouro-slots replace %s "
-               "--takeover", restart, j->in->seed);
+        FORMAT(j->plan,
+               "%s; if lost for good, save the survivors (backup --allow-partial), and run: ouro-slots replace %s "
+               "--takeover",
+               restart, j->in->seed);
     else if (leaderless)
-        FORMAT(j->plan, "wait for the failover, or %s; if lost for good and no failover happens: ouro-slots replace %s "
-               "--takeover", restart, j->in->seed);
+        FORMAT(j->plan,
+               "wait for the failover, or %s; if lost for good and no failover happens: ouro-slots replace %s "
+               "--takeover",
+               restart, j->in->seed);
     else
         FORMAT(j->plan, "%s; if lost for good, %s, and run: ouro-slots replace %s NEW%s", restart, start, j->in->seed,
                dead == 1 ? "" : "...");

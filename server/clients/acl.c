@@ -538,8 +538,8 @@ const char *acl_check_words(int n, const struct bytes *words)
     return strcmp(wrong.why, "Syntax error") == 0 ? wrong.why : NULL;
 }
 
-/* A configuration file cannot undefine a user of an included file. CONFIG REWRITE therefore records a deletion as a user
- * that may do nothing, which is also safe for releases that take the line literally. */
+/* A configuration file cannot undefine a user of an included file. CONFIG REWRITE therefore records a deletion as a
+ * user that may do nothing, which is also safe for releases that take the line literally. */
 static bool is_blank(const struct acl_user *u)
 {
     struct acl_user *blank = acl_user_new(bytes_of_str(u->name), false);
