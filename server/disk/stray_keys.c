@@ -14,6 +14,7 @@
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
 #include "server/io.h"
+#include "server/loop/process.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 #include "server/persist/rdb_save.h"
@@ -25,6 +26,7 @@ enum { NAME_SIZE = 64, COPIED_AFTER_S = 2 };
 /* These describe the working directory, which belongs to the process. */
 static bool may_have_files;
 static struct io_birth copied_snapshot;
+static int64_t slot_map_written_ns;
 
 static int port_of(struct node *node)
 {
@@ -32,9 +34,10 @@ static int port_of(struct node *node)
     return o->net.port ? o->net.port : o->tls.port;
 }
 
-static const char *file_name(struct node *node, uint64_t origin, char name[static NAME_SIZE])
+static const char *file_name(struct node *node, uint64_t origin, bool outdated, char name[static NAME_SIZE])
 {
-    (void)snprintf(name, NAME_SIZE, PREFIX "%016" PRIx64 ".rdb", port_of(node), origin);
+    (void)snprintf(name, NAME_SIZE, PREFIX "%016" PRIx64 "%s", port_of(node), origin,
+                   outdated ? STRAY_KEYS_OUTDATED : ".rdb");
     return name;
 }
 
@@ -42,6 +45,8 @@ static bool report(const char *what, const char *name, int error)
 {
     if (error < 0)
         log_warning("Could not keep %s in %s: %s", what, name, strerror(-error));
+    else if (strstr(name, STRAY_KEYS_OUTDATED))
+        log_warning("Kept %s in %s. They are outdated, because their slots moved after they were saved", what, name);
     else
         log_warning("Kept %s in %s. If you meant to restore these keys, use ouro-slots restore", what, name);
     may_have_files |= error >= 0;
@@ -83,13 +88,50 @@ void stray_keys_before_sync(struct node *node)
     struct io_birth birth;
     char name[NAME_SIZE];
     if (copied_snapshot.at_ns && io_file_birth(path, &birth) == 0 && birth.at_ns == copied_snapshot.at_ns) {
-        int error = durable_link(path, file_name(node, birth.at_ns, name));
+        int error = durable_link(path, file_name(node, birth.at_ns, false, name));
         (void)report("the copied snapshot that replication will replace", name, error);
     }
     copied_snapshot.at_ns = 0;
 }
 
 /* ---- Single slots ---- */
+
+void stray_keys_note_slot_map(const char *nodes_conf)
+{
+    int64_t changed;
+    process_file_changes(nodes_conf, &slot_map_written_ns, &changed);
+}
+
+/* Returns true if the file was created together with the loaded snapshot, was not moved or linked afterward, and is
+ * older than the slot map. Nobody can then have put it into the directory as a backup. */
+static bool is_own_and_older(const char *path, int64_t snapshot_begun_s)
+{
+    enum { SECOND_NS = 1000000000 };
+    struct io_birth birth;
+    int64_t written, changed;
+    process_file_changes(path, &written, &changed);
+    return io_file_birth(path, &birth) == 0 &&
+           imaxabs((int64_t)(birth.at_ns / SECOND_NS) - snapshot_begun_s) < COPIED_AFTER_S &&
+           (changed - written) / SECOND_NS < COPIED_AFTER_S && changed < slot_map_written_ns;
+}
+
+static bool loaded_keys_are_outdated(struct node *node)
+{
+    const struct persist_config *p = &node_options(node)->persist;
+    int64_t begun_s = loading_last_report(node_loading(node))->ctime_s;
+    if (!p->appendonly)
+        return is_own_and_older(saving_path(node_saving(node)), begun_s);
+    struct buf pattern = BUF_INIT(BUF_UNLIMITED);
+    struct io_paths bases;
+    (void)buf_printf(&pattern, "%s/%s.*.base.rdb", p->appenddirname, p->appendfilename);
+    io_glob(buf_cstr(&pattern), &bases);
+    bool outdated = false;
+    for (size_t i = 0; i < (size_t)bases.n; i++)
+        outdated |= is_own_and_older(bases.v[i], begun_s);
+    io_paths_done(&bases);
+    buf_done(&pattern);
+    return outdated;
+}
 
 struct slot_writer {
     struct rdb_writer rdb;
@@ -148,7 +190,7 @@ bool stray_keys_save_slots(struct node *node, const uint8_t *slots)
     int error = io_file_create(temporary, 0644, &file);
     if (error == 0)
         error = write_slots(&w, file, slots);
-    file_name(node, w.origin, name);
+    file_name(node, w.origin, loaded_keys_are_outdated(node), name);
     if (error == 0)
         error = io_rename(temporary, name);
     if (error < 0)

@@ -1,7 +1,8 @@
 /* Keeps the keys that a node loads at startup and then has to discard, in files named stray-keys-*.rdb.
  *
- * They are outdated after a crash, but they may be the only copy if an operator has put a backup into the data
- * directory. The node cannot tell, so DOCTOR reports the files until the operator has restored or deleted them. */
+ * They may be the only copy if an operator has put a backup into the data directory, so DOCTOR reports the files until
+ * they are restored or deleted. If the node itself wrote the keys before it gave their slots away, they are outdated,
+ * and the file's name says so. */
 #pragma once
 
 #include <stdbool.h>
@@ -11,6 +12,9 @@
 struct node;
 struct rdb_load_report;
 
+#define STRAY_KEYS_OUTDATED "-outdated.rdb"
+
+void stray_keys_note_slot_map(const char *nodes_conf); /* Call it before this process writes that file. */
 /* Call it once the data is loaded. `snapshot` is NULL unless that came from a file that may be a copied backup. */
 void stray_keys_start(struct node *, const struct rdb_load_report *snapshot);
 bool stray_keys_save_slots(struct node *, const uint8_t *slots); /* a bitmap; false if they cannot be saved */

@@ -193,6 +193,14 @@ void process_read_system(const char *root, const char *snapshot, struct process_
     read_disk(snapshot, s);
 }
 
+void process_file_changes(const char *path, int64_t *ret_written, int64_t *ret_changed)
+{
+    struct stat file = { 0 };
+    (void)stat(path, &file);
+    *ret_written = file.st_mtim.tv_sec * INT64_C(1000000000) + file.st_mtim.tv_nsec;
+    *ret_changed = file.st_ctim.tv_sec * INT64_C(1000000000) + file.st_ctim.tv_nsec;
+}
+
 int64_t process_file_time(const char *path)
 {
     struct stat file;

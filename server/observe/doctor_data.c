@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "server/base/options.h"
+#include "server/disk/stray_keys.h"
 
 /* ---- persistence ---- */
 
@@ -97,10 +98,15 @@ static enum doctor_state stray_keys(const struct doctor_facts *f, struct doctor_
 {
     if (!f->stray_file[0])
         return DOCTOR_FINE;
+    if (strstr(f->stray_file, STRAY_KEYS_OUTDATED)) {
+        doctor_fix(w, "delete %s", doctor_quote(f->stray_file, "stray-keys-ID" STRAY_KEYS_OUTDATED).s);
+        return doctor_found(w, "Outdated keys are kept in a file. This node loaded them at startup, but their slots "
+                               "had moved to other nodes since they were saved.");
+    }
     doctor_fix(w, "ouro-slots restore %s %s --keep-existing%s", doctor_quote(f->stray_file, "stray-keys-ID.rdb").s,
                f->cluster ? doctor_quote(f->myself, "HOST:PORT").s : "MASTER:PORT", doctor_tool_options(f->options).s);
-    return doctor_found(w, "Keys that this node loaded but could not serve are kept in a file. Restore them only if "
-                           "they are from a backup; after a crash, they are outdated. Then delete the file.");
+    return doctor_found(w, "Keys that this node loaded but could not serve are kept in a file. If you have put a "
+                           "backup into the data directory, restore them. Then delete the file.");
 }
 
 static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct doctor_words *w)
@@ -108,7 +114,8 @@ static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct
     if (!f->restore_unfinished || f->replica)
         return DOCTOR_FINE;
     doctor_fix(w, "unless the restore is still running, run the same command again");
-    return doctor_found(w, "A restore has deleted this node's keys and is unfinished, so keys may be missing. To keep the "
+    return doctor_found(w, "A restore has deleted this node's keys and is unfinished, so keys may be missing. To "
+                           "keep the "
                            "data as it is, run FUNCTION DELETE ouro_unfinished_restore on each master.");
 }
 

@@ -2,12 +2,14 @@
 
 import pathlib
 import re
+import signal
 import time
 
 import pytest
 
-from harness import wait_until
+from harness import pass_time, wait_until
 from slots_tool import background, slots
+from test_doctor import found
 from transfer_harness import address, contents, make_fixture, sample, write  # noqa: F401
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -49,6 +51,21 @@ def test_the_keys_of_moved_slots_are_kept(make):
     wait_until(lambda: len(contents(cluster)) < len(expected), 60, 0.2)
     follow_advice(cluster)
     assert contents(cluster) == expected
+
+
+def test_keys_that_moved_before_a_crash_are_called_outdated(make):
+    cluster = make(2)
+    first, second = cluster.nodes
+    write(cluster, sample())
+    snapshot(first)
+    assert first.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 4000, "NODE", second.id()) == b"OK"
+    wait_until(lambda: cluster.owner(0) is second, 60)
+    pass_time(0.05)     # File times advance in steps of several milliseconds.
+    assert first.cmd("CLUSTER", "SAVECONFIG") == b"OK"
+    first.stop(signal.SIGKILL)
+    first.start()
+    wait_until(lambda: first.cmd("DEBUG", "DOCTOR-PACE", 100) == b"OK")
+    assert re.fullmatch(r"delete \S+-outdated.rdb", found(first, "stray-keys")["do"])
 
 
 def test_a_copied_snapshot_survives_replication(make):

@@ -651,6 +651,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     lookups_set_fallback(d->io, reached_at, d->machine);
     d->bus = bus_new(d->io, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
     d->stepped_at = now_ms(d);
+    stray_keys_note_slot_map(d->settings->config_file);
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
     if (r == 0)
         r = nodes_file_load(d->nodes_conf, d->machine, now_ms(d), io_now_wall(d->io) / 1000);
