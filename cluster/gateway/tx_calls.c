@@ -205,6 +205,8 @@ static msec_t transfer_ms(const struct tx *tx, const struct tx_call *call)
 static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer *to)
 {
     struct tx_machine *m = tx->machine;
+    ASSERT(!tx->tentative || !tx->commits); /* BEGIN precedes the first write. */
+    ASSERT(call->slots.n || tx_has_begun(tx));
     call->peer = *to;
     call->sent = true;
     call->due = m->now + call->interval + transfer_ms(tx, call);

@@ -10,13 +10,13 @@
 #include "common/num.h"
 #include "common/sizes.h"
 #include "server/base/parts.h"
-#include "server/commands/data/scan.h"
 #include "server/gateway/classes/upcalls.h"
 #include "server/gateway/program/interpreter.h"
 #include "server/request/upcalls.h"
 
 enum {
     RANGES_MAX = 64, /* per call */
+    COUNT_DEFAULT = 10,
     GROWN_COUNT_MAX = 10000,
     GROWN_MATCHES_MAX = 1000,
 };
@@ -108,7 +108,7 @@ static struct bytes ask_owner(struct run *r, const struct instruction *in, struc
 /* The shard reports invalid options. */
 static uint64_t requested_count(const struct instruction *in)
 {
-    int64_t count = SCAN_COUNT_DEFAULT;
+    int64_t count = COUNT_DEFAULT;
     for (int i = 2; i + 1 < in->argc; i += 2)
         if (bytes_is(in->argv[i], "count") && (!num_parse_i64(in->argv[i + 1], &count) || count < 1))
             return 1;

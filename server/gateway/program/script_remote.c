@@ -167,6 +167,7 @@ static void lock_undeclared(struct remote_script *s, const struct instruction *c
         script_forecast_forget(&s->forecast);
     s->has_undeclared = true;
     run_lock(r, calls + first, n - first);
+    ASSERT(run_has_locks(r, &calls[n - 1]));
 }
 
 /* The shard of slot 0 admits an open script without this check if it has none of the declared keys. */
@@ -475,6 +476,7 @@ struct bytes scripts_run(struct run *r, const struct instruction *in, struct byt
     s.reply = s.queue = BUF_INIT(BUF_UNLIMITED);
     script_forecast_init(&s.forecast);
     struct bytes reply = run_for(&s, caller);
+    ASSERT(!s.queue.n);
     script_forecast_done(&s.forecast);
     arena_done(&s.queue_arena);
     buf_done(&s.queue);
