@@ -1,6 +1,7 @@
 /* The node: makes the parts, wires their hooks to each other, and frees them (see node.h; the files: node_inner.h). */
 #include "server/node_inner.h"
 
+#include "cluster/gateway/changes.h"
 #include "common/memory/alloc.h"
 #include "common/hash.h"
 #include "common/log.h"
@@ -92,10 +93,21 @@ static __attribute__((noinline)) void tell_key_observers(struct node *n, struct 
         guard_touched(guard, key);
 }
 
+static inline void count_change(struct node *n, struct db *db, struct bytes key)
+{
+    const struct ks_known *known = ks_known(n->ks);
+    if (!key.p)
+        changes_note_all(n->changes);
+    else
+        changes_note_key(n->changes, known->key.p == key.p && known->key.n == key.n ? known->hash : ks_hash(db, key));
+}
+
 /* This runs for every write. It must test for each kind of observer that tell_key_observers serves. */
 static void on_touched(void *ctx, struct db *db, struct bytes key)
 {
     struct node *n = ctx;
+    if (n->changes)
+        count_change(n, db, key);
     if (watch_keys(n->watches) > 0 || tracking_active(n->tracking) || blocked_clients(n->blocked) > 0 ||
         guard_keys(dispatch_guard(n->dispatch)) > 0)
         tell_key_observers(n, db, key);

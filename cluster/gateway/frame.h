@@ -41,8 +41,9 @@ enum frame_flags {
     FRAME_FIRST = 1 << 0, /* No earlier request is unanswered, so the session stops refusing. */
     FRAME_ASKING = 1 << 1,
     FRAME_UNCHECKED = 1 << 2,
-    FRAME_NOTED = 1 << 3, /* The prefix is a note. */
-    FRAME_EXEC = 1 << 4,  /* The prefix has a stamp and a slot for each watch. The queued commands precede EXEC. */
+    FRAME_NOTED = 1 << 3,      /* The prefix is a note. */
+    FRAME_EXEC = 1 << 4,       /* The prefix has a stamp and a slot for each watch. The queued commands precede EXEC. */
+    FRAME_READS_HERE = 1 << 5, /* A read across shards, which a gateway sends only to its own node. */
 };
 
 /* The flag of FRAME_REPLY, which earlier releases neither set nor read. It means that no script of the request has

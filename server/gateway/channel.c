@@ -64,6 +64,7 @@ struct request {
     unsigned frame_flags;
     bool oversized; /* It or its reply has exceeded a limit of the client. */
     bool pipelined;
+    bool reads_shards; /* It only reads, and spans shards, so its first attempt runs on this node. */
     uint16_t merged; /* of a batch, the number of its requests */
     char payload[];
 };
@@ -268,7 +269,7 @@ static void receive_refusal(struct gateway_channel *ch, struct lane *lane, const
     int peer = redirects && cluster_find(g->cluster, f->payload) ? peer_by_id(g, f->payload.p)->index : FORWARD_NO_PEER;
     mem_free(r->refusal);
     r->refusal = !redirects && f->payload.n ? mem_text(f->payload.p, f->payload.n) : NULL;
-    g->stats.refused++;
+    g->stats.refused += !(r->frame_flags & FRAME_READS_HERE);
     forward_refused(&ch->queue, &lane->queue, (enum forward_refusal)f->flags, peer);
 }
 
@@ -345,6 +346,12 @@ static bool awaits_commit(struct gateway_channel *ch, bool *ret_hopeless)
     return false;
 }
 
+/* The fence would hold the reply of a master without a lease, even if only other shards have been read. */
+static bool may_read_here(const struct gateway *g)
+{
+    return !(node_gates(g->node) & (GATE_LOADING | GATE_BUSY | (cluster_is_replica(g->cluster) ? 0 : GATE_STRONG)));
+}
+
 static struct forward_lane *on_route(struct forward *f, struct forward_request *r, bool *ret_hopeless)
 {
     struct gateway_channel *ch = (struct gateway_channel *)f;
@@ -352,7 +359,13 @@ static struct forward_lane *on_route(struct forward *f, struct forward_request *
     if (!gateway_is_running(g))
         return NULL;
     struct gateway_peer *p = r->peer == FORWARD_NO_PEER ? peer_by_slot(g, r->slot) : g->peers[r->peer];
-    ((struct request *)r)->peer = p;
+    struct request *request = (struct request *)r;
+    request->frame_flags &= ~(unsigned)FRAME_READS_HERE;
+    if (request->reads_shards && r->attempts == 0 && may_read_here(g)) {
+        request->frame_flags |= FRAME_READS_HERE;
+        p = g->peers[PEER_SELF];
+    }
+    request->peer = p;
     if (!p)
         return NULL;
     if (g->draining && (r->flags & FORWARD_WRITES) && !client_is_session(ch->client)) {
@@ -439,6 +452,8 @@ static void write_failure(struct writer *w, const struct request *r)
 {
     if (!r->peer)
         resp_error_str(w, "CLUSTERDOWN Hash slot not served");
+    else if (r->frame_flags & FRAME_READS_HERE)
+        resp_error_str(w, "CLUSTERDOWN A shard did not serve the request within gateway-timeout");
     else if (r->peer->requests.error[0])
         resp_error_str(w, r->peer->requests.error);
     else if (r->refusal)
@@ -728,10 +743,30 @@ static void submit(struct gateway_channel *ch, struct request *r)
     schedule(ch);
 }
 
+static bool needs_locks(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    (void)unused, (void)argc, (void)argv;
+    return (cmd->row->flags & CMD_NOSCRIPT) && !command_is_exec(cmd);
+}
+
+/* `cmd` may be NULL. */
+static void note_read(struct gateway_channel *ch, struct request *r, const struct command_entry *cmd, int argc,
+                      const struct bytes *argv)
+{
+    if (!cmd || (r->forward.flags & FORWARD_WRITES) || !ch->client || !gateway_is_running(ch->gateway) ||
+        (command_is_exec(cmd) ? multi_any(ch->client, needs_locks, NULL) : needs_locks(NULL, cmd, argc, argv)))
+        return;
+    r->reads_shards = gateway_slots_of(ch->client, cmd, argc, argv).several_shards;
+    if (r->reads_shards)
+        r->forward.flags |= FORWARD_ALONE;
+}
+
 void channel_pipeline(struct gateway_channel *ch, const struct gateway_request *q, int slot, unsigned flags)
 {
     struct request *r = request_new(q->frame.n ? q->frame.n : command_size(q->argc, q->argv), slot, flags);
     r->pipelined = true;
+    if (q->slot < 0)
+        note_read(ch, r, q->cmd, q->argc, q->argv);
     if (q->frame.n)
         put(r, q->frame);
     else
@@ -769,6 +804,7 @@ static struct forward_request *on_merge(struct forward *f, unsigned n)
     buf_done(&note);
     batch->merged = (uint16_t)n;
     batch->pipelined = true;
+    batch->reads_shards = !(f->first->flags & FORWARD_WRITES);
     ch->pipelined++;
     ch->gateway->stats.queued_bytes += batch->forward.size;
     return &batch->forward;
@@ -801,6 +837,8 @@ void gateway_ask(struct gateway_channel *ch, const struct gateway_ask *ask)
     struct request *r = ask_begin(ask, ask->note.n);
     if (ask->note.n)
         put_prefix(r, ask->note, FRAME_NOTED);
+    if (!ask->node && ask->argc > 2)
+        note_read(ch, r, command_resolve_whole(ask->argv, ask->argc), ask->argc, ask->argv);
     ask_end(ch, ask, r);
 }
 
@@ -813,6 +851,8 @@ void channel_ask_exec(struct gateway_channel *ch, const struct gateway_ask *ask,
         room += command_size(k->argc, k->argv);
     struct request *r = ask_begin(ask, room);
     put_prefix(r, watches, FRAME_EXEC);
+    if (!watches.n)
+        note_read(ch, r, command_resolve_whole(ask->argv, ask->argc), ask->argc, ask->argv);
     for (int i = 0; (k = multi_at(ch->client, i, &cmd)); i++)
         if (!front_keeps_queued(cmd))
             put_command(r, k->argc, k->argv);

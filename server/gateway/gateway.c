@@ -1,6 +1,7 @@
 /* The gateway's lifetime and its work in each event loop iteration (see gateway.h). */
 #include "server/gateway/inner.h"
 
+#include "cluster/gateway/changes.h"
 #include "common/memory/alloc.h"
 #include "server/clients/listeners.h"
 #include "server/drivers/observer.h"
@@ -30,6 +31,8 @@ static void on_cluster_action(struct node *node, const struct cluster_action *ac
     struct gateway *g = node_gateway(node);
     if (action->kind != CLUSTER_SLOTS_CHANGED)
         return;
+    if (node->changes)
+        changes_note_all(node->changes);
     check_membership(g);
     peers_forget_slots(g);
     channels_wake(g);

@@ -49,4 +49,6 @@ void gateway_class_refused(struct client *); /* The request that they were asked
 bool gateway_share_libraries(struct client *session);
 /* Runs a part of a pipeline, whose requests are the note. Any reply but an array means that none has run. */
 void gateway_run_batch(struct call *);
-enum { GATEWAY_NOTE_BATCH = '*' }; /* the first byte of that note */
+void gateway_serve_read(struct call *); /* Runs or confirms the step of a read across shards, which is in the note. */
+enum { GATEWAY_NOTE_BATCH = '*', GATEWAY_NOTE_READ = 'R' };  /* the first bytes of those notes */
+size_t gateway_program_memory(const struct client *session); /* of the program that it waits for, if any */

@@ -39,6 +39,7 @@ struct gateway_peer {
     int index;
     char id[CLUSTER_NAME + 1];
     struct gateway_link requests, messages;
+    uint64_t known_changes; /* the latest count from that node (cluster/gateway/changes.h) */
 };
 
 /* The accepted end of another gateway's link. The inlet for PEER_SELF has neither a connection nor a client. */
@@ -184,6 +185,7 @@ struct session {
     int64_t shared_offset;  /* the last write_offset that the real client got from it */
     size_t unacknowledged;  /* bytes */
     struct writer_buf reply, pushes;
+    struct gateway_channel *channel; /* see gateway_session_channel */
     struct frame_pieces request; /* that is arriving */
     struct blob *large_reply;    /* that is leaving, or NULL */
     struct link_frame unsent;    /* its rest */
@@ -209,7 +211,7 @@ void sessions_attend(struct gateway *);
 /* ---- session_route.c ---- */
 struct gateway_slots {
     int first; /* or GATEWAY_ANY_SLOT */
-    bool several;
+    bool several, several_shards;
     bool all_plain; /* All are served here, and none is being exported. */
 };
 struct gateway_slots gateway_slots_of(struct client *, const struct command_entry *, int argc,

@@ -134,7 +134,8 @@ static void ignore_closed(void *owner, int err)
 void messages_lost(struct gateway *g, const char *peer, const char *refusal)
 {
     for (int topic = 0; topic < GATEWAY_TOPICS && gateway_is_running(g); topic++)
-        g->listeners[topic]->lost(g->node, peer, refusal);
+        if (g->listeners[topic]->lost)
+            g->listeners[topic]->lost(g->node, peer, refusal);
 }
 
 void messages_progressed(struct gateway *g, const char *peer)

@@ -1,4 +1,4 @@
-/* Opaque messages between nodes, for transactions and lock-free reads.
+/* Opaque messages between nodes, for transactions and for the reads of nodes with version 1 of the link.
  *
  * Each direction has its own link. In strong mode it is fenced, so a message leaves only after everything that its
  * sender wrote in that event loop iteration is committed. Messages on one link arrive in order and at most once. */
@@ -13,8 +13,8 @@ enum gateway_topic { GATEWAY_TOPIC_TRANSACTIONS, GATEWAY_TOPIC_READS, GATEWAY_TO
 /* These run between commands, but possibly while a long script is suspended (dispatch_is_busy). */
 struct gateway_message_events {
     void (*received)(struct node *, const char *from, struct bytes);
-    /* Messages to or from this node may have been lost. `refusal` is NULL, or an error for clients if the node has
-     * rejected the link, for example because it runs Redis. */
+    /* Optional. Messages to or from this node may have been lost. `refusal` is NULL, or an error for clients if the
+     * node has rejected the link, for example because it runs Redis. */
     void (*lost)(struct node *, const char *peer, const char *refusal);
     /* Optional. A large message to or from this node has made progress. */
     void (*progressed)(struct node *, const char *peer);

@@ -230,7 +230,28 @@ static size_t memory(const struct client *c)
 {
     const struct session *s = session_of(c);
     return writer_buf_bytes((struct writer_buf *)&s->reply).n + s->pushes.n_cap + s->prefix.cap + s->unsent.payload.n +
-           (s->request.blob ? s->request.blob->n : 0);
+           (s->request.blob ? s->request.blob->n : 0) + channel_memory(s->channel) + gateway_program_memory(c);
+}
+
+/* ---- reads across shards ---- */
+
+bool gateway_session_reads_here(const struct client *c)
+{
+    return session_of(c)->flags & FRAME_READS_HERE;
+}
+
+struct gateway_channel *gateway_session_channel(struct client *c)
+{
+    struct session *s = session_of(c);
+    if (!s->channel)
+        s->channel = gateway_channel_new(c, NULL, NULL);
+    return s->channel;
+}
+
+void gateway_session_close_channel(struct client *c)
+{
+    gateway_channel_free(session_of(c)->channel);
+    session_of(c)->channel = NULL;
 }
 
 /* ---- beginning and end ---- */
@@ -266,6 +287,7 @@ void session_leaves(struct session *s)
     if (s->inlet)
         inlet_close_session(s->inlet, s->number);
     list_remove(&s->in_attended);
+    gateway_session_close_channel(s->client);
     writer_buf_done(&s->reply);
     writer_buf_done(&s->pushes);
     buf_done(&s->prefix);
@@ -359,6 +381,8 @@ static bool apply_flags(struct session *s, unsigned flags, struct bytes *payload
     struct client *c = s->client;
     struct bytes prefix = BYTES("");
     if ((flags & (FRAME_NOTED | FRAME_EXEC)) && !frame_take_prefix(payload, &prefix))
+        return false;
+    if ((flags & FRAME_READS_HERE) && s->inlet->conn)
         return false;
     s->flags = flags;
     if (flags & FRAME_ASKING)

@@ -7,6 +7,8 @@
 
 #include "server/clients/client.h"
 
+struct gateway_channel;
+
 /* Call this instead of replying if the current request has changed nothing, and then return from the handler or call
  * wait_finish. The gateway sends the request again, to the node that owns its slot by then. */
 void gateway_session_refuse(struct client *session);
@@ -17,6 +19,13 @@ void gateway_session_progress(struct client *session); /* Data for the request i
 struct bytes gateway_session_note(const struct client *session); /* from gateway_ask, for the current request */
 /* When the current request had its first turn (monotonic). Not for plain data commands with one key. */
 usec_t gateway_session_arrival(const struct client *session);
+
+/* Whether the request is a read across shards from this node's own gateway. This node need not own any of its slots,
+ * so it must be refused if it needs locks. */
+bool gateway_session_reads_here(const struct client *session);
+/* The channel for the steps of such reads. It is created on demand, and ends with the session at the latest. */
+struct gateway_channel *gateway_session_channel(struct client *session);
+void gateway_session_close_channel(struct client *session);
 
 /* For a slot of this node. An export cannot forward an effect that names several slots. */
 bool gateway_slot_is_exported(struct node *, unsigned slot);

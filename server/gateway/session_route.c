@@ -101,10 +101,12 @@ bool gateway_slot_is_exported(struct node *node, unsigned slot)
 
 static void add_slot(struct slot_search *s, unsigned slot)
 {
-    const struct gateway *g = s->gateway;
+    struct gateway *g = s->gateway;
     if (s->found.first == GATEWAY_ANY_SLOT)
         s->found.first = (int)slot;
     s->found.several |= (int)slot != s->found.first;
+    if (s->found.several && !s->found.several_shards)
+        s->found.several_shards = peer_by_slot(g, (int)slot) != peer_by_slot(g, s->found.first);
     s->found.all_plain &= cluster_serves(node_served(g->node), slot) && !gateway_slot_is_exported(g->node, slot);
 }
 
@@ -272,6 +274,17 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
     return plan;
 }
 
+/* The gates of each shard apply to its step instead, so this node may be a replica or lack a lease. */
+static struct gateway_plan plan_read_here(struct session *s, const struct gateway_request *r)
+{
+    s->spans = !gateway_session_note(s->client).n || gateway_session_note(s->client).p[0] != GATEWAY_NOTE_BATCH;
+    struct gateway_plan plan = plan_here(s->client, r, true);
+    if (plan.way == GATEWAY_LOCKING && cluster_ok(node_gateway(s->client->node)->cluster))
+        return (struct gateway_plan){ GATEWAY_ELSEWHERE, plan.handler };
+    (void)refuse_later(s, NULL);
+    return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
+}
+
 static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session *s, const struct gateway_request *r)
 {
     if (!s->arrived)
@@ -285,6 +298,10 @@ static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session
     /* This EXEC aborts on any node, so this node's gates must not answer it. It may have become a replica. */
     if (command_is_exec(r->cmd) && (s->client->flags & (CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC)))
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, r->cmd->row->handler };
+    if (gateway_session_note(s->client).n && gateway_session_note(s->client).p[0] == GATEWAY_NOTE_READ)
+        return (struct gateway_plan){ GATEWAY_ELSEWHERE, gateway_serve_read };
+    if (s->flags & FRAME_READS_HERE)
+        return plan_read_here(s, r);
     struct gateway_slots slots = gateway_slots_of(s->client, r->cmd, r->argc, r->argv);
     if (refuses(s, r, slots))
         return (struct gateway_plan){ GATEWAY_TAKEN, NULL };

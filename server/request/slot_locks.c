@@ -2,6 +2,7 @@
  * still cannot run wait again. */
 #include "server/request/slot_locks.h"
 
+#include "cluster/gateway/changes.h"
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
@@ -80,6 +81,8 @@ bool slot_locks_set(struct slot_locks *l, const uint16_t *slots, size_t n, bool 
         ks_lock_slot(ks, slots[i], locked);
         put_bit(l->served, slots[i], !locked && cluster_serves(served, slots[i]));
         wanted |= cluster_serves(l->wanted, slots[i]);
+        if (!locked && l->node->changes)
+            changes_note_unlock(l->node->changes, slots[i]);
     }
     l->node->served = ks_locked_slots(ks) ? l->served : served;
     node_dispatch(l->node)->locks = l;

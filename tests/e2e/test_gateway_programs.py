@@ -159,16 +159,16 @@ def test_reads_write_nothing_to_the_ledger(cluster, c):
     changes = counter(cluster, "rdb_changes_since_last_save")
     assert run(c, "MULTI; EXISTS A B C; SINTER A B C; SCARD B; EXEC") == [3, [b"1"], 2]
     assert counter(cluster, "rdb_changes_since_last_save") == changes
-    wait_until(lambda: counter(cluster, "total_watched_keys") == 0)
 
 
 def test_a_read_is_repeated_if_a_key_changes_while_another_shard_is_slow(cluster, c):
     for node, key in zip(cluster.nodes, (A, B)):
         node.cmd("SET", key, "old")
+    hits = int(cluster.nodes[0].info()["keyspace_hits"])
     cluster.nodes[1].send_signal(signal.SIGSTOP)
     try:
         c.send(encode(["MGET", A, B]))
-        wait_until(lambda: int(cluster.nodes[0].info()["total_watched_keys"]) or cluster.nodes[0].cmd("CLUSTER", "TRANSACTIONS"))
+        wait_until(lambda: int(cluster.nodes[0].info()["keyspace_hits"]) > hits)
         assert cluster.nodes[0].cmd("SET", A, "new") == b"OK"
     finally:
         cluster.nodes[1].send_signal(signal.SIGCONT)

@@ -3,11 +3,11 @@
 
 #include "common/sizes.h"
 
-enum { DIGIT_BITS = 7, MORE = 1 << DIGIT_BITS, DIGITS_MAX = 10 };
+enum { DIGIT_BITS = 7, MORE = 1 << DIGIT_BITS };
 
 void encode_number(struct buf *out, uint64_t v)
 {
-    uint8_t digits[DIGITS_MAX];
+    uint8_t digits[ENCODED_NUMBER_MAX];
     size_t n = 0;
     for (; v >= MORE; v >>= DIGIT_BITS)
         digits[n++] = (uint8_t)(v | MORE);
@@ -36,7 +36,7 @@ void decode_fail(struct decoder *d)
 uint64_t decode_number(struct decoder *d, uint64_t max)
 {
     uint64_t v = 0;
-    for (size_t i = 0; i < d->rest.n && i < DIGITS_MAX; i++) {
+    for (size_t i = 0; i < d->rest.n && i < ENCODED_NUMBER_MAX; i++) {
         uint8_t digit = (uint8_t)d->rest.p[i];
         v |= (uint64_t)(digit % MORE) << (i * DIGIT_BITS);
         if (digit < MORE && v <= max) {

@@ -5,6 +5,8 @@
 #include "common/arena.h"
 #include "common/buf.h"
 
+enum { ENCODED_NUMBER_MAX = 10 }; /* bytes */
+
 void encode_number(struct buf *, uint64_t);
 void encode_string(struct buf *, struct bytes);
 void encode_strings(struct buf *, int n, const struct bytes *);

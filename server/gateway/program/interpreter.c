@@ -199,6 +199,32 @@ static struct task_results *interpret_task(struct run *r, struct decoder *progra
     return results;
 }
 
+/* The space is reserved at once, because a growing buffer would copy a large reply several times. */
+static void write_reply(const struct task_results *task, struct buf *out)
+{
+    enum { HEADER_MAX = 32 };
+    size_t size = HEADER_MAX;
+    bool is_too_large = false;
+    for (const struct result *result = task->first; result; result = result->next) {
+        for (int i = 0; i < result->n; i++) {
+            is_too_large |= bytes_eq(result->parts[i], REPLY_TOO_LARGE);
+            size += result->parts[i].n;
+        }
+        size += result->merge ? HEADER_MAX : 0;
+    }
+    buf_init(out, BUF_IF_ANY);
+    is_too_large = is_too_large || buf_reserve(out, size) < 0;
+    out->max = BUF_UNLIMITED;
+    if (is_too_large) {
+        (void)buf_append(out, REPLY_TOO_LARGE);
+        return;
+    }
+    if (task->is_exec)
+        token_put(out, '*', task->n);
+    for (const struct result *result = task->first; result; result = result->next)
+        result_write(result, out);
+}
+
 void interpret_program(struct run *r)
 {
     struct decoder d = { .rest = r->tx ? tx_program(r->tx) : buf_bytes(&r->program) };
@@ -209,14 +235,11 @@ void interpret_program(struct run *r)
     for (struct task_results **end = &tasks; d.rest.n && r->outcome == RUN_OK; end = &(*end)->next)
         *end = interpret_task(r, &d);
     run_flush_last(r);
-    struct buf reply = BUF_INIT(BUF_UNLIMITED);
-    for (; tasks && r->outcome == RUN_OK; tasks = tasks->next) {
-        buf_clear(&reply);
-        if (tasks->is_exec)
-            token_put(&reply, '*', tasks->n);
-        for (const struct result *result = tasks->first; result; result = result->next)
-            result_write(result, &reply);
-        encode_string(&r->replies, buf_bytes(&reply));
+    LIST_EACH(&r->tasks, at) {
+        if (r->outcome != RUN_OK)
+            break;
+        write_reply(tasks, &LIST_ITEM(at, struct task, in_queue)->reply);
+        tasks = tasks->next;
     }
-    buf_done(&reply);
+    run_drop_replies(r);
 }

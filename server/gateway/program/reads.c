@@ -1,177 +1,253 @@
-/* See reads.h. A message is its flags, the ID of the reading, and then a step or its reply. */
+/* See reads.h. docs/protocols/gateway.md has the formats of the request and of the answer. */
 #include "server/gateway/program/reads.h"
 
-#include "cluster/cluster.h"
+#include "cluster/gateway/changes.h"
+#include "common/assert.h"
 #include "common/memory/alloc.h"
-#include "server/base/parts.h"
-#include "server/clients/clients.h"
-#include "server/clients/watch.h"
-#include "server/gateway/messages.h"
+#include "server/gateway/inner.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/request/dispatch.h"
-#include "server/request/upcalls.h"
+#include "server/types/hash.h"
 
-enum { PATIENCE_US = 1000000, NODE_ID_BYTES = 40 };
-enum message_flags { READ_FIRST = 1 << 0, READ_LAST = 1 << 1, READ_REPLY = 1 << 2, READ_CONFLICT = 1 << 3 };
+enum verdict { READ_UNCHANGED, READ_CHANGED, READ_CONFLICT, READ_TOO_LARGE };
+enum { TRAILER_BYTES = 4 * sizeof(uint64_t) };
 
-/* The first member of both readings and read sets. */
-struct pending {
-    struct list_node in_list;
-    uint64_t id; /* Each node counts up from a random number. */
-    usec_t deadline;
+/* States that these keys have not changed since `count`. */
+struct claim {
+    uint64_t count;
+    msec_t expires;    /* the earliest expiration time of the keys and their fields */
+    struct bytes keys; /* struct changes_key */
 };
 
 struct read_set {
-    struct pending pending;
-    struct client *watcher;
-    struct buf slots;
-    bool is_last; /* No confirmation follows, so there is no need to watch. */
+    struct node *node;
+    struct buf keys;
+    msec_t expires;
+    bool meets_lock;
+    bool hides_expired; /* A key or field has expired, but could not be removed. */
 };
 
 struct read_shard {
-    char node[NODE_ID_BYTES + 1];
-    bool watches, awaited;
+    struct gateway_peer *peer;
+    uint64_t known;     /* its count before the reading began */
+    struct claim claim; /* about all that it has read; the keys are in `keys` */
+    struct buf keys;
+    bool awaited;
 };
 
 struct reading {
-    struct pending pending;
+    struct list_node in_reads;
     struct run *run;
-    struct read_shard *shards;
+    struct client *session;
+    struct read_shard *shards; /* RUN_HOME is this node. */
     unsigned shards_n, awaited;
+    unsigned last_reader; /* a shard whose only step has run after all other steps, or RUN_HOME */
+    bool has_begun, needs_confirmation;
+    struct buf blobs; /* struct blob *, with the large replies */
+    size_t bytes;     /* of all replies */
 };
-
-static void pending_renew(struct programs *p, struct list *list, struct pending *item)
-{
-    item->deadline = io_now_monotonic(node_io(p->node)) + PATIENCE_US;
-    list_remove(&item->in_list);
-    list_push_back(list, &item->in_list);
-}
-
-/* Messages mostly arrive in the order of the list. */
-static void *pending_find(struct list *list, uint64_t id)
-{
-    LIST_EACH(list, at)
-        if (LIST_ITEM(at, struct pending, in_list)->id == id)
-            return at;
-    return NULL;
-}
-
-static usec_t first_deadline(const struct list *list)
-{
-    return list_empty(list) ? INT64_MAX : LIST_ITEM(list_first(list), struct pending, in_list)->deadline;
-}
-
-static void send_message(struct node *node, const char *to, unsigned flags, uint64_t id, struct bytes body)
-{
-    struct buf message = BUF_INIT(BUF_UNLIMITED);
-    encode_number(&message, flags);
-    encode_number(&message, id);
-    (void)buf_append(&message, body);
-    gateway_send(node, GATEWAY_TOPIC_READS, to, buf_bytes(&message));
-    buf_done(&message);
-}
 
 /* ---- on each shard ---- */
 
-static struct read_set *read_set_new(struct node *node, uint64_t id)
+/* After a reset of the fence, writes that a reading has seen may be lost. */
+static const struct changes *current_changes(struct programs *p)
 {
-    struct read_set *set = mem_zalloc(sizeof(*set));
-    set->pending.id = id;
-    set->watcher = client_new_scripted(node_clients(node));
-    set->slots = BUF_INIT(BUF_UNLIMITED);
-    return set;
-}
-
-static void read_set_free(struct read_set *set)
-{
-    list_remove(&set->pending.in_list);
-    watch_drop_all(node_watches(set->watcher->node), set->watcher);
-    client_free_scripted(set->watcher);
-    buf_done(&set->slots);
-    mem_free(set);
+    uint64_t resets = io_stats(node_io(p->node))->fence_resets;
+    if (!p->node->changes) {
+        uint64_t random;
+        clock_random(&random, sizeof(random));
+        changes_begin(p->reads.changes, random);
+        p->node->changes = p->reads.changes;
+    }
+    if (resets != p->reads.fence_resets)
+        changes_note_all(p->reads.changes);
+    p->reads.fence_resets = resets;
+    return p->reads.changes;
 }
 
 bool read_set_allows(struct read_set *set, unsigned slot)
 {
-    slot_list_add(&set->slots, (uint16_t)slot);
-    return cluster_serves(node_served(set->watcher->node), slot);
+    set->meets_lock |= !cluster_serves(node_served(set->node), slot);
+    return !set->meets_lock;
+}
+
+static void note_expiration(struct read_set *set, msec_t at)
+{
+    set->expires = at < set->expires ? at : set->expires;
 }
 
 void read_set_watch(struct read_set *set, struct db *db, struct bytes key)
 {
-    if (!set->is_last)
-        watch_add(node_watches(set->watcher->node), set->watcher, db, key);
-}
-
-static bool read_set_holds(const struct read_set *set)
-{
-    for (size_t i = 0; i < slot_list_size(&set->slots); i++)
-        if (!cluster_serves(node_served(set->watcher->node), slot_list_items(&set->slots)[i]))
-            return false;
-    return !(set->watcher->flags & CLIENT_DIRTY_CAS) && !watch_is_stale(set->watcher);
-}
-
-/* Returns false on a conflict. */
-static bool serve(struct programs *p, unsigned flags, uint64_t id, struct bytes step, struct buf *out)
-{
-    struct dispatch *d = node_dispatch(p->node);
-    struct read_set *set = flags & READ_FIRST ? read_set_new(p->node, id) : pending_find(&p->reads.sets, id);
-    if (!set)
-        return false;
-    set->is_last = flags & READ_LAST;
-    bool holds = !(node_gates(p->node) & (GATE_LOADING | GATE_BUSY | GATE_STRONG)) && dispatch_paused(d) != PAUSE_ALL;
-    if (holds) {
-        dispatch_freeze_time(d);
-        step_run(&p->steps, step, set, out);
-        holds = read_set_holds(set);
-        dispatch_thaw_time(d);
+    uint64_t hash = ks_hash(db, key);
+    struct changes_key changes_key = { (uint16_t)ks_hash_slot(hash), (uint16_t)hash };
+    (void)buf_append(&set->keys, bytes_of(&changes_key, sizeof(changes_key)));
+    const struct entry *e = ks_find(db, key, KS_ASIDE);
+    if (!e || ks_is_expired(db_keyspace(db), e)) {
+        set->hides_expired |= e != NULL;
+        return;
     }
-    if (holds && !set->is_last)
-        pending_renew(p, &p->reads.sets, &set->pending);
-    else
-        read_set_free(set);
-    return holds;
+    if (entry_expire(e) != NO_EXPIRE)
+        note_expiration(set, entry_expire(e));
+    if (entry_type(e) != TYPE_HASH || entry_is_plain_hash(e))
+        return;
+    msec_t now = ks_now(db_keyspace(db)), due = hash_due(entry_collection(e));
+    set->hides_expired |= due < now;
+    note_expiration(set, due < now ? now : due);
 }
 
-/* ---- on the home ---- */
+static bool claim_holds(struct programs *p, const struct claim *claim)
+{
+    const struct changes *changes = current_changes(p);
+    for (size_t at = 0; at + sizeof(struct changes_key) <= claim->keys.n; at += sizeof(struct changes_key)) {
+        struct changes_key key;
+        memcpy(&key, claim->keys.p + at, sizeof(key));
+        if (key.slot >= CLUSTER_SLOTS || !cluster_serves(node_served(p->node), key.slot) ||
+            changes_key_since(changes, key, claim->count))
+            return false;
+    }
+    return ks_now(node_keyspace(p->node)) <= claim->expires;
+}
 
-static int find_shard(const struct reading *g, const char *node)
+static enum verdict run_step(struct programs *p, uint64_t known, struct bytes step, struct read_set *set,
+                             struct buf *out)
+{
+    (void)current_changes(p); /* The step may remove expired keys. */
+    step_run(&p->steps, step, set, out);
+    if (p->steps.is_too_large || buf_reserve(out, set->keys.n + TRAILER_BYTES) < 0)
+        return READ_TOO_LARGE;
+    if (set->meets_lock)
+        return READ_CONFLICT;
+    struct claim claim = { known, INT64_MAX, buf_bytes(&set->keys) };
+    return claim_holds(p, &claim) && !set->hides_expired ? READ_UNCHANGED : READ_CHANGED;
+}
+
+/* Runs the step, or without one, checks the claim. The time must be frozen. */
+static struct buf serve(struct programs *p, const struct claim *claim, struct bytes step)
+{
+    struct buf out = BUF_INIT(BUF_IF_ANY);
+    struct read_set set = { .node = p->node, .keys = BUF_INIT(BUF_UNLIMITED), .expires = INT64_MAX };
+    enum verdict verdict = READ_CONFLICT;
+    if (!(node_gates(p->node) & (GATE_LOADING | GATE_BUSY | GATE_STRONG)) &&
+        dispatch_paused(node_dispatch(p->node)) != PAUSE_ALL) {
+        if (step.n)
+            verdict = run_step(p, claim->count, step, &set, &out);
+        else if (claim_holds(p, claim))
+            verdict = READ_UNCHANGED;
+    }
+    if (verdict >= READ_CONFLICT) {
+        buf_done(&out);
+        buf_clear(&set.keys);
+    }
+    (void)buf_append(&out, buf_bytes(&set.keys));
+    frame_put_number(&out, set.keys.n);
+    frame_put_number(&out, verdict >= READ_CONFLICT ? CHANGES_UNKNOWN : p->reads.changes->count);
+    frame_put_number(&out, (uint64_t)set.expires);
+    frame_put_number(&out, verdict);
+    buf_done(&set.keys);
+    return out;
+}
+
+void gateway_serve_read(struct call *c)
+{
+    struct bytes note = gateway_session_note(c->client);
+    struct decoder d = { .rest = bytes_of(note.p + 1, note.n - 1) };
+    struct claim claim = { .count = decode_number(&d, UINT64_MAX) };
+    claim.expires = (msec_t)decode_number(&d, INT64_MAX);
+    claim.keys = decode_string(&d);
+    struct buf answer = serve(c->node->programs, &claim, d.rest);
+    gateway_session_take_reply(c->client, &answer);
+}
+
+/* ---- on the gateway ---- */
+
+static unsigned shard_of_peer(struct reading *g, struct gateway_peer *peer)
 {
     for (unsigned i = 0; i < g->shards_n; i++)
-        if (strncmp(g->shards[i].node, node, NODE_ID_BYTES) == 0)
-            return (int)i;
-    return -1;
-}
-
-static int shard_of_node(struct reading *g, const struct cluster *machine, const struct cluster_node *node)
-{
-    struct cluster_node_view view;
-    cluster_view(machine, node, &view);
-    int known = find_shard(g, view.name);
-    if (known >= 0)
-        return known;
+        if (g->shards[i].peer == peer)
+            return i;
     g->shards = mem_realloc(g->shards, (g->shards_n + 1) * sizeof(*g->shards));
-    g->shards[g->shards_n] = (struct read_shard){ 0 };
-    memcpy(g->shards[g->shards_n].node, view.name, NODE_ID_BYTES);
-    return (int)g->shards_n++;
+    g->shards[g->shards_n] = (struct read_shard){
+        .peer = peer,
+        .known = g->has_begun ? CHANGES_UNKNOWN : peer->known_changes,
+        .claim.expires = INT64_MAX,
+        .keys = BUF_INIT(BUF_UNLIMITED),
+    };
+    return g->shards_n++;
 }
 
 int reading_shard_of(struct reading *g, unsigned slot)
 {
-    const struct cluster *machine = cluster_driver_machine(node_cluster(g->run->node));
-    const struct cluster_node *owner = cluster_owner(machine, slot);
-    return owner ? shard_of_node(g, machine, owner) : -1;
+    struct gateway_peer *owner = peer_by_slot(node_gateway(g->run->node), (int)slot);
+    if (!owner || (owner->index != PEER_SELF && !gateway_session_reads_here(g->session)))
+        return -1;
+    return (int)shard_of_peer(g, owner);
 }
 
-struct reading *reading_new(struct run *r)
+struct reading *reading_new(struct run *r, struct client *session)
 {
-    const struct cluster *machine = cluster_driver_machine(node_cluster(r->node));
-    struct reading *g = mem_zalloc(sizeof(*g));
-    g->pending.id = r->programs->reads.next_id++;
-    g->run = r;
+    struct reading *g = mem_alloc(sizeof(*g));
+    *g = (struct reading){ .run = r, .session = session, .blobs = BUF_INIT(BUF_UNLIMITED) };
+    list_push_back(&r->programs->reads.readings, &g->in_reads);
     r->programs->reads.running++;
-    (void)shard_of_node(g, machine, cluster_myself(machine)); /* RUN_HOME */
+    (void)shard_of_peer(g, node_gateway(r->node)->peers[PEER_SELF]);
     return g;
+}
+
+size_t reading_memory(const struct reading *g)
+{
+    return g->bytes;
+}
+
+void reading_drop_replies(struct reading *g)
+{
+    for (size_t i = 0; i < g->blobs.n / sizeof(struct blob *); i++)
+        blob_unref(((struct blob **)(void *)g->blobs.p)[i]);
+    buf_done(&g->blobs);
+    g->bytes = 0;
+}
+
+void reading_free(struct reading *g)
+{
+    if (!g)
+        return;
+    ASSERT(g->awaited == 0);
+    list_remove(&g->in_reads);
+    g->run->programs->reads.running--;
+    reading_drop_replies(g);
+    for (unsigned i = 0; i < g->shards_n; i++)
+        buf_done(&g->shards[i].keys);
+    mem_free(g->shards);
+    mem_free(g);
+}
+
+static void end_early(struct reading *g, enum run_outcome outcome)
+{
+    gateway_session_close_channel(g->session);
+    g->awaited = 0;
+    run_fail(g->run, outcome);
+    run_resume(g->run);
+}
+
+void reading_cancel(struct reading *g)
+{
+    end_early(g, RUN_LOST);
+}
+
+/* Leaves the replies in `answer`. Anything but an answer, such as the reply of an older node, is a conflict. */
+static enum verdict decode_answer(struct bytes *answer, struct claim *ret_claim)
+{
+    if (answer->n < TRAILER_BYTES)
+        return READ_CONFLICT;
+    answer->n -= TRAILER_BYTES;
+    struct bytes trailer = bytes_of(answer->p + answer->n, TRAILER_BYTES);
+    uint64_t keys, count, expires, verdict;
+    if (!frame_take_number(&trailer, &keys) || !frame_take_number(&trailer, &count) ||
+        !frame_take_number(&trailer, &expires) || !frame_take_number(&trailer, &verdict) || keys > answer->n ||
+        verdict > READ_TOO_LARGE)
+        return READ_CONFLICT;
+    answer->n -= keys;
+    *ret_claim = (struct claim){ count, (msec_t)expires, bytes_of(answer->p + answer->n, keys) };
+    return (enum verdict)verdict;
 }
 
 static struct bytes step_of(const struct run *r, unsigned shard)
@@ -179,138 +255,181 @@ static struct bytes step_of(const struct run *r, unsigned shard)
     return r->outcome == RUN_OK && shard < r->shards_n ? buf_bytes(&r->shards[shard].step) : BYTES("");
 }
 
-static void take_reply(struct run *r, unsigned shard, bool holds, struct bytes reply)
+static void keep_replies(struct reading *g, unsigned shard, struct bytes replies, struct blob *or_null)
 {
-    if (r->outcome == RUN_OK && !(holds && run_take_replies(r, shard, reply)))
-        run_fail(r, RUN_CONFLICT);
+    struct blob *blob = or_null ? blob_ref(or_null) : NULL;
+    if (blob)
+        (void)buf_append(&g->blobs, bytes_of((const void *)&blob, sizeof(struct blob *)));
+    g->bytes += replies.n;
+    if (!run_take_replies(g->run, shard, blob ? replies : arena_copy(&g->run->arena, replies)))
+        run_fail(g->run, RUN_CONFLICT);
+    if (blob)
+        client_memory_changed(g->session);
 }
 
-static void ask(struct reading *g, unsigned shard, bool last)
+static void take_answer(struct reading *g, unsigned shard, struct bytes answer, struct blob *or_null)
 {
     struct run *r = g->run;
     struct read_shard *s = &g->shards[shard];
-    unsigned flags = (s->watches ? 0 : READ_FIRST) | (last ? READ_LAST : 0);
-    s->watches = !last;
-    if (shard != RUN_HOME) {
-        send_message(r->node, s->node, flags, g->pending.id, step_of(r, shard));
-        s->awaited = true;
-        g->awaited++;
+    struct claim claim;
+    enum verdict verdict = decode_answer(&answer, &claim);
+    if (verdict >= READ_CONFLICT) {
+        run_fail(r, verdict == READ_TOO_LARGE ? RUN_TOO_LARGE : RUN_CONFLICT);
         return;
     }
-    struct buf reply = BUF_INIT(BUF_UNLIMITED);
-    bool holds = serve(r->programs, flags, g->pending.id, step_of(r, shard), &reply);
-    take_reply(r, shard, holds, buf_bytes(&reply));
-    buf_done(&reply);
-}
-
-static void end_watches(struct reading *g)
-{
-    for (unsigned i = 0; i < g->shards_n; i++)
-        if (g->shards[i].watches)
-            ask(g, i, true);
-}
-
-static void await_replies(struct reading *g)
-{
-    if (!g->awaited || g->run->outcome != RUN_OK)
+    s->peer->known_changes = claim.count;
+    if (!step_of(r, shard).n)
         return;
-    pending_renew(g->run->programs, &g->run->programs->reads.readings, &g->pending);
-    run_wait(g->run);
-    list_remove(&g->pending.in_list);
+    g->needs_confirmation |= verdict == READ_CHANGED && (g->has_begun || shard != RUN_HOME);
+    if (!s->keys.n)
+        s->claim.count = claim.count;
+    s->claim.expires = claim.expires < s->claim.expires ? claim.expires : s->claim.expires;
+    (void)buf_append(&s->keys, claim.keys);
+    keep_replies(g, shard, answer, or_null);
 }
 
-void reading_exchange(struct reading *g, bool last)
+/* Answers arrive in the order of the requests. */
+static void on_answer(void *reading, const struct gateway_answer *a)
 {
-    unsigned remote = 0;
-    for (unsigned i = RUN_HOME + 1; i < g->shards_n; i++)
-        remote += step_of(g->run, i).n > 0;
-    for (unsigned i = 0; i < g->shards_n; i++)
-        if (step_of(g->run, i).n)
-            ask(g, i, last && remote == (i != RUN_HOME));
-    await_replies(g);
-    if (last) {
-        end_watches(g);
-        await_replies(g);
-    }
-}
-
-void reading_free(struct reading *g)
-{
-    if (!g)
-        return;
-    if (!g->run->programs->stopping)
-        end_watches(g);
-    g->run->programs->reads.running--;
-    mem_free(g->shards);
-    mem_free(g);
-}
-
-static void give_up(struct reading *g)
-{
-    run_fail(g->run, RUN_CONFLICT);
-    run_resume(g->run);
-}
-
-/* ---- events ---- */
-
-static void on_reply(struct reading *g, const char *from, bool holds, struct bytes reply)
-{
-    int shard = g ? find_shard(g, from) : -1;
-    if (shard < 0 || !g->shards[shard].awaited)
-        return;
+    struct reading *g = reading;
+    unsigned shard = RUN_HOME;
+    ASSERT(g->awaited > 0);
+    while (!g->shards[shard].awaited)
+        shard++;
     g->shards[shard].awaited = false;
-    take_reply(g->run, (unsigned)shard, holds, reply);
-    if (--g->awaited == 0 || g->run->outcome != RUN_OK)
+    if (a->outcome == GATEWAY_UNKNOWN) /* The answer has exceeded a limit of the client. */
+        run_fail(g->run, RUN_LOST);
+    take_answer(g, shard, a->reply, a->blob);
+    if (--g->awaited == 0)
         run_resume(g->run);
 }
 
-static void on_message(struct node *node, const char *from, struct bytes message)
+static void ask_here(struct reading *g, const struct claim *claim)
 {
-    struct decoder d = { .rest = message };
-    unsigned flags = (unsigned)decode_number(&d, UINT8_MAX);
-    uint64_t id = decode_number(&d, UINT64_MAX);
-    if (d.failed || !node->programs)
-        return;
-    if (flags & READ_REPLY) {
-        on_reply(pending_find(&node->programs->reads.readings, id), from, !(flags & READ_CONFLICT), d.rest);
+    struct dispatch *d = node_dispatch(g->run->node);
+    dispatch_freeze_time(d);
+    struct buf answer = serve(g->run->programs, claim, step_of(g->run, RUN_HOME));
+    dispatch_thaw_time(d);
+    if (answer.n <= FRAME_PIECE_MAX) {
+        take_answer(g, RUN_HOME, buf_bytes(&answer), NULL);
+        buf_done(&answer);
         return;
     }
-    struct buf reply = BUF_INIT(BUF_UNLIMITED);
-    bool holds = serve(node->programs, flags, id, d.rest, &reply);
-    send_message(node, from, READ_REPLY | (holds ? 0 : READ_CONFLICT), id, holds ? buf_bytes(&reply) : BYTES(""));
-    buf_done(&reply);
+    struct blob *blob = blob_adopt(answer.p, answer.n);
+    take_answer(g, RUN_HOME, blob_bytes(blob), blob);
+    blob_unref(blob);
 }
 
-static void on_lost(struct node *node, const char *peer, const char *refusal)
+/* The request is DBSIZE because strong mode fences its reply, and because an older node runs it without harm. */
+static void ask(struct reading *g, unsigned shard, const struct claim *claim)
 {
-    if (!node->programs)
+    if (shard == RUN_HOME) {
+        ask_here(g, claim);
         return;
-    LIST_EACH_SAFE(&node->programs->reads.readings, at) {
-        struct reading *g = LIST_ITEM(at, struct reading, pending.in_list);
-        if (find_shard(g, peer) >= 0)
-            give_up(g);
     }
+    struct buf note = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append_char(&note, GATEWAY_NOTE_READ);
+    encode_number(&note, claim->count);
+    encode_number(&note, (uint64_t)claim->expires);
+    encode_string(&note, claim->keys);
+    (void)buf_append(&note, step_of(g->run, shard));
+    const struct gateway_ask request = {
+        .node = g->shards[shard].peer->id,
+        .argc = 1,
+        .argv = &BYTES("DBSIZE"),
+        .note = buf_bytes(&note),
+        .flags = GATEWAY_UNCHECKED,
+        .done = on_answer,
+        .ctx = g,
+    };
+    gateway_ask(gateway_session_channel(g->session), &request);
+    buf_done(&note);
+    g->shards[shard].awaited = true;
+    g->awaited++;
+}
+
+static void await_answers(struct reading *g)
+{
+    if (g->awaited)
+        run_wait(g->run);
+}
+
+/* The reading begins with its first local step, which therefore cannot be too late. */
+static void run_steps(struct reading *g)
+{
+    unsigned last_reader = RUN_HOME;
+    bool any = false;
+    for (unsigned i = 0; i < g->shards_n; i++) {
+        if (!step_of(g->run, i).n)
+            continue;
+        ask(g, i, &(struct claim){ .count = g->shards[i].known });
+        last_reader = g->awaited == 1 && !g->shards[i].keys.n ? i : RUN_HOME;
+        any = true;
+    }
+    if (!any)
+        return;
+    if (!g->has_begun && g->shards[RUN_HOME].keys.n)
+        g->shards[RUN_HOME].known = g->shards[RUN_HOME].claim.count;
+    g->has_begun = true;
+    g->last_reader = last_reader;
+    await_answers(g);
+}
+
+static void confirm(struct reading *g)
+{
+    for (unsigned i = 0; i < g->shards_n && g->run->outcome == RUN_OK; i++) {
+        struct read_shard *s = &g->shards[i];
+        s->claim.keys = buf_bytes(&s->keys);
+        if (s->keys.n && (i == RUN_HOME || i != g->last_reader))
+            ask(g, i, &s->claim);
+    }
+    await_answers(g);
+}
+
+/* No fence has covered the local values while the reading waited, so it fails if this node may have lost them. */
+void reading_exchange(struct reading *g, bool last)
+{
+    run_steps(g);
+    if (!last)
+        return;
+    if (g->needs_confirmation)
+        confirm(g);
+    const struct read_shard *here = &g->shards[RUN_HOME];
+    if (g->run->outcome == RUN_OK && here->keys.n &&
+        changes_all_since(current_changes(g->run->programs), here->claim.count))
+        run_fail(g->run, RUN_CONFLICT);
+}
+
+/* ---- nodes with version 1 of the link ---- */
+
+/* Their reads are messages that start with flags and an ID. After two conflicts, they run as transactions. */
+static void on_message(struct node *node, const char *from, struct bytes message)
+{
+    enum { REPLY = 1 << 2, CONFLICT = 1 << 3 };
+    struct decoder d = { .rest = message };
+    bool is_reply = decode_number(&d, UINT8_MAX) & REPLY;
+    uint64_t id = decode_number(&d, UINT64_MAX);
+    if (d.failed || is_reply)
+        return;
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    encode_number(&reply, REPLY | CONFLICT);
+    encode_number(&reply, id);
+    gateway_send(node, GATEWAY_TOPIC_READS, from, buf_bytes(&reply));
+    buf_done(&reply);
 }
 
 void reads_init(struct programs *p)
 {
-    static const struct gateway_message_events events = { on_message, on_lost };
+    static const struct gateway_message_events events = { .received = on_message };
     list_init(&p->reads.readings);
-    list_init(&p->reads.sets);
-    clock_random(&p->reads.next_id, sizeof(p->reads.next_id));
+    p->reads.changes = mem_map(sizeof(struct changes));
     gateway_listen(p->node, GATEWAY_TOPIC_READS, &events);
 }
 
-void reads_expire(struct programs *p, usec_t now)
+void reads_done(struct programs *p)
 {
-    while (first_deadline(&p->reads.readings) < now)
-        give_up(LIST_ITEM(list_first(&p->reads.readings), struct reading, pending.in_list));
-    while (first_deadline(&p->reads.sets) < now)
-        read_set_free(LIST_ITEM(list_first(&p->reads.sets), struct read_set, pending.in_list));
-}
-
-usec_t reads_deadline(const struct reads *reads)
-{
-    usec_t readings = first_deadline(&reads->readings), sets = first_deadline(&reads->sets);
-    return readings < sets ? readings : sets;
+    while (!list_empty(&p->reads.readings))
+        end_early(LIST_ITEM(list_first(&p->reads.readings), struct reading, in_reads), RUN_CONFLICT);
+    p->node->changes = NULL;
+    mem_unmap(p->reads.changes, sizeof(struct changes));
 }

@@ -126,7 +126,7 @@ struct run *run_new(struct programs *p)
     struct run *r = mem_zalloc(sizeof(*r));
     r->programs = p;
     r->node = p->node;
-    r->program = r->error = r->replies = r->slots = r->messages = BUF_INIT(BUF_UNLIMITED);
+    r->program = r->error = r->slots = r->messages = BUF_INIT(BUF_UNLIMITED);
     list_init(&r->tasks);
     list_init(&r->followers);
     return r;
@@ -142,7 +142,6 @@ void run_free(struct run *r)
     mem_free(r->shards);
     buf_done(&r->program);
     buf_done(&r->error);
-    buf_done(&r->replies);
     buf_done(&r->slots);
     buf_done(&r->messages);
     arena_done(&r->arena);
@@ -243,12 +242,10 @@ void run_queue_data(struct run *r, unsigned shard, enum op_kind kind, struct byt
 bool run_take_replies(struct run *r, unsigned shard, struct bytes replies)
 {
     struct run_shard *s = shard_at(r, shard);
-    struct decoder d = { .rest = arena_copy(&r->arena, replies) };
+    struct decoder d = { .rest = replies };
     struct bytes **targets = (struct bytes **)(void *)s->targets.p;
     for (size_t i = 0; i < s->targets.n / sizeof(struct bytes *); i++) {
         struct bytes reply = decode_string(&d);
-        if (r->reads && bytes_eq(reply, REPLY_TOO_LARGE))
-            r->has_read_too_much = true;
         if (targets[i] && !d.failed)
             *targets[i] = reply;
     }
@@ -272,9 +269,20 @@ static void exchange_steps(struct run *r, bool last)
     }
     if (any)
         run_wait(r);
-    for (unsigned i = 0; i < r->shards_n && r->outcome == RUN_OK; i++)
-        if (r->shards[i].step.n && !run_take_replies(r, i, tx_reply(r->tx, i)))
+    for (unsigned i = 0; i < r->shards_n && r->outcome == RUN_OK; i++) {
+        if (!r->shards[i].step.n)
+            continue;
+        struct bytes replies = tx_reply(r->tx, i);
+        if (!run_take_replies(r, i, last ? replies : arena_copy(&r->arena, replies)))
             run_fail(r, RUN_LOST);
+    }
+}
+
+void run_drop_replies(struct run *r)
+{
+    arena_done(&r->arena);
+    if (r->reads)
+        reading_drop_replies(r->reads);
 }
 
 static void flush(struct run *r, bool last)

@@ -16,10 +16,11 @@ enum { RUN_HOME = 0 }; /* the shard of commands without keys */
 
 enum run_outcome {
     RUN_OK,
-    RUN_CONFLICT, /* A lock-free read has to be repeated. */
-    RUN_REOPEN,   /* Nothing has been written, and the task has to run again as an open script. */
-    RUN_STOPPED,  /* `error` is the reply. */
-    RUN_LOST,     /* The outcome is unknown. */
+    RUN_CONFLICT,  /* A lock-free read has to be repeated. */
+    RUN_TOO_LARGE, /* The replies to a lock-free read exceed the limits of its client. */
+    RUN_REOPEN,    /* Nothing has been written, and the task has to run again as an open script. */
+    RUN_STOPPED,   /* `error` is the reply. */
+    RUN_LOST,      /* The outcome is unknown. */
 };
 
 struct stack_pool {
@@ -42,7 +43,6 @@ struct run {
     struct buf program;    /* empty once the transaction has a copy */
     enum run_outcome outcome;
     struct buf error;
-    struct buf replies; /* one encoded string per task */
 
     /* The program's state. */
     unsigned version; /* see PROGRAM_VERSION */
@@ -52,7 +52,7 @@ struct run {
     struct bytes journal;   /* of the current task */
     struct bytes hindrance; /* see TASK_HINDERED */
     size_t script_reply_max;
-    bool has_written, has_read_too_much;
+    bool has_written;
     bool has_strayed; /* see gateway_session_strayed */
     uint64_t scripts_begun;
     uint64_t scan_cursor, scan_count; /* the result and the COUNT of the latest SCAN */
@@ -87,7 +87,7 @@ void run_free_stacks(struct programs *);
 
 void run_report_progress(struct run *);        /* restarts gateway-timeout for its tasks */
 void run_fail(struct run *, enum run_outcome); /* Only the first failure counts. */
-/* Hands out the replies to the step of this shard. Returns false if they are incomplete. */
+/* Hands out the replies to the step of this shard, without a copy. Returns false if they are incomplete. */
 bool run_take_replies(struct run *, unsigned shard, struct bytes replies);
 
 /* ---- from the program ---- */
@@ -104,4 +104,5 @@ struct bytes run_ask(struct run *, unsigned shard, enum op_kind, const struct in
 bool run_has_locks(const struct run *, const struct instruction *);
 void run_lock(struct run *, const struct instruction *, size_t instructions_n);
 void run_wait(struct run *);  /* until the next run_resume */
+void run_drop_replies(struct run *); /* and the rest of the arena, at the end of the program */
 void run_yield(struct run *); /* until the next event loop iteration */

@@ -221,7 +221,7 @@ static bool may_lock_all(const struct programs *p)
 
 static void start_task(struct programs *p, struct task *task)
 {
-    if (task->flags & TASK_DROPPED) {
+    if ((task->flags & TASK_DROPPED) || (!task->session && !(task->flags & TASK_LOCKS))) {
         task_abandon(task);
         return;
     }
@@ -232,6 +232,10 @@ static void start_task(struct programs *p, struct task *task)
         }
         task->flags |= TASK_LOCKS;
     }
+    if ((task->flags & TASK_LOCKS) && task->session && gateway_session_reads_here(task->session)) {
+        task_reroute(task);
+        return;
+    }
     if ((task->flags & (TASK_LOCKS | TASK_ALONE)) == TASK_LOCKS && follow(p, task))
         return;
     struct run *r = run_new(p);
@@ -240,7 +244,7 @@ static void start_task(struct programs *p, struct task *task)
         start_transaction(r);
         return;
     }
-    r->reads = reading_new(r);
+    r->reads = reading_new(r, task->session);
     run_resume(r);
 }
 
@@ -262,12 +266,12 @@ static void retire(struct run *r)
     run_free(r);
 }
 
-static void end_task(struct run *r, struct task *task, struct bytes reply)
+static void end_task(struct run *r, struct task *task)
 {
     struct programs *p = r->programs;
     if (r->has_strayed && task->session)
         gateway_session_strayed(task->session);
-    if ((task->flags & TASK_BATCH) && r->reads && (r->outcome != RUN_OK || r->has_read_too_much)) {
+    if ((task->flags & TASK_BATCH) && r->reads && r->outcome != RUN_OK) {
         task_reply(task, REPLY_SEPARATELY);
         return;
     }
@@ -275,7 +279,10 @@ static void end_task(struct run *r, struct task *task, struct bytes reply)
     case RUN_OK:
         p->stats.lock_free_reads += r->reads != NULL;
         p->stats.contained_runs += (task->flags & TASK_OPEN) && !scripts_find_open(&p->scripts, task->script);
-        task_reply(task, reply);
+        task_reply(task, buf_bytes(&task->reply));
+        break;
+    case RUN_TOO_LARGE:
+        task_reply(task, REPLY_TOO_LARGE);
         break;
     case RUN_CONFLICT:
         task->flags |= ++task->read_attempts == READ_ATTEMPTS ? TASK_LOCKS : 0;
@@ -298,11 +305,10 @@ void scheduler_run_ended(struct run *r)
 {
     if (r->tx)
         tx_finish(r->tx);
-    struct decoder replies = { .rest = buf_bytes(&r->replies) };
     bool merged = is_merged(r);
     for (struct task *task; (task = task_pop(&r->tasks));) {
         r->programs->stats.merged += merged;
-        end_task(r, task, decode_string(&replies));
+        end_task(r, task);
     }
     retire(r);
 }
@@ -522,7 +528,6 @@ void programs_execute(struct programs *p)
     usec_t now = io_now_monotonic(node_io(p->node));
     if (programs_deadline(p) > now || dispatch_is_busy(node_dispatch(p->node)))
         return;
-    reads_expire(p, now);
     while (followers_deadline(p) <= now)
         submit_again(p, &LIST_ITEM(list_pop_front(&p->leaders), struct run, in_leaders)->followers, TASK_ALONE);
     if (p->stackless_due <= now)
@@ -544,8 +549,7 @@ usec_t programs_deadline(const struct programs *p)
 {
     if (!list_empty(&p->submitted) || !list_empty(&p->ready) || (!list_empty(&p->needing_all) && may_lock_all(p)))
         return 0;
-    usec_t followers = followers_deadline(p), reads = reads_deadline(&p->reads);
-    usec_t due = followers < reads ? followers : reads;
+    usec_t due = followers_deadline(p);
     return !list_empty(&p->stackless) && p->stackless_due < due ? p->stackless_due : due;
 }
 
@@ -577,7 +581,7 @@ void programs_free(struct programs *p)
     p->stopping = true;
     tx_driver_stop(p->node);
     resume_ready(p);
-    reads_expire(p, INT64_MAX);
+    reads_done(p);
     list_splice(&p->submitted, &p->needing_all);
     for (struct task *task; (task = task_pop(&p->submitted));)
         task_reroute(task);

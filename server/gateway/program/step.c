@@ -55,7 +55,7 @@ static bool enter_context(struct step_runner *s, struct decoder *d)
 {
     s->context = step_context_decode(d, s->node);
     s->db = ks_db(node_keyspace(s->node), s->context.db);
-    s->reply_room = s->context.reply_max ? s->context.reply_max : BUF_UNLIMITED;
+    s->reply_room = s->context.reply_max ? s->context.reply_max : BUF_IF_ANY;
     if (node_options(s->node)->replication.strong)
         s->context.flags &= ~(unsigned)CALL_UNHEARD;
     if (s->client && bytes_eq(buf_bytes(&s->identity), s->context.identity))
@@ -86,6 +86,7 @@ struct bytes step_call(struct step_runner *s, struct db *db, struct command_entr
     struct bytes reply = client_scripted_reply(client);
     bool fits = reply.n && reply.n <= s->reply_room + REPLY_TOO_LARGE.n;
     s->reply_room = fits ? excess(s->reply_room, reply.n) : 0;
+    s->is_too_large |= !fits;
     return fits ? reply : REPLY_TOO_LARGE;
 }
 
@@ -248,16 +249,19 @@ static bool run_next(struct step_runner *s, struct decoder *d, struct buf *out)
     if (d->failed || !s->db || (known && !may_run(s, kind, &in)))
         return false;
     struct buf scratch = BUF_INIT(BUF_UNLIMITED);
-    encode_string(out, known ? run_op(s, kind, &in, data, &scratch)
-                             : BYTES("-ERR The shard that owns the key does not know this command\r\n"));
+    struct bytes reply = known ? run_op(s, kind, &in, data, &scratch)
+                               : BYTES("-ERR The shard that owns the key does not know this command\r\n");
+    s->is_too_large |= buf_reserve(out, reply.n + ENCODED_NUMBER_MAX) < 0;
+    encode_string(out, reply);
     buf_done(&scratch);
-    return true;
+    return !s->reads || !s->is_too_large;
 }
 
 void step_run(struct step_runner *s, struct bytes step, struct read_set *reads, struct buf *out)
 {
     struct decoder d = { .rest = step };
     s->reads = reads;
+    s->is_too_large = false;
     s->db = NULL;
     bool valid = true;
     for (; valid && d.rest.n; arena_reset(&s->arena))

@@ -47,13 +47,15 @@ struct step_runner {
     struct step_context context;
     struct db *db;
     size_t reply_room;      /* what is left of reply_max */
+    bool is_too_large;      /* A reply in this step has exceeded that. */
     struct read_set *reads; /* NULL under locks */
     struct buf events;      /* see OP_KEEP_EVENTS */
 };
 void step_runner_init(struct step_runner *, struct node *);
 void step_runner_done(struct step_runner *);
 
-/* Appends the reply. It is incomplete if the step is invalid, or if a lock-free step finds a key unavailable. */
+/* Appends the reply. It is incomplete if the step is invalid, or if a lock-free step finds a key unavailable or sets
+ * `is_too_large`. */
 void step_run(struct step_runner *, struct bytes step, struct read_set *or_null, struct buf *out);
 
 /* ---- for operations; a reply is valid until the next call ---- */

@@ -27,11 +27,22 @@ static void release(struct wait *w)
     if (!task)
         return;
     task->session = NULL;
-    if (list_linked(&task->in_queue))
+    if (task->run && task->run->reads)
+        reading_cancel(task->run->reads);
+    else if (list_linked(&task->in_queue))
         scheduler_orphan(task);
 }
 
 static const struct wait_kind waits_for_task = { .size = sizeof(struct task_wait), .release = release };
+
+size_t gateway_program_memory(const struct client *session)
+{
+    const struct task_wait *w = wait_of(session, &waits_for_task);
+    if (!w || !w->task)
+        return 0;
+    const struct run *r = w->task->run;
+    return (w->task->text.n ? w->task->text.n : w->task->size) + (r && r->reads ? reading_memory(r->reads) : 0);
+}
 
 /* ---- building ---- */
 
@@ -69,6 +80,12 @@ static void add_key(struct task *task, const struct call *c, struct bytes key, u
     slot_list_add(&task->slots, slot);
 }
 
+/* Changes of consumer groups do not count as changes of their key, so a read without locks would miss them. */
+static bool reads_consumer_groups(const struct command_entry *cmd)
+{
+    return cmd->parent ? command_is(cmd->parent, "xinfo") : command_is(cmd, "xpending");
+}
+
 static void add_command(struct task *task, struct call *c, const struct command_entry *cmd, int argc,
                         const struct bytes *argv)
 {
@@ -77,7 +94,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     for (int i = 0; i < in.keys_n; i++)
         add_key(task, c, instruction_key(&in, i), in.keys[i].slot);
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
-    if (!instruction_only_reads(cmd))
+    if (!instruction_only_reads(cmd) || reads_consumer_groups(cmd))
         task->flags |= TASK_LOCKS;
     if (instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv))
         task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
@@ -138,7 +155,7 @@ static void add_context(struct task *task, const struct client *session, size_t 
         .identity = buf_bytes(&identity),
         .db = db_id(session->db),
         .resp = session->resp,
-        .reply_max = reply_max ? reply_max : o->client.output_limit[CLIENT_CLASS_NORMAL].hard,
+        .reply_max = reply_max == BUF_IF_ANY ? 0 : reply_max,
     };
     step_context_encode(&task->text, &context);
     encode_number(&task->text, o->process.lua_memory_limit);
@@ -152,7 +169,7 @@ static struct task *begin_task(struct call *c, struct bytes journal, size_t repl
     task->programs = c->node->programs;
     task->last_db = db_id(c->db);
     task->arrived = gateway_session_arrival(c->client);
-    add_context(task, c->client, reply_max);
+    add_context(task, c->client, least(reply_max, client_reply_max(c->client)));
     encode_string(&task->text, journal);
     return task;
 }
@@ -163,12 +180,14 @@ static void suspend_call(struct task *task, struct call *c)
     if (call_may_block(c)) { /* which may have closed since. */
         ((struct task_wait *)wait_in_call(c, &waits_for_task))->task = task;
         task->session = c->client;
+        client_memory_changed(c->client);
     }
 }
 
 struct task *task_new(struct call *c, struct bytes journal)
 {
-    struct task *task = begin_task(c, journal, 0);
+    struct task *task = begin_task(c, journal, BUF_IF_ANY);
+    (void)buf_reserve(&task->text, c->client->running_bytes + multi_request_bytes(c->client));
     if (command_is_exec(c->cmd))
         add_transaction(task, c);
     else
@@ -185,19 +204,29 @@ static void task_free(struct task *task)
     buf_done(&task->text);
     buf_done(&task->slots);
     buf_done(&task->watches);
+    buf_done(&task->reply);
     mem_free(task);
 }
 
 void task_reply(struct task *task, struct bytes reply)
 {
+    if (task->session && bytes_eq(reply, REPLY_TOO_LARGE)) {
+        client_close_oversized(task->session, 0);
+        task_abandon(task);
+        return;
+    }
     if (task->session) {
         if ((task->flags & TASK_BATCH) && token_is_error(reply))
             reply = REPLY_SEPARATELY; /* It must not count as an error. */
-        writer_append(client_writer(task->session), reply);
+        bool failed = token_is_error(reply);
+        bool shares = (task->flags & TASK_LIBRARIES) && !failed && !token_peek(reply).null;
+        if (reply.p == task->reply.p)
+            gateway_session_take_reply(task->session, &task->reply);
+        else
+            writer_append(client_writer(task->session), reply);
         ((struct task_wait *)task->session->wait)->task = NULL;
-        bool shares = (task->flags & TASK_LIBRARIES) && !token_is_error(reply) && !token_peek(reply).null;
         if (!shares || !gateway_share_libraries(task->session))
-            wait_finish(task->session->wait, token_is_error(reply));
+            wait_finish(task->session->wait, failed);
     }
     task_free(task);
 }
@@ -232,7 +261,7 @@ static void handle_as_program(struct call *c)
 void gateway_run_batch(struct call *c)
 {
     enum { READ_BYTES_MAX = 1 << 20 };
-    struct task *task = begin_task(c, BYTES(""), instruction_only_reads(c->cmd) ? READ_BYTES_MAX : 0);
+    struct task *task = begin_task(c, BYTES(""), instruction_only_reads(c->cmd) ? READ_BYTES_MAX : BUF_IF_ANY);
     task->flags = TASK_BATCH | TASK_EXEC;
     if (add_batch(task, c)) {
         suspend_call(task, c);

@@ -1,4 +1,4 @@
-/* A task: one request of a session, from its arrival at the home until its reply. */
+/* A task: one request of a session, from its arrival until its reply. */
 #pragma once
 
 #include "common/list.h"
@@ -44,11 +44,12 @@ struct task {
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
     struct buf watches; /* the stamp and slot of each, encoded */
+    struct buf reply;   /* of a program that has succeeded */
 };
 
 /* Suspends the call. The task lives until one of the three functions below ends it. */
 struct task *task_new(struct call *, struct bytes journal);
-void task_reply(struct task *, struct bytes reply);
+void task_reply(struct task *, struct bytes reply); /* REPLY_TOO_LARGE disconnects the client. */
 void task_reroute(struct task *); /* Nothing has changed, and the gateway sends the request again. */
 void task_abandon(struct task *); /* The outcome is unknown, so the client is disconnected. */
 

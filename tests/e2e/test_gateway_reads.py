@@ -1,0 +1,115 @@
+"""Reads across shards without locks: their rounds, and the changes that they must notice."""
+
+import signal
+
+import pytest
+
+from cluster import key_slot
+from gateway_harness import frozen, gateway_cluster, key_on, shared_fixtures
+from harness import encode, wait_until
+
+pytestmark = pytest.mark.ouro_only
+
+A, B, C = (key_on(shard) for shard in range(3))
+shared, cluster, c = shared_fixtures(0, aof=True, args=["--cluster-node-timeout", 60000])
+
+
+def requests_to_shards(cluster, c, *keys):
+    before = int(cluster.nodes[0].info("gateway")["gateway_forwarded_requests"])
+    assert len(c.cmd("MGET", *keys)) == len(keys)
+    return int(cluster.nodes[0].info("gateway")["gateway_forwarded_requests"]) - before
+
+
+def test_a_read_takes_one_round_and_two_after_a_write(cluster, c):
+    assert [requests_to_shards(cluster, c, B, C) for _ in range(3)] == [4, 2, 2]
+    assert cluster.nodes[2].cmd("SET", "{%s}other" % C, 1) == cluster.nodes[0].cmd("SET", A, 1) == b"OK"
+    assert requests_to_shards(cluster, c, A, B, C) == 2
+    assert cluster.nodes[2].cmd("SET", C, 1) == b"OK"
+    assert [requests_to_shards(cluster, c, A, B, C) for _ in range(2)] == [4, 2]
+    assert cluster.nodes[1].cmd("SET", B, 1) == b"OK"
+    assert requests_to_shards(cluster, c, A, B) == 1, "the only remote shard reads last"
+
+
+def overwrite(cluster):
+    cluster.nodes[1].cmd("HSET", B, "field", "new")
+
+
+def flush(cluster):
+    cluster.nodes[1].cmd("FLUSHALL")
+
+
+def evict(cluster):
+    cluster.nodes[1].config_set("maxmemory-policy", "allkeys-random", "maxmemory", 1)
+    wait_until(lambda: cluster.nodes[1].cmd("DBSIZE") == 0)
+    cluster.nodes[1].config_set("maxmemory", 0)
+
+
+def expire(cluster):
+    """Waits without a lookup, which would remove the key."""
+    deadline = int(cluster.nodes[1].cmd("GET", "{%s}deadline" % B))
+    wait_until(lambda: int(b"%s%06d" % ((now := cluster.nodes[1].cmd("TIME"))[0], int(now[1]))) // 1000 > deadline)
+
+
+def restart(cluster):
+    node = cluster.nodes[1]
+    overwrite(cluster)
+    node.stop(signal.SIGKILL)
+    node.start()
+    wait_until(lambda: node.cmd("HGET", B, "field") == b"new")
+
+
+def move_away(cluster):
+    for node in cluster.nodes[0], cluster.nodes[1]:
+        if node is cluster.nodes[0]:
+            assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "IMPORTING", cluster.nodes[1].id()) == b"OK"
+        else:
+            assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "MIGRATING", cluster.nodes[0].id()) == b"OK"
+    assert cluster.nodes[1].cmd("MIGRATE", "127.0.0.1", cluster.nodes[0].port, B, 0, 20000) == b"OK"
+    with cluster.nodes[0].raw() as target:
+        assert [target.cmd("ASKING"), target.cmd("DEL", B)] == [b"OK", 1]
+    for node in cluster.nodes[:2]:
+        assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "STABLE") == b"OK"
+
+
+@pytest.mark.parametrize("change, timer", [
+    (overwrite, None), (flush, None), (evict, None), (move_away, None), (restart, None),
+    (expire, lambda at: ["PEXPIREAT", B, at]), (expire, lambda at: ["HPEXPIREAT", B, at, "FIELDS", 1, "field"])],
+    ids=["write", "flush", "eviction", "migration", "restart", "expiration", "field"])
+def test_a_read_never_combines_a_value_with_one_from_after_its_change(cluster, c, change, timer):
+    first, second = cluster.nodes[1:]
+    read = [["MULTI"], ["HGET", B, "field"], ["GET", C], ["EXEC"]]
+    first.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
+    first.cmd("HSET", B, "field", "old", "other", 1)
+    second.cmd("SET", C, "old")
+    if timer:
+        deadline = int(first.cmd("TIME")[0]) * 1000 + 1500
+        first.cmd("SET", "{%s}deadline" % B, deadline)
+        first.cmd(*timer(deadline))
+    assert c.cmd("MGET", B, C)[1] == b"old"
+    hits = int(first.info("stats")["keyspace_hits"]) + int(first.info("stats")["keyspace_misses"])
+    with second.raw() as writer:
+        assert writer.cmd("PING") == b"PONG"
+        with frozen(second):
+            writer.send(encode(["SET", C, "new"]))    # It runs only after the change, and normally before the read.
+            c.send(b"".join(map(encode, read)))
+            wait_until(lambda: sum(int(first.info("stats")["keyspace_" + name]) for name in ("hits", "misses")) > hits)
+            change(cluster)
+        assert writer.read() == b"OK"
+    assert [c.read() for _ in read][-1] != [b"old", b"new"]
+
+
+def test_a_read_waits_for_a_frozen_shard_until_the_timeout(cluster, c):
+    assert c.cmd("MGET", B, C) == [None, None]
+    cluster.nodes[0].config_set("gateway-timeout", 200)
+    with frozen(cluster.nodes[2]):
+        error = c.cmd("MGET", B, C)
+    cluster.nodes[0].config_set("gateway-timeout", 30000)
+    assert error.startswith("CLUSTERDOWN") and c.cmd("MGET", B, C) == [None, None]
+
+
+def test_a_replica_reads_for_its_own_clients_in_strong_mode():
+    with gateway_cluster(strong=True) as cluster, cluster.nodes[3].gateway() as c:
+        for n in range(20):
+            c.send(encode(["MSET", A, n, B, n]) + encode(["SET", C, n]) + encode(["MGET", A, B, C]))
+            assert [c.read() for _ in range(3)] == [b"OK", b"OK", [b"%d" % n] * 3]
+        assert int(cluster.nodes[3].info("gateway")["gateway_lock_free_reads"]) > 0
