@@ -33,6 +33,7 @@ struct forward_request *forward_clear(struct forward *f)
 
 static void settle(struct forward_request *r, enum forward_outcome outcome)
 {
+    ASSERT(r->state != DONE); /* Each request gets exactly one outcome. */
     r->state = DONE;
     r->outcome = (uint8_t)outcome;
 }
@@ -62,6 +63,8 @@ static bool may_join(const struct forward *f, const struct forward_lane *lane, c
 
 static void send_on(struct forward *f, struct forward_lane *lane, struct forward_request *r)
 {
+    ASSERT(r->state == WAITING);
+    ASSERT(!f->in_flight || (!f->draining && (lane == f->only_lane || (r->flags & FORWARD_PARALLEL))));
     if (f->in_flight++ == 0) {
         f->only_lane = lane;
         f->all_parallel = true;
@@ -140,6 +143,7 @@ void forward_submit(struct forward *f, struct forward_request *r)
 static void finish_first(struct forward *f, struct bytes reply)
 {
     struct forward_request *r = f->first;
+    ASSERT(r->state == DONE);
     f->first = r->next;
     f->bytes -= r->size;
     if (f->cursor == r)
@@ -168,6 +172,7 @@ static struct forward_request *take_sent(struct forward *f, struct forward_lane 
 {
     struct forward_request *r = lane->first;
     ASSERT(r);
+    ASSERT(r->state == SENT);
     lane->first = r->next_in_lane;
     lane->bytes -= r->size;
     f->in_flight--;

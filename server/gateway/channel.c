@@ -501,6 +501,8 @@ static void on_finish(struct forward *f, struct forward_request *take, enum forw
 {
     struct gateway_channel *ch = (struct gateway_channel *)f;
     struct request *r = (struct request *)take;
+    ASSERT(ch->client);
+    ASSERT(ch->pipelined >= r->pipelined);
     ch->pipelined -= r->pipelined;
     if (r->reply) {
         reply = blob_bytes(r->reply);
@@ -577,6 +579,8 @@ void channels_sweep(struct gateway *g)
 {
     while (!list_empty(&g->dead_channels)) {
         struct gateway_channel *ch = LIST_ITEM(list_pop_front(&g->dead_channels), struct gateway_channel, in_gateway);
+        ASSERT(!ch->client);
+        ASSERT(!ch->queue.first);
         heap_remove(&g->timers, &ch->timer);
         buf_done(&ch->identity);
         mem_free(ch->contacts);

@@ -148,7 +148,7 @@ static __attribute__((noinline)) usec_t end_iteration(struct gateway *g)
     channels_sweep(g);
     if (links_flush(g))
         return io_now_monotonic(node_io(g->node));
-    msec_t timer = heap_top_key(&g->timers);
+    msec_t timer = list_empty(&g->attended) ? heap_top_key(&g->timers) : gateway_now(g) + 1;
     usec_t due = (timer < g->links_due ? timer : g->links_due) * 1000, of_classes = classes_deadline(g->node->classes);
     return due < of_classes ? due : of_classes;
 }

@@ -82,7 +82,7 @@ struct gateway {
     struct writer_ops reply_ops; /* those of a writer_buf, with error statistics */
     struct inlet local;
     struct list inlets;
-    struct list attended; /* sessions that have pushes or are closing */
+    struct list attended; /* sessions that have pushes, wait for room on their link or are closing */
     uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
 };
 
@@ -180,7 +180,8 @@ struct session {
     uint32_t number;
     bool invalid;  /* Its identity cannot be used on this node. */
     bool refusing; /* until FRAME_FIRST */
-    bool awaits_credit;
+    bool awaits_room;       /* see session_has_room */
+    uint64_t answered;      /* requests */
     msec_t watches_checked; /* for expired keys */
     int64_t shared_offset;  /* the last write_offset that the real client got from it */
     size_t unacknowledged;  /* bytes */
@@ -203,6 +204,7 @@ struct session *session_new(struct inlet *, uint32_t number);
 bool session_receive(struct session *, const struct link_frame *); /* false: a protocol error */
 bool session_is_running(const struct session *);                   /* A command has begun and has not replied. */
 void session_refuse(struct session *, enum forward_refusal, const char *text);
+bool session_has_room(struct session *); /* for the reply to another request; if not, the session is held until then */
 void session_send_pushes(struct session *);
 void session_send_pieces(struct session *, size_t window); /* of a large reply, until that much is unacknowledged */
 void session_leaves(struct session *);

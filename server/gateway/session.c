@@ -4,6 +4,7 @@
  * effect at once. That is in order because the gateway sends them only when no request is unanswered. */
 #include "server/gateway/inner.h"
 
+#include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "common/sizes.h"
 #include "server/base/stats.h"
@@ -70,6 +71,24 @@ static void exempt_output(struct client *c)
     session_of(c)->exempt = true;
 }
 
+/* Evicting a session cannot take back what it has written to its link, so maxmemory-clients needs a short queue there.
+ */
+static bool link_is_full(const struct session *s)
+{
+    return node_options(s->client->node)->client.maxmemory_clients && s->inlet && s->inlet->conn &&
+           conn_out_bytes(s->inlet->conn) >= FRAME_PIECE_MAX;
+}
+
+bool session_has_room(struct session *s)
+{
+    if (s->unacknowledged < FRAME_WINDOW && !s->large_reply && !link_is_full(s))
+        return true;
+    s->awaits_room = true;
+    wait_hold(s->client);
+    attend(s->client);
+    return false;
+}
+
 static void send_frame(struct session *s, const struct link_frame *f)
 {
     s->unacknowledged += f->payload.n;
@@ -83,12 +102,11 @@ static void send_number(struct session *s, enum frame_kind kind, unsigned flags,
     inlet_send(s->inlet, &(struct link_frame){ kind, flags, s->number, bytes_of(&number, sizeof(number)) }, s->exempt);
 }
 
-/* No other request runs until the last piece has left, because the window stays full. */
 void session_send_pieces(struct session *s, size_t window)
 {
     if (!s->large_reply)
         return;
-    while (s->unsent.kind && s->unacknowledged < window) {
+    while (s->unsent.kind && s->unacknowledged < window && (window == SIZE_MAX || !link_is_full(s))) {
         struct link_frame piece = frame_take_piece(&s->unsent);
         send_frame(s, &piece);
     }
@@ -98,6 +116,20 @@ void session_send_pieces(struct session *s, size_t window)
         s->exempt = false;
     }
     client_memory_changed(s->client);
+}
+
+/* Returns false if the session has to wait for its link, which reports nothing when it has room again. */
+static bool continue_output(struct session *s)
+{
+    session_send_pieces(s, FRAME_WINDOW);
+    if (s->unacknowledged >= FRAME_WINDOW)
+        return true;
+    if (link_is_full(s) && (s->large_reply || s->awaits_room))
+        return false;
+    if (s->awaits_room)
+        wait_end(s->client);
+    s->awaits_room = false;
+    return true;
 }
 
 static void send_large_reply(struct session *s, unsigned flags)
@@ -112,6 +144,7 @@ static void send_large_reply(struct session *s, unsigned flags)
     s->unsent = (struct link_frame){ FRAME_REPLY, flags, s->number, blob_bytes(reply) };
     send_number(s, FRAME_PIECE, FRAME_FIRST, reply->n);
     session_send_pieces(s, client_is_closing(s->client) ? SIZE_MAX : FRAME_WINDOW);
+    attend(s->client);
 }
 
 static void send_buffer(struct session *s, struct writer_buf *b, enum frame_kind kind, unsigned flags)
@@ -163,6 +196,9 @@ static void request_ended(struct client *c)
     if (!s->refusing && gateway_awaits_messages(c, c->last_cmd))
         return;
     struct bytes reply = writer_buf_bytes(&s->reply);
+    s->answered++;
+    ASSERT(s->answered == c->commands || client_is_closing(c)); /* Each request gets exactly one reply, */
+    ASSERT(!s->large_reply);                                    /* which overtakes no other. */
     if (reply.n == 0 && !s->reply.w.muted && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
         client_close(c);
     node_gateway(c->node)->stats.spanning += s->spans && !s->refusing;
@@ -284,6 +320,7 @@ struct session *session_new(struct inlet *in, uint32_t number)
 
 void session_leaves(struct session *s)
 {
+    ASSERT(!s->client->gathered);
     if (s->inlet)
         inlet_close_session(s->inlet, s->number);
     list_remove(&s->in_attended);
@@ -302,6 +339,19 @@ bool session_is_running(const struct session *s)
     return (s->client->flags & (CLIENT_BLOCKED | CLIENT_PROTECTED)) || gateway_holds_reply(s->client);
 }
 
+/* Returns false if the session must be visited again. */
+static bool attend_open(struct session *s)
+{
+    bool was_held = s->awaits_room;
+    session_send_pushes(s);
+    if (list_linked(&s->in_attended)) /* It has been closed. */
+        return true;
+    bool done = continue_output(s);
+    if (was_held && !s->awaits_room)
+        io_wake(node_io(s->client->node));
+    return done;
+}
+
 void sessions_attend(struct gateway *g)
 {
     struct list busy;
@@ -312,8 +362,8 @@ void sessions_attend(struct gateway *g)
             list_push_back(&busy, at);
         else if (client_is_closing(s->client))
             client_closed(s->client, 0);
-        else
-            session_send_pushes(s);
+        else if (!attend_open(s))
+            list_push_back(&busy, at);
     }
     list_splice(&g->attended, &busy);
 }
@@ -447,10 +497,8 @@ static bool receive_credit(struct session *s, struct bytes payload)
     if (!frame_take_number(&payload, &bytes) || bytes > s->unacknowledged)
         return false;
     s->unacknowledged -= bytes;
-    session_send_pieces(s, FRAME_WINDOW);
-    if (s->awaits_credit)
-        wait_end(s->client);
-    s->awaits_credit = false;
+    if (!continue_output(s))
+        attend(s->client);
     return true;
 }
 

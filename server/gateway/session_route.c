@@ -323,13 +323,9 @@ struct gateway_plan session_intercept(struct client *c, const struct gateway_req
     struct session *s = client_extra(c);
     session_send_pushes(s);
     limit_reply(s);
-    if (s->unacknowledged >= FRAME_WINDOW) {
-        s->awaits_credit = true;
-        wait_hold(c);
-    } else if (s->refusing || s->invalid || s->flags || r->slot < 0 ||
-               (node_gates(c->node) & (GATE_LOADING | GATE_STRONG)) ||
-               !cluster_serves(node_served(c->node), (unsigned)r->slot)) {
+    if (session_has_room(s) &&
+        (s->refusing || s->invalid || s->flags || r->slot < 0 || (node_gates(c->node) & (GATE_LOADING | GATE_STRONG)) ||
+         !cluster_serves(node_served(c->node), (unsigned)r->slot)))
         return plan_unusual(s, r);
-    }
     return (struct gateway_plan){ GATEWAY_HERE, NULL };
 }

@@ -23,6 +23,16 @@ def limit_address_space(node, spare_mb):
     resource.prlimit(node.pid, resource.RLIMIT_AS, (limit, resource.RLIM_INFINITY))
 
 
+def test_a_node_without_address_space_for_a_stack_runs_scripts_and_refuses_to_load():
+    with gateway_cluster(shards=1) as cluster, cluster.nodes[0].raw() as c:
+        assert c.cmd("SET", "key", 1) == c.cmd("SAVE") == b"OK"
+        assert c.cmd("SCRIPT", "LOAD", "return 1")
+        limit_address_space(cluster.nodes[0], 1)
+        assert c.cmd("EVAL", "return 1", 0) == 1
+        assert isinstance(c.cmd("DEBUG", "RELOAD", "NOSAVE", "NOFLUSH"), Error) and c.cmd("GET", "key") == b"1"
+        resource.prlimit(cluster.nodes[0].pid, resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
+
+
 def test_concurrent_requests_do_not_abort_a_node_with_little_address_space():
     with gateway_cluster(args=["--cluster-node-timeout", 60000]) as cluster, contextlib.ExitStack() as stack:
         home = cluster.nodes[0]
