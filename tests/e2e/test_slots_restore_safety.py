@@ -207,6 +207,21 @@ def test_large_values_are_sent_within_the_limits_of_the_target(make, tmp_path):
     assert (node.cmd("LLEN", "list"), node.cmd("GET", "set"), count(target)) == (25, b"mine", 7)
 
 
+@pytest.mark.skipif(not REDIS, reason="Redis 7.0 is not installed")
+def test_redis_takes_older_formats_or_stays_unchanged(make, tmp_path):
+    source, target = make(), make(0, program=REDIS)
+    if not target.nodes[0].info("server")["redis_version"].startswith("7.0"):
+        pytest.skip("it is not Redis 7.0")
+    write(source, [("SADD", "set", "a")] + [("XADD", "stream", "1-%d" % i, "f", RANDOM.randbytes(9000)) for i in range(1, 50)])
+    slots("backup", address(source), tmp_path / "plain")
+    expected = contents(source)
+    slots("restore", tmp_path / "plain", address(target), "--flush")
+    write(source, [("HSETEX", "timed", "PXAT", FAR, "FIELDS", 1, "f", "v")])
+    slots("backup", address(source), tmp_path / "timed")
+    assert "hash fields" in slots("restore", tmp_path / "timed", address(target), "--flush", code=1)
+    assert contents(target) == expected
+
+
 def test_a_large_list_stays_in_order_while_its_slot_moves(make, tmp_path):
     source, target = make(), make(2)
     write(source, [("RPUSH", "b", *range(i, i + 1000)) for i in range(0, 200000, 1000)])

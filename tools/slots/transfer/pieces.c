@@ -66,6 +66,20 @@ static bool create_with_placeholder(const struct builder *b, enum value_type typ
     return ok;
 }
 
+/* The groups are encoded again, because the target may need an older format. */
+static bool create_stream(const struct builder *b, struct bytes groups)
+{
+    struct record empty = { .key = b->name, .expire = NO_EXPIRE };
+    if (!record_decode(&empty, groups))
+        return create(b, groups);
+    struct buf payload = BUF_INIT(BUF_UNLIMITED);
+    (void)rdb_dump(empty.entry, false, &payload);
+    record_done(&empty);
+    bool ok = create(b, buf_bytes(&payload));
+    buf_done(&payload);
+    return ok;
+}
+
 static bool remove_placeholder(const struct builder *b, enum value_type type)
 {
     const char *command = type == TYPE_LIST ? "LPOP" : type == TYPE_SET ? "SREM" : type == TYPE_ZSET ? "ZREM" : "HDEL";
@@ -76,7 +90,7 @@ static bool remove_placeholder(const struct builder *b, enum value_type type)
 static bool forward_command(const struct builder *b, int argc, struct bytes *argv)
 {
     if (bytes_is(argv[0], "restore")) /* the first piece of a stream */
-        return create(b, argv[3]);
+        return create_stream(b, argv[3]);
     int key = bytes_is(argv[0], "xgroup") ? 2 : 1;
     argv[key] = b->name;
     return bytes_is(argv[0], "pexpireat") || b->sink(b->context, argc, argv, key);

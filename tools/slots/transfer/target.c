@@ -8,6 +8,7 @@
 #include "common/text.h"
 #include "pieces.h"
 #include "sender.h"
+#include "server/persist/rdb_format.h"
 
 enum {
     SLOT_BYTES = 512,       /* the smallest tables of a slot that has keys */
@@ -29,8 +30,20 @@ static double directive_number(struct member *m, const char *name, double fallba
     return value;
 }
 
+static void adopt_dump_version(const struct member *m)
+{
+    const char *redis = info_find(m->info, "ouro_version") ? NULL : info_find(m->info, "redis_version");
+    if (redis && strncmp(redis, "7.0.", 4) == 0)
+        rdb_set_dump_version(RDB_VERSION_7_0);
+    else if (redis && info_find(m->info, "valkey_version"))
+        rdb_set_dump_version(RDB_VERSION_VALKEY);
+}
+
 void target_adopt_encodings(struct fleet *f)
 {
+    if (!f->owner[0])
+        return;
+    adopt_dump_version(f->owner[0]);
     struct types_limits *l = records_limits();
     const struct {
         const char *name;
@@ -44,7 +57,7 @@ void target_adopt_encodings(struct fleet *f)
         { "zset-max-listpack-entries", &l->zset_max_listpack_entries },
         { "zset-max-listpack-value", &l->zset_max_listpack_value },
     };
-    for (size_t i = 0; f->owner[0] && i < sizeof(rows) / sizeof(*rows); i++)
+    for (size_t i = 0; i < sizeof(rows) / sizeof(*rows); i++)
         *rows[i].value = (int64_t)fmin(directive_number(f->owner[0], rows[i].name, (double)*rows[i].value), INT32_MAX);
 }
 
@@ -110,6 +123,7 @@ void demand_add(struct demand *d, const struct fleet *f, const struct record *r)
     d->keys[r->slot]++;
     d->largest = larger(d->largest, r->memory);
     d->last_db = r->db > d->last_db ? r->db : d->last_db;
+    d->has_field_ttls |= record_field_expiry(r) != NO_EXPIRE;
     if (r->memory < PIECES_FROM)
         return;
     bool is_string = entry_type(r->entry) == TYPE_STRING;
@@ -167,6 +181,19 @@ static double backlog_growth(const struct member *m, double written, bool flushe
     return fmax(0, fmin(unused, 2 * written));
 }
 
+/* The memory that counts toward maxmemory. The estimate for the new keys includes their tables. */
+static double memory_in_use(const struct member *m, bool flushed)
+{
+    static const char *const lasting[] = { "used_memory_startup", "mem_replication_backlog", "mem_clients_normal",
+                                           "mem_cluster_links", "used_memory_scripts" };
+    if (!flushed)
+        return info_number(m->info, "used_memory") - info_number(m->info, "mem_not_counted_for_evict");
+    double used = 0;
+    for (size_t i = 0; i < sizeof(lasting) / sizeof(*lasting); i++)
+        used += fmax(0, info_number(m->info, lasting[i]));
+    return used;
+}
+
 /* If nothing is deleted, running out of memory does no harm, and so needs no margin. */
 static bool has_room(struct member *m, const struct demand *d, bool flushed)
 {
@@ -176,8 +203,7 @@ static bool has_room(struct member *m, const struct demand *d, bool flushed)
     bool evicts = !info_is(m->info, "maxmemory_policy", "noeviction");
     if (limit <= 0 || needed <= 0 || (evicts && f->o->allow_evictions))
         return true;
-    double used = info_number(m->info, flushed ? "used_memory_overhead" : "used_memory") -
-                  info_number(m->info, "mem_not_counted_for_evict") + backlog_growth(m, needed, flushed);
+    double used = memory_in_use(m, flushed) + backlog_growth(m, needed, flushed);
     if (f->o->transfer.replace) /* The old value exists until the new one is complete. */
         needed += (double)d->largest;
     if (flushed || evicts)
@@ -200,6 +226,8 @@ bool target_fits(struct fleet *f, const struct demand *d, bool flushed)
         return false;
     EACH_MASTER(f, m)
     {
+        if (d->has_field_ttls && !member_try(m, "HPEXPIRETIME") && strstr(m->error, "unknown command"))
+            return fleet_fail(f, "%s does not support the TTLs of hash fields. Nothing was changed", m->address);
         if (!has_room(m, d, flushed))
             return false;
     }

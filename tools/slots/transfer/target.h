@@ -11,6 +11,7 @@ struct demand {
         uint64_t string, whole; /* the longest argument or string value, and the longest request */
     } request;
     int last_db;
+    bool has_field_ttls;
 };
 
 /* Connects to the target, takes the operator lock, and waits until all slots are served. From then on, files are
