@@ -131,8 +131,11 @@ def fix(drill, event):
 
 
 def roll(drill, event):
-    """The restart command leaves a file with the node's address, which the drill removes once it has restarted the node."""
+    """The restart command leaves a file with the node's address, which the drill removes once it has restarted the node.
+
+    For the first master, the command returns so late that cluster-auto-placement could give that node its role back."""
     requests, finished = WORK / ("roll-%d" % next(NUMBERS)), False
+    slow = [shard.master for shard in drill.shards]
     requests.mkdir()
 
     def serve():
@@ -141,16 +144,17 @@ def roll(drill, event):
                 node = drill.deployment.find(*request.name.split(":"))
                 node.terminate()
                 nodes.start([node])
+                if node in slow:
+                    slow.clear()
+                    time.sleep(5)
                 request.unlink()
             time.sleep(0.05)
 
-    require(drill, "config", seed(drill), "set", "cluster-auto-placement", "no")
     server = spawn(serve)
     script = 'f=%s/$OURO_HOST:$OURO_PORT; touch "$f"; while [ -e "$f" ]; do sleep 0.1; done' % requests
     operate(drill, event, "roll", seed(drill), "--exec", script, "--settle", "0.2", "--since", int(time.time()))
     finished = True
     server.join()
-    require(drill, "config", seed(drill), "set", "cluster-auto-placement", "yes")
 
 
 def settings(drill, event):

@@ -54,7 +54,7 @@ class History:
     def may_be_lost(self, write):
         """Asynchronous replication can lose the last writes of a master that fails, unless its replicas have confirmed them."""
         return not self.strong and any(
-            outage.begun - LAG_SECONDS <= write.ended and write.begun <= outage.ended and
+            (outage.begun - LAG_SECONDS <= write.ended or set(write.keys) & set(outage.lost_keys)) and write.begun <= outage.ended and
             (outage.compound or (not write.confirmed and (write.by_gateway or write.node in outage.nodes)))
             for outage in self.drill.outages)
 

@@ -28,6 +28,7 @@ EVENTS = {
     "full-disk": Kind(faults.full_disk, 2, 8, ("host",)),
     "dns-outage": Kind(faults.dns_outage, 2, 10, ("node", "host"), overlaps=False),
     "destroy": Kind(faults.destroy, 3, 15, ("node", "host"), overlaps=False),
+    "lose-majority": Kind(faults.lose_majority, 2, 25, ("zone",), overlaps=False),
     "create": Kind(commands.create, 1, 2, overlaps=False),
     "add-shard": Kind(commands.add_shard, 3, 12, lines=8),
     "remove-shard": Kind(commands.remove_shard, 3, 9, lines=6, possible=lambda layout: layout.shards > 4),

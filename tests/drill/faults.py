@@ -9,7 +9,9 @@ import time
 import checks
 import network
 import nodes
-from base import Failure, now, wait_until_none
+from base import WORK, Failure, now, wait_until_none
+from clients import LISTS, owner
+from commands import require
 from deployment import NODE_TIMEOUT_SECONDS
 from resp import Error, slot_tags
 
@@ -24,6 +26,7 @@ class Outage:
     log_offsets: dict
     begun: float
     ended: float = math.inf     # when replicas had taken over, or else when the cluster had recovered
+    lost_keys: tuple = ()       # Every copy of them was destroyed.
 
 
 def begin_outage(drill, event):
@@ -126,6 +129,28 @@ def full_disk(drill, event):
         node.await_start()
 
 
+def await_plan(drill, outage, state):
+    """Returns the report of status once it has this state and a replace command, and that command."""
+    found = []
+
+    def complaint():
+        report = checks.check_not_ok(drill, survivor(drill, outage), "%s is lost" % outage.target)
+        plans = {line for line in checks.printed_commands(report) if " replace " in line}
+        if report["result"] != state or len(plans) != 1:
+            return "it is %s with the plans %s" % (report["result"], sorted(plans))
+        found.extend([report, plans.pop()])
+
+    if problem := wait_until_none(complaint, checks.FAILOVER_SECONDS, 1):
+        raise Failure("fix", "Status does not say how to replace %s: %s." % (outage.target, problem))
+    return found
+
+
+def replace_nodes(drill, outage, plan):
+    drill.deployment.retire(outage.nodes)
+    new = drill.deployment.start_nodes([node.host for node in outage.nodes])
+    checks.run_printed(drill, re.sub(r"NEW(\.\.\.)?", " ".join(map(drill.deployment.endpoint, new)), plan))
+
+
 def destroy(drill, event):
     """The nodes are lost with their data, and the operator replaces them with the command that status prints."""
     outage = begin_outage(drill, event)
@@ -133,17 +158,29 @@ def destroy(drill, event):
     if not outage.nodes or not checks.calls_safe(drill, outage):
         return nodes.start(outage.nodes)
     checks.check_survival(drill, outage)
+    replace_nodes(drill, outage, await_plan(drill, outage, "degraded")[1])
 
-    def advice():
-        report = checks.check_not_ok(drill, survivor(drill, outage), "%s is lost" % outage.target)
-        return report["result"] == "degraded" and [line for line in checks.printed_commands(report) if " replace " in line]
 
-    lines = []
-    if wait_until_none(lambda: lines.extend(advice() or []) or not lines, checks.FAILOVER_SECONDS, 1):
-        raise Failure("fix", "Status does not say how to replace %s." % outage.target)
-    drill.deployment.retire(outage.nodes)
-    new = drill.deployment.start_nodes([node.host for node in outage.nodes])
-    checks.run_printed(drill, re.sub(r"NEW(\.\.\.)?", " ".join(map(drill.deployment.endpoint, new)), lines[0]))
+def lose_majority(drill, event):
+    """Only the target survives, and the operator follows the plan of status. In strong mode, which may lose no write, the
+    replicas survive too."""
+    deployment, backup = drill.deployment, WORK / ("before-loss-%d" % len(drill.outages))
+    require(drill, "backup", deployment.endpoint(deployment.nodes[0]), backup)
+    outage = begin_outage(drill, event)
+    spared = [node for shard in drill.shards for node in shard.replicas if drill.layout.mode == "strong"]
+    outage.nodes = [node for node in deployment.nodes if node not in outage.nodes + spared]
+    outage.target, outage.compound, ranges = "all but " + outage.target, True, deployment.ranges()
+    lost = [shard.master for shard in drill.shards if {shard.master, *shard.replicas} <= set(outage.nodes)]
+    outage.lost_keys = [key for key in LISTS if owner(ranges, key).master in lost]
+    kill(outage.nodes)
+    report, plan = await_plan(drill, outage, "down")
+    for finding in report["findings"]:
+        if finding["fix"].startswith("ouro-slots backup "):
+            checks.run_printed(drill, finding["fix"].replace(" survivors ", " %s-survivors " % backup))
+    if " NEW" not in plan:
+        checks.run_printed(drill, plan)
+        plan = await_plan(drill, outage, "degraded")[1]
+    replace_nodes(drill, outage, plan.replace("BACKUP", str(backup)))
 
 
 def dns_outage(drill, event):
