@@ -208,7 +208,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 /* The text of a finding. */
 struct doctor_words {
     char say[560]; /* the description, or the reason for DOCTOR_UNKNOWN */
-    char fix[512]; /* the fix: a command or an instruction */
+    char fix[768]; /* the fix: a command or an instruction */
     bool urgent;   /* raises the severity to error */
     bool early;    /* see struct doctor_report */
 };
