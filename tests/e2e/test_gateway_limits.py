@@ -128,5 +128,5 @@ def test_a_slow_transfer_neither_times_out_nor_starts_over():
             assert owner.cmd("SET", remote, value) == b"OK"
             gateway.config_set("gateway-timeout", 2000)
             with gateway.gateway(timeout=120) as c:
-                assert c.cmd("MGET", local, remote) == [None, value]
+                assert c.cmd("MGET", remote, local) == [value, None]
             assert proxy.passed < 1.1 * len(value)
