@@ -108,8 +108,14 @@ void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, cons
 {
     size_t n = ids->n / sizeof(struct stream_id);
     const struct stream_id *went = (const struct stream_id *)(const void *)ids->p;
-    if (n && a->refs == REFS_ACKED) {
-        /* This can leave gaps, as XDEL does, and groups must know about them. */
+    if (n && a->refs == REFS_ACKED && (!s->length || stream_id_cmp(went[n - 1], s->first) < 0)) {
+        /* Only the oldest entries are gone, as after any other trim. */
+        char *length = arena_array(c->arena, NUM_I64_MAX, 1);
+        effect_replace(c, 4,
+                       (struct bytes[]){ BYTES("XTRIM"), key, BYTES("MAXLEN"),
+                                         bytes_of(length, num_format_u64(length, s->length)) });
+    } else if (n && a->refs == REFS_ACKED) {
+        /* This has left gaps, as XDEL does, and groups must know about them. */
         if (stream_id_cmp(went[n - 1], s->max_deleted) > 0)
             s->max_deleted = went[n - 1];
         effect_ids(c, "XDEL", key, NULL, went, n);

@@ -79,14 +79,14 @@ Test(stream_refs, trimming_of_what_is_acknowledged_leaves_the_rest)
     static const struct step steps[] = {
         { "XTRIM s MAXLEN 0 ACKED", ":0", "", "" },
         { "XACK s h 1-0 2-0", ":2", NULL, NULL },
-        { "XTRIM s ACKED MAXLEN ~ 0", ":1", "xtrim s", "XDEL s 1-0" },
+        { "XTRIM s ACKED MAXLEN ~ 0", ":1", "xtrim s", "XTRIM s MAXLEN 5" },
         { "XGROUP SETID s h 5-0", "OK", NULL, NULL },
         { "XACK s g 3-0", ":1", NULL, NULL },
         { "XADD s MAXLEN 6 ACKED 7-0 a 1", "'7-0'", "xadd s", "XADD s 7-0 a 1" },
         { "XADD s ACKED MAXLEN 6 8-* a 1", "'8-0'", "xadd s, xtrim s", "MULTI; XADD s 8-0 a 1; XDEL s 3-0; EXEC" },
         { "XTRIM s MINID 3 ACKED", ":0", "", "" },
         { "XGROUP DESTROY s g", ":1", NULL, NULL },
-        { "XTRIM s MINID 5 ACKED", ":2", "xtrim s", "XDEL s 2-0 4-0" },
+        { "XTRIM s MINID 5 ACKED", ":2", "xtrim s", "XTRIM s MAXLEN 4" },
         { "XINFO GROUPS s",
           "[['name' 'h' 'consumers' :1 'pending' :0 'last-delivered-id' '5-0' 'entries-read' nil 'lag' :3]]", "", "" },
     };
