@@ -9,6 +9,7 @@ import shlex
 import shutil
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -277,11 +278,13 @@ def test_a_backup_ends_only_its_own_pause(make, tmp_path, program, request):
 
 
 def test_a_backup_holds_new_snapshots_until_its_own_has_started(make, tmp_path):
-    cluster = make(2, "--rdb-key-save-delay", 5000)
-    write(cluster, numbered(200))
-    for node in cluster.nodes:
+    cluster = make(3, "--rdb-key-save-delay", 20000)
+    write(cluster, numbered(300))
+    for node in cluster.nodes:      # A save takes two seconds, and the pauses between saves do not coincide.
         node.config_set("save", "1 0")
-    slots("backup", address(cluster), tmp_path / "backup", "--wait", 20)
+        wait_until(lambda: node.info("persistence")["rdb_bgsave_in_progress"] == "1", 60)
+        time.sleep(0.9)
+    slots("backup", address(cluster), tmp_path / "backup", "--wait", 10)
     saves = int(cluster.nodes[0].info("persistence")["rdb_saves"])
     wait_until(lambda: int(cluster.nodes[0].info("persistence")["rdb_saves"]) > saves, 60)
     for node in cluster.nodes:
