@@ -3,6 +3,7 @@
 
 #include "common/hash.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 
 enum {
     BUFFER_KEPT = 64 * 1024,
@@ -49,7 +50,7 @@ void tx_index_remove(struct tx_index *index, struct tx_item *item)
 static void recycle(struct buf *b)
 {
     if (b->cap > BUFFER_KEPT)
-        buf_done(b);
+        buf_release(b);
     buf_clear(b);
 }
 

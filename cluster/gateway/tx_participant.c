@@ -14,6 +14,7 @@
 
 #include "common/assert.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 #include "common/xxh3.h"
 
 enum {
@@ -352,7 +353,7 @@ static void run_step(struct tx_machine *m, const struct tx_entry *e, const struc
         tx_record(m, &(struct tx_message){ TX_RECORD_STEP, step->id, .tag = hash, .count = step->count,
                                            .last = step->last, .data = buf_bytes(&reply) });
     m->host.step_ends(m->host.ctx);
-    buf_done(&reply);
+    buf_release(&reply);
 }
 
 /* During a handoff, the record may already be at the new owner. So only a node that serves the slot may conclude from

@@ -7,6 +7,7 @@
 
 #include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 #include "common/num.h"
 #include "common/text.h"
 #include "server/clients/clients.h"
@@ -96,7 +97,7 @@ bool inlet_input(struct inlet *in, struct bytes bytes)
             return false;
         if (status == FRAME_COPIED) {
             dispatch_run(node_dispatch(in->gateway->node));
-            buf_done(&in->partial);
+            buf_release(&in->partial);
         }
     }
     return true;

@@ -28,6 +28,7 @@ struct gateway_link {
     bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */
     msec_t until;          /* of the pause after a failure, or of the handshake */
     uint64_t fence_resets; /* when the oldest message in `out` was written */
+    uint64_t sent_once[8]; /* the hashes of the latest messages from gateway_send_once */
     struct lane **lanes;   /* by session number */
     uint32_t lanes_n;
     struct lane *free_lanes;

@@ -9,6 +9,7 @@
 
 #include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/xxh3.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/request/dispatch.h"
 
@@ -41,6 +42,7 @@ void peers_init(struct gateway *g)
 static void link_clear(struct gateway_link *l, bool orderly)
 {
     l->state = LINK_DOWN;
+    memset(l->sent_once, 0, sizeof(l->sent_once));
     buf_done(&l->out);
     buf_done(&l->partial);
     lanes_end(l, orderly);
@@ -476,6 +478,11 @@ void gateway_listen(struct node *node, enum gateway_topic topic, const struct ga
     node_gateway(node)->listeners[topic] = events;
 }
 
+static bool is_overloaded(const struct gateway_link *l)
+{
+    return l->peer->index != PEER_SELF && l->out.n + (l->conn ? conn_out_bytes(l->conn) : 0) > UNSENT_MAX;
+}
+
 void gateway_send(struct node *node, enum gateway_topic topic, const char *to, struct bytes message)
 {
     struct gateway *g = node_gateway(node);
@@ -484,7 +491,7 @@ void gateway_send(struct node *node, enum gateway_topic topic, const char *to, s
     g->used = true;
     struct gateway_link *l = &peer_by_id(g, to)->messages;
     const struct link_frame f = { .kind = FRAME_MESSAGE, .flags = topic, .payload = message };
-    if (l->peer->index != PEER_SELF && l->out.n + (l->conn ? conn_out_bytes(l->conn) : 0) > UNSENT_MAX)
+    if (is_overloaded(l))
         return;
     if (l->state == LINK_UP && l->conn) {
         link_write_frame(l->conn, &f);
@@ -496,4 +503,21 @@ void gateway_send(struct node *node, enum gateway_topic topic, const char *to, s
     frame_append(&l->out, &f);
     if (l->state != LINK_UP)
         (void)link_request(l);
+}
+
+void gateway_send_once(struct node *node, enum gateway_topic topic, const char *to, struct bytes message)
+{
+    struct gateway *g = node_gateway(node);
+    if (!gateway_is_running(g))
+        return;
+    struct gateway_link *l = &peer_by_id(g, to)->messages;
+    uint64_t hash = xxh3(message) | 1;
+    if (is_overloaded(l))
+        return;
+    for (size_t i = 0; i < sizeof(l->sent_once) / sizeof(hash); i++)
+        if (l->sent_once[i] == hash)
+            return;
+    memmove(l->sent_once + 1, l->sent_once, sizeof(l->sent_once) - sizeof(hash));
+    l->sent_once[0] = hash;
+    gateway_send(node, topic, to, message);
 }

@@ -28,3 +28,5 @@ int gateway_message_version(struct node *, const char *other);
 /* Sends to the node with this ID, which may be this node, and connects if necessary. It calls no event itself. While
  * more than 64 MB wait for that node, the message is dropped without notice. */
 void gateway_send(struct node *, enum gateway_topic, const char *to, struct bytes);
+/* The same for a large message that the receiver needs only once. A copy is dropped if the link has it already. */
+void gateway_send_once(struct node *, enum gateway_topic, const char *to, struct bytes);

@@ -6,6 +6,7 @@
 
 #include "common/assert.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 #include "common/sizes.h"
 #include "server/base/stats.h"
 #include "server/clients/acl.h"
@@ -487,6 +488,7 @@ static bool receive_last_piece(struct session *s, const struct link_frame *f)
     struct blob *whole = frame_take_pieces(&s->request);
     bool valid = receive_request(s, &(struct link_frame){ f->kind, f->flags, f->session, blob_bytes(whole) });
     dispatch_run(node_dispatch(s->client->node)); /* The gathered request points into the blob. */
+    release_pages(whole->data, whole->n);
     blob_unref(whole);
     return valid;
 }

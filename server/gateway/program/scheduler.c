@@ -5,6 +5,7 @@
 
 #include "cluster/cluster.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/gateway/crossings.h"
@@ -140,9 +141,9 @@ static void start_transaction(struct run *r)
     request.check = buf_bytes(&check);
     request.tentative = flags & TASK_SCRIPT;
     if (!is_merged(r) && !(flags & TASK_SCRIPT)) /* It will not be submitted again. */
-        buf_done(&first_task(&r->tasks)->text);
+        buf_release(&first_task(&r->tasks)->text);
     r->tx = tx_start(tx_driver_machine(r->node), &request);
-    buf_done(&r->program);
+    buf_release(&r->program);
     r->is_locking = true;
     buf_done(&check);
     if (flags & TASK_ALL_SLOTS)

@@ -2,6 +2,7 @@
 #include "server/gateway/tx/inner.h"
 
 #include "cluster/gateway/tx_cluster.h"
+#include "cluster/gateway/tx_message.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "replication/strong.h"
@@ -68,12 +69,15 @@ static void on_progressed(struct node *node, const char *id)
         tx_link_progressed(node->tx->machine, &peer, tx_driver_now(node->tx));
 }
 
+/* A home repeats a step whose reply is slow, and the reply would then cross the network again. */
 static void send_to(void *ctx, const struct tx_peer *to, struct bytes message)
 {
+    enum { LARGE = 64 * 1024 };
     const struct tx_driver *d = ctx;
     char id[sizeof(to->id) + 1] = "";
     memcpy(id, to->id, sizeof(to->id));
-    gateway_send(d->node, GATEWAY_TOPIC_TRANSACTIONS, id, message);
+    bool is_large_reply = message.n > LARGE && message.p[0] == TX_REPLY;
+    (is_large_reply ? gateway_send_once : gateway_send)(d->node, GATEWAY_TOPIC_TRANSACTIONS, id, message);
 }
 
 /* ---- the machine's view of the node ---- */
