@@ -13,6 +13,8 @@ int cmd_status(const struct options *);
 int cmd_add(const struct options *);
 int cmd_remove(const struct options *);
 int cmd_roll(const struct options *);
+int cmd_archive(const struct options *);
+int cmd_archive_list(const struct options *);
 int cmd_backup(const struct options *);
 int cmd_restore(const struct options *);
 int cmd_import(const struct options *);

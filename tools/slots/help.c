@@ -23,8 +23,9 @@ static const char help_all[] =
     "  balance CLUSTER           Plan, show and run a rebalance.\n"
     "  config CLUSTER [ACTION]   Compare, change and save the directives of all nodes.\n"
     "  acl CLUSTER [ACTION]      Compare, change and save the users of all nodes.\n"
+    "  archive CLUSTER DIR       Back up continuously, so that any second can be restored.\n"
     "  backup CLUSTER DIR        Save all shards as of one moment.\n"
-    "  restore SOURCE CLUSTER    Load a backup, RDB files or append-only files, or undo a flush.\n"
+    "  restore SOURCE CLUSTER    Load an archive, a backup, RDB files or append-only files, or undo a flush.\n"
     "  import SOURCE CLUSTER     Copy a running Redis or Valkey server or cluster, and cut over.\n"
     "  analyze FILE|HOST:PORT    Find hot or large hash tags and predict the balance on 3, 6 and 12 masters.\n"
     "  plan FILE|HOST:PORT       Compute which slots to move. This changes nothing.\n"
@@ -208,7 +209,7 @@ static const char help_replace[] =
     "      --takeover            Promote replicas that cannot be elected, and force stopped shards in strong mode.\n"
     "                            Writes that only the dead nodes have are lost. Without new nodes, this leaves\n"
     "                            shards that have no live node as they are, so that they can still return.\n"
-    "      --from BACKUP         Rebuild shards that have no live node from a backup, or another source of 'restore'.\n"
+    "      --from BACKUP         Rebuild shards that have no live node from a backup, an archive or other files.\n"
     "      --empty               Rebuild them without their keys. Without new nodes, the other masters get the slots.\n"
     KEEP_SETTINGS_HELP
     KEEP_ROLES_HELP
@@ -275,14 +276,30 @@ static const char help_acl[] =
     "      --allow-evictions     Continue if the target evicts keys by its maxmemory-policy.\n" \
     "      --skip-unsupported    Omit data that Ouro does not support, such as module types and commands.\n"
 
+static const char help_archive[] =
+    "Usage: ouro-slots archive CLUSTER DIR [OPTION]...\n"
+    "Backs up continuously until it is stopped, so that 'restore DIR --until TIME' can return to any second. It\n"
+    "follows failovers and resharding, and never pauses writes. CLUSTER can also be a standalone server or a\n"
+    "Sentinel. DIR must be new, empty or the archive of the same deployment.\n"
+    "\n"
+    "Options:\n"
+    "      --keep DURATION       Keep this much restorable time, such as 12h or 30d (default: 7d).\n"
+    "      --exec COMMAND        Run this shell command each minute to copy DIR without its *.partial files. The\n"
+    "                            servers then report the last time that a successful run has copied.\n"
+    "      --list                Show the restorable times, gaps and flushes in DIR. Omit CLUSTER.\n"
+    "      --verify              Like --list, but check all checksums, and fail if a file is damaged or missing.\n"
+    SENTINEL_HELP;
+
 static const char help_backup[] =
     "Usage: ouro-slots backup CLUSTER DIR [OPTION]...\n"
     "Saves all shards as of one moment, as RDB files with a manifest. Writes pause until every master has started\n"
     "its snapshot. CLUSTER can also be a standalone server or a Sentinel. DIR must be new or empty.\n"
+    "CLUSTER can also be the directory of an archive, which is then converted to a backup.\n"
     "\n"
     "Options:\n"
     "      --from-replicas       Take each snapshot on a replica. Outside a cluster, a replica's address is enough.\n"
     "      --allow-partial       If some shards are down, save the most current reachable node of each shard.\n"
+    "      --until TIME          With an archive, save the data as of this time (see 'restore --help').\n"
     "      --verify              Check the existing backup in DIR. Omit CLUSTER; no server is needed.\n"
     "      --skip-unsupported    Accept snapshots with data that Ouro cannot restore, such as module types.\n"
     SENTINEL_HELP
@@ -292,19 +309,20 @@ static const char help_backup[] =
 static const char help_restore[] =
     "Usage: ouro-slots restore SOURCE... CLUSTER [OPTION]...\n"
     "Loads keys and function libraries into a running cluster of any size, a standalone server or a Sentinel group.\n"
-    "SOURCE is a backup, an RDB file, an append-only directory, or a directory of those. It is never modified. By\n"
-    "default, the command changes nothing if the target has one of the keys with another value.\n"
+    "SOURCE is an archive, a backup, an RDB file, an append-only directory, or a directory of such files. It is\n"
+    "never modified. By default, the command changes nothing if the target has one of the keys with another value.\n"
     "\n"
-    "An append-only file is replayed by a temporary server, which needs the memory of one shard and space in TMPDIR.\n"
+    "A temporary server replays archives and append-only files. It needs one shard's memory and space in TMPDIR.\n"
     "\n"
     "Options:\n"
     LOAD_HELP
     "      --match PATTERN       Restore only the keys that match this glob pattern, and no function libraries.\n"
     "      --slots LIST          Restore only the keys of these slots, such as 0-99,200, and no function libraries.\n"
-    "      --before-flush        Restore what the last FLUSHALL or FLUSHDB in each append-only file deleted.\n"
+    "      --before-flush        Restore what the last FLUSHALL or FLUSHDB on each shard deleted.\n"
     "      --skip-flushes N      With --before-flush, ignore the last N flushes and undo the one before them.\n"
-    "      --until TIME          Replay append-only files through this second: a Unix time, or 'YYYY-MM-DD HH:MM:SS'\n"
-    "                            in local time or followed by Z or an offset. It needs aof-timestamp-enabled.\n"
+    "      --until TIME          Restore an archive as of this time, or append-only files through this second,\n"
+    "                            which needs aof-timestamp-enabled. TIME is like -10m, 09:26, 09:26:30,\n"
+    "                            2026-03-14T09:26 or a Unix time. Without Z or an offset, it is local time.\n"
     "      --allow-partial       Accept a partial backup, or files that have only a part of a transaction.\n"
     SENTINEL_HELP
     WAIT_HELP
@@ -412,6 +430,7 @@ void help_print(enum command which)
         [COMMAND_REMOVE] = help_remove, [COMMAND_ROLL] = help_roll,
         [COMMAND_FIX] = help_fix,       [COMMAND_ANALYZE] = help_analyse,
         [COMMAND_PLAN] = help_plan,     [COMMAND_RUN] = help_run,
+        [COMMAND_ARCHIVE] = help_archive,
         [COMMAND_BACKUP] = help_backup, [COMMAND_RESTORE] = help_restore,
         [COMMAND_IMPORT] = help_import, [COMMAND_SERVE] = help_serve,
         [COMMAND_CONFIG] = help_config, [COMMAND_REPLACE] = help_replace,

@@ -36,13 +36,13 @@ int main(int argc, char **argv)
     (void)signal(SIGPIPE, SIG_IGN); /* A closed pipe must not end a command between two steps. */
     hash_seed(1, 2); /* the same input gives the same output */
     static int (*const commands[COMMANDS])(const struct options *) = {
-        [COMMAND_DEMO] = cmd_demo,     [COMMAND_CREATE] = cmd_create, [COMMAND_STATUS] = cmd_status,
-        [COMMAND_ADD] = cmd_add,       [COMMAND_REMOVE] = cmd_remove, [COMMAND_ROLL] = cmd_roll,
-        [COMMAND_FIX] = cmd_fix,       [COMMAND_PLAN] = cmd_plan,     [COMMAND_RUN] = cmd_run,
-        [COMMAND_BACKUP] = cmd_backup, [COMMAND_IMPORT] = cmd_import, [COMMAND_RESTORE] = cmd_restore,
-        [COMMAND_CONFIG] = cmd_settings, [COMMAND_ACL] = cmd_settings, [COMMAND_REPLACE] = cmd_replace,
-        [COMMAND_BALANCE] = cmd_balance,
-        [COMMAND_ANALYZE] = cmd_analyse, [COMMAND_SERVE] = cmd_serve,
+        [COMMAND_DEMO] = cmd_demo,       [COMMAND_CREATE] = cmd_create,   [COMMAND_STATUS] = cmd_status,
+        [COMMAND_ADD] = cmd_add,         [COMMAND_REMOVE] = cmd_remove,   [COMMAND_ROLL] = cmd_roll,
+        [COMMAND_FIX] = cmd_fix,         [COMMAND_PLAN] = cmd_plan,       [COMMAND_RUN] = cmd_run,
+        [COMMAND_ARCHIVE] = cmd_archive, [COMMAND_BACKUP] = cmd_backup,   [COMMAND_IMPORT] = cmd_import,
+        [COMMAND_RESTORE] = cmd_restore, [COMMAND_CONFIG] = cmd_settings, [COMMAND_ACL] = cmd_settings,
+        [COMMAND_REPLACE] = cmd_replace, [COMMAND_BALANCE] = cmd_balance, [COMMAND_ANALYZE] = cmd_analyse,
+        [COMMAND_SERVE] = cmd_serve,
     };
     return commands[o.which](&o);
 }

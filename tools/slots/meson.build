@@ -13,6 +13,9 @@ slots_dep = declare_dependency(link_with: slots_lib, dependencies: [cli_dep, m_d
 slots_sources = files(
   'launch.c', 'main.c', 'progress.c', 'scratch.c',
   'analyze/cmd_analyse.c', 'analyze/cmd_plan.c', 'analyze/hot_keys.c', 'analyze/survey.c',
+  'archive/bases.c', 'archive/catalog.c', 'archive/cmd_archive.c', 'archive/cmd_list.c', 'archive/growing.c',
+  'archive/points.c', 'archive/recorder.c', 'archive/retention.c', 'archive/select.c', 'archive/sources.c',
+  'archive/streams.c', 'archive/timeline.c', 'archive/upkeep.c',
   'fleet/checks.c', 'fleet/fleet.c', 'fleet/group.c', 'fleet/group_failover.c', 'fleet/handover.c', 'fleet/loads.c',
   'fleet/member.c', 'fleet/probe.c', 'fleet/safe_placement.c',
   'replace/casualties.c', 'replace/cmd_replace.c', 'replace/replicas.c', 'replace/takeover.c',

@@ -56,12 +56,13 @@ static bool parse_prefer(void *to, const char *text)
 static enum command find_command(const char *name)
 {
     static const char *const names[COMMANDS] = {
-        [COMMAND_DEMO] = "demo", [COMMAND_CREATE] = "create", [COMMAND_STATUS] = "status", [COMMAND_ADD] = "add",
-        [COMMAND_REMOVE] = "remove", [COMMAND_ROLL] = "roll", [COMMAND_FIX] = "fix", [COMMAND_ANALYZE] = "analyze",
-        [COMMAND_BACKUP] = "backup", [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
-        [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config", [COMMAND_ACL] = "acl",
-        [COMMAND_BALANCE] = "balance",
-        [COMMAND_PLAN] = "plan", [COMMAND_RUN] = "run", [COMMAND_SERVE] = "serve",
+        [COMMAND_DEMO] = "demo",       [COMMAND_CREATE] = "create",   [COMMAND_STATUS] = "status",
+        [COMMAND_ADD] = "add",         [COMMAND_REMOVE] = "remove",   [COMMAND_ROLL] = "roll",
+        [COMMAND_FIX] = "fix",         [COMMAND_ANALYZE] = "analyze", [COMMAND_ARCHIVE] = "archive",
+        [COMMAND_BACKUP] = "backup",   [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
+        [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config",   [COMMAND_ACL] = "acl",
+        [COMMAND_BALANCE] = "balance", [COMMAND_PLAN] = "plan",       [COMMAND_RUN] = "run",
+        [COMMAND_SERVE] = "serve",
     };
     for (int i = 0; name && i < COMMANDS; i++)
         if (strcmp(name, names[i]) == 0)
@@ -129,6 +130,8 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return cli_error(cli, "the URI must not select a database other than 0");
     if (o->which == COMMAND_BACKUP || o->which == COMMAND_RESTORE || o->which == COMMAND_IMPORT)
         return transfer_take_operands(o, cli);
+    if (o->which == COMMAND_ARCHIVE)
+        return transfer_take_archive(o, cli);
     if (o->which == COMMAND_SERVE)
         return take_directory(o, cli);
     if (o->which == COMMAND_CREATE) {

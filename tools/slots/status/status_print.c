@@ -143,15 +143,48 @@ static void print_keys(const struct status_keys *keys, bool hot)
     }
 }
 
+/* What the backups cover on every master. The ages are those of the servers, so this host's clock does not matter. */
+struct coverage {
+    int64_t oldest, newest, age, gap_seconds; /* `newest` is 0 if no master has a report. */
+};
+
+static struct coverage backup_coverage(const struct status *s)
+{
+    struct coverage c = { 0 };
+    EACH_MEMBER(s->fleet, m) {
+        if (!m->reachable || !m->slots || !(info_number(m->info, "backup_newest_time") > 0))
+            continue;
+        int64_t age = (int64_t)info_number(m->info, "backup_age_seconds");
+        if (!c.newest || age > c.age)
+            c = (struct coverage){ (int64_t)info_number(m->info, "backup_oldest_time"),
+                                   (int64_t)info_number(m->info, "backup_newest_time"), age,
+                                   (int64_t)info_number(m->info, "backup_gap_seconds") };
+    }
+    return c;
+}
+
+static void print_coverage(const struct coverage *c)
+{
+    char text[TIME_TEXT_SIZE];
+    printf("%-10sThe last backup is from %s (%lld s old).", "backup", time_text(c->newest, text), (long long)c->age);
+    if (c->oldest < c->newest)
+        printf(" The archive begins at %s, and lacks %lld s of the last day.", time_text(c->oldest, text),
+               (long long)c->gap_seconds);
+    printf("\n");
+}
+
 void status_print_text(const struct status *s)
 {
     static const char *const kinds[] = { "outage", "problem", "error", "migration", "warning", "note" };
     print_headline(s);
     print_table(s);
-    if (s->notes_n || s->hot.n || s->large.n || s->scanning)
+    struct coverage backup = backup_coverage(s);
+    if (backup.newest || s->notes_n || s->hot.n || s->large.n || s->scanning)
         printf("\n");
     for (size_t i = 0; i < sizeof(kinds) / sizeof(*kinds); i++)
         print_notes(s, kinds[i], i < 3);
+    if (backup.newest)
+        print_coverage(&backup);
     print_keys(&s->hot, true);
     print_keys(&s->large, false);
     if (s->scanning)
@@ -224,6 +257,13 @@ void status_print_json(const struct status *s)
     json_int(&j, "unavailable_slots", s->unavailable_slots);
     json_int(&j, "read_only_slots", s->read_only_slots);
     json_str(&j, "topology", topology(s));
+    struct coverage backup = backup_coverage(s);
+    json_object(&j, "backup");
+    json_int(&j, "oldest", backup.oldest);
+    json_int(&j, "newest", backup.newest);
+    json_number(&j, "age_seconds", backup.newest ? (double)backup.age : NAN);
+    json_int(&j, "gap_seconds", backup.gap_seconds);
+    json_end_object(&j);
     json_keys(&j, "hot_keys", &s->hot, "requests_per_second");
     json_keys(&j, "large_keys", &s->large, "bytes");
     json_bool(&j, "large_keys_complete", !s->scanning);

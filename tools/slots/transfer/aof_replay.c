@@ -1,7 +1,8 @@
-/* Converts an append-only file to a snapshot (see archive.h).
+/* Converts an append-only file, or a base with its replication stream, to a snapshot (see archive.h).
  *
  * The parts are concatenated in a temporary directory, and that copy is truncated at the requested point. A temporary
- * server then loads and saves it, because only a server can execute the commands exactly as they were logged. */
+ * server then loads and saves it, because only a server can execute the commands exactly as they were logged. The files
+ * of a stream never change, so they are scanned in place and copied only one shard at a time. */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -19,7 +20,7 @@
 #include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 
-enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600 };
+enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
 
 struct flush {
     uint64_t offset, writes_before;
@@ -41,6 +42,10 @@ struct replay {
     struct cut_block block; /* the one that is being read */
     struct cut_file cut;    /* the requested point */
     int index;              /* of the final point in the archive's `cuts` */
+    struct stream_file stream; /* `read` is NULL for an append-only file. */
+    uint64_t position;         /* in the RDB data */
+    int first_db;              /* that a stream has selected after its base */
+    size_t first_record, thin_at;
 };
 
 static bool copy_failed(struct replay *r, int error)
@@ -58,17 +63,39 @@ static bool rewritten_later(struct replay *r, int64_t time)
                                "begin; try the file of another node of that shard", r->name, time_text(time, text));
 }
 
-static ssize_t read_copy(void *context, void *to, size_t size)
+/* Returns the number of bytes, or -errno. */
+static ssize_t read_at(const struct replay *r, void *to, size_t size, uint64_t at)
 {
-    const struct replay *r = context;
-    ssize_t n = read(r->fd, to, size);
+    if (r->stream.read)
+        return r->stream.read(r->stream.context, to, size, at);
+    ssize_t n = pread(r->fd, to, size, (off_t)at);
     return n < 0 ? -errno : n;
 }
 
+static ssize_t read_preamble(void *context, void *to, size_t size)
+{
+    struct replay *r = context;
+    ssize_t n = read_at(r, to, size, r->position);
+    r->position += n > 0 ? (uint64_t)n : 0;
+    return n;
+}
+
+/* The size of a stream's base is known, and its ledger precedes the keys. */
 static bool skip_record(void *context, const struct record *record)
 {
+    const struct replay *r = context;
     (void)record;
-    return fleet_continues(context);
+    return !r->stream.read && fleet_continues(r->a->f);
+}
+
+/* A stream can have days of transactions. Like a snapshot, this keeps only the IDs of those that ended long ago. */
+static void thin_out_records(struct replay *r)
+{
+    struct cut *cut = &r->a->cut;
+    if (cut->n < r->thin_at || r->whole > r->stream.limit)
+        return;
+    cut_forget_ended(cut, r->first_record, RECENT_RECORDS);
+    r->thin_at = 2 * cut->n - r->first_record + 2 * RECENT_RECORDS;
 }
 
 /* To exclude a transaction, the cut may move back within the second of --until. */
@@ -78,27 +105,35 @@ static void end_block(struct replay *r, uint64_t end)
     cut_end_block(&r->a->cut, &r->block);
     if (!r->reached_time)
         r->cut.at = end;
-    if (!r->reached_time && (!r->o->until || r->time < r->o->until))
+    if (r->stream.read ? end <= r->stream.limit : !r->reached_time && (!r->o->until || r->time < r->o->until))
         r->cut.limit = end;
+    if (r->stream.read) {
+        r->reached_time = end >= r->stream.at;
+        thin_out_records(r);
+    }
     r->block = (struct cut_block){ .start = end, .db = (int)r->db };
 }
 
 static bool scan_preamble(struct replay *r, const char *path)
 {
     char header[RDB_HEADER_BYTES];
-    if (pread(r->fd, header, sizeof(header), 0) != sizeof(header) || rdb_header_version(header) == RDB_HEADER_NONE)
+    if (read_at(r, header, sizeof(header), 0) != sizeof(header) || rdb_header_version(header) == RDB_HEADER_NONE)
         return true;
     struct rdb_reader reader;
     struct rdb_load_report report;
-    (void)lseek(r->fd, 0, SEEK_SET);
-    rdb_reader_init(&reader, &(struct rdb_source){ read_copy, r, r->size }, true);
+    rdb_reader_init(&reader, &(struct rdb_source){ read_preamble, r, r->size }, true);
     struct buf ledger = BUF_INIT(BUF_UNLIMITED);
-    const struct record_visitor visitor = { skip_record, r->a->f, NULL, &ledger };
+    const struct record_visitor visitor = { skip_record, r, NULL, &ledger };
     bool ok = records_read(r->a->f, &reader, path, &visitor, &report);
     rdb_reader_done(&reader);
     (void)cut_add_records(&r->a->cut, r->index, buf_bytes(&ledger));
     buf_done(&ledger);
     r->block.writes = true;
+    if (r->stream.read) {
+        r->db = r->first_db = report.repl_stream_db > 0 ? report.repl_stream_db : 0;
+        end_block(r, r->stream.base_size);
+        return !fleet_error(r->a->f);
+    }
     end_block(r, report.bytes);
     if (report.foreign)
         progress_warn("%s: keys of unsupported types that are omitted: %" PRIu64, path, report.foreign);
@@ -136,9 +171,12 @@ static void scan_command(struct replay *r, int argc, const struct bytes *argv)
         r->block.writes = r->block.flushes = true;
         if (r->reached_time)
             return;
+        r->time = r->stream.time_at ? r->stream.time_at(r->stream.context, r->whole) : r->time;
         r->flushes = mem_realloc(r->flushes, (r->flushes_n + 1) * sizeof(*r->flushes));
         r->flushes[r->flushes_n++] =
             (struct flush){ r->whole, r->writes, r->time, bytes_is(argv[0], "flushdb") ? (int)r->db : ALL_DATABASES };
+    } else if (bytes_is(argv[0], "replconf") || bytes_is(argv[0], "publish") || bytes_is(argv[0], "spublish")) {
+        return; /* Only a stream has these. */
     } else if (!bytes_is(argv[0], "ping")) {
         r->block.writes = true;
         r->writes += !r->reached_time;
@@ -155,7 +193,7 @@ static bool scan_commands(struct replay *r)
     ssize_t n = 0;
     for (uint64_t at = r->whole; n >= 0 && at + in.n < r->size && fleet_continues(r->a->f);) {
         (void)buf_reserve(&in, CHUNK);
-        n = pread(r->fd, in.p + in.n, CHUNK, (off_t)(at + in.n));
+        n = read_at(r, in.p + in.n, CHUNK, at + in.n);
         if (n <= 0)
             break;
         in.n += (size_t)n;
@@ -393,7 +431,7 @@ static bool run_server(struct replay *r)
 
 static void choose_point(struct replay *r)
 {
-    if (r->o->until && !r->time && (r->writes || r->flushes_n)) {
+    if (r->o->until && !r->stream.read && !r->time && (r->writes || r->flushes_n)) {
         (void)fleet_fail(r->a->f, "%s has no timestamps, because aof-timestamp-enabled was off; --before-flush works "
                                   "without them", r->name);
         return;
@@ -404,7 +442,7 @@ static void choose_point(struct replay *r)
     if (r->cut.skipped)
         return;
     char text[TIME_TEXT_SIZE];
-    if (!databases)
+    if (!databases && !r->stream.read)
         progress_step("Replay %s up to %s", r->name, r->reached_time ? time_text(r->o->until, text) : "its end");
     struct archive_file *file = archive_add_file(r->a, archive_path(r->a, r->directory, "dump.rdb"));
     if (file) {
@@ -419,43 +457,107 @@ static bool open_copy(struct replay *r)
     return r->fd >= 0 || copy_failed(r, errno);
 }
 
-bool aof_add(struct archive *a, const char *path, bool is_manifest)
+/* Returns NULL on failure. */
+static struct replay *replay_begin(struct archive *a, const char *name)
 {
     struct replay *r = arena_zalloc(&a->arena, sizeof(*r));
-    *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = path, .index = a->cuts_n };
-    r->cut = (struct cut_file){ .name = path, .steps = BUF_INIT(BUF_UNLIMITED) };
-    int error = a->scratch.janitor ? 0 : scratch_create(&a->scratch, "restore");
-    if (error)
-        return copy_failed(r, -error);
+    *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = name, .index = a->cuts_n };
+    r->cut = (struct cut_file){ .name = name, .steps = BUF_INIT(BUF_UNLIMITED) };
+    int error = a->scratch.janitor ? 0 : -scratch_create(&a->scratch, "restore");
     r->directory = arena_printf(&a->arena, "%s/%d", a->scratch.path, a->replays_n).p;
-    if (mkdir(r->directory, 0700) < 0)
-        return copy_failed(r, errno);
-    if (!open_copy(r))
-        return false;
-    if (is_manifest ? add_parts(r) : add_part(r, path, true))
+    if (!error && mkdir(r->directory, 0700) < 0 && errno != EEXIST)
+        error = errno;
+    return (error ? copy_failed(r, error) : open_copy(r)) ? r : NULL;
+}
+
+static void close_files(const struct replay *r)
+{
+    (void)close(r->fd);
+    if (r->stream.close)
+        r->stream.close(r->stream.context);
+}
+
+static bool replay_end(struct replay *r, bool is_scanned)
+{
+    struct archive *a = r->a;
+    if (is_scanned)
         choose_point(r);
     cut_end_block(&a->cut, NULL);
-    (void)close(r->fd);
+    close_files(r);
     mem_free(r->flushes);
     a->replays[a->replays_n++] = r;
     a->cuts[a->cuts_n++] = r->cut;
     return !fleet_error(a->f);
 }
 
-static bool read_block(struct replay *r, const struct cut_block *block, struct buf *out)
+bool aof_add(struct archive *a, const char *path, bool is_manifest)
 {
-    char db[16];
-    int digits = snprintf(db, sizeof(db), "%d", block->db);
-    (void)buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%d\r\n%s\r\n", digits, db);
-    (void)buf_reserve(out, block->end - block->start);
-    for (uint64_t at = block->start; at < block->end;) {
-        ssize_t n = pread(r->fd, out->p + out->n, block->end - at, (off_t)at);
+    struct replay *r = replay_begin(a, path);
+    return r && replay_end(r, is_manifest ? add_parts(r) : add_part(r, path, true));
+}
+
+bool aof_add_stream(struct archive *a, const struct stream_file *stream)
+{
+    struct replay *r = replay_begin(a, stream->name);
+    if (!r)
+        return false;
+    r->stream = *stream;
+    r->size = stream->size;
+    r->first_record = a->cut.n;
+    bool ok = scan_preamble(r, r->name) && r->whole;
+    if (ok)
+        (void)scan_commands(r); /* What follows the point may end anywhere. */
+    if (r->cut.at != stream->at)
+        ok = fleet_fail(a->f, "%s cannot be read, or has no end of a command at the offset of the point", r->name);
+    return replay_end(r, ok);
+}
+
+void aof_forget_all(struct archive *a)
+{
+    while (a->cuts_n)
+        buf_done(&a->cuts[--a->cuts_n].steps);
+    cut_done(&a->cut);
+    a->n = a->replays_n = 0;
+    a->flush_time = 0;
+}
+
+static void put_select(struct buf *out, int db)
+{
+    char text[16];
+    int digits = snprintf(text, sizeof(text), "%d", db);
+    (void)buf_printf(out, "*2\r\n$6\r\nSELECT\r\n$%d\r\n%s\r\n", digits, text);
+}
+
+static bool read_range(struct replay *r, uint64_t at, uint64_t end, struct buf *out)
+{
+    (void)buf_reserve(out, end - at);
+    while (at < end) {
+        ssize_t n = read_at(r, out->p + out->n, end - at, at);
         if (n <= 0)
-            return copy_failed(r, n < 0 ? errno : EIO);
+            return fleet_fail(r->a->f, "cannot read %s: %s", r->name, strerror(n < 0 ? (int)-n : EIO));
         out->n += (size_t)n;
         at += (uint64_t)n;
     }
     return true;
+}
+
+/* A base from a replica can be followed by commands without a SELECT. */
+static bool copy_stream(struct replay *r, uint64_t end)
+{
+    struct buf chunk = BUF_INIT(BUF_UNLIMITED);
+    for (uint64_t at = 0, next; at < end && fleet_continues(r->a->f); at = next) {
+        next = at < r->stream.base_size ? r->stream.base_size : end;
+        next = next - at < CHUNK ? next : at + CHUNK;
+        buf_clear(&chunk);
+        if (at == r->stream.base_size)
+            put_select(&chunk, r->first_db);
+        int error = read_range(r, at, next, &chunk) ? file_write_all(r->fd, buf_bytes(&chunk)) : 0;
+        if (error)
+            (void)copy_failed(r, -error);
+        progress_bar((double)at, (double)end, "copying %s", r->name);
+    }
+    buf_done(&chunk);
+    return !fleet_error(r->a->f);
 }
 
 static bool apply_cut(struct replay *r, const struct cut_file *cut)
@@ -465,16 +567,20 @@ static bool apply_cut(struct replay *r, const struct cut_file *cut)
     bool ok = true;
     for (size_t at = 0; ok && at < cut->steps.n; at += sizeof(block)) {
         memcpy(&block, cut->steps.p + at, sizeof(block));
-        ok = read_block(r, &block, &steps);
+        put_select(&steps, block.db);
+        ok = read_range(r, block.start, block.end, &steps);
     }
-    int error = ftruncate(r->fd, (off_t)cut->at) < 0 ? -errno : file_write_all(r->fd, buf_bytes(&steps));
+    if (r->stream.read) /* Expired keys stay in the snapshot, so that the restore can count them. */
+        (void)buf_append_str(&steps, "*3\r\n$5\r\nDEBUG\r\n$17\r\nSET-ACTIVE-EXPIRE\r\n$1\r\n0\r\n");
+    ok = ok && (r->stream.read ? copy_stream(r, cut->at) : !ftruncate(r->fd, (off_t)cut->at) || copy_failed(r, errno));
+    int error = ok ? file_write_all(r->fd, buf_bytes(&steps)) : 0;
     buf_done(&steps);
     return ok && (!error || copy_failed(r, -error));
 }
 
 static void convert(struct replay *r, const struct cut_file *cut)
 {
-    if (cut->at < r->cut.at)
+    if (cut->at < r->cut.at && !r->stream.read)
         progress_warn("%s: the last %" PRIu64 " bytes of that second are omitted to keep transactions whole", r->name,
                       r->cut.at - cut->at);
     if (!open_copy(r))
@@ -483,7 +589,7 @@ static void convert(struct replay *r, const struct cut_file *cut)
         report_skipped_commands(r);
     if (ftruncate(r->fd, 0) < 0) /* The next shard needs the space. */
         (void)copy_failed(r, errno);
-    (void)close(r->fd);
+    close_files(r);
 }
 
 bool aof_convert_all(struct archive *a)

@@ -110,7 +110,8 @@ static bool accepts_snapshot(struct archive *a, const char *path)
 {
     const struct transfer_options *o = &a->f->o->transfer;
     return !(o->until || o->before_flush) ||
-           fleet_fail(a->f, "%s is a snapshot, but --until and --before-flush need append-only files", path);
+           fleet_fail(a->f, "%s is a snapshot, but --until and --before-flush need append-only files or an archive",
+                      path);
 }
 
 static bool add_path(struct archive *, const char *path, int depth);
@@ -162,6 +163,10 @@ static bool add_directory(struct archive *a, const char *path, int depth)
 {
     if (contains(a, path, INCOMPLETE_NAME))
         return fleet_fail(a->f, "%s is an incomplete backup: it was interrupted or is still running", path);
+    if (continuous_is_archive(path) && (a->n || depth))
+        return fleet_fail(a->f, "%s is the archive of a continuous backup, so it must be the only source", path);
+    if (continuous_is_archive(path))
+        return continuous_add(a, path);
     if (contains(a, path, MANIFEST_NAME)) {
         if (a->n)
             return fleet_fail(a->f, "the backup %s cannot be combined with other files", path);
@@ -185,7 +190,7 @@ static bool add_path(struct archive *a, const char *path, int depth)
     struct stat st;
     if (stat(path, &st) < 0)
         return archive_check_file(a, path) && fleet_fail(a->f, "%s: %s", path, strerror(errno));
-    if (a->is_backup)
+    if (a->is_backup || a->is_continuous)
         return fleet_fail(a->f, "%s cannot be combined with a backup; restore one backup at a time", path);
     if (S_ISDIR(st.st_mode))
         return add_directory(a, path, depth);

@@ -23,6 +23,8 @@ struct archive {
     struct archive_file *files[FLEET_MAX];
     int n;
     bool is_backup; /* It has a manifest. */
+    bool is_continuous;      /* It comes from the archive of a continuous backup. */
+    const uint8_t *selected; /* the slots that will be restored; NULL means all */
     bool is_partial; /* Some shards were not serving, so they are missing or may be outdated. */
     msec_t time;    /* of the backup */
     struct keyset identity; /* of the deployment; see masters_identify */
@@ -40,6 +42,17 @@ struct archive {
     bool is_supplement; /* The keys are added to live data, so the files of some shards may be left out on purpose. */
     struct scratch scratch;
     struct arena arena;
+};
+
+/* A snapshot and the replication stream that follows it, read as one file. */
+struct stream_file {
+    const char *name;
+    uint64_t base_size, size;
+    uint64_t limit, at; /* as in struct cut_file; both are ends of commands */
+    ssize_t (*read)(void *context, void *to, size_t size, uint64_t position); /* returns the bytes, or -errno */
+    void (*close)(void *context);                         /* releases what `read` has opened, until the next one */
+    int64_t (*time_at)(void *context, uint64_t position); /* the Unix time of a flush; may be NULL */
+    void *context;
 };
 
 /* ---- archive.c ---- */
@@ -67,9 +80,19 @@ int manifest_missing_slots(const struct archive *,
 
 bool ledgers_add_snapshot(struct archive *, const char *path, uint64_t size);
 void ledgers_check(struct archive *); /* Chooses the final `cuts`, and warns or fails if they split a transaction. */
+bool ledgers_settle(struct archive *); /* The same, but it only returns false if they would split one. */
 
 /* ---- aof_replay.c ---- */
 
 /* `path` is an AOF manifest or a single file. It finds the point of --until and --before-flush. */
 bool aof_add(struct archive *, const char *path, bool is_manifest);
+bool aof_add_stream(struct archive *, const struct stream_file *);
+void aof_forget_all(struct archive *);  /* undoes these two */
 bool aof_convert_all(struct archive *); /* The first walk calls it, because the points depend on each other. */
+
+/* ---- ../archive/ ---- */
+
+bool continuous_is_archive(const char *path);
+/* Chooses the point of --until or --before-flush in the archive of a continuous backup, checks the files that it needs,
+ * and replays them. The result is like a backup of that time. */
+bool continuous_add(struct archive *, const char *path);

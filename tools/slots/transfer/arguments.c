@@ -3,9 +3,10 @@
 
 #include <ctype.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <time.h>
 
-#include "common/num.h"
+#include "common/local_time.h"
 #include "tools/slots/options.h"
 
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
@@ -25,14 +26,33 @@ bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
     return true;
 }
 
+void slot_ranges_format(struct buf *text, const uint8_t *slots, uint8_t value)
+{
+    const char *separator = "";
+    for (const uint8_t *at = slots, *end = slots + SLOTS; (at = memchr(at, value, (size_t)(end - at)));) {
+        const uint8_t *first = at;
+        while (at < end && *at == value)
+            at++;
+        (void)buf_printf(text, "%s%td-%td", separator, first - slots, at - 1 - slots);
+        separator = ",";
+    }
+}
+
+bool duration_parse(void *to, const char *text)
+{
+    int64_t *seconds = to;
+    return local_time_parse_duration(bytes_of_str(text), seconds) && *seconds > 0;
+}
+
 bool time_parse(void *to, const char *text)
 {
     int64_t *seconds = to;
-    if (num_parse_i64(bytes_of_str(text), seconds))
+    if (local_time_parse(bytes_of_str(text), time(NULL), INT64_MIN, seconds))
         return *seconds > 0;
     struct tm t = { .tm_isdst = -1 }, zone = { 0 };
     const char *rest = strptime(text, "%Y-%m-%d", &t);
-    rest = rest && (*rest == 'T' || *rest == ' ') ? strptime(rest + 1, "%H:%M:%S", &t) : NULL;
+    rest = rest && (*rest == 'T' || *rest == ' ') ? strptime(rest + 1, "%H:%M", &t) : NULL;
+    rest = rest && *rest == ':' ? strptime(rest + 1, "%S", &t) : rest;
     bool local = rest && !*rest;
     if (rest && !local)
         rest = strptime(rest, " %z", &zone);
@@ -54,10 +74,14 @@ const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE])
 enum cli_result transfer_check_command(const struct options *o, const struct cli *cli)
 {
     const struct transfer_options *t = &o->transfer;
-    if (o->which != COMMAND_BACKUP && t->verify)
+    if (o->which != COMMAND_BACKUP && o->which != COMMAND_ARCHIVE && t->verify)
         return cli_error(cli, "--verify is an option of 'backup'; use --dry-run to check without changing anything");
-    if (o->which != COMMAND_RESTORE && (t->match || t->slots || t->until || t->before_flush))
-        return cli_error(cli, "--match, --slots, --until and --before-flush are options of 'restore'");
+    if (o->which != COMMAND_RESTORE && (t->match || t->slots || t->before_flush))
+        return cli_error(cli, "--match, --slots and --before-flush are options of 'restore'");
+    if (t->until && o->which != COMMAND_RESTORE && !t->archive && !o->from)
+        return cli_error(cli, "--until is an option of 'restore', 'backup ARCHIVE' and 'replace --from'");
+    if (o->which != COMMAND_ARCHIVE && (t->keep_s || t->list))
+        return cli_error(cli, "--keep and --list are options of 'archive'");
     if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan))
         return cli_error(cli, "--follow, --cutover and --scan are options of 'import'");
     if (o->which != COMMAND_RESTORE && o->which != COMMAND_IMPORT && (t->keep || t->replace || t->flush))
@@ -83,7 +107,7 @@ static enum cli_result check_options(struct options *o, const struct cli *cli)
     if (t->slots && !slot_ranges_parse(t->slots, slots, 1))
         return cli_error(cli, "--slots needs a list of slots or ranges, such as 0-99,200");
     if (t->until > time(NULL))
-        return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
+        return cli_error(cli, "the time of --until is in the future; check its zone");
     t->existing = t->keep ? EXISTING_KEEP : t->replace ? EXISTING_REPLACE : t->flush ? EXISTING_FLUSH : EXISTING_REFUSE;
     return CLI_RUN;
 }
@@ -106,6 +130,25 @@ static bool take_source(struct options *o)
     return set_address(c, o->nodes[0]);
 }
 
+enum cli_result transfer_take_archive(struct options *o, const struct cli *cli)
+{
+    enum { DEFAULT_KEEP_S = 7 * 86400 };
+    struct transfer_options *t = &o->transfer;
+    bool reads = t->list || t->verify, needs_address = !reads && !o->server.address_given;
+    if (reads && (t->keep_s || o->exec))
+        return cli_error(cli, "--list and --verify cannot be combined with --keep or --exec");
+    if (o->dry_run)
+        return cli_error(cli, "--dry-run is not an option of 'archive'");
+    t->keep_s = t->keep_s ? t->keep_s : DEFAULT_KEEP_S;
+    o->what = cli->operands[cli->operands_n - 1];
+    if (cli->operands_n != 2 + needs_address || (needs_address && !set_address(&o->server, cli->operands[1])))
+        return cli_error(cli, "'archive' needs %s",
+                         reads ? "only the directory with --list" : "the HOST:PORT of a node, followed by a directory");
+    if (strcmp(o->what, "-") == 0 || strstr(o->what, "://"))
+        return cli_error(cli, "'archive' needs a local directory; use --exec to copy it elsewhere");
+    return CLI_RUN;
+}
+
 enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
 {
     if (check_options(o, cli) != CLI_RUN)
@@ -113,7 +156,11 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     const char **operands = cli->operands + 1;
     int n = cli->operands_n - 1;
     bool backup = o->which == COMMAND_BACKUP, ok = n > 0;
-    if (ok && !o->server.address_given && !o->transfer.verify) {
+    struct stat st;
+    if (backup && n == 2 && !o->transfer.verify && stat(operands[0], &st) == 0 && S_ISDIR(st.st_mode)) {
+        o->transfer.archive = *operands++;
+        n--;
+    } else if (ok && !o->server.address_given && !o->transfer.verify) {
         n--;
         ok = set_address(&o->server, backup ? *operands++ : operands[n]);
     }
@@ -129,7 +176,7 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
         return CLI_RUN;
     return cli_error(cli, "'%s' needs %s", o->command,
                      o->transfer.verify            ? "only the directory with --verify"
-                     : backup                      ? "the HOST:PORT of a node, followed by a directory"
+                     : backup                      ? "the HOST:PORT of a node or an archive, and then a directory"
                      : o->which == COMMAND_RESTORE ? "files or directories, followed by the HOST:PORT of a node"
                                                    : "the HOST:PORT of the source, followed by that of the target");
 }

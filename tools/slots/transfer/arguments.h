@@ -1,6 +1,7 @@
 /* The arguments of `backup`, `restore` and `import`. */
 #pragma once
 
+#include "common/buf.h"
 #include "tools/cli/cli.h"
 
 /* What happens to the keys that the target already has. */
@@ -13,49 +14,48 @@ struct transfer_options {
     const char *match, *slots;
     int64_t until; /* Unix time; 0 if not given */
     int skip_flushes;
+    bool list;
+    int64_t keep_s;      /* of `archive`; 0 for other commands */
+    const char *archive; /* the source of `backup`, if that is not a server */
     struct connection_options source;
     const char *source_master_name;
 };
 
 /* Rows for the table of options. */
 #define TRANSFER_OPTIONS(t)                                                                                            \
-    { "verify", 0, CLI_FLAG, &(t)->verify },                                                                           \
-    { "users", 0, CLI_FLAG, &(t)->users },                                                                             \
-    { "skip-unsupported", 0, CLI_FLAG, &(t)->skip_unsupported },                                                       \
-    { "keep-existing", 0, CLI_FLAG, &(t)->keep },                                                                      \
-    { "replace", 0, CLI_FLAG, &(t)->replace },                                                                         \
-    { "flush", 0, CLI_FLAG, &(t)->flush },                                                                             \
-    { "match", 0, CLI_TEXT, &(t)->match },                                                                             \
-    { "slots", 0, CLI_TEXT, &(t)->slots },                                                                             \
-    { "until", 0, CLI_CUSTOM, &(t)->until, .parse = time_parse },                                                      \
-    { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                               \
-    { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                        \
-    { "allow-partial", 0, CLI_FLAG, &(t)->allow_partial },                                                             \
-    { "allow-mismatch", 0, CLI_FLAG, &(t)->allow_mismatch },                                                           \
-    { "no-undo", 0, CLI_FLAG, &(t)->no_undo },                                                                         \
-    { "yes", 0, CLI_FLAG, &(t)->yes },                                                                                 \
-    { "from-replicas", 0, CLI_FLAG, &(t)->from_replicas },                                                             \
-    { "follow", 0, CLI_FLAG, &(t)->follow },                                                                           \
-    { "cutover", 0, CLI_FLAG, &(t)->cutover },                                                                         \
-    { "scan", 0, CLI_FLAG, &(t)->scan },                                                                               \
-    { "source-user", 0, CLI_TEXT, &(t)->source.user },                                                                 \
-    { "source-pass", 0, CLI_TEXT, &(t)->source.password },                                                             \
-    { "source-cacert", 0, CLI_TEXT, &(t)->source.cacert },                                                             \
-    { "source-cert", 0, CLI_TEXT, &(t)->source.cert },                                                                 \
-    { "source-key", 0, CLI_TEXT, &(t)->source.key },                                                                   \
-    { "source-sni", 0, CLI_TEXT, &(t)->source.sni },                                                                   \
-    { "source-master-name", 0, CLI_TEXT, &(t)->source_master_name }
+    { "verify", 0, CLI_FLAG, &(t)->verify }, { "users", 0, CLI_FLAG, &(t)->users },                                    \
+        { "skip-unsupported", 0, CLI_FLAG, &(t)->skip_unsupported }, { "keep-existing", 0, CLI_FLAG, &(t)->keep },     \
+        { "replace", 0, CLI_FLAG, &(t)->replace }, { "flush", 0, CLI_FLAG, &(t)->flush },                              \
+        { "match", 0, CLI_TEXT, &(t)->match }, { "slots", 0, CLI_TEXT, &(t)->slots },                                  \
+        { "until", 0, CLI_CUSTOM, &(t)->until, .parse = time_parse },                                                  \
+        { "keep", 0, CLI_CUSTOM, &(t)->keep_s, .parse = duration_parse }, { "list", 0, CLI_FLAG, &(t)->list },         \
+        { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                           \
+        { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                    \
+        { "allow-partial", 0, CLI_FLAG, &(t)->allow_partial },                                                         \
+        { "allow-mismatch", 0, CLI_FLAG, &(t)->allow_mismatch }, { "no-undo", 0, CLI_FLAG, &(t)->no_undo },            \
+        { "yes", 0, CLI_FLAG, &(t)->yes }, { "from-replicas", 0, CLI_FLAG, &(t)->from_replicas },                      \
+        { "follow", 0, CLI_FLAG, &(t)->follow }, { "cutover", 0, CLI_FLAG, &(t)->cutover },                            \
+        { "scan", 0, CLI_FLAG, &(t)->scan }, { "source-user", 0, CLI_TEXT, &(t)->source.user },                        \
+        { "source-pass", 0, CLI_TEXT, &(t)->source.password }, { "source-cacert", 0, CLI_TEXT, &(t)->source.cacert },  \
+        { "source-cert", 0, CLI_TEXT, &(t)->source.cert }, { "source-key", 0, CLI_TEXT, &(t)->source.key },            \
+        { "source-sni", 0, CLI_TEXT, &(t)->source.sni },                                                               \
+    {                                                                                                                  \
+        "source-master-name", 0, CLI_TEXT, &(t)->source_master_name                                                    \
+    }
 
 struct options;
 /* Rejects options that would select or protect data, if the command would ignore them. */
 enum cli_result transfer_check_command(const struct options *, const struct cli *);
 /* Checks the options, and puts the paths into `nodes`. */
 enum cli_result transfer_take_operands(struct options *, const struct cli *);
+enum cli_result transfer_take_archive(struct options *, const struct cli *); /* puts the directory into `what` */
 
 /* Sets the slots of a list such as "0-99,200" to `value`. Spaces also separate ranges. */
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value);
+void slot_ranges_format(struct buf *, const uint8_t *slots, uint8_t value); /* appends "0-99,200-200" */
 
 enum { TIME_TEXT_SIZE = 40 };
-/* Reads a Unix time, or YYYY-MM-DD HH:MM:SS with an optional zone, into an int64_t of seconds. */
+bool duration_parse(void *to, const char *text); /* 90s, 10m, 3h or 7d, into an int64_t of seconds */
+/* Reads a time of HISTORY, or a date and time with a zone, into an int64_t of seconds. */
 bool time_parse(void *to, const char *text);
 const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE]); /* in UTC, as time_parse reads it */

@@ -8,6 +8,7 @@
 #include <inttypes.h>
 #include <libgen.h>
 #include <sys/file.h>
+#include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -217,6 +218,34 @@ static void take_backup(struct backup *b)
     progress_count("pause_ms", b->moment.pause_s * 1000);
 }
 
+static bool copy_snapshot(struct backup *b, const char *from_path, const char *to_path)
+{
+    enum { CHUNK = 16 << 20 };
+    int from = open(from_path, O_RDONLY | O_CLOEXEC), to = open(to_path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
+    ssize_t n = from < 0 || to < 0 ? -1 : 1;
+    while (n > 0 && fleet_continues(b->f))
+        n = sendfile(to, from, NULL, CHUNK);
+    int error = n < 0 ? errno : -durable_sync(to);
+    (void)close(from);
+    (void)close(to);
+    return error ? file_failed(b, to_path, error) : !fleet_error(b->f);
+}
+
+static void convert_archive(struct backup *b, const char *path)
+{
+    struct archive *a = b->archive;
+    bool dry_run = b->f->o->dry_run;
+    if (!check_directory(b, false) || !continuous_add(a, path) || (!dry_run && !claim_directory(b)))
+        return;
+    for (int i = 0; i < a->n && !dry_run && !fleet_error(b->f); i++) {
+        const char *copy = arena_printf(&a->arena, "%s/" SHARD_PREFIX "%d.rdb", b->directory, i + 1).p;
+        if (copy_snapshot(b, a->files[i]->path, copy) && unlink(a->files[i]->path) == 0)
+            a->files[i]->path = copy;
+    }
+    if ((fleet_error(b->f) || !archive_walk(a, "checking", NULL, NULL) || (!dry_run && !commit(b))) && !dry_run)
+        (void)check_directory(b, true); /* The disk may be full. */
+}
+
 static void verify_backup(struct backup *b)
 {
     if (access(b->marker_path, F_OK) == 0)
@@ -263,6 +292,8 @@ int cmd_backup(const struct options *o)
     const struct archive *a = b->archive;
     if (o->transfer.verify)
         verify_backup(b);
+    else if (o->transfer.archive)
+        convert_archive(b, o->transfer.archive);
     else
         take_backup(b);
     char text[TIME_TEXT_SIZE];

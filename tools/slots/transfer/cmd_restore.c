@@ -311,6 +311,7 @@ static struct restore *restore_new(struct fleet *f)
     struct restore *r = mem_zalloc(sizeof(*r));
     r->f = f;
     r->archive = archive_new(f);
+    r->archive->selected = r->slots;
     r->note = BUF_INIT(BUF_UNLIMITED);
     return r;
 }

@@ -38,8 +38,8 @@ struct span {
 
 static void add_record(struct cut *c, int file, struct tx_id id, const struct tx_message *m)
 {
-    if ((c->n & (c->n - 1)) == 0)
-        c->records = mem_realloc(c->records, (2 * c->n + 1) * sizeof(*c->records));
+    if (c->n == c->capacity)
+        c->records = mem_realloc(c->records, (c->capacity = 2 * c->n + 1) * sizeof(*c->records));
     c->records[c->n++] = (struct cut_record){
         .id = id,
         .file = (uint16_t)file,
@@ -121,6 +121,32 @@ static bool next_transaction(const struct cut *c, struct span *tx)
     while (tx->end < c->records + c->n && memcmp(&tx->end->id, &tx->first->id, sizeof(tx->first->id)) == 0)
         tx->end++;
     return tx->end > tx->first;
+}
+
+void cut_forget_ended(struct cut *c, size_t first, size_t recent)
+{
+    if (c->n - first <= recent)
+        return;
+    uint64_t before = c->records[c->n - recent].block.start;
+    qsort(c->records + first, c->n - first, sizeof(*c->records), by_transaction);
+    size_t n = first, endings_before = c->endings_n;
+    for (struct span tx = { .end = c->records + first }; tx.end < c->records + c->n && next_transaction(c, &tx);) {
+        struct cut_record last = tx.end[-1];
+        bool unlocks = false;
+        EACH_RECORD(tx, r)
+        unlocks |= r->unlocks;
+        if (!unlocks || last.block.end > before) {
+            memmove(c->records + n, tx.first, (size_t)(tx.end - tx.first) * sizeof(last));
+            n += (size_t)(tx.end - tx.first);
+            continue;
+        }
+        struct tx_range range = { last.id.number, last.id.number };
+        if (c->endings_n == endings_before || c->endings[c->endings_n - 1].term != last.id.term)
+            add_ending(c, last.file, &(struct tx_message){ .id = last.id, .ended = { &range, 1, 1 } });
+        c->endings[c->endings_n - 1].numbers.v->last = last.id.number;
+    }
+    c->n = c->placed = n;
+    c->endings_placed = c->endings_n;
 }
 
 /* A script that writes before it needs another shard has those writes in the block of its BEGIN. */

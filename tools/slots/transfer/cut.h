@@ -28,7 +28,7 @@ struct cut_file {
 
 struct cut {
     struct cut_record *records;
-    size_t n, placed;
+    size_t n, placed, capacity;
     struct cut_ending *endings; /* the IDs from snapshots and slot migrations */
     size_t endings_n, endings_placed;
 };
@@ -42,6 +42,10 @@ struct cut_result {
 /* Adds ledger records. They belong to the block of the next call of cut_end_block. Returns the number of records. */
 size_t cut_add_records(struct cut *, int file, struct bytes records);
 void cut_end_block(struct cut *, const struct cut_block *); /* NULL discards the records. */
+/* Bounds the memory for a long file, whose records begin at the index `first` and all precede its `limit`. Transactions
+ * that released their slots before the `recent` last records become one range of ended IDs. That range can include
+ * others, which then also have to be complete. */
+void cut_forget_ended(struct cut *, size_t first, size_t recent);
 /* `files` is indexed by the numbers that cut_add_records got. Without `may_complete`, it only counts. */
 struct cut_result cut_choose(struct cut *, struct cut_file *files, bool may_complete);
 void cut_done(struct cut *);

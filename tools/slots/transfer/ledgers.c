@@ -73,6 +73,17 @@ static void report_absent(struct archive *a, const struct cut_result *result)
                  "Give a current file of every master");
 }
 
+bool ledgers_settle(struct archive *a)
+{
+    struct cut_result result = cut_choose(&a->cut, a->cuts, true);
+    if (result.partial || (result.absent && !a->is_supplement))
+        return false;
+    if (result.absent)
+        report_absent(a, &result);
+    cut_done(&a->cut);
+    return true;
+}
+
 void ledgers_check(struct archive *a)
 {
     if (!a->cut.n && !a->cut.endings_n)
@@ -83,7 +94,7 @@ void ledgers_check(struct archive *a)
         report_absent(a, &result);
     if (result.partial && !fleet_error(a->f))
         report_partial(a, &result);
-    if (!result.absent && !result.partial)
+    if (!result.absent && !result.partial && !a->is_continuous)
         progress_warn("the files show no split transaction across shards, but only a backup can rule one out; check "
                       "that you gave the file of every master, and that none of them ends too early");
     if (result.completed && !fleet_error(a->f))

@@ -12,17 +12,8 @@ enum { SHARD_WORDS = 14 };
 
 static void put_slots(struct buf *text, const struct archive_file *file, const char *name, enum claim claim)
 {
-    const char *separator = "";
     (void)buf_printf(text, " %s \"", name);
-    for (int s = 0; s < SLOTS; s++) {
-        if (file->claims[s] != claim)
-            continue;
-        int first = s;
-        while (s + 1 < SLOTS && file->claims[s + 1] == claim)
-            s++;
-        (void)buf_printf(text, "%s%d-%d", separator, first, s);
-        separator = ",";
-    }
+    slot_ranges_format(text, file->claims, (uint8_t)claim);
     (void)buf_append_char(text, '"');
 }
 

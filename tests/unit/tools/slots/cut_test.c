@@ -10,7 +10,7 @@ enum { FILES = 2, TERM = 7 };
 
 /* File i has slot i, and file 0 is the home. Each letter is a block with one record of transaction 1:
  *   L lock    B begin    O begin, read-only    S begin of a script that has written    W last step, which writes
- *   R release    1, 2 a snapshot or migration with the IDs up to that one */
+ *   R release    N lock of the next transaction    1, 2 a snapshot or migration with the IDs up to that one */
 static const struct example {
     const char *files[FILES];
     size_t partial, absent;
@@ -38,7 +38,8 @@ static void write_record(char letter, uint16_t slot, struct buf *out)
     struct buf shards = BUF_INIT(BUF_UNLIMITED);
     struct tx_range ended = { 0, letter == '2' ? 2 : 1 };
     struct tx_message m = { TX_RECORD_ENDED, { TERM, 1 }, .ended = { &ended, 1, 1 } };
-    if (letter == 'L') {
+    if (letter == 'L' || letter == 'N') {
+        m.id.number += letter == 'N';
         m = (struct tx_message){ TX_RECORD_LOCK, m.id, .anchor = slot, .slots = { &slot, 1 } };
     } else if (letter == 'W') {
         m = (struct tx_message){ TX_RECORD_STEP, m.id, .last = 1 };
@@ -77,6 +78,21 @@ Test(cut, the_records_reveal_a_missing_or_short_file)
         struct cut_result r = cut_choose(&cut, files, true);
         cr_expect(r.partial == e->partial && r.absent == e->absent && r.slot == e->slot, "%s, %s: %zu %zu %d",
                   e->files[0], e->files[1], r.partial, r.absent, r.slot);
+        cut_done(&cut);
+    }
+}
+
+Test(cut, a_forgotten_transaction_must_still_be_complete_on_the_other_shard)
+{
+    static const struct example forgetful[] = { { { "LBWRN", "LWR" }, 0 }, { { "LBWRN", "L" }, 1 } };
+    for (const struct example *e = forgetful; e < forgetful + 2; e++) {
+        struct cut cut = { 0 };
+        struct cut_file files[FILES] = { add_file(&cut, 0, e->files[0]) };
+        cut_forget_ended(&cut, 0, 1);
+        cr_expect_eq(cut.n, 1);
+        files[1] = add_file(&cut, 1, e->files[1]);
+        struct cut_result r = cut_choose(&cut, files, true);
+        cr_expect(r.partial == e->partial && r.absent == 0, "%s: %zu %zu", e->files[1], r.partial, r.absent);
         cut_done(&cut);
     }
 }

@@ -1,0 +1,349 @@
+/* Records one point each second (see recorder.h).
+ *
+ * All masters are asked for their positions, and then asked again. A slot whose claims are the same in both rounds had
+ * that owner in between, and some instant lies between the two offsets of every shard. No server's clock matters. */
+#include "recorder.h"
+
+#include <inttypes.h>
+#include <stdlib.h>
+
+#include "common/crc64.h"
+#include "common/memory/alloc.h"
+#include "common/text.h"
+#include "tools/slots/transfer/records.h"
+
+enum { TICK_AT_MS = 800, TRIES = 20, TRIES_FOR_CALM = 4, SEAL_S = 60, WARN_AGAIN_S = 600, WARNINGS_MAX = 1000 };
+#define STALE_S 1.5
+enum holding { HOLDS_NOTHING, HOLDS_ALL, HOLDS_MIGRATING, HOLDS_IMPORTING };
+
+/* The owners of the slots, as one pair of rounds has shown them. */
+struct census {
+    struct source *owner[SLOTS];
+    bool unsure[SLOTS], migrating[SLOTS], imported[SLOTS];
+    bool is_complete, is_calm, is_disputed;
+    bool is_stale;       /* This process has stalled, so the answers are much older than `time_ms`. */
+    const char *silence; /* why a node that may be a master has not answered, or NULL */
+    int64_t time_ms;
+};
+
+void recorder_warn(struct recorder *r, const char *format, ...)
+{
+    char text[PATH_MAX];
+    va_list args;
+    va_start(args, format);
+    (void)vsnprintf(text, sizeof(text), format, args);
+    va_end(args);
+    if (r->warnings.n > WARNINGS_MAX)
+        keyset_clear(&r->warnings);
+    struct keyset_item *item = keyset_add(&r->warnings, 0, bytes_of_str(text));
+    if ((double)item->number > progress_now())
+        return;
+    item->number = (int64_t)progress_now() + WARN_AGAIN_S;
+    progress_warn("%s", text);
+}
+
+void recorder_pump(struct recorder *r, int ms)
+{
+    static struct remote *all[4 * FLEET_MAX];
+    size_t n = 0;
+    for (const struct source *s = r->sources; s; s = s->next)
+        if (s->c)
+            all[n++] = s->c;
+    for (const struct stream *s = r->streams; s && n + 2 <= sizeof(all) / sizeof(*all); s = s->next) {
+        if (s->link.c)
+            all[n++] = s->link.c;
+        if (s->base_link.c)
+            all[n++] = s->base_link.c;
+    }
+    remote_poll(all, n, ms);
+    for (struct stream *s = r->streams; s; s = s->next) {
+        if (s->link.c)
+            stream_receive(r, s);
+        if (s->base_link.c)
+            base_receive(r, s);
+    }
+    sources_receive(r);
+}
+
+static void pump_until(struct recorder *r, double end)
+{
+    while (progress_now() < end && !progress_interrupted())
+        recorder_pump(r, end - progress_now() < 0.05 ? 2 : 40);
+}
+
+/* ---- Who owns which slot ---- */
+
+static void read_holdings(const struct reply *position, uint8_t ret_holdings[SLOTS])
+{
+    memset(ret_holdings, HOLDS_NOTHING, SLOTS);
+    (void)slot_ranges_parse(reply_text(position, "slots"), ret_holdings, HOLDS_ALL);
+    (void)slot_ranges_parse(reply_text(position, "migrating"), ret_holdings, HOLDS_MIGRATING);
+    (void)slot_ranges_parse(reply_text(position, "importing"), ret_holdings, HOLDS_IMPORTING);
+}
+
+static void claim(struct census *c, struct source *s, int slot, bool is_migrating)
+{
+    int64_t rival = c->owner[slot] ? position_number(c->owner[slot]->answers[1], "config_epoch") : -1;
+    int64_t epoch = c->owner[slot] ? position_number(s->answers[1], "config_epoch") : 0;
+    c->is_disputed |= c->owner[slot] != NULL;
+    c->unsure[slot] |= epoch == rival;
+    if (epoch > rival) {
+        c->owner[slot] = s;
+        c->migrating[slot] = is_migrating;
+    }
+}
+
+/* MIGRATE stores a key on the target before it deletes it on the source. No key is therefore missing if the source's
+ * offset is from the first round, and the target's from the second. */
+static void count_master(struct census *c, struct source *s)
+{
+    const struct reply *first = s->answers[0], *second = s->answers[1];
+    bool changed = position_number(first, "slot_changes") != position_number(second, "slot_changes");
+    bool migrates = changed && reply_text(second, "migrating")[0], imports = reply_text(second, "importing")[0];
+    s->offset = position_number(migrates && !imports ? first : second, "offset");
+    s->limit = changed || imports ? s->offset : position_number(first, "offset");
+    s->limit = s->limit < s->offset ? s->limit : s->offset;
+    c->is_calm &= !changed;
+    uint8_t before[SLOTS], after[SLOTS];
+    read_holdings(first, before);
+    read_holdings(second, after);
+    for (int slot = 0; slot < SLOTS; slot++) {
+        c->unsure[slot] |= before[slot] != after[slot] || (after[slot] == HOLDS_MIGRATING && migrates && imports);
+        c->imported[slot] |= after[slot] == HOLDS_IMPORTING;
+        if (after[slot] == HOLDS_ALL || after[slot] == HOLDS_MIGRATING)
+            claim(c, s, slot, after[slot] == HOLDS_MIGRATING);
+    }
+}
+
+static bool has_answered_as_master(const struct source *s)
+{
+    return s->c && s->answers[0] && s->answers[1] && !s->is_replica &&
+           strcmp(reply_text(s->answers[0], "role"), "master") == 0 &&
+           strcmp(reply_text(s->answers[0], "replid"), reply_text(s->answers[1], "replid")) == 0 &&
+           position_number(s->answers[0], "backlog_first") >= 0;
+}
+
+static void take_census(struct recorder *r, struct census *c, double deadline)
+{
+    memset(c, 0, sizeof(*c));
+    double started_at = progress_now();
+    sources_ask(r, 0, deadline);
+    double asked_at = progress_now();
+    sources_ask(r, 1, asked_at + 0.5);
+    c->time_ms = wall_ms();
+    c->is_stale = progress_now() - started_at > STALE_S;
+    c->is_calm = c->is_complete = true;
+    int64_t tolerance_ms = 1000 + (int64_t)((progress_now() - asked_at) * 1000), known_nodes = 0;
+    bool has_rival = false;
+    for (struct source *s = r->sources; s; s = s->next) {
+        s->stream = NULL;
+        if (s->listed && s->at.may_lead && !s->is_replica && s->error[0] && !s->is_replaced && !c->silence)
+            c->silence = s->error;
+        if (!has_answered_as_master(s))
+            continue;
+        known_nodes += position_number(s->answers[1], "known_nodes");
+        has_rival |= !s->at.may_lead;
+        if (!s->at.may_lead)
+            continue;
+        if (llabs(position_number(s->answers[1], "time_ms") - c->time_ms) > tolerance_ms)
+            recorder_warn(r, "the clock of %s differs from this host's by over a second; --until uses this host's",
+                          s->c->address);
+        s->stream = stream_follow(r, s, s->answers[1]);
+        count_master(c, s);
+    }
+    for (int slot = 0; slot < SLOTS; slot++) {
+        c->unsure[slot] |= !c->owner[slot] || (c->migrating[slot] && !c->imported[slot] && c->silence);
+        c->is_complete &= !c->unsure[slot];
+    }
+    for (struct source *s = r->sources; s; s = s->next)
+        s->is_replaced = s->error[0] && (s->is_replaced || c->is_complete);
+    if (known_nodes != r->known_nodes || has_rival)
+        atomic_store(&r->roster.is_doubted, true);
+    r->known_nodes = known_nodes;
+}
+
+/* ---- Writing the point ---- */
+
+static bool has_slots(const struct source *s)
+{
+    return reply_text(s->answers[1], "slots")[0] || reply_text(s->answers[1], "migrating")[0] ||
+           reply_text(s->answers[1], "importing")[0];
+}
+
+static void format_shard(const struct census *c, const struct source *s, struct buf *text)
+{
+    uint8_t holdings[SLOTS];
+    for (const struct stream *child = s->stream; child->parent; child = child->parent)
+        (void)buf_printf(text, "fork %s %s %" PRId64 "\n", child->id, child->parent->id, child->fork);
+    read_holdings(s->answers[1], holdings);
+    for (int slot = 0; slot < SLOTS; slot++)
+        if (c->unsure[slot] || holdings[slot] != HOLDS_IMPORTING)
+            holdings[slot] = !c->unsure[slot] && c->owner[slot] == s ? HOLDS_ALL : HOLDS_NOTHING;
+    (void)buf_printf(text, "shard %s %s %s slots \"", s->stream->id, s->at.id, s->at.name);
+    slot_ranges_format(text, holdings, HOLDS_ALL);
+    (void)buf_append_str(text, "\" importing \"");
+    slot_ranges_format(text, holdings, HOLDS_IMPORTING);
+    (void)buf_printf(text, "\" base %" PRId64 "\n", s->stream->base.offset);
+}
+
+static const char *gap_cause(const struct census *c)
+{
+    return c->silence ? c->silence : "the slots were changing their owner, or no master was serving them";
+}
+
+static void format_layout(const struct recorder *r, const struct census *c, struct buf *text)
+{
+    for (const struct source *s = r->sources; s; s = s->next)
+        if (s->stream)
+            format_shard(c, s, text);
+    if (c->is_complete)
+        return;
+    (void)buf_append_str(text, "gap ");
+    (void)text_quote(text, bytes_of_str(gap_cause(c)));
+    (void)buf_append_char(text, '\n');
+}
+
+/* A section is stated at the start of each file, and again when it has changed. */
+static void state_section(struct buf *text, const char *name, struct buf *stated, struct bytes now, bool always)
+{
+    if (!always && bytes_eq(buf_bytes(stated), now))
+        return;
+    buf_clear(stated);
+    (void)buf_append(stated, now);
+    (void)buf_printf(text, "%s\n", name);
+    (void)buf_append(text, now);
+}
+
+static void format_offsets(const struct recorder *r, const struct census *c, struct buf *text)
+{
+    int index = 0;
+    for (const struct source *s = r->sources; s; index += s->stream != NULL, s = s->next) {
+        int64_t flush = s->stream && has_slots(s) ? position_number(s->answers[1], "flush_offset") : -1;
+        if (flush >= 0 && flush >= s->stream->pointed && flush < s->offset)
+            (void)buf_printf(text, "flush %d %" PRId64 "\n", index, flush);
+    }
+    (void)buf_printf(text, "point %" PRId64, c->time_ms);
+    for (const struct source *s = r->sources; s; s = s->next)
+        if (s->stream)
+            (void)buf_printf(text, " %" PRId64 ":%" PRId64 ":%" PRId64 ":%" PRIx64, s->limit, s->offset, s->stream->end,
+                             s->stream->log.synced_checksum);
+    (void)buf_append_char(text, ' ');
+    (void)buf_printf(text, "%016" PRIx64 "\n", crc64(r->points.file.checksum, buf_bytes(text)));
+}
+
+static bool write_point(struct recorder *r, const struct census *c)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED), layout = BUF_INIT(BUF_UNLIMITED);
+    bool is_first = r->points.file.size == 0;
+    if (r->points.file.fd < 0)
+        r->points.file.end = c->time_ms / 1000;
+    if (is_first)
+        (void)buf_printf(&text, "ouro-archive 1 %s\n", r->id);
+    (void)pthread_mutex_lock(&r->roster.mutex);
+    state_section(&text, "users", &r->users, buf_bytes(&r->roster.users), is_first || r->lost_point);
+    (void)pthread_mutex_unlock(&r->roster.mutex);
+    format_layout(r, c, &layout);
+    state_section(&text, "layout", &r->layout, buf_bytes(&layout), is_first || r->lost_point);
+    format_offsets(r, c, &text);
+    r->lost_point = !growing_append(r, &r->points, NULL, buf_bytes(&text)) || !growing_sync(r, &r->points, NULL);
+    buf_done(&text);
+    buf_done(&layout);
+    return !r->lost_point;
+}
+
+static bool awaits_log(const struct recorder *r)
+{
+    for (const struct source *s = r->sources; s; s = s->next)
+        if (s->stream && s->stream->link.c && (s->stream->end < s->offset || s->stream->link.state != LINK_RECEIVING))
+            return true;
+    return false;
+}
+
+/* A point need not wait for its logs or bases. It becomes restorable when they arrive. Returns whether it is now. */
+static bool record(struct recorder *r, const struct census *c)
+{
+    for (double end = progress_now() + 0.4; awaits_log(r) && progress_now() < end;)
+        recorder_pump(r, 2);
+    for (struct source *s = r->sources; s; s = s->next)
+        if (s->stream)
+            stream_sync(r, s->stream);
+    if (c->is_stale || !write_point(r, c))
+        return false;
+    bool is_restorable = c->is_complete;
+    r->recorded++;
+    for (struct source *s = r->sources; s; s = s->next) {
+        struct stream *stream = s->stream;
+        if (!stream)
+            continue;
+        stream->pointed = has_slots(s) ? s->offset : stream->pointed; /* A flush is recorded with its slots. */
+        if (stream->link.c && stream->link.state == LINK_RECEIVING)
+            remote_send(stream->link.c, "REPLCONF ACK %lld", (long long)stream->end);
+        is_restorable &=
+            !has_slots(s) || (stream->base.offset >= 0 && stream->base.offset <= s->limit && stream->end >= s->offset);
+    }
+    return is_restorable;
+}
+
+/* ---- The loop ---- */
+
+/* With a short --keep, files are sealed more often, because retention deletes only whole files. */
+static void seal(struct recorder *r)
+{
+    bool ok = true;
+    for (struct stream *s = r->streams; s; s = s->next)
+        ok &= stream_seal(r, s);
+    if (ok && growing_seal(r, &r->points, NULL))
+        r->sealed_newest = r->newest;
+    double period = (double)r->o->transfer.keep_s / 4;
+    r->seal_at = progress_now() + (period < SEAL_S ? period : SEAL_S) - 0.5;
+    r->upkeep.is_due = true;
+}
+
+static void tick(struct recorder *r, struct census *c)
+{
+    char text[TIME_TEXT_SIZE];
+    double deadline = progress_now() + 0.7;
+    sources_update(r);
+    for (int try = 1;; try++) {
+        take_census(r, c, deadline);
+        bool is_settled = c->is_complete && !c->is_disputed && (c->is_calm || try >= TRIES_FOR_CALM);
+        if (is_settled || try >= (c->silence ? TRIES_FOR_CALM : TRIES) || progress_now() > deadline - 0.2)
+            break;
+        pump_until(r, progress_now() + 0.002 * try);
+    }
+    if (!c->is_complete || c->is_disputed)
+        atomic_store(&r->roster.is_doubted, true);
+    bool is_restorable = record(r, c), is_first = is_restorable && !r->newest;
+    if (is_restorable && (is_first || r->has_gap))
+        progress_step("Every second from %s on can be restored", time_text(point_second(c->time_ms), text));
+    if (!c->is_complete && !r->has_gap)
+        recorder_warn(r, "a gap begins at %s: %s", time_text(point_second(c->time_ms), text), gap_cause(c));
+    r->has_gap = !is_restorable;
+    r->newest = is_restorable ? c->time_ms / 1000 : r->newest;
+    r->oldest = r->oldest || !is_restorable ? r->oldest : point_second(c->time_ms);
+    bases_start_due(r);
+    if (is_first || progress_now() >= r->seal_at)
+        seal(r);
+    upkeep_step(r);
+    int64_t newest = r->o->exec ? r->copied_newest : r->newest;
+    if (newest)
+        sources_report(r, newest);
+}
+
+void recorder_run(struct recorder *r)
+{
+    struct census *c = mem_alloc(sizeof(*c));
+    r->layout = r->users = BUF_INIT(BUF_UNLIMITED);
+    seal(r);
+    upkeep_step(r);
+    while (!progress_interrupted()) {
+        tick(r, c);
+        /* A point late in a second leaves few writes between it and the time that --until names. */
+        pump_until(r, progress_now() + (double)((2000 + TICK_AT_MS - 50 - wall_ms() % 1000) % 1000 + 50) / 1000);
+    }
+    for (struct stream *s = r->streams; s; s = s->next)
+        base_cancel(r, s);
+    seal(r);
+    upkeep_finish(r);
+    mem_free(c);
+}
