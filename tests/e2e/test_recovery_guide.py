@@ -1,5 +1,6 @@
 """Runs the procedures of docs/recovery.md on the production configuration, and compares the data afterward."""
 
+import json
 import os
 import re
 import shutil
@@ -66,8 +67,8 @@ class Deployment:
         first = free_ports(11)
         *self.ports, self.standalone = range(first, first + 7)
         self.spare = list(range(first + 7, first + 11))
-        self.own_port = {"7001": first, "6379": self.standalone}
-        self.shell = Shell(directory, (r"\b(700[178]|6379)\b", lambda match: str(self.own_port[match[0]])))
+        self.own_port = {"7001": first, "6379": self.standalone, "/var/lib/ouro-archive": directory / "archive"}
+        self.shell = Shell(directory, (r"\b(700[178]|6379)\b|/var/lib/ouro-archive", lambda match: str(self.own_port[match[0]])))
         self.shell.env["REDISCLI_AUTH"] = PASSWORD
         conf = blocks("docs/production-cluster.md", "2. Write the configuration", "conf")[0]
         assert permissions("Cluster node (`masteruser`)") in conf
@@ -138,12 +139,20 @@ class Deployment:
         assert sum(ask(port, "DBSIZE", db=db) for port in self.ports for db in (0, 1)) == 2 * len(DATA)
         assert all(ask(port, "FUNCTION", "LIST") for port in self.ports)
 
-    def copy_append_only_files(self):
-        self.shell("rm -rf aof && mkdir aof")
+    def await_archive(self):
+        """Returns a restorable second that has all earlier writes."""
+        def last():
+            ranges = json.loads(self.shell("ouro-slots archive --list --json /var/lib/ouro-archive"))["ranges"]
+            return ranges[-1]["to"] if ranges else 0
+        first = int(time.time()) + 3
+        return wait_until(lambda: (second := last()) >= first and second, 60, 0.2)
+
+    def copy_append_only_files(self, command):
+        self.shell("rm -rf aof")
         for port in self.masters():
             wait_until(lambda: {b"aof_buffer_length:0", b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0"} <=
                        set(ask(port, "INFO", "persistence").split()))
-            self.shell("cp -r {0}/appendonlydir aof/{0}".format(port))
+            self.shell(command.replace("ssh 10.0.0.1 sudo ", "").replace("/var/lib/ouro/7000", str(port)).replace("aof/1", "aof/%d" % port))
 
 
 @pytest.fixture
@@ -161,20 +170,36 @@ def test_a_backup_is_restored_and_a_flush_is_undone_after_a_failover_and_a_rebal
     rules = re.search(r"(?m)^    (\+info .*)", section(PAGE, "Backup"))[1].split()
     assert all(ask(port, "ACL", "SETUSER", "backup", "on", ">secret", *rules) == b"OK" for port in deployment.ports)
     assert "warning" not in deployment.shell("ouro-slots backup 127.0.0.1:7001 limited --user backup -a secret")
+    rules = re.search(r"(?m)^    (\+info .*)", section(PAGE, "Continuous backup"))[1].split()
+    assert all(ask(port, "ACL", "SETUSER", "backup", "-@all", *rules) == b"OK" for port in deployment.ports)
+    archive, verify = blocks(PAGE, "Continuous backup")
+    deployment.shell(archive.replace("&", "--user backup -a secret >archiver.log 2>&1 &"))
+    wait_until(lambda: "can be restored" in deployment.shell("cat archiver.log || true"), 60, 0.2)
     deployment.fail_over_and_rebalance()
+    moment = deployment.await_archive()
+    assert "restorable" in deployment.shell(verify) and not re.search("NOPERM|ACL", deployment.shell("cat archiver.log"))
 
+    stop_rewrites, copy, restores, allow_rewrites = blocks(PAGE, "Recovering from append-only files")
+    undo_flush, return_to_time = restores.splitlines()
     assert ask(deployment.masters()[0], "FLUSHALL") == b"OK" and contents(deployment.ports[0]) != expected
-    deployment.copy_append_only_files()
-    deployment.run("Undoing a flush")
-    deployment.check(expected)
-
-    moment = next_second() - 1
-    route(deployment.ports[0], 0, ("RENAME", "list:0", "{list:0}renamed"))
-    deployment.copy_append_only_files()
-    command = re.sub(r"\S+Z", "%d", *blocks(PAGE, "Point-in-time recovery"))
-    with pytest.raises(AssertionError, match="when it was rewritten"):
-        deployment.shell(command % (moment - 3600))
-    deployment.shell(command % moment)
+    deployment.shell(stop_rewrites)
+    deployment.copy_append_only_files(copy)
+    deployment.await_archive()
+    if strong == "yes":
+        deployment.run("Undoing a flush")
+        deployment.check(expected)
+        route(deployment.ports[0], 0, ("RENAME", "list:0", "{list:0}renamed"))
+        deployment.shell.paste(re.sub(r"\S+Z", str(moment), "".join(blocks(PAGE, "Point-in-time recovery"))))
+    else:
+        deployment.shell(undo_flush)
+        deployment.check(expected)
+        moment = next_second() - 1
+        route(deployment.ports[0], 0, ("RENAME", "list:0", "{list:0}renamed"))
+        deployment.copy_append_only_files(copy)
+        with pytest.raises(AssertionError, match="when it was rewritten"):
+            deployment.shell(re.sub(r"\S+Z", "-1h", return_to_time))
+        deployment.shell(re.sub(r"\S+Z", str(moment), return_to_time))
+    deployment.shell(allow_rewrites)
     deployment.check(expected)
 
     route(deployment.ports[0], 0, ("RENAME", "list:0", "{list:0}renamed"))
