@@ -8,6 +8,7 @@ import threading
 import time
 import traceback
 
+import archive
 import checks
 import clients
 import data_checks
@@ -25,7 +26,7 @@ class Drill:
         self.seed, self.layout, self.build, self.progress = seed, layout, build, progress
         self.dice = random.Random("%d events" % seed)
         self.failures, self.outages, self.counts = [], [], collections.Counter()
-        self.deployment = self.load = self.fixed_data = None
+        self.deployment = self.load = self.fixed_data = self.archiver = None
         self.report, self.shards = None, []     # what status said, and the shards, before the current round
         self.round, self.threads, self.command_started = "setup", [], threading.Event()
         self.round_begun, self.stall_offsets = 0, {}
@@ -54,11 +55,13 @@ class Drill:
         if (result := tool.slots(deployment, "create", *map(deployment.endpoint, nodes), "--replicas", self.layout.replicas)).code:
             raise Failure("command", str(result))
         checks.await_recovery(deployment)
+        self.archiver = archive.Archiver(deployment)
         self.fixed_data = clients.choose_fixed_data(deployment.ranges(), random.Random("%d data" % self.seed))
         # On an overloaded machine, this burst can stall a node and cause a failover.
         if problem := wait_until_none(lambda: clients.write_missing(deployment, self.fixed_data), checks.RECOVERY_SECONDS, 1):
             raise Failure("data", "The initial data cannot be written: " + problem)
         note("the fixed data is written")
+        self.archiver.since = time.time()
         self.load = clients.Load(deployment, self.seed)
         time.sleep(1)
         self.settle()
@@ -122,6 +125,7 @@ class Drill:
         history = data_checks.History(self, data)
         self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost)})
         self.apply(data_checks.DATA_CHECKS, history)
+        archive.restore_random_seconds(history, self.archiver.finish(self))
 
     def apply(self, functions, subject):
         for function in functions:
