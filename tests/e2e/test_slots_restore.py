@@ -129,9 +129,10 @@ def test_nothing_is_flushed_unless_every_master_permits_the_restore(make, saved)
     target = make(2)
     write(target, sample(2))
     expected = contents(target)
-    for rule in ("-flushall", "-restore"):
-        assert target.nodes[1].cmd("ACL", "SETUSER", "default", "+@all", rule) == b"OK"
+    for rule in ("resetkeys ~s*", "-flushall", "-restore"):
+        assert target.nodes[1].cmd("ACL", "SETUSER", "default", "+@all", *rule.split()) == b"OK"
         assert "NOPERM" in slots("restore", saved[1], address(target), "--flush", code=1)
+        assert target.nodes[1].cmd("ACL", "SETUSER", "default", "allkeys") == b"OK"
         assert contents(target) == expected
     node = target.nodes[1]
     pathlib.Path(node.dir, "dump.rdb").mkdir()

@@ -204,6 +204,36 @@ static uint64_t count_equal(void *context)
     return equal;
 }
 
+static void on_probed(const struct request *q, struct bytes key, const struct resp_token *reply)
+{
+    (void)key;
+    (void)key_exists(q, reply);
+}
+
+static bool probe_key(void *context, const struct record *k)
+{
+    struct restore *r = context;
+    const struct request q = { k->db, k->slot, on_probed, r };
+    return !is_wanted(r, k) || sender_add(r->loader.sender, &q, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
+}
+
+/* Each key is tried only if the user is limited to some patterns. */
+static bool may_use_all_keys(struct restore *r)
+{
+    bool limited = false;
+    EACH_MASTER(r->f, m)
+    {
+        limited |=
+            !member_try(m, "EXISTS ouro-slots-probe") && member_replied(m, "NOPERM") && !strstr(m->error, "to run");
+    }
+    if (!limited)
+        return true;
+    loader_init(&r->loader, r->f, false);
+    bool ok = archive_walk(r->archive, "checking permissions", probe_key, r) && sender_drain(r->loader.sender);
+    loader_done(&r->loader);
+    return ok;
+}
+
 static bool prepare_flush(struct restore *r)
 {
     const struct replacement_data data = { .keys = r->keys,
@@ -214,7 +244,7 @@ static bool prepare_flush(struct restore *r)
                                            .count_equal = count_equal,
                                            .context = r,
                                            .was_accepted = r->resumes };
-    if (!flush_prepare(r->f, &data))
+    if (!may_use_all_keys(r) || !flush_prepare(r->f, &data))
         return false;
     if (!r->resumes) {
         buf_clear(&r->note);
