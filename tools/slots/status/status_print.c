@@ -120,7 +120,7 @@ static void print_notes(const struct status *s, const char *kind, bool loud)
         else
             printf("%-10s", kind);
         if (!n->names_node)
-            printf("%s%s%s", n->id, n->id[0] ? " on " : "", n->node);
+            printf("%s%s%s", n->id, !n->id[0] ? "" : n->node[0] ? " on " : ": ", n->node);
         if (n->nodes > 1)
             printf(" and %d more", n->nodes - 1);
         printf("%s%s\n", n->node[0] && !n->names_node ? ": " : "", n->text);
