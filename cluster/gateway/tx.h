@@ -47,6 +47,8 @@ struct tx_host {
     bool (*set_locked)(void *ctx, const uint16_t *slots, size_t n, bool locked);
     bool (*may_share)(void *ctx); /* whether all replicas can keep a ledger in which a slot has several holders */
     void (*warn)(void *ctx, const char *text); /* for the log; may be NULL */
+    /* Whether a request waits for this locked slot, which then gets no further holder. May be NULL. */
+    bool (*is_awaited)(void *ctx, unsigned slot);
 };
 
 enum tx_mode {

@@ -143,6 +143,7 @@ void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
     if (!begin_calling(tx, false))
         return;
     ASSERT(list_empty(&tx->calls));
+    ASSERT(!tx->keys.n); /* It could not use other keys in the slots that it already shares. */
     bool is_late = (tx->flags & (TX_LOANS | TX_OPEN)) == TX_LOANS && !tx->has_escaped;
     tx->has_escaped = true;
     if (is_late) {
@@ -218,10 +219,12 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         else if (tx_has_begun(tx))
             flags |= TX_TENTATIVE;
         split_by_owner(tx, call);
+        struct tx_ranges keys = tx_keys_in(&tx->keys, call->slots);
         tx_send(m, to,
                 &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = flags,
-                                      .rank = tx->rank, .slots = call->slots,
+                                      .rank = tx->rank, .slots = call->slots, .keys = keys,
                                       .data = tx->probes || tx_has_begun(tx) ? BYTES("") : buf_bytes(&tx->check) });
+        tx_ranges_done(&keys);
         return;
     }
     const struct tx_shard *s = &tx->shards[call->shard];

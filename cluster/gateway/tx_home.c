@@ -65,6 +65,7 @@ static struct tx *create(struct tx_machine *m)
 static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
 {
     ASSERT(q->slots_n > 0);
+    ASSERT(!q->keys_n || !(q->flags & (TX_SCRIPT | TX_ALL_SLOTS)));
     struct tx *tx = create(m);
     tx->flags = q->flags;
     tx->home_slot = q->slots[0];
@@ -72,6 +73,7 @@ static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
     tx->timeout_ms = q->timeout_ms;
     tx->rank = (struct tx_rank){ TX_LEVEL_UNSTARTED, (uint64_t)m->host.wall(m->host.ctx), ++m->last_tie };
     tx->declared = tx_slots_of(q->flags & TX_ALL_SLOTS ? NULL : q->slots, q->slots_n);
+    tx->keys = tx_keys_of(q->keys, q->keys_n);
     if (q->flags & TX_OPEN)
         tx_slots_add(&tx->declared, (struct tx_slots){ &(uint16_t){ 0 }, 1 });
     (void)buf_append(&tx->program, q->program);
@@ -103,6 +105,7 @@ static void destroy(struct tx *tx)
     list_remove(&tx->in_ready);
     give_up_admission(tx);
     tx_slots_done(&tx->declared);
+    tx_ranges_done(&tx->keys);
     tx_slots_done(&tx->awaited);
     tx_slots_done(&tx->deferred);
     buf_done(&tx->program);
@@ -633,6 +636,11 @@ void *tx_owner(const struct tx *tx)
 void tx_set_owner(struct tx *tx, void *owner)
 {
     tx->owner = owner;
+}
+
+bool tx_conflicts(const struct tx *tx, const struct tx_ranges *keys, unsigned slot)
+{
+    return tx_keys_conflict(&tx->keys, keys, slot);
 }
 
 uint64_t tx_seed(const struct tx *tx)

@@ -54,6 +54,7 @@ struct tx_entry {
     msec_t time;
     struct buf steps, replies; /* `steps` is an array of struct tx_done_step. */
     /* Only in memory: */
+    struct tx_ranges keys;   /* For each slot, it has all of them or none. */
     struct tx_rank rank;     /* a lower bound */
     struct tx_rank borrower; /* from the latest OFFER */
     msec_t ask_at, yield_at;
@@ -127,6 +128,7 @@ struct tx {
     bool has_escaped;        /* This run has called tx_lock. */
     unsigned flags, home_slot, restarts;
     struct tx_slots declared;
+    struct tx_ranges keys;    /* in those slots; see tx_request */
     struct tx_slots awaited;  /* what a restarted program was waiting for */
     struct tx_slots deferred; /* what a late script will lock once it has slot 0 */
     struct buf program, check;

@@ -159,6 +159,7 @@ static void drop_entry(struct tx_machine *m, struct tx_entry *e)
     tx_index_remove(&m->entries, &e->item);
     m->stats.entries--;
     tx_slots_done(&e->slots);
+    tx_ranges_done(&e->keys);
     buf_done(&e->steps);
     buf_done(&e->replies);
     mem_free(e);

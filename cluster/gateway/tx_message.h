@@ -16,7 +16,7 @@ enum tx_kind {
     TX_RECORD_SHARD, /* anchor, slots, last. The data of BEGIN is one of these per shard, and then the program. */
     TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
     /* from the home */
-    TX_LOCK = 16, /* tag, slot, flags, rank, slots, data (check) */
+    TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check) */
     TX_STEP,      /* tag, anchor, count, locks, data (request), last */
     TX_RELEASE,   /* ended */
     /* answers, which repeat the tag */
@@ -63,7 +63,10 @@ struct tx_message {
     uint64_t locks; /* the number of slots that the participant has granted */
     struct tx_rank rank;
     struct tx_slots slots;
-    struct tx_ranges ended; /* numbers of the ID's term */
+    union {
+        struct tx_ranges ended; /* numbers of the ID's term */
+        struct tx_ranges keys;  /* of a LOCK; older nodes ignore them and lock whole slots */
+    };
     struct bytes data;
     struct bytes data_rest; /* is written as the end of `data`, which saves joining the two */
 };

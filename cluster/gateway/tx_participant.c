@@ -6,6 +6,9 @@
  * A holder is stalled if its home has reported no progress for a second, which can last as long as another shard is
  * down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile.
  *
+ * Transactions that name different keys share a slot. The keys are only in memory, so a holder that this node has read
+ * from a master or a file has whole slots.
+ *
  * A late script waits only for slot 0, which the open script holds. If that script needs one of the late script's
  * slots, the late script's home answers YIELD with OFFER, and the slot gets both holders. This is a loan. */
 #include "cluster/gateway/tx_inner.h"
@@ -27,7 +30,7 @@ enum {
 struct waiter {
     struct list_node in_waiters;
     struct tx_peer from;
-    struct tx_message lock; /* owns its slots; its data is `check` */
+    struct tx_message lock; /* owns its slots and keys; its data is `check` */
     msec_t expires_at;
     int stalled_slot;    /* whose stalled holder it has waited for, or -1 */
     bool is_reservation; /* an answered probe, which keeps its place for the LOCK */
@@ -81,6 +84,8 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     w->lock.flags = lock->flags;
     w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);
     tx_slots_add(&w->lock.slots, lock->slots);
+    if (lock->rank.level == TX_LEVEL_UNSTARTED)
+        tx_ranges_add(&w->lock.keys, &lock->keys);
     struct list_node *before = m->waiters.head.prev;
     while (before != &m->waiters.head && tx_outranks(lock->rank, waiter_at(before)->lock.rank))
         before = before->prev;
@@ -108,9 +113,13 @@ static bool has_offered(const struct tx_entry *holder, const struct tx_message *
     return lock->rank.level == TX_LEVEL_OPEN && memcmp(&holder->borrower, &lock->rank, sizeof(lock->rank)) == 0;
 }
 
-static bool excludes(const struct tx_machine *m, const struct tx_entry *holder, const struct tx_message *lock)
+static bool excludes(const struct tx_machine *m, const struct tx_entry *holder, const struct tx_message *lock,
+                     unsigned slot)
 {
-    return !has_offered(holder, lock) || !may_borrow(m, lock);
+    if (has_offered(holder, lock))
+        return !may_borrow(m, lock);
+    return tx_keys_conflict(&holder->keys, &lock->keys, slot) || !m->host.may_share(m->host.ctx) ||
+           (m->host.is_awaited && m->host.is_awaited(m->host.ctx, slot));
 }
 
 /* Returns a holder of one of the slots that has made an offer to this request, or NULL. */
@@ -171,7 +180,7 @@ static bool contend(struct tx_machine *m, const struct tx_message *lock)
     bool excluded = false;
     for (size_t i = 0; i < lock->slots.n; i++) {
         for (const struct tx_hold *h = tx_holds(m, lock->slots.v[i]); h; h = h->next) {
-            if (!excludes(m, h->entry, lock))
+            if (!excludes(m, h->entry, lock, lock->slots.v[i]))
                 continue;
             excluded = true;
             if (m->now >= h->entry->yield_at && tx_outranks(lock->rank, h->entry->rank))
@@ -184,7 +193,7 @@ static bool contend(struct tx_machine *m, const struct tx_message *lock)
 static bool is_stalled(const struct tx_machine *m, const struct tx_message *lock, unsigned slot)
 {
     for (const struct tx_hold *h = tx_holds(m, slot); h; h = h->next)
-        if (m->now >= h->entry->stalls_at && excludes(m, h->entry, lock))
+        if (m->now >= h->entry->stalls_at && excludes(m, h->entry, lock, slot))
             return true;
     return false;
 }
@@ -218,10 +227,15 @@ static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_messag
     const struct tx_entry *lender = find_lender(m, lock);
     if (lender)
         report_loan(m, lock->id, lender->item.id);
+    bool shares = false;
+    for (size_t i = 0; i < lock->slots.n; i++)
+        shares |= tx_is_locked(m, lock->slots.v[i]);
+    ASSERT(!shares || lender || lock->keys.n);
     tx_record(m, &(struct tx_message){ TX_RECORD_LOCK, lock->id, .slot = lock->slot, .anchor = lock->slots.v[0],
                                        .slots = lock->slots, .time = (uint64_t)m->host.wall(m->host.ctx),
-                                       .flags = lender ? TX_SHARED : 0 });
+                                       .flags = shares ? TX_SHARED : 0 });
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
+    tx_ranges_add(&e->keys, &lock->keys);
     e->rank = lock->rank;
     e->stalls_at = m->now + TX_LOCK_WAIT_MS;
     e->ask_at = m->now + TX_ASK_MS;

@@ -9,6 +9,7 @@
  * No function here calls a hook, so all may be called from hooks, fibers and command handlers. Bytes are borrowed. */
 #pragma once
 
+#include "cluster/gateway/tx_sets.h"
 #include "common/buf.h"
 #include "common/clock.h"
 
@@ -34,6 +35,10 @@ struct tx_request {
     bool tentative;    /* The program only reads until it calls tx_commit, and can be restarted until then. */
     msec_t timeout_ms; /* for getting the locks */
     void *owner;       /* see tx_owner */
+    /* All keys that it will use, from tx_key, or none to lock whole slots. Transactions with different keys can share
+     * a slot. A script must name none. */
+    const uint64_t *keys;
+    size_t keys_n;
 };
 
 /* Why a transaction ended without tx_finish. */
@@ -82,6 +87,7 @@ struct bytes tx_program(const struct tx *);
 bool tx_is_script(const struct tx *);
 void *tx_owner(const struct tx *);
 void tx_set_owner(struct tx *, void *);
+bool tx_conflicts(const struct tx *, const struct tx_ranges *keys, unsigned slot); /* for one of its slots */
 uint64_t tx_seed(const struct tx *); /* It is the same in a recovery. */
 
 /* The shards on which the transaction has locks are numbered from 0, which is the home. The numbers are the same in a

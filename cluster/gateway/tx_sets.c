@@ -5,6 +5,7 @@
 
 #include "cluster/slot_bits.h"
 #include "common/memory/alloc.h"
+#include "common/xxh3.h"
 
 static int compare_slots(const void *a, const void *b)
 {
@@ -103,4 +104,67 @@ void tx_ranges_add(struct tx_ranges *r, const struct tx_ranges *more)
     }
     mem_free(r->v);
     *r = all;
+}
+
+uint64_t tx_key(unsigned slot, struct bytes name)
+{
+    return (uint64_t)slot << TX_KEY_SLOT_SHIFT | (uint32_t)xxh3(name);
+}
+
+static int compare_keys(const void *a, const void *b)
+{
+    return (*(const uint64_t *)a > *(const uint64_t *)b) - (*(const uint64_t *)a < *(const uint64_t *)b);
+}
+
+struct tx_ranges tx_keys_of(const uint64_t *unsorted, size_t n)
+{
+    struct tx_ranges keys = { 0 };
+    if (n == 0)
+        return keys;
+    uint64_t *sorted = mem_dup(unsorted, n * sizeof(*sorted));
+    qsort(sorted, n, sizeof(*sorted), compare_keys);
+    for (size_t i = 0; i < n; i++)
+        tx_ranges_append(&keys, (struct tx_range){ sorted[i], sorted[i] });
+    mem_free(sorted);
+    return keys;
+}
+
+/* Returns the position of the first range in this slot or a later one. */
+static size_t find_slot(const struct tx_ranges *keys, unsigned slot)
+{
+    size_t low = 0;
+    for (size_t high = keys->n; low < high;) {
+        size_t middle = low + (high - low) / 2;
+        if (keys->v[middle].first >> TX_KEY_SLOT_SHIFT < slot)
+            low = middle + 1;
+        else
+            high = middle;
+    }
+    return low;
+}
+
+struct tx_ranges tx_keys_in(const struct tx_ranges *keys, struct tx_slots slots)
+{
+    struct tx_ranges part = { 0 };
+    for (size_t i = 0; keys->n && i < slots.n; i++)
+        for (size_t at = find_slot(keys, slots.v[i]), end = find_slot(keys, slots.v[i] + 1U); at < end; at++)
+            tx_ranges_append(&part, keys->v[at]);
+    return part;
+}
+
+bool tx_keys_conflict(const struct tx_ranges *a, const struct tx_ranges *b, unsigned slot)
+{
+    size_t i = find_slot(a, slot), a_end = find_slot(a, slot + 1);
+    size_t j = find_slot(b, slot), b_end = find_slot(b, slot + 1);
+    if (i == a_end || j == b_end)
+        return true;
+    while (i < a_end && j < b_end) {
+        if (a->v[i].last < b->v[j].first)
+            i++;
+        else if (b->v[j].last < a->v[i].first)
+            j++;
+        else
+            return true;
+    }
+    return false;
 }

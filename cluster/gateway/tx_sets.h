@@ -1,4 +1,4 @@
-/* Sorted sets for transactions: slots, and ranges of transaction numbers. A zeroed struct is an empty set. */
+/* Sorted sets for transactions: slots, and ranges of transaction numbers or keys. A zeroed struct is an empty set. */
 #pragma once
 
 #include "common/bytes.h"
@@ -28,3 +28,12 @@ void tx_ranges_done(struct tx_ranges *);
 bool tx_ranges_has(const struct tx_ranges *, uint64_t number);
 void tx_ranges_append(struct tx_ranges *, struct tx_range); /* It must not begin before the last range. */
 void tx_ranges_add(struct tx_ranges *, const struct tx_ranges *more);
+
+/* Sets of keys are ranges of the numbers from tx_key. A set without any key in a slot stands for that whole slot. */
+struct tx_ranges tx_keys_of(const uint64_t *unsorted, size_t n);
+struct tx_ranges tx_keys_in(const struct tx_ranges *, struct tx_slots); /* a copy of those in these slots */
+bool tx_keys_conflict(const struct tx_ranges *, const struct tx_ranges *, unsigned slot);
+
+/* The unused bit keeps a range from spanning two slots. */
+enum { TX_KEY_SLOT_SHIFT = 33 };
+uint64_t tx_key(unsigned slot, struct bytes name); /* It is a part of the protocol. */

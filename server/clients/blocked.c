@@ -10,6 +10,7 @@
  * client that blocks again keeps its position. */
 #include "server/clients/blocked.h"
 
+#include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
@@ -462,6 +463,20 @@ void blocked_serve_ready(struct node *node)
 void blocked_slots_unlocked(struct blocked *b)
 {
     list_splice(&b->ready, &b->locked);
+}
+
+static bool has_key_in_slot(const struct list *keys, unsigned slot)
+{
+    LIST_EACH(keys, at) {
+        if (key_slot(relation_text(LIST_ITEM(at, struct key_state, in_ready)->name)) == slot)
+            return true;
+    }
+    return false;
+}
+
+bool blocked_awaits_slot(const struct blocked *b, unsigned slot)
+{
+    return has_key_in_slot(&b->ready, slot) || has_key_in_slot(&b->locked, slot);
 }
 
 struct whole_db {

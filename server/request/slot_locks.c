@@ -94,6 +94,11 @@ bool slot_locks_set(struct slot_locks *l, const uint16_t *slots, size_t n, bool 
     return wanted || blocked_any_ready(l->node);
 }
 
+bool slot_locks_is_awaited(const struct slot_locks *l, unsigned slot)
+{
+    return cluster_serves(l->wanted, slot) || blocked_awaits_slot(node_blocked(l->node), slot);
+}
+
 /* A request for several slots may never find all of them free. New transactions then make room for it, but only for a
  * part of each period, because a lock can also last as long as another shard is down. */
 static void prevent_starvation(struct slot_locks *l, const struct client *oldest, msec_t now)

@@ -16,6 +16,7 @@ void slot_locks_free(struct slot_locks *);
 
 /* Returns true if it has resumed clients. */
 bool slot_locks_set(struct slot_locks *, const uint16_t *slots, size_t n, bool locked);
+bool slot_locks_is_awaited(const struct slot_locks *, unsigned slot); /* by a request or a blocked client */
 void slot_locks_follow_cluster(struct slot_locks *); /* after cluster_served may have changed */
 void slot_locks_resume_all(struct slot_locks *);     /* after a change that may redirect or refuse their requests */
 /* Call after the ledger has changed, and every few milliseconds while it has entries. */

@@ -116,11 +116,11 @@ static bool may_be_borrowed(const struct tx_history *h, int account, const struc
 {
     const struct operation *earlier = last_of(h, o->parent);
     const struct program *lender = &h->programs[earlier->program];
-    int local = 0;
-    while (local < lender->n && lender->accounts[local] == lender->accounts[0])
-        local++;
-    return (h->lent >> account & 1) && lender->kind == PROGRAM_LATE && local < lender->n &&
-           earlier->index == local - 1 && h->programs[o->program].kind >= PROGRAM_LATE;
+    int local = 0, last = -1;
+    for (; local < lender->n && account_key(lender->accounts[local]) == account_key(lender->accounts[0]); local++)
+        last = lender->accounts[local] == account ? local : last;
+    return (h->lent >> account & 1) && lender->kind == PROGRAM_LATE && local < lender->n && earlier->index == last &&
+           h->programs[o->program].kind >= PROGRAM_LATE;
 }
 
 /* The programs must have a serial order, and each must have got the replies that belong to the final data. */

@@ -1,12 +1,17 @@
 /* The data of simulated transactions across shards, and the safety properties of their model (gateway.pml).
  *
- * Each key that can move has an account in the same slot. An operation appends to an account, so a value names the
+ * Each key that can move has two accounts in the same slot. An operation appends to an account, so a value names the
  * account's whole history. ONCE is checked at each write, and the other properties at the end of a run. */
 #pragma once
 
 #include "tests/sim/repl_node.h"
 
-enum { ACCOUNTS = 8, OPERATIONS_MAX = 4, PROGRAMS_MAX = 64 };
+enum { MOVING_KEYS = 8, ACCOUNTS = 2 * MOVING_KEYS, OPERATIONS_MAX = 4, PROGRAMS_MAX = 64 };
+
+static inline int account_key(int account)
+{
+    return account % MOVING_KEYS;
+}
 
 typedef uint32_t account_value; /* 0 is the empty history. */
 

@@ -37,6 +37,7 @@ struct tx_node {
     account_value accounts[ACCOUNTS];
     struct buf records; /* of the next block */
     bool in_multi;
+    bool lends;         /* The next LOCK record is a loan. */
     struct list output; /* of struct packet */
     size_t unsent;
     struct fence fence;
@@ -69,6 +70,7 @@ struct tx_play {
     /* What each run chooses: */
     unsigned kinds, stray_percent, loss_percent, crashes;
     int first_account, accounts_n;
+    bool shares_slots; /* Both accounts of a slot are used. */
     msec_t delay_max;
     unsigned old_percent; /* how often a node acts as if it had a replica of an older release */
 };
@@ -96,5 +98,5 @@ void tx_programs_submit(struct tx_node *, int program); /* The node serves its f
 
 static inline uint16_t account_slot(const struct tx_node *n, int account)
 {
-    return (uint16_t)bus_node_key_slot(n->t->p->crew, account);
+    return (uint16_t)bus_node_key_slot(n->t->p->crew, account_key(account));
 }

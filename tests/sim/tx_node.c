@@ -185,9 +185,12 @@ static void record(void *ctx, struct bytes r)
     buf_append(&n->records, r);
     struct tx_message m;
     (void)tx_message_read(&r, &m);
-    for (int a = 0; a < ACCOUNTS && m.kind == TX_RECORD_LOCK && (m.flags & TX_SHARED); a++)
+    for (int a = 0; a < ACCOUNTS && m.kind == TX_RECORD_LOCK && n->lends; a++)
         if (tx_slots_has(m.slots, account_slot(n, a)))
             tx_history_note_loan(n->t->history, a);
+    if (m.kind == TX_RECORD_LOCK && (m.flags & TX_SHARED))
+        world_trace(n->t->w, node_host(n->data), n->lends ? "lends a slot" : "shares a slot");
+    n->lends = false;
     tx_message_done(&m);
     if (!n->in_multi)
         tx_node_exec(n);
@@ -217,12 +220,24 @@ static bool may_share(void *ctx)
     return !n->t->old_percent || n->member % 2;
 }
 
+/* The machine warns only about loans. */
+static void warn(void *ctx, const char *text)
+{
+    ((struct tx_node *)ctx)->lends = true;
+}
+
+static bool is_awaited(void *ctx, unsigned slot)
+{
+    const struct tx_node *n = ctx;
+    return (slot + (uint64_t)world_now(n->t->w) / 200) % 8 == 0;
+}
+
 static struct tx_machine *machine_of(struct tx_node *n)
 {
     if (n->machine)
         return n->machine;
-    struct tx_host host = { n,      wall,        locate,    service,    obstacle, send_to,
-                            record, step_begins, step_ends, set_locked, may_share };
+    struct tx_host host = { n,           wall,      locate,     service,   obstacle, send_to,   record,
+                            step_begins, step_ends, set_locked, may_share, warn,     is_awaited };
     struct tx_hooks hooks = tx_programs_hooks(n);
     return n->machine = tx_machine_new(&host, &hooks, prng_u64(world_prng(n->t->w)));
 }
@@ -321,7 +336,7 @@ bool tx_play_export(struct tx_play *t, int member, uint32_t keys, struct buf *re
     uint8_t slots[CLUSTER_SLOTS / 8] = { 0 };
     catch_up(n);
     for (int a = 0; a < ACCOUNTS; a++)
-        slots[account_slot(n, a) / 8] |= (uint8_t)((keys >> a & 1) << account_slot(n, a) % 8);
+        slots[account_slot(n, a) / 8] |= (uint8_t)((keys >> account_key(a) & 1) << account_slot(n, a) % 8);
     if (!tx_vacate(n->machine, slots))
         return false;
     memcpy(h.accounts, n->accounts, sizeof(h.accounts));
@@ -338,7 +353,7 @@ void tx_play_import(struct tx_play *t, int member, struct bytes state)
     catch_up(n);
     tx_node_multi(n);
     for (int a = 0; a < ACCOUNTS; a++)
-        n->accounts[a] = h.keys >> a & 1 ? h.accounts[a] : n->accounts[a];
+        n->accounts[a] = h.keys >> account_key(a) & 1 ? h.accounts[a] : n->accounts[a];
     note_change_of_all(n);
     tx_node_exec(n);
     write_blocks(n, 0);

@@ -49,7 +49,7 @@ static void turn(struct tx_node *n)
 static void note_limits(struct tx_play *t)
 {
     for (int a = 0; a < ACCOUNTS && !t->may_lose_writes && t->p->faults_from; a++)
-        t->may_lose_writes = strong_checks_suspended(t->p->strong->checks, a);
+        t->may_lose_writes = strong_checks_suspended(t->p->strong->checks, account_key(a));
 }
 
 /* Notices new roles, and the ends of freezes and pauses. */
@@ -101,7 +101,8 @@ static void deliver(struct tx_play *t, struct packet *p)
 
 static int any_account(struct tx_play *t)
 {
-    return (t->first_account + any_below(t, t->accounts_n)) % ACCOUNTS;
+    int key = account_key(t->first_account + any_below(t, t->accounts_n));
+    return key + (t->shares_slots ? MOVING_KEYS * any_below(t, 2) : 0);
 }
 
 /* Begins an event loop iteration on any node that considers itself the account's owner. */
@@ -124,9 +125,12 @@ static void request(struct tx_play *t)
     do
         p.kind = (enum program_kind)any_below(t, PROGRAM_KINDS);
     while (!(t->kinds >> p.kind & 1));
+    bool avoids_conflicts = t->shares_slots && world_chance(t->w, 60); /* It keeps to one account of each slot. */
+    int offset = MOVING_KEYS * any_below(t, 2);
+    p.kind = avoids_conflicts ? PROGRAM_BATCH : p.kind;
     p.n = p.kind == PROGRAM_PLAIN ? 1 : 2 + any_below(t, OPERATIONS_MAX - 1);
     for (int i = 0; i < p.n; i++)
-        p.accounts[i] = any_account(t);
+        p.accounts[i] = avoids_conflicts ? account_key(any_account(t)) + offset : any_account(t);
     struct tx_node *n = t->p->faults_over ? NULL : reach_owner(t, p.accounts[0]);
     if (!n)
         return;
@@ -284,8 +288,9 @@ struct tx_play *tx_play_new(struct play *p)
     t->stray_percent = world_chance(t->w, 30) ? 40 : 0;
     t->loss_percent = world_chance(t->w, 25) ? 5 : 0;
     t->crashes = world_chance(t->w, 25);
-    t->first_account = any_below(t, ACCOUNTS);
-    t->accounts_n = 2 + any_below(t, ACCOUNTS - 1);
+    t->first_account = any_below(t, MOVING_KEYS);
+    t->accounts_n = 2 + any_below(t, MOVING_KEYS - 1);
+    t->shares_slots = world_chance(t->w, 50);
     t->old_percent = world_chance(t->w, 15) ? 50 : 0;
     t->delay_max = (msec_t)4 << 2 * any_below(t, 3);
     for (int i = 0; i < p->n; i++)

@@ -138,7 +138,7 @@ static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct byt
         world_fail(n->t->w, "tx-script-stopped", "program %d: %.*s", r.program, (int)text.n, text.p);
     p->stopped |= yielded;
     /* REPLICATION FORCE on a former home can bring back a program that has long ended. It has no client. */
-    bool is_broken = failure == TX_BROKEN && bus_node_key_owner(n->bus, p->accounts[0]) == n->member;
+    bool is_broken = failure == TX_BROKEN && bus_node_key_owner(n->bus, account_key(p->accounts[0])) == n->member;
     if (failure < TX_STOPPED || is_broken)
         answer(n, r.program, is_broken ? OUTCOME_BROKEN : OUTCOME_REJECTED);
     else if (yielded)
@@ -158,10 +158,15 @@ void tx_programs_submit(struct tx_node *n, int program)
     const struct program *p = tx_history_program(n->t->history, program);
     struct run r = { .program = program, .awaited = -1 };
     uint16_t slots[OPERATIONS_MAX] = { 0 };
-    for (int i = 0; i < p->n; i++)
+    uint64_t keys[OPERATIONS_MAX] = { 0 };
+    for (int i = 0; i < p->n; i++) {
         slots[i] = account_slot(n, p->accounts[i]);
+        keys[i] = tx_key(slots[i], bytes_of(&p->accounts[i], sizeof(p->accounts[i])));
+    }
     struct tx_request q = { .program = bytes_of(&r, sizeof(r)), .slots = slots, .timeout_ms = TIMEOUT_MS };
     q.slots_n = p->kind < PROGRAM_LATE ? (size_t)p->n : 1;
+    q.keys = keys;
+    q.keys_n = p->kind == PROGRAM_BATCH && program % 8 ? q.slots_n : 0;
     q.flags = (p->kind >= PROGRAM_SCRIPT ? TX_SCRIPT : 0) | (p->kind == PROGRAM_OPEN ? TX_OPEN : 0);
     if (q.flags && !world_chance(n->t->w, n->t->old_percent))
         q.flags |= TX_LOANS;

@@ -149,6 +149,12 @@ static bool may_share(void *ctx)
     return tx_driver_has_current_replicas(d->node);
 }
 
+static bool is_awaited(void *ctx, unsigned slot)
+{
+    const struct tx_driver *d = ctx;
+    return slot_locks_is_awaited(d->locks, slot);
+}
+
 static void warn(void *ctx, const char *text)
 {
     log_warning("%s", text);
@@ -207,7 +213,8 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
                             .step_ends = step_ends,
                             .set_locked = set_locked,
                             .may_share = may_share,
-                            .warn = warn };
+                            .warn = warn,
+                            .is_awaited = is_awaited };
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
     d->node = node;

@@ -14,7 +14,7 @@ struct fake {
     msec_t now;
     enum tx_location remote;
     unsigned handing_off;    /* The slots below this one are owned, but not served. */
-    bool has_old_replica, moves_keys;
+    bool has_old_replica, moves_keys, has_waiting_request;
     struct buf sent, stream; /* the last message, and all records */
     struct tx *running;      /* the last program that got control */
     unsigned steps, runs, failures[TX_REPLACED + 1];
@@ -76,6 +76,11 @@ static bool fake_may_share(void *ctx)
     return !((struct fake *)ctx)->has_old_replica;
 }
 
+static bool fake_is_awaited(void *ctx, unsigned slot)
+{
+    return ((struct fake *)ctx)->has_waiting_request;
+}
+
 static bool fake_admit(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal)
 {
     return true;
@@ -123,6 +128,7 @@ static void fake_init(struct fake *f)
 {
     struct tx_host host = { f,           fake_wall,        fake_locate,    fake_service,    fake_obstacle, fake_send,
                             fake_record, fake_step_begins, fake_step_ends, fake_set_locked, fake_may_share };
+    host.is_awaited = fake_is_awaited;
     struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_restart, fake_failed };
     *f = (struct fake){ tx_machine_new(&host, &hooks, 1), .now = 1000, .remote = TX_REMOTE };
     f->sent = f->stream = BUF_INIT(BUF_UNLIMITED);

@@ -523,3 +523,42 @@ Test(tx, a_transaction_of_all_slots_waits_until_the_source_of_a_handoff_has_let_
     f.handing_off = 0;
     cr_assert_eq(ask(all), TX_GRANTED);
 }
+
+/* Asks for a key in slot 5, or for the whole slot without a name. A request that has to wait is withdrawn. */
+static bool gets_key(uint64_t term, const char *name)
+{
+    uint64_t key = name ? tx_key(5, bytes_of_str(name)) : 0;
+    struct tx_message m = { TX_LOCK, { term, 1 }, .slot = REMOTE_SLOT, .slots = { &(uint16_t){ 5 }, 1 } };
+    m.keys = (struct tx_ranges){ &(struct tx_range){ key, key }, name != NULL };
+    bool granted = ask(m) == TX_GRANTED;
+    if (!granted)
+        release(term);
+    return granted;
+}
+
+Test(tx, different_keys_share_a_slot_until_its_last_holder_ends)
+{
+    cr_assert(gets_key(1, "a") && gets_key(2, "b"));
+    cr_assert(!gets_key(3, "a") && !gets_key(4, NULL));
+    release(1);
+    cr_assert(tx_is_locked(f.machine, 5) && gets_key(5, "a"));
+    release(2);
+    release(5);
+    cr_assert(gets_key(6, NULL) && !gets_key(7, "a"));
+}
+
+Test(tx, a_slot_is_not_shared_with_an_old_replica_a_waiting_request_or_a_recovered_holder)
+{
+    cr_assert(gets_key(1, "a"));
+    f.has_old_replica = true;
+    cr_assert(!gets_key(2, "b"));
+    f.has_old_replica = false;
+    f.has_waiting_request = true;
+    cr_assert(!gets_key(3, "b"));
+    f.has_waiting_request = false;
+    cr_assert(gets_key(4, "b"));
+    tx_clear(f.machine);
+    cr_assert(tx_replay(f.machine, buf_bytes(&f.stream)));
+    cr_assert_eq(tx_stats(f.machine)->entries, 2);
+    cr_assert(!gets_key(5, "c"));
+}
