@@ -23,7 +23,7 @@ WRITES = """SET s# #|INCR s#|INCR n#|APPEND a# #|MSET s# # s# #|MSETNX s# 1 s# 2
     |COPY l# l# DB 2 REPLACE|BITOP OR b# a# a#|RPUSH l# # #|LPOP l#|LMOVE l# l# LEFT RIGHT|SORT l# STORE l#|SADD e# # #
     |SPOP e#|SMOVE e# e# #|SUNIONSTORE e# e# e#|ZINCRBY z# 1 #|ZUNIONSTORE u# 2 z# z#|ZMPOP 2 z# z# MIN|HINCRBY h# f# 1
     |HEXPIRE h# 9999 FIELDS 1 f#|XADD x# * f #|XGROUP CREATE x# g 0|XREADGROUP GROUP g c STREAMS x# >|EXPIRE s# 9999
-    |PERSIST s#|SELECT 0|SELECT 1|PUBLISH c m|RENAME n# r##
+    |PERSIST s#|SELECT 0|SELECT 1|PUBLISH c m|RENAME n# r##|RPOPLPUSH l# l#|LMOVE {a}# {a}# RIGHT LEFT|RENAME l# {a}#
     |EVAL redis.call('incr',KEYS[1]);redis.call('rpush',KEYS[2],1) 2 n# l#""".split("|")
 
 
@@ -285,7 +285,7 @@ def test_wrong_arguments_and_small_targets_are_errors(make):
     assert slots_json("import", address(full), address(empty), "--cutover", "--dry-run")[-1]["result"] == "dry-run"
     assert contents(empty) == {"libraries": []}
     assert slots_json("import", address(full), address(empty))[-1]["keys"] == len(expected) - 1
-    assert "not empty" in slots("import", address(full), address(empty), code=1)
+    assert "not empty" in slots("import", address(full), address(empty), "--follow", code=1)
     assert contents(full) == contents(empty) == expected
     write(full, [("SETRANGE", "big%d" % i, 100000, "x") for i in range(200)])
     for policy in ("noeviction", "allkeys-lru"):

@@ -339,6 +339,11 @@ static const char help_import[] =
     "                            cutover pauses the source's writes for 24 hours, applies the rest, and verifies.\n"
     "      --cutover             Like --follow, but cut over as soon as the target has caught up.\n"
     "      --scan                Copy once with SCAN and DUMP instead of PSYNC. This misses concurrent writes.\n"
+    "      --match PATTERN       Copy only the keys that match. --flush then deletes only such keys.\n"
+    "      --db FROM[:TO],...    Copy only these databases, each into the database TO if that is given.\n"
+    "      --verify              Only compare the keys of both sides, and print each difference. With --follow,\n"
+    "                            --flush, --keep-existing or --replace, import first and then compare.\n"
+    "      --from-replicas       Read each shard from a replica. A replica as SOURCE does that for its own shard.\n"
     "      --settle SECONDS      Start over only when no slot of the source has moved for this long (default: 2).\n"
     LOAD_HELP
     "      --source-user NAME    ACL user for the source.\n"

@@ -44,6 +44,34 @@ bool duration_parse(void *to, const char *text)
     return local_time_parse_duration(bytes_of_str(text), seconds) && *seconds > 0;
 }
 
+static int take_database(const char **text)
+{
+    char *end;
+    long db = isdigit((unsigned char)**text) ? strtol(*text, &end, 10) : -1;
+    *text = db < 0 ? *text : end;
+    return db < DATABASES_MAX ? (int)db : -1;
+}
+
+bool database_map_parse(void *to, const char *text)
+{
+    struct database_map *map = to;
+    do {
+        int from = take_database(&text), number = from;
+        if (*text == ':') {
+            text++;
+            number = take_database(&text);
+        }
+        if (from < 0 || number < 0 || map->n == DATABASE_MAP_MAX)
+            return false;
+        for (int i = 0; i < map->n; i++)
+            if (map->from[i] == from || map->to[i] == number)
+                return false;
+        map->from[map->n] = from;
+        map->to[map->n++] = number;
+    } while (*text++ == ',');
+    return text[-1] == '\0';
+}
+
 bool time_parse(void *to, const char *text)
 {
     int64_t *seconds = to;
@@ -74,16 +102,17 @@ const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE])
 enum cli_result transfer_check_command(const struct options *o, const struct cli *cli)
 {
     const struct transfer_options *t = &o->transfer;
-    if (o->which != COMMAND_BACKUP && o->which != COMMAND_ARCHIVE && t->verify)
-        return cli_error(cli, "--verify is an option of 'backup'; use --dry-run to check without changing anything");
-    if (o->which != COMMAND_RESTORE && (t->match || t->slots || t->before_flush))
+    if (o->which != COMMAND_BACKUP && o->which != COMMAND_IMPORT && o->which != COMMAND_ARCHIVE && t->verify)
+        return cli_error(
+            cli, "--verify is an option of 'backup' and 'import'; use --dry-run to check without changing anything");
+    if (o->which != COMMAND_RESTORE && ((t->match && o->which != COMMAND_IMPORT) || t->slots || t->before_flush))
         return cli_error(cli, "--match, --slots and --before-flush are options of 'restore'");
     if (t->until && o->which != COMMAND_RESTORE && !t->archive && !o->from)
         return cli_error(cli, "--until is an option of 'restore', 'backup ARCHIVE' and 'replace --from'");
     if (o->which != COMMAND_ARCHIVE && (t->keep_s || t->list))
         return cli_error(cli, "--keep and --list are options of 'archive'");
-    if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan))
-        return cli_error(cli, "--follow, --cutover and --scan are options of 'import'");
+    if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan || t->databases.n))
+        return cli_error(cli, "--follow, --cutover, --scan and --db are options of 'import'");
     if (o->which != COMMAND_RESTORE && o->which != COMMAND_IMPORT && (t->keep || t->replace || t->flush))
         return cli_error(cli, "--keep-existing, --replace and --flush are options of 'restore' and 'import'");
     return CLI_RUN;
@@ -97,7 +126,7 @@ static enum cli_result check_options(struct options *o, const struct cli *cli)
         return cli_error(cli, "--slot, --since and --keys-per-second are not options of '%s'", o->command);
     if (t->keep + t->replace + t->flush > 1)
         return cli_error(cli, "use only one of --keep-existing, --replace and --flush");
-    if (t->flush && (t->match || t->slots || t->before_flush))
+    if (o->which != COMMAND_IMPORT && t->flush && (t->match || t->slots || t->before_flush))
         return cli_error(cli, "--flush deletes all keys, but --match, --slots and --before-flush restore only some");
     t->follow |= t->cutover;
     if (t->follow && (t->scan || t->keep || t->replace))
@@ -160,7 +189,7 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     if (backup && n == 2 && !o->transfer.verify && stat(operands[0], &st) == 0 && S_ISDIR(st.st_mode)) {
         o->transfer.archive = *operands++;
         n--;
-    } else if (ok && !o->server.address_given && !o->transfer.verify) {
+    } else if (ok && !o->server.address_given && !(backup && o->transfer.verify)) {
         n--;
         ok = set_address(&o->server, backup ? *operands++ : operands[n]);
     }
@@ -175,7 +204,7 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     if (ok && (o->which == COMMAND_RESTORE ? n > 0 : n == 1) && (o->which != COMMAND_IMPORT || take_source(o)))
         return CLI_RUN;
     return cli_error(cli, "'%s' needs %s", o->command,
-                     o->transfer.verify            ? "only the directory with --verify"
+                     backup && o->transfer.verify  ? "only the directory with --verify"
                      : backup                      ? "the HOST:PORT of a node or an archive, and then a directory"
                      : o->which == COMMAND_RESTORE ? "files or directories, followed by the HOST:PORT of a node"
                                                    : "the HOST:PORT of the source, followed by that of the target");

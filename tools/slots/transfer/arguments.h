@@ -7,11 +7,19 @@
 /* What happens to the keys that the target already has. */
 enum existing { EXISTING_REFUSE, EXISTING_KEEP, EXISTING_REPLACE, EXISTING_FLUSH };
 
+enum { DATABASES_MAX = 10000, DATABASE_MAP_MAX = 256 };
+
+/* The databases that --db selects, with their numbers in the target. Without any, all keep their numbers. */
+struct database_map {
+    int n, from[DATABASE_MAP_MAX], to[DATABASE_MAP_MAX];
+};
+
 struct transfer_options {
     bool verify, users, skip_unsupported, before_flush, follow, cutover, scan;
     bool keep, replace, flush, allow_partial, allow_mismatch, no_undo, yes, from_replicas;
     enum existing existing;
     const char *match, *slots;
+    struct database_map databases;
     int64_t until; /* Unix time; 0 if not given */
     int skip_flushes;
     bool list;
@@ -26,8 +34,8 @@ struct transfer_options {
     { "verify", 0, CLI_FLAG, &(t)->verify }, { "users", 0, CLI_FLAG, &(t)->users },                                    \
         { "skip-unsupported", 0, CLI_FLAG, &(t)->skip_unsupported }, { "keep-existing", 0, CLI_FLAG, &(t)->keep },     \
         { "replace", 0, CLI_FLAG, &(t)->replace }, { "flush", 0, CLI_FLAG, &(t)->flush },                              \
-        { "match", 0, CLI_TEXT, &(t)->match }, { "slots", 0, CLI_TEXT, &(t)->slots },                                  \
-        { "until", 0, CLI_CUSTOM, &(t)->until, .parse = time_parse },                                                  \
+        { "match", 0, CLI_TEXT, &(t)->match }, { "db", 0, CLI_CUSTOM, &(t)->databases, .parse = database_map_parse },  \
+        { "slots", 0, CLI_TEXT, &(t)->slots }, { "until", 0, CLI_CUSTOM, &(t)->until, .parse = time_parse },           \
         { "keep", 0, CLI_CUSTOM, &(t)->keep_s, .parse = duration_parse }, { "list", 0, CLI_FLAG, &(t)->list },         \
         { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                           \
         { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                    \
@@ -53,6 +61,9 @@ enum cli_result transfer_take_archive(struct options *, const struct cli *); /* 
 /* Sets the slots of a list such as "0-99,200" to `value`. Spaces also separate ranges. */
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value);
 void slot_ranges_format(struct buf *, const uint8_t *slots, uint8_t value); /* appends "0-99,200-200" */
+
+/* Adds a list such as "0,3:1" to a database_map. No database may appear twice on the same side. */
+bool database_map_parse(void *to, const char *text);
 
 enum { TIME_TEXT_SIZE = 40 };
 bool duration_parse(void *to, const char *text); /* 90s, 10m, 3h or 7d, into an int64_t of seconds */

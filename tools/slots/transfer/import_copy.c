@@ -2,20 +2,20 @@
 #include <errno.h>
 #include <inttypes.h>
 
-#include "common/keyslot.h"
 #include "function_libraries.h"
 #include "import.h"
 #include "server/persist/rdb_format.h"
 
-enum { FETCH_BATCH = 256, SCAN_COUNT = 1000, LARGE_VALUE = 64 << 10, LARGE_BYTES_PER_S = 16 << 20, PUMPS_MAX = 16 };
+enum { LARGE_VALUE = 64 << 10, LARGE_BYTES_PER_S = 16 << 20, PUMPS_MAX = 16 };
 
 void import_tick(struct import *im)
 {
     if (progress_now() - im->checked_at < 1)
         return;
-    for (int i = 0; i < im->n; i++) /* The source may close idle connections. */
-        (void)member_try(im->shards[i].master, "PING");
+    (void)import_watch_source(im); /* This also keeps the connections from becoming idle. */
     import_watch_target(im);
+    if (im->on_tick)
+        im->on_tick(im);
     im->checked_at = progress_now();
 }
 
@@ -64,19 +64,23 @@ static ssize_t read_snapshot(void *context, void *to, size_t size)
 static bool copy_record(void *context, const struct record *r)
 {
     struct source_shard *s = context;
-    if (s->claims[r->slot] != CLAIM_OWNED)
+    if (s->claims[r->slot] != CLAIM_OWNED || import_target_db(s->import, r->db) < 0)
         return true;
     s->import->copied++;
+    if (!import_selects(s->import, r->db, r->key))
+        return true;
+    struct record renumbered = *r;
+    renumbered.db = import_target_db(s->import, r->db);
     s->import->has_field_ttls |= record_field_expiry(r) != NO_EXPIRE;
-    return loader_put(&s->import->loader, r);
+    return loader_put(&s->import->loader, &renumbered);
 }
 
-bool import_start_snapshot(struct source_shard *s)
+static bool request_snapshot(struct source_shard *s)
 {
     struct fleet *source = s->import->source;
     struct sync_link *l = s->link;
-    if (!l->c && !(sync_open(l, s->master, source->o->transfer.follow ? 0 : SYNC_ONLY_SNAPSHOT) &&
-                   sync_request(l, false)))
+    if (!l->c &&
+        !(sync_open(l, s->reader, source->o->transfer.follow ? 0 : SYNC_ONLY_SNAPSHOT) && sync_request(l, false)))
         return fleet_fail(source, "%s", l->error);
     while (l->state < SYNC_SNAPSHOT)
         if (!receive_more(s))
@@ -84,16 +88,26 @@ bool import_start_snapshot(struct source_shard *s)
     return true;
 }
 
-bool import_snapshot(struct source_shard *s)
+/* Redis and Valkey replicas refuse PSYNC without a master, but then their data does not change during a scan. */
+bool import_start_snapshot(struct source_shard *s)
+{
+    if (s->scans || request_snapshot(s))
+        return true;
+    if (!s->is_orphan || !fleet_continues(s->import->target))
+        return false;
+    s->import->source->error[0] = '\0';
+    sync_close(s->link);
+    return s->scans = true;
+}
+
+static bool copy_snapshot(struct source_shard *s)
 {
     struct import *im = s->import;
     struct sync_link *l = s->link;
-    if (!import_start_snapshot(s))
-        return false;
     struct rdb_reader reader;
     struct rdb_load_report report;
     rdb_reader_init(&reader, &(struct rdb_source){ read_snapshot, s, RDB_SIZE_UNKNOWN }, true);
-    bool ok = records_read(im->source, &reader, s->master->address, &(struct record_visitor){ copy_record, s, NULL },
+    bool ok = records_read(im->source, &reader, s->reader->address, &(struct record_visitor){ copy_record, s, NULL },
                            &report) &&
               rdb_skip(&reader, strlen(l->mark)) && sender_drain(im->loader.sender);
     (void)buf_insert(&l->in, 0, rdb_reader_rest(&reader));
@@ -110,125 +124,70 @@ bool import_snapshot(struct source_shard *s)
 
 /* ---- Single keys ---- */
 
-static bool expect_replies(struct member *m, int n)
+static bool copy_key(void *context, const struct key_state *k)
 {
-    for (int i = 0; i < n; i++) {
-        struct reply *r = member_reply(m);
-        if (!r)
-            return member_failed(m);
-        reply_free(r);
-    }
-    return true;
-}
-
-static bool has_absolute_ttls(const struct member *m)
-{
-    return info_number(m->info, "redis_version") >= 7;
-}
-
-/* The transaction ties the value to its TTL and to the replication offset that ROLE reports. */
-static void request_key(struct member *m, const struct keyset_item *k, bool following)
-{
-    remote_send(m->c, "MULTI");
-    remote_send(m->c, "DUMP %b", k->key.p, k->key.n);
-    remote_send(m->c, has_absolute_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b", k->key.p, k->key.n);
-    if (following)
-        remote_send(m->c, "ROLE");
-    remote_send(m->c, "EXEC");
-}
-
-static bool copy_key(struct source_shard *s, const struct keyset_item *k, const struct reply *r, bool following)
-{
+    struct source_shard *s = context;
     struct import *im = s->import;
-    char text[KEY_TEXT_SIZE];
-    if (r->elements != 2U + following || r->element[0]->type == REPLY_ERROR || r->element[1]->type != REPLY_INTEGER ||
-        (following && r->element[2]->elements != 3))
-        return fleet_fail(im->source, "%s did not return the key %s as a master", s->master->address,
-                          key_text(k->db, k->key, text));
-    const struct reply *dump = r->element[0];
-    long long ttl = r->element[1]->integer;
-    if (following)
-        s->fetched_until = keyset_add(&s->fetched, k->db, k->key)->number = r->element[2]->element[1]->integer;
-    if (!dump->str || ttl < -1)
-        return !following || loader_delete(&im->loader, k->db, k->key);
-    if (dump->len > LARGE_VALUE) /* DUMP blocks the source, so large values must not be fetched all the time. */
-        s->fetch_at += (double)dump->len / LARGE_BYTES_PER_S;
-    im->has_field_ttls |= (uint8_t)dump->str[0] > RDB_TYPE_MAX_7_2;
-    return loader_put_payload(&im->loader, k->db, k->key, bytes_of(dump->str, dump->len),
-                              ttl < 0 ? NO_EXPIRE : has_absolute_ttls(s->master) ? ttl : wall_ms() + ttl);
+    if (!k->exists)
+        return true;
+    if (k->dump.n > LARGE_VALUE) /* DUMP blocks the source, so large values must not be fetched all the time. */
+        s->fetch_at += (double)k->dump.n / LARGE_BYTES_PER_S;
+    im->has_field_ttls |= (uint8_t)k->dump.p[0] > RDB_TYPE_MAX_7_2;
+    return loader_put_dump(&im->loader, import_target_db(im, k->name->db), k->name->key, k->dump, k->expire, k->usage);
 }
 
-static bool fetch_batch(struct source_shard *s, const struct keyset_item *keys, size_t n, bool following)
+static bool update_key(void *context, const struct key_state *k)
 {
-    struct member *m = s->master;
-    if (!m->c)
-        return member_failed(m);
-    for (size_t i = 0; i < n; i++) {
-        if (i == 0 || keys[i].db != keys[i - 1].db)
-            remote_send(m->c, "SELECT %d", keys[i].db);
-        request_key(m, &keys[i], following);
-    }
-    bool ok = true;
-    for (size_t i = 0; ok && i < n; i++) {
-        bool selects = i == 0 || keys[i].db != keys[i - 1].db;
-        struct reply *r = expect_replies(m, 3 + selects + following) ? member_reply(m) : NULL;
-        ok = r ? copy_key(s, &keys[i], r, following) : member_failed(m);
-        reply_free(r);
-    }
-    if (!ok) /* Replies are still pending. */
-        member_disconnect(m);
-    return ok;
+    struct source_shard *s = context;
+    int db = k->name->db;
+    struct bytes key = k->name->key;
+    s->fetched_until = keyset_add(&s->fetched, db, key)->number = k->until;
+    if (k->from != k->until)
+        keyset_add(&s->uncertain, db, key)->number = k->from;
+    (void)import_note_absence(s, db, key, !k->exists);
+    return k->exists ? copy_key(s, k) : loader_delete(&s->import->loader, import_target_db(s->import, db), key);
 }
 
 /* A key whose new value is omitted must not keep its old one. */
 static bool delete_stale_keys(struct source_shard *s)
 {
     for (size_t i = 0; i < s->stale.n; i++)
-        if (!loader_delete(&s->import->loader, s->stale.items[i].db, s->stale.items[i].key))
+        if (!loader_delete(&s->import->loader, import_target_db(s->import, s->stale.items[i].db),
+                           s->stale.items[i].key))
             return false;
     return sender_drain(s->import->loader.sender);
 }
 
-bool import_fetch(struct source_shard *s, bool following)
+bool import_fetch(struct source_shard *s)
 {
-    if (following && s->import->target->o->transfer.skip_unsupported && !delete_stale_keys(s))
+    if (s->import->o->skip_unsupported && !delete_stale_keys(s))
         return false;
     s->fetch_at = progress_now();
-    for (size_t at = 0; at < s->stale.n; at += FETCH_BATCH)
-        if (!fetch_batch(s, s->stale.items + at, s->stale.n - at < FETCH_BATCH ? s->stale.n - at : FETCH_BATCH,
-                         following))
-            return false;
+    if (!keys_read(s->reader, s->stale.items, s->stale.n, KEYS_VALUES | KEYS_OFFSETS, update_key, s))
+        return false;
     keyset_clear(&s->stale);
     return sender_drain(s->import->loader.sender);
 }
 
-static bool scan_database(struct source_shard *s, int db)
+static bool copy_page(void *context, const struct keyset *page)
 {
-    char cursor[64] = "0";
-    do {
-        struct reply *r = member_ask(s->master, "SCAN %s COUNT %d", cursor, SCAN_COUNT);
-        if (!r || r->elements != 2 || !r->element[0]->str) {
-            (void)fleet_fail(s->import->source, "SCAN failed: %s", r ? "invalid reply" : s->master->error);
-            reply_free(r);
-            return false;
-        }
-        (void)snprintf(cursor, sizeof(cursor), "%s", r->element[0]->str);
-        for (size_t i = 0; i < r->element[1]->elements; i++) {
-            struct bytes key = bytes_of(r->element[1]->element[i]->str, r->element[1]->element[i]->len);
-            if (s->claims[key_slot(key)] == CLAIM_OWNED)
-                (void)keyset_add(&s->stale, db, key);
-        }
-        reply_free(r);
-        s->import->copied += s->stale.n;
-        show_progress(s->import);
-    } while (import_fetch(s, false) && loader_check(&s->import->loader) && strcmp(cursor, "0") != 0);
-    return import_continues(s->import);
+    struct source_shard *s = context;
+    struct import *im = s->import;
+    im->copied += page->n;
+    show_progress(im);
+    return import_continues(im) && keys_read(s->reader, page->items, page->n, KEYS_VALUES | KEYS_USAGE, copy_key, s) &&
+           sender_drain(im->loader.sender) && loader_check(&im->loader);
 }
 
-bool import_scan(struct source_shard *s)
+bool import_copy(struct source_shard *s)
 {
-    for (int db = masters_last_db(s->import->source); db >= 0; db--)
-        if (!member_do(s->master, "SELECT %d", db) || !scan_database(s, db))
+    struct import *im = s->import;
+    if (!import_start_snapshot(s))
+        return false;
+    if (!s->scans)
+        return copy_snapshot(s);
+    for (int db = masters_last_db(im->source); db >= 0; db--)
+        if (import_target_db(im, db) >= 0 && !keys_scan(s->reader, db, im->o->match, copy_page, s))
             return false;
     return true;
 }
@@ -270,25 +229,4 @@ bool import_libraries(struct import *im, bool may_defer)
         im->target->error[0] = '\0'; /* A slot migration in the target has brought an old library back. */
     keyset_clear(&current);
     return import_continues(im);
-}
-
-bool import_slots_moved(struct import *im)
-{
-    im->outdated = true;
-    return fleet_fail(im->source, "the slots of the source have changed owners during the import");
-}
-
-bool import_check_slots(struct import *im)
-{
-    for (int i = 0; i < im->n && !im->source->group; i++) {
-        uint8_t claims[SLOTS];
-        struct reply *r = member_ask(im->shards[i].master, "CLUSTER NODES");
-        if (!r)
-            return member_failed(im->shards[i].master);
-        claims_parse(r->str ? r->str : "", claims);
-        reply_free(r);
-        if (memcmp(claims, im->shards[i].claims, SLOTS) != 0)
-            return import_slots_moved(im);
-    }
-    return true;
 }

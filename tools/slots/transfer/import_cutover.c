@@ -40,7 +40,7 @@ static bool cutover_is_requested(const struct import *im)
         if (n > 0 && bytes_is(bytes_of(line, (size_t)n), "cutover\n"))
             requested = 1;
     }
-    return requested || im->target->o->transfer.cutover;
+    return requested || im->o->cutover;
 }
 
 /* Reads the offsets of the source's masters, and follows a failover. */
@@ -52,6 +52,8 @@ static bool update_source(struct import *im)
             import_resume(s, s->master->error);
         else if (!info_is(s->master->info, "role", "master") || s->master != import_current_master(s))
             import_resume(s, "a master of the source has been replaced");
+        else if (s->reader != s->master && !info_is(s->master->info, "master_replid", s->link->replid))
+            import_resume(s, "a replica of the source no longer follows its master");
     }
     return import_continues(im);
 }
@@ -81,21 +83,47 @@ static void pump_or_wait(struct import *im, bool urgent)
         sync_wait(im->links, im->n, urgent ? 1 : 20);
 }
 
-/* Keys with a TTL cannot be counted exactly, because a paused server does not delete those that expire. */
+static uint64_t keys_without_ttl(struct fleet *f, int db)
+{
+    return import_count(f, db, "keys") - import_count(f, db, "expires");
+}
+
+/* Redis and Valkey count these per database, and Ouro per server. */
+static uint64_t hashes_with_field_ttls(struct fleet *f, int db)
+{
+    uint64_t hashes = import_count(f, db, "subexpiry") + import_count(f, db, "keys_with_volatile_items");
+    EACH_MASTER(f, m)
+    {
+        hashes += (uint64_t)info_number(m->info, "keys_with_volatile_items");
+    }
+    return hashes;
+}
+
+/* Keys that can expire cannot be counted exactly, because a paused server does not delete them. The keys that match a
+ * pattern could be counted only with a scan, which would take too long. */
 static bool counts_match(struct import *im)
 {
-    int last = masters_last_db(im->source), last_of_target = masters_last_db(im->target);
-    for (int db = 0; db <= last || db <= last_of_target; db++) {
-        uint64_t wanted = masters_persistent_keys(im->source, db), present = masters_persistent_keys(im->target, db);
-        if (wanted == present)
+    int last = masters_last_db(im->target), last_of_source = import_last_target_db(im);
+    for (int to = 0; (to <= last || to <= last_of_source) && !im->o->match; to++) {
+        int db = import_source_db(im, to);
+        if (db < 0)
+            continue;
+        uint64_t wanted = keys_without_ttl(im->source, db), present = keys_without_ttl(im->target, to);
+        if (present <= wanted && wanted - present <= hashes_with_field_ttls(im->source, db))
             continue;
         (void)fleet_pending(im->target, "in database %d, the source has %" PRIu64 " keys without a TTL, but the target "
                                         "has %" PRIu64, db, wanted, present);
-        if (present > wanted || !(im->target->o->allow_evictions || im->target->o->transfer.skip_unsupported))
+        if (present > wanted || !(im->target->o->allow_evictions || im->o->skip_unsupported))
             return false;
         progress_warn("%s", im->target->pending);
     }
     return true;
+}
+
+/* Keys still expire on a source that only rejects writes. */
+static uint64_t writes_of_clients(const struct import *im)
+{
+    return im->writes - (im->fences ? im->deletions : 0);
 }
 
 static bool drain(struct import *im, double deadline)
@@ -106,23 +134,42 @@ static bool drain(struct import *im, double deadline)
            (progress_now() < deadline || fleet_pending(im->target, "the last writes did not arrive in time"));
 }
 
+static void renew_pause(struct import *im)
+{
+    (void)import_pause(im, DRAIN_PAUSE_MS);
+    import_pause_replicas(im, DRAIN_PAUSE_MS);
+    for (int i = 0; i < im->n; i++)
+        sync_keep_alive(&im->links[i]);
+}
+
+static bool verify_while_paused(struct import *im)
+{
+    im->on_tick = renew_pause;
+    bool ok = (!im->libraries_unsettled || import_libraries(im, false)) && import_verify(im);
+    im->on_tick = NULL;
+    return ok;
+}
+
 /* A failure without an error has its reason in the target's `pending`. */
 static bool cut_over(struct import *im)
 {
     bool ok = masters_finish_transactions(im->source);
     double start = progress_now();
-    ok = (ok && masters_pause(im->source, DRAIN_PAUSE_MS)) || fleet_pending(im->target, "%s", im->source->pending);
+    ok = (ok && import_pause(im, DRAIN_PAUSE_MS)) || fleet_pending(im->target, "%s", im->source->pending);
     ok = ok && drain(im, start + DRAIN_S) && import_check_slots(im) &&
          sender_replicate(im->loader.sender, REPLICAS_WAIT_MS) && loader_check(&im->loader) &&
          masters_update_info(im->target) && counts_match(im);
-    uint64_t writes = im->writes;
-    ok = ok && masters_pause(im->source, HOLD_MS) && drain(im, progress_now() + DRAIN_S) &&
-         (im->writes == writes || fleet_pending(im->target, "the source accepted writes during the pause")) &&
-         (!im->libraries_unsettled || import_libraries(im, false));
+    uint64_t writes = writes_of_clients(im);
+    ok =
+        ok && (!im->o->verify || verify_while_paused(im)) && import_pause(im, HOLD_MS) &&
+        drain(im, progress_now() + DRAIN_S) &&
+        (writes_of_clients(im) == writes || fleet_pending(im->target, "the source accepted writes during the pause")) &&
+        (!im->libraries_unsettled || import_libraries(im, false));
     if (!ok) {
-        (void)masters_unpause(im->source);
+        import_unpause(im);
         return false;
     }
+    import_pause_replicas(im, HOLD_MS);
     progress_step("The target was complete %.0f ms after the source paused writes", (progress_now() - start) * 1000);
     progress_count("pause_ms", (progress_now() - start) * 1000);
     return true;
@@ -145,7 +192,7 @@ static double catch_up(struct import *im)
 
 bool import_follow(struct import *im)
 {
-    if (!im->target->o->transfer.cutover)
+    if (!im->o->cutover)
         progress_step("Following the source. To cut over, %srun: kill -USR1 %d",
                       has_terminal() ? "type cutover, or " : "", (int)getpid());
     for (int attempts = 0; import_continues(im);) {

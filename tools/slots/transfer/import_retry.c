@@ -8,13 +8,12 @@
 
 /* ---- Other writers ---- */
 
-/* Flushes and function libraries do not go through the loader, so they are not counted. */
-static uint64_t count_writes(const struct reply *commands, const char *statistics)
+static uint64_t count_writes(const struct reply *commands, const char *statistics, bool with_flushes)
 {
     uint64_t calls = 0;
     for (size_t i = 0; i < commands->elements; i++) {
         const char *name = commands->element[i]->str;
-        if (!name || strncmp(name, "flush", 5) == 0 || strncmp(name, "function", 8) == 0)
+        if (!name || (!with_flushes && strncmp(name, "flush", 5) == 0) || strncmp(name, "function", 8) == 0)
             continue;
         char field[80];
         (void)snprintf(field, sizeof(field), "\ncmdstat_%s:calls=", name);
@@ -24,20 +23,29 @@ static uint64_t count_writes(const struct reply *commands, const char *statistic
     return calls;
 }
 
+int64_t import_count_writes(struct import *im, struct member *m, bool with_flushes)
+{
+    struct target_watch *w = &im->watch;
+    w->commands = w->commands ? w->commands : member_ask(m, "ACL CAT write");
+    struct reply *info = w->commands ? member_ask(m, "INFO commandstats replication") : NULL;
+    bool known = info && info_is(info->str, "role", "master");
+    int64_t calls = known ? (int64_t)count_writes(w->commands, info->str, with_flushes) : -1;
+    reply_free(info);
+    return calls;
+}
+
+/* Flushes and function libraries do not go through the loader, so they are not counted. */
 void import_watch_target(struct import *im)
 {
     struct target_watch *w = &im->watch;
     EACH_MASTER(im->target, m)
     {
-        w->commands = w->commands ? w->commands : member_ask(m, "ACL CAT write");
-        struct reply *info = w->commands ? member_ask(m, "INFO commandstats replication") : NULL;
-        if (info && info_is(info->str, "role", "master")) {
-            struct keyset_item *last = keyset_find(&w->calls, 0, bytes_of_str(m->run_id));
-            int64_t calls = (int64_t)count_writes(w->commands, info->str);
-            w->writes += last && calls > last->number ? (uint64_t)(calls - last->number) : 0;
-            keyset_add(&w->calls, 0, bytes_of_str(m->run_id))->number = calls;
-        }
-        reply_free(info);
+        int64_t calls = import_count_writes(im, m, false);
+        if (calls < 0)
+            continue;
+        struct keyset_item *last = keyset_find(&w->calls, 0, bytes_of_str(m->run_id));
+        w->writes += last && calls > last->number ? (uint64_t)(calls - last->number) : 0;
+        keyset_add(&w->calls, 0, bytes_of_str(m->run_id))->number = calls;
     }
     w->has_other_writers |= w->writes > im->loader.sent;
 }
@@ -54,26 +62,8 @@ static bool source_has_restarted(const struct import *im)
     return false;
 }
 
-/* A failover does not count, because it keeps the slots of each shard together. */
-bool import_source_is_resharded(const struct import *im)
-{
-    struct fleet *f = im->source;
-    for (int i = 0; i < im->n; i++) {
-        const struct member *owner = import_current_master(&im->shards[i]);
-        for (int slot = 0; slot < SLOTS; slot++)
-            if ((f->owner[slot] == owner) != (im->shards[i].claims[slot] == CLAIM_OWNED))
-                return true;
-    }
-    return f->marks_n > 0;
-}
-
-static bool source_is_steady(struct fleet *f, void *context)
-{
-    return masters_serve(f, context) && fleet_is_quiet(f, context) &&
-           (!f->marks_n || fleet_pending(f, "slot %d of the source is migrating", f->marks[0].slot));
-}
-
 struct calm {
+    struct import *import;
     double seconds, since;
     uint64_t view;
 };
@@ -81,7 +71,7 @@ struct calm {
 static bool source_has_settled(struct fleet *f, void *context)
 {
     struct calm *c = context;
-    bool steady = source_is_steady(f, NULL);
+    bool steady = import_source_is_readable(c->import);
     if (!steady || !c->since || f->owner[0]->view != c->view)
         c->since = progress_now();
     c->view = steady ? f->owner[0]->view : 0;
@@ -91,7 +81,7 @@ static bool source_has_settled(struct fleet *f, void *context)
 bool import_wait_for_source(struct import *im, bool after_failure)
 {
     struct fleet *f = im->source;
-    struct calm calm = { .seconds = after_failure && !f->group ? f->o->settle_s : 0 };
+    struct calm calm = { .import = im, .seconds = after_failure && !f->group ? f->o->settle_s : 0 };
     return fleet_wait(f, after_failure ? f->o->wait_s : fleet_patience(f), source_has_settled, &calm);
 }
 

@@ -1,9 +1,7 @@
-/* Applies the source's replication streams to the target (see import.h).
+/* Reads the source's replication streams, and decides how each command reaches the target (see import.h).
  *
- * A command with one key is replayed. If replaying could give another result than on the source, the key becomes stale
- * instead: its commands are skipped until its value has been fetched from the source. That covers commands with
- * several keys, commands that the target rejects or redirects, and keys that may have expired on the target while a
- * command that extends their TTL was still on its way. */
+ * A command that changes one key, or moves data between two, is replayed. For any other, the keys that it writes become
+ * stale and are fetched from the source. */
 #include "common/keyslot.h"
 #include "common/text.h"
 #include "import.h"
@@ -80,66 +78,6 @@ static bool is_from_module(const struct import *im, struct bytes name)
     return memchr(name.p, '.', name.n) || (row && has_flag(row, "module"));
 }
 
-/* ---- One key ---- */
-
-/* Returns false if a past or future fetch includes the current command. */
-static bool needs_write(struct source_shard *s, int db, struct bytes key)
-{
-    if (s->claims[key_slot(key)] != CLAIM_OWNED)
-        return import_slots_moved(s->import);
-    const struct keyset_item *fetched = keyset_find(&s->fetched, db, key);
-    return !keyset_find(&s->stale, db, key) && (!fetched || s->link->offset > fetched->number);
-}
-
-static void make_stale(struct source_shard *s, int db, struct bytes key)
-{
-    if (needs_write(s, db, key))
-        (void)keyset_add(&s->stale, db, key);
-}
-
-static void on_replayed(const struct request *r, struct bytes key, const struct resp_token *reply)
-{
-    struct source_shard *s = r->context;
-    if (reply->kind != '-')
-        return;
-    s->import->loader.sent--;
-    (void)keyset_add(&s->stale, r->db, key);
-}
-
-/* A missing key may be new, or it may have expired here too early. */
-static void on_ttl(const struct request *r, struct bytes key, const struct resp_token *reply)
-{
-    struct source_shard *s = r->context;
-    if (reply->kind != ':' || reply->n < -1 || reply->n == 0) {
-        (void)keyset_add(&s->stale, r->db, key);
-    } else if (reply->n > 0) {
-        struct keyset_item *item = keyset_add(&s->expiring, r->db, key);
-        item->number = item->number && item->number < reply->n ? item->number : reply->n;
-    }
-}
-
-/* With `blind`, the result does not depend on the key's previous value. */
-static void replay(struct source_shard *s, int argc, const struct bytes *argv, int key, bool blind)
-{
-    if (!needs_write(s, s->db, argv[key]))
-        return;
-    struct sender *sender = s->import->loader.sender;
-    struct request r = { .db = s->db, .slot = (int)key_slot(argv[key]), .done = on_ttl, .context = s, .once = true };
-    if (!blind)
-        (void)sender_add(sender, &r, 2, (struct bytes[]){ BYTES("PTTL"), argv[key] }, 1);
-    s->import->loader.sent++;
-    r.done = on_replayed;
-    (void)sender_add(sender, &r, argc, argv, key);
-}
-
-static void forget_fetches(struct source_shard *s)
-{
-    for (size_t i = 0; i < s->fetched.n; i++)
-        (void)keyset_add(&s->stale, s->fetched.items[i].db, s->fetched.items[i].key);
-    keyset_clear(&s->fetched);
-    s->fetched_until = 0;
-}
-
 /* ---- One command ---- */
 
 static void unsupported(const struct write *w)
@@ -165,29 +103,36 @@ static int database_in(const struct write *w, int i)
 
 static void apply_flush(const struct write *w)
 {
-    struct import *im = w->shard->import;
-    if (im->n > 1) { /* It empties only one shard. */
+    struct source_shard *s = w->shard;
+    int db = bytes_is(w->argv[0], "flushdb") ? s->db : ALL_DATABASES;
+    if (db != ALL_DATABASES && import_target_db(s->import, db) < 0)
+        return;
+    if (s->import->n > 1) { /* It empties only one shard. */
         needs_new_copy(w);
         return;
     }
-    (void)sender_drain(im->loader.sender);
-    EACH_MASTER(im->target, m) {
-        if (m->slots && import_continues(im) && member_do(m, "SELECT %d", w->shard->db))
-            (void)member_do(m, "%b ASYNC", w->argv[0].p, w->argv[0].n);
-    }
-    forget_fetches(w->shard);
+    import_settle(s);
+    (void)import_delete(s->import, db);
+    import_forget_fetches(s);
+}
+
+static void apply_swap(const struct write *w)
+{
+    const struct import *im = w->shard->import;
+    if (import_target_db(im, database_in(w, 1)) >= 0 || import_target_db(im, database_in(w, 2)) >= 0)
+        needs_new_copy(w);
 }
 
 /* A module can declare a name that belongs to no shard, such as that of a search index. */
 static void fetch_later(const struct write *w, struct bytes key)
 {
     if (!w->from_module || w->shard->claims[key_slot(key)] == CLAIM_OWNED)
-        make_stale(w->shard, w->shard->db, key);
+        import_make_stale(w->shard, w->shard->db, key);
 }
 
 static void ask_for_keys(const struct write *w)
 {
-    struct member *m = w->shard->master;
+    struct member *m = w->shard->reader;
     const char *arguments = (const char *)memchr(w->text.p, '\n', w->text.n) + 1;
     char head[64];
     int n = snprintf(head, sizeof(head), "*%d\r\n$7\r\nCOMMAND\r\n$7\r\nGETKEYS\r\n", w->argc + 2);
@@ -198,7 +143,8 @@ static void ask_for_keys(const struct write *w)
         (void)member_failed(m);
     if (w->from_module ? !keys && member_replied(m, "NOPERM") : !keys || !keys->elements)
         unsupported(w);
-    for (size_t i = 0; keys && i < keys->elements; i++)
+    bool reads_first = keys && keys->elements > 1 && IS_ONE_OF(w->argv[0], "sort", "georadius", "georadiusbymember");
+    for (size_t i = reads_first; keys && i < keys->elements; i++)
         fetch_later(w, bytes_of(keys->element[i]->str, keys->element[i]->len));
     reply_free(keys);
 }
@@ -215,7 +161,7 @@ static void apply_by_row(const struct write *w)
     last += last < 0 ? w->argc : 0;
     for (long long i = first; i <= last && i < w->argc; i += row->element[COMMAND_KEY_STEP]->integer) {
         if (first == last && !w->from_module)
-            replay(s, w->argc, w->argv, (int)i, false);
+            (void)import_replay(s, w->argc, w->argv, (int)i, false);
         else
             fetch_later(w, w->argv[i]);
     }
@@ -226,7 +172,7 @@ static void apply_module_command(const struct write *w)
 {
     struct import *im = w->shard->import;
     struct bytes name = w->argv[0];
-    if (!im->target->o->transfer.skip_unsupported) {
+    if (!im->o->skip_unsupported) {
         (void)fleet_fail(im->source, "%s has run the module command %.*s; use --skip-unsupported to omit module data",
                          w->shard->master->address, (int)name.n, name.p);
         return;
@@ -238,12 +184,85 @@ static void apply_module_command(const struct write *w)
     apply_by_row(w);
 }
 
-/* A hash field can also expire on the target too early. */
-static bool depends_on_field_ttls(struct import *im, struct bytes name)
+/* Returns the index of FIELDS, if it is followed by a count and then only by fields of `width` words each, or else 0.
+ */
+static int find_fields(const struct write *w, int width)
 {
+    int at = 2;
+    while (at < w->argc && !bytes_is(w->argv[at], "fields"))
+        at++;
+    int64_t n;
+    int rest = w->argc - at - 2;
+    return rest > 0 && num_parse_i64(w->argv[at + 1], &n) && rest % width == 0 && n == rest / width ? at : 0;
+}
+
+/* A hash field can also expire on the target too early. It was there in time if it still exists afterward. */
+static void replay_field_ttls(const struct write *w)
+{
+    struct source_shard *s = w->shard;
+    int at = find_fields(w, 1);
+    if (!at) {
+        import_make_stale(s, s->db, w->argv[1]);
+    } else if (import_replay(s, w->argc, w->argv, 1, false)) {
+        for (int i = at + 2; i < w->argc; i++)
+            import_expect_field(s, w->argv[1], w->argv[i]);
+    }
+}
+
+/* Whether HSETEX has the same effect regardless of which fields exist. */
+static bool sets_fields_blindly(const struct write *w)
+{
+    int at = find_fields(w, 2);
+    return at == 2 || (at == 4 && bytes_is(w->argv[2], "pxat"));
+}
+
+/* Returns false for a command that does not involve the TTLs of hash fields. */
+static bool apply_to_fields(const struct write *w)
+{
+    struct source_shard *s = w->shard;
+    struct bytes name = w->argv[0];
     bool changes = IS_ONE_OF(name, "hpexpireat", "hexpireat", "hpexpire", "hexpire", "hpersist", "hsetex", "hgetex");
-    im->has_field_ttls |= changes;
-    return changes || (im->has_field_ttls && IS_ONE_OF(name, "hincrby", "hincrbyfloat"));
+    s->import->has_field_ttls |= changes;
+    if (IS_ONE_OF(name, "hpexpireat", "hpersist"))
+        replay_field_ttls(w);
+    else if (bytes_is(name, "hsetex") && sets_fields_blindly(w))
+        (void)import_replay(s, w->argc, w->argv, 1, false);
+    else if (changes || (s->import->has_field_ttls && IS_ONE_OF(name, "hincrby", "hincrbyfloat")))
+        import_make_stale(s, s->db, w->argv[1]);
+    else
+        return false;
+    return true;
+}
+
+/* The stream has these commands only if they had an effect. Returns false for any other command. */
+static bool apply_move(const struct write *w)
+{
+    struct source_shard *s = w->shard;
+    const struct bytes *argv = w->argv, name = argv[0];
+    if (w->argc == 3 && IS_ONE_OF(name, "rename", "renamenx")) {
+        const struct bytes rename[] = { BYTES("RENAME"), argv[1], argv[2] };
+        import_replay_move(s, &(struct move_command){ 3, rename, "UNLINK", NULL });
+    } else if (w->argc == 3 && bytes_is(name, "rpoplpush")) {
+        import_replay_move(s, &(struct move_command){ 3, argv, "RPOP", "LPUSH" });
+    } else if (w->argc == 5 && bytes_is(name, "lmove")) {
+        import_replay_move(s, &(struct move_command){ 5, argv, bytes_is(argv[3], "left") ? "LPOP" : "RPOP",
+                                                      bytes_is(argv[4], "left") ? "LPUSH" : "RPUSH" });
+    } else if (w->argc == 4 && bytes_is(name, "smove")) {
+        (void)import_replay(s, 3, (struct bytes[]){ BYTES("SREM"), argv[1], argv[3] }, 1, false);
+        (void)import_replay(s, 3, (struct bytes[]){ BYTES("SADD"), argv[2], argv[3] }, 1, false);
+    } else {
+        return false;
+    }
+    return true;
+}
+
+/* Returns the index of the only key that the command writes, if it reads other keys, or else 0. */
+static int find_destination(const struct write *w)
+{
+    struct bytes name = w->argv[0];
+    if (bytes_is(name, "pfmerge") || (name.n > 5 && bytes_is(bytes_of(name.p + name.n - 5, 5), "store")))
+        return 1;
+    return w->argc > 2 && bytes_is(name, "bitop") ? 2 : 0;
 }
 
 static void apply_to_keys(const struct write *w)
@@ -252,28 +271,28 @@ static void apply_to_keys(const struct write *w)
     const struct bytes *argv = w->argv, name = argv[0];
     int argc = w->argc;
     if (bytes_is(name, "set")) {
-        replay(s, argc, argv, 1, argc == 3 || (argc == 5 && bytes_is(argv[3], "pxat")));
+        (void)import_replay(s, argc, argv, 1, argc == 3 || (argc == 5 && bytes_is(argv[3], "pxat")));
     } else if (IS_ONE_OF(name, "del", "unlink")) {
+        s->import->deletions++;
         for (int i = 1; i < argc; i++)
             if (s->claims[key_slot(argv[i])] == CLAIM_OWNED) /* Others are leftovers of an earlier migration. */
-                replay(s, 2, (struct bytes[]){ BYTES("UNLINK"), argv[i] }, 1, true);
+                (void)import_replay(s, 2, (struct bytes[]){ BYTES("UNLINK"), argv[i] }, 1, true);
     } else if (IS_ONE_OF(name, "mset", "msetnx")) {
         for (int i = 1; i + 1 < argc; i += 2)
-            replay(s, 3, (struct bytes[]){ BYTES("SET"), argv[i], argv[i + 1] }, 1, true);
+            (void)import_replay(s, 3, (struct bytes[]){ BYTES("SET"), argv[i], argv[i + 1] }, 1, true);
     } else if (bytes_is(name, "move")) {
-        make_stale(s, s->db, argv[1]);
-        make_stale(s, database_in(w, 2), argv[1]);
+        (void)import_replay(s, 2, (struct bytes[]){ BYTES("UNLINK"), argv[1] }, 1, true);
+        import_make_stale(s, database_in(w, 2), argv[1]);
     } else if (bytes_is(name, "copy") && argc > 2) {
         int db = s->db;
         for (int i = 3; i < argc; i++)
             db = bytes_is(argv[i], "db") ? database_in(w, i + 1) : db;
-        make_stale(s, db, argv[2]);
+        import_make_stale(s, db, argv[2]);
     } else if (bytes_is(name, "xgroup") && argc > 2) {
-        replay(s, argc, argv, 2, false);
-    } else if (depends_on_field_ttls(s->import, name) ||
-               (name.n > 5 && bytes_is(bytes_of(name.p + name.n - 5, 5), "store"))) { /* It only reads other keys. */
-        make_stale(s, s->db, argv[1]);
-    } else {
+        (void)import_replay(s, argc, argv, 2, false);
+    } else if (find_destination(w)) {
+        import_make_stale(s, s->db, argv[find_destination(w)]);
+    } else if (!apply_move(w) && !apply_to_fields(w)) {
         apply_by_row(w);
     }
 }
@@ -295,7 +314,7 @@ static void apply(const struct write *w)
     } else if (IS_ONE_OF(name, "flushall", "flushdb")) {
         apply_flush(w);
     } else if (bytes_is(name, "swapdb")) {
-        needs_new_copy(w);
+        apply_swap(w);
     } else if (w->from_module) {
         apply_module_command(w);
     } else if (w->argc < 2 || IS_ONE_OF(name, "eval", "evalsha")) {
@@ -311,13 +330,12 @@ static void apply(const struct write *w)
 static void apply_received(struct source_shard *s)
 {
     struct sync_link *l = s->link;
-    struct arena arena = { 0 };
-    double start = progress_now();
+    s->batch.started_at = progress_now();
     size_t used = 0;
     while (import_continues(s->import)) {
         struct bytes *argv;
         int argc;
-        ssize_t n = aof_read_command(bytes_of(l->in.p + used, l->in.n - used), &arena, &argc, &argv);
+        ssize_t n = aof_read_command(bytes_of(l->in.p + used, l->in.n - used), &s->batch.arena, &argc, &argv);
         if (n < 0)
             (void)fleet_fail(s->import->source, "%s sent an invalid replication stream", s->master->address);
         if (n <= 0)
@@ -328,16 +346,12 @@ static void apply_received(struct source_shard *s)
                                    is_from_module(s->import, argv[0]) });
         used += (size_t)n;
     }
-    arena_done(&arena);
-    if (!used)
+    if (!used) {
+        arena_done(&s->batch.arena);
         return;
+    }
+    import_end_batch(s);
     buf_consume(&l->in, used);
-    (void)sender_drain(s->import->loader.sender);
-    double elapsed_ms = (progress_now() - start) * 1000;
-    for (size_t i = 0; i < s->expiring.n; i++) /* These may have expired between PTTL and their command. */
-        if ((double)s->expiring.items[i].number <= elapsed_ms + 1)
-            (void)keyset_add(&s->stale, s->expiring.items[i].db, s->expiring.items[i].key);
-    keyset_clear(&s->expiring);
 }
 
 static bool try_to_resume(struct fleet *source, void *context)
@@ -349,13 +363,16 @@ static bool try_to_resume(struct fleet *source, void *context)
     if (import_source_is_resharded(s->import))
         return import_slots_moved(s->import);
     s->master = import_current_master(s);
+    import_choose_reader(s);
     sync_close(l);
-    bool ok = sync_open(l, s->master, 0) && sync_request(l, true);
+    bool ok = sync_open(l, s->reader, 0) && sync_request(l, true);
     while (ok && l->state == SYNC_REQUESTED && fleet_continues(source))
         ok = sync_receive(l, 100);
     if (l->state == SYNC_STARTED || l->state == SYNC_SNAPSHOT)
-        return fleet_fail(source, "%s cannot continue the replication stream: it has restarted or lost writes, or its "
-                                  "repl-backlog-size or client-output-buffer-limit is too small", s->master->address);
+        return fleet_fail(source,
+                          "%s cannot continue the replication stream: it has restarted or lost writes, or its "
+                          "repl-backlog-size or client-output-buffer-limit is too small",
+                          s->reader->address);
     if (ok)
         memcpy(s->run_id, s->master->run_id, sizeof(s->run_id));
     return ok || fleet_pending(source, "%s", l->error);
@@ -367,7 +384,7 @@ void import_resume(struct source_shard *s, const char *reason)
     progress_warn("%s; reconnecting", reason);
     source->error[0] = '\0';
     (void)sender_drain(s->import->loader.sender);
-    forget_fetches(s); /* A new master may lack the writes that they include. */
+    import_forget_fetches(s); /* A new master may lack the writes that they include. */
     (void)fleet_wait(source, source->o->wait_s, try_to_resume, s);
 }
 
@@ -384,8 +401,9 @@ static bool pump_shard(struct source_shard *s, bool urgent)
     apply_received(s);
     if (import_continues(im) && l->offset >= s->fetched_until) {
         keyset_clear(&s->fetched);
-        if (s->stale.n && (urgent || progress_now() >= s->fetch_at) && !import_fetch(s, true) &&
-            !fleet_error(im->target) && s->failed_fetches++ < FETCH_RETRIES)
+        keyset_clear(&s->uncertain);
+        if (s->stale.n && (urgent || progress_now() >= s->fetch_at) && !import_fetch(s) && !fleet_error(im->target) &&
+            s->failed_fetches++ < FETCH_RETRIES)
             import_resume(s, im->source->error);
         s->failed_fetches = s->stale.n ? s->failed_fetches : 0;
     }

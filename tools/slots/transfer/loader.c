@@ -309,7 +309,3 @@ bool loader_put_dump(struct loader *l, int db, struct bytes key, struct bytes du
     return ok;
 }
 
-bool loader_put_payload(struct loader *l, int db, struct bytes key, struct bytes dump, msec_t expire)
-{
-    return loader_put_dump(l, db, key, dump, expire, (struct key_usage){ -1, -1 });
-}

@@ -25,8 +25,6 @@ void loader_done(struct loader *);
 /* These send a large value in pieces, and then return only after it has been written. */
 bool loader_put(struct loader *, const struct record *);
 bool loader_put_dump(struct loader *, int db, struct bytes key, struct bytes dump, msec_t expire, struct key_usage);
-bool loader_put_payload(struct loader *, int db, struct bytes key, struct bytes dump,
-                        msec_t expire); /* without usage */
 bool loader_delete(struct loader *, int db, struct bytes key);
 /* Updates the masters' INFO. It fails if a failover or evictions may have removed keys that were written. */
 bool loader_check(struct loader *);

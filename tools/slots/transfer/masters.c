@@ -108,19 +108,6 @@ int masters_last_db(struct fleet *f)
     return (int)last;
 }
 
-uint64_t masters_persistent_keys(struct fleet *f, int db)
-{
-    uint64_t keys = 0;
-    char name[16];
-    (void)snprintf(name, sizeof(name), "db%d", db);
-    EACH_MASTER(f, m) {
-        const char *line = info_find(m->info, name), *expires = line ? strstr(line, ",expires=") : NULL;
-        if (expires)
-            keys += strtoull(line + strlen("keys="), NULL, 10) - strtoull(expires + strlen(",expires="), NULL, 10);
-    }
-    return keys;
-}
-
 void claims_parse(const char *nodes, uint8_t ret_claims[SLOTS])
 {
     struct node_line line;

@@ -4,8 +4,6 @@
 #include "keyset.h"
 #include "tools/slots/fleet/fleet.h"
 
-enum { DATABASES_MAX = 10000 };
-
 #define EACH_MASTER(f, m)                                                                                              \
     EACH_MEMBER(f, m)                                                                                                  \
         if (!member_is_master(m)) {                                                                                    \
@@ -31,7 +29,6 @@ void masters_identify(struct fleet *, struct keyset *);
 bool masters_are_archived(struct fleet *); /* A running `ouro-slots archive` has their latest writes. */
 uint64_t masters_keys(struct fleet *);
 int masters_last_db(struct fleet *);                       /* the highest database that has keys, or 0 */
-uint64_t masters_persistent_keys(struct fleet *, int db); /* keys without a TTL */
 
 enum claim { CLAIM_NONE, CLAIM_OWNED, CLAIM_IMPORTING };
 

@@ -1,0 +1,106 @@
+"""ouro-slots import: selecting keys, --verify, the source's settings, and repeating a finished import."""
+
+import pytest
+
+from slots_tool import slots, slots_json
+from test_slots_import import cut_over, following, random_writes, wait_for_writes
+from test_slots_import_sources import NEWER, REDIS70
+from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, sample, write  # noqa: F401
+
+pytestmark = pytest.mark.ouro_only
+
+
+def keys_of(servers):
+    return {name: value for name, value in contents(servers).items() if name != "libraries"}
+
+
+@pytest.mark.parametrize("match", ["*", "[ls][0-4]"])
+def test_selected_keys_follow_into_another_database_beside_other_data(make, match):
+    source, target = make(), make(2)
+    selection = ["--db", "1:3,2", *["--match", match] * (match != "*")]
+    write(target, [("SET", "s1", "own")])
+    write(target, [("SET", "own", 1)], db=1 if match == "*" else 3)
+    own = keys_of(target)
+
+    def expected():
+        return own | {({1: 3, 2: 2}[db], key): value for (db, key), value in keys_of(source).items()
+                      if db in (1, 2) and (match == "*" or (len(key) == 2 and key[:1] in b"ls" and key[1:] in b"01234"))}
+    for db in range(3):
+        write(source, sample(), db)
+    slots("import", address(source), address(target), *selection, "--scan")
+    assert keys_of(target) == expected()
+    with random_writes(source), following(source, target, *selection, "--flush", "--no-undo", "--verify") as tool:
+        wait_for_writes(source.nodes[0], 10000)
+        write(source, [("FLUSHALL",), ("SWAPDB", 0, 5)])
+        wait_for_writes(source.nodes[0], 20000)
+        cut_over(tool)
+        assert keys_of(target) == expected()
+
+
+@pytest.mark.parametrize("text", ["x", "1:", "1,", "1,1:2", "0:1,1", "1:99999"])
+def test_an_invalid_list_of_databases_is_rejected(text):
+    assert "--db" in slots("import", "127.0.0.1:1", "127.0.0.1:2", "--db", text, code=2)
+
+
+@pytest.mark.parametrize("program", [REDIS70, *NEWER])
+def test_verify_reports_each_difference_and_changes_nothing(make, program):
+    source, target = make(0, "--notify-keyspace-events", "Ex", "--maxmemory-policy", "allkeys-lru", program=program), make(2)
+    write(source, [*sample(), ("XGROUP", "CREATE", "x1", "g", 0), ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "x1", ">")])
+    command = ["import", address(source), address(target)]
+    said = slots(*command, "--dry-run")
+    assert 'maxmemory-policy is "allkeys-lru" on the source' in said and "notify-keyspace-events" in said
+    slots(*command)
+    assert slots_json(*command, "--verify")[-1]["compared"] == len(keys_of(source))
+    write(target, [("SET", "s1", "other"), ("DEL", "s2"), ("SET", "h3", 1), ("PEXPIREAT", "ttl4", FAR), ("SREM", "large", "member7"),
+                   ("XACK", "x1", "g", "1-1"), ("FUNCTION", "LOAD", "REPLACE", LIBRARY + " ")])
+    write(target, [("SET", "extra\n", 1)], db=2)
+    before = contents(target)
+    found = sorted(line for line in slots(*command, "--verify", code=1).splitlines() if line.startswith("The "))
+    assert found == ["The function library library has other code in the target",
+                     'The key "extra\\n" in database 2 is only in the target',
+                     'The key "h3" in database 0 has another type in the target',
+                     'The key "large" in database 0 has another value in the target',
+                     'The key "s1" in database 0 has another value in the target',
+                     'The key "s2" in database 0 is missing from the target',
+                     'The key "ttl4" in database 0 has another TTL in the target',
+                     'The key "x1" in database 0 has other consumer groups or another last ID in the target']
+    assert contents(target) == before
+
+
+def test_a_cutover_that_fails_its_verification_leaves_the_source_writable(make):
+    source, target = make(), make()
+    write(source, [("SET", "a", 1)])
+    with following(source, target, "--verify") as tool:
+        write(target, [("SET", "a", 2)])
+        assert "another value" in cut_over(tool, code=1)
+    write(source, [("SET", "a", 3)])
+
+
+def test_repeating_a_finished_cutover_changes_nothing(make):
+    source, target = make(), make(0, "--appendonly", "yes")
+    write(source, sample())
+    command = ["import", address(source), address(target), "--cutover", "--flush", "--no-undo"]
+    slots(*command)
+    write(target, [("SET", "newer", 1)])
+    assert "already complete" in slots(*command)
+    assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
+    assert "already finished" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
+    slots(*command, "--allow-mismatch")
+    assert contents(target) == contents(source)
+    write(target, [("SET", "newer", 1)])
+    target.nodes[0].stop()
+    target.nodes[0].start()
+    assert "source is paused" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
+
+
+def test_a_finished_copy_is_refreshed_only_while_nobody_has_written_to_it(make, tmp_path):
+    source, target = make(), make(2)
+    write(source, sample())
+    command = ["import", address(source), address(target)]
+    slots(*command)
+    write(source, [("SET", "later", 1)])
+    assert "already complete" in slots(*command)
+    assert "To undo the flush" in slots(*command, "--flush", cwd=tmp_path)
+    assert contents(target) == contents(source)
+    write(target, [("INCR", "later")])
+    assert "already finished" in slots(*command, "--flush", code=1)

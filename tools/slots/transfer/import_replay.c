@@ -1,0 +1,269 @@
+/* Replays the writes to one or two keys on the target (see import.h).
+ *
+ * If replaying could give another result than on the source, the key becomes stale instead: its commands are skipped
+ * until its value has been fetched from the source. That covers commands that the target rejects or redirects, and keys
+ * that may have expired on the target while a command that extends their TTL was still on its way. Commands are
+ * pipelined, so this is known only later. A key that receives data from another is therefore checked again when all
+ * replies have arrived.
+ *
+ * Databases have the numbers of the source here. A request keeps that number in its `number`. */
+#include "common/keyslot.h"
+#include "import.h"
+
+enum { WAITS_PER_BATCH = 256, EMPTIED_MAX = 1 << 16 };
+
+typedef void reply_handler(const struct request *, struct bytes key, const struct resp_token *);
+
+/* Data that has gone from one key to another in the current batch. */
+struct key_move {
+    struct source_shard *shard;
+    struct key_move *next;
+    int db;
+    struct bytes from, to;
+    const char *push;     /* if the keys are in different slots: the command that has yet to add the element */
+    struct bytes element; /* `p` is NULL until the target has popped it. */
+};
+
+static void send_for(struct source_shard *s, int db, reply_handler *done, int argc, const struct bytes *argv, int key)
+{
+    const struct request r = { .db = import_target_db(s->import, db),
+                               .slot = (int)key_slot(argv[key]),
+                               .done = done,
+                               .context = s,
+                               .once = true,
+                               .number = db };
+    (void)sender_add(s->import->loader.sender, &r, argc, argv, key);
+}
+
+/* ---- Replies ---- */
+
+static void doubt(const struct request *r, struct bytes key)
+{
+    (void)keyset_add(&((struct source_shard *)r->context)->stale, (int)r->number, key);
+}
+
+bool import_note_absence(struct source_shard *s, int db, struct bytes key, bool absent)
+{
+    struct keyset_item *item = keyset_find(&s->emptied, db, key);
+    bool was_absent = item && item->number;
+    if (item)
+        item->number = absent;
+    return was_absent;
+}
+
+static void on_written(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    struct source_shard *s = r->context;
+    (void)import_note_absence(s, (int)r->number, key, false);
+    if (reply->kind != '-')
+        return;
+    s->import->loader.sent--;
+    doubt(r, key);
+}
+
+/* A missing key may be new, or it may have expired here too early. */
+static void on_ttl_before(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    struct source_shard *s = r->context;
+    bool may_be_missing = import_note_absence(s, (int)r->number, key, false);
+    if (reply->kind != ':' || (reply->n < -1 && !may_be_missing) || reply->n == 0) {
+        doubt(r, key);
+    } else if (reply->n > 0) {
+        struct keyset_item *item = keyset_add(&s->expiring, (int)r->number, key);
+        item->number = item->number && item->number < reply->n ? item->number : reply->n;
+    }
+}
+
+static void on_exists_after(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    (void)import_note_absence(r->context, (int)r->number, key, reply->kind == ':' && reply->n == 0);
+}
+
+static void on_field_exists(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    if (reply->kind != ':' || reply->n == 0)
+        doubt(r, key);
+}
+
+static void on_popped(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    struct key_move *move = r->context;
+    struct source_shard *s = move->shard;
+    s->import->loader.sent -= reply->kind == '-';
+    if (reply->kind == '$' && !reply->null)
+        move->element = reply->text.n ? arena_copy(&s->batch.arena, reply->text) : BYTES("");
+    else
+        (void)keyset_add(&s->stale, move->db, key);
+}
+
+/* ---- One key ---- */
+
+static void check_ttl(struct source_shard *s, int db, struct bytes key)
+{
+    send_for(s, db, on_ttl_before, 2, (struct bytes[]){ BYTES("PTTL"), key }, 1);
+}
+
+static void send_write(struct source_shard *s, int db, int argc, const struct bytes *argv, int key)
+{
+    s->import->loader.sent++;
+    send_for(s, db, on_written, argc, argv, key);
+}
+
+/* Returns false if the key is not selected, or if a past or future fetch includes the current command. */
+static bool lacks_command(struct source_shard *s, int db, struct bytes key)
+{
+    if (s->claims[key_slot(key)] != CLAIM_OWNED)
+        return import_slots_moved(s->import);
+    if (!import_selects(s->import, db, key) || keyset_find(&s->stale, db, key))
+        return false;
+    const struct keyset_item *fetched = keyset_find(&s->fetched, db, key);
+    if (!fetched || s->link->offset > fetched->number)
+        return true;
+    const struct keyset_item *uncertain = keyset_find(&s->uncertain, db, key);
+    if (uncertain && s->link->offset > uncertain->number)
+        (void)keyset_add(&s->stale, db, key);
+    return false;
+}
+
+void import_make_stale(struct source_shard *s, int db, struct bytes key)
+{
+    if (lacks_command(s, db, key))
+        (void)keyset_add(&s->stale, db, key);
+}
+
+/* A command must not overtake an earlier push. Each wait costs a round trip, so a flood of them is cheaper to fetch. */
+static bool is_ready_for_write(struct source_shard *s, struct bytes key)
+{
+    if (!lacks_command(s, s->db, key))
+        return false;
+    if (!keyset_find(&s->batch.awaiting, s->db, key))
+        return true;
+    if (s->batch.waits++ < WAITS_PER_BATCH)
+        import_settle(s);
+    else
+        (void)keyset_add(&s->stale, s->db, key);
+    return !keyset_find(&s->stale, s->db, key);
+}
+
+bool import_replay(struct source_shard *s, int argc, const struct bytes *argv, int key, bool blind)
+{
+    if (!is_ready_for_write(s, argv[key]))
+        return false;
+    if (!blind)
+        check_ttl(s, s->db, argv[key]);
+    send_write(s, s->db, argc, argv, key);
+    return true;
+}
+
+void import_expect_field(struct source_shard *s, struct bytes key, struct bytes field)
+{
+    send_for(s, s->db, on_field_exists, 3, (struct bytes[]){ BYTES("HEXISTS"), key, field }, 1);
+}
+
+/* ---- Two keys ---- */
+
+static struct key_move *add_move(struct source_shard *s, struct bytes from, struct bytes to)
+{
+    struct write_batch *b = &s->batch;
+    struct key_move *move = arena_alloc(&b->arena, sizeof(*move));
+    *move = (struct key_move){ .shard = s, .db = s->db, .from = from, .to = to };
+    *(b->last ? &b->last->next : &b->first) = move;
+    return b->last = move;
+}
+
+static void note_whether_empty(struct source_shard *s, struct bytes key)
+{
+    send_for(s, s->db, on_exists_after, 2, (struct bytes[]){ BYTES("EXISTS"), key }, 1);
+}
+
+static void pop_for_later_push(struct source_shard *s, const struct move_command *c)
+{
+    struct key_move *move = add_move(s, c->argv[1], c->argv[2]);
+    move->push = c->push;
+    (void)keyset_add(&s->batch.awaiting, s->db, move->to);
+    const struct request r = { .db = import_target_db(s->import, s->db),
+                               .slot = (int)key_slot(move->from),
+                               .done = on_popped,
+                               .context = move,
+                               .once = true };
+    s->import->loader.sent++;
+    (void)sender_add(s->import->loader.sender, &r, 2, (struct bytes[]){ bytes_of_str(c->remove), move->from }, 1);
+}
+
+void import_replay_move(struct source_shard *s, const struct move_command *c)
+{
+    struct bytes from = c->argv[1], to = c->argv[2];
+    bool together = s->import->target->group || key_slot(from) == key_slot(to);
+    if (import_selects(s->import, s->db, from))
+        (void)keyset_add(&s->emptied, s->db, from);
+    bool to_is_ready = together ? is_ready_for_write(s, to) : lacks_command(s, s->db, to);
+    if (!is_ready_for_write(s, from)) {
+        import_make_stale(s, s->db, to);
+        return;
+    }
+    check_ttl(s, s->db, from);
+    if (to_is_ready && together) {
+        if (c->push)
+            check_ttl(s, s->db, to);
+        send_write(s, s->db, c->argc, c->argv, 1);
+        (void)add_move(s, from, to);
+        if (keyset_find(&s->emptied, s->db, to))
+            note_whether_empty(s, to);
+    } else if (to_is_ready && c->push) {
+        pop_for_later_push(s, c);
+    } else {
+        send_write(s, s->db, 2, (struct bytes[]){ bytes_of_str(c->remove), from }, 1);
+        import_make_stale(s, s->db, to);
+    }
+    note_whether_empty(s, from);
+}
+
+/* ---- One batch ---- */
+
+/* Keys with a short TTL may have expired between PTTL and their command. */
+static void await_replies(struct source_shard *s)
+{
+    struct write_batch *b = &s->batch;
+    (void)sender_drain(s->import->loader.sender);
+    double elapsed_ms = (progress_now() - b->started_at) * 1000;
+    for (size_t i = 0; i < s->expiring.n; i++)
+        if ((double)s->expiring.items[i].number <= elapsed_ms + 1)
+            (void)keyset_add(&s->stale, s->expiring.items[i].db, s->expiring.items[i].key);
+    keyset_clear(&s->expiring);
+    b->started_at = progress_now();
+}
+
+void import_settle(struct source_shard *s)
+{
+    struct write_batch *b = &s->batch;
+    await_replies(s);
+    for (const struct key_move *move = b->first; move; move = move->next) {
+        if (keyset_find(&s->stale, move->db, move->from) || (move->push && !move->element.p)) {
+            (void)keyset_add(&s->stale, move->db, move->to);
+        } else if (move->push && !keyset_find(&s->stale, move->db, move->to)) {
+            check_ttl(s, move->db, move->to);
+            send_write(s, move->db, 3, (struct bytes[]){ bytes_of_str(move->push), move->to, move->element }, 1);
+        }
+    }
+    b->first = b->last = NULL;
+    keyset_clear(&b->awaiting);
+}
+
+void import_end_batch(struct source_shard *s)
+{
+    import_settle(s);
+    await_replies(s);
+    arena_done(&s->batch.arena);
+    s->batch = (struct write_batch){ 0 };
+    if (s->emptied.n > EMPTIED_MAX)
+        keyset_clear(&s->emptied);
+}
+
+void import_forget_fetches(struct source_shard *s)
+{
+    for (size_t i = 0; i < s->fetched.n; i++)
+        (void)keyset_add(&s->stale, s->fetched.items[i].db, s->fetched.items[i].key);
+    keyset_clear(&s->fetched);
+    keyset_clear(&s->uncertain);
+    s->fetched_until = 0;
+}

@@ -1,0 +1,212 @@
+/* See key_reader.h. */
+#include "key_reader.h"
+
+#include "common/keyslot.h"
+
+enum { BATCH_KEYS = 256, SCAN_KEYS = 1000, BUDGET_MIN = 4 << 10, BUDGET_MAX = 4 << 20, BYTES_PER_KEY = 256 };
+
+struct reading {
+    struct member *m;
+    unsigned flags;
+    key_visitor *visit;
+    void *context;
+    int db;
+    struct key_state states[BATCH_KEYS];
+    uint64_t sizes[BATCH_KEYS];
+};
+
+bool keys_have_exact_ttls(const struct member *m)
+{
+    return info_number(m->info, "redis_version") >= 7;
+}
+
+bool keys_stay_untouched(const struct member *m)
+{
+    return info_number(m->info, "redis_version") > 7.1 || info_find(m->info, "ouro_version");
+}
+
+static bool counts_accesses(const struct member *m)
+{
+    return info_is(m->info, "maxmemory_policy", "allkeys-lfu") || info_is(m->info, "maxmemory_policy", "volatile-lfu");
+}
+
+/* The bytes of requests and replies that the server may have to hold at one time. */
+static uint64_t budget_of(const struct member *m)
+{
+    double limit = info_number(m->info, "maxmemory");
+    double share =
+        (limit - info_number(m->info, "used_memory") + info_number(m->info, "mem_not_counted_for_evict")) / 8;
+    return limit <= 0 || share > BUDGET_MAX ? BUDGET_MAX : share < BUDGET_MIN ? BUDGET_MIN : (uint64_t)share;
+}
+
+static size_t keys_within_budget(const struct member *m, size_t wanted)
+{
+    size_t fit = budget_of(m) / BYTES_PER_KEY;
+    return fit < wanted ? fit : wanted;
+}
+
+/* The connection may be new, so its settings are sent each time. */
+static bool select_database(struct member *m, int db)
+{
+    int optional = 0;
+    if (keys_stay_untouched(m) && ++optional)
+        remote_send(m->c, "CLIENT NO-TOUCH ON");
+    if (!m->fleet->group && info_is(m->info, "role", "slave") && ++optional)
+        remote_send(m->c, "READONLY");
+    remote_send(m->c, "SELECT %d", db);
+    while (optional--)
+        reply_free(member_reply(m));
+    struct reply *r = member_reply(m);
+    bool ok = r || member_failed(m);
+    reply_free(r);
+    return ok;
+}
+
+/* Returns `otherwise` for an error or a missing key. */
+static int64_t read_number(struct member *m, int64_t otherwise)
+{
+    struct reply *r = member_reply(m);
+    int64_t number = r && r->type == REPLY_INTEGER ? r->integer : otherwise;
+    reply_free(r);
+    return number;
+}
+
+/* If the server hides a size and has a memory limit, that key is read on its own. */
+static void measure(struct reading *r, size_t n)
+{
+    struct member *m = r->m;
+    bool frequency = counts_accesses(m);
+    for (size_t i = 0; i < n; i++) {
+        struct bytes key = r->states[i].name->key;
+        remote_send(m->c, "MEMORY USAGE %b SAMPLES 100", key.p, key.n);
+        if (r->flags & KEYS_USAGE)
+            remote_send(m->c, "OBJECT %s %b", frequency ? "FREQ" : "IDLETIME", key.p, key.n);
+    }
+    for (size_t i = 0; i < n; i++) {
+        struct reply *size = member_reply(m);
+        r->sizes[i] = size ? (uint64_t)size->integer : info_number(m->info, "maxmemory") > 0 ? BUDGET_MAX : 0;
+        reply_free(size);
+        if (r->flags & KEYS_USAGE)
+            *(frequency ? &r->states[i].usage.freq : &r->states[i].usage.idle_s) = read_number(m, -1);
+    }
+}
+
+static bool read_offset(struct member *m, int64_t *ret_offset)
+{
+    struct reply *role = member_reply(m);
+    if (!role)
+        return member_failed(m);
+    *ret_offset = role->elements == 3   ? role->element[1]->integer
+                  : role->elements == 5 ? role->element[4]->integer
+                                        : -1;
+    reply_free(role);
+    return *ret_offset >= 0 || fleet_fail(m->fleet, "%s has lost the link to its master", m->address);
+}
+
+static bool read_state(struct reading *r, struct key_state *k, int64_t *offset)
+{
+    struct member *m = r->m;
+    bool values = r->flags & KEYS_VALUES;
+    struct reply *ttl = member_reply(m), *dump = ttl && values ? member_reply(m) : NULL;
+    bool ok = ttl && (dump || !values);
+    if (!ok)
+        (void)member_failed(m);
+    k->from = *offset;
+    ok = ok && (!(r->flags & KEYS_OFFSETS) || read_offset(m, offset));
+    k->until = *offset;
+    if (ok) {
+        k->exists = ttl->integer >= -1 && (!dump || dump->str);
+        k->dump = dump ? bytes_of(dump->str, dump->len) : BYTES("");
+        k->expire = ttl->integer < 0 ? NO_EXPIRE : ttl->integer + (keys_have_exact_ttls(m) ? 0 : wall_ms());
+        ok = r->visit(r->context, k);
+    }
+    reply_free(ttl);
+    reply_free(dump);
+    return ok;
+}
+
+/* Without KEYS_OFFSETS, DUMP is the last request, so the server does not check its memory while it holds that reply. */
+static bool read_pipelined(struct reading *r, struct key_state *keys, size_t n)
+{
+    struct member *m = r->m;
+    bool offsets = r->flags & KEYS_OFFSETS;
+    if (offsets)
+        remote_send(m->c, "ROLE");
+    for (size_t i = 0; i < n; i++) {
+        struct bytes key = keys[i].name->key;
+        remote_send(m->c, "%s %b", keys_have_exact_ttls(m) ? "PEXPIRETIME" : "PTTL", key.p, key.n);
+        if (r->flags & KEYS_VALUES)
+            remote_send(m->c, "DUMP %b", key.p, key.n);
+        if (offsets)
+            remote_send(m->c, "ROLE");
+    }
+    int64_t offset = 0;
+    bool ok = !offsets || read_offset(m, &offset);
+    for (size_t i = 0; ok && i < n; i++)
+        ok = read_state(r, &keys[i], &offset);
+    if (!ok) /* Replies are still pending. */
+        member_disconnect(m);
+    return ok;
+}
+
+/* The keys are in the selected database. */
+static bool read_batch(struct reading *r, size_t n)
+{
+    if (r->flags & KEYS_VALUES)
+        measure(r, n);
+    uint64_t budget = budget_of(r->m);
+    for (size_t first = 0, end = 0; first < n; first = end) {
+        uint64_t bytes = r->sizes[end++];
+        while (end < n && (bytes += r->sizes[end]) <= budget)
+            end++;
+        if (!read_pipelined(r, r->states + first, end - first))
+            return false;
+    }
+    return true;
+}
+
+bool keys_read(struct member *m, const struct keyset_item *keys, size_t n, unsigned flags, key_visitor *visit,
+               void *context)
+{
+    struct reading r = { m, flags, visit, context, .db = -1 };
+    size_t batch_max = keys_within_budget(m, BATCH_KEYS);
+    for (size_t at = 0; at < n;) {
+        if (keys[at].db != r.db && !select_database(m, r.db = keys[at].db))
+            return false;
+        size_t batch = 0;
+        for (; at < n && batch < batch_max && keys[at].db == r.db; at++)
+            r.states[batch++] = (struct key_state){ .name = &keys[at], .usage = { -1, -1 } };
+        if (!read_batch(&r, batch))
+            return false;
+    }
+    return true;
+}
+
+bool keys_scan(struct member *m, int db, const char *match, page_visitor *visit, void *context)
+{
+    char cursor[64] = "0";
+    bool ok = true;
+    do {
+        if (!select_database(m, db))
+            return false;
+        int count = (int)keys_within_budget(m, SCAN_KEYS);
+        struct reply *r = member_ask(m, "SCAN %s COUNT %d MATCH %s", cursor, count, match ? match : "*");
+        if (!r || r->elements != 2 || !r->element[0]->str) {
+            (void)fleet_fail(m->fleet, "SCAN failed: %s", r ? "invalid reply" : m->error);
+            reply_free(r);
+            return false;
+        }
+        (void)snprintf(cursor, sizeof(cursor), "%s", r->element[0]->str);
+        struct keyset page = { 0 };
+        for (size_t i = 0; i < r->element[1]->elements; i++) {
+            struct bytes key = bytes_of(r->element[1]->element[i]->str, r->element[1]->element[i]->len);
+            const struct member *owner = m->fleet->owner[key_slot(key)];
+            if (m->fleet->group || owner == m || owner == m->master)
+                (void)keyset_add(&page, db, key);
+        }
+        reply_free(r);
+        ok = visit(context, &page) && fleet_continues(m->fleet);
+        keyset_clear(&page);
+    } while (ok && strcmp(cursor, "0") != 0);
+    return ok;
+}

@@ -1,0 +1,35 @@
+/* Reads keys from a running server with as little effect on it as possible.
+ *
+ * Unread replies count toward a server's maxmemory, so the requests are pipelined only as far as its free memory
+ * allows, according to the member's last INFO. The reader uses no MULTI, which a full server rejects, and it leaves the
+ * keys' idle times alone where the server has CLIENT NO-TOUCH. Failures are recorded in the member's fleet. */
+#pragma once
+
+#include "records.h"
+
+enum key_reader_flags {
+    KEYS_VALUES = 1,
+    KEYS_USAGE = 2,   /* the idle time or the access frequency */
+    KEYS_OFFSETS = 4, /* the replication offsets */
+};
+
+struct key_state {
+    const struct keyset_item *name;
+    bool exists;
+    struct bytes dump;
+    msec_t expire; /* NO_EXPIRE, or milliseconds since 1970 */
+    struct key_usage usage;
+    int64_t from, until; /* The state is that of some replication offset between these. */
+};
+
+/* Returning false stops the read. A visitor of keys_read must not use the member. */
+typedef bool key_visitor(void *context, const struct key_state *);
+typedef bool page_visitor(void *context, const struct keyset *page);
+
+bool keys_read(struct member *, const struct keyset_item *keys, size_t n, unsigned flags, key_visitor *, void *context);
+/* Visits the keys of a database that match a pattern, which may be NULL, and whose slots the member's shard owns. A key
+ * can appear more than once. */
+bool keys_scan(struct member *, int db, const char *match, page_visitor *, void *context);
+
+bool keys_stay_untouched(const struct member *); /* Reading does not make keys look recently used. */
+bool keys_have_exact_ttls(const struct member *);
