@@ -191,7 +191,9 @@ def import_server(drill, event):
     fill = "env -u REDISCLI_AUTH redis-cli -e MSET " + " ".join(itertools.chain(*data.items()))
     if wait_until_none(lambda: tool.shell(deployment, fill, quiet=True).code, nodes.START_SECONDS):
         raise Failure("start", "The source of the import does not start.")
-    operate(drill, event, "import", "127.0.0.1:6379", seed(drill), "--keep-existing")
+    selection = "--match", "imported:%d:*" % number
+    mode = ["--cutover", "--verify", "--flush", "--no-undo"] if number % 2 else ["--keep-existing"]
+    operate(drill, event, "import", "127.0.0.1:6379", seed(drill), *selection, *mode)
     drill.fixed_data.update((key, value.encode()) for key, value in data.items())
     source.kill()
     source.wait()
