@@ -186,7 +186,8 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     int n = cli->operands_n - 1;
     bool backup = o->which == COMMAND_BACKUP, ok = n > 0;
     struct stat st;
-    if (backup && n == 2 && !o->transfer.verify && stat(operands[0], &st) == 0 && S_ISDIR(st.st_mode)) {
+    bool is_swapped = n == 2 && set_address(&(struct connection_options){ 0 }, operands[1]) && strchr(operands[1], ':');
+    if (backup && n == 2 && !o->transfer.verify && !is_swapped && stat(operands[0], &st) == 0 && S_ISDIR(st.st_mode)) {
         o->transfer.archive = *operands++;
         n--;
     } else if (ok && !o->server.address_given && !(backup && o->transfer.verify)) {
@@ -205,7 +206,7 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
         return CLI_RUN;
     return cli_error(cli, "'%s' needs %s", o->command,
                      backup && o->transfer.verify  ? "only the directory with --verify"
-                     : backup                      ? "the HOST:PORT of a node or an archive, and then a directory"
+                     : backup                      ? "the HOST:PORT of a node or an archive, followed by a directory"
                      : o->which == COMMAND_RESTORE ? "files or directories, followed by the HOST:PORT of a node"
                                                    : "the HOST:PORT of the source, followed by that of the target");
 }
