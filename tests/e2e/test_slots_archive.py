@@ -265,7 +265,7 @@ def test_foreign_and_newer_files_are_refused(recorded, make, tmp_path):
 def test_until_takes_the_time_forms_of_history(recorded, make):
     (path, states), target = recorded, make()
     second = max(states)
-    for form in [second * 1000, time.strftime("%Y-%m-%d %H:%M:%S+00:00", time.gmtime(second))]:
+    for form in [time.strftime("%H:%M:%S", time.localtime(second)), time.strftime("%Y-%m-%d %H:%M:%S+00:00", time.gmtime(second))]:
         restore(path, target, "--until", form)
         assert contents(target) == states[second]
     for form in ["-90m", "2001-03-14 09:26", "2001-03-14T09:26Z", "2001-03-14"]:

@@ -7,6 +7,7 @@
 #include <time.h>
 
 #include "common/local_time.h"
+#include "common/num.h"
 #include "tools/slots/options.h"
 
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
@@ -75,7 +76,9 @@ bool database_map_parse(void *to, const char *text)
 bool time_parse(void *to, const char *text)
 {
     int64_t *seconds = to;
-    if (local_time_parse(bytes_of_str(text), time(NULL), INT64_MIN, seconds))
+    /* Milliseconds are not rounded, because the rest of that second can contain the accident. */
+    if (num_parse_i64(bytes_of_str(text), seconds) ||
+        local_time_parse(bytes_of_str(text), time(NULL), INT64_MIN, seconds))
         return *seconds > 0;
     struct tm t = { .tm_isdst = -1 }, zone = { 0 };
     const char *rest = strptime(text, "%Y-%m-%d", &t);
@@ -136,7 +139,7 @@ static enum cli_result check_options(struct options *o, const struct cli *cli)
     if (t->slots && !slot_ranges_parse(t->slots, slots, 1))
         return cli_error(cli, "--slots needs a list of slots or ranges, such as 0-99,200");
     if (t->until > time(NULL))
-        return cli_error(cli, "the time of --until is in the future; check its zone");
+        return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
     t->existing = t->keep ? EXISTING_KEEP : t->replace ? EXISTING_REPLACE : t->flush ? EXISTING_FLUSH : EXISTING_REFUSE;
     return CLI_RUN;
 }
