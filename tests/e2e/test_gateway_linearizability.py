@@ -9,8 +9,10 @@ import subprocess
 import pytest
 
 from deployments import PERSISTENCE, Shards
+from gateway_harness import gateway_cluster
 from harness import free_port, wait_until
 from network import private_network
+from test_gateway_reads import CHANGES, read_across
 from test_linearizability import FORMS, SEEDS, Run, checker, random_step  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.ouro_only]
@@ -47,6 +49,7 @@ def play(program, directory, deployment, schedule, seed=1):
         wait_until(lambda: not deployment.has_transactions(), 60, 0.05, "every lock ends")
         assert set(verdict["errors"]) <= {"CLUSTERDOWN", "EXECABORT", "LOADING"}
         assert verdict["repeated"] == 0
+        assert any(node.info("gateway")["gateway_lock_free_reads"] != "0" for node in deployment.nodes)
         if deployment.strong:
             assert (verdict["unbalanced"], verdict["illegal"], verdict["undecided"]) == (0, 0, 0), verdict["files"]
             assert {node.info("gateway")["gateway_broken_transactions"] for node in deployment.nodes} == {"0"}
@@ -59,6 +62,13 @@ def test_transfers_are_linearizable_in_strong_mode(checker, tmp_path):  # noqa: 
 
 def test_by_default_nothing_is_applied_twice_and_every_lock_ends(checker, tmp_path):  # noqa: F811
     play(checker, tmp_path, Gateways(strong=False), ["strand", "outage kill master"])
+
+
+def test_reads_on_a_replica_notice_expiration_and_eviction_in_strong_mode():
+    with gateway_cluster(strong=True) as cluster, cluster.nodes[3].gateway() as c:
+        for name in "expiration", "eviction":
+            assert read_across(cluster, c, *CHANGES[name]) in ([b"old", b"old"], [None, b"new"]), name
+        assert cluster.nodes[3].info("gateway")["gateway_lock_free_reads"] != "0"
 
 
 if SEEDS:

@@ -1,11 +1,12 @@
 """Reads across shards without locks: their rounds, and the changes that they must notice."""
 
 import signal
+import time
 
 import pytest
 
 from cluster import key_slot
-from gateway_harness import frozen, gateway_cluster, key_on, shared_fixtures
+from gateway_harness import frozen, key_on, shared_fixtures
 from harness import encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
@@ -47,7 +48,7 @@ def evict(cluster):
 def expire(cluster):
     """Waits without a lookup, which would remove the key."""
     deadline = int(cluster.nodes[1].cmd("GET", "{%s}deadline" % B))
-    wait_until(lambda: int(b"%s%06d" % ((now := cluster.nodes[1].cmd("TIME"))[0], int(now[1]))) // 1000 > deadline)
+    wait_until(lambda: time.time() * 1000 > deadline + 1)
 
 
 def restart(cluster):
@@ -59,11 +60,8 @@ def restart(cluster):
 
 
 def move_away(cluster):
-    for node in cluster.nodes[0], cluster.nodes[1]:
-        if node is cluster.nodes[0]:
-            assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "IMPORTING", cluster.nodes[1].id()) == b"OK"
-        else:
-            assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "MIGRATING", cluster.nodes[0].id()) == b"OK"
+    assert cluster.nodes[0].cmd("CLUSTER", "SETSLOT", key_slot(B), "IMPORTING", cluster.nodes[1].id()) == b"OK"
+    assert cluster.nodes[1].cmd("CLUSTER", "SETSLOT", key_slot(B), "MIGRATING", cluster.nodes[0].id()) == b"OK"
     assert cluster.nodes[1].cmd("MIGRATE", "127.0.0.1", cluster.nodes[0].port, B, 0, 20000) == b"OK"
     with cluster.nodes[0].raw() as target:
         assert [target.cmd("ASKING"), target.cmd("DEL", B)] == [b"OK", 1]
@@ -71,18 +69,22 @@ def move_away(cluster):
         assert node.cmd("CLUSTER", "SETSLOT", key_slot(B), "STABLE") == b"OK"
 
 
-@pytest.mark.parametrize("change, timer", [
-    (overwrite, None), (flush, None), (evict, None), (move_away, None), (restart, None),
-    (expire, lambda at: ["PEXPIREAT", B, at]), (expire, lambda at: ["HPEXPIREAT", B, at, "FIELDS", 1, "field"])],
-    ids=["write", "flush", "eviction", "migration", "restart", "expiration", "field"])
-def test_a_read_never_combines_a_value_with_one_from_after_its_change(cluster, c, change, timer):
-    first, second = cluster.nodes[1:]
+CHANGES = {
+    "write": (overwrite, None), "flush": (flush, None), "eviction": (evict, None), "migration": (move_away, None),
+    "restart": (restart, None), "expiration": (expire, lambda at: ["PEXPIREAT", B, at]),
+    "field": (expire, lambda at: ["HPEXPIREAT", B, at, "FIELDS", 1, "field"]),
+}
+
+
+def read_across(cluster, c, change, timer):
+    """Reads B before the change and C after it. Only C is written afterward, so [old, new] has never existed."""
+    first, second = cluster.nodes[1:3]
     read = [["MULTI"], ["HGET", B, "field"], ["GET", C], ["EXEC"]]
     first.cmd("DEBUG", "SET-ACTIVE-EXPIRE", 0)
     first.cmd("HSET", B, "field", "old", "other", 1)
     second.cmd("SET", C, "old")
     if timer:
-        deadline = int(first.cmd("TIME")[0]) * 1000 + 1500
+        deadline = int(time.time() * 1000) + 700
         first.cmd("SET", "{%s}deadline" % B, deadline)
         first.cmd(*timer(deadline))
     assert c.cmd("MGET", B, C)[1] == b"old"
@@ -95,7 +97,12 @@ def test_a_read_never_combines_a_value_with_one_from_after_its_change(cluster, c
             wait_until(lambda: sum(int(first.info("stats")["keyspace_" + name]) for name in ("hits", "misses")) > hits)
             change(cluster)
         assert writer.read() == b"OK"
-    assert [c.read() for _ in read][-1] != [b"old", b"new"]
+    return [c.read() for _ in read][-1]
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_read_never_combines_a_value_with_one_from_after_its_change(cluster, c, name):
+    assert read_across(cluster, c, *CHANGES[name]) in ([b"old", b"old"], [None, b"new"], [b"new", b"new"])
 
 
 def test_a_read_waits_for_a_frozen_shard_until_the_timeout(cluster, c):
@@ -105,11 +112,3 @@ def test_a_read_waits_for_a_frozen_shard_until_the_timeout(cluster, c):
         error = c.cmd("MGET", B, C)
     cluster.nodes[0].config_set("gateway-timeout", 30000)
     assert error.startswith("CLUSTERDOWN") and c.cmd("MGET", B, C) == [None, None]
-
-
-def test_a_replica_reads_for_its_own_clients_in_strong_mode():
-    with gateway_cluster(strong=True) as cluster, cluster.nodes[3].gateway() as c:
-        for n in range(20):
-            c.send(encode(["MSET", A, n, B, n]) + encode(["SET", C, n]) + encode(["MGET", A, B, C]))
-            assert [c.read() for _ in range(3)] == [b"OK", b"OK", [b"%d" % n] * 3]
-        assert int(cluster.nodes[3].info("gateway")["gateway_lock_free_reads"]) > 0

@@ -2,7 +2,6 @@
  *
  * After its first write, the calls that script_forecast.h can answer are queued. They run, with one request for their
  * new slots, before the next other call, when the queue is full, and at the end of the script. */
-#include "common/memory/release.h"
 #include "common/assert.h"
 #include "common/num.h"
 #include "server/base/options.h"
@@ -456,9 +455,7 @@ static struct bytes run_for(struct remote_script *s, struct client *caller)
         r->programs->stats.stopped_scripts++;
     if (s->replays && !s->detour.stop)
         return arena_printf(&r->arena, "-ERR %s\r\n", err_diverged);
-    struct bytes reply = client_scripted_reply(caller), copy = arena_copy(&r->arena, reply);
-    release_pages((char *)reply.p, reply.n);
-    return copy;
+    return arena_copy(&r->arena, client_scripted_reply(caller));
 }
 
 struct bytes scripts_run(struct run *r, const struct instruction *in, struct bytes source)
