@@ -12,6 +12,7 @@
 #include "server/clients/tracking.h"
 #include "server/drivers/replication/replication.h"
 #include "server/request/propagate.h"
+#include "server/gateway/program/instruction.h"
 #include "server/gateway/tokens.h"
 
 /* The gateway's end of a session. Its link owns it. */
@@ -757,7 +758,8 @@ static bool needs_locks(void *unused, const struct command_entry *cmd, int argc,
 static void note_read(struct gateway_channel *ch, struct request *r, const struct command_entry *cmd, int argc,
                       const struct bytes *argv)
 {
-    if (!cmd || (r->forward.flags & FORWARD_WRITES) || !ch->client || !gateway_is_running(ch->gateway) ||
+    bool writes = (r->forward.flags & FORWARD_WRITES) && !(cmd && instruction_sorts_without_store(cmd, argc, argv));
+    if (!cmd || writes || !ch->client || !gateway_is_running(ch->gateway) ||
         (command_is_exec(cmd) ? multi_any(ch->client, needs_locks, NULL) : needs_locks(NULL, cmd, argc, argv)))
         return;
     r->reads_shards = gateway_slots_of(ch->client, cmd, argc, argv).several_shards;

@@ -8,6 +8,7 @@
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
 #include "server/clients/watch.h"
+#include "server/gateway/program/instruction.h"
 #include "server/request/route.h"
 
 /* ---- watches ---- */
@@ -118,6 +119,7 @@ static bool add_keys(void *search, const struct command_entry *cmd, int argc, co
     for (int i = 0; i < keys.n; i++)
         add_slot(search, key_slot(argv[keys.refs[i].index]));
     key_refs_done(&keys);
+    ((struct slot_search *)search)->found.several_shards |= instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT;
     return false;
 }
 
@@ -307,7 +309,7 @@ static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session
         return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
     if (r->slot >= 0 && !(s->flags & FRAME_NOTED))
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
-    s->spans = slots.several && !slots.all_plain;
+    s->spans = (slots.several && !slots.all_plain) || instruction_patterns(r->cmd, r->argc, r->argv);
     return plan_here(s->client, r, s->spans);
 }
 

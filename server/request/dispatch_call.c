@@ -501,7 +501,8 @@ void dispatch_call_scripted(struct dispatch *d, struct client *caller, struct cl
 
 bool call_reads_all_keys(const struct call *c)
 {
-    const struct client *client = dispatch_actor(node_dispatch(c->node));
+    /* The step of a transaction calls the handler directly, with a copy of the client's identity. */
+    const struct client *client = c->client->kind->peer_name ? c->client : dispatch_actor(node_dispatch(c->node));
     return !client || !(client->flags & CLIENT_RESTRICTED) || acl_reads_all_keys(client->user, db_id(c->db));
 }
 

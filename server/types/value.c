@@ -56,3 +56,11 @@ const struct value_ops *value_ops(enum value_type type)
     ASSERT((unsigned)type < TYPES_N);
     return all_ops[type];
 }
+
+struct value_ref value_new_empty(enum value_type type)
+{
+    ASSERT(type == TYPE_LIST || type == TYPE_SET || type == TYPE_ZSET);
+    if (type == TYPE_LIST)
+        return list_new();
+    return type == TYPE_SET ? set_new() : zset_new();
+}

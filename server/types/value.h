@@ -127,3 +127,4 @@ struct value_ops {
 
 /* NULL for strings. Filled by types/value.c from the types that exist. */
 const struct value_ops *value_ops(enum value_type);
+struct value_ref value_new_empty(enum value_type); /* a list, set or sorted set */

@@ -51,7 +51,7 @@ class Requests(Generator):
     def __init__(self, server, seed, watches):
         self.watches = watches      # A migration aborts the transactions that watch its keys.
         table = [c for c in read_table(server) if (c.group in GROUPS or c.name in ALSO) and c.name not in LEFT_OUT]
-        for command in table:   # A cluster rejects the patterns of SORT, and BY NOSORT leaves a set in random order.
+        for command in table:   # BY NOSORT and equal weights leave a set in random order.
             command.arguments = [a for a in command.arguments if a["name"] not in ("by-pattern", "get-pattern")]
         super().__init__(table, seed)
 

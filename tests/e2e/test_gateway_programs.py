@@ -181,7 +181,7 @@ def test_only_borrowed_inputs_count_toward_the_transfer_limit(cluster, c):
     try:
         c.cmd("RPUSH", A, *["x" * 1000] * 2000)
         assert "gateway-transfer-limit" in run(c, "RENAME A B")
-        assert "gateway-transfer-limit" in run(c, "SUNION B A")
+        assert "gateway-transfer-limit" in run(c, "COPY A B")
         assert run(c, "EXISTS A B") == 1
         traffic = counter(cluster, "total_net_input_bytes")
         assert run(c, "LMOVE A B LEFT LEFT") == c.cmd("EVAL", "return redis.call('RPOPLPUSH', KEYS[2], KEYS[1])", 2, B, A)
@@ -193,6 +193,7 @@ def test_only_borrowed_inputs_count_toward_the_transfer_limit(cluster, c):
 
 def test_the_copies_of_one_transaction_have_a_limit(cluster, c):
     limit = cluster.nodes[0].config("gateway-transfer-limit")
+    c.cmd("SADD", A, "y" * 900000)
     c.cmd("SADD", B, "x" * 900000)
     replies = run(c, "CONFIG SET gateway-transfer-limit 1mb; MULTI;" + "SINTERSTORE C A B;" * 8 + "EXEC")
     c.cmd("CONFIG", "SET", "gateway-transfer-limit", limit)
@@ -297,10 +298,71 @@ def test_permissions_apply_to_the_command_and_not_to_its_steps(c):
     assert run(c, "RENAME A B") == b"OK"
 
 
+@pytest.fixture
+def alone():
+    standalone = Server().start()
+    with standalone.raw() as client:
+        yield client
+    standalone.finish()
+
+
+SORTS = """
+    SORT A GET #; SORT A BY w_* DESC; SORT_RO A BY h_*->f LIMIT 1 2 GET w_* GET # GET h_*->f GET h_* GET none;
+    SORT A BY nosort LIMIT 2 3 GET w_* STORE B; SORT A BY {%s}* ALPHA GET {%s}* STORE C; SORT A BY w_* STORE w_1;
+    SORT A BY bad_*; SORT_RO A GET w_* STORE B; SORT w_2 GET #; SORT B0 GET w_* STORE B; SORT A GET w_* LIMIT x 1
+""" % (A, A)
+
+
+@pytest.mark.parametrize("source", ["RPUSH A 3 1 2 5 4 6", "SADD A 3 1 2 5 4 6", "ZADD A 1 3 2 1 3 2 4 5 5 4 6 6"])
+def test_sort_with_patterns_matches_a_standalone_server(c, alone, source):
+    def replies(client):
+        setup = parse(f"DEL A B C w_1; {source}; SET bad_3 x;" + ";".join(
+            f"SET w_{i} {i * 3 % 7}; HSET h_{i} f {i * 5 % 7}; SET {{{A}}}{i} v{9 - i}" for i in range(1, 6)))
+        results = parse("LRANGE B 0 -1; LRANGE C 0 -1; TYPE w_1")
+        script = ["EVAL", "return redis.pcall(unpack(ARGV))", 0]
+        found = []
+        for login in ([], parse("ACL SETUSER some on nopass +@all ~key* ~{key* ~w_* ~h_* ~bad_* ~B0; AUTH some any")):
+            pipeline(client, login)
+            for sort in parse(SORTS):
+                for form in ([sort], [["MULTI"], ["INCR", "w_3"], sort, ["EXEC"]], [script + sort]):
+                    found.append((form, pipeline(client, setup + form + results)[len(setup):]))
+        return found
+    assert replies(c) == replies(alone)
+
+
+def test_sort_without_store_takes_no_locks(cluster, c):
+    run(c, "RPUSH A 0 1 2 3 4 5 6 7 8 9; MSET " + " ".join(f"w_{i} {-i}" for i in range(10)))
+    reads = counter(cluster, "gateway_lock_free_reads")
+    wait_until(lambda: run(c, "SORT A BY w_* LIMIT 0 2 GET w_*") == [b"-9", b"-8"]
+               and counter(cluster, "gateway_lock_free_reads") > reads)
+
+
+@pytest.mark.parametrize("add, commands", [
+    ("SADD", "SINTER A B; SINTERCARD 3 C B A; SDIFF A C B; SINTER B none C; ZINTER 3 B C A WITHSCORES; SINTERSTORE A A B C"),
+    ("ZADD", "ZINTER 3 C A B WEIGHTS 2 3 4 WITHSCORES; ZDIFF 3 A B C; SINTER A B C; ZRANGESTORE A B 0 2; "
+             "SORT B BY nosort LIMIT 0 2 GET w_* STORE A; ZINTERSTORE A 3 B C none"),
+])
+def test_a_small_query_does_not_copy_a_large_operand(cluster, c, alone, add, commands):
+    def replies(client):
+        for key, members in ((A, [7, -7]), (B, range(5000)), (C, range(3, 4000))):
+            client.cmd(add, key, *(word for m in members for word in [m, f"m{m}"][add == "SADD":]))
+        return pipeline(client, parse(f"{commands}; DUMP A"))
+    copied = counter(cluster, "gateway_copied_bytes")
+    assert replies(c) == replies(alone)
+    assert counter(cluster, "gateway_copied_bytes") - copied < 2000
+
+
+def test_a_filtered_operand_is_tracked_and_can_be_replaced(cluster, c):
+    for key, size in ((A, 1), (B, 5000), (C, 4000)):
+        c.cmd("SADD", key, *(f"{key}{m}" for m in range(size)))
+    with cluster.nodes[0].gateway() as cache:
+        assert not run(cache, "HELLO 3; CLIENT TRACKING ON; SINTER A B C")
+        assert run(c, "SINTERSTORE C A B C; EXISTS C") == 0
+        assert cache.read() == [b"invalidate", [C.encode()]]
+
+
 def test_a_borrowed_command_cannot_reach_keys_that_it_has_not_locked(c):
-    assert isinstance(run(c, "GEOADD A 1 1 7; SORT A BY w_* STORE B"), Error)
-    assert run(c, "EXISTS B") == 0
-    assert run(c, "GEORADIUS A 1 1 5 km STORE A STORE C; ZCARD C") == 1
+    assert run(c, "GEOADD A 1 1 7; GEORADIUS A 1 1 5 km STORE A STORE C; ZCARD C") == 1
 
 
 @pytest.mark.parametrize("read", ["MGET A B", "SUNION A B", "MULTI; SET A 1; GET B; EXEC"])

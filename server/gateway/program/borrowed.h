@@ -1,8 +1,13 @@
 /* Borrowed commands, such as RENAME and ZUNIONSTORE: the normal handler runs on copies of the keys.
  *
- *   1. OP_FETCH copies the keys of the other shards.
- *   2. OP_COMPUTE, on the shard of the first input, runs the handler in a scratch keyspace. It changes nothing.
+ *   1. OP_FETCH copies the keys of all shards except the *host*, which has the largest inputs. For an
+ *      intersection or a difference, other large inputs are first reduced to the members that the result can have.
+ *   2. OP_COMPUTE runs the handler on the host, in a scratch keyspace that shares the host's large read-only
+ *      collections. It changes nothing.
  *   3. OP_APPLY stores or deletes each changed key on its own shard, and publishes the handler's events.
+ *
+ * The patterns of SORT name further keys. The home learns them from the "keymiss" events of step 2, fetches them, and
+ * repeats that step: once for BY, and once more if the order changes which keys GET needs.
  *
  * The handler runs in a step because its output depends on the process, for example on the order of a hash table. A
  * recovery gets the recorded output.
@@ -18,7 +23,8 @@ enum copy_kind {
     COPY_VALUE,
     COPY_PLACEHOLDER, /* The key exists, but the command does not read its value. */
     COPY_DELETED,
-    COPY_EVENT, /* not a copy, but a keyspace event for the key */
+    COPY_EVENT,    /* not a copy, but a keyspace event for the key */
+    COPY_PATTERNS, /* not a copy; it enables the patterns of SORT, and makes an older host fail */
 };
 
 struct key_copy {

@@ -55,6 +55,41 @@ bool instruction_crosses_slots(const struct instruction *in)
     return false;
 }
 
+/* A pattern stays in one slot if it has a whole hash tag before its star. */
+static enum pattern_reach reach_of(struct bytes pattern, struct bytes key)
+{
+    const char *star = memchr(pattern.p, '*', pattern.n);
+    if (!star)
+        return PATTERNS_OWN_SLOT;
+    struct bytes fixed = bytes_of(pattern.p, (size_t)(star - pattern.p));
+    return key_hashed_part(fixed).n < fixed.n && key_slot(fixed) == key_slot(key) ? PATTERNS_OWN_SLOT
+                                                                                  : PATTERNS_ANY_SLOT;
+}
+
+enum pattern_reach instruction_patterns(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    enum pattern_reach reach = PATTERNS_NONE;
+    if (!(cmd->row->flags & CMD_MOVABLE_KEYS) || !(command_is(cmd, "sort") || command_is(cmd, "sort_ro")))
+        return reach;
+    for (int i = 2; i + 1 < argc && reach != PATTERNS_ANY_SLOT; i++) {
+        if (bytes_is(argv[i], "get") || (bytes_is(argv[i], "by") && memchr(argv[i + 1].p, '*', argv[i + 1].n)))
+            reach = reach_of(argv[++i], argv[1]);
+        else if (bytes_is(argv[i], "by") || bytes_is(argv[i], "store"))
+            i++;
+    }
+    return reach;
+}
+
+bool instruction_sorts_without_store(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    struct key_refs keys;
+    if (!instruction_patterns(cmd, argc, argv) || command_keys(cmd, argv, argc, &keys) < 0)
+        return false;
+    bool stores = keys.n > 1;
+    key_refs_done(&keys);
+    return !stores;
+}
+
 bool instruction_needs_all_shards(const struct command_entry *cmd)
 {
     enum command_routing routing = command_routing(cmd);

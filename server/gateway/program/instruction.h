@@ -30,5 +30,10 @@ static inline struct bytes instruction_key(const struct instruction *in, int i)
 
 bool instruction_is_supported(const struct command_entry *);
 bool instruction_crosses_slots(const struct instruction *);
+/* Which keys the BY and GET options of SORT can name. */
+enum pattern_reach { PATTERNS_NONE, PATTERNS_OWN_SLOT, PATTERNS_ANY_SLOT };
+enum pattern_reach instruction_patterns(const struct command_entry *, int argc, const struct bytes *argv);
+/* Such a SORT with patterns runs as SORT_RO, and so without locks. */
+bool instruction_sorts_without_store(const struct command_entry *, int argc, const struct bytes *argv);
 bool instruction_needs_all_shards(const struct command_entry *);
 bool instruction_only_reads(const struct command_entry *); /* It can be repeated or discarded without a trace. */

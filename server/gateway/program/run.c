@@ -167,6 +167,16 @@ unsigned run_shard_of(struct run *r, unsigned slot)
     return RUN_HOME;
 }
 
+enum pattern_reach run_patterns(const struct run *r, const struct instruction *in)
+{
+    return r->reads || r->version >= 2 ? instruction_patterns(in->cmd, in->argc, in->argv) : PATTERNS_NONE;
+}
+
+static bool needs_all_slots(const struct run *r, const struct instruction *in)
+{
+    return instruction_needs_all_shards(in->cmd) || run_patterns(r, in) == PATTERNS_ANY_SLOT;
+}
+
 bool run_has_locks(const struct run *r, const struct instruction *in)
 {
     if (r->outcome != RUN_OK || (r->flags & TASK_ALL_SLOTS))
@@ -174,7 +184,7 @@ bool run_has_locks(const struct run *r, const struct instruction *in)
     for (int i = 0; i < in->keys_n; i++)
         if (tx_shard_of(r->tx, in->keys[i].slot) < 0)
             return false;
-    return !instruction_needs_all_shards(in->cmd);
+    return !needs_all_slots(r, in);
 }
 
 void run_lock(struct run *r, const struct instruction *instructions, size_t n)
@@ -185,7 +195,7 @@ void run_lock(struct run *r, const struct instruction *instructions, size_t n)
     for (const struct instruction *in = instructions; in < instructions + n; in++) {
         for (int i = 0; i < in->keys_n; i++)
             slot_list_add(&slots, in->keys[i].slot);
-        if (instruction_needs_all_shards(in->cmd))
+        if (needs_all_slots(r, in))
             r->flags |= TASK_ALL_SLOTS;
     }
     tx_lock(r->tx, r->flags & TASK_ALL_SLOTS ? NULL : slot_list_items(&slots), slot_list_size(&slots));

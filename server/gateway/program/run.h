@@ -101,6 +101,7 @@ void run_flush(struct run *);
 void run_flush_if_large(struct run *); /* Steps are copied several times on their way, so they must stay small. */
 void run_flush_last(struct run *); /* also unlocks the shards, or confirms the reads */
 struct bytes run_ask(struct run *, unsigned shard, enum op_kind, const struct instruction *); /* queues and flushes */
+enum pattern_reach run_patterns(const struct run *, const struct instruction *); /* Version 1 rejects them. */
 bool run_has_locks(const struct run *, const struct instruction *);
 void run_lock(struct run *, const struct instruction *, size_t instructions_n);
 void run_wait(struct run *);  /* until the next run_resume */

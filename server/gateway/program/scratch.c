@@ -1,4 +1,5 @@
 /* A participant's part of a borrowed command (see borrowed.h): copying keys, and the scratch keyspace. */
+#include "common/assert.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -11,6 +12,53 @@ static const char err_too_large[] =
     "ERR The keys are on different shards, and their values exceed gateway-transfer-limit. Give the keys a common hash "
     "tag, or raise the limit.";
 static const char err_unavailable[] = "ERR A value could not be copied between shards";
+
+struct scratch {
+    struct keyspace *ks;
+    struct ks_config config;
+    struct buf touched, events; /* struct key_copy, encoded */
+    bool has_patterns;
+    struct buf shared; /* The same for the keys whose values belong to the real keyspace. */
+};
+
+/* ---- sharing, which saves the host from copying its own inputs ---- */
+
+/* Handlers convert small encodings in place, but they leave the others alone if they only read the key. */
+static bool may_share(const struct instruction *in, const struct entry *e)
+{
+    if (!(entry_encoding(e) == ENC_QUICKLIST || entry_encoding(e) == ENC_SKIPLIST ||
+          (entry_encoding(e) == ENC_HASHTABLE && entry_type(e) == TYPE_SET)))
+        return false;
+    for (int i = 0; i < in->keys_n; i++)
+        if (!(in->keys[i].flags & KEY_RO) && bytes_eq(instruction_key(in, i), entry_key(e)))
+            return false;
+    return true;
+}
+
+static void share(struct scratch *scratch, int db_number, const struct entry *e)
+{
+    struct db *db = ks_db(scratch->ks, db_number);
+    if (ks_exists(db, entry_key(e))) /* The command names it twice. */
+        return;
+    struct entry *twin = ks_add_object(db, entry_key(e), entry_type(e), entry_encoding(e), entry_collection(e).object);
+    if (entry_expire(e) != NO_EXPIRE)
+        (void)ks_set_expire(db, twin, entry_expire(e));
+    key_copy_encode(&scratch->shared, &(struct key_copy){ COPY_VALUE, db_number, entry_key(e), 0, BYTES("") });
+}
+
+/* Leaves empty values for the scratch keyspace to free. */
+static void end_sharing(struct step_runner *s, struct scratch *scratch)
+{
+    struct decoder d = { .rest = buf_bytes(&scratch->shared) };
+    for (struct key_copy copy; key_copy_decode(&d, s->node, &copy);) {
+        struct entry *twin = ks_find(ks_db(scratch->ks, copy.db), copy.key, KS_ASIDE);
+        const struct entry *e = ks_find(ks_db(db_keyspace(s->db), copy.db), copy.key, KS_ASIDE);
+        ASSERT(twin && e);
+        ASSERT(entry_object(twin) == entry_object(e));
+        entry_set_collection(twin, value_new_empty(entry_type(e)));
+    }
+    buf_done(&scratch->shared);
+}
 
 /* ---- copying ---- */
 
@@ -41,13 +89,16 @@ static struct db *database_of(struct step_runner *s, const struct instruction *i
     return db;
 }
 
-static const char *copy_key(struct step_runner *s, const struct instruction *in, int key, struct buf *out)
+/* `host` is NULL on the other shards. */
+static const char *copy_key(struct step_runner *s, const struct instruction *in, int key, struct scratch *host,
+                            struct buf *out)
 {
     if (s->reads && !read_set_allows(s->reads, in->keys[key].slot))
         return err_unavailable;
     struct db *db = database_of(s, in, key);
     struct entry *e = ks_write(db, instruction_key(in, key));
-    bool is_input = in->keys[key].flags & KEY_ACCESS;
+    /* A pattern of SORT can name the destination. */
+    bool is_input = (in->keys[key].flags & KEY_ACCESS) || instruction_patterns(in->cmd, in->argc, in->argv);
     if (e && is_input)
         e = ks_expire_fields(db, e);
     if (s->reads)
@@ -56,11 +107,17 @@ static const char *copy_key(struct step_runner *s, const struct instruction *in,
         tracking_remember_key(node_tracking(s->node), s->client, instruction_key(in, key));
     if (e && !is_input)
         key_copy_encode(out, &(struct key_copy){ COPY_PLACEHOLDER, db_id(db), entry_key(e), 0, BYTES("") });
-    return e && is_input ? copy_value(s, db_id(db), e, out) : NULL;
+    if (!e || !is_input)
+        return NULL;
+    if (!host || !may_share(in, e))
+        return copy_value(s, db_id(db), e, out);
+    share(host, db_id(db), e);
+    return NULL;
 }
 
 /* A transaction keeps all copies until it ends, so their sum has a limit too. */
-static const char *copy_keys(struct step_runner *s, const struct instruction *in, struct decoder *data, struct buf *out)
+static const char *copy_keys(struct step_runner *s, const struct instruction *in, struct decoder *data,
+                             struct scratch *host, struct buf *out)
 {
     enum { LIMITS_PER_REQUEST = 4 };
     size_t limit = node_options(s->node)->gateway.transfer_limit, earlier = decode_number(data, SIZE_MAX);
@@ -70,7 +127,7 @@ static const char *copy_keys(struct step_runner *s, const struct instruction *in
     (void)buf_append(out, data->rest);
     const char *error = NULL;
     while (d.rest.n && in->keys_n && !error)
-        error = copy_key(s, in, (int)decode_number(&d, (uint64_t)in->keys_n - 1), out);
+        error = copy_key(s, in, (int)decode_number(&d, (uint64_t)in->keys_n - 1), host, out);
     return error;
 }
 
@@ -85,16 +142,10 @@ static void replace_if_failed(struct buf *out, const char *error)
 void borrowed_fetch(struct step_runner *s, const struct instruction *in, struct bytes data, struct buf *out)
 {
     (void)buf_append_char(out, '+');
-    replace_if_failed(out, copy_keys(s, in, &(struct decoder){ .rest = data }, out));
+    replace_if_failed(out, copy_keys(s, in, &(struct decoder){ .rest = data }, NULL, out));
 }
 
 /* ---- the scratch keyspace ---- */
-
-struct scratch {
-    struct keyspace *ks;
-    struct ks_config config;
-    struct buf touched, events; /* struct key_copy, encoded */
-};
 
 static void on_notify(void *ctx, int db, enum notify_class class, const char *event, struct bytes key)
 {
@@ -108,17 +159,16 @@ static void on_touched(void *ctx, struct db *db, struct bytes key)
     key_copy_encode(&scratch->touched, &(struct key_copy){ COPY_DELETED, db_id(db), key, 0, BYTES("") });
 }
 
-static void scratch_init(struct scratch *scratch, struct keyspace *real, const struct instruction *in)
+static void scratch_init(struct scratch *scratch, struct keyspace *real)
 {
     const struct ks_hooks hooks = { .ctx = scratch, .notify = on_notify, .touched = on_touched };
     scratch->config = *ks_config(real);
     scratch->config.notify_flags = 0;
-    scratch->touched = scratch->events = BUF_INIT(BUF_UNLIMITED);
+    scratch->touched = scratch->events = scratch->shared = BUF_INIT(BUF_UNLIMITED);
+    scratch->has_patterns = false;
     scratch->ks = ks_new(ks_databases(real), &scratch->config, &hooks);
     ks_set_expire_by_deletion(scratch->ks, ks_expires_by_deletion(real));
     ks_set_now(scratch->ks, ks_now(real));
-    if (command_is(in->cmd, "sort")) /* It then rejects patterns, whose keys would be missing here. */
-        ks_keep_by_slot(scratch->ks);
 }
 
 static void scratch_done(struct scratch *scratch)
@@ -136,11 +186,17 @@ static const char *load_copies(struct step_runner *s, struct scratch *scratch, s
         struct db *db = ks_db(scratch->ks, copy.db);
         struct bytes body;
         struct rdb_value value;
+        if (copy.kind == COPY_PATTERNS) {
+            scratch->has_patterns = true;
+            continue;
+        }
         if (copy.kind != COPY_VALUE) {
             if (!ks_exists(db, copy.key)) /* A destination can also be an input. */
                 (void)ks_set_string(db, copy.key, BYTES(""), 0, NO_EXPIRE);
             continue;
         }
+        if (ks_exists(db, copy.key) && entry_type(ks_find(db, copy.key, KS_ASIDE)) != TYPE_STRING)
+            continue; /* It is named twice, and may be shared. */
         if (!rdb_dump_check(copy.data, false, &body) ||
             !rdb_dump_load(body, rdb_dump_version(copy.data), &node_options(s->node)->types, &value, NULL))
             return err_unavailable;
@@ -182,7 +238,7 @@ static const char *copy_changes(struct step_runner *s, const struct instruction 
 struct bytes borrowed_check(struct step_runner *s, const struct instruction *in)
 {
     struct scratch scratch;
-    scratch_init(&scratch, db_keyspace(s->db), in);
+    scratch_init(&scratch, db_keyspace(s->db));
     struct bytes reply = step_call_unseen(s, ks_db(scratch.ks, db_id(s->db)), in);
     scratch_done(&scratch);
     return reply;
@@ -191,19 +247,23 @@ struct bytes borrowed_check(struct step_runner *s, const struct instruction *in)
 void borrowed_compute(struct step_runner *s, const struct instruction *in, struct bytes data, struct buf *out)
 {
     struct scratch scratch;
-    scratch_init(&scratch, db_keyspace(s->db), in);
-    const char *error = copy_keys(s, in, &(struct decoder){ .rest = data }, out);
+    scratch_init(&scratch, db_keyspace(s->db));
+    const char *error = copy_keys(s, in, &(struct decoder){ .rest = data }, &scratch, out);
     if (!error)
         error = load_copies(s, &scratch, buf_bytes(out));
     buf_done(out);
+    if (!scratch.has_patterns && instruction_patterns(in->cmd, in->argc, in->argv))
+        error = "ERR SORT with BY or GET needs a newer version on all nodes";
     if (!error) {
         scratch.config.notify_flags = NOTIFY_ALL | NOTIFY_NEW | ks_config(db_keyspace(s->db))->notify_flags;
+        scratch.config.notify_flags |= scratch.has_patterns ? NOTIFY_KEY_MISS : 0;
         buf_clear(&scratch.touched);
         (void)buf_append_char(out, '+');
         encode_string(out, step_call_unseen(s, ks_db(scratch.ks, db_id(s->db)), in));
         error = copy_changes(s, in, &scratch, out);
     }
     replace_if_failed(out, error);
+    end_sharing(s, &scratch);
     scratch_done(&scratch);
 }
 

@@ -32,6 +32,8 @@ static bool has_only_declared_keys(const struct local_script *s, const struct in
 static bool runs_here(const struct local_script *s, struct client *inner, const struct instruction *in)
 {
     bool served = true;
+    if (instruction_patterns(in->cmd, in->argc, in->argv))
+        return false;
     for (int i = 0; i < in->keys_n; i++)
         served &= cluster_serves(node_served(inner->node), in->keys[i].slot);
     if (instruction_crosses_slots(in))

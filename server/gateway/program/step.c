@@ -235,7 +235,7 @@ static bool may_run(struct step_runner *s, enum op_kind kind, const struct instr
     for (int i = 0; s->reads && kind <= OP_PEEK && i < in->keys_n; i++)
         if (!read_set_allows(s->reads, in->keys[i].slot))
             return false;
-    return !s->reads || instruction_only_reads(in->cmd);
+    return !s->reads || kind == OP_COMPUTE || instruction_only_reads(in->cmd);
 }
 
 static bool run_next(struct step_runner *s, struct decoder *d, struct buf *out)

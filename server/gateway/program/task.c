@@ -91,6 +91,16 @@ static void add_command(struct task *task, struct call *c, const struct command_
 {
     struct instruction in = instruction_of(c->arena, cmd, argc, argv);
     unsigned flags = gate_command_flags(c->node, cmd, argc, argv);
+    enum pattern_reach patterns = instruction_patterns(cmd, argc, argv);
+    if (patterns == PATTERNS_ANY_SLOT) /* This matters only if the task takes locks. */
+        task->flags |= TASK_ALL_SLOTS;
+    if (patterns)
+        task->flags |= TASK_ALONE;
+    if (instruction_sorts_without_store(cmd, argc, argv)) {
+        argv = in.argv = memcpy(arena_array(c->arena, (size_t)argc, sizeof(*argv)), argv, (size_t)argc * sizeof(*argv));
+        in.argv[0] = BYTES("SORT_RO");
+        cmd = command_find_original(argv[0]);
+    }
     for (int i = 0; i < in.keys_n; i++)
         add_key(task, c, instruction_key(&in, i), in.keys[i].slot);
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
@@ -313,7 +323,8 @@ static void reject_transaction(struct call *c)
 
 static bool may_leave_shard(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv);
+    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv) ||
+           instruction_patterns(cmd, argc, argv);
 }
 
 gateway_handler *gateway_program_handler(struct client *session, const struct command_entry *cmd, int argc,
