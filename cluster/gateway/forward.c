@@ -229,7 +229,9 @@ static void empty_lane(struct forward *f, struct forward_lane *lane, bool orderl
         unknown |= (r->flags & FORWARD_WRITES) != 0;
     while (lane->first) {
         struct forward_request *r = take_back(f, lane, FORWARD_LATER, FORWARD_NO_PEER);
-        if (unknown)
+        if (unknown && r->state == DONE) /* take_back has failed it, because it cannot go to another node. */
+            r->outcome = FORWARD_UNKNOWN;
+        else if (unknown)
             settle(r, FORWARD_UNKNOWN);
     }
 }
