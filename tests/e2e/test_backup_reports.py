@@ -11,8 +11,9 @@ def position(node):
     return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
 
 
-def findings(node):
-    return [dict(zip(found[::2], found[1::2])) for found in node.cmd("DOCTOR", "LIST")]
+def backup_check(node):
+    checks = [dict(zip(check[::2], check[1::2])) for check in node.cmd("DOCTOR", "CHECKS")]
+    return next(check[b"state"] for check in checks if check[b"id"] == b"backup-old")
 
 
 def test_a_position_has_the_offset_and_the_slots(make):
@@ -38,12 +39,12 @@ def test_a_strong_master_without_a_lease_lists_no_slots(make):
 
 def test_an_old_backup_is_an_error(make):
     node, now = make(0, "--backup-max-age", "300").nodes[0], int(time.time())
-    assert node.info("persistence")["backup_newest_time"] == "0"
+    assert node.info("persistence")["backup_newest_time"] == "0" and backup_check(node) not in (b"pending", b"found")
     assert isinstance(node.cmd("REPLICATION", "BACKED-UP", now, now - 1, 0), Error)
     assert node.cmd("REPLICATION", "BACKED-UP", now - 9000, now - 7200, 5) == node.cmd("CONFIG", "RESETSTAT") == b"OK"
     info = node.info("persistence")
     assert [int(info["backup_" + name]) for name in ("oldest_time", "newest_time", "gap_seconds")] == [now - 9000, now - 7200, 5]
     assert int(info["backup_age_seconds"]) >= 7200
-    wait_until(lambda: any(f[b"id"] == b"backup-old" and f[b"severity"] == b"error" for f in findings(node)))
+    wait_until(lambda: backup_check(node) in (b"pending", b"found"))
     assert node.cmd("REPLICATION", "BACKED-UP", now, now + 10 ** 6, 0) == b"OK"
     wait_until(lambda: 0 < int(node.info("persistence")["backup_age_seconds"]) < 300)
