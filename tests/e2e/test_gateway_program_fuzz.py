@@ -13,6 +13,7 @@ from gateway_harness import gateway_cluster
 from harness import wait_until
 from test_gateway_forwarding import MESSAGE, OPEN, frame, open_link
 from test_gateway_programs import COMMANDS, A, B, C, parse, pipeline, run
+from test_gateway_transactions import transactions
 
 pytestmark = pytest.mark.ouro_only
 
@@ -110,13 +111,14 @@ def test_a_node_survives_malformed_steps(node, rng):
         for n in range(10 * RUNS):
             steps = [damaged(rng, b"\0" + CONTEXT + random_operation(rng, dump) + random_operation(rng, dump)) for _ in range(100)]
             link.send(b"".join(frame(MESSAGE, bytes([rng.randrange(8), 1]) + step, flags=1) for step in steps))
-            steps.append(b"\0" + CONTEXT + number(OP_CALL) + command(["SET", "steps", str(n)]) + b"\0")
+            steps += [b"\0" + CONTEXT + number(OP_CALL) + command(["SET", key, str(n)]) + b"\0" for key in ("unlocked", A)]
             names = {"term": 4, "id": n + 1, "slot": 0, "anchor": SLOTS[0]}
             node.config_set("cluster-require-full-coverage", "no")
             c.cmd("CLUSTER", "DELSLOTS", 0)     # Without a home, nobody releases the lock.
             link.send(frame(MESSAGE, message(LOCK, bytes(3), SLOTS, **names)))
             wait_until(lambda: c.cmd("CLUSTER", "TRANSACTIONS"))
             link.send(b"".join(frame(MESSAGE, message(STEP, step, count=i, **names)) for i, step in enumerate(steps)))
-            wait_until(lambda: c.cmd("GET", "steps") == b"%d" % n)
+            wait_until(lambda: transactions(node)[0]["steps"] == len(steps))
             link.send(frame(MESSAGE, message(RELEASE, **names)))
             wait_ended(node)
+            assert [c.cmd("GET", A), c.cmd("GET", "unlocked")] == [b"%d" % n, None]

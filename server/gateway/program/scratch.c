@@ -1,5 +1,6 @@
 /* A participant's part of a borrowed command (see borrowed.h): copying keys, and the scratch keyspace. */
 #include "common/assert.h"
+#include "common/keyslot.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -93,7 +94,7 @@ static struct db *database_of(struct step_runner *s, const struct instruction *i
 static const char *copy_key(struct step_runner *s, const struct instruction *in, int key, struct scratch *host,
                             struct buf *out)
 {
-    if (s->reads && !read_set_allows(s->reads, in->keys[key].slot))
+    if (!step_may_touch(s, in->keys[key].slot))
         return err_unavailable;
     struct db *db = database_of(s, in, key);
     struct entry *e = ks_write(db, instruction_key(in, key));
@@ -283,7 +284,8 @@ static void call_without_events(struct step_runner *s, struct db *db, int argc, 
 void borrowed_apply(struct step_runner *s, struct bytes data, struct buf *out)
 {
     struct key_copy copy;
-    if (!key_copy_decode(&(struct decoder){ .rest = data }, s->node, &copy) || (s->reads && copy.kind != COPY_EVENT)) {
+    if (!key_copy_decode(&(struct decoder){ .rest = data }, s->node, &copy) ||
+        (copy.kind != COPY_EVENT && (s->reads || !step_may_touch(s, key_slot(copy.key))))) {
         replace_if_failed(out, err_unavailable);
         return;
     }

@@ -12,6 +12,7 @@
 #include "server/gateway/program/reads.h"
 #include "server/gateway/program/scripts.h"
 #include "server/gateway/session.h"
+#include "server/gateway/tx/driver.h"
 #include "server/keyspace/locks.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
@@ -125,6 +126,12 @@ bool step_may_cross_slots(struct node *node, const struct instruction *in)
     return true;
 }
 
+/* This is not an assertion, because a step comes from another node. */
+bool step_may_touch(struct step_runner *s, unsigned slot)
+{
+    return s->reads ? read_set_allows(s->reads, slot) : tx_step_has_lock(tx_driver_machine(s->node), slot);
+}
+
 /* ---- operations ---- */
 
 static struct bytes op_call(struct step_runner *s, const struct instruction *in)
@@ -232,8 +239,9 @@ static bool may_run(struct step_runner *s, enum op_kind kind, const struct instr
         return false;
     if ((kind == OP_PEEK || kind == OP_CHECK || kind == OP_COMPUTE) && !in->keys_n)
         return false;
-    for (int i = 0; s->reads && kind <= OP_PEEK && i < in->keys_n; i++)
-        if (!read_set_allows(s->reads, in->keys[i].slot))
+    bool has_keys = kind <= OP_PEEK && (s->reads || command_routing(in->cmd) != ROUTING_CHANNEL);
+    for (int i = 0; has_keys && i < in->keys_n; i++)
+        if (!step_may_touch(s, in->keys[i].slot))
             return false;
     return !s->reads || kind == OP_COMPUTE || instruction_only_reads(in->cmd);
 }

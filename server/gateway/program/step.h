@@ -63,4 +63,5 @@ struct bytes step_call(struct step_runner *, struct db *, struct command_entry *
 /* Calls a handler directly, so that nothing is counted, monitored or propagated. */
 struct bytes step_call_unseen(struct step_runner *, struct db *, const struct instruction *);
 void scan_own_range(struct call *, struct bytes data);                /* OP_SCAN */
+bool step_may_touch(struct step_runner *, unsigned slot); /* Its transaction has the lock, or it may read without. */
 bool step_may_cross_slots(struct node *, const struct instruction *); /* No migration would have to split its effect. */
