@@ -84,7 +84,7 @@ def read_across(cluster, c, change, timer):
     first.cmd("HSET", B, "field", "old", "other", 1)
     second.cmd("SET", C, "old")
     if timer:
-        deadline = int(time.time() * 1000) + 700
+        deadline = int(time.time() * 1000) + 150    # After a longer freeze, the shard itself would refuse the read.
         first.cmd("SET", "{%s}deadline" % B, deadline)
         first.cmd(*timer(deadline))
     assert c.cmd("MGET", B, C)[1] == b"old"
