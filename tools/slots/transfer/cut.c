@@ -13,6 +13,7 @@ struct cut_record {
     uint16_t file, home_slot, anchor;
     uint8_t kind;
     bool unlocks : 1, at_home : 1, read_only : 1;
+    bool only_slot_0 : 1; /* for LOCK */
     bool in_snapshot : 1; /* for BEGIN, which then follows other records */
 };
 
@@ -48,6 +49,7 @@ static void add_record(struct cut *c, int file, struct tx_id id, const struct tx
         .kind = (uint8_t)m->kind,
         .unlocks = m->kind == TX_RECORD_RELEASE || (m->last && m->kind != TX_RECORD_SHARD),
         .at_home = m->kind == TX_RECORD_LOCK && tx_slots_has(m->slots, (unsigned)m->slot),
+        .only_slot_0 = m->kind == TX_RECORD_LOCK && m->slots.n == 1 && m->slots.v[0] == 0,
         .read_only = m->kind == TX_RECORD_BEGIN && (m->flags & TX_READ_ONLY),
     };
 }
@@ -241,6 +243,14 @@ static bool has_lock(struct span tx, unsigned anchor)
     return false;
 }
 
+/* A late script locks slot 0 before the slot that it needs. That is the same slot only if a step follows. */
+static bool locks_keys(struct span tx, const struct cut_record *r)
+{
+    if (!r->only_slot_0 || r->at_home)
+        return r->kind == TX_RECORD_LOCK;
+    return r + 1 < tx.end && r[1].file == r->file && r[1].kind == TX_RECORD_STEP;
+}
+
 /* Each LOCK names the home, and BEGIN names the shards of the declared keys. A script that has written before its BEGIN
  * needs a second lock, whose slot is not recorded. */
 static bool lacks_shard(struct span tx, int *ret_slot)
@@ -253,7 +263,7 @@ static bool lacks_shard(struct span tx, int *ret_slot)
             return true;
         }
         home_slot = r->kind == TX_RECORD_LOCK ? r->home_slot : home_slot;
-        locks += r->kind == TX_RECORD_LOCK;
+        locks += locks_keys(tx, r);
         has_home |= r->at_home;
         began_late |= r->kind == TX_RECORD_BEGIN && r->block.writes && !r->in_snapshot;
     }
