@@ -20,6 +20,7 @@ int cmd_restore(const struct options *);
 int cmd_import(const struct options *);
 int cmd_fix(const struct options *);
 int cmd_replace(const struct options *);
+int cmd_ensure(const struct options *);
 int cmd_balance(const struct options *);
 int cmd_settings(const struct options *); /* config and acl */
 
@@ -27,6 +28,9 @@ struct fleet;
 struct member;
 /* The work of `create`, which `demo` shares. `ret_nodes` receives the nodes of the command line. */
 bool create_cluster(struct fleet *, bool quiet, struct member *ret_nodes[], bool *ret_changed);
+struct mover;
+/* The work of `remove`, which `ensure` shares. The nodes are `named`, and also `outside` if they have no slots. */
+bool remove_named(struct mover *);
 
 /* "ouro-slots: text" on stderr; returns 1. */
 int complain(const char *format, ...) __attribute__((format(printf, 1, 2)));

@@ -14,6 +14,7 @@ static const char help_all[] =
     "  demo TOPOLOGY             Run replicas, sentinel or cluster locally, with web pages and a sample load.\n"
     "  serve DIR                 Run a persistent cluster on this host's CPUs that looks like one server.\n"
     "  create HOST:PORT...       Create a cluster from empty nodes, spread across hosts and zones.\n"
+    "  ensure SHARD...           Create, repair or resize a cluster so that it matches a list of shards.\n"
     "  status CLUSTER            Show the shards, replicas, lag, load, migrations and problems.\n"
     "  add CLUSTER HOST:PORT...  Add a shard and rebalance, or add replicas.\n"
     "  remove CLUSTER NODE...    Remove nodes, or drain and remove a shard.\n"
@@ -213,6 +214,26 @@ static const char help_replace[] =
     "      --empty               Rebuild them without their keys. Without new nodes, the other masters get the slots.\n"
     KEEP_SETTINGS_HELP
     KEEP_ROLES_HELP
+    WAIT_HELP
+    DRY_RUN_HELP;
+
+static const char help_ensure[] =
+    "Usage: ouro-slots ensure SHARD... [OPTION]...\n"
+    "Makes a cluster match a list of shards. Each SHARD is the HOST:PORT of its nodes, separated by commas. The command\n"
+    "can run at every start of the nodes, and in several places at once.\n"
+    "\n"
+    "It creates the cluster if all nodes answer and are empty. Otherwise, it adds the empty nodes to their shards,\n"
+    "forgets the dead nodes whose names they have, and moves slots to the shards that lack their share. It never forces\n"
+    "a failover, and copies no directives or users to new nodes.\n"
+    "\n"
+    "Options:\n"
+    "      --drain               Move the slots away from the nodes that are not listed, and remove these nodes.\n"
+    "      --cache               Let a shard restart empty if all its nodes have returned without their data.\n"
+    "      --node HOST:PORT      Only create the cluster or bring this node into its shard, and wait until it is in\n"
+    "                            sync. This moves no slots, and other shards may be down.\n"
+    "      --within PERCENT      Leave a shard alone if it lacks at most this much of its share of the slots, or 5%.\n"
+    MOVE_HELP
+    SETTLE_HELP
     WAIT_HELP
     DRY_RUN_HELP;
 
@@ -440,6 +461,7 @@ void help_print(enum command which)
         [COMMAND_IMPORT] = help_import, [COMMAND_SERVE] = help_serve,
         [COMMAND_CONFIG] = help_config, [COMMAND_REPLACE] = help_replace,
         [COMMAND_ACL] = help_acl,       [COMMAND_BALANCE] = help_balance,
+        [COMMAND_ENSURE] = help_ensure,
         [COMMANDS] = help_all,
     };
     printf("%s%s", texts[which], help_shared);

@@ -16,6 +16,7 @@ slots_sources = files(
   'archive/bases.c', 'archive/catalog.c', 'archive/cmd_archive.c', 'archive/cmd_list.c', 'archive/growing.c',
   'archive/points.c', 'archive/recorder.c', 'archive/retention.c', 'archive/select.c', 'archive/sources.c',
   'archive/streams.c', 'archive/timeline.c', 'archive/upkeep.c',
+  'ensure/cmd_ensure.c', 'ensure/membership.c', 'ensure/roster.c',
   'fleet/checks.c', 'fleet/fleet.c', 'fleet/group.c', 'fleet/group_failover.c', 'fleet/handover.c', 'fleet/loads.c',
   'fleet/member.c', 'fleet/probe.c', 'fleet/safe_placement.c',
   'replace/casualties.c', 'replace/cmd_replace.c', 'replace/replicas.c', 'replace/takeover.c',

@@ -60,21 +60,22 @@ int slot_map_add_master(struct slot_map *m, const char *id, const char *host, in
     return m->masters_n++;
 }
 
+int slot_even_owner(int slot, int masters)
+{
+    /* A range ends before the slot that is nearest to a multiple of the share. */
+    return (((2 * slot) + 1) * masters - 1) / (2 * SLOTS);
+}
+
 void slot_map_even(struct slot_map *m, int masters)
 {
     slot_map_done(m);
-    double share = (double)SLOTS / masters, at = 0;
-    int first = 0;
     for (int i = 0; i < masters; i++) {
         char id[16];
         (void)snprintf(id, sizeof(id), "node%d", i + 1);
         (void)slot_map_add_master(m, id, "", 0);
-        at += share;
-        int last = i == masters - 1 ? SLOTS - 1 : (int)(at - 1 + 0.5);
-        for (int s = first; s <= last; s++)
-            m->owner[s] = (int16_t)i;
-        first = last + 1;
     }
+    for (int s = 0; s < SLOTS; s++)
+        m->owner[s] = (int16_t)slot_even_owner(s, masters);
 }
 
 struct bytes hash_tag(struct bytes key, bool *ret_tagged)

@@ -43,6 +43,8 @@ void slot_map_done(struct slot_map *);
 /* Appends; returns its index, or -1 when there are MASTERS_MAX. */
 int slot_map_add_master(struct slot_map *, const char *id, const char *host, int port);
 /* n masters "a", "b", ... with the even ranges that redis-cli --cluster create gives them. */
+/* The master, counted from 0, that gets the slot if all have equal ranges. */
+int slot_even_owner(int slot, int masters);
 void slot_map_even(struct slot_map *, int masters);
 
 /* The part of a key that is hashed: between the first '{' and the next '}' if there is anything, else all. */

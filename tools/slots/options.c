@@ -61,7 +61,7 @@ static enum command find_command(const char *name)
         [COMMAND_FIX] = "fix",         [COMMAND_ANALYZE] = "analyze", [COMMAND_ARCHIVE] = "archive",
         [COMMAND_BACKUP] = "backup",   [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
         [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config",   [COMMAND_ACL] = "acl",
-        [COMMAND_BALANCE] = "balance", [COMMAND_PLAN] = "plan",       [COMMAND_RUN] = "run",
+        [COMMAND_BALANCE] = "balance", [COMMAND_ENSURE] = "ensure", [COMMAND_PLAN] = "plan",       [COMMAND_RUN] = "run",
         [COMMAND_SERVE] = "serve",
     };
     for (int i = 0; name && i < COMMANDS; i++)
@@ -126,6 +126,10 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return cli_error(cli, "--strong is an option of 'demo'; set the directive 'strong yes' on your nodes");
     if ((o->takeover || o->empty || o->from) && o->which != COMMAND_REPLACE)
         return cli_error(cli, "--takeover, --empty and --from are options of 'replace'");
+    if ((o->drain || o->cache || o->node) && o->which != COMMAND_ENSURE)
+        return cli_error(cli, "--drain, --cache and --node are options of 'ensure'");
+    if (o->drain && o->node)
+        return cli_error(cli, "--node moves no slots, so it cannot be used with --drain");
     if (o->server.db)
         return cli_error(cli, "the URI must not select a database other than 0");
     if (o->which == COMMAND_BACKUP || o->which == COMMAND_RESTORE || o->which == COMMAND_IMPORT)
@@ -134,10 +138,10 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return transfer_take_archive(o, cli);
     if (o->which == COMMAND_SERVE)
         return take_directory(o, cli);
-    if (o->which == COMMAND_CREATE) {
+    if (o->which == COMMAND_CREATE || o->which == COMMAND_ENSURE) {
         o->nodes_n = n;
         memcpy(o->nodes, cli->operands + 1, (size_t)n * sizeof(*o->nodes));
-        return n && !given ? CLI_RUN : cli_error(cli, "'create' needs every node as a HOST:PORT argument");
+        return n && !given ? CLI_RUN : cli_error(cli, "'%s' needs every node as a HOST:PORT argument", o->command);
     }
     if (o->which != COMMAND_DEMO && o->which != COMMAND_ANALYZE && o->which != COMMAND_PLAN && o->which != COMMAND_RUN)
         return take_cluster(o, cli);
@@ -212,6 +216,9 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "sentinels", 0, CLI_FLAG, &o->sentinels },
         { "takeover", 0, CLI_FLAG, &o->takeover },
         { "empty", 0, CLI_FLAG, &o->empty },
+        { "drain", 0, CLI_FLAG, &o->drain },
+        { "cache", 0, CLI_FLAG, &o->cache },
+        { "node", 0, CLI_TEXT, &o->node },
         { "from", 0, CLI_TEXT, &o->from },
         TRANSFER_OPTIONS(&o->transfer),
         { 0 },

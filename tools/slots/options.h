@@ -26,7 +26,7 @@ enum command {
     COMMAND_CONFIG,
     COMMAND_ACL,
     COMMAND_BALANCE,
-    COMMAND_SERVE,
+    COMMAND_SERVE, COMMAND_ENSURE,
     COMMAND_ANALYZE,
     COMMAND_PLAN,
     COMMAND_RUN,
@@ -61,6 +61,8 @@ struct options {
     enum settings_action action;
     bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels, force;
     bool takeover, empty;
+    bool drain, cache;
+    const char *node; /* the only one that `ensure` brings into place */
     const char *from; /* the backup of a lost shard */
     int shards, node_port; /* 0 if not given */
     const char *config;

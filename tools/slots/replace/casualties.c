@@ -165,7 +165,12 @@ static bool are_forgotten(struct fleet *f, void *context)
 
 bool casualties_forget(struct fleet *f)
 {
-    if (!casualties_confirm(f) || !fleet_wait(f, casualties_patience(f), are_forgotten, NULL))
+    return casualties_confirm(f) && casualties_dismiss(f);
+}
+
+bool casualties_dismiss(struct fleet *f)
+{
+    if (!fleet_wait(f, casualties_patience(f), are_forgotten, NULL))
         return false;
     EACH_MEMBER(f, m) {
         if (!m->outside)

@@ -10,6 +10,7 @@ bool casualties_confirm(struct fleet *);
 /* Sorts the operands into dead and new nodes, and connects to the new ones. */
 bool casualties_select(struct fleet *);
 bool casualties_forget(struct fleet *);
+bool casualties_dismiss(struct fleet *); /* the same, for nodes that are known to be gone */
 bool shard_is_lost(const struct member *master); /* It has slots, and none of its nodes is reachable. */
 /* The time after which the cluster should have noticed a failure and reacted to it. */
 double casualties_patience(struct fleet *);

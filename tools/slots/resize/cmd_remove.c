@@ -187,10 +187,11 @@ static bool dismiss(struct fleet *f)
     return true;
 }
 
-static bool remove_nodes(struct fleet *f, struct mover *v)
+bool remove_named(struct mover *v)
 {
+    struct fleet *f = v->fleet;
     struct member *drained[FLEET_MAX] = { NULL };
-    if (!fleet_open(f) || !mark_nodes(f) || !rebalance_prepare(v) || !classify(f, drained))
+    if (!rebalance_prepare(v) || !classify(f, drained))
         return false;
     int n = 0;
     struct transfer *list = drained[0] ? rebalance_plan(v, NULL, drained, &n) : NULL;
@@ -212,7 +213,7 @@ int cmd_remove(const struct options *o)
     progress_start(o, true);
     struct fleet *f = fleet_new(o);
     struct mover *v = mover_new(f);
-    (void)remove_nodes(f, v);
+    (void)(fleet_open(f) && mark_nodes(f) && remove_named(v));
     int remaining = 0;
     EACH_MEMBER(f, m)
         remaining += !m->named && !m->outside;

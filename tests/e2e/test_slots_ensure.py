@@ -1,0 +1,149 @@
+"""ouro-slots ensure, with servers that come and go as pods do."""
+
+import collections
+import json
+
+import pytest
+
+from harness import wait_until
+from network import private_network
+from pods import GATEWAY, PORT, Pods
+from slots_tool import slots
+
+pytestmark = pytest.mark.ouro_only
+
+THREE, FOUR = "a0,a1 b0,b1 c0,c1", "a0,a1 b0,b1 c0,c1 d0,d1"
+DATA = {f"key:{n}": b"%d" % n for n in range(300)}
+
+
+@pytest.fixture
+def pods(tmp_path):
+    with private_network():
+        pods = Pods(tmp_path)
+        yield pods
+        pods.close()
+
+
+def names(shards):
+    return shards.replace(",", " ").split()
+
+
+def ends(tool, code=0):
+    output = tool.communicate(timeout=170)[0]
+    assert tool.returncode == code, output
+    return output
+
+
+def join(pods, shards, *nodes, options=()):
+    """Runs what each of these pods runs at its start, all at once."""
+    for tool in [pods.ensure(shards, "--node", f"{name}:{PORT}", "--wait", 120, *options) for name in nodes]:
+        ends(tool)
+
+
+def layout(pods, observer="a0"):
+    """Returns the shards as the command line lists them, and the slots of each."""
+    shards, slots_of = collections.defaultdict(list), collections.Counter()
+    for words in map(str.split, pods.cmd(observer, "CLUSTER", "NODES").decode().splitlines()):
+        master = words[0] if words[3] == "-" else words[3]
+        shards[master].append(words[1].split(",")[1])
+        slots_of[master] += sum(int(word.split("-")[-1]) - int(word.split("-")[0]) + 1 for word in words[8:] if word[0] != "[")
+    order = sorted(shards, key=lambda master: sorted(shards[master]))
+    return " ".join(",".join(sorted(shards[master])) for master in order), [slots_of[master] for master in order]
+
+
+def write(pods):
+    assert pods.cmd("a0", "MSET", *[word for pair in DATA.items() for word in pair], port=GATEWAY) == b"OK"
+
+
+def read(pods):
+    return {key: value for key, value in zip(DATA, pods.cmd("a0", "MGET", *DATA, port=GATEWAY)) if value}
+
+
+def test_pods_found_one_cluster_and_keep_it_through_a_rollout_without_volumes(pods):
+    pods.start(*names(THREE)[:5])
+    assert "c1:7000" in ends(pods.ensure(THREE, "--wait", 0), 1)
+    pods.publish(c1=pods.addresses["c0"])
+    assert "calls itself c0" in ends(pods.ensure(THREE, "--wait", 0), 1)
+    pods.start("c1")
+    assert "Add c1:7000 as a replica" in ends(pods.ensure(THREE, "--dry-run"))
+    assert layout(pods) == ("a0", [0])
+
+    join(pods, THREE, *names(THREE))
+    assert layout(pods) == (THREE, [5461, 5462, 5461])
+    write(pods)
+    for wave in (["a1", "b1", "c1"], ["a0", "b0", "c0"]):
+        wait_until(lambda: all(pods.cmd(name, "WAIT", 1, 10) != 0 for name in wave), 60)
+        pods.stop(*wave, wipe=True)
+        pods.start(*wave)
+        join(pods, THREE, *wave)
+    assert layout(pods)[0] == THREE and read(pods) == DATA
+    result = json.loads(ends(pods.ensure(THREE, "--json")).splitlines()[-1])
+    assert (result["result"], result["changed"]) == ("done", 0)
+
+
+def test_a_shard_without_its_data_restarts_empty_only_in_a_cache(pods):
+    pods.start(*names(THREE))
+    ends(pods.ensure(THREE))
+    write(pods)
+    pods.stop("b0", "b1", kill=True)
+    pods.start("b1")    # It has its volume, and its master is merely silent.
+    pods.stop("b1", kill=True, wipe=True)
+    pods.start("b1")
+    ends(pods.ensure(THREE, "--node", f"b1:{PORT}", "--cache", "--wait", 0), 1)
+    (pods.folder / "b0").rename(pods.folder / "lost")
+    pods.start("b0")
+    assert "--from BACKUP" in ends(pods.ensure(THREE), 1)
+    assert layout(pods, "b0") == ("b0", [0])
+
+    join(pods, THREE, "b0", "b1", options=["--cache"])
+    assert layout(pods) == (THREE, [5461, 5462, 5461]) and 150 < len(read(pods)) < 250
+
+
+def test_scaling_out_and_in_continues_after_a_kill(pods):
+    def interrupt(shards, *options):
+        with pods.ensure(shards, "--keys-per-second", 40, *options) as tool:
+            before = layout(pods)[1]
+            wait_until(lambda: layout(pods)[1] != before or tool.poll() is not None, 120)
+            tool.kill()
+
+    pods.start(*names(FOUR))
+    ends(pods.ensure(THREE))
+    write(pods)
+    assert pods.cmd("a0", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)") == b"l"
+    join(pods, FOUR, "d0", "d1")
+    assert layout(pods) == (FOUR, [5461, 5462, 5461, 0])
+    interrupt(FOUR)
+    for tool in [pods.ensure(FOUR), pods.ensure(FOUR)]:
+        ends(tool)
+    assert 3000 < layout(pods)[1][3] < 5000 and pods.cmd("d0", "FCALL", "f", 0) == 1
+
+    assert "add --drain" in ends(pods.ensure(THREE)) and "Remove" in ends(pods.ensure(THREE, "--drain", "--dry-run"))
+    pods.cmd("a0", "CONFIG", "SET", "maxmemory", "100kb", port=GATEWAY)
+    assert "no room" in ends(pods.ensure(THREE, "--drain"), 1) and layout(pods)[1][3] > 3000
+    pods.cmd("a0", "CONFIG", "SET", "maxmemory", 0, port=GATEWAY)
+    interrupt(THREE, "--drain")
+    ends(pods.ensure(THREE, "--drain"))
+    assert layout(pods)[0] == THREE and read(pods) == DATA
+
+    pods.stop("d0", "d1")
+    pods.start("d0", "d1")      # They have their old volumes.
+    ends(pods.ensure(FOUR))
+    assert layout(pods)[0] == FOUR and read(pods) == DATA
+
+
+def test_nodes_of_another_cluster_are_left_alone(pods):
+    pods.start("a0", "b0", "c0", "x")
+    ends(pods.ensure("a0 b0 c0"))
+    ends(pods.ensure("x"))
+    assert "belongs to another cluster" in ends(pods.ensure("a0 b0 c0 x"), 1)
+    assert "different clusters" in ends(pods.ensure("a0 x", "--wait", 0), 1)
+    assert "List each node with its master" in ends(pods.ensure("a0,b0 c0", "--drain"), 1)
+    assert (layout(pods), layout(pods, "x")) == (("a0 b0 c0", [5461, 5462, 5461]), ("x", [16384]))
+
+
+def test_mistakes_on_the_command_line():
+    assert "HOST:PORT" in slots("ensure", code=2)
+    assert "is not HOST:PORT" in slots("ensure", "127.0.0.1:1,", code=1)
+    assert "listed twice" in slots("ensure", "127.0.0.1:1", "127.0.0.1:1", code=1)
+    assert "not one of the listed" in slots("ensure", "127.0.0.1:1", "--node", "127.0.0.1:2", code=1)
+    assert "options of 'ensure'" in slots("status", "127.0.0.1:1", "--drain", code=2)

@@ -1,0 +1,49 @@
+/* The parts of `ouro-slots ensure` (see README.md). */
+#pragma once
+
+#include "tools/slots/fleet/fleet.h"
+
+/* A node of the command line. */
+struct listed {
+    struct member probe; /* what answered under this name; it is not part of any fleet's members */
+    int shard;
+    enum { LISTED_SILENT, LISTED_EMPTY, LISTED_JOINED, LISTED_FOREIGN } state;
+    struct member *member; /* in the cluster's fleet, or NULL. For a silent node, it is found by its name. */
+};
+
+struct roster {
+    struct listed *nodes;
+    int n, shards;
+    struct listed *only; /* from --node, or NULL */
+};
+
+#define EACH_LISTED(r, l) for (struct listed * (l) = (r)->nodes; (l) < (r)->nodes + (r)->n; (l)++)
+
+enum outcome {
+    OUTCOME_DONE,
+    OUTCOME_PROGRESS,
+    OUTCOME_WAIT,
+    OUTCOME_REFUSED
+}; /* The last two set the fleet's error. */
+
+/* ---- roster.c ---- */
+
+bool roster_parse(struct roster *, struct fleet *);
+void roster_done(struct roster *);
+/* Asks all listed nodes at once, and opens the fleet on the cluster to which most of them belong. If there is none, the
+ * fleet stays empty. Returns false if it cannot tell which cluster is meant. */
+bool roster_survey(struct roster *, struct fleet *);
+/* Adds the node that answered under this name to the fleet. It returns false if another one answers now. */
+bool roster_enroll(struct listed *, struct fleet *);
+const struct listed *roster_find(const struct roster *, const struct member *); /* NULL if it is not listed */
+/* Returns the listed node that now answers under a dead member's name, or NULL. */
+const struct listed *roster_successor(const struct roster *, const struct member *dead);
+/* The cluster drops the address of a node when another one answers there. */
+bool member_is_nameless(const struct member *);
+
+/* ---- membership.c ---- */
+
+/* Brings the listed nodes, or only the one of --node, into their shards, and forgets the nodes that they replace. */
+enum outcome membership_ensure(struct roster *, struct fleet *);
+/* The master of a listed shard, which may be dead or have no slots yet; NULL if none of its nodes has joined. */
+struct member *membership_master(const struct roster *, int shard);

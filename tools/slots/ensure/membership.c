@@ -1,0 +1,314 @@
+/* Founds the cluster, joins the listed nodes to their shards, and forgets the nodes that they replace (see ensure.h).
+ *
+ * Nodes meet before any of them gets a slot. An interrupted founding therefore leaves one cluster, never several. */
+#include "common/memory/alloc.h"
+#include "ensure.h"
+#include "tools/slots/replace/replace.h"
+#include "tools/slots/resize/join.h"
+#include "tools/slots/resize/mover.h"
+
+struct work {
+    struct roster *r;
+    struct fleet *f;
+    bool founding;                     /* No node has a key, and the slots are not all assigned. */
+    bool in_scope[NODES_MAX];          /* by the index in the roster */
+    struct member *masters[NODES_MAX]; /* by shard; NULL outside the scope */
+    struct member *heirs[SLOTS];       /* of the slots that have no owner, or whose shard is lost */
+    struct member *forgotten[FLEET_MAX];
+    int forgotten_n;
+    bool refused; /* The error will not end by itself. */
+};
+
+#define REFUSE(w, ...) ((w)->refused = true, fleet_fail((w)->f, __VA_ARGS__))
+
+struct member *membership_master(const struct roster *r, int shard)
+{
+    struct member *best = NULL;
+    EACH_LISTED(r, l)
+    {
+        struct member *m = l->shard == shard ? l->member : NULL;
+        if (m && member_shard(m)->slots)
+            return member_shard(m);
+        if (m && !m->replica && (!best || (!member_replicas(best) && member_replicas(m))))
+            best = m;
+    }
+    return best;
+}
+
+static bool is_replaced(const struct roster *r, const struct member *m)
+{
+    return roster_successor(r, m) || member_is_nameless(m);
+}
+
+static bool is_taken(const struct work *w, const struct member *dead)
+{
+    for (int i = 0; i < w->forgotten_n; i++)
+        if (w->forgotten[i] == dead)
+            return true;
+    return false;
+}
+
+/* Returns the master with slots whose shard had nodes under the names that this shard's nodes have now, or NULL. */
+static struct member *former_master(const struct work *w, int shard)
+{
+    struct member *nameless = NULL;
+    EACH_MEMBER(w->f, m) {
+        const struct listed *successor = roster_successor(w->r, m);
+        if (successor && successor->shard == shard && member_shard(m)->slots)
+            return member_shard(m);
+        if (member_is_nameless(m) && shard_is_lost(m) && !is_taken(w, m))
+            nameless = m;
+    }
+    return nameless;
+}
+
+/* ---- Planning ---- */
+
+static bool admit(struct work *w, struct listed *l)
+{
+    if (l->state == LISTED_FOREIGN)
+        return REFUSE(w, "%s has keys or belongs to another cluster. " JOIN_NEEDS_EMPTY, l->probe.address);
+    if (l->state == LISTED_SILENT)
+        return fleet_fail(w->f, "%s", l->probe.error);
+    w->in_scope[l - w->r->nodes] = true;
+    return l->member || roster_enroll(l, w->f);
+}
+
+static bool admit_shard(struct work *w, int shard)
+{
+    EACH_LISTED(w->r, l)
+    if (l->shard == shard && !admit(w, l))
+        return false;
+    return true;
+}
+
+/* Only a replacement proves that a node is gone. One that is merely silent may return with the data. */
+static bool plan_lost_shard(struct work *w, int shard, struct member *former)
+{
+    EACH_MEMBER(w->f, m)
+        if (member_shard(m) == former && !is_replaced(w->r, m))
+            return fleet_fail(w->f, "the master of %s is gone, and that node has not taken over", m->address);
+    if (!w->f->o->cache)
+        return REFUSE(w,
+                      "all nodes of a shard with %d slots have lost their data. Restore it with 'ouro-slots replace "
+                      "--from BACKUP', or add --cache to let it restart empty",
+                      former->slots);
+    if (!admit_shard(w, shard))
+        return false;
+    w->masters[shard] = membership_master(w->r, shard);
+    for (int s = 0; s < SLOTS; s++)
+        w->heirs[s] = w->f->owner[s] == former ? w->masters[shard] : w->heirs[s];
+    EACH_MEMBER(w->f, m)
+        if (member_shard(m) == former)
+            w->forgotten[w->forgotten_n++] = m;
+    return true;
+}
+
+static bool plan_shard(struct work *w, int shard)
+{
+    struct roster *r = w->r;
+    EACH_LISTED(r, l) /* A node with a wrong password must not count as working. */
+    if (l->shard == shard && l->probe.refuses)
+        return fleet_fail(w->f, "%s", l->probe.error);
+    if (!(r->only && !w->founding ? admit(w, r->only) : admit_shard(w, shard)))
+        return false;
+    struct member *master = membership_master(r, shard);
+    struct member *former = master && master->slots ? NULL : former_master(w, shard);
+    if (former && !former->reachable)
+        return plan_lost_shard(w, shard, former);
+    if (!former && !(master && master->slots)) { /* All nodes of a new shard must choose the same master. */
+        if (!admit_shard(w, shard))
+            return false;
+        master = membership_master(r, shard);
+    }
+    master = w->masters[shard] = former ? former : master;
+    if (!master)
+        return REFUSE(w, "no node of shard %d can be its master. Take them out with 'ouro-slots remove'", shard + 1);
+    return master->reachable || fleet_fail(w->f, "no replica has replaced a master yet: %s", master->error);
+}
+
+static bool plan_unowned_slots(struct work *w)
+{
+    struct member *heir = NULL;
+    for (int shard = w->r->shards - 1; shard >= 0; shard--)
+        heir = w->masters[shard] && !w->masters[shard]->slots ? w->masters[shard] : heir;
+    for (int s = 0; s < SLOTS; s++) {
+        if (w->f->owner[s])
+            continue;
+        if (w->founding) /* This is the layout of `create`. */
+            heir = w->masters[slot_even_owner(s, w->r->shards)];
+        else if (w->r->only && !(heir && w->f->o->cache))
+            continue;
+        else if (!heir || !w->f->o->cache)
+            return REFUSE(w, "slot %d has no owner, so its keys may be lost; see 'ouro-slots status'", s);
+        w->heirs[s] = heir;
+    }
+    return true;
+}
+
+static bool is_founding(const struct work *w)
+{
+    int slots = 0;
+    EACH_MEMBER(w->f, m) {
+        if (m->reachable ? info_keys(m->info) > 0 : m->slots > 0)
+            return false;
+        slots += m->slots;
+    }
+    return slots < SLOTS;
+}
+
+static bool plan(struct work *w)
+{
+    struct roster *r = w->r;
+    *w = (struct work){ .r = r, .f = w->f };
+    w->founding = is_founding(w);
+    for (int shard = 0; shard < r->shards; shard++)
+        if ((w->founding || !r->only || r->only->shard == shard) && !plan_shard(w, shard))
+            return false;
+    EACH_MEMBER(w->f, m) {
+        const struct listed *successor = roster_successor(r, m);
+        bool is_ours = successor ? w->masters[successor->shard] != NULL : member_is_nameless(m);
+        if (is_ours && !m->slots && !shard_is_lost(member_shard(m)) && !is_taken(w, m))
+            w->forgotten[w->forgotten_n++] = m;
+    }
+    return plan_unowned_slots(w);
+}
+
+/* ---- Acting ---- */
+
+static bool must_meet(const struct member *m)
+{
+    EACH_MEMBER(m->fleet, other)
+        if (other->reachable && !(member_knows(m, other) && member_knows(other, m)))
+            return true;
+    return false;
+}
+
+static bool must_follow(const struct work *w, const struct listed *l)
+{
+    struct member *master = w->masters[l->shard], *now = member_shard(l->member);
+    return now != master && (!now->slots || is_taken(w, now));
+}
+
+/* Returns the number of steps, and prints them if asked to. */
+static int describe(const struct work *w, bool print)
+{
+    int steps = w->forgotten_n;
+    EACH_LISTED(w->r, l)
+    {
+        if (!w->in_scope[l - w->r->nodes] || !(l->state == LISTED_EMPTY || must_follow(w, l) || must_meet(l->member)))
+            continue;
+        steps++;
+        if (print && must_follow(w, l))
+            progress_step("Add %s as a replica of %s", l->probe.address, w->masters[l->shard]->address);
+        else if (print && l->state == LISTED_EMPTY)
+            progress_step("Add %s as a master", l->probe.address);
+    }
+    for (int i = 0; print && i < w->forgotten_n; i++)
+        progress_step("Forget the replaced node %.8s%s", w->forgotten[i]->id,
+                      w->forgotten[i]->slots ? ", whose keys are lost" : "");
+    for (int s = 0; s < SLOTS; s++)
+        steps += w->heirs[s] != NULL;
+    return steps;
+}
+
+static bool meet(const struct work *w)
+{
+    struct fleet *f = w->f;
+    struct member *via = f->members[0];
+    EACH_LISTED(w->r, l)
+    {
+        if (!w->in_scope[l - w->r->nodes])
+            continue;
+        l->member->named = true;
+        if (w->founding && l->member == w->masters[l->shard]) /* This fails harmlessly on a node that has peers. */
+            (void)member_try(l->member, "CLUSTER SET-CONFIG-EPOCH %d", l->shard + 1);
+    }
+    EACH_MEMBER(f, m)
+        via = m->reachable && m->peers > via->peers ? m : via;
+    f->recovering = true; /* Other shards may be down. */
+    return join_meet(f, via);
+}
+
+static bool act(const struct work *w)
+{
+    struct fleet *f = w->f;
+    if (!f->o->dry_run && !meet(w))
+        return false;
+    EACH_LISTED(w->r, l)
+    if (!f->o->dry_run && w->in_scope[l - w->r->nodes] && must_follow(w, l) &&
+        !member_do(l->member, "CLUSTER REPLICATE %s", member_shard(w->masters[l->shard])->id))
+        return false;
+    for (int i = 0; i < w->forgotten_n; i++)
+        w->forgotten[i]->outside = true;
+    if (!f->o->dry_run && !casualties_dismiss(f))
+        return false;
+    for (int shard = 0; shard < w->r->shards; shard++) {
+        struct member *m = w->masters[shard];
+        bool inherits = false;
+        for (int s = 0; m && s < SLOTS; s++)
+            inherits |= w->heirs[s] == m;
+        if (inherits && !(repair_claim(m, w->heirs) && (f->o->dry_run || w->founding || join_copy_libraries(f, m))))
+            return false;
+    }
+    return f->o->dry_run || fleet_wait_at_most(f, fleet_patience(f), fleet_agrees, NULL);
+}
+
+/* The next node of the shard may be stopped as soon as this command ends, so every voter must know its successor. */
+static bool roles_are_known(const struct work *w)
+{
+    EACH_MEMBER(w->f, observer) {
+        struct node_line line;
+        for (const char *at = observer->nodes; observer->slots && node_line_next(&at, &line);) {
+            const struct member *m = fleet_by_id(w->f, line.id);
+            const struct listed *l = m ? roster_find(w->r, m) : NULL;
+            if (l && w->in_scope[l - w->r->nodes] &&
+                strcmp(line.master_id, m->master ? m->master->id : line.master_id) != 0)
+                return fleet_fail(w->f, "%s does not know the role of %s yet", observer->address, l->probe.address);
+        }
+    }
+    return true;
+}
+
+static uint64_t sum_of_views(struct fleet *f)
+{
+    uint64_t sum = 0;
+    EACH_MEMBER(f, m)
+        sum += m->reachable ? m->digest : 0;
+    return sum;
+}
+
+static enum outcome run(struct work *w)
+{
+    struct fleet *f = w->f;
+    if (!plan(w))
+        return w->refused ? OUTCOME_REFUSED : OUTCOME_WAIT;
+    if (describe(w, false) > 0) { /* A node that is in place must not wait for the lock of a long rebalance. */
+        uint64_t views = sum_of_views(f);
+        if (!fleet_lock(f))
+            return OUTCOME_WAIT;
+        fleet_refresh(f);
+        if (sum_of_views(f) != views) {
+            (void)fleet_fail(f, "the cluster is changing");
+            return OUTCOME_WAIT;
+        }
+        if (!plan(w))
+            return OUTCOME_WAIT;
+        (void)describe(w, true);
+        return !act(w) ? OUTCOME_WAIT : f->o->dry_run ? OUTCOME_DONE : OUTCOME_PROGRESS;
+    }
+    EACH_LISTED(w->r, l)
+    if (w->in_scope[l - w->r->nodes] && l->member->replica && !fleet_wait_for_replica(l->member))
+        return OUTCOME_WAIT;
+    return roles_are_known(w) ? OUTCOME_DONE : OUTCOME_WAIT;
+}
+
+enum outcome membership_ensure(struct roster *r, struct fleet *f)
+{
+    struct work *w = mem_zalloc(sizeof(*w));
+    w->r = r;
+    w->f = f;
+    enum outcome outcome = run(w);
+    mem_free(w);
+    return outcome;
+}

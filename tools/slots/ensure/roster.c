@@ -1,0 +1,229 @@
+/* Finds out what answers under the names of the command line (see ensure.h). */
+#include <arpa/inet.h>
+#include <math.h>
+#include <strings.h>
+
+#include "common/memory/alloc.h"
+#include "ensure.h"
+
+static bool is_at(const struct listed *l, const struct connection_options *at)
+{
+    return l->probe.given_port == at->port && strcasecmp(l->probe.given_host, at->host) == 0;
+}
+
+static bool parse_node(struct roster *r, struct fleet *f, const char *text, size_t length)
+{
+    char address[sizeof(r->nodes->probe.address)];
+    struct connection_options at = f->o->server;
+    (void)snprintf(address, sizeof(address), "%.*s", (int)length, text);
+    if (length >= sizeof(address) || !connection_set_address(&at, address))
+        return fleet_fail(f, "'%s' is not HOST:PORT", address);
+    EACH_LISTED(r, l)
+    if (is_at(l, &at))
+        return fleet_fail(f, "%s is listed twice", address);
+    if (r->n == NODES_MAX)
+        return fleet_fail(f, "more than %d nodes are listed", NODES_MAX);
+    r->nodes = mem_realloc(r->nodes, (size_t)(r->n + 1) * sizeof(*r->nodes));
+    struct listed *l = &r->nodes[r->n++];
+    *l = (struct listed){ .shard = r->shards, .probe = { .fleet = f, .given_port = at.port } };
+    memcpy(l->probe.given_host, at.host, sizeof(l->probe.given_host));
+    memcpy(l->probe.address, address, sizeof(address));
+    return true;
+}
+
+bool roster_parse(struct roster *r, struct fleet *f)
+{
+    const struct options *o = f->o;
+    for (; r->shards < o->nodes_n; r->shards++)
+        for (const char *at = o->nodes[r->shards], *end = at; end; at = end + 1) {
+            end = strchr(at, ',');
+            if (!parse_node(r, f, at, end ? (size_t)(end - at) : strlen(at)))
+                return false;
+        }
+    struct connection_options only = o->server;
+    if (o->node && connection_set_address(&only, o->node))
+        EACH_LISTED(r, l)
+    r->only = is_at(l, &only) ? l : r->only;
+    return !o->node || r->only || fleet_fail(f, "--node %s is not one of the listed nodes", o->node);
+}
+
+void roster_done(struct roster *r)
+{
+    EACH_LISTED(r, l)
+    {
+        member_disconnect(&l->probe);
+        mem_free(l->probe.info);
+        mem_free(l->probe.nodes);
+        mem_free(l->probe.own_line);
+    }
+    mem_free(r->nodes);
+}
+
+/* ---- Names ---- */
+
+static bool is_name(const char *host)
+{
+    struct in6_addr address;
+    return host[0] && inet_pton(AF_INET, host, &address) != 1 && inet_pton(AF_INET6, host, &address) != 1 &&
+           strcmp(host, "localhost") != 0;
+}
+
+/* One of them may lack the resolver's search domain. */
+static bool same_name(const char *a, const char *b)
+{
+    size_t n = strlen(a) < strlen(b) ? strlen(a) : strlen(b);
+    return n > 0 && strncasecmp(a, b, n) == 0 && (a[n] == b[n] || (is_name(a) && is_name(b) && a[n] + b[n] == '.'));
+}
+
+/* An IP address may have passed to another node, so it decides only if a name is missing on either side. */
+static bool answers_to(const struct listed *l, const char *host, const char *hostname, int port)
+{
+    const char *given = l->probe.given_host;
+    if (port && port != l->probe.given_port && port != l->probe.port)
+        return false;
+    if (is_name(given) && (is_name(host) || is_name(hostname)))
+        return same_name(given, host) || same_name(given, hostname);
+    return port && (same_name(given, host) || same_name(l->probe.ip, host));
+}
+
+bool member_is_nameless(const struct member *m)
+{
+    return !m->reachable && !m->host[0] && !is_name(m->hostname);
+}
+
+const struct listed *roster_find(const struct roster *r, const struct member *m)
+{
+    EACH_LISTED(r, l)
+    if (l->member == m)
+        return l;
+    return NULL;
+}
+
+const struct listed *roster_successor(const struct roster *r, const struct member *dead)
+{
+    EACH_LISTED(r, l)
+    if (!dead->reachable && !dead->refuses && (l->state == LISTED_EMPTY || l->state == LISTED_JOINED) &&
+        !roster_find(r, dead) && answers_to(l, dead->host, dead->hostname, dead->port))
+        return l;
+    return NULL;
+}
+
+/* ---- The survey ---- */
+
+static void classify(struct listed *l)
+{
+    struct member *m = &l->probe;
+    struct node_line line, own = { 0 };
+    struct slot_word word;
+    int nodes = 0;
+    for (const char *at = m->nodes; m->reachable && node_line_next(&at, &line); nodes++)
+        own = line.myself ? line : own;
+    if (!own.myself)
+        return;
+    m->port = own.port;
+    if (is_name(m->given_host) && (is_name(own.host) || is_name(own.hostname)) &&
+        !answers_to(l, own.host, own.hostname, 0)) {
+        (void)member_set_error(m, "%s: the node at this address calls itself %.200s, so DNS may be outdated",
+                               m->address, is_name(own.hostname) ? own.hostname : own.host);
+        return;
+    }
+    m->slots = node_line_slots(&own.slots, &word);
+    l->state = nodes == 1 && !m->slots && info_keys(m->info) == 0 ? LISTED_EMPTY : LISTED_JOINED;
+}
+
+static bool share_a_node(const struct member *a, const struct member *b)
+{
+    struct node_line line;
+    if (a->digest == b->digest)
+        return true;
+    for (const char *at = a->nodes; node_line_next(&at, &line);)
+        if (strstr(b->nodes, line.id))
+            return true;
+    return false;
+}
+
+/* Returns a node of the cluster to which over half of the nodes that are not empty belong, or NULL. */
+static struct listed *find_cluster(const struct roster *r, int joined)
+{
+    EACH_LISTED(r, candidate)
+    {
+        int same = 0;
+        EACH_LISTED(r, l)
+        same += candidate->state == LISTED_JOINED && l->state == LISTED_JOINED &&
+                share_a_node(&candidate->probe, &l->probe);
+        if (2 * same > joined)
+            return candidate;
+    }
+    return NULL;
+}
+
+bool roster_enroll(struct listed *l, struct fleet *f)
+{
+    l->member = fleet_dial(f, l->probe.address, 0);
+    return l->member && (strcmp(l->member->id, l->probe.id) == 0 || fleet_fail(f, "%s has changed", l->probe.address));
+}
+
+/* The old address of a replaced node is often silent, and each attempt to reach it would take seconds. */
+static void skip_replaced(const struct roster *r, struct fleet *f, const struct listed *seed)
+{
+    struct node_line line;
+    for (const char *at = seed->probe.nodes; node_line_next(&at, &line);) {
+        struct member dead = { .fleet = f, .port = line.port, .retry_at = INFINITY };
+        memcpy(dead.id, line.id, sizeof(dead.id));
+        memcpy(dead.host, line.host, sizeof(dead.host));
+        memcpy(dead.hostname, line.hostname, sizeof(dead.hostname));
+        const struct listed *successor = line.failing ? roster_successor(r, &dead) : NULL;
+        if (!successor || strcmp(successor->probe.id, line.id) == 0)
+            continue;
+        (void)member_set_error(&dead, "%s has another ID than before", successor->probe.address);
+        (void)fleet_enroll(f, mem_dup(&dead, sizeof(dead)));
+    }
+}
+
+static void find_members(struct roster *r, struct fleet *f)
+{
+    EACH_LISTED(r, l)
+    {
+        if (l->state == LISTED_EMPTY && (l->member = fleet_by_id(f, l->probe.id)))
+            l->state = LISTED_JOINED; /* It has joined since it answered. */
+        EACH_MEMBER(f, m)
+            if (l->state == LISTED_SILENT && !roster_find(r, m) && answers_to(l, m->host, m->hostname, m->port) &&
+                (!l->member || m->reachable || m->slots))
+                l->member = m;
+    }
+}
+
+bool roster_survey(struct roster *r, struct fleet *f)
+{
+    struct member *probes[NODES_MAX];
+    int joined = 0;
+    EACH_LISTED(r, l)
+    probes[l - r->nodes] = &l->probe;
+    members_probe(probes, r->n);
+    EACH_LISTED(r, l)
+    {
+        classify(l);
+        joined += l->state == LISTED_JOINED;
+        for (const struct listed *other = r->nodes; l->state != LISTED_SILENT && other < l; other++)
+            if (other->state != LISTED_SILENT && strcmp(other->probe.id, l->probe.id) == 0)
+                return fleet_fail(f, "%s and %s are the same node", other->probe.address, l->probe.address);
+    }
+    const struct listed *seed = find_cluster(r, joined);
+    if (joined && !seed)
+        return fleet_fail(f, "the listed nodes that are not empty belong to different clusters");
+    EACH_LISTED(r, l)
+    {
+        if (l->state == LISTED_JOINED && !share_a_node(&seed->probe, &l->probe))
+            l->state = LISTED_FOREIGN;
+        if (l->state == LISTED_JOINED && !roster_enroll(l, f))
+            return false;
+    }
+    if (seed)
+        skip_replaced(r, f, seed);
+    fleet_refresh(f);
+    find_members(r, f);
+    EACH_MEMBER(f, m)
+        if (roster_successor(r, m))
+            m->retry_at = INFINITY;
+    return !fleet_error(f);
+}
