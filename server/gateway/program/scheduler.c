@@ -122,6 +122,22 @@ static bool adds_slot_0(const struct tx_request *request)
     return adds;
 }
 
+/* Returns nothing if any task needs whole slots. */
+static struct buf collect_keys(const struct run *r)
+{
+    struct buf all = BUF_INIT(BUF_UNLIMITED);
+    LIST_EACH(&r->tasks, at) {
+        const uint64_t *keys;
+        size_t n = task_keys(LIST_ITEM(at, struct task, in_queue), &keys);
+        if (n == 0 || r->version < 2) {
+            buf_done(&all);
+            break;
+        }
+        (void)buf_append(&all, bytes_of(keys, n * sizeof(*keys)));
+    }
+    return all;
+}
+
 static void start_transaction(struct run *r)
 {
     struct programs *p = r->programs;
@@ -140,12 +156,16 @@ static void start_transaction(struct run *r)
     (void)buf_append(&check, buf_bytes(&first_task(&r->tasks)->watches));
     request.check = buf_bytes(&check);
     request.tentative = flags & TASK_SCRIPT;
+    struct buf keys = collect_keys(r);
+    request.keys = (const uint64_t *)(const void *)keys.p;
+    request.keys_n = keys.n / sizeof(*request.keys);
     if (!is_merged(r) && !(flags & TASK_SCRIPT)) /* It will not be submitted again. */
         buf_release(&first_task(&r->tasks)->text);
     r->tx = tx_start(tx_driver_machine(r->node), &request);
     buf_release(&r->program);
     r->is_locking = true;
     buf_done(&check);
+    buf_done(&keys);
     if (flags & TASK_ALL_SLOTS)
         p->locking_all = r;
     p->stats.open_runs += (flags & TASK_OPEN) != 0;
@@ -185,17 +205,30 @@ static void note_followers(struct run *leader)
     list_push_back(&leader->programs->leaders, &leader->in_leaders);
 }
 
+static struct run *find_leader(const struct programs *p, const struct task *task)
+{
+    const uint64_t *unsorted;
+    size_t keys_n = task_keys(task, &unsorted);
+    struct tx_ranges keys = tx_keys_of(unsorted, keys_n);
+    struct run *leader = NULL;
+    for (size_t i = 0; !leader && i < slot_list_size(&task->slots); i++) {
+        unsigned slot = slot_list_items(&task->slots)[i];
+        struct run *r = p->by_slot[slot];
+        if (r && (!r->tx || tx_conflicts(r->tx, &keys, slot)))
+            leader = r;
+    }
+    tx_ranges_done(&keys);
+    return leader;
+}
+
 static bool follow(struct programs *p, struct task *task)
 {
-    for (size_t i = 0; p->by_slot && i < slot_list_size(&task->slots); i++) {
-        struct run *leader = p->by_slot[slot_list_items(&task->slots)[i]];
-        if (!leader)
-            continue;
-        list_push_back(&leader->followers, &task->in_queue);
-        note_followers(leader);
-        return true;
-    }
-    return false;
+    struct run *leader = p->by_slot ? find_leader(p, task) : NULL;
+    if (!leader)
+        return false;
+    list_push_back(&leader->followers, &task->in_queue);
+    note_followers(leader);
+    return true;
 }
 
 static void start_merged(struct programs *p, struct list *tasks)

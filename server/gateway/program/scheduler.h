@@ -1,6 +1,6 @@
 /* Starts runs for tasks, and answers or retries the tasks when a run ends. It also holds this directory's state.
  *
- * A task that needs a slot of a running transaction of this home becomes its follower. All followers then share the
+ * A task that needs a key of a running transaction of this home becomes its follower. All followers then share the
  * next transaction, so a hot key allows many requests per round trip.
  *
  * Only one task that needs all slots asks for its locks at a time. A participant examines every slot of every waiter

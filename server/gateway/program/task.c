@@ -1,6 +1,7 @@
 /* Decides which requests run as programs, and turns them into tasks (see task.h). */
 #include "server/gateway/program/task.h"
 
+#include "cluster/gateway/tx_sets.h"
 #include "common/memory/alloc.h"
 #include "common/sizes.h"
 #include "server/base/options.h"
@@ -15,6 +16,8 @@
 #include "server/gateway/session.h"
 #include "server/request/gates.h"
 #include "server/request/scripting.h"
+
+enum { LOCKED_KEYS_MAX = 4096 }; /* A larger request locks whole slots. */
 
 struct task_wait {
     struct wait wait;
@@ -78,6 +81,10 @@ static void add_key(struct task *task, const struct call *c, struct bytes key, u
         crossings_note(stats->crossings, c->cmd->row->name, task->first_key, key);
     }
     slot_list_add(&task->slots, slot);
+    if (task->keys.n < LOCKED_KEYS_MAX * sizeof(uint64_t))
+        (void)buf_append(&task->keys, bytes_of(&(uint64_t){ tx_key(slot, key) }, sizeof(uint64_t)));
+    else
+        task->flags |= TASK_WHOLE_SLOTS;
 }
 
 /* Changes of consumer groups do not count as changes of their key, so a read without locks would miss them. */
@@ -95,7 +102,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     if (patterns == PATTERNS_ANY_SLOT) /* This matters only if the task takes locks. */
         task->flags |= TASK_ALL_SLOTS;
     if (patterns)
-        task->flags |= TASK_ALONE;
+        task->flags |= TASK_ALONE | TASK_WHOLE_SLOTS;
     if (instruction_sorts_without_store(cmd, argc, argv)) {
         argv = in.argv = memcpy(arena_array(c->arena, (size_t)argc, sizeof(*argv)), argv, (size_t)argc * sizeof(*argv));
         in.argv[0] = BYTES("SORT_RO");
@@ -127,7 +134,7 @@ static void add_transaction(struct task *task, struct call *c)
         add_command(task, c, cmd, queued->argc, queued->argv);
     const struct gateway_watch *watches;
     for (size_t i = 0, n = gateway_session_watches(c->client, &watches); i < n; i++) {
-        task->flags |= TASK_LOCKS | TASK_ALONE;
+        task->flags |= TASK_LOCKS | TASK_ALONE | TASK_WHOLE_SLOTS;
         slot_list_add(&task->slots, (uint16_t)watches[i].slot);
         encode_number(&task->watches, watches[i].stamp);
         encode_number(&task->watches, watches[i].slot);
@@ -175,7 +182,7 @@ static void add_context(struct task *task, const struct client *session, size_t 
 static struct task *begin_task(struct call *c, struct bytes journal, size_t reply_max)
 {
     struct task *task = mem_zalloc(sizeof(*task));
-    task->text = task->slots = task->watches = BUF_INIT(BUF_UNLIMITED);
+    task->text = task->slots = task->keys = task->watches = BUF_INIT(BUF_UNLIMITED);
     task->programs = c->node->programs;
     task->last_db = db_id(c->db);
     task->arrived = gateway_session_arrival(c->client);
@@ -213,6 +220,7 @@ static void task_free(struct task *task)
     task->programs->orphan_bytes -= task->orphan_bytes;
     buf_done(&task->text);
     buf_done(&task->slots);
+    buf_done(&task->keys);
     buf_done(&task->watches);
     buf_done(&task->reply);
     mem_free(task);

@@ -22,6 +22,7 @@ enum task_flags {
     TASK_DROPPED = 1 << 11,  /* Its session has closed, and it must not start again. */
     TASK_ADDS_SLOT_0 = 1 << 12, /* It locks slot 0 only because it is open. */
     TASK_LIBRARIES = 1 << 13,   /* It changes function libraries. */
+    TASK_WHOLE_SLOTS = 1 << 14, /* It depends on keys that it does not name, or it names too many. */
 };
 
 #define REPLY_SEPARATELY BYTES("+SEPARATELY\r\n")
@@ -43,6 +44,7 @@ struct task {
     usec_t arrived;     /* monotonic */
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
+    struct buf keys;    /* uint64_t from tx_key, possibly repeated */
     struct buf watches; /* the stamp and slot of each, encoded */
     struct buf reply;   /* of a program that has succeeded */
 };
@@ -60,6 +62,13 @@ static inline struct task *task_pop(struct list *queue)
     struct task *task = LIST_ITEM(list_pop_front(queue), struct task, in_queue);
     task->run = NULL;
     return task;
+}
+
+/* Returns the number of keys that it locks, or 0 if it locks whole slots. */
+static inline size_t task_keys(const struct task *task, const uint64_t **ret_keys)
+{
+    *ret_keys = (const uint64_t *)(const void *)task->keys.p;
+    return task->flags & (TASK_WHOLE_SLOTS | TASK_SCRIPT | TASK_ALL_SLOTS) ? 0 : task->keys.n / sizeof(uint64_t);
 }
 
 /* ---- a buffer as a list of slots ---- */
