@@ -104,11 +104,13 @@ static bool try_send(struct forward *f, struct forward_request *r)
 
 static void offer_batch(struct forward *f)
 {
-    const unsigned flags = f->first->flags;
-    unsigned n = 0;
-    for (struct forward_request *r = f->first; r && n < BATCH_MAX && r->flags == flags && r->state == WAITING;
-         r = r->next, n++)
+    unsigned flags = 0, n = 0;
+    for (struct forward_request *r = f->first; r && n < BATCH_MAX; r = r->next, n++) {
+        if (!(r->flags & (FORWARD_MERGEABLE | FORWARD_DEFERRABLE)) || r->state != WAITING)
+            break;
+        flags |= r->flags;
         r->flags &= ~(unsigned)FORWARD_MERGEABLE;
+    }
     struct forward_request *batch = n > 1 ? f->driver->merge(f, n) : NULL;
     if (!batch)
         return;
@@ -131,6 +133,8 @@ static void send_waiting(struct forward *f)
 void forward_submit(struct forward *f, struct forward_request *r)
 {
     r->arrived = f->driver->now;
+    if (!f->first && !f->retry_at && (r->flags & FORWARD_SPANS))
+        f->retry_at = f->driver->now;
     *(f->first ? &f->last->next : &f->first) = r;
     f->last = r;
     f->bytes += r->size;
@@ -151,11 +155,20 @@ static void finish_first(struct forward *f, struct bytes reply)
     f->driver->finish(f, r, r->outcome, reply);
 }
 
-void forward_answer_merged(struct forward *f, struct bytes reply)
+static void take_reply(struct forward *f, struct forward_request *r, struct bytes reply)
 {
-    ASSERT(f->first && f->first->state == WAITING);
-    settle(f->first, FORWARD_REPLIED);
-    finish_first(f, reply);
+    settle(r, FORWARD_REPLIED);
+    if (r == f->first)
+        finish_first(f, reply);
+    else if (reply.n)
+        r->reply = bytes_of(mem_dup(reply.p, reply.n), reply.n);
+}
+
+void forward_answer_merged(struct forward *f, struct forward_request *r, struct bytes reply)
+{
+    ASSERT(r->state == WAITING && !(r->flags & FORWARD_DEFERRABLE));
+    ASSERT(r == f->first || (f->first->flags & FORWARD_DEFERRABLE)); /* Nothing else may be overtaken. */
+    take_reply(f, r, reply);
 }
 
 static void advance(struct forward *f)
@@ -182,13 +195,9 @@ static struct forward_request *take_sent(struct forward *f, struct forward_lane 
 void forward_replied(struct forward *f, struct forward_lane *lane, struct bytes reply)
 {
     struct forward_request *r = take_sent(f, lane);
-    settle(r, FORWARD_REPLIED);
     f->replied_at = f->driver->now;
     f->window += f->window < WINDOW_MAX;
-    if (r == f->first)
-        finish_first(f, reply);
-    else if (reply.n)
-        r->reply = bytes_of(mem_dup(reply.p, reply.n), reply.n);
+    take_reply(f, r, reply);
     advance(f);
 }
 

@@ -26,6 +26,9 @@ enum forward_flags {
     FORWARD_PINNED = 1 << 4,    /* It is meant for `peer`, and fails if that peer refuses it or is lost. */
     FORWARD_MERGEABLE = 1 << 5, /* It may become part of a batch, but only once. */
     FORWARD_BATCH = 1 << 6,     /* It tries to run the requests behind it, and nothing else is sent until it is done. */
+    FORWARD_DEFERRABLE =
+        1 << 7,             /* A batch may include requests from both sides of it, and it is then sent afterward. */
+    FORWARD_SPANS = 1 << 8, /* It needs several shards, so it waits until the next tick for a chance to be merged. */
 };
 
 /* The values are part of FRAME_REFUSED. */
@@ -70,8 +73,8 @@ struct forward_driver {
     void (*send)(struct forward *, struct forward_lane *, struct forward_request *, bool first);
     void (*abandon)(struct forward *, struct forward_lane *); /* It timed out, and must report nothing more. */
     void (*finish)(struct forward *, struct forward_request *take, enum forward_outcome, struct bytes reply);
-    /* May return a batch for the first `n` requests, which are either all reads or all writes. If the batch
-     * has run, its `finish` must call forward_answer_merged for each of them. Otherwise they are sent separately. */
+    /* May return a batch for the first `n` requests, except for the deferrable ones. If the batch has run, its `finish`
+     * must call forward_answer_merged for each of its parts, in order. Otherwise they are sent separately. */
     struct forward_request *(*merge)(struct forward *, unsigned n);
 };
 
@@ -100,7 +103,7 @@ void forward_refused(struct forward *, struct forward_lane *, enum forward_refus
 /* The lane has ended, and `route` no longer returns it. `orderly` means that none of its requests has run. */
 void forward_lost(struct forward *, struct forward_lane *, bool orderly);
 void forward_progressed(struct forward *); /* A part of a request or reply has arrived, so the timeout restarts. */
-void forward_answer_merged(struct forward *, struct bytes reply); /* finishes the first request */
+void forward_answer_merged(struct forward *, struct forward_request *, struct bytes reply); /* may finish it */
 void forward_wake(struct forward *); /* A link or the slot map has changed. This only moves the deadline. */
 bool forward_awaits_write(const struct forward *); /* A write may have run, and `finish` has not been called for it. */
 void forward_tick(struct forward *);

@@ -66,7 +66,7 @@ struct request {
     bool oversized; /* It or its reply has exceeded a limit of the client. */
     bool pipelined;
     bool reads_shards; /* It only reads, and spans shards, so its first attempt runs on this node. */
-    uint16_t merged; /* of a batch, the number of its requests */
+    uint16_t merged;   /* of a batch, the number of requests that it covers, including deferrable ones */
     char payload[];
 };
 
@@ -488,11 +488,16 @@ static void finish_batch(struct gateway_channel *ch, const struct request *batch
 {
     if (token_take(&reply).kind != '*')
         return;
+    struct forward_request *next = ch->queue.first;
     for (unsigned i = 0; i < batch->merged && ch->client; i++) {
-        ((struct request *)ch->queue.first)->peer = batch->peer;
-        if (batch->forward.flags & FORWARD_WRITES)
-            gateway_mark_written(ch, ch->queue.first->slot);
-        forward_answer_merged(&ch->queue, token_take_value(&reply));
+        struct forward_request *r = next;
+        next = r->next;
+        if (r->flags & FORWARD_DEFERRABLE)
+            continue;
+        ((struct request *)r)->peer = batch->peer;
+        if (r->flags & FORWARD_WRITES)
+            gateway_mark_written(ch, r->slot);
+        forward_answer_merged(&ch->queue, r, token_take_value(&reply));
     }
 }
 
@@ -771,7 +776,9 @@ void channel_pipeline(struct gateway_channel *ch, const struct gateway_request *
 {
     struct request *r = request_new(q->frame.n ? q->frame.n : command_size(q->argc, q->argv), slot, flags);
     r->pipelined = true;
-    if (q->slot < 0)
+    if (flags & FORWARD_PINNED)
+        r->forward.peer = PEER_SELF;
+    else if (q->slot < 0)
         note_read(ch, r, q->cmd, q->argc, q->argv);
     if (q->frame.n)
         put(r, q->frame);
@@ -785,32 +792,50 @@ static struct bytes payload_of(const struct forward_request *r)
     return bytes_of(((const struct request *)r)->payload, r->size);
 }
 
-/* Each change of shard costs a round trip, but a batch of writes costs locks and records. Its note has all requests,
- * and a copy of the first one leads it to its home. */
+/* Each change of shard costs a round trip, but a batch with writes costs locks and records. Returns the request that
+ * leads the batch to its home, which is the first write if there is one, or NULL if a batch is not worthwhile. */
+static const struct forward_request *choose_leader(struct gateway *g, const struct forward_request *first, unsigned n)
+{
+    enum { READ_CHANGES_MIN = 2, WRITE_CHANGES_MIN = 8, SPANNING_WRITE_CHANGES = 4, BYTES_MAX = 256 * 1024 };
+    const struct forward_request *leader = first, *previous = first, *r = first;
+    size_t parts = 0, changes = 0, bytes = 0;
+    for (; n > 0; n--, r = r->next) {
+        if (r->flags & FORWARD_DEFERRABLE)
+            continue;
+        if (r->flags & ~leader->flags & FORWARD_WRITES)
+            leader = r;
+        if (r->flags & FORWARD_SPANS)
+            changes += r->flags & FORWARD_WRITES ? SPANNING_WRITE_CHANGES : 1;
+        else
+            changes += peer_by_slot(g, previous->slot) != peer_by_slot(g, r->slot);
+        parts++;
+        bytes += r->size;
+        previous = r;
+    }
+    size_t changes_min = leader->flags & FORWARD_WRITES ? WRITE_CHANGES_MIN : READ_CHANGES_MIN;
+    return parts > 1 && changes >= changes_min && bytes <= BYTES_MAX ? leader : NULL;
+}
+
+/* The note of a batch has all of its parts, and its request is a copy of the leader. */
 static struct forward_request *on_merge(struct forward *f, unsigned n)
 {
-    enum { CHANGES_MIN = 16, BYTES_MAX = 256 * 1024 };
     struct gateway_channel *ch = (struct gateway_channel *)f;
-    if (n <= CHANGES_MIN || !gateway_is_running(ch->gateway))
-        return NULL;
-    const struct forward_request *last = f->first;
-    size_t changes = 0, bytes = last->size;
-    for (unsigned i = 1; i < n; i++, last = last->next) {
-        changes += peer_by_slot(ch->gateway, last->slot) != peer_by_slot(ch->gateway, last->next->slot);
-        bytes += last->next->size;
-    }
-    if (changes < CHANGES_MIN || bytes > BYTES_MAX)
+    const struct forward_request *leader =
+        gateway_is_running(ch->gateway) ? choose_leader(ch->gateway, f->first, n) : NULL;
+    if (!leader)
         return NULL;
     struct buf note = BUF_INIT(BUF_UNLIMITED);
-    for (const struct forward_request *r = f->first; r != last->next; r = r->next)
-        (void)buf_append(&note, payload_of(r));
-    struct request *batch = request_new(sizeof(uint64_t) + bytes + f->first->size, f->first->slot, 0);
+    const struct forward_request *r = f->first;
+    for (unsigned i = 0; i < n; i++, r = r->next)
+        if (!(r->flags & FORWARD_DEFERRABLE))
+            (void)buf_append(&note, payload_of(r));
+    struct request *batch = request_new(sizeof(uint64_t) + note.n + leader->size, leader->slot, 0);
     put_prefix(batch, buf_bytes(&note), FRAME_NOTED);
-    put(batch, payload_of(f->first));
+    put(batch, payload_of(leader));
     buf_done(&note);
     batch->merged = (uint16_t)n;
     batch->pipelined = true;
-    batch->reads_shards = !(f->first->flags & FORWARD_WRITES);
+    batch->reads_shards = !(leader->flags & FORWARD_WRITES);
     ch->pipelined++;
     ch->gateway->stats.queued_bytes += batch->forward.size;
     return &batch->forward;

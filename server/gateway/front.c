@@ -151,6 +151,7 @@ void front_answered(struct client *c, const struct gateway_answer *a)
     bool idle = !channel_has_pipeline(f->channel);
     if (idle) {
         c->flags &= ~(unsigned)CLIENT_FORWARDING;
+        f->defers_messages = false;
         client_check_output_limit(c);
     }
     if (f->state != FRONT_RUNS && (idle || (f->state == FRONT_AWAITS_ROOM && channel_has_room(f->channel, true)))) {
@@ -268,6 +269,25 @@ static bool may_pipeline(const struct client *c, const struct gateway_request *r
            acl_check(c->user, db_id(c->db), r->cmd, r->argc, r->argv, &at) == ACL_ALLOWED;
 }
 
+/* PUBLISH runs on this node, but in the pipeline, so that the requests around it can be merged. Their replies then wait
+ * outside of the fence, which rules out strong mode. A subscriber must get its own message before later replies. */
+static bool defers_message(const struct client *c, const struct gateway_request *r)
+{
+    return (c->flags & (CLIENT_FORWARDING | CLIENT_PUBSUB)) == CLIENT_FORWARDING && r->cmd && !c->tracking &&
+           command_is(r->cmd, "publish") && !node_options(c->node)->replication.strong && !front_is_relaxed(c);
+}
+
+/* A batch takes only data commands that need one round of steps. */
+static unsigned merging_flags(const struct gateway_request *r, struct gateway_slots slots)
+{
+    const struct command *row = r->cmd->row;
+    if (slots.first < 0 || !(row->flags & (CMD_READ | CMD_WRITE)) ||
+        (row->flags & (CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT)) ||
+        (slots.several && row->routing != ROUTING_SPLIT))
+        return 0;
+    return FORWARD_MERGEABLE | (slots.several_shards ? FORWARD_SPANS : 0);
+}
+
 static enum gateway_way pipeline(struct client *c, const struct gateway_request *r)
 {
     struct gateway_channel *ch = gateway_channel_of(c);
@@ -277,12 +297,18 @@ static enum gateway_way pipeline(struct client *c, const struct gateway_request 
         return GATEWAY_HERE;
     }
     unsigned flags = front_may_write(r->cmd) ? FORWARD_WRITES : 0;
-    if (r->slot >= 0 && front_is_relaxed(c))
-        flags |= FORWARD_PARALLEL;
-    else if (r->slot >= 0 && !c->tracking && (r->cmd->row->flags & (CMD_READ | CMD_WRITE)))
-        flags |= FORWARD_MERGEABLE;
+    struct gateway_slots slots =
+        r->slot >= 0 ? (struct gateway_slots){ .first = r->slot } : gateway_slots_of(c, r->cmd, r->argc, r->argv);
+    if (r->slot < 0 && defers_message(c, r)) {
+        flags = FORWARD_DEFERRABLE | FORWARD_PINNED;
+        ((struct front *)client_extra(c))->defers_messages = true;
+    } else if (front_is_relaxed(c)) {
+        flags |= r->slot >= 0 ? FORWARD_PARALLEL : 0;
+    } else if (!c->tracking) {
+        flags |= merging_flags(r, slots);
+    }
     c->flags |= CLIENT_FORWARDING;
-    channel_pipeline(ch, r, r->slot >= 0 ? r->slot : gateway_slots_of(c, r->cmd, r->argc, r->argv).first, flags);
+    channel_pipeline(ch, r, slots.first, flags);
     return GATEWAY_TAKEN;
 }
 
@@ -293,11 +319,15 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         front_unwatch(c);
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
+    if (handler && f->defers_messages && (r->cmd->row->flags & CMD_SCRIPT)) { /* It may publish on another node. */
+        gateway_await_replies(c);
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
+    }
     if (handler && r->slot < 0 && gateway_awaits_messages(c, r->cmd))
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (r->cmd && (r->slot < 0 || (c->flags & CLIENT_MULTI)))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
-    if (handler == gateway_forward && may_pipeline(c, r))
+    if ((handler == gateway_forward || defers_message(c, r)) && may_pipeline(c, r))
         return (struct gateway_plan){ pipeline(c, r), NULL };
     gateway_await_replies(c);
     if (f->channel && !c->wait && (handler || r->slot < 0))

@@ -128,6 +128,7 @@ bool channel_has_pipeline(const struct gateway_channel *); /* unanswered request
 size_t channel_memory(const struct gateway_channel *);     /* of requests and replies; accepts NULL */
 bool channel_has_room(const struct gateway_channel *, bool plenty);
 /* Queues a request whose answer goes to front_answered. `flags` are enum forward_flags. */
+/* FORWARD_PINNED means this node. */
 void channel_pipeline(struct gateway_channel *, const struct gateway_request *, int slot, unsigned flags);
 void channel_ask_exec(struct gateway_channel *, const struct gateway_ask *, struct bytes watches); /* see FRAME_EXEC */
 void channel_unwatch(struct gateway_channel *);
@@ -141,6 +142,7 @@ struct front {
     struct list_node in_leaving;
     struct gateway_watch *watches; /* sorted by slot */
     uint32_t watches_n;
+    bool defers_messages;  /* Its pipeline may contain a PUBLISH. */
     bool watches_in_multi; /* The previous request found both. */
     enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
 };

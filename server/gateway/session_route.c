@@ -200,11 +200,11 @@ static bool refuses_for_state(struct session *s)
     return true;
 }
 
-/* The gateway sends a request without keys to any master, which may have been demoted since. A request with a note is
- * meant for this very node. */
+/* The gateway sends a request without keys to any master, which may have been demoted since. PUBLISH and a request with
+ * a note are meant for this very node. */
 static bool refuses_without_keys(struct session *s, const struct command_entry *cmd)
 {
-    if (s->flags & FRAME_NOTED)
+    if ((s->flags & FRAME_NOTED) || command_is(cmd, "publish"))
         return false;
     if (cmd->row->flags & (CMD_SCRIPT | CMD_WRITE))
         return refuses_as_home(s, GATEWAY_ANY_SLOT) || refuses_for_state(s);

@@ -20,6 +20,7 @@ struct request {
     enum forward_outcome outcome;
     struct request *parts; /* of a batch */
     int parts_n;
+    bool was_merged;
 };
 
 /* A request, and later its answer. */
@@ -125,7 +126,8 @@ static void finish_batch(struct forward *f, const struct request *batch, struct 
         memcpy(&answer, reply.p, reply.n);
     for (int i = 0; answer.merged && i < batch->parts_n; i++) {
         const struct message part = { .request = &batch->parts[i], .ran_at = answer.ran_at + 1 + i };
-        forward_answer_merged(f, bytes_of(&part, sizeof(part)));
+        if (!(batch->parts[i].forward.flags & FORWARD_DEFERRABLE))
+            forward_answer_merged(f, &batch->parts[i].forward, bytes_of(&part, sizeof(part)));
     }
 }
 
@@ -164,6 +166,9 @@ static void submit(struct model *m)
     r->forward.flags |= m->relaxed && pick(m, 8) ? FORWARD_PARALLEL : 0;
     r->forward.flags |= pick(m, 16) ? 0 : FORWARD_ALONE;
     r->forward.flags |= !m->relaxed && pick(m, 4) ? FORWARD_MERGEABLE : 0;
+    r->forward.flags |= (r->forward.flags & FORWARD_MERGEABLE) && !pick(m, 8) ? FORWARD_SPANS : 0;
+    if (!m->relaxed && !pick(m, 8))
+        r->forward.flags = FORWARD_DEFERRABLE;
     r->forward.slot = r->key % SLOTS;
     r->forward.peer = FORWARD_NO_PEER;
     forward_submit(&m->queue, &r->forward);
@@ -209,8 +214,10 @@ static void serve(struct model *m, struct session *s)
     if (q->ran_at)
         note_run(m, r, q->ran_at);
     q->merged = q->ran_at && r->parts && pick(m, 3);
-    for (int i = 0; q->merged && i < r->parts_n; i++)
+    for (int i = 0; q->merged && i < r->parts_n; i++) {
+        r->parts[i].was_merged = !(r->parts[i].forward.flags & FORWARD_DEFERRABLE);
         note_run(m, &r->parts[i], ++m->runs);
+    }
 }
 
 static void migrate(struct model *m)
@@ -287,6 +294,8 @@ static void check_history(struct model *m)
             bool parallel = r->forward.flags & earlier->forward.flags & FORWARD_PARALLEL;
             bool skipped = !earlier->runs && (earlier->forward.flags & FORWARD_WRITES) &&
                            earlier->forward.outcome == FORWARD_UNKNOWN;
+            if (r->was_merged && (earlier->forward.flags & FORWARD_DEFERRABLE))
+                continue;
             if (!parallel || r->forward.slot == earlier->forward.slot)
                 check(m, earlier->ran_at < r->ran_at && !skipped, "forward-overtakes", r);
         }

@@ -21,7 +21,8 @@
 enum {
     MERGED_TASKS_MAX = 128,
     MERGED_BYTES_MAX = 1 << 20,
-    MERGE_PATIENCE_MS = 250, /* After this, tasks run separately, because another one may need a shard that is down. */
+    MERGE_PATIENCE_MS = 250,  /* After this, tasks run separately, because another one may need a shard that is down. */
+    BATCH_PATIENCE_MS = 1000, /* The same for a pipeline, which then pays a round trip for most of its requests. */
     READ_ATTEMPTS = 2,
     READINGS_MAX = 4096, /* Each has a fiber, and the kernel limits the number of mappings. */
     ORPHAN_BYTES_MAX = 8 << 20,
@@ -102,6 +103,8 @@ static struct tx_request make_request(struct run *r, unsigned flags)
     uint16_t home = find_home_slot(r);
     (void)buf_insert(&r->slots, 0, bytes_of(&home, sizeof(home)));
     msec_t left = time_left(first_task(&r->tasks));
+    if ((flags & TASK_BATCH) && left > BATCH_PATIENCE_MS)
+        left = BATCH_PATIENCE_MS;
     return (struct tx_request){
         .program = buf_bytes(&r->program),
         .slots = slot_list_items(&r->slots),
@@ -109,7 +112,7 @@ static struct tx_request make_request(struct run *r, unsigned flags)
         .flags = (flags & TASK_ALL_SLOTS ? TX_ALL_SLOTS : 0) | (flags & TASK_SCRIPT ? TX_SCRIPT : 0) |
                  (flags & TASK_OPEN ? TX_OPEN : 0) | (flags & (TASK_WRITES | TASK_MAY_WRITE) ? 0 : TX_READ_ONLY) |
                  ((flags & TASK_SCRIPT) && r->version >= 2 ? TX_LOANS : 0),
-        .timeout_ms = is_merged(r) || (flags & TASK_BATCH) || left < MERGE_PATIENCE_MS ? MERGE_PATIENCE_MS : left,
+        .timeout_ms = is_merged(r) || left < MERGE_PATIENCE_MS ? MERGE_PATIENCE_MS : left,
         .owner = r,
     };
 }
@@ -153,7 +156,8 @@ static void start_transaction(struct run *r)
     encode_number(&check, flags | (adds_slot_0(&request) ? TASK_ADDS_SLOT_0 : 0));
     encode_number(&check, (uint64_t)last_db);
     encode_number(&check, first_task(&r->tasks)->script);
-    (void)buf_append(&check, buf_bytes(&first_task(&r->tasks)->watches));
+    LIST_EACH(&r->tasks, at) /* A task with watches is never merged. */
+        (void)buf_append(&check, buf_bytes(&LIST_ITEM(at, struct task, in_queue)->check));
     request.check = buf_bytes(&check);
     request.tentative = flags & TASK_SCRIPT;
     struct buf keys = collect_keys(r);
@@ -434,7 +438,29 @@ static int compare_slots(const void *a, const void *b)
     return *(const uint16_t *)a - *(const uint16_t *)b;
 }
 
-/* `check` is the flags of the tasks, their highest database, the fingerprint of a script, and the watches. */
+/* The replies of a step go to the replicas and the files, so the size of the values is estimated beforehand. */
+static bool reads_too_much(struct keyspace *ks, struct decoder *d, const uint16_t *slots, size_t slots_n)
+{
+    enum { SAMPLES = 5 };
+    uint64_t bytes = 0;
+    while (d->rest.n && bytes <= BATCH_READ_BYTES_MAX) {
+        uint16_t slot = (uint16_t)decode_number(d, KEY_SLOTS - 1);
+        struct db *db = ks_db(ks, (int)decode_number(d, (uint64_t)ks_databases(ks) - 1));
+        uint64_t wanted = decode_number(d, UINT32_MAX);
+        struct bytes key = decode_string(d);
+        const struct entry *e =
+            bsearch(&slot, slots, slots_n, sizeof(slot), compare_slots) ? ks_find(db, key, KS_ASIDE) : NULL;
+        if (!e)
+            continue;
+        uint64_t size = entry_memory(e, SAMPLES), elements = 1;
+        if (entry_type(e) != TYPE_STRING)
+            elements = value_ops(entry_type(e))->elements(entry_object(e), entry_encoding(e));
+        bytes += elements > wanted ? size / elements * wanted : size;
+    }
+    return bytes > BATCH_READ_BYTES_MAX;
+}
+
+/* `check` is the flags of the tasks, their highest database, the fingerprint of a script, and then task.check. */
 static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal)
 {
     struct programs *p = ctx;
@@ -452,6 +478,10 @@ static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_
     }
     if (scripts_find_open(&p->scripts, decode_number(&d, UINT64_MAX)) && !(flags & TASK_OPEN)) {
         (void)buf_append(ret_refusal, SCRIPT_IS_OPEN); /* It would otherwise become late, and could deadlock. */
+        return false;
+    }
+    if ((flags & TASK_BATCH) && reads_too_much(node_keyspace(p->node), &d, slots, slots_n)) {
+        (void)buf_append(ret_refusal, REPLY_SEPARATELY);
         return false;
     }
     while (d.rest.n) {

@@ -93,6 +93,17 @@ static bool reads_consumer_groups(const struct command_entry *cmd)
     return cmd->parent ? command_is(cmd->parent, "xinfo") : command_is(cmd, "xpending");
 }
 
+/* A fast command reads at most one element of a collection per argument. */
+static void add_batch_reads(struct task *task, const struct call *c, const struct instruction *in)
+{
+    for (int i = 0; i < in->keys_n; i++) {
+        encode_number(&task->check, in->keys[i].slot);
+        encode_number(&task->check, (uint64_t)db_id(c->db));
+        encode_number(&task->check, in->cmd->row->flags & CMD_FAST ? (uint64_t)in->argc : UINT32_MAX);
+        encode_string(&task->check, instruction_key(in, i));
+    }
+}
+
 static void add_command(struct task *task, struct call *c, const struct command_entry *cmd, int argc,
                         const struct bytes *argv)
 {
@@ -110,6 +121,8 @@ static void add_command(struct task *task, struct call *c, const struct command_
     }
     for (int i = 0; i < in.keys_n; i++)
         add_key(task, c, instruction_key(&in, i), in.keys[i].slot);
+    if ((task->flags & TASK_BATCH) && !(flags & CMD_WRITE))
+        add_batch_reads(task, c, &in);
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
     if (!instruction_only_reads(cmd) || reads_consumer_groups(cmd))
         task->flags |= TASK_LOCKS;
@@ -136,8 +149,8 @@ static void add_transaction(struct task *task, struct call *c)
     for (size_t i = 0, n = gateway_session_watches(c->client, &watches); i < n; i++) {
         task->flags |= TASK_LOCKS | TASK_ALONE | TASK_WHOLE_SLOTS;
         slot_list_add(&task->slots, (uint16_t)watches[i].slot);
-        encode_number(&task->watches, watches[i].stamp);
-        encode_number(&task->watches, watches[i].slot);
+        encode_number(&task->check, watches[i].stamp);
+        encode_number(&task->check, watches[i].slot);
     }
 }
 
@@ -182,7 +195,7 @@ static void add_context(struct task *task, const struct client *session, size_t 
 static struct task *begin_task(struct call *c, struct bytes journal, size_t reply_max)
 {
     struct task *task = mem_zalloc(sizeof(*task));
-    task->text = task->slots = task->keys = task->watches = BUF_INIT(BUF_UNLIMITED);
+    task->text = task->slots = task->keys = task->check = BUF_INIT(BUF_UNLIMITED);
     task->programs = c->node->programs;
     task->last_db = db_id(c->db);
     task->arrived = gateway_session_arrival(c->client);
@@ -221,7 +234,7 @@ static void task_free(struct task *task)
     buf_done(&task->text);
     buf_done(&task->slots);
     buf_done(&task->keys);
-    buf_done(&task->watches);
+    buf_done(&task->check);
     buf_done(&task->reply);
     mem_free(task);
 }
@@ -234,8 +247,8 @@ void task_reply(struct task *task, struct bytes reply)
         return;
     }
     if (task->session) {
-        if ((task->flags & TASK_BATCH) && token_is_error(reply))
-            reply = REPLY_SEPARATELY; /* It must not count as an error. */
+        if ((task->flags & TASK_BATCH) && (token_is_error(reply) || token_peek(reply).null))
+            reply = REPLY_SEPARATELY; /* It must not count as an error. Older nodes take its reads for watches. */
         bool failed = token_is_error(reply);
         bool shares = (task->flags & TASK_LIBRARIES) && !failed && !token_peek(reply).null;
         if (reply.p == task->reply.p)
@@ -275,11 +288,9 @@ static void handle_as_program(struct call *c)
     scheduler_submit(c->node->programs, task_new(c, BYTES("")));
 }
 
-/* Large values are better read separately, with backpressure. */
 void gateway_run_batch(struct call *c)
 {
-    enum { READ_BYTES_MAX = 1 << 20 };
-    struct task *task = begin_task(c, BYTES(""), instruction_only_reads(c->cmd) ? READ_BYTES_MAX : BUF_IF_ANY);
+    struct task *task = begin_task(c, BYTES(""), instruction_only_reads(c->cmd) ? BATCH_READ_BYTES_MAX : BUF_IF_ANY);
     task->flags = TASK_BATCH | TASK_EXEC;
     if (add_batch(task, c)) {
         suspend_call(task, c);

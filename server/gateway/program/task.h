@@ -25,6 +25,7 @@ enum task_flags {
     TASK_WHOLE_SLOTS = 1 << 14, /* It depends on keys that it does not name, or it names too many. */
 };
 
+enum { BATCH_READ_BYTES_MAX = 1 << 20 }; /* Larger values are better read separately, with backpressure. */
 #define REPLY_SEPARATELY BYTES("+SEPARATELY\r\n")
 
 struct task {
@@ -45,7 +46,7 @@ struct task {
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
     struct buf keys;    /* uint64_t from tx_key, possibly repeated */
-    struct buf watches; /* the stamp and slot of each, encoded */
+    struct buf check;   /* for LOCK: the stamp and slot of each watch, or the slot and key of each read of a batch */
     struct buf reply;   /* of a program that has succeeded */
 };
 
