@@ -11,6 +11,7 @@
  *  3. After a refusal, the session refuses everything until a request is sent as `first`, and nothing is sent until
  *     all lanes are empty. No request can therefore overtake a refused one.
  *  4. No request after one with an unknown outcome is sent before the driver has been told.
+ *  5. Only the parts of a batch overtake an earlier request, and only a deferrable one.
  *
  * This runs for every request, so it calls its driver directly instead of returning a list of actions. */
 #pragma once
