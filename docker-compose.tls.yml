@@ -73,7 +73,7 @@ services:
       - sh
       - -c
       - >-
-        rm -f /tmp/made && ouro-slots create $$NODES --wait 120
+        rm -f /tmp/made && ouro-slots ensure $$SHARDS --wait 120 --within 100
         --tls --cacert /tls/ca.crt --cert /tls/client.crt --key /tls/client.key && touch /tmp/made && exec sleep infinity
 
 volumes: {tls: }

@@ -81,7 +81,8 @@ services:
     networks: {cluster: {ipv4_address: "${OURO_NET:-172.30.77}.16"}}
     volumes: ["node6:/data"]
 
-  # Creates the cluster if the nodes are empty, and becomes healthy when the cluster is complete.
+  # Creates the cluster if the nodes are empty, or brings back a node that has lost its volume, and then becomes healthy.
+  # With --within 100, slots that you have moved stay where they are.
   cluster:
     image: ${OURO_IMAGE:-ouro}
     init: true
@@ -89,8 +90,11 @@ services:
     depends_on: [node1, node2, node3, node4, node5, node6]
     networks: [cluster]
     environment:
-      NODES: node1:7001 node2:7002 node3:7003 node4:7004 node5:7005 node6:7006
-    command: ["sh", "-c", "rm -f /tmp/made && ouro-slots create $$NODES --wait 120 && touch /tmp/made && exec sleep infinity"]
+      SHARDS: node1:7001,node4:7004 node2:7002,node5:7005 node3:7003,node6:7006
+    command:
+      - sh
+      - -c
+      - rm -f /tmp/made && ouro-slots ensure $$SHARDS --wait 120 --within 100 && touch /tmp/made && exec sleep infinity
     healthcheck: {test: ["CMD", "test", "-f", "/tmp/made"], interval: 2s, timeout: 3s, retries: 90}
 
   # Its dependency makes `up -d` wait for the cluster. Compose 1.29 has no --wait option.
