@@ -14,6 +14,7 @@ packages_test="libcriterion-dev clang libclang-rt-dev clang-format redis-server 
 packages_arm64= # the cross build
 [ "$(uname -m)" != x86_64 ] || packages_arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user"
 packages_drill="nftables e2fsprogs mount util-linux"
+packages_chart="python3-yaml"
 packages_page="chromium" # the tests of the web page
 packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-redis" # the tests of the gateway
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"

@@ -47,7 +47,8 @@ def is_named(page: str, block: Block, tests: list[str]) -> bool:
 
 
 def test_every_command_block_has_a_test() -> None:
-    paths = [*TOP.glob("tests/e2e/test_*.py"), *TOP.glob("tests/compose/*"), *TOP.glob("tests/package/*")]
+    paths = [*TOP.glob("tests/e2e/test_*.py"), *TOP.glob("tests/compose/*"), *TOP.glob("tests/package/*"),
+             *TOP.glob("tests/kubernetes/test_*.py")]
     tests = [path.read_text("utf-8") for path in paths if path.is_file() and not path.samefile(__file__)]
     untested = {(page, block.headings[-1]) for page in PAGES for block in commands(read(page))
                 if not (page == "docs/performance.md" and is_benchmark(block)) and not is_named(page, block, tests)}

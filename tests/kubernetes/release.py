@@ -1,0 +1,133 @@
+"""A Helm release of the chart, and a client that writes to it throughout a test."""
+
+import base64
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import threading
+import time
+
+import redis
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path.insert(0, str(ROOT / "tests"))
+
+from examples import code_blocks  # noqa: E402
+
+PATIENCE_S = 600
+
+
+def sh(command, fails=False, **variables):
+    """Runs shell commands in the repository, and returns their output."""
+    print(time.strftime("%X"), "$", command.strip(), flush=True)
+    done = subprocess.run(["bash", "-euo", "pipefail", "-c", command], cwd=ROOT, env={**os.environ, **variables}, text=True,
+                          stdin=subprocess.DEVNULL, capture_output=True, timeout=2 * PATIENCE_S, check=False)
+    assert (done.returncode != 0) == fails, done.stdout + done.stderr
+    return done.stdout + done.stderr if fails else done.stdout
+
+
+def manual(page, heading):
+    return [block.text for block in code_blocks((ROOT / page).read_text()) if block.headings[-1] == heading]
+
+
+def objects(*query):
+    found = json.loads(subprocess.check_output(["kubectl", "get", *query, "-o", "json"]))
+    return found.get("items", found)
+
+
+def wait_until(condition, what):
+    end = time.monotonic() + PATIENCE_S
+    while not (result := condition()):
+        assert time.monotonic() < end, what
+        time.sleep(1)
+    return result
+
+
+def is_ready(pod):
+    return "deletionTimestamp" not in pod["metadata"] and any(
+        c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", []))
+
+
+class Release:
+    def __init__(self, name):
+        self.name, self.secret, self.tls = name, name, {}
+        self.acknowledged, self.next_key = [], 0
+        self.selector = f"app.kubernetes.io/instance={name},app.kubernetes.io/component=server"
+
+    def install(self, values="", fails=False):
+        return sh(f'helm install {self.name} tools/chart --set image="$IMAGE" {values} --wait --timeout 10m', fails)
+
+    def upgrade(self, values, fails=False):
+        return sh(f"helm upgrade {self.name} tools/chart --reuse-values --wait --timeout 10m {values}", fails)
+
+    def delete(self):
+        sh(f"""helm uninstall {self.name} --ignore-not-found
+               kubectl delete statefulset,job,pod,pvc,secret -l app.kubernetes.io/instance={self.name} --grace-period 1""")
+
+    def pods(self):
+        return {pod["metadata"]["name"]: pod for pod in objects("pods", "-l", self.selector)}
+
+    def use_secret(self, name):
+        self.secret = name
+        self.password = base64.b64decode(objects("secret", name)["data"]["password"])
+
+    def connect(self, pod=None, timeout=30):
+        """Connects to the Service, or to a pod's own port."""
+        if not hasattr(self, "address"):
+            self.use_secret(self.secret)
+            self.address = objects("service", self.name)["spec"]["clusterIP"]
+        host, port = (pod["status"]["podIP"], 7000) if pod else (self.address, 6379)
+        return redis.Redis(host, port, password=self.password, socket_timeout=timeout, socket_connect_timeout=1, **self.tls)
+
+    def master(self, shard):
+        return next(pod for name, pod in self.pods().items()
+                    if name.startswith(f"{self.name}-{shard}-") and self.connect(pod).info("replication")["role"] == "master")
+
+    def settle(self, n):
+        """Waits until n pods are ready, and each of them knows exactly these and that they serve all slots."""
+        def settled():
+            pods = self.pods().values()
+            with contextlib.suppress(redis.RedisError):
+                return len(pods) == n and all(map(is_ready, pods)) and all(
+                    b"cluster_known_nodes:%d\r" % n in info and b"cluster_slots_ok:16384" in info
+                    for info in (self.connect(pod).execute_command("CLUSTER", "INFO") for pod in pods))
+        wait_until(settled, f"{n} pods form a healthy cluster")
+
+    def write(self, stop, times):
+        client = self.connect(timeout=3)
+        while not stop.wait(0.025):
+            self.next_key += 1
+            try:
+                client.set(f"key:{self.next_key}", self.next_key)
+            except redis.RedisError:
+                client.connection_pool.disconnect()
+                client = self.connect(timeout=3)
+                continue
+            self.acknowledged.append(self.next_key)
+            times.append(time.monotonic())
+
+    def lost(self):
+        client, keys = self.connect(), self.acknowledged
+        values = [v for at in range(0, len(keys), 500) for v in client.mget(f"key:{n}" for n in keys[at:at + 500])]
+        return [n for n, value in zip(keys, values) if value != b"%d" % n]
+
+    @contextlib.contextmanager
+    def writing(self, record):
+        """Writes during the block, and then checks every write that this release has ever acknowledged."""
+        stop, times = threading.Event(), []
+        self.connect()
+        writer = threading.Thread(target=self.write, args=(stop, times))
+        writer.start()
+        try:
+            wait_until(lambda: len(times) > 20, "the first writes succeed")
+            yield
+            before = len(times)
+            wait_until(lambda: len(times) > before + 40, "writes succeed again")
+        finally:
+            stop.set()
+            writer.join()
+        assert not self.lost()
+        record(len(times), max(b - a for a, b in zip(times, times[1:])))

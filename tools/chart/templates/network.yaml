@@ -1,0 +1,57 @@
+{{- $name := include "ouro.name" . }}
+{{- $cluster := include "ouro.cluster" . }}
+# Plain clients reach any ready pod.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ouro.labels" . | nindent 4 }}
+spec:
+  selector: {{- include "ouro.servers" . | nindent 4 }}
+  ports: [{name: redis, port: 6379}]
+---
+# Each pod has a name for cluster clients and for the other pods, which need it before the pod is ready.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-nodes
+  labels: {{- include "ouro.labels" . | nindent 4 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true
+  selector: {{- include "ouro.servers" . | nindent 4 }}
+  ports: [{name: node, port: {{ include "ouro.port" . }}}, {name: http, port: 9121}]
+{{- if and $cluster .Values.networkPolicy }}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ouro.labels" . | nindent 4 }}
+spec:
+  podSelector:
+    matchLabels: {{- include "ouro.servers" . | nindent 6 }}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 6379}, {port: 7000}, {port: 9121}]
+    - ports: [{port: 17000}]
+      from:
+        - podSelector:
+            matchLabels: {{- include "ouro.servers" . | nindent 14 }}
+{{- end }}
+{{- if and .Values.metrics.secret (.Capabilities.APIVersions.Has "monitoring.coreos.com/v1") }}
+---
+apiVersion: monitoring.coreos.com/v1
+kind: PodMonitor
+metadata:
+  name: {{ $name }}
+  labels: {{- include "ouro.labels" . | nindent 4 }}
+spec:
+  selector:
+    matchLabels: {{- include "ouro.servers" . | nindent 6 }}
+  podMetricsEndpoints:
+    - port: http
+      basicAuth:
+        username: {name: {{ quote .Values.metrics.secret }}, key: username}
+        password: {name: {{ quote .Values.metrics.secret }}, key: password}
+{{- end }}
