@@ -3,6 +3,8 @@
 
 #include <stdlib.h>
 
+#include "common/sha.h"
+
 bool masters_serve(struct fleet *f, void *context)
 {
     (void)context;
@@ -47,6 +49,21 @@ bool masters_do(struct fleet *f, const char *command)
 {
     masters_send(f, command);
     return masters_succeed(f);
+}
+
+bool member_add_note(struct member *m, const char *text)
+{
+    return member_try(m, "SCRIPT LOAD %s", text);
+}
+
+bool member_has_note(struct member *m, const char *text)
+{
+    char sha[2 * SHA1_BYTES];
+    sha1_hex(sha, bytes_of_str(text));
+    struct reply *r = member_ask(m, "SCRIPT EXISTS %b", sha, sizeof(sha));
+    bool known = r && r->elements == 1 && r->element[0]->integer;
+    reply_free(r);
+    return known;
 }
 
 static void add_identifier(struct keyset *set, const char *text)

@@ -30,6 +30,11 @@ bool masters_are_archived(struct fleet *); /* A running `ouro-slots archive` has
 uint64_t masters_keys(struct fleet *);
 int masters_last_db(struct fleet *);                       /* the highest database that has keys, or 0 */
 
+/* A note is a Lua comment in the script cache. It is not part of the data and works with every server, but a node
+ * forgets it at a restart or SCRIPT FLUSH. */
+bool member_add_note(struct member *, const char *text);
+bool member_has_note(struct member *, const char *text);
+
 enum claim { CLAIM_NONE, CLAIM_OWNED, CLAIM_IMPORTING };
 
 /* Reads the slots that a node claims in its own CLUSTER NODES. */
