@@ -39,8 +39,7 @@ def test_copies_of_a_busy_cluster_have_whole_transfers(server, tmp_path):
             wait_until(lambda: int(source.cmd("GET", ACCOUNTS[2]) or 0) > moved, 60, what="more transfers")
             if number < 3:
                 slots("backup", source.address, tmp_path / str(number))
-                assert "transaction" not in slots("restore", tmp_path / str(number), target, "--flush",
-                                                  "--allow-mismatch")
+                assert "transaction" not in slots("restore", tmp_path / str(number), target, "--flush")
             else:
                 slots("import", source.address, target, "--flush", "--cutover")
             balances = list(map(int, copy.cmd("MGET", *ACCOUNTS)))

@@ -60,7 +60,7 @@ def test_a_flush_refuses_an_incomplete_or_foreign_source(make, tmp_path):
     target = make()
     for _ in range(2):      # The target is first empty, and then a copy.
         slots("restore", tmp_path / "backup", address(target), "--flush")
-    write(target, numbered(900, "other"))
+    write(target, [*numbered(900, "other"), ("SCRIPT", "FLUSH")])       # It forgets where its keys came from.
     expected = contents(target)
 
     def refusal(path):
@@ -135,6 +135,17 @@ def test_a_flush_is_refused_unless_the_data_fits(make, tmp_path, shards):
     node.config_set("maxmemory-policy", "allkeys-lru")
     slots("restore", tmp_path / "backup", node.address, "--flush")
     assert count(server) == keys and node.info("stats")["evicted_keys"] == "0"
+
+
+def test_a_flush_accepts_the_targets_own_backups_and_those_of_its_origin(make, tmp_path):
+    source, copy = make(), make()
+    for value in "ab":
+        write(source, numbered(5, value))
+        slots("backup", address(source), tmp_path / value)
+        slots("restore", tmp_path / value, address(copy), "--flush", "--no-undo")
+    write(source, numbered(200, prefix="{runaway}"))
+    slots("restore", tmp_path / "b", address(source), "--flush", "--no-undo")
+    assert contents(source) == contents(copy) and count(copy) == 5
 
 
 def test_a_killed_restore_is_reported_until_it_is_repeated(make, tmp_path):

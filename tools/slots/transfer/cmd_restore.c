@@ -239,6 +239,7 @@ static bool prepare_flush(struct restore *r)
     const struct replacement_data data = { .keys = r->keys,
                                            .demand = &r->demand,
                                            .counts_slots = true,
+                                           .is_partial = r->archive->is_partial,
                                            .may_lack_shards = !r->archive->is_backup,
                                            .identity = &r->archive->identity,
                                            .count_equal = count_equal,
@@ -320,12 +321,15 @@ static bool write_once(struct restore *r)
 static bool write_all(struct restore *r)
 {
     struct fleet *f = r->f;
+    bool was_empty = masters_keys(f) == 0;
     for (int attempt = 1; fleet_wait(f, f->o->wait_s, masters_serve, NULL); attempt++) {
         loader_init(&r->loader, f, r->existing == EXISTING_REPLACE || r->existing == EXISTING_FLUSH);
         bool ok = write_once(r), again = !ok && loader_lost_master(&r->loader);
         loader_done(&r->loader);
         if (ok && (r->resumes || r->existing == EXISTING_FLUSH))
             flush_clear_mark(f);
+        if (ok && !r->selective && (was_empty || r->existing == EXISTING_FLUSH))
+            flush_record_origin(f, &r->archive->identity);
         if (!again || attempt == ATTEMPTS)
             return ok;
         progress_warn("%s; starting over when all slots are served", f->error);

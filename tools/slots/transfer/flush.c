@@ -123,16 +123,43 @@ static bool covers_masters(struct fleet *f, const uint64_t source[SLOTS])
     return true;
 }
 
-/* A target that mostly has the same keys and values is a copy, such as a test system that is refreshed regularly. */
+/* Two deployments can use the same address, such as 127.0.0.1:6379, so only an ID is proof. */
+static bool shares_identifier(struct fleet *f, const struct keyset *identity, bool needs_proof)
+{
+    struct keyset own = { 0 };
+    bool shared = false;
+    masters_identify(f, &own);
+    for (size_t i = 0; identity && i < own.n; i++)
+        shared |=
+            (!needs_proof || own.items[i].key.n == NODE_ID_SIZE - 1) && keyset_find(identity, 0, own.items[i].key);
+    keyset_clear(&own);
+    return shared;
+}
+
+static bool ask_about_origin(struct fleet *f, const struct keyset *identity, bool (*ask)(struct member *, const char *))
+{
+    bool any = false;
+    for (size_t i = 0; i < identity->n; i++) {
+        char note[80];
+        struct bytes id = identity->items[i].key;
+        (void)snprintf(note, sizeof(note), "-- ouro-slots restored from %.*s", (int)id.n, id.p);
+        any |= id.n == NODE_ID_SIZE - 1 && ask(f->owner[0], note);
+    }
+    return any;
+}
+
+void flush_record_origin(struct fleet *f, const struct keyset *identity)
+{
+    (void)ask_about_origin(f, identity, member_add_note);
+}
+
+/* A target that was restored from that deployment, or mostly has the same keys and values, is a copy of it, such as a
+ * test system that is refreshed regularly. */
 static bool is_same_deployment(struct fleet *f, const struct replacement_data *data, uint64_t keys)
 {
     const struct keyset *identity = data->identity;
-    struct keyset own = { 0 };
-    bool same = !identity || !identity->n;
-    masters_identify(f, &own);
-    for (size_t i = 0; !same && i < own.n; i++)
-        same = keyset_find(identity, 0, own.items[i].key) != NULL;
-    keyset_clear(&own);
+    bool same = !identity || !identity->n || shares_identifier(f, identity, false) ||
+                ask_about_origin(f, identity, member_has_note);
     same = same || (data->count_equal && 2 * data->count_equal(data->context) > keys);
     return same ||
            fleet_fail(f, "the backup is from another deployment than %s, which has keys. Nothing was changed" OVERRIDE,
@@ -144,6 +171,8 @@ static bool matches_target(struct fleet *f, const struct replacement_data *data)
     uint64_t keys = masters_keys(f);
     if (!keys || data->was_accepted || f->o->transfer.allow_mismatch)
         return true;
+    if (data->keys && !data->may_lack_shards && !data->is_partial && shares_identifier(f, data->identity, true))
+        return true; /* The target has grown since its own complete backup. */
     if (2 * data->keys < keys)
         return fleet_fail(f,
                           "the source has only %" PRIu64 " keys, but the target has %" PRIu64 ". " UNCHANGED OVERRIDE,
@@ -288,30 +317,52 @@ bool flush_and_mark(struct fleet *f, const char *note)
     return ok && masters_update_info(f);
 }
 
+static bool read_mark(struct member *m, struct buf *ret_note)
+{
+    struct keyset libraries = { 0 };
+    (void)libraries_read(m, &libraries);
+    const struct keyset_item *mark = keyset_find(&libraries, 0, BYTES(MARK));
+    bool found = mark && mark->text.n >= strlen(MARK_CODE);
+    if (found)
+        (void)buf_append(ret_note, bytes_of(mark->text.p + strlen(MARK_CODE), mark->text.n - strlen(MARK_CODE)));
+    keyset_clear(&libraries);
+    return found;
+}
+
 bool flush_read_mark(struct fleet *f, struct buf *ret_note)
 {
-    bool found = false;
     EACH_MASTER(f, m)
     {
-        struct keyset libraries = { 0 };
-        if (!found && info_number(m->info, "number_of_libraries") > 0)
-            (void)libraries_read(m, &libraries);
-        const struct keyset_item *mark = keyset_find(&libraries, 0, BYTES(MARK));
-        if (mark && mark->text.n >= strlen(MARK_CODE)) {
-            (void)buf_append(ret_note, bytes_of(mark->text.p + strlen(MARK_CODE), mark->text.n - strlen(MARK_CODE)));
-            found = true;
-        }
-        keyset_clear(&libraries);
+        if (info_number(m->info, "number_of_libraries") > 0 && read_mark(m, ret_note))
+            return true;
     }
-    return found;
+    return false;
+}
+
+void flush_mark_member(struct member *m, const char *note)
+{
+    (void)member_try(m, "FUNCTION LOAD REPLACE %s%s", MARK_CODE, note);
+}
+
+bool flush_member_has_mark(struct member *m, const char *note)
+{
+    struct buf found = BUF_INIT(BUF_UNLIMITED);
+    bool marked = read_mark(m, &found) && bytes_eq(buf_bytes(&found), bytes_of_str(note));
+    buf_done(&found);
+    return marked;
+}
+
+void flush_unmark_member(struct member *m)
+{
+    if (!member_try(m, "FUNCTION DELETE " MARK) && !strstr(m->error, "not found"))
+        progress_warn("run FUNCTION DELETE " MARK " to end the report of an unfinished restore: %s", m->error);
 }
 
 void flush_clear_mark(struct fleet *f)
 {
     EACH_MASTER(f, m)
     {
-        if (info_number(m->info, "number_of_libraries") > 0 && !member_try(m, "FUNCTION DELETE " MARK) &&
-            !strstr(m->error, "not found"))
-            progress_warn("run FUNCTION DELETE " MARK " to end the report of an unfinished restore: %s", m->error);
+        if (info_number(m->info, "number_of_libraries") > 0)
+            flush_unmark_member(m);
     }
 }

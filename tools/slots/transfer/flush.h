@@ -8,12 +8,13 @@ struct replacement_data {
     uint64_t keys;
     const struct demand *demand;   /* NULL if it is unknown */
     bool counts_slots;             /* demand->keys is exact. */
+    bool is_partial;               /* The manifest says that shards are missing. */
     bool may_lack_shards;          /* No manifest proves that every shard has a file. */
     const struct keyset *identity; /* see masters_identify; NULL or empty if any deployment will do */
     /* Counts the target's keys that the data has with the same values. It may be NULL. */
     uint64_t (*count_equal)(void *context);
     void *context;
-    bool was_accepted; /* An interrupted run has already compared this data with the original target. */
+    bool was_accepted; /* The caller or an interrupted run has already compared this data with the target. */
 };
 
 /* Checks the permissions, that the data matches the target, and that it fits. Unless this is a dry run, it then asks on
@@ -26,6 +27,14 @@ const char *flush_undo_command(void); /* of the last flush_prepare; "" if it sav
 bool flush_and_mark(struct fleet *, const char *note);
 bool flush_read_mark(struct fleet *, struct buf *ret_note); /* false if no master has one */
 void flush_clear_mark(struct fleet *);
+
+/* The same mark on one master, without a flush. A missing permission is ignored. */
+void flush_mark_member(struct member *, const char *note);
+bool flush_member_has_mark(struct member *, const char *note);
+void flush_unmark_member(struct member *);
+
+/* Lets later backups of that deployment replace the target's data, whatever its values are by then. */
+void flush_record_origin(struct fleet *target, const struct keyset *identity);
 
 static inline bool target_flush(struct fleet *f)
 {
