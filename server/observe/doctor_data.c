@@ -114,8 +114,7 @@ static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct
     if (!f->restore_unfinished || f->replica)
         return DOCTOR_FINE;
     doctor_fix(w, "unless the restore is still running, run the same command again");
-    return doctor_found(w, "A restore has deleted this node's keys and is unfinished, so keys may be missing. To "
-                           "keep the "
+    return doctor_found(w, "A restore into this node is unfinished, so keys may be missing. To keep the "
                            "data as it is, run FUNCTION DELETE ouro_unfinished_restore on each master.");
 }
 

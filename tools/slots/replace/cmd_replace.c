@@ -2,14 +2,16 @@
 #include <inttypes.h>
 
 #include "common/memory/alloc.h"
-#include "common/sha.h"
 #include "replace.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/resize/inherit.h"
 #include "tools/slots/resize/mover.h"
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/transfer/flush.h"
 #include "tools/slots/transfer/masters.h"
 #include "tools/slots/transfer/restore.h"
+
+#define MARK_NOTE "replace"
 
 struct replacement {
     struct fleet *f;
@@ -200,6 +202,9 @@ static bool assign_lost_slots(struct replacement *r)
 {
     struct fleet *f = r->f;
     EACH_MEMBER(f, m)
+        if (f->o->from && !f->o->dry_run && r->lost_n && !m->replica && !m->slots && has_only_new_nodes(m))
+            flush_mark_member(m, MARK_NOTE);
+    EACH_MEMBER(f, m)
         if (!repair_claim(m, r->heir))
             return false;
     if (f->o->dry_run)
@@ -216,24 +221,34 @@ static bool assign_lost_slots(struct replacement *r)
     return true;
 }
 
-/* A repeated restore would bring back the keys that were deleted since the first one. All nodes therefore remember a
- * finished one in their script cache, which is not part of the data. This asks them for that record, or adds it. */
-static bool ask_about_restore(const struct member *node, bool record)
+static bool ask_about_restore(const struct member *node, bool (*ask)(struct member *, const char *))
 {
-    struct fleet *f = node->fleet;
-    char backup[2 * SHA1_BYTES], script[160], sha[2 * SHA1_BYTES];
-    bool known = false;
-    sha1_hex(backup, bytes_of_str(f->o->from));
-    (void)snprintf(script, sizeof(script), "-- ouro-slots replace restored %.*s into %s", (int)sizeof(backup), backup,
-                   node->id);
-    sha1_hex(sha, bytes_of_str(script));
+    char note[96];
+    bool any = false;
+    (void)snprintf(note, sizeof(note), "-- ouro-slots replace restored %s", node->id);
+    EACH_MEMBER(node->fleet, m)
+        any |= ask(m, note);
+    return any;
+}
+
+/* A repeated restore would bring back the keys that were deleted since the first one. A shard that has keys is
+ * therefore restored only while it has the mark, which survives restarts. An empty one may have been assigned without a
+ * mark. */
+static bool awaits_restore(struct member *m)
+{
+    return m->slots && has_only_new_nodes(m) &&
+           (flush_member_has_mark(m, MARK_NOTE) || (info_keys(m->info) == 0 && !ask_about_restore(m, member_has_note)));
+}
+
+static void record_restore(struct fleet *f)
+{
     EACH_MEMBER(f, m) {
-        struct reply *r =
-            record ? member_ask(m, "SCRIPT LOAD %s", script) : member_ask(m, "SCRIPT EXISTS %b", sha, sizeof(sha));
-        known |= r && r->elements == 1 && r->element[0]->integer;
-        reply_free(r);
+        if (!m->named || !has_only_new_nodes(member_shard(m)))
+            continue;
+        (void)ask_about_restore(m, member_add_note);
+        if (!m->replica && flush_member_has_mark(m, MARK_NOTE))
+            flush_unmark_member(m);
     }
-    return known;
 }
 
 static bool restore_lost_keys(struct replacement *r)
@@ -244,23 +259,22 @@ static bool restore_lost_keys(struct replacement *r)
     for (int s = 0; s < SLOTS; s++)
         slots[s] = r->heir[s];
     EACH_MEMBER(f, m) {
-        bool unfinished = m->slots && has_only_new_nodes(m) && !ask_about_restore(m, false);
+        bool unfinished = awaits_restore(m);
         for (int s = 0; unfinished && s < SLOTS; s++)
             slots[s] |= f->owner[s] == m;
     }
     for (int s = 0; s < SLOTS; s++)
         n += slots[s];
     if (!n) {
-        progress_warn("the backup is not used, because every shard has a surviving node or is restored already. To add "
+        progress_warn("the backup is not used, because every shard has a surviving node or is already in use. To add "
                       "missing keys, run 'ouro-slots restore --keep-existing'");
         return true;
     }
     progress_step("Restore the keys of %d slot%s from %s", PLURAL(n), f->o->from);
     if (!restore_slots(f, f->o->from, slots, &r->restored))
         return false;
-    EACH_MEMBER(f, m)
-        if (m->named && !f->o->dry_run && has_only_new_nodes(member_shard(m)))
-            (void)ask_about_restore(m, true);
+    if (!f->o->dry_run)
+        record_restore(f);
     if (!r->restored)
         progress_warn("%s has no keys for the lost slots", f->o->from);
     return true;
