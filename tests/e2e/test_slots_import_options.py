@@ -91,6 +91,23 @@ def test_repeating_a_finished_cutover_changes_nothing(make):
     target.nodes[0].stop()
     target.nodes[0].start()
     assert "source is paused" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
+    assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
+    assert "may have finished" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
+    write(target, [("DEL", "newer", "s1")])     # An interrupted import leaves this state.
+    slots(*command)
+    assert contents(target) == contents(source)
+
+
+def test_a_canceled_cutover_is_not_complete_when_the_source_is_paused_again(make):
+    source, target = make(), make()
+    write(source, [("SET", "a", 1)])
+    write(target, [("MSET", "a", 0, "b", 0, "c", 0)])
+    command = ["import", address(source), address(target), "--cutover", "--flush", "--no-undo"]
+    slots(*command)
+    assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
+    write(source, [("SET", "a", 2), ("CLIENT", "PAUSE", 60000, "WRITE")])
+    slots(*command)
+    assert target.nodes[0].cmd("GET", "a") == b"2"
 
 
 def test_a_finished_copy_is_refreshed_only_while_nobody_has_written_to_it(make, tmp_path):
@@ -104,3 +121,5 @@ def test_a_finished_copy_is_refreshed_only_while_nobody_has_written_to_it(make, 
     assert contents(target) == contents(source)
     write(target, [("INCR", "later")])
     assert "already finished" in slots(*command, "--flush", code=1)
+    write(target, [("SCRIPT", "FLUSH")])
+    assert "may have finished" in slots(*command, "--flush", code=1)

@@ -43,6 +43,16 @@ static bool are_distinct(struct import *im)
     return true;
 }
 
+/* Returns NULL if nothing suggests that clients have moved to the target. */
+static const char *sign_of_use(enum import_history history)
+{
+    if (history == IMPORT_POSSIBLY_IN_USE)
+        return "an import into it may have finished, because it has keys of the source and also other data";
+    if (history == IMPORT_PROBABLY_CUT_OVER)
+        return "the source is paused, so a cutover has probably finished";
+    return history == IMPORT_IN_USE ? "an import into it has already finished" : NULL;
+}
+
 /* `keys` counts the selected keys of the target. */
 static bool check_target(struct import *im, uint64_t keys, enum import_history history)
 {
@@ -52,14 +62,11 @@ static bool check_target(struct import *im, uint64_t keys, enum import_history h
     if (keys && !im->total)
         return fleet_fail(f, "the source %s is empty, but the target %s is not; the source is the first argument",
                           source, target);
-    if ((history == IMPORT_IN_USE || history == IMPORT_PROBABLY_CUT_OVER) && !import_merges(im) &&
-        !(o->flush && o->allow_mismatch))
+    if (sign_of_use(history) && !import_merges(im) && !(o->flush && o->allow_mismatch))
         return fleet_fail(f,
                           "the target %s is not empty, and %s. Nothing was changed. To delete what has been written "
                           "to it since then, use --flush --allow-mismatch",
-                          target,
-                          history == IMPORT_IN_USE ? "an import into it has already finished"
-                                                   : "the source is paused, so a cutover has probably finished");
+                          target, sign_of_use(history));
     if (keys && o->existing == EXISTING_REFUSE)
         return fleet_fail(f,
                           "the target %s is not empty (keys: %" PRIu64 ", source: %" PRIu64 "). Check that the "
@@ -74,7 +81,7 @@ static bool check_target(struct import *im, uint64_t keys, enum import_history h
 }
 
 /* The keys arrive only after the flush, so their size is estimated from the memory that they use in the source. */
-static bool prepare_flush(struct import *im, uint64_t keys, enum import_history history)
+static bool prepare_flush(struct import *im, uint64_t keys)
 {
     struct demand *demand = mem_zalloc(sizeof(*demand));
     for (int slot = 0; slot < SLOTS; slot++) {
@@ -84,7 +91,7 @@ static bool prepare_flush(struct import *im, uint64_t keys, enum import_history 
     bool selective = import_is_selective(im);
     const struct replacement_data data = { .keys = im->total,
                                            .demand = keys && !selective ? demand : NULL,
-                                           .was_accepted = selective || history != IMPORT_UNKNOWN };
+                                           .was_accepted = true /* by check_target */ };
     bool ok = (selective && !keys) || flush_prepare(im->target, &data);
     mem_free(demand);
     return ok;
@@ -213,7 +220,7 @@ static enum outcome run_import(struct import *im)
     if (!import_continues(im) || !check_target(im, keys, history) || !can_follow(im))
         return UNCHANGED;
     show_plan(im, keys);
-    if ((im->o->flush && !prepare_flush(im, keys, history)) || !copy_users(im) || im->target->o->dry_run ||
+    if ((im->o->flush && !prepare_flush(im, keys)) || !copy_users(im) || im->target->o->dry_run ||
         !import_start_snapshot(&im->shards[0]))
         return UNCHANGED;
     import_warn_of_effects(im);

@@ -178,6 +178,8 @@ bool import_follow(struct import *);  /* until a cutover has succeeded */
 /* ---- import_verify.c ---- */
 
 bool import_verify(struct import *); /* prints each difference, and fails if there is one */
+/* Whether the target shares a key name with the source, and also has a key or a value that the source lacks. */
+bool import_target_has_diverged(struct import *);
 
 /* ---- import_record.c ---- */
 
@@ -185,6 +187,7 @@ bool import_verify(struct import *); /* prints each difference, and fails if the
 enum import_history {
     IMPORT_UNKNOWN,
     IMPORT_PROBABLY_CUT_OVER, /* There is no record, but the source is paused. */
+    IMPORT_POSSIBLY_IN_USE,   /* The record may be lost, and the target looks like a copy with data of its own. */
     IMPORT_UNFINISHED,
     IMPORT_DONE,        /* It did what the command asks for, and that still holds. */
     IMPORT_REPLACEABLE, /* It has finished, and nothing has been written to the target since. */

@@ -1,15 +1,26 @@
 /* Remembers in the target that an import has finished, so that repeating the command destroys nothing (see import.h).
  *
- * The record must not be part of the data, and must work with every server. It is therefore a set of facts in the
- * script cache of the target's nodes, each a script that is only a comment. A fact cannot be deleted, so the imports
- * into one selection of keys are numbered, and only the facts of the last one count. If all nodes have restarted, the
- * pause of the source still reveals a cutover. */
+ * The record must not be part of the data, and must work with every server. It is therefore a set of facts, each a
+ * note on the target's nodes (see masters.h). A fact cannot be deleted, so the imports into one selection of keys are
+ * numbered, and only the facts of the last one count. If all nodes have lost their notes, the pause of the source or
+ * the keys themselves can still reveal a finished import. */
 #include <inttypes.h>
 
 #include "common/sha.h"
 #include "import.h"
 
+enum { EMPTY_AOF_MAX = 300 };
+
 enum fact { STARTED, FINISHED, OF_THIS_SOURCE, NOT_WRITTEN_SINCE };
+
+/* A cutover stays complete only until the source accepts a write. */
+static int64_t count_source_writes(struct import *im)
+{
+    int64_t writes = 0;
+    for (int i = 0; i < im->n; i++)
+        writes += import_count_writes(im, im->shards[i].master, true);
+    return writes;
+}
 
 static void format_fact(struct import *im, struct member *m, int number, enum fact fact, struct buf *text)
 {
@@ -21,7 +32,9 @@ static void format_fact(struct import *im, struct member *m, int number, enum fa
     sha1_hex(match, bytes_of_str(im->o->match ? im->o->match : "*"));
     (void)buf_printf(text, " %.*s", (int)sizeof(match), match);
     if (fact == OF_THIS_SOURCE) {
-        (void)buf_printf(text, " from %s%s", im->source->owner[0]->run_id, im->o->follow ? " with a cutover" : "");
+        (void)buf_printf(text, " from %s", im->source->owner[0]->run_id);
+        if (im->o->follow)
+            (void)buf_printf(text, " with a cutover after %" PRId64 " writes", count_source_writes(im));
         for (int i = 0; i < map->n; i++)
             (void)buf_printf(text, " %d", map->from[i]);
     }
@@ -29,39 +42,28 @@ static void format_fact(struct import *im, struct member *m, int number, enum fa
         (void)buf_printf(text, " after %" PRId64 " writes", import_count_writes(im, m, true));
 }
 
-static bool node_knows(struct import *im, struct member *m, int number, enum fact fact)
+/* Only NOT_WRITTEN_SINCE differs between the nodes, so `m` may be NULL for the other facts, to address all nodes. */
+static bool ask_nodes(struct import *im, struct member *m, int number, enum fact fact,
+                      bool (*ask)(struct member *, const char *))
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    char sha[2 * SHA1_BYTES];
+    bool any = false;
     format_fact(im, m, number, fact, &text);
-    sha1_hex(sha, buf_bytes(&text));
+    EACH_MEMBER(im->target, node)
+        if (node->reachable && (!m || node == m))
+            any |= ask(node, buf_cstr(&text));
     buf_done(&text);
-    struct reply *r = member_ask(m, "SCRIPT EXISTS %b", sha, sizeof(sha));
-    bool known = r && r->elements == 1 && r->element[0]->integer;
-    reply_free(r);
-    return known;
+    return any;
 }
 
 static bool is_known(struct import *im, int number, enum fact fact)
 {
-    EACH_MEMBER(im->target, m)
-        if (m->reachable && node_knows(im, m, number, fact))
-            return true;
-    return false;
+    return ask_nodes(im, NULL, number, fact, member_has_note);
 }
 
 static bool record(struct import *im, enum fact fact)
 {
-    bool recorded = false;
-    EACH_MEMBER(im->target, m) {
-        if (!m->reachable || (fact == NOT_WRITTEN_SINCE && m->replica))
-            continue;
-        struct buf text = BUF_INIT(BUF_UNLIMITED);
-        format_fact(im, m, im->number, fact, &text);
-        recorded |= member_try(m, "SCRIPT LOAD %b", text.p, text.n);
-        buf_done(&text);
-    }
-    return recorded;
+    return ask_nodes(im, NULL, im->number, fact, member_add_note);
 }
 
 /* Returns 0 if there was none. */
@@ -81,7 +83,11 @@ void import_record_start(struct import *im)
 
 void import_record_finish(struct import *im)
 {
-    if (!record(im, NOT_WRITTEN_SINCE) || !record(im, OF_THIS_SOURCE) || !record(im, FINISHED))
+    EACH_MASTER(im->target, m)
+    {
+        (void)ask_nodes(im, m, im->number, NOT_WRITTEN_SINCE, member_add_note);
+    }
+    if (!record(im, OF_THIS_SOURCE) || !record(im, FINISHED))
         progress_warn("cannot record in the target that the import has finished, which requires SCRIPT LOAD");
 }
 
@@ -89,10 +95,25 @@ static bool is_unchanged_since(struct import *im, int number)
 {
     EACH_MASTER(im->target, m)
     {
-        if (import_count_writes(im, m, true) < 0 || !node_knows(im, m, number, NOT_WRITTEN_SINCE))
+        if (import_count_writes(im, m, true) < 0 || !ask_nodes(im, m, number, NOT_WRITTEN_SINCE, member_has_note))
             return false;
     }
     return true;
+}
+
+/* Whether a master has loaded its keys from a file or from another node, or has run SCRIPT FLUSH. */
+static bool may_have_lost_notes(struct import *im)
+{
+    bool lost = false;
+    EACH_MASTER(im->target, m)
+    {
+        struct reply *statistics = member_ask(m, "INFO commandstats");
+        lost |= info_number(m->info, "rdb_last_load_keys_loaded") > 0 ||
+                info_number(m->info, "aof_base_size") > EMPTY_AOF_MAX ||
+                (statistics && info_find(statistics->str, "cmdstat_script|flush"));
+        reply_free(statistics);
+    }
+    return lost;
 }
 
 enum import_history import_read_history(struct import *im)
@@ -101,8 +122,12 @@ enum import_history import_read_history(struct import *im)
     if (number && !is_known(im, number, FINISHED))
         return IMPORT_UNFINISHED;
     bool paused = im->o->follow && import_source_is_paused(im);
-    if (!number)
-        return paused ? IMPORT_PROBABLY_CUT_OVER : IMPORT_UNKNOWN;
+    if (!number && paused)
+        return IMPORT_PROBABLY_CUT_OVER;
+    if (!number) {
+        bool matters = im->o->flush && !im->o->allow_mismatch && may_have_lost_notes(im);
+        return matters && import_target_has_diverged(im) ? IMPORT_POSSIBLY_IN_USE : IMPORT_UNKNOWN;
+    }
     bool unchanged = is_unchanged_since(im, number);
     if (is_known(im, number, OF_THIS_SOURCE) && (im->o->follow ? paused : unchanged && !im->o->flush))
         return IMPORT_DONE;
