@@ -126,3 +126,15 @@ def test_a_recovery_repeats_the_queue_and_the_pages(cluster, c):
         wait_until(lambda: not isinstance(other.cmd("MGET", A, C), Error), 30)
         assert pipeline(other, [["MGET", A, C], ["LLEN", B], ["DBSIZE"]]) == [[b"1", b"3000"], 3000, 3]
     assert int(home.info("gateway")["gateway_recovered_transactions"]) == 1
+
+
+def test_set_repl_does_not_apply_to_earlier_queued_calls(cluster, c):
+    script = """redis.call('SET', KEYS[1], 1) redis.call('SET', KEYS[2], 'queued and logged')
+        redis.set_repl(redis.REPL_NONE) redis.call('SET', KEYS[2], 'queued and hidden')
+        redis.set_repl(redis.REPL_ALL) redis.call('GET', KEYS[1])"""
+    assert c.cmd("EVAL", script, 2, A, B) is None
+    owner = cluster.nodes[1]
+    assert owner.cmd("GET", B) == b"queued and hidden"
+    wait_until(lambda: owner.cmd("CLUSTER", "TRANSACTIONS") == [])
+    assert owner.cmd("DEBUG", "LOADAOF") == b"OK"
+    assert owner.cmd("GET", B) == b"queued and logged"

@@ -346,6 +346,8 @@ static void call_in_steps(struct remote_script *s, const struct script_call *cal
 static struct bytes answer_call(struct remote_script *s, const struct script_call *call)
 {
     struct run *r = s->run;
+    if (r->context.flags != (call->flags | CALL_SCRIPTED)) /* redis.set_repl must not apply to the queued calls. */
+        send_queue(s);
     struct arena_mark mark = arena_mark(&r->arena);
     struct instruction in = instruction_of(&r->arena, call->cmd, call->argc, call->argv);
     ASSERT(!s->queue.n || r->context.db == db_id(call->inner->db)); /* SELECT is never queued. */
