@@ -66,8 +66,7 @@ static enum doctor_state open_scripts(const struct doctor_facts *f, struct docto
     if (c->command)
         doctor_fix(w, "pass all keys in KEYS, or name the keys %s and %s", c->tagged[0], c->tagged[1]);
     else
-        doctor_fix(w, "pass all keys in KEYS, or give a script's keys a common hash tag, for example in BullMQ's "
-                      "prefix or Dramatiq's namespace");
+        doctor_fix(w, "pass all keys in KEYS, or add a hash tag to the prefix (BullMQ) or namespace (Dramatiq)");
     return doctor_found(w,
                         "Scripts such as %s, which may use undeclared keys, run %s times per minute. Only one such "
                         "script runs in the cluster at a time.",
