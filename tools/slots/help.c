@@ -219,12 +219,12 @@ static const char help_replace[] =
 
 static const char help_ensure[] =
     "Usage: ouro-slots ensure SHARD... [OPTION]...\n"
-    "Makes a cluster match a list of shards. Each SHARD is the HOST:PORT of its nodes, separated by commas. The command\n"
-    "can run at every start of the nodes, and in several places at once.\n"
+    "Makes a cluster match a list of shards. Each SHARD is the HOST:PORT of its nodes, separated by commas. The\n"
+    "command can run at every start of the nodes, and in several places at once.\n"
     "\n"
     "It creates the cluster if all nodes answer and are empty. Otherwise, it adds the empty nodes to their shards,\n"
-    "forgets the dead nodes whose names they have, and moves slots to the shards that lack their share. It never forces\n"
-    "a failover, and copies no directives or users to new nodes.\n"
+    "forgets the dead nodes whose names they have, and moves slots to the shards that lack their share. It never\n"
+    "forces a failover, and copies no directives or users to new nodes.\n"
     "\n"
     "Options:\n"
     "      --drain               Move the slots away from the nodes that are not listed, and remove these nodes.\n"

@@ -61,8 +61,8 @@ static enum command find_command(const char *name)
         [COMMAND_FIX] = "fix",         [COMMAND_ANALYZE] = "analyze", [COMMAND_ARCHIVE] = "archive",
         [COMMAND_BACKUP] = "backup",   [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
         [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config",   [COMMAND_ACL] = "acl",
-        [COMMAND_BALANCE] = "balance", [COMMAND_ENSURE] = "ensure", [COMMAND_PLAN] = "plan",       [COMMAND_RUN] = "run",
-        [COMMAND_SERVE] = "serve",
+        [COMMAND_BALANCE] = "balance", [COMMAND_ENSURE] = "ensure",   [COMMAND_PLAN] = "plan",
+        [COMMAND_RUN] = "run",         [COMMAND_SERVE] = "serve",
     };
     for (int i = 0; name && i < COMMANDS; i++)
         if (strcmp(name, names[i]) == 0)
