@@ -77,7 +77,7 @@ def test_info_fields(start):
     with open(BINARY, "rb") as f:       # the others are shown in trouble only
         program = f.read()
     assert [name for name in set(ours) - there if name.encode() + b"\0" not in program] == []
-    assert len(set(ours) - there) == 15
+    assert len(set(ours) - there) == 16
 
 
 def test_the_generated_tables_are_current():
