@@ -10,9 +10,9 @@ import pytest
 
 from deployments import PERSISTENCE, Shards
 from gateway_harness import gateway_cluster
-from harness import free_port, wait_until
+from harness import free_port, pass_time, wait_until
 from network import private_network
-from test_gateway_reads import CHANGES, read_across
+from test_gateway_reads import CHANGES, A, B, read_across
 from test_linearizability import FORMS, SEEDS, Run, checker, random_step  # noqa: F401
 
 pytestmark = [pytest.mark.slow, pytest.mark.ouro_only]
@@ -69,6 +69,15 @@ def test_reads_on_a_replica_notice_expiration_and_eviction_in_strong_mode():
         for name in "expiration", "eviction":
             assert read_across(cluster, c, *CHANGES[name]) in ([b"old", b"old"], [None, b"new"]), name
         assert cluster.nodes[3].info("gateway")["gateway_lock_free_reads"] != "0"
+
+        # A paused master still shows an expired key. Its large set is the operand that is read in place.
+        cluster.flush()
+        assert [c.cmd("SADD", A, "m1"), c.cmd("SADD", B, *(f"m{i}" for i in range(500)))] == [1, 500]
+        with cluster.nodes[1].raw() as owner:
+            assert owner.atomically(["PEXPIRE", B, 1], ["CLIENT", "PAUSE", 60000, "WRITE"]) == [1, b"OK"]
+            pass_time(0.01)
+            assert c.cmd("SINTER", A, B) == [b"m1"]
+            assert owner.cmd("CLIENT", "UNPAUSE") == b"OK"
 
 
 if SEEDS:

@@ -22,6 +22,12 @@ struct scratch {
     struct buf shared; /* The same for the keys whose values belong to the real keyspace. */
 };
 
+/* No key may expire in the scratch keyspace. Only its owner decides that, and may show a key after its time. */
+static msec_t later_than_now(const struct scratch *scratch, msec_t expire)
+{
+    return expire > ks_now(scratch->ks) ? expire : ks_now(scratch->ks) + 1;
+}
+
 /* ---- sharing, which saves the host from copying its own inputs ---- */
 
 /* Handlers convert small encodings in place, but they leave the others alone if they only read the key. */
@@ -43,7 +49,7 @@ static void share(struct scratch *scratch, int db_number, const struct entry *e)
         return;
     struct entry *twin = ks_add_object(db, entry_key(e), entry_type(e), entry_encoding(e), entry_collection(e).object);
     if (entry_expire(e) != NO_EXPIRE)
-        (void)ks_set_expire(db, twin, entry_expire(e));
+        (void)ks_set_expire(db, twin, later_than_now(scratch, entry_expire(e)));
     key_copy_encode(&scratch->shared, &(struct key_copy){ COPY_VALUE, db_number, entry_key(e), 0, BYTES("") });
 }
 
@@ -201,10 +207,9 @@ static const char *load_copies(struct step_runner *s, struct scratch *scratch, s
         if (!rdb_dump_check(copy.data, false, &body) ||
             !rdb_dump_load(body, rdb_dump_version(copy.data), &node_options(s->node)->types, &value, NULL))
             return err_unavailable;
-        /* Only the clock of a key's owner decides whether it has expired. */
-        msec_t expire = (msec_t)copy.number > ks_now(scratch->ks) ? (msec_t)copy.number : ks_now(scratch->ks) + 1;
+        msec_t expire = copy.number ? later_than_now(scratch, (msec_t)copy.number) : NO_EXPIRE;
         (void)ks_remove(db, copy.key, KS_DEL_SYNC);
-        (void)rdb_value_store(&value, db, copy.key, copy.number ? expire : NO_EXPIRE);
+        (void)rdb_value_store(&value, db, copy.key, expire);
     }
     return d.failed ? err_unavailable : NULL;
 }
