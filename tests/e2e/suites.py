@@ -21,7 +21,7 @@ BACKEND_INDEPENDENT = """
     data_edges generated_commands huge_page* large_strings largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files full_disk_votes guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
-    gateway_differential gateway_reports planned_* tool_options transactions walk_random""".split()
+    gateway_differential gateway_mixed gateway_reports planned_* tool_options transactions walk_random""".split()
 
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
