@@ -72,6 +72,10 @@ def restore(path, target, *options, code=0):
     return slots("restore", path, address(target), "--flush", "--allow-mismatch", "--no-undo", *options, code=code)
 
 
+def time_used(output):
+    return calendar.timegm(time.strptime(re.search(r"as of (\S+)Z", output)[1], "%Y-%m-%dT%H:%M:%S"))
+
+
 def files(path):
     return sorted(p for p in path.rglob("*") if p.is_file())
 
@@ -136,7 +140,7 @@ def test_each_second_matches_the_clients_through_resharding_and_kills(make, tmp_
         used = restore(path, target, "--until", moment)
         restored = contents(target)
         assert restored[0, still.encode()][1] == b"1" and restored[0, b"{%s}stays" % still.encode()][1] == b"2"
-        application.check(calendar.timegm(time.strptime(re.search(r"as of (\S+)Z", used)[1], "%Y-%m-%dT%H:%M:%S")), restored)
+        application.check(time_used(used), restored)
     assert listing(path, "--verify")["damaged"] == []
 
 
@@ -204,6 +208,24 @@ def test_a_flush_is_undone_after_a_rewrite_and_a_lost_shard_is_rebuilt(make, tmp
         wait_until(lambda: any(g["slots"] == "0-5460" and lost.address in g["cause"] for g in listing(path)["gaps"]), 60, 0.1)
         slots("replace", address(cluster), new.address, "--from", path)
         assert contents(cluster) == expected
+
+
+def test_a_flush_is_undone_for_a_slot_that_moved_before_the_next_point(make, tmp_path):
+    cluster, path, slot = make(2), tmp_path / "archive", key_slot("b")
+    first, second = cluster.nodes
+    write(cluster, [("SET", key, 1) for key in "abc"])
+    expected = contents(cluster)
+    with Archiver(address(cluster), path) as archiver:
+        wait_until(lambda: "can be restored" in archiver.log.read_text(), 60)
+        archiver.process.send_signal(signal.SIGSTOP)
+        write(cluster, [("FLUSHALL",)])
+        assert first.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", second.id()) == b"OK"
+        wait_until(lambda: second.cmd("GET", "b") is None and isinstance(first.cmd("GET", "b"), Error), 60)
+        archiver.process.send_signal(signal.SIGCONT)
+        wait_until(lambda: len(listing(path)["flushes"]) == 2, 60, 0.1)
+    slots("restore", path, address(cluster), "--before-flush")
+    assert contents(cluster) == expected
+    assert "1 already present" in slots("restore", path, address(cluster), "--before-flush", "--slots", slot)
 
 
 @pytest.fixture(scope="module", name="recorded")
@@ -298,7 +320,8 @@ def test_retention_counts_restorable_seconds_through_clock_jumps_and_a_full_disk
     env = {**os.environ, **preload("clock_step", tmp_path), "CLOCK_STEP": str(tmp_path / "clock"), "FULL_DISK": str(tmp_path / "disk")}
     env["LD_PRELOAD"] += " " + preload("full_disk", tmp_path)["LD_PRELOAD"]
     node = source.nodes[0]
-    with Archiver(address(source), path, "--keep", "4s", env=env) as archiver, repeating(lambda: node.cmd("INCR", "n"), 0.02):
+    with Archiver(address(source), path, "--keep", "4s", env=env) as archiver, contextlib.ExitStack() as load:
+        load.enter_context(repeating(lambda: node.cmd("INCR", "n"), 0.02))
         first = archiver.mark()
         first_files = set(files(path / "base"))
         clock[:] = struct.pack("q", year * 10 ** 9)
@@ -310,10 +333,15 @@ def test_retention_counts_restorable_seconds_through_clock_jumps_and_a_full_disk
         node.cmd("SET", "while full", 1)
         disk[:4] = struct.pack("i", -1)
         wait_until(lambda: not first_files & set(files(path)) and first not in seconds(path), 60, 0.2)
+        load.close()
+        node.may_die = True
+        node.stop(signal.SIGKILL)       # The last files then have no restorable point.
+        last_file = int(files(path / "points")[-1].name[:9])
+        wait_until(lambda: int(files(path / "points")[-1].name[:9]) > last_file + 3, 60, 0.1)
         archiver.stop()
     assert len(seconds(path)) >= 4
     listing(path, "--verify")
-    restore(path, target)
+    assert 0 <= seconds(path)[-1] - time_used(restore(path, target)) <= 1
     assert target.nodes[0].cmd("GET", "while full") == b"1"
 
 

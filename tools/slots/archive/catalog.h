@@ -101,6 +101,7 @@ int64_t history_end(const struct history *);                  /* the last offset
 /* Visits the intact points of one file. The point is valid during the call. Returns false after an error. */
 bool points_read(struct catalog *, size_t file, void (*visit)(void *context, const struct point *), void *context);
 bool points_read_from(struct catalog *, size_t file, void (*visit)(void *, const struct point *), void *context);
+bool catalog_selects_any(const struct catalog *, const char *ranges); /* of these slots */
 void point_missing_slots(const struct catalog *, const struct point *, struct buf *ret_text);
 /* Whether points after the last one of this file are lost. The next file must have been read. */
 bool points_are_lost_after(const struct catalog *, size_t file);

@@ -35,6 +35,17 @@ static bool is_selected(const struct catalog *c, int slot)
     return !c->selected || c->selected[slot];
 }
 
+bool catalog_selects_any(const struct catalog *c, const char *ranges)
+{
+    uint8_t slots[SLOTS] = { 0 };
+    if (!c->selected || !slot_ranges_parse(ranges, slots, 1))
+        return ranges[0];
+    for (int slot = 0; slot < SLOTS; slot++)
+        if (slots[slot] && c->selected[slot])
+            return true;
+    return false;
+}
+
 static void read_shard(struct reader *r, const struct bytes *words)
 {
     struct point *p = &r->point;
@@ -47,13 +58,7 @@ static void read_shard(struct reader *r, const struct bytes *words)
                          .importing = string_of(r, words[7]),
                          .flush = -1 };
     (void)num_parse_i64(words[9], &s->base);
-    uint8_t slots[SLOTS] = { 0 };
-    s->needed = s->slots[0] || s->importing[0];
-    if (!r->c->selected || !slot_ranges_parse(s->slots, slots, 1) || !slot_ranges_parse(s->importing, slots, 1))
-        return;
-    s->needed = false;
-    for (int slot = 0; slot < SLOTS; slot++)
-        s->needed |= slots[slot] && r->c->selected[slot];
+    s->needed = catalog_selects_any(r->c, s->slots) || catalog_selects_any(r->c, s->importing);
 }
 
 /* Unknown lines are skipped. */

@@ -32,6 +32,7 @@ struct selection {
     struct place wanted;
     bool has_damage; /* A file has turned out to be damaged, so the choice must be made again. */
     struct buf flushes;
+    struct keyset former_slots; /* by replication ID, as of the previous point */
 };
 
 /* A base and the logs that follow it, as one file. */
@@ -206,13 +207,14 @@ static bool may_have_time(const struct selection *s, size_t file)
 }
 
 /* The names of the files are only a hint, because the clock may have been set while one was written. The first
- * file is always read, because it tells which archive this is. */
+ * file is always read, because it tells which archive this is, but its points would hide those of skipped files. */
 static bool search(struct selection *s, bool everywhere)
 {
     s->found_n = 0;
     s->is_final = s->is_last_good = s->lacks_files = false;
     for (size_t i = 0; i < s->c->points.n && !s->is_final && fleet_continues(s->a->f); i++) {
-        if ((everywhere || i == 0 || may_have_time(s, i)) && !points_read(s->c, i, consider, s))
+        bool is_candidate = everywhere || may_have_time(s, i);
+        if ((is_candidate || i == 0) && !points_read(s->c, i, is_candidate ? consider : NULL, s))
             return false;
         s->lacks_files |= s->c->points.v[i].damaged;
     }
@@ -313,18 +315,37 @@ static bool add_whole_point(struct selection *s)
 
 /* ---- Choosing the flushes ---- */
 
+/* Returns the slots that the shard had at the previous point, and remembers those that it has now. */
+static const char *swap_slots(struct selection *s, const struct shard *shard)
+{
+    const struct keyset_item *former = NULL;
+    const struct history *h = shard->history;
+    for (int forks = 0; h && !former && forks < SLOTS; forks++, h = h->parent)
+        former = keyset_find(&s->former_slots, 0, bytes_of_str(h->id));
+    const char *slots = former ? former->text.p : "";
+    if (shard->slots[0] && strcmp(slots, shard->slots) != 0)
+        keyset_add(&s->former_slots, 0, bytes_of_str(shard->history->id))->text =
+            arena_printf(&s->a->arena, "%s", shard->slots);
+    return slots;
+}
+
+/* A slot can move away between a flush and the next point. Its keys are then only in the former owner's log, so that
+ * shard also gets the weaker claim of an importer. */
 static void note_flushes(void *context, const struct point *p)
 {
     struct selection *s = context;
     struct arena *arena = &s->a->arena;
     for (const struct shard *shard = p->shards; shard < p->shards + p->n; shard++) {
-        if (shard->flush < 0 || !shard->needed || (s->until_ms && p->time_ms >= s->until_ms + 1000))
+        const char *former = swap_slots(s, shard);
+        if (shard->flush < 0 || (s->until_ms && p->time_ms >= s->until_ms + 1000) ||
+            !(shard->needed || catalog_selects_any(s->c, former)))
             continue;
         struct flush_mark mark = { *shard, p->time_ms };
         mark.shard.address = arena_printf(arena, "%s", shard->address).p;
         mark.shard.node = arena_printf(arena, "%s", shard->node).p;
         mark.shard.slots = arena_printf(arena, "%s", shard->slots).p;
-        mark.shard.importing = arena_printf(arena, "%s", shard->importing).p;
+        mark.shard.importing =
+            arena_printf(arena, "%s%s%s", shard->importing, shard->importing[0] && former[0] ? "," : "", former).p;
         (void)buf_append(&s->flushes, bytes_of(&mark, sizeof(mark)));
     }
 }
@@ -394,6 +415,7 @@ static bool add_flushes(struct selection *s)
 {
     aof_forget_all(s->a);
     buf_clear(&s->flushes);
+    keyset_clear(&s->former_slots);
     if (!points_read_from(s->c, 0, note_flushes, s))
         return false;
     struct flush_mark *marks = (struct flush_mark *)(void *)s->flushes.p;
@@ -442,6 +464,7 @@ bool continuous_add(struct archive *a, const char *path)
     a->is_backup = !o->transfer.before_flush;
     ok = aof_convert_all(a) && ok;
     buf_done(&s.flushes);
+    keyset_clear(&s.former_slots);
     catalog_free(s.c);
     return ok;
 }
