@@ -2,13 +2,16 @@
 
 import collections
 import json
+import os
+import signal
 
 import pytest
 
+from cluster import Cluster
 from harness import wait_until
 from network import private_network
 from pods import GATEWAY, PORT, Pods
-from slots_tool import slots
+from slots_tool import form, slots
 
 pytestmark = pytest.mark.ouro_only
 
@@ -129,6 +132,33 @@ def test_scaling_out_and_in_continues_after_a_kill(pods):
     pods.start("d0", "d1")      # They have their old volumes.
     ends(pods.ensure(FOUR))
     assert layout(pods)[0] == FOUR and read(pods) == DATA
+
+
+def test_a_cache_from_create_recovers_a_shard_that_has_only_an_ip_address():
+    def ensure(*options, code=0):
+        return slots("ensure", *[node.address for node in cluster.nodes], *options, code=code)
+
+    with Cluster(3) as cluster:
+        first, second, lost = form(cluster, 0).nodes
+        assert first.cmd("SET", "b", 1) == b"OK"
+        assert first.cmd("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)") == b"l"
+        lost.may_die, old = True, lost.id()
+        lost.stop(signal.SIGKILL)
+        os.remove(os.path.join(lost.dir, "nodes.conf"))
+        lost.start()
+        wait_until(lambda: all("noaddr" in node.nodes()[old]["flags"] for node in (first, second)), 60)
+        assert "--from BACKUP" in ensure("--wait", "20", code=1)
+        assert lost.cmd("ACL", "SETUSER", "default", "-function|load") == b"OK"
+        wait_until(lambda: "NOPERM" in ensure("--cache", "--wait", "0", code=1), 60)
+        assert lost.cmd("ACL", "SETUSER", "default", "+@all") == b"OK"
+        ensure("--cache")
+        assert len(lost.cmd("FUNCTION", "LIST")) == 1 and lost.me()["slots"] == ["10923-16383"]
+
+        for node in lost, first, second:        # A run that is killed between two ranges of slots leaves this state.
+            node.cmd("CLUSTER", "DELSLOTS", 16383)
+        assert "has no owner" in ensure(code=1)
+        ensure("--cache")
+        assert first.cmd("GET", "b") == b"1" and first.cluster_info()["cluster_slots_assigned"] == "16384"
 
 
 def test_nodes_of_another_cluster_are_left_alone(pods):

@@ -127,11 +127,15 @@ static bool plan_shard(struct work *w, int shard)
     return master->reachable || fleet_fail(w->f, "no replica has replaced a master yet: %s", master->error);
 }
 
+/* An interrupted run may have assigned only some slots of a lost shard, so the heir need not be empty. */
 static bool plan_unowned_slots(struct work *w)
 {
     struct member *heir = NULL;
-    for (int shard = w->r->shards - 1; shard >= 0; shard--)
-        heir = w->masters[shard] && !w->masters[shard]->slots ? w->masters[shard] : heir;
+    for (int shard = 0; shard < w->r->shards; shard++) {
+        struct member *m = w->masters[shard];
+        if (m && !(w->r->only && m->slots) && (!heir || m->slots < heir->slots))
+            heir = m;
+    }
     for (int s = 0; s < SLOTS; s++) {
         if (w->f->owner[s])
             continue;
@@ -248,7 +252,8 @@ static bool act(const struct work *w)
         bool inherits = false;
         for (int s = 0; m && s < SLOTS; s++)
             inherits |= w->heirs[s] == m;
-        if (inherits && !(repair_claim(m, w->heirs) && (f->o->dry_run || w->founding || join_copy_libraries(f, m))))
+        /* The functions come first, because no later pass copies them to a master that has slots. */
+        if (inherits && !((f->o->dry_run || w->founding || join_copy_libraries(f, m)) && repair_claim(m, w->heirs)))
             return false;
     }
     return f->o->dry_run || fleet_wait_at_most(f, fleet_patience(f), fleet_agrees, NULL);
