@@ -121,6 +121,7 @@ def test_harmful_changes_need_force():
                 ("acl setuser copy -@dangerous", "stop replication"), ("acl setuser copy resetpass >new", "stop replication"),
                 ("acl setuser copy off", "stop replication"), ("acl setuser default -@admin", "could not undo"),
                 ("acl setuser app -@all", "lock out"), ("acl deluser app", "lock out"),
+                ("config set min-slaves-to-write 5", "reject writes"), ("config set PRIMARYAUTH typo", "stop replication"),
                 ("config set bind 127.0.0.9", "previous settings")):
             command, *words = shlex.split(change)
             said = slots(command, master.address, *words, code=1)

@@ -37,9 +37,21 @@ struct outlook {
     bool after;
 };
 
+/* Of the directives that the hazards read, these have a second name. */
+static const char *const aliases[][2] = {
+    { "masterauth", "primaryauth" },
+    { "masteruser", "primaryuser" },
+    { "min-replicas-to-write", "min-slaves-to-write" },
+    { "min-replicas-max-lag", "min-slaves-max-lag" },
+    { "repl-ping-replica-period", "repl-ping-slave-period" },
+};
+
 static struct bytes directive(const struct outlook *k, int node, const char *name)
 {
     struct bytes value = k->after ? change_value(k->change, name) : bytes_of(NULL, 0);
+    for (size_t i = 0; k->after && !value.p && i < sizeof(aliases) / sizeof(*aliases); i++)
+        if (strcmp(aliases[i][0], name) == 0)
+            value = change_value(k->change, aliases[i][1]);
     return value.p ? value : settings_value(&k->directives->of[node], name);
 }
 
