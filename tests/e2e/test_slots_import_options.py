@@ -1,8 +1,13 @@
 """ouro-slots import: selecting keys, --verify, the source's settings, and repeating a finished import."""
 
+import os
+import pty
+import select
+import subprocess
+
 import pytest
 
-from slots_tool import slots, slots_json
+from slots_tool import TOOL, slots, slots_json
 from test_slots_import import cut_over, following, random_writes, wait_for_writes
 from test_slots_import_sources import NEWER, REDIS70
 from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, sample, write  # noqa: F401
@@ -35,6 +40,33 @@ def test_selected_keys_follow_into_another_database_beside_other_data(make, matc
         wait_for_writes(source.nodes[0], 20000)
         cut_over(tool)
         assert keys_of(target) == expected()
+
+
+def test_a_selective_flush_needs_matching_keys_and_asks_only_about_those(make):
+    source, target = make(), make()
+    write(source, [("SET", "other", 1)])
+    write(target, [("MSET", "cart:1", 1, "own", 1)])
+    command = ["import", address(source), address(target), "--match", "cart:*", "--flush", "--no-undo"]
+    assert "has none of the selected keys" in slots(*command, code=1)
+    ours, theirs = pty.openpty()
+    with open(ours, "r+b", buffering=0) as terminal, open(theirs, "rb"):
+        terminal.write(b"no\n")
+        subprocess.run(["setsid", "-cw", TOOL, *command, "--allow-mismatch"], stdin=theirs, stderr=theirs, timeout=60, check=False)
+        said = b""
+        while b"canceled" not in said:
+            assert select.select([terminal], [], [], 60)[0], said
+            said += terminal.read(4096)
+    assert b"This deletes the selected keys (1)" in said and target.nodes[0].cmd("DBSIZE") == 2
+
+
+def test_a_key_whose_new_value_is_evicted_does_not_keep_its_old_one(make):
+    source, target = make(), make(0, "--maxmemory-policy", "volatile-lru")
+    write(source, [("SET", "k", "old"), ("RPUSH", "large", *(os.urandom(10000) for _ in range(500)))])
+    target.nodes[0].config_set("maxmemory", int(target.nodes[0].info()["used_memory"]) + (3 << 20))
+    with following(source, target, "--match", "k", "--allow-evictions") as tool:
+        write(source, [("RENAME", "large", "k")])
+        assert "evicted" in cut_over(tool)
+    assert not target.nodes[0].cmd("EXISTS", "k")
 
 
 @pytest.mark.parametrize("text", ["x", "1:", "1,", "1,1:2", "0:1,1", "1:99999"])
@@ -105,7 +137,7 @@ def test_a_canceled_cutover_is_not_complete_when_the_source_is_paused_again(make
     command = ["import", address(source), address(target), "--cutover", "--flush", "--no-undo"]
     slots(*command)
     assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
-    write(source, [("SET", "a", 2), ("CLIENT", "PAUSE", 60000, "WRITE")])
+    write(source, [("SET", "a", 2), ("CLIENT", "PAUSE", 60000, "WRITE", "OWNER", "ouro-slots-import-other")])
     slots(*command)
     assert target.nodes[0].cmd("GET", "a") == b"2"
 

@@ -26,12 +26,20 @@ static bool has_plausible_direction(struct import *im, uint64_t keys)
     struct fleet *f = im->target;
     bool leaves_ouro =
         info_find(im->source->owner[0]->info, "ouro_version") && !info_find(f->owner[0]->info, "ouro_version");
-    if (!keys || im->o->allow_mismatch || (!leaves_ouro && keys <= 2 * im->total + FEW_KEYS))
+    if (!keys || im->o->allow_mismatch)
         return true;
+    uint64_t offered = im->o->match ? import_source_matches(im, keys) : im->total;
+    if (!import_continues(im))
+        return false;
+    if (offered && !leaves_ouro && keys <= 2 * offered + FEW_KEYS)
+        return true;
+    const char *reason = !offered      ? "has keys to delete, but the source has none of the selected keys"
+                         : leaves_ouro ? "does not run Ouro"
+                                       : "has far more keys than the source";
     return fleet_fail(f,
                       "the arguments may be swapped, because the target %s %s. Nothing was changed. The source is "
                       "the first argument. If the order is right, add --allow-mismatch",
-                      f->members[0]->address, leaves_ouro ? "does not run Ouro" : "has far more keys than the source");
+                      f->members[0]->address, reason);
 }
 
 static bool are_distinct(struct import *im)
@@ -91,6 +99,7 @@ static bool prepare_flush(struct import *im, uint64_t keys)
     bool selective = import_is_selective(im);
     const struct replacement_data data = { .keys = im->total,
                                            .demand = keys && !selective ? demand : NULL,
+                                           .selected_keys = selective ? keys : 0,
                                            .was_accepted = true /* by check_target */ };
     bool ok = (selective && !keys) || flush_prepare(im->target, &data);
     mem_free(demand);

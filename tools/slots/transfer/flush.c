@@ -184,16 +184,19 @@ static bool matches_target(struct fleet *f, const struct replacement_data *data)
 
 /* ---- Asking, and saving the target ---- */
 
-static bool is_confirmed(struct fleet *f)
+static bool is_confirmed(struct fleet *f, uint64_t selected_keys)
 {
     if (f->o->transfer.yes || tcgetpgrp(STDIN_FILENO) != getpgrp() || !isatty(STDERR_FILENO))
         return true;
     char line[64] = "";
     progress_clear();
     (void)fflush(stdout);
-    (void)fprintf(stderr,
-                  "This deletes all %" PRIu64 " keys and the function libraries of %s%s. Type yes to continue: ",
-                  masters_keys(f), f->group ? "" : "the cluster of ", f->members[0]->address);
+    if (selected_keys)
+        (void)fprintf(stderr, "This deletes the selected keys (%" PRIu64 ")", selected_keys);
+    else
+        (void)fprintf(stderr, "This deletes all %" PRIu64 " keys and the function libraries", masters_keys(f));
+    (void)fprintf(stderr, " of %s%s. Type yes to continue: ", f->group ? "" : "the cluster of ",
+                  f->members[0]->address);
     (void)!read(STDIN_FILENO, line, sizeof(line) - 1);
     line[strcspn(line, "\r\n")] = '\0';
     if (strcasecmp(line, "yes") != 0 && strcasecmp(line, "y") != 0)
@@ -280,7 +283,8 @@ bool flush_prepare(struct fleet *f, const struct replacement_data *data)
         return false;
     if (f->o->dry_run || is_empty(f))
         return true;
-    return is_confirmed(f) && (f->o->transfer.no_undo || rely_on_archive(f) || save_target(f)) && fleet_continues(f);
+    return is_confirmed(f, data->selected_keys) && (f->o->transfer.no_undo || rely_on_archive(f) || save_target(f)) &&
+           fleet_continues(f);
 }
 
 /* ---- Flushing ---- */

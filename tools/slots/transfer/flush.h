@@ -6,6 +6,7 @@
 /* The data that will replace the target's. */
 struct replacement_data {
     uint64_t keys;
+    uint64_t selected_keys;        /* of the target, if only those are deleted; otherwise 0 */
     const struct demand *demand;   /* NULL if it is unknown */
     bool counts_slots;             /* demand->keys is exact. */
     bool is_partial;               /* The manifest says that shards are missing. */

@@ -102,6 +102,7 @@ int import_last_target_db(struct import *);
 /* Sums a field of a database's line in the masters' last INFO, such as "keys" or "expires". */
 uint64_t import_count(struct fleet *, int db, const char *field);
 uint64_t import_source_keys(struct import *); /* in the selected databases, whether they match or not */
+uint64_t import_source_matches(struct import *, uint64_t enough); /* scans until it has found that many */
 /* These concern only the selected keys of the target. */
 uint64_t import_target_keys(struct import *);
 bool import_scan_target(struct import *, page_visitor *, void *context);

@@ -101,11 +101,16 @@ void import_pause_replicas(struct import *im, int ms)
     }
 }
 
-/* A write waits or fails even when it is only queued. The transaction is never executed. */
+/* If INFO does not tell, a write does: it waits or fails even when it is only queued. The transaction is never
+ * executed. */
 bool import_source_is_paused(struct import *im)
 {
     struct member *m = im->shards[0].master;
     if (read_directive(m, "min-replicas-to-write") == FENCE)
+        return true;
+    char owners[256];
+    info_copy(m->info, "paused_owners", owners, sizeof(owners));
+    if (strstr(owners, "ouro-slots-import-"))
         return true;
     struct remote *c = member_connect(m);
     struct reply *begun = c ? remote_ask(c, NULL, "MULTI") : NULL;

@@ -85,6 +85,27 @@ uint64_t import_target_keys(struct import *im)
     return keys;
 }
 
+struct tally {
+    uint64_t keys, enough;
+};
+
+static bool tally_page(void *context, const struct keyset *page)
+{
+    struct tally *t = context;
+    t->keys += page->n;
+    return t->keys < t->enough;
+}
+
+uint64_t import_source_matches(struct import *im, uint64_t enough)
+{
+    struct tally t = { .enough = enough };
+    for (int i = 0; i < im->n; i++)
+        for (int db = masters_last_db(im->source); db >= 0; db--)
+            if (import_target_db(im, db) >= 0 && !keys_scan(im->shards[i].reader, db, im->o->match, tally_page, &t))
+                return t.keys;
+    return t.keys;
+}
+
 static bool delete_page(void *context, const struct keyset *page)
 {
     struct loader *l = context;

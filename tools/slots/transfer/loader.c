@@ -280,8 +280,8 @@ static bool write_in_pieces(struct loader *l, const struct record *r)
     }
     if (done || fleet_error(l->f))
         return !fleet_error(l->f) && loader_check(l);
-    if (u.outcome == PIECES_VANISHED)
-        return note_vanished(l, r);
+    if (u.outcome == PIECES_VANISHED) /* Later writes of the source must not be applied to an outdated value. */
+        return note_vanished(l, r) && (!l->f->o->transfer.follow || loader_delete(l, r->db, r->key));
     if (u.outcome == PIECES_INTERRUPTED && target_takes_pieces(l->f, r))
         return fleet_fail(l->f, "gave up after %d s: the target keeps redirecting or rejecting the key %s",
                           l->f->o->wait_s, key_text(r->db, r->key, text));
