@@ -206,7 +206,9 @@ def test_a_flush_is_undone_after_a_rewrite_and_a_lost_shard_is_rebuilt(make, tmp
         lost, new = cluster.nodes[0], cluster.add(args=["--cluster-databases", "4"])
         wait_until(lambda: "fail" in str(cluster.nodes[1].cmd("CLUSTER", "NODES")).replace("fail?", ""), 60)
         wait_until(lambda: any(g["slots"] == "0-5460" and lost.address in g["cause"] for g in listing(path)["gaps"]), 60, 0.1)
-        slots("replace", address(cluster), new.address, "--from", path)
+        slots("backup", address(cluster), tmp_path / "partial", "--allow-partial", "--wait", 0)
+        assert "lacks the lost slot" in slots("replace", address(cluster), new.address, "--from", tmp_path / "partial", code=1)
+        assert time_used(slots("replace", address(cluster), new.address, "--from", path)) > good
         assert contents(cluster) == expected
 
 
@@ -226,6 +228,23 @@ def test_a_flush_is_undone_for_a_slot_that_moved_before_the_next_point(make, tmp
     slots("restore", path, address(cluster), "--before-flush")
     assert contents(cluster) == expected
     assert "1 already present" in slots("restore", path, address(cluster), "--before-flush", "--slots", slot)
+
+
+def test_a_flush_relies_on_the_archive_only_if_it_has_the_last_write(make, tmp_path):
+    server, path = make(), tmp_path / "archive"
+    slots("backup", address(server), tmp_path / "empty")
+
+    def flush_and_undo(value):
+        write(server, [("SET", "last", value)])
+        said = slots("restore", tmp_path / "empty", address(server), "--flush", "--allow-mismatch", cwd=tmp_path)
+        assert server.nodes[0].cmd("GET", "last") is None
+        slots(*re.search("ouro-slots (restore .*)", said)[1].replace("ARCHIVE", str(path)).split(), "--no-undo")
+        assert server.nodes[0].cmd("GET", "last") == value
+        return "The archive is current" in said
+    with Archiver(address(server), path):
+        wait_until(lambda: int((info := server.nodes[0].info("persistence"))["backup_newest_time"]) > int(info["backup_oldest_time"]), 60)
+        wait_until(lambda: flush_and_undo(b"while it runs"), 120)
+    assert not flush_and_undo(b"just after it has stopped")
 
 
 @pytest.fixture(scope="module", name="recorded")

@@ -320,12 +320,12 @@ static const char *swap_slots(struct selection *s, const struct shard *shard)
 {
     const struct keyset_item *former = NULL;
     const struct history *h = shard->history;
+    struct bytes id = bytes_of_str(h->id);
     for (int forks = 0; h && !former && forks < SLOTS; forks++, h = h->parent)
         former = keyset_find(&s->former_slots, 0, bytes_of_str(h->id));
     const char *slots = former ? former->text.p : "";
     if (shard->slots[0] && strcmp(slots, shard->slots) != 0)
-        keyset_add(&s->former_slots, 0, bytes_of_str(shard->history->id))->text =
-            arena_printf(&s->a->arena, "%s", shard->slots);
+        keyset_add(&s->former_slots, 0, id)->text = arena_printf(&s->a->arena, "%s", shard->slots);
     return slots;
 }
 

@@ -389,6 +389,9 @@ bool restore_slots(struct fleet *f, const char *path, const bool slots[SLOTS], u
     target_adopt_encodings(f);
     bool ok = archive_add(r->archive, path) && archive_walk(r->archive, "checking", survey_key, r) &&
               (f->o->dry_run || (check_target(r) && write_all(r)));
+    char text[TIME_TEXT_SIZE];
+    if (ok && r->archive->is_backup)
+        progress_step("These keys are as of %s", time_text(r->archive->time / 1000, text));
     if (ok && r->loader.kept)
         progress_warn("keys that already existed and were not overwritten: %" PRIu64, r->loader.kept);
     *ret_keys = r->keys;

@@ -249,14 +249,34 @@ static bool save_target(struct fleet *f)
     return true;
 }
 
+static int64_t archived_second(struct fleet *f)
+{
+    int64_t second = INT64_MAX;
+    EACH_MASTER(f, m)
+    {
+        int64_t own = (int64_t)info_number(m->info, "backup_newest_time");
+        second = own < second ? own : second;
+    }
+    return second;
+}
+
+/* A recent report does not prove that the archiver is still running, and the next point may have been taken already.
+ * The one after that has all earlier writes. Its time comes from the archiver's clock, as --until requires. */
 static bool rely_on_archive(struct fleet *f)
 {
+    enum { REPORTS = 3, PATIENCE_S = 6 };
     char time[TIME_TEXT_SIZE];
-    if (!masters_update_info(f) || !masters_are_archived(f))
-        return false;
-    int64_t next_second = wall_ms() / 1000 + 1;
-    format_undo_command(f, "ARCHIVE", time_text(next_second, time));
-    progress_sleep((double)(next_second * 1000 + CLOCK_SKEW_MS - wall_ms()) / 1000); /* The flush must come later. */
+    int64_t second = 0;
+    double end = progress_now() + PATIENCE_S;
+    for (int reports = 0; reports < REPORTS; progress_sleep(0.1)) {
+        if (!fleet_continues(f) || progress_now() > end || !masters_update_info(f) || !masters_are_archived(f))
+            return false;
+        reports += archived_second(f) > second;
+        second = archived_second(f);
+        progress_waiting("the archive lacks the last writes");
+    }
+    progress_sleep(1); /* The flush must come after that second. */
+    format_undo_command(f, "ARCHIVE", time_text(second + 1, time));
     progress_step("The archive is current. To undo the flush, run this with its directory: %s", flush_undo_command());
     return true;
 }
