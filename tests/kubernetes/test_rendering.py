@@ -57,9 +57,17 @@ def test_the_first_hook_keeps_the_pods_that_both_layouts_have(old, new, expected
     variables = dict(os.environ)
     if old:
         nodes = "".join(",".join(f"{s}.{p}" for p in range(old[2])) + "\n" for s in range(old[1]))
-        variables.update(OLD_MODE=old[0], OLD_SHARDS=str(old[1]), OLD_PODS=str(old[2]), OLD_NODES=nodes)
+        variables.update(OLD_FIXED=old[0], OLD_SHARDS=str(old[1]), OLD_PODS=str(old[2]), OLD_NODES=nodes)
     done = subprocess.run(["sh", "-c", script, "drain", *new.split()], env=variables, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout) == ((1, "") if expected is None else (0, expected and f"ensure {expected} --drain\n"))
+
+
+@pytest.mark.parametrize("values", ["mode=standalone", "persistence.enabled=false", "tls.secret=t", "clusterDomain=x"])
+def test_the_first_hook_notices_a_value_that_cannot_change(values):
+    installed = render("shards=3")["ConfigMap", "ouro-layout"]["data"]["fixed"]
+    same, other = (render(v)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"][0]["args"][0]
+                   for v in ("shards=4", values))
+    assert same == installed != other
 
 
 def test_the_chart_has_the_version_of_the_server():

@@ -4,7 +4,8 @@
 image: ""
 imagePullSecrets: []
 
-# "cluster", or "standalone" for one server without replicas. It cannot change after the installation.
+# "cluster", or "standalone" for one server without replicas. The mode, persistence.enabled, the use of TLS and
+# clusterDomain cannot change after the installation.
 mode: cluster
 # The number of masters. Changing it moves the keys while clients keep working.
 shards: 3

@@ -12,6 +12,12 @@
 {{- define "ouro.port" }}{{ ternary 7000 6379 (eq .Values.mode "cluster") }}{{ end }}
 {{- define "ouro.secret" }}{{ .Values.auth.secret | default (include "ouro.name" .) }}{{ end }}
 
+{{- /* Old and new pods could not work together, or would lose their data, if one of these changed. */}}
+{{- define "ouro.fixed" -}}
+mode={{ .Values.mode }}, persistence={{ .Values.persistence.enabled }}, tls={{ ne .Values.tls.secret "" -}}
+, clusterDomain={{ .Values.clusterDomain }}
+{{- end }}
+
 {{- define "ouro.domain" -}}
 {{ include "ouro.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

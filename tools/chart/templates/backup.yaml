@@ -20,7 +20,17 @@ spec:
       {{- include "ouro.pod" . | nindent 6 }}
       containers:
         - name: archive
-          command: [/chart/slots, archive]
+          # The pod must keep running while the cluster is down or has been lost, because a restore starts here.
+          command:
+            - sh
+            - -c
+            - |
+              trap 'kill $! && wait $!; exit' TERM
+              while true; do
+                  /chart/slots archive "$@" & wait $!
+                  sleep 5 & wait $!
+              done
+            - archive
           args:
             - {{ $name }}-0-0.{{ include "ouro.domain" . }}:{{ include "ouro.port" . }}
             - /data/archive

@@ -20,7 +20,7 @@ metadata:
   name: {{ $name }}-layout
   labels: {{- include "ouro.labels" . | nindent 4 }}
 data:
-  mode: {{ .Values.mode }}
+  fixed: {{ include "ouro.fixed" . | quote }}
   shards: {{ include "ouro.shards" . | quote }}
   pods: {{ quote $pods }}
   nodes: | {{- include "ouro.nodes" . | trim | nindent 4 }}

@@ -1,5 +1,6 @@
 {{- $name := include "ouro.name" . }}
-{{- /* If the first Job fails, Helm changes nothing. The second gives new shards their slots. */}}
+{{- /* If the first Job fails, Helm changes nothing. The second gives new shards their slots, and reports old
+volumes that belong to a larger cluster. */}}
 {{- range $when := ternary (list "pre" "post") (list "pre") (eq .Values.mode "cluster") }}
 {{- $pre := eq $when "pre" }}
 ---
@@ -9,7 +10,7 @@ metadata:
   name: {{ $name }}-{{ ternary "drain" "balance" $pre }}
   labels: {{- include "ouro.labels" $ | nindent 4 }}
   annotations:
-    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback
+    helm.sh/hook: {{ $when }}-upgrade,{{ $when }}-rollback{{ if not $pre }},post-install{{ end }}
     helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
 spec:
   backoffLimit: 2
@@ -29,12 +30,15 @@ spec:
             - name: REDISCLI_AUTH
               valueFrom: {secretKeyRef: {name: {{ include "ouro.secret" $ | quote }}, key: password, optional: true}}
           {{- if $pre }}
-            {{- range list "mode" "shards" "pods" "nodes" }}
+            {{- range list "fixed" "shards" "pods" "nodes" }}
             - name: OLD_{{ upper . }}
               valueFrom: {configMapKeyRef: {name: {{ $name }}-layout, key: {{ . }}, optional: true}}
             {{- end }}
           command: [sh, -c, {{ $.Files.Get "drain" | toJson }}, drain]
-          args: [{{ $.Values.mode }}, {{ include "ouro.shards" $ | quote }}, {{ include "ouro.pods" $ | quote }}]
+          args:
+            {{- range list "ouro.fixed" "ouro.shards" "ouro.pods" }}
+            - {{ include . $ | quote }}
+            {{- end }}
           {{- else }}
           command: [/chart/slots, ensure, --drain{{ include "ouro.cache" $ }}]
           args: {{ include "ouro.nodes" $ | trim | splitList "\n" | toJson }}
