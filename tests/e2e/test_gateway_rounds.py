@@ -4,6 +4,7 @@ import contextlib
 import random
 import select
 import socket
+import time
 
 import pytest
 
@@ -14,6 +15,7 @@ pytestmark = pytest.mark.ouro_only
 
 A, B, C = (key_on(shard) for shard in range(SHARDS))
 END = b"end of the pipeline"
+SLOW_HOP_SECONDS = 0.04     # A home probes before it locks once a call, which can take several hops, has taken 200 ms.
 
 
 def readable(sockets):
@@ -21,10 +23,11 @@ def readable(sockets):
 
 
 class Lockstep:
-    """Carries the links between the nodes, but only one hop at a time, so that counts do not depend on the load."""
+    """Carries the links between the nodes, but only one hop at a time, so that the hops can be counted."""
 
     def __init__(self, nodes):
         self.nodes, self.peers = nodes, {}
+        self.may_probe = False
         self.listeners = {socket.create_server(("127.0.0.1", 0)): node for node in nodes}
         self.controls = [node.raw() for node in nodes]
         for listener, node in self.listeners.items():
@@ -61,7 +64,9 @@ class Lockstep:
                 client.sendall(b"".join(map(encode, [*commands, ["ECHO", END]])))
                 replies[client] = b""
             for hops in range(2000):
+                began = time.monotonic()
                 self.settle()
+                self.may_probe |= time.monotonic() - began > SLOW_HOP_SECONDS
                 for client in readable(replies):
                     replies[client] += client.recv(1 << 22)
                 if all(END in reply for reply in replies.values()):
@@ -71,11 +76,11 @@ class Lockstep:
         raise AssertionError("a pipeline has not ended")
 
     def assert_trips(self, pipelines, most):
-        """The first attempt opens the links, and a node that has seen a slow answer probes for ten seconds."""
+        """The first attempt opens the links, and on a busy machine, probes add a round trip."""
         counts = []
         with contextlib.suppress(AssertionError, TimeoutError):
-            wait_until(lambda: counts.append(self.count(pipelines)) or counts[-1] <= most, 40)
-        assert counts and min(counts) <= most
+            wait_until(lambda: counts.append(self.count(pipelines)) or counts[-1] <= most + self.may_probe, 40)
+        assert counts and min(counts) <= most + self.may_probe
 
 
 @pytest.fixture(scope="module")
