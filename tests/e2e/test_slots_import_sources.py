@@ -165,6 +165,8 @@ def test_a_cluster_is_read_from_replicas_despite_a_forgotten_mark(make):
 class Redis60(ModuleSource):
     """Rejects what Redis 6.0 lacks, and passes everything else to a real server."""
 
+    disable_nagle_algorithm = True
+
     def handle(self):
         with self.server.real.raw() as real, contextlib.suppress(ConnectionError):
             while header := self.rfile.readline():
@@ -184,12 +186,12 @@ class Redis60(ModuleSource):
 @pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")
 def test_a_source_without_a_write_pause_rejects_writes_for_the_cutover(make):
     source, target, replies = make(program=REDIS_SERVER), make(), []
-    write(source, sample()[1:])
+    write(source, sample(2)[1:])
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), Redis60) as mock, source.nodes[0].raw() as c:
         mock.real, mock.snapshot = source.nodes[0], None
         threading.Thread(target=mock.serve_forever, args=[0.05], daemon=True).start()
         old = "127.0.0.1:%d" % mock.server_address[1]
-        with repeating(lambda: replies.extend(pipeline(c, [("INCR", "n"), ("HSET", f"new{len(replies)}", "f", 1)])), 0.01):
+        with repeating(lambda: replies.extend(pipeline(c, [("INCR", "n"), ("HSET", f"new{len(replies)}", "f", 1)])), 0.05):
             with following(old, target) as tool:
                 write(target, [("SET", "stray", 1)])
                 cut_over(tool, code=1)
