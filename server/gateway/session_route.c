@@ -249,8 +249,10 @@ static void reject_forbidden(struct call *c)
 
 static struct gateway_plan plan_here(struct client *c, const struct gateway_request *r, bool spans)
 {
-    if (gateway_session_note(c).n && gateway_session_note(c).p[0] == GATEWAY_NOTE_BATCH)
+    if (gateway_session_note(c).n && gateway_session_note(c).p[0] == GATEWAY_NOTE_BATCH) {
+        ((struct session *)client_extra(c))->spans = false; /* Its task counts the parts that do. */
         return (struct gateway_plan){ GATEWAY_LOCKING, gateway_run_batch };
+    }
     struct gateway_plan plan = { GATEWAY_HERE, gateway_session_handler(c, r->cmd, r->argc, r->argv) };
     if (plan.handler && command_is_flush(r->cmd) && !gateway_session_note(c).n) /* It runs as a transaction. */
         plan.way = GATEWAY_LOCKING;
@@ -279,7 +281,7 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
 /* The gates of each shard apply to its step instead, so this node may be a replica or lack a lease. */
 static struct gateway_plan plan_read_here(struct session *s, const struct gateway_request *r)
 {
-    s->spans = !gateway_session_note(s->client).n || gateway_session_note(s->client).p[0] != GATEWAY_NOTE_BATCH;
+    s->spans = true;
     struct gateway_plan plan = plan_here(s->client, r, true);
     if (plan.way == GATEWAY_LOCKING && cluster_ok(node_gateway(s->client->node)->cluster))
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, plan.handler };

@@ -11,6 +11,7 @@
 #include "server/gateway/crossings.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
+#include "server/gateway/inner.h"
 #include "server/gateway/merge.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/gateway/session.h"
@@ -69,16 +70,17 @@ static struct bytes add_script(struct task *task, struct node *node, const struc
 }
 
 /* The first two keys in different slots represent the request in the advice on hash tags. */
-static void add_key(struct task *task, const struct call *c, struct bytes key, uint16_t slot)
+static void add_key(struct task *task, const struct command_entry *request, struct bytes key, uint16_t slot)
 {
-    struct program_stats *stats = &c->node->programs->stats;
+    struct program_stats *stats = &task->programs->stats;
     if (!task->first_key.p) {
         task->first_key = key;
-    } else if (!task->crosses_slots && memcmp(task->slots.p, &slot, sizeof(slot)) != 0) {
+        task->first_slot = slot;
+    } else if (!task->crosses_slots && slot != task->first_slot) {
         task->crosses_slots = true;
         if (!stats->crossings)
             stats->crossings = crossings_new();
-        crossings_note(stats->crossings, c->cmd->row->name, task->first_key, key);
+        crossings_note(stats->crossings, request->row->name, task->first_key, key);
     }
     slot_list_add(&task->slots, slot);
     if (task->keys.n < LOCKED_KEYS_MAX * sizeof(uint64_t))
@@ -120,7 +122,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
         cmd = command_find_original(argv[0]);
     }
     for (int i = 0; i < in.keys_n; i++)
-        add_key(task, c, instruction_key(&in, i), in.keys[i].slot);
+        add_key(task, task->flags & TASK_BATCH ? cmd : c->cmd, instruction_key(&in, i), in.keys[i].slot);
     if ((task->flags & TASK_BATCH) && !(flags & CMD_WRITE))
         add_batch_reads(task, c, &in);
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
@@ -171,7 +173,10 @@ static bool add_batch(struct task *task, struct call *c)
         const struct command_entry *cmd = command_resolve_whole(argv, (int)argc);
         if (!cmd || !command_arity_ok(cmd->row, (int)argc) || !instruction_is_supported(cmd))
             return false;
+        task->first_key.p = NULL; /* In the advice on hash tags, each part is a request of its own. */
+        task->crosses_slots = false;
         add_command(task, c, cmd, (int)argc, argv);
+        task->spanning_parts += task->crosses_slots && gateway_slots_of(c->client, cmd, (int)argc, argv).several_shards;
     }
     return true;
 }
@@ -249,6 +254,8 @@ void task_reply(struct task *task, struct bytes reply)
     if (task->session) {
         if ((task->flags & TASK_BATCH) && (token_is_error(reply) || token_peek(reply).null))
             reply = REPLY_SEPARATELY; /* It must not count as an error. Older nodes take its reads for watches. */
+        if (!bytes_eq(reply, REPLY_SEPARATELY))
+            node_gateway(task->programs->node)->stats.spanning += task->spanning_parts;
         bool failed = token_is_error(reply);
         bool shares = (task->flags & TASK_LIBRARIES) && !failed && !token_peek(reply).null;
         if (reply.p == task->reply.p)

@@ -40,7 +40,9 @@ struct task {
     size_t orphan_bytes;    /* its share of programs.orphan_bytes */
     bool checks_full_slot;  /* see struct open_script */
     struct bytes first_key; /* only while the task is being built */
+    uint16_t first_slot;
     bool crosses_slots;
+    unsigned spanning_parts; /* of a batch, those that span shards by themselves */
     unsigned read_attempts;
     usec_t arrived;     /* monotonic */
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
