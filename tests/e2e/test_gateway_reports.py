@@ -64,7 +64,7 @@ def test_info_and_the_metrics_count_the_traffic(cluster, server):
 def test_doctor_suggests_hash_tags_and_names_open_scripts(cluster):
     home = hurry(cluster.nodes[1], 12)
     script = "return redis.call('GET', 'a')"
-    requests = [["MGET", "c", "a"]] * 200 + [["EVAL", script, 1, "c"]] * 100
+    requests = [["DEL", "c", "a"]] * 200 + [["EVAL", script, 1, "c"]] * 100
 
     def both_findings():
         run_all(cluster, requests)
