@@ -280,6 +280,8 @@ def test_a_missing_or_damaged_file_is_shown_and_never_restored(recorded, make, t
         for second, state in states.items():
             if damage == "delete" and name == files(original)[-1] and second not in left:
                 continue    # The archive now seems to end earlier, and its last point stands for two seconds.
+            if damage == "delete" and second in left:
+                continue    # A damaged file counts as missing once it is read, so "flip" covers this.
             write(target, [("FLUSHALL",), ("SET", "untouched", 1)])
             restore(path, target, "--until", second, code=0 if second in left else 1)
             assert contents(target) == state if second in left else (0, b"untouched") in contents(target)

@@ -1,5 +1,6 @@
 """ouro-slots backup and restore lose no data: the checks before a flush, large values, pauses and damaged clusters."""
 
+import bisect
 import gzip
 import os
 import pty
@@ -126,12 +127,15 @@ def test_a_flush_is_refused_unless_the_data_fits(make, tmp_path, shards):
     node.config_set("maxmemory-policy", "noeviction", "maxmemory", used)
     assert "Nothing was changed" in slots("restore", tmp_path / "backup", node.address, "--flush", code=1)
     assert count(server) == keys
-    limit = used
-    while subprocess.run([TOOL, "restore", tmp_path / "backup", node.address, "--flush", "--dry-run"], capture_output=True,
-                         check=False).returncode:
-        limit += used // 16
+
+    def is_accepted(limit):
         node.config_set("maxmemory", limit)
-        assert limit < used * 1.7
+        return subprocess.run([TOOL, "restore", tmp_path / "backup", node.address, "--flush", "--dry-run"], capture_output=True,
+                              check=False).returncode == 0
+    limits = range(used, int(used * 1.7), used // 16)
+    lowest = bisect.bisect_left(limits, True, 1, key=is_accepted)
+    assert lowest < len(limits)
+    node.config_set("maxmemory", limits[lowest])
     node.config_set("maxmemory-policy", "allkeys-lru")
     slots("restore", tmp_path / "backup", node.address, "--flush")
     assert count(server) == keys and node.info("stats")["evicted_keys"] == "0"
@@ -296,6 +300,8 @@ def test_a_backup_holds_new_snapshots_until_its_own_has_started(make, tmp_path):
         wait_until(lambda: node.info("persistence")["rdb_bgsave_in_progress"] == "1", 60)
         time.sleep(0.9)
     slots("backup", address(cluster), tmp_path / "backup", "--wait", 10)
+    for node in cluster.nodes:
+        node.config_set("rdb-key-save-delay", 0)
     saves = int(cluster.nodes[0].info("persistence")["rdb_saves"])
     wait_until(lambda: int(cluster.nodes[0].info("persistence")["rdb_saves"]) > saves, 60)
     for node in cluster.nodes:
