@@ -66,7 +66,7 @@ class Request:
     error: str = ""
     node: object = None
     by_gateway: bool = False
-    confirmed: bool = False     # by all replicas, with WAIT
+    confirmed: bool = False     # by all replicas with WAIT, or else with WAITAOF
 
     def __str__(self):
         return "%s in %s on %s%s at %.2f s" % (self.value, " and ".join(self.keys), "the gateway of " * self.by_gateway,
@@ -153,28 +153,34 @@ class Client:
         request.value = unpadded(reply) if request.outcome == "ok" else None
         self.load.reads.append(request)
 
-    def write(self, keys, node):
+    def new_write(self, request):
         self.count += 1
-        request = Request(keys, b"%d.%d" % (self.number, self.count))
+        request.value = b"%d.%d" % (self.number, self.count)
         self.load.writes.append(request)
+        return request
+
+    def write(self, keys, node):
+        request = self.new_write(Request(keys))
         padding = b" " * (50000 if self.dice.random() < 0.005 else self.dice.randrange(200))
         commands = [("RPUSH", key, request.value + padding) for key in keys]
         replicas = self.deployment.layout.replicas
-        if len(keys) > 1:
-            self.perform(request, node, [("MULTI",), *commands, ("EXEC",)], -1)
+        commands = [("MULTI",), *commands, ("EXEC",)] if len(keys) > 1 else commands
+        if not replicas and self.dice.random() < 0.1:
+            request.confirmed = self.perform(request, node, [*commands, ("WAITAOF", 1, 0, 200)], -2)[-1] == [1, 0]
         elif not self.by_gateway and self.dice.random() < 0.3:
             request.confirmed = self.perform(request, node, [*commands, ("WAIT", replicas, 200)], 0)[1] == replicas
         else:
-            self.perform(request, node, commands, 0)
+            self.perform(request, node, commands, -1)
 
 
 class Load:
-    """Four cluster clients and two clients of the gateway."""
+    """Runs a client for each pair of a class and whether it uses the gateway."""
 
-    def __init__(self, deployment, seed):
+    def __init__(self, deployment, seed, kinds):
         self.deployment, self.seed = deployment, seed
         self.writes, self.reads, self.stopping = [], [], threading.Event()
-        self.threads = [spawn(Client(self, number, by_gateway=number >= 4).run) for number in range(6)]
+        self.periods = {}   # see application.py
+        self.threads = [spawn(kind(self, number, by_gateway).run) for number, (kind, by_gateway) in enumerate(kinds)]
 
     def stop(self):
         self.stopping.set()

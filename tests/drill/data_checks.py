@@ -4,6 +4,7 @@ import bisect
 import collections
 import itertools
 
+import application
 from base import Failure
 from clients import LISTS, REFUSALS, owner, unpadded
 from nodes import ADMIN
@@ -12,26 +13,32 @@ from resp import Connection, Error
 LAG_SECONDS = 5     # how old a write can be that has not reached a replica or the disk
 
 
-def read_node(node, keys):
+def reads(drill):
+    """Returns the command that reads each key."""
+    strings, lists = application.keys_of(drill.load)
+    return [("LRANGE", key, 0, -1) for key in LISTS + lists] + [("GET", key) for key in [*strings, *drill.fixed_data]]
+
+
+def read_node(node, commands):
     connection = Connection(node.address, ADMIN, 60)
     connection.call("READONLY")
-    replies = connection.pipeline([("LRANGE", key, 0, -1) if key in LISTS else ("GET", key) for key in keys])
+    replies = connection.pipeline(commands)
     if error := next((reply for reply in replies if isinstance(reply, Error)), None):
         raise BlockingIOError("%s answers %s" % (node.name, error))
-    return dict(zip(keys, replies))
+    return {command[1]: reply for command, reply in zip(commands, replies)}
 
 
-def read_cluster(deployment, fixed):
+def read_cluster(deployment, commands):
     """Returns the values of all keys. Raises OSError while a node does not serve its keys or differs from its master."""
-    ranges, keys, data = deployment.ranges(), collections.defaultdict(list), {}
-    for key in [*LISTS, *fixed]:
-        if not (found := owner(ranges, key)):
-            raise BlockingIOError("%s has no owner" % key)
-        keys[found.master].append(key)
+    ranges, own_reads, data = deployment.ranges(), collections.defaultdict(list), {}
+    for command in commands:
+        if not (found := owner(ranges, command[1])):
+            raise BlockingIOError("%s has no owner" % command[1])
+        own_reads[found.master].append(command)
     for master, replicas in {r.master: r.replicas for r in ranges}.items():
-        own = read_node(master, keys[master])
+        own = read_node(master, own_reads[master])
         for replica in replicas:
-            if different := [key for key, value in read_node(replica, keys[master]).items() if value != own[key]]:
+            if different := [key for key, value in read_node(replica, own_reads[master]).items() if value != own[key]]:
                 raise BlockingIOError("%s differs from its master %s in %s" % (replica.name, master.name, different[:3]))
         data.update(own)
     return data
@@ -52,11 +59,16 @@ class History:
         return sum(write.value in self.positions[key] for key in write.keys)
 
     def may_be_lost(self, write):
-        """Asynchronous replication can lose the last writes of a master that fails, unless its replicas have confirmed them."""
-        return not self.strong and any(
+        """Asynchronous replication can lose the last writes of a master that fails, unless its replicas have confirmed them.
+        With serve, the same holds for the writes that have not been synced."""
+        layout = self.drill.layout
+        return not self.strong and (layout.mode, layout.appendfsync) != ("serve", "always") and any(
             (outage.begun - LAG_SECONDS <= write.ended or set(write.keys) & set(outage.lost_keys)) and write.begun <= outage.ended and
             (outage.compound or (not write.confirmed and (write.by_gateway or write.node in outage.nodes)))
             for outage in self.drill.outages)
+
+    def may_be_split(self, write):
+        return self.drill.layout.mode == "async" and self.may_be_lost(write)
 
 
 def changed_fixed_keys(history):
@@ -68,7 +80,7 @@ def lost_writes(history):
 
 
 def partial_transactions(history):
-    return [write for write in history.writes if 0 < history.copies(write) < len(write.keys) and not history.may_be_lost(write)]
+    return [write for write in history.writes if 0 < history.copies(write) < len(write.keys) and not history.may_be_split(write)]
 
 
 def applied_refusals(history):
@@ -103,9 +115,10 @@ def stale_or_dirty_reads(history):
 
 
 def unexpected_errors(history):
-    return ["%s (%s)" % (r, r.error) for r in history.writes + history.reads if r.error and r.error.code not in REFUSALS]
+    requests = history.writes + history.reads + application.requests(history.drill.load)
+    return ["%s (%s)" % (r, r.error) for r in requests if r.error and r.error.code not in REFUSALS]
 
 
 # Each function returns the violations that it finds.
 DATA_CHECKS = [changed_fixed_keys, lost_writes, partial_transactions, applied_refusals, duplicate_or_unknown_values,
-               reordered_writes, stale_or_dirty_reads, unexpected_errors]
+               reordered_writes, stale_or_dirty_reads, unexpected_errors, *application.CHECKS]

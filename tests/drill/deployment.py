@@ -38,7 +38,7 @@ class Layout:
     def choose(cls, dice, mode, shards=None):
         drawn = dice.randint(3, 12)
         shards = shards or drawn
-        return cls(mode, shards, replicas=2 if dice.random() < 0.3 and shards <= 6 else 1,
+        return cls(mode, shards, replicas=0 if mode == "serve" else 2 if dice.random() < 0.3 and shards <= 6 else 1,
                    names=dice.choice(["cluster-announce-hostname", "cluster-announce-ip"]),
                    appendfsync="always" if dice.random() < 0.2 else "everysec")
 
@@ -76,6 +76,11 @@ availability-zone z{host.zone}
 """
 
 
+def make_certificate():
+    sh("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=drill",
+       "-keyout", KEY, "-out", CERTIFICATE)
+
+
 class Deployment:
     def __init__(self, layout, build):
         self.layout, self.build = layout, build
@@ -84,8 +89,7 @@ class Deployment:
         self.nodes, self.former_nodes = [], []
         network.build(self.hosts + [self.operator_host])
         self.dns = network.NameServer(self.hosts)
-        sh("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=drill",
-           "-keyout", KEY, "-out", CERTIFICATE)
+        make_certificate()
         for host in self.hosts:
             host.format_disk()
             host.boot()

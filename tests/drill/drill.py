@@ -8,6 +8,7 @@ import threading
 import time
 import traceback
 
+import application
 import archive
 import checks
 import clients
@@ -19,6 +20,9 @@ from base import Failure, note, now, spawn, wait_until_none
 from deployment import Deployment
 from events import EVENTS
 from faults import Outage
+
+CLUSTER_CLIENTS = [(clients.Client, False)] * 4
+GATEWAY_CLIENTS = [(kind, True) for kind in (clients.Client, application.Teller, application.Worker)] * 2
 
 
 class Drill:
@@ -62,7 +66,7 @@ class Drill:
             raise Failure("data", "The initial data cannot be written: " + problem)
         note("the fixed data is written")
         self.archiver.since = time.time()
-        self.load = clients.Load(deployment, self.seed)
+        self.load = clients.Load(deployment, self.seed, CLUSTER_CLIENTS + GATEWAY_CLIENTS)
         time.sleep(1)
         self.settle()
 
@@ -110,22 +114,28 @@ class Drill:
         self.await_other_events()
         self.settle()
 
+    def read_data(self):
+        return data_checks.read_cluster(self.deployment, data_checks.reads(self))
+
+    def check_archive(self, history):
+        archive.restore_random_seconds(history, self.archiver.finish(self))
+
     def check_data(self):
         self.load.stop()
         data = {}
 
         def unreadable():
             try:
-                data.update(data_checks.read_cluster(self.deployment, self.fixed_data))
+                data.update(self.read_data())
             except OSError as error:
                 return error
 
         if error := wait_until_none(unreadable, checks.FAILOVER_SECONDS, 1):
             raise Failure("data", str(error))
         history = data_checks.History(self, data)
-        self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost)})
+        self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost), **application.counts(history)})
         self.apply(data_checks.DATA_CHECKS, history)
-        archive.restore_random_seconds(history, self.archiver.finish(self))
+        self.check_archive(history)
 
     def apply(self, functions, subject):
         for function in functions:

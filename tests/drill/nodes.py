@@ -24,10 +24,13 @@ class Node:
         self.may_be_down = True
         self.peak_bytes = 0
 
+    def arguments(self):
+        return self.config, "--dir", self.dir
+
     def launch(self):
         self.dir.mkdir(exist_ok=True)
         with open(self.log, "a") as log:
-            self.process = subprocess.Popen(self.host.command(self.program, self.config, "--dir", self.dir), group=self.port,
+            self.process = subprocess.Popen(self.host.command(self.program, *self.arguments()), group=self.port,
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
 
     def await_start(self):

@@ -73,6 +73,20 @@ def choose_round(dice, layout, name):
     return " ".join(words), kind.seconds + 7 * overlaps
 
 
+def suits_serve(text):
+    return all(re.fullmatch(r"crash m\d+|crash all|power all", "%s %s" % (event.name, event.target))
+               for _, events in parse(text) for event in events)
+
+
+def choose_for_serve(dice, layout, seconds):
+    """The second fault of a round hits while the first node is down, loads its data or finishes its transactions."""
+    rounds = []
+    for _ in range(max(1, seconds // 4)):
+        node, whole = "crash m%d" % dice.randint(1, layout.shards), dice.choice(["power all", "power all", "crash all"])
+        rounds.append(dice.choice([node, whole, "%s + %s after=%.2f" % (node, whole, dice.uniform(0, 1) ** 2)]))
+    return "; ".join(rounds)
+
+
 def choose(dice, layout, seconds):
     """Returns a schedule that takes about this long. It starts with the loss of a zone, and no event leads two rounds in a row."""
     name = dice.choice(["crash", "freeze", "partition", "power"])
