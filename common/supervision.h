@@ -48,6 +48,7 @@ struct supervised_node {
     /* The supervisor writes these, and the version last. They describe the newest end that survives a power failure. */
     _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
     _Atomic uint64_t durable_version;
+    _Atomic int64_t damaged_sequence; /* The supervisor's fsync of this file has failed, so the node must replace it. */
 };
 
 struct supervision {

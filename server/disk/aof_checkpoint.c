@@ -1,6 +1,7 @@
 /* A node's part in the checkpoints of `ouro-slots serve` (see common/supervision.h). */
 #include "server/disk/aof_inner.h"
 
+#include <errno.h>
 #include <stdio.h>
 
 #include "common/log.h"
@@ -122,6 +123,8 @@ static void watch_supervisor(struct aof *a, uint64_t durable, usec_t now)
 void aof_checkpoint_turn(struct aof *a, usec_t now)
 {
     struct supervised_node *s = a->checkpoint.shared;
+    if (aof_uses_checkpoints(a) && a->state == AOF_ON && atomic_load(&s->damaged_sequence) == s->end.sequence)
+        aof_spoil(a, -EIO);
     publish(a, false);
     if (a->checkpoint.requested && !a->pending.n) {
         a->checkpoint.requested = false;

@@ -15,7 +15,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from guide import answers, ask
-from harness import Closed, Raw, encode, wait_until
+from harness import BINARY, Closed, Raw, die_with_parent, encode, wait_until
+from lossy_disk import lossy, lossy_library   # noqa: F401 (fixtures)
 from slots_tool import TOOL
 from test_slots_demo import listens
 from test_slots_serve import layout, port, serving   # noqa: F401 (fixtures)
@@ -162,6 +163,44 @@ def test_killing_all_processes_loses_no_write(tmp_path, port):   # noqa: F811
         signal_all(tool, nodes, signal.SIGKILL)
     with serving(tmp_path, "serve", "data", "-p", port):
         assert ask(port, "MGET", "a", "b") == [b"2", b"2"]
+
+
+@pytest.mark.parametrize("then", ["copied later", "used without serve", "replaced"])
+def test_a_checkpoint_applies_only_to_the_files_that_it_was_saved_for(tmp_path, port, then):   # noqa: F811
+    with serving(tmp_path, "serve", "data", *layout(port), "--shards", 1) as (tool, nodes), Raw(("127.0.0.1", port)) as c:
+        assert [c.cmd("SET", "b", "synced"), c.cmd("WAITAOF", 1, 0, 0)] == [b"OK", [1, 0]]
+        tool.send_signal(signal.SIGSTOP)
+        assert c.cmd("SET", "b", "unsynced") == b"OK"
+        signal_all(tool, nodes, signal.SIGKILL)
+    wait_until(lambda: not any(map(listens, range(port, port + 3))))
+    (tmp_path / "data/nodes/checkpoint.unsynced").unlink()      # The next start assumes a power failure.
+    node = tmp_path / f"data/nodes/{port + 1}"
+    file, = node.glob("appendonlydir/*.incr.aof")
+    if then == "copied later":
+        os.utime(file, (time.time() + 86400,) * 2)
+    elif then == "replaced":
+        file.write_bytes(encode(["SET", "b", "x" * 1000]) + encode(["SET", "b", then]))
+    else:   # This is also what the releases without checkpoints do.
+        with subprocess.Popen([BINARY, "serve.conf"], cwd=node, preexec_fn=die_with_parent) as server:
+            try:
+                wait_until(lambda: answers(port + 1) and ask(port + 1, "SET", "b", then) == b"OK", 60)
+            finally:
+                server.terminate()
+    with serving(tmp_path, "serve", "data", "-p", port):
+        assert ask(port, "GET", "b").decode() == ("synced" if then == "copied later" else then)
+
+
+def test_waitaof_waits_for_a_rewrite_after_the_supervisor_has_seen_a_sync_fail(tmp_path, port, lossy):   # noqa: F811
+    """The kernel reports a failed write only once, so the next fsync succeeds although the data is lost."""
+    (tmp_path / "run").mkdir()
+    (tmp_path / "conf").write_text("appendfsync no\n")
+    with serving(tmp_path / "run", "serve", "data", "--config", "../conf", "-p", port, "--node-port", port + 1, "--shards", 1,
+                 env=os.environ | lossy.env), Raw(("127.0.0.1", port + 1)) as c:
+        wait_until(lambda: c.cmd("SET", "b", 1) == b"OK")
+        assert [c.cmd("WAITAOF", 1, 0, 0), c.cmd("SET", "b", 2)] == [[1, 0], b"OK"]
+        lossy.fail(once=True)
+        assert c.cmd("WAITAOF", 1, 0, 0) == [1, 0]
+        assert b"aof_rewrites:1" in c.cmd("INFO", "persistence")
 
 
 @pytest.mark.parametrize("place", ["config", "aclfile"])

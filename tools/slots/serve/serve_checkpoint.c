@@ -1,13 +1,13 @@
 /* Saves the checkpoints of `ouro-slots serve`, and returns to the last one after a power failure (see
- * common/supervision.h). The file has these lines:
- *
- *     ouro-checkpoint 1 <boot ID>:<device> <number> <Unix time>
- *     <sequence> <size> "<prefix>"              for each node in order; the sequence is 0 if it was still loading
- *     end
+ * common/supervision.h). docs/protocols/files.md describes the file.
  *
  * Killing all processes loses nothing, so the files must then stay as they are. To tell that from a power failure, the
  * newest ends are also kept in UNSYNCED_FILE. The kernel's cache has survived if that file is from this boot, is not
- * older than the checkpoint, and describes no more data than there is. */
+ * older than the checkpoint, and describes no more data than there is.
+ *
+ * A server that runs without this supervisor, such as an earlier release, appends to the files and leaves the
+ * checkpoint in place. Its writes must not be truncated, so each node's directory has a SEAL. Every release takes that
+ * for a leftover and deletes it when it starts, unless a process has it open (see server/loop/leftovers.c). */
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
@@ -20,6 +20,7 @@
 
 #include "common/arena.h"
 #include "common/cgroup.h"
+#include "common/crc16.h"
 #include "common/durable.h"
 #include "common/num.h"
 #include "common/text.h"
@@ -29,6 +30,7 @@
 #define DRAFT         "nodes/" CHECKPOINT_DRAFT
 #define UNSYNCED_FILE CHECKPOINT ".unsynced"
 #define DISCARDED     "discarded.aof"
+#define SEAL          "temp-4194303.rdb"
 
 enum { BOOT_SIZE = 96, PATH_SIZE = FILE_END_PREFIX_SIZE + 64, TEXT_MAX = 1 << 18 };
 
@@ -37,6 +39,7 @@ struct checkpoint {
     int64_t number, time;
     uint64_t versions[SERVE_SHARDS_MAX];
     struct file_end ends[SERVE_SHARDS_MAX];
+    int64_t checksums[SERVE_SHARDS_MAX]; /* of the last bytes before each end */
 };
 
 struct checkpoints {
@@ -65,6 +68,25 @@ static const char *path_of(const struct served *s, int node, const struct file_e
     return path;
 }
 
+static const char *seal_of(const struct served *s, int node, char path[PATH_SIZE])
+{
+    (void)snprintf(path, PATH_SIZE, "nodes/%d/" SEAL, s->nodes[node].port);
+    return path;
+}
+
+/* Returns -1 if the file is missing or shorter. */
+static int checksum_before(const struct served *s, int node, const struct file_end *end)
+{
+    char path[PATH_SIZE], block[1024];
+    size_t n = end->size < (int64_t)sizeof(block) ? (size_t)end->size : sizeof(block);
+    int fd = open(path_of(s, node, end, end->sequence, path), O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return -1;
+    bool complete = pread(fd, block, n, end->size - (off_t)n) == (ssize_t)n;
+    (void)close(fd);
+    return complete ? crc16(bytes_of(block, n)) : -1;
+}
+
 /* ---- the file ---- */
 
 static struct buf format(const struct checkpoint *c, int n)
@@ -72,7 +94,8 @@ static struct buf format(const struct checkpoint *c, int n)
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     buf_printf(&text, "ouro-checkpoint 1 %s %" PRId64 " %" PRId64 "\n", c->boot, c->number, c->time);
     for (int i = 0; i < n; i++) {
-        buf_printf(&text, "%" PRId64 " %" PRId64 " ", c->ends[i].sequence, c->ends[i].size);
+        buf_printf(&text, "%" PRId64 " %" PRId64 " %" PRId64 " ", c->ends[i].sequence, c->ends[i].size,
+                   c->checksums[i]);
         text_quote(&text, bytes_of_str(c->ends[i].prefix));
         buf_append_char(&text, '\n');
     }
@@ -97,10 +120,11 @@ static bool parse(char *text, struct arena *arena, int n, struct checkpoint *c)
         return false;
     (void)snprintf(c->boot, sizeof(c->boot), "%.*s", (int)w[2].n, w[2].p);
     for (struct file_end *end = c->ends; end < c->ends + n; end++) {
-        w = take_words(&text, arena, 3);
-        if (!w || !num_parse_i64(w[0], &end->sequence) || !num_parse_i64(w[1], &end->size) || end->size < 0)
+        w = take_words(&text, arena, 4);
+        if (!w || !num_parse_i64(w[0], &end->sequence) || !num_parse_i64(w[1], &end->size) || end->size < 0 ||
+            !num_parse_i64(w[2], &c->checksums[end - c->ends]))
             return false;
-        (void)snprintf(end->prefix, sizeof(end->prefix), "%.*s", (int)w[2].n, w[2].n ? w[2].p : "");
+        (void)snprintf(end->prefix, sizeof(end->prefix), "%.*s", (int)w[3].n, w[3].n ? w[3].p : "");
     }
     w = take_words(&text, arena, 1);
     return w && bytes_is(w[0], "end");
@@ -154,15 +178,19 @@ static bool note_ends(struct checkpoints *k)
     return true;
 }
 
-/* The node has synced its earlier files itself. */
-static int sync_file(const struct served *s, int node, const struct file_end *end)
+/* The node has synced its earlier files itself. The kernel reports a failed write only once, so after a failure, a
+ * successful fsync of the same file means nothing. */
+static bool sync_file(const struct served *s, struct checkpoints *k, int node, const struct file_end *end)
 {
     char path[PATH_SIZE];
+    _Atomic int64_t *damaged = &k->shared->nodes[node].damaged_sequence;
     int fd = open(path_of(s, node, end, end->sequence, path), O_RDONLY | O_CLOEXEC);
-    int r = fd < 0 ? -errno : durable_sync_data(fd);
-    if (fd >= 0)
-        (void)close(fd);
-    return r;
+    if (fd < 0)
+        return false;
+    if (durable_sync_data(fd) < 0)
+        atomic_store(damaged, end->sequence);
+    (void)close(fd);
+    return atomic_load(damaged) != end->sequence;
 }
 
 static int remove_checkpoint(void)
@@ -199,8 +227,11 @@ static void save(const struct served *s, struct checkpoints *k, int draft_fd)
     for (int i = 0; i < s->n; i++) {
         const struct file_end *end = &k->newest.ends[i];
         bool changed = k->newest.versions[i] != atomic_load(&k->shared->nodes[i].durable_version);
-        if (end->kind == FILE_END_SHARED && changed && sync_file(s, i, end) < 0)
-            return; /* The node's own fsync fails too, and it then replaces the file. */
+        if (end->kind != FILE_END_SHARED || !changed)
+            continue;
+        if (!sync_file(s, k, i, end))
+            return;
+        k->newest.checksums[i] = checksum_before(s, i, end);
     }
     if (install(k, draft_fd) < 0)
         return;
@@ -264,21 +295,32 @@ static int64_t last_file(const struct served *s, int node, const struct file_end
     return last;
 }
 
-/* A release without checkpoints may have used the directory since, or someone may have replaced the files. */
-static bool describes_files(const struct served *s, const struct checkpoint *c)
+/* On a file system without leases, no server deletes a seal, so the age of the last file has to decide. */
+static bool is_sealed(const struct served *s, int node, const struct checkpoint *c)
 {
     enum { LONG_AFTER_S = 3600 };
+    const struct file_end *end = &c->ends[node];
+    char path[PATH_SIZE];
+    struct stat last;
+    int fd = open(seal_of(s, node, path), O_RDONLY | O_CLOEXEC);
+    if (fd < 0)
+        return false;
+    bool has_leases = fcntl(fd, F_SETLEASE, F_WRLCK) == 0;
+    (void)close(fd);
+    int64_t sequence = last_file(s, node, end);
+    return has_leases ||
+           (stat(path_of(s, node, end, sequence, path), &last) == 0 &&
+            (last.st_size == (sequence == end->sequence ? end->size : 0) || last.st_mtime <= c->time + LONG_AFTER_S));
+}
+
+/* Another server may have used the directory since, or someone may have replaced the files. */
+static bool describes_files(const struct served *s, const struct checkpoint *c)
+{
     for (int i = 0; i < s->n; i++) {
-        const struct file_end *end = &c->ends[i];
-        char path[PATH_SIZE];
-        struct stat first, last;
-        if (!end->sequence)
+        if (!c->ends[i].sequence)
             continue;
-        if (stat(path_of(s, i, end, end->sequence, path), &first) < 0 || first.st_size < end->size ||
-            stat(path_of(s, i, end, last_file(s, i, end), path), &last) < 0)
-            return false;
-        bool is_truncated = last.st_size == (last.st_ino == first.st_ino ? end->size : 0);
-        if (!is_truncated && last.st_mtime > c->time + LONG_AFTER_S)
+        int checksum = checksum_before(s, i, &c->ends[i]);
+        if (checksum < 0 || checksum != c->checksums[i] || !is_sealed(s, i, c))
             return false;
     }
     return true;
@@ -320,7 +362,7 @@ static bool truncate_node(struct served *s, int node, const struct file_end *end
 }
 
 /* Afterward, the files are synced and no checkpoint exists. */
-static bool recover(struct served *s)
+static bool recover(struct served *s, struct checkpoints *k)
 {
     static struct checkpoint c;
     if (access(CHECKPOINT, F_OK) < 0)
@@ -339,7 +381,7 @@ static bool recover(struct served *s)
         if (lost_power && !truncate_node(s, i, &end, &discarded))
             return false;
         for (int64_t last = last_file(s, i, &end); end.sequence <= last; end.sequence++)
-            (void)sync_file(s, i, &end);
+            (void)sync_file(s, k, i, &end);
     }
     if (discarded)
         progress_step("The host did not shut down cleanly. All nodes return to the last instant at which their files "
@@ -354,14 +396,22 @@ static bool recover(struct served *s)
 bool serve_checkpoints_start(struct served *s)
 {
     static struct checkpoints k;
-    if (!recover(s))
-        return false;
     s->segment = shmget(IPC_PRIVATE, sizeof(*k.shared) + ((size_t)s->n * sizeof(*k.shared->nodes)), 0600);
     void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
     if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
         return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
     k.shared = address;
     k.shared->n = s->n;
+    if (!recover(s, &k))
+        return false;
+    for (int i = 0; i < s->n; i++) { /* The seals stay open until this process ends. */
+        char path[PATH_SIZE];
+        int r =
+            open(seal_of(s, i, path), O_RDONLY | O_CREAT | O_CLOEXEC, 0600) < 0 ? -errno : durable_sync_folder_of(path);
+        if (r < 0)
+            progress_warn("cannot create %s, so a power failure can leave transactions partly applied: %s", path,
+                          strerror(-r));
+    }
     k.unsynced_fd = open(UNSYNCED_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     read_boot(k.newest.boot);
     s->checkpoints = &k;
@@ -374,4 +424,8 @@ void serve_checkpoints_stop(struct served *s)
     (void)remove_checkpoint();
     (void)unlink(DRAFT);
     (void)unlink(UNSYNCED_FILE);
+    for (int i = 0; i < s->n; i++) {
+        char path[PATH_SIZE];
+        (void)unlink(seal_of(s, i, path));
+    }
 }
