@@ -502,6 +502,7 @@ bool aof_add_stream(struct archive *a, const struct stream_file *stream)
     if (!r)
         return false;
     r->stream = *stream;
+    r->cut.is_point = !r->o->before_flush;
     r->size = stream->size;
     r->first_record = a->cut.n;
     bool ok = scan_preamble(r, r->name) && r->whole;

@@ -27,6 +27,7 @@ struct cut_ending {
 struct term {
     uint64_t id;
     struct tx_ranges restored, known; /* `known` includes the skipped files. */
+    uint64_t highest_old;             /* of those that ended before a point */
 };
 
 /* The records of one transaction, ordered by file and position. */
@@ -272,6 +273,16 @@ static bool lacks_shard(struct span tx, int *ret_slot)
     return !has_home || (began_late && locks < 2);
 }
 
+/* A transaction has all its locks before it releases one. If it did so before a point, a lock that no file has was lost
+ * in a failover or with its shard. The cluster itself then had only a part, so no other file or time can help. */
+static bool ended_before_point(struct span tx, const struct cut_file *files)
+{
+    EACH_RECORD(tx, r)
+    if (r->unlocks && files[r->file].is_point && r->block.end <= files[r->file].limit)
+        return true;
+    return false;
+}
+
 static uint64_t highest(const struct tx_ranges *numbers)
 {
     return numbers->n ? numbers->v[numbers->n - 1].last : 0;
@@ -286,7 +297,7 @@ static bool home_ends_early(const struct cut *c, const struct term *term, const 
         if (e->term == term->id && e->file == last_lock->file && highest(&e->numbers) >= highest(&term->restored))
             return false;
     }
-    return last_lock->id.number < highest(&term->restored);
+    return last_lock->id.number < highest(&term->restored) && term->highest_old < highest(&term->restored);
 }
 
 /* ---- The result ---- */
@@ -301,6 +312,8 @@ static struct term term_of(const struct cut *c, const struct cut_file *files, ui
         tx_ranges_add(&term.known, &e->numbers);
         if (!files[e->file].skipped)
             tx_ranges_add(&term.restored, &e->numbers);
+        if (files[e->file].is_point && e->block_end <= files[e->file].limit && highest(&e->numbers) > term.highest_old)
+            term.highest_old = highest(&e->numbers);
     }
     return term;
 }
@@ -332,7 +345,8 @@ static const struct cut_record *judge_term(const struct cut *c, const struct cut
             continue;
         }
         result->completed += complete(tx, files);
-        result->absent += !tx_ranges_has(&term.known, tx.first->id.number) && lacks_shard(tx, &result->slot);
+        result->absent += !tx_ranges_has(&term.known, tx.first->id.number) && !ended_before_point(tx, files) &&
+                          lacks_shard(tx, &result->slot);
     }
     if (last_lock && !files[last_lock->file].skipped && home_ends_early(c, &term, last_lock)) {
         result->partial++;

@@ -23,6 +23,7 @@ struct cut_file {
     const char *name;
     uint64_t at, limit; /* `at` may move back to `limit`. */
     bool skipped;       /* The file is not restored. */
+    bool is_point;      /* One instant lies between `limit` and `at` on all shards, as in a continuous archive. */
     struct buf steps;   /* the result: the struct cut_block to replay after `at` */
 };
 

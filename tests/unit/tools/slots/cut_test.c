@@ -96,3 +96,22 @@ Test(cut, a_forgotten_transaction_must_still_be_complete_on_the_other_shard)
         cut_done(&cut);
     }
 }
+
+Test(cut, a_part_that_the_cluster_had_lost_before_a_point_is_not_missing)
+{
+    static const struct example lost[] = { { { "LBWR", "" } }, { { "", "LWR" } }, { { "LBWR", "2" } } };
+    for (const struct example *e = lost; e < lost + 3; e++) {
+        for (int is_old = 0; is_old < 2; is_old++) {
+            struct cut cut = { 0 };
+            struct cut_file files[FILES];
+            for (int i = 0; i < FILES; i++) {
+                files[i] = add_file(&cut, i, e->files[i]);
+                files[i].is_point = true;
+                files[i].limit = is_old ? files[i].at : 0;
+            }
+            struct cut_result r = cut_choose(&cut, files, true);
+            cr_expect_eq(r.partial + r.absent, is_old ? 0 : 1, "%s, %s: %d", e->files[0], e->files[1], is_old);
+            cut_done(&cut);
+        }
+    }
+}
