@@ -35,7 +35,9 @@ def serving(directory, *args, launcher=(), **options):
     with subprocess.Popen([*launcher, TOOL, *map(str, args), "--json"], cwd=directory, stdout=subprocess.PIPE,
                           stderr=subprocess.PIPE, preexec_fn=die_with_parent, **options) as tool:
         try:
-            yield tool, next(e for e in map(json.loads, tool.stdout) if e.get("event") not in ("step", "progress"))["servers"]
+            event = next(e for e in map(json.loads, tool.stdout) if e.get("event") not in ("step", "progress"))
+            assert "servers" in event, event
+            yield tool, event["servers"]
         finally:
             tool.terminate()
             log = tool.communicate(timeout=60)[1]

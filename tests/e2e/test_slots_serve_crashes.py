@@ -58,6 +58,9 @@ class Disk:
 
     def reboot(self, new_boot_id):
         wait_until(lambda: succeeds("umount", self.path), 60)
+        # Another test's mount namespace can keep the failed file system alive, and mounting the same file would reuse it.
+        subprocess.run(["cp", "--sparse=always", self.image, f"{self.image}.new"], check=True)
+        os.replace(f"{self.image}.new", self.image)
         wait_until(self.mount, 60)
         if new_boot_id:
             self.boot_id.write_text(f"{uuid.uuid4()}\n")
@@ -78,6 +81,8 @@ def signal_all(tool, nodes, signo):
         with contextlib.suppress(ProcessLookupError):
             os.killpg(node["pid"], signo)
     os.kill(tool.pid, signo)
+    if signo == signal.SIGKILL:     # The kernel closes the sockets of a killed process with io_uring a little later.
+        wait_until(lambda: not any(listens(node["port"]) for node in nodes), 60)
 
 
 def transfer_until_closed(gateway, seed):
@@ -172,7 +177,6 @@ def test_a_checkpoint_applies_only_to_the_files_that_it_was_saved_for(tmp_path, 
         tool.send_signal(signal.SIGSTOP)
         assert c.cmd("SET", "b", "unsynced") == b"OK"
         signal_all(tool, nodes, signal.SIGKILL)
-    wait_until(lambda: not any(map(listens, range(port, port + 3))))
     (tmp_path / "data/nodes/checkpoint.unsynced").unlink()      # The next start assumes a power failure.
     node = tmp_path / f"data/nodes/{port + 1}"
     file, = node.glob("appendonlydir/*.incr.aof")
