@@ -1,9 +1,10 @@
 /* Transactions across shards, as a state machine without I/O (docs/protocols/gateway.md). This header is for drivers,
  * and tx_program.h is for programs.
  *
- * A node is the home of its own transactions (tx_home.c) and a participant in any (tx_participant.c). What must survive
- * the node is in its ledger (tx_ledger.c), which replicas and files reproduce from records. Because the machine needs
- * a step's reply in order to record it, it calls its driver through a table instead of returning actions. */
+ * A node is the coordinator of its own transactions (tx_coordinator.c) and a participant in any (tx_participant.c).
+ * What must survive the node is in its ledger (tx_ledger.c), which replicas and files reproduce from records. Because
+ * the machine needs a step's reply in order to record it, it calls its driver through a table instead of returning
+ * actions. */
 #pragma once
 
 #include <inttypes.h>
@@ -92,7 +93,7 @@ bool tx_import_ended(struct tx_machine *, struct bytes records);
 /* ---- monitoring ---- */
 
 struct tx_stats {
-    uint64_t committed, retried, recovered, stopped, broken; /* at this home, since the start */
+    uint64_t committed, retried, recovered, stopped, broken; /* at this coordinator, since the start */
     uint64_t running;                                        /* programs that have started and not ended */
     uint64_t locked_slots, entries;                          /* as a participant; one entry per transaction */
     uint64_t loans;                                          /* that this participant has granted */
@@ -103,14 +104,14 @@ const struct tx_stats *tx_stats(const struct tx_machine *);
 
 struct tx_view {
     uint64_t term, number; /* The number is 0 between two attempts. */
-    bool is_home, holds_locks;
+    bool is_coordinator, holds_locks;
     const char *state;
-    unsigned home_slot;
+    unsigned coordinator_slot;
     size_t slots, steps;
     msec_t since;        /* wall time */
-    struct bytes script; /* the program of a script that has started at this home; otherwise empty */
+    struct bytes script; /* the program of a script that has started at this coordinator; otherwise empty */
 };
-/* Stops a script that has started at this home. Returns false if there is no such script. */
+/* Stops a script that has started at this coordinator. Returns false if there is no such script. */
 bool tx_kill(struct tx_machine *, uint64_t term, uint64_t number);
-/* Visits the transactions of this home, and then the participant's records. */
+/* Visits the transactions of this coordinator, and then the participant's records. */
 void tx_each(const struct tx_machine *, void (*visit)(void *ctx, const struct tx_view *), void *ctx);

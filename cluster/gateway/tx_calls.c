@@ -1,5 +1,5 @@
-/* The home's requests to participants. A call goes to the current owner of its slots, and is repeated until it is
- * answered. Before BEGIN, any trouble ends the attempt instead, so that its other locks are not held meanwhile. */
+/* The coordinator's requests to participants. A call goes to the current owner of its slots, and is repeated until it
+ * is answered. Before BEGIN, any trouble ends the attempt instead, so that its other locks are not held meanwhile. */
 #include "cluster/gateway/tx_inner.h"
 
 #include <stdlib.h>
@@ -221,8 +221,8 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         split_by_owner(tx, call);
         struct tx_ranges keys = tx_keys_in(&tx->keys, call->slots);
         tx_send(m, to,
-                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->home_slot, .flags = flags,
-                                      .rank = tx->rank, .slots = call->slots, .keys = keys,
+                &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->coordinator_slot,
+                                      .flags = flags, .rank = tx->rank, .slots = call->slots, .keys = keys,
                                       .data = tx->probes || tx_has_begun(tx) ? BYTES("") : buf_bytes(&tx->check) });
         tx_ranges_done(&keys);
         return;

@@ -47,7 +47,7 @@ struct tx_done_step {
 /* What a participant has recorded about a transaction. */
 struct tx_entry {
     struct tx_item item;
-    unsigned home_slot, anchor;
+    unsigned coordinator_slot, anchor;
     struct tx_slots slots;
     bool unlocked; /* by the last step */
     bool shares;   /* One of its records has TX_SHARED. */
@@ -58,8 +58,8 @@ struct tx_entry {
     struct tx_rank rank;     /* a lower bound */
     struct tx_rank borrower; /* from the latest OFFER */
     msec_t ask_at, yield_at;
-    msec_t stalls_at;      /* unless the home reports progress */
-    unsigned foreign_asks; /* consecutive ASKs for which the home was TX_FOREIGN */
+    msec_t stalls_at;      /* unless the coordinator reports progress */
+    unsigned foreign_asks; /* consecutive ASKs for which the coordinator was TX_FOREIGN */
 };
 
 /* An element of the list of a slot's holders. */
@@ -73,7 +73,7 @@ struct tx_begun {
     struct buf record; /* its BEGIN */
 };
 
-/* ---- the home ---- */
+/* ---- the coordinator ---- */
 
 /* A LOCK or STEP that has not been answered. */
 struct tx_call {
@@ -97,7 +97,7 @@ struct tx_shard {
 /*   PROBING, QUEUED                                RECOVERING
  *         ^                                               |
  *         v                                               v
- *      RESTING <-> LOCKING_HOME -> LOCKING -> BEGUN -> RUNNING <-> CALLING -> FAILING
+ *      RESTING <-> LOCKING_COORDINATOR -> LOCKING -> BEGUN -> RUNNING <-> CALLING -> FAILING
  *         ^---------------------------'                   |           |          v
  *         ^-----------------------------------------------|-----------'       ENDING
  *                         if it is tentative              '----------------------^ */
@@ -105,7 +105,7 @@ enum tx_state {
     TX_QUEUED,  /* Too many transactions have been admitted. */
     TX_RESTING, /* before an attempt */
     TX_PROBING,
-    TX_LOCKING_HOME,
+    TX_LOCKING_COORDINATOR,
     TX_LOCKING,
     TX_CANCELED,
     TX_RECOVERING, /* From here on, the ledger has the program unless it is tentative. */
@@ -126,7 +126,7 @@ struct tx {
     bool probes, has_probed; /* The current calls are probes; they were answered since the last obstacle. */
     bool locks_all;          /* This run has asked for all slots. */
     bool has_escaped;        /* This run has called tx_lock. */
-    unsigned flags, home_slot, restarts;
+    unsigned flags, coordinator_slot, restarts;
     struct tx_slots declared;
     struct tx_ranges keys;    /* in those slots; see tx_request */
     struct tx_slots awaited;  /* what a restarted program was waiting for */
@@ -236,13 +236,13 @@ bool tx_participant_seize(struct tx_machine *, const struct tx_message *);
 void tx_participant_tick(struct tx_machine *);
 void tx_participant_drop_waiters(struct tx_machine *);
 
-/* tx_home.c */
-void tx_home_begin_term(struct tx_machine *);
-void tx_home_end_term(struct tx_machine *);
-void tx_home_advance(struct tx *); /* for one that was in `ready` */
-void tx_home_tick(struct tx_machine *);
-void tx_home_ask(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
-void tx_home_yield(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+/* tx_coordinator.c */
+void tx_coordinator_begin_term(struct tx_machine *);
+void tx_coordinator_end_term(struct tx_machine *);
+void tx_coordinator_advance(struct tx *); /* for one that was in `ready` */
+void tx_coordinator_tick(struct tx_machine *);
+void tx_coordinator_ask(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+void tx_coordinator_yield(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 void tx_wake(struct tx *);
 void tx_retry(struct tx *); /* ends an attempt that has not begun */
 void tx_restart(struct tx *); /* discards the run of a tentative program */

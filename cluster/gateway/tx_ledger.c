@@ -122,7 +122,7 @@ static bool apply_lock(struct tx_machine *m, const struct tx_message *r)
         return false;
     if (!e) {
         e = mem_alloc(sizeof(*e));
-        *e = (struct tx_entry){ .home_slot = (unsigned)r->slot,
+        *e = (struct tx_entry){ .coordinator_slot = (unsigned)r->slot,
                                 .anchor = (unsigned)r->anchor,
                                 .unlocked = r->last,
                                 .time = (msec_t)r->time,
@@ -345,7 +345,7 @@ static void save_entry(const struct tx_entry *e, struct buf *out)
 {
     struct tx_message lock = { .kind = TX_RECORD_LOCK,
                                .id = e->item.id,
-                               .slot = e->home_slot,
+                               .slot = e->coordinator_slot,
                                .anchor = e->anchor,
                                .slots = e->slots,
                                .time = (uint64_t)e->time,

@@ -115,10 +115,10 @@ static void handle(struct tx_machine *m, const struct tx_peer *from, const struc
         tx_calls_answered(m, message);
         break;
     case TX_ASK:
-        tx_home_ask(m, from, message);
+        tx_coordinator_ask(m, from, message);
         break;
     case TX_YIELD:
-        tx_home_yield(m, from, message);
+        tx_coordinator_yield(m, from, message);
         break;
     case TX_OFFER:
         tx_participant_offer(m, message);
@@ -165,10 +165,10 @@ static void enter_mode(struct tx_machine *m, enum tx_mode mode)
         m->tick_at = 0;
     m->mode = mode;
     if (m->last_id.term && (mode == TX_FOLLOWING || m->replaced))
-        tx_home_end_term(m);
+        tx_coordinator_end_term(m);
     m->replaced = false;
     if (!m->last_id.term && tx_may_write(m))
-        tx_home_begin_term(m);
+        tx_coordinator_begin_term(m);
 }
 
 static void advance_ready(struct tx_machine *m)
@@ -177,7 +177,7 @@ static void advance_ready(struct tx_machine *m)
     list_init(&ready);
     list_splice(&ready, &m->ready);
     for (struct list_node *at; (at = list_pop_front(&ready));)
-        tx_home_advance(LIST_ITEM(at, struct tx, in_ready));
+        tx_coordinator_advance(LIST_ITEM(at, struct tx, in_ready));
 }
 
 static bool has_work(const struct tx_machine *m)
@@ -191,7 +191,7 @@ void tx_run(struct tx_machine *m, enum tx_mode mode, msec_t now)
     enter_mode(m, mode);
     if (now >= m->tick_at) {
         m->tick_at = INT64_MAX;
-        tx_home_tick(m);
+        tx_coordinator_tick(m);
         tx_participant_tick(m);
     }
     for (int round = 0; round < ROUNDS_MAX && has_work(m); round++) {
@@ -237,7 +237,7 @@ void tx_machine_free(struct tx_machine *m)
     if (!m)
         return;
     while (!list_empty(&m->active)) /* The hook `failed` may start the transaction that was next in its own queue. */
-        tx_home_end_term(m);
+        tx_coordinator_end_term(m);
     tx_participant_drop_waiters(m);
     tx_clear(m);
     table_done(&m->entries.table);
@@ -258,12 +258,12 @@ const struct tx_stats *tx_stats(const struct tx_machine *m)
     return &m->stats;
 }
 
-static struct tx_view view_of_home(const struct tx *tx)
+static struct tx_view view_of_coordinator(const struct tx *tx)
 {
     struct tx_view v = { .term = tx->item.id.term,
                          .number = tx->state == TX_PROBING ? 0 : tx->item.id.number,
-                         .is_home = true,
-                         .home_slot = tx->home_slot,
+                         .is_coordinator = true,
+                         .coordinator_slot = tx->coordinator_slot,
                          .since = (msec_t)tx->rank.born };
     if (tx_has_begun(tx))
         v.state = tx->recoveries ? "recovering" : "running";
@@ -281,7 +281,7 @@ static struct tx_view view_of_home(const struct tx *tx)
 void tx_each(const struct tx_machine *m, void (*visit)(void *ctx, const struct tx_view *), void *ctx)
 {
     LIST_EACH(&m->active, at) {
-        struct tx_view v = view_of_home(LIST_ITEM(at, struct tx, in_all));
+        struct tx_view v = view_of_coordinator(LIST_ITEM(at, struct tx, in_all));
         visit(ctx, &v);
     }
     LIST_EACH(&m->entries.order, at) {
@@ -290,7 +290,7 @@ void tx_each(const struct tx_machine *m, void (*visit)(void *ctx, const struct t
                              .number = e->item.id.number,
                              .holds_locks = !e->unlocked,
                              .state = e->unlocked ? "applied" : "locked",
-                             .home_slot = e->home_slot,
+                             .coordinator_slot = e->coordinator_slot,
                              .slots = e->slots.n,
                              .steps = tx_entry_steps(e),
                              .since = e->time };

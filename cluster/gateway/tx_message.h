@@ -8,14 +8,14 @@
 /* These values are stored in files. Every kind has `id`, and the comments name the other fields that it uses. */
 enum tx_kind {
     /* records */
-    TX_RECORD_LOCK = 1, /* slot (of the home), anchor, slots, time, last (already unlocked), flags (TX_SHARED) */
+    TX_RECORD_LOCK = 1, /* slot (of the coordinator), anchor, slots, time, last (already unlocked), flags (TX_SHARED) */
     TX_RECORD_STEP,     /* count (earlier steps), tag (hash of the request), data (reply), last */
     TX_RECORD_RELEASE,  /* ended */
     TX_RECORD_BEGIN,    /* slot, rank, flags, time, tag (seed), count (recoveries), data (see TX_RECORD_SHARD) */
     TX_RECORD_END,
     TX_RECORD_SHARD, /* anchor, slots, last. The data of BEGIN is one of these per shard, and then the program. */
     TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
-    /* from the home */
+    /* from the coordinator */
     TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check) */
     TX_STEP,      /* tag, anchor, count, locks, data (request), last */
     TX_RELEASE,   /* ended */

@@ -1,16 +1,16 @@
-/* A participant grants locks by rank, runs each step once, and keeps its records until the home releases them.
+/* A participant grants locks by rank, runs each step once, and keeps its records until the coordinator releases them.
  *
  * A LOCK waits here only for other transactions. For any other obstacle the answer is RETRY, which makes a transaction
  * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle.
  *
- * A holder is stalled if its home has reported no progress for a second, which can last as long as another shard is
- * down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile.
+ * A holder is stalled if its coordinator has reported no progress for a second, which can last as long as another shard
+ * is down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile.
  *
  * Transactions that name different keys share a slot. The keys are only in memory, so a holder that this node has read
  * from a master or a file has whole slots.
  *
  * A late script waits only for slot 0, which the open script holds. If that script needs one of the late script's
- * slots, the late script's home answers YIELD with OFFER, and the slot gets both holders. This is a loan. */
+ * slots, the late script's coordinator answers YIELD with OFFER, and the slot gets both holders. This is a loan. */
 #include "cluster/gateway/tx_inner.h"
 
 #include <stdio.h>
@@ -21,7 +21,7 @@
 #include "common/xxh3.h"
 
 enum {
-    WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A home that still needs the lock has asked again by then. */
+    WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A coordinator that still needs the lock has asked again by then. */
     RESERVED_MS = 100,                /* from the answer to a probe until its LOCK arrives */
     VACATING_PERIOD_MS = 40,
     FOREIGN_ASKS_MAX = 50, /* leaves time to correct an outdated view of the slot's owner */
@@ -68,7 +68,7 @@ void tx_participant_drop_waiters(struct tx_machine *m)
     }
 }
 
-/* The home has repeated its request, or is using its reservation. */
+/* The coordinator has repeated its request, or is using its reservation. */
 static bool is_superseded(const struct waiter *w, const struct tx_message *lock)
 {
     return w->lock.tag == lock->tag || (w->is_reservation && !tx_outranks(w->lock.rank, lock->rank));
@@ -171,7 +171,7 @@ static void send_yield(struct tx_machine *m, struct tx_entry *holder, const stru
     holder->yield_at = m->now + TX_ASK_MS;
     struct tx_message yield = { TX_YIELD, holder->item.id, .flags = spares ? lock->flags & TX_LOANS : 0,
                                 .rank = lock->rank };
-    (void)tx_send_to_owner(m, holder->home_slot, &yield);
+    (void)tx_send_to_owner(m, holder->coordinator_slot, &yield);
 }
 
 /* Returns true if a holder excludes the request, and sends YIELD to those that may have a lower rank. */
@@ -247,7 +247,7 @@ static bool admit(struct tx_machine *m, const struct waiter *w)
 {
     const struct tx_message *lock = &w->lock;
     const char *obstacle = m->host.obstacle(m->host.ctx, has_started(lock) && !(lock->flags & TX_READ_ONLY));
-    bool started = has_started(lock); /* Its home would take a REFUSAL for a lost record. */
+    bool started = has_started(lock); /* Its coordinator would take a REFUSAL for a lost record. */
     struct buf refusal = BUF_INIT(BUF_UNLIMITED);
     if (obstacle)
         (void)buf_printf(&refusal, started ? "-%s" : "-%s\r\n", obstacle);
@@ -411,13 +411,14 @@ void tx_participant_release(struct tx_machine *m, const struct tx_message *relea
         tx_record(m, &(struct tx_message){ TX_RECORD_RELEASE, release->id, .ended = release->ended });
 }
 
-/* If a server without a ledger has replaced the home, nobody will ever finish the transaction or answer. */
-static void ask_home(struct tx_machine *m, struct tx_entry *e)
+/* If a server without a ledger has replaced the coordinator, nobody will ever finish the transaction or answer. */
+static void ask_coordinator(struct tx_machine *m, struct tx_entry *e)
 {
     struct tx_id id = e->item.id;
     e->ask_at = m->now + TX_ASK_MS;
-    enum tx_location home = tx_send_to_owner(m, e->home_slot, &(struct tx_message){ TX_ASK, id, .slot = e->home_slot });
-    e->foreign_asks = home == TX_FOREIGN ? e->foreign_asks + 1 : 0;
+    enum tx_location coordinator =
+        tx_send_to_owner(m, e->coordinator_slot, &(struct tx_message){ TX_ASK, id, .slot = e->coordinator_slot });
+    e->foreign_asks = coordinator == TX_FOREIGN ? e->foreign_asks + 1 : 0;
     if (e->foreign_asks < FOREIGN_ASKS_MAX)
         return;
     struct tx_range only = { id.number, id.number };
@@ -457,6 +458,6 @@ void tx_participant_tick(struct tx_machine *m)
     LIST_EACH_SAFE(&m->entries.order, at) {
         struct tx_entry *e = tx_item_at(at);
         if (tx_may_write(m) && m->now >= e->ask_at)
-            ask_home(m, e);
+            ask_coordinator(m, e);
     }
 }

@@ -1,8 +1,9 @@
 /* Decides how long a transaction may wait while it holds locks, so that one unavailable shard does not stop the others.
  *
  * The cluster suspects a frozen node only after its node timeout. A transaction gives its locks back much earlier if it
- * still can, and then waits with probes, which lock nothing. A home is wary for a while after any slow call. Its new
- * transactions then probe too, because otherwise each of them would hold locks until it had noticed the delay itself.
+ * still can, and then waits with probes, which lock nothing. A coordinator is wary for a while after any slow call. Its
+ * new transactions then probe too, because otherwise each of them would hold locks until it had noticed the delay
+ * itself.
  *
  * These rules affect only who waits. Atomicity and isolation do not depend on them. */
 #include "cluster/gateway/tx_inner.h"
@@ -36,7 +37,7 @@ bool tx_is_delayed(const struct tx *tx)
 void tx_note_waiting(const struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
-    if (tx->state == TX_LOCKING_HOME || !tx_is_delayed(tx))
+    if (tx->state == TX_LOCKING_COORDINATOR || !tx_is_delayed(tx))
         return;
     if (!is_wary(m))
         m->slow_peers_n = 0;

@@ -13,7 +13,7 @@
 #include "common/buf.h"
 #include "common/clock.h"
 
-struct tx;         /* one transaction, at its home */
+struct tx;         /* one transaction, at its coordinator */
 struct tx_machine; /* all transactions of a node */
 
 enum tx_flags {
@@ -61,16 +61,16 @@ struct tx_hooks {
     bool (*admit)(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal);
     /* Participant: runs a step to its end and appends the reply. It is called at most once per step. */
     void (*step)(void *ctx, struct bytes request, struct buf *ret_reply);
-    /* Home: the slots are locked, so run the program. In a recovery, tx_owner is NULL. The program stays valid until
-     * the transaction ends. */
+    /* Coordinator: the slots are locked, so run the program. In a recovery, tx_owner is NULL. The program stays valid
+     * until the transaction ends. */
     void (*run)(void *ctx, struct tx *, struct bytes program);
-    void (*resume)(void *ctx, struct tx *); /* Home: all requested steps or locks are done. */
-    /* Home: a tentative program has waited too long or has been refused a lock. Discard its run; the transaction is
-     * again as after tx_start. */
+    void (*resume)(void *ctx, struct tx *); /* Coordinator: all requested steps or locks are done. */
+    /* Coordinator: a tentative program has waited too long or has been refused a lock. Discard its run; the transaction
+     * is again as after tx_start. */
     void (*restart)(void *ctx, struct tx *);
-    /* Home: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
+    /* Coordinator: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
     void (*failed)(void *ctx, struct tx *, enum tx_failure, struct bytes text);
-    void (*progressed)(void *ctx, struct tx *); /* Home, optional, at any time: see tx_link_progressed. */
+    void (*progressed)(void *ctx, struct tx *); /* Coordinator, optional, at any time: see tx_link_progressed. */
 };
 
 /* Attempts are repeated until the timeout. Either `run` or `failed` follows. */
@@ -90,8 +90,8 @@ void tx_set_owner(struct tx *, void *);
 bool tx_conflicts(const struct tx *, const struct tx_ranges *keys, unsigned slot); /* for one of its slots */
 uint64_t tx_seed(const struct tx *); /* It is the same in a recovery. */
 
-/* The shards on which the transaction has locks are numbered from 0, which is the home. The numbers are the same in a
- * recovery, and tx_lock only adds new ones. */
+/* The shards on which the transaction has locks are numbered from 0, which is the coordinator. The numbers are the same
+ * in a recovery, and tx_lock only adds new ones. */
 unsigned tx_shards(const struct tx *);
 int tx_shard_of(const struct tx *, unsigned slot); /* -1 if the transaction has not locked the slot */
 

@@ -793,7 +793,8 @@ static struct bytes payload_of(const struct forward_request *r)
 }
 
 /* Each change of shard costs a round trip, but a batch with writes costs locks and records. Returns the request that
- * leads the batch to its home, which is the first write if there is one, or NULL if a batch is not worthwhile. */
+ * leads the batch to its coordinator, which is the first write if there is one, or NULL if a batch is not worthwhile.
+ */
 static const struct forward_request *choose_leader(struct gateway *g, const struct forward_request *first, unsigned n)
 {
     enum { READ_CHANGES_MIN = 2, WRITE_CHANGES_MIN = 8, SPANNING_WRITE_CHANGES = 4, BYTES_MAX = 256 * 1024 };

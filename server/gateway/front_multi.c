@@ -1,7 +1,7 @@
 /* WATCH and EXEC on the gateway port.
  *
  * The client's sessions watch the keys, each on its own node, and the gateway keeps one stamp per slot. MULTI queues
- * on the gateway, and EXEC travels to the home as one request with the stamps and the commands. */
+ * on the gateway, and EXEC travels to the coordinator as one request with the stamps and the commands. */
 #include "server/gateway/inner.h"
 
 #include "common/keyslot.h"
@@ -111,7 +111,7 @@ static bool concerns_connection(void *unused, const struct command_entry *cmd, i
     return front_keeps_queued(cmd) || command_is(cmd, "select");
 }
 
-/* Runs the commands that were left out, and puts their replies between those from the home. */
+/* Runs the commands that were left out, and puts their replies between those from the coordinator. */
 static void complete_reply(struct client *c, struct bytes elements)
 {
     struct command_entry *cmd;

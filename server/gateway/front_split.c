@@ -1,5 +1,6 @@
 /* With gateway-consistency relaxed, the gateway splits MGET, MSET, DEL and similar commands by shard, and runs the
- * parts in parallel without a transaction. A part whose slots move meanwhile is handled by its home like any request.
+ * parts in parallel without a transaction. A part whose slots move meanwhile is handled by its coordinator like any
+ * request.
  */
 #include "server/gateway/inner.h"
 

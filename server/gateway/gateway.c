@@ -63,7 +63,7 @@ struct gateway *gateway_new(struct node *node)
     g->local.gateway = g;
     g->local.version = FRAME_VERSION;
     list_init(&g->leaving);
-    list_init(&g->inlets);
+    list_init(&g->inbound_links);
     list_init(&g->attended);
     clock_random(&g->stamp_base, sizeof(g->stamp_base));
     peers_init(g);
@@ -77,7 +77,7 @@ void gateway_free(struct gateway *g)
 {
     if (!g)
         return;
-    inlets_free(g);
+    inbound_links_free(g);
     peers_done(g);
     channels_sweep(g);
     heap_done(&g->timers);
@@ -86,7 +86,7 @@ void gateway_free(struct gateway *g)
 
 void gateway_shutdown(struct gateway *g)
 {
-    inlets_shutdown(g);
+    inbound_links_shutdown(g);
     g->stopped = true;
 }
 

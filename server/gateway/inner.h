@@ -43,8 +43,8 @@ struct gateway_peer {
     uint64_t known_changes; /* the latest count from that node (cluster/gateway/changes.h) */
 };
 
-/* The accepted end of another gateway's link. The inlet for PEER_SELF has neither a connection nor a client. */
-struct inlet {
+/* The accepted end of another gateway's link. The inbound link for PEER_SELF has neither a connection nor a client. */
+struct inbound_link {
     struct gateway *gateway;
     struct list_node in_gateway;
     struct conn *conn;
@@ -54,7 +54,7 @@ struct inlet {
     bool has_messages;
     msec_t progress_due; /* the earliest time to report the progress of a large message again */
     struct buf partial;
-    struct inlet_slot *slots; /* by session number */
+    struct inbound_slot *slots; /* by session number */
     uint32_t slots_n;
 };
 
@@ -81,8 +81,8 @@ struct gateway {
     struct list leaving; /* fronts whose peer has stopped sending */
 
     struct writer_ops reply_ops; /* those of a writer_buf, with error statistics */
-    struct inlet local;
-    struct list inlets;
+    struct inbound_link local;
+    struct list inbound_links;
     struct list attended; /* sessions that have pushes, wait for room on their link or are closing */
     uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
 };
@@ -166,20 +166,21 @@ void front_unwatch(struct client *);
 bool front_splits(const struct client *, const struct command_entry *, int argc);
 void front_split(struct call *);
 
-/* ---- inlet.c ---- */
-size_t inlet_payload_max(const struct inlet *);
-bool inlet_input(struct inlet *, struct bytes); /* false: a protocol error. The bytes must last until dispatch_run. */
-void inlet_send(struct inlet *, const struct link_frame *, bool exempt);
-void inlet_close_session(struct inlet *, uint32_t number);
-void inlets_shutdown(struct gateway *);
-void inlets_free(struct gateway *);
+/* ---- inbound_link.c ---- */
+size_t inbound_payload_max(const struct inbound_link *);
+bool inbound_input(struct inbound_link *,
+                   struct bytes); /* false: a protocol error. The bytes must last until dispatch_run. */
+void inbound_send(struct inbound_link *, const struct link_frame *, bool exempt);
+void inbound_close_session(struct inbound_link *, uint32_t number);
+void inbound_links_shutdown(struct gateway *);
+void inbound_links_free(struct gateway *);
 
 /* ---- session.c ---- */
 struct session {
     struct gateway_identity identity;
     void *class_state;
     struct client *client;
-    struct inlet *inlet; /* NULL once the gateway has gone */
+    struct inbound_link *inbound; /* NULL once the gateway has gone */
     uint32_t number;
     bool invalid;  /* Its identity cannot be used on this node. */
     bool refusing; /* until FRAME_FIRST */
@@ -203,7 +204,7 @@ struct session {
     struct buf prefix;            /* the note, or an array of struct gateway_watch */
 };
 
-struct session *session_new(struct inlet *, uint32_t number);
+struct session *session_new(struct inbound_link *, uint32_t number);
 bool session_receive(struct session *, const struct link_frame *); /* false: a protocol error */
 bool session_is_running(const struct session *);                   /* A command has begun and has not replied. */
 void session_refuse(struct session *, enum forward_refusal, const char *text);

@@ -250,7 +250,7 @@ static void deliver_local(struct gateway *g, struct gateway_link *l)
         return;
     struct buf frames = l->out;
     l->out = l->partial; /* Frames are never cut here, so the two buffers take turns. */
-    if (!inlet_input(&g->local, buf_bytes(&frames)))
+    if (!inbound_input(&g->local, buf_bytes(&frames)))
         log_warning("The gateway has sent an invalid frame to its own node");
     dispatch_run(node_dispatch(g->node));
     empty(&frames);

@@ -64,7 +64,7 @@ static size_t output_bytes(const struct client *c)
 static bool is_loopback(const struct client *c)
 {
     const struct session *s = session_of(c);
-    return s->identity.loopback && s->inlet && (!s->inlet->client || client_is_loopback(s->inlet->client));
+    return s->identity.loopback && s->inbound && (!s->inbound->client || client_is_loopback(s->inbound->client));
 }
 
 static void exempt_output(struct client *c)
@@ -76,8 +76,8 @@ static void exempt_output(struct client *c)
  */
 static bool link_is_full(const struct session *s)
 {
-    return node_options(s->client->node)->client.maxmemory_clients && s->inlet && s->inlet->conn &&
-           conn_out_bytes(s->inlet->conn) >= FRAME_PIECE_MAX;
+    return node_options(s->client->node)->client.maxmemory_clients && s->inbound && s->inbound->conn &&
+           conn_out_bytes(s->inbound->conn) >= FRAME_PIECE_MAX;
 }
 
 bool session_has_room(struct session *s)
@@ -94,13 +94,14 @@ static void send_frame(struct session *s, const struct link_frame *f)
 {
     s->unacknowledged += f->payload.n;
     if (!(s->client->flags & CLIENT_CLOSE_ASAP))
-        inlet_send(s->inlet, f, s->exempt && f->kind != FRAME_PUSH);
+        inbound_send(s->inbound, f, s->exempt && f->kind != FRAME_PUSH);
 }
 
 static void send_number(struct session *s, enum frame_kind kind, unsigned flags, uint64_t number)
 {
     number = htole64(number);
-    inlet_send(s->inlet, &(struct link_frame){ kind, flags, s->number, bytes_of(&number, sizeof(number)) }, s->exempt);
+    inbound_send(s->inbound, &(struct link_frame){ kind, flags, s->number, bytes_of(&number, sizeof(number)) },
+                 s->exempt);
 }
 
 void session_send_pieces(struct session *s, size_t window)
@@ -137,8 +138,8 @@ static void send_large_reply(struct session *s, unsigned flags)
 {
     struct blob *reply = blob_adopt(s->reply.p, writer_buf_bytes(&s->reply).n);
     writer_buf_init(&s->reply, 2);
-    if (!s->inlet->conn) {
-        lanes_receive_large(s->inlet->gateway, s->number, flags, reply);
+    if (!s->inbound->conn) {
+        lanes_receive_large(s->inbound->gateway, s->number, flags, reply);
         return;
     }
     s->large_reply = reply;
@@ -155,7 +156,7 @@ static void send_buffer(struct session *s, struct writer_buf *b, enum frame_kind
     if (b->w.muted)
         client_close_oversized(s->client, b->max == BUF_IF_ANY ? 0 : b->max);
     if (f.payload.n > FRAME_PIECE_MAX && kind == FRAME_REPLY && !(s->client->flags & CLIENT_CLOSE_ASAP) &&
-        s->inlet->version >= 2)
+        s->inbound->version >= 2)
         send_large_reply(s, flags);
     else
         send_frame(s, &f);
@@ -203,7 +204,7 @@ static void request_ended(struct client *c)
     if (reply.n == 0 && !s->reply.w.muted && !s->refusing && !(s->flags & FRAME_NOTED)) /* wait_disconnect */
         client_close(c);
     node_gateway(c->node)->stats.spanning += s->spans && !s->refusing;
-    if (s->inlet && !s->inlet->conn && node_options(c->node)->replication.strong)
+    if (s->inbound && !s->inbound->conn && node_options(c->node)->replication.strong)
         share_write_offset(s);
     if (s->flags || c->multi)
         clear_flags(s);
@@ -258,8 +259,8 @@ void gateway_session_take_reply(struct client *c, struct buf *reply)
 void gateway_session_progress(struct client *c)
 {
     struct session *s = session_of(c);
-    if (!client_is_closing(c) && s->inlet->version >= 2)
-        inlet_send(s->inlet, &(struct link_frame){ FRAME_PIECE, 0, s->number, BYTES("") }, true);
+    if (!client_is_closing(c) && s->inbound->version >= 2)
+        inbound_send(s->inbound, &(struct link_frame){ FRAME_PIECE, 0, s->number, BYTES("") }, true);
 }
 
 /* The pieces that have left count toward the link. */
@@ -293,7 +294,7 @@ void gateway_session_close_channel(struct client *c)
 
 /* ---- beginning and end ---- */
 
-struct session *session_new(struct inlet *in, uint32_t number)
+struct session *session_new(struct inbound_link *in, uint32_t number)
 {
     static const struct client_transport transport = {
         push_writer, output_bytes, is_loopback, exempt_output, request_ended, attend,
@@ -309,7 +310,7 @@ struct session *session_new(struct inlet *in, uint32_t number)
     };
     struct client *c = clients_add_session(node_clients(in->gateway->node), &kind);
     struct session *s = session_of(c);
-    *s = (struct session){ .client = c, .inlet = in, .number = number, .prefix = BUF_INIT(BUF_UNLIMITED) };
+    *s = (struct session){ .client = c, .inbound = in, .number = number, .prefix = BUF_INIT(BUF_UNLIMITED) };
     writer_buf_init(&s->reply, 2);
     writer_buf_init(&s->pushes, 2);
     in->gateway->reply_ops = *s->reply.w.ops;
@@ -322,8 +323,8 @@ struct session *session_new(struct inlet *in, uint32_t number)
 void session_leaves(struct session *s)
 {
     ASSERT(!s->client->gathered);
-    if (s->inlet)
-        inlet_close_session(s->inlet, s->number);
+    if (s->inbound)
+        inbound_close_session(s->inbound, s->number);
     list_remove(&s->in_attended);
     gateway_session_close_channel(s->client);
     writer_buf_done(&s->reply);
@@ -433,7 +434,7 @@ static bool apply_flags(struct session *s, unsigned flags, struct bytes *payload
     struct bytes prefix = BYTES("");
     if ((flags & (FRAME_NOTED | FRAME_EXEC)) && !frame_take_prefix(payload, &prefix))
         return false;
-    if ((flags & FRAME_READS_HERE) && s->inlet->conn)
+    if ((flags & FRAME_READS_HERE) && s->inbound->conn)
         return false;
     s->flags = flags;
     if (flags & FRAME_ASKING)
@@ -472,8 +473,8 @@ static bool receive_piece(struct session *s, const struct link_frame *f)
     }
     uint64_t size;
     struct bytes payload = f->payload;
-    if (s->inlet->version < 2 || s->request.blob || !frame_take_number(&payload, &size) || size < FRAME_WINDOW ||
-        size > inlet_payload_max(s->inlet))
+    if (s->inbound->version < 2 || s->request.blob || !frame_take_number(&payload, &size) || size < FRAME_WINDOW ||
+        size > inbound_payload_max(s->inbound))
         return false;
     if (!frame_expect_pieces(&s->request, size))
         client_close_oversized(s->client, size);

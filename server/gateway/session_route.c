@@ -172,7 +172,7 @@ static bool refuses_slot(struct session *s, const struct gateway_request *r, int
 }
 
 /* For a request with several slots, or for a program without any. */
-static bool refuses_as_home(struct session *s, int slot)
+static bool refuses_as_coordinator(struct session *s, int slot)
 {
     const struct cluster *cluster = node_gateway(s->client->node)->cluster;
     const struct cluster_node *me = cluster_myself(cluster);
@@ -207,7 +207,7 @@ static bool refuses_without_keys(struct session *s, const struct command_entry *
     if ((s->flags & FRAME_NOTED) || command_is(cmd, "publish"))
         return false;
     if (cmd->row->flags & (CMD_SCRIPT | CMD_WRITE))
-        return refuses_as_home(s, GATEWAY_ANY_SLOT) || refuses_for_state(s);
+        return refuses_as_coordinator(s, GATEWAY_ANY_SLOT) || refuses_for_state(s);
     return cluster_is_replica(node_gateway(s->client->node)->cluster) && refuse_later(s, NULL);
 }
 
@@ -215,7 +215,7 @@ static bool refuses(struct session *s, const struct gateway_request *r, struct g
 {
     if (slots.first == GATEWAY_ANY_SLOT)
         return refuses_without_keys(s, r->cmd);
-    if (!slots.all_plain && (slots.several ? refuses_as_home(s, slots.first) : refuses_slot(s, r, slots.first)))
+    if (!slots.all_plain && (slots.several ? refuses_as_coordinator(s, slots.first) : refuses_slot(s, r, slots.first)))
         return true;
     return refuses_for_state(s);
 }

@@ -30,12 +30,12 @@ static void collect_oldest_script(struct node *node, struct doctor_facts *f)
 }
 
 /* Finds the most frequent kind that a hash tag would avoid. Its `command` is NULL if there is none. */
-static void find_taggable(const struct crossings *crossings, struct crossing *ret)
+static void find_taggable(const struct cross_shard_stats *cross_shard_stats, struct cross_shard_kind *ret)
 {
-    struct crossing c;
+    struct cross_shard_kind c;
     ret->command = NULL;
-    for (int rank = 0; !ret->command && crossings_get(crossings, rank, &c); rank++)
-        if (c.remedy != CROSSING_UNRELATED)
+    for (int rank = 0; !ret->command && cross_shard_stats_get(cross_shard_stats, rank, &c); rank++)
+        if (c.remedy != CROSS_SHARD_UNRELATED)
             *ret = c;
 }
 
@@ -50,7 +50,7 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
     (void)snprintf(f->gateway.link_error, sizeof(f->gateway.link_error), "%s",
                    r.forwarding.link_error ? r.forwarding.link_error : "");
     f->gateway.lock_s = (double)r.oldest_lock_ms / 1000;
-    f->gateway.lock_home = r.oldest_lock_home;
+    f->gateway.lock_coordinator = r.oldest_lock_coordinator;
     collect_oldest_script(l->node, f);
     f->gateway.broken = r.transactions.broken;
     f->gateway.stopped = r.programs.stopped_scripts;
@@ -63,5 +63,5 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
     doctor_copy_name(f->gateway.escaped_script, bytes_of_str(r.programs.last_escaped_script));
     find_taggable(r.programs.escapes, &f->gateway.escape);
     doctor_copy_name(f->gateway.open_script, bytes_of_str(r.programs.last_open_script));
-    find_taggable(r.programs.crossings, &f->gateway.crossing);
+    find_taggable(r.programs.cross_shard_stats, &f->gateway.cross_shard);
 }

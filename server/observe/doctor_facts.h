@@ -6,7 +6,7 @@
 
 #include "cluster/health.h"
 #include "replication/strong.h"
-#include "server/gateway/crossings.h"
+#include "server/gateway/cross_shard_stats.h"
 #include "server/loop/process.h"
 #include "server/observe/doctor.h"
 
@@ -152,15 +152,16 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     struct {
         char link_error[400];
         double lock_s;      /* the age of the oldest lock */
-        unsigned lock_home; /* a slot of the shard that coordinates its transaction */
-        char script[DOCTOR_NAME], script_id[DOCTOR_NAME]; /* the oldest running script of this home, or "" */
+        unsigned lock_coordinator;                        /* a slot of the shard that coordinates its transaction */
+        char script[DOCTOR_NAME], script_id[DOCTOR_NAME]; /* the oldest running script of this coordinator, or "" */
         double script_s;                                  /* its age */
         uint64_t broken, stopped, broken_at_reset, stopped_at_reset; /* transactions and scripts */
         uint64_t spanning, open_runs;                                /* in the last minute */
         uint64_t contained_runs; /* the open runs that `learned` would have avoided */
         char open_script[DOCTOR_NAME], escaped_script[DOCTOR_NAME]; /* The second has needed an undeclared slot. */
-        struct crossing escape;   /* a declared and an undeclared key of such scripts; `command` may be NULL */
-        struct crossing crossing; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
+        struct cross_shard_kind escape; /* a declared and an undeclared key of such scripts; `command` may be NULL */
+        struct cross_shard_kind
+            cross_shard; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
     } gateway;
 
     /* ---- clients ---- */

@@ -25,7 +25,8 @@ static enum doctor_state old_lock(const struct doctor_facts *f, struct doctor_wo
                             "its earlier writes remain.",
                             f->gateway.script, doctor_time(f->gateway.script_s).s);
     }
-    doctor_fix(w, "restore any failed shard; run CLUSTER TRANSACTIONS on the master of slot %u", f->gateway.lock_home);
+    doctor_fix(w, "restore any failed shard; run CLUSTER TRANSACTIONS on the master of slot %u",
+               f->gateway.lock_coordinator);
     return doctor_found(w, "A transaction across shards has held its locks for %s. Requests for its slots wait.",
                         doctor_time(f->gateway.lock_s).s);
 }
@@ -57,7 +58,7 @@ static enum doctor_state needlessly_open(const struct doctor_facts *f, struct do
 
 static enum doctor_state open_scripts(const struct doctor_facts *f, struct doctor_words *w)
 {
-    const struct crossing *c = &f->gateway.escape;
+    const struct cross_shard_kind *c = &f->gateway.escape;
     if (f->gateway.open_runs < OFTEN_PER_MINUTE)
         return DOCTOR_FINE;
     bool are_contained = 100 * f->gateway.contained_runs >= NEARLY_ALL_PERCENT * f->gateway.open_runs;
@@ -76,7 +77,7 @@ static enum doctor_state open_scripts(const struct doctor_facts *f, struct docto
 
 static enum doctor_state missing_tags(const struct doctor_facts *f, struct doctor_words *w)
 {
-    const struct crossing *c = &f->gateway.crossing;
+    const struct cross_shard_kind *c = &f->gateway.cross_shard;
     if (!c->command || (double)f->gateway.spanning * c->share < OFTEN_PER_MINUTE)
         return DOCTOR_FINE;
     doctor_fix(w, "name the keys %s and %s", c->tagged[0], c->tagged[1]);

@@ -8,7 +8,7 @@
 #include "server/base/parts.h"
 #include "server/gateway/tx/driver.h"
 
-enum { CROSSINGS_SHOWN = 5 };
+enum { CROSS_SHARD_STATS_SHOWN = 5 };
 
 #define CURRENT(member) false, offsetof(struct gateway_report, member)
 #define TOTAL(member)   true, offsetof(struct gateway_report, member)
@@ -64,7 +64,8 @@ bool gateway_report_read(struct node *n, struct gateway_report *r)
     struct tx_view oldest = { .since = now };
     tx_each(tx_driver_machine(n), keep_oldest_lock, &oldest);
     *r = (struct gateway_report){ gateway_stats(node_gateway(n)), *tx_stats(tx_driver_machine(n)),
-                                  *programs_stats(n->programs), (uint64_t)(now - oldest.since), oldest.home_slot };
+                                  *programs_stats(n->programs), (uint64_t)(now - oldest.since),
+                                  oldest.coordinator_slot };
     bool in_use = node_options(n)->gateway.port || node_options(n)->tls.gateway_port;
     for (const struct gateway_field *field = gateway_fields; field->name; field++)
         in_use |= gateway_field_value(field, r) > 0;
@@ -81,11 +82,11 @@ void info_gateway(struct node *n, struct buf *b)
     buf_printf(b, "gateway_oldest_lock_ms:%" PRIu64 "\r\n", r.oldest_lock_ms);
     if (log_hides_user_data()) /* A crash report includes INFO. */
         return;
-    struct crossing c;
-    for (int i = 0; i < CROSSINGS_SHOWN && crossings_get(r.programs.crossings, i, &c); i++) {
+    struct cross_shard_kind c;
+    for (int i = 0; i < CROSS_SHARD_STATS_SHOWN && cross_shard_stats_get(r.programs.cross_shard_stats, i, &c); i++) {
         buf_printf(b, "gateway_crossing%d:command=%s,share=%.2f,keys=%s %s", i, c.command, c.share, c.keys[0],
                    c.keys[1]);
-        if (c.remedy != CROSSING_UNRELATED)
+        if (c.remedy != CROSS_SHARD_UNRELATED)
             buf_printf(b, ",tagged=%s %s", c.tagged[0], c.tagged[1]);
         buf_append_str(b, "\r\n");
     }

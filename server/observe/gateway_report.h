@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cluster/gateway/tx.h"
-#include "server/gateway/crossings.h"
+#include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/gateway.h"
 #include "server/gateway/program/program.h"
 
@@ -11,7 +11,7 @@ struct gateway_report {
     struct tx_stats transactions;
     struct program_stats programs;
     uint64_t oldest_lock_ms;
-    unsigned oldest_lock_home; /* a slot of the shard that coordinates that transaction */
+    unsigned oldest_lock_coordinator; /* a slot of the shard that coordinates that transaction */
 };
 
 /* Returns false outside of cluster mode, and on a node that has no gateway port and shows no sign of another one. */

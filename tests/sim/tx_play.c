@@ -305,7 +305,7 @@ static void describe(void *ctx, const struct tx_view *v)
 {
     const struct tx_node *n = ctx;
     world_trace(n->t->w, node_host(n->data), "has transaction %llx-%llu of slot %u: %s", (unsigned long long)v->term,
-                (unsigned long long)v->number, v->home_slot, v->state);
+                (unsigned long long)v->number, v->coordinator_slot, v->state);
 }
 
 /* Returns the number of accounts that have an owner, and a master that still has work or records. */

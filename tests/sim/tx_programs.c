@@ -137,7 +137,7 @@ static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct byt
     if (failure == TX_STOPPED && !yielded)
         world_fail(n->t->w, "tx-script-stopped", "program %d: %.*s", r.program, (int)text.n, text.p);
     p->stopped |= yielded;
-    /* REPLICATION FORCE on a former home can bring back a program that has long ended. It has no client. */
+    /* REPLICATION FORCE on a former coordinator can bring back a program that has long ended. It has no client. */
     bool is_broken = failure == TX_BROKEN && bus_node_key_owner(n->bus, account_key(p->accounts[0])) == n->member;
     if (failure < TX_STOPPED || is_broken)
         answer(n, r.program, is_broken ? OUTCOME_BROKEN : OUTCOME_REJECTED);

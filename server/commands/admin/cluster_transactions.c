@@ -32,10 +32,10 @@ static void put_transaction(void *ctx, const struct tx_view *v)
     resp_bulk_str(c->w, "id");
     resp_bulk(c->w, id_of(c, v));
     resp_bulk_str(c->w, "role");
-    resp_bulk_str(c->w, v->is_home ? "home" : "participant");
+    resp_bulk_str(c->w, v->is_coordinator ? "home" : "participant");
     resp_bulk_str(c->w, "state");
     resp_bulk_str(c->w, v->state);
-    put_number(c, "home-slot", v->home_slot);
+    put_number(c, "home-slot", v->coordinator_slot);
     put_number(c, "slots", (int64_t)v->slots);
     put_number(c, "steps", (int64_t)v->steps);
     put_number(c, "age-ms", c->now > v->since ? c->now - v->since : 0);

@@ -2,7 +2,7 @@
  *
  * Reads of the keyspace need every slot, so they wait for a failover. Changes report the nodes that they missed. The
  * other commands describe the nodes themselves, and leave out those that are down. */
-#include "server/gateway/classes/round.h"
+#include "server/gateway/classes/fanout.h"
 
 #include "common/glob.h"
 #include "common/memory/alloc.h"
@@ -29,20 +29,20 @@ static bool needs_every_reply(const struct command_entry *cmd)
     return (cmd->row->merge == MERGE_FIRST && !is_named(cmd, "script|load")) || is_named(cmd, "acl|deluser");
 }
 
-static bool has_failed(const struct round_part *p)
+static bool has_failed(const struct fanout_part *p)
 {
     return token_is_error(buf_bytes(&p->reply));
 }
 
 /* Returns false if there is nothing to explain, because the command has failed everywhere or nowhere. */
-static bool explain_partial_failure(struct node *node, const struct round_part *parts, size_t n, struct buf *out)
+static bool explain_partial_failure(struct node *node, const struct fanout_part *parts, size_t n, struct buf *out)
 {
     size_t failed = 0;
-    for (const struct round_part *p = parts; p < parts + n; p++)
+    for (const struct fanout_part *p = parts; p < parts + n; p++)
         failed += has_failed(p);
     if (failed == 0 || failed == n)
         return false;
-    for (const struct round_part *p = parts; p < parts + n; p++) {
+    for (const struct fanout_part *p = parts; p < parts + n; p++) {
         if (!has_failed(p))
             continue;
         struct bytes error = token_peek(buf_bytes(&p->reply)).text;
@@ -55,7 +55,7 @@ static bool explain_partial_failure(struct node *node, const struct round_part *
     return true;
 }
 
-static void merge_parts(const struct wait *w, const struct round_part *parts, size_t n, struct buf *out)
+static void merge_parts(const struct wait *w, const struct fanout_part *parts, size_t n, struct buf *out)
 {
     struct node *node = w->client->node;
     struct bytes *replies = mem_alloc(n * sizeof(*replies));
@@ -64,7 +64,7 @@ static void merge_parts(const struct wait *w, const struct round_part *parts, si
     if (command_is(w->cmd, "randomkey"))
         clock_random(&start, sizeof(start));
     for (size_t i = 0; i < n; i++) {
-        const struct round_part *p = &parts[(start % n + i) % n];
+        const struct fanout_part *p = &parts[(start % n + i) % n];
         bool optional = i > 0 && !needs_every_reply(w->cmd) && !(any && p->replied);
         if (!(optional && has_failed(p)))
             replies[used++] = buf_bytes(&p->reply);
@@ -81,10 +81,10 @@ static void merge_parts(const struct wait *w, const struct round_part *parts, si
     mem_free(replies);
 }
 
-static void on_done(struct client *c, const struct round_part *parts, size_t n)
+static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct wait *w = c->wait;
-    usec_t took = clock_monotonic_us() - ((struct round_wait *)w)->began;
+    usec_t took = clock_monotonic_us() - ((struct fanout_wait *)w)->began;
     if ((w->cmd->row->flags & CMD_READ) || command_is(w->cmd, "debug") || command_is(w->cmd, "save"))
         c->blocked_ns = took < UINT32_MAX / 1000 ? (uint32_t)took * 1000 : UINT32_MAX; /* SLOWLOG omits the parts. */
     if (n == 0) {
@@ -153,16 +153,16 @@ static bool masters_and_this_node(struct client *c, const struct cluster_node_vi
 void broadcast_begin(struct call *c)
 {
     static const struct wait_kind for_nodes = {
-        .size = sizeof(struct round_wait), .retries = true, .survives_eof = true, .release = round_wait_release
+        .size = sizeof(struct fanout_wait), .retries = true, .survives_eof = true, .release = fanout_wait_release
     };
     hide_secrets(c);
     if (is_named(c->cmd, "config|set") && rejects_directives(c))
         return;
-    struct round_request r = {
+    struct fanout_request r = {
         .argc = c->argc,
         .argv = c->argv,
         .note = c->cmd->row->flags & CMD_READ ? NOTE_RUN_WITH_SLOTS : NOTE_RUN,
-        .includes = command_routing(c->cmd) == ROUTING_ALL_SHARDS ? round_masters : NULL,
+        .includes = command_routing(c->cmd) == ROUTING_ALL_SHARDS ? fanout_masters : NULL,
         .timeout_ms = node_options(c->node)->gateway.timeout_ms,
         .done = on_done,
     };
@@ -171,8 +171,8 @@ void broadcast_begin(struct call *c)
         r.timeout_ms = PATIENCE_MS;
     if (adds_totals(c->cmd))
         r.includes = masters_and_this_node;
-    struct round_wait *w = wait_in_call(c, &for_nodes);
+    struct fanout_wait *w = wait_in_call(c, &for_nodes);
     w->wait.shown = c->redacted ? shown_request(c) : NULL;
     w->began = clock_monotonic_us();
-    w->round = round_start(c->client, &r);
+    w->fanout = fanout_start(c->client, &r);
 }

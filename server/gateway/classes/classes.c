@@ -11,7 +11,7 @@
 #include "server/drivers/migration/migrate.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
-#include "server/gateway/classes/round.h"
+#include "server/gateway/classes/fanout.h"
 #include "server/gateway/identity.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
@@ -41,7 +41,7 @@ struct gateway_classes *classes_new(struct node *node)
                                                      .cluster_command = on_cluster_command };
     struct gateway_classes *all = mem_zalloc(sizeof(*all));
     all->node = node;
-    list_init(&all->rounds);
+    list_init(&all->fanouts);
     list_init(&all->blocked);
     list_init(&all->woken);
     list_init(&all->mirrors);
@@ -84,7 +84,7 @@ usec_t classes_deadline(const struct gateway_classes *all)
 {
     if (all->slots_changed || all->mirrors_due || blocked_any_ready(all->node) || may_pass_turns(all->node))
         return 0;
-    return list_empty(&all->rounds) && list_empty(&all->woken) && !all->mirror_client ? INT64_MAX : all->tick_at;
+    return list_empty(&all->fanouts) && list_empty(&all->woken) && !all->mirror_client ? INT64_MAX : all->tick_at;
 }
 
 static void tick(struct gateway_classes *all)
@@ -97,7 +97,7 @@ static void tick(struct gateway_classes *all)
         mirrors_slots_changed(all);
     }
     replicas_wait_check_role(all);
-    rounds_tick(all);
+    fanouts_tick(all);
     mirrors_tick(all);
     waiters_tick(all);
 }
@@ -137,7 +137,7 @@ void gateway_class_forget(struct client *c, bool closed)
         return;
     waiters_forget(c);
     mirror_session_forget(c);
-    round_free(s->round);
+    fanout_free(s->fanout);
     mem_free(s);
     *gateway_class_state(c) = NULL;
 }

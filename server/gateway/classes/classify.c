@@ -1,7 +1,7 @@
 /* Chooses the handler of a request by its class (see hooks.h). */
 #include "server/gateway/classes/inner.h"
 
-#include "server/gateway/classes/round.h"
+#include "server/gateway/classes/fanout.h"
 #include "server/gateway/merge.h"
 #include "server/request/dispatch.h"
 #include "server/request/scripting.h"
@@ -72,7 +72,7 @@ gateway_handler *gateway_session_handler(struct client *session, const struct co
     case NOTE_RUN:
         return cmd->row->handler;
     case NOTE_RUN_WITH_SLOTS:
-        return round_serve_with_slots;
+        return fanout_serve_with_slots;
     case NOTE_WAIT:
         return replicas_wait_serve;
     case NOTE_SCAN:

@@ -20,7 +20,7 @@ enum {
 
 struct gateway_classes {
     struct node *node;
-    struct list rounds;      /* round.c */
+    struct list fanouts;     /* fanout.c */
     struct list blocked;     /* blocking.c */
     struct list woken;       /* waiters.c, oldest first */
     struct relation waiters; /* by session and key number */
@@ -62,7 +62,7 @@ struct class_state {
     struct invalidations *invalidations; /* created on first use */
     bool may_have_cached;                /* CLIENT TRACKING ON has been answered. */
     bool is_shared;                      /* see MIRROR_SHARE */
-    struct round *round;                 /* for which a session waits */
+    struct fanout *fanout;               /* for which a session waits */
     int scripts_searched;                /* commands of the current request */
     bool wrote_anywhere;                 /* It has run a write without keys, such as a flush. */
     bool found_first_key_empty;          /* in its last blocking command */

@@ -1,7 +1,7 @@
 /* A change of function libraries is a transaction, which reaches only the masters with slots. The other masters would
- * bring a deleted library back when they get slots, so the home afterward sends them all of its libraries. Unlike a
- * repetition of the command, this also makes up for the changes that they have missed. */
-#include "server/gateway/classes/round.h"
+ * bring a deleted library back when they get slots, so the coordinator afterward sends them all of its libraries.
+ * Unlike a repetition of the command, this also makes up for the changes that they have missed. */
+#include "server/gateway/classes/fanout.h"
 
 #include "server/base/options.h"
 #include "server/persist/rdb_load.h"
@@ -22,10 +22,10 @@ static bool has_recipients(struct client *session)
     return false;
 }
 
-static void on_done(struct client *session, const struct round_part *parts, size_t n)
+static void on_done(struct client *session, const struct fanout_part *parts, size_t n)
 {
-    round_free(class_state(session)->round);
-    class_state(session)->round = NULL;
+    fanout_free(class_state(session)->fanout);
+    class_state(session)->fanout = NULL;
     wait_finish(session->wait, false);
 }
 
@@ -37,7 +37,7 @@ bool gateway_share_libraries(struct client *session)
     struct buf dump = BUF_INIT(BUF_UNLIMITED);
     rdb_dump_functions(functions_sources(f), functions_libraries(f), false, &dump);
     msec_t spare_ms = node_options(session->node)->gateway.timeout_ms / 8; /* Locking may have taken 3/4 of it. */
-    struct round_request r = {
+    struct fanout_request r = {
         .argc = 4,
         .argv = (struct bytes[]){ BYTES("function"), BYTES("restore"), buf_bytes(&dump), BYTES("flush") },
         .note = NOTE_RUN,
@@ -46,7 +46,7 @@ bool gateway_share_libraries(struct client *session)
         .timeout_ms = spare_ms < PATIENCE_MS ? spare_ms + 1 : PATIENCE_MS,
         .done = on_done,
     };
-    class_state(session)->round = round_start(session, &r);
+    class_state(session)->fanout = fanout_start(session, &r);
     buf_done(&dump);
     return true;
 }

@@ -1,8 +1,9 @@
 /* PUBLISH through the gateway: the number of receivers, and the order of one client's messages.
  *
- * A message travels on the cluster bus from the node on which PUBLISH runs. That is the client's gateway, or the home
- * of its transaction or script. Two messages from different nodes could overtake each other, so before a client may
- * publish on another node, the gateways with subscribers confirm that they have received its earlier messages. */
+ * A message travels on the cluster bus from the node on which PUBLISH runs. That is the client's gateway, or the
+ * coordinator of its transaction or script. Two messages from different nodes could overtake each other, so before a
+ * client may publish on another node, the gateways with subscribers confirm that they have received its earlier
+ * messages. */
 #include "server/gateway/classes/inner.h"
 
 #include "server/drivers/replication/strong.h"

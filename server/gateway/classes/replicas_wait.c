@@ -2,7 +2,7 @@
  *
  * Each master waits for all that it has written so far, which includes the client's writes by any path. A master that
  * fails before it has confirmed them counts as zero, because its successor may not have them. */
-#include "server/gateway/classes/round.h"
+#include "server/gateway/classes/fanout.h"
 
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
@@ -93,7 +93,7 @@ static struct bytes no_confirmation(const struct wait *w)
     return command_is(w->cmd, "wait") ? BYTES(":0\r\n") : BYTES("*2\r\n:0\r\n:0\r\n");
 }
 
-static void on_done(struct client *c, const struct round_part *parts, size_t n)
+static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct wait *w = c->wait;
     struct bytes *replies = mem_alloc((n + 1) * sizeof(*replies));
@@ -130,28 +130,28 @@ static bool has_written(struct client *c)
 void replicas_wait_begin(struct call *c)
 {
     static const struct wait_kind for_shards = {
-        .size = sizeof(struct round_wait),
+        .size = sizeof(struct fanout_wait),
         .counted = true,
         .retries = true,
         .unblock = on_unblock,
-        .release = round_wait_release,
+        .release = fanout_wait_release,
     };
     int64_t ms = 0;
     (void)num_parse_i64(c->argv[c->argc - 1], &ms); /* The masters report invalid arguments. */
     replicas_wait_check_role(node_classes(c->node));
     bool written = has_written(c->client);
     bool moved = node_classes(c->node)->slots_changed_at >= c->client->created;
-    struct round_request r = {
+    struct fanout_request r = {
         .argc = c->argc,
         .argv = c->argv,
         .note = written ? NOTE_WAIT : NOTE_RUN,
         .flags = GATEWAY_BLOCKS,
-        .includes = written && !moved ? wrote_to_master : round_masters,
+        .includes = written && !moved ? wrote_to_master : fanout_masters,
         .timeout_ms = ms > 0 && ms < INT32_MAX ? ms + PATIENCE_MS : 0,
         .done = on_done,
     };
-    struct round_wait *w = wait_in_call(c, &for_shards);
-    w->round = round_start(c->client, &r);
+    struct fanout_wait *w = wait_in_call(c, &for_shards);
+    w->fanout = fanout_start(c->client, &r);
 }
 
 void replicas_wait_serve(struct call *c)

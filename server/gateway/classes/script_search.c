@@ -1,13 +1,13 @@
 /* EVALSHA of a script that this node does not have. The client may have sent its text in an EVAL that ran on another
  * shard, so the session asks all nodes before the command can reply NOSCRIPT. */
-#include "server/gateway/classes/round.h"
+#include "server/gateway/classes/fanout.h"
 
 #include "common/sha.h"
 #include "server/clients/multi.h"
 #include "server/request/dispatch.h"
 #include "server/request/scripting.h"
 
-static void on_done(struct client *session, const struct round_part *parts, size_t n)
+static void on_done(struct client *session, const struct fanout_part *parts, size_t n)
 {
     struct class_state *s = class_state(session);
     struct buf error = BUF_INIT(BUF_UNLIMITED);
@@ -17,8 +17,8 @@ static void on_done(struct client *session, const struct round_part *parts, size
             (void)scripting_add(node_scripting(session->node), text.text, false, &error);
     }
     buf_done(&error);
-    round_free(s->round);
-    s->round = NULL;
+    fanout_free(s->fanout);
+    s->fanout = NULL;
     wait_end(session);
 }
 
@@ -27,7 +27,7 @@ static bool search(struct client *session, const struct command_entry *cmd, cons
     if (!(command_is(cmd, "evalsha") || command_is(cmd, "evalsha_ro")) || argv[1].n != 2 * SHA1_BYTES ||
         scripting_find(node_scripting(session->node), argv[1]))
         return false;
-    struct round_request r = {
+    struct fanout_request r = {
         .argc = 3,
         .argv = (struct bytes[]){ BYTES("script"), BYTES("show"), argv[1] },
         .note = NOTE_RUN,
@@ -36,7 +36,7 @@ static bool search(struct client *session, const struct command_entry *cmd, cons
         .timeout_ms = PATIENCE_MS,
         .done = on_done,
     };
-    class_state(session)->round = round_start(session, &r);
+    class_state(session)->fanout = fanout_start(session, &r);
     wait_hold(session);
     return true;
 }

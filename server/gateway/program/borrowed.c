@@ -1,4 +1,4 @@
-/* The home's part of a borrowed command (see borrowed.h). */
+/* The coordinator's part of a borrowed command (see borrowed.h). */
 #include "server/gateway/program/borrowed.h"
 
 #include "common/assert.h"

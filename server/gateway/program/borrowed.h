@@ -6,8 +6,8 @@
  *      collections. It changes nothing.
  *   3. OP_APPLY stores or deletes each changed key on its own shard, and publishes the handler's events.
  *
- * The patterns of SORT name further keys. The home learns them from the "keymiss" events of step 2, fetches them, and
- * repeats that step: once for BY, and once more if the order changes which keys GET needs.
+ * The patterns of SORT name further keys. The coordinator learns them from the "keymiss" events of step 2, fetches
+ * them, and repeats that step: once for BY, and once more if the order changes which keys GET needs.
  *
  * The handler runs in a step because its output depends on the process, for example on the order of a hash table. A
  * recovery gets the recorded output.
@@ -37,7 +37,7 @@ struct key_copy {
 void key_copy_encode(struct buf *, const struct key_copy *);
 bool key_copy_decode(struct decoder *, struct node *, struct key_copy *ret); /* false at the end */
 
-/* ---- on the home (borrowed.c) ---- */
+/* ---- on the coordinator (borrowed.c) ---- */
 struct bytes borrowed_run(struct run *, const struct instruction *); /* returns the reply */
 
 /* ---- on participants (scratch.c) ---- */

@@ -28,7 +28,7 @@ static struct bytes *peek_at_keys(struct run *r, const struct instruction *in)
 static struct result *pop_first(struct run *r, const struct instruction *in)
 {
     const struct bytes *found = peek_at_keys(r, in);
-    struct bytes if_empty = run_ask(r, RUN_HOME, OP_CHECK, in);
+    struct bytes if_empty = run_ask(r, RUN_COORDINATOR, OP_CHECK, in);
     int first = 0;
     while (first < in->keys_n && !found[first].n)
         first++;
@@ -53,7 +53,7 @@ static struct result *move_element(struct run *r, const struct instruction *in)
     struct bytes element, target;
     queue_on_key(r, OP_PEEK, "LINDEX", in, 0, from_left ? BYTES("0") : BYTES("-1"), &element);
     queue_on_key(r, OP_PEEK, "LLEN", in, 1, NO_ARGUMENT, &target);
-    struct bytes if_empty = run_ask(r, RUN_HOME, OP_CHECK, in);
+    struct bytes if_empty = run_ask(r, RUN_COORDINATOR, OP_CHECK, in);
     if (token_is_error(if_empty) || !element.n)
         return result_of(r, if_empty);
     if (token_is_error(element) || token_is_error(target))
@@ -106,7 +106,7 @@ static struct result *set_pairs(struct run *r, const struct instruction *in)
             argv[argc++] = in->argv[i];
     }
     const struct bytes *found = if_missing || if_existing ? peek_at_keys(r, in) : NULL;
-    struct bytes checked = run_ask(r, RUN_HOME, OP_CHECK, in);
+    struct bytes checked = run_ask(r, RUN_COORDINATOR, OP_CHECK, in);
     if (token_is_error(checked))
         return result_of(r, checked);
     if (found && !all_keys_are(found, in->keys_n, if_existing))

@@ -81,7 +81,7 @@ static struct result *split(struct run *r, const struct instruction *in)
 {
     int width = in->cmd->row->keys.step;
     if (in->argc != 1 + width * in->keys_n)
-        return result_of_op(r, RUN_HOME, OP_CHECK, in);
+        return result_of_op(r, RUN_COORDINATOR, OP_CHECK, in);
     struct result *result = result_new(r, in, in->keys_n);
     struct bytes *argv = arena_array(&r->arena, 1 + (size_t)width, sizeof(*argv));
     argv[0] = in->argv[0];
@@ -106,7 +106,7 @@ static struct result *without_keys(struct run *r, const struct instruction *in)
         result->merge = merge_by_rule;
         return result;
     }
-    struct result *result = result_of_op(r, RUN_HOME, OP_CALL, in);
+    struct result *result = result_of_op(r, RUN_COORDINATOR, OP_CALL, in);
     r->context.db = db_id(multi_select(ks_db(node_keyspace(r->node), r->context.db), in->cmd, in->argc, in->argv));
     return result;
 }
@@ -155,7 +155,7 @@ static struct decoder decode_task(struct run *r, struct decoder *program)
 {
     r->flags = (unsigned)decode_number(program, TASK_STORED);
     struct decoder d = { .rest = decode_string(program) };
-    r->hindrance = r->flags & TASK_HINDERED ? decode_string(&d) : BYTES("");
+    r->pending_error = r->flags & TASK_HAS_PENDING_ERROR ? decode_string(&d) : BYTES("");
     r->context = step_context_decode(&d, r->node);
     r->script_reply_max = decode_number(&d, SIZE_MAX);
     r->journal = decode_string(&d);

@@ -27,7 +27,7 @@ struct result *postpone_message(struct run *r, const struct instruction *in)
         r->postpones = true;
     }
     run_flush(r); /* The events of earlier commands come first. */
-    unsigned shard = in->keys_n ? run_shard_of(r, in->keys[0].slot) : RUN_HOME;
+    unsigned shard = in->keys_n ? run_shard_of(r, in->keys[0].slot) : RUN_COORDINATOR;
     postpone(r, shard, r->context.db, in->argc, in->argv, BYTES(""));
     struct result *result = result_new(r, in, 1);
     const struct bytes without_message[] = { in->argv[0], in->argv[1], BYTES("") };
@@ -44,7 +44,7 @@ void postpone_events(struct run *r, unsigned shard, struct bytes events)
         postpone(r, shard, event.db, 1, &BYTES("PING"), bytes_of(from.p, from.n - d.rest.n));
 }
 
-static void queue_all(struct run *r, bool at_home)
+static void queue_all(struct run *r, bool on_coordinator)
 {
     const struct step_context current = r->context;
     r->postpones = false;
@@ -55,7 +55,7 @@ static void queue_all(struct run *r, bool at_home)
         r->context.flags = (unsigned)decode_number(&d, UINT32_MAX);
         const struct bytes *argv = decode_strings(&d, &r->arena, &argc);
         struct bytes event = decode_string(&d);
-        run_queue(r, at_home ? RUN_HOME : shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
+        run_queue(r, on_coordinator ? RUN_COORDINATOR : shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
     }
     buf_clear(&r->messages);
     r->context = current;
@@ -81,11 +81,11 @@ void postponed_publish_here(struct run *r)
         return;
     struct buf ignored = BUF_INIT(BUF_UNLIMITED);
     if (r->shards_n)
-        buf_clear(&r->shards[RUN_HOME].step); /* Operations that were queued before the stop must not run. */
+        buf_clear(&r->shards[RUN_COORDINATOR].step); /* Operations that were queued before the stop must not run. */
     queue_all(r, true);
     dispatch_freeze_time(node_dispatch(r->node));
     ks_divert_events(node_keyspace(r->node), publish_event, r->node); /* until the end of the step */
-    step_run(&r->programs->steps, buf_bytes(&r->shards[RUN_HOME].step), NULL, &ignored);
+    step_run(&r->programs->steps, buf_bytes(&r->shards[RUN_COORDINATOR].step), NULL, &ignored);
     dispatch_thaw_time(node_dispatch(r->node));
     buf_done(&ignored);
 }

@@ -7,6 +7,6 @@
 struct result *postpone_message(struct run *, const struct instruction *); /* PUBLISH or SPUBLISH */
 void postpone_events(struct run *, unsigned shard, struct bytes events);
 void postponed_publish(struct run *); /* queues them, and stops postponing */
-/* A stopped transaction can send no more steps, so its home publishes them all. That reaches the clients of every
- * gateway, because they subscribe on all nodes. Call this just before run_fail. */
+/* A stopped transaction can send no more steps, so its coordinator publishes them all. That reaches the clients of
+ * every gateway, because they subscribe on all nodes. Call this just before run_fail. */
 void postponed_publish_here(struct run *);

@@ -27,7 +27,8 @@ struct program_stats {
     uint64_t contained_runs;     /* those whose script has never needed an undeclared slot */
     uint64_t stopped_scripts;    /* by a deadlock, a limit, a replay that diverged or an operator */
     char last_open_script[SCRIPT_NAME_SIZE], last_escaped_script[SCRIPT_NAME_SIZE];
-    struct crossings *crossings; /* NULL until a request has spanned shards */
-    struct crossings *escapes;   /* a declared and an undeclared key of scripts that needed a further lock; or NULL */
+    struct cross_shard_stats *cross_shard_stats; /* NULL until a request has spanned shards */
+    struct cross_shard_stats
+        *escapes; /* a declared and an undeclared key of scripts that needed a further lock; or NULL */
 };
 const struct program_stats *programs_stats(const struct programs *);

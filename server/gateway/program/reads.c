@@ -39,9 +39,9 @@ struct reading {
     struct list_node in_reads;
     struct run *run;
     struct client *session;
-    struct read_shard *shards; /* RUN_HOME is this node. */
+    struct read_shard *shards; /* RUN_COORDINATOR is this node. */
     unsigned shards_n, awaited;
-    unsigned last_reader; /* a shard whose only step has run after all other steps, or RUN_HOME */
+    unsigned last_reader; /* a shard whose only step has run after all other steps, or RUN_COORDINATOR */
     bool has_begun, needs_confirmation;
     struct buf blobs; /* struct blob *, with the large replies */
     size_t bytes;     /* of all replies */
@@ -280,7 +280,7 @@ static void take_answer(struct reading *g, unsigned shard, struct bytes answer, 
     s->peer->known_changes = claim.count;
     if (!step_of(r, shard).n)
         return;
-    g->needs_confirmation |= verdict == READ_CHANGED && (g->has_begun || shard != RUN_HOME);
+    g->needs_confirmation |= verdict == READ_CHANGED && (g->has_begun || shard != RUN_COORDINATOR);
     if (!s->keys.n)
         s->claim.count = claim.count;
     s->claim.expires = claim.expires < s->claim.expires ? claim.expires : s->claim.expires;
@@ -292,7 +292,7 @@ static void take_answer(struct reading *g, unsigned shard, struct bytes answer, 
 static void on_answer(void *reading, const struct gateway_answer *a)
 {
     struct reading *g = reading;
-    unsigned shard = RUN_HOME;
+    unsigned shard = RUN_COORDINATOR;
     ASSERT(g->awaited > 0);
     while (!g->shards[shard].awaited)
         shard++;
@@ -308,22 +308,22 @@ static void ask_here(struct reading *g, const struct claim *claim)
 {
     struct dispatch *d = node_dispatch(g->run->node);
     dispatch_freeze_time(d);
-    struct buf answer = serve(g->run->programs, claim, step_of(g->run, RUN_HOME));
+    struct buf answer = serve(g->run->programs, claim, step_of(g->run, RUN_COORDINATOR));
     dispatch_thaw_time(d);
     if (answer.n <= FRAME_PIECE_MAX) {
-        take_answer(g, RUN_HOME, buf_bytes(&answer), NULL);
+        take_answer(g, RUN_COORDINATOR, buf_bytes(&answer), NULL);
         buf_done(&answer);
         return;
     }
     struct blob *blob = blob_adopt(answer.p, answer.n);
-    take_answer(g, RUN_HOME, blob_bytes(blob), blob);
+    take_answer(g, RUN_COORDINATOR, blob_bytes(blob), blob);
     blob_unref(blob);
 }
 
 /* The request is DBSIZE because strong mode fences its reply, and because an older node runs it without harm. */
 static void ask(struct reading *g, unsigned shard, const struct claim *claim)
 {
-    if (shard == RUN_HOME) {
+    if (shard == RUN_COORDINATOR) {
         ask_here(g, claim);
         return;
     }
@@ -357,19 +357,19 @@ static void await_answers(struct reading *g)
 /* The reading begins with its first local step, which therefore cannot be too late. */
 static void run_steps(struct reading *g)
 {
-    unsigned last_reader = RUN_HOME;
+    unsigned last_reader = RUN_COORDINATOR;
     bool any = false;
     for (unsigned i = 0; i < g->shards_n; i++) {
         if (!step_of(g->run, i).n)
             continue;
         ask(g, i, &(struct claim){ .count = g->shards[i].known });
-        last_reader = g->awaited == 1 && !g->shards[i].keys.n ? i : RUN_HOME;
+        last_reader = g->awaited == 1 && !g->shards[i].keys.n ? i : RUN_COORDINATOR;
         any = true;
     }
     if (!any)
         return;
-    if (!g->has_begun && g->shards[RUN_HOME].keys.n)
-        g->shards[RUN_HOME].known = g->shards[RUN_HOME].claim.count;
+    if (!g->has_begun && g->shards[RUN_COORDINATOR].keys.n)
+        g->shards[RUN_COORDINATOR].known = g->shards[RUN_COORDINATOR].claim.count;
     g->has_begun = true;
     g->last_reader = last_reader;
     await_answers(g);
@@ -380,7 +380,7 @@ static void confirm(struct reading *g)
     for (unsigned i = 0; i < g->shards_n && g->run->outcome == RUN_OK; i++) {
         struct read_shard *s = &g->shards[i];
         s->claim.keys = buf_bytes(&s->keys);
-        if (s->keys.n && (i == RUN_HOME || i != g->last_reader))
+        if (s->keys.n && (i == RUN_COORDINATOR || i != g->last_reader))
             ask(g, i, &s->claim);
     }
     await_answers(g);
@@ -394,7 +394,7 @@ void reading_exchange(struct reading *g, bool last)
         return;
     if (g->needs_confirmation)
         confirm(g);
-    const struct read_shard *here = &g->shards[RUN_HOME];
+    const struct read_shard *here = &g->shards[RUN_COORDINATOR];
     if (g->run->outcome == RUN_OK && here->keys.n &&
         changes_all_since(current_changes(g->run->programs), here->claim.count))
         run_fail(g->run, RUN_CONFLICT);

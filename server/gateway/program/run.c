@@ -159,12 +159,12 @@ void run_fail(struct run *r, enum run_outcome outcome)
 unsigned run_shard_of(struct run *r, unsigned slot)
 {
     if (r->outcome != RUN_OK)
-        return RUN_HOME;
+        return RUN_COORDINATOR;
     int shard = r->reads ? reading_shard_of(r->reads, slot) : tx_shard_of(r->tx, slot);
     if (shard >= 0)
         return (unsigned)shard;
     run_fail(r, r->reads ? RUN_CONFLICT : RUN_LOST);
-    return RUN_HOME;
+    return RUN_COORDINATOR;
 }
 
 enum pattern_reach run_patterns(const struct run *r, const struct instruction *in)

@@ -12,7 +12,7 @@
 #include "server/gateway/program/step.h"
 #include "server/gateway/tokens.h"
 
-enum { RUN_HOME = 0 }; /* the shard of commands without keys */
+enum { RUN_COORDINATOR = 0 }; /* the shard of commands without keys */
 
 enum run_outcome {
     RUN_OK,
@@ -50,7 +50,7 @@ struct run {
     struct step_context context;
     unsigned flags;         /* enum task_flags of the current task */
     struct bytes journal;   /* of the current task */
-    struct bytes hindrance; /* see TASK_HINDERED */
+    struct bytes pending_error; /* see TASK_HAS_PENDING_ERROR */
     size_t script_reply_max;
     bool has_written;
     bool has_strayed; /* see gateway_session_strayed */

@@ -133,7 +133,7 @@ struct result *interpret_scan(struct run *r, const struct instruction *in)
 {
     struct result *result = result_new(r, in, RANGES_MAX);
     struct gateway_scan scan = plan_scan(r, in);
-    result->parts[0] = scan.grown_count ? ask_owner(r, in, scan) : run_ask(r, RUN_HOME, OP_SCAN, in);
+    result->parts[0] = scan.grown_count ? ask_owner(r, in, scan) : run_ask(r, RUN_COORDINATOR, OP_SCAN, in);
     result->merge = token_is_error(result->parts[0]) ? NULL : merge_pages;
     for (result->n = 1;; result->n++) {
         struct page page = page_of(result->parts[result->n - 1]);

@@ -8,7 +8,7 @@
 #include "common/memory/release.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/gateway/crossings.h"
+#include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/program/interpreter.h"
 #include "server/gateway/program/postponed.h"
 #include "server/gateway/session.h"
@@ -74,8 +74,8 @@ static void add_task(struct run *r, struct task *task)
     (void)buf_append(&r->slots, buf_bytes(&task->slots));
 }
 
-/* The first slot of a transaction names its home. A request without local keys takes any slot of this node. */
-static uint16_t find_home_slot(const struct run *r)
+/* The first slot of a transaction names its coordinator. A request without local keys takes any slot of this node. */
+static uint16_t find_coordinator_slot(const struct run *r)
 {
     const struct cluster *machine = cluster_driver_machine(node_cluster(r->node));
     for (size_t i = 0; i < slot_list_size(&r->slots); i++)
@@ -100,8 +100,8 @@ static msec_t time_left(const struct task *task)
 
 static struct tx_request make_request(struct run *r, unsigned flags)
 {
-    uint16_t home = find_home_slot(r);
-    (void)buf_insert(&r->slots, 0, bytes_of(&home, sizeof(home)));
+    uint16_t coordinator = find_coordinator_slot(r);
+    (void)buf_insert(&r->slots, 0, bytes_of(&coordinator, sizeof(coordinator)));
     msec_t left = time_left(first_task(&r->tasks));
     if ((flags & TASK_BATCH) && left > BATCH_PATIENCE_MS)
         left = BATCH_PATIENCE_MS;
@@ -388,7 +388,7 @@ void scheduler_orphan(struct task *task)
 }
 
 /* As on one server, a script without flags runs even if a gate is closed, and only its first write can fail. */
-static bool runs_hindered(struct task *task, struct bytes refusal)
+static bool runs_has_pending_error(struct task *task, struct bytes refusal)
 {
     bool lacks_memory = reply_has_code(refusal, "OOM");
     if (!(task->flags & TASK_MAY_WRITE) ||
@@ -398,7 +398,7 @@ static bool runs_hindered(struct task *task, struct bytes refusal)
     encode_string(&prefix, refusal);
     (void)buf_insert(&task->text, 0, buf_bytes(&prefix));
     buf_done(&prefix);
-    task->flags = (task->flags & ~(unsigned)TASK_MAY_WRITE) | TASK_HINDERED | (lacks_memory ? TASK_WRITES : 0);
+    task->flags = (task->flags & ~(unsigned)TASK_MAY_WRITE) | TASK_HAS_PENDING_ERROR | (lacks_memory ? TASK_WRITES : 0);
     return true;
 }
 
@@ -406,7 +406,7 @@ static void refuse_task(struct run *r, struct task *task, struct bytes refusal)
 {
     bool is_open = bytes_eq(refusal, SCRIPT_IS_OPEN);
     task->flags |= is_open ? TASK_OPEN : 0;
-    if (is_open || runs_hindered(task, refusal)) {
+    if (is_open || runs_has_pending_error(task, refusal)) {
         scheduler_submit(r->programs, task);
         return;
     }
@@ -504,7 +504,7 @@ static void on_step(void *ctx, struct bytes request, struct buf *ret_reply)
 static void note_admitted(const struct task *task)
 {
     struct open_script *open = scripts_find_open(&task->programs->scripts, task->script);
-    if (open && task->checks_full_slot && !(task->flags & TASK_HINDERED))
+    if (open && task->checks_full_slot && !(task->flags & TASK_HAS_PENDING_ERROR))
         open->full_slot = -1;
 }
 
@@ -650,8 +650,8 @@ void programs_free(struct programs *p)
     for (struct task *task; (task = task_pop(&p->submitted));)
         task_reroute(task);
     run_free_stacks(p);
-    crossings_free(p->stats.crossings);
-    crossings_free(p->stats.escapes);
+    cross_shard_stats_free(p->stats.cross_shard_stats);
+    cross_shard_stats_free(p->stats.escapes);
     scripts_free_all(&p->scripts);
     step_runner_done(&p->steps);
     mem_free((void *)p->by_slot);

@@ -1,7 +1,7 @@
 /* Starts runs for tasks, and answers or retries the tasks when a run ends. It also holds this directory's state.
  *
- * A task that needs a key of a running transaction of this home becomes its follower. All followers then share the
- * next transaction, so a hot key allows many requests per round trip.
+ * A task that needs a key of a running transaction of this coordinator becomes its follower. All followers then share
+ * the next transaction, so a hot key allows many requests per round trip.
  *
  * Only one task that needs all slots asks for its locks at a time. A participant examines every slot of every waiter
  * whenever a lock ends, so hundreds of such waiters would leave it no time for anything else. */

@@ -8,7 +8,7 @@
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
 #include "server/clients/multi.h"
-#include "server/gateway/crossings.h"
+#include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/program/interpreter.h"
@@ -139,8 +139,8 @@ static void note_escape(const struct remote_script *s, const struct instruction 
     for (int i = 0; i < in->keys_n && s->in->keys_n; i++) {
         if (tx_shard_of(s->run->tx, in->keys[i].slot) >= 0)
             continue;
-        stats->escapes = stats->escapes ? stats->escapes : crossings_new();
-        crossings_note(stats->escapes, "eval", instruction_key(s->in, 0), instruction_key(in, i));
+        stats->escapes = stats->escapes ? stats->escapes : cross_shard_stats_new();
+        cross_shard_stats_note(stats->escapes, "eval", instruction_key(s->in, 0), instruction_key(in, i));
         return;
     }
 }
@@ -175,7 +175,7 @@ static bool has_checked_maxmemory(const struct remote_script *s, unsigned slot)
 {
     struct run *r = s->run;
     unsigned shard = run_shard_of(r, slot);
-    if (shard == RUN_HOME || !(r->flags & TASK_OPEN) || shard != run_shard_of(r, 0))
+    if (shard == RUN_COORDINATOR || !(r->flags & TASK_OPEN) || shard != run_shard_of(r, 0))
         return shard < r->admitted_shards;
     for (int i = 0; i < s->in->keys_n; i++)
         if (run_shard_of(r, s->in->keys[i].slot) == shard)
@@ -219,7 +219,7 @@ static const struct result *check_database(struct remote_script *s, const struct
     const int db = r->context.db;
     if (db == 0 || r->outcome != RUN_OK || !(in->keys_n || instruction_needs_all_shards(in->cmd)))
         return NULL;
-    unsigned first = db > s->checked_db ? RUN_HOME + 1 : s->checked_shards, shards = tx_shards(r->tx);
+    unsigned first = db > s->checked_db ? RUN_COORDINATOR + 1 : s->checked_shards, shards = tx_shards(r->tx);
     struct bytes *errors = arena_array(&r->arena, shards, sizeof(*errors));
     r->context.db = 0;
     for (unsigned i = first; i < shards; i++)
@@ -234,12 +234,12 @@ static const struct result *check_database(struct remote_script *s, const struct
     return NULL;
 }
 
-static bool is_declared_or_at_home(const struct remote_script *s, unsigned slot)
+static bool is_declared_or_on_coordinator(const struct remote_script *s, unsigned slot)
 {
     for (int i = 0; i < s->in->keys_n; i++)
         if (s->in->keys[i].slot == slot)
             return true;
-    return run_shard_of(s->run, slot) == RUN_HOME;
+    return run_shard_of(s->run, slot) == RUN_COORDINATOR;
 }
 
 /* WAIT covers all shards after such a write. */
@@ -248,7 +248,7 @@ static bool strays(const struct remote_script *s, const struct instruction *in)
     if (!(in->cmd->row->flags & CMD_WRITE))
         return false;
     for (int i = 0; i < in->keys_n; i++)
-        if (!is_declared_or_at_home(s, in->keys[i].slot))
+        if (!is_declared_or_on_coordinator(s, in->keys[i].slot))
             return true;
     return in->keys_n == 0;
 }
@@ -272,7 +272,7 @@ static void run_queued(struct remote_script *s, const struct instruction *calls,
     struct room_check *checks = arena_zalloc(&r->arena, shards * sizeof(*checks));
     for (const struct instruction *in = calls; in < calls + n; in++) {
         int slot = find_unchecked_slot(s, in);
-        unsigned shard = slot < 0 ? RUN_HOME : run_shard_of(r, (unsigned)slot);
+        unsigned shard = slot < 0 ? RUN_COORDINATOR : run_shard_of(r, (unsigned)slot);
         if (slot >= 0 && !checks[shard].is_asked) {
             checks[shard] = (struct room_check){ true, slot };
             run_queue_data(r, shard, OP_ROOM, BYTES(""), &checks[shard].error);
@@ -375,7 +375,8 @@ static usec_t ask_time(struct remote_script *s, const struct script_call *call)
     send_queue(s);
     s->run->context.flags = 0;
     suspend_clock(s);
-    struct bytes reply = run_ask(s->run, RUN_HOME, OP_CALL, &(struct instruction){ .argc = 1, .argv = call->argv });
+    struct bytes reply =
+        run_ask(s->run, RUN_COORDINATOR, OP_CALL, &(struct instruction){ .argc = 1, .argv = call->argv });
     resume_clock(s);
     (void)token_take(&reply);
     bool valid =
@@ -399,7 +400,7 @@ static struct bytes tell_time(struct remote_script *s, const struct script_call 
 static bool on_call(struct script_detour *detour, const struct script_call *call, struct bytes *ret_reply)
 {
     struct remote_script *s = (struct remote_script *)detour;
-    unsigned hindered = reply_has_code(s->run->hindrance, "OOM") ? CMD_DENY_OOM : CMD_WRITE;
+    unsigned rejected = reply_has_code(s->run->pending_error, "OOM") ? CMD_DENY_OOM : CMD_WRITE;
     if (s->run->outcome == RUN_OK && s->run->messages.n && tx_is_full(s->run->tx)) {
         detour->stop = SCRIPT_STOPPED TX_FULL_TEXT; /* A failed transaction could not publish the messages. */
         *ret_reply = BYTES("");
@@ -407,8 +408,8 @@ static bool on_call(struct script_detour *detour, const struct script_call *call
     }
     if (gateway_is_rejected(call->cmd))
         *ret_reply = scripts_reject(call);
-    else if (s->run->hindrance.n && !s->has_written && (call->cmd->row->flags & hindered))
-        *ret_reply = s->run->hindrance;
+    else if (s->run->pending_error.n && !s->has_written && (call->cmd->row->flags & rejected))
+        *ret_reply = s->run->pending_error;
     else if (command_is(call->cmd, "time"))
         *ret_reply = tell_time(s, call);
     else
@@ -463,7 +464,7 @@ static struct bytes run_for(struct remote_script *s, struct client *caller)
 struct bytes scripts_run(struct run *r, const struct instruction *in, struct bytes source)
 {
     if (!source.n) {
-        struct bytes found = run_ask(r, RUN_HOME, OP_SOURCE, in);
+        struct bytes found = run_ask(r, RUN_COORDINATOR, OP_SOURCE, in);
         if (!found.n || found.p[0] != '+')
             return found;
         source = bytes_of(found.p + 1, found.n - 1);

@@ -1,4 +1,5 @@
-/* Runs steps on a participant (see step.h). The home has checked the permissions, and LOCK has checked the gates. */
+/* Runs steps on a participant (see step.h). The coordinator has checked the permissions, and LOCK has checked the
+ * gates. */
 #include "server/gateway/program/step.h"
 
 #include "common/num.h"

@@ -53,7 +53,7 @@ struct result *interpret_streams(struct run *r, const struct instruction *in)
     int options = in->keys[0].index; /* from the command's name to STREAMS */
     bool in_group = in->cmd->row->flags & CMD_WRITE;
     if (in->argc != options + 2 * in->keys_n)
-        return result_of_op(r, RUN_HOME, OP_CHECK, in);
+        return result_of_op(r, RUN_COORDINATOR, OP_CHECK, in);
     struct bytes *argv = arena_array(&r->arena, (size_t)options + 4, sizeof(*argv));
     memcpy(argv, in->argv, (size_t)options * sizeof(*argv));
     struct bytes error = in_group ? check_groups(r, in, argv, options) : BYTES("");

@@ -8,7 +8,7 @@
 #include "server/base/parts.h"
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
-#include "server/gateway/crossings.h"
+#include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/inner.h"
@@ -78,9 +78,9 @@ static void add_key(struct task *task, const struct command_entry *request, stru
         task->first_slot = slot;
     } else if (!task->crosses_slots && slot != task->first_slot) {
         task->crosses_slots = true;
-        if (!stats->crossings)
-            stats->crossings = crossings_new();
-        crossings_note(stats->crossings, request->row->name, task->first_key, key);
+        if (!stats->cross_shard_stats)
+            stats->cross_shard_stats = cross_shard_stats_new();
+        cross_shard_stats_note(stats->cross_shard_stats, request->row->name, task->first_key, key);
     }
     slot_list_add(&task->slots, slot);
     if (task->keys.n < LOCKED_KEYS_MAX * sizeof(uint64_t))

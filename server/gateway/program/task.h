@@ -9,17 +9,18 @@
 enum task_flags {
     TASK_EXEC = 1 << 0,
     TASK_ALL_SLOTS = 1 << 1,
-    TASK_OPEN = 1 << 2,     /* Its scripts may lock undeclared slots. */
-    TASK_HINDERED = 1 << 3, /* The text starts with the error of a shard, which scripts get for their first write. */
+    TASK_OPEN = 1 << 2, /* Its scripts may lock undeclared slots. */
+    TASK_HAS_PENDING_ERROR =
+        1 << 3, /* The text starts with the error of a shard, which scripts get for their first write. */
     TASK_STORED = (1 << 4) - 1,
     TASK_SCRIPT = 1 << 4,
     TASK_LOCKS = 1 << 5, /* It cannot run as a lock-free read. */
     TASK_ALONE = 1 << 6, /* It must not be merged with others. */
     TASK_WRITES = 1 << 7,
-    TASK_GROWS = 1 << 8,     /* maxmemory refuses it */
-    TASK_MAY_WRITE = 1 << 9, /* It has a script that declares no flags. */
-    TASK_BATCH = 1 << 10,    /* It is a part of a pipeline, which the gateway sends separately after any error. */
-    TASK_DROPPED = 1 << 11,  /* Its session has closed, and it must not start again. */
+    TASK_GROWS = 1 << 8,        /* maxmemory refuses it */
+    TASK_MAY_WRITE = 1 << 9,    /* It has a script that declares no flags. */
+    TASK_BATCH = 1 << 10,       /* It is a part of a pipeline, which the gateway sends separately after any error. */
+    TASK_DROPPED = 1 << 11,     /* Its session has closed, and it must not start again. */
     TASK_ADDS_SLOT_0 = 1 << 12, /* It locks slot 0 only because it is open. */
     TASK_LIBRARIES = 1 << 13,   /* It changes function libraries. */
     TASK_WHOLE_SLOTS = 1 << 14, /* It depends on keys that it does not name, or it names too many. */

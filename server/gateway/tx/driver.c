@@ -69,7 +69,7 @@ static void on_progressed(struct node *node, const char *id)
         tx_link_progressed(node->tx->machine, &peer, tx_driver_now(node->tx));
 }
 
-/* A home repeats a step whose reply is slow, and the reply would then cross the network again. */
+/* A coordinator repeats a step whose reply is slow, and the reply would then cross the network again. */
 static void send_to(void *ctx, const struct tx_peer *to, struct bytes message)
 {
     enum { LARGE = 64 * 1024 };

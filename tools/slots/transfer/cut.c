@@ -10,9 +10,9 @@
 struct cut_record {
     struct tx_id id;
     struct cut_block block;
-    uint16_t file, home_slot, anchor;
+    uint16_t file, coordinator_slot, anchor;
     uint8_t kind;
-    bool unlocks : 1, at_home : 1, read_only : 1;
+    bool unlocks : 1, on_coordinator : 1, read_only : 1;
     bool only_slot_0 : 1; /* for LOCK */
     bool in_snapshot : 1; /* for BEGIN, which then follows other records */
 };
@@ -45,11 +45,11 @@ static void add_record(struct cut *c, int file, struct tx_id id, const struct tx
     c->records[c->n++] = (struct cut_record){
         .id = id,
         .file = (uint16_t)file,
-        .home_slot = (uint16_t)m->slot,
+        .coordinator_slot = (uint16_t)m->slot,
         .anchor = (uint16_t)m->anchor,
         .kind = (uint8_t)m->kind,
         .unlocks = m->kind == TX_RECORD_RELEASE || (m->last && m->kind != TX_RECORD_SHARD),
-        .at_home = m->kind == TX_RECORD_LOCK && tx_slots_has(m->slots, (unsigned)m->slot),
+        .on_coordinator = m->kind == TX_RECORD_LOCK && tx_slots_has(m->slots, (unsigned)m->slot),
         .only_slot_0 = m->kind == TX_RECORD_LOCK && m->slots.n == 1 && m->slots.v[0] == 0,
         .read_only = m->kind == TX_RECORD_BEGIN && (m->flags & TX_READ_ONLY),
     };
@@ -247,30 +247,30 @@ static bool has_lock(struct span tx, unsigned anchor)
 /* A late script locks slot 0 before the slot that it needs. That is the same slot only if a step follows. */
 static bool locks_keys(struct span tx, const struct cut_record *r)
 {
-    if (!r->only_slot_0 || r->at_home)
+    if (!r->only_slot_0 || r->on_coordinator)
         return r->kind == TX_RECORD_LOCK;
     return r + 1 < tx.end && r[1].file == r->file && r[1].kind == TX_RECORD_STEP;
 }
 
-/* Each LOCK names the home, and BEGIN names the shards of the declared keys. A script that has written before its BEGIN
- * needs a second lock, whose slot is not recorded. */
+/* Each LOCK names the coordinator, and BEGIN names the shards of the declared keys. A script that has written before
+ * its BEGIN needs a second lock, whose slot is not recorded. */
 static bool lacks_shard(struct span tx, int *ret_slot)
 {
-    int home_slot = -1, locks = 0;
-    bool has_home = false, began_late = false;
+    int coordinator_slot = -1, locks = 0;
+    bool has_coordinator = false, began_late = false;
     EACH_RECORD(tx, r) {
         if (r->kind == TX_RECORD_SHARD && !has_lock(tx, r->anchor)) {
             *ret_slot = r->anchor;
             return true;
         }
-        home_slot = r->kind == TX_RECORD_LOCK ? r->home_slot : home_slot;
+        coordinator_slot = r->kind == TX_RECORD_LOCK ? r->coordinator_slot : coordinator_slot;
         locks += locks_keys(tx, r);
-        has_home |= r->at_home;
+        has_coordinator |= r->on_coordinator;
         began_late |= r->kind == TX_RECORD_BEGIN && r->block.writes && !r->in_snapshot;
     }
-    if (!has_home)
-        *ret_slot = home_slot;
-    return !has_home || (began_late && locks < 2);
+    if (!has_coordinator)
+        *ret_slot = coordinator_slot;
+    return !has_coordinator || (began_late && locks < 2);
 }
 
 /* A transaction has all its locks before it releases one. If it did so before a point, a lock that no file has was lost
@@ -288,9 +288,9 @@ static uint64_t highest(const struct tx_ranges *numbers)
     return numbers->n ? numbers->v[numbers->n - 1].last : 0;
 }
 
-/* The home takes part in every transaction of its term, so another file cannot have a later one. `last_lock` is the
- * home's last lock of the term. */
-static bool home_ends_early(const struct cut *c, const struct term *term, const struct cut_record *last_lock)
+/* The coordinator takes part in every transaction of its term, so another file cannot have a later one. `last_lock` is
+ * the coordinator's last lock of the term. */
+static bool coordinator_ends_early(const struct cut *c, const struct term *term, const struct cut_record *last_lock)
 {
     for (size_t i = 0; i < c->endings_n; i++) {
         const struct cut_ending *e = &c->endings[i];
@@ -335,7 +335,7 @@ static const struct cut_record *judge_term(const struct cut *c, const struct cut
     struct span tx = { .end = first };
     while (next_transaction(c, &tx) && tx.first->id.term == term.id) {
         EACH_RECORD(tx, r)
-            last_lock = r->at_home ? r : last_lock;
+        last_lock = r->on_coordinator ? r : last_lock;
         if (!is_restored(tx, &term, files))
             continue;
         const struct cut_record *r = obstacle(tx, files, may_complete);
@@ -348,7 +348,7 @@ static const struct cut_record *judge_term(const struct cut *c, const struct cut
         result->absent += !tx_ranges_has(&term.known, tx.first->id.number) && !ended_before_point(tx, files) &&
                           lacks_shard(tx, &result->slot);
     }
-    if (last_lock && !files[last_lock->file].skipped && home_ends_early(c, &term, last_lock)) {
+    if (last_lock && !files[last_lock->file].skipped && coordinator_ends_early(c, &term, last_lock)) {
         result->partial++;
         result->file = last_lock->file;
     }

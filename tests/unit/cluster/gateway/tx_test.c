@@ -143,7 +143,7 @@ Test(tx, a_stuck_transaction_does_not_make_the_ledger_grow)
     cr_assert(tx_is_locked(f.machine, 1));
 }
 
-Test(tx, a_home_admits_1024_transactions_and_the_others_wait_or_time_out)
+Test(tx, a_coordinator_admits_1024_transactions_and_the_others_wait_or_time_out)
 {
     for (uint16_t slot = 0; slot < 1030; slot++)
         start(slot, slot, 0);
@@ -175,7 +175,7 @@ Test(tx, a_script_survives_any_number_of_recoveries_with_a_growing_delay)
 
 static void kill_each(void *killed, const struct tx_view *v)
 {
-    *(int *)killed += v->is_home && tx_kill(f.machine, v->term, v->number);
+    *(int *)killed += v->is_coordinator && tx_kill(f.machine, v->term, v->number);
 }
 
 Test(tx, only_a_started_script_can_be_killed_and_even_before_its_recovery)
@@ -399,9 +399,9 @@ static enum tx_kind ask_for_held_slot(unsigned flags)
         TX_LOCK, { 8, 1 }, .slot = REMOTE_SLOT, .flags = flags, .rank = open_rank, .slots = { &(uint16_t){ 5 }, 1 } });
 }
 
-static void keep_id_of_home(void *id, const struct tx_view *v)
+static void keep_id_of_coordinator(void *id, const struct tx_view *v)
 {
-    if (v->is_home)
+    if (v->is_coordinator)
         *(struct tx_id *)id = (struct tx_id){ v->term, v->number };
 }
 
@@ -454,7 +454,7 @@ Test(tx, a_late_script_locks_slot_0_first_offers_its_slots_and_keeps_slot_0_unti
     cr_assert_eq(lock(8, 0), TX_GRANTED);
     start(1, 1, TX_SCRIPT | TX_LOANS);
     struct tx_message yield = { TX_YIELD, .flags = TX_LOANS, .rank = open_rank };
-    tx_each(f.machine, keep_id_of_home, &yield.id);
+    tx_each(f.machine, keep_id_of_coordinator, &yield.id);
     tx_lock(f.running, &(uint16_t){ 2 }, 1);
     assert_stays_unlocked(2, 2000);
     cr_assert_eq(ask(yield), TX_OFFER);
@@ -467,7 +467,7 @@ Test(tx, a_late_script_locks_slot_0_first_offers_its_slots_and_keeps_slot_0_unti
     cr_assert_eq(f.failures[TX_STOPPED], 0);
 }
 
-Test(tx, a_lock_outlasts_a_silent_home_but_not_a_successor_without_a_ledger)
+Test(tx, a_lock_outlasts_a_silent_coordinator_but_not_a_successor_without_a_ledger)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
     fake_pass(&f, 600 * 1000);
@@ -485,7 +485,7 @@ Test(tx, an_answer_about_an_unknown_transaction_needs_a_commit)
     cr_assert_gt(f.stream.n, 0);
 }
 
-Test(tx, a_former_home_does_not_continue_its_programs)
+Test(tx, a_former_coordinator_does_not_continue_its_programs)
 {
     struct buf shard = BUF_INIT(BUF_UNLIMITED), begin = BUF_INIT(BUF_UNLIMITED);
     tx_message_write(&(struct tx_message){ TX_RECORD_SHARD, .anchor = REMOTE_SLOT, .last = 1 }, &shard);

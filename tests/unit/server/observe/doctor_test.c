@@ -342,7 +342,7 @@ MAKE(gateway_link)
 }
 MAKE(gateway_lock)
 {
-    f->gateway.lock_s = 720, f->gateway.lock_home = 16000;
+    f->gateway.lock_s = 720, f->gateway.lock_coordinator = 16000;
 }
 MAKE(gateway_partial)
 {
@@ -355,7 +355,8 @@ MAKE(gateway_scripts)
 MAKE(gateway_tags)
 {
     f->gateway.spanning = 400;
-    f->gateway.crossing = (struct crossing){ "mset", 0.5, CROSSING_TAG_ID, { "a:*", "b:*" }, { "a:{*}", "b:{*}" } };
+    f->gateway.cross_shard =
+        (struct cross_shard_kind){ "mset", 0.5, CROSS_SHARD_TAG_ID, { "a:*", "b:*" }, { "a:{*}", "b:{*}" } };
 }
 MAKE(strong_stopped)
 {

@@ -8,7 +8,7 @@
 
 enum { FILES = 2, TERM = 7 };
 
-/* File i has slot i, and file 0 is the home. Each letter is a block with one record of transaction 1:
+/* File i has slot i, and file 0 is the coordinator. Each letter is a block with one record of transaction 1:
  *   L lock    B begin    O begin, read-only    S begin of a script that has written    W last step, which writes
  *   R release    N lock of the next transaction    1, 2 a snapshot or migration with the IDs up to that one */
 static const struct example {
@@ -18,18 +18,18 @@ static const struct example {
 } examples[] = {
     { { "LBWR", "LWR" }, 0, 0, -1 }, /* whole */
     { { "LBWR", "" }, 0, 1, 1 },     /* The participant is missing. */
-    { { "", "LWR" }, 0, 1, 0 },      /* The home is missing. */
+    { { "", "LWR" }, 0, 1, 0 },      /* The coordinator is missing. */
     { { "LSWR", "" }, 0, 1, -1 },    /* The shard of an undeclared key is missing. */
     { { "LSWR", "LWR" }, 0, 0, -1 }, /* It is present. */
-    { { "LSLWR", "" }, 0, 0, -1 },   /* The undeclared key was at home. */
+    { { "LSLWR", "" }, 0, 0, -1 },   /* The undeclared key was on the coordinator. */
     { { "LBWR", "L" }, 1, 0, -1 },   /* The participant's file ends early. */
     { { "LB", "" }, 0, 0, -1 },      /* Nothing was written. */
     { { "LOWR", "" }, 0, 0, -1 },    /* A read has deleted an expired key. */
     { { "LBWR", "1" }, 0, 0, -1 },   /* The participant's file was rewritten. */
-    { { "1", "LWR" }, 0, 0, -1 },    /* The home's file was rewritten. */
-    { { "LBWR1", "" }, 0, 0, -1 },   /* The participant's slots have moved to the home. */
+    { { "1", "LWR" }, 0, 0, -1 },    /* The coordinator's file was rewritten. */
+    { { "LBWR1", "" }, 0, 0, -1 },   /* The participant's slots have moved to the coordinator. */
     { { "1", "L" }, 1, 0, -1 },      /* One file was rewritten after the other ends. */
-    { { "LBWR", "2" }, 1, 0, -1 },   /* The home lacks a later transaction. */
+    { { "LBWR", "2" }, 1, 0, -1 },   /* The coordinator lacks a later transaction. */
     { { "2LBWR", "2" }, 0, 0, -1 },  /* That one had ended first. */
 };
 

@@ -7,28 +7,28 @@
 
 #include "common/bytes.h"
 
-enum { CROSSING_TEXT = 112 };
+enum { CROSS_SHARD_TEXT = 112 };
 
-enum crossing_remedy {
-    CROSSING_TAG_ID,    /* The keys share an ID. */
-    CROSSING_TAG_FIXED, /* They are always the same keys, so any common tag works. */
-    CROSSING_UNRELATED, /* A common tag would put all such keys on one shard. */
+enum cross_shard_remedy {
+    CROSS_SHARD_TAG_ID,    /* The keys share an ID. */
+    CROSS_SHARD_TAG_FIXED, /* They are always the same keys, so any common tag works. */
+    CROSS_SHARD_UNRELATED, /* A common tag would put all such keys on one shard. */
 };
 
 /* In the texts, "*" replaces the segments that change or have digits, and "?" replaces unusual characters. */
-struct crossing {
+struct cross_shard_kind {
     const char *command;
     double share; /* of the recent requests that spanned shards; a lower bound */
-    enum crossing_remedy remedy;
-    char keys[2][CROSSING_TEXT];   /* such as "cart:*:items" */
-    char tagged[2][CROSSING_TEXT]; /* such as "cart:{*}:items"; empty for CROSSING_UNRELATED */
+    enum cross_shard_remedy remedy;
+    char keys[2][CROSS_SHARD_TEXT];   /* such as "cart:*:items" */
+    char tagged[2][CROSS_SHARD_TEXT]; /* such as "cart:{*}:items"; empty for CROSS_SHARD_UNRELATED */
 };
 
-struct crossings;
-struct crossings *crossings_new(void);
-void crossings_free(struct crossings *);
+struct cross_shard_stats;
+struct cross_shard_stats *cross_shard_stats_new(void);
+void cross_shard_stats_free(struct cross_shard_stats *);
 /* Counts a request with these two keys on different shards. It keeps `command`. */
-void crossings_note(struct crossings *, const char *command, struct bytes key, struct bytes other);
+void cross_shard_stats_note(struct cross_shard_stats *, const char *command, struct bytes key, struct bytes other);
 /* Gets the kind with this rank, where 0 is the most frequent. Returns false if there are too few such requests, or
  * if the table is NULL. */
-bool crossings_get(const struct crossings *, int rank, struct crossing *ret_crossing);
+bool cross_shard_stats_get(const struct cross_shard_stats *, int rank, struct cross_shard_kind *ret_cross_shard);

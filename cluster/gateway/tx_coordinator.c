@@ -1,6 +1,7 @@
-/* The home of a transaction: its attempts to lock, BEGIN, END and recovery. tx_inner.h has the state diagram.
+/* The coordinator of a transaction: its attempts to lock, BEGIN, END and recovery. tx_inner.h has the state diagram.
  *
- * The functions that programs call only change the state and wake the transaction. tx_home_advance does the rest. */
+ * The functions that programs call only change the state and wake the transaction. tx_coordinator_advance does the
+ * rest. */
 #include "cluster/gateway/tx_inner.h"
 
 #include "common/assert.h"
@@ -68,7 +69,7 @@ static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
     ASSERT(!q->keys_n || !(q->flags & (TX_SCRIPT | TX_ALL_SLOTS)));
     struct tx *tx = create(m);
     tx->flags = q->flags;
-    tx->home_slot = q->slots[0];
+    tx->coordinator_slot = q->slots[0];
     tx->owner = q->owner;
     tx->timeout_ms = q->timeout_ms;
     tx->rank = (struct tx_rank){ TX_LEVEL_UNSTARTED, (uint64_t)m->host.wall(m->host.ctx), ++m->last_tie };
@@ -153,8 +154,8 @@ static void release_attempt(struct tx *tx)
     forget_attempt(tx);
 }
 
-/* During a handoff, the new owner may already be the home of transactions that this node has never seen. */
-void tx_home_ask(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *ask)
+/* During a handoff, the new owner may already be the coordinator of transactions that this node has never seen. */
+void tx_coordinator_ask(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *ask)
 {
     const struct tx *tx = tx_index_find(&m->attempts, ask->id);
     if (tx && tx_may_write(m) && !tx_is_delayed(tx) && tx->state != TX_RECOVERING)
@@ -194,7 +195,7 @@ void tx_fail(struct tx *tx, enum tx_failure failure, struct bytes text)
 
 static void rest(struct tx *tx, msec_t ms)
 {
-    tx->machine->stats.retried += tx->state >= TX_LOCKING_HOME;
+    tx->machine->stats.retried += tx->state >= TX_LOCKING_COORDINATOR;
     release_attempt(tx);
     tx->rest_until = tx->machine->now + ms;
     enter(tx, TX_RESTING);
@@ -253,13 +254,13 @@ bool tx_kill(struct tx_machine *m, uint64_t term, uint64_t number)
 
 /* While another script is open, a started one can be waiting only for slot 0, and cannot continue before that script's
  * END. The exception is a failover that has lost the lock of slot 0. A loan then still lets both scripts finish. */
-void tx_home_yield(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *yield)
+void tx_coordinator_yield(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *yield)
 {
     struct tx *tx = tx_index_find(&m->attempts, yield->id);
     if (!tx || !tx_outranks(yield->rank, tx->rank))
         return;
     bool is_blocked = tx->state == TX_CALLING && tx_awaits_lock(tx), lends = tx->flags & yield->flags & TX_LOANS;
-    if (tx->state == TX_LOCKING_HOME || (tx->state == TX_LOCKING && tx_awaits_lock(tx)))
+    if (tx->state == TX_LOCKING_COORDINATOR || (tx->state == TX_LOCKING && tx_awaits_lock(tx)))
         rest(tx, 0);
     else if (is_blocked && lends && yield->rank.level == TX_LEVEL_OPEN)
         tx_send(m, from, &(struct tx_message){ TX_OFFER, yield->id, .rank = yield->rank });
@@ -285,7 +286,7 @@ static void record_begin(struct tx *tx)
     tx->first_shards = BUF_INIT(BUF_UNLIMITED);
     buf_done(&tx->check);
     tx_record(tx->machine,
-              &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->home_slot,
+              &(struct tx_message){ TX_RECORD_BEGIN, tx->item.id, .tag = tx->seed, .slot = tx->coordinator_slot,
                                     .count = tx->recoveries, .time = (uint64_t)tx->time, .flags = tx->flags,
                                     .rank = tx->rank, .data = buf_bytes(&data), .data_rest = buf_bytes(&tx->program) });
     buf_done(&data);
@@ -331,7 +332,7 @@ static struct tx *restore(struct tx_machine *m, struct bytes record)
     struct tx *tx = create(m);
     tx_index_add(&m->attempts, &tx->item, r.id);
     tx->flags = (unsigned)r.flags;
-    tx->home_slot = (unsigned)r.slot;
+    tx->coordinator_slot = (unsigned)r.slot;
     tx->rank = r.rank;
     tx->time = (msec_t)r.time;
     tx->seed = r.tag;
@@ -367,7 +368,7 @@ static void recover(struct tx *tx)
         record_begin(tx);
 }
 
-void tx_home_begin_term(struct tx_machine *m)
+void tx_coordinator_begin_term(struct tx_machine *m)
 {
     m->last_id = (struct tx_id){ prng_u64(&m->prng) | 1, 0 };
     LIST_EACH(&m->begun.order, at) {
@@ -377,7 +378,7 @@ void tx_home_begin_term(struct tx_machine *m)
 }
 
 /* Nothing is released here. The participants ask the successor, which knows what has begun. */
-void tx_home_end_term(struct tx_machine *m)
+void tx_coordinator_end_term(struct tx_machine *m)
 {
     struct list all;
     list_init(&all);
@@ -432,13 +433,13 @@ static void probe(struct tx *tx)
     enter(tx, TX_PROBING);
 }
 
-/* The home locks its own slots first, so transactions on a hot key queue here without holding remote locks. That
- * record also keeps the home's slot from moving while participants may ask about the attempt. */
+/* The coordinator locks its own slots first, so transactions on a hot key queue here without holding remote locks. That
+ * record also keeps the coordinator's slot from moving while participants may ask about the attempt. */
 static void attempt(struct tx *tx)
 {
     struct tx_slots local;
     enum tx_location worst = survey(tx, &local);
-    if (!tx_slots_has(local, tx->home_slot)) {
+    if (!tx_slots_has(local, tx->coordinator_slot)) {
         tx_fail(tx, TX_MOVED, BYTES("its first slot has moved"));
     } else if (worst == TX_UNREACHABLE || tx_any_unreachable(tx->machine, tx->awaited) ||
                tx->machine->mode != TX_SERVING) {
@@ -448,7 +449,7 @@ static void attempt(struct tx *tx)
     } else if (!tx->admitted && tx->machine->admitted_n >= ADMITTED_MAX) {
         move_to(&tx->machine->queued, tx, TX_QUEUED);
     } else {
-        admit(tx, TX_LOCKING_HOME);
+        admit(tx, TX_LOCKING_COORDINATOR);
         take_id(tx);
         tx_call_lock(tx, local, false);
         tx_calls_send(tx);
@@ -501,12 +502,12 @@ static void advance_unstarted(struct tx *tx)
         attempt(tx);
 }
 
-/* The home's slot cannot move during a transaction. If it has, this ledger is outdated, for example after REPLICATION
- * FORCE on a replaced master, and its programs must not write to other shards. */
-static bool is_at_home(struct tx *tx)
+/* The coordinator's slot cannot move during a transaction. If it has, this ledger is outdated, for example after
+ * REPLICATION FORCE on a replaced master, and its programs must not write to other shards. */
+static bool is_on_coordinator(struct tx *tx)
 {
     struct tx_peer owner;
-    enum tx_location location = tx_locate(tx->machine, tx->home_slot, &owner);
+    enum tx_location location = tx_locate(tx->machine, tx->coordinator_slot, &owner);
     if (location == TX_REMOTE || location == TX_FOREIGN)
         tx_fail(tx, TX_BROKEN, BYTES("another node has taken its first slot"));
     return location == TX_HERE;
@@ -543,7 +544,7 @@ static void advance_started(struct tx *tx)
     }
     if (tx->state == TX_CALLING && tx->tentative && tx->commits)
         commit(tx);
-    if (tx->state == TX_CALLING && is_at_home(tx))
+    if (tx->state == TX_CALLING && is_on_coordinator(tx))
         tx_calls_send(tx);
     if (tx->state == TX_CALLING && tx->tentative && !list_empty(&tx->calls) && tx_loses_patience(tx))
         tx_restart(tx);
@@ -551,7 +552,7 @@ static void advance_started(struct tx *tx)
         end(tx);
 }
 
-void tx_home_advance(struct tx *tx)
+void tx_coordinator_advance(struct tx *tx)
 {
     if (!tx_has_begun(tx))
         advance_unstarted(tx);
@@ -559,7 +560,7 @@ void tx_home_advance(struct tx *tx)
         advance_started(tx);
 }
 
-void tx_home_tick(struct tx_machine *m)
+void tx_coordinator_tick(struct tx_machine *m)
 {
     LIST_EACH(&m->active, at) {
         tx_wake(LIST_ITEM(at, struct tx, in_all));
@@ -587,11 +588,12 @@ struct tx *tx_start_late(struct tx_machine *m, const struct tx_request *q)
         return NULL;
     m->replaced = false;
     if (!m->last_id.term) /* The node has become a master since the last tx_run. */
-        tx_home_begin_term(m);
+        tx_coordinator_begin_term(m);
     struct tx *tx = create_from(m, q);
     take_id(tx);
     tx->rank.level = TX_LEVEL_STARTED;
-    struct tx_message lock = { TX_LOCK, tx->item.id, .slot = tx->home_slot, .rank = tx->rank, .slots = tx->declared };
+    struct tx_message lock = { TX_LOCK, tx->item.id, .slot = tx->coordinator_slot, .rank = tx->rank,
+                               .slots = tx->declared };
     if (!tx_participant_seize(m, &lock)) {
         destroy(tx);
         return NULL;

@@ -1,5 +1,5 @@
-/* Rounds (see round.h). */
-#include "server/gateway/classes/round.h"
+/* Fan-outs (see fanout.h). */
+#include "server/gateway/classes/fanout.h"
 
 #include <stdio.h>
 
@@ -7,26 +7,26 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 
-struct round {
+struct fanout {
     struct list_node in_all;
     struct client *client;
-    struct round_request request;
+    struct fanout_request request;
     struct kept *arguments;
     usec_t deadline;
-    struct round_part *parts;
+    struct fanout_part *parts;
     size_t n, open;
     uint64_t covered[KEY_SLOTS / 64];
     bool inexact; /* The replies overlap, or one of them is unusable. */
     bool final;   /* A node has sent an error that a repetition would not change. */
 };
 
-bool round_masters(struct client *c, const struct cluster_node_view *v)
+bool fanout_masters(struct client *c, const struct cluster_node_view *v)
 {
     return v->slots > 0;
 }
 
 /* The reply is preceded by the bounds of this node's slot ranges, and by a null. */
-void round_serve_with_slots(struct call *c)
+void fanout_serve_with_slots(struct call *c)
 {
     const struct cluster *cluster = classes_cluster(c->node);
     const struct cluster_node *owner;
@@ -40,7 +40,7 @@ void round_serve_with_slots(struct call *c)
     c->cmd->row->handler(c);
 }
 
-static void take_slots(struct round *r, struct bytes *reply)
+static void take_slots(struct fanout *r, struct bytes *reply)
 {
     if (token_is_error(*reply)) {
         r->final |= !classes_is_temporary(*reply);
@@ -57,15 +57,15 @@ static void take_slots(struct round *r, struct bytes *reply)
     }
 }
 
-static void end_part(struct round_part *p, struct bytes reply)
+static void end_part(struct fanout_part *p, struct bytes reply)
 {
     (void)buf_append(&p->reply, reply.n ? reply : BYTES("-CLUSTERDOWN A node did not reply\r\n"));
     gateway_channel_free(p->channel);
     p->channel = NULL;
-    p->round->open--;
+    p->fanout->open--;
 }
 
-static bool is_complete(const struct round *r)
+static bool is_complete(const struct fanout *r)
 {
     if (r->open || r->request.note != NOTE_RUN_WITH_SLOTS || r->final)
         return !r->open;
@@ -74,8 +74,8 @@ static bool is_complete(const struct round *r)
 
 static void on_answer(void *ctx, const struct gateway_answer *a)
 {
-    struct round_part *p = ctx;
-    struct round *r = p->round;
+    struct fanout_part *p = ctx;
+    struct fanout *r = p->fanout;
     struct bytes reply = a->reply;
     if (a->outcome == GATEWAY_UNKNOWN) { /* The reply has exceeded client-output-buffer-limit. */
         client_close(r->client);
@@ -90,14 +90,14 @@ static void on_answer(void *ctx, const struct gateway_answer *a)
         r->request.done(r->client, r->parts, r->n);
 }
 
-static void add_part(struct round *r, const struct cluster_node *node)
+static void add_part(struct fanout *r, const struct cluster_node *node)
 {
     struct cluster_node_view v;
     cluster_view(classes_cluster(r->client->node), node, &v);
     if ((v.flags & CLUSTER_NODE_HANDSHAKE) || (r->request.includes && !r->request.includes(r->client, &v)))
         return;
-    struct round_part *p = &r->parts[r->n++];
-    *p = (struct round_part){ .round = r, .has_slots = v.slots > 0, .reply = BUF_INIT(BUF_UNLIMITED) };
+    struct fanout_part *p = &r->parts[r->n++];
+    *p = (struct fanout_part){ .fanout = r, .has_slots = v.slots > 0, .reply = BUF_INIT(BUF_UNLIMITED) };
     snprintf(p->node, sizeof(p->node), "%s", v.name);
     p->channel = gateway_channel_new(r->client, NULL, NULL);
     r->open++;
@@ -112,7 +112,7 @@ static void add_part(struct round *r, const struct cluster_node *node)
     gateway_ask(p->channel, &ask);
 }
 
-static void free_parts(struct round *r)
+static void free_parts(struct fanout *r)
 {
     for (size_t i = 0; i < r->n; i++) {
         gateway_channel_free(r->parts[i].channel);
@@ -121,7 +121,7 @@ static void free_parts(struct round *r)
     mem_free(r->parts);
 }
 
-static void send_all(struct round *r)
+static void send_all(struct fanout *r)
 {
     const struct cluster *cluster = classes_cluster(r->client->node);
     free_parts(r);
@@ -135,19 +135,19 @@ static void send_all(struct round *r)
             add_part(r, cluster_at(cluster, i));
 }
 
-struct round *round_start(struct client *c, const struct round_request *request)
+struct fanout *fanout_start(struct client *c, const struct fanout_request *request)
 {
-    struct round *r = mem_zalloc(sizeof(*r));
+    struct fanout *r = mem_zalloc(sizeof(*r));
     r->client = c;
     r->request = *request;
     r->arguments = kept_new(request->argc, request->argv, NULL);
     r->deadline = request->timeout_ms ? classes_now(c->node) + request->timeout_ms * 1000 : INT64_MAX;
-    list_push_back(&node_classes(c->node)->rounds, &r->in_all);
+    list_push_back(&node_classes(c->node)->fanouts, &r->in_all);
     send_all(r);
     return r;
 }
 
-void round_free(struct round *r)
+void fanout_free(struct fanout *r)
 {
     if (!r)
         return;
@@ -157,15 +157,15 @@ void round_free(struct round *r)
     mem_free(r);
 }
 
-void round_wait_release(struct wait *w)
+void fanout_wait_release(struct wait *w)
 {
-    round_free(((struct round_wait *)w)->round);
+    fanout_free(((struct fanout_wait *)w)->fanout);
 }
 
-static void tick(struct round *r)
+static void tick(struct fanout *r)
 {
     bool late = classes_now(r->client->node) >= r->deadline;
-    for (struct round_part *p = r->parts; p < r->parts + r->n; p++) {
+    for (struct fanout_part *p = r->parts; p < r->parts + r->n; p++) {
         if (!p->channel)
             continue;
         struct cluster_node_view v = classes_view(r->client->node, p->node);
@@ -182,8 +182,8 @@ static void tick(struct round *r)
         send_all(r);
 }
 
-void rounds_tick(struct gateway_classes *all)
+void fanouts_tick(struct gateway_classes *all)
 {
-    LIST_EACH_SAFE(&all->rounds, at)
-        tick(LIST_ITEM(at, struct round, in_all));
+    LIST_EACH_SAFE(&all->fanouts, at)
+        tick(LIST_ITEM(at, struct fanout, in_all));
 }

@@ -1,5 +1,5 @@
-/* See crossings.h. The kinds are counted with the Misra-Gries algorithm, and old requests fade out. */
-#include "server/gateway/crossings.h"
+/* See cross_shard_stats.h. The kinds are counted with the Misra-Gries algorithm, and old requests fade out. */
+#include "server/gateway/cross_shard_stats.h"
 
 #include <ctype.h>
 #include <string.h>
@@ -27,19 +27,19 @@ struct kind {
     bool differed[SEGMENTS][SEGMENTS]; /* a segment of the first key from one of the second key, in some request */
 };
 
-struct crossings {
+struct cross_shard_stats {
     unsigned total;
     struct kind kinds[KINDS]; /* by descending count */
 };
 
-_Static_assert(SEGMENTS *NAME_SIZE + sizeof("{tag}") <= CROSSING_TEXT, "a pattern must fit");
+_Static_assert(SEGMENTS *NAME_SIZE + sizeof("{tag}") <= CROSS_SHARD_TEXT, "a pattern must fit");
 
-struct crossings *crossings_new(void)
+struct cross_shard_stats *cross_shard_stats_new(void)
 {
-    return mem_zalloc(sizeof(struct crossings));
+    return mem_zalloc(sizeof(struct cross_shard_stats));
 }
 
-void crossings_free(struct crossings *c)
+void cross_shard_stats_free(struct cross_shard_stats *c)
 {
     mem_free(c);
 }
@@ -83,7 +83,7 @@ static bool is_similar(const struct shape *a, const struct shape *b)
 }
 
 /* Returns NULL if the table is full. */
-static struct kind *find_or_add(struct crossings *c, const char *command, const struct shape keys[2])
+static struct kind *find_or_add(struct cross_shard_stats *c, const char *command, const struct shape keys[2])
 {
     for (struct kind *k = c->kinds; k < c->kinds + KINDS; k++) {
         if (k->count == 0)
@@ -105,7 +105,7 @@ static void learn(struct kind *k, const struct shape keys[2])
     }
 }
 
-void crossings_note(struct crossings *c, const char *command, struct bytes key, struct bytes other)
+void cross_shard_stats_note(struct cross_shard_stats *c, const char *command, struct bytes key, struct bytes other)
 {
     const struct shape keys[2] = { shape_of(key), shape_of(other) };
     struct kind *k = find_or_add(c, command, keys);
@@ -126,7 +126,7 @@ void crossings_note(struct crossings *c, const char *command, struct bytes key, 
 }
 
 /* Prefers the last shared ID, which names the smallest entity. */
-static enum crossing_remedy find_remedy(const struct kind *k, int ret_tags[2])
+static enum cross_shard_remedy find_remedy(const struct kind *k, int ret_tags[2])
 {
     bool varies = false;
     for (int i = SEGMENTS - 1; i >= 0; i--) {
@@ -136,13 +136,13 @@ static enum crossing_remedy find_remedy(const struct kind *k, int ret_tags[2])
                 continue;
             ret_tags[0] = i;
             ret_tags[1] = j;
-            return CROSSING_TAG_ID;
+            return CROSS_SHARD_TAG_ID;
         }
     }
-    return varies ? CROSSING_UNRELATED : CROSSING_TAG_FIXED;
+    return varies ? CROSS_SHARD_UNRELATED : CROSS_SHARD_TAG_FIXED;
 }
 
-static void write_pattern(const struct shape *key, const char *prefix, int tag, char ret_text[static CROSSING_TEXT])
+static void write_pattern(const struct shape *key, const char *prefix, int tag, char ret_text[static CROSS_SHARD_TEXT])
 {
     char *end = stpcpy(ret_text, prefix);
     for (int i = 0; i < key->n; i++) {
@@ -152,19 +152,20 @@ static void write_pattern(const struct shape *key, const char *prefix, int tag, 
     }
 }
 
-bool crossings_get(const struct crossings *c, int rank, struct crossing *ret_crossing)
+bool cross_shard_stats_get(const struct cross_shard_stats *c, int rank, struct cross_shard_kind *ret_cross_shard)
 {
     if (!c || rank >= KINDS || c->kinds[rank].count < EVIDENCE)
         return false;
     const struct kind *k = &c->kinds[rank];
     int tags[2] = { -1, -1 };
-    enum crossing_remedy remedy = find_remedy(k, tags);
-    *ret_crossing = (struct crossing){ .command = k->command, .share = (double)k->count / c->total, .remedy = remedy };
+    enum cross_shard_remedy remedy = find_remedy(k, tags);
+    *ret_cross_shard =
+        (struct cross_shard_kind){ .command = k->command, .share = (double)k->count / c->total, .remedy = remedy };
     for (int side = 0; side < 2; side++) {
-        write_pattern(&k->keys[side], "", -1, ret_crossing->keys[side]);
-        if (remedy != CROSSING_UNRELATED)
-            write_pattern(&k->keys[side], remedy == CROSSING_TAG_FIXED ? "{tag}" : "", tags[side],
-                          ret_crossing->tagged[side]);
+        write_pattern(&k->keys[side], "", -1, ret_cross_shard->keys[side]);
+        if (remedy != CROSS_SHARD_UNRELATED)
+            write_pattern(&k->keys[side], remedy == CROSS_SHARD_TAG_FIXED ? "{tag}" : "", tags[side],
+                          ret_cross_shard->tagged[side]);
     }
     return true;
 }

@@ -14,12 +14,12 @@
 #include "server/request/client_input.h"
 #include "server/request/dispatch.h"
 
-struct inlet_slot {
+struct inbound_slot {
     struct session *session;
     bool closing; /* This node has sent FRAME_CLOSE, and ignores the number until the gateway has too. */
 };
 
-void inlet_send(struct inlet *in, const struct link_frame *f, bool exempt)
+void inbound_send(struct inbound_link *in, const struct link_frame *f, bool exempt)
 {
     struct gateway *g = in->gateway;
     if (!gateway_is_running(g))
@@ -34,25 +34,25 @@ void inlet_send(struct inlet *in, const struct link_frame *f, bool exempt)
         (void)conn_exempt_output(in->conn, mark);
 }
 
-static void detach(struct inlet_slot *slot)
+static void detach(struct inbound_slot *slot)
 {
     if (!slot->session)
         return;
-    slot->session->inlet = NULL;
+    slot->session->inbound = NULL;
     client_close(slot->session->client);
-    *slot = (struct inlet_slot){ .closing = true };
+    *slot = (struct inbound_slot){ .closing = true };
 }
 
-void inlet_close_session(struct inlet *in, uint32_t number)
+void inbound_close_session(struct inbound_link *in, uint32_t number)
 {
     unsigned flags = in->slots[number].session->client->oversized;
     detach(&in->slots[number]);
-    inlet_send(in, &(struct link_frame){ .kind = FRAME_CLOSE, .flags = flags, .session = number }, true);
+    inbound_send(in, &(struct link_frame){ .kind = FRAME_CLOSE, .flags = flags, .session = number }, true);
 }
 
 /* ---- input ---- */
 
-static bool receive(struct inlet *in, const struct link_frame *f)
+static bool receive(struct inbound_link *in, const struct link_frame *f)
 {
     struct gateway *g = in->gateway;
     if (f->kind == FRAME_MESSAGE) {
@@ -63,14 +63,14 @@ static bool receive(struct inlet *in, const struct link_frame *f)
     }
     if (f->kind == FRAME_STATE && f->session == in->slots_n) {
         in->slots = mem_realloc(in->slots, (in->slots_n + 1) * sizeof(*in->slots));
-        in->slots[in->slots_n++] = (struct inlet_slot){ 0 };
+        in->slots[in->slots_n++] = (struct inbound_slot){ 0 };
     }
     if (f->session >= in->slots_n)
         return false;
-    struct inlet_slot *slot = &in->slots[f->session];
+    struct inbound_slot *slot = &in->slots[f->session];
     if (f->kind == FRAME_CLOSE) {
         if (slot->session)
-            inlet_close_session(in, f->session);
+            inbound_close_session(in, f->session);
         slot->closing = false;
         return true;
     }
@@ -80,7 +80,7 @@ static bool receive(struct inlet *in, const struct link_frame *f)
 }
 
 /* A frame holds a request, or the program and values of a transaction. */
-size_t inlet_payload_max(const struct inlet *in)
+size_t inbound_payload_max(const struct inbound_link *in)
 {
     const struct options *o = node_options(in->gateway->node);
     enum { AT_LEAST = 1 << 30 };
@@ -88,9 +88,9 @@ size_t inlet_payload_max(const struct inlet *in)
     return !in->conn || max > SIZE_MAX / 2 ? SIZE_MAX : 2 * max;
 }
 
-bool inlet_input(struct inlet *in, struct bytes bytes)
+bool inbound_input(struct inbound_link *in, struct bytes bytes)
 {
-    const size_t max = inlet_payload_max(in);
+    const size_t max = inbound_payload_max(in);
     struct link_frame f;
     for (enum frame_status status; (status = frame_read(&in->partial, &bytes, max, &f)) != FRAME_INCOMPLETE;) {
         if (status == FRAME_INVALID || (!in->gateway->stopped && !receive(in, &f)))
@@ -104,27 +104,27 @@ bool inlet_input(struct inlet *in, struct bytes bytes)
 }
 
 /* Messages keep their order, so a large one is a single frame. Both nodes learn that it is still arriving. */
-static void report_progress(struct inlet *in, msec_t now)
+static void report_progress(struct inbound_link *in, msec_t now)
 {
     enum { REPORT_MS = 50, LARGE = 64 * 1024 };
     if (in->partial.n < LARGE || in->partial.p[0] != FRAME_MESSAGE || now < in->progress_due)
         return;
     in->progress_due = now + REPORT_MS;
     if (in->version >= 2)
-        inlet_send(in, &(struct link_frame){ .kind = FRAME_PIECE }, true);
+        inbound_send(in, &(struct link_frame){ .kind = FRAME_PIECE }, true);
     messages_progressed(in->gateway, in->id);
 }
 
 static void on_input(void *owner, struct bytes bytes)
 {
-    struct inlet *in = owner;
+    struct inbound_link *in = owner;
     struct client *c = in->client;
     c->bytes_in += bytes.n;
     c->last_active = gateway_now(in->gateway);
     bool restricted = c->flags & CLIENT_RESTRICTED;
     if (client_is_closing(c))
         return;
-    if (!restricted && inlet_input(in, bytes)) {
+    if (!restricted && inbound_input(in, bytes)) {
         report_progress(in, c->last_active);
         return;
     }
@@ -135,7 +135,7 @@ static void on_input(void *owner, struct bytes bytes)
 
 /* ---- beginning and end ---- */
 
-static void inlet_free(struct inlet *in)
+static void inbound_free(struct inbound_link *in)
 {
     list_remove(&in->in_gateway);
     buf_done(&in->partial);
@@ -145,14 +145,14 @@ static void inlet_free(struct inlet *in)
 
 static void on_closed(void *owner, int err)
 {
-    struct inlet *in = owner;
+    struct inbound_link *in = owner;
     struct gateway *g = in->gateway;
     for (uint32_t i = 0; i < in->slots_n; i++)
         detach(&in->slots[i]);
     client_closed(in->client, err);
     if (in->has_messages)
         messages_lost(g, in->id, NULL);
-    inlet_free(in);
+    inbound_free(in);
 }
 
 static const char *obstacle_to_link(const struct call *c, uint64_t *ret_version)
@@ -179,10 +179,12 @@ void gateway_accept_link(struct call *c)
         return;
     }
     struct gateway *g = node_gateway(c->node);
-    struct inlet *in = mem_alloc(sizeof(*in));
-    *in = (struct inlet){ .gateway = g, .client = c->client, .version = (int)version, .partial = BUF_INIT(BUF_IF_ANY) };
+    struct inbound_link *in = mem_alloc(sizeof(*in));
+    *in = (struct inbound_link){
+        .gateway = g, .client = c->client, .version = (int)version, .partial = BUF_INIT(BUF_IF_ANY)
+    };
     memcpy(in->id, c->argv[3].p, CLUSTER_NAME);
-    list_push_back(&g->inlets, &in->in_gateway);
+    list_push_back(&g->inbound_links, &in->in_gateway);
     g->used = true;
     resp_simple_str(c->w, cluster_myid(g->cluster));
     c->client->kind = &link_kind;
@@ -190,27 +192,27 @@ void gateway_accept_link(struct call *c)
     conn_set_owner(in->conn, in);
 }
 
-void inlets_shutdown(struct gateway *g)
+void inbound_links_shutdown(struct gateway *g)
 {
-    LIST_EACH(&g->inlets, at) {
-        struct inlet *in = LIST_ITEM(at, struct inlet, in_gateway);
+    LIST_EACH(&g->inbound_links, at) {
+        struct inbound_link *in = LIST_ITEM(at, struct inbound_link, in_gateway);
         for (uint32_t i = 0; i < in->slots_n; i++) {
             struct session *s = in->slots[i].session;
             if (s)
                 session_send_pieces(s, SIZE_MAX);
             if (s && (session_is_running(s) || client_is_closing(s->client)))
-                inlet_close_session(in, i);
+                inbound_close_session(in, i);
             detach(&in->slots[i]);
         }
-        inlet_send(in, &(struct link_frame){ .kind = FRAME_BYE }, true);
+        inbound_send(in, &(struct link_frame){ .kind = FRAME_BYE }, true);
     }
     dispatch_retarget(node_dispatch(g->node));
 }
 
-void inlets_free(struct gateway *g)
+void inbound_links_free(struct gateway *g)
 {
-    LIST_EACH_SAFE(&g->inlets, at) {
-        inlet_free(LIST_ITEM(at, struct inlet, in_gateway));
+    LIST_EACH_SAFE(&g->inbound_links, at) {
+        inbound_free(LIST_ITEM(at, struct inbound_link, in_gateway));
     }
     mem_free(g->local.slots);
 }

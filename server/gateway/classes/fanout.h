@@ -1,0 +1,45 @@
+/* A fan-out sends one request to many nodes and collects their replies. Each node has its own channel, so that a node
+ * that does not answer delays no other. */
+#pragma once
+
+#include "server/gateway/classes/inner.h"
+
+struct fanout;
+
+struct fanout_part {
+    struct fanout *fanout;
+    char node[NODE_ID_SIZE];
+    bool has_slots;
+    struct gateway_channel *channel; /* NULL once the part has ended */
+    bool replied;
+    struct buf reply; /* Without `replied`, this is an error that explains why there is none. */
+};
+
+struct fanout_request {
+    int argc;
+    const struct bytes *argv;
+    /* With NOTE_RUN_WITH_SLOTS, the fan-out is repeated until its replies cover each slot exactly once. */
+    enum note note;
+    unsigned flags;                                                      /* enum gateway_ask_flags */
+    bool (*includes)(struct client *, const struct cluster_node_view *); /* NULL: all nodes */
+    bool one_is_enough; /* The first reply that is not an error ends the fan-out. */
+    msec_t timeout_ms;  /* 0: none. The fan-out never waits for a node that is flagged as failing. */
+    /* Called once and never inside fanout_start. It must free the fan-out. If this node takes part, it is the first.
+     * There are no parts if the slots could not be covered in time. */
+    void (*done)(struct client *, const struct fanout_part *, size_t n);
+};
+
+struct fanout *fanout_start(struct client *, const struct fanout_request *); /* copies the request */
+void fanout_free(struct fanout *);                                           /* accepts NULL */
+bool fanout_masters(struct client *, const struct cluster_node_view *);      /* for `includes`: those with slots */
+
+/* A client that waits for a fan-out. */
+struct fanout_wait {
+    struct wait wait;
+    struct fanout *fanout;
+    usec_t began;
+};
+void fanout_wait_release(struct wait *);
+
+void fanouts_tick(struct gateway_classes *);
+gateway_handler fanout_serve_with_slots;
