@@ -14,7 +14,7 @@ static const char *const names[] = {
     "arcount", "ardel", "ardelrange", "arget", "argetrange", "argrep", "arinfo", "arinsert", "arlastitems", "arlen",
     "armget", "armset", "arnext", "arop", "arring", "arscan", "arseek", "arset", "backup", "backup|abort",
     "backup|cleanup", "backup|help", "backup|list", "backup|seal", "backup|start", "backup|status", "blmovem",
-    "himport", "himport|discard", "himport|discardall", "himport|prepare", "himport|set", "increx", "lmovem", "xnack",
+    "himport", "himport|discard", "himport|discardall", "himport|prepare", "himport|set", "lmovem", "xnack",
     /* Categories of arrays and of the modules that ship with Redis 8 and Valkey */
     "@array", "@bloom", "@cms", "@cuckoo", "@json", "@search", "@tdigest", "@timeseries", "@topk", "@vectorset",
 };

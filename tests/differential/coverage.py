@@ -29,6 +29,7 @@ DATA = {"string", "bitmap", "list", "hash", "set", "sorted-set", "stream", "hype
 ELSEWHERE = {
     ("sunioncard", None): "of Redis 8.10, which is not at hand: tests/unit/server/commands/set_test.c",
     ("sdiffcard", None): "the same",
+    ("increx", None): "needs Redis 8.8 or Valkey 9.2: tests/unit/server/commands/string_more_test.c",
     ("migrate", None): "moves keys to another server: tests/e2e/test_migrate.py",
     ("wait", None): "counts replicas: tests/e2e/test_replication.py",
     ("waitaof", None): "counts files and replicas",

@@ -28,6 +28,10 @@ SET g 1
 DELEX g
 SET g 1
 DELIFEQ g 1
+INCREX f BYINT 9 UBOUND 5 SATURATE EX 1000
+INCREX f BYFLOAT 0.25 EX 5 ENX
+INCREX b PERSIST
+INCREX absent UBOUND 0
 SET x abcdef
 SET y bcd
 BITOP DIFF o1 x y a
@@ -192,3 +196,12 @@ def test_a_waiting_reader_gets_an_entry_when_it_is_old_enough(server):
         reader.quiet(1.3)
         c.cmd("CLIENT", "UNPAUSE")
         assert reader.read()[0][1][0][0] == b"1-0"
+
+
+@pytest.mark.ouro_only
+def test_increx_returns_doubles_in_resp3(server):
+    with server.raw() as c:
+        assert c.cmd("INCREX", "rate", "BYFLOAT", "1.5") == [b"1.5", b"1.5"]
+        assert c.cmd("EVAL", "redis.setresp(3) return redis.call('INCREX', KEYS[1], 'BYFLOAT', 0.5)[1].double", 1, "rate") == 2
+        c.cmd("HELLO", 3)
+        assert c.cmd("INCREX", "rate", "BYFLOAT", "0.25") == [2.25, 0.25]

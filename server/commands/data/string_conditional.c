@@ -1,6 +1,10 @@
-/* String commands newer than Redis 7.2: DIGEST, MSETEX, and the conditional deletes DELEX and DELIFEQ. They are
- * propagated as older commands that every replica and AOF reader understands. */
+/* String commands newer than Redis 7.2: DIGEST, MSETEX, INCREX, and the conditional deletes DELEX and DELIFEQ. They
+ * are propagated as older commands that every replica and AOF reader understands. */
+#include <float.h>
+#include <math.h>
+
 #include "common/arena.h"
+#include "common/checked.h"
 #include "common/num.h"
 #include "common/xxh3.h"
 #include "server/commands/data/string_cmd.h"
@@ -149,7 +153,174 @@ static void cmd_msetex(struct call *c)
     reply_int(c, 1);
 }
 
+/* ---- INCREX key [BYINT n | BYFLOAT x] [LBOUND x] [UBOUND x] [SATURATE] [EX s | .. | PERSIST] [ENX] ---- */
+
+/* Each int is the index of an option's last word in argv, or 0 if the option is absent. */
+struct increx {
+    int by, lower, upper, saturate, enx, life;
+    bool is_float;
+    unsigned life_option; /* OPT_PERSIST, one of OPT_TIME, or 0 */
+    msec_t at;            /* the expiration time to set, or NO_EXPIRE */
+};
+
+static const char err_bounds[] = "ERR LBOUND must not be greater than UBOUND";
+
+static bool increx_options(struct call *c, struct increx *x)
+{
+    for (int i = 2; i < c->argc; i++) {
+        unsigned life = string_option_of(c->argv[i]) & (OPT_TIME | OPT_PERSIST);
+        int *option = NULL;
+        if (life) {
+            option = &x->life;
+            x->life_option = life;
+        } else if (arg_is(c, i, "BYINT") || arg_is(c, i, "BYFLOAT")) {
+            option = &x->by;
+            x->is_float = arg_is(c, i, "BYFLOAT");
+        } else if (arg_is(c, i, "LBOUND")) {
+            option = &x->lower;
+        } else if (arg_is(c, i, "UBOUND")) {
+            option = &x->upper;
+        } else if (arg_is(c, i, "SATURATE")) {
+            option = &x->saturate;
+        } else if (arg_is(c, i, "ENX")) {
+            option = &x->enx;
+        }
+        bool has_value = option != &x->saturate && option != &x->enx && life != OPT_PERSIST;
+        i += has_value;
+        if (!option || *option || i == c->argc) {
+            reply_syntax_error(c);
+            return false;
+        }
+        *option = i;
+    }
+    if (x->life_option & OPT_TIME)
+        return string_arg_expire(c, x->life, x->life_option, &x->at);
+    if (x->enx)
+        reply_error(c, "ERR ENX requires EX, PX, EXAT or PXAT");
+    return !x->enx;
+}
+
+/* Replaces the entry `e`, which may be NULL. The result is propagated as one SET, so that a replica or a truncated AOF
+ * never has the new value without its expiration time. */
+static void increx_store(struct call *c, const struct increx *x, const struct entry *e, struct bytes value)
+{
+    struct bytes key = c->argv[1];
+    bool had_expiry = e && entry_expire(e) != NO_EXPIRE;
+    bool keep = !x->life || (x->enx && had_expiry);
+    msec_t at = keep ? NO_EXPIRE : x->at;
+    ks_set_string(c->db, key, value, keep ? KS_KEEP_TTL : 0, at);
+    ks_changed(c->db, key, NOTIFY_STRING, x->is_float ? "incrbyfloat" : "incrby");
+
+    struct bytes argv[5] = { BYTES("SET"), key, value };
+    int argc = 3;
+    if (keep) {
+        argv[argc++] = BYTES("KEEPTTL");
+    } else if (at != NO_EXPIRE) {
+        argv[argc++] = BYTES("PXAT");
+        argv[argc++] = effect_i64(c, at);
+        ks_notify(c->db, key, NOTIFY_GENERIC, "expire");
+    } else if (had_expiry) {
+        ks_notify(c->db, key, NOTIFY_GENERIC, "persist");
+    }
+    effect_replace(c, argc, argv);
+}
+
+static void increx_integer(struct call *c, const struct increx *x)
+{
+    int64_t by = 1, lower = INT64_MIN, upper = INT64_MAX, old = 0, sum;
+    struct entry *e;
+    if ((x->by && !arg_i64(c, x->by, &by)) || (x->lower && !arg_i64(c, x->lower, &lower)) ||
+        (x->upper && !arg_i64(c, x->upper, &upper)) || !write_typed(c, c->argv[1], TYPE_STRING, &e))
+        return;
+    if (lower > upper || (e && !entry_string_i64(e, &old))) {
+        reply_error(c, lower > upper ? err_bounds : err_not_integer);
+        return;
+    }
+    bool fits = checked_add_i64(old, by, &sum);
+    bool above = fits ? sum > upper : by > 0, below = fits ? sum < lower : by < 0;
+    if ((above || below) && !x->saturate) {
+        sum = old;
+        by = 0;
+    } else {
+        sum = above ? upper : below ? lower : sum;
+        if (__builtin_sub_overflow(sum, old, &by)) {
+            reply_error(c, "ERR increment or decrement would overflow");
+            return;
+        }
+        increx_store(c, x, e, effect_i64(c, sum));
+    }
+    reply_array(c, 2);
+    reply_int(c, sum);
+    reply_int(c, by);
+}
+
+/* Leaves *v unchanged if the option is absent. */
+static bool increx_float_arg(struct call *c, int i, long double *v)
+{
+    if (!i || num_parse_long_double(c->argv[i], v))
+        return true;
+    reply_error(c, err_not_float);
+    return false;
+}
+
+/* Replies with the digits that INCRBYFLOAT would store, as a bulk string in RESP2 and as a double in RESP3. */
+static void reply_long_double(struct call *c, long double v)
+{
+    char buffer[NUM_LONG_DOUBLE_MAX];
+    struct bytes text = bytes_of(buffer, num_format_long_double(buffer, v));
+    if (c->w->resp == 2) {
+        reply_bulk(c, text);
+        return;
+    }
+    writer_append(c->w, BYTES(","));
+    writer_append(c->w, text);
+    writer_append(c->w, BYTES("\r\n"));
+}
+
+static void increx_float(struct call *c, const struct increx *x)
+{
+    long double by = 0, lower = -LDBL_MAX, upper = LDBL_MAX, old = 0;
+    char text[NUM_LONG_DOUBLE_MAX], scratch[24];
+    struct entry *e;
+    if (!increx_float_arg(c, x->by, &by) || !increx_float_arg(c, x->lower, &lower) ||
+        !increx_float_arg(c, x->upper, &upper) || !write_typed(c, c->argv[1], TYPE_STRING, &e))
+        return;
+    if (lower > upper || (e && !num_parse_long_double(entry_string(e, scratch), &old))) {
+        reply_error(c, lower > upper ? err_bounds : err_not_float);
+        return;
+    }
+    long double sum = old + by;
+    bool finite = isfinite(old) && isfinite(by), outside = sum < lower || sum > upper;
+    bool skip = outside && !x->saturate;
+    if (outside) {
+        sum = skip ? old : sum < lower ? lower : upper;
+        by = sum - old;
+    }
+    if (!finite || !isfinite(sum) || !isfinite(by)) {
+        reply_error(c, "ERR increment would produce NaN or Infinity");
+        return;
+    }
+    if (!skip)
+        increx_store(c, x, e, bytes_of(text, num_format_long_double(text, sum)));
+    reply_array(c, 2);
+    reply_long_double(c, sum);
+    reply_long_double(c, by);
+}
+
+/* Added in Redis 8.8 and Valkey 9.2. */
+static void cmd_increx(struct call *c)
+{
+    struct increx x = { .at = NO_EXPIRE };
+    if (!increx_options(c, &x))
+        return;
+    if (x.is_float)
+        increx_float(c, &x);
+    else
+        increx_integer(c, &x);
+}
+
 const struct command string_more_commands[] = {
+    { "increx", cmd_increx, -2, CMD_WRITE | CMD_DENY_OOM | CMD_FAST, KEY_1, NULL },
     { "digest", cmd_digest, 2, CMD_READ | CMD_FAST, KEY_1, NULL },
     { "delex", cmd_delex, -2, CMD_WRITE | CMD_FAST, KEY_1, NULL },
     { "delifeq", cmd_delifeq, 3, CMD_WRITE | CMD_FAST, KEY_1, NULL },
