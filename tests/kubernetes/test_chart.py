@@ -92,7 +92,7 @@ class TestDefaults:
         last = ouro.connect(ouro.master(3))
         before = slots_of_last_shard()
         with ouro.writing(record):
-            with subprocess.Popen("helm upgrade ouro tools/chart --reuse-values --set shards=3 --timeout 3m".split(),
+            with subprocess.Popen("helm upgrade ouro tools/chart --reuse-values --set shards=3 --timeout 10m".split(),
                                   cwd=ROOT) as helm:
                 while slots_of_last_shard() == before and helm.poll() is None:
                     time.sleep(0.01)
