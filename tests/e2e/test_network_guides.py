@@ -73,7 +73,7 @@ def test_metrics(shell):
     wait_until(lambda: answers(shell.ports[0]), 20)
     *_, metrics, health, user = page("docs/monitoring.md", "Enabling the HTTP port")
     assert "\nredis_up 1\n" in shell(metrics) and shell(health + " 2>/dev/null").strip() == "ok"
-    assert shell(user) == "OK\n"
+    assert shell(user).endswith("Done on 1 node.\n")
 
     assert ask(shell.ports[0], "ACL", "SETUSER", "page", "on", ">yes", "+replication|lag") == b"OK"
     info, lag = page("docs/reference/commands.md", "Running commands over HTTP")
