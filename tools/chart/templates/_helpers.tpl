@@ -89,7 +89,7 @@ volumeMounts:
 {{- end }}
 
 {{- define "ouro.toolResources" -}}
-resources: {requests: {cpu: 10m, memory: 16Mi}, limits: {memory: 256Mi}}
+resources: {requests: {cpu: 50m, memory: 16Mi}, limits: {memory: 256Mi}}
 {{- end }}
 
 {{- /* Takes the values of a volume. */}}
