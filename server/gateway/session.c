@@ -360,11 +360,10 @@ void sessions_attend(struct gateway *g)
     list_init(&busy);
     for (struct list_node *at; (at = list_pop_front(&g->attended));) {
         struct session *s = LIST_ITEM(at, struct session, in_attended);
-        if (s->client->gathered || dispatch_keeps(node_dispatch(g->node), s->client))
-            list_push_back(&busy, at);
-        else if (client_is_closing(s->client))
+        bool is_in_use = s->client->gathered || dispatch_keeps(node_dispatch(g->node), s->client);
+        if (!is_in_use && client_is_closing(s->client))
             client_closed(s->client, 0);
-        else if (!attend_open(s))
+        else if (is_in_use || !attend_open(s))
             list_push_back(&busy, at);
     }
     list_splice(&g->attended, &busy);

@@ -324,8 +324,8 @@ def test_sort_with_patterns_matches_a_standalone_server(c, alone, source):
         for login in ([], parse("ACL SETUSER some on nopass +@all ~key* ~{key* ~w_* ~h_* ~bad_* ~B0; AUTH some any")):
             pipeline(client, login)
             for sort in parse(SORTS):
-                for form in ([sort], [["MULTI"], ["INCR", "w_3"], sort, ["EXEC"]], [script + sort]):
-                    found.append((form, pipeline(client, setup + form + results)[len(setup):]))
+                for variant in ([sort], [["MULTI"], ["INCR", "w_3"], sort, ["EXEC"]], [script + sort]):
+                    found.append((variant, pipeline(client, setup + variant + results)[len(setup):]))
         return found
     assert replies(c) == replies(alone)
 

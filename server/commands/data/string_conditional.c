@@ -227,7 +227,7 @@ static void increx_store(struct call *c, const struct increx *x, const struct en
 
 static void increx_integer(struct call *c, const struct increx *x)
 {
-    int64_t by = 1, lower = INT64_MIN, upper = INT64_MAX, old = 0, sum;
+    int64_t by = 1, lower = INT64_MIN, upper = INT64_MAX, old = 0, sum = 0;
     struct entry *e;
     if ((x->by && !arg_i64(c, x->by, &by)) || (x->lower && !arg_i64(c, x->lower, &lower)) ||
         (x->upper && !arg_i64(c, x->upper, &upper)) || !write_typed(c, c->argv[1], TYPE_STRING, &e))

@@ -34,8 +34,8 @@ struct mirror {
 };
 
 #define EACH_MIRROR(all, m)                                                                                            \
-    for (struct mirror *m = (struct mirror *)list_first(&(all)->mirrors); m;                                           \
-         m = (struct mirror *)list_next(&(all)->mirrors, &m->in_all))
+    for (struct mirror *(m) = (struct mirror *)list_first(&(all)->mirrors); (m);                                       \
+         (m) = (struct mirror *)list_next(&(all)->mirrors, &(m)->in_all))
 
 static struct mirror *find(const struct gateway_classes *all, const char *node)
 {
@@ -129,7 +129,7 @@ void interest_unlink(struct relation_link *l)
 #define EACH_INTERESTED(name, c)                                                                                       \
     for (struct list_node *at_ = (name) ? list_first(&(name)->links) : NULL; at_;                                      \
          at_ = list_next(&(name)->links, at_))                                                                         \
-        for (struct client *c = LIST_ITEM(at_, struct relation_link, in_name)->owner; c; c = NULL)
+        for (struct client *(c) = LIST_ITEM(at_, struct relation_link, in_name)->owner; (c); (c) = NULL)
 
 static void relay(struct client *c, int64_t elements, struct bytes rest)
 {

@@ -240,6 +240,7 @@ void interpret_program(struct run *r)
     LIST_EACH(&r->tasks, at) {
         if (r->outcome != RUN_OK)
             break;
+        ASSERT(tasks); /* The program was made from these tasks. */
         write_reply(tasks, &LIST_ITEM(at, struct task, in_queue)->reply);
         tasks = tasks->next;
     }
