@@ -149,7 +149,7 @@ static bool lacks_witnesses(const struct judge *j, const struct health_node *nod
     return w->n > 0 && 2 * reachable <= w->n;
 }
 
-/* Returns why a shard that has a live node but no working master will not recover by itself, or NULL. */
+/* Returns why a shard that has a live node but no working master will not recover unaided, or NULL. */
 static const char *obstacle(const struct judge *j, int master)
 {
     const struct health_node *node = &j->in->nodes[master];

@@ -191,7 +191,7 @@ static void sort(struct stored_list *list)
         qsort(list->v, list->n, sizeof(*list->v), by_first);
 }
 
-/* A copy that is updated without deletions has old partial files beside the sealed ones. */
+/* A copy that is updated without deletions has old partial files next to the sealed ones. */
 static void drop_stale_points(struct stored_list *list)
 {
     size_t n = 0;

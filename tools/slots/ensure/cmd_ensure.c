@@ -113,7 +113,7 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
     return n && !(v->done && unlisted) ? OUTCOME_DONE : OUTCOME_PROGRESS;
 }
 
-/* Each pass looks at the cluster anew, so it does not matter what earlier or concurrent runs have done. */
+/* Each pass reads the cluster again, so it does not matter what earlier or concurrent runs have done. */
 static enum outcome pass(struct fleet *f, struct tally *t)
 {
     struct roster r = { 0 };

@@ -16,7 +16,7 @@ struct work {
     struct member *heirs[SLOTS];       /* of the slots that have no owner, or whose shard is lost */
     struct member *forgotten[FLEET_MAX];
     int forgotten_n;
-    bool refused; /* The error will not end by itself. */
+    bool refused; /* Waiting will not end the error. */
 };
 
 #define REFUSE(w, ...) ((w)->refused = true, fleet_fail((w)->f, __VA_ARGS__))
