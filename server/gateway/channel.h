@@ -69,8 +69,5 @@ bool gateway_wrote_to(const struct gateway_channel *, const char *node);
 bool gateway_may_have_strayed(const struct gateway_channel *);
 void gateway_mark_written(struct gateway_channel *, int slot); /* as if it had sent one to the slot's owner */
 void gateway_connect(struct node *, const char *other);        /* so that gateway_link_lost reports its failure */
-/* The protocol version of the link to that node. It is 0 while the link is not up, and the call then starts to connect.
- * It changes only after gateway_link_lost. */
-int gateway_request_version(struct node *, const char *other);
 /* Appends an answer to the client's output. In strong mode, the reply of another node is not fenced again. */
 void gateway_relay(struct client *, const struct gateway_answer *);

@@ -424,27 +424,6 @@ void gateway_connect(struct node *node, const char *other)
         (void)link_request(l);
 }
 
-static int link_version(struct gateway_link *l)
-{
-    if (l->state == LINK_UP)
-        return l->version;
-    l->peer->gateway->used = true;
-    (void)link_request(l);
-    return 0;
-}
-
-int gateway_request_version(struct node *node, const char *other)
-{
-    struct gateway *g = node_gateway(node);
-    return gateway_is_running(g) ? link_version(&peer_by_id(g, other)->requests) : 0;
-}
-
-int gateway_message_version(struct node *node, const char *other)
-{
-    struct gateway *g = node_gateway(node);
-    return gateway_is_running(g) ? link_version(&peer_by_id(g, other)->messages) : 0;
-}
-
 /* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. */
 static void link_tick(struct gateway_link *l, msec_t now)
 {

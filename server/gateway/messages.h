@@ -21,10 +21,6 @@ struct gateway_message_events {
 };
 void gateway_listen(struct node *, enum gateway_topic, const struct gateway_message_events *must_outlive);
 
-/* The protocol version of the link to that node. It is 0 while the link is not up, and the call then starts to connect.
- * A message that is sent while the version is known never arrives over a later link, which may have another version. */
-int gateway_message_version(struct node *, const char *other);
-
 /* Sends to the node with this ID, which may be this node, and connects if necessary. It calls no event itself. While
  * more than 64 MB wait for that node, the message is dropped without notice. */
 void gateway_send(struct node *, enum gateway_topic, const char *to, struct bytes);
