@@ -15,6 +15,7 @@ from harness import Error, Raw, free_ports, wait_until
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
               pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
 PAGE = "docs/recovery.md"
+REFERENCE = "docs/reference/backup.md"
 PASSWORD = "ADMIN-PASSWORD"
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 # Each row has a database, a write, and a read of the same key. A list shows whether a write was replayed twice.
@@ -167,10 +168,10 @@ def test_a_backup_is_restored_and_a_flush_is_undone_after_a_failover_and_a_rebal
     deployment.create("--strong %s --strong-timeout 5000" % strong)
     expected = fill(deployment.masters())
     deployment.run("Backup")
-    rules = re.search(r"(?m)^    (\+info .*)", section(PAGE, "Backup"))[1].split()
+    rules = re.search(r"(?m)^    (\+info .*)", section(REFERENCE, "Backups"))[1].split()
     assert all(ask(port, "ACL", "SETUSER", "backup", "on", ">secret", *rules) == b"OK" for port in deployment.ports)
     assert "warning" not in deployment.shell("ouro-slots backup 127.0.0.1:7001 limited --user backup -a secret")
-    rules = re.search(r"(?m)^    (\+info .*)", section(PAGE, "Continuous backup"))[1].split()
+    rules = re.search(r"(?m)^    (\+info .*)", section(REFERENCE, "Archives"))[1].split()
     assert all(ask(port, "ACL", "SETUSER", "backup", "-@all", *rules) == b"OK" for port in deployment.ports)
     archive, verify = blocks(PAGE, "Continuous backup")
     deployment.shell(archive.replace("&", "--user backup -a secret >archiver.log 2>&1 &"))
