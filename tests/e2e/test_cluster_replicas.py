@@ -155,6 +155,8 @@ def test_a_replica_records_a_migration_to_a_node_that_it_has_not_heard_of(ending
             return
         assert replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
         assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+        # A link that has lost a PONG is not used again for half the node timeout.
+        assert replica.cmd("DEBUG", "CLUSTERLINK", "KILL", "TO", source.id()) == b"OK"
 
         def is_redirected():
             reply = replica.cmd("GET", "{m}moved")
