@@ -18,6 +18,8 @@ REDIS_SERVER = shutil.which("redis-server")
 VALKEY_SERVER = os.environ.get("VALKEY81")      # speaks the bus of 7.2
 PEERS = [pytest.param(REDIS_SERVER, id="redis70", marks=pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")),
          pytest.param(VALKEY_SERVER, id="valkey81", marks=pytest.mark.skipif(not VALKEY_SERVER, reason="no VALKEY81"))]
+NEWEST_PEERS = [pytest.param(os.environ.get(v), id=v.lower(), marks=pytest.mark.skipif(not os.environ.get(v), reason="no " + v))
+                for v in ("REDIS86", "VALKEY91")]
 NODE_TIMEOUT = 2000
 
 

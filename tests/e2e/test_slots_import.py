@@ -8,16 +8,14 @@ import signal
 
 import pytest
 
-from cluster import PEERS, REDIS_SERVER, key_slot
+from cluster import NEWEST_PEERS, PEERS, REDIS_SERVER, key_slot
 from guide import Shell, blocks
 from harness import encode, wait_until
-from migration_harness import VALKEY91
 from slots_tool import background, slots, slots_json
 from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, masters, repeating, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
-SOURCES = [PEERS[0], pytest.param(VALKEY91, id="valkey91", marks=pytest.mark.skipif(not VALKEY91, reason="no VALKEY91")),
-           pytest.param(None, id="ouro")]
+SOURCES = [PEERS[0], *NEWEST_PEERS, pytest.param(None, id="ouro")]
 # Each # becomes a random digit, so most commands with several keys span slots.
 WRITES = """SET s# #|INCR s#|INCR n#|APPEND a# #|MSET s# # s# #|MSETNX s# 1 s# 2|DEL s# l# e#|RENAME s# s#|MOVE s# 1
     |COPY l# l# DB 2 REPLACE|BITOP OR b# a# a#|RPUSH l# # #|LPOP l#|LMOVE l# l# LEFT RIGHT|SORT l# STORE l#|SADD e# # #

@@ -7,16 +7,15 @@ import signal
 
 import pytest
 
-from cluster import PEERS, Cluster
+from cluster import NEWEST_PEERS, PEERS, Cluster
 from gateway_harness import gateway_cluster
 from harness import pass_time, wait_until
-from migration_harness import VALKEY91
 from slots_tool import background, check, fill, form, slots, slots_json
 from test_slots_replace import kill, start_on, synced
 from transfer_harness import LIBRARY, address, contents, make_fixture, masters, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
-SOURCES = [PEERS[0], pytest.param(VALKEY91, id="valkey91", marks=pytest.mark.skipif(not VALKEY91, reason="no VALKEY91"))]
+SOURCES = [PEERS[0], *NEWEST_PEERS]
 NO_FAILOVER = ["--cluster-node-timeout", 60000]
 
 
