@@ -45,6 +45,7 @@ struct supervised_node {
     _Alignas(64) _Atomic uint64_t version; /* of `end`; it is odd while that changes, and never goes back */
     _Atomic uint64_t wanted;               /* A client waits for this version to be durable. */
     struct file_end end;
+    _Atomic bool reaches_all; /* It can serve and reach all masters. The supervisor clears this to ask again. */
     /* The supervisor writes these, and the version last. They describe the newest end that survives a power failure. */
     _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
     _Atomic uint64_t durable_version;

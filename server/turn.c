@@ -34,6 +34,7 @@
 #include "server/http/http.h"
 #include "server/io.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 #include "server/request/client_input.h"
 #include "server/request/debugging.h"
 #include "server/request/dispatch.h"
@@ -107,6 +108,9 @@ static void cron(struct node *n, usec_t now, usec_t budget_us)
     aof_cron(n->aof);
     certificates_cron(n->certificates);
     doctor_cron(n->doctor, now);
+    struct supervised_node *supervised = supervisor_state();
+    if (supervised && n->gateway && !supervised->reaches_all && gateway_reaches_all(n->gateway))
+        supervised->reaches_all = true;
     s->cron_ran = true;
     usec_t took = clock_monotonic_us() - begin;
     n->stats->cron_us_sum += (uint64_t)took;

@@ -424,6 +424,22 @@ void gateway_connect(struct node *node, const char *other)
         (void)link_request(l);
 }
 
+bool gateway_reaches_all(const struct gateway *g)
+{
+    for (size_t i = 0; i < cluster_size(g->cluster); i++) {
+        struct cluster_node_view v;
+        cluster_view(g->cluster, cluster_at(g->cluster, i), &v);
+        if (v.slots && (!v.connected || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))))
+            return false;
+    }
+    for (int i = PEER_SELF + 1; i < g->peers_n; i++) {
+        const struct gateway_link *l = &g->peers[i]->requests;
+        if (l->state == LINK_DOWN && gateway_now(g) < l->until && !l->rejected)
+            return false;
+    }
+    return cluster_ok(g->cluster);
+}
+
 /* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. */
 static void link_tick(struct gateway_link *l, msec_t now)
 {

@@ -12,7 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from guide import answers, ask
+from guide import ask
 from harness import BAD_OUTPUT, ROOT, Closed, Raw, die_with_parent, free_ports, wait_until
 from slots_tool import TOOL, slots
 from test_slots_demo import listens
@@ -45,20 +45,37 @@ def serving(directory, *args, launcher=(), **options):
     assert not BAD_OUTPUT.search(log)
 
 
+def check_every_gateway(nodes):
+    """A command for all nodes does not wait for one that its gateway considers failed, and neither does PUBLISH."""
+    for node in nodes:
+        assert b"cluster_state:ok" in ask(node["port"], "CLUSTER", "INFO")
+        assert not re.search(b"fail|disconnected", ask(node["port"], "CLUSTER", "NODES"))
+    gateway = int(ask(nodes[0]["port"], "CONFIG", "GET", "gateway-port")[1])
+    assert [ask(gateway, "ACL", "DELUSER", "nobody") for _ in range(10)] == [0] * 10
+
+
+def crash_and_await(tool, node):
+    os.kill(node["pid"], signal.SIGKILL)
+    assert b"exited with signal 9" in tool.stdout.readline()
+    assert b"ready again" in tool.stdout.readline()
+
+
 def test_the_data_survives_a_crashed_node_a_restart_and_a_killed_tool(tmp_path, port):
     with serving(tmp_path, "serve", "data", *layout(port)) as (tool, nodes):
         assert ask(port, "MSET", "a", 1, "b", 2, "c", 3) == b"OK"
         assert [ask(node["port"], "DBSIZE") for node in nodes] == [1, 1, 1]
         assert "another ouro-slots is serving it" in slots("serve", tmp_path / "data", code=1)
         assert f"cannot use port {port}" in slots("serve", tmp_path / "other", "-p", port, code=1)
-        os.kill(nodes[1]["pid"], signal.SIGKILL)
-        assert b"exited with signal 9" in tool.stdout.readline()
-        wait_until(lambda: answers(nodes[1]["port"]), 60)
+        crash_and_await(tool, nodes[1])
+        check_every_gateway(nodes)
         assert ask(port, "MGET", "a", "b", "c") == [b"1", b"2", b"3"]
     assert tool.returncode == 0
 
     assert "was created with --shards 3" in slots("serve", tmp_path / "data", "--shards", 2, code=1)
-    with serving(tmp_path, "serve", "data", "-p", port) as (tool, _):
+    for file in tmp_path.glob("data/nodes/*/nodes.conf"):       # A node can save this while the others are stopping.
+        file.write_text(re.sub(r" master(,fail\??)? ", " master,fail ", file.read_text()))
+    with serving(tmp_path, "serve", "data", "-p", port) as (tool, nodes):
+        check_every_gateway(nodes)
         assert ask(port, "MGET", "a", "b", "c") == [b"1", b"2", b"3"]
         tool.kill()
     wait_until(lambda: not any(listens(node["port"]) for node in nodes))

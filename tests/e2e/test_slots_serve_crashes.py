@@ -19,7 +19,7 @@ from harness import BINARY, Closed, Raw, die_with_parent, encode, wait_until
 from lossy_disk import lossy, lossy_library   # noqa: F401 (fixtures)
 from slots_tool import TOOL
 from test_slots_demo import listens
-from test_slots_serve import layout, port, serving   # noqa: F401 (fixtures)
+from test_slots_serve import crash_and_await, layout, port, serving   # noqa: F401 (fixtures)
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
 
@@ -221,9 +221,7 @@ def test_a_restarted_node_keeps_the_users_and_directives_of_the_others(tmp_path,
 
     with serving(tmp_path, "serve", "data", "--config", "conf", *layout(port)) as (tool, nodes):
         change()
-        os.kill(nodes[1]["pid"], signal.SIGKILL)
-        assert b"exited with signal 9" in tool.stdout.readline()
-        wait_until(lambda: answers(nodes[1]["port"]), 60)
+        crash_and_await(tool, nodes[1])
         assert list(map(settings, nodes)) == [(False, 80)] * 3
     with serving(tmp_path, "serve", "data", "--config", "conf", "-p", port) as (_, nodes):
         assert list(map(settings, nodes)) == [(True, 70)] * 3

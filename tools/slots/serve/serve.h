@@ -28,7 +28,8 @@ struct served {
     bool exists;               /* The directory already has a cluster. */
     char config[2 * PATH_MAX]; /* an absolute path, or "" */
     struct checkpoints *checkpoints; /* NULL until the nodes can be started */
-    int segment;                     /* the ID of the memory that is shared with the nodes */
+    struct supervision *shared;      /* with the nodes */
+    int segment;                     /* the ID of that memory */
     char error[PATH_MAX + 512];
 };
 
@@ -54,6 +55,6 @@ void serve_checkpoints_stop(struct served *); /* Call it when all nodes have exi
 
 /* ---- serve_nodes.c ---- */
 
-bool serve_start(struct served *);     /* returns when all nodes have loaded their data */
+bool serve_start(struct served *);     /* returns when all nodes have loaded their data and reach each other */
 void serve_supervise(struct served *); /* restarts nodes that exit, until this process is interrupted */
 bool serve_stop(struct served *);      /* returns when all nodes have saved their data and exited */

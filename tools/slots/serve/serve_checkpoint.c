@@ -400,7 +400,7 @@ bool serve_checkpoints_start(struct served *s)
     void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
     if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
         return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
-    k.shared = address;
+    k.shared = s->shared = address;
     k.shared->n = s->n;
     if (!recover(s, &k))
         return false;

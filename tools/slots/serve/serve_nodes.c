@@ -12,7 +12,7 @@
 #include "serve.h"
 #include "tools/slots/launch.h"
 
-enum { RESTART_DELAY_S = 1, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
+enum { RESTART_DELAY_S = 1, CONTACT_WAIT_S = 30, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
 
 #define EACH_SERVED(s, node) for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + (s)->n; (node)++)
 
@@ -49,13 +49,16 @@ static int start_node(const struct served *s, struct served_node *node)
 }
 
 /* Reads the node's notices. Returns true if it has just exited. */
-static bool poll_node(struct served_node *node, int *ret_status)
+static bool poll_node(struct served *s, struct served_node *node, int *ret_status)
 {
     char text[256];
     if (!node->pid)
         return false;
     for (ssize_t n; (n = recv(node->notices, text, sizeof(text), 0)) > 0;) {
-        node->ready |= memmem(text, (size_t)n, "READY=1", strlen("READY=1")) != NULL;
+        bool loaded = memmem(text, (size_t)n, "READY=1", strlen("READY=1")) != NULL;
+        for (int i = 0; loaded && i < s->n; i++)
+            s->shared->nodes[i].reaches_all = false;
+        node->ready |= loaded;
         node->drained |= memmem(text, (size_t)n, "X_DRAINED=1", strlen("X_DRAINED=1")) != NULL;
     }
     if (waitpid(node->pid, ret_status, WNOHANG) != node->pid)
@@ -76,18 +79,30 @@ static void attend(struct served *s, int longest_ms)
     (void)poll(fds, (nfds_t)s->n, busy ? BUSY_POLL_MS : longest_ms);
 }
 
-static bool await_nodes(struct served *s)
+/* For a moment after a node has loaded its data, the others can still consider it failed. */
+static int count_ready(const struct served *s, bool in_contact)
 {
-    for (int ready = 0, status; ready < s->n; attend(s, BUSY_POLL_MS)) {
+    int ready = 0;
+    for (int i = 0; i < s->n; i++)
+        ready += s->nodes[i].ready && (!in_contact || s->shared->nodes[i].reaches_all);
+    return ready;
+}
+
+static bool await_nodes(struct served *s, bool in_contact)
+{
+    double began = progress_now();
+    for (int status; count_ready(s, in_contact) < s->n; attend(s, BUSY_POLL_MS)) {
         if (progress_interrupted())
             return SERVE_FAIL(s, "stopped before all nodes were ready");
-        progress_bar(ready, s->n, "waiting for the nodes to load their data");
-        ready = 0;
-        EACH_SERVED(s, node) {
-            if (poll_node(node, &status))
-                return SERVE_FAIL(s, "the node on port %d did not start; its log has the reason", node->port);
-            ready += node->ready;
+        if (in_contact && progress_now() - began > CONTACT_WAIT_S) { /* The repair may need running nodes. */
+            progress_warn("not all nodes can reach each other; run 'ouro-slots status' for the reason");
+            break;
         }
+        progress_bar(count_ready(s, in_contact), s->n, "waiting for the nodes to %s",
+                     in_contact ? "reach each other" : "load their data");
+        EACH_SERVED(s, node)
+            if (poll_node(s, node, &status))
+                return SERVE_FAIL(s, "the node on port %d did not start; its log has the reason", node->port);
     }
     return true;
 }
@@ -101,19 +116,20 @@ bool serve_start(struct served *s)
         if (error < 0)
             return SERVE_FAIL(s, "cannot start a process: %s", strerror(-error));
     }
-    if (!await_nodes(s))
+    if (!await_nodes(s, false))
         return false;
     EACH_SERVED(s, node)
         if (launch_probe_port(node->bus_port) == 0)
             return SERVE_FAIL(s, "the directive bind must include 127.0.0.1, where the nodes reach each other");
-    return true;
+    return await_nodes(s, true);
 }
 
 void serve_supervise(struct served *s)
 {
+    bool was_ready = count_ready(s, true) == s->n;
     for (int status; !progress_interrupted(); attend(s, IDLE_POLL_MS)) {
         EACH_SERVED(s, node) {
-            if (poll_node(node, &status))
+            if (poll_node(s, node, &status))
                 progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
                               WIFSIGNALED(status) ? "signal" : "status",
                               WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
@@ -121,6 +137,10 @@ void serve_supervise(struct served *s)
             if (error < 0)
                 progress_warn("cannot restart the node on port %d: %s", node->port, strerror(-error));
         }
+        bool ready = count_ready(s, true) == s->n;
+        if (ready && !was_ready)
+            progress_step("All nodes are ready again.");
+        was_ready = ready;
     }
 }
 
@@ -137,7 +157,7 @@ static void signal_nodes(struct served *s, int signo, bool until_drained)
             int status;
             /* A node that is still starting has no signal handler yet, and has changed nothing. */
             bool failed =
-                poll_node(node, &status) && status != 0 && !(WIFSIGNALED(status) && WTERMSIG(status) == signo);
+                poll_node(s, node, &status) && status != 0 && !(WIFSIGNALED(status) && WTERMSIG(status) == signo);
             if (failed && !s->error[0])
                 (void)SERVE_FAIL(s, "the node on port %d did not shut down cleanly; see its log", node->port);
             if (node->pid && !(until_drained && node->drained))
