@@ -50,13 +50,15 @@ class Archiver:
         self.__enter__()
 
     def mark(self, ahead=0):
-        """Waits for a restorable second that has all earlier writes, and returns it."""
-        first = int(time.time() + ahead) + 3
+        """Waits for a restorable second that has all earlier writes, and returns it. The next point may have been taken
+        already, so the end of the archive must advance twice."""
+        first, ends = int(time.time() + ahead) + 2, set()
 
         def reached():
             assert self.process.poll() is None, self.log.read_text()
             ranges = listing(self.path)["ranges"] if (self.path / "points").exists() else []
-            return ranges and first - 1 <= ranges[-1]["to"] < first + 600 and ranges[-1]["to"]
+            ends.add(end := ranges[-1]["to"] if ranges else 0)
+            return len(ends) > 2 and first <= end < first + 600 and end
         return wait_until(reached, 60, 0.1, "a restorable second")
 
 
@@ -68,8 +70,8 @@ def seconds(path):
     return [t for r in listing(path)["ranges"] for t in range(r["from"], r["to"] + 1)]
 
 
-def restore(path, target, *options, code=0):
-    return slots("restore", path, address(target), "--flush", "--allow-mismatch", "--no-undo", *options, code=code)
+def restore(path, target, *options, **keywords):
+    return slots("restore", path, address(target), "--flush", "--allow-mismatch", "--no-undo", *options, **keywords)
 
 
 def time_used(output):
@@ -148,13 +150,16 @@ def test_each_second_matches_the_clients_through_resharding_and_kills(make, tmp_
 def test_a_sentinel_failover_that_loses_writes_forks_the_history(make, start, tmp_path):
     old, new, target, path = make(), make(), make(), tmp_path / "archive"
     master, replica = old.nodes[0], new.nodes[0]
+
+    def outage():
+        return next((g for g in listing(path)["gaps"] if g["to"] > max(early, g["from"]) and master.address in g["cause"]), None)
     assert replica.cmd("REPLICAOF", "127.0.0.1", master.port) == b"OK"
     wait_until(lambda: replica.info("replication")["master_link_status"] == "up")
     with master.raw() as c:
         assert c.cmd("SELECT", 3) == c.cmd("SET", "before", 1) == b"OK" and c.cmd("WAIT", 1, 0) == 1
         sentinel = start(["--sentinel"], plain_args=True, conf="port {port}\nbind 127.0.0.1\nsentinel monitor m 127.0.0.1 %d 1\n"
-                         "sentinel down-after-milliseconds m 1000\n" % master.port)
-        sentinel.wait_log("slave slave")
+                         % master.port)
+        sentinel.wait_log("slave slave", 60)
         with Archiver("127.0.0.1:%d" % sentinel.port, path) as archiver:
             archiver.mark()
             assert "base snapshot from " + replica.address in archiver.log.read_text()
@@ -166,16 +171,19 @@ def test_a_sentinel_failover_that_loses_writes_forks_the_history(make, start, tm
             early, with_lost = archiver.mark(), contents(old)
             master.may_die = True
             master.stop(signal.SIGKILL)
-            wait_until(lambda: replica.cmd("SET", "after", 1) == b"OK", 60)
+            wait_until(outage, 60, 0.1)
+            with sentinel.raw() as operator:
+                wait_until(lambda: operator.cmd("SENTINEL", "FAILOVER", "m") == b"OK", 60)
+            sentinel.wait_log("switch-master", 60)      # The promotion closes the connections of clients.
+            assert replica.cmd("SET", "after", 1) == b"OK"
             late = archiver.mark()
     assert archiver.log.read_text().count("Saved a base") == 1
     restore(path, target, "--until", early)
     assert contents(target) == with_lost and (3, b"lost") in with_lost
     restore(path, target, "--until", late)
     assert contents(target) == contents(new)
-    gap = listing(path)["gaps"][-1]
-    assert gap["slots"] == "0-16383" and master.address in gap["cause"]
-    assert "The nearest times for --until are" in restore(path, target, "--until", gap["to"], code=1)
+    assert outage()["slots"] == "0-16383"
+    assert "The nearest times for --until are" in restore(path, target, "--until", outage()["to"], code=1)
 
 
 @pytest.mark.slow
@@ -278,8 +286,6 @@ def test_a_missing_or_damaged_file_is_shown_and_never_restored(recorded, make, t
         assert set(left) < set(whole) or report["result"] == "failed", victim
         assert damage == "delete" or (report["result"], report["damaged"]) == ("failed", [str(victim)])
         for second, state in states.items():
-            if damage == "delete" and name == files(original)[-1] and second not in left:
-                continue    # The archive now seems to end earlier, and its last point stands for two seconds.
             if damage == "delete" and second in left:
                 continue    # A damaged file counts as missing once it is read, so "flip" covers this.
             write(target, [("FLUSHALL",), ("SET", "untouched", 1)])
@@ -305,13 +311,15 @@ def test_foreign_and_newer_files_are_refused(recorded, make, tmp_path):
     assert "newer ouro-slots" in slots("archive", "--list", path, code=1)
 
 
-def test_until_takes_the_time_forms_of_history(recorded, make):
+def test_until_takes_each_listed_second_in_the_forms_of_history_even_if_it_is_ahead(recorded, make, tmp_path):
     (path, states), target = recorded, make()
     second = max(states)
-    for form in [time.strftime("%H:%M:%S", time.localtime(second)), time.strftime("%Y-%m-%d %H:%M:%S+00:00", time.gmtime(second))]:
-        restore(path, target, "--until", form)
+    board(tmp_path / "clock", struct.pack("q", int((second - 100 - time.time()) * 10 ** 9)))
+    behind = {**os.environ, **preload("clock_step", tmp_path), "CLOCK_STEP": str(tmp_path / "clock")}
+    for form in [second, time.strftime("%H:%M:%S", time.localtime(second)), time.strftime("%Y-%m-%d %H:%M:%S+00:00", time.gmtime(second))]:
+        restore(path, target, "--until", form, env=behind)
         assert contents(target) == states[second]
-    for form in ["-90m", "2001-03-14 09:26", "2001-03-14T09:26Z", "2001-03-14"]:
+    for form in [seconds(path)[-1] + 1, "-90m", "2001-03-14 09:26", "2001-03-14T09:26Z", "2001-03-14"]:
         assert "outside of the archive" in restore(path, target, "--until", form, code=1)
 
 

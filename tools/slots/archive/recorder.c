@@ -338,8 +338,10 @@ void recorder_run(struct recorder *r)
     upkeep_step(r);
     while (!progress_interrupted()) {
         tick(r, c);
-        /* A point late in a second leaves few writes between it and the time that --until names. */
-        pump_until(r, progress_now() + (double)((2000 + TICK_AT_MS - 50 - wall_ms() % 1000) % 1000 + 50) / 1000);
+        /* A point late in a second leaves few writes between it and the time that --until names. A second that is
+         * restorable gets no other point, because that could change or withdraw what --list has shown. */
+        int64_t now = wall_ms(), second = (now + 1000 - TICK_AT_MS + 49) / 1000;
+        pump_until(r, progress_now() + (double)((second + (second == r->newest)) * 1000 + TICK_AT_MS - now) / 1000);
     }
     for (struct stream *s = r->streams; s; s = s->next)
         base_cancel(r, s);

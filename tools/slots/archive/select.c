@@ -176,7 +176,7 @@ static bool last_point_fits(const struct selection *s, const struct point *next)
     if (!s->is_last_good)
         return false;
     const struct place *last = last_found(s, 0);
-    if ((!next || next->file != last->file) && points_are_lost_after(s->c, last->file))
+    if (!next || (next->file != last->file && points_are_lost_after(s->c, last->file)))
         return s->until_ms == point_second(last->time_ms) * 1000;
     return s->until_ms - last->time_ms <= POINT_LASTS_MS;
 }

@@ -8,7 +8,10 @@
 
 #include "common/local_time.h"
 #include "common/num.h"
+#include "records.h"
 #include "tools/slots/options.h"
+
+enum { CLOCK_AHEAD_MAX_S = 300 };
 
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
 {
@@ -75,10 +78,10 @@ bool database_map_parse(void *to, const char *text)
 
 bool time_parse(void *to, const char *text)
 {
-    int64_t *seconds = to;
+    /* The source's clock can be ahead, so a time of day that is about to come does not mean yesterday. */
+    int64_t *seconds = to, now = wall_ms() / 1000 + (strchr(text, ':') ? CLOCK_AHEAD_MAX_S : 0);
     /* Milliseconds are not rounded, because the rest of that second can contain the accident. */
-    if (num_parse_i64(bytes_of_str(text), seconds) ||
-        local_time_parse(bytes_of_str(text), time(NULL), INT64_MIN, seconds))
+    if (num_parse_i64(bytes_of_str(text), seconds) || local_time_parse(bytes_of_str(text), now, INT64_MIN, seconds))
         return *seconds > 0;
     struct tm t = { .tm_isdst = -1 }, zone = { 0 };
     const char *rest = strptime(text, "%Y-%m-%d", &t);
@@ -112,6 +115,8 @@ enum cli_result transfer_check_command(const struct options *o, const struct cli
         return cli_error(cli, "--match, --slots and --before-flush are options of 'restore'");
     if (t->until && o->which != COMMAND_RESTORE && !t->archive && !o->from)
         return cli_error(cli, "--until is an option of 'restore', 'backup ARCHIVE' and 'replace --from'");
+    if (t->until / 100 > INT32_MAX) /* Only the source can tell whether a nearer time exists. */
+        return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
     if (o->which != COMMAND_ARCHIVE && (t->keep_s || t->list))
         return cli_error(cli, "--keep and --list are options of 'archive'");
     if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan || t->databases.n))
@@ -138,8 +143,6 @@ static enum cli_result check_options(struct options *o, const struct cli *cli)
         return cli_error(cli, "--skip-flushes needs --before-flush");
     if (t->slots && !slot_ranges_parse(t->slots, slots, 1))
         return cli_error(cli, "--slots needs a list of slots or ranges, such as 0-99,200");
-    if (t->until > time(NULL))
-        return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
     t->existing = t->keep ? EXISTING_KEEP : t->replace ? EXISTING_REPLACE : t->flush ? EXISTING_FLUSH : EXISTING_REFUSE;
     return CLI_RUN;
 }

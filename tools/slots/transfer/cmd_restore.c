@@ -357,6 +357,16 @@ static void restore_free(struct restore *r)
     mem_free(r);
 }
 
+/* Files may end before a time that has passed if it only selects a flush, or if their shard was lost. */
+static bool check_until(const struct archive *a, bool may_end_earlier)
+{
+    char text[TIME_TEXT_SIZE];
+    int64_t until = a->f->o->transfer.until;
+    return !until || a->cut_at_time || (may_end_earlier && until <= wall_ms() / 1000) ||
+           fleet_fail(a->f, "the source has no timestamp after %s, so --until would undo nothing. Check the time "
+                            "and its zone, or omit the option", time_text(until, text));
+}
+
 static bool is_lost(const struct fleet *f, int slot)
 {
     bool lost = true;
@@ -369,7 +379,7 @@ bool restore_check(struct fleet *f, const char *path)
 {
     struct archive *a = archive_new(f);
     a->is_supplement = true;
-    bool ok = archive_add(a, path) && archive_walk(a, "checking", NULL, NULL);
+    bool ok = archive_add(a, path) && check_until(a, true) && archive_walk(a, "checking", NULL, NULL);
     uint8_t missing[SLOTS];
     (void)manifest_missing_slots(a, missing);
     for (int s = 0; ok && !f->o->transfer.allow_partial && s < SLOTS; s++)
@@ -408,11 +418,7 @@ static bool read_sources(struct restore *r)
     if (!r->archive->n)
         return fleet_fail(r->f, "found no flush to undo. A rewrite removes it from an append-only file, so try the "
                                 "file of another node of the shard");
-    char text[TIME_TEXT_SIZE];
-    if (o->transfer.until && !o->transfer.before_flush && !r->archive->cut_at_time)
-        return fleet_fail(r->f, "the source has no timestamp after %s, so --until would undo nothing. Check the time "
-                                "and its zone, or omit the option", time_text(o->transfer.until, text));
-    if (!archive_walk(r->archive, "checking", survey_key, r))
+    if (!check_until(r->archive, o->transfer.before_flush) || !archive_walk(r->archive, "checking", survey_key, r))
         return false;
     if (!r->keys && (r->selective || o->transfer.before_flush))
         return fleet_fail(r->f, "the source has no %skeys that have not expired", r->selective ? "matching " : "");
