@@ -1,4 +1,4 @@
-"""The cluster examples of docs/cluster.md and docs/manage.md, run as a new user would paste them."""
+"""The cluster examples of docs/cluster.md, docs/manage.md and docs/upgrade.md, run as a new user would paste them."""
 
 import os
 import re
@@ -65,7 +65,7 @@ def test_a_rolling_upgrade_and_adding_and_removing_a_shard_keep_all_keys(shell):
         return {re.search(rb"\n%s:(\S+)" % field, ask(p, "INFO", "server")).group(1) for p in ports}
     before = values(b"run_id")
     shell.install(BINARY)
-    roll, = blocks("docs/manage.md", "Rolling upgrade of a cluster")
+    roll, = blocks("docs/upgrade.md", "Rolling upgrade of a cluster")
     # A daemon would outlive the test.
     shell.paste(roll.replace("--daemonize yes", "--repl-diskless-sync-delay 0 &").replace("--exec", "--settle 0 --exec"))
     assert not before & values(b"run_id")

@@ -11,7 +11,7 @@ import sys
 import pytest
 from redis.cluster import RedisCluster
 
-from guide import Shell, answers, ask, blocks, own_ports, page
+from guide import Shell, answers, ask, blocks, own_ports, page, section
 from harness import Raw, free_ports, wait_until
 from loads import go_build
 
@@ -177,6 +177,25 @@ def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
     signal_host(lost, signal.SIGKILL)
     wait_until(lambda: "CLUSTER DEGRADED" in shell("ouro-slots status %s:%d || true" % (rebooted, first)), 60, 0.5)
     wait_until(lambda: any(admin(node, "GET", "greeting") == b"hello" for node in nodes if node[0] != lost), 60, 0.1)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
+def test_the_production_cluster_with_tls(shell_on, tmp_path):
+    """One node on each host is enough to show that the tools, the bus and redirects use TLS."""
+    name = "docs/production-cluster.md"
+    local = {"10.0.0.": "127.0.0.", "/etc/ouro": str(tmp_path / "tls"), "7000": str(free_ports(1))}
+    shell = shell_on((r"10\.0\.0\.|/etc/ouro|\b7000\b", lambda match: local[match.group(0)]))
+    names = re.search("subjectAltName=[^`]*", section(name, "With TLS"))[0]
+    shell.paste(re.sub("subjectAltName=[^']*", names, blocks("docs/tls.md", "Quick start")[0]))
+    (tmp_path / "tls/cluster.conf").write_text(blocks(name, "2. Write the configuration", "conf")[0])
+    (own,), (options,) = blocks(name, "With TLS", "conf"), page(name, "With TLS")
+    for host in "123":
+        shell("mkdir %s; ouro-server - --dir %s <<END &\n%sEND" % (host, host, own.replace("10.0.0.1", "10.0.0." + host)))
+    shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
+    shell("ouro-slots create 10.0.0.{1,2,3}:7000 " + options)
+    write = blocks(name, "5. Connect and test")[0].replace("redis-cli", "redis-cli " + options)
+    wait_until(lambda: shell(write) == "OK\n", 30, 0.1)
 
 
 @pytest.mark.slow
