@@ -8,7 +8,8 @@
 static const char help_all[] =
     "Usage: ouro-slots COMMAND [ARGUMENT]... [OPTION]...\n"
     "Creates, inspects, resizes, restarts, repairs and rebalances a cluster. CLUSTER is the HOST:PORT of any of its\n"
-    "nodes; you can use -h, -p or -u instead. Every command is safe to interrupt and run again.\n"
+    "nodes; you can use -h, -p or -u instead. You can interrupt any command and run it again. An interrupted\n"
+    "import leaves keys in the target, so repeat it with --flush.\n"
     "\n"
     "Commands:\n"
     "  demo TOPOLOGY             Run replicas, sentinel or cluster locally, with web pages and a sample load.\n"
