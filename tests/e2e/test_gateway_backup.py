@@ -4,6 +4,7 @@ import contextlib
 import os
 import pathlib
 import subprocess
+import time
 
 import pytest
 
@@ -11,6 +12,7 @@ from cluster import key_slot
 from gateway_harness import gateway_cluster, key_on
 from harness import BINARY, die_with_parent, encode, wait_until
 from slots_tool import TOOL, slots
+from test_slots_archive import Archiver, listing
 
 BENCH = os.environ.get("OURO_BENCH") or os.path.join(os.path.dirname(BINARY), "ouro-bench")
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
@@ -80,6 +82,61 @@ def test_a_point_in_time_has_whole_transfers_or_is_refused(server, tmp_path):
             assert "1 transaction across shards may be restored only in part" in said and balances == [0, 0, 0]
         said, balances = restore(files, *options, "--allow-partial")
         assert "only in part: 1" in said and balances == [-20, 10, 0]
+
+
+# Of two runs with swapped keys, the first to get slot 0 borrows the other one's list, and then waits for a third slot.
+LOAN = """redis.call('RPUSH', KEYS[1], 'first')
+    if redis.call('LLEN', ARGV[1]) == 1 then
+        redis.call('RPUSH', KEYS[1], 'borrower')
+        redis.call('EXISTS', ARGV[2])
+        redis.call('RPUSH', ARGV[1], 'borrowed')
+    else
+        redis.call('RPUSH', KEYS[1], 'saw ' .. redis.call('LLEN', KEYS[1]))
+    end"""
+
+
+def test_a_point_in_time_inside_a_loan_has_both_scripts_or_neither(server, tmp_path):
+    def restore(source, second):
+        assert copy.cmd("FLUSHALL") == b"OK"
+        slots("restore", tmp_path / source, f"127.0.0.1:{server.port}", "--until", second)
+        return sorted(copy.cmd("LRANGE", key, 0, -1) for key in ACCOUNTS[1:])
+
+    def last_second():
+        return max((r["to"] for r in listing(tmp_path / "archive")["ranges"]), default=0)
+
+    def await_point():
+        """A point counts toward the next whole second."""
+        now = time.time()
+        return wait_until(lambda: (second := last_second()) > now + 1 and second, 60, 0.1)
+    whole = [[b"first", b"borrowed", b"saw 2"], [b"first", b"borrower"]]
+    with gateway_cluster(aof=True, args=["--gateway-open-scripts", "learned"]) as cluster, server.raw() as copy, \
+            cluster.nodes[1].gateway() as one, cluster.nodes[2].gateway() as two, \
+            Archiver(cluster.nodes[0].address, tmp_path / "archive") as archiver:
+        first, third_slot = cluster.nodes[0], key_slot(ACCOUNTS[0])
+        wait_until(lambda: (tmp_path / "archive/points").exists() and last_second(), 60)
+        assert first.cmd("CLUSTER", "SETSLOT", third_slot, "MIGRATING", cluster.nodes[1].id()) == b"OK"
+        first.cmd("CLIENT", "PAUSE", 60000, "WRITE")    # Both scripts write, and then wait for slot 0.
+        for client, own, other in (one, 1, 2), (two, 2, 1):
+            client.send(encode(["EVAL", LOAN, 1, ACCOUNTS[own], ACCOUNTS[other], ACCOUNTS[0]]))
+        wait_until(lambda: all(node.cmd("DBSIZE") for node in cluster.nodes[1:]))
+        first.cmd("CLIENT", "UNPAUSE")
+        wait_until(lambda: any(node.info("gateway")["gateway_script_loans"] == "1" for node in cluster.nodes))
+        inside = await_point()
+        assert first.cmd("CLUSTER", "SETSLOT", third_slot, "STABLE") == b"OK"
+        assert [one.read(), two.read()] == [None, None]
+        files = logs(cluster)
+        await_point()
+        archiver.stop()
+        assert restore("archive", inside) == whole
+
+        # The second of the borrower's shard can end so early that only the lender has written.
+        (tmp_path / "aof").mkdir()
+        for number, log in enumerate(files):
+            at = len(log) if number == 0 else 0
+            if number and b"saw 2" in log[log.rindex(b"RPUSH"):]:
+                at = log.rindex(encode(["MULTI"]), 0, log.rindex(b"RPUSH", 0, log.rindex(b"RPUSH")))
+            (tmp_path / f"aof/{number}.aof").write_bytes(b"#TS:1000\r\n" + log[:at] + b"#TS:1001\r\n" + log[at:])
+        assert restore("aof", 1000) == [[], []]
 
 
 @pytest.mark.parametrize("script", [(TRANSFER, 3), (TRANSFER.replace("KEYS[2]", "ARGV[1]").replace("KEYS[3]", "ARGV[2]"), 1)],

@@ -13,7 +13,7 @@ struct cut_record {
     uint16_t file, coordinator_slot, anchor;
     uint8_t kind;
     bool unlocks : 1, on_coordinator : 1, read_only : 1;
-    bool only_slot_0 : 1; /* for LOCK */
+    bool only_slot_0 : 1, shared : 1; /* for LOCK */
     bool in_snapshot : 1; /* for BEGIN, which then follows other records */
 };
 
@@ -51,6 +51,7 @@ static void add_record(struct cut *c, int file, struct tx_id id, const struct tx
         .unlocks = m->kind == TX_RECORD_RELEASE || (m->last && m->kind != TX_RECORD_SHARD),
         .on_coordinator = m->kind == TX_RECORD_LOCK && tx_slots_has(m->slots, (unsigned)m->slot),
         .only_slot_0 = m->kind == TX_RECORD_LOCK && m->slots.n == 1 && m->slots.v[0] == 0,
+        .shared = m->kind == TX_RECORD_LOCK && (m->flags & TX_SHARED),
         .read_only = m->kind == TX_RECORD_BEGIN && (m->flags & TX_READ_ONLY),
     };
 }
@@ -171,7 +172,34 @@ static bool has_written(struct span tx, const struct cut_file *files)
     return false;
 }
 
-/* Returns the first of the locks that a later write needs and that are cut off, or NULL. */
+static bool has_lock(struct span tx, unsigned anchor)
+{
+    EACH_RECORD(tx, r)
+    if (r->kind == TX_RECORD_LOCK && r->anchor == anchor)
+        return true;
+    return false;
+}
+
+/* Both scripts of a loan lock slot 0, unlike most transactions that share a slot. Returns true if it has moved a mark.
+ */
+static bool mark_omitted_loans(struct span tx, struct cut_file *files)
+{
+    int borrowed_file = -1;
+    bool moved = false;
+    EACH_RECORD(tx, r)
+    {
+        uint64_t *mark = &files[r->file].omitted_loan;
+        borrowed_file = r->shared && has_lock(tx, 0) ? r->file : borrowed_file;
+        if (r->file == borrowed_file && is_write(r) && is_cut_off(r, files) && (!*mark || r->block.end < *mark)) {
+            *mark = r->block.end;
+            moved = true;
+        }
+    }
+    return moved;
+}
+
+/* Returns the first of the locks that a later write needs and that are cut off, or a write that follows an omitted
+ * loan, or NULL. */
 static const struct cut_record *missing_lock(struct span tx, const struct cut_file *files)
 {
     const struct cut_record *lock = NULL;
@@ -182,6 +210,9 @@ static const struct cut_record *missing_lock(struct span tx, const struct cut_fi
             lock = r;
         if (lock && is_write(r))
             return lock;
+        uint64_t loan = files[r->file].omitted_loan;
+        if (loan && r->block.start >= loan && is_write(r) && has_lock(tx, 0))
+            return r;
     }
     return NULL;
 }
@@ -203,7 +234,7 @@ static bool exclude_unlocked(const struct cut *c, struct cut_file *files)
 {
     bool moved = false;
     for (struct span tx = { .end = c->records }; next_transaction(c, &tx);)
-        moved |= has_written(tx, files) && missing_lock(tx, files) && exclude(tx, files);
+        moved |= has_written(tx, files) ? missing_lock(tx, files) && exclude(tx, files) : mark_omitted_loans(tx, files);
     return moved;
 }
 
@@ -228,21 +259,17 @@ static bool complete(struct span tx, struct cut_file *files)
         if (!is_write(r) || !is_cut_off(r, files) ||
             (added && added->file == r->file && added->block.start == r->block.start))
             continue;
-        (void)buf_append(&files[r->file].steps, bytes_of(&r->block, sizeof(r->block)));
+        struct buf *steps = &files[r->file].steps;
+        size_t n = steps->n / sizeof(r->block);
+        while (n > 0 && ((const struct cut_block *)(void *)steps->p)[n - 1].start > r->block.start)
+            n--;
+        (void)buf_insert(steps, n * sizeof(r->block), bytes_of(&r->block, sizeof(r->block)));
         added = r;
     }
     return added != NULL;
 }
 
 /* ---- Shards that are in no file ---- */
-
-static bool has_lock(struct span tx, unsigned anchor)
-{
-    EACH_RECORD(tx, r)
-        if (r->kind == TX_RECORD_LOCK && r->anchor == anchor)
-            return true;
-    return false;
-}
 
 /* A late script locks slot 0 before the slot that it needs. That is the same slot only if a step follows. */
 static bool locks_keys(struct span tx, const struct cut_record *r)

@@ -6,6 +6,9 @@
  * can therefore be replayed without the commands between them. Otherwise, the cuts move back to before the
  * transaction's writes. A cut never moves forward, because the next command may be the accident that is being undone.
  *
+ * In a loan, two scripts hold one slot and the lender's later steps depend on the borrower's. So steps are replayed in
+ * the order of the file, and a lender is not completed without its borrower.
+ *
  * The records also name a transaction's shards, which reveals a file that is missing or ends too early. They cannot
  * prove the opposite: a snapshot keeps only the IDs of ended transactions, and a script can lock further shards. */
 #pragma once
@@ -24,6 +27,7 @@ struct cut_file {
     uint64_t at, limit; /* `at` may move back to `limit`. */
     bool skipped;       /* The file is not restored. */
     bool is_point;      /* One instant lies between `limit` and `at` on all shards, as in a continuous archive. */
+    uint64_t omitted_loan; /* the end of the first write of a borrower that is not restored, or 0 */
     struct buf steps;   /* the result: the struct cut_block to replay after `at` */
 };
 

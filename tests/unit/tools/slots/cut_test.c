@@ -82,6 +82,41 @@ Test(cut, the_records_reveal_a_missing_or_short_file)
     }
 }
 
+/* Adds a block with one record. Only steps write. */
+static void add_block(struct cut *cut, int file, uint64_t at, struct tx_message m)
+{
+    struct buf record = BUF_INIT(BUF_UNLIMITED);
+    tx_message_write(&m, &record);
+    cr_assert_eq(cut_add_records(cut, file, buf_bytes(&record)), 1);
+    cut_end_block(cut, &(struct cut_block){ at, at + 1, .writes = m.kind == TX_RECORD_STEP });
+    buf_done(&record);
+}
+
+Test(cut, the_steps_of_a_loan_are_completed_in_the_order_of_the_file)
+{
+    for (uint64_t lender = 1; lender <= 2; lender++) {
+        struct tx_id lends = { lender, 1 }, borrows = { 3 - lender, 1 };
+        struct tx_slots slot = { &(uint16_t){ 0 }, 1 };
+        const struct tx_message records[] = {
+            { TX_RECORD_LOCK, lends, .slots = slot },
+            { TX_RECORD_STEP, lends },
+            { TX_RECORD_LOCK, borrows, .slots = slot, .flags = TX_SHARED },
+            { TX_RECORD_STEP, borrows },
+            { TX_RECORD_STEP, borrows, .last = 1 }, /* The cut is before this one. */
+            { TX_RECORD_STEP, lends, .last = 1 },
+        };
+        struct cut cut = { 0 };
+        struct cut_file file = { .at = 4, .limit = 4, .steps = BUF_INIT(BUF_UNLIMITED) };
+        for (uint64_t at = 0; at < 6; at++)
+            add_block(&cut, 0, at, records[at]);
+        cr_assert_eq(cut_choose(&cut, &file, true).completed, 2);
+        const struct cut_block *steps = (void *)file.steps.p;
+        cr_expect(file.steps.n == 2 * sizeof(*steps) && steps[0].start == 4 && steps[1].start == 5);
+        buf_done(&file.steps);
+        cut_done(&cut);
+    }
+}
+
 Test(cut, a_forgotten_transaction_must_still_be_complete_on_the_other_shard)
 {
     static const struct example forgetful[] = { { { "LBWRN", "LWR" }, 0 }, { { "LBWRN", "L" }, 1 } };
