@@ -103,6 +103,7 @@ def test_a_stop_answers_every_write_that_ran(tmp_path, port):
 
 def test_the_command_of_the_service_reads_its_files_and_notifies_systemd(tmp_path, port):
     unit = pathlib.Path(ROOT, "tools/install/ouro-cluster.service.in").read_text()
+    assert re.search(r"^Conflicts=ouro-server.service$", unit, re.M), "both units use port 6379"
     command = re.search(r"ExecStart=@bin@/ouro-slots (.*) \$OPTIONS", unit)[1]
     args = re.sub("@etc@|/var/lib/ouro", ".", command).split() + layout(port)
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
