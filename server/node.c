@@ -215,10 +215,8 @@ static void on_error_written(void *ctx, struct bytes text)
     struct node *n = ctx;
     const struct call *c = dispatch_current(n->dispatch);
     stats_error(n->stats, text);
-    if (c && __builtin_expect(client_is_master(c->client), 0))
-        replication_answered_error(n->replication, c->cmd->full_name, text, true);
-    if (c && __builtin_expect(client_is_import(c->client), 0))
-        slot_import_failed(c->client, text);
+    if (c && c->client->kind->failed)
+        c->client->kind->failed(c->client, c->cmd->full_name, text, true);
 }
 
 static void on_writer_moved(void *ctx, const struct writer *w, const struct conn *to)
@@ -326,6 +324,7 @@ static void make_parts(struct node *n)
 int node_new(struct config *config, struct options *options, int argc, char **argv, struct node **ret_node)
 {
     struct node *n = &((struct node_state *)mem_zalloc(sizeof(struct node_state)))->node;
+    n->published = &state_of(n)->published;
     n->config = config;
     n->options = options;
     n->pid = process_id();

@@ -11,10 +11,12 @@
 #include "server/base/turns.h"
 #include "server/node.h"
 #include "server/observe/load_meter.h"
+#include "server/request/published.h"
 
 /* The node's own state, behind the table that its parts see. */
 struct node_state {
     struct node node;          /* the first: see state_of */
+    struct published published;
     struct aof_load *aof_load; /* of the start; NULL: there was none to load */
     usec_t next_cron;  /* monotonic us; see schedule_cron */
     usec_t cron_target, cron_period; /* when `hz` alone would run it next, and how often */

@@ -46,6 +46,7 @@ struct monitors;
 struct options;
 struct programs;
 struct propagate;
+struct published;
 struct pubsub;
 struct replication;
 struct saving;
@@ -82,6 +83,7 @@ struct node {
     struct keyspace *ks;
     struct clients *clients;
     struct dispatch *dispatch;
+    struct published *published;
     struct listeners *listeners;
     struct certificates *certificates;
     struct http *http;
@@ -150,6 +152,7 @@ static inline struct hot_keys *node_hot_keys(struct node *n) { return n->hot_key
 static inline struct large_keys *node_large_keys(struct node *n) { return n->large_keys; }
 static inline struct tracking *node_tracking(struct node *n) { return n->tracking; }
 static inline struct dispatch *node_dispatch(struct node *n) { return n->dispatch; }
+static inline struct published *node_published(struct node *n) { return n->published; }
 static inline struct monitors *node_monitors(struct node *n) { return n->monitors; }
 static inline struct propagate *node_propagate(struct node *n) { return n->propagate; }
 static inline struct watch_table *node_watches(struct node *n) { return n->watches; }

@@ -46,7 +46,7 @@ bool client_is_closing(const struct client *c)
 
 /* ---- kinds ---- */
 
-static struct writer *null_writer(struct client *c)
+struct writer *client_null_writer(struct client *c)
 {
     return io_null_writer(node_io(c->node), c->resp);
 }
@@ -59,18 +59,13 @@ static struct writer *buffer_writer(struct client *c)
 static const unsigned mute = CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP;
 
 /* A reply would corrupt the replication stream; see clients_disconnect_stray. */
-static struct writer *replica_writer(struct client *c)
+struct writer *client_replica_writer(struct client *c)
 {
     bool stray = c->conn && (c->flags & (mute | CLIENT_PROTECTED)) == CLIENT_PROTECTED;
-    return stray ? clients_stray_writer(node_clients(c->node)) : null_writer(c);
+    return stray ? clients_stray_writer(node_clients(c->node)) : client_null_writer(c);
 }
 
 const struct client_kind client_kind_normal = { NULL, CLIENT_GATES_ALL };
-const struct client_kind client_kind_replica = { replica_writer, CLIENT_GATES_ALL, 'S', .is_link = true,
-                                                 .replicates = true };
-const struct client_kind client_kind_master = { null_writer, CLIENT_GATES_NONE, 'M', .is_link = true,
-                                                .replicates = true };
-const struct client_kind client_kind_import = { null_writer, CLIENT_GATES_IMPORT, 'i', .is_link = true };
 const struct client_kind client_kind_scripted = { buffer_writer, CLIENT_GATES_ALL, .is_scripted = true };
 const struct client_kind client_kind_forked = { buffer_writer, CLIENT_GATES_ALL, .is_scripted = true };
 
@@ -117,7 +112,7 @@ struct writer *client_writer(struct client *c)
     if (__builtin_expect(c->kind->writer != NULL, 0))
         return c->kind->writer(c);
     if (__builtin_expect(c->flags & mute, 0))
-        return null_writer(c);
+        return client_null_writer(c);
     return conn_writer(c->conn, c->resp);
 }
 

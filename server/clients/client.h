@@ -156,17 +156,17 @@ void clients_set_peak_period(struct clients *, msec_t ms);
 /* ---- kinds ---- */
 static inline bool client_is_master(const struct client *c)
 {
-    return c->kind == &client_kind_master;
+    return c->kind->gates == CLIENT_GATES_NONE;
 }
 
 static inline bool client_is_replica(const struct client *c)
 {
-    return c->kind == &client_kind_replica;
+    return c->kind->is_replica;
 }
 
 static inline bool client_is_import(const struct client *c)
 {
-    return c->kind == &client_kind_import;
+    return c->kind->gates == CLIENT_GATES_IMPORT;
 }
 
 /* A client of the gateway port, or a session that stands in for one. */

@@ -244,22 +244,22 @@ void *clients_opened(struct clients *all, struct conn *conn, struct listener *li
     return c;
 }
 
-struct client *clients_add_master(struct clients *all, struct conn *conn, struct db *db)
+struct client *clients_add_master(struct clients *all, struct conn *conn, struct db *db, const struct client_kind *kind)
 {
-    struct client *c = enroll(all, conn, &client_kind_master);
+    struct client *c = enroll(all, conn, kind);
     c->flags |= CLIENT_AUTHENTICATED;
     c->flags &= ~(unsigned)CLIENT_RESTRICTED;
     c->db = db;
     return c;
 }
 
-void clients_mark_replica(struct client *c)
+void clients_mark_replica(struct client *c, const struct client_kind *kind)
 {
     ASSERT(c->kind == &client_kind_normal);
     struct clients *all = node_clients(c->node);
     client_uncount_memory(c);
     all->count--;
-    c->kind = &client_kind_replica;
+    c->kind = kind;
     conn_set_client(c->conn, false);
 }
 

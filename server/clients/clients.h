@@ -40,9 +40,9 @@ void *clients_opened(struct clients *, struct conn *, struct listener *, const s
 void client_closed(struct client *, int err);
 /* The client of a master's stream: obeyed, not answered, on a connection that we opened and whose bytes come by
  * client_input_stream. */
-struct client *clients_add_master(struct clients *, struct conn *, struct db *);
+struct client *clients_add_master(struct clients *, struct conn *, struct db *, const struct client_kind *);
 void client_set_id(struct client *, uint64_t unused_id);
-void clients_mark_replica(struct client *); /* an accepted client becomes a replica: counted apart */
+void clients_mark_replica(struct client *, const struct client_kind *); /* Replicas are counted separately. */
 
 /* A gateway session. It is in the set, but counts neither as connected nor toward maxclients. */
 struct client *clients_add_session(struct clients *, const struct client_kind *);

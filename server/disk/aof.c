@@ -13,7 +13,6 @@
 #include "server/disk/loading.h"
 #include "server/base/parts.h"
 #include "server/request/propagate.h"
-#include "server/request/upcalls.h"
 #include "server/disk/saving.h"
 
 /* ---- the file that grows ---- */
@@ -321,11 +320,6 @@ void aof_free(struct aof *a)
 struct aof_files *aof_files(struct aof *a)
 {
     return &a->files;
-}
-
-const char *aof_obstacle(const struct aof *a)
-{
-    return a->error ? a->obstacle : NULL;
 }
 
 uint64_t aof_unsynced(const struct aof *a)

@@ -5,9 +5,10 @@
 #include <stdio.h>
 
 #include "common/log.h"
+#include "replication/repl.h"
 #include "server/base/parts.h"
-#include "server/disk/upcalls.h"
 #include "server/loop/supervisor.h"
+#include "server/request/published.h"
 
 enum {
     KERNEL_INTERVAL_S = 30, /* With appendfsync no, Linux writes the data after about this time. */
@@ -29,7 +30,7 @@ static void describe(const struct aof *a, struct file_end *end)
     end->interval_s = c->appendfsync == AOF_FSYNC_EVERY_SECOND ? 1 : KERNEL_INTERVAL_S;
     end->sequence = shares ? aof_files_last(&a->files)->seq : 0;
     end->size = shares ? (int64_t)io_tail_size(a->tail) : 0;
-    end->offset = shares ? replication_offset(node_replication(a->node)) : 0;
+    end->offset = shares ? repl_offset(node_published(a->node)->repl) : 0;
 }
 
 static void withdraw(void)

@@ -31,7 +31,6 @@ struct aof {
     } sync;
     uint64_t always_synced; /* size of the file */
     uint64_t delayed_syncs, size_after_rewrite;
-    char obstacle[160];
     struct { /* the base that is made */
         bool running, scheduled;
         struct snapshot_ticket ticket;

@@ -16,12 +16,14 @@
 #include "common/log.h"
 #include "common/num.h"
 #include "common/text.h"
+#include "replication/repl.h"
 #include "server/disk/aof_inner.h"
 #include "server/disk/upcalls.h"
 #include "server/base/parts.h"
 #include "server/persist/rdb_load.h"
 #include "server/persist/rdb_save.h"
 #include "server/request/propagate.h"
+#include "server/request/published.h"
 
 #define PAUSE_US ((usec_t)10000)
 #define MAGIC    "ouro-aof-position 1"
@@ -129,7 +131,8 @@ static void record(struct aof *a, usec_t now, bool clean)
     }
     p->there = true;
     p->size = io_tail_size(a->tail);
-    memcpy(p->id, replication_last_change(node_replication(a->node), &p->offset), sizeof(p->id));
+    p->offset = repl_last_change(node_published(a->node)->repl);
+    memcpy(p->id, repl_replid(node_published(a->node)->repl), sizeof(p->id));
     p->at = now;
     p->due = INT64_MAX;
 }
@@ -148,10 +151,9 @@ void aof_position_turn(struct aof *a, usec_t now)
     struct aof_position *p = a->position;
     if (a->state != AOF_ON || a->pending.n || p->failed)
         return;
-    int64_t offset;
-    const char *id = replication_last_change(node_replication(a->node), &offset);
+    const struct repl *repl = node_published(a->node)->repl;
     bool same_size = p->there && io_tail_size(a->tail) == p->size;
-    if (same_size && offset == p->offset && !memcmp(id, p->id, sizeof(p->id)))
+    if (same_size && repl_last_change(repl) == p->offset && !memcmp(repl_replid(repl), p->id, sizeof(p->id)))
         return;
     if (now - p->at >= PAUSE_US && propagate_is_settled(node_propagate(a->node))) {
         record(a, now, false);

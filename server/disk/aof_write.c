@@ -6,12 +6,14 @@
 #include <stdlib.h>
 
 #include "common/log.h"
+#include "replication/repl.h"
 #include "server/disk/upcalls.h"
 #include "server/base/latency.h"
 #include "server/base/parts.h"
 #include "server/disk/saving.h"
 #include "server/base/stats.h"
 #include "server/keyspace/keyspace.h"
+#include "server/request/published.h"
 
 #define SYNC_EVERY_US  ((usec_t)1000000)
 #define SYNC_WAIT_US   ((usec_t)2000000) /* a write waits so long for a sync under way: the disk would hold it up */
@@ -27,7 +29,8 @@ void aof_note_error(struct aof *a, int r, const char *doing)
     a->error = r;
     if (new)
         log_warning("Error %s the append-only file: %s", doing, strerror(-r));
-    snprintf(a->obstacle, sizeof(a->obstacle), "MISCONF Errors writing to the AOF file: %s", strerror(-r));
+    struct published *p = node_published(a->node);
+    snprintf(p->aof_error, sizeof(p->aof_error), "MISCONF Errors writing to the AOF file: %s", strerror(-r));
     node_set_gate(a->node, GATE_AOF_ERROR, r < 0);
 }
 
@@ -70,7 +73,7 @@ static void tell_idle(struct aof *a)
     int error;
     if (a->state == AOF_ON && !a->recovery.needed && !a->pending.n && !aof_uses_checkpoints(a) &&
         io_tail_synced(a->tail, &busy, &error) == io_tail_size(a->tail))
-        aof_tell_offset(a, replication_offset(node_replication(a->node)));
+        aof_tell_offset(a, repl_offset(node_published(a->node)->repl));
 }
 
 void aof_stream_begins(struct aof *a, int64_t offset)
@@ -149,7 +152,7 @@ static void note_sync(struct aof *a, usec_t now)
 {
     a->synced_at = now;
     a->sync.size = io_tail_size(a->tail);
-    a->sync.offset = replication_offset(node_replication(a->node));
+    a->sync.offset = repl_offset(node_published(a->node)->repl);
 }
 
 static void sync_aside(struct aof *a, usec_t now)

@@ -9,6 +9,7 @@
 #include "server/clients/wait.h"
 #include "server/clients/watch.h"
 #include "server/gateway/program/instruction.h"
+#include "server/request/published.h"
 #include "server/request/route.h"
 
 /* ---- watches ---- */
@@ -194,7 +195,7 @@ static bool refuses_for_state(struct session *s)
     if (!(node_gates(node) & GATE_STRONG))
         return false;
     struct buf error = BUF_INIT(BUF_UNLIMITED);
-    strong_write_error(node_strong(node), &error);
+    node_write_strong_error(node, &error);
     (void)refuse_later(s, buf_cstr(&error));
     buf_done(&error);
     return true;

@@ -10,6 +10,7 @@
 #include "server/drivers/shutdown/ending.h"
 #include "server/http/http_inner.h"
 #include "server/observe/checkup.h"
+#include "server/request/published.h"
 
 static void answer(struct http_conn *c, bool good, const char *word, usec_t now)
 {
@@ -47,9 +48,7 @@ static bool lacks_data(struct node *n)
 /* A master that cannot serve in strong mode still counts as healthy, because its replicas must be able to reach it. */
 static bool refuses_reads(struct node *n)
 {
-    const struct replication *r = node_replication(n);
-    return replication_is_stale(r) || replication_too_old(r) ||
-           (replication_is_replica(r) && (node_gates(n) & GATE_STRONG));
+    return node_is_stale(n) || node_is_too_old(n) || (node_published(n)->replica && (node_gates(n) & GATE_STRONG));
 }
 
 void http_health(struct http_conn *c, usec_t now)

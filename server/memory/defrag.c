@@ -16,6 +16,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/memory/free_later.h"
+#include "common/memory/growth.h"
 #include "common/memory/heap_purge.h"
 #include "common/memory/mapping.h"
 #include "common/memory/relocate.h"
@@ -90,7 +91,7 @@ struct defrag {
     usec_t stuck_until;
 
     uint64_t limit;                 /* maxmemory at the last measurement */
-    uint64_t next_look, charged_to; /* values of footprint_growth_bound */
+    uint64_t next_look, charged_to; /* values of mem_growth_bound */
     size_t smallest;                /* resident size since the limit last changed; see change_limit */
     bool has_grown;                 /* since it was that small */
     size_t pressure;
@@ -439,7 +440,7 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
     }
     if (limit && (d->overrun || d->is_close))
         make_room(d, growth, grown);
-    d->charged_to = footprint_growth_bound(); /* Relocation allocates, too. */
+    d->charged_to = mem_growth_bound(); /* Relocation allocates, too. */
     if (d->next_look)
         d->next_look += d->charged_to - growth;
 }
@@ -448,7 +449,7 @@ void defrag_keep_up(struct defrag *d)
 {
     enum { GROWTH_MIN = 32 * 1024 };
     slab_yield_to_heap();
-    uint64_t growth = footprint_growth_bound();
+    uint64_t growth = mem_growth_bound();
     if (growth - d->charged_to >= GROWTH_MIN || d->debt)
         catch_up(d, growth);
 }
@@ -539,7 +540,7 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
     if (now >= d->next_slice) {
         if (d->paid_in_turn == 0)
             background_work(d, now);
-        catch_up(d, footprint_growth_bound());
+        catch_up(d, mem_growth_bound());
     } else if (d->limit) {
         defrag_keep_up(d);
     }

@@ -103,8 +103,3 @@ void footprint_await_purge(size_t bytes)
     while (heap_purge_is_busy() && excess(before, process_anonymous_rss()) < bytes)
         process_sleep(poll_s);
 }
-
-uint64_t footprint_growth_bound(void)
-{
-    return slab_taken_ever() + value_heap_growth() + mem_allocated_ever();
-}

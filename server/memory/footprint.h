@@ -40,6 +40,3 @@ void footprint_guard(const struct footprint_baseline *, size_t block_min, size_t
 /* Sleeps while the heap is being purged (common/memory/heap_purge.h), but only until the process has shrunk by
  * `bytes`. */
 void footprint_await_purge(size_t bytes);
-
-/* A counter that advances by at least as much as `total` grows. It is cheap enough to read for each command. */
-uint64_t footprint_growth_bound(void);

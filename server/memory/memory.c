@@ -11,17 +11,11 @@
 #include "server/drivers/migration/migrations.h"
 #include "server/memory/footprint.h"
 #include "server/request/functions.h"
-#include "server/request/upcalls.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
 #include "server/request/scripting.h"
 #include "server/base/stats.h"
 #include "server/snapshot/snapshot.h"
-
-uint64_t memory_growth_mark(void)
-{
-    return footprint_growth_bound();
-}
 
 struct memory_buffers memory_buffers(struct node *n)
 {

@@ -13,6 +13,7 @@
 #include "server/memory/memory.h"
 #include "server/observe/agreement.h"
 #include "server/observe/doctor_facts.h"
+#include "server/request/published.h"
 
 /* ---- This node ---- */
 
@@ -35,7 +36,7 @@ static unsigned master_symptoms(struct node *n)
 {
     unsigned set = is_out_of_memory(n) ? SYMPTOM_OOM : 0;
     const struct cluster *c = node_cluster(n) ? cluster_driver_machine(node_cluster(n)) : NULL;
-    if (!replication_has_good_replicas(node_replication(n)))
+    if (!node_has_good_replicas(n))
         set |= SYMPTOM_NOREPLICAS;
     if (c && cluster_next_move(c, 0) < CLUSTER_SLOTS)
         set |= SYMPTOM_OPEN_SLOT;

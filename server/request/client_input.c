@@ -89,8 +89,8 @@ static void protocol_error(struct client *c, const char *text)
 {
     if (client_is_closing(c))
         return;
-    if (client_is_master(c)) {
-        replication_stream_broken(node_replication(c->node), c, text);
+    if (c->kind->protocol_error) {
+        c->kind->protocol_error(c, text);
         return;
     }
     if (text == resp_error_tls) {
@@ -134,11 +134,16 @@ static bool expect_big(void *client, size_t n)
     return true;
 }
 
+static size_t *unframed(struct client *master)
+{
+    return &((struct master_input *)client_extra(master))->unframed;
+}
+
 /* `moved` bytes of the input are in the blob already. */
 static void receive_big(struct client *c, size_t moved)
 {
     if (client_is_master(c)) {
-        replication_add_extra(node_replication(c->node), moved);
+        *unframed(c) += moved;
         return; /* client_input_stream copies the rest */
     }
     if (client_is_session(c)) { /* A gateway must send whole requests. */
@@ -156,9 +161,9 @@ static void receive_big(struct client *c, size_t moved)
 static void empty_line(struct client *c, size_t n)
 {
     if (client_is_master(c))
-        replication_add_extra(node_replication(c->node), n);
-    else if (client_is_replica(c))
-        replication_alive(node_replication(c->node), c);
+        *unframed(c) += n;
+    else
+        c->kind->heartbeat(c, BYTES(""));
 }
 
 /* The frame lies in one piece as an array of bulks, which is how effects are written. */
@@ -213,8 +218,10 @@ static size_t parse(struct client *c, const char *p, size_t *n)
             pos += cmd.used;
             if (cmd.blobs)
                 cmd.used += placed_bytes(c, &cmd);
-            if (__builtin_expect(client_is_master(c), 0))
-                cmd.used += replication_take_extra(node_replication(c->node));
+            if (__builtin_expect(client_is_master(c), 0)) {
+                cmd.used += *unframed(c);
+                *unframed(c) = 0;
+            }
             dispatch_gather(d, c, &cmd);
             if (!limits.authenticated) {
                 c->unparsed = true;
@@ -341,7 +348,7 @@ void client_input_stream(struct client *c, struct bytes in)
         if (n)
             memcpy((char *)to.p, in.p, n);
         resp_parser_big_got(&c->parser, n);
-        replication_add_extra(node_replication(c->node), n);
+        *unframed(c) += n;
         in = bytes_of(in.p + n, in.n - n);
     }
     if (in.n)

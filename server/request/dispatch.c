@@ -8,6 +8,7 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/hash.h"
+#include "common/memory/growth.h"
 #include "common/resp/parse_short.h"
 #include "server/clients/blocked.h"
 #include "server/clients/clients.h"
@@ -597,7 +598,7 @@ static inline bool find_series_slot(const struct dispatch *d, const struct reque
 struct series {
     unsigned gates;
     bool rechecks;   /* maxmemory is set, or a snapshot is walking the keys */
-    uint64_t growth; /* memory_growth_mark, if `rechecks` */
+    uint64_t growth; /* mem_growth_bound, if `rechecks` */
 };
 
 /* The staleness limit applies to a write only if it returns data, which an option such as GET of SET can decide. */
@@ -619,7 +620,7 @@ static inline bool repeats_previous(const struct dispatch *d, const struct serie
 static inline bool continues_series(struct dispatch *d, const struct series *s, const struct request *r,
                                     int *ret_slot)
 {
-    if (s->rechecks && (ks_over_limit(d->ks, 0) || memory_growth_mark() != s->growth ||
+    if (s->rechecks && (ks_over_limit(d->ks, 0) || mem_growth_bound() != s->growth ||
                         (walk_concerns(d, r) && dispatch_walk_may_hold(d, r))))
         return false;
     if (__builtin_expect(repeats_previous(d, s, r), 1))
@@ -649,7 +650,7 @@ static inline unsigned run_series(struct dispatch *d, struct request *first, con
     }
     if (gates_read_arguments(d, &s, r))
         end = r + 1;
-    s.growth = s.rechecks ? memory_growth_mark() : 0;
+    s.growth = s.rechecks ? mem_growth_bound() : 0;
     struct call c = dispatch_make_call(d, client, r->cmd, 0, NULL, NULL, 0, bytes_of(NULL, 0));
     for (;;) {
         client->last_cmd = r->cmd;

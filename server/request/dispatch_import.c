@@ -11,7 +11,7 @@
 static void refuse(struct dispatch *d, const struct request *r, const char *why)
 {
     const char *name = r->cmd ? r->cmd->full_name : "unknown";
-    slot_import_failed(r->client, arena_printf(&d->arena, "%s (command: %s)", why, name));
+    r->client->kind->failed(r->client, name, arena_printf(&d->arena, "%s (command: %s)", why, name), false);
 }
 
 /* The imported keys are hidden, so transactions, cached cardinalities and messages have no meaning here. */

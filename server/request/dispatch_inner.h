@@ -117,6 +117,7 @@ struct dispatch {
         uint64_t ticks;
         msec_t next_ms;
     } cpu; /* cluster mode: a recent reading of the thread's CPU time */
+    msec_t warned_unsaved; /* monotonic; when a write from the master last ran although saving fails, or 0 */
     struct writer lost; /* WITH_CHECKS: in place of the running call's writer when that goes to another client */
 };
 

@@ -1,6 +1,8 @@
 /* Requests of a master's stream: past the gates, without replies. */
+#include "common/log.h"
 #include "server/clients/blocked.h"
 #include "server/request/dispatch_inner.h"
+#include "server/request/published.h"
 #include "server/request/upcalls.h"
 #include "server/base/kept.h"
 #include "server/clients/multi.h"
@@ -33,13 +35,25 @@ static void refuse_streamed(struct dispatch *d, const struct request *r)
     struct bytes text = known ? arena_printf(&d->arena, "ERR wrong number of arguments for '%s' command", name)
                               : arena_printf(&d->arena, "ERR unknown command '%s'", name);
     stats_error(d->stats, text);
-    replication_answered_error(node_replication(d->node), name, text, false);
+    r->client->kind->failed(r->client, name, text, false);
 }
 
 static bool unsaved_write(const struct dispatch *d, const struct request *r)
 {
     return (node_gates(d->node) & GATE_MISCONF) && r->cmd &&
            ((r->cmd->row->flags & CMD_WRITE) || (command_is_exec(r->cmd) && multi_has_flags(r->client, CMD_WRITE)));
+}
+
+static void warn_unsaved(struct dispatch *d)
+{
+    enum { WARN_EVERY_MS = 10000 };
+    if (!d->options->replication.replica_ignore_disk_write_errors)
+        PANIC("Replica was unable to write command to disk.");
+    msec_t now = io_now_monotonic(d->io) / 1000;
+    if (d->warned_unsaved && now - d->warned_unsaved < WARN_EVERY_MS)
+        return;
+    d->warned_unsaved = now;
+    log_warning("Replica is applying a command even though it is unable to write to disk.");
 }
 
 /* In a cluster it counts as its slot's, as Valkey does. */
@@ -88,14 +102,14 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
     client->last_active = d->monotonic_ms;
     ks_set_expire_blind(d->ks, true);
     if (__builtin_expect(unsaved_write(d, r), 0))
-        replication_unsaved(node_replication(d->node));
+        warn_unsaved(d);
     if (!r->cmd || (r->cmd->row->flags & CMD_CONTAINER) || !command_arity_ok(r->cmd->row, (int)r->argc)) {
         refuse_streamed(d, r);
     } else if ((client->flags & CLIENT_MULTI) && command_is_queued(r->cmd)) {
         transaction_queue(client, r->cmd, kept_new((int)r->argc, r->argv, r->blobs));
     } else if (!is_plain_ping(d, r)) {
         client->last_cmd = r->cmd;
-        if (!replication_leaves_out(node_replication(d->node), r->cmd))
+        if (!node_published(d->node)->stream_lacks_db || !client->kind->skips(client, r->cmd))
             call_streamed(d, r);
     }
     ks_set_expire_blind(d->ks, false);
@@ -105,6 +119,6 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
     bool quiet = r->cmd && (is_plain_ping(d, r) || r->cmd == d->replconf);
     replication_ran(node_replication(d->node), client, r->bytes, quiet);
     if (quiet && r->cmd == d->ping && r->argc == 2)
-        replication_pinged(node_replication(d->node), r->argv[1]);
+        client->kind->heartbeat(client, r->argv[1]);
     drop_blobs(received);
 }

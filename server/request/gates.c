@@ -19,6 +19,7 @@
 #include "server/base/stats.h"
 #include "server/request/propagate.h"
 #include "server/clients/pubsub.h"
+#include "server/request/published.h"
 #include "server/request/route.h"
 #include "server/request/scripting.h"
 #include "server/request/upcalls.h"
@@ -211,7 +212,7 @@ static bool does(const struct client *client, const struct command_entry *cmd, u
 static const char *disk_obstacle(struct node *node)
 {
     if (node_gates(node) & GATE_AOF_ERROR)
-        return aof_obstacle(node_aof(node));
+        return node_published(node)->aof_error;
     return node_gates(node) & GATE_MISCONF ? misconf_text : NULL;
 }
 
@@ -224,14 +225,13 @@ static bool disk_passes(struct client *client, struct command_entry *cmd, unsign
 
 static const char *read_only_obstacle(struct node *node)
 {
-    bool is = replication_is_read_only(node_replication(node));
-    return is ? "READONLY You can't write against a read only replica." : NULL;
+    return node_is_read_only(node) ? "READONLY You can't write against a read only replica." : NULL;
 }
 
 /* Why no data may be changed here and now, or NULL: too few good replicas, or a replica's read-only data. */
 static const char *write_obstacle(struct node *node)
 {
-    if (!replication_has_good_replicas(node_replication(node)))
+    if (!node_has_good_replicas(node))
         return "NOREPLICAS Not enough good replicas to write.";
     return read_only_obstacle(node);
 }
@@ -268,7 +268,7 @@ static bool reads_data(void *unused, const struct command_entry *cmd, int argc, 
  * blocking all pass through it. */
 static bool age_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    if (!replication_too_old(node_replication(client->node)))
+    if (!node_is_too_old(client->node))
         return true;
     if (!(command_is_exec(cmd) ? multi_any(client, reads_data, NULL) : reads_data(NULL, cmd, argc, argv)))
         return true;
@@ -280,11 +280,10 @@ static bool age_passes(struct client *client, struct command_entry *cmd, int arg
 static bool gives_answer(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
                          unsigned gates)
 {
-    struct replication *rep = node_replication(client->node);
     if (!(gates & GATE_REPLICATION))
         return true;
     bool stale_ok = (cmd->row->flags & CMD_STALE) && !(command_is_exec(cmd) && multi_lacks_flags(client, CMD_STALE));
-    if (!stale_ok && replication_is_stale(rep))
+    if (!stale_ok && node_is_stale(client->node))
         return refuse(client, cmd, masterdown_text);
     if (!(gates & GATE_LOADING) && !age_passes(client, cmd, argc, argv)) /* LOADING is the more specific error */
         return false;
@@ -322,7 +321,7 @@ bool gate_touches_data(const struct client *client, const struct command_entry *
 {
     if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
         return (client->flags & CLIENT_MULTI) && (client->watches || multi_any(client, touches_data, NULL));
-    if (cmd->parent && is_for_new_masters(cmd, argc, argv) && strong_is_new_cluster_node(node_strong(client->node)))
+    if (cmd->parent && is_for_new_masters(cmd, argc, argv) && node_is_new_in_cluster(client->node))
         return false;
     return touches_data(NULL, cmd, argc, argv);
 }
@@ -333,7 +332,7 @@ static bool strong_passes(struct client *client, struct command_entry *cmd, int 
     if (!(gates & GATE_STRONG) || !gate_touches_data(client, cmd, argc, argv))
         return true;
     struct buf why = BUF_INIT(BUF_UNLIMITED);
-    strong_write_error(node_strong(client->node), &why);
+    node_write_strong_error(client->node, &why);
     (void)refuse(client, cmd, buf_cstr(&why));
     buf_done(&why);
     return false;
@@ -426,7 +425,7 @@ static bool slot_passes(struct client *client, struct command_entry *cmd, int ar
 static bool role_passes(struct client *client, struct command_entry *cmd)
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    bool stays = !route_needs_master(client, cmd) || !replication_redirect(node_replication(client->node), &text);
+    bool stays = !route_needs_master(client, cmd) || !node_write_redirect(client->node, &text);
     if (!stays)
         send_away(client, cmd, buf_bytes(&text), false);
     buf_done(&text);
@@ -550,7 +549,7 @@ const char *gate_script(struct node *node, unsigned flags)
         obstacle = write_obstacle(node);
     if (obstacle)
         return obstacle;
-    if (!(flags & SCRIPT_ALLOW_STALE) && replication_is_stale(node_replication(node)))
+    if (!(flags & SCRIPT_ALLOW_STALE) && node_is_stale(node))
         return masterdown_text;
     return writes && !(flags & SCRIPT_ALLOW_OOM) && gate_lacks_memory(node) ? oom_text : NULL;
 }
@@ -610,7 +609,7 @@ static const char *state_obstacle(struct node *node, const struct command_entry 
         return obstacle;
     if ((flags & CMD_DENY_OOM) && s->no_memory && !(s->flags & SCRIPT_ALLOW_OOM))
         return oom_text;
-    if (!(flags & CMD_STALE) && replication_is_stale(node_replication(node)))
+    if (!(flags & CMD_STALE) && node_is_stale(node))
         return "ERR Can not execute the command on a stale replica";
     return NULL;
 }

@@ -3,6 +3,7 @@
 #include "server/request/route.h"
 
 #include "common/keyslot.h"
+#include "server/request/published.h"
 #include "server/request/upcalls.h"
 #include "server/request/gates.h"
 #include "server/clients/multi.h"
@@ -12,7 +13,7 @@
 
 static const struct cluster *machine_of(const struct client *client)
 {
-    return cluster_driver_machine(node_cluster(client->node));
+    return node_published(client->node)->cluster;
 }
 
 /* ---- keys ---- */
@@ -285,8 +286,7 @@ bool route_needs_master(const struct client *client, const struct command_entry 
 
 bool route_awaits_failover(const struct client *client, const struct command_entry *cmd)
 {
-    return client->capabilities && cmd && route_needs_master(client, cmd) &&
-           replication_hands_over(node_replication(client->node));
+    return client->capabilities && cmd && route_needs_master(client, cmd) && node_hands_over(client->node);
 }
 
 enum route_action route_pass(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv,

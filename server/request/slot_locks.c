@@ -12,15 +12,14 @@
 #include "server/clients/watch.h"
 #include "server/keyspace/locks.h"
 #include "server/request/dispatch_inner.h"
+#include "server/request/published.h"
 #include "server/request/route.h"
-#include "server/request/upcalls.h"
 
 enum { MAP_BYTES = KEY_SLOTS / 8 };
 
 struct slot_locks {
     struct node *node;
     const struct cluster *cluster;
-    bool (*vacate)(struct node *, const uint8_t *slots);
     uint8_t served[MAP_BYTES]; /* node_served while any slot is locked */
     uint8_t wanted[MAP_BYTES]; /* the slots of the waiting requests */
     struct list waiting;
@@ -31,12 +30,11 @@ struct slot_locks {
     } oldest; /* of the waiting requests */
 };
 
-struct slot_locks *slot_locks_new(struct node *node, bool (*vacate)(struct node *, const uint8_t *slots))
+struct slot_locks *slot_locks_new(struct node *node)
 {
     struct slot_locks *l = mem_zalloc(sizeof(*l));
     l->node = node;
-    l->cluster = cluster_driver_machine(node_cluster(node));
-    l->vacate = vacate;
+    l->cluster = node_published(node)->cluster;
     list_init(&l->waiting);
     list_init(&l->migrating);
     return l;
@@ -110,7 +108,7 @@ static void prevent_starvation(struct slot_locks *l, const struct client *oldest
     l->oldest.commands = oldest->commands;
     msec_t phase = (now - l->oldest.since) % PERIOD_MS;
     if (phase >= PATIENCE_MS && phase < PATIENCE_MS + ROOM_MS)
-        (void)l->vacate(l->node, l->wanted);
+        (void)node_vacate_slots(l->node, l->wanted);
 }
 
 void slot_locks_turn(struct slot_locks *l, bool has_entries, msec_t now)
@@ -187,7 +185,7 @@ static bool ends_migration_early(struct slot_locks *l, const struct command_entr
         return false;
     uint8_t slots[MAP_BYTES] = { 0 };
     put_bit(slots, (unsigned)slot, true);
-    return !l->vacate(l->node, slots);
+    return !node_vacate_slots(l->node, slots);
 }
 
 void slot_locks_hold(struct slot_locks *l, struct client *client, const struct command_entry *cmd, int argc,

@@ -10,8 +10,7 @@ struct client;
 struct node;
 struct slot_locks;
 
-/* `vacate` is tx_vacate (cluster/gateway/tx.h). */
-struct slot_locks *slot_locks_new(struct node *, bool (*vacate)(struct node *, const uint8_t *slots));
+struct slot_locks *slot_locks_new(struct node *);
 void slot_locks_free(struct slot_locks *);
 
 /* Returns true if it has resumed clients. */

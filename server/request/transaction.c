@@ -1,6 +1,5 @@
 /* Transactions between the gates and the calls (see transaction.h). */
 #include "server/request/transaction.h"
-#include "server/request/upcalls.h"
 
 #include "common/num.h"
 #include "server/clients/acl_log.h"
@@ -11,6 +10,7 @@
 #include "server/clients/watch.h"
 #include "server/base/parts.h"
 #include "server/request/propagate.h"
+#include "server/request/published.h"
 
 void transaction_queue(struct client *c, struct command_entry *cmd, struct kept *k)
 {
@@ -50,7 +50,7 @@ static void run_queue(struct call *c)
     for (int i = 0; i < n; i++) {
         struct command_entry *cmd;
         struct kept *k = multi_at(client, i, &cmd);
-        if ((flags & CALL_FROM_MASTER) && replication_leaves_out(node_replication(c->node), cmd))
+        if (client->kind->skips && node_published(c->node)->stream_lacks_db && client->kind->skips(client, cmd))
             continue;
         if (!transaction_forbids(client, cmd, k) && ((flags & CALL_FROM_MASTER) || gate_role_allows(client, cmd)))
             dispatch_call(d, client, cmd, k->argc, k->argv, k->blobs, flags);

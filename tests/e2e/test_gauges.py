@@ -60,6 +60,12 @@ def test_what_points_upwards_is_reported(tmp_path, path, text, about):
     assert path in broken[0] and about in broken[0]
 
 
+def test_the_upcalls_of_all_folders_share_one_limit(tmp_path):
+    disk = "".join(f"void upcall_{i}(void);\n" for i in range(20))
+    code, broken = gauges(tmp_path, {"server/disk/upcalls.h": disk})
+    assert code == 1 and len(broken) == 1 and "21 functions" in broken[0], broken
+
+
 @pytest.mark.parametrize("path, owner, text", [
     ("server/drivers/migration/moves.c", "server/clients/wait.c", "c->flags |= CLIENT_HELD;\n"),
     ("server/request/gates.c", "server/clients/wait.c", "c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_BLOCKED);\n"),

@@ -35,6 +35,7 @@
 #include "server/base/stats.h"
 #include "server/clients/pubsub.h"
 #include "server/request/propagate.h"
+#include "server/request/published.h"
 
 #define SILENCE_MS 50 /* between two steps, after which the machine is told of the time before anything is executed */
 
@@ -664,6 +665,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     static const struct driver_observer observer = { .witness_asked = ask_witness };
     drivers_observe(node, &observer);
     d->witness_file = witness_file_open(d->settings->config_file, cluster_witness(d->machine));
+    node_published(node)->cluster = d->machine;
     *ret_driver = d;
     return 0;
 }
@@ -676,6 +678,7 @@ void cluster_driver_free(struct cluster_driver *d)
     lookups_set_fallback(d->io, NULL, NULL);
     for (int i = 0; i < 4; i++)
         writer_buf_done(&d->slots_replies[i / 2][i % 2]);
+    node_published(d->node)->cluster = NULL;
     cluster_free(d->machine);
     cluster_actions_done(&d->actions);
     witness_file_free(d->witness_file);

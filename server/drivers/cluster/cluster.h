@@ -5,13 +5,13 @@
 #include "cluster/cluster.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
-#include "server/request/upcalls.h"
 
 struct cluster_driver;
 
 /* Locks and reads nodes.conf, makes the machine, listens on the bus. 0, or -errno, logged. */
 int cluster_driver_new(struct node *, struct cluster_driver **ret_driver);
 void cluster_driver_free(struct cluster_driver *);
+const struct cluster *cluster_driver_machine(const struct cluster_driver *);
 void cluster_driver_configured(struct cluster_driver *); /* directives changed */
 /* Called once, when the data is in memory. `past` is the replication history in the data files. */
 void cluster_driver_loaded(struct cluster_driver *, struct bytes past);

@@ -478,7 +478,7 @@ static void request_import(struct call *c)
     reply_to(c, (struct migration_event){ MIGRATION_REQUEST, .argv = c->argv + 2, .argc = (size_t)c->argc - 2,
                                           .slots_with_keys = with_keys });
     if (!j->requester) /* slot_import_begin took it, and the reply has been written */
-        c->client->kind = &client_kind_import;
+        c->client->kind = &slot_import_kind;
     j->requester = NULL;
 }
 

@@ -128,6 +128,7 @@ bool slot_export_is_forked(const struct slot_link *);
 void slot_exports_listen(struct slot_jobs *);
 
 /* ---- slot_import.c ---- */
+extern const struct client_kind slot_import_kind;
 void slot_import_begin(struct slot_jobs *, const struct migration_action *);
 void slot_import_perform(struct slot_link *, const struct migration_action *);
 void slot_import_message(struct call *);

@@ -6,6 +6,7 @@
 #include "server/clients/wait.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/migration/migrations_inner.h"
+#include "server/request/upcalls.h"
 
 enum {
     CLI_PIPELINE = 10, /* the defaults of --cluster-pipeline and --cluster-timeout */

@@ -3,6 +3,7 @@
 #include "server/drivers/migration/migrations_inner.h"
 
 #include "common/log.h"
+#include "replication/repl.h"
 #include "server/base/parts.h"
 #include "server/clients/client.h"
 #include "server/clients/wait.h"
@@ -11,6 +12,7 @@
 #include "server/disk/saving.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
+#include "server/request/published.h"
 
 enum {
     QUIET_US = 1000000,       /* a reshard is a series of imports, so a snapshot that nothing waits for is postponed */
@@ -81,7 +83,7 @@ void slot_durability_perform(struct slot_jobs *j, struct slot_link *l, const str
         bool written = v.classic && v.n_slots == 1 && write_slot_file(j, (unsigned)v.ranges[0].first);
         l->persist = (struct slot_persist){ .waits = true,
                                             .changes = written ? 0 : changes_of(j->node),
-                                            .offset = replication_offset(node_replication(j->node)),
+                                            .offset = repl_offset(node_published(j->node)->repl),
                                             .saves = figures_of(j->node).saves };
     }
 }

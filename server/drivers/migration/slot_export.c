@@ -10,6 +10,7 @@
 
 #include <errno.h>
 
+#include "cluster/gateway/tx.h"
 #include "common/memory/alloc.h"
 #include "common/log.h"
 #include "common/num.h"
@@ -18,8 +19,8 @@
 #include "server/clients/acl.h"
 #include "server/clients/clients.h"
 #include "server/drivers/migration/migrate.h"
-#include "server/drivers/migration/upcalls.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/request/published.h"
 #include "server/snapshot/slot_copy.h"
 #include "server/snapshot/snapshot.h"
 #include "server/request/dispatch.h"
@@ -434,14 +435,15 @@ static void check_drained(struct export *x)
         return;
     if (migrations_pending(node_migrations(node_of(x)))) /* a MIGRATE may still delete keys of the slots */
         return;
-    if (!tx_driver_vacate(node_of(x), x->link.slots))
+    if (!node_vacate_slots(node_of(x), x->link.slots))
         return report_locked(x);
     if (awaits_transaction(x))
         return;
     slot_functions_send(node_of(x), &x->out.w); /* They may have changed while the target synced its copy. */
     x->draining = false;
     struct buf ended = BUF_INIT(BUF_UNLIMITED);
-    tx_driver_export_ended(node_of(x), &ended);
+    if (node_published(node_of(x))->ledger)
+        tx_export_ended(node_published(node_of(x))->ledger, &ended);
     slot_link_report(&x->link, (struct migration_event){ .kind = MIGRATION_DRAINED, .text = buf_bytes(&ended) });
     buf_done(&ended);
     if (is_in_state(x, MIGRATION_STATE_PAUSED)) /* otherwise the machine asks again later */

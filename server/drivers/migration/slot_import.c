@@ -4,15 +4,16 @@
  * source's copy down, and keeps the replicas within their output limit. */
 #include "server/drivers/migration/migrations_inner.h"
 
+#include "cluster/gateway/tx.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/drivers/migration/upcalls.h"
 #include "server/clients/client.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/drivers/replication/replication.h"
 #include "server/disk/aof.h"
+#include "server/request/published.h"
 #include "server/request/upcalls.h"
 
 enum {
@@ -162,12 +163,21 @@ const uint8_t *slot_import_admit(struct client *c)
     return m->link.failed ? NULL : m->link.slots;
 }
 
-void slot_import_failed(struct client *c, struct bytes why)
+static void on_failed(struct client *c, const char *command, struct bytes why, bool executed)
 {
+    (void)command, (void)executed;
     struct import *m = import_of_client(c);
     if (m)
         slot_link_fail(&m->link, "Failed to process command during slot migration: %.*s", (int)why.n, why.p);
 }
+
+const struct client_kind slot_import_kind = {
+    .writer = client_null_writer,
+    .gates = CLIENT_GATES_IMPORT,
+    .letter = 'i',
+    .is_link = true,
+    .failed = on_failed,
+};
 
 void slot_import_message(struct call *c)
 {
@@ -182,7 +192,7 @@ void slot_import_message(struct call *c)
         return;
     }
     if (c->argc == 5 && arg_is(c, 2, "capa") && arg_is(c, 3, "ouro-tx")) {
-        if (!tx_driver_import_ended(c->node, c->argv[4]))
+        if (node_published(c->node)->ledger && !tx_import_ended(node_published(c->node)->ledger, c->argv[4]))
             slot_link_fail(&m->link, "The source sent a damaged list of ended transactions");
         return;
     }

@@ -58,6 +58,21 @@ static struct attached *attached_of(struct replication *r, uint64_t peer)
 
 /* ---- bytes ---- */
 
+static void on_heartbeat(struct client *client, struct bytes unused)
+{
+    (void)unused;
+    repl_heard(node_replication(client->node), &(struct repl_event){ .kind = REPL_PEER_ALIVE, .peer = client->id });
+}
+
+static const struct client_kind replica_kind = {
+    .writer = client_replica_writer,
+    .letter = 'S',
+    .is_link = true,
+    .replicates = true,
+    .is_replica = true,
+    .heartbeat = on_heartbeat,
+};
+
 void downstream_attach(struct replication *r, uint64_t peer)
 {
     struct client *client = client_of(r, peer);
@@ -66,7 +81,7 @@ void downstream_attach(struct replication *r, uint64_t peer)
     struct attached *a = mem_zalloc(sizeof(*a));
     a->client = client;
     list_push_back(&r->attached, &a->in_attached);
-    clients_mark_replica(client);
+    clients_mark_replica(client, &replica_kind);
     conn_send_first(client->conn, true);
     if (r->config->repl_disable_tcp_nodelay)
         conn_nodelay(client->conn, false);

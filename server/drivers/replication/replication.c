@@ -14,7 +14,6 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "cluster/cluster.h"
-#include "server/request/upcalls.h"
 #include "server/drivers/replication/master_poll.h"
 #include "server/drivers/observer.h"
 #include "server/disk/loading.h"
@@ -22,6 +21,7 @@
 #include "server/base/oom_score.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
+#include "server/request/published.h"
 #include "server/snapshot/snapshot.h"
 #include "server/request/propagate.h"
 #include "server/disk/saving.h"
@@ -101,14 +101,14 @@ static struct repl_env environment(struct replication *r)
 {
     struct keyspace *ks = node_keyspace(r->node);
     struct io *io = node_io(r->node);
-    const struct cluster_driver *cluster = node_cluster(r->node);
+    const struct cluster *cluster = node_published(r->node)->cluster;
     struct repl_env env = {
         .now = io_now_monotonic(io) / 1000,
         .stamp = io_now_monotonic(io) / 1000,
         .child_busy = downstream_child_is_ours(r) ? !propagate_is_settled(node_propagate(r->node))
                                                   : !snapshot_take_turn(node_snapshots(r->node), &r->ticket),
         .paused = dispatch_paused(node_dispatch(r->node)) != PAUSE_NONE,
-        .node_id = bytes_of(cluster ? cluster_myid(cluster_driver_machine(cluster)) : NULL, cluster ? CLUSTER_NAME : 0),
+        .node_id = bytes_of(cluster ? cluster_myid(cluster) : NULL, cluster ? CLUSTER_NAME : 0),
         .wall = io_now_wall(io) / 1000,
         .keys = ks_keys(ks),
         .writes_pending = drivers_activity(r->node).migrates_keys,
@@ -118,35 +118,17 @@ static struct repl_env environment(struct replication *r)
     return env;
 }
 
-bool replication_redirect(const struct replication *r, struct buf *b)
-{
-    struct repl_view v;
-    if (!r->replica || node_cluster(r->node))
-        return false;
-    repl_view(r->machine, replication_now(r), &v);
-    return buf_printf(b, "REDIRECT %s:%d", v.master_host, v.master_port) == 0;
-}
-
-bool replication_hands_over(const struct replication *r)
-{
-    struct repl_view v;
-    if (!r->replica)
-        return false;
-    repl_view(r->machine, replication_now(r), &v);
-    return v.failover == REPL_FAILOVER_IN_PROGRESS;
-}
-
 /* During FAILOVER this is postponed until the outcome is known, because the target may not be a master yet. */
 static void demote_waits(struct replication *r)
 {
     static const char gone[] =
         "UNBLOCKED force unblock from blocking operation, instance state changed (master -> replica?)";
-    if (!r->demotes_waits || !repl_is_replica(r->machine) || replication_hands_over(r))
+    if (!r->demotes_waits || !repl_is_replica(r->machine) || node_hands_over(r->node))
         return;
     r->demotes_waits = false;
     struct buf redirect = BUF_INIT(BUF_UNLIMITED);
     waits_demote(r->node, r->role_by_sentinel ? NULL : gone,
-                 replication_redirect(r, &redirect) ? buf_cstr(&redirect) : NULL);
+                 node_write_redirect(r->node, &redirect) ? buf_cstr(&redirect) : NULL);
     buf_done(&redirect);
 }
 
@@ -155,7 +137,7 @@ static void set_role(struct replication *r, bool replica)
     struct node *n = r->node;
     struct keyspace *ks = node_keyspace(n);
     if (r->replica != replica) {
-        r->replica = replica;
+        r->replica = node_published(n)->replica = replica;
         ks_set_expire_passive(ks, replica);
         ks_forget_own(ks);
         log_set_role(replica ? 'S' : 'M');
@@ -319,7 +301,7 @@ static void keep_directive(struct replication *r)
 
 static void refresh_gates(struct replication *r)
 {
-    bool writable = r->replica && !replication_is_read_only(r);
+    bool writable = r->replica && !node_is_read_only(r->node);
     r->may_differ |= writable || (r->replica && !replication_leaves_eviction(r));
     ks_set_expire_own(node_keyspace(r->node), writable);
     node_set_gate(r->node, GATE_REPLICATION, r->replica || r->config->min_replicas_to_write > 0);
@@ -400,6 +382,8 @@ msec_t repl_next_tick(struct replication *r)
 
 usec_t replication_before_wait(struct replication *r)
 {
+    if (WITH_CHECKS)
+        ASSERT(node_published(r->node)->replica == r->replica);
     downstream_look(r);
     bool looking = upstream_poll_lookup(r);
     if (r->appended) {
@@ -525,11 +509,6 @@ void replication_pausing(struct replication *r, msec_t until)
                                         .n = until == INT64_MAX || until <= now ? 0 : (uint64_t)(until - now) });
 }
 
-void replication_alive(struct replication *r, struct client *client)
-{
-    repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_ALIVE, .peer = client->id });
-}
-
 void replication_wait(struct replication *r, struct client *client, int replicas, msec_t timeout_ms, bool fsynced,
                       bool local)
 {
@@ -555,38 +534,14 @@ int replication_acked(const struct replication *r, int64_t offset, bool fsynced)
     return repl_acked(r->machine, offset, fsynced);
 }
 
-/* ---- gates ---- */
+/* ---- queries ---- */
 
 bool replication_is_replica(const struct replication *r) { return r->replica; }
-
-bool replication_is_read_only(const struct replication *r)
-{
-    return r->replica && (r->config->replica_read_only || r->config->strong);
-}
-
-bool replication_has_good_replicas(const struct replication *r)
-{
-    return repl_writes_allowed(r->machine, replication_now(r));
-}
-
-bool replication_is_stale(const struct replication *r)
-{
-    return r->replica && !r->config->replica_serve_stale_data && !repl_link_up(r->machine);
-}
-
-bool replication_too_old(const struct replication *r)
-{
-    /* The loop's cached time does not advance during a script or while the process is stopped. */
-    return r->replica && r->config->replica_max_staleness_ms &&
-           repl_too_stale(r->machine, clock_monotonic_us() / 1000);
-}
 
 bool replication_leaves_eviction(const struct replication *r)
 {
     return r->replica && (r->config->replica_ignore_maxmemory || r->config->strong);
 }
-
-/* ---- queries ---- */
 
 const struct repl *replication_machine(const struct replication *r) { return r->machine; }
 
@@ -603,11 +558,6 @@ void replication_synced(struct replication *r, int64_t offset)
 int64_t replication_pass(struct replication *r)
 {
     return repl_pass(r->machine);
-}
-
-int64_t replication_offset(struct replication *r)
-{
-    return repl_offset(r->machine);
 }
 
 void replication_ask_acks(struct replication *r)
@@ -659,12 +609,6 @@ void replication_position(struct replication *r, struct rdb_replication *ret)
     ret->offset = ret->id.n ? repl_last_change(r->machine) : 0;
 }
 
-const char *replication_last_change(const struct replication *r, int64_t *ret_offset)
-{
-    *ret_offset = repl_last_change(r->machine);
-    return repl_replid(r->machine);
-}
-
 static void on_idle(void *ctx)
 {
     repl_heard_kind(ctx, REPL_TICK);
@@ -684,7 +628,7 @@ struct replication *replication_new(struct node *node)
     unsigned char seed[REPL_SEED_BYTES];
     clock_random(seed, sizeof(seed));
     struct repl_config c = machine_config(r);
-    r->machine = repl_new(&c, seed);
+    node_published(node)->repl = r->machine = repl_new(&c, seed);
     r->deadline = repl_deadline(r->machine);
     saving_set_identity(node_saving(node), identity, r);
     r->ticket = (struct snapshot_ticket){ .ready = on_idle, .ctx = r };

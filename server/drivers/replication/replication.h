@@ -25,6 +25,7 @@ void replication_after_run(struct replication *);    /* requests ran: what was a
 usec_t replication_before_wait(struct replication *); /* sends, ticks; monotonic us of the next need, INT64_MAX none */
 
 /* ---- clients ---- */
+void replication_selected(struct replication *, int64_t db, bool here); /* by the master; `here`: this server has it */
 void replication_client_gone(struct replication *, struct client *); /* one with CLIENT_REPLICATION */
 /* A command of replication: REPLCONF, PSYNC, SYNC, REPLICAOF, SLAVEOF, FAILOVER. The machine replies. */
 void replication_command(struct replication *, struct call *);
@@ -44,6 +45,7 @@ const char *replication_failed_names(const struct replication *); /* all of them
 bool replication_leaves_eviction(const struct replication *); /* the master's DELs do it */
 
 /* ---- for INFO, ROLE, REPLICATION LAG ---- */
+bool replication_is_replica(const struct replication *);
 const struct repl *replication_machine(const struct replication *);
 msec_t replication_now(const struct replication *); /* monotonic ms, for the machine's queries */
 void replication_ask_acks(struct replication *);    /* replicas are to say now how far they are */

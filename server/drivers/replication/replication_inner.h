@@ -60,11 +60,9 @@ struct replication {
     uint64_t lookup_peer;
     int lookup_port;
     int stream_db;            /* the database the master's stream is in, while no client says it */
-    bool db_missing;          /* this server does not have it */
     int64_t applied, told_applied; /* offsets of the stream */
     int64_t quiet_from;       /* up to `applied` only PINGs and REPLCONFs follow */
     size_t unapplied;         /* bytes of a transaction whose EXEC has not come */
-    size_t extra;             /* replication_add_extra */
     uint64_t failed;          /* commands of the stream since the last full sync: the data differ from the master's */
     int64_t failed_at;        /* the last one: its offset, and the link that brought it */
     uint64_t failed_peer;
@@ -72,7 +70,6 @@ struct replication {
     char failed_names[200];   /* of all, each once, as far as there is room */
     char failed_text[200];    /* what is to be told to the machine when the request under way has ended; "": nothing */
     unsigned failed_how;      /* enum repl_refusal */
-    msec_t told_unsaved;      /* replication_unsaved said so last; 0: never */
     struct bytes input;       /* of the event under way: bytes to apply that lie in it need no copy */
     struct bytes apply;       /* part of it, to be executed */
     struct buf held;          /* to be executed too, and came otherwise */

@@ -11,15 +11,14 @@
 #include "server/clients/clients.h"
 #include "server/clients/tracking.h"
 #include "server/disk/aof.h"
-#include "cluster/cluster.h"
 #include "server/drivers/observer.h"
-#include "server/request/upcalls.h"
 #include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/replication/loading_notice.h"
 #include "server/drivers/replication/replication_inner.h"
 #include "server/drivers/replication/strong_file.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
+#include "server/request/published.h"
 
 struct strong_driver {
     struct node *node;
@@ -156,27 +155,6 @@ bool strong_delays(struct strong_driver *s, bool writes)
     return true;
 }
 
-bool strong_is_new_cluster_node(const struct strong_driver *s)
-{
-    if (s->state != STRONG_FOUNDING || !node_cluster(s->node))
-        return false;
-    const struct cluster *cluster = cluster_driver_machine(node_cluster(s->node));
-    struct cluster_node_view me;
-    cluster_view(cluster, cluster_myself(cluster), &me);
-    return me.slots == 0;
-}
-
-void strong_write_error(const struct strong_driver *s, struct buf *b)
-{
-    if (repl_is_held(machine_of(s))) {
-        (void)buf_append_str(b, "LOADING This master has restarted, and Sentinel is checking whether another server "
-                                "has newer data");
-        return;
-    }
-    (void)buf_printf(b, "%s %s", node_cluster(s->node) ? "CLUSTERDOWN" : "MASTERDOWN",
-                     repl_strong_refusal(machine_of(s)));
-}
-
 static void refresh_gate(struct strong_driver *s)
 {
     enum strong_state state = repl_strong_state(machine_of(s));
@@ -187,6 +165,7 @@ static void refresh_gate(struct strong_driver *s)
     if (refuses && !(node_gates(s->node) & GATE_STRONG) && tracking_active(node_tracking(s->node)))
         tracking_touched(node_tracking(s->node), NULL, bytes_of(NULL, 0), NULL, false);
     s->state = state;
+    node_published(s->node)->founding = state == STRONG_FOUNDING;
     ks_set_expire_by_deletion(node_keyspace(s->node), !repl_may_hide_expired(machine_of(s)));
     node_set_gate(s->node, GATE_STRONG, refuses);
     if (!refuses || s->delay_over)
@@ -341,6 +320,8 @@ void strong_driver_turn(struct strong_driver *s)
 usec_t strong_driver_before_wait(struct strong_driver *s)
 {
     struct replication *r = replication_of(s);
+    if (WITH_CHECKS)
+        ASSERT(node_published(s->node)->founding == (s->state == STRONG_FOUNDING));
     if (r->started)
         report_safety(s);
     if (s->rewrite_due && s->state != STRONG_CANDIDATE)

@@ -24,6 +24,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
+#include "server/request/published.h"
 
 struct master_link {
     struct replication *r;
@@ -43,7 +44,7 @@ static struct master_link *link_of_peer(struct replication *r, uint64_t peer)
 /* Its client goes; the stream stays in the database. */
 static void keep_db(struct replication *r, const struct client *client)
 {
-    if (!r->db_missing)
+    if (!node_published(r->node)->stream_lacks_db)
         r->stream_db = db_id(client->db);
 }
 
@@ -211,17 +212,20 @@ void upstream_pause(struct replication *r, uint64_t peer, bool pause)
 
 /* ---- the stream ---- */
 
+static const struct client_kind master_kind;
+
 void upstream_settle(struct replication *r)
 {
     struct master_link *l = r->link;
     if (!l || l->closing || l->client || !repl_link_up(r->machine))
         return;
     struct keyspace *ks = node_keyspace(r->node);
-    r->db_missing = r->stream_db >= ks_databases(ks);
-    l->client = clients_add_master(node_clients(r->node), l->conn, ks_db(ks, r->db_missing ? 0 : r->stream_db));
+    bool lacks_db = node_published(r->node)->stream_lacks_db = r->stream_db >= ks_databases(ks);
+    struct db *db = ks_db(ks, lacks_db ? 0 : r->stream_db);
+    l->client = clients_add_master(node_clients(r->node), l->conn, db, &master_kind);
     r->applied = r->told_applied = r->quiet_from = repl_offset(r->machine);
     aof_stream_begins(node_aof(r->node), r->applied);
-    r->unapplied = r->extra = 0;
+    r->unapplied = 0;
 }
 
 uint64_t upstream_peer(const struct replication *r)
@@ -236,7 +240,8 @@ struct conn *upstream_conn(const struct replication *r)
 
 int upstream_db(const struct replication *r)
 {
-    return !r->db_missing && r->link && r->link->client ? db_id(r->link->client->db) : r->stream_db;
+    bool selected = !node_published(r->node)->stream_lacks_db && r->link && r->link->client;
+    return selected ? db_id(r->link->client->db) : r->stream_db;
 }
 
 void upstream_apply(struct replication *r, struct bytes b)
@@ -254,7 +259,7 @@ void upstream_apply_reset(struct replication *r)
     struct master_link *l = r->link;
     r->apply = bytes_of(NULL, 0);
     buf_clear(&r->held);
-    r->unapplied = r->extra = 0;
+    r->unapplied = 0;
     if (!l || !l->client)
         return;
     keep_db(r, l->client);
@@ -306,18 +311,6 @@ void replication_ran(struct replication *r, struct client *client, size_t bytes,
         r->quiet_from = r->applied;
 }
 
-void replication_add_extra(struct replication *r, size_t n)
-{
-    r->extra += n;
-}
-
-size_t replication_take_extra(struct replication *r)
-{
-    size_t n = r->extra;
-    r->extra = 0;
-    return n;
-}
-
 static void tell_applied(struct replication *r, struct bytes text)
 {
     r->told_applied = r->applied;
@@ -331,8 +324,9 @@ void upstream_tell_applied(struct replication *r)
         tell_applied(r, BYTES(""));
 }
 
-void replication_pinged(struct replication *r, struct bytes argument)
+static void on_ping(struct client *client, struct bytes argument)
 {
+    struct replication *r = node_replication(client->node);
     const struct bytes prefix = BYTES(STRONG_LINE_PREFIX);
     bool counted = r->unapplied == 0 && r->applied != r->told_applied;
     if (!counted || argument.n < prefix.n || memcmp(argument.p, prefix.p, prefix.n) != 0)
@@ -374,7 +368,7 @@ static void note_failed(struct replication *r, const char *command, struct bytes
     r->failed_peer = again ? r->failed_peer : upstream_peer(r);
     snprintf(r->failed_name, sizeof(r->failed_name), "%s", command);
     note_name(r, r->failed_name);
-    if (known && !replication_is_read_only(r))
+    if (known && !node_is_read_only(r->node))
         return; /* its data may differ, because clients write here too */
     if (known)
         snprintf(r->failed_text, sizeof(r->failed_text), "command '%s' failed with '%.*s'", command,
@@ -391,10 +385,10 @@ static void note_failed(struct replication *r, const char *command, struct bytes
 
 void replication_selected(struct replication *r, int64_t db, bool here)
 {
-    if (!here && !(r->db_missing && db == r->stream_db))
+    if (!here && !(node_published(r->node)->stream_lacks_db && db == r->stream_db))
         log_warning("The master writes to database %lld, which this server does not have (see `databases`)",
                     (long long)db);
-    r->db_missing = !here;
+    node_published(r->node)->stream_lacks_db = !here;
     if (!here)
         r->stream_db = db < 0 ? INT_MAX : (int)db;
 }
@@ -407,9 +401,10 @@ static bool is_about_selected(const struct command_entry *cmd)
            ((row->flags & CMD_SCRIPT) && !command_is_exec(cmd));
 }
 
-bool replication_leaves_out(struct replication *r, const struct command_entry *cmd)
+static bool skips(struct client *client, const struct command_entry *cmd)
 {
-    if (__builtin_expect(!r->db_missing, 1) || !is_about_selected(cmd))
+    struct replication *r = node_replication(client->node);
+    if (!is_about_selected(cmd))
         return false;
     char why[64];
     snprintf(why, sizeof(why), "this server does not have database %d", r->stream_db);
@@ -417,8 +412,11 @@ bool replication_leaves_out(struct replication *r, const struct command_entry *c
     return true;
 }
 
-void replication_answered_error(struct replication *r, const char *command, struct bytes error, bool known)
+/* propagation-error-behavior makes this a log line or a fatal error. The data may now differ: see
+ * replica-on-unknown-command and replication/halt.c. */
+static void on_failed(struct client *client, const char *command, struct bytes error, bool known)
 {
+    struct replication *r = node_replication(client->node);
     node_stats(r->node)->unexpected_errors++;
     bool propagated = error_is_propagated(error);
     error = log_user_error(error);
@@ -441,23 +439,25 @@ const char *replication_failed_names(const struct replication *r)
     return r->failed_names;
 }
 
-void replication_unsaved(struct replication *r)
+static void on_protocol_error(struct client *client, const char *why)
 {
-    enum { TELL_EVERY_MS = 10000 };
-    msec_t now = replication_now(r);
-    if (!r->config->replica_ignore_disk_write_errors)
-        PANIC("Replica was unable to write command to disk.");
-    if (r->told_unsaved && now - r->told_unsaved < TELL_EVERY_MS)
-        return;
-    r->told_unsaved = now;
-    log_warning("Replica is applying a command even though it is unable to write to disk.");
-}
-
-void replication_stream_broken(struct replication *r, struct client *client, const char *why)
-{
+    struct replication *r = node_replication(client->node);
     client->flags |= CLIENT_CLOSE_ASAP;
     repl_heard(r, &(struct repl_event){ .kind = REPL_APPLY_FAILED, .text = bytes_of_str(why) });
 }
+
+static const struct client_kind master_kind = {
+    .writer = client_null_writer,
+    .gates = CLIENT_GATES_NONE,
+    .letter = 'M',
+    .is_link = true,
+    .replicates = true,
+    .extra = sizeof(struct master_input),
+    .failed = on_failed,
+    .heartbeat = on_ping,
+    .protocol_error = on_protocol_error,
+    .skips = skips,
+};
 
 void upstream_free(struct replication *r)
 {

@@ -10,9 +10,9 @@
 #include "common/num.h"
 #include "common/sizes.h"
 #include "server/base/parts.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/upcalls.h"
 #include "server/gateway/program/interpreter.h"
-#include "server/request/upcalls.h"
 
 enum {
     RANGES_MAX = 64, /* per call */

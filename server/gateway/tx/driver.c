@@ -7,7 +7,6 @@
 #include "common/memory/alloc.h"
 #include "replication/strong.h"
 #include "server/drivers/cluster/cluster.h"
-#include "server/drivers/migration/upcalls.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
 #include "server/gateway/messages.h"
@@ -15,6 +14,7 @@
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 #include "server/request/propagate.h"
+#include "server/request/published.h"
 #include "server/request/slot_locks.h"
 #include "server/script/flags.h"
 
@@ -220,8 +220,8 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
     d->node = node;
     d->cluster = cluster_driver_machine(node_cluster(node));
     d->text = BUF_INIT(BUF_UNLIMITED);
-    d->locks = slot_locks_new(node, tx_driver_vacate);
-    d->machine = tx_machine_new(&host, hooks, seed);
+    d->locks = slot_locks_new(node);
+    node_published(node)->ledger = d->machine = tx_machine_new(&host, hooks, seed);
     drivers_observe(node, &observer);
     gateway_listen(node, GATEWAY_TOPIC_TRANSACTIONS, &events);
 }
@@ -231,6 +231,7 @@ void tx_driver_stop(struct node *node)
     struct tx_driver *d = node->tx;
     if (!d)
         return;
+    node_published(node)->ledger = NULL;
     tx_machine_free(d->machine);
     slot_locks_free(d->locks);
     buf_done(&d->text);

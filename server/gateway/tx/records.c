@@ -7,7 +7,6 @@
 #include "replication/membership.h"
 #include "server/disk/aof.h"
 #include "server/disk/upcalls.h"
-#include "server/drivers/migration/upcalls.h"
 #include "server/persist/rdb_format.h"
 #include "server/request/propagate.h"
 
@@ -56,20 +55,4 @@ void tx_ledger_replace(struct node *node, struct bytes records)
         return;
     tx_clear(node->tx->machine);
     (void)tx_replay(node->tx->machine, records);
-}
-
-bool tx_driver_vacate(struct node *node, const uint8_t *slots)
-{
-    return !node->tx || tx_vacate(node->tx->machine, slots);
-}
-
-void tx_driver_export_ended(struct node *node, struct buf *ret_records)
-{
-    if (node->tx)
-        tx_export_ended(node->tx->machine, ret_records);
-}
-
-bool tx_driver_import_ended(struct node *node, struct bytes records)
-{
-    return !node->tx || tx_import_ended(node->tx->machine, records);
 }

@@ -7,7 +7,7 @@
 #include "server/gateway/gateway.h"
 #include "server/request/dispatch.h"
 #include "server/request/slot_locks.h"
-#include "server/request/upcalls.h"
+#include "server/request/published.h"
 
 enum {
     DRAIN_MS = 1000, /* After this time, a planned failover leaves the remaining transactions to the successor. */
@@ -37,7 +37,7 @@ static enum tx_mode current_mode(struct tx_driver *d)
         mode = paused_mode(d);
     else
         d->drain_until = 0;
-    if (cluster_is_replica(d->cluster) || replication_is_replica(node_replication(d->node)) ||
+    if (cluster_is_replica(d->cluster) || node_published(d->node)->replica ||
         (gates & (GATE_LOADING | GATE_LOADING_BESIDE)))
         return TX_FOLLOWING;
     bool serves = cluster_ok(d->cluster) && !(gates & GATE_STRONG) && !dispatch_is_busy(node_dispatch(d->node));
