@@ -1,4 +1,4 @@
-/* The node: makes the parts, wires their hooks to each other, and frees them (see node.h; the files: node_inner.h). */
+/* The node: wires the hooks of its parts to each other (see node.h; the files: node_inner.h). */
 #include "server/node_inner.h"
 
 #include "cluster/gateway/changes.h"
@@ -7,50 +7,31 @@
 #include "common/log.h"
 #include "common/prng.h"
 #include "common/text.h"
-#include "server/clients/certificates.h"
-#include "server/clients/acl.h"
-#include "server/clients/acl_log.h"
-#include "server/disk/aof.h"
-#include "server/disk/aof_load.h"
 #include "server/clients/blocked.h"
 #include "server/clients/client_evict.h"
 #include "server/request/client_input.h"
 #include "server/clients/clients.h"
 #include "server/loop/process.h"
-#include "server/memory/defrag.h"
 #include "server/request/dispatch.h"
-#include "server/drivers/balance/balance.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
-#include "server/drivers/sentinel/sentinel.h"
 #include "server/drivers/migration/migrations.h"
-#include "server/drivers/replication/strong.h"
-#include "server/drivers/shutdown/ending.h"
-#include "server/memory/eviction.h"
 #include "server/clients/guard.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/gateway.h"
-#include "server/gateway/program/program.h"
 #include "server/http/http.h"
+#include "server/base/events.h"
 #include "server/base/latency.h"
 #include "server/clients/listeners.h"
-#include "server/disk/loading.h"
-#include "server/drivers/migration/migrate.h"
 #include "server/clients/monitor.h"
 #include "server/clients/multi.h"
 #include "server/clients/watch.h"
 #include "server/request/propagate.h"
 #include "server/clients/pubsub.h"
 #include "server/disk/saving.h"
-#include "server/request/scripting.h"
-#include "server/clients/slowlog.h"
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
 #include "server/clients/wait.h"
-#include "server/observe/doctor.h"
-#include "server/observe/heavy_slots.h"
-#include "server/observe/large_keys.h"
-#include "server/observe/history.h"
 
 /* ---- hooks of the keyspace ---- */
 
@@ -231,18 +212,6 @@ static void on_execute(void *ctx)
     replication_after_run(n->replication);
 }
 
-static void on_after_wait(void *ctx)
-{
-    struct node *n = ctx;
-    turns_begin(&state_of(n)->turns, io_now_monotonic(n->io), latency_enabled(n->latency));
-    ks_set_now(n->ks, io_now_wall(n->io) / 1000);
-    dispatch_begin_turn(n->dispatch);
-    if (n->cluster)
-        cluster_driver_after_wait(n->cluster);
-    if (n->sentinel)
-        sentinel_driver_after_wait(n->sentinel);
-}
-
 /* ---- life ---- */
 
 static void make_ids(struct node *n)
@@ -269,8 +238,8 @@ static int start_loop(struct node *n)
         .error_written = on_error_written,
         .writer_moved = on_writer_moved,
         .execute = on_execute,
-        .before_wait = turn_before_wait,
-        .after_wait = on_after_wait,
+        .before_wait = phases_before_wait,
+        .after_wait = phases_after_wait,
         .ctx = n,
     };
     struct io_config cfg = { .backend = (enum io_backend)n->options->net.io_backend };
@@ -280,45 +249,22 @@ static int start_loop(struct node *n)
     return r;
 }
 
-static void make_parts(struct node *n)
+struct keyspace *node_new_keyspace(struct node *n)
 {
     struct options *o = n->options;
     struct ks_hooks hooks = { n, on_removed, on_notify, on_touched, on_flushed,
                               clock_monotonic_us, on_freed, on_fields_removed };
-    n->ks = ks_new(o->cluster.enabled ? o->cluster.databases : o->process.databases, &o->keyspace, &hooks);
+    int databases = o->cluster.enabled ? o->cluster.databases : o->process.databases;
+    struct keyspace *ks = ks_new(databases, &o->keyspace, &hooks);
     if (o->cluster.enabled)
-        ks_keep_by_slot(n->ks);
-    ks_set_now(n->ks, n->start_ms);
-    n->stats = stats_new();
-    n->history = history_new(n, n->start_ms);
-    n->events = history_events(n->history);
-    n->commandlogs[COMMANDLOG_SLOW] = slowlog_new(&o->monitor.slowlog_max_len);
-    n->commandlogs[COMMANDLOG_LARGE_REQUEST] = slowlog_new(&o->monitor.large_request_max_len);
-    n->commandlogs[COMMANDLOG_LARGE_REPLY] = slowlog_new(&o->monitor.large_reply_max_len);
-    n->latency = latency_new(&o->monitor);
-    n->monitors = monitors_new();
-    n->pubsub = pubsub_new();
-    n->tracking = tracking_new(n);
-    n->propagate = propagate_new();
-    n->watches = watch_table_new();
-    n->blocked = blocked_new(n);
-    n->waits = waits_new(dispatch_call_again);
-    n->ending = ending_new(n);
-    n->acl = acl_new(n);
-    n->acl_log = acl_log_new(n);
-    n->clients = clients_new(n, &(struct clients_hooks){ n, on_kept, on_leaves, on_asked_for_call, on_asked_for_room });
-    n->dispatch = dispatch_new(n);
-    n->hot_keys = hot_keys_new(n);
-    n->large_keys = large_keys_new(n);
-    n->scripting = scripting_new(n);
-    n->migrations = migrations_new(n);
-    n->snapshots = snapshots_new(n);
-    n->saving = saving_new(n);
-    n->loading = loading_new(n);
-    n->eviction = eviction_new(n);
-    n->defrag = defrag_new(n);
-    n->aof = aof_new(n);
-    n->replication = replication_new(n);
+        ks_keep_by_slot(ks);
+    ks_set_now(ks, n->start_ms);
+    return ks;
+}
+
+struct clients *node_new_clients(struct node *n)
+{
+    return clients_new(n, &(struct clients_hooks){ n, on_kept, on_leaves, on_asked_for_call, on_asked_for_room });
 }
 
 int node_new(struct config *config, struct options *options, int argc, char **argv, struct node **ret_node)
@@ -334,36 +280,12 @@ int node_new(struct config *config, struct options *options, int argc, char **ar
         n->argv[i] = mem_strdup(argv[i]);
     make_ids(n);
     int r = start_loop(n);
-    if (r == 0) {
-        make_parts(n);
-        r = acl_start(n->acl);
-    }
     if (r == 0)
-        r = strong_driver_new(n, &n->strong);
-    if (r == 0 && options->sentinel)
-        r = sentinel_driver_new(n, &n->sentinel);
-    if (r == 0)
-        r = certificates_new(n, &n->certificates);
-    if (r == 0)
-        r = listeners_new(n, &n->listeners);
-    if (r == 0)
-        n->http = http_new(n);
-    if (r == 0 && options->cluster.enabled)
-        r = cluster_driver_new(n, &n->cluster);
-    if (n->cluster) {
-        n->served = cluster_served(cluster_driver_machine(n->cluster));
-        n->slot_jobs = slot_jobs_new(n, cluster_driver_machine(n->cluster));
-        n->heavy_slots = heavy_slots_new(n);
-        n->balancer = balancer_new(n);
-        n->gateway = gateway_new(n);
-        n->classes = classes_new(n);
-        n->programs = programs_new(n);
-    }
+        r = phases_start(n);
     if (r < 0) {
         node_free(n);
         return r;
     }
-    n->doctor = doctor_new(n);
     n->stats->startup_memory = mem_used();
     n->stats->reset_at = n->start_ms;
     *ret_node = n;
@@ -374,67 +296,7 @@ void node_free(struct node *n)
 {
     if (!n)
         return;
-    if (n->scripting)
-        scripting_abort(n->scripting);
-    programs_free(n->programs);
-    n->programs = NULL;
-    replication_end(n->replication);
-    aof_load_free(state_of(n)->aof_load);
-    saving_end(n->saving);
-    snapshots_end(n->snapshots);
-    sentinel_driver_free(n->sentinel);
-    n->sentinel = NULL;
-    n->observers_n = 0;
-    listeners_close(n->listeners);
-    slot_jobs_free(n->slot_jobs);
-    n->slot_jobs = NULL;
-    cluster_driver_free(n->cluster);
-    n->cluster = NULL;
-    n->served = NULL;
-    if (n->io)
-        io_take_back(n->io);
-    http_free(n->http);
-    classes_stop(n->classes);
-    clients_free(n->clients);
-    gateway_free(n->gateway);
-    classes_free(n->classes);
-    n->classes = NULL;
-    scripting_free(n->scripting);
-    migrations_free(n->migrations);
-    replication_free(n->replication);
-    strong_driver_free(n->strong);
-    defrag_free(n->defrag);
-    eviction_free(n->eviction);
-    loading_free(n->loading); /* a load that is given up empties the keyspace, which tells the parts below */
-    aof_free(n->aof);         /* Closing clients and ending replication still use persistence. */
-    saving_free(n->saving);
-    snapshots_free(n->snapshots);
-    hot_keys_free(n->hot_keys);
-    large_keys_free(n->large_keys);
-    heavy_slots_free(n->heavy_slots);
-    balancer_free(n->balancer);
-    dispatch_free(n->dispatch);
-    blocked_free(n->blocked);
-    waits_free(n->waits);
-    ending_free(n->ending);
-    acl_log_free(n->acl_log);
-    acl_free(n->acl);
-    watch_table_free(n->watches);
-    propagate_free(n->propagate);
-    tracking_free(n->tracking);
-    pubsub_free(n->pubsub);
-    monitors_free(n->monitors);
-    latency_free(n->latency);
-    for (int i = 0; i < COMMANDLOGS_N; i++)
-        slowlog_free(n->commandlogs[i]);
-    stats_free(n->stats);
-    if (n->ks)
-        ks_free(n->ks);
-    if (n->io)
-        io_free(n->io);
-    doctor_free(n->doctor);
-    history_free(n->history);
-    certificates_free(n->certificates);
+    phases_end(n);
     for (char **a = n->argv; *a; a++)
         mem_free(*a);
     mem_free(n->argv);

@@ -1,8 +1,9 @@
 /* What the files of the node itself share. Nobody else includes this.
  *
- *     node.c       makes the parts, wires their hooks, frees them
+ *     node.c       wires the hooks of the parts
+ *     phases.c     the table of the parts, from their creation to their end
  *     start.c      node_run: loads the data, then serves
- *     turn.c       what is done in each turn of the loop, and `hz` times a second
+ *     turn.c       expiration, freeing memory and the cron
  *     shutdown.c   SHUTDOWN and signals */
 #pragma once
 
@@ -18,7 +19,7 @@ struct node_state {
     struct node node;          /* the first: see state_of */
     struct published published;
     struct aof_load *aof_load; /* of the start; NULL: there was none to load */
-    usec_t next_cron;  /* monotonic us; see schedule_cron */
+    usec_t next_cron;  /* monotonic us; see turn_schedule_cron */
     usec_t cron_target, cron_period; /* when `hz` alone would run it next, and how often */
     uint64_t cron_runs;
     bool cron_paused;  /* DEBUG PAUSE-CRON */
@@ -43,7 +44,25 @@ static inline struct node_state *state_of(struct node *n)
     return (struct node_state *)n;
 }
 
-/* turn.c: as before_wait of io_handler. */
-usec_t turn_before_wait(void *ctx);
-/* shutdown.c: a signal came since the last turn. */
-void shutdown_check_signal(struct node *);
+/* node.c: these parts are created with the node's hooks. */
+struct keyspace *node_new_keyspace(struct node *);
+struct clients *node_new_clients(struct node *);
+
+/* phases.c */
+int phases_start(struct node *); /* 0 or -errno, which is logged; phases_end must follow in both cases */
+void phases_end(struct node *);
+void phases_after_wait(void *node); /* as in io_handler */
+usec_t phases_before_wait(void *node);
+void phases_cron(struct node *, usec_t now);
+
+/* turn.c; times are monotonic */
+usec_t turn_background_share(struct node *, usec_t now);
+usec_t turn_expire(struct node *, usec_t now, usec_t budget_us);
+void turn_free_memory(struct node *, usec_t budget_us);
+void turn_cron(struct node *, usec_t now, usec_t budget_us);
+usec_t turn_schedule_cron(struct node *, usec_t cluster_deadline); /* sets and returns `next_cron` */
+
+/* shutdown.c */
+void shutdown_check_signal(struct node *); /* acts on a signal that came since the last iteration */
+void shutdown_stop_script(struct node *);  /* the same while a script is suspended */
+void shutdown_check_ending(struct node *); /* completes a shutdown that no longer waits for replicas */

@@ -17,6 +17,7 @@
 #include "server/loop/process.h"
 #include "server/snapshot/snapshot.h"
 #include "server/request/dispatch.h"
+#include "server/request/scripting.h"
 
 /* SIGUSR1, which `ouro-slots serve` sends to all of its nodes before SIGTERM. It begins the same shutdown, but the node
  * keeps serving the other gateways until that second signal. */
@@ -159,4 +160,24 @@ void shutdown_check_signal(struct node *n)
     if (r < 0)
         log_warning("%s received but errors trying to shut down the server, check the logs for more information",
                     signo == 2 ? "SIGINT" : "SIGTERM");
+}
+
+void shutdown_stop_script(struct node *n)
+{
+    struct node_state *s = state_of(n);
+    if (!s->signalled || s->signal_ignored == s->signalled)
+        return;
+    s->signal_ignored = s->signalled;
+    log_warning("A script is running; shutting down when it finishes");
+    if (scripting_kill(n->scripting, SCRIPTING_SCRIPT) == SCRIPT_OF_OTHER_KIND)
+        (void)scripting_kill(n->scripting, SCRIPTING_FUNCTION);
+}
+
+void shutdown_check_ending(struct node *n)
+{
+    unsigned flags;
+    if (!ending_is_over(n->ending, &flags))
+        return;
+    node_shutdown(n, flags);
+    state_of(n)->ends_by_signal = false;
 }
