@@ -187,8 +187,8 @@ def test_a_sentinel_failover_that_loses_writes_forks_the_history(make, start, tm
 
 
 @pytest.mark.slow
-def test_a_flush_is_undone_after_a_rewrite_and_a_lost_shard_is_rebuilt(make, tmp_path):
-    cluster, path = make(3, "--appendonly", "yes", "--cluster-node-timeout", "1000"), tmp_path / "archive"
+def test_a_flush_is_undone_after_a_rewrite_and_each_lost_shard_is_rebuilt_with_its_last_writes(make, tmp_path):
+    cluster, path = make(3, "--appendonly", "yes", "--cluster-require-full-coverage", "no", "--cluster-node-timeout", "1000"), tmp_path / "archive"
     write(cluster, sample())
     with Archiver(address(cluster), path) as archiver:
         write(cluster, [("SET", "other", 1), ("SET", "cart:1", "full")], db=1)
@@ -209,14 +209,19 @@ def test_a_flush_is_undone_after_a_rewrite_and_a_lost_shard_is_rebuilt(make, tmp
         assert contents(cluster) == expected
         archiver.mark()
 
-        cluster.nodes[0].may_die = True
-        cluster.nodes[0].stop(signal.SIGKILL)
-        lost, new = cluster.nodes[0], cluster.add(args=["--cluster-databases", "4"])
-        wait_until(lambda: "fail" in str(cluster.nodes[1].cmd("CLUSTER", "NODES")).replace("fail?", ""), 60)
-        wait_until(lambda: any(g["slots"] == "0-5460" and lost.address in g["cause"] for g in listing(path)["gaps"]), 60, 0.1)
+        lost, later, _ = cluster.nodes
+        lost.may_die = later.may_die = True
+        lost.stop(signal.SIGKILL)
+        wait_until(lambda: "fail" in str(later.cmd("CLUSTER", "NODES")).replace("fail?", ""), 60)
         slots("backup", address(cluster), tmp_path / "partial", "--allow-partial", "--wait", 0)
-        assert "lacks the lost slot" in slots("replace", address(cluster), new.address, "--from", tmp_path / "partial", code=1)
-        assert time_used(slots("replace", address(cluster), new.address, "--from", path)) > good
+        new = [cluster.add(args=["--cluster-databases", "4"]).address for _ in range(2)]
+        assert "is partial" in slots("replace", address(cluster), *new, "--from", tmp_path / "partial", code=1)
+        assert later.cmd("SET", key_on(1, "late"), 1) == b"OK"
+        expected[0, key_on(1, "late").encode()] = (b"string", b"1", -1)
+        ends = set()    # The next point may have been taken already.
+        wait_until(lambda: ends.update(g["to"] for g in listing(path)["gaps"][-1:] if g["slots"] == "0-5460") or len(ends) > 2, 60, 0.1)
+        later.stop(signal.SIGKILL)
+        assert time_used(slots("replace", address(cluster), *new, "--from", path)) > good
         assert contents(cluster) == expected
 
 

@@ -146,14 +146,14 @@ def test_a_lost_shard_is_given_up_only_on_request(tmp_path):
         assert new.cmd("ACL", "SETUSER", "default", "+@all") == b"OK"
         written, deleted = [key for key in data if key_slot(key) >= 10923][:2]
         assert new.cmd("SET", written, data[written]) == b"OK"
-        for node in (seed, second, new):        # A restart also empties the script cache.
-            assert node.cmd("SCRIPT", "FLUSH") == b"OK"
         assert slots_json(*replace)[-1]["restored"] == new.cmd("DBSIZE") == keys
         check(c, data)
         assert new.cmd("DEL", deleted) == 1 and b"ouro_unfinished_restore" not in sum(new.cmd("FUNCTION", "LIST"), [])
-        for node in (seed, second, new):
-            assert node.cmd("SCRIPT", "FLUSH") == b"OK"
         assert "backup is not used" in slots(*replace) and not new.cmd("EXISTS", deleted)
+        assert new.cmd("FLUSHALL") == b"OK"
+        for node in (seed, second, new):        # A restart also empties the script cache.
+            assert node.cmd("SCRIPT", "FLUSH") == b"OK"
+        assert "backup is not used" in slots(*replace) and new.cmd("DBSIZE") == 0
 
         kill(new)
         slots("replace", seed.address, "--empty")

@@ -436,20 +436,11 @@ static bool add_flushes(struct selection *s)
 
 /* ---- Both ---- */
 
-/* `replace` checks the archive before it knows the lost slots for certain. */
-static const uint8_t *slots_without_nodes(struct archive *a)
-{
-    uint8_t *slots = arena_alloc(&a->arena, SLOTS);
-    for (int slot = 0; slot < SLOTS; slot++)
-        slots[slot] = !a->f->owner[slot] || !a->f->owner[slot]->reachable;
-    return memchr(slots, 1, SLOTS) ? slots : NULL;
-}
-
 bool continuous_add(struct archive *a, const char *path)
 {
     const struct options *o = a->f->o;
     struct selection s = { a, catalog_open(path), o->transfer.until * 1000, .flushes = BUF_INIT(BUF_UNLIMITED) };
-    s.c->selected = a->selected || o->which != COMMAND_REPLACE ? a->selected : slots_without_nodes(a);
+    s.c->selected = a->selected;
     s.wants_dead_nodes = o->which == COMMAND_REPLACE && !s.until_ms;
     a->is_continuous = a->cut_at_time = true;
     bool ok = false;

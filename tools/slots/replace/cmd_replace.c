@@ -156,11 +156,11 @@ static bool new_nodes_suffice(const struct replacement *r)
 static bool plan(struct replacement *r)
 {
     struct fleet *f = r->f;
-    if (!casualties_select(f) || !find_lost_shards(r) || (f->o->from && !restore_check(f, f->o->from)) ||
-        !takeover_offer(f))
+    if (!casualties_select(f) || !find_lost_shards(r) || !takeover_offer(f))
         return false;
     choose_seats(r);
-    if (!choose_heirs(r) || !inherit_settings(f, r->seats) || !new_nodes_suffice(r))
+    if (!choose_heirs(r) || (f->o->from && !restore_lost_slots(f, r->heir, NULL)) || !inherit_settings(f, r->seats) ||
+        !new_nodes_suffice(r))
         return false;
     join_describe(f, r->seats);
     EACH_MEMBER(f, m) {
@@ -221,60 +221,35 @@ static bool assign_lost_slots(struct replacement *r)
     return true;
 }
 
-static bool ask_about_restore(const struct member *node, bool (*ask)(struct member *, const char *))
-{
-    char note[96];
-    bool any = false;
-    (void)snprintf(note, sizeof(note), "-- ouro-slots replace restored %s", node->id);
-    EACH_MEMBER(node->fleet, m)
-        any |= ask(m, note);
-    return any;
-}
-
-/* A repeated restore would bring back the keys that were deleted since the first one. A shard that has keys is
- * therefore restored only while it has the mark, which survives restarts. An empty one may have been assigned without a
- * mark. */
+/* A repeated restore would bring back the keys that were deleted since the first one, even if that has left the shard
+ * empty. Only the mark, which is saved and replicated with the keys, proves that a restore is unfinished. */
 static bool awaits_restore(struct member *m)
 {
-    return m->slots && has_only_new_nodes(m) &&
-           (flush_member_has_mark(m, MARK_NOTE) || (info_keys(m->info) == 0 && !ask_about_restore(m, member_has_note)));
-}
-
-static void record_restore(struct fleet *f)
-{
-    EACH_MEMBER(f, m) {
-        if (!m->named || !has_only_new_nodes(member_shard(m)))
-            continue;
-        (void)ask_about_restore(m, member_add_note);
-        if (!m->replica && flush_member_has_mark(m, MARK_NOTE))
-            flush_unmark_member(m);
-    }
+    return m->slots && has_only_new_nodes(m) && flush_member_has_mark(m, MARK_NOTE);
 }
 
 static bool restore_lost_keys(struct replacement *r)
 {
     struct fleet *f = r->f;
-    bool slots[SLOTS];
     int n = 0;
-    for (int s = 0; s < SLOTS; s++)
-        slots[s] = r->heir[s];
     EACH_MEMBER(f, m) {
         bool unfinished = awaits_restore(m);
         for (int s = 0; unfinished && s < SLOTS; s++)
-            slots[s] |= f->owner[s] == m;
+            r->heir[s] = f->owner[s] == m ? m : r->heir[s];
     }
     for (int s = 0; s < SLOTS; s++)
-        n += slots[s];
+        n += r->heir[s] != NULL;
     if (!n) {
-        progress_warn("the backup is not used, because every shard has a surviving node or is already in use. To add "
+        progress_warn("the backup is not used, because every shard has a surviving node or was already rebuilt. To add "
                       "missing keys, run 'ouro-slots restore --keep-existing'");
         return true;
     }
     progress_step("Restore the keys of %d slot%s from %s", PLURAL(n), f->o->from);
-    if (!restore_slots(f, f->o->from, slots, &r->restored))
+    if (!restore_lost_slots(f, r->heir, &r->restored))
         return false;
-    if (!f->o->dry_run)
-        record_restore(f);
+    EACH_MEMBER(f, m)
+        if (!f->o->dry_run && awaits_restore(m))
+            flush_unmark_member(m);
     if (!r->restored)
         progress_warn("%s has no keys for the lost slots", f->o->from);
     return true;

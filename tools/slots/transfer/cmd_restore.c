@@ -367,46 +367,47 @@ static bool check_until(const struct archive *a, bool may_end_earlier)
                             "and its zone, or omit the option", time_text(until, text));
 }
 
-static bool is_lost(const struct fleet *f, int slot)
-{
-    bool lost = true;
-    for (int i = 0; lost && f->owner[slot] && i < f->n; i++)
-        lost = !f->members[i]->reachable || member_shard(f->members[i]) != f->owner[slot];
-    return lost;
-}
-
-bool restore_check(struct fleet *f, const char *path)
-{
-    struct archive *a = archive_new(f);
-    a->is_supplement = true;
-    bool ok = archive_add(a, path) && check_until(a, true) && archive_walk(a, "checking", NULL, NULL);
-    uint8_t missing[SLOTS];
-    (void)manifest_missing_slots(a, missing);
-    for (int s = 0; ok && !f->o->transfer.allow_partial && s < SLOTS; s++)
-        if (missing[s] && is_lost(f, s))
-            ok = fleet_fail(f, "%s is a partial backup that lacks the lost slot %d; use an earlier backup", path, s);
-    archive_free(a);
-    return ok;
-}
-
-bool restore_slots(struct fleet *f, const char *path, const bool slots[SLOTS], uint64_t *ret_keys)
+/* Restores the slots of one heir, or those of all if `only` is NULL. */
+static bool restore_inherited(struct fleet *f, struct member *const heirs[SLOTS], const struct member *only,
+                              uint64_t *keys)
 {
     struct restore *r = restore_new(f);
     r->existing = EXISTING_KEEP;
     r->selective = r->archive->is_supplement = true;
     for (int s = 0; s < SLOTS; s++)
-        r->slots[s] = slots[s];
-    target_adopt_encodings(f);
-    bool ok = archive_add(r->archive, path) && archive_walk(r->archive, "checking", survey_key, r) &&
-              (f->o->dry_run || (check_target(r) && write_all(r)));
+        r->slots[s] = only ? heirs[s] == only : heirs[s] != NULL;
+    bool ok = archive_add(r->archive, f->o->from) && check_until(r->archive, true) &&
+              archive_walk(r->archive, "checking", survey_key, r) &&
+              (!keys ? is_complete(r) : f->o->dry_run || (check_target(r) && write_all(r)));
     char text[TIME_TEXT_SIZE];
-    if (ok && r->archive->is_backup)
-        progress_step("These keys are as of %s", time_text(r->archive->time / 1000, text));
+    if (ok && keys && r->archive->is_backup)
+        progress_step("The keys of %s are as of %s", only ? only->address : "these slots",
+                      time_text(r->archive->time / 1000, text));
     if (ok && r->loader.kept)
         progress_warn("keys that already existed and were not overwritten: %" PRIu64, r->loader.kept);
-    *ret_keys = r->keys;
+    if (keys)
+        *keys += r->keys;
     restore_free(r);
     return ok;
+}
+
+/* Shards can fail at different times, so each gets its own last second of an archive. A common time would lose more
+ * writes and gain no consistency, because the surviving shards are newer than both. */
+bool restore_lost_slots(struct fleet *f, struct member *const heirs[SLOTS], uint64_t *keys)
+{
+    if (keys)
+        target_adopt_encodings(f);
+    bool by_shard = !f->o->transfer.until && continuous_is_archive(f->o->from);
+    EACH_MEMBER(f, m) {
+        int s = 0;
+        while (s < SLOTS && heirs[s] != m)
+            s++;
+        if (s < SLOTS && !by_shard)
+            return restore_inherited(f, heirs, NULL, keys);
+        if (s < SLOTS && !restore_inherited(f, heirs, m, keys))
+            return false;
+    }
+    return true;
 }
 
 static bool read_sources(struct restore *r)

@@ -1,10 +1,8 @@
-/* Restoring for other commands. `path` is anything that `ouro-slots restore` accepts. */
+/* The restore of `replace --from`, which takes anything that `ouro-slots restore` accepts. */
 #pragma once
 
 #include "tools/slots/fleet/fleet.h"
 
-/* Reads and checks all files, without contacting a server. */
-bool restore_check(struct fleet *, const char *path);
-/* Restores the keys of these slots to their current owners. It keeps existing keys, so it can be repeated. The caller
- * has opened and locked the fleet. A dry run only counts the keys. */
-bool restore_slots(struct fleet *, const char *path, const bool slots[SLOTS], uint64_t *ret_keys);
+/* Restores the keys of the slots that have an heir, and adds their number to `keys`. It keeps existing keys, so it can
+ * be repeated. The caller has opened and locked the fleet. If `keys` is NULL, it only reads and checks the files. */
+bool restore_lost_slots(struct fleet *, struct member *const heirs[SLOTS], uint64_t *keys);
