@@ -125,8 +125,9 @@ def test_repeating_a_finished_cutover_changes_nothing(make):
     assert "source is paused" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
     assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
     assert "may have finished" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
-    write(target, [("DEL", "newer", "s1")])     # An interrupted import leaves this state.
-    slots(*command)
+    write(target, [("DEL", "newer", "s1")])     # An interrupted import leaves this state too.
+    assert "may have finished" in slots(*command, code=1) and not target.nodes[0].cmd("EXISTS", "s1")
+    slots(*command, "--allow-mismatch")
     assert contents(target) == contents(source)
 
 

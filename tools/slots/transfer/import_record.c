@@ -2,8 +2,8 @@
  *
  * The record must not be part of the data, and must work with every server. It is therefore a set of facts, each a
  * note on the target's nodes (see masters.h). A fact cannot be deleted, so the imports into one selection of keys are
- * numbered, and only the facts of the last one count. If all nodes have lost their notes, the pause of the source or
- * the keys themselves can still reveal a finished import. */
+ * numbered, and only the facts of the last one count. If the nodes may have lost their notes, the target counts
+ * as in use, because its keys cannot tell an interrupted import from a finished one whose clients have deleted some. */
 #include <inttypes.h>
 
 #include "common/sha.h"
@@ -124,10 +124,8 @@ enum import_history import_read_history(struct import *im)
     bool paused = im->o->follow && import_source_is_paused(im);
     if (!number && paused)
         return IMPORT_PROBABLY_CUT_OVER;
-    if (!number) {
-        bool matters = im->o->flush && !im->o->allow_mismatch && may_have_lost_notes(im);
-        return matters && import_target_has_diverged(im) ? IMPORT_POSSIBLY_IN_USE : IMPORT_UNKNOWN;
-    }
+    if (!number)
+        return im->o->flush && may_have_lost_notes(im) ? IMPORT_POSSIBLY_IN_USE : IMPORT_UNKNOWN;
     bool unchanged = is_unchanged_since(im, number);
     if (is_known(im, number, OF_THIS_SOURCE) && (im->o->follow ? paused : unchanged && !im->o->flush))
         return IMPORT_DONE;

@@ -31,7 +31,6 @@ struct comparison {
     struct member *readers[SLOTS]; /* of the source */
     bool has_exact_ttls;
     uint64_t keys, differences, omitted;
-    bool shares_key;
 };
 
 /* ---- One key ---- */
@@ -256,39 +255,6 @@ static struct comparison *comparison_new(struct import *im)
             c->readers[slot] = s->claims[slot] == CLAIM_OWNED ? s->reader : c->readers[slot];
     }
     return c;
-}
-
-/* Ends the scan as soon as the answer is known. */
-static bool look_for_divergence(void *context, const struct keyset *page)
-{
-    struct comparison *c = context;
-    struct keyset keys = { 0 };
-    for (size_t i = 0; i < page->n; i++)
-        (void)keyset_add(&keys, import_source_db(c->im, page->items[i].db), page->items[i].key);
-    struct summary *source = mem_zalloc((2 * keys.n + 1) * sizeof(*source)), *target = source + keys.n;
-    unsigned flags = c->differences ? 0 : KEYS_VALUES;
-    hash_hidden_before = wall_ms() + HORIZON_MS;
-    bool ok = read_side(c, false, &keys, flags, source) && read_side(c, true, &keys, flags, target);
-    for (size_t i = 0; ok && i < keys.n; i++) {
-        c->shares_key |= source[i].exists;
-        c->differences += target[i].exists && difference(c, &source[i], &target[i]);
-    }
-    c->keys += keys.n;
-    progress_bar((double)c->keys, (double)masters_keys(c->im->target), "checking the target's keys");
-    mem_free(source);
-    keyset_clear(&keys);
-    return ok && !(c->shares_key && c->differences);
-}
-
-bool import_target_has_diverged(struct import *im)
-{
-    struct comparison *c = comparison_new(im);
-    msec_t hidden_before = hash_hidden_before;
-    (void)import_scan_target(im, look_for_divergence, c);
-    hash_hidden_before = hidden_before;
-    bool diverged = c->shares_key && c->differences;
-    mem_free(c);
-    return diverged;
 }
 
 bool import_verify(struct import *im)
