@@ -20,7 +20,8 @@ SOURCES = [PEERS[0], *NEWEST_PEERS, pytest.param(None, id="ouro")]
 WRITES = """SET s# #|INCR s#|INCR n#|APPEND a# #|MSET s# # s# #|MSETNX s# 1 s# 2|DEL s# l# e#|RENAME s# s#|MOVE s# 1
     |COPY l# l# DB 2 REPLACE|BITOP OR b# a# a#|RPUSH l# # #|LPOP l#|LMOVE l# l# LEFT RIGHT|SORT l# STORE l#|SADD e# # #
     |SPOP e#|SMOVE e# e# #|SUNIONSTORE e# e# e#|ZINCRBY z# 1 #|ZUNIONSTORE u# 2 z# z#|ZMPOP 2 z# z# MIN|HINCRBY h# f# 1
-    |HEXPIRE h# 9999 FIELDS 1 f#|XADD x# * f #|XGROUP CREATE x# g 0|XREADGROUP GROUP g c STREAMS x# >|EXPIRE s# 9999
+    |HEXPIRE h# 9999 FIELDS 1 f#|HDEL h# f#|HINCRBYFLOAT h# f# 1|RENAME h# h#
+    |XADD x# * f #|XGROUP CREATE x# g 0|XREADGROUP GROUP g c STREAMS x# >|EXPIRE s# 9999
     |PERSIST s#|SELECT 0|SELECT 1|PUBLISH c m|RENAME n# r##|RPOPLPUSH l# l#|LMOVE {a}# {a}# RIGHT LEFT|RENAME l# {a}#
     |EVAL redis.call('incr',KEYS[1]);redis.call('rpush',KEYS[2],1) 2 n# l#""".split("|")
 

@@ -123,6 +123,32 @@ def test_moves_between_large_keys_are_replayed_instead_of_fetched(make, shards):
     assert contents(target) == contents(source)
 
 
+@pytest.mark.parametrize("program", [NEWER[1], OURO])
+def test_the_source_sends_a_large_value_again_only_if_a_command_has_written_all_of_it(make, program):
+    source, target = make(program=program), make(2)
+    node, members = source.nodes[0], [os.urandom(100) for _ in range(2000)]
+    write(source, [("SADD", "set", *members), ("SADD", "few", members[0]), ("RPUSH", "a", *members), ("HSET", "hash", *members),
+                   ("HSETEX", "hash", "PXAT", FAR, "FIELDS", 2, "n", 1, "gone", 1)])
+
+    def copies(*commands):
+        before = dumps(node)
+        for db, *command in commands:
+            write(source, [command], db)
+            await_target(source, target, tool)
+        return dumps(node) - before
+    with following(source, target, "--verify") as tool:
+        await_target(source, target, tool)
+        assert copies((0, "RENAME", "a", "b")) == 1
+        write(target, [("HDEL", "hash", "n", "gone")])      # as if they had expired there
+        assert copies((0, "RENAME", "b", "a"), (0, "MOVE", "a", 1), (1, "RENAME", "a", "b")) == 0
+        assert copies((0, "HINCRBY", "hash", "n", 1), (0, "HINCRBY", "hash", "new", 1), (0, "HINCRBYFLOAT", "hash", "n", 1),
+                      (0, "HPERSIST", "hash", "FIELDS", 1, "gone")) == 0
+        for command in ("SINTERSTORE", "small", "set", "few"), ("SUNIONSTORE", "large", "set", "few"):
+            assert copies((0, *command)) == 1, "only the destination is read"
+        write(source, [("MULTI",), ("HINCRBY", "hash", "n", 1), ("RENAME", "hash", "{hash}2"), ("SET", "hash", 1), ("EXEC",)])
+        assert "no difference" in cut_over(tool)
+
+
 @pytest.mark.parametrize("program", [*NEWER, OURO])
 def test_a_cutover_succeeds_while_hashes_expire_through_their_fields(make, program):
     source, target = make(program=program), make()

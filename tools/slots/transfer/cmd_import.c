@@ -165,12 +165,12 @@ static bool copy_keys(struct import *im, bool flush)
 static void reset(struct import *im)
 {
     for (int i = 0; i < im->n; i++) {
-        sync_close(&im->links[i]);
-        keyset_clear(&im->shards[i].stale);
-        keyset_clear(&im->shards[i].fetched);
-        keyset_clear(&im->shards[i].uncertain);
-        keyset_clear(&im->shards[i].expiring);
-        keyset_clear(&im->shards[i].emptied);
+        struct source_shard *s = &im->shards[i];
+        struct keyset *sets[] = { &s->stale,   &s->fetched,      &s->uncertain, &s->expiring,
+                                  &s->emptied, &s->stale_fields, &s->patched,   &s->large };
+        sync_close(s->link);
+        for (size_t k = 0; k < sizeof(sets) / sizeof(*sets); k++)
+            keyset_clear(sets[k]);
     }
     mem_free(im->shards);
     mem_free(im->links);

@@ -38,6 +38,10 @@ struct source_shard {
     struct keyset uncertain; /* fetched keys whose copy may lack the writes after the offset in `number` */
     struct keyset expiring;  /* keys of the current batch, with their remaining TTLs in milliseconds */
     struct keyset emptied;   /* keys that data has been moved out of. `number` is 1 while one is known not to exist. */
+    struct keyset stale_fields; /* hash fields that must be fetched again; see import_make_field_stale */
+    struct keyset patched;      /* hashes with a stale field, or with one that was fetched ahead of the stream */
+    struct keyset large;        /* keys whose values were large when they were last fetched */
+    double relocated_until;     /* It is ahead of the clock while moving those takes over half of the time. */
     struct write_batch batch;
 };
 
@@ -146,7 +150,11 @@ struct move_command {
  * value. It returns false if the command is skipped. */
 bool import_replay(struct source_shard *, int argc, const struct bytes *argv, int key, bool blind);
 void import_replay_move(struct source_shard *, const struct move_command *);
-void import_expect_field(struct source_shard *, struct bytes key, struct bytes field); /* or else the key is stale */
+/* Moves a large value within the target, without reading the source. It returns false if it has done nothing. */
+bool import_relocate(struct source_shard *, struct bytes from, int to_db, struct bytes to);
+void import_expect_field(struct source_shard *, struct bytes key, struct bytes field); /* or else it is stale */
+void import_make_field_stale(struct source_shard *, int db, struct bytes key, struct bytes field);
+void import_fetch_fields(struct source_shard *); /* between two batches, when the stream has reached `fetched_until` */
 void import_make_stale(struct source_shard *, int db, struct bytes key);
 void import_settle(struct source_shard *); /* queues whatever the earlier commands have deferred */
 void import_end_batch(struct source_shard *);
@@ -179,8 +187,6 @@ bool import_follow(struct import *);  /* until a cutover has succeeded */
 /* ---- import_verify.c ---- */
 
 bool import_verify(struct import *); /* prints each difference, and fails if there is one */
-/* Whether the target shares a key name with the source, and also has a key or a value that the source lacks. */
-bool import_target_has_diverged(struct import *);
 
 /* ---- import_record.c ---- */
 
@@ -188,7 +194,7 @@ bool import_target_has_diverged(struct import *);
 enum import_history {
     IMPORT_UNKNOWN,
     IMPORT_PROBABLY_CUT_OVER, /* There is no record, but the source is paused. */
-    IMPORT_POSSIBLY_IN_USE,   /* The record may be lost, and the target looks like a copy with data of its own. */
+    IMPORT_POSSIBLY_IN_USE,   /* There is no record, but the target may have lost it. */
     IMPORT_UNFINISHED,
     IMPORT_DONE,        /* It did what the command asks for, and that still holds. */
     IMPORT_REPLACEABLE, /* It has finished, and nothing has been written to the target since. */

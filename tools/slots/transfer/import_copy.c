@@ -144,6 +144,8 @@ static bool update_key(void *context, const struct key_state *k)
     s->fetched_until = keyset_add(&s->fetched, db, key)->number = k->until;
     if (k->from != k->until)
         keyset_add(&s->uncertain, db, key)->number = k->from;
+    if (k->dump.n > LARGE_VALUE)
+        (void)keyset_add(&s->large, db, key);
     (void)import_note_absence(s, db, key, !k->exists);
     return k->exists ? copy_key(s, k) : loader_delete(&s->import->loader, import_target_db(s->import, db), key);
 }

@@ -72,7 +72,7 @@ static uint64_t lag_bytes(const struct import *im)
 static bool has_stale_keys(const struct import *im)
 {
     for (int i = 0; i < im->n; i++)
-        if (im->shards[i].stale.n)
+        if (im->shards[i].stale.n || im->shards[i].stale_fields.n)
             return true;
     return false;
 }

@@ -6,11 +6,16 @@
  * pipelined, so this is known only later. A key that receives data from another is therefore checked again when all
  * replies have arrived.
  *
+ * A hash field that may have expired too early is fetched on its own. The other commands of that hash are still
+ * replayed, also those that the fetch includes, because each of them overwrites its fields or makes them stale again.
+ *
  * Databases have the numbers of the source here. A request keeps that number in its `number`. */
+#include <math.h>
+
 #include "common/keyslot.h"
 #include "import.h"
 
-enum { WAITS_PER_BATCH = 256, EMPTIED_MAX = 1 << 16 };
+enum { WAITS_PER_BATCH = 256, REMEMBERED_MAX = 1 << 16, RELOCATION_BURST_S = 5 };
 
 typedef void reply_handler(const struct request *, struct bytes key, const struct resp_token *);
 
@@ -22,6 +27,14 @@ struct key_move {
     struct bytes from, to;
     const char *push;     /* if the keys are in different slots: the command that has yet to add the element */
     struct bytes element; /* `p` is NULL until the target has popped it. */
+};
+
+/* The context of a request or a read that concerns one key. */
+struct subject {
+    struct source_shard *shard;
+    int db;
+    struct bytes name; /* a field, or the key's new name */
+    bool is_done;
 };
 
 static void send_for(struct source_shard *s, int db, reply_handler *done, int argc, const struct bytes *argv, int key)
@@ -81,8 +94,9 @@ static void on_exists_after(const struct request *r, struct bytes key, const str
 
 static void on_field_exists(const struct request *r, struct bytes key, const struct resp_token *reply)
 {
+    const struct subject *field = r->context;
     if (reply->kind != ':' || reply->n == 0)
-        doubt(r, key);
+        import_make_field_stale(field->shard, field->db, key, field->name);
 }
 
 static void on_popped(const struct request *r, struct bytes key, const struct resp_token *reply)
@@ -155,9 +169,83 @@ bool import_replay(struct source_shard *s, int argc, const struct bytes *argv, i
     return true;
 }
 
+static void make_all_stale(struct source_shard *s, const struct keyset *keys)
+{
+    for (size_t i = 0; i < keys->n; i++)
+        (void)keyset_add(&s->stale, keys->items[i].db, keys->items[i].key);
+}
+
+static bool is_exact(const struct source_shard *s, int db, struct bytes key)
+{
+    return !keyset_find(&s->stale, db, key) && !keyset_find(&s->patched, db, key);
+}
+
+/* The caller fetches whole keys from the source instead. */
+static void forgive_read(struct member *m)
+{
+    m->fleet->error[0] = '\0';
+    member_probe(m);
+}
+
+/* ---- Hash fields ---- */
+
 void import_expect_field(struct source_shard *s, struct bytes key, struct bytes field)
 {
-    send_for(s, s->db, on_field_exists, 3, (struct bytes[]){ BYTES("HEXISTS"), key, field }, 1);
+    struct subject *subject = arena_alloc(&s->batch.arena, sizeof(*subject));
+    *subject = (struct subject){ s, s->db, field };
+    const struct request r = { import_target_db(s->import, s->db), (int)key_slot(key), on_field_exists, subject, true };
+    (void)sender_add(s->import->loader.sender, &r, 3, (struct bytes[]){ BYTES("HEXISTS"), key, field }, 1);
+}
+
+/* An item of `stale_fields` consists of the key, the field and the length of the key. */
+void import_make_field_stale(struct source_shard *s, int db, struct bytes key, struct bytes field)
+{
+    if (!lacks_command(s, db, key))
+        return;
+    struct buf name = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&name, key);
+    (void)buf_append(&name, field);
+    (void)buf_append(&name, bytes_of(&key.n, sizeof(key.n)));
+    keyset_add(&s->stale_fields, db, buf_bytes(&name))->number = (int64_t)key.n;
+    (void)keyset_add(&s->patched, db, key);
+    buf_done(&name);
+}
+
+static bool update_field(void *context, const struct key_state *k)
+{
+    struct source_shard *s = context;
+    struct bytes key = k->name->key, field = k->name->text;
+    char when[NUM_I64_MAX];
+    s->db = k->name->db;
+    s->fetched_until = k->until;
+    const struct bytes write[] = { k->exists ? BYTES("HSET") : BYTES("HDEL"), key, field, k->dump };
+    const struct bytes expire[] = { BYTES("HPEXPIREAT"), key, bytes_of(when, num_format_i64(when, k->expire)),
+                                    BYTES("FIELDS"), BYTES("1"), field };
+    if (import_replay(s, 3 + k->exists, write, 1, !k->exists) && k->exists && k->expire != NO_EXPIRE)
+        send_write(s, s->db, 6, expire, 1);
+    return true;
+}
+
+void import_fetch_fields(struct source_shard *s)
+{
+    struct keyset *fields = &s->stale_fields;
+    int db = s->db;
+    keyset_clear(&s->patched);
+    if (!fields->n)
+        return;
+    for (struct keyset_item *item = fields->items; item < fields->items + fields->n; item++) {
+        item->text = bytes_of(item->key.p + item->number, item->key.n - (size_t)item->number - sizeof(item->key.n));
+        item->key.n = (size_t)item->number;
+        (void)keyset_add(&s->patched, item->db, item->key);
+    }
+    s->batch.started_at = progress_now();
+    if (!keys_read(s->reader, fields->items, fields->n, KEYS_FIELDS | KEYS_VALUES | KEYS_OFFSETS, update_field, s)) {
+        forgive_read(s->reader); /* A key may have another type by now. */
+        make_all_stale(s, &s->patched);
+    }
+    keyset_clear(fields);
+    import_end_batch(s);
+    s->db = db;
 }
 
 /* ---- Two keys ---- */
@@ -211,7 +299,7 @@ void import_replay_move(struct source_shard *s, const struct move_command *c)
             note_whether_empty(s, to);
     } else if (to_is_ready && c->push) {
         pop_for_later_push(s, c);
-    } else {
+    } else if (c->push || !import_relocate(s, from, s->db, to)) {
         send_write(s, s->db, 2, (struct bytes[]){ bytes_of_str(c->remove), from }, 1);
         import_make_stale(s, s->db, to);
     }
@@ -238,7 +326,7 @@ void import_settle(struct source_shard *s)
     struct write_batch *b = &s->batch;
     await_replies(s);
     for (const struct key_move *move = b->first; move; move = move->next) {
-        if (keyset_find(&s->stale, move->db, move->from) || (move->push && !move->element.p)) {
+        if (!is_exact(s, move->db, move->from) || (move->push && !move->element.p)) {
             (void)keyset_add(&s->stale, move->db, move->to);
         } else if (move->push && !keyset_find(&s->stale, move->db, move->to)) {
             check_ttl(s, move->db, move->to);
@@ -255,14 +343,51 @@ void import_end_batch(struct source_shard *s)
     await_replies(s);
     arena_done(&s->batch.arena);
     s->batch = (struct write_batch){ 0 };
-    if (s->emptied.n > EMPTIED_MAX)
+    if (s->emptied.n > REMEMBERED_MAX)
         keyset_clear(&s->emptied);
+    if (s->large.n > REMEMBERED_MAX)
+        keyset_clear(&s->large);
+}
+
+static bool on_relocated(void *context, const struct key_state *k)
+{
+    struct subject *to = context;
+    struct source_shard *s = to->shard;
+    struct loader *l = &s->import->loader;
+    to->is_done = k->exists;
+    if (!k->exists)
+        return true;
+    (void)import_note_absence(s, to->db, to->name, false);
+    (void)keyset_add(&s->large, to->db, to->name);
+    return loader_delete(l, k->name->db, k->name->key) && sender_drain(l->sender) &&
+           loader_put_dump(l, import_target_db(s->import, to->db), to->name, k->dump, k->expire, k->usage) &&
+           sender_drain(l->sender);
+}
+
+/* Under a flood of such moves, the target would fall behind. Fetching is slower, but it skips the steps in between. */
+bool import_relocate(struct source_shard *s, struct bytes from, int to_db, struct bytes to)
+{
+    struct fleet *f = s->import->target;
+    double start = progress_now();
+    if (!keyset_find(&s->large, s->db, from) || s->relocated_until > start + RELOCATION_BURST_S)
+        return false;
+    import_settle(s);
+    await_replies(s);
+    if (!is_exact(s, s->db, from) || !lacks_command(s, s->db, from) || !lacks_command(s, to_db, to) || fleet_error(f))
+        return false;
+    struct subject subject = { s, to_db, to };
+    struct member *m = f->owner[key_slot(from)];
+    const struct keyset_item item = { import_target_db(s->import, s->db), from };
+    if (!keys_read(m, &item, 1, KEYS_VALUES | KEYS_USAGE, on_relocated, &subject) && !subject.is_done)
+        forgive_read(m); /* The slot may be moving. */
+    s->relocated_until = fmax(s->relocated_until, start) + 2 * (progress_now() - start);
+    return subject.is_done;
 }
 
 void import_forget_fetches(struct source_shard *s)
 {
-    for (size_t i = 0; i < s->fetched.n; i++)
-        (void)keyset_add(&s->stale, s->fetched.items[i].db, s->fetched.items[i].key);
+    make_all_stale(s, &s->fetched);
+    make_all_stale(s, &s->patched);
     keyset_clear(&s->fetched);
     keyset_clear(&s->uncertain);
     s->fetched_until = 0;

@@ -196,41 +196,32 @@ static int find_fields(const struct write *w, int width)
     return rest > 0 && num_parse_i64(w->argv[at + 1], &n) && rest % width == 0 && n == rest / width ? at : 0;
 }
 
-/* A hash field can also expire on the target too early. It was there in time if it still exists afterward. */
-static void replay_field_ttls(const struct write *w)
-{
-    struct source_shard *s = w->shard;
-    int at = find_fields(w, 1);
-    if (!at) {
-        import_make_stale(s, s->db, w->argv[1]);
-    } else if (import_replay(s, w->argc, w->argv, 1, false)) {
-        for (int i = at + 2; i < w->argc; i++)
-            import_expect_field(s, w->argv[1], w->argv[i]);
-    }
-}
-
-/* Whether HSETEX has the same effect regardless of which fields exist. */
-static bool sets_fields_blindly(const struct write *w)
-{
-    int at = find_fields(w, 2);
-    return at == 2 || (at == 4 && bytes_is(w->argv[2], "pxat"));
-}
-
-/* Returns false for a command that does not involve the TTLs of hash fields. */
+/* A hash field can also expire on the target too early. If a command changes only its TTL, it was there in time if it
+ * still exists afterward. Returns false for a command that does not involve the TTLs of hash fields. */
 static bool apply_to_fields(const struct write *w)
 {
     struct source_shard *s = w->shard;
-    struct bytes name = w->argv[0];
-    bool changes = IS_ONE_OF(name, "hpexpireat", "hexpireat", "hpexpire", "hexpire", "hpersist", "hsetex", "hgetex");
-    s->import->has_field_ttls |= changes;
-    if (IS_ONE_OF(name, "hpexpireat", "hpersist"))
-        replay_field_ttls(w);
-    else if (bytes_is(name, "hsetex") && sets_fields_blindly(w))
-        (void)import_replay(s, w->argc, w->argv, 1, false);
-    else if (changes || (s->import->has_field_ttls && IS_ONE_OF(name, "hincrby", "hincrbyfloat")))
-        import_make_stale(s, s->db, w->argv[1]);
-    else
+    const struct bytes *argv = w->argv, name = argv[0];
+    if (s->import->has_field_ttls && w->argc > 2 && IS_ONE_OF(name, "hincrby", "hincrbyfloat")) {
+        import_make_field_stale(s, s->db, argv[1], argv[2]);
+        return true;
+    }
+    if (!IS_ONE_OF(name, "hpexpireat", "hexpireat", "hpexpire", "hexpire", "hpersist", "hsetex", "hgetex"))
         return false;
+    s->import->has_field_ttls = true;
+    int width = bytes_is(name, "hsetex") ? 2 : 1, at = find_fields(w, width);
+    bool overwrites = width == 2 && (at == 2 || (at == 4 && bytes_is(argv[2], "pxat")));
+    bool replays = overwrites || IS_ONE_OF(name, "hpexpireat", "hpersist");
+    if (!at)
+        import_make_stale(s, s->db, argv[1]);
+    if (!at || (replays && !import_replay(s, w->argc, argv, 1, false)) || overwrites)
+        return true;
+    for (int i = at + 2; i < w->argc; i += width) {
+        if (replays)
+            import_expect_field(s, argv[1], argv[i]);
+        else
+            import_make_field_stale(s, s->db, argv[1], argv[i]);
+    }
     return true;
 }
 
@@ -281,6 +272,8 @@ static void apply_to_keys(const struct write *w)
         for (int i = 1; i + 1 < argc; i += 2)
             (void)import_replay(s, 3, (struct bytes[]){ BYTES("SET"), argv[i], argv[i + 1] }, 1, true);
     } else if (bytes_is(name, "move")) {
+        if (import_relocate(s, argv[1], database_in(w, 2), argv[1]))
+            return;
         (void)import_replay(s, 2, (struct bytes[]){ BYTES("UNLINK"), argv[1] }, 1, true);
         import_make_stale(s, database_in(w, 2), argv[1]);
     } else if (bytes_is(name, "copy") && argc > 2) {
@@ -402,6 +395,7 @@ static bool pump_shard(struct source_shard *s, bool urgent)
     if (import_continues(im) && l->offset >= s->fetched_until) {
         keyset_clear(&s->fetched);
         keyset_clear(&s->uncertain);
+        import_fetch_fields(s);
         if (s->stale.n && (urgent || progress_now() >= s->fetch_at) && !import_fetch(s) && !fleet_error(im->target) &&
             s->failed_fetches++ < FETCH_RETRIES)
             import_resume(s, im->source->error);

@@ -77,8 +77,9 @@ static void measure(struct reading *r, size_t n)
     struct member *m = r->m;
     bool frequency = counts_accesses(m);
     for (size_t i = 0; i < n; i++) {
-        struct bytes key = r->states[i].name->key;
-        remote_send(m->c, "MEMORY USAGE %b SAMPLES 100", key.p, key.n);
+        struct bytes key = r->states[i].name->key, field = r->states[i].name->text;
+        remote_send(m->c, r->flags & KEYS_FIELDS ? "HSTRLEN %b %b" : "MEMORY USAGE %b SAMPLES 100", key.p, key.n,
+                    field.p, field.n);
         if (r->flags & KEYS_USAGE)
             remote_send(m->c, "OBJECT %s %b", frequency ? "FREQ" : "IDLETIME", key.p, key.n);
     }
@@ -115,9 +116,10 @@ static bool read_state(struct reading *r, struct key_state *k, int64_t *offset)
     ok = ok && (!(r->flags & KEYS_OFFSETS) || read_offset(m, offset));
     k->until = *offset;
     if (ok) {
-        k->exists = ttl->integer >= -1 && (!dump || dump->str);
+        int64_t time = (ttl->elements ? ttl->element[0] : ttl)->integer;
+        k->exists = time >= -1 && (!dump || dump->str);
         k->dump = dump ? bytes_of(dump->str, dump->len) : BYTES("");
-        k->expire = ttl->integer < 0 ? NO_EXPIRE : ttl->integer + (keys_have_exact_ttls(m) ? 0 : wall_ms());
+        k->expire = time < 0 ? NO_EXPIRE : time + (keys_have_exact_ttls(m) ? 0 : wall_ms());
         ok = r->visit(r->context, k);
     }
     reply_free(ttl);
@@ -129,14 +131,15 @@ static bool read_state(struct reading *r, struct key_state *k, int64_t *offset)
 static bool read_pipelined(struct reading *r, struct key_state *keys, size_t n)
 {
     struct member *m = r->m;
-    bool offsets = r->flags & KEYS_OFFSETS;
+    bool offsets = r->flags & KEYS_OFFSETS, fields = r->flags & KEYS_FIELDS;
+    const char *ask_ttl = keys_have_exact_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b";
     if (offsets)
         remote_send(m->c, "ROLE");
     for (size_t i = 0; i < n; i++) {
-        struct bytes key = keys[i].name->key;
-        remote_send(m->c, "%s %b", keys_have_exact_ttls(m) ? "PEXPIRETIME" : "PTTL", key.p, key.n);
+        struct bytes key = keys[i].name->key, field = keys[i].name->text;
+        remote_send(m->c, fields ? "HPEXPIRETIME %b FIELDS 1 %b" : ask_ttl, key.p, key.n, field.p, field.n);
         if (r->flags & KEYS_VALUES)
-            remote_send(m->c, "DUMP %b", key.p, key.n);
+            remote_send(m->c, fields ? "HGET %b %b" : "DUMP %b", key.p, key.n, field.p, field.n);
         if (offsets)
             remote_send(m->c, "ROLE");
     }

@@ -11,6 +11,7 @@ enum key_reader_flags {
     KEYS_VALUES = 1,
     KEYS_USAGE = 2,   /* the idle time or the access frequency */
     KEYS_OFFSETS = 4, /* the replication offsets */
+    KEYS_FIELDS = 8,  /* Read the hash field that an item's `text` names. `dump` is then its plain value. */
 };
 
 struct key_state {
@@ -22,7 +23,7 @@ struct key_state {
     int64_t from, until; /* The state is that of some replication offset between these. */
 };
 
-/* Returning false stops the read. A visitor of keys_read must not use the member. */
+/* Returning false stops the read. A visitor of keys_read may use the member only for the last key. */
 typedef bool key_visitor(void *context, const struct key_state *);
 typedef bool page_visitor(void *context, const struct keyset *page);
 
