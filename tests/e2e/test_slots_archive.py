@@ -215,7 +215,7 @@ def test_a_flush_is_undone_after_a_rewrite_and_each_lost_shard_is_rebuilt_with_i
         wait_until(lambda: "fail" in str(later.cmd("CLUSTER", "NODES")).replace("fail?", ""), 60)
         slots("backup", address(cluster), tmp_path / "partial", "--allow-partial", "--wait", 0)
         new = [cluster.add(args=["--cluster-databases", "4"]).address for _ in range(2)]
-        assert "is partial" in slots("replace", address(cluster), *new, "--from", tmp_path / "partial", code=1)
+        assert "lacks" in slots("replace", address(cluster), *new, "--from", tmp_path / "partial", code=1)
         assert later.cmd("SET", key_on(1, "late"), 1) == b"OK"
         expected[0, key_on(1, "late").encode()] = (b"string", b"1", -1)
         ends = set()    # The next point may have been taken already.
