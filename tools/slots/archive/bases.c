@@ -5,8 +5,9 @@
 
 #include "common/text.h"
 #include "recorder.h"
+#include "tools/slots/transfer/sync_link.h"
 
-enum { DAY_S = 86400, LOG_MIN = 1 << 30, LOG_PER_BASE = 4, SYNC_BYTES = 16 << 20, MARK_SIZE = 40, ROOM_MIN = 1 << 20 };
+enum { DAY_S = 86400, LOG_MIN = 1 << 30, LOG_PER_BASE = 4, SYNC_BYTES = 16 << 20, ROOM_MIN = 1 << 20 };
 
 static bool is_old(const struct recorder *r, const struct stream *s)
 {
@@ -105,13 +106,8 @@ static void store(struct recorder *r, struct stream *s)
 {
     struct buf *in = &s->base_link.in;
     struct growing *g = &s->download;
-    size_t n = in->n < s->left ? in->n : (size_t)s->left;
-    bool ended = n == s->left;
-    if (s->mark[0]) {
-        n = in->n > MARK_SIZE ? in->n - MARK_SIZE : 0;
-        ended = bytes_eq(bytes_of(in->p + n, in->n - n), bytes_of_str(s->mark));
-    }
-    s->left -= s->mark[0] ? 0 : n;
+    bool ended;
+    size_t n = sync_snapshot_part(in, s->mark, &s->left, &ended);
     bool ok = growing_append(r, g, s->id, bytes_of(in->p, n)) &&
               (g->file.size - g->synced < SYNC_BYTES || growing_sync(r, g, s->id));
     buf_consume(in, n);

@@ -38,8 +38,7 @@ static bool examine(struct listing *l, bool verify)
         add_files(l, &c->histories[i]->logs);
     }
     double done = 0;
-    EACH_FILE(l, s)
-    {
+    EACH_FILE(l, s) {
         if (progress_interrupted())
             return catalog_fail(c, "interrupted");
         if (!verify || s->kind == STORED_POINTS) /* Reading the points checks their files. */
@@ -51,7 +50,7 @@ static bool examine(struct listing *l, bool verify)
     if (c->error[0] || !timeline_read(c, &l->timeline))
         return false;
     EACH_FILE(l, s)
-    l->damaged += s->damaged;
+        l->damaged += s->damaged;
     l->bytes_per_day = l->timeline.seconds ? (uint64_t)((double)l->log_bytes * DAY_S / (double)l->timeline.seconds) : 0;
     return true;
 }
@@ -81,8 +80,8 @@ static void print_text(const struct listing *l)
     for (const struct flush_event *f = t->flushes; f < t->flushes + t->flushes_n; f++)
         print_line("flush       %s on %s, slots %.200s", time_text(f->second, from), f->address, f->slots);
     EACH_FILE(l, s)
-    if (s->damaged)
-        print_line("damaged     %s", stored_path(l->c, s, path));
+        if (s->damaged)
+            print_line("damaged     %s", stored_path(l->c, s, path));
     text_format_memory(size, l->bytes);
     text_format_memory(rate, l->bytes_per_day);
     print_line("size        %s; the log grows by %s per day", size, rate);
@@ -126,8 +125,8 @@ static void print_json(const struct listing *l, const char *problem)
     json_end_array(&j);
     json_array(&j, "damaged");
     EACH_FILE(l, s)
-    if (s->damaged)
-        json_str(&j, NULL, stored_path(l->c, s, path));
+        if (s->damaged)
+            json_str(&j, NULL, stored_path(l->c, s, path));
     json_end_array(&j);
     json_uint(&j, "bytes", l->bytes);
     json_uint(&j, "bytes_per_day", l->bytes_per_day);

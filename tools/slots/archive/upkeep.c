@@ -42,8 +42,7 @@ static int run_command(struct upkeep *u, const char *command)
 static void survey(struct recorder *r)
 {
     struct upkeep *u = &r->upkeep;
-    struct timespec before, after;
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &before);
+    usec_t before = clock_thread_cpu_us();
     u->catalog = catalog_open(r->path);
     if (u->catalog->error[0] || !retention_apply(u->catalog, r->o->transfer.keep_s))
         return;
@@ -51,9 +50,7 @@ static void survey(struct recorder *r)
     u->catalog = catalog_open(r->path);
     if (!u->catalog->error[0])
         (void)timeline_read(u->catalog, &u->timeline);
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &after);
-    double took = (double)(after.tv_sec - before.tv_sec) + (double)(after.tv_nsec - before.tv_nsec) / 1e9;
-    u->survey_at = u->started_at + SURVEY_SHARE * took;
+    u->survey_at = u->started_at + SURVEY_SHARE * (double)(clock_thread_cpu_us() - before) / 1e6;
 }
 
 static void *run(void *context)
@@ -72,7 +69,8 @@ static void review(struct recorder *r, struct catalog *c)
 {
     const struct timeline *t = &r->upkeep.timeline;
     r->oldest = t->oldest ? t->oldest : r->oldest;
-    r->gap_seconds = timeline_gap_seconds(t, time(NULL) - DAY_S, time(NULL));
+    int64_t now = point_second(wall_ms());
+    r->gap_seconds = timeline_gap_seconds(t, now - DAY_S, now);
     for (struct stream *s = r->streams; s; s = s->next) {
         if (!s->source || s->base.offset < 0 || s->base.offset > s->surveyed || s->base.time > r->upkeep.started_at ||
             history_base(catalog_history(c, s->id), s->surveyed, s->surveyed))

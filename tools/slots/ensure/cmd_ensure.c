@@ -30,8 +30,7 @@ static bool check_grouping(const struct roster *r, struct fleet *f)
 {
     bool seen[FLEET_MAX] = { false };
     int shards = 0;
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         struct member *master = membership_master(r, l->shard);
         struct member *own = member_shard(l->member)->slots ? member_shard(l->member) : master;
         if (own != master)
@@ -98,7 +97,7 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
     int members = f->n;
     if (n)
         EACH_LISTED(r, l)
-    l->member->named = true; /* This lets it repair the slots that an interrupted run has left open. */
+            l->member->named = true; /* This lets it repair the slots that an interrupted run has left open. */
     if (!rebalance_prepare(v))
         return OUTCOME_WAIT;
     for (int i = 0; i < n; i++)

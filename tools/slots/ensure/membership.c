@@ -24,8 +24,7 @@ struct work {
 struct member *membership_master(const struct roster *r, int shard)
 {
     struct member *best = NULL;
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         struct member *m = l->shard == shard ? l->member : NULL;
         if (m && member_shard(m)->slots)
             return member_shard(m);
@@ -77,8 +76,8 @@ static bool admit(struct work *w, struct listed *l)
 static bool admit_shard(struct work *w, int shard)
 {
     EACH_LISTED(w->r, l)
-    if (l->shard == shard && !admit(w, l))
-        return false;
+        if (l->shard == shard && !admit(w, l))
+            return false;
     return true;
 }
 
@@ -108,8 +107,8 @@ static bool plan_shard(struct work *w, int shard)
 {
     struct roster *r = w->r;
     EACH_LISTED(r, l) /* A node with a wrong password must not count as working. */
-    if (l->shard == shard && l->probe.refuses)
-        return fleet_fail(w->f, "%s", l->probe.error);
+        if (l->shard == shard && l->probe.refuses)
+            return fleet_fail(w->f, "%s", l->probe.error);
     if (!(r->only && !w->founding ? admit(w, r->only) : admit_shard(w, shard)))
         return false;
     struct member *master = membership_master(r, shard);
@@ -198,8 +197,7 @@ static bool must_follow(const struct work *w, const struct listed *l)
 static int describe(const struct work *w, bool print)
 {
     int steps = w->forgotten_n;
-    EACH_LISTED(w->r, l)
-    {
+    EACH_LISTED(w->r, l) {
         if (!w->in_scope[l - w->r->nodes] || !(l->state == LISTED_EMPTY || must_follow(w, l) || must_meet(l->member)))
             continue;
         steps++;
@@ -220,8 +218,7 @@ static bool meet(const struct work *w)
 {
     struct fleet *f = w->f;
     struct member *via = f->members[0];
-    EACH_LISTED(w->r, l)
-    {
+    EACH_LISTED(w->r, l) {
         if (!w->in_scope[l - w->r->nodes])
             continue;
         l->member->named = true;
@@ -240,9 +237,9 @@ static bool act(const struct work *w)
     if (!f->o->dry_run && !meet(w))
         return false;
     EACH_LISTED(w->r, l)
-    if (!f->o->dry_run && w->in_scope[l - w->r->nodes] && must_follow(w, l) &&
-        !member_do(l->member, "CLUSTER REPLICATE %s", member_shard(w->masters[l->shard])->id))
-        return false;
+        if (!f->o->dry_run && w->in_scope[l - w->r->nodes] && must_follow(w, l) &&
+            !member_do(l->member, "CLUSTER REPLICATE %s", member_shard(w->masters[l->shard])->id))
+            return false;
     for (int i = 0; i < w->forgotten_n; i++)
         w->forgotten[i]->outside = true;
     if (!f->o->dry_run && !casualties_dismiss(f))
@@ -303,8 +300,8 @@ static enum outcome run(struct work *w)
         return !act(w) ? OUTCOME_WAIT : f->o->dry_run ? OUTCOME_DONE : OUTCOME_PROGRESS;
     }
     EACH_LISTED(w->r, l)
-    if (w->in_scope[l - w->r->nodes] && l->member->replica && !fleet_wait_for_replica(l->member))
-        return OUTCOME_WAIT;
+        if (w->in_scope[l - w->r->nodes] && l->member->replica && !fleet_wait_for_replica(l->member))
+            return OUTCOME_WAIT;
     return roles_are_known(w) ? OUTCOME_DONE : OUTCOME_WAIT;
 }
 

@@ -19,8 +19,8 @@ static bool parse_node(struct roster *r, struct fleet *f, const char *text, size
     if (length >= sizeof(address) || !connection_set_address(&at, address))
         return fleet_fail(f, "'%s' is not HOST:PORT", address);
     EACH_LISTED(r, l)
-    if (is_at(l, &at))
-        return fleet_fail(f, "%s is listed twice", address);
+        if (is_at(l, &at))
+            return fleet_fail(f, "%s is listed twice", address);
     if (r->n == NODES_MAX)
         return fleet_fail(f, "more than %d nodes are listed", NODES_MAX);
     r->nodes = mem_realloc(r->nodes, (size_t)(r->n + 1) * sizeof(*r->nodes));
@@ -43,14 +43,13 @@ bool roster_parse(struct roster *r, struct fleet *f)
     struct connection_options only = o->server;
     if (o->node && connection_set_address(&only, o->node))
         EACH_LISTED(r, l)
-    r->only = is_at(l, &only) ? l : r->only;
+            r->only = is_at(l, &only) ? l : r->only;
     return !o->node || r->only || fleet_fail(f, "--node %s is not one of the listed nodes", o->node);
 }
 
 void roster_done(struct roster *r)
 {
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         member_disconnect(&l->probe);
         mem_free(l->probe.info);
         mem_free(l->probe.nodes);
@@ -94,17 +93,17 @@ bool member_is_nameless(const struct member *m)
 const struct listed *roster_find(const struct roster *r, const struct member *m)
 {
     EACH_LISTED(r, l)
-    if (l->member == m)
-        return l;
+        if (l->member == m)
+            return l;
     return NULL;
 }
 
 const struct listed *roster_successor(const struct roster *r, const struct member *dead)
 {
     EACH_LISTED(r, l)
-    if (!dead->reachable && !dead->refuses && (l->state == LISTED_EMPTY || l->state == LISTED_JOINED) &&
-        !roster_find(r, dead) && answers_to(l, dead->host, dead->hostname, dead->port))
-        return l;
+        if (!dead->reachable && !dead->refuses && (l->state == LISTED_EMPTY || l->state == LISTED_JOINED) &&
+            !roster_find(r, dead) && answers_to(l, dead->host, dead->hostname, dead->port))
+            return l;
     return NULL;
 }
 
@@ -145,12 +144,11 @@ static bool share_a_node(const struct member *a, const struct member *b)
 /* Returns a node of the cluster to which over half of the nodes that are not empty belong, or NULL. */
 static struct listed *find_cluster(const struct roster *r, int joined)
 {
-    EACH_LISTED(r, candidate)
-    {
+    EACH_LISTED(r, candidate) {
         int same = 0;
         EACH_LISTED(r, l)
-        same += candidate->state == LISTED_JOINED && l->state == LISTED_JOINED &&
-                share_a_node(&candidate->probe, &l->probe);
+            same += candidate->state == LISTED_JOINED && l->state == LISTED_JOINED &&
+                    share_a_node(&candidate->probe, &l->probe);
         if (2 * same > joined)
             return candidate;
     }
@@ -182,8 +180,7 @@ static void skip_replaced(const struct roster *r, struct fleet *f, const struct 
 
 static void find_members(struct roster *r, struct fleet *f)
 {
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         if (l->state == LISTED_EMPTY && (l->member = fleet_by_id(f, l->probe.id)))
             l->state = LISTED_JOINED; /* It has joined since it answered. */
         EACH_MEMBER(f, m)
@@ -198,10 +195,9 @@ bool roster_survey(struct roster *r, struct fleet *f)
     struct member *probes[NODES_MAX];
     int joined = 0;
     EACH_LISTED(r, l)
-    probes[l - r->nodes] = &l->probe;
+        probes[l - r->nodes] = &l->probe;
     members_probe(probes, r->n);
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         classify(l);
         joined += l->state == LISTED_JOINED;
         for (const struct listed *other = r->nodes; l->state != LISTED_SILENT && other < l; other++)
@@ -211,8 +207,7 @@ bool roster_survey(struct roster *r, struct fleet *f)
     const struct listed *seed = find_cluster(r, joined);
     if (joined && !seed)
         return fleet_fail(f, "the listed nodes that are not empty belong to different clusters");
-    EACH_LISTED(r, l)
-    {
+    EACH_LISTED(r, l) {
         if (l->state == LISTED_JOINED && !share_a_node(&seed->probe, &l->probe))
             l->state = LISTED_FOREIGN;
         if (l->state == LISTED_JOINED && !roster_enroll(l, f))

@@ -105,7 +105,8 @@ struct remote *member_connect(struct member *);
 void members_send(struct member *const *, int n, const char *format, ...);
 bool member_try_words(struct member *, int n, const struct bytes *words);
 bool member_directive_is(struct member *, const char *name, const char *value); /* false if it cannot be read */
-int member_index(const struct member *);                                        /* in `members`; -1 for NULL */
+double member_directive_number(struct member *, const char *name, double fallback); /* A percentage is of maxmemory. */
+int member_index(const struct member *);                                            /* in `members`; -1 for NULL */
 bool member_update_info(struct member *);
 void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);

@@ -73,9 +73,7 @@ static bool can_be_elected(const struct member *replica)
 /* After a lost election, Redis starts no other for several node timeouts, although each request pauses writes. */
 static double election_backoff_s(struct member *m)
 {
-    struct reply *r = info_find(m->info, "ouro_version") ? NULL : member_ask(m, "CONFIG GET cluster-node-timeout");
-    double timeout_ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : 0;
-    reply_free(r);
+    double timeout_ms = info_find(m->info, "ouro_version") ? 0 : member_directive_number(m, "cluster-node-timeout", 0);
     return ELECTION_BACKOFF_TIMEOUTS * timeout_ms / 1000;
 }
 

@@ -1,5 +1,6 @@
 /* Requests to one node of a fleet (see fleet.h). */
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "common/memory/alloc.h"
 #include "fleet.h"
@@ -125,6 +126,17 @@ bool member_directive_is(struct member *m, const char *name, const char *value)
     struct reply *r = member_ask(m, "CONFIG GET %s", name);
     bool is = r && strcmp(reply_text(r, name), value) == 0;
     return discard(r) && is;
+}
+
+double member_directive_number(struct member *m, const char *name, double fallback)
+{
+    struct reply *r = member_ask(m, "CONFIG GET %s", name);
+    const char *text = r ? reply_text(r, name) : "";
+    char *end;
+    double value = strtod(text, &end);
+    value = end == text ? fallback : *end == '%' ? value / 100 * info_number(m->info, "maxmemory") : value;
+    reply_free(r);
+    return value;
 }
 
 int member_index(const struct member *m)

@@ -1,6 +1,5 @@
 /* Finds, selects and forgets dead nodes (see replace.h). */
 #include <math.h>
-#include <stdlib.h>
 
 #include "replace.h"
 #include "tools/slots/resize/join.h"
@@ -9,12 +8,10 @@ enum { DEFAULT_NODE_TIMEOUT_MS = 15000, MARGIN_S = 10 };
 
 double casualties_patience(struct fleet *f)
 {
-    struct reply *r = NULL;
+    double ms = 0;
     EACH_MEMBER(f, m)
-        r = r || !m->reachable ? r : member_ask(m, "CONFIG GET cluster-node-timeout");
-    double ms = r ? strtod(reply_text(r, "cluster-node-timeout"), NULL) : DEFAULT_NODE_TIMEOUT_MS;
-    reply_free(r);
-    return fmin(f->o->wait_s, 2 * ms / 1000 + MARGIN_S);
+        ms = ms > 0 || !m->reachable ? ms : member_directive_number(m, "cluster-node-timeout", 0);
+    return fmin(f->o->wait_s, 2 * (ms > 0 ? ms : DEFAULT_NODE_TIMEOUT_MS) / 1000 + MARGIN_S);
 }
 
 bool shard_is_lost(const struct member *master)

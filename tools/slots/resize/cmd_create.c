@@ -87,17 +87,12 @@ static bool assign_slots(struct fleet *f, const struct seat *seats, int masters)
     for (int i = 0; i < f->n; i++) /* This fails harmlessly on a node that has an epoch or peers. */
         if (seats[i].role == SEAT_MASTER)
             (void)member_try(f->members[i], "CLUSTER SET-CONFIG-EPOCH %d", i + 1);
-    struct slot_map *even = mem_alloc(sizeof(*even));
-    slot_map_init(even);
-    slot_map_even(even, masters);
     bool ok = true;
     for (int first = 0, last = 0; ok && first < SLOTS; first = ++last) {
-        while (last + 1 < SLOTS && even->owner[last + 1] == even->owner[first])
+        while (last + 1 < SLOTS && slot_even_owner(last + 1, masters) == slot_even_owner(first, masters))
             last++;
         ok = assign_range(f, range_owner(f, seats, first, last), first, last);
     }
-    slot_map_done(even);
-    mem_free(even);
     return ok;
 }
 

@@ -74,14 +74,8 @@ static bool claim_directory(struct backup *b)
 /* Writes what has arrived, and closes the link after the last byte. */
 static bool store(struct backup *b, struct sync_link *l, int fd, const char *path)
 {
-    size_t n = l->in.n < l->size ? l->in.n : (size_t)l->size;
-    bool ended = n == l->size;
-    if (l->mark[0]) {
-        n = l->in.n > SYNC_MARK_SIZE ? l->in.n - SYNC_MARK_SIZE : 0;
-        ended = bytes_eq(bytes_of(l->in.p + n, l->in.n - n), bytes_of_str(l->mark));
-    } else {
-        l->size -= n;
-    }
+    bool ended;
+    size_t n = sync_snapshot_part(&l->in, l->mark, &l->size, &ended);
     int error = file_write_all(fd, bytes_of(l->in.p, n));
     buf_consume(&l->in, n);
     b->bytes += n;

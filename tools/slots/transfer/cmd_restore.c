@@ -221,8 +221,7 @@ static bool probe_key(void *context, const struct record *k)
 static bool may_use_all_keys(struct restore *r)
 {
     bool limited = false;
-    EACH_MASTER(r->f, m)
-    {
+    EACH_MASTER(r->f, m) {
         limited |=
             !member_try(m, "EXISTS ouro-slots-probe") && member_replied(m, "NOPERM") && !strstr(m->error, "to run");
     }

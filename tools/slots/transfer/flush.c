@@ -11,6 +11,7 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "function_libraries.h"
+#include "key_reader.h"
 
 #define MARK      "ouro_unfinished_restore"
 #define MARK_CODE "#!lua name=" MARK "\nredis.register_function('" MARK "', function() return 1 end)\n-- "
@@ -46,8 +47,7 @@ static bool may_flush_and_write(struct member *m)
 
 static bool all_may_flush_and_write(struct fleet *f)
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (!may_flush_and_write(m))
             return false;
     }
@@ -56,33 +56,23 @@ static bool all_may_flush_and_write(struct fleet *f)
 
 /* ---- Whether the data belongs to the target ---- */
 
-static bool count_database(struct member *m, int db, uint64_t counts[SLOTS])
+static bool count_page(void *counts, const struct keyset *page)
 {
-    char cursor[NUM_I64_MAX + 1] = "0";
-    bool ok = !db || member_try(m, "SELECT %d", db);
-    for (bool more = ok; more && fleet_continues(m->fleet);) {
-        struct reply *r = member_ask(m, "SCAN %s COUNT 1000", cursor);
-        ok = r && r->elements == 2 && r->element[0]->str;
-        for (size_t i = 0; ok && i < r->element[1]->elements; i++)
-            counts[key_slot(bytes_of(r->element[1]->element[i]->str, r->element[1]->element[i]->len))]++;
-        (void)snprintf(cursor, sizeof(cursor), "%s", ok ? r->element[0]->str : "0");
-        more = strcmp(cursor, "0") != 0;
-        reply_free(r);
-    }
-    return (!db || member_do(m, "SELECT 0")) && ok;
+    for (size_t i = 0; i < page->n; i++)
+        ((uint64_t *)counts)[key_slot(page->items[i].key)]++;
+    return true;
 }
 
 static void count_slots(struct fleet *f, uint64_t counts[SLOTS])
 {
-    int last_db = masters_last_db(f);
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         progress_bar(member_index(m), f->n, "comparing the slots of the source and the target");
-        for (int db = 0; db <= last_db; db++) {
-            char field[16];
-            (void)snprintf(field, sizeof(field), "db%d", db);
-            if (info_find(m->info, field) && !count_database(m, db, counts))
-                progress_warn("cannot check that the source has keys for all slots of the target: %s", m->error);
+        for (int db = masters_last_db(f); db >= 0; db--) {
+            if (keys_scan(m, db, NULL, count_page, counts) || progress_interrupted())
+                continue;
+            progress_warn("cannot check that the source has keys for all slots of the target: %s", f->error);
+            f->error[0] = '\0';
+            break;
         }
     }
 }
@@ -112,8 +102,7 @@ static bool covers_slots(struct fleet *f, const uint64_t source[SLOTS], uint64_t
 
 static bool covers_masters(struct fleet *f, const uint64_t source[SLOTS])
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         bool covered = info_keys(m->info) == 0 || !m->slots;
         for (int s = 0; s < SLOTS; s++)
             covered |= f->owner[s] == m && source[s];
@@ -252,8 +241,7 @@ static bool save_target(struct fleet *f)
 static int64_t archived_second(struct fleet *f)
 {
     int64_t second = INT64_MAX;
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         int64_t own = (int64_t)info_number(m->info, "backup_newest_time");
         second = own < second ? own : second;
     }
@@ -289,8 +277,7 @@ const char *flush_undo_command(void)
 static bool is_empty(struct fleet *f)
 {
     bool empty = masters_keys(f) == 0;
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         empty &= !(info_number(m->info, "number_of_libraries") > 0);
     }
     return empty;
@@ -332,8 +319,7 @@ bool flush_and_mark(struct fleet *f, const char *note)
     struct buf mark = BUF_INIT(BUF_UNLIMITED);
     (void)buf_printf(&mark, MARK_CODE "%s", note ? note : "");
     bool ok = all_may_flush_and_write(f);
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (ok && (m->slots || info_keys(m->info) > 0))
             ok = flush_master(m, note ? buf_cstr(&mark) : NULL);
     }
@@ -355,8 +341,7 @@ static bool read_mark(struct member *m, struct buf *ret_note)
 
 bool flush_read_mark(struct fleet *f, struct buf *ret_note)
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (info_number(m->info, "number_of_libraries") > 0 && read_mark(m, ret_note))
             return true;
     }
@@ -384,8 +369,7 @@ void flush_unmark_member(struct member *m)
 
 void flush_clear_mark(struct fleet *f)
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (info_number(m->info, "number_of_libraries") > 0)
             flush_unmark_member(m);
     }

@@ -214,8 +214,7 @@ static bool write_libraries(struct import *im, const struct keyset *current)
 {
     for (size_t i = 0; i < current->n; i++)
         (void)keyset_add(&im->libraries, 0, current->items[i].key);
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         if (m->slots && im->libraries_unsettled && !delete_old_libraries(im, m, current))
             return false;
     }

@@ -92,8 +92,7 @@ static uint64_t keys_without_ttl(struct fleet *f, int db)
 static uint64_t hashes_with_field_ttls(struct fleet *f, int db)
 {
     uint64_t hashes = import_count(f, db, "subexpiry") + import_count(f, db, "keys_with_volatile_items");
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         hashes += (uint64_t)info_number(m->info, "keys_with_volatile_items");
     }
     return hashes;

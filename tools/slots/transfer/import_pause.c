@@ -2,8 +2,6 @@
  *
  * Redis 6.0 has no CLIENT PAUSE WRITE, and its CLIENT PAUSE would also stop our reads and could not be undone. Such a
  * source is fenced instead: min-replicas-to-write is set so high that it rejects writes. */
-#include <stdlib.h>
-
 #include "import.h"
 #include "pause.h"
 
@@ -11,10 +9,7 @@ enum { FENCE = 999999, FENCE_LAG_S = 10, PROBE_S = 2 };
 
 static long read_directive(struct member *m, const char *name)
 {
-    struct reply *r = member_ask(m, "CONFIG GET %s", name);
-    long value = r && reply_field(r, name) ? strtol(reply_text(r, name), NULL, 10) : -1;
-    reply_free(r);
-    return value;
+    return (long)member_directive_number(m, name, -1);
 }
 
 static bool may_fence(struct member *m)

@@ -83,8 +83,7 @@ void import_record_start(struct import *im)
 
 void import_record_finish(struct import *im)
 {
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         (void)ask_nodes(im, m, im->number, NOT_WRITTEN_SINCE, member_add_note);
     }
     if (!record(im, OF_THIS_SOURCE) || !record(im, FINISHED))
@@ -93,8 +92,7 @@ void import_record_finish(struct import *im)
 
 static bool is_unchanged_since(struct import *im, int number)
 {
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         if (import_count_writes(im, m, true) < 0 || !ask_nodes(im, m, number, NOT_WRITTEN_SINCE, member_has_note))
             return false;
     }
@@ -105,8 +103,7 @@ static bool is_unchanged_since(struct import *im, int number)
 static bool may_have_lost_notes(struct import *im)
 {
     bool lost = false;
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         struct reply *statistics = member_ask(m, "INFO commandstats");
         lost |= info_number(m->info, "rdb_last_load_keys_loaded") > 0 ||
                 info_number(m->info, "aof_base_size") > EMPTY_AOF_MAX ||

@@ -38,8 +38,7 @@ int64_t import_count_writes(struct import *im, struct member *m, bool with_flush
 void import_watch_target(struct import *im)
 {
     struct target_watch *w = &im->watch;
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         int64_t calls = import_count_writes(im, m, false);
         if (calls < 0)
             continue;

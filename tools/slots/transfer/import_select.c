@@ -40,8 +40,7 @@ uint64_t import_count(struct fleet *f, int db, const char *field)
     uint64_t sum = 0;
     char name[16], line[256];
     (void)snprintf(name, sizeof(name), "db%d", db);
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         info_copy(m->info, name, line, sizeof(line));
         const char *at = strstr(line, field);
         sum += at && at[strlen(field)] == '=' ? strtoull(at + strlen(field) + 1, NULL, 10) : 0;
@@ -60,8 +59,7 @@ uint64_t import_source_keys(struct import *im)
 bool import_scan_target(struct import *im, page_visitor *visit, void *context)
 {
     int last = masters_last_db(im->target);
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         for (int db = 0; db <= last && m->slots; db++)
             if (import_source_db(im, db) >= 0 && !keys_scan(m, db, im->o->match, visit, context))
                 return false;
@@ -117,8 +115,7 @@ static bool delete_page(void *context, const struct keyset *page)
 
 static bool delete_database(struct import *im, int db)
 {
-    EACH_MASTER(im->target, m)
-    {
+    EACH_MASTER(im->target, m) {
         if (m->slots && !(im->o->match ? keys_scan(m, db, im->o->match, delete_page, &im->loader)
                                        : member_do(m, "SELECT %d", db) && member_do(m, "FLUSHDB ASYNC")))
             return false;

@@ -161,8 +161,7 @@ bool import_check_slots(struct import *im)
         if (!s->is_orphan && !keeps_its_slots(im, s->master, s->claims))
             return false;
     }
-    EACH_MASTER(im->source, m)
-    {
+    EACH_MASTER(im->source, m) {
         if (!m->slots && !keeps_its_slots(im, m, NULL))
             return false;
     }
@@ -176,8 +175,7 @@ void import_list_shards(struct import *im)
     struct fleet *f = im->source;
     im->shards = mem_zalloc((size_t)f->n * sizeof(*im->shards));
     im->links = mem_zalloc((size_t)f->n * sizeof(*im->links));
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (!m->slots)
             continue;
         struct source_shard *s = &im->shards[im->n];

@@ -243,7 +243,7 @@ static bool compare_all(struct comparison *c)
            compare_libraries(c) && import_check_slots(im) && import_watch_source(im);
 }
 
-static struct comparison *comparison_new(struct import *im)
+bool import_verify(struct import *im)
 {
     struct comparison *c = mem_zalloc(sizeof(*c));
     c->im = im;
@@ -254,12 +254,6 @@ static struct comparison *comparison_new(struct import *im)
         for (int slot = 0; slot < SLOTS; slot++)
             c->readers[slot] = s->claims[slot] == CLAIM_OWNED ? s->reader : c->readers[slot];
     }
-    return c;
-}
-
-bool import_verify(struct import *im)
-{
-    struct comparison *c = comparison_new(im);
     msec_t hidden_before = hash_hidden_before;
     bool ok = compare_all(c);
     hash_hidden_before = hidden_before;

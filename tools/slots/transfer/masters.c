@@ -45,12 +45,6 @@ bool masters_succeed(struct fleet *f)
     return ok;
 }
 
-bool masters_do(struct fleet *f, const char *command)
-{
-    masters_send(f, command);
-    return masters_succeed(f);
-}
-
 bool member_add_note(struct member *m, const char *text)
 {
     return member_try(m, "SCRIPT LOAD %s", text);

@@ -20,7 +20,6 @@ fleet_condition masters_serve;
 /* Sends a command to all masters without waiting. Read each reply with member_reply. */
 void masters_send(struct fleet *, const char *command);
 bool masters_succeed(struct fleet *); /* reads one reply of each master; an error is the fleet's failure */
-bool masters_do(struct fleet *, const char *command);
 bool masters_update_info(struct fleet *);
 
 /* These use the last INFO. */

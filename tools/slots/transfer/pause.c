@@ -39,15 +39,13 @@ static bool uses_transactions(const struct member *m)
 static bool hold_transactions(struct fleet *f, int ms)
 {
     bool ok = true;
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (uses_transactions(m))
             remote_send(m->c, "CLUSTER TRANSACTIONS HOLD %d", ms);
         if (m->c)
             remote_flush(m->c);
     }
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         struct reply *r = uses_transactions(m) ? member_reply(m) : NULL;
         if (!r && uses_transactions(m))
             ok = member_failed(m);
@@ -60,8 +58,7 @@ static bool hold_transactions(struct fleet *f, int ms)
 static bool no_transaction_runs(struct fleet *f)
 {
     bool none = true;
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         struct reply *info = member_reply(m);
         if (!info)
             none = member_failed(m);
@@ -170,13 +167,11 @@ static const char *owner_name(const struct fleet *f)
 
 bool masters_pause(struct fleet *f, int ms)
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (!pause_of(m)->ms && !has_owners(m))
             look_for_other_pause(m);
     }
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         remote_send(m->c, has_owners(m) ? "CLIENT PAUSE %d WRITE OWNER %s" : "CLIENT PAUSE %d WRITE", ms,
                     owner_name(f));
         pause_of(m)->ms = ms;

@@ -2,7 +2,6 @@
 #include "records.h"
 
 #include <inttypes.h>
-#include <time.h>
 
 #include "common/clock.h"
 #include "common/keyslot.h"
@@ -160,9 +159,7 @@ bool payload_has_digest(struct bytes payload, const unsigned char digest[DIGEST_
 
 msec_t wall_ms(void)
 {
-    struct timespec now;
-    (void)clock_gettime(CLOCK_REALTIME, &now);
-    return (msec_t)now.tv_sec * 1000 + now.tv_nsec / 1000000;
+    return clock_wall_us() / 1000;
 }
 
 const char *key_text(int db, struct bytes key, char text[static KEY_TEXT_SIZE])

@@ -119,6 +119,13 @@ bool sync_receive(struct sync_link *l, int ms)
     return true;
 }
 
+size_t sync_snapshot_part(const struct buf *in, const char *mark, uint64_t *left, bool *ret_ended)
+{
+    size_t n = mark[0] ? (in->n > SYNC_MARK_SIZE ? in->n - SYNC_MARK_SIZE : 0) : in->n < *left ? in->n : (size_t)*left;
+    *ret_ended = mark[0] ? bytes_eq(bytes_of(in->p + n, in->n - n), bytes_of_str(mark)) : (*left -= n) == 0;
+    return n;
+}
+
 void sync_wait(const struct sync_link *links, int n, int ms)
 {
     struct pollfd fds[FLEET_MAX];

@@ -40,5 +40,8 @@ bool sync_request(struct sync_link *, bool resume); /* sends PSYNC */
 bool sync_receive(struct sync_link *, int ms);
 bool sync_acknowledge(struct sync_link *);
 void sync_keep_alive(struct sync_link *); /* while the snapshot is being loaded */
+/* Returns how many bytes at the start of `in` belong to a snapshot that ends with `mark`, or else after `left` bytes.
+ */
+size_t sync_snapshot_part(const struct buf *in, const char *mark, uint64_t *left, bool *ret_ended);
 /* Waits until one of the open links has data. */
 void sync_wait(const struct sync_link *links, int n, int ms);

@@ -3,7 +3,6 @@
 
 #include <inttypes.h>
 #include <math.h>
-#include <stdlib.h>
 
 #include "common/text.h"
 #include "pieces.h"
@@ -17,18 +16,6 @@ enum {
 };
 
 #define MARGIN 0.05
-
-/* Returns `fallback` if the directive cannot be read. A percentage refers to maxmemory. */
-static double directive_number(struct member *m, const char *name, double fallback)
-{
-    struct reply *r = member_ask(m, "CONFIG GET %s", name);
-    const char *text = r ? reply_text(r, name) : "";
-    char *end;
-    double value = strtod(text, &end);
-    value = end == text ? fallback : *end == '%' ? value / 100 * info_number(m->info, "maxmemory") : value;
-    reply_free(r);
-    return value;
-}
 
 static void adopt_dump_version(const struct member *m)
 {
@@ -58,7 +45,8 @@ void target_adopt_encodings(struct fleet *f)
         { "zset-max-listpack-value", &l->zset_max_listpack_value },
     };
     for (size_t i = 0; i < sizeof(rows) / sizeof(*rows); i++)
-        *rows[i].value = (int64_t)fmin(directive_number(f->owner[0], rows[i].name, (double)*rows[i].value), INT32_MAX);
+        *rows[i].value =
+            (int64_t)fmin(member_directive_number(f->owner[0], rows[i].name, (double)*rows[i].value), INT32_MAX);
 }
 
 bool target_open(struct fleet *f)
@@ -76,8 +64,7 @@ bool target_open(struct fleet *f)
 
 bool target_has_database(struct fleet *f, int db)
 {
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (db && !(member_try(m, "SELECT %d", db) && member_try(m, "SELECT 0")))
             return fleet_fail(f, "the source uses database %d, so the target needs '%s %d' or more (%s)", db,
                               f->group ? "databases" : "cluster-databases", db + 1, m->error);
@@ -138,7 +125,7 @@ void demand_add(struct demand *d, const struct fleet *f, const struct record *r)
 
 static bool is_within(struct member *m, const char *directive, uint64_t size)
 {
-    double limit = directive_number(m, directive, 0);
+    double limit = member_directive_number(m, directive, 0);
     return limit <= 0 || (double)size <= limit ||
            fleet_fail(m->fleet, "a value needs %s of at least %" PRIu64 " bytes, but %s has %.0f; raise it there",
                       directive, size, m->address, limit);
@@ -147,8 +134,7 @@ static bool is_within(struct member *m, const char *directive, uint64_t size)
 bool target_accepts(struct fleet *f, struct request_size size)
 {
     uint64_t buffers = 2 * (size.whole + SENDER_LINK_BYTES); /* A server keeps room for more input. */
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if ((size.string > LOWEST_LIMIT && !is_within(m, "proto-max-bulk-len", size.string)) ||
             (size.whole > LOWEST_LIMIT && !is_within(m, "client-query-buffer-limit", size.whole)) ||
             (!member_try(m, "CLIENT NO-EVICT ON") && size.whole && !is_within(m, "maxmemory-clients", buffers)))
@@ -224,8 +210,7 @@ bool target_fits(struct fleet *f, const struct demand *d, bool flushed)
 {
     if (!target_has_database(f, d->last_db) || !target_accepts(f, d->request))
         return false;
-    EACH_MASTER(f, m)
-    {
+    EACH_MASTER(f, m) {
         if (d->has_field_ttls && !member_try(m, "HPEXPIRETIME") && strstr(m->error, "unknown command"))
             return fleet_fail(f, "%s does not support the TTLs of hash fields. Nothing was changed", m->address);
         if (!has_room(m, d, flushed))
