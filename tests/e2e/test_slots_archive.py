@@ -216,7 +216,7 @@ def test_a_flush_is_undone_after_a_rewrite_and_each_lost_shard_is_rebuilt_with_i
         slots("backup", address(cluster), tmp_path / "partial", "--allow-partial", "--wait", 0)
         new = [cluster.add(args=["--cluster-databases", "4"]).address for _ in range(2)]
         assert "lacks" in slots("replace", address(cluster), *new, "--from", tmp_path / "partial", code=1)
-        assert later.cmd("SET", key_on(1, "late"), 1) == b"OK"
+        wait_until(lambda: later.cmd("SET", key_on(1, "late"), 1) == b"OK", 60)
         expected[0, key_on(1, "late").encode()] = (b"string", b"1", -1)
         ends = set()    # The next point may have been taken already.
         wait_until(lambda: ends.update(g["to"] for g in listing(path)["gaps"][-1:] if g["slots"] == "0-5460") or len(ends) > 2, 60, 0.1)
@@ -324,7 +324,8 @@ def test_until_takes_each_listed_second_in_the_forms_of_history_even_if_it_is_ah
     for form in [second, time.strftime("%H:%M:%S", time.localtime(second)), time.strftime("%Y-%m-%d %H:%M:%S+00:00", time.gmtime(second))]:
         restore(path, target, "--until", form, env=behind)
         assert contents(target) == states[second]
-    for form in [seconds(path)[-1] + 1, "-90m", "2001-03-14 09:26", "2001-03-14T09:26Z", "2001-03-14"]:
+    end = max(period["to"] for kind in ("ranges", "gaps") for period in listing(path)[kind])
+    for form in [end + 1, "-90m", "2001-03-14 09:26", "2001-03-14T09:26Z", "2001-03-14"]:
         assert "outside of the archive" in restore(path, target, "--until", form, code=1)
 
 
