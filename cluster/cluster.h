@@ -36,6 +36,7 @@ struct cluster;
 struct cluster_node;
 struct migration_event;  /* migration.h */
 struct migration_action;
+struct stat_out;
 
 /* ---- configuration ---- */
 
@@ -552,7 +553,7 @@ void cluster_pulse(const struct cluster *, struct cluster_pulse *ret_pulse); /* 
 /* The text of CLUSTER NODES for a client with TLS, or without; and one line of it, without LF. */
 void cluster_write_nodes(const struct cluster *, bool tls, struct buf *);
 void cluster_write_node(const struct cluster *, const struct cluster_node *, bool tls, struct buf *);
-void cluster_write_info(const struct cluster *, struct buf *);  /* the text of CLUSTER INFO */
+void cluster_info(const struct cluster *, struct stat_out *); /* the statistics of CLUSTER INFO */
 
 /* Lists the witnesses of a node's shard in strong mode, as that node knows them. Each is given by cluster_id_prefix,
  * or is 0 if the node cannot identify it. Returns their number, or -1 if a node in strong mode does not tell. */

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 
 #include "common/assert.h"
+#include "common/stat_rows.h"
 
 bool cluster_is_replica(const struct cluster *c)
 {
@@ -153,29 +154,41 @@ void cluster_pulse(const struct cluster *c, struct cluster_pulse *ret_pulse)
     *ret_pulse = p;
 }
 
-static void write_messages(const uint64_t *counts, const char *way, struct buf *b)
+/* Writes a line for each type of message that has occurred. */
+static void info_messages(const uint64_t *counts, const char *way, struct stat_out *out)
 {
-    uint64_t all = 0;
-    for (unsigned t = 0; t < WIRE_TYPES; t++) {
-        all += counts[t];
-        if (counts[t])
-            (void)buf_printf(b, "cluster_stats_messages_%s_%s:%" PRIu64 "\r\n", wire_type_name(t), way, counts[t]);
-    }
-    (void)buf_printf(b, "cluster_stats_messages_%s:%" PRIu64 "\r\n", way, all);
+    for (unsigned t = 0; t < WIRE_TYPES; t++)
+        if (counts[t] && LINES("cluster_stats_messages_*_*", "Messages of one type", STAT_ONE))
+            (void)buf_printf(out->text, "cluster_stats_messages_%s_%s:%" PRIu64 "\r\n", wire_type_name(t), way,
+                             counts[t]);
 }
 
-void cluster_write_info(const struct cluster *c, struct buf *b)
+void cluster_info(const struct cluster *c, struct stat_out *out)
 {
     const struct cluster_node *of = c->me->master ? c->me->master : c->me;
-    (void)buf_printf(b,
-                     "cluster_state:%s\r\ncluster_slots_assigned:%u\r\ncluster_slots_ok:%u\r\n"
-                     "cluster_slots_pfail:%u\r\ncluster_slots_fail:%u\r\ncluster_known_nodes:%zu\r\ncluster_size:%u\r\n"
-                     "cluster_current_epoch:%" PRIu64 "\r\ncluster_my_epoch:%" PRIu64 "\r\n",
-                     c->ok ? "ok" : "fail", c->slots_assigned, c->slots_ok, c->slots_pfail, c->slots_fail, c->n_nodes,
-                     c->size, c->current_epoch, of->config_epoch);
-    write_messages(c->sent, "sent", b);
-    write_messages(c->received, "received", b);
-    (void)buf_printf(b, "total_cluster_links_buffer_limit_exceeded:%" PRIu64 "\r\n", c->limit_exceeded);
+    uint64_t sent = 0, received = 0;
+    for (unsigned t = 0; t < WIRE_TYPES; t++) {
+        sent += c->sent[t];
+        received += c->received[t];
+    }
+    GAUGE("cluster_state", TEXT, ONE, "redis_*", "1 if the cluster state is ok, 0 if it is fail",
+          c->ok ? "ok" : "fail");
+    GAUGE("cluster_slots_assigned", NUM, ONE, "redis_*", "Slots that have a master", c->slots_assigned);
+    GAUGE("cluster_slots_ok", NUM, ONE, "redis_*", "Slots whose master is reachable", c->slots_ok);
+    GAUGE("cluster_slots_pfail", NUM, ONE, "redis_*", "Slots whose master this node cannot reach", c->slots_pfail);
+    GAUGE("cluster_slots_fail", NUM, ONE, "redis_*", "Slots whose master the majority cannot reach", c->slots_fail);
+    GAUGE("cluster_known_nodes", NUM, ONE, "redis_*", "Known cluster nodes", c->n_nodes);
+    GAUGE("cluster_size", NUM, ONE, "redis_*", "Masters with slots", c->size);
+    GAUGE("cluster_current_epoch", NUM, ONE, "redis_*", "Current cluster epoch", c->current_epoch);
+    GAUGE("cluster_my_epoch", NUM, ONE, "redis_*", "Configuration epoch of this node", of->config_epoch);
+    info_messages(c->sent, "sent", out);
+    GAUGE("cluster_stats_messages_sent", NUM, ONE, "redis_cluster_messages_sent_total",
+          "Cluster bus messages sent (exposed as a gauge)", sent);
+    info_messages(c->received, "received", out);
+    GAUGE("cluster_stats_messages_received", NUM, ONE, "redis_cluster_messages_received_total",
+          "Cluster bus messages received (exposed as a gauge)", received);
+    FIELD("total_cluster_links_buffer_limit_exceeded", NUM, ONE, "Links closed by cluster-link-sendbuf-limit",
+          c->limit_exceeded);
 }
 
 static void add_once(struct buf *addresses, const char *ip)

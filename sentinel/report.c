@@ -3,6 +3,7 @@
 #include <stdarg.h>
 
 #include "common/buf.h"
+#include "common/stat_rows.h"
 #include "sentinel/inner.h"
 
 struct fields {
@@ -142,17 +143,21 @@ static void info_master(const struct sentinel *s, struct master *m, int n, struc
                      shown_host(s, &m->i.at), m->i.at.port, instances(&m->replicas), instances(&m->peers) + 1);
 }
 
-void sentinel_info(const struct sentinel *s, msec_t now, struct buf *b)
+void sentinel_info(const struct sentinel *s, msec_t now, struct stat_out *out)
 {
-    (void)buf_printf(b,
-                     "sentinel_masters:%d\r\nsentinel_tilt:%d\r\nsentinel_tilt_since_seconds:%" PRId64
-                     "\r\nsentinel_running_scripts:%d\r\nsentinel_scripts_queue_length:%d\r\n"
-                     "sentinel_simulate_failure_flags:%u\r\n",
-                     instances(&s->masters), s->tilt_since != 0, s->tilt_since ? (now - s->tilt_since) / 1000 : -1,
-                     instances(&s->scripts.running), scripts_count(&s->scripts), s->failures);
+    GAUGE("sentinel_masters", NUM, ONE, "redis_*", "Monitored masters", instances(&s->masters));
+    GAUGE("sentinel_tilt", NUM, ONE, "redis_*", "1 in TILT mode", s->tilt_since != 0);
+    FIELD("sentinel_tilt_since_seconds", SEC, ONE, "Time in TILT mode, or -1",
+          s->tilt_since ? (now - s->tilt_since) / 1000 : -1);
+    GAUGE("sentinel_running_scripts", NUM, ONE, "redis_*", "Running scripts", instances(&s->scripts.running));
+    GAUGE("sentinel_scripts_queue_length", NUM, ONE, "redis_*", "Queued scripts", scripts_count(&s->scripts));
+    GAUGE("sentinel_simulate_failure_flags", NUM, ONE, "redis_*", "Flags set by SENTINEL SIMULATE-FAILURE",
+          s->failures);
+    if (!LINES("master[0-9]*", "A monitored master", STAT_ONE))
+        return;
     int n = 0;
     EACH_INSTANCE(&s->masters, i)
-        info_master(s, master_of(i), n++, b);
+        info_master(s, master_of(i), n++, out->text);
 }
 
 void sentinel_master_names(const struct sentinel *s, struct writer *w)

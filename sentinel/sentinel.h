@@ -123,8 +123,8 @@ bool sentinel_command(struct sentinel *, const struct sentinel_env *, int argc, 
 void sentinel_hello(struct sentinel *, const struct sentinel_env *, struct bytes payload, struct sentinel_actions *);
 
 /* ---- what others show ---- */
-struct buf;
-void sentinel_info(const struct sentinel *, msec_t now, struct buf *); /* lines of INFO sentinel */
+struct stat_out;
+void sentinel_info(const struct sentinel *, msec_t now, struct stat_out *); /* INFO sentinel */
 void sentinel_master_names(const struct sentinel *, struct writer *);  /* ROLE's array */
 /* The i-th master: how many Sentinels watch it, and how many of them answer, with this one. False: there are fewer. */
 struct sentinel_watch {

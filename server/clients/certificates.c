@@ -17,7 +17,7 @@
 #include "common/hash.h"
 #include "common/log.h"
 #include "common/tls/tls.h"
-#include "server/base/info_line.h"
+#include "common/stat_rows.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
@@ -473,31 +473,32 @@ struct certificate_view certificates_at(const struct certificates *c, int i)
     return v;
 }
 
-void certificates_info(const struct certificates *c, struct buf *b)
+static const char *serial_text(const struct certificate_view *v)
 {
-    struct io_tls_stats io = io_tls_stats(node_io(c->node));
-    for (int i = 0; i < CERTIFICATE_KINDS; i++) {
-        const struct certificate_view v = certificates_at(c, i);
-        char name[64];
-        (void)snprintf(name, sizeof(name), "tls_%s_cert_serial", v.kind);
-        info_line(b, name, "%s", v.serial[0] ? v.serial : "none");
-        (void)snprintf(name, sizeof(name), "tls_%s_cert_expires_in_seconds", v.kind);
-        info_line(b, name, "%" PRId64, v.left_s);
-    }
-    info_u64(b, "tls_handshakes", io.handshakes);
-    info_u64(b, "tls_handshakes_resumed", io.resumed);
-    info_u64(b, "tls_handshake_errors", io.errors);
-    static const char *const faults[TLS_FAULTS] = {
-        [TLS_FAULT_NO_CERTIFICATE] = "tls_errors_no_certificate",
-        [TLS_FAULT_CERTIFICATE] = "tls_errors_bad_certificate",
-        [TLS_FAULT_REFUSED] = "tls_errors_refused",
-        [TLS_FAULT_VERSION] = "tls_errors_version",
-        [TLS_FAULT_NOT_TLS] = "tls_errors_plain",
-        [TLS_FAULT_OTHER] = "tls_errors_other",
-    };
-    for (int i = 0; i < TLS_FAULTS; i++)
-        info_u64(b, faults[i], io.faults[i]);
-    info_u64(b, "tls_errors_gone", io.gone);
-    info_u64(b, "tls_handshakes_waiting", io.waiting);
-    info_u64(b, "tls_handshake_usec", io.usec);
+    return v->serial[0] ? v->serial : "none";
+}
+
+void certificates_info(const struct certificates *c, struct stat_out *out)
+{
+    const struct io_tls_stats io = io_tls_stats(node_io(c->node));
+    const struct certificate_view server = certificates_at(c, 0), client = certificates_at(c, 1),
+                                  ca = certificates_at(c, 2);
+    FIELD("tls_server_cert_serial", TEXT, ONE, "Serial number for incoming connections", serial_text(&server));
+    FIELD("tls_server_cert_expires_in_seconds", SEC, ONE, "Time left; 0 if expired or absent", server.left_s);
+    FIELD("tls_client_cert_serial", TEXT, ONE, "Serial number for outgoing connections", serial_text(&client));
+    FIELD("tls_client_cert_expires_in_seconds", SEC, ONE, "Time left; 0 if expired or absent", client.left_s);
+    FIELD("tls_ca_cert_serial", TEXT, ONE, "Serial number of the CA certificate that expires first", serial_text(&ca));
+    FIELD("tls_ca_cert_expires_in_seconds", SEC, ONE, "Time left; 0 if expired or absent", ca.left_s);
+    FIELD("tls_handshakes", NUM, ONE, "Successful handshakes", io.handshakes);
+    FIELD("tls_handshakes_resumed", NUM, ONE, "Handshakes that resumed a session", io.resumed);
+    FIELD("tls_handshake_errors", NUM, ONE, "Failed handshakes on incoming connections", io.errors);
+    FIELD("tls_errors_other", NUM, ONE, "Failures with no listed cause", io.faults[TLS_FAULT_OTHER]);
+    FIELD("tls_errors_no_certificate", NUM, ONE, "The client had no certificate", io.faults[TLS_FAULT_NO_CERTIFICATE]);
+    FIELD("tls_errors_bad_certificate", NUM, ONE, "Its certificate was rejected", io.faults[TLS_FAULT_CERTIFICATE]);
+    FIELD("tls_errors_refused", NUM, ONE, "The client rejected the server", io.faults[TLS_FAULT_REFUSED]);
+    FIELD("tls_errors_version", NUM, ONE, "No common protocol version or cipher", io.faults[TLS_FAULT_VERSION]);
+    FIELD("tls_errors_plain", NUM, ONE, "The client did not use TLS", io.faults[TLS_FAULT_NOT_TLS]);
+    FIELD("tls_errors_gone", NUM, ONE, "The client disconnected, as port probes do, or took over 10 s", io.gone);
+    FIELD("tls_handshakes_waiting", NUM, ONE, "Queued handshakes", io.waiting);
+    FIELD("tls_handshake_usec", USEC, ONE, "Total time of handshakes", io.usec);
 }

@@ -8,7 +8,7 @@
 struct call;
 struct certificates;
 struct node;
-struct buf;
+struct stat_out;
 
 /* Loads the files at startup. Returns 0, or -EINVAL after logging the reason. */
 int certificates_new(struct node *, struct certificates **ret_certificates);
@@ -30,4 +30,4 @@ struct certificate_view {
     int64_t left_s;          /* 0 if it has expired */
 };
 struct certificate_view certificates_at(const struct certificates *, int i); /* i < CERTIFICATE_KINDS */
-void certificates_info(const struct certificates *, struct buf *); /* INFO tls */
+void certificates_info(const struct certificates *, struct stat_out *);      /* INFO tls */

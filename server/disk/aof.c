@@ -7,9 +7,9 @@
 
 #include "common/memory/alloc.h"
 #include "common/log.h"
+#include "common/stat_rows.h"
 #include "server/disk/upcalls.h"
 #include "server/base/events.h"
-#include "server/base/info_line.h"
 #include "server/disk/loading.h"
 #include "server/base/parts.h"
 #include "server/request/propagate.h"
@@ -360,34 +360,43 @@ size_t aof_memory(const struct aof *a)
     return a->pending.cap;
 }
 
-void aof_info(const struct aof *a, struct buf *b)
+void aof_info(const struct aof *a, struct stat_out *out)
 {
     const struct snapshot_figures *figures = snapshot_figures(node_snapshots(a->node));
-    info_u64(b, "aof_enabled", a->state != AOF_OFF);
-    info_u64(b, "aof_rewrite_in_progress", a->rewrite.running);
-    info_u64(b, "aof_rewrite_scheduled", a->rewrite.scheduled);
-    info_line(b, "aof_last_rewrite_time_sec", "%" PRId64, a->rewrite.last_s);
-    info_line(b, "aof_current_rewrite_time_sec", "%" PRId64,
-              a->rewrite.running ? (clock_monotonic_us() - a->rewrite.began) / 1000000 : (usec_t)-1);
-    info_line(b, "aof_last_bgrewrite_status", "%s", a->rewrite.last_ok ? "ok" : "err");
-    info_u64(b, "aof_rewrites", a->rewrite.started);
-    info_u64(b, "aof_rewrites_consecutive_failures", a->rewrite.failures);
-    info_line(b, "aof_last_write_status", "%s", a->error ? "err" : "ok");
-    info_u64(b, "aof_last_cow_size", figures->cow_aof);
+    GAUGE("aof_enabled", NUM, MIN, "redis_*", "1 if AOF is on", a->state != AOF_OFF);
+    GAUGE("aof_rewrite_in_progress", NUM, MAX, "redis_*", "1 during an AOF rewrite", a->rewrite.running);
+    GAUGE("aof_rewrite_scheduled", NUM, MAX, "redis_*", "1 if an AOF rewrite is scheduled to follow the current save",
+          a->rewrite.scheduled);
+    GAUGE("aof_last_rewrite_time_sec", SEC, MAX, "redis_aof_last_rewrite_duration_sec",
+          "Duration of the last AOF rewrite; -1 if none", a->rewrite.last_s);
+    GAUGE("aof_current_rewrite_time_sec", SEC, MAX, "redis_aof_current_rewrite_duration_sec",
+          "Duration of the current AOF rewrite; -1 if none",
+          a->rewrite.running ? (clock_monotonic_us() - a->rewrite.began) / 1000000 : (usec_t)-1);
+    GAUGE("aof_last_bgrewrite_status", TEXT, WORST, "redis_*", "1 if the last operation succeeded, 0 if it failed",
+          a->rewrite.last_ok ? "ok" : "err");
+    FIELD("aof_rewrites", NUM, MIN, "Rewrites started", a->rewrite.started);
+    FIELD("aof_rewrites_consecutive_failures", NUM, MAX, "Rewrites that failed in a row", a->rewrite.failures);
+    GAUGE("aof_last_write_status", TEXT, WORST, "redis_*", "1 if the last operation succeeded, 0 if it failed",
+          a->error ? "err" : "ok");
+    GAUGE("aof_last_cow_size", BYTES, SUM, "redis_*_bytes", "Copy-on-write bytes of the last rewrite",
+          figures->cow_aof);
 }
 
-/* What there is only while it is on. */
-void aof_info_files(const struct aof *a, struct buf *b)
+/* These fields exist only while the file is open. */
+void aof_info_files(const struct aof *a, struct stat_out *out)
 {
     bool busy;
     int error;
     if (!a->tail)
         return;
     (void)io_tail_synced(a->tail, &busy, &error);
-    info_u64(b, "aof_current_size", aof_files_size(&a->files) + io_tail_size(a->tail) + a->pending.n);
-    info_u64(b, "aof_base_size", a->size_after_rewrite);
-    info_u64(b, "aof_pending_rewrite", a->state == AOF_BEGINS && a->rewrite.scheduled);
-    info_u64(b, "aof_buffer_length", a->pending.n);
-    info_u64(b, "aof_pending_bio_fsync", busy);
-    info_u64(b, "aof_delayed_fsync", a->delayed_syncs);
+    GAUGE("aof_current_size", BYTES, SUM, "redis_*_bytes", "Current AOF size",
+          aof_files_size(&a->files) + io_tail_size(a->tail) + a->pending.n);
+    GAUGE("aof_base_size", BYTES, SUM, "redis_*_bytes", "AOF size at startup or after the last rewrite",
+          a->size_after_rewrite);
+    GAUGE("aof_pending_rewrite", NUM, MAX, "redis_*", "1 if the rewrite that enables AOF is scheduled",
+          a->state == AOF_BEGINS && a->rewrite.scheduled);
+    GAUGE("aof_buffer_length", BYTES, SUM, "redis_*", "Bytes waiting to be written to the AOF", a->pending.n);
+    GAUGE("aof_pending_bio_fsync", NUM, SUM, "redis_*", "Pending AOF fsync calls", busy);
+    GAUGE("aof_delayed_fsync", NUM, SUM, "redis_*", "AOF writes delayed by a slow fsync", a->delayed_syncs);
 }

@@ -15,6 +15,7 @@ struct aof;
 struct aof_files;
 struct io_syncs;
 struct node;
+struct stat_out;
 
 struct aof *aof_new(struct node *);
 void aof_free(struct aof *);
@@ -59,8 +60,8 @@ bool aof_has_shrunk(struct aof *);
  * or -errno (logged). */
 int aof_rewrite(struct aof *);
 
-void aof_info(const struct aof *, struct buf *);
-void aof_info_files(const struct aof *, struct buf *); /* further down in INFO */
+void aof_info(const struct aof *, struct stat_out *);
+void aof_info_files(const struct aof *, struct stat_out *); /* further down in INFO */
 struct aof_files *aof_files(struct aof *); /* for loading */
 uint64_t aof_unsynced(const struct aof *); /* bytes written that a power failure would take */
 usec_t aof_unsynced_since(const struct aof *); /* monotonic, of the oldest of them; 0: there are none */

@@ -10,8 +10,8 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
+#include "common/stat_rows.h"
 #include "server/request/functions.h"
-#include "server/base/info_line.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/loop/process.h"
@@ -432,7 +432,7 @@ void loading_finish(struct loading *l)
 
 /* ---- INFO ---- */
 
-void loading_info(const struct loading *l, struct buf *b)
+void loading_info(const struct loading *l, struct stat_out *out)
 {
     if (!l->load)
         return;
@@ -440,10 +440,11 @@ void loading_info(const struct loading *l, struct buf *b)
     int64_t elapsed = (clock_wall_us() / 1000 - l->started) / 1000, eta = 1;
     if (done && total > done && elapsed > 0)
         eta = (int64_t)((double)elapsed * (double)(total - done) / (double)done);
-    info_line(b, "loading_start_time", "%" PRId64, l->started / 1000);
-    info_u64(b, "loading_total_bytes", total);
-    info_u64(b, "loading_rdb_used_mem", (uint64_t)rdb_loading_report(l->load)->used_memory);
-    info_u64(b, "loading_loaded_bytes", done);
-    info_line(b, "loading_loaded_perc", "%.2f", percent(l));
-    info_line(b, "loading_eta_seconds", "%" PRId64, eta);
+    FIELD("loading_start_time", SEC, MIN, "Unix time at which loading began", l->started / 1000);
+    FIELD("loading_total_bytes", BYTES, SUM, "Size of the input", total);
+    FIELD("loading_rdb_used_mem", BYTES, SUM, "Memory usage of the saving server",
+          rdb_loading_report(l->load)->used_memory);
+    FIELD("loading_loaded_bytes", BYTES, SUM, "Bytes loaded", done);
+    FIELD("loading_loaded_perc", NUM, MEAN, "Progress in percent", percent(l));
+    FIELD("loading_eta_seconds", SEC, MAX, "Estimated time left", eta);
 }

@@ -9,10 +9,10 @@
 
 #include "server/persist/rdb_loading.h"
 
-struct buf;
 struct functions;
 struct node;
 struct loading;
+struct stat_out;
 
 enum loading_state { LOADING_NONE, LOADING_BLOCKING, LOADING_BESIDE };
 
@@ -62,4 +62,4 @@ bool loading_step(struct loading *); /* before_wait: true when there is more to 
 /* Of the last file that was loaded whole: what it says of replication (has_replication, repl_id,
  * repl_offset, repl_stream_db), and how many keys. All zero when there was none. */
 const struct rdb_load_report *loading_last_report(const struct loading *);
-void loading_info(const struct loading *, struct buf *); /* loading_* fields while loading */
+void loading_info(const struct loading *, struct stat_out *); /* loading_* fields while loading */

@@ -1,48 +1,11 @@
 /* INFO of a cluster as one standalone master (see merge.h). The result has the sections of the first node, and in each
- * section the fields of all nodes. */
+ * section the fields of all nodes. The row of a field (common/stat.h) says how to merge it. */
 #include "server/gateway/merge.h"
 
-#include "common/glob.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
+#include "common/stat.h"
 #include "common/text.h"
-
-enum rule { FIRST, SUM, MIN, MAX, MEAN, LIMIT, STATUS, HUMAN };
-
-/* The first pattern that matches a field decides. Other numbers are summed, and other texts are the first node's. */
-static const struct {
-    const char *pattern;
-    enum rule rule;
-} rules[] = {
-    { "*_human", HUMAN },
-    { "*_status", STATUS },
-    { "maxmemory", LIMIT },
-    { "maxclients", FIRST },
-    { "total_system_*", FIRST },
-    { "*_perc", MEAN },
-    { "*_ratio", MEAN },
-    { "avg_ttl", MEAN },
-    { "usec_per_call", MEAN },
-    { "p[0-9]*", MAX },
-    { "*_max*", MAX },
-    { "number_of_*", MAX },
-    { "*loading", MAX },
-    { "loading_*_time", MIN },
-    { "*_in_progress", MAX },
-    { "*_scheduled", MAX },
-    { "*_running", MAX },
-    { "*_time_sec", MAX },
-    { "*_usec", MAX },
-    { "*_age", MAX },
-    { "*_prefixes", MAX },
-    { "aof_enabled", MIN },
-    { "rdb_last_save_time", MIN },
-    { "backup_newest_time", MIN },
-    { "backup_*", MAX },
-    { "rdb_saves", MIN },
-    { "aof_rewrites", MIN },
-    { "*_oldest_*", MAX },
-};
 
 struct section {
     const struct merge_info *info;
@@ -76,20 +39,12 @@ static struct bytes find(struct bytes text, struct bytes name, const char *end)
     return bytes_of(NULL, 0);
 }
 
-static enum rule rule_of(struct bytes name)
-{
-    for (size_t i = 0; i < sizeof(rules) / sizeof(*rules); i++)
-        if (glob_match(bytes_of_str(rules[i].pattern), name))
-            return rules[i].rule;
-    return SUM;
-}
-
 static bool parse_number(struct bytes value, double *ret)
 {
     return value.n && num_parse_double(cut(&value, "%"), ret);
 }
 
-static double combine(enum rule rule, const struct bytes *values, size_t n)
+static double combine(enum stat_merge rule, const struct bytes *values, size_t n)
 {
     double sum = 0, min = 0, max = 0, v;
     unsigned found = 0, nonzero = 0;
@@ -103,13 +58,13 @@ static double combine(enum rule rule, const struct bytes *values, size_t n)
         nonzero += v != 0;
     }
     switch (rule) {
-    case MIN:
+    case STAT_MIN:
         return min;
-    case MAX:
+    case STAT_MAX:
         return max;
-    case MEAN:
+    case STAT_MEAN:
         return nonzero ? sum / nonzero : 0;
-    case LIMIT:
+    case STAT_LIMIT:
         return nonzero == found ? sum : 0; /* One unlimited node makes the total unlimited. */
     default:
         return sum;
@@ -117,16 +72,12 @@ static double combine(enum rule rule, const struct bytes *values, size_t n)
 }
 
 /* A number keeps the format of `first`, which is one of the values. */
-static void put_value(struct section *s, struct bytes name, struct bytes first, const struct bytes *values)
+static void put_value(struct section *s, enum stat_merge rule, struct bytes first, const struct bytes *values)
 {
-    enum rule rule = rule_of(name);
-    for (size_t i = 0; i < s->n && rule == STATUS; i++)
-        if (values[i].n && !bytes_is(values[i], "ok"))
+    for (size_t i = 0; i < s->n && rule == STAT_WORST; i++)
+        if (values[i].n && !bytes_is(values[i], "ok") && !bytes_is(values[i], "none"))
             first = values[i];
-    if (rule == HUMAN && s->previous >= 0 && s->previous < (double)INT64_MAX) {
-        char text[TEXT_MEMORY_MAX];
-        (void)buf_append(s->out, bytes_of(text, text_format_memory(text, (uint64_t)s->previous)));
-    } else if (!parse_number(first, &s->previous) || rule == FIRST || s->n == 1) {
+    if (!parse_number(first, &s->previous) || rule == STAT_ONE || rule == STAT_WORST || s->n == 1) {
         (void)buf_append(s->out, first);
     } else {
         struct bytes decimals = cut(&first, "%");
@@ -136,16 +87,16 @@ static void put_value(struct section *s, struct bytes name, struct bytes first, 
     }
 }
 
-static void put_parts(struct section *s, struct bytes first)
+static void put_parts(struct section *s, const struct stat_row *row, struct bytes first)
 {
-    while (first.n) {
+    for (int part = 0; first.n; part += part + 1 < STAT_PARTS && row->merge[part + 1]) {
         struct bytes value = cut(&first, ","), name = cut(&value, "=");
         for (size_t i = 0; i < s->n; i++) {
             s->parts[i] = cut(&s->values[i], ",");
             (void)cut(&s->parts[i], "=");
         }
         (void)buf_printf(s->out, "%.*s%s", (int)name.n, name.p, value.p ? "=" : "");
-        put_value(s, name, value, s->parts);
+        put_value(s, row->merge[part], value, s->parts);
         (void)buf_append_str(s->out, first.n ? "," : "");
     }
 }
@@ -178,6 +129,12 @@ static void put_field(struct section *s, size_t node, struct bytes line)
         if (i < node && s->values[i].p)
             return;
     }
+    struct bytes rest = name;
+    const struct stat_row *row = stat_find(cut(&rest, "_human"));
+    if (!row && s->n > 1) /* A newer node has a field whose rule is unknown here. Any value could be wrong. */
+        return;
+    enum stat_merge rule = row ? row->merge[0] : STAT_ONE;
+    char text[TEXT_MEMORY_MAX];
     (void)buf_append(s->out, bytes_of(name.p, name.n + 1));
     if (bytes_is(name, "redis_mode"))
         (void)buf_append_str(s->out, "standalone");
@@ -185,16 +142,16 @@ static void put_field(struct section *s, size_t node, struct bytes line)
         put_run_id(s, line);
     else if (bytes_is(name, "role"))
         (void)buf_append_str(s->out, "master");
-    else if (bytes_is(name, "cluster_enabled") || bytes_is(name, "cluster_connections"))
+    else if (rule == STAT_ZERO)
         (void)buf_append_str(s->out, "0");
     else if (bytes_is(name, "tcp_port") && s->info->port)
         (void)buf_printf(s->out, "%d", s->info->port);
-    else if (memmem(line.p, line.n, ",share=", strlen(",share="))) /* Each node ranks its own gateway_crossing lines. */
-        (void)buf_append(s->out, line);
-    else if (s->n > 1 && memchr(line.p, '=', line.n))
-        put_parts(s, line);
+    else if (row && row->unit == STAT_HUMAN && rest.p && s->previous >= 0 && s->previous < (double)INT64_MAX)
+        (void)buf_append(s->out, bytes_of(text, text_format_memory(text, (uint64_t)s->previous)));
+    else if (rule != STAT_ONE && rule != STAT_WORST && memchr(line.p, '=', line.n))
+        put_parts(s, row, line);
     else
-        put_value(s, name, line, s->values);
+        put_value(s, rule, line, s->values);
     (void)buf_append_str(s->out, "\r\n");
 }
 

@@ -4,7 +4,6 @@
 #include <stdio.h>
 
 #include "common/memory/alloc.h"
-#include "common/num.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -53,35 +52,6 @@ bool scrape_each(struct scrape *s, int families, int items, scrape_item_fn *item
     return false;
 }
 
-/* ---- lines of INFO ---- */
-
-static struct bytes next_line(struct bytes *text)
-{
-    const char *end = memchr(text->p, '\n', text->n);
-    struct bytes line = bytes_of(text->p, end ? (size_t)(end - text->p) : text->n);
-    *text = bytes_of(text->p + line.n + (end != NULL), text->n - line.n - (end != NULL));
-    line.n -= line.n && line.p[line.n - 1] == '\r';
-    return line;
-}
-
-/* Parses a number, or a state word as 1 or 0. Returns false for anything else. */
-static bool value_of(struct bytes text, double *ret)
-{
-    static const struct {
-        const char *word;
-        double value;
-    } words[] = { { "ok", 1 }, { "up", 1 }, { "err", 0 }, { "down", 0 }, { "fail", 0 } };
-    if (num_parse_double(text, ret))
-        return true;
-    for (size_t i = 0; i < sizeof(words) / sizeof(*words); i++) {
-        if (!bytes_is(text, words[i].word))
-            continue;
-        *ret = words[i].value;
-        return true;
-    }
-    return false;
-}
-
 static struct repl_view replication_of(struct node *n)
 {
     struct repl_view v;
@@ -89,81 +59,10 @@ static struct repl_view replication_of(struct node *n)
     return v;
 }
 
-static void write_line(struct scrape *s, struct bytes line)
-{
-    const char *colon = line.n ? memchr(line.p, ':', line.n) : NULL;
-    if (!colon)
-        return;
-    struct bytes field = bytes_of(line.p, (size_t)(colon - line.p));
-    const struct scrape_row *row = scrape_row(field);
-    double v;
-    if (!row || !value_of(bytes_of(colon + 1, line.n - field.n - 1), &v))
-        return;
-    metrics_family(&s->text, row->name, row->type, row->help);
-    if (row->of_master) {
-        const struct repl_view r = replication_of(s->node);
-        char port[16];
-        snprintf(port, sizeof(port), "%d", r.master_port);
-        metrics_open(&s->text, row->name, 2,
-                     (struct metrics_label[]){ { "master_host", bytes_of_str(r.master_host) },
-                                               { "master_port", bytes_of_str(port) } });
-    } else {
-        metrics_open(&s->text, row->name, 0, NULL);
-    }
-    metrics_value(&s->text, row->scale != 0 ? v * row->scale : v);
-}
-
-static void write_lines(struct scrape *s)
-{
-    for (struct bytes rest = buf_bytes(&s->info); rest.n;)
-        write_line(s, next_line(&rest));
-}
-
-static bool section(struct scrape *s, struct bytes name)
-{
-    buf_clear(&s->info);
-    info_build(s->node, 1, &name, &s->info);
-    write_lines(s);
-    return false;
-}
-
-static bool clients(struct scrape *s)
-{
-    return section(s, BYTES("clients"));
-}
-
-static bool memory(struct scrape *s)
-{
-    return section(s, BYTES("memory"));
-}
-
-static bool persistence(struct scrape *s)
-{
-    return section(s, BYTES("persistence"));
-}
-
-static bool stats(struct scrape *s)
-{
-    return section(s, BYTES("stats"));
-}
-
-static bool cpu(struct scrape *s)
-{
-    return section(s, BYTES("cpu"));
-}
-
-static bool sentinel(struct scrape *s)
-{
-    return section(s, BYTES("sentinel"));
-}
-
 static bool cluster(struct scrape *s)
 {
-    section(s, BYTES("cluster"));
-    buf_clear(&s->info);
     if (node_cluster(s->node))
-        cluster_write_info(cluster_driver_machine(node_cluster(s->node)), &s->info);
-    write_lines(s);
+        cluster_info(cluster_driver_machine(node_cluster(s->node)), &(struct stat_out){ STAT_TO_METRICS, &s->text });
     return false;
 }
 
@@ -203,28 +102,24 @@ static bool server(struct scrape *s)
     scrape_one(s, "redis_start_time_seconds", GAUGE, "Unix time at which the process started",
                (double)node_start_ms(s->node) / 1000);
     write_instance(s);
-    return section(s, BYTES("server"));
+    return false;
 }
 
-static bool replication(struct scrape *s)
+static bool master(struct scrape *s)
 {
-    if (node_sentinel(s->node))
-        return false;
+    static const struct family info = { "redis_slave_info", GAUGE, "The master of this replica, in labels; always 1" };
     const struct repl_view v = replication_of(s->node);
-    if (v.replica) {
-        static const struct family info = { "redis_slave_info", GAUGE,
-                                            "The master of this replica, in labels; always 1" };
-        char port[16];
-        snprintf(port, sizeof(port), "%d", v.master_port);
-        bool read_only = node_options(s->node)->replication.replica_read_only;
-        scrape_open(s, &info, 3,
-                    (struct metrics_label[]){ { "master_host", bytes_of_str(v.master_host) },
-                                              { "master_port", bytes_of_str(port) },
-                                              { "read_only", bytes_of_str(read_only ? "1" : "0") } });
-        metrics_count(&s->text, 1);
-        s->headed = false;
-    }
-    return section(s, BYTES("replication"));
+    if (node_sentinel(s->node) || !v.replica)
+        return false;
+    char port[16];
+    (void)snprintf(port, sizeof(port), "%d", v.master_port);
+    bool read_only = node_options(s->node)->replication.replica_read_only;
+    scrape_open(s, &info, 3,
+                (struct metrics_label[]){ { "master_host", bytes_of_str(v.master_host) },
+                                          { "master_port", bytes_of_str(port) },
+                                          { "read_only", bytes_of_str(read_only ? "1" : "0") } });
+    metrics_count(&s->text, 1);
+    return false;
 }
 
 static void write_database(struct scrape *s, int family, int i)
@@ -382,12 +277,17 @@ static bool certificates(struct scrape *s)
 /* ---- running the steps ---- */
 
 /* clang-format off */
-static scrape_step_fn *const steps[] = {
-    server, clients, memory, persistence, stats, replication, cpu, cluster, sentinel, databases,
-    errors, configuration, command_logs, limits, spikes, certificates, scrape_replicas,
-    scrape_libraries, scrape_turns, scrape_history, scrape_own, scrape_strong, scrape_gateway, scrape_scan_slots,
-    scrape_heavy_slots, scrape_slots, scrape_sentinel, scrape_findings, scrape_requests,
-    scrape_commands, scrape_percentiles, scrape_histograms,
+static const struct step {
+    scrape_step_fn *write; /* either may be NULL */
+    info_table *table;     /* written when `write` is done */
+} steps[] = {
+    { server, info_server }, { NULL, info_clients }, { NULL, info_memory }, { NULL, info_persistence },
+    { NULL, info_stats }, { master, info_replication }, { NULL, info_held_replies }, { NULL, info_cpu },
+    { NULL, info_cluster }, { cluster, info_sentinel }, { databases }, { errors }, { configuration }, { command_logs },
+    { limits }, { spikes }, { certificates }, { scrape_replicas }, { scrape_libraries }, { scrape_turns },
+    { scrape_history }, { scrape_build, info_cpu_wait }, { scrape_own }, { scrape_strong_state, info_strong },
+    { NULL, info_gateway }, { scrape_scan_slots }, { scrape_heavy_slots }, { scrape_slots }, { scrape_sentinel },
+    { scrape_findings }, { scrape_requests }, { scrape_commands }, { scrape_percentiles }, { scrape_histograms },
 };
 /* clang-format on */
 
@@ -395,7 +295,7 @@ struct scrape *scrape_new(struct node *n)
 {
     struct scrape *s = mem_zalloc(sizeof(*s));
     s->node = n;
-    s->text = s->info = BUF_INIT(BUF_UNLIMITED);
+    s->text = BUF_INIT(BUF_UNLIMITED);
     return s;
 }
 
@@ -404,7 +304,6 @@ void scrape_free(struct scrape *s)
     if (!s)
         return;
     buf_done(&s->text);
-    buf_done(&s->info);
     mem_free(s);
 }
 
@@ -416,7 +315,10 @@ bool scrape_step(struct scrape *s)
         s->spent_before = s->spent;
         s->spent = 0;
     }
-    if (!steps[s->step](s)) {
+    const struct step *step = &steps[s->step];
+    if (!step->write || !step->write(s)) {
+        if (step->table)
+            info_write_metrics(s->node, step->table, &s->text);
         s->step = (s->step + 1) % (sizeof(steps) / sizeof(*steps));
         s->headed = false;
     }
@@ -432,7 +334,6 @@ struct bytes scrape_text(const struct scrape *s)
 void scrape_forget(struct scrape *s)
 {
     buf_done(&s->text);
-    buf_done(&s->info);
     s->step = 0;
     s->family = s->item = 0;
     s->headed = false;

@@ -9,7 +9,7 @@
 
 struct scrape {
     struct node *node;
-    struct buf text, info; /* info holds one section of INFO */
+    struct buf text;
     unsigned step;
     int family, item; /* where scrape_each continues */
     bool headed;      /* the current family's HELP and TYPE lines were written */
@@ -36,22 +36,13 @@ bool scrape_each(struct scrape *, int families, int items, scrape_item_fn *);
 #define COUNTER "counter"
 #define GAUGE   "gauge"
 
-/* Maps a field of INFO or CLUSTER INFO to a metric. */
-struct scrape_row {
-    const char *field, *name, *type, *help;
-    double scale;   /* 0 for no scaling */
-    bool of_master; /* labeled with the master's address */
-};
-const struct scrape_row *scrape_row(struct bytes field); /* NULL if the field has no metric */
-
 /* A step returns false when it is done. These are in scrape_commands.c. */
 typedef bool scrape_step_fn(struct scrape *);
 scrape_step_fn scrape_commands, scrape_percentiles, scrape_histograms;
 scrape_step_fn scrape_sentinel; /* scrape_sentinel.c */
-scrape_step_fn scrape_strong;   /* scrape_strong.c */
-scrape_step_fn scrape_gateway;  /* scrape_gateway.c */
 /* scrape_own.c: Ouro-specific metrics */
-scrape_step_fn scrape_own, scrape_replicas, scrape_libraries, scrape_requests, scrape_findings;
+scrape_step_fn scrape_build, scrape_own, scrape_strong_state, scrape_replicas, scrape_libraries, scrape_requests,
+    scrape_findings;
 scrape_step_fn scrape_turns, scrape_history; /* scrape_history.c */
 /* scrape_slots.c, in this order */
 scrape_step_fn scrape_scan_slots, scrape_heavy_slots, scrape_slots;

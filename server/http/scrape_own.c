@@ -1,9 +1,10 @@
-/* Metrics that redis_exporter lacks, such as replication lag and the event loop's CPU wait time. */
+/* Metrics that redis_exporter lacks and that are not fields of INFO, such as the lag of each replica. */
 #include "server/http/scrape_inner.h"
 
 #include <stdio.h>
 #include <string.h>
 
+#include "replication/strong.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
@@ -13,7 +14,6 @@
 #include "server/disk/aof.h"
 #include "server/drivers/replication/replication.h"
 #include "server/io.h"
-#include "server/loop/process.h"
 #include "server/observe/doctor.h"
 
 /* ---- replicas ---- */
@@ -120,17 +120,6 @@ bool scrape_libraries(struct scrape *s)
 
 /* ---- the node ---- */
 
-static void write_build(struct scrape *s)
-{
-    static const struct family build = { "ouro_build_info", GAUGE,
-                                         "Version and event loop backend in labels; always 1" };
-    scrape_open(s, &build, 2,
-                (struct metrics_label[]){ { "version", bytes_of_str(OURO_VERSION) },
-                                          { "io_backend", bytes_of_str(io_backend_name(node_io(s->node))) } });
-    metrics_count(&s->text, 1);
-    s->headed = false;
-}
-
 static void write_phases(struct scrape *s)
 {
     static const struct family phases = { "ouro_turn_phase_seconds_total", COUNTER,
@@ -152,20 +141,25 @@ static void write_phases(struct scrape *s)
     s->headed = false;
 }
 
+bool scrape_build(struct scrape *s)
+{
+    static const struct family build = { "ouro_build_info", GAUGE,
+                                         "Version and event loop backend in labels; always 1" };
+    scrape_open(s, &build, 2,
+                (struct metrics_label[]){ { "version", bytes_of_str(OURO_VERSION) },
+                                          { "io_backend", bytes_of_str(io_backend_name(node_io(s->node))) } });
+    metrics_count(&s->text, 1);
+    s->headed = false;
+    write_phases(s);
+    return false;
+}
+
 bool scrape_own(struct scrape *s)
 {
     struct node *n = s->node;
     const struct replication *rep = node_replication(n);
-    struct process_load load;
     struct repl_view v;
-    process_load_get(&load);
     repl_view(replication_machine(rep), replication_now(rep), &v);
-    write_build(s);
-    write_phases(s);
-    scrape_one(s, "ouro_cpu_wait_seconds_total", COUNTER, "Time that the event loop was runnable but waiting for a CPU",
-               load.wait_s);
-    scrape_one(s, "ouro_cpu_throttled_seconds_total", COUNTER,
-               "Time that the process was throttled by the container's CPU limit", load.throttled_s);
     scrape_one(s, "ouro_client_output_bytes", GAUGE, "Reply bytes not yet sent to clients",
                (double)io_stats(node_io(n))->out_bytes);
     scrape_one(s, "ouro_scrape_loop_seconds", GAUGE, "Event loop time used by the last scrape",
@@ -175,6 +169,19 @@ bool scrape_own(struct scrape *s)
     if (aof_is_on(node_aof(n)))
         scrape_one(s, "ouro_aof_unsynced_bytes", GAUGE, "Bytes that would be lost in a power failure",
                    (double)aof_unsynced(node_aof(n)));
+    return false;
+}
+
+bool scrape_strong_state(struct scrape *s)
+{
+    static const struct family state = { "ouro_strong_state", GAUGE, "State in strong mode, in a label; always 1" };
+    const struct replication *rep = node_replication(s->node);
+    struct strong_view v;
+    repl_strong_view(replication_machine(rep), replication_now(rep), &v);
+    if (v.state == STRONG_OFF)
+        return false;
+    scrape_open(s, &state, 1, &(struct metrics_label){ "state", bytes_of_str(strong_state_name(v.state)) });
+    metrics_count(&s->text, 1);
     return false;
 }
 

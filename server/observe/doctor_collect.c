@@ -17,6 +17,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/loop/jobs.h"
 #include "server/observe/history.h"
+#include "server/observe/info.h"
 #include "server/memory/memory.h"
 #include "server/request/functions.h"
 #include "server/request/scripting.h"
@@ -209,7 +210,6 @@ static void take_oom(void *ctx, struct bytes code, uint64_t count)
 void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct node *n = l->node;
-    struct saving_figures saved;
     uint64_t oom = 0;
     f->used = mem_used();
     f->counted = memory_counted(n);
@@ -221,18 +221,17 @@ void collect_data(struct doctor_collector *l, struct doctor_facts *f, usec_t now
         l->data.oom_at = now;
     l->data.oom = oom;
     f->oom_lately = l->data.oom_at && now - l->data.oom_at < 60 * SECOND;
-    saving_figures(node_saving(n), &saved);
-    f->saves_fail = !saved.last_ok;
+    f->saves_fail = info_value(n, info_persistence, "rdb_last_bgsave_status") == 0;
     f->appends_fail = node_gates(n) & GATE_AOF_ERROR;
     f->writes_refused = node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR);
     f->aof_on = aof_is_on(node_aof(n));
-    f->last_save = saved.last_save_ms;
-    f->backup_age_s = stats_backup_age(node_stats(n), f->started, f->now);
-    f->backup_reported = node_stats(n)->backup.newest_s > 0;
-    f->changes = saved.dirty;
+    f->last_save = (msec_t)info_value(n, info_persistence, "rdb_last_save_time") * 1000;
+    f->backup_age_s = (int64_t)info_value(n, info_persistence, "backup_age_seconds");
+    f->backup_reported = info_value(n, info_persistence, "backup_newest_time") > 0;
+    f->changes = (uint64_t)info_value(n, info_persistence, "rdb_changes_since_last_save");
     f->child = snapshot_running(node_snapshots(n));
     const struct snapshot_figures *last = snapshot_figures(node_snapshots(n));
-    f->fork_us = last->fork_us;
+    f->fork_us = (usec_t)info_value(n, info_stats, "latest_fork_usec");
     f->walks = snapshot_walks(node_snapshots(n)) && (!f->aof_on || node_options(n)->persist.aof_use_rdb_preamble);
     f->cow_bytes = last->cow_save > last->cow_aof ? last->cow_save : last->cow_aof;
 }

@@ -1,51 +1,63 @@
 /* See gateway_report.h. */
 #include "server/observe/gateway_report.h"
 
-#include <inttypes.h>
-
 #include "common/log.h"
+#include "common/stat_rows.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/gateway/tx/driver.h"
+#include "server/observe/info.h"
 
 enum { CROSS_SHARD_STATS_SHOWN = 5 };
 
-#define CURRENT(member) false, offsetof(struct gateway_report, member)
-#define TOTAL(member)   true, offsetof(struct gateway_report, member)
-
-const struct gateway_field gateway_fields[] = {
-    { "clients", CURRENT(forwarding.clients), "Clients of the gateway port" },
-    { "sessions", CURRENT(forwarding.sessions), "Gateway clients that have a session on this node" },
-    { "links", CURRENT(forwarding.links), "Open links to other nodes" },
-    { "queued_bytes", CURRENT(forwarding.queued_bytes), "Size of the requests that are waiting for a reply" },
-    { "requests", TOTAL(forwarding.requests), "Requests on the gateway port" },
-    { "forwarded_requests", TOTAL(forwarding.forwarded), "Requests that another node answered" },
-    { "rerouted_requests", TOTAL(forwarding.refused), "Requests that were sent again because their slot had moved" },
-    { "timeouts", TOTAL(forwarding.timeouts), "Requests that failed after gateway-timeout" },
-    { "unknown_outcomes", TOTAL(forwarding.unknown_outcomes), "Writes whose reply was lost" },
-    { "lost_links", TOTAL(forwarding.lost_links), "Links that were closed" },
-    { "cross_shard_requests", TOTAL(forwarding.spanning), "Requests across shards that this node coordinated" },
-    { "lock_free_reads", TOTAL(programs.lock_free_reads), "Requests across shards that needed no locks" },
-    { "merged_requests", TOTAL(programs.merged), "Requests that shared a transaction" },
-    { "copied_bytes", TOTAL(programs.borrowed_bytes), "Size of the values that were copied between shards" },
-    { "transactions", TOTAL(transactions.committed), "Transactions that this node coordinated" },
-    { "running_transactions", CURRENT(transactions.running), "Transactions that have begun and not ended" },
-    { "retried_transactions", TOTAL(transactions.retried), "Attempts that did not get their locks" },
-    { "recovered_transactions", TOTAL(transactions.recovered), "Transactions resumed after a failover or restart" },
-    { "broken_transactions", TOTAL(transactions.broken), "Transactions that lost writes have left partly applied" },
-    { "locked_slots", CURRENT(transactions.locked_slots), "Slots that transactions have locked" },
-    { "open_script_runs", TOTAL(programs.open_runs), "Runs of scripts that use undeclared keys" },
-    { "contained_script_runs", TOTAL(programs.contained_runs), "Open runs of scripts that never left their slots" },
-    { "script_loans", TOTAL(transactions.loans), "Deadlocks resolved by lending a slot of an unfinished script" },
-    { "stopped_scripts", TOTAL(programs.stopped_scripts), "Scripts that were stopped and may be partly applied" },
-    { 0 },
-};
-
-uint64_t gateway_field_value(const struct gateway_field *field, const struct gateway_report *report)
+static void info_counters(const struct gateway_report *r, struct stat_out *out)
 {
-    uint64_t value;
-    memcpy(&value, (const char *)report + field->offset, sizeof(value));
-    return value;
+    GAUGE("gateway_clients", NUM, SUM, "ouro_*", "Clients of the gateway port", r->forwarding.clients);
+    GAUGE("gateway_sessions", NUM, SUM, "ouro_*", "Gateway clients that have a session on this node",
+          r->forwarding.sessions);
+    GAUGE("gateway_links", NUM, SUM, "ouro_*", "Open links to other nodes", r->forwarding.links);
+    GAUGE("gateway_queued_bytes", BYTES, SUM, "ouro_*", "Size of the requests that are waiting for a reply",
+          r->forwarding.queued_bytes);
+    COUNTER("gateway_requests", NUM, SUM, "ouro_*_total", "Requests on the gateway port", r->forwarding.requests);
+    COUNTER("gateway_forwarded_requests", NUM, SUM, "ouro_*_total", "Requests that another node answered",
+            r->forwarding.forwarded);
+    COUNTER("gateway_rerouted_requests", NUM, SUM, "ouro_*_total",
+            "Requests that were sent again because their slot had moved", r->forwarding.refused);
+    COUNTER("gateway_timeouts", NUM, SUM, "ouro_*_total", "Requests that failed after gateway-timeout",
+            r->forwarding.timeouts);
+    COUNTER("gateway_unknown_outcomes", NUM, SUM, "ouro_*_total", "Writes whose reply was lost",
+            r->forwarding.unknown_outcomes);
+    COUNTER("gateway_lost_links", NUM, SUM, "ouro_*_total", "Links that were closed", r->forwarding.lost_links);
+    COUNTER("gateway_cross_shard_requests", NUM, SUM, "ouro_*_total",
+            "Requests across shards that this node coordinated", r->forwarding.spanning);
+    COUNTER("gateway_lock_free_reads", NUM, SUM, "ouro_*_total", "Requests across shards that needed no locks",
+            r->programs.lock_free_reads);
+    COUNTER("gateway_merged_requests", NUM, SUM, "ouro_*_total", "Requests that shared a transaction",
+            r->programs.merged);
+    COUNTER("gateway_copied_bytes", BYTES, SUM, "ouro_*_total", "Size of the values that were copied between shards",
+            r->programs.borrowed_bytes);
+    COUNTER("gateway_transactions", NUM, SUM, "ouro_*_total", "Transactions that this node coordinated",
+            r->transactions.committed);
+    GAUGE("gateway_running_transactions", NUM, SUM, "ouro_*", "Transactions that have begun and not ended",
+          r->transactions.running);
+    COUNTER("gateway_retried_transactions", NUM, SUM, "ouro_*_total", "Attempts that did not get their locks",
+            r->transactions.retried);
+    COUNTER("gateway_recovered_transactions", NUM, SUM, "ouro_*_total",
+            "Transactions resumed after a failover or restart", r->transactions.recovered);
+    COUNTER("gateway_broken_transactions", NUM, SUM, "ouro_*_total",
+            "Transactions that lost writes have left partly applied", r->transactions.broken);
+    GAUGE("gateway_locked_slots", NUM, SUM, "ouro_*", "Slots that transactions have locked",
+          r->transactions.locked_slots);
+    COUNTER("gateway_open_script_runs", NUM, SUM, "ouro_*_total", "Runs of scripts that use undeclared keys",
+            r->programs.open_runs);
+    COUNTER("gateway_contained_script_runs", NUM, SUM, "ouro_*_total",
+            "Open runs of scripts that never left their slots", r->programs.contained_runs);
+    COUNTER("gateway_script_loans", NUM, SUM, "ouro_*_total",
+            "Deadlocks resolved by lending a slot of an unfinished script", r->transactions.loans);
+    COUNTER("gateway_stopped_scripts", NUM, SUM, "ouro_*_total", "Scripts that were stopped and may be partly applied",
+            r->programs.stopped_scripts);
+    GAUGE("gateway_oldest_lock_ms", MSEC, MAX, "ouro_gateway_oldest_lock_seconds", "Age of the oldest lock",
+          r->oldest_lock_ms);
 }
 
 static void keep_oldest_lock(void *context, const struct tx_view *view)
@@ -66,28 +78,30 @@ bool gateway_report_read(struct node *n, struct gateway_report *r)
     *r = (struct gateway_report){ gateway_stats(node_gateway(n)), *tx_stats(tx_driver_machine(n)),
                                   *programs_stats(n->programs), (uint64_t)(now - oldest.since),
                                   oldest.coordinator_slot };
-    bool in_use = node_options(n)->gateway.port || node_options(n)->tls.gateway_port;
-    for (const struct gateway_field *field = gateway_fields; field->name; field++)
-        in_use |= gateway_field_value(field, r) > 0;
-    return in_use;
+    struct stat_out activity = { STAT_TO_VALUE, .wanted = "gateway_*" };
+    info_counters(r, &activity);
+    return node_options(n)->gateway.port || node_options(n)->tls.gateway_port || activity.value > 0;
 }
 
-void info_gateway(struct node *n, struct buf *b)
+void info_gateway(struct node *n, struct stat_out *out)
 {
     struct gateway_report r;
     if (!gateway_report_read(n, &r))
         return;
-    for (const struct gateway_field *field = gateway_fields; field->name; field++)
-        buf_printf(b, "gateway_%s:%" PRIu64 "\r\n", field->name, gateway_field_value(field, &r));
-    buf_printf(b, "gateway_oldest_lock_ms:%" PRIu64 "\r\n", r.oldest_lock_ms);
+    info_counters(&r, out);
     if (log_hides_user_data()) /* A crash report includes INFO. */
+        return;
+    if (!LINES("gateway_crossing[0-9]*",
+               "The five most frequent kinds of requests across shards, with `*` for IDs. `tagged` has key names that "
+               "would stay on one shard.",
+               STAT_ONE))
         return;
     struct cross_shard_kind c;
     for (int i = 0; i < CROSS_SHARD_STATS_SHOWN && cross_shard_stats_get(r.programs.cross_shard_stats, i, &c); i++) {
-        buf_printf(b, "gateway_crossing%d:command=%s,share=%.2f,keys=%s %s", i, c.command, c.share, c.keys[0],
+        buf_printf(out->text, "gateway_crossing%d:command=%s,share=%.2f,keys=%s %s", i, c.command, c.share, c.keys[0],
                    c.keys[1]);
         if (c.remedy != CROSS_SHARD_UNRELATED)
-            buf_printf(b, ",tagged=%s %s", c.tagged[0], c.tagged[1]);
-        buf_append_str(b, "\r\n");
+            buf_printf(out->text, ",tagged=%s %s", c.tagged[0], c.tagged[1]);
+        buf_append_str(out->text, "\r\n");
     }
 }

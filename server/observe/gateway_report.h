@@ -16,14 +16,3 @@ struct gateway_report {
 
 /* Returns false outside of cluster mode, and on a node that has no gateway port and shows no sign of another one. */
 bool gateway_report_read(struct node *, struct gateway_report *ret_report);
-
-struct gateway_field {
-    const char *name; /* without the prefix */
-    bool is_counter;
-    size_t offset;
-    const char *help;
-};
-extern const struct gateway_field gateway_fields[]; /* ends with a NULL name */
-uint64_t gateway_field_value(const struct gateway_field *, const struct gateway_report *);
-
-void info_gateway(struct node *, struct buf *);

@@ -1,6 +1,7 @@
 /* INFO (see info.h): which sections there are, and which are asked for. */
 #include "server/observe/info.h"
 
+#include "common/assert.h"
 #include "common/log.h"
 #include "common/text.h"
 #include "server/clients/certificates.h"
@@ -10,56 +11,57 @@
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
-#include "server/observe/gateway_report.h"
 
 enum { DEFAULT = 1, ALL = 2, EVERYTHING = 4, IN_SENTINEL = 8 /* and nothing else there */, OMITTED_IF_EMPTY = 16 };
+enum { SECTION_TABLES = 4 };
 
-static void info_modules(struct node *n, struct buf *b)
+void info_sentinel(struct node *n, struct stat_out *out)
 {
-    (void)n;
-    (void)b; /* there are none: the heading alone */
+    sentinel_driver_info(node_sentinel(n), out);
 }
 
-static void info_sentinel(struct node *n, struct buf *b)
+static void info_tls(struct node *n, struct stat_out *out)
 {
-    sentinel_driver_info(node_sentinel(n), b);
-}
-
-static void info_tls(struct node *n, struct buf *b)
-{
-    certificates_info(node_certificates(n), b);
+    certificates_info(node_certificates(n), out);
 }
 
 static const struct section {
     const char *name;
-    info_section_fn *write;
     unsigned in; /* the sets it belongs to */
+    info_table *tables[SECTION_TABLES];
 } sections[] = {
-    { "Server", info_server, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
-    { "Clients", info_clients, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
-    { "Memory", info_memory, DEFAULT | ALL | EVERYTHING },
-    { "Persistence", info_persistence, DEFAULT | ALL | EVERYTHING },
-    { "Stats", info_stats, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
-    { "Replication", info_replication, DEFAULT | ALL | EVERYTHING },
-    { "CPU", info_cpu, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
-    { "Modules", info_modules, DEFAULT | ALL | EVERYTHING },
-    { "Commandstats", info_commandstats, ALL | EVERYTHING },
-    { "Errorstats", info_errorstats, DEFAULT | ALL | EVERYTHING },
-    { "Latencystats", info_latencystats, ALL | EVERYTHING },
-    { "Cluster", info_cluster, DEFAULT | ALL | EVERYTHING },
-    { "Gateway", info_gateway, DEFAULT | ALL | EVERYTHING | OMITTED_IF_EMPTY },
-    { "Keyspace", info_keyspace, DEFAULT | ALL | EVERYTHING },
-    { "Sentinel", info_sentinel, DEFAULT | ALL | EVERYTHING | IN_SENTINEL },
-    { "TLS", info_tls, EVERYTHING | IN_SENTINEL },
-    { "Debug", info_debug, 0 }, /* only when asked for by name */
+    { "Server", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_server } },
+    { "Clients", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_clients } },
+    { "Memory", DEFAULT | ALL | EVERYTHING, { info_memory } },
+    { "Persistence", DEFAULT | ALL | EVERYTHING, { info_persistence } },
+    { "Stats", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_stats } },
+    { "Replication",
+      DEFAULT | ALL | EVERYTHING,
+      { info_replication, info_strong, info_held_replies, info_replication_guard } },
+    { "CPU", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_cpu, info_cpu_wait } },
+    { "Modules", DEFAULT | ALL | EVERYTHING },
+    { "Commandstats", ALL | EVERYTHING, { info_commandstats } },
+    { "Errorstats", DEFAULT | ALL | EVERYTHING, { info_errorstats } },
+    { "Latencystats", ALL | EVERYTHING, { info_latencystats } },
+    { "Cluster", DEFAULT | ALL | EVERYTHING, { info_cluster } },
+    { "Gateway", DEFAULT | ALL | EVERYTHING | OMITTED_IF_EMPTY, { info_gateway } },
+    { "Keyspace", DEFAULT | ALL | EVERYTHING, { info_keyspace } },
+    { "Sentinel", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_sentinel } },
+    { "TLS", EVERYTHING | IN_SENTINEL, { info_tls } },
+    { "Debug", 0, { info_debug } }, /* only when asked for by name */
 };
+
+static bool exists(struct node *node, const struct section *s)
+{
+    return node_sentinel(node) ? s->in & IN_SENTINEL : s->tables[0] != info_sentinel;
+}
 
 static bool wanted(const struct section *s, int n, const struct bytes *names)
 {
     if (n == 0)
         return s->in & DEFAULT;
     for (int i = 0; i < n; i++) {
-        if (bytes_is(names[i], s->name) || (s->write == info_modules && bytes_is(names[i], "module_list")))
+        if (bytes_is(names[i], s->name) || (strcmp(s->name, "Modules") == 0 && bytes_is(names[i], "module_list")))
             return true;
         if ((s->in & DEFAULT) && bytes_is(names[i], "default"))
             return true;
@@ -74,18 +76,34 @@ static bool wanted(const struct section *s, int n, const struct bytes *names)
 void info_build(struct node *node, int n, const struct bytes *names, struct buf *b)
 {
     for (size_t i = 0; i < sizeof(sections) / sizeof(*sections); i++) {
-        bool there = node_sentinel(node) ? sections[i].in & IN_SENTINEL : sections[i].write != info_sentinel;
-        if (!there || !wanted(&sections[i], n, names))
+        if (!exists(node, &sections[i]) || !wanted(&sections[i], n, names))
             continue;
         size_t before = b->n;
         if (b->n)
             buf_append_str(b, "\r\n");
         buf_printf(b, "# %s\r\n", sections[i].name);
         size_t heading_end = b->n;
-        sections[i].write(node, b);
+        for (int k = 0; k < SECTION_TABLES && sections[i].tables[k]; k++)
+            sections[i].tables[k](node, &(struct stat_out){ STAT_TO_INFO, b });
         if ((sections[i].in & OMITTED_IF_EMPTY) && b->n == heading_end)
             b->n = before;
     }
+}
+
+void info_write_metrics(struct node *node, info_table *table, struct buf *b)
+{
+    for (size_t i = 0; i < sizeof(sections) / sizeof(*sections); i++)
+        for (int k = 0; k < SECTION_TABLES; k++)
+            if (sections[i].tables[k] == table && exists(node, &sections[i]))
+                table(node, &(struct stat_out){ STAT_TO_METRICS, b });
+}
+
+double info_value(struct node *node, info_table *table, const char *pattern)
+{
+    struct stat_out out = { STAT_TO_VALUE, .wanted = pattern };
+    table(node, &out);
+    ASSERT(out.row);
+    return out.value;
 }
 
 /* ---- for the crash report: part by part, so that what fails leaves those before it ---- */

@@ -1,12 +1,8 @@
-/* INFO: sections of `name:value` lines, each written beside what it tells of, put together here.
- *
- * Names and order are Redis 7.2's (docs/protocols/clients.md); clients and tools parse them. Ours are added at the end
- * of their section (ouro_version, io_backend, io_backend_reason). */
+/* The node's tables of statistics (see common/stat.h), and their readers. Clients and tools parse INFO, so its names
+ * and order are those of Redis 7.2 (docs/protocols/clients.md), and new fields belong at the end of their section. */
 #pragma once
 
-#include "common/buf.h"
-#include "common/bytes.h"
-#include "server/base/info_line.h"
+#include "common/stat.h"
 
 struct node;
 
@@ -16,7 +12,11 @@ void info_write_fd(struct node *, int fd); /* everything, and more, for the cras
 
 void stats_reset_all(struct node *); /* CONFIG RESETSTAT: all counters of all parts */
 
-/* Sections of info_node.c and info_stats.c. */
-typedef void info_section_fn(struct node *, struct buf *);
-info_section_fn info_server, info_clients, info_memory, info_persistence, info_replication, info_cpu, info_cluster,
-    info_keyspace, info_stats, info_commandstats, info_errorstats, info_latencystats, info_debug;
+typedef void info_table(struct node *, struct stat_out *);
+info_table info_server, info_clients, info_memory, info_persistence, info_cpu, info_cpu_wait, info_cluster,
+    info_keyspace, info_stats, info_commandstats, info_errorstats, info_latencystats, info_debug, info_replication,
+    info_strong, info_held_replies, info_replication_guard, info_gateway, info_sentinel;
+
+void info_write_metrics(struct node *, info_table *, struct buf *); /* nothing if this mode lacks the table */
+/* Returns the sum of the fields that match a glob pattern. At least one must be present. */
+double info_value(struct node *, info_table *, const char *pattern);

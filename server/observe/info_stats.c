@@ -1,7 +1,6 @@
-/* INFO sections of counters: stats, commandstats, errorstats, latencystats; and CONFIG RESETSTAT. */
-#include <stdio.h>
-
+/* The statistics of the INFO sections Stats, Commandstats, Errorstats, Latencystats and Debug; CONFIG RESETSTAT. */
 #include "common/histogram.h"
+#include "common/stat_rows.h"
 #include "server/clients/clients.h"
 #include "server/memory/defrag.h"
 #include "server/drivers/replication/replication.h"
@@ -16,49 +15,52 @@
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
 
-static void zeros(struct buf *b, const char *const *fields, size_t n)
-{
-    for (size_t i = 0; i < n; i++)
-        info_u64(b, fields[i], 0);
-}
-#define ZEROS(b, ...)                                                                              \
-    do {                                                                                           \
-        static const char *const fields_[] = { __VA_ARGS__ };                                      \
-        zeros((b), fields_, sizeof(fields_) / sizeof(*fields_));                                   \
-    } while (0)
-
 /* Each key is one allocation, so the figures of keys and of allocations are the same. */
-static void info_defrag(struct node *n, struct buf *b)
+static void info_defrag(struct node *n, struct stat_out *out)
 {
     const struct ks_stats *k = ks_stats(node_keyspace(n));
     struct defrag_figures f = defrag_figures(node_defrag(n), io_now_monotonic(node_io(n)));
-    info_u64(b, "active_defrag_hits", k->defrag_hits);
-    info_u64(b, "active_defrag_misses", k->defrag_misses);
-    info_u64(b, "active_defrag_key_hits", k->defrag_key_hits);
-    info_u64(b, "active_defrag_key_misses", k->defrag_key_misses);
-    info_u64(b, "total_active_defrag_time", (uint64_t)f.total_ms);
-    info_u64(b, "current_active_defrag_time", (uint64_t)f.current_ms);
+    GAUGE("active_defrag_hits", NUM, SUM, "redis_defrag_hits", "Allocations moved by active defragmentation",
+          k->defrag_hits);
+    GAUGE("active_defrag_misses", NUM, SUM, "redis_defrag_misses", "Allocations skipped by active defragmentation",
+          k->defrag_misses);
+    GAUGE("active_defrag_key_hits", NUM, SUM, "redis_defrag_key_hits", "Keys moved by active defragmentation",
+          k->defrag_key_hits);
+    GAUGE("active_defrag_key_misses", NUM, SUM, "redis_defrag_key_misses", "Keys skipped by active defragmentation",
+          k->defrag_key_misses);
+    FIELD("total_active_defrag_time", MSEC, SUM, "Time spent defragmenting", f.total_ms);
+    FIELD("current_active_defrag_time", MSEC, MAX, "Duration of the current run", f.current_ms);
 }
 
-static void info_keyspace_stats(struct node *n, struct buf *b)
+static void info_keyspace_stats(struct node *n, struct stat_out *out)
 {
     const struct ks_stats *k = ks_stats(node_keyspace(n));
-    info_u64(b, "expired_keys", k->expired);
-    info_line(b, "expired_stale_perc", "%.2f", (double)k->expired_stale_perc_x100 / 100);
-    info_u64(b, "expired_time_cap_reached_count", k->expired_time_cap_reached);
-    info_u64(b, "expire_cycle_cpu_milliseconds", k->expire_cycle_cpu_us / 1000);
-    info_u64(b, "evicted_keys", k->evicted);
-    info_u64(b, "evicted_clients", clients_stats(node_clients(n))->evicted);
+    COUNTER("expired_keys", NUM, SUM, "redis_*_total", "Keys expired", k->expired);
+    GAUGE("expired_stale_perc", NUM, MEAN, "redis_expired_stale_percentage",
+          "Estimated percentage of keys that have expired but are not yet deleted",
+          (double)k->expired_stale_perc_x100 / 100);
+    COUNTER("expired_time_cap_reached_count", NUM, SUM, "redis_expired_time_cap_reached_total",
+            "Expiry cycles that reached their time limit", k->expired_time_cap_reached);
+    COUNTER("expire_cycle_cpu_milliseconds", MSEC, SUM, "redis_expire_cycle_cpu_time_ms_total",
+            "Time spent in expiry cycles", k->expire_cycle_cpu_us / 1000);
+    COUNTER("evicted_keys", NUM, SUM, "redis_*_total", "Keys evicted by maxmemory", k->evicted);
+    COUNTER("evicted_clients", NUM, SUM, "redis_*_total", "Clients evicted by maxmemory-clients",
+            clients_stats(node_clients(n))->evicted);
     const struct stats *s = node_stats(n);
     usec_t current = s->over_memory_since ? clock_monotonic_us() - s->over_memory_since : 0;
-    info_u64(b, "total_eviction_exceeded_time", (uint64_t)(s->over_memory_us + current) / 1000);
-    info_u64(b, "current_eviction_exceeded_time", (uint64_t)current / 1000);
-    info_u64(b, "keyspace_hits", k->hits);
-    info_u64(b, "keyspace_misses", k->misses);
-    info_u64(b, "evicted_scripts", s->evicted_scripts);
-    info_u64(b, "expired_subkeys", k->expired_fields); /* Redis 7.4's name, then that of Valkey 9 */
-    info_u64(b, "expired_fields", k->expired_fields);
-    info_u64(b, "keys_with_volatile_items", ks_timed_hashes(node_keyspace(n)));
+    COUNTER("total_eviction_exceeded_time", MSEC, SUM, "redis_eviction_exceeded_time_ms_total",
+            "Milliseconds spent above maxmemory", (s->over_memory_us + current) / 1000);
+    GAUGE("current_eviction_exceeded_time", MSEC, MAX, "redis_*_ms",
+          "Milliseconds since memory usage exceeded maxmemory; 0 if it is below", current / 1000);
+    COUNTER("keyspace_hits", NUM, SUM, "redis_*_total", "Successful key lookups", k->hits);
+    COUNTER("keyspace_misses", NUM, SUM, "redis_*_total", "Failed key lookups", k->misses);
+    FIELD("evicted_scripts", NUM, SUM, "Scripts from EVAL that were evicted", s->evicted_scripts);
+    COUNTER("expired_subkeys", NUM, SUM, "redis_*_total", "Expired hash fields", k->expired_fields);
+    COUNTER("expired_fields", NUM, SUM, "redis_*_total", "Valkey's name for redis_expired_subkeys_total",
+            k->expired_fields);
+    FIELD("keys_with_volatile_items", NUM, SUM,
+          "Hashes that have or had field TTLs. Redis and Valkey report this per database.",
+          ks_timed_hashes(node_keyspace(n)));
 }
 
 static uint64_t all_commands_us(void)
@@ -69,98 +71,134 @@ static uint64_t all_commands_us(void)
     return ns / 1000;
 }
 
-static void info_turns(const struct stats *s, struct buf *b)
+static void info_turns(const struct stats *s, struct stat_out *out)
 {
     uint64_t turns = stats_per_second(s, RATE_TURNS);
-    info_u64(b, "eventloop_cycles", s->turns);
-    info_u64(b, "eventloop_duration_sum", s->turn_us_sum);
-    info_u64(b, "eventloop_duration_cmd_sum", all_commands_us());
-    info_u64(b, "instantaneous_eventloop_cycles_per_sec", turns);
-    info_u64(b, "instantaneous_eventloop_duration_usec", turns ? stats_per_second(s, RATE_TURN_US) / turns : 0);
+    COUNTER("eventloop_cycles", NUM, SUM, "redis_*_total", "Event loop iterations", s->turns);
+    COUNTER("eventloop_duration_sum", USEC, SUM, "redis_*_usec_total", "Microseconds spent in the event loop",
+            s->turn_us_sum);
+    COUNTER("eventloop_duration_cmd_sum", USEC, SUM, "redis_*_usec_total", "Microseconds spent executing commands",
+            all_commands_us());
+    GAUGE("instantaneous_eventloop_cycles_per_sec", NUM, SUM, "redis_*", "Recent event loop iterations per second",
+          turns);
+    GAUGE("instantaneous_eventloop_duration_usec", USEC, MAX, "redis_*", "Recent duration of an event loop iteration",
+          turns ? stats_per_second(s, RATE_TURN_US) / turns : 0);
 }
 
-void info_stats(struct node *n, struct buf *b)
+void info_stats(struct node *n, struct stat_out *out)
 {
     const struct stats *s = node_stats(n);
     const struct io_stats *io = io_stats(node_io(n));
     const struct clients_stats *cs = clients_stats(node_clients(n));
-    info_u64(b, "total_connections_received", cs->total);
-    info_u64(b, "total_commands_processed", s->commands);
-    info_u64(b, "instantaneous_ops_per_sec", stats_per_second(s, RATE_COMMANDS));
-    info_u64(b, "total_net_input_bytes", io->bytes_in - s->base_bytes_in);
-    info_u64(b, "total_net_output_bytes", io->bytes_out - s->base_bytes_out);
+    COUNTER("total_connections_received", NUM, SUM, "redis_connections_received_total", "Connections accepted",
+            cs->total);
+    COUNTER("total_commands_processed", NUM, SUM, "redis_commands_processed_total", "Commands processed", s->commands);
+    FIELD("instantaneous_ops_per_sec", NUM, SUM, "Recent commands per second", stats_per_second(s, RATE_COMMANDS));
+    COUNTER("total_net_input_bytes", BYTES, SUM, "redis_net_input_bytes_total", "Bytes received",
+            io->bytes_in - s->base_bytes_in);
+    COUNTER("total_net_output_bytes", BYTES, SUM, "redis_net_output_bytes_total", "Bytes sent",
+            io->bytes_out - s->base_bytes_out);
     const struct replication *rep = node_replication(n);
     struct repl_view v;
     repl_view(replication_machine(rep), replication_now(rep), &v);
-    info_u64(b, "total_net_repl_input_bytes", v.input_bytes - s->base_repl.input);
-    info_u64(b, "total_net_repl_output_bytes", v.output_bytes - s->base_repl.output);
-    info_u64(b, "total_net_cluster_slot_import_bytes", slot_jobs_figures(n).imported);
-    info_u64(b, "total_net_cluster_slot_export_bytes", slot_jobs_figures(n).exported);
-    info_line(b, "instantaneous_input_kbps", "%.2f", (double)stats_per_second(s, RATE_BYTES_IN) / 1024);
-    info_line(b, "instantaneous_output_kbps", "%.2f", (double)stats_per_second(s, RATE_BYTES_OUT) / 1024);
-    info_line(b, "instantaneous_input_repl_kbps", "%.2f", (double)stats_per_second(s, RATE_REPL_IN) / 1024);
-    info_line(b, "instantaneous_output_repl_kbps", "%.2f", (double)stats_per_second(s, RATE_REPL_OUT) / 1024);
-    info_u64(b, "rejected_connections", cs->rejected);
-    info_u64(b, "sync_full", v.sync_full - s->base_repl.full);
-    info_u64(b, "sync_partial_ok", v.sync_partial_ok - s->base_repl.partial_ok);
-    info_u64(b, "sync_partial_err", v.sync_partial_err - s->base_repl.partial_err);
-    info_keyspace_stats(n, b);
-    info_u64(b, "pubsub_channels", pubsub_count(node_pubsub(n), PUBSUB_CHANNEL));
-    info_u64(b, "pubsub_patterns", pubsub_count(node_pubsub(n), PUBSUB_PATTERN));
-    info_u64(b, "pubsubshard_channels", pubsub_count(node_pubsub(n), PUBSUB_SHARD));
+    COUNTER("total_net_repl_input_bytes", BYTES, SUM, "redis_net_repl_input_bytes_total", "Replication bytes received",
+            v.input_bytes - s->base_repl.input);
+    COUNTER("total_net_repl_output_bytes", BYTES, SUM, "redis_net_repl_output_bytes_total", "Replication bytes sent",
+            v.output_bytes - s->base_repl.output);
+    FIELD("total_net_cluster_slot_import_bytes", BYTES, SUM, "Bytes received by atomic slot migrations",
+          slot_jobs_figures(n).imported);
+    FIELD("total_net_cluster_slot_export_bytes", BYTES, SUM, "Bytes sent by atomic slot migrations",
+          slot_jobs_figures(n).exported);
+    FIELD("instantaneous_input_kbps", NUM, SUM, "Recent input in KiB/s",
+          (double)stats_per_second(s, RATE_BYTES_IN) / 1024);
+    FIELD("instantaneous_output_kbps", NUM, SUM, "Recent output in KiB/s",
+          (double)stats_per_second(s, RATE_BYTES_OUT) / 1024);
+    FIELD("instantaneous_input_repl_kbps", NUM, SUM, "Replication input",
+          (double)stats_per_second(s, RATE_REPL_IN) / 1024);
+    FIELD("instantaneous_output_repl_kbps", NUM, SUM, "Replication output",
+          (double)stats_per_second(s, RATE_REPL_OUT) / 1024);
+    COUNTER("rejected_connections", NUM, SUM, "redis_*_total", "Connections rejected because of maxclients",
+            cs->rejected);
+    GAUGE("sync_full", NUM, SUM, "redis_replica_resyncs_full", "Full resyncs served", v.sync_full - s->base_repl.full);
+    GAUGE("sync_partial_ok", NUM, SUM, "redis_replica_partial_resync_accepted", "Partial resyncs accepted",
+          v.sync_partial_ok - s->base_repl.partial_ok);
+    GAUGE("sync_partial_err", NUM, SUM, "redis_replica_partial_resync_denied", "Partial resyncs denied",
+          v.sync_partial_err - s->base_repl.partial_err);
+    info_keyspace_stats(n, out);
+    GAUGE("pubsub_channels", NUM, SUM, "redis_*", "Channels with subscribers",
+          pubsub_count(node_pubsub(n), PUBSUB_CHANNEL));
+    GAUGE("pubsub_patterns", NUM, SUM, "redis_*", "Patterns with subscribers",
+          pubsub_count(node_pubsub(n), PUBSUB_PATTERN));
+    GAUGE("pubsubshard_channels", NUM, SUM, "redis_*", "Shard channels with subscribers",
+          pubsub_count(node_pubsub(n), PUBSUB_SHARD));
     const struct snapshot_figures *images = snapshot_figures(node_snapshots(n));
-    info_u64(b, "latest_fork_usec", (uint64_t)images->fork_us);
-    info_u64(b, "total_forks", images->forks);
-    info_u64(b, "migrate_cached_sockets", migrations_sockets(node_migrations(n)));
-    info_u64(b, "slave_expires_tracked_keys", ks_own_keys(node_keyspace(n)));
-    info_defrag(n, b);
-    info_u64(b, "tracking_total_keys", tracking_keys(node_tracking(n)));
-    info_u64(b, "tracking_total_items", tracking_items(node_tracking(n)));
-    info_u64(b, "tracking_total_prefixes", tracking_prefixes(node_tracking(n)));
-    info_u64(b, "unexpected_error_replies", s->unexpected_errors);
-    info_u64(b, "total_error_replies", s->errors);
-    info_u64(b, "dump_payload_sanitizations", rdb_checks());
-    info_u64(b, "total_reads_processed", io->read_events - s->base_reads);
-    info_u64(b, "total_writes_processed", io->write_events - s->base_writes);
-    ZEROS(b, "io_threaded_reads_processed", "io_threaded_writes_processed");
-    info_u64(b, "reply_buffer_shrinks", io->reply_shrinks - s->base_shrinks);
-    info_u64(b, "reply_buffer_expands", io->reply_expands - s->base_expands);
-    info_turns(s, b);
-    info_u64(b, "acl_access_denied_auth", s->denied_auth);
-    info_u64(b, "acl_access_denied_cmd", s->denied_cmd);
-    info_u64(b, "acl_access_denied_key", s->denied_key);
-    info_u64(b, "acl_access_denied_channel", s->denied_channel);
-    info_u64(b, "acl_access_denied_tls_cert", s->denied_tls_cert);
-    info_u64(b, "client_query_buffer_limit_disconnections", cs->query_limit_closed); /* from Redis 8 and Valkey 8 on */
-    info_u64(b, "client_output_buffer_limit_disconnections", cs->output_limit_closed);
+    GAUGE("latest_fork_usec", USEC, MAX, "redis_latest_fork_seconds", "Duration of the latest fork", images->fork_us);
+    FIELD("total_forks", NUM, SUM, "Forks since startup", images->forks);
+    GAUGE("migrate_cached_sockets", NUM, SUM, "redis_*_total", "Open MIGRATE sockets",
+          migrations_sockets(node_migrations(n)));
+    GAUGE("slave_expires_tracked_keys", NUM, SUM, "redis_*", "Keys with TTL written on a writable replica",
+          ks_own_keys(node_keyspace(n)));
+    info_defrag(n, out);
+    GAUGE("tracking_total_keys", NUM, SUM, "redis_*", "Keys in the tracking table", tracking_keys(node_tracking(n)));
+    GAUGE("tracking_total_items", NUM, SUM, "redis_*", "Key-client pairs in the tracking table",
+          tracking_items(node_tracking(n)));
+    GAUGE("tracking_total_prefixes", NUM, MAX, "redis_*", "Prefixes tracked in broadcast mode",
+          tracking_prefixes(node_tracking(n)));
+    COUNTER("unexpected_error_replies", NUM, SUM, "redis_*", "Errors in replication or AOF loading",
+            s->unexpected_errors);
+    COUNTER("total_error_replies", NUM, SUM, "redis_*", "Error replies sent", s->errors);
+    COUNTER("dump_payload_sanitizations", NUM, SUM, "redis_*", "Deep validations of serialized payloads", rdb_checks());
+    COUNTER("total_reads_processed", NUM, SUM, "redis_*", "Read events", io->read_events - s->base_reads);
+    COUNTER("total_writes_processed", NUM, SUM, "redis_*", "Write events", io->write_events - s->base_writes);
+    COUNTER("io_threaded_reads_processed", NUM, SUM, "redis_*", "Events processed by I/O threads", 0);
+    COUNTER("io_threaded_writes_processed", NUM, SUM, "redis_*", "Events processed by I/O threads", 0);
+    COUNTER("reply_buffer_shrinks", NUM, SUM, "redis_*_total", "Reply buffer shrinks",
+            io->reply_shrinks - s->base_shrinks);
+    COUNTER("reply_buffer_expands", NUM, SUM, "redis_*_total", "Reply buffer expansions",
+            io->reply_expands - s->base_expands);
+    info_turns(s, out);
+    COUNTER("acl_access_denied_auth", NUM, SUM, "redis_*_total", "Failed authentications", s->denied_auth);
+    COUNTER("acl_access_denied_cmd", NUM, SUM, "redis_*_total", "Commands denied by an ACL", s->denied_cmd);
+    COUNTER("acl_access_denied_key", NUM, SUM, "redis_*_total", "Key accesses denied by an ACL", s->denied_key);
+    COUNTER("acl_access_denied_channel", NUM, SUM, "redis_*_total", "Channel accesses denied by an ACL",
+            s->denied_channel);
+    COUNTER("acl_access_denied_tls_cert", NUM, SUM, "redis_*_total", "Client certificates that matched no ACL user",
+            s->denied_tls_cert);
+    COUNTER("client_query_buffer_limit_disconnections", NUM, SUM, "redis_*_total",
+            "Clients disconnected for exceeding the query buffer limit", cs->query_limit_closed);
+    COUNTER("client_output_buffer_limit_disconnections", NUM, SUM, "redis_*_total",
+            "Clients disconnected for exceeding the output buffer limit", cs->output_limit_closed);
 }
 
-void info_commandstats(struct node *n, struct buf *b)
+void info_commandstats(struct node *n, struct stat_out *out)
 {
-    (void)n;
+    if (!LINES("cmdstat_*", "Calls, time and errors of a command", STAT_SUM, STAT_SUM, STAT_MEAN, STAT_SUM))
+        return;
     for (int i = 0; i < command_ids(); i++) {
         const struct command_entry *e = command_by_id(i);
         const struct command_stats *s = e->stats;
         if (!s->calls && !s->rejected && !s->failed)
             continue;
         uint64_t usec = s->nsec / 1000;
-        buf_printf(b, "cmdstat_%s:calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=%llu,failed_calls=%llu\r\n",
+        buf_printf(out->text,
+                   "cmdstat_%s:calls=%llu,usec=%llu,usec_per_call=%.2f,rejected_calls=%llu,failed_calls=%llu\r\n",
                    e->full_name, (unsigned long long)s->calls, (unsigned long long)usec,
                    s->calls ? (double)s->nsec / 1000 / (double)s->calls : 0.0, (unsigned long long)s->rejected,
                    (unsigned long long)s->failed);
     }
 }
 
-void info_debug(struct node *n, struct buf *b)
+void info_debug(struct node *n, struct stat_out *out)
 {
     const struct stats *s = node_stats(n);
-    info_u64(b, "eventloop_duration_aof_sum", s->aof_us_sum);
-    info_u64(b, "eventloop_duration_cron_sum", s->cron_us_sum);
-    info_u64(b, "eventloop_duration_max", s->turn_us_max);
-    info_u64(b, "eventloop_cmd_per_cycle_max", s->turn_commands_max);
-    info_u64(b, "eventloop_cpu_max", s->turn_cpu_us_max); /* ours: while the latency monitor is on */
-    info_u64(b, "eventloop_cpu_max_faults", s->turn_cpu_max_faults);
-    info_u64(b, "eventloop_cpu_max_cmds", s->turn_cpu_max_commands);
+    FIELD("eventloop_duration_aof_sum", USEC, SUM, "Time spent writing the AOF", s->aof_us_sum);
+    FIELD("eventloop_duration_cron_sum", USEC, SUM, "Time spent in periodic tasks", s->cron_us_sum);
+    FIELD("eventloop_duration_max", USEC, MAX, "Longest iteration", s->turn_us_max);
+    FIELD("eventloop_cmd_per_cycle_max", NUM, MAX, "Most commands in one iteration", s->turn_commands_max);
+    FIELD("eventloop_cpu_max", USEC, MAX,
+          "CPU time of the longest event loop iteration; requires `latency-monitor-threshold`", s->turn_cpu_us_max);
+    FIELD("eventloop_cpu_max_faults", NUM, MAX, "Page faults of that iteration", s->turn_cpu_max_faults);
+    FIELD("eventloop_cpu_max_cmds", NUM, MAX, "Commands of that iteration", s->turn_cpu_max_commands);
 }
 
 static void put_error(void *ctx, struct bytes code, uint64_t count)
@@ -168,25 +206,28 @@ static void put_error(void *ctx, struct bytes code, uint64_t count)
     buf_printf(ctx, "errorstat_%.*s:count=%llu\r\n", (int)code.n, code.p, (unsigned long long)count);
 }
 
-void info_errorstats(struct node *n, struct buf *b)
+void info_errorstats(struct node *n, struct stat_out *out)
 {
-    stats_each_error(node_stats(n), put_error, b);
+    if (LINES("errorstat_*", "Error replies with this code", STAT_SUM))
+        stats_each_error(node_stats(n), put_error, out->text);
 }
 
-void info_latencystats(struct node *n, struct buf *b)
+void info_latencystats(struct node *n, struct stat_out *out)
 {
     const struct monitor_config *cfg = &node_options(n)->monitor;
-    for (int i = 0; cfg->latency_tracking && i < command_ids(); i++) {
+    if (!cfg->latency_tracking || !LINES("latency_percentiles_usec_*", "Durations of a command", STAT_MAX))
+        return;
+    for (int i = 0; i < command_ids(); i++) {
         const struct command_entry *e = command_by_id(i);
         const struct histogram *h = e->stats->latency;
         if (!h || !h->n)
             continue;
-        buf_printf(b, "latency_percentiles_usec_%s:", e->full_name);
+        buf_printf(out->text, "latency_percentiles_usec_%s:", e->full_name);
         for (int k = 0; k < cfg->latency_tracking_info_percentiles_n; k++) {
             double p = cfg->latency_tracking_info_percentiles[k];
-            buf_printf(b, "%sp%g=%.3f", k ? "," : "", p, (double)histogram_percentile(h, p) / 1000);
+            buf_printf(out->text, "%sp%g=%.3f", k ? "," : "", p, (double)histogram_percentile(h, p) / 1000);
         }
-        buf_append_str(b, "\r\n");
+        buf_append_str(out->text, "\r\n");
     }
 }
 

@@ -1,4 +1,4 @@
-/* Reads the metrics of each sample (see sampler.h), in the order of series.h. */
+/* Reads the metrics of each sample (see sampler.h). */
 #include "server/observe/sampler_inner.h"
 
 #include <math.h>
@@ -6,7 +6,6 @@
 
 #include "common/memory/alloc.h"
 #include "server/base/parts.h"
-#include "server/clients/wait.h"
 #include "server/clients/clients.h"
 #include "server/clients/pubsub.h"
 #include "server/clients/slowlog.h"
@@ -19,6 +18,31 @@
 #include "server/request/scripting.h"
 #include "server/observe/doctor.h"
 #include "server/observe/heavy_slots.h"
+#include "server/observe/info.h"
+
+/* The series that record a field of INFO. */
+static const struct recorded_field {
+    enum series series;
+    info_table *table;
+    const char *name;
+} recorded[] = {
+    { SERIES_COMMANDS, info_stats, "total_commands_processed" },
+    { SERIES_ERRORS, info_stats, "total_error_replies" },
+    { SERIES_NET_IN, info_stats, "total_net_input_bytes" },
+    { SERIES_NET_OUT, info_stats, "total_net_output_bytes" },
+    { SERIES_REPL_OUT, info_stats, "total_net_repl_output_bytes" },
+    { SERIES_REPL_IN, info_stats, "total_net_repl_input_bytes" },
+    { SERIES_CLIENTS_BLOCKED, info_clients, "blocked_clients" },
+    { SERIES_CLIENTS_NEW, info_stats, "total_connections_received" },
+    { SERIES_CLIENTS_REFUSED, info_stats, "rejected_connections" },
+    { SERIES_AUTH_DENIED, info_stats, "acl_access_denied_*" },
+    { SERIES_EXPIRED, info_stats, "expired_keys" },
+    { SERIES_EVICTED, info_stats, "evicted_keys" },
+    { SERIES_HITS, info_stats, "keyspace_hits" },
+    { SERIES_MISSES, info_stats, "keyspace_misses" },
+    { SERIES_CHANGES_UNSAVED, info_persistence, "rdb_changes_since_last_save" },
+    { SERIES_COW_BYTES, info_persistence, "current_cow_size" },
+};
 
 static double seconds(uint64_t us)
 {
@@ -107,8 +131,6 @@ static void take_requests(struct sampler *s)
     const struct stats *stats = node_stats(s->node);
     struct error_counts errors = { 0 };
     take_commands(s);
-    sample_count(s, SERIES_COMMANDS, (double)stats->commands);
-    sample_count(s, SERIES_ERRORS, (double)stats->errors);
     s->longest = dispatch_take_longest(node_dispatch(s->node));
     sample_value(s, SERIES_COMMAND_MAX, (double)s->longest.ns / 1e9);
     sample_count(s, SERIES_SLOW_COMMANDS, (double)slowlog_noted(node_commandlog(s->node, COMMANDLOG_SLOW)));
@@ -123,18 +145,10 @@ static void take_clients(struct sampler *s)
     struct node *n = s->node;
     const struct io_stats *io = io_stats(node_io(n));
     const struct clients_stats *c = clients_stats(node_clients(n));
-    const struct stats *stats = node_stats(n);
-    sample_count(s, SERIES_NET_IN, (double)io->bytes_in);
-    sample_count(s, SERIES_NET_OUT, (double)io->bytes_out);
     sample_value(s, SERIES_OUTPUT_WAITING, (double)io->out_bytes);
     sample_value(s, SERIES_CLIENTS, (double)clients_count(node_clients(n)));
-    sample_value(s, SERIES_CLIENTS_BLOCKED, (double)waits_blocked(node_waits(n)));
-    sample_count(s, SERIES_CLIENTS_NEW, (double)c->total);
-    sample_count(s, SERIES_CLIENTS_REFUSED, (double)c->rejected);
     sample_count(s, SERIES_CLIENTS_KILLED, (double)(c->query_limit_closed + c->output_limit_closed + c->evicted));
     sample_value(s, SERIES_CLIENTS_MEMORY, (double)c->memory_normal);
-    uint64_t denied = stats->denied_auth + stats->denied_cmd + stats->denied_key + stats->denied_channel;
-    sample_count(s, SERIES_AUTH_DENIED, (double)(denied + stats->denied_tls_cert));
     sample_count(s, SERIES_PUBSUB_MESSAGES, (double)pubsub_delivered(node_pubsub(n)));
 }
 
@@ -146,11 +160,7 @@ static void take_keys(struct sampler *s)
     sample_value(s, SERIES_KEYS, (double)ks_keys(ks));
     sample_value(s, SERIES_KEYS_EXPIRING, (double)ks_volatile(ks));
     sample_count(s, SERIES_WRITES, (double)k->dirty);
-    sample_count(s, SERIES_EXPIRED, (double)k->expired);
     sample_value(s, SERIES_EXPIRY_LATE, late > 0 ? (double)late / 1000 : 0);
-    sample_count(s, SERIES_EVICTED, (double)k->evicted);
-    sample_count(s, SERIES_HITS, (double)k->hits);
-    sample_count(s, SERIES_MISSES, (double)k->misses);
 }
 
 static void take_disk(struct sampler *s)
@@ -158,13 +168,9 @@ static void take_disk(struct sampler *s)
     struct node *n = s->node;
     const struct snapshots *images = node_snapshots(n);
     struct snapshot_progress p;
-    struct saving_figures f;
     snapshot_progress(images, &p);
-    saving_figures(node_saving(n), &f);
     double progress = ((double)p.keys + 1) / ((double)p.keys_total + 1);
-    sample_value(s, SERIES_CHANGES_UNSAVED, (double)f.dirty);
     sample_value(s, SERIES_SAVE_PROGRESS, snapshot_running(images) ? progress : 0);
-    sample_value(s, SERIES_COW_BYTES, (double)p.cow_bytes);
     sample_value(s, SERIES_AOF_WRITE_MAX, seconds(node_stats(n)->worst.aof_write));
     sample_value(s, SERIES_AOF_FSYNC_MAX, seconds((uint64_t)aof_slowest_sync(node_aof(n))));
     sample_value(s, SERIES_AOF_UNSYNCED, (double)aof_unsynced(node_aof(n)));
@@ -209,8 +215,6 @@ static void take_replication(struct sampler *s)
     struct repl_view v;
     repl_view(replication_machine(rep), now, &v);
     take_replicas(s, replication_machine(rep), now, v.replicas);
-    sample_count(s, SERIES_REPL_OUT, (double)v.output_bytes);
-    sample_count(s, SERIES_REPL_IN, (double)v.input_bytes);
     sample_value(s, SERIES_DATA_AGE, !v.replica ? 0 : v.staleness_ms < 0 ? -1 : (double)v.staleness_ms / 1000);
     sample_value(s, SERIES_MASTER_LINK, v.replica && v.link == REPL_LINK_CONNECTED);
     if (memcmp(s->stream.replid, v.replid, sizeof(s->stream.replid)) != 0)
@@ -236,6 +240,10 @@ static void take_cluster(struct sampler *s)
 
 void sample_parts(struct sampler *s)
 {
+    for (const struct recorded_field *f = recorded; f < recorded + sizeof(recorded) / sizeof(*f); f++) {
+        bool is_rate = series_info[f->series].kind == SERIES_KIND_RATE;
+        (is_rate ? sample_count : sample_value)(s, f->series, info_value(s->node, f->table, f->name));
+    }
     take_loop(s);
     take_requests(s);
     take_clients(s);

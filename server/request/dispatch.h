@@ -11,6 +11,7 @@
 
 struct dispatch;
 struct node;
+struct stat_out;
 
 struct dispatch *dispatch_new(struct node *);
 void dispatch_free(struct dispatch *);
@@ -101,7 +102,7 @@ void dispatch_unpause(struct dispatch *, enum pause_reason);
 enum { PAUSE_OWNERS_MAX = 16, PAUSE_OWNER_SIZE = 65 };
 bool dispatch_pause_for(struct dispatch *, const char *owner, msec_t until); /* false if there are too many owners */
 bool dispatch_unpause_for(struct dispatch *, const char *owner);             /* false if its pause has already ended */
-void dispatch_pause_info(const struct dispatch *, struct buf *);             /* appends the fields of INFO */
+void dispatch_pause_info(const struct dispatch *, struct stat_out *);        /* appends the fields of INFO */
 void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those that are over */
 enum pause_kind dispatch_paused(const struct dispatch *);
 bool dispatch_holds_writes(const struct dispatch *); /* a pause, or the handover of migrating slots */

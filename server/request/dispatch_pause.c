@@ -1,4 +1,5 @@
 /* CLIENT PAUSE and the pauses that the node takes by itself: which is in force, and who waits for its end. */
+#include "common/stat_rows.h"
 #include "server/request/dispatch_inner.h"
 
 #include <stdio.h>
@@ -7,7 +8,6 @@
 #include "server/request/upcalls.h"
 #include "server/clients/guard.h"
 #include "server/clients/multi.h"
-#include "server/base/info_line.h"
 #include "server/base/parts.h"
 #include "server/request/route.h"
 #include "server/request/scripting.h"
@@ -171,19 +171,21 @@ bool dispatch_unpause_for(struct dispatch *d, const char *owner)
     return i >= 0;
 }
 
-void dispatch_pause_info(const struct dispatch *d, struct buf *b)
+void dispatch_pause_info(const struct dispatch *d, struct stat_out *out)
 {
     static const char *const actions[] = { [PAUSE_NONE] = "none", [PAUSE_WRITE] = "write", [PAUSE_ALL] = "all" };
     const char *separator = "";
-    info_line(b, "paused_actions", "%s", actions[d->pause]);
-    (void)buf_append_str(b, "paused_owners:");
+    FIELD("paused_actions", TEXT, WORST, "What is paused: `none`, `write` or `all`", actions[d->pause]);
+    if (!LINES("paused_owners", "The names given to `CLIENT PAUSE ms WRITE OWNER name`", STAT_WORST))
+        return;
+    (void)buf_append_str(out->text, "paused_owners:");
     for (int i = PAUSE_REASONS; i < PAUSES; i++) {
         if (!d->pauses[i].owner[0])
             continue;
-        (void)buf_printf(b, "%s%s", separator, d->pauses[i].owner);
+        (void)buf_printf(out->text, "%s%s", separator, d->pauses[i].owner);
         separator = ",";
     }
-    (void)buf_append_str(b, "\r\n");
+    (void)buf_append_str(out->text, "\r\n");
 }
 
 void dispatch_end_pauses(struct dispatch *d, msec_t now)

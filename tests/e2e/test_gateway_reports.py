@@ -1,5 +1,6 @@
 """What INFO, the metrics and DOCTOR report about the gateway."""
 
+import re
 import socket
 
 import pytest
@@ -8,6 +9,7 @@ from gateway_harness import gateway_cluster, key_on
 from harness import Error, encode, free_port, pass_time, wait_until
 from network import ip, private_network
 from test_doctor import findings, found, gone, hurry
+from test_manual_tables import without_a_row
 from test_metrics import get
 
 pytestmark = pytest.mark.ouro_only
@@ -58,6 +60,14 @@ def test_info_and_the_metrics_count_the_traffic(cluster, server):
         assert int(after["gateway_" + name]) - int(before["gateway_" + name]) == growth, name
         assert f"\nouro_gateway_{name}_total {after['gateway_' + name]}\n" in metrics
     assert server.info("gateway") == {}
+
+
+def test_every_field_has_a_row_and_is_merged(cluster):
+    run_all(cluster, [["MSET", key_on(0), 1, key_on(1), 2]])
+    with cluster.nodes[0].raw() as direct, cluster.nodes[0].gateway() as gateway:
+        own, merged = (c.cmd("INFO", "everything", "debug") for c in (direct, gateway))
+        assert without_a_row(own + direct.cmd("CLUSTER", "INFO")) == set()
+    assert set(re.findall(rb"(?m)^\w+:", own)) <= set(re.findall(rb"(?m)^\w+:", merged))
 
 
 @pytest.mark.slow

@@ -1,8 +1,10 @@
 """Compares docs/reference/configuration.md and the other reference pages with a running server. Their tables name all
 that Ouro has and Redis 7.2 does not, and nothing else. tests/vectors/redis-7.2-names.txt has the names of Redis."""
 
+import fnmatch
 import os
 import re
+import runpy
 import shutil
 import subprocess
 
@@ -67,8 +69,18 @@ def fields(server):
     return {re.sub(r"^(slave|db|listener|replica)\d+", r"\1*", name) for name in names}
 
 
+def without_a_row(info):
+    """The fields in this text of INFO that no table of statistics describes."""
+    rows = list(runpy.run_path(os.path.join(ROOT, "tools/make-reference"))["statistics"]())
+    patterns = [row["name"] for row in rows] + [row["name"] + "_human" for row in rows if row["unit"] == "HUMAN"]
+    assert len(set(patterns)) == len(patterns), "a field has two rows"
+    names = set(re.findall(r"(?m)^([^#:\s]+):", info.decode()))
+    assert len(names) > 100
+    return names - {name for pattern in patterns for name in fnmatch.filter(names, pattern)}
+
+
 def test_info_fields(start):
-    master = start(["--repl-diskless-sync-delay", 0])
+    master = start(["--repl-diskless-sync-delay", 0, "--appendonly", "yes"])
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
     there = fields(master) | fields(replica)
@@ -78,6 +90,13 @@ def test_info_fields(start):
         program = f.read()
     assert [name for name in set(ours) - there if name.encode() + b"\0" not in program] == []
     assert len(set(ours) - there) == 16
+    sentinel = start(["--sentinel"], conf="port {port}\ndir {dir}\nbind 127.0.0.1\n"
+                     "sentinel monitor m 127.0.0.1 %d 1\n" % master.port, plain_args=True)
+    info = b""
+    for server in master, replica, sentinel, start(["--strong", "yes"]):
+        with server.raw() as c:
+            info += c.cmd("INFO", "everything", "debug")
+    assert without_a_row(info) == set()
 
 
 def test_the_generated_tables_are_current():

@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/stat.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -98,7 +99,7 @@ static void check_machine(struct bytes b)
     }
     struct buf text = BUF_INIT(1 << 24);
     cluster_write_nodes(c, false, &text);
-    cluster_write_info(c, &text);
+    cluster_info(c, &(struct stat_out){ STAT_TO_INFO, &text });
     buf_done(&text);
     cluster_actions_done(&acts);
     cluster_free(c);

@@ -7,6 +7,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "common/stat.h"
 
 #define PORT       7000
 #define REPL_US    20000
@@ -881,7 +882,7 @@ static const char *compare(struct cworld *w, int a, int b)
 static const char *cworld_explain(struct cworld *w, int i, const char *what)
 {
     struct buf b = BUF_INIT(1 << 20);
-    cluster_write_info(w->nodes[i].m, &b);
+    cluster_info(w->nodes[i].m, &(struct stat_out){ STAT_TO_INFO, &b });
     snprintf(w->why, sizeof w->why, "n%d: %s: %.200s", i, what, buf_cstr(&b));
     buf_done(&b);
     for (char *p = w->why; *p; p++)

@@ -3,6 +3,7 @@
 
 #include "cluster/view.h"
 #include "common/arena.h"
+#include "common/stat.h"
 #include "server/clients/client.h"
 #include "server/commands/admin/cluster_cmd.h"
 #include "server/drivers/cluster/cluster.h"
@@ -52,7 +53,7 @@ void cmd_cluster_info(struct call *c)
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     if (!cluster_is_on(c))
         return;
-    cluster_write_info(cluster_of(c), &b);
+    cluster_info(cluster_of(c), &(struct stat_out){ STAT_TO_INFO, &b });
     reply_text(c, &b);
 }
 

@@ -559,7 +559,7 @@ void sentinel_driver_role(struct sentinel_driver *d, struct call *c)
     sentinel_master_names(d->machine, c->w);
 }
 
-void sentinel_driver_info(struct sentinel_driver *d, struct buf *b)
+void sentinel_driver_info(struct sentinel_driver *d, struct stat_out *out)
 {
-    sentinel_info(d->machine, env_now(d).now, b);
+    sentinel_info(d->machine, env_now(d).now, out);
 }

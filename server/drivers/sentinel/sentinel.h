@@ -7,7 +7,6 @@
 #include "server/base/config.h"
 #include "sentinel/sentinel.h"
 
-struct buf;
 struct sentinel_driver;
 
 /* Reads the lines "sentinel ..." of the configuration. 0, or -errno: said to stderr or to the log. */
@@ -23,6 +22,6 @@ void sentinel_driver_ask(struct sentinel_driver *, int argc, const struct bytes 
 const struct sentinel *sentinel_driver_machine(const struct sentinel_driver *);
 void sentinel_driver_publish(struct sentinel_driver *, struct call *);              /* PUBLISH: others say hello */
 void sentinel_driver_role(struct sentinel_driver *, struct call *);                 /* ROLE */
-void sentinel_driver_info(struct sentinel_driver *, struct buf *);                  /* INFO sentinel */
+void sentinel_driver_info(struct sentinel_driver *, struct stat_out *);             /* INFO sentinel */
 /* The rule for lines "sentinel ..." of the file: they are kept, and written anew with the state. */
 extern const struct config_line_rule sentinel_line_rules[];

@@ -1,4 +1,5 @@
 /* Notification scripts: retries, the time limit and the limits of the queue. */
+#include "common/stat.h"
 #include "tests/unit/sentinel/world.h"
 
 TestSuite(sentinel_scripts, .timeout = 10);
@@ -113,7 +114,7 @@ Test(sentinel_scripts, a_full_queue_drops_the_oldest_waiting_job, .init = setup,
     cr_assert_eq(seen.runs, 16);
     cr_assert_str_eq(seen.text, "master m 127.0.0.1 7000 quorum 60", "46 to 300 were kept, and 15 of them run");
     struct buf info = BUF_INIT(BUF_UNLIMITED);
-    sentinel_info(machine, env.now, &info);
+    sentinel_info(machine, env.now, &(struct stat_out){ STAT_TO_INFO, &info });
     cr_assert(strstr(buf_cstr(&info), "sentinel_running_scripts:16\r\nsentinel_scripts_queue_length:256\r\n"));
     buf_done(&info);
 }
