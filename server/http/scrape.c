@@ -18,19 +18,29 @@
 #include "server/loop/process.h"
 #include "server/http/scrape_inner.h"
 
-void scrape_one(struct scrape *s, const char *name, const char *type, const char *help, double v)
+void scrape_family(struct scrape *s, const char *name, const char *type, const char *help)
 {
+    if (strcmp(s->headed, name) == 0)
+        return;
     metrics_family(&s->text, name, type, help);
-    metrics_open(&s->text, name, 0, NULL);
-    metrics_value(&s->text, v);
+    (void)snprintf(s->headed, sizeof(s->headed), "%s", name);
 }
 
-void scrape_open(struct scrape *s, const struct family *f, int n, const struct metrics_label *labels)
+void scrape_put(struct scrape *s, struct sample sample, int n, const struct metrics_label *labels)
 {
-    if (!s->headed)
-        metrics_family(&s->text, f->name, f->type, f->help);
-    s->headed = true;
-    metrics_open(&s->text, f->name, n, labels);
+    scrape_family(s, sample.name, sample.type, sample.help);
+    metrics_open(&s->text, sample.name, n, labels);
+    metrics_value(&s->text, sample.value);
+}
+
+void scrape_one(struct scrape *s, const char *name, const char *type, const char *help, double v)
+{
+    scrape_put(s, (struct sample){ name, type, help, v }, 0, NULL);
+}
+
+struct metrics_label scrape_number_label(const char *name, char *room, int64_t n)
+{
+    return (struct metrics_label){ name, bytes_of(room, num_format_i64(room, n)) };
 }
 
 bool scrape_each(struct scrape *s, int families, int items, scrape_item_fn *item)
@@ -44,7 +54,6 @@ bool scrape_each(struct scrape *s, int families, int items, scrape_item_fn *item
             continue;
         s->family++;
         s->item = 0;
-        s->headed = false;
     }
     if (s->family < families)
         return true;
@@ -66,79 +75,49 @@ static bool cluster(struct scrape *s)
     return false;
 }
 
-/* ---- several fields, or labels ---- */
-
-static void write_instance(struct scrape *s)
+static bool server(struct scrape *s)
 {
     struct node *n = s->node;
     const struct options *o = node_options(n);
     const struct repl_view v = replication_of(n);
     bool sentinel = node_sentinel(n) != NULL;
-    char pid[16], port[16];
-    snprintf(pid, sizeof(pid), "%d", process_id());
-    snprintf(port, sizeof(port), "%d", o->net.port ? o->net.port : o->tls.port);
-    const struct metrics_label labels[] = {
-        { "role", bytes_of_str(sentinel ? "" : v.replica ? "slave" : "master") },
-        { "redis_version", bytes_of_str(o->process.announce_redis_version) },
-        { "redis_build_id", bytes_of_str(OURO_VERSION) },
-        { "redis_mode", bytes_of_str(node_mode(n)) },
-        { "os", bytes_of_str(process_os()) },
-        { "maxmemory_policy", bytes_of_str(sentinel ? "" : maxmemory_policy_name(o)) },
-        { "tcp_port", bytes_of_str(port) },
-        { "run_id", bytes_of_str(node_run_id(n)) },
-        { "process_id", bytes_of_str(pid) },
-        { "master_replid", bytes_of_str(sentinel ? "" : v.replid) },
-    };
-    static const struct family info = { "redis_instance_info", GAUGE, "Server information in labels; always 1" };
-    s->headed = false;
-    scrape_open(s, &info, sizeof(labels) / sizeof(*labels), labels);
-    metrics_count(&s->text, 1);
-    s->headed = false;
-}
-
-static bool server(struct scrape *s)
-{
+    const char *role = v.replica ? "slave" : "master";
     scrape_one(s, "redis_up", GAUGE, "Always 1; alert on up == 0, because a server that is down cannot be scraped", 1);
     scrape_one(s, "redis_start_time_seconds", GAUGE, "Unix time at which the process started",
-               (double)node_start_ms(s->node) / 1000);
-    write_instance(s);
+               (double)node_start_ms(n) / 1000);
+    scrape_put(s, (struct sample){ "redis_instance_info", GAUGE, "Server information in labels; always 1", 1 },
+               LABELS(LABEL("role", sentinel ? "" : role), LABEL("redis_version", o->process.announce_redis_version),
+                      LABEL("redis_build_id", OURO_VERSION), LABEL("redis_mode", node_mode(n)),
+                      LABEL("os", process_os()), LABEL("maxmemory_policy", sentinel ? "" : maxmemory_policy_name(o)),
+                      NUMBER_LABEL("tcp_port", o->net.port ? o->net.port : o->tls.port),
+                      LABEL("run_id", node_run_id(n)), NUMBER_LABEL("process_id", process_id()),
+                      LABEL("master_replid", sentinel ? "" : v.replid)));
     return false;
 }
 
 static bool master(struct scrape *s)
 {
-    static const struct family info = { "redis_slave_info", GAUGE, "The master of this replica, in labels; always 1" };
     const struct repl_view v = replication_of(s->node);
-    if (node_sentinel(s->node) || !v.replica)
-        return false;
-    char port[16];
-    (void)snprintf(port, sizeof(port), "%d", v.master_port);
-    bool read_only = node_options(s->node)->replication.replica_read_only;
-    scrape_open(s, &info, 3,
-                (struct metrics_label[]){ { "master_host", bytes_of_str(v.master_host) },
-                                          { "master_port", bytes_of_str(port) },
-                                          { "read_only", bytes_of_str(read_only ? "1" : "0") } });
-    metrics_count(&s->text, 1);
+    if (!node_sentinel(s->node) && v.replica)
+        scrape_put(s,
+                   (struct sample){ "redis_slave_info", GAUGE, "The master of this replica, in labels; always 1", 1 },
+                   LABELS(LABEL("master_host", v.master_host), NUMBER_LABEL("master_port", v.master_port),
+                          NUMBER_LABEL("read_only", node_options(s->node)->replication.replica_read_only)));
     return false;
 }
 
 static void write_database(struct scrape *s, int family, int i)
 {
-    static const struct family families[] = {
-        { "redis_db_keys", GAUGE, "Keys in the database" },
-        { "redis_db_keys_expiring", GAUGE, "Keys with a TTL" },
-        { "redis_db_avg_ttl_seconds", GAUGE, "Average time to live" },
-    };
     const struct db *db = ks_db(node_keyspace(s->node), i);
-    if (family == 2 && db_size(db) == 0)
-        return;
+    const struct sample samples[] = {
+        { "redis_db_keys", GAUGE, "Keys in the database", (double)db_visible_size(db) },
+        { "redis_db_keys_expiring", GAUGE, "Keys with a TTL", (double)db_visible_volatile(db) },
+        { "redis_db_avg_ttl_seconds", GAUGE, "Average time to live", (double)db_avg_ttl(db) / 1000 },
+    };
     char name[16];
-    snprintf(name, sizeof(name), "db%d", i);
-    scrape_open(s, &families[family], 1, &(struct metrics_label){ "db", bytes_of_str(name) });
-    if (family == 2)
-        metrics_value(&s->text, (double)db_avg_ttl(db) / 1000);
-    else
-        metrics_count(&s->text, family ? db_visible_volatile(db) : db_visible_size(db));
+    (void)snprintf(name, sizeof(name), "db%d", i);
+    if (family < 2 || db_size(db) > 0)
+        scrape_put(s, samples[family], LABELS(LABEL("db", name)));
 }
 
 static bool databases(struct scrape *s)
@@ -148,34 +127,29 @@ static bool databases(struct scrape *s)
 
 static void write_error(void *ctx, struct bytes code, uint64_t count)
 {
-    static const struct family errors = { "redis_errors_total", COUNTER, "Error replies by error code" };
-    scrape_open(ctx, &errors, 1, &(struct metrics_label){ "err", code });
-    metrics_count(&((struct scrape *)ctx)->text, count);
+    scrape_put(ctx, (struct sample){ "redis_errors_total", COUNTER, "Error replies by error code", (double)count },
+               LABELS({ "err", code }));
 }
 
 static bool errors(struct scrape *s)
 {
     stats_each_error(node_stats(s->node), write_error, s);
-    s->headed = false;
     return false;
 }
 
 static void write_output_limit(struct scrape *s, int family, int i)
 {
-    static const struct family families[] = {
-        { "redis_config_client_output_buffer_limit_bytes", GAUGE, "Limits of client-output-buffer-limit" },
-        { "redis_config_client_output_buffer_limit_overcome_seconds", GAUGE,
-          "How long a client may exceed the soft limit" },
-    };
     static const char *const classes[CLIENT_CLASSES] = { "normal", "slave", "pubsub" };
     const struct output_limit *l = &node_options(s->node)->client.output_limit[i / 2];
     bool soft = i % 2;
-    if (family == 1 && !soft)
-        return;
-    scrape_open(s, &families[family], 2,
-                (struct metrics_label[]){ { "class", bytes_of_str(classes[i / 2]) },
-                                          { "limit", bytes_of_str(soft ? "soft" : "hard") } });
-    metrics_count(&s->text, family ? (uint64_t)l->soft_s : soft ? l->soft : l->hard);
+    const struct sample samples[] = {
+        { "redis_config_client_output_buffer_limit_bytes", GAUGE, "Limits of client-output-buffer-limit",
+          (double)(soft ? l->soft : l->hard) },
+        { "redis_config_client_output_buffer_limit_overcome_seconds", GAUGE,
+          "How long a client may exceed the soft limit", (double)l->soft_s },
+    };
+    if (family == 0 || soft)
+        scrape_put(s, samples[family], LABELS(LABEL("class", classes[i / 2]), LABEL("limit", soft ? "soft" : "hard")));
 }
 
 static bool limits(struct scrape *s)
@@ -234,14 +208,14 @@ static bool command_logs(struct scrape *s)
 
 static void write_spike(struct scrape *s, int family, int i)
 {
-    static const struct family families[] = {
-        { "redis_latency_spike_last", GAUGE, "Unix time of the latest latency spike" },
-        { "redis_latency_spike_duration_seconds", GAUGE, "Duration of the latest latency spike" },
-    };
     const struct latency_series *l = latency_series_at(node_latency(s->node), i);
     const struct latency_sample *last = &l->samples[(l->next + LATENCY_SAMPLES - 1) % LATENCY_SAMPLES];
-    scrape_open(s, &families[family], 1, &(struct metrics_label){ "event_name", bytes_of_str(l->event) });
-    metrics_value(&s->text, family ? (double)last->ms / 1000 : (double)last->at_s);
+    const struct sample samples[] = {
+        { "redis_latency_spike_last", GAUGE, "Unix time of the latest latency spike", (double)last->at_s },
+        { "redis_latency_spike_duration_seconds", GAUGE, "Duration of the latest latency spike",
+          (double)last->ms / 1000 },
+    };
+    scrape_put(s, samples[family], LABELS(LABEL("event_name", l->event)));
 }
 
 static bool spikes(struct scrape *s)
@@ -252,8 +226,8 @@ static bool spikes(struct scrape *s)
 /* Exports only certificates that exist, so that expiry alerts do not fire for a server without TLS. */
 static bool certificates(struct scrape *s)
 {
-    static const struct family info = { "redis_tls_certificate_info", GAUGE,
-                                        "The certificates in use, in labels; always 1" };
+    const struct sample info = { "redis_tls_certificate_info", GAUGE, "The certificates in use, in labels; always 1",
+                                 1 };
     struct certificate_view v;
     for (int i = 0; i < CERTIFICATE_KINDS; i++) {
         char name[64];
@@ -264,12 +238,8 @@ static bool certificates(struct scrape *s)
     }
     for (int i = 0; i < CERTIFICATE_KINDS; i++) {
         v = certificates_at(node_certificates(s->node), i);
-        if (!v.serial[0])
-            continue;
-        scrape_open(s, &info, 2,
-                    (struct metrics_label[]){ { "certificate", bytes_of_str(v.kind) },
-                                              { "serial", bytes_of_str(v.serial) } });
-        metrics_count(&s->text, 1);
+        if (v.serial[0])
+            scrape_put(s, info, LABELS(LABEL("certificate", v.kind), LABEL("serial", v.serial)));
     }
     return false;
 }
@@ -312,6 +282,7 @@ bool scrape_step(struct scrape *s)
     usec_t began = clock_monotonic_us();
     if (s->step == 0 && s->family == 0 && s->item == 0) {
         buf_clear(&s->text);
+        s->headed[0] = '\0';
         s->spent_before = s->spent;
         s->spent = 0;
     }
@@ -320,7 +291,6 @@ bool scrape_step(struct scrape *s)
         if (step->table)
             info_write_metrics(s->node, step->table, &s->text);
         s->step = (s->step + 1) % (sizeof(steps) / sizeof(*steps));
-        s->headed = false;
     }
     s->spent += clock_monotonic_us() - began;
     return s->step != 0;
@@ -336,5 +306,4 @@ void scrape_forget(struct scrape *s)
     buf_done(&s->text);
     s->step = 0;
     s->family = s->item = 0;
-    s->headed = false;
 }

@@ -31,7 +31,7 @@ static void write_durations(struct scrape *s, const struct durations *d)
         char le[16] = "+Inf";
         if (i < d->steps)
             snprintf(le, sizeof(le), "%g", (double)d->steps_us[i] / 1e6);
-        metrics_open(&s->text, name, 1, &(struct metrics_label){ "le", bytes_of_str(le) });
+        metrics_open(&s->text, name, LABELS(LABEL("le", le)));
         metrics_count(&s->text, below);
         below += i < d->steps ? d->longer[i] : 0;
     }
@@ -58,15 +58,11 @@ static void write_syncs(struct scrape *s)
                                             IO_SYNC_STEPS, io_sync_steps_us, syncs.longer, syncs.n, syncs.us_sum });
 }
 
-static void write_events(struct scrape *s)
+static void write_event(struct scrape *s, const char *event, double times)
 {
-    static const struct family events = { "ouro_events_total", COUNTER,
-                                          "Events recorded in HISTORY EVENTS since startup" };
-    for (int i = 0; i < EVENT_KINDS; i++) {
-        scrape_open(s, &events, 1, &(struct metrics_label){ "event", bytes_of_str(event_info[i].name) });
-        metrics_count(&s->text, node_events(s->node)->times[i]);
-    }
-    s->headed = false;
+    scrape_put(
+        s, (struct sample){ "ouro_events_total", COUNTER, "Events recorded in HISTORY EVENTS since startup", times },
+        LABELS(LABEL("event", event)));
 }
 
 /* The last row of HISTORY. */
@@ -95,7 +91,8 @@ static void write_second(struct scrape *s, bool replica)
 bool scrape_history(struct scrape *s)
 {
     struct node *n = s->node;
-    write_events(s);
+    for (int i = 0; i < EVENT_KINDS; i++)
+        write_event(s, event_info[i].name, (double)node_events(n)->times[i]);
     if (node_sentinel(n))
         return false;
     const struct replication *rep = node_replication(n);

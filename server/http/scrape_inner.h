@@ -2,6 +2,7 @@
 #pragma once
 
 #include "common/metrics.h"
+#include "common/num.h"
 #include "server/http/scrape.h"
 #include "server/observe/heavy_slots.h"
 
@@ -12,7 +13,7 @@ struct scrape {
     struct buf text;
     unsigned step;
     int family, item; /* where scrape_each continues */
-    bool headed;      /* the current family's HELP and TYPE lines were written */
+    char headed[80];  /* the last family whose HELP and TYPE lines were written */
     struct slot_ranking by_time, by_memory;
     unsigned slots_with_keys;
     usec_t spent, spent_before; /* time spent on this scrape and on the previous one */
@@ -22,13 +23,23 @@ struct scrape {
     } requests[SCRAPE_STATUSES];
 };
 
-struct family {
+struct sample {
     const char *name, *type, *help;
+    double value;
 };
-/* Writes a family with a single sample. */
+/* Writes the HELP and TYPE lines, unless the previous sample belongs to the same family. */
+void scrape_family(struct scrape *, const char *name, const char *type, const char *help);
+/* These two call scrape_family and write a sample. */
 void scrape_one(struct scrape *, const char *name, const char *type, const char *help, double);
-/* Starts a sample, preceded by the family's header if it is the first. Call metrics_value or metrics_count next. */
-void scrape_open(struct scrape *, const struct family *, int n, const struct metrics_label *);
+void scrape_put(struct scrape *, struct sample, int n, const struct metrics_label *);
+
+/* LABELS makes the last two arguments of scrape_put or metrics_open. */
+#define LABELS(...)           sizeof(LABEL_ARRAY(__VA_ARGS__)) / sizeof(struct metrics_label), LABEL_ARRAY(__VA_ARGS__)
+#define LABEL_ARRAY(...)      ((struct metrics_label[]){ __VA_ARGS__ })
+#define LABEL(name, text)     ((struct metrics_label){ name, bytes_of_str(text) })
+#define NUMBER_LABEL(name, n) scrape_number_label(name, (char[NUM_I64_MAX]){ 0 }, n)
+struct metrics_label scrape_number_label(const char *name, char *room, int64_t);
+
 /* scrape_each calls the function for the next batch of items, family by family. It returns false after the last one. */
 typedef void scrape_item_fn(struct scrape *, int family, int item);
 bool scrape_each(struct scrape *, int families, int items, scrape_item_fn *);

@@ -7,7 +7,6 @@
 #include "replication/strong.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/base/stats.h"
 #include "server/base/version.h"
 #include "server/clients/client.h"
 #include "server/clients/libraries.h"
@@ -15,6 +14,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/io.h"
 #include "server/observe/doctor.h"
+#include "server/observe/info.h"
 
 /* ---- replicas ---- */
 
@@ -41,17 +41,6 @@ static bool comes_again(const struct repl *machine, msec_t now, int replicas, in
 
 static void write_replica(struct scrape *s, int family, int i)
 {
-    static const struct family families[] = {
-        { "redis_connected_slave_offset_bytes", GAUGE, "Offset that the replica has acknowledged" },
-        { "redis_connected_slave_lag_seconds", GAUGE,
-          "Replication lag, or time since the last contact with the "
-          "replica" },
-        { "ouro_replica_lag_seconds", GAUGE, "Replication lag; NaN until the replica is online" },
-        { "ouro_replica_behind_bytes", GAUGE, "Bytes that the replica has not acknowledged" },
-        { "ouro_replica_unsent_bytes", GAUGE, "Bytes not yet sent to the replica; grows if the link is too slow" },
-        { "ouro_replica_spilled_bytes", GAUGE, "Bytes queued in the spill file" },
-        { "ouro_replica_ack_age_seconds", GAUGE, "Time since the last contact with the replica" },
-    };
     static const char *const states[] = { "wait_bgsave", "send_bulk", "online" };
     const struct replication *rep = node_replication(s->node);
     struct repl_view v;
@@ -60,22 +49,28 @@ static void write_replica(struct scrape *s, int family, int i)
     if (comes_again(replication_machine(rep), replication_now(rep), v.replicas, i))
         return;
     repl_replica_at(replication_machine(rep), i, replication_now(rep), &r);
-    char port[16], address[METRICS_LABEL_MAX];
-    snprintf(port, sizeof(port), "%d", r.port);
-    snprintf(address, sizeof(address), "%s:%d", r.ip, r.port);
-    if (family < 2)
-        scrape_open(s, &families[family], 3,
-                    (struct metrics_label[]){ { "slave_ip", bytes_of_str(r.ip) },
-                                              { "slave_port", bytes_of_str(port) },
-                                              { "slave_state", bytes_of_str(states[r.state]) } });
-    else
-        scrape_open(s, &families[family], 1, &(struct metrics_label){ "replica", bytes_of_str(address) });
-    const double values[] = {
-        (double)r.ack_offset,        lag_of(&r),       r.lag_ms < 0 ? __builtin_nan("") : (double)r.lag_ms / 1000,
-        (double)r.lag_bytes,         (double)r.unsent, (double)r.spilled,
-        (double)r.ack_age_ms / 1000,
+    const struct sample samples[] = {
+        { "redis_connected_slave_offset_bytes", GAUGE, "Offset that the replica has acknowledged",
+          (double)r.ack_offset },
+        { "redis_connected_slave_lag_seconds", GAUGE,
+          "Replication lag, or time since the last contact with the replica", lag_of(&r) },
+        { "ouro_replica_lag_seconds", GAUGE, "Replication lag; NaN until the replica is online",
+          r.lag_ms < 0 ? __builtin_nan("") : (double)r.lag_ms / 1000 },
+        { "ouro_replica_behind_bytes", GAUGE, "Bytes that the replica has not acknowledged", (double)r.lag_bytes },
+        { "ouro_replica_unsent_bytes", GAUGE, "Bytes not yet sent to the replica; grows if the link is too slow",
+          (double)r.unsent },
+        { "ouro_replica_spilled_bytes", GAUGE, "Bytes queued in the spill file", (double)r.spilled },
+        { "ouro_replica_ack_age_seconds", GAUGE, "Time since the last contact with the replica",
+          (double)r.ack_age_ms / 1000 },
     };
-    metrics_value(&s->text, values[family]);
+    char address[METRICS_LABEL_MAX];
+    (void)snprintf(address, sizeof(address), "%s:%d", r.ip, r.port);
+    if (family < 2)
+        scrape_put(
+            s, samples[family],
+            LABELS(LABEL("slave_ip", r.ip), NUMBER_LABEL("slave_port", r.port), LABEL("slave_state", states[r.state])));
+    else
+        scrape_put(s, samples[family], LABELS(LABEL("replica", address)));
 }
 
 bool scrape_replicas(struct scrape *s)
@@ -90,12 +85,10 @@ bool scrape_replicas(struct scrape *s)
 
 static void write_library(struct scrape *s, const char *name, uint64_t clients)
 {
-    static const struct family libraries = { "ouro_clients_by_library", GAUGE,
-                                             "Clients by client library, for the most common libraries" };
-    if (!clients)
-        return;
-    scrape_open(s, &libraries, 1, &(struct metrics_label){ "library", bytes_of_str(name) });
-    metrics_count(&s->text, clients);
+    const struct sample sample = { "ouro_clients_by_library", GAUGE,
+                                   "Clients by client library, for the most common libraries", (double)clients };
+    if (clients)
+        scrape_put(s, sample, LABELS(LABEL("library", name)));
 }
 
 bool scrape_libraries(struct scrape *s)
@@ -120,37 +113,21 @@ bool scrape_libraries(struct scrape *s)
 
 /* ---- the node ---- */
 
-static void write_phases(struct scrape *s)
+static void write_phase(struct scrape *s, const char *phase, double seconds)
 {
-    static const struct family phases = { "ouro_turn_phase_seconds_total", COUNTER,
-                                          "Time spent in each phase of the event loop" };
-    const struct stats *st = node_stats(s->node);
-    uint64_t commands_ns = 0;
-    for (int i = 0; i < command_ids(); i++)
-        commands_ns += command_by_id(i)->stats->nsec;
-    const struct {
-        const char *name;
-        double seconds;
-    } all[] = { { "commands", (double)commands_ns / 1e9 },
-                { "cron", (double)st->cron_us_sum / 1e6 },
-                { "aof", (double)st->aof_us_sum / 1e6 } };
-    for (size_t i = 0; i < sizeof(all) / sizeof(*all); i++) {
-        scrape_open(s, &phases, 1, &(struct metrics_label){ "phase", bytes_of_str(all[i].name) });
-        metrics_value(&s->text, all[i].seconds);
-    }
-    s->headed = false;
+    scrape_put(s,
+               (struct sample){ "ouro_turn_phase_seconds_total", COUNTER, "Time spent in each phase of the event loop",
+                                seconds },
+               LABELS(LABEL("phase", phase)));
 }
 
 bool scrape_build(struct scrape *s)
 {
-    static const struct family build = { "ouro_build_info", GAUGE,
-                                         "Version and event loop backend in labels; always 1" };
-    scrape_open(s, &build, 2,
-                (struct metrics_label[]){ { "version", bytes_of_str(OURO_VERSION) },
-                                          { "io_backend", bytes_of_str(io_backend_name(node_io(s->node))) } });
-    metrics_count(&s->text, 1);
-    s->headed = false;
-    write_phases(s);
+    scrape_put(s, (struct sample){ "ouro_build_info", GAUGE, "Version and event loop backend in labels; always 1", 1 },
+               LABELS(LABEL("version", OURO_VERSION), LABEL("io_backend", io_backend_name(node_io(s->node)))));
+    write_phase(s, "commands", info_value(s->node, info_stats, "eventloop_duration_cmd_sum") / 1e6);
+    write_phase(s, "cron", info_value(s->node, info_debug, "eventloop_duration_cron_sum") / 1e6);
+    write_phase(s, "aof", info_value(s->node, info_debug, "eventloop_duration_aof_sum") / 1e6);
     return false;
 }
 
@@ -174,14 +151,12 @@ bool scrape_own(struct scrape *s)
 
 bool scrape_strong_state(struct scrape *s)
 {
-    static const struct family state = { "ouro_strong_state", GAUGE, "State in strong mode, in a label; always 1" };
+    const struct sample state = { "ouro_strong_state", GAUGE, "State in strong mode, in a label; always 1", 1 };
     const struct replication *rep = node_replication(s->node);
     struct strong_view v;
     repl_strong_view(replication_machine(rep), replication_now(rep), &v);
-    if (v.state == STRONG_OFF)
-        return false;
-    scrape_open(s, &state, 1, &(struct metrics_label){ "state", bytes_of_str(strong_state_name(v.state)) });
-    metrics_count(&s->text, 1);
+    if (v.state != STRONG_OFF)
+        scrape_put(s, state, LABELS(LABEL("state", strong_state_name(v.state))));
     return false;
 }
 
@@ -189,14 +164,10 @@ bool scrape_strong_state(struct scrape *s)
 
 bool scrape_findings(struct scrape *s)
 {
-    static const struct family findings = { "ouro_doctor_finding", GAUGE, "1 for each active DOCTOR finding" };
     struct doctor_finding f;
-    for (int i = 0; doctor_finding(node_doctor(s->node), i, &f); i++) {
-        scrape_open(s, &findings, 2,
-                    (struct metrics_label[]){ { "check", bytes_of_str(f.id) },
-                                              { "severity", bytes_of_str(doctor_severity_names[f.severity]) } });
-        metrics_count(&s->text, 1);
-    }
+    for (int i = 0; doctor_finding(node_doctor(s->node), i, &f); i++)
+        scrape_put(s, (struct sample){ "ouro_doctor_finding", GAUGE, "1 for each active DOCTOR finding", 1 },
+                   LABELS(LABEL("check", f.id), LABEL("severity", doctor_severity_names[f.severity])));
     return false;
 }
 
@@ -215,21 +186,15 @@ void scrape_count(struct scrape *s, enum scrape_path path, int status)
 
 bool scrape_requests(struct scrape *s)
 {
-    static const struct family requests = { "ouro_http_requests_total", COUNTER, "HTTP requests received" };
     static const char *const paths[SCRAPE_PATHS] = {
         "other", "/metrics", "/health", "/r", "/", "/health/cluster", "/health/ready",
     };
     for (int i = 0; i < SCRAPE_STATUSES * SCRAPE_PATHS; i++) {
         int status = s->requests[i / SCRAPE_PATHS].status;
         uint64_t n = s->requests[i / SCRAPE_PATHS].n[i % SCRAPE_PATHS];
-        char code[8];
-        if (!n)
-            continue;
-        snprintf(code, sizeof(code), "%d", status);
-        scrape_open(s, &requests, 2,
-                    (struct metrics_label[]){ { "path", bytes_of_str(paths[i % SCRAPE_PATHS]) },
-                                              { "code", bytes_of_str(code) } });
-        metrics_count(&s->text, n);
+        if (n)
+            scrape_put(s, (struct sample){ "ouro_http_requests_total", COUNTER, "HTTP requests received", (double)n },
+                       LABELS(LABEL("path", paths[i % SCRAPE_PATHS]), NUMBER_LABEL("code", status)));
     }
     return false;
 }

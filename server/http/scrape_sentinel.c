@@ -76,82 +76,56 @@ static double count_usable(struct scrape *s, const char *subcommand, struct byte
     return usable;
 }
 
-static const struct sentinel_metric {
-    struct family family;
-    enum field field;  /* the source of the value; for FIELDS, see value_of */
-    double scale, more;
-    const char *counts; /* the subcommand whose usable instances are counted, or NULL */
-} metrics[] = {
-    { { "redis_sentinel_master_status", GAUGE, "1 if the master is reachable" }, FIELDS, 1, 0, NULL },
-    { { "redis_sentinel_master_slaves", GAUGE, "Known replicas" }, REPLICAS, 1, 0, NULL },
-    { { "redis_sentinel_master_sentinels", GAUGE, "Known Sentinels, including this one" }, SENTINELS, 1, 1, NULL },
-    { { "redis_sentinel_master_ok_slaves", GAUGE, "Reachable replicas" }, FIELDS, 1, 0, "REPLICAS" },
-    { { "redis_sentinel_master_ok_sentinels", GAUGE, "Reachable Sentinels, including this one" },
-      FIELDS,
-      1,
-      1,
-      "SENTINELS" },
-    { { "redis_sentinel_master_config_epoch", GAUGE, "Configuration epoch; increases with each failover" },
-      EPOCH,
-      1,
-      0,
-      NULL },
-    { { "redis_sentinel_master_last_ok_ping_reply_seconds", GAUGE, "Time since the master last replied to PING" },
-      LAST_PING,
-      1e-3,
-      0,
-      NULL },
-    { { "redis_sentinel_master_setting_ckquorum", GAUGE, "Configured quorum" }, QUORUM, 1, 0, NULL },
-    { { "redis_sentinel_master_setting_down_after_milliseconds", GAUGE, "Configured down-after-milliseconds" },
-      DOWN_AFTER,
-      1,
-      0,
-      NULL },
-    { { "redis_sentinel_master_setting_failover_timeout", GAUGE, "Configured failover-timeout, milliseconds" },
-      FAILOVER_TIMEOUT,
-      1,
-      0,
-      NULL },
-    { { "redis_sentinel_master_setting_parallel_syncs", GAUGE, "Configured parallel-syncs" },
-      PARALLEL_SYNCS,
-      1,
-      0,
-      NULL },
-};
-
-static double value_of(struct scrape *s, const struct sentinel_metric *m, const struct bytes *fields)
+static double number(struct bytes text)
 {
     double v = 0;
-    if (m->counts)
-        return count_usable(s, m->counts, fields[NAME]) + m->more;
-    if (m->field == FIELDS)
-        return strcmp(status_of(fields), "ok") == 0;
-    (void)num_parse_double(fields[m->field], &v);
-    return v * m->scale + m->more;
+    (void)num_parse_double(text, &v);
+    return v;
 }
 
-static void write_metric(struct scrape *s, const struct sentinel_metric *m, const struct bytes *fields)
+enum { OK_REPLICAS = 3, OK_SENTINELS = 4, MASTER_FAMILIES = 11 }; /* positions in write_master */
+
+static void write_master(struct scrape *s, int family, const struct bytes *fields)
 {
+    const struct sample samples[MASTER_FAMILIES] = {
+        { "redis_sentinel_master_status", GAUGE, "1 if the master is reachable", strcmp(status_of(fields), "ok") == 0 },
+        { "redis_sentinel_master_slaves", GAUGE, "Known replicas", number(fields[REPLICAS]) },
+        { "redis_sentinel_master_sentinels", GAUGE, "Known Sentinels, including this one",
+          number(fields[SENTINELS]) + 1 },
+        { "redis_sentinel_master_ok_slaves", GAUGE, "Reachable replicas",
+          family == OK_REPLICAS ? count_usable(s, "REPLICAS", fields[NAME]) : 0 },
+        { "redis_sentinel_master_ok_sentinels", GAUGE, "Reachable Sentinels, including this one",
+          family == OK_SENTINELS ? count_usable(s, "SENTINELS", fields[NAME]) + 1 : 0 },
+        { "redis_sentinel_master_config_epoch", GAUGE, "Configuration epoch; increases with each failover",
+          number(fields[EPOCH]) },
+        { "redis_sentinel_master_last_ok_ping_reply_seconds", GAUGE, "Time since the master last replied to PING",
+          number(fields[LAST_PING]) / 1000 },
+        { "redis_sentinel_master_setting_ckquorum", GAUGE, "Configured quorum", number(fields[QUORUM]) },
+        { "redis_sentinel_master_setting_down_after_milliseconds", GAUGE, "Configured down-after-milliseconds",
+          number(fields[DOWN_AFTER]) },
+        { "redis_sentinel_master_setting_failover_timeout", GAUGE, "Configured failover-timeout, milliseconds",
+          number(fields[FAILOVER_TIMEOUT]) },
+        { "redis_sentinel_master_setting_parallel_syncs", GAUGE, "Configured parallel-syncs",
+          number(fields[PARALLEL_SYNCS]) },
+    };
     char address[METRICS_LABEL_MAX];
-    snprintf(address, sizeof(address), "%.*s:%.*s", (int)fields[IP].n, fields[IP].p, (int)fields[PORT].n,
-             fields[PORT].p);
+    (void)snprintf(address, sizeof(address), "%.*s:%.*s", (int)fields[IP].n, fields[IP].p, (int)fields[PORT].n,
+                   fields[PORT].p);
     const struct metrics_label labels[] = { { "master_name", fields[NAME] },
-                                            { "master_address", bytes_of_str(address) },
-                                            { "master_status", bytes_of_str(status_of(fields)) } };
-    scrape_open(s, &m->family, m == metrics ? 3 : 2, labels);
-    metrics_value(&s->text, value_of(s, m, fields));
+                                            LABEL("master_address", address),
+                                            LABEL("master_status", status_of(fields)) };
+    scrape_put(s, samples[family], family == 0 ? 3 : 2, labels);
 }
 
 static void write_quorum(struct scrape *s, struct bytes master)
 {
-    static const struct family quorum = { "redis_sentinel_master_ckquorum_status", GAUGE,
-                                          "1 if a failover can be authorized; message is the CKQUORUM reply" };
     struct writer_buf reply;
     ask(s, "CKQUORUM", master, &reply);
     struct bytes rest = writer_buf_bytes(&reply);
     const struct resp_token t = next(&rest);
-    scrape_open(s, &quorum, 2, (struct metrics_label[]){ { "master_name", master }, { "message", t.text } });
-    metrics_count(&s->text, t.kind == '+');
+    const struct sample quorum = { "redis_sentinel_master_ckquorum_status", GAUGE,
+                                   "1 if a failover can be authorized; message is the CKQUORUM reply", t.kind == '+' };
+    scrape_put(s, quorum, LABELS({ "master_name", master }, { "message", t.text }));
     writer_buf_done(&reply);
 }
 
@@ -162,12 +136,12 @@ bool scrape_sentinel(struct scrape *s)
     struct writer_buf masters;
     struct bytes fields[FIELDS];
     ask(s, "MASTERS", BYTES(""), &masters);
-    for (size_t i = 0; i <= sizeof(metrics) / sizeof(*metrics); i++) {
+    for (int i = 0; i <= MASTER_FAMILIES; i++) {
         struct bytes rest = writer_buf_bytes(&masters);
         (void)next(&rest);
-        for (s->headed = false; next_instance(&rest, fields);) {
-            if (i < sizeof(metrics) / sizeof(*metrics))
-                write_metric(s, &metrics[i], fields);
+        while (next_instance(&rest, fields)) {
+            if (i < MASTER_FAMILIES)
+                write_master(s, i, fields);
             else
                 write_quorum(s, fields[NAME]);
         }
