@@ -132,7 +132,7 @@ class Deployment:
         self.own_port["7001"] = self.ports[0]
 
     def run(self, title):
-        return self.shell.paste(*blocks(PAGE, title))
+        return self.shell.paste("".join(blocks(PAGE, title)))
 
     def check(self, expected):
         assert contents(self.ports[0]) == expected
