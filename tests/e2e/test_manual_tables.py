@@ -100,7 +100,8 @@ def test_info_fields(start):
 
 
 def test_the_generated_tables_are_current():
-    check = subprocess.run([os.path.join(ROOT, "tools/make-reference"), "--check"], capture_output=True, text=True)
+    slots = os.path.join(os.path.dirname(BINARY), "ouro-slots")
+    check = subprocess.run([os.path.join(ROOT, "tools/make-reference"), "--check", "--slots", slots], capture_output=True, text=True)
     assert check.returncode == 0, check.stdout + check.stderr
 
 
