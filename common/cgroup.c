@@ -1,11 +1,11 @@
 /* See cgroup.h. */
 #include "common/cgroup.h"
 
-#include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <unistd.h>
+
+#include "common/durable.h"
 
 enum { PATH_BYTES = 1024, TEXT_BYTES = 16384 };
 
@@ -13,15 +13,7 @@ bool kernel_file_read(const char *root, const char *path, char *text, size_t siz
 {
     char whole[PATH_BYTES];
     *text = '\0';
-    if (snprintf(whole, sizeof(whole), "%s%s", root, path) >= (int)sizeof(whole))
-        return false;
-    int fd = open(whole, O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    ssize_t n = read(fd, text, size - 1);
-    (void)close(fd);
-    text[n > 0 ? n : 0] = '\0';
-    return n > 0;
+    return snprintf(whole, sizeof(whole), "%s%s", root, path) < (int)sizeof(whole) && file_read_text(whole, text, size);
 }
 
 int64_t kernel_file_number(const char *text, const char *word)

@@ -27,6 +27,16 @@ int durable_sync_data(int fd)
     return r < 0 ? -errno : 0;
 }
 
+bool file_read_text(const char *path, char *text, size_t size)
+{
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
+    ssize_t n = fd < 0 ? 0 : read(fd, text, size - 1);
+    if (fd >= 0)
+        (void)close(fd);
+    text[n > 0 ? n : 0] = '\0';
+    return n > 0;
+}
+
 int file_write_all(int fd, struct bytes b)
 {
     while (b.n) {

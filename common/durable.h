@@ -21,6 +21,8 @@ int durable_rename(int folder, int fd, const char *from, const char *to);
 int durable_replace(const char *path, struct bytes content, unsigned mode);
 int durable_link(const char *from, const char *to); /* a hard link; 0, also if `to` exists, or -errno */
 
+/* Reads the start of a small file as a string. Returns false if it is missing or empty. */
+bool file_read_text(const char *path, char *text, size_t size);
 int file_write_all(int fd, struct bytes); /* 0 or -errno */
 /* Finds the size of a file without the zeros at its end. After a power failure, a file that was being appended to can
  * have its new size but not its new data, which then reads as zeros. Returns 0 or -errno. */

@@ -7,7 +7,10 @@
  *
  * The truncation must not undo what a node has reported as durable. So a node either waits for a checkpoint, or
  * withdraws the current one by deleting CHECKPOINT_DRAFT and then CHECKPOINT_FILE. The supervisor creates the draft
- * before it reads the ends, so it cannot install a checkpoint that is older than a withdrawal. */
+ * before it reads the ends, so it cannot install a checkpoint that is older than a withdrawal.
+ *
+ * Without a checkpoint, each node syncs a transaction's records before its messages leave, as with appendfsync always.
+ * A withdrawal announces that first and then syncs all files, so no moment lacks both kinds of protection. */
 #pragma once
 
 #include <stdatomic.h>
@@ -29,11 +32,9 @@
 enum { FILE_END_PREFIX_SIZE = 512 };
 
 struct file_end {
-    enum {
-        FILE_END_UNKNOWN,     /* The node has not finished loading since the supervisor started. */
-        FILE_END_INDEPENDENT, /* It has no usable file, or uses appendfsync always. No checkpoint may exist. */
-        FILE_END_SHARED,
-    } kind;
+    /* No checkpoint may exist unless all nodes set this. A node does not if it is loading its data for the first time,
+     * has no usable file, or uses appendfsync always. */
+    bool shared;
     int interval_s; /* how often the node wants its file to be synced */
     int64_t sequence, size;
     int64_t offset;                    /* of the replication stream */
@@ -45,14 +46,23 @@ struct supervised_node {
     _Alignas(64) _Atomic uint64_t version; /* of `end`; it is odd while that changes, and never goes back */
     _Atomic uint64_t wanted;               /* A client waits for this version to be durable. */
     struct file_end end;
+    _Atomic bool withdrawing;
     _Atomic bool reaches_all; /* It can serve and reach all masters. The supervisor clears this to ask again. */
     /* The supervisor writes these, and the version last. They describe the newest end that survives a power failure. */
     _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
     _Atomic uint64_t durable_version;
-    _Atomic int64_t damaged_sequence; /* The supervisor's fsync of this file has failed, so the node must replace it. */
+    _Atomic int64_t damaged_sequence; /* supervision_sync has failed for this file, so the node must replace it. */
 };
 
 struct supervision {
-    int n;
+    int n, first_port;
+    _Atomic uint64_t withdrawals, replaced; /* These are equal while a checkpoint exists and is not being withdrawn. */
     struct supervised_node nodes[];
 };
+
+/* `parent` is the path of the directory that contains the nodes' directories. */
+enum { SUPERVISION_PATH_SIZE = FILE_END_PREFIX_SIZE + 64 };
+const char *supervision_path(const struct supervision *, const char *parent, int node, const struct file_end *,
+                             int64_t sequence, char path[SUPERVISION_PATH_SIZE]);
+bool supervision_sync(struct supervision *, const char *parent, int node, const struct file_end *);
+int supervision_withdraw(struct supervision *, const char *parent); /* 0 or -errno */

@@ -18,7 +18,7 @@ enum {
 
 bool aof_uses_checkpoints(const struct aof *a)
 {
-    return a->checkpoint.shared && a->checkpoint.shared->end.kind == FILE_END_SHARED;
+    return a->checkpoint.shared && a->checkpoint.shared->end.shared;
 }
 
 static void describe(const struct aof *a, struct file_end *end)
@@ -26,7 +26,7 @@ static void describe(const struct aof *a, struct file_end *end)
     const struct persist_config *c = a->config;
     bool shares = a->state == AOF_ON && !a->recovery.needed && c->appendfsync != AOF_FSYNC_ALWAYS &&
                   strlen(c->appenddirname) + strlen(c->appendfilename) + 1 < sizeof(end->prefix);
-    end->kind = shares ? FILE_END_SHARED : FILE_END_INDEPENDENT;
+    end->shared = shares;
     end->interval_s = c->appendfsync == AOF_FSYNC_EVERY_SECOND ? 1 : KERNEL_INTERVAL_S;
     end->sequence = shares ? aof_files_last(&a->files)->seq : 0;
     end->size = shares ? (int64_t)io_tail_size(a->tail) : 0;
@@ -46,7 +46,7 @@ static void publish(struct aof *a, bool even_if_unchanged)
     struct supervised_node *s = a->checkpoint.shared;
     struct file_end now;
     describe(a, &now);
-    bool other_kind = now.kind != s->end.kind;
+    bool other_kind = now.shared != s->end.shared;
     bool same = now.sequence == s->end.sequence && now.size == s->end.size && now.offset == s->end.offset &&
                 now.interval_s == s->end.interval_s && atomic_load(&s->version) != a->checkpoint.stale_version;
     if (!other_kind && !even_if_unchanged && (same || a->pending.n))
@@ -74,6 +74,7 @@ void aof_checkpoint_start(struct aof *a)
         return;
     aof_checkpoint_forget(a);
     publish(a, true);
+    aof_write_promptly(a); /* The previous process may have been killed before it synced a record. */
 }
 
 void aof_checkpoint_forget(struct aof *a)
@@ -96,10 +97,13 @@ void aof_checkpoint_withdraw(struct aof *a)
     aof_checkpoint_request(a);
 }
 
-bool aof_checkpoint_needs_files_before(const struct aof *a, int64_t sequence)
+bool aof_checkpoint_releases_files_before(struct aof *a, int64_t sequence)
 {
-    return aof_uses_checkpoints(a) && !a->checkpoint.overdue &&
-           atomic_load(&a->checkpoint.shared->durable_sequence) < sequence;
+    if (!aof_uses_checkpoints(a) || atomic_load(&a->checkpoint.shared->durable_sequence) >= sequence)
+        return true;
+    if (a->checkpoint.overdue) /* The supervisor may have resumed since, and read an earlier sequence. */
+        withdraw();
+    return a->checkpoint.overdue;
 }
 
 /* The supervisor may be stopped, or may wait for another node's disk. */
@@ -113,15 +117,15 @@ static void watch_supervisor(struct aof *a, uint64_t durable, usec_t now)
     } else if (!a->checkpoint.seen_at) {
         a->checkpoint.seen_at = now;
     } else if (!a->checkpoint.overdue && now - a->checkpoint.seen_at > (s->end.interval_s + OVERDUE_S) * 1000000L) {
-        log_warning("ouro-slots serve has not synced the append-only files for %d seconds. Until it does, a power "
-                    "failure can leave transactions partly applied.",
+        log_warning("ouro-slots serve has not synced the append-only files for %d seconds. Until it does, each "
+                    "transaction across shards waits for the disk.",
                     s->end.interval_s + OVERDUE_S);
         a->checkpoint.overdue = true;
         withdraw();
     }
 }
 
-void aof_checkpoint_turn(struct aof *a, usec_t now)
+void aof_checkpoint_turn(struct aof *a, usec_t now, bool wrote_records)
 {
     struct supervised_node *s = a->checkpoint.shared;
     if (aof_uses_checkpoints(a) && a->state == AOF_ON && atomic_load(&s->damaged_sequence) == s->end.sequence)
@@ -136,6 +140,10 @@ void aof_checkpoint_turn(struct aof *a, usec_t now)
     }
     if (!aof_uses_checkpoints(a))
         return;
+    /* This follows publish(), so either this node sees a withdrawal, or the withdrawal syncs this file. */
+    int error = wrote_records && !supervisor_has_checkpoint() ? io_tail_sync(a->tail) : 0;
+    if (error < 0)
+        aof_spoil(a, error);
     uint64_t durable = atomic_load(&s->durable_version);
     watch_supervisor(a, durable, now);
     if (durable > a->checkpoint.stale_version)

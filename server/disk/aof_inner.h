@@ -69,13 +69,13 @@ void aof_close_tail(struct aof *); /* nothing is appended any more */
 
 /* ---- aof_checkpoint.c ---- */
 void aof_checkpoint_start(struct aof *);
-void aof_checkpoint_turn(struct aof *, usec_t now); /* only if checkpoint.shared is set */
+void aof_checkpoint_turn(struct aof *, usec_t now, bool wrote_records); /* only if checkpoint.shared is set */
 /* If this is true, the node's own fsync makes nothing durable, because the file may be truncated to a checkpoint. */
 bool aof_uses_checkpoints(const struct aof *);
 void aof_checkpoint_request(struct aof *);  /* Asks for a checkpoint at the end of this iteration. */
 void aof_checkpoint_withdraw(struct aof *); /* Ensures that the file is never truncated below its current size. */
 void aof_checkpoint_forget(struct aof *);   /* Ignores the offsets that have been published so far. */
-bool aof_checkpoint_needs_files_before(const struct aof *, int64_t sequence);
+bool aof_checkpoint_releases_files_before(struct aof *, int64_t sequence);
 
 /* ---- aof_rewrite.c ---- */
 void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless a checkpoint needs the old files. */

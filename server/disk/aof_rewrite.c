@@ -46,7 +46,7 @@ void aof_finish_rewrite(struct aof *a)
 {
     const struct snapshot_result *result = &a->rewrite.result;
     bool succeeded = !result->killed && result->error == 0;
-    if (!a->rewrite.complete || (succeeded && aof_checkpoint_needs_files_before(a, a->rewrite.first_incr)))
+    if (!a->rewrite.complete || (succeeded && !aof_checkpoint_releases_files_before(a, a->rewrite.first_incr)))
         return;
     a->rewrite.running = a->rewrite.complete = false;
     a->rewrite.last_s = (clock_monotonic_us() - a->rewrite.began) / 1000000;

@@ -328,10 +328,11 @@ static void write_and_sync(struct aof *a)
 
 void aof_end_of_turn(struct aof *a)
 {
+    bool wrote_records = a->writes_promptly;
     if (__builtin_expect(a->tail != NULL, 0))
         write_and_sync(a);
     if (__builtin_expect(a->checkpoint.shared != NULL, 0))
-        aof_checkpoint_turn(a, io_now_monotonic(node_io(a->node)));
+        aof_checkpoint_turn(a, io_now_monotonic(node_io(a->node)), wrote_records);
 }
 
 enum aof_safety aof_safety(const struct aof *a, int64_t *ret_sequence)

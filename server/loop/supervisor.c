@@ -4,9 +4,7 @@
 #include <errno.h>
 #include <stdlib.h>
 #include <sys/shm.h>
-#include <unistd.h>
 
-#include "common/durable.h"
 #include "server/loop/process.h"
 
 static struct supervision *shared;
@@ -45,9 +43,13 @@ void supervisor_wake(void)
 
 int supervisor_withdraw_checkpoint(void)
 {
-    if (unlink("../" CHECKPOINT_DRAFT) < 0 && errno != ENOENT)
-        return -errno;
-    if (unlink("../" CHECKPOINT_FILE) < 0 && errno != ENOENT)
-        return -errno;
-    return durable_sync_folder_of("../" CHECKPOINT_FILE); /* Another node may have deleted it without syncing yet. */
+    atomic_store(&own->withdrawing, true);
+    int r = supervision_withdraw(shared, "..");
+    atomic_store(&own->withdrawing, false);
+    return r;
+}
+
+bool supervisor_has_checkpoint(void)
+{
+    return atomic_load(&shared->withdrawals) == atomic_load(&shared->replaced);
 }

@@ -160,6 +160,39 @@ def test_a_power_failure_undoes_no_write_that_a_node_has_synced_itself(disk, por
         assert ask(port, "GET", "b") == b"new"
 
 
+@pytest.mark.parametrize("event", ["start", "shutdown before", "shutdown after"])
+def test_a_power_failure_splits_no_transaction_while_there_is_no_checkpoint(disk, port, event):   # noqa: F811
+    """One shard of a transaction reaches the disk, and the other one has no reason of its own to sync."""
+    (disk.path / "conf").write_text("appendfsync no\n")
+    data, launcher = disk.path / "data/nodes", disk.on_this_boot()
+    if event == "start":
+        with serving(disk.path, "serve", "data", *layout(port)):
+            pass
+        (data / "checkpoint.new").mkdir()       # The first checkpoint is never saved.
+    with serving(disk.path, "serve", "data", "--config", "conf", *layout(port), launcher=launcher) as (tool, nodes):
+        def shut_down_the_third_node():
+            os.kill(nodes[2]["pid"], signal.SIGTERM)
+            wait_until(lambda: not listens(nodes[2]["port"]), 60)
+
+        def write_two_shards():
+            with contextlib.suppress(ConnectionError, Closed):      # An exiting node may still have the shared port.
+                return ask(port, "MSET", "b", 1, "c", 1) == b"OK"
+        tool.send_signal(signal.SIGSTOP)
+        if event == "shutdown before":
+            shut_down_the_third_node()
+        wait_until(write_two_shards)
+        wait_until(lambda: not any(ask(node["port"], "CLUSTER", "TRANSACTIONS") for node in nodes[:2]))
+        if event == "shutdown after":
+            shut_down_the_third_node()
+        with open(next(data.glob(f"{port + 1}/appendonlydir/*.incr.aof"))) as file:
+            os.fsync(file.fileno())
+        disk.cut_power()
+        signal_all(tool, nodes, signal.SIGKILL)
+    disk.reboot(new_boot_id=True)
+    with serving(disk.path, "serve", "data", "-p", port, launcher=launcher):
+        assert ask(port, "MGET", "b", "c") == [b"1", b"1"]
+
+
 def test_killing_all_processes_loses_no_write(tmp_path, port):   # noqa: F811
     with serving(tmp_path, "serve", "data", *layout(port)) as (tool, nodes), Raw(("127.0.0.1", port)) as c:
         assert [c.cmd("MSET", "a", 1, "b", 1), c.cmd("WAITAOF", 1, 0, 0)] == [b"OK", [1, 0]]

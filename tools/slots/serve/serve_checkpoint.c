@@ -19,7 +19,6 @@
 #include <unistd.h>
 
 #include "common/arena.h"
-#include "common/cgroup.h"
 #include "common/crc16.h"
 #include "common/durable.h"
 #include "common/num.h"
@@ -32,7 +31,7 @@
 #define DISCARDED     "discarded.aof"
 #define SEAL          "temp-4194303.rdb"
 
-enum { BOOT_SIZE = 96, PATH_SIZE = FILE_END_PREFIX_SIZE + 64, TEXT_MAX = 1 << 18 };
+enum { BOOT_SIZE = 96, PATH_SIZE = SUPERVISION_PATH_SIZE, TEXT_MAX = 1 << 18 };
 
 struct checkpoint {
     char boot[BOOT_SIZE];
@@ -56,16 +55,14 @@ static void read_boot(char boot[BOOT_SIZE])
     char id[64];
     struct stat directory;
     bool is_disk = stat("nodes", &directory) == 0 && major(directory.st_dev) != 0;
-    (void)kernel_file_read("", "/proc/sys/kernel/random/boot_id", id, sizeof(id));
+    (void)file_read_text("/proc/sys/kernel/random/boot_id", id, sizeof(id));
     (void)snprintf(boot, BOOT_SIZE, "%.*s:%jx", (int)strcspn(id, " \n"), id, is_disk ? (uintmax_t)directory.st_dev : 0);
 }
 
 static const char *path_of(const struct served *s, int node, const struct file_end *end, int64_t sequence,
                            char path[PATH_SIZE])
 {
-    (void)snprintf(path, PATH_SIZE, "nodes/%d/%.*s.%" PRId64 ".incr.aof", s->nodes[node].port, FILE_END_PREFIX_SIZE,
-                   end->prefix, sequence);
-    return path;
+    return supervision_path(s->shared, "nodes", node, end, sequence, path);
 }
 
 static const char *seal_of(const struct served *s, int node, char path[PATH_SIZE])
@@ -135,7 +132,7 @@ static bool load(const char *path, int n, struct checkpoint *c)
     static char text[TEXT_MAX];
     struct arena arena;
     arena_init(&arena);
-    bool ok = kernel_file_read("", path, text, sizeof(text)) && parse(text, &arena, n, c);
+    bool ok = file_read_text(path, text, sizeof(text)) && parse(text, &arena, n, c);
     arena_done(&arena);
     return ok;
 }
@@ -178,47 +175,30 @@ static bool note_ends(struct checkpoints *k)
     return true;
 }
 
-/* The node has synced its earlier files itself. The kernel reports a failed write only once, so after a failure, a
- * successful fsync of the same file means nothing. */
-static bool sync_file(const struct served *s, struct checkpoints *k, int node, const struct file_end *end)
-{
-    char path[PATH_SIZE];
-    _Atomic int64_t *damaged = &k->shared->nodes[node].damaged_sequence;
-    int fd = open(path_of(s, node, end, end->sequence, path), O_RDONLY | O_CLOEXEC);
-    if (fd < 0)
-        return false;
-    if (durable_sync_data(fd) < 0)
-        atomic_store(damaged, end->sequence);
-    (void)close(fd);
-    return atomic_load(damaged) != end->sequence;
-}
-
-static int remove_checkpoint(void)
-{
-    return unlink(CHECKPOINT) == 0 || errno == ENOENT ? durable_sync_folder_of(CHECKPOINT) : -errno;
-}
-
 /* Returns 0 if the files can no longer be truncated below these ends. */
-static int install(struct checkpoints *k, int draft_fd)
+static int install(struct checkpoints *k, int draft_fd, uint64_t withdrawals)
 {
     bool possible = true;
     for (int i = 0; i < k->shared->n; i++)
-        possible &= k->newest.ends[i].kind != FILE_END_INDEPENDENT;
+        possible &= k->newest.ends[i].shared;
     if (!possible)
-        return remove_checkpoint();
+        return supervision_withdraw(k->shared, "nodes");
     struct buf text = format(&k->newest, k->shared->n);
     int r = draft_fd < 0 ? draft_fd : file_write_all(draft_fd, buf_bytes(&text));
     buf_done(&text);
     if (r == 0)
         r = durable_rename(AT_FDCWD, draft_fd, DRAFT, CHECKPOINT);
     if (r < 0 && r != -ENOENT && r != k->error) /* ENOENT means that a node has withdrawn it. */
-        progress_warn("cannot save %s, so a power failure can leave transactions partly applied: %s", CHECKPOINT,
+        progress_warn("cannot save %s, so each transaction across shards waits for the disk: %s", CHECKPOINT,
                       strerror(-r));
     k->error = r;
-    return r == 0 ? 0 : remove_checkpoint();
+    if (r != 0)
+        return supervision_withdraw(k->shared, "nodes");
+    atomic_store(&k->shared->replaced, withdrawals);
+    return 0;
 }
 
-static void save(const struct served *s, struct checkpoints *k, int draft_fd)
+static void save(const struct served *s, struct checkpoints *k, int draft_fd, uint64_t withdrawals)
 {
     k->newest.number++;
     if (!note_ends(k))
@@ -227,13 +207,13 @@ static void save(const struct served *s, struct checkpoints *k, int draft_fd)
     for (int i = 0; i < s->n; i++) {
         const struct file_end *end = &k->newest.ends[i];
         bool changed = k->newest.versions[i] != atomic_load(&k->shared->nodes[i].durable_version);
-        if (end->kind != FILE_END_SHARED || !changed)
+        if (!end->shared || !changed)
             continue;
-        if (!sync_file(s, k, i, end))
+        if (!supervision_sync(k->shared, "nodes", i, end))
             return;
         k->newest.checksums[i] = checksum_before(s, i, end);
     }
-    if (install(k, draft_fd) < 0)
+    if (install(k, draft_fd, withdrawals) < 0)
         return;
     for (int i = 0; i < s->n; i++) {
         struct supervised_node *node = &k->shared->nodes[i];
@@ -247,8 +227,11 @@ bool serve_checkpoint(struct served *s, bool at_once)
 {
     struct checkpoints *k = s->checkpoints;
     bool moved = false, due = at_once;
+    uint64_t withdrawals = atomic_load(&k->shared->withdrawals);
     for (int i = 0; i < s->n; i++) {
         const struct supervised_node *node = &k->shared->nodes[i];
+        if (atomic_load(&node->withdrawing))
+            withdrawals = 0; /* The node may still delete the next checkpoint. */
         uint64_t version = atomic_load(&node->version), durable = atomic_load(&node->durable_version);
         moved |= version != k->newest.versions[i];
         due |= atomic_load(&node->wanted) > durable ||
@@ -256,7 +239,7 @@ bool serve_checkpoint(struct served *s, bool at_once)
     }
     if (due) {
         int fd = open(DRAFT, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
-        save(s, k, fd < 0 ? -errno : fd);
+        save(s, k, fd < 0 ? -errno : fd, withdrawals);
         if (fd >= 0)
             (void)close(fd);
     }
@@ -317,8 +300,6 @@ static bool is_sealed(const struct served *s, int node, const struct checkpoint 
 static bool describes_files(const struct served *s, const struct checkpoint *c)
 {
     for (int i = 0; i < s->n; i++) {
-        if (!c->ends[i].sequence)
-            continue;
         int checksum = checksum_before(s, i, &c->ends[i]);
         if (checksum < 0 || checksum != c->checksums[i] || !is_sealed(s, i, c))
             return false;
@@ -362,7 +343,7 @@ static bool truncate_node(struct served *s, int node, const struct file_end *end
 }
 
 /* Afterward, the files are synced and no checkpoint exists. */
-static bool recover(struct served *s, struct checkpoints *k)
+static bool recover(struct served *s)
 {
     static struct checkpoint c;
     if (access(CHECKPOINT, F_OK) < 0)
@@ -376,18 +357,16 @@ static bool recover(struct served *s, struct checkpoints *k)
                       CHECKPOINT);
     for (int i = 0; usable && i < s->n; i++) {
         struct file_end end = c.ends[i];
-        if (!end.sequence)
-            continue;
         if (lost_power && !truncate_node(s, i, &end, &discarded))
             return false;
         for (int64_t last = last_file(s, i, &end); end.sequence <= last; end.sequence++)
-            (void)sync_file(s, k, i, &end);
+            (void)supervision_sync(s->shared, "nodes", i, &end);
     }
     if (discarded)
         progress_step("The host did not shut down cleanly. All nodes return to the last instant at which their files "
                       "were complete, and the %" PRId64 " bytes after it are kept in nodes/*/" DISCARDED ".",
                       discarded);
-    int r = remove_checkpoint();
+    int r = supervision_withdraw(s->shared, "nodes");
     return r == 0 || SERVE_FAIL(s, "cannot delete " CHECKPOINT ": %s", strerror(-r));
 }
 
@@ -402,7 +381,9 @@ bool serve_checkpoints_start(struct served *s)
         return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
     k.shared = s->shared = address;
     k.shared->n = s->n;
-    if (!recover(s, &k))
+    k.shared->first_port = s->nodes[0].port;
+    k.shared->withdrawals = 1;
+    if (!recover(s))
         return false;
     for (int i = 0; i < s->n; i++) { /* The seals stay open until this process ends. */
         char path[PATH_SIZE];
@@ -421,8 +402,7 @@ bool serve_checkpoints_start(struct served *s)
 void serve_checkpoints_stop(struct served *s)
 {
     (void)serve_checkpoint(s, true); /* This syncs the file of a node that has crashed. */
-    (void)remove_checkpoint();
-    (void)unlink(DRAFT);
+    (void)supervision_withdraw(s->shared, "nodes");
     (void)unlink(UNSYNCED_FILE);
     for (int i = 0; i < s->n; i++) {
         char path[PATH_SIZE];

@@ -42,12 +42,9 @@ static bool lay_out(struct served *s, int shards, int first)
 
 static bool read_layout(struct served *s, const struct options *o)
 {
-    char text[256] = "";
-    FILE *f = fopen("nodes/layout", "re");
-    if (!f)
+    char text[256];
+    if (!file_read_text("nodes/layout", text, sizeof(text)) && access("nodes/layout", R_OK) < 0)
         return SERVE_FAIL(s, "%s/nodes/layout: %s", o->what, strerror(errno));
-    text[fread(text, 1, sizeof(text) - 1, f)] = '\0';
-    (void)fclose(f);
     double shards = info_number(text, "shards"), first = info_number(text, "first-port");
     if (!(shards >= 1 && shards <= SERVE_SHARDS_MAX && first >= 1 && first <= UINT16_MAX))
         return SERVE_FAIL(s, "%s/nodes/layout is damaged: it needs the lines shards:N and first-port:PORT", o->what);

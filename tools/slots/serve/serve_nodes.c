@@ -172,14 +172,12 @@ static void signal_nodes(struct served *s, int signo, bool until_drained)
     }
 }
 
-/* A request of one node's client may need any other node, so none stops before all have drained. The first node that
- * stops withdraws the checkpoint, so all files are synced before that. */
+/* A request of one node's client may need any other node, so none stops before all have drained. */
 bool serve_stop(struct served *s)
 {
     if (!s->checkpoints)
         return !s->error[0];
     signal_nodes(s, SIGUSR1, true);
-    (void)serve_checkpoint(s, true);
     signal_nodes(s, SIGTERM, false);
     serve_checkpoints_stop(s);
     return !s->error[0];
