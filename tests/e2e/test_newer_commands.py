@@ -205,3 +205,11 @@ def test_increx_returns_doubles_in_resp3(server):
         assert c.cmd("EVAL", "redis.setresp(3) return redis.call('INCREX', KEYS[1], 'BYFLOAT', 0.5)[1].double", 1, "rate") == 2
         c.cmd("HELLO", 3)
         assert c.cmd("INCREX", "rate", "BYFLOAT", "0.25") == [2.25, 0.25]
+
+
+@pytest.mark.ouro_only
+def test_trimming_acknowledged_entries_is_not_recorded_as_a_deletion(raw):
+    for i in range(1, 5):
+        raw.cmd("XADD", "acked", "ACKED", "MAXLEN", 2, "%d-1" % i, "f", 1)
+    info = raw.cmd("XINFO", "STREAM", "acked")
+    assert (raw.cmd("XLEN", "acked"), info[info.index(b"max-deleted-entry-id") + 1]) == (2, b"0-0")
