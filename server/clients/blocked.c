@@ -51,6 +51,7 @@ struct blocked {
     struct list paused;     /* of struct wait: their time to run again came while writes were paused */
     const struct block *blocked_again; /* by the command that was run last */
     uint64_t clients, keys_wake_when_gone;
+    block_turn_guard *turn_guard;
     bool serving;
 };
 
@@ -84,6 +85,11 @@ uint64_t blocked_clients(const struct blocked *b)
 uint64_t blocked_keys(const struct blocked *b)
 {
     return b->keys.names.count;
+}
+
+bool blocked_on_key(const struct blocked *b, struct db *db, struct bytes key)
+{
+    return relation_find(&b->keys, db_id(db), key) != NULL;
 }
 
 uint64_t blocked_keys_on_nokey(const struct blocked *b)
@@ -377,6 +383,16 @@ void block_waiter_pass_turn(struct block_waiter *w, unsigned successors)
     s->turns += successors;
     if (!list_linked(&s->in_passed))
         list_push_back(&node_blocked(w->block->wait.client->node)->passed, &s->in_passed);
+}
+
+void blocked_set_turn_guard(struct blocked *b, block_turn_guard *or_null)
+{
+    b->turn_guard = or_null;
+}
+
+block_turn_guard *blocked_turn_guard(struct node *node)
+{
+    return node_blocked(node)->turn_guard;
 }
 
 bool blocked_any_passed(const struct blocked *b)

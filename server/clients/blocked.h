@@ -23,6 +23,7 @@ void blocked_send_away(struct blocked *,
                        bool (*ask)(void *ctx, struct client *, const struct command_entry *, int argc,
                                    const struct bytes *argv, struct buf *ret_error),
                        void *ctx);
+bool blocked_on_key(const struct blocked *, struct db *, struct bytes key); /* Any client waits for it. */
 uint64_t blocked_clients(const struct blocked *);
 uint64_t blocked_keys(const struct blocked *), blocked_keys_on_nokey(const struct blocked *);
 
@@ -45,5 +46,9 @@ uint64_t block_waiters_ahead(struct node *, struct db *, const struct entry *, u
 void block_waiter_remove(struct block_waiter *);
 /* The next clients get their turn in blocked_serve_passed, which may write and so must not run during a pause. */
 void block_waiter_pass_turn(struct block_waiter *, unsigned successors);
+/* While waiters have turns, this function sees each request before it runs, and may make its client wait. */
+typedef void block_turn_guard(struct client *, const struct command_entry *, int argc, const struct bytes *argv);
+void blocked_set_turn_guard(struct blocked *, block_turn_guard *or_null);
+block_turn_guard *blocked_turn_guard(struct node *);
 bool blocked_any_passed(const struct blocked *);
 void blocked_serve_passed(struct blocked *);

@@ -442,7 +442,8 @@ static inline __attribute__((always_inline)) void run_request(struct dispatch *d
  * run_series both ask only this, so a reason that is missing here has no effect on either. */
 static inline bool requests_may_wait(const struct dispatch *d)
 {
-    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY));
+    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || blocked_turn_guard(d->node) ||
+           (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY));
 }
 
 /* Makes the client wait if one of those reasons applies. False: the request was refused instead, and has ended. */
@@ -461,6 +462,8 @@ static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct 
     } else if (gate_awaits_shard(client, r->cmd, argc, r->argv)) {
         client->last_cmd = r->cmd;
         wait_in_queue(client, &d->unserved);
+    } else if (blocked_turn_guard(d->node)) {
+        blocked_turn_guard(d->node)(client, r->cmd, argc, r->argv);
     }
     return true;
 }

@@ -11,6 +11,7 @@ from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wai
 from harness import Error, Push, Raw, encode, free_port, pass_time, wait_until
 from migration_harness import form, move
 from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
+from test_gateway_script_limits import has_input
 from tls_harness import TlsRaw, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -133,21 +134,81 @@ def test_clients_of_both_ports_are_served_in_order_of_arrival(cluster, connect):
         assert sorted(served) == [b"1", b"2", b"3"] and served[0] < served[2]   # A slow gateway can lose its turn.
 
 
-@pytest.mark.parametrize("push, pop", [
-    (["RPUSH", B, "x"], ["BLPOP", B, 0.05]),
-    (["RPUSH", B, "x"], ["BRPOP", A, B, 0.05]),
-    (["RPUSH", B, "x"], ["BLMOVE", B, C, "LEFT", "LEFT", 0.05]),
-    (["RPUSH", B, "x"], ["BLMPOP", 0.05, 1, B, "LEFT", "COUNT", 5]),
-    (["ZADD", B, 1, "x"], ["BZPOPMIN", B, 0.05]),
-    (["ZADD", B, 1, "x"], ["BZMPOP", 0.05, 2, A, B, "MAX"]),
-])
-def test_a_pipelined_pop_does_not_overtake_a_blocked_client(connect, raw, push, pop):
-    def replies(c, waiter):
-        block(c, waiter, *[0 if word == 0.05 else word for word in pop])
-        c.send(encode(push) + encode([-1 if word == 0.05 else word for word in pop]) + encode(pop))
-        return [c.read(), c.read(), c.read(), waiter.read()]
+RPUSH, ZADD, XADD = ["RPUSH", B, "x"], ["ZADD", B, 1, "x"], ["XADD", B, 1, "f", "v"]
+BLPOP, BZPOPMIN = ["BLPOP", B, 0], ["BZPOPMIN", B, 0]
+GROUP = ["XREADGROUP", "GROUP", "g", "c"]
+BLOCKED_READ = [*GROUP, "BLOCK", 0, "STREAMS", B, ">"]
+OVERTAKERS = {
+    "BLPOP": (BLPOP, RPUSH, ["BLPOP", B, -1], ["BLPOP", B, 0.01]),
+    "BRPOP": (["BRPOP", A, B, 0], RPUSH, ["BRPOP", A, B, 0.01]),
+    "BLMOVE": (["BLMOVE", B, C, "LEFT", "LEFT", 0], RPUSH, ["BLMOVE", B, C, "LEFT", "LEFT", 0.01]),
+    "BLMPOP": (BLPOP, RPUSH, ["BLMPOP", 0.01, 1, B, "LEFT", "COUNT", 5]),
+    "BZMPOP": (BZPOPMIN, ZADD, ["BZPOPMIN", B, 0.01], ["BZMPOP", 0.01, 2, A, B, "MAX"]),
+    "RPOP": (BLPOP, RPUSH, ["RPOP", B]),
+    "the rest": (BLPOP, [*RPUSH, "y"], ["LPOP", B, 2]),
+    "ZPOPMIN": (BZPOPMIN, ZADD, ["ZPOPMIN", B]),
+    "DEL": (BLPOP, RPUSH, ["DEL", B]),
+    "across shards": (BLPOP, RPUSH, ["LMPOP", 2, A, B, "LEFT"]),
+    "MULTI": (BLPOP, RPUSH, ["MULTI"], ["LPOP", B], ["EXEC"]),
+    "script": (BLPOP, RPUSH, ["EVAL", "return redis.call('LPOP', KEYS[1])", 1, B]),
+    "batch": (BLPOP, *[["INCR", A], ["INCR", C]] * 5, RPUSH, ["RPOP", B]),
+    "XREADGROUP": (BLOCKED_READ, XADD, [*GROUP, "STREAMS", B, ">"]),
+    "XREADGROUP BLOCK": (BLOCKED_READ, XADD, [*GROUP, "BLOCK", 10, "STREAMS", B, ">"]),
+}
+
+
+@pytest.mark.parametrize("name", OVERTAKERS)
+def test_a_request_does_not_overtake_a_woken_client(cluster, connect, raw, name):
+    """An attempt is repeated if this machine has stalled for so long that the client has lost its turn."""
+    blocking, *requests = OVERTAKERS[name]
+
+    def replies(c, waiter, delay):
+        c.cmd("DEL", *KEYS)
+        if blocking is BLOCKED_READ:
+            c.cmd("XGROUP", "CREATE", B, "g", "$", "MKSTREAM")
+        client = block(c, waiter, *blocking)
+        with delay:
+            c.send(b"".join(map(encode, requests)))
+            pass_time(0.02)
+        found = [c.read() for _ in requests]
+        if expected and found != expected[:-1]:
+            wait_until(lambda: c.cmd("CLIENT", "UNBLOCK", client) or has_input(waiter))
+        return [*found, waiter.read()]
+
+    expected = []
     with Raw(raw.socket.getpeername()) as other:
-        assert replies(connect(1), connect()) == replies(raw, other)
+        expected = replies(raw, other, contextlib.nullcontext())
+    c = connect(1)
+    assert expected in (replies(c, connect(REPLICA), frozen(cluster.nodes[REPLICA])) for _ in range(5))
+
+
+def test_a_client_of_the_normal_port_does_not_overtake_a_woken_client(cluster, connect):
+    def pop():
+        block(connect(), connect(), *BLPOP)
+        with cluster.nodes[1].raw() as direct:
+            direct.send(encode(RPUSH) + encode(["RPOP", B]))
+            return [direct.read(), direct.read()]
+    assert [1, None] in (pop() for _ in range(5))
+
+
+@pytest.mark.parametrize("pop", [["RPOP", B], ["LMPOP", 2, A, B, "LEFT"]])
+def test_a_pop_gets_the_element_of_a_woken_client_that_is_stuck_or_gone(cluster, connect, pop):
+    c, waiter = connect(1), connect(REPLICA)
+    block(c, waiter, *BLPOP)
+    with frozen(cluster.nodes[REPLICA]):
+        assert c.cmd(*RPUSH) == 1
+        assert c.cmd(*pop) in (b"x", [B, [b"x"]])
+        waiter.close()
+    wait_until(lambda: info(c, "clients")["total_blocking_keys"] == "0")
+    client = block(c, connect(), *BLPOP)
+    with cluster.nodes[1].raw() as admin:
+        for request in (["MULTI"], RPUSH, ["CLIENT", "PAUSE", 60000, "WRITE"], ["EXEC"]):
+            admin.cmd(*request)
+        c.send(encode(pop))
+        assert connect().cmd("CLIENT", "KILL", "ID", client) == 1
+        wait_until(lambda: admin.cmd("INFO", "clients").count(b"total_blocking_keys:0"))
+        assert admin.cmd("CLIENT", "UNPAUSE") == b"OK"
+    assert c.read() in (b"x", [B, [b"x"]])
 
 
 def test_a_pop_takes_the_elements_that_no_blocked_client_needs(cluster, connect):

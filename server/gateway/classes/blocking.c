@@ -13,6 +13,9 @@
 #include "common/num.h"
 #include "server/types/stream_id_text.h"
 
+/* The first try of XREADGROUP has a longer note. It cannot leave entries for other clients, so it waits for them. */
+static const char first_group_try[] = { NOTE_TRY, '1' };
+
 enum { PROMPT_US = 200 * 1000, PROBES_MAX = 16 /* at the same time on one node */ };
 
 /* Where the arguments of a blocking command are. A position of 0 means that it has no such argument. */
@@ -299,7 +302,7 @@ static void try_key(struct blocking *b, int key)
     struct gateway_ask ask = { .slot = (int)b->keys[from].slot,
                                .argc = argc,
                                .argv = argv,
-                               .note = bytes_of(&(char){ NOTE_TRY }, 1),
+                               .note = bytes_of(first_group_try, s->group_at && b->tries == 0 ? 2 : 1),
                                .done = on_tried,
                                .ctx = b,
                                .flags = b->wait.cmd->row->flags & CMD_WRITE ? GATEWAY_WRITES : 0 };
@@ -360,6 +363,12 @@ void blocking_begin(struct call *c)
 }
 
 /* ---- in the session of a try ---- */
+
+bool gateway_respects_turns(const struct client *c)
+{
+    struct bytes note = client_is_session(c) ? gateway_session_note(c) : BYTES("");
+    return !note.n || bytes_eq(note, bytes_of(first_group_try, 2));
+}
 
 /* The handler still validates the arguments. */
 static void find_nothing(struct call *c)

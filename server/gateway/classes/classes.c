@@ -44,12 +44,15 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->fanouts);
     list_init(&all->blocked);
     list_init(&all->woken);
+    list_init(&all->held);
     list_init(&all->mirrors);
     list_init(&all->awaiting);
     list_init(&all->early);
     list_init(&all->receiving);
     all->changes = 1;
     relation_init(&all->waiters);
+    relation_init(&all->arrivals);
+    relation_side_init(&all->arrived);
     relation_init(&all->interests);
     relation_init(&all->mirror_sessions);
     drivers_observe(node, &observer);
@@ -69,6 +72,8 @@ void classes_free(struct gateway_classes *all)
         return;
     tracking_set_gateways(node_tracking(all->node), NULL);
     relation_done(&all->waiters);
+    relation_unlink_side(&all->arrivals, &all->arrived);
+    relation_done(&all->arrivals);
     relation_done(&all->interests);
     relation_done(&all->mirror_sessions);
     mem_free(all);
@@ -84,7 +89,8 @@ usec_t classes_deadline(const struct gateway_classes *all)
 {
     if (all->slots_changed || all->mirrors_due || blocked_any_ready(all->node) || may_pass_turns(all->node))
         return 0;
-    return list_empty(&all->fanouts) && list_empty(&all->woken) && !all->mirror_client ? INT64_MAX : all->tick_at;
+    return list_empty(&all->fanouts) && !blocked_turn_guard(all->node) && !all->mirror_client ? INT64_MAX
+                                                                                              : all->tick_at;
 }
 
 static void tick(struct gateway_classes *all)
@@ -105,7 +111,7 @@ static void tick(struct gateway_classes *all)
 void classes_execute(struct gateway_classes *all)
 {
     if (may_pass_turns(all->node))
-        blocked_serve_passed(node_blocked(all->node));
+        waiters_pass_turns(all);
     if (classes_now(all->node) >= all->tick_at || all->slots_changed)
         tick(all);
     if (all->mirrors_due)

@@ -30,6 +30,10 @@ enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);
  * own handler, as in EXEC, call gateway_refresh_mirrors. */
 bool gateway_is_mirrored(const struct command_entry *);
 void gateway_refresh_mirrors(struct client *);
+bool gateway_respects_turns(const struct client *); /* False if the request is itself that of a blocked client. */
+/* Whether a request that arrived at that time (monotonic) would overtake a woken client in a slot that it wants. */
+bool gateway_slot_has_turn(struct node *, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
+                           usec_t arrived);
 /* For PUBLISH in a cluster. If it comes from a gateway's client, returns its receivers on the other gateways. */
 uint64_t gateway_note_message(struct node *, struct bytes channel);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held

@@ -23,7 +23,11 @@ struct gateway_classes {
     struct list fanouts;     /* fanout.c */
     struct list blocked;     /* blocking.c */
     struct list woken;       /* waiters.c, oldest first */
+    struct list held;        /* the waits of the requests that must not overtake them */
     struct relation waiters; /* by session and key number */
+    struct relation arrivals; /* of the held requests, by client ID and number; a link's mark has the time */
+    struct relation_side arrived;
+    bool passes_turns;
 
     /* mirrors.c */
     struct relation interests; /* The space is an enum mirror_op. */
@@ -132,6 +136,7 @@ gateway_handler *blocking_try_handler(struct client *session, const struct comma
 bool waiters_need(struct client *session, const struct entry *, uint64_t count);
 void blocking_slots_changed(struct gateway_classes *);
 void waiters_tick(struct gateway_classes *);
+void waiters_pass_turns(struct gateway_classes *);
 void waiters_wake_slot(struct gateway_classes *, unsigned slot); /* Their gateways then look for the keys again. */
 void waiters_slots_changed(struct gateway_classes *);
 void waiters_forget(struct client *session);

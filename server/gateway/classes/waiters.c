@@ -3,17 +3,19 @@
  * A waiter stands in the key's queue among the clients of the normal port. When its turn comes, it wakes its gateway
  * and is skipped until the next probe, but keeps its place. The turn passes on when the waiter leaves, or after a short
  * time, so that a frozen gateway cannot keep data from the other clients. A try leaves one element for each client that
- * is ahead of its own in the queue. */
+ * is ahead of its own in the queue, and other requests that could remove the data wait for the end of the turn. */
 #include "server/gateway/classes/inner.h"
 
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "server/clients/blocked.h"
+#include "server/clients/multi.h"
+#include "server/gateway/program/scripts.h"
 #include "server/types/stream.h"
 #include "server/types/stream_id_text.h"
 
-enum { TURN_US = 200 * 1000, NEVER = -1 };
+enum { TURN_US = 200 * 1000, HELD_MAX_US = 5 * TURN_US, NEVER = -1 };
 
 struct waiter {
     struct block_waiter queued;
@@ -23,7 +25,8 @@ struct waiter {
     struct stream_id after; /* for XREAD */
     msec_t min_idle;        /* of CLAIM, or NEVER */
     struct list_node in_woken;
-    usec_t turn_ends;
+    usec_t registered, turn_ends;
+    usec_t precedes; /* Its turn comes before the requests that arrive from this time on. */
     char group[];
 };
 
@@ -55,14 +58,82 @@ bool waiters_need(struct client *session, const struct entry *e, uint64_t count)
     return block_waiters_ahead(session->node, session->db, e, gateway_origin(session), spare + 1) > spare;
 }
 
+bool gateway_slot_has_turn(struct node *node, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
+                           usec_t arrived)
+{
+    LIST_EACH(&node_classes(node)->woken, at) {
+        const struct waiter *w = LIST_ITEM(at, struct waiter, in_woken);
+        bool consumes = w->queued.type != TYPE_STREAM || w->queued.group.p;
+        if (consumes && w->precedes <= arrived && is_wanted(ctx, w->slot))
+            return true;
+    }
+    return blocked_any_passed(node_blocked(node)); /* The next waiter is about to be woken. */
+}
+
+static bool names_slot(const void *instruction, unsigned slot)
+{
+    const struct instruction *in = instruction;
+    for (int i = 0; i < in->keys_n; i++)
+        if (in->keys[i].slot == slot)
+            return true;
+    return false;
+}
+
+struct arrival {
+    struct node *node;
+    usec_t time;
+};
+
+static bool would_overtake(void *arrival, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    const struct arrival *a = arrival;
+    struct arena arena = { 0 };
+    struct instruction in = instruction_of(&arena, cmd, argc, argv);
+    bool overtakes = gateway_slot_has_turn(a->node, names_slot, &in, a->time) && scripts_may_remove(a->node, &in);
+    arena_done(&arena);
+    return overtakes;
+}
+
+static usec_t age_of(const struct gateway_classes *all, const struct relation_link *arrival)
+{
+    return (uint32_t)((uint32_t)classes_now(all->node) - arrival->mark);
+}
+
+/* A request is asked about again whenever a turn ends. */
+static void await_turns(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    struct gateway_classes *all = node_classes(c->node);
+    if (!cmd || !(cmd->row->flags & (CMD_WRITE | CMD_SCRIPT)) || !command_arity_ok(cmd->row, argc) ||
+        command_is_exec(cmd) != ((c->flags & CLIENT_MULTI) != 0) || !gateway_respects_turns(c))
+        return;
+    const uint64_t request[] = { c->id, c->commands };
+    const struct relation_name *known = relation_find(&all->arrivals, 0, bytes_of(request, sizeof(request)));
+    usec_t waited = known ? age_of(all, &known->founder) : 0;
+    struct arrival a = { c->node, classes_now(c->node) - waited };
+    if (waited >= HELD_MAX_US ||
+        !(command_is_exec(cmd) ? multi_any(c, would_overtake, &a) : would_overtake(&a, cmd, argc, argv)))
+        return;
+    if (!known)
+        relation_link(&all->arrivals, &all->arrived, NULL, 0, bytes_of(request, sizeof(request)))->mark =
+            (uint32_t)a.time;
+    wait_yield(c, &all->held);
+}
+
+/* A turn that was passed on is for earlier data. A turn for later data must not delay a request, which could starve. */
 static void set_woken(struct waiter *w, bool woken)
 {
+    struct gateway_classes *all = node_classes(w->session->node);
     w->queued.woken = woken;
     w->queued.overdue = false;
-    w->turn_ends = classes_now(w->session->node) + TURN_US;
+    w->turn_ends = classes_now(all->node) + TURN_US;
+    w->precedes = all->passes_turns ? w->registered : classes_now(all->node);
+    if (list_linked(&w->in_woken))
+        wait_end_queue(&all->held);
     list_remove(&w->in_woken);
-    if (woken)
-        list_push_back(&node_classes(w->session->node)->woken, &w->in_woken);
+    if (!woken)
+        return;
+    list_push_back(&all->woken, &w->in_woken);
+    blocked_set_turn_guard(node_blocked(all->node), await_turns);
 }
 
 static void wake(struct waiter *w)
@@ -135,6 +206,7 @@ void waiter_serve(struct call *c)
     struct bytes note = note_values(c);
     struct waiter like = { .queued.turn = on_turn, .session = c->client, .min_idle = NEVER };
     like.queued.origin = gateway_origin(c->client);
+    like.registered = classes_now(c->node);
     like.slot = key_slot(c->argv[1]);
     like.number = token_take(&note).n;
     like.queued.type = (enum value_type)token_take(&note).n;
@@ -168,6 +240,13 @@ void waiter_serve(struct call *c)
 /* An expired turn passes to two waiters, so the delay grows only with the logarithm of the number of stuck ones. */
 void waiters_tick(struct gateway_classes *all)
 {
+    bool idle = list_empty(&all->woken) && !blocked_any_passed(node_blocked(all->node));
+    if (idle)
+        blocked_set_turn_guard(node_blocked(all->node), NULL);
+    LIST_EACH_SAFE(&all->arrived.links, at)
+        if (idle || age_of(all, LIST_ITEM(at, struct relation_link, in_side)) > 2 * HELD_MAX_US)
+            relation_unlink(&all->arrivals, LIST_ITEM(at, struct relation_link, in_side));
+    wait_end_queue(&all->held);
     LIST_EACH_SAFE(&all->woken, at) {
         struct waiter *w = LIST_ITEM(at, struct waiter, in_woken);
         if (w->turn_ends > classes_now(all->node))
@@ -178,13 +257,23 @@ void waiters_tick(struct gateway_classes *all)
     }
 }
 
+void waiters_pass_turns(struct gateway_classes *all)
+{
+    all->passes_turns = true;
+    blocked_serve_passed(node_blocked(all->node));
+    all->passes_turns = false;
+    wait_end_queue(&all->held);
+}
+
 void waiters_forget(struct client *session)
 {
     struct relation_side *side = &class_state(session)->waiters;
     LIST_EACH(&side->links, at) {
         struct waiter *w = LIST_ITEM(at, struct relation_link, in_side)->owner;
-        if (w->queued.woken)
+        if (w->queued.woken) {
             block_waiter_pass_turn(&w->queued, 1);
+            wait_end_queue(&node_classes(session->node)->held);
+        }
         block_waiter_remove(&w->queued);
         list_remove(&w->in_woken);
         mem_free(w);

@@ -1,13 +1,14 @@
 /* See scheduler.h. */
 #include "server/gateway/program/scheduler.h"
 
-#include <stdlib.h>
-
 #include "cluster/cluster.h"
+#include "cluster/gateway/tx_sets.h"
 #include "common/memory/alloc.h"
 #include "common/memory/release.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/clients/blocked.h"
+#include "server/gateway/classes/classes.h"
 #include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/program/interpreter.h"
 #include "server/gateway/program/postponed.h"
@@ -27,11 +28,14 @@ enum {
     READINGS_MAX = 4096, /* Each has a fiber, and the kernel limits the number of mappings. */
     ORPHAN_BYTES_MAX = 8 << 20,
     STACK_RETRY_US = 10000,
+    TURN_RETRY_US = 1000,      /* for a task that has met a woken client */
+    TURN_PATIENCE_US = 250000, /* On a busy queue, it would always meet one. */
 };
 
 #define NOT_LOCKED     BYTES("-CLUSTERDOWN The slots of this request could not be locked within gateway-timeout\r\n")
 #define NO_STACK       BYTES("-OOM The node has no address space left for another script across shards\r\n")
 #define WATCH_FAILED   BYTES("*-1\r\n")
+#define SLOT_HAS_TURN  BYTES("+TURN\r\n")
 #define SCRIPT_IS_OPEN BYTES("+OPEN\r\n")
 
 static struct task *first_task(const struct list *tasks)
@@ -163,7 +167,7 @@ static void start_transaction(struct run *r)
     struct buf keys = collect_keys(r);
     request.keys = (const uint64_t *)(const void *)keys.p;
     request.keys_n = keys.n / sizeof(*request.keys);
-    if (!is_merged(r) && !(flags & TASK_SCRIPT)) /* It will not be submitted again. */
+    if (!is_merged(r) && !(flags & (TASK_SCRIPT | TASK_REMOVES))) /* It will not be submitted again. */
         buf_release(&first_task(&r->tasks)->text);
     r->tx = tx_start(tx_driver_machine(r->node), &request);
     buf_release(&r->program);
@@ -404,6 +408,15 @@ static bool runs_has_pending_error(struct task *task, struct bytes refusal)
 
 static void refuse_task(struct run *r, struct task *task, struct bytes refusal)
 {
+    if (bytes_eq(refusal, SLOT_HAS_TURN)) {
+        usec_t now = io_now_monotonic(node_io(r->node));
+        if (now - task->arrived > TURN_PATIENCE_US)
+            task->flags &= ~(unsigned)TASK_REMOVES;
+        if (list_empty(&r->programs->yielding))
+            r->programs->yielding_due = now + TURN_RETRY_US;
+        list_push_back(&r->programs->yielding, &task->in_queue);
+        return;
+    }
     bool is_open = bytes_eq(refusal, SCRIPT_IS_OPEN);
     task->flags |= is_open ? TASK_OPEN : 0;
     if (is_open || runs_has_pending_error(task, refusal)) {
@@ -433,23 +446,26 @@ static void end_unstarted(struct run *r, enum tx_failure failure, struct bytes r
 
 /* ---- the hooks of transactions ---- */
 
-static int compare_slots(const void *a, const void *b)
+static bool is_among(const void *slots, unsigned slot)
 {
-    return *(const uint16_t *)a - *(const uint16_t *)b;
+    return tx_slots_has(*(const struct tx_slots *)slots, slot);
 }
 
-/* The replies of a step go to the replicas and the files, so the size of the values is estimated beforehand. */
-static bool reads_too_much(struct keyspace *ks, struct decoder *d, const uint16_t *slots, size_t slots_n)
+/* The replies of a step go to the replicas and the files, so the size of the values is estimated beforehand. Blocked
+ * clients are served only after a batch, so it could remove what an earlier part has added for them. */
+static bool must_run_separately(struct node *node, struct decoder *d, struct tx_slots locked)
 {
     enum { SAMPLES = 5 };
+    struct keyspace *ks = node_keyspace(node);
     uint64_t bytes = 0;
     while (d->rest.n && bytes <= BATCH_READ_BYTES_MAX) {
         uint16_t slot = (uint16_t)decode_number(d, KEY_SLOTS - 1);
         struct db *db = ks_db(ks, (int)decode_number(d, (uint64_t)ks_databases(ks) - 1));
         uint64_t wanted = decode_number(d, UINT32_MAX);
         struct bytes key = decode_string(d);
-        const struct entry *e =
-            bsearch(&slot, slots, slots_n, sizeof(slot), compare_slots) ? ks_find(db, key, KS_ASIDE) : NULL;
+        if (wanted == 0 && blocked_on_key(node_blocked(node), db, key))
+            return true;
+        const struct entry *e = wanted && tx_slots_has(locked, slot) ? ks_find(db, key, KS_ASIDE) : NULL;
         if (!e)
             continue;
         uint64_t size = entry_memory(e, SAMPLES), elements = 1;
@@ -465,6 +481,7 @@ static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_
 {
     struct programs *p = ctx;
     struct decoder d = { .rest = check };
+    const struct tx_slots locked = { (uint16_t *)slots, slots_n };
     uint64_t flags = decode_number(&d, UINT32_MAX);
     bool has_keys = !((flags & TASK_ADDS_SLOT_0) && slots_n == 1 && slots[0] == 0);
     bool grows = has_keys && (flags & (TASK_GROWS | TASK_MAY_WRITE));
@@ -480,15 +497,18 @@ static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_
         (void)buf_append(ret_refusal, SCRIPT_IS_OPEN); /* It would otherwise become late, and could deadlock. */
         return false;
     }
-    if ((flags & TASK_BATCH) && reads_too_much(node_keyspace(p->node), &d, slots, slots_n)) {
+    if ((flags & TASK_REMOVES) && gateway_slot_has_turn(p->node, is_among, &locked, INT64_MAX)) {
+        (void)buf_append(ret_refusal, SLOT_HAS_TURN);
+        return false;
+    }
+    if ((flags & TASK_BATCH) && must_run_separately(p->node, &d, locked)) {
         (void)buf_append(ret_refusal, REPLY_SEPARATELY);
         return false;
     }
     while (d.rest.n) {
         uint64_t stamp = decode_number(&d, UINT64_MAX);
         uint16_t slot = (uint16_t)decode_number(&d, KEY_SLOTS - 1);
-        if (bsearch(&slot, slots, slots_n, sizeof(slot), compare_slots) &&
-            !gateway_watch_holds(p->node, (struct gateway_watch){ stamp, slot })) {
+        if (tx_slots_has(locked, slot) && !gateway_watch_holds(p->node, (struct gateway_watch){ stamp, slot })) {
             (void)buf_append(ret_refusal, WATCH_FAILED);
             return false;
         }
@@ -596,6 +616,8 @@ void programs_execute(struct programs *p)
         submit_again(p, &LIST_ITEM(list_pop_front(&p->leaders), struct run, in_leaders)->followers, TASK_ALONE);
     if (p->stackless_due <= now)
         list_splice(&p->ready, &p->stackless);
+    if (p->yielding_due <= now)
+        list_splice(&p->submitted, &p->yielding);
     resume_ready(p);
     for (struct task *task; (task = task_pop(&p->submitted));)
         if (task->flags & TASK_ALL_SLOTS)
@@ -614,6 +636,7 @@ usec_t programs_deadline(const struct programs *p)
     if (!list_empty(&p->submitted) || !list_empty(&p->ready) || (!list_empty(&p->needing_all) && may_lock_all(p)))
         return 0;
     usec_t due = followers_deadline(p);
+    due = !list_empty(&p->yielding) && p->yielding_due < due ? p->yielding_due : due;
     return !list_empty(&p->stackless) && p->stackless_due < due ? p->stackless_due : due;
 }
 
@@ -628,6 +651,7 @@ struct programs *programs_new(struct node *node)
     p->node = node;
     list_init(&p->submitted);
     list_init(&p->ready);
+    list_init(&p->yielding);
     list_init(&p->stackless);
     list_init(&p->leaders);
     list_init(&p->needing_all);
@@ -647,6 +671,7 @@ void programs_free(struct programs *p)
     resume_ready(p);
     reads_done(p);
     list_splice(&p->submitted, &p->needing_all);
+    list_splice(&p->submitted, &p->yielding);
     for (struct task *task; (task = task_pop(&p->submitted));)
         task_reroute(task);
     run_free_stacks(p);

@@ -23,6 +23,8 @@ struct programs {
     struct stack_pool stacks, script_stacks;
     struct list stackless; /* runs that hold locks and wait for a stack */
     usec_t stackless_due;  /* when they try again */
+    struct list yielding;  /* tasks that let a woken client go first */
+    usec_t yielding_due;
     size_t orphan_bytes; /* of the tasks whose sessions have closed */
     bool stopping;
     struct step_runner steps;

@@ -8,6 +8,7 @@
 #include "server/base/parts.h"
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
+#include "server/gateway/classes/classes.h"
 #include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
@@ -95,13 +96,14 @@ static bool reads_consumer_groups(const struct command_entry *cmd)
     return cmd->parent ? command_is(cmd->parent, "xinfo") : command_is(cmd, "xpending");
 }
 
-/* A fast command reads at most one element of a collection per argument. */
-static void add_batch_reads(struct task *task, const struct call *c, const struct instruction *in)
+/* A fast command reads at most one element of a collection per argument. Zero elements stand for a removal. */
+static void add_batch_keys(struct task *task, const struct call *c, const struct instruction *in, bool removes)
 {
+    uint64_t elements = in->cmd->row->flags & CMD_FAST ? (uint64_t)in->argc : UINT32_MAX;
     for (int i = 0; i < in->keys_n; i++) {
         encode_number(&task->check, in->keys[i].slot);
         encode_number(&task->check, (uint64_t)db_id(c->db));
-        encode_number(&task->check, in->cmd->row->flags & CMD_FAST ? (uint64_t)in->argc : UINT32_MAX);
+        encode_number(&task->check, removes ? 0 : elements);
         encode_string(&task->check, instruction_key(in, i));
     }
 }
@@ -123,8 +125,11 @@ static void add_command(struct task *task, struct call *c, const struct command_
     }
     for (int i = 0; i < in.keys_n; i++)
         add_key(task, task->flags & TASK_BATCH ? cmd : c->cmd, instruction_key(&in, i), in.keys[i].slot);
-    if ((task->flags & TASK_BATCH) && !(flags & CMD_WRITE))
-        add_batch_reads(task, c, &in);
+    bool removes = scripts_may_remove(c->node, &in);
+    if ((task->flags & TASK_BATCH) && (removes || !(flags & CMD_WRITE)))
+        add_batch_keys(task, c, &in, removes);
+    if (removes && gateway_respects_turns(c->client))
+        task->flags |= TASK_REMOVES;
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
     if (!instruction_only_reads(cmd) || reads_consumer_groups(cmd))
         task->flags |= TASK_LOCKS;

@@ -24,6 +24,7 @@ enum task_flags {
     TASK_ADDS_SLOT_0 = 1 << 12, /* It locks slot 0 only because it is open. */
     TASK_LIBRARIES = 1 << 13,   /* It changes function libraries. */
     TASK_WHOLE_SLOTS = 1 << 14, /* It depends on keys that it does not name, or it names too many. */
+    TASK_REMOVES = 1 << 15,     /* It must not overtake a blocked client that has been woken. */
 };
 
 enum { BATCH_READ_BYTES_MAX = 1 << 20 }; /* Larger values are better read separately, with backpressure. */
@@ -49,7 +50,8 @@ struct task {
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
     struct buf keys;    /* uint64_t from tx_key, possibly repeated */
-    struct buf check;   /* for LOCK: the stamp and slot of each watch, or the slot and key of each read of a batch */
+    struct buf
+        check; /* for LOCK: the stamp and slot of each watch, or the slot and key of each read or removal of a batch */
     struct buf reply;   /* of a program that has succeeded */
 };
 
