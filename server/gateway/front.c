@@ -151,7 +151,7 @@ void front_answered(struct client *c, const struct gateway_answer *a)
     bool idle = !channel_has_pipeline(f->channel);
     if (idle) {
         c->flags &= ~(unsigned)CLIENT_FORWARDING;
-        f->defers_messages = false;
+        f->publisher = NULL;
         client_check_output_limit(c);
     }
     if (f->state != FRONT_RUNS && (idle || (f->state == FRONT_AWAITS_ROOM && channel_has_room(f->channel, true)))) {
@@ -243,11 +243,17 @@ bool front_is_relaxed(const struct client *c)
     return o->gateway.consistency == GATEWAY_RELAXED && !o->replication.strong && !c->tracking;
 }
 
+/* SPUBLISH always runs in a session, which keeps the order of its messages (classes/publishing.c). */
+static bool is_for_shard_channel(const struct gateway_request *r)
+{
+    return r->cmd->row->routing == ROUTING_CHANNEL;
+}
+
 static gateway_handler *choose_handler(struct client *c, const struct gateway_request *r)
 {
     if (r->slot >= 0 && !c->tracking && !gateway_is_rejected(r->cmd)) {
         bool direct = !(c->flags & CLIENT_FORWARDING) && cluster_serves(node_served(c->node), (unsigned)r->slot) &&
-                      !(node_gates(c->node) & (GATE_STRONG | GATE_LOADING));
+                      !is_for_shard_channel(r) && !(node_gates(c->node) & (GATE_STRONG | GATE_LOADING));
         return direct ? NULL : gateway_forward;
     }
     if (command_is_exec(r->cmd) && front_exec_is_local(c))
@@ -301,12 +307,13 @@ static enum gateway_way pipeline(struct client *c, const struct gateway_request 
         r->slot >= 0 ? (struct gateway_slots){ .first = r->slot } : gateway_slots_of(c, r->cmd, r->argc, r->argv);
     if (r->slot < 0 && defers_message(c, r)) {
         flags = FORWARD_DEFERRABLE | FORWARD_PINNED;
-        ((struct front *)client_extra(c))->defers_messages = true;
     } else if (front_is_relaxed(c)) {
         flags |= r->slot >= 0 ? FORWARD_PARALLEL : 0;
     } else if (!c->tracking) {
         flags |= merging_flags(r, slots);
     }
+    if ((flags & FORWARD_DEFERRABLE) || is_for_shard_channel(r))
+        ((struct front *)client_extra(c))->publisher = r->cmd;
     c->flags |= CLIENT_FORWARDING;
     channel_pipeline(ch, r, slots.first, flags);
     return GATEWAY_TAKEN;
@@ -319,11 +326,11 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         front_unwatch(c);
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
-    if (handler && f->defers_messages && (r->cmd->row->flags & CMD_SCRIPT)) { /* It may publish on another node. */
-        gateway_await_replies(c);
+    if (f->publisher && r->cmd && r->cmd != f->publisher && (r->cmd->row->flags & (CMD_SCRIPT | CMD_PUBSUB))) {
+        gateway_await_replies(c); /* Its messages would take another path. */
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     }
-    if (handler && r->slot < 0 && gateway_awaits_messages(c, r->cmd))
+    if (handler && gateway_awaits_messages(c, r->cmd))
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (r->cmd && (r->slot < 0 || (c->flags & CLIENT_MULTI)))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);

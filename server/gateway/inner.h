@@ -142,7 +142,7 @@ struct front {
     struct list_node in_leaving;
     struct gateway_watch *watches; /* sorted by slot */
     uint32_t watches_n;
-    bool defers_messages;  /* Its pipeline may contain a PUBLISH. */
+    const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */
     bool watches_in_multi; /* The previous request found both. */
     enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
 };

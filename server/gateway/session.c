@@ -163,14 +163,11 @@ static void send_buffer(struct session *s, struct writer_buf *b, enum frame_kind
     (b->n_cap > KEPT ? writer_buf_done : writer_buf_reset)(b);
 }
 
-/* Pushes cannot wait for credit, so the limit for subscribers applies to what the gateway has not consumed. */
 void session_send_pushes(struct session *s)
 {
     if (s->pushes.w.cur == s->pushes.p)
         return;
-    uint64_t limit = node_options(s->client->node)->client.output_limit[CLIENT_CLASS_PUBSUB].hard;
-    if (limit && excess(s->unacknowledged, FRAME_WINDOW) > limit)
-        client_close(s->client);
+    gateway_limit_pushes(s->client, writer_buf_bytes(&s->pushes), excess(s->unacknowledged, FRAME_WINDOW));
     send_buffer(s, &s->pushes, FRAME_PUSH, 0);
 }
 
@@ -195,7 +192,7 @@ static void share_write_offset(struct session *s)
 static void request_ended(struct client *c)
 {
     struct session *s = session_of(c);
-    if (!s->refusing && gateway_awaits_messages(c, c->last_cmd))
+    if (gateway_awaits_messages(c, c->last_cmd))
         return;
     struct bytes reply = writer_buf_bytes(&s->reply);
     s->answered++;

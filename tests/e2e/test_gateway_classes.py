@@ -385,6 +385,61 @@ def test_the_messages_of_one_connection_stay_in_order(cluster, connect, name):
     assert [int(subscriber.read()[2]) for _ in range(40)] == list(range(40))
 
 
+SPUBLISH_ALL = "for i, channel in ipairs(%s) do redis.call('SPUBLISH', channel, i) end"
+ORDERED_MESSAGES = {
+    "shards": [["SPUBLISH", C, 1], ["SPUBLISH", C, 2], ["SPUBLISH", B, 3]],
+    "own shard": [["SPUBLISH", A, 1], ["SPUBLISH", B, 2]],
+    "PUBLISH first": [["PUBLISH", "news", 1], ["SPUBLISH", B, 2]],
+    "SPUBLISH first": [["SPUBLISH", C, 1], ["GET", C], ["PUBLISH", "news", 2], ["SPUBLISH", B, 3]],
+    "pipelined PUBLISH": [["GET", C], ["PUBLISH", "news", 1], ["EVAL", "redis.call('PUBLISH', 'news', 2)", 1, B]],
+    "MULTI": [["MULTI"], ["SPUBLISH", A, 1], ["SPUBLISH", C, 2], ["SPUBLISH", B, 3], ["EXEC"], ["SPUBLISH", B, 4]],
+    "script": [["EVAL", SPUBLISH_ALL % "KEYS", 3, C, A, B]],
+    "open script": [["EVAL", SPUBLISH_ALL % "ARGV", 0, C, A, B]],
+}
+
+
+@pytest.mark.parametrize("name", ORDERED_MESSAGES)
+def test_messages_on_different_paths_stay_in_order(cluster, connect, name):
+    """The subscriber's node reads from node 1 first when it continues, because those messages have arrived first."""
+    requests, c, subscriber = ORDERED_MESSAGES[name], connect(), connect(REPLICA)
+    for request in (["SUBSCRIBE", "news"], *(["SSUBSCRIBE", key] for key in KEYS)):
+        subscriber.cmd(*request)
+    with cluster.nodes[1].raw() as direct:
+        direct.cmd("SSUBSCRIBE", B)
+        with frozen(cluster.nodes[REPLICA]):
+            for request in (["SPUBLISH", B, 0], ["PUBLISH", "news", 0]):
+                cluster.nodes[1].cmd(*request)
+            c.send(b"".join(map(encode, [*requests, ["SPUBLISH", B, "end"]])))
+            pass_time(0.05)
+        assert not any(isinstance(c.read(), Error) for _ in requests)
+        on_normal_port = [message for message in iter(lambda: direct.read()[2], b"end") if message != b"0"]
+    received = [message for message in iter(subscriber.read, [b"smessage", B, b"end"]) if message[2] != b"0"]
+    sent = len(KEYS) if "script" in name else str(requests).count("PUBLISH")
+    assert [int(message[2]) for message in received] == list(range(1, sent + 1))
+    assert on_normal_port == [message[2] for message in received if message[1] == B]
+
+
+@pytest.mark.parametrize("greedy_request", [["SSUBSCRIBE", b"{%s}flood" % B], ["MONITOR"]])
+def test_only_the_client_that_exceeds_the_output_limit_of_a_mirror_is_disconnected(cluster, connect, greedy_request):
+    owner, greedy, modest = cluster.nodes[1], connect(REPLICA), connect(REPLICA)
+    greedy.cmd(*greedy_request)
+    modest.cmd("SSUBSCRIBE", B)
+    owner.config_set("client-output-buffer-limit", "pubsub 256kb 0 0")
+    try:
+        with frozen(cluster.nodes[REPLICA]), owner.raw() as c:
+            for n in range(30):
+                c.cmd("SPUBLISH", b"{%s}flood" % B, b"x" * 100000)
+                c.cmd("SPUBLISH", B, n)
+    finally:
+        owner.config_set("client-output-buffer-limit", "pubsub 32mb 8mb 60")
+    assert [modest.read() for _ in range(30)] == [[b"smessage", B, b"%d" % n] for n in range(30)]
+    assert len(greedy.read_all()) < 2000000
+    later = connect(REPLICA)
+    later.cmd(*greedy_request)
+    owner.cmd("SPUBLISH", b"{%s}flood" % B, "again")
+    wait_until(lambda: "again" in str(later.read()))
+
+
 @pytest.mark.parametrize("name", PUBLISHERS)
 def test_a_subscriber_gets_its_own_message_after_the_reply(connect, raw, name):
     def replies(c):

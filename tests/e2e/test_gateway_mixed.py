@@ -44,6 +44,14 @@ def test_reads_writes_and_scripts_span_both_versions(node):
         assert c.cmd("SINTERCARD", 3, A, B, C) == c.cmd("SINTERSTORE", C, A, B, C) == 2
 
 
+def test_a_shard_message_of_a_transaction_arrives_once(cluster, node):
+    with node.gateway() as subscriber, cluster.nodes[2].gateway() as c:
+        subscriber.cmd("SSUBSCRIBE", B)
+        assert [c.cmd(*request) for request in (["MULTI"], ["DEL", C], ["SPUBLISH", B, 1], ["EXEC"])][-1] == [0, 1]
+        assert c.cmd("SPUBLISH", B, 2) == 1
+        assert [subscriber.read()[2] for _ in range(2)] == [b"1", b"2"]
+
+
 @pytest.mark.parametrize("key", [B, C], ids=["old owner", "new owner"])
 def test_waiting_clients_learn_of_writes(cluster, node, key):
     channel = f"__keyspace@0__:{key}".encode()

@@ -99,8 +99,8 @@ static void publish(struct call *c, bool shard)
         receivers = pubsub_publish_to_shard(node_pubsub(c->node), c->argv[1], c->argv[2]);
     else if (!consumed)
         receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], false);
-    if (!shard && node_cluster(c->node))
-        receivers += gateway_note_message(c->node, c->argv[1]);
+    if (node_cluster(c->node))
+        receivers += gateway_note_message(c->node, c->argv[1], shard);
     if (consumed)
         effect_none(c);
     else if (node_cluster(c->node)) /* the bus reaches the replicas, so the stream would deliver the message twice */

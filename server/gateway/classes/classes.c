@@ -55,6 +55,7 @@ struct gateway_classes *classes_new(struct node *node)
     relation_side_init(&all->arrived);
     relation_init(&all->interests);
     relation_init(&all->mirror_sessions);
+    relation_init(&all->backlogs);
     drivers_observe(node, &observer);
     tracking_set_gateways(node_tracking(node), &mirror_session_hooks);
     return all;
@@ -76,6 +77,7 @@ void classes_free(struct gateway_classes *all)
     relation_done(&all->arrivals);
     relation_done(&all->interests);
     relation_done(&all->mirror_sessions);
+    relation_done(&all->backlogs);
     mem_free(all);
 }
 
@@ -128,6 +130,7 @@ struct class_state *class_state(struct client *c)
         relation_side_init(&s->waiters);
         relation_side_init(&s->interests);
         relation_side_init(&s->mirror);
+        relation_side_init(&s->backlog);
         s->client = c;
     }
     return *place;

@@ -34,11 +34,14 @@ bool gateway_respects_turns(const struct client *); /* False if the request is i
 /* Whether a request that arrived at that time (monotonic) would overtake a woken client in a slot that it wants. */
 bool gateway_slot_has_turn(struct node *, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
                            usec_t arrived);
-/* For PUBLISH in a cluster. If it comes from a gateway's client, returns its receivers on the other gateways. */
-uint64_t gateway_note_message(struct node *, struct bytes channel);
+/* For each message that is published in a cluster. Returns the receivers on other gateways that the count lacks. */
+uint64_t gateway_note_message(struct node *, struct bytes channel, bool shard);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held
  * until its earlier messages have been delivered. A session then gets client_end_of_request again. */
 bool gateway_awaits_messages(struct client *, const struct command_entry *);
+/* Call this before a session sends pushes, with the bytes by which it is ahead of its credit. It may add pushes or
+ * close the session. */
+void gateway_limit_pushes(struct client *session, struct bytes pushes, size_t backlog);
 bool gateway_holds_reply(struct client *session);
 /* For WAIT: a request may write through a transaction, and so on nodes that its channel never sees. */
 void gateway_note_writes(struct client *, const struct command_entry *, int argc, const struct bytes *argv);

@@ -44,6 +44,7 @@ struct gateway_classes {
     /* mirror_session.c */
     struct relation mirror_sessions;
     struct list receiving;
+    struct relation backlogs; /* A link's mark counts the bytes that a session has pushed for an interest. */
 
     /* publishing.c; the messages that have subscribers on other gateways are numbered */
     uint64_t messages, confirmed, last_message[PUBLISHER_PLACES];
@@ -58,13 +59,15 @@ struct gateway_classes {
 /* Of a gateway client or a session. */
 struct class_state {
     struct client *client;
-    struct relation_side waiters, interests, mirror;
+    struct relation_side waiters, interests, mirror, backlog;
+    uint64_t backlog_bytes;
     struct list_node in_awaiting, in_early;
     uint64_t awaited, tracks_since; /* numbers of changes */
     uint64_t confirms;              /* the number of a message; 0 unless the current request has waited for one */
     void (*resume)(struct client *);
     struct invalidations *invalidations; /* created on first use */
     bool may_have_cached;                /* CLIENT TRACKING ON has been answered. */
+    bool sent_shard_message;             /* that has not been confirmed */
     bool is_shared;                      /* see MIRROR_SHARE */
     struct fanout *fanout;               /* for which a session waits */
     int scripts_searched;                /* commands of the current request */
@@ -154,10 +157,25 @@ enum mirror_op {
     MIRROR_UNMONITOR,
     MIRROR_BROADCAST, /* a prefix of BCAST */
     MIRROR_UNBROADCAST,
-    MIRROR_FORGET,  /* the keys that the client with this ID has read */
-    MIRROR_CONFIRM, /* The reply waits until this number of messages has arrived from the named node. */
+    MIRROR_FORGET,       /* the keys that the client with this ID has read */
+    MIRROR_CONFIRM,      /* The reply waits until this number of messages has arrived from the named node. */
+    MIRROR_CONFIRM_MARK, /* It also waits until that node has pushed the mark with this number. */
 };
 enum { MIRROR_OP_BITS = 8, MIRROR_OP_MASK = (1 << MIRROR_OP_BITS) - 1 };
+#define MIRROR_PUSH_MARK "mark" /* a number */
+#define MIRROR_PUSH_END  "end"  /* the operation and the name of an interest that has exceeded the output limit */
+
+static inline int64_t mirror_op(int op, uint64_t number)
+{
+    return op | (int64_t)number << MIRROR_OP_BITS;
+}
+
+static inline int mirror_op_undoing(int op)
+{
+    if (op < MIRROR_REMOVE)
+        return op + MIRROR_REMOVE;
+    return op == MIRROR_TRACK ? MIRROR_UNTRACK : op == MIRROR_MONITOR ? MIRROR_UNMONITOR : MIRROR_UNBROADCAST;
+}
 
 static inline void mirror_put_op(struct buf *ops, int64_t op, struct bytes name)
 {
@@ -168,12 +186,14 @@ static inline void mirror_put_op(struct buf *ops, int64_t op, struct bytes name)
 /* mirrors.c */
 void interest_add(struct client *, int op, struct bytes name);
 void interest_unlink(struct relation_link *);
+int interest_of_push(struct bytes push, struct bytes *ret_name); /* Returns its operation, or -1. */
 void mirrors_connect(struct gateway_classes *);
 void mirrors_send(struct gateway_classes *, const char *node_or_all, int64_t op, struct bytes name);
 /* Calls `resume` for a waiting client, repeatedly until it unlinks in_awaiting, once the nodes that answer have all
  * changes up to now. */
 void mirrors_await(struct client *, void (*resume)(struct client *));
 bool mirror_has(struct gateway_classes *, const char *node, uint64_t change);
+bool mirror_awaits_mark(struct gateway_classes *, const char *node, uint64_t number);
 void mirrors_execute(struct gateway_classes *); /* if mirrors_due */
 void mirrors_tick(struct gateway_classes *);
 void mirrors_slots_changed(struct gateway_classes *);
@@ -188,9 +208,9 @@ void subscriptions_forget(struct client *);
 /* mirror_session.c */
 extern const struct tracking_gateways mirror_session_hooks;
 gateway_handler mirror_serve;
-bool mirror_session_subscribes(struct node *, const char *gateway);
+bool mirror_sessions_mark(struct node *, const char *gateway, uint64_t number); /* false if it has no subscribers */
 void mirror_sessions_invalidate(struct gateway_classes *); /* the whole cache of every client of every gateway */
-void mirror_sessions_received(struct gateway_classes *);   /* A message has arrived on the cluster bus. */
+void mirror_sessions_received(struct gateway_classes *);   /* A message on the cluster bus or a mark has arrived. */
 void mirror_session_forget(struct client *);
 
 /* Sends a note that stands for itself, in a request that passes every gate. */

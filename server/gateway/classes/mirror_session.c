@@ -5,6 +5,8 @@
 
 #include <stdio.h>
 
+#include "common/sizes.h"
+#include "server/base/options.h"
 #include "server/clients/monitor.h"
 #include "server/clients/tracking.h"
 
@@ -26,13 +28,25 @@ static struct client *session_at(struct list_node *at)
     return LIST_ITEM(at, struct relation_link, in_name)->owner;
 }
 
-bool mirror_session_subscribes(struct node *node, const char *gateway)
+static struct writer *begin_push(struct client *session, const char *type, int64_t values)
 {
+    struct writer *w = client_push_writer(session);
+    resp_push(w, 1 + values);
+    resp_bulk_str(w, type);
+    return w;
+}
+
+bool mirror_sessions_mark(struct node *node, const char *gateway, uint64_t number)
+{
+    bool subscribes = false;
     struct relation_name *name = sessions_under(node, classes_id_prefix(bytes_of_str(gateway)));
-    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at))
-        if (session_at(at)->flags & CLIENT_PUBSUB)
-            return true;
-    return false;
+    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at)) {
+        if (!(session_at(at)->flags & CLIENT_PUBSUB))
+            continue;
+        resp_int(begin_push(session_at(at), MIRROR_PUSH_MARK, 1), (int64_t)number);
+        subscribes = true;
+    }
+    return subscribes;
 }
 
 /* ---- tracking ---- */
@@ -66,9 +80,7 @@ static void invalidate_key(struct node *node, uint64_t reader, uint64_t writer, 
 {
     struct relation_name *name = sessions_under(node, reader >> 32);
     for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at)) {
-        struct writer *w = client_push_writer(session_at(at));
-        resp_push(w, 4);
-        resp_bulk_str(w, TRACKING_PUSH_KEY);
+        struct writer *w = begin_push(session_at(at), TRACKING_PUSH_KEY, 3);
         resp_int(w, (int64_t)reader);
         resp_int(w, (int64_t)writer);
         resp_bulk(w, key);
@@ -91,21 +103,23 @@ void mirror_session_forget(struct client *session)
 {
     struct class_state *s = class_state(session);
     relation_unlink_side(&node_classes(session->node)->mirror_sessions, &s->mirror);
+    relation_unlink_side(&node_classes(session->node)->backlogs, &s->backlog);
     if (s->is_shared)
         tracking_forget_abandoned(node_tracking(session->node));
 }
 
-/* ---- MIRROR_CONFIRM: waiting for the messages that the gateway's node has sent on the cluster bus ---- */
+/* ---- MIRROR_CONFIRM: waiting for the messages that the gateway's node has sent ---- */
 
 struct receiving {
     struct wait wait;
     char sender[NODE_ID_SIZE];
-    uint64_t messages;
+    uint64_t messages, mark;
 };
 
 static bool has_received(struct node *node, const struct receiving *r)
 {
-    return classes_view(node, r->sender).messages_received >= r->messages;
+    return classes_view(node, r->sender).messages_received >= r->messages &&
+           !mirror_awaits_mark(node_classes(node), r->sender, r->mark);
 }
 
 static void confirm(struct wait *w, bool writes_paused)
@@ -154,6 +168,62 @@ static void apply(struct client *session, int op, uint64_t number, struct bytes 
     }
 }
 
+/* ---- the output limit ---- */
+
+static void count_backlog(struct class_state *s, struct bytes pushes)
+{
+    struct relation *backlogs = &node_classes(s->client->node)->backlogs;
+    while (pushes.n) {
+        struct bytes push = token_take_value(&pushes), name;
+        int op = interest_of_push(push, &name);
+        if (op < 0)
+            continue;
+        struct relation_link *l = relation_link(backlogs, &s->backlog, NULL, op, name);
+        l = l ? l : relation_find_link(backlogs, relation_find(backlogs, op, name), &s->backlog);
+        uint32_t bytes = (uint32_t)least(push.n, UINT32_MAX - l->mark);
+        l->mark += bytes;
+        s->backlog_bytes += bytes;
+    }
+}
+
+/* Ends the interests that have at least half as much backlog as the largest. */
+static void end_largest(struct class_state *s)
+{
+    uint32_t largest = 0;
+    LIST_EACH(&s->backlog.links, at)
+        if (LIST_ITEM(at, struct relation_link, in_side)->mark > largest)
+            largest = LIST_ITEM(at, struct relation_link, in_side)->mark;
+    LIST_EACH_SAFE(&s->backlog.links, at) {
+        struct relation_link *l = LIST_ITEM(at, struct relation_link, in_side);
+        if (l->mark < largest / 2)
+            continue;
+        apply(s->client, mirror_op_undoing(l->name->space), 0, relation_text(l->name));
+        struct writer *w = begin_push(s->client, MIRROR_PUSH_END, 2);
+        resp_int(w, l->name->space);
+        resp_bulk(w, relation_text(l->name));
+        s->backlog_bytes -= l->mark;
+        relation_unlink(&node_classes(s->client->node)->backlogs, l);
+    }
+}
+
+/* Pushes cannot wait for credit, so the limit for subscribers applies to what the gateway has not consumed. A shared
+ * session stays open, and loses only the interests that have caused the backlog. */
+void gateway_limit_pushes(struct client *session, struct bytes pushes, size_t backlog)
+{
+    struct class_state *s = class_state(session);
+    uint64_t limit = node_options(session->node)->client.output_limit[CLIENT_CLASS_PUBSUB].hard;
+    if (!limit || !backlog) {
+        relation_unlink_side(&node_classes(session->node)->backlogs, &s->backlog);
+        s->backlog_bytes = 0;
+    } else if (s->is_shared) {
+        count_backlog(s, pushes);
+        if (backlog + pushes.n > limit && s->backlog_bytes > least(limit, UINT32_MAX - 1))
+            end_largest(s);
+    } else if (backlog > limit) {
+        client_close(session);
+    }
+}
+
 void mirror_serve(struct call *c)
 {
     static const struct wait_kind for_messages = { sizeof(struct receiving), .retries = true, .relays = true,
@@ -163,6 +233,8 @@ void mirror_serve(struct call *c)
         uint64_t op = (uint64_t)token_take(&ops).n;
         struct bytes name = token_take(&ops).text;
         apply(c->client, op & MIRROR_OP_MASK, op >> MIRROR_OP_BITS, name);
+        if ((op & MIRROR_OP_MASK) == MIRROR_CONFIRM_MARK)
+            awaited.mark = op >> MIRROR_OP_BITS;
         if ((op & MIRROR_OP_MASK) != MIRROR_CONFIRM)
             continue;
         snprintf(awaited.sender, sizeof(awaited.sender), "%.*s", (int)name.n, name.p);

@@ -30,6 +30,7 @@ struct mirror {
     struct gateway_channel *channel;
     struct changes sent, unsent;
     struct buf ops; /* unsent */
+    uint64_t mark;  /* the latest MIRROR_PUSH_MARK */
     bool established;
 };
 
@@ -78,21 +79,15 @@ static void describe(struct mirror *m, const struct relation_name *interest, uin
 {
     struct bytes name = relation_text(interest);
     int op = interest->space;
-    if (op < MIRROR_REMOVE) {
-        queue(m, clients ? op : op + MIRROR_REMOVE, name);
-        if (clients > 1)
-            queue(m, op | (int64_t)clients << MIRROR_OP_BITS, name);
-    } else if (!clients) {
-        queue(m,
-              op == MIRROR_TRACK     ? MIRROR_UNTRACK
-              : op == MIRROR_MONITOR ? MIRROR_UNMONITOR
-                                     : MIRROR_UNBROADCAST,
-              name);
+    if (!clients) {
+        queue(m, mirror_op_undoing(op), name);
     } else if (op == MIRROR_TRACK) { /* An older node cannot track for a shared mirror, so it broadcasts all keys. */
         queue(m, op, BYTES("b"));
         queue(m, MIRROR_PREFIX, BYTES(""));
     } else {
         queue(m, op, name);
+        if (op < MIRROR_REMOVE && clients > 1)
+            queue(m, mirror_op(op, clients), name);
     }
 }
 
@@ -119,7 +114,7 @@ void interest_unlink(struct relation_link *l)
     struct client *c = l->owner;
     struct gateway_classes *all = node_classes(c->node);
     if (l->name->space == MIRROR_TRACK)
-        mirrors_send(all, NULL, MIRROR_FORGET | (int64_t)c->id << MIRROR_OP_BITS, BYTES(""));
+        mirrors_send(all, NULL, mirror_op(MIRROR_FORGET, c->id), BYTES(""));
     note_change(all, l, l->name->links_n - 1);
     relation_unlink(&all->interests, l);
 }
@@ -142,14 +137,41 @@ static void relay(struct client *c, int64_t elements, struct bytes rest)
     client_check_output_limit(c);
 }
 
+int interest_of_push(struct bytes push, struct bytes *ret_name)
+{
+    *ret_name = BYTES("");
+    if (token_take(&push).kind == '+')
+        return MIRROR_MONITOR;
+    struct bytes type = token_take(&push).text;
+    *ret_name = token_peek(push).text;
+    return bytes_is(type, "message")              ? PUBSUB_CHANNEL
+           : bytes_is(type, "pmessage")           ? PUBSUB_PATTERN
+           : bytes_is(type, "smessage")           ? PUBSUB_SHARD
+           : bytes_is(type, TRACKING_PUSH_PREFIX) ? MIRROR_BROADCAST
+                                                  : -1;
+}
+
 /* A client has the interest before its SUBSCRIBE or MONITOR has run. */
-static void relay_all(struct gateway_classes *all, int op, struct bytes name, int64_t elements, struct bytes rest)
+static void relay_all(struct gateway_classes *all, int op, struct bytes name, struct bytes push)
 {
     struct relation_name *interest = relation_find(&all->interests, op, name);
+    int64_t elements = op == MIRROR_MONITOR ? 0 : token_take(&push).n;
     EACH_INTERESTED(interest, c)
         if (op == MIRROR_MONITOR ? (c->flags & CLIENT_MONITOR) != 0
                                  : pubsub_has(node_pubsub(all->node), c, (enum pubsub_kind)op, name))
-            relay(c, elements, rest);
+            relay(c, elements, push);
+}
+
+/* The node has stopped serving an interest. It gets it again for the sake of the clients that come next. */
+static void disconnect_interested(struct mirror *m, struct bytes push)
+{
+    int op = (int)token_take(&push).n;
+    struct relation_name *interest = relation_find(&m->all->interests, op, token_peek(push).text);
+    EACH_INTERESTED(interest, c)
+        client_close(c);
+    m->all->changes++;
+    if (interest)
+        describe(m, interest, interest->links_n);
 }
 
 /* `changes` are pairs of a writer's ID and a key. */
@@ -175,25 +197,29 @@ static void invalidate_everyone(struct gateway_classes *all, struct bytes keys)
         invalidations_add_unfiltered(c, keys);
 }
 
+static void take_mark(struct mirror *m, struct bytes number)
+{
+    m->mark = (uint64_t)token_peek(number).n;
+    mirror_sessions_received(m->all);
+}
+
 static void take_push(struct mirror *m, struct bytes push)
 {
-    if (token_peek(push).kind == '+') {
-        relay_all(m->all, MIRROR_MONITOR, BYTES(""), 0, push);
-        return;
-    }
-    int64_t elements = token_take(&push).n;
-    struct bytes rest = push, type = token_take(&rest).text;
-    if (bytes_is(type, "message"))
-        relay_all(m->all, PUBSUB_CHANNEL, token_peek(rest).text, elements, push);
-    else if (bytes_is(type, "pmessage"))
-        relay_all(m->all, PUBSUB_PATTERN, token_peek(rest).text, elements, push);
-    else if (bytes_is(type, "smessage"))
-        relay_all(m->all, PUBSUB_SHARD, token_peek(rest).text, elements, push);
+    struct bytes name, rest = push;
+    int op = interest_of_push(push, &name);
+    (void)token_take(&rest);
+    struct bytes type = token_take(&rest).text;
+    if (op >= 0 && op != MIRROR_BROADCAST)
+        relay_all(m->all, op, name, push);
+    else if (bytes_is(type, MIRROR_PUSH_END))
+        disconnect_interested(m, rest);
+    else if (bytes_is(type, MIRROR_PUSH_MARK))
+        take_mark(m, rest);
     else if (classes_view(m->all->node, m->node).flags & CLUSTER_NODE_REPLICA)
         return; /* It repeats its master's invalidations. If it has been promoted, mirrors_slots_changed follows. */
     else if (bytes_is(type, TRACKING_PUSH_KEY))
         invalidate_key(m->all, rest);
-    else if (bytes_is(type, TRACKING_PUSH_PREFIX))
+    else if (op == MIRROR_BROADCAST)
         invalidate_prefix(m->all, rest);
     else
         invalidate_everyone(m->all, rest);
@@ -339,6 +365,12 @@ bool mirror_has(struct gateway_classes *all, const char *node, uint64_t change)
 {
     const struct mirror *m = find(all, node);
     return m && (!unanswered(m).first || unanswered(m).first > change);
+}
+
+bool mirror_awaits_mark(struct gateway_classes *all, const char *node, uint64_t number)
+{
+    const struct mirror *m = number ? find(all, node) : NULL;
+    return m && m->mark < number;
 }
 
 /* Returns the oldest change that a mirror lacks, ignoring the nodes that do not answer if `impatient`. */

@@ -126,6 +126,8 @@ struct result *interpret_command(struct run *r, const struct instruction *in)
         return postpone_message(r, in);
     if (in->keys_n == 0)
         return without_keys(r, in);
+    if (command_routing(in->cmd) == ROUTING_CHANNEL && command_is(in->cmd, "spublish"))
+        return queue_shard_message(r, in);
     if (run_patterns(r, in))
         return result_of(r, borrowed_run(r, in));
     unsigned shard = run_shard_of(r, in->keys[0].slot);

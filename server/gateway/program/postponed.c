@@ -44,6 +44,21 @@ void postpone_events(struct run *r, unsigned shard, struct bytes events)
         postpone(r, shard, event.db, 1, &BYTES("PING"), bytes_of(from.p, from.n - d.rest.n));
 }
 
+/* The coordinator sends it to the gateways, so that the shard messages of one program have a common order. */
+struct result *queue_shard_message(struct run *r, const struct instruction *in)
+{
+    unsigned owner = run_shard_of(r, in->keys[0].slot);
+    struct bytes reply = BYTES("");
+    if (owner != RUN_COORDINATOR && r->version >= 2) {
+        run_queue(r, owner, OP_RECEIVERS, in->argc, in->argv, in->argv[1].n ? BYTES("") : BYTES("-"), &reply);
+        run_flush(r);
+    }
+    if (!reply.n || reply.p[0] != '+')
+        return result_of_op(r, owner, OP_CALL, in);
+    run_queue(r, RUN_COORDINATOR, OP_CALL, in->argc, in->argv, BYTES(""), NULL);
+    return result_of(r, bytes_of(reply.p + 1, reply.n - 1));
+}
+
 static void queue_all(struct run *r, bool on_coordinator)
 {
     const struct step_context current = r->context;
@@ -55,7 +70,13 @@ static void queue_all(struct run *r, bool on_coordinator)
         r->context.flags = (unsigned)decode_number(&d, UINT32_MAX);
         const struct bytes *argv = decode_strings(&d, &r->arena, &argc);
         struct bytes event = decode_string(&d);
-        run_queue(r, on_coordinator ? RUN_COORDINATOR : shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
+        shard = on_coordinator ? RUN_COORDINATOR : shard;
+        if (event.n || shard == RUN_COORDINATOR) {
+            run_queue(r, shard, event.n ? OP_APPLY : OP_CALL, argc, argv, event, NULL);
+        } else {
+            struct instruction in = instruction_of(&r->arena, command_find_original(BYTES("spublish")), argc, argv);
+            (void)queue_shard_message(r, &in);
+        }
     }
     buf_clear(&r->messages);
     r->context = current;

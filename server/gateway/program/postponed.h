@@ -5,6 +5,7 @@
 #include "server/gateway/program/interpreter.h"
 
 struct result *postpone_message(struct run *, const struct instruction *); /* PUBLISH or SPUBLISH */
+struct result *queue_shard_message(struct run *, const struct instruction *); /* SPUBLISH that is not postponed */
 void postpone_events(struct run *, unsigned shard, struct bytes events);
 void postponed_publish(struct run *); /* queues them, and stops postponing */
 /* A stopped transaction can send no more steps, so its coordinator publishes them all. That reaches the clients of

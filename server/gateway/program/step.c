@@ -8,6 +8,7 @@
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
 #include "server/clients/pubsub.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/program/borrowed.h"
 #include "server/gateway/program/reads.h"
@@ -171,10 +172,19 @@ static struct bytes op_source(struct step_runner *s, const struct instruction *i
     return client_scripted_reply(s->client);
 }
 
-static uint64_t count_receivers(struct step_runner *s, const struct instruction *in, struct bytes channel)
+/* Replies as PUBLISH or SPUBLISH would. If `data` is the channel, it sends no message. Otherwise it sends the shard
+ * message to the normal ports only, and begins its reply with '+', which older nodes do not. */
+static void op_receivers(struct step_runner *s, const struct instruction *in, struct bytes data, struct buf *out)
 {
     struct pubsub *pubsub = node_pubsub(s->node);
-    return pubsub_receivers(pubsub, channel, in->keys_n) + pubsub_remote_receivers(pubsub, channel, in->keys_n);
+    struct bytes channel = in->argc == 3 ? in->argv[1] : data;
+    uint64_t n = pubsub_receivers(pubsub, channel, in->keys_n) + pubsub_remote_receivers(pubsub, channel, in->keys_n);
+    if (!bytes_eq(data, channel)) {
+        (void)pubsub_publish(pubsub, channel, in->argv[2], true);
+        cluster_driver_published(node_cluster(s->node), channel, in->argv[2], true);
+        (void)buf_append_char(out, '+');
+    }
+    token_put(out, ':', (int64_t)n);
 }
 
 static struct bytes op_database(struct step_runner *s, struct bytes data)
@@ -219,7 +229,7 @@ static struct bytes run_op(struct step_runner *s, enum op_kind kind, const struc
             return BYTES("-OOM command not allowed when used memory > 'maxmemory'.\r\n");
         break;
     case OP_RECEIVERS:
-        token_put(scratch, ':', (int64_t)count_receivers(s, in, data));
+        op_receivers(s, in, data, scratch);
         break;
     case OP_DATABASE:
         return op_database(s, data);

@@ -19,9 +19,9 @@ enum op_kind {
     OP_FETCH,   /* These three are explained in borrowed.h. */
     OP_COMPUTE,
     OP_APPLY,
-    OP_ROOM,      /* replies with the error of maxmemory, or with nothing */
-    OP_RECEIVERS, /* replies as PUBLISH or SPUBLISH would, but sends no message */
-    OP_DATABASE,  /* replies with an error if the database with this number does not exist, or with nothing */
+    OP_ROOM,        /* replies with the error of maxmemory, or with nothing */
+    OP_RECEIVERS,   /* see op_receivers */
+    OP_DATABASE,    /* replies with an error if the database with this number does not exist, or with nothing */
     OP_KEEP_EVENTS, /* The step's keyspace events are not published, but follow its replies, as struct key_copy. */
     OP_KINDS,
 };
