@@ -3,6 +3,7 @@
 
 #include "common/assert.h"
 #include "common/keyslot.h"
+#include "common/memory/release.h"
 #include "server/base/parts.h"
 #include "server/base/relation.h"
 
@@ -277,6 +278,8 @@ static struct bytes compute(struct run *r, const struct instruction *in, bool ha
     struct bytes computed = fetch_inputs(r, in, host, bytes, &data);
     while (!computed.n && r->outcome == RUN_OK) {
         run_queue(r, host, OP_COMPUTE, in->argc, in->argv, buf_bytes(&data), &computed);
+        if (!has_patterns)
+            buf_release(&data);
         run_flush(r);
         r->borrowed_bytes += computed.n;
         if (!has_patterns || !succeeded(computed))

@@ -4,6 +4,7 @@
 #include "cluster/gateway/changes.h"
 #include "common/assert.h"
 #include "common/memory/alloc.h"
+#include "common/memory/release.h"
 #include "server/gateway/inner.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/request/dispatch.h"
@@ -343,7 +344,7 @@ static void ask(struct reading *g, unsigned shard, const struct claim *claim)
         .ctx = g,
     };
     gateway_ask(gateway_session_channel(g->session), &request);
-    buf_done(&note);
+    buf_release(&note);
     g->shards[shard].awaited = true;
     g->awaited++;
 }

@@ -1,6 +1,7 @@
 /* A participant's part of a borrowed command (see borrowed.h): copying keys, and the scratch keyspace. */
 #include "common/assert.h"
 #include "common/keyslot.h"
+#include "common/memory/release.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -80,7 +81,7 @@ static const char *copy_value(struct step_runner *s, int db, const struct entry 
         key_copy_encode(out, &(struct key_copy){ COPY_VALUE, db, entry_key(e), expire, buf_bytes(&payload) });
         s->node->programs->stats.borrowed_bytes += payload.n;
     }
-    buf_done(&payload);
+    buf_release(&payload);
     return fits ? NULL : err_too_large;
 }
 
@@ -131,7 +132,6 @@ static const char *copy_keys(struct step_runner *s, const struct instruction *in
     struct decoder d = { .rest = decode_string(data) };
     if (data->rest.n > limit || earlier / LIMITS_PER_REQUEST > limit)
         return err_too_large;
-    (void)buf_append(out, data->rest);
     const char *error = NULL;
     while (d.rest.n && in->keys_n && !error)
         error = copy_key(s, in, (int)decode_number(&d, (uint64_t)in->keys_n - 1), host, out);
@@ -254,10 +254,13 @@ void borrowed_compute(struct step_runner *s, const struct instruction *in, struc
 {
     struct scratch scratch;
     scratch_init(&scratch, db_keyspace(s->db));
-    const char *error = copy_keys(s, in, &(struct decoder){ .rest = data }, &scratch, out);
+    struct decoder received = { .rest = data };
+    const char *error = copy_keys(s, in, &received, &scratch, out);
+    if (!error)
+        error = load_copies(s, &scratch, received.rest);
     if (!error)
         error = load_copies(s, &scratch, buf_bytes(out));
-    buf_done(out);
+    buf_release(out);
     if (!scratch.has_patterns && instruction_patterns(in->cmd, in->argc, in->argv))
         error = "ERR SORT with BY or GET needs a newer version on all nodes";
     if (!error) {

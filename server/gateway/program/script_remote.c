@@ -3,6 +3,7 @@
  * After its first write, the calls that script_forecast.h can answer are queued. They run, with one request for their
  * new slots, before the next other call, when the queue is full, and at the end of the script. */
 #include "common/assert.h"
+#include "common/memory/release.h"
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -451,6 +452,7 @@ static struct bytes run_for(struct remote_script *s, struct client *caller)
                          .node = r->node };
     prepare(s);
     scripting_run_apart(engine, &call, s->source, s->in->keys_n, &s->detour);
+    buf_release(&s->reply);
     return_engine(r->programs, engine);
     send_queue(s);
     r->context = outside;
@@ -483,7 +485,6 @@ struct bytes scripts_run(struct run *r, const struct instruction *in, struct byt
     script_forecast_done(&s.forecast);
     arena_done(&s.queue_arena);
     buf_done(&s.queue);
-    buf_done(&s.reply);
     gateway_identity_client_free(caller);
     return reply;
 }

@@ -2,6 +2,7 @@
  * gates. */
 #include "server/gateway/program/step.h"
 
+#include "common/memory/release.h"
 #include "common/num.h"
 #include "common/sizes.h"
 #include "server/base/options.h"
@@ -272,7 +273,7 @@ static bool run_next(struct step_runner *s, struct decoder *d, struct buf *out)
                                : BYTES("-ERR The shard that owns the key does not know this command\r\n");
     s->is_too_large |= buf_reserve(out, reply.n + ENCODED_NUMBER_MAX) < 0;
     encode_string(out, reply);
-    buf_done(&scratch);
+    buf_release(&scratch);
     return !s->reads || !s->is_too_large;
 }
 
