@@ -101,7 +101,7 @@ void flow_escape(struct flow *f, struct flow_value v)
         f->proof.holds = false;
 }
 
-void flow_escape_from(struct flow *f, const struct flow_list *list, int first)
+static void flow_escape_from(struct flow *f, const struct flow_list *list, int first)
 {
     for (int i = first; i == first || i < list->n; i++)
         flow_escape(f, flow_list_at(list, i));

@@ -59,7 +59,6 @@ struct flow_value flow_list_at(const struct flow_list *, int i);
 void flow_give_up(struct flow *);
 void flow_assign(struct flow *, int variable, struct flow_value);
 void flow_escape(struct flow *, struct flow_value);
-void flow_escape_from(struct flow *, const struct flow_list *, int first);
 struct flow_value flow_global(struct flow *, struct bytes name);
 struct flow_value flow_field(struct flow_value table, struct bytes name);
 struct flow_value flow_element(struct flow *, struct flow_value table, struct bytes index_token);
