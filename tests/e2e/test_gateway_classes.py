@@ -365,10 +365,15 @@ def publish(requests, message):
     return b"".join(encode([message if word == "@" else word for word in request]) for request in requests)
 
 
+def wait_for_no_subscribers(connect):
+    for c in connect(0), connect(1):
+        wait_until(lambda c=c: c.cmd("PUBLISH", "news", 0) == 0)
+
+
 @pytest.mark.parametrize("requests", [[["PUBLISH", "news", "@"]], *PUBLISHERS.values()], ids=["plain", *PUBLISHERS])
 def test_publish_counts_the_subscribers_of_all_gateways(connect, requests):
     c = connect()
-    wait_until(lambda: c.cmd("PUBLISH", "news", 0) == 0)
+    wait_for_no_subscribers(connect)
     for node, *request in ((2, "SUBSCRIBE", "news"), (2, "SUBSCRIBE", "news"), (REPLICA, "PSUBSCRIBE", "n*")):
         connect(node).cmd(*request)
     c.send(publish(requests, 1))
@@ -443,11 +448,11 @@ def test_only_the_client_that_exceeds_the_output_limit_of_a_mirror_is_disconnect
 @pytest.mark.parametrize("name", PUBLISHERS)
 def test_a_subscriber_gets_its_own_message_after_the_reply(connect, raw, name):
     def replies(c):
-        wait_until(lambda: c.cmd("PUBLISH", "news", 0) == 0)
         c.cmd("SUBSCRIBE", "news")
         c.send(publish(PUBLISHERS[name], 1))
         return [c.read() for _ in range(len(PUBLISHERS[name]) + 1)]
     raw.cmd("HELLO", 3)
+    wait_for_no_subscribers(connect)
     assert replies(connect(0, 3)) == replies(raw)
 
 

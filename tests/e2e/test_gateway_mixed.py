@@ -1,6 +1,7 @@
 """A cluster in which one master still has version 1 of the gateway link, as during a rolling upgrade."""
 
 import os
+import signal
 
 import pytest
 
@@ -68,3 +69,27 @@ def test_waiting_clients_learn_of_writes(cluster, node, key):
         wait_until(lambda: node.info("clients")["blocked_clients"] == "1")
         assert writer.cmd("RPUSH", key, "job") == 1
         assert worker.read() == [key.encode(), b"job"]
+
+
+def test_an_upgraded_node_finishes_the_script_in_its_old_ledger():
+    script = """for _, key in ipairs(KEYS) do redis.call('INCR', key) redis.call('SPUBLISH', key, '') end
+        while redis.call('PUBLISH', 'resume', '') == 0 do for i = 1, 1e6 do end end
+        for _, key in ipairs(KEYS) do redis.call('INCR', key) end"""
+    keys = [key_on(shard, shards=2) for shard in range(2)]
+    with GatewayCluster() as cluster:
+        for _ in keys:
+            node = GatewayNode(["--cluster-node-timeout", 60000, "--appendonly", "yes", "--appendfsync", "no"])
+            node.program = OLD_SERVER
+            cluster.nodes.append(node.start())
+        coordinator, participant = form(cluster, 2).nodes
+        with coordinator.gateway() as lost:
+            lost.send(encode(["EVAL", script, 2, *keys]))
+            wait_until(lambda: "cmdstat_publish" in coordinator.info("commandstats"))
+            for node in coordinator, participant:
+                node.stop(signal.SIGKILL)
+                node.program = None
+                node.start()
+        with coordinator.raw() as subscriber:
+            subscriber.cmd("SUBSCRIBE", "resume")
+            for node, key in zip(cluster.nodes, keys):
+                wait_until(lambda node=node, key=key: node.cmd("GET", key) == b"2", 30)

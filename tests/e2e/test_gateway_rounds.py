@@ -112,6 +112,10 @@ def test_a_mixed_pipeline_takes_at_most_four_round_trips(lockstep, name):
         lockstep.assert_trips([(node, PIPELINES[name])], 4)
 
 
+def test_mget_takes_one_round_trip(lockstep):
+    lockstep.assert_trips([(lockstep.nodes[0], [["MGET", B, A, C]])], 1)
+
+
 def sibling(key, n):
     return "{%s}%s" % (key, n)
 
