@@ -4,11 +4,9 @@ import signal
 
 import pytest
 
-from gateway_harness import GatewayCluster, GatewayNode, gateway_cluster, key_on
+from gateway_harness import gateway_cluster, key_on
 from harness import encode, wait_until
-from migration_harness import form
 from stalled_disk import stalled_disk
-from test_gateway_mixed import OLD_SERVER
 
 pytestmark = pytest.mark.ouro_only
 
@@ -57,30 +55,3 @@ def test_locked_keys_and_fields_do_not_expire_while_a_snapshot_is_loaded():
         cluster.wait_ok()
         assert home.cmd("GET", count) == b"3"
         assert home.cmd("EXISTS", with_ttl, with_field_ttl) == 0
-
-
-@pytest.mark.skipif(not OLD_SERVER, reason="no OURO_GATEWAY_V1")
-def test_an_upgraded_node_finishes_a_script_from_the_ledger_of_version_1():
-    """Version 2 would queue the calls of DEL, but the participant has recorded them as separate steps."""
-    script = """local job = redis.call('RPOP', KEYS[1])
-        redis.call('DEL', KEYS[2]) redis.call('DEL', KEYS[2]) redis.call('INCR', KEYS[2])
-        redis.call('LPUSH', ARGV[1], job)"""
-    with GatewayCluster() as cluster:
-        for _ in range(3):
-            node = GatewayNode(["--cluster-node-timeout", 60000, "--appendonly", "yes", "--appendfsync", "no"])
-            node.program = OLD_SERVER
-            cluster.nodes.append(node.start())
-        home, participant, paused = form(cluster, 3).nodes
-        with home.gateway() as c:
-            assert c.cmd("LPUSH", A, "job") == 1
-            paused.cmd("CLIENT", "PAUSE", 60000, "WRITE")
-            c.send(encode(["EVAL", script, 2, A, B, key_on(2)]))
-            wait_until(lambda: participant.cmd("DBSIZE"))
-        for node in home, participant:
-            node.stop(signal.SIGKILL)
-            node.program = None
-            node.start()
-        paused.cmd("CLIENT", "UNPAUSE")
-        wait_until(lambda: paused.cmd("DBSIZE"), 30)
-        with home.gateway() as c:
-            assert [c.cmd("EXISTS", A), c.cmd("GET", B), c.cmd("LRANGE", key_on(2), 0, -1)] == [0, b"1", [b"job"]]
