@@ -251,21 +251,23 @@ static struct bytes find_maxmemory(struct bytes reply)
     return reply;
 }
 
+int64_t merge_add_maxmemory(int64_t total, struct bytes reply)
+{
+    int64_t limit;
+    bool limited = total >= 0 && num_parse_i64(token_peek(find_maxmemory(reply)).text, &limit) && limit;
+    return limited && !__builtin_add_overflow(total, limit, &total) ? total : -1;
+}
+
 void merge_config(const struct merge_info *m, struct buf *out)
 {
-    int64_t total = 0, limit;
-    for (size_t i = m->first_has_no_slots && m->n > 1; i < m->n; i++) {
-        bool limited = num_parse_i64(token_peek(find_maxmemory(m->replies[i])).text, &limit) && limit;
-        if (!limited || __builtin_add_overflow(total, limit, &total)) {
-            total = 0; /* One unlimited node makes the total unlimited. */
-            break;
-        }
-    }
+    int64_t total = 0;
+    for (size_t i = m->first_has_no_slots && m->n > 1; i < m->n; i++)
+        total = merge_add_maxmemory(total, m->replies[i]);
     char text[NUM_I64_MAX];
     struct bytes rest = find_maxmemory(m->replies[0]);
     (void)buf_append(out, bytes_of(m->replies[0].p, m->replies[0].n - rest.n));
     if (token_take(&rest).kind)
-        token_put_bulk(out, bytes_of(text, num_format_i64(text, total)));
+        token_put_bulk(out, bytes_of(text, num_format_i64(text, total < 0 ? 0 : total)));
     (void)buf_append(out, rest);
 }
 

@@ -23,6 +23,7 @@ void merge_info(const struct merge_info *, struct buf *out);
 
 /* Whether this is a CONFIG GET that matches `maxmemory`, which is the total of all masters, as in INFO. */
 bool merge_sums_config(const struct command_entry *, int argc, const struct bytes *argv);
+int64_t merge_add_maxmemory(int64_t total, struct bytes reply); /* -1 once one node is unlimited */
 void merge_config(const struct merge_info *, struct buf *out); /* Other directives are the first node's. */
 
 /* For replies that are a bulk string in RESP2 and a verbatim string in RESP3. */

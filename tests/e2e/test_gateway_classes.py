@@ -644,6 +644,10 @@ def test_settings_reach_all_nodes(cluster, connect):
     total = b"%d" % (3 * 2 ** 30)
     assert connect(REPLICA, 3).cmd("CONFIG", "GET", "MAXMEM*", "port")[b"maxmemory"] == total
     assert [c.cmd("MULTI"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")][2] == [[b"maxmemory", total]]
+    assert c.cmd("CONFIG", "GET", "maxmemory")[1] == total
+    for client, value, each in (connect(1), total, 1), (c, 2 << 30, 2), (c, total, 1), (c, "3gb", 3):
+        assert client.cmd("CONFIG", "SET", "maxmemory", value) == b"OK"     # A total that is written back is divided.
+        assert {node.cmd("CONFIG", "GET", "maxmemory")[1] for node in cluster.nodes} == {b"%d" % (each << 30)}
     cluster.nodes[1].config_set("maxmemory", 0)
     assert c.cmd("CONFIG", "GET", "maxmemory")[1] == info(c, "memory")["maxmemory"].encode() == b"0"
     assert c.cmd("ACL", "SETUSER", "app", "on", ">secret", "+ping") == b"OK"

@@ -81,6 +81,18 @@ static void merge_parts(const struct wait *w, const struct fanout_part *parts, s
     mem_free(replies);
 }
 
+static struct maxmemory_total total_maxmemory(const struct fanout_part *parts, size_t n)
+{
+    struct maxmemory_total total = { 0 };
+    for (const struct fanout_part *p = parts; p < parts + n; p++) {
+        if (!p->has_slots || has_failed(p))
+            continue;
+        total.bytes = merge_add_maxmemory(total.bytes, buf_bytes(&p->reply));
+        total.masters++;
+    }
+    return total;
+}
+
 static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct wait *w = c->wait;
@@ -91,6 +103,8 @@ static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
         wait_fail(w, "CLUSTERDOWN Not all hash slots are served");
         return;
     }
+    if (is_named(w->cmd, "config|get"))
+        class_state(c)->reported = total_maxmemory(parts, n);
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
     bool explains = needs_every_reply(w->cmd) && merge_rule(w->cmd, w->request->argc, w->request->argv) != MERGE_ANY;
     if (!explains || !explain_partial_failure(c->node, parts, n, &reply))
@@ -150,6 +164,40 @@ static bool masters_and_this_node(struct client *c, const struct cluster_node_vi
     return v->slots || (v->flags & CLUSTER_NODE_MYSELF);
 }
 
+/* Returns the index of the value if this CONFIG SET gives maxmemory as CONFIG GET reports it, without a unit, or 0. */
+static int find_plain_maxmemory(int argc, const struct bytes *argv, int64_t *ret_bytes)
+{
+    for (int i = 3; i < argc; i += 2)
+        if (bytes_is(argv[i - 1], "maxmemory") && num_parse_i64(argv[i], ret_bytes) && *ret_bytes > 0)
+            return i;
+    return 0;
+}
+
+/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. */
+static void on_limits(struct client *c, const struct fanout_part *parts, size_t n)
+{
+    struct fanout_wait *w = (struct fanout_wait *)c->wait;
+    for (const struct fanout_part *p = parts; p < parts + n; p++) {
+        if (p->has_slots && has_failed(p)) {
+            wait_fail(&w->wait, "CLUSTERDOWN A master did not reply. To set maxmemory on the others, add a unit");
+            return;
+        }
+    }
+    struct kept *set = kept_new(w->wait.request->argc, w->wait.request->argv, NULL);
+    char text[NUM_I64_MAX];
+    int64_t bytes = 0;
+    int at = find_plain_maxmemory(set->argc, set->argv, &bytes);
+    struct maxmemory_total total = total_maxmemory(parts, n);
+    if (bytes != total.bytes)
+        total = class_state(c)->reported;
+    if (total.masters && bytes == total.bytes)
+        set->argv[at] = bytes_of(text, num_format_i64(text, bytes / total.masters));
+    fanout_free(w->fanout);
+    w->fanout = fanout_start(c, &(struct fanout_request){ set->argc, set->argv, NOTE_RUN, .done = on_done,
+                                                          .timeout_ms = node_options(c->node)->gateway.timeout_ms });
+    kept_free(set);
+}
+
 void broadcast_begin(struct call *c)
 {
     static const struct wait_kind for_nodes = {
@@ -171,6 +219,11 @@ void broadcast_begin(struct call *c)
         r.timeout_ms = PATIENCE_MS;
     if (adds_totals(c->cmd))
         r.includes = masters_and_this_node;
+    const struct bytes get[] = { BYTES("CONFIG"), BYTES("GET"), BYTES("maxmemory") };
+    if (is_named(c->cmd, "config|set") && find_plain_maxmemory(c->argc, c->argv, &(int64_t){ 0 }))
+        r = (struct fanout_request){
+            3, get, NOTE_RUN, GATEWAY_UNCHECKED, masters_and_this_node, .timeout_ms = r.timeout_ms, .done = on_limits
+        };
     struct fanout_wait *w = wait_in_call(c, &for_nodes);
     w->wait.shown = c->redacted ? shown_request(c) : NULL;
     w->began = clock_monotonic_us();
