@@ -18,10 +18,13 @@ static size_t memory(const struct client *c)
     return channel_memory(((const struct front *)client_extra(c))->channel);
 }
 
+static void await_replies(struct client *);
+
 static const struct client_kind front_kind = {
     .gates = CLIENT_GATES_GATEWAY,
     .extra = sizeof(struct front),
     .memory = memory,
+    .await_replies = await_replies,
 };
 
 /* ---- connections ---- */
@@ -160,9 +163,9 @@ void front_answered(struct client *c, const struct gateway_answer *a)
     }
 }
 
-void gateway_await_replies(struct client *c)
+static void await_replies(struct client *c)
 {
-    if (c->kind != &front_kind || !(c->flags & CLIENT_FORWARDING) || c->wait)
+    if (!(c->flags & CLIENT_FORWARDING) || c->wait)
         return;
     ((struct front *)client_extra(c))->state = FRONT_AWAITS_REPLIES;
     wait_hold(c);
@@ -327,7 +330,7 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
     if (f->publisher && r->cmd && r->cmd != f->publisher && (r->cmd->row->flags & (CMD_SCRIPT | CMD_PUBSUB))) {
-        gateway_await_replies(c); /* Its messages would take another path. */
+        await_replies(c); /* Its messages would take another path. */
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     }
     if (handler && gateway_awaits_messages(c, r->cmd))
@@ -336,7 +339,7 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
     if ((handler == gateway_forward || defers_message(c, r)) && may_pipeline(c, r))
         return (struct gateway_plan){ pipeline(c, r), NULL };
-    gateway_await_replies(c);
+    await_replies(c);
     if (f->channel && !c->wait && (handler || r->slot < 0))
         channel_outdate(f->channel, false);
     if ((c->flags & CLIENT_MULTI) && r->cmd && command_is_queued(r->cmd) && handler != gateway_reject)

@@ -5,6 +5,7 @@
 #include "common/memory/alloc.h"
 #include "server/clients/listeners.h"
 #include "server/drivers/observer.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/classes.h"
 #include "server/request/client_input.h"
 

@@ -7,7 +7,6 @@
 
 #include "server/base/call.h"
 #include "server/clients/client.h"
-#include "server/drivers/cluster/cluster.h"
 
 typedef void gateway_handler(struct call *);
 

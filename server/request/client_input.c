@@ -250,7 +250,8 @@ static size_t parse(struct client *c, const char *p, size_t *n)
         case RESP_HTTP:
         case RESP_ERROR:
             dispatch_run(d); /* replies to what came before go first */
-            gateway_await_replies(c);
+            if (c->kind->await_replies)
+                c->kind->await_replies(c);
             if (must_wait(c)) {
                 resp_parser_retry(&c->parser); /* The error waits, too. */
                 c->unparsed = true;

@@ -70,4 +70,3 @@ struct gateway_plan {
 struct gateway_plan gateway_intercept(struct client *, const struct gateway_request *);
 /* True if the request is a part of another one, which its gateway counts and shows to MONITOR. */
 bool gateway_runs_unseen(const struct client *);
-void gateway_await_replies(struct client *); /* holds the client if it has unanswered forwarded requests */

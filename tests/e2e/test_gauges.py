@@ -61,9 +61,9 @@ def test_what_points_upwards_is_reported(tmp_path, path, text, about):
 
 
 def test_the_upcalls_of_all_folders_share_one_limit(tmp_path):
-    disk = "".join(f"void upcall_{i}(void);\n" for i in range(20))
+    disk = "".join(f"void upcall_{i}(void);\n" for i in range(100))
     code, broken = gauges(tmp_path, {"server/disk/upcalls.h": disk})
-    assert code == 1 and len(broken) == 1 and "21 functions" in broken[0], broken
+    assert code == 1 and len(broken) == 1 and "101 functions" in broken[0], broken
 
 
 @pytest.mark.parametrize("path, owner, text", [

@@ -9,7 +9,6 @@
 
 #include "cluster/gateway/tx_program.h"
 #include "common/list.h"
-#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/program/step.h"
 #include "server/gateway/tokens.h"
 

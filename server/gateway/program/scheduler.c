@@ -8,6 +8,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/blocked.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/program/interpreter.h"

@@ -12,6 +12,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/request/functions.h"
