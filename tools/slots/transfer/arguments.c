@@ -6,9 +6,9 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "common/clock.h"
 #include "common/local_time.h"
 #include "common/num.h"
-#include "records.h"
 #include "tools/slots/options.h"
 
 enum { CLOCK_AHEAD_MAX_S = 300 };
@@ -79,7 +79,7 @@ bool database_map_parse(void *to, const char *text)
 bool time_parse(void *to, const char *text)
 {
     /* The source's clock can be ahead, so a time of day that is about to come does not mean yesterday. */
-    int64_t *seconds = to, now = wall_ms() / 1000 + (strchr(text, ':') ? CLOCK_AHEAD_MAX_S : 0);
+    int64_t *seconds = to, now = clock_wall_us() / 1000000 + (strchr(text, ':') ? CLOCK_AHEAD_MAX_S : 0);
     /* Milliseconds are not rounded, because the rest of that second can contain the accident. */
     if (num_parse_i64(bytes_of_str(text), seconds) || local_time_parse(bytes_of_str(text), now, INT64_MIN, seconds))
         return *seconds > 0;
