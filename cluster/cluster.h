@@ -74,6 +74,7 @@ struct cluster_config {
     bool require_full_coverage;
     bool allow_reads_when_down;
     bool allow_pubsubshard_when_down;
+    bool ownership_map;           /* cluster-ownership-map */
     enum cluster_endpoint endpoint;
     enum cluster_persistence persistence;
 };
@@ -184,6 +185,8 @@ struct cluster_repl {
                          * Master: of what its process began with, or
                          * CLUSTER_NO_LINEAGE if no replica ever had any of it. 0: not known */
     uint64_t id;        /* cluster_lineage of the current replication ID */
+    uint64_t floor_history; /* what cluster_floor_history returned before this event */
+    int64_t floor_offset;   /* the last offset of that history in this node's data, or -1 */
     bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool synced;        /* replica: it has completed a sync with that master, even if the link ended during the load */
@@ -284,6 +287,7 @@ enum cluster_action_kind {
     CLUSTER_TRACE,         /* trace.level, .text: a line for the log, stable text */
     CLUSTER_NOTE,          /* note.about, .text: short, for people who ask later what happened */
     CLUSTER_MIGRATE,       /* migration: see migration.h */
+    CLUSTER_COMMITTED,     /* error: answers all commands whose reply was pending; NULL if they have taken effect */
 
     /* Strong mode. cluster_repl_event (server/drivers/cluster/cluster_repl.h) turns each into an event for
      * replication. */
@@ -361,6 +365,7 @@ struct cluster_action {
             const char *text;
         } note;
         const struct migration_action *migration;
+        const char *error;
     };
 };
 
@@ -368,6 +373,7 @@ struct cluster_action {
 struct cluster_reply {
     bool error;
     struct bytes text;
+    bool pending; /* the status holds only once CLUSTER_COMMITTED confirms it */
 };
 
 struct cluster_actions {
@@ -469,6 +475,8 @@ bool cluster_may_answer(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
+uint64_t cluster_map_version(const struct cluster *);   /* of the ownership map; 0 if none is in use */
+uint64_t cluster_floor_history(const struct cluster *); /* in which this shard's floor counts; 0 if it has none */
 const char *cluster_myid(const struct cluster *);
 const char *cluster_myshardid(const struct cluster *);
 uint64_t cluster_failure_reports(const struct cluster *, const struct cluster_node *);

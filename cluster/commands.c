@@ -18,7 +18,7 @@ static void reply(struct cluster *c, bool error, const char *format, va_list arg
 
 void reply_ok(struct cluster *c)
 {
-    c->out->reply = (struct cluster_reply){ false, BYTES("OK") };
+    c->out->reply = (struct cluster_reply){ false, BYTES("OK"), c->out->reply.pending };
 }
 
 void reply_error(struct cluster *c, const char *format, ...)
@@ -118,7 +118,7 @@ static bool slots_can_change(struct cluster *c, const struct cluster_command *cm
     for (size_t r = 0; r < cmd->n_ranges; r++)
         for (int s = cmd->ranges[r].first; s <= cmd->ranges[r].last; s++) {
             ASSERT(s >= 0 && s < CLUSTER_SLOTS);
-            const struct cluster_node *owner = slot_owner(c, (unsigned)s);
+            bool owner = ownership_has_owner(c, (unsigned)s);
             if (add && owner)
                 reply_error(c, "ERR Slot %d is already busy", s);
             else if (!add && !owner)
@@ -140,6 +140,10 @@ static void change_slots(struct cluster *c, const struct cluster_command *cmd, b
         return;
     for (size_t r = 0; r < cmd->n_ranges; r++)
         for (int s = cmd->ranges[r].first; s <= cmd->ranges[r].last; s++) {
+            if (c->ownership.live) {
+                order_slot(c, (unsigned)s, add);
+                continue;
+            }
             if (add)
                 move_set(&c->importing, (unsigned)s, NULL);
             slot_assign(c, (unsigned)s, add ? c->me : NULL);
@@ -154,7 +158,11 @@ static void flush_slots(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR DB must be empty to perform CLUSTER FLUSHSLOTS.");
         return;
     }
-    slots_drop_all(c, c->me);
+    for (unsigned s = 0; s < CLUSTER_SLOTS && c->ownership.live; s++)
+        if (slot_owner(c, s) == c->me || bit_get(c->ownership.order.take, s))
+            order_slot(c, s, false);
+    if (!c->ownership.live)
+        slots_drop_all(c, c->me);
     save_durable(c);
     reply_ok(c);
 }
@@ -274,7 +282,11 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     manual_begin_replica(c);
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
-        election_won(c, 0);
+        if (!c->ownership.live)
+            return election_won(c, 0);
+        c->ownership.takeover = true;
+        become_master(c);
+        ownership_announce(c);
     } else if (cmd->failover == CLUSTER_FAILOVER_FORCE) {
         trace(c, CLUSTER_TRACE_NOTICE, "Forced failover user request accepted.");
         if (!reaches_majority(c))
@@ -322,6 +334,8 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR CLUSTER RESET can't be called with master nodes containing keys");
         return;
     }
+    ownership_leave(c);
+    ownership_clear(&c->ownership); /* It refuses any map in which it is a voter, so it may forget its votes. */
     leave_shard(c);
     while (c->n_nodes > 1)
         node_remove(c, c->nodes[c->n_nodes - 1] == c->me ? c->nodes[c->n_nodes - 2] : c->nodes[c->n_nodes - 1]);
@@ -344,6 +358,8 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
 
 void command_run(struct cluster *c, const struct cluster_command *cmd)
 {
+    if (c->ownership.live && ownership_command(c, cmd))
+        return;
     switch (cmd->kind) {
     case CLUSTER_MEET:
         return meet(c, cmd);

@@ -124,7 +124,8 @@ static bool wanted(struct cluster *c)
 static bool awaits_new_master(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    return c->joined_at && !(node_is(m, CLUSTER_NODE_FAIL) && c->now - m->fail_at > 3 * election_timeout(c));
+    return c->joined_at && !c->ownership.live &&
+           !(node_is(m, CLUSTER_NODE_FAIL) && c->now - m->fail_at > 3 * election_timeout(c));
 }
 
 /* Two candidates can split the votes again and again, because each voter releases its vote at another time. After two
@@ -157,7 +158,7 @@ static const char *obstacle(struct cluster *c)
         return "This replica has not received the data of its master yet.";
     if (awaits_new_master(c) && !c->manual.can_start)
         return "This replica has not heard from its master on the cluster bus yet.";
-    if (!c->manual.can_start && possession_bars_election(c))
+    if (c->ownership.live ? ownership_bars_election(c) : !c->manual.can_start && possession_bars_election(c))
         return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
                "FAILOVER FORCE to give up those keys.";
     if (data_too_old(c))
@@ -231,7 +232,9 @@ static void while_waiting(struct cluster *c)
     unsigned rank = my_rank(c);
     e->rank = rank > e->rank ? rank : e->rank;
     e->start_at = c->manual.can_start ? c->now : election_order_turn(c) + e->rank * RANK_MS;
-    if (c->now >= e->start_at)
+    if (c->now >= e->start_at && c->ownership.live)
+        e->state = ELECTION_STANDING;
+    else if (c->now >= e->start_at)
         start_asking(c);
 }
 
@@ -685,7 +688,9 @@ static struct cluster_node *successor_of_me(const struct cluster *c)
 
 void follow_cron(struct cluster *c)
 {
-    struct cluster_node *successor = c->me->master ? successor_of_master(c) : successor_of_me(c);
+    struct cluster_node *successor = c->ownership.live ? NULL
+                                     : c->me->master   ? successor_of_master(c)
+                                                       : successor_of_me(c);
     if (successor) {
         follow_last_slots(c, successor);
     } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c, c->me->master)) {

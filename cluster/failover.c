@@ -51,6 +51,10 @@ void manual_asked(struct cluster *c, struct cluster_link *l, struct cluster_node
         trace(c, CLUSTER_TRACE_WARNING, "Manual failover requested by replica %.40s.", replica->name);
     }
     struct frame f = frame_begin(c, WIRE_PING);
+    if (c->ownership.live) {
+        add_extensions(c, &f, NULL, NULL);
+        ownership_extend(c, &f, replica);
+    }
     link_send(c, l, frame_end(c, &f), WIRE_PING);
 }
 

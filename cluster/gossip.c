@@ -138,6 +138,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .lineage = data_lineage(c),
         .quiet = (uint32_t)c->repl.quiet,
         .protection = (uint8_t)cluster_protection(c),
+        .ownership = ownership_support(c),
         .sender = c->me->name,
         .slots = c->header_slots,
         .master = c->me->master ? c->me->master->name : NULL,
@@ -301,16 +302,22 @@ void add_extensions(struct cluster *c, struct frame *f, const struct cluster_fig
     f->mflags[0] |= WIRE_EXT_DATA;
 }
 
+void frame_add_extension(struct cluster *c, struct frame *f, const struct wire_ext *x)
+{
+    char *p = arena_alloc(&c->out->arena, f->ext.n + wire_ext_put(NULL, x));
+    if (f->ext.n)
+        memcpy(p, f->ext.p, f->ext.n);
+    f->ext = bytes_of(p, f->ext.n + wire_ext_put(p + f->ext.n, x));
+    f->extensions++;
+    f->mflags[0] |= WIRE_EXT_DATA;
+}
+
 /* Redis logs every unknown extension, so the zone goes only to Ouro nodes and to those that have named their own. */
 static void add_zone(struct cluster *c, struct frame *f, const struct cluster_node *to)
 {
     if (!c->zone[0] || !f->extensions || !(to->proves || to->zone))
         return;
-    struct wire_ext x = { .type = WIRE_EXT_ZONE, .text = bytes_of_str(c->zone) };
-    char *p = arena_alloc(&c->out->arena, f->ext.n + wire_ext_put(NULL, &x));
-    memcpy(p, f->ext.p, f->ext.n);
-    f->ext = bytes_of(p, f->ext.n + wire_ext_put(p + f->ext.n, &x));
-    f->extensions++;
+    frame_add_extension(c, f, &(struct wire_ext){ .type = WIRE_EXT_ZONE, .text = bytes_of_str(c->zone) });
 }
 
 static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum wire_type type, struct news news)
@@ -329,6 +336,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         add_extensions(c, &f, NULL, NULL);
     if (to && !news.shared)
         add_zone(c, &f, to);
+    if (!news.shared)
+        ownership_extend(c, &f, to);
     c->job_slots = c->receipts_to_tell = (struct bytes){ 0 };
     c->standing_to_tell = STANDING_PLAIN;
     c->tells_barrier = false;

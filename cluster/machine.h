@@ -3,6 +3,7 @@
 
 #include "cluster/cluster.h"
 #include "cluster/migration/safety.h"
+#include "cluster/ownership/ownership.h"
 #include "cluster/slot_bits.h"
 #include "cluster/wire.h"
 #include "common/list.h"
@@ -155,6 +156,8 @@ struct cluster_node {
     bool serves_strongly;    /* a master in strong mode that has said that it serves */
     bool needs_successor;    /* a master in strong mode that has said that it cannot serve */
 
+    struct ownership_peer ownership;
+
     struct report *reports;
     unsigned n_reports, cap_reports;
 };
@@ -190,8 +193,9 @@ struct moves {
 /*      idle ----> waiting ----> asking ----> idle (won: master; lost: again later)
  *        ^___________|_____________|
  *
- * In strong mode, a won election continues with `promoting` (strong.c). */
-enum election_state { ELECTION_IDLE, ELECTION_WAITING, ELECTION_ASKING, ELECTION_PROMOTING };
+ * In strong mode, a won election continues with `promoting` (strong.c). With an ownership map, `standing` takes the
+ * place of `asking`, and ownership/rounds.c requests the votes. */
+enum election_state { ELECTION_IDLE, ELECTION_WAITING, ELECTION_ASKING, ELECTION_PROMOTING, ELECTION_STANDING };
 
 struct election {
     enum election_state state;
@@ -364,6 +368,7 @@ struct cluster {
     bool confirmed;                /* like `ok`, but without cluster-require-full-coverage */
     unsigned slots_ok, slots_pfail, slots_fail; /* as of the last look */
 
+    struct ownership ownership;
     struct election election;
     struct manual manual;
     struct lease lease;
@@ -535,6 +540,7 @@ struct frame frame_begin(struct cluster *, enum wire_type);
 struct bytes frame_end(struct cluster *, const struct frame *);
 /* Only for nodes that understand them. The load metrics and `witness` (NULL: none) are for Ouro nodes alone. */
 void add_extensions(struct cluster *, struct frame *, const struct cluster_figures *, const struct wire_ext *witness);
+void frame_add_extension(struct cluster *, struct frame *, const struct wire_ext *);
 void send_ping(struct cluster *, struct cluster_node *, enum wire_type); /* PING or MEET, over our own link */
 void send_pong(struct cluster *, struct cluster_link *);
 void send_report(struct cluster *, struct cluster_node *); /* a PING that tells of suspects only */
@@ -690,6 +696,7 @@ void lease_cron(struct cluster *);
 void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
 void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
+bool lease_is_due(struct cluster *);  /* this master has its lease, or lacks only a term for it */
 bool lease_applies(const struct cluster *);
 bool has_lease(const struct cluster *); /* false while this master may have been replaced without knowing it */
 
@@ -779,6 +786,7 @@ void moves_take_over(struct cluster *);                       /* completes the i
 void moves_note_departure(struct cluster *, unsigned slot);
 void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);
 void moves_step(struct cluster *);
+bool moves_skip_replica(const struct cluster *); /* MIGRATE may be bringing keys that a failed replica misses */
 bool moves_involve(const struct cluster *, const struct cluster_node *); /* a slot is open to or from this node */
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */
 bool address_ok(struct bytes ip);

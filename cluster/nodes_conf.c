@@ -174,6 +174,7 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
         (void)buf_printf(b, " strongShard %" PRIu64 " strongRoster %" PRIu64, c->strong_shard.id,
                          c->strong_shard.number);
     (void)buf_append_char(b, '\n');
+    ownership_write(c, b);
 }
 
 /* ---- reading ---- */
@@ -369,6 +370,8 @@ static bool read_vars(struct reader *r)
         if ((bytes_eq(name, BYTES("strongShard")) && !num_parse_u64(value, &r->c->strong_shard.id)) ||
             (bytes_eq(name, BYTES("strongRoster")) && !number(value, INT64_MAX, &r->c->strong_shard.number)))
             return broken(r, "invalid shard in strong mode", value);
+        if (!ownership_read(r->c, name, value))
+            return broken(r, "invalid ownership map", value);
         if (bytes_eq(name, BYTES("migration")) && !cluster_jobs_read(r->c, value))
             return broken(r, "invalid slot migration", value);
         if (bytes_eq(name, BYTES("unclaimed")) && !cluster_unclaimed_read(r->c, value))

@@ -62,6 +62,8 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
 static void take_role(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     n->flags = (uint16_t)((n->flags & ~CLUSTER_NODE_NOFAILOVER) | (f->flags & CLUSTER_NODE_NOFAILOVER));
+    if (ownership_fixes_role(c, n))
+        return;
     struct cluster_node *master = f->master ? node_find(c, f->master) : NULL;
     if (!f->master) {
         if (!node_is(n, CLUSTER_NODE_MASTER)) {
@@ -104,6 +106,8 @@ static void forget_by_word(struct cluster *c, const struct wire_ext *x)
 
 static void take_shard(struct cluster *c, struct cluster_node *n, const char *shard)
 {
+    if (ownership_fixes_role(c, n))
+        return;
     node_set_shard(c, n, n->master ? n->master->shard : shard);
     n->told_shard |= !n->master;
 }
@@ -158,15 +162,17 @@ static void take_shard_of_successor(struct cluster *c, struct cluster_node *n, c
 /* Would the frame change anything, were it proved? */
 static bool brings_news(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    if (f->current_epoch > c->current_epoch || f->config_epoch > n->config_epoch)
+    bool role_counts = !ownership_fixes_role(c, n);
+    if (f->current_epoch > c->current_epoch || (role_counts && f->config_epoch > n->config_epoch))
         return true;
     if (address_is_new(n, address_in_frame(c, f, n->ip)))
         return true;
-    if (!f->master != node_is(n, CLUSTER_NODE_MASTER) || (f->flags ^ n->flags) & CLUSTER_NODE_NOFAILOVER)
+    if ((role_counts && !f->master != node_is(n, CLUSTER_NODE_MASTER)) ||
+        (f->flags ^ n->flags) & CLUSTER_NODE_NOFAILOVER)
         return true;
-    if (f->master && (!n->master || memcmp(f->master, n->master->name, CLUSTER_NAME) != 0))
+    if (role_counts && f->master && (!n->master || memcmp(f->master, n->master->name, CLUSTER_NAME) != 0))
         return true;
-    if (!f->master && !slots_claim_is_known(c, n, f->config_epoch, f->slots))
+    if (!c->ownership.live && !f->master && !slots_claim_is_known(c, n, f->config_epoch, f->slots))
         return true;
     size_t at = 0;
     struct wire_ext x;
@@ -174,7 +180,7 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
         if ((x.type == WIRE_EXT_HOSTNAME && !bytes_eq(x.text, bytes_of_str(node_hostname(c, n)))) ||
             (x.type == WIRE_EXT_NODENAME && !bytes_eq(x.text, bytes_of_str(node_human(c, n)))) ||
             (x.type == WIRE_EXT_ZONE && !bytes_eq(x.text, bytes_of_str(n->zone ? n->zone : ""))) ||
-            (x.type == WIRE_EXT_SHARD && !f->master && n->told_shard &&
+            (x.type == WIRE_EXT_SHARD && role_counts && !f->master && n->told_shard &&
              memcmp(x.text.p, n->shard, CLUSTER_NAME) != 0) ||
             (x.type == WIRE_EXT_FORGOTTEN && node_find(c, x.name)))
             return true;
@@ -243,6 +249,12 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (n == c->me->master && n->proved_at >= c->joined_at)
         c->joined_at = 0;
     address_proved(c, l, f);
+    if (c->ownership.live) {
+        epoch_seen(c, f->current_epoch, n, ownership_fixes_role(c, n) ? 0 : f->config_epoch);
+        take_role(c, n, f);
+        take_extensions(c, n, f);
+        return lease_heard(c);
+    }
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
     /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
     bool wins_tie = !c->me->master && n->master == c->me && f->config_epoch == c->me->config_epoch;
@@ -292,7 +304,7 @@ static void connect_anew(struct cluster *c, const struct cluster_link *from, str
 static void tell_about_shard(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     struct cluster_node *owner = NULL;
-    if (!n->proves)
+    if (!n->proves || c->ownership.live)
         return;
     if (!f->master && !n->master && (!n->n_slots || n->has_jobs))
         owner = node_successor(c, n); /* a replaced master that may have nothing left to claim */
@@ -309,17 +321,20 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     address_learn_own(c, l, f, counts);
     if (counts) /* the latest frame decides, because an older server may have replaced the node */
         sender->extensions = understands_extensions(f);
+    if (sender)
+        ownership_heard(c, l, sender, f);
     if (f->type != WIRE_PONG) {
         if (!sender && f->type == WIRE_MEET && !l->to)
             stranger_meets(c, l, f);
         if (sender)
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
-        if (sender && !f->master)
+        if (sender && !f->master && !c->ownership.live)
             address_tell_replaced(c, sender);
         if (counts)
             tell_about_shard(c, sender, f);
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
-        c->job_slots = cluster_jobs_answer(c, sender, f);
+        if (!c->ownership.live)
+            c->job_slots = cluster_jobs_answer(c, sender, f);
         c->standing_to_tell = f->secret ? strong_standing(c) : STANDING_PLAIN;
         send_pong(c, l);
         c->asker_offset = 0;
@@ -327,6 +342,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     if (l->to && node_is(l->node, CLUSTER_NODE_HANDSHAKE)) {
         if (f->type != WIRE_PONG || !(sender = handshake_done(c, l, sender, f)))
             return;
+        ownership_heard(c, l, sender, f);
     } else if (l->to && l->node != sender) {
         if (f->type == WIRE_PONG)
             address_lost(c, l->node, f->sender);
@@ -344,13 +360,13 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             sender->lineage = f->lineage;
         sender->quiet = f->quiet;
         sender->protection = f->protection;
-        if (!l->to)
+        if (!l->to && !c->ownership.live)
             barrier_take(c, sender, f, false);
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
         witnesses_take(c, l, sender, f);
     }
-    if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master)
+    if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master && !c->ownership.live)
         manual_told_offset(c, (int64_t)f->offset, f->lineage);
     if (!(f->mflags[0] & WIRE_PAUSED) && sender == c->me->master)
         manual_told_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
@@ -473,6 +489,8 @@ static void recv_publish(struct cluster *c, const struct frame *f)
 static void recv_message(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = trusted(l, sender);
+    if (c->ownership.live && (f->type == WIRE_UPDATE || f->type == WIRE_AUTH_REQUEST || f->type == WIRE_AUTH_ACK))
+        return;
     switch (f->type) {
     case WIRE_FAIL:
         recv_fail(c, sender, f, counts);

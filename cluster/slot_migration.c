@@ -11,6 +11,8 @@ enum { REPLY_MS = 200 }; /* in strong mode, a master that leaves its shard disca
 static const struct cluster_node *went_to(const struct cluster *c, unsigned slot)
 {
     const struct cluster_node *rival = move_get(&c->rivals, slot), *owner = slot_owner(c, slot);
+    if (c->ownership.live)
+        return owner && owner != c->me && !same_shard(owner, move_get(&c->importing, slot)) ? owner : NULL;
     if (!rival || !node_is(rival, CLUSTER_NODE_MASTER))
         return NULL;
     return !owner || rival->config_epoch > owner->config_epoch ? rival : NULL;
@@ -166,7 +168,7 @@ static void apply(struct cluster *c, const struct cluster_command *cmd, struct c
         move_set(&c->rivals, slot, NULL);
         break;
     case CLUSTER_SETSLOT_NODE:
-        finish(c, cmd, n);
+        (c->ownership.live ? ownership_setslot_node : finish)(c, cmd, n);
         break;
     default:
         move_set(&c->migrating, slot, NULL);
@@ -242,6 +244,8 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
         struct cluster_node *owner = slot_owner(c, s);
         if (owner == c->me || move_get(&c->importing, s))
             continue;
+        if (c->ownership.live && (!owner || !foreign)) /* The next term decides about these keys. */
+            continue;
         if (node_is(c->me, CLUSTER_NODE_REPLICA)) { /* it deletes them if it is promoted before its master does */
             if (!foreign && owner != c->me->master)
                 moves_note_departure(c, s);
@@ -259,7 +263,8 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
             moves_note_departure(c, s);
         }
     }
-    possession_recall(c);
+    if (!c->ownership.live)
+        possession_recall(c);
 }
 
 /* A replica that is in sync well after the departure has applied its master's deletions. */

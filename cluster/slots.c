@@ -28,12 +28,13 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
         return;
     if (old)
         old->n_slots--;
-    if (old && n && same_shard(old, n) && !bit_get(c->unclaimed, slot)) {
+    if (old && n && !c->ownership.live && same_shard(old, n) && !bit_get(c->unclaimed, slot)) {
         old->deposed = true;
         n->deposed = false;
     }
     bool any_moves = c->migrating.n | c->importing.n | c->rivals.n | c->arrived.n;
-    if (c->me && (any_moves || old || bit_get(c->departed, slot))) /* c->me is NULL while nodes.conf is being read */
+    bool infers = c->me && !c->ownership.live; /* c->me is NULL while nodes.conf is being read */
+    if (infers && (any_moves || old || bit_get(c->departed, slot)))
         moves_end(c, slot, old, n);
     if (n) {
         uint16_t w = (uint16_t)(slot / 64);
@@ -43,7 +44,7 @@ void slot_assign(struct cluster *c, unsigned slot, struct cluster_node *n)
     }
     if (n == c->me)
         c->record.gained_at = c->now;
-    if (c->first_step_done)
+    if (infers && c->first_step_done)
         possession_assigned(c, slot, n);
     c->slots_assigned += (n != NULL) - (old != NULL);
     c->owner[slot] = n ? (uint16_t)n->index : NOBODY;

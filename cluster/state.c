@@ -110,8 +110,15 @@ static bool earned(struct cluster *c)
     return data_heard(c) != DATA_HEARD_SOME || c->now - l->since >= enough;
 }
 
+bool lease_is_due(struct cluster *c)
+{
+    return !c->lease.earning || earned(c);
+}
+
 void lease_heard(struct cluster *c)
 {
+    if (c->ownership.live && !ownership_in_term(c))
+        return;
     if (!c->lease.earning || !earned(c))
         return;
     if (c->lease.quiet)
@@ -318,7 +325,7 @@ void state_update(struct cluster *c)
     if (reachable < quorum(c))
         why = "a majority of masters is unreachable";
     bool serves = node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0;
-    if (serves && c->lease.earning && !c->lease.quiet)
+    if (serves && ((c->lease.earning && !c->lease.quiet) || (c->ownership.live && !ownership_in_term(c))))
         why = "this node is confirming with the other masters that it is still a master";
     if (survey_is_running(c))
         why = "this node is checking which of its slots have moved to other shards";

@@ -123,8 +123,12 @@ static void reconfigure(struct cluster *c, const struct cluster_config *config)
     bool moved = me->port != config->port || me->tls_port != config->tls_port || me->bus_port != config->bus_port;
     moved |= config->announce_ip && strcmp(config->announce_ip, c->announce_ip) != 0;
     bool persists_differently = c->config.persistence != config->persistence;
+    bool toggles_map = c->config.ownership_map != config->ownership_map;
     configure(c, config);
+    ownership_start(c);
     save_later(c);
+    if (toggles_map)
+        ownership_announce(c);
     if (moved || persists_differently)
         broadcast_pong(c, NULL);
 }
@@ -136,6 +140,7 @@ struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
     prng_init(&c->secrets, ~seed);
     witness_init(&c->witnesses.own, seed + 1);
     list_init(&c->suspects);
+    ownership_clear(&c->ownership);
     buf_init(&c->text, BUF_UNLIMITED);
     buf_init(&c->record.published, BUF_UNLIMITED);
     memset(c->owner, 0xff, sizeof c->owner);
@@ -181,6 +186,7 @@ void cluster_free(struct cluster *c)
     map_done(&c->by_name);
     map_done(&c->by_link);
     cluster_jobs_free(c);
+    ownership_clear(&c->ownership);
     witness_done(&c->witnesses.own);
     mem_free(c->forgotten);
     mem_free(c->migrating.v);
@@ -270,9 +276,12 @@ static void cron(struct cluster *c)
     follow_cron(c);
     strong_cron(c);
     cluster_jobs_cron(c);
-    possession_cron(c);
-    receipts_cron(c);
-    split_cron(c);
+    if (!c->ownership.live) {
+        possession_cron(c);
+        receipts_cron(c);
+        split_cron(c);
+    }
+    ownership_cron(c);
     if (c->now - c->arrived_at > 2 * c->config.node_timeout_ms + ARRIVAL_MS)
         c->arrived.n = 0;
     if (c->crons % 100 == 0 && c->n_forgotten)
@@ -465,11 +474,14 @@ static void finish(struct cluster *c)
         state_update(c);
     }
     manual_step(c);
-    possession_step(c);
+    if (!c->ownership.live)
+        possession_step(c);
     data_watch_master(c);
     election_step(c);
+    ownership_step(c);
     cluster_jobs_step(c);
-    moves_step(c);
+    if (!c->ownership.live)
+        moves_step(c);
     witnesses_step(c);
     strong_slots_step(c);
     if (c->any_lost && (c->repl.loading || !c->loaded) && !c->me->master) /* the load would bring the keys back */
@@ -493,6 +505,8 @@ static void first_step(struct cluster *c)
     c->next_cron = c->now;
     if (c->me->master)
         follow_master(c, false);
+    if (c->ownership.live)
+        return;
     possession_started(c);
     cluster_jobs_started(c);
 }
@@ -520,6 +534,7 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
         c->repl.offset = 0;
     if (!c->first_step_done)
         first_step(c);
+    ownership_start(c);
     lease_step(c, before);
     strong_step(c, &repl_before);
     take_event(c, ev);
@@ -532,6 +547,6 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
 msec_t cluster_deadline(const struct cluster *c)
 {
     msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_deadline(c)));
-    at = min_ms(at, cluster_jobs_deadline(c));
+    at = min_ms(at, min_ms(cluster_jobs_deadline(c), ownership_deadline(c)));
     return c->todo_save ? min_ms(at, max_ms(c->save_at, c->now + 1)) : at;
 }

@@ -22,6 +22,7 @@ enum {
     AT_LINEAGE = 2232,
     AT_QUIET = 2240,
     AT_PROTECTION = 2244,
+    AT_OWNERSHIP = 2245,
     AT_OTHER_PORT = 2246,
     AT_BUS_PORT = 2248,
     AT_FLAGS = 2250,
@@ -206,6 +207,7 @@ bool wire_decode(struct bytes b, struct frame *f)
         .lineage = get64(b.p + AT_LINEAGE),
         .quiet = get32(b.p + AT_QUIET),
         .protection = (uint8_t)b.p[AT_PROTECTION],
+        .ownership = (uint8_t)b.p[AT_OWNERSHIP],
         .sender = b.p + AT_SENDER,
         .slots = (const uint8_t *)b.p + AT_SLOTS,
     };
@@ -549,6 +551,7 @@ void wire_encode(const struct frame *f, char *p)
     put64(p + AT_LINEAGE, f->lineage);
     put32(p + AT_QUIET, f->quiet);
     p[AT_PROTECTION] = (char)f->protection;
+    p[AT_OWNERSHIP] = (char)f->ownership;
     memcpy(p + AT_SENDER, f->sender, CLUSTER_NAME);
     memcpy(p + AT_SLOTS, f->slots, WIRE_SLOTS);
     if (f->master)

@@ -2,8 +2,8 @@
  *
  *   0 "RCmb"  4 length  8 version 1  10 port  12 type  14 count  16 current epoch  24 config epoch  32 offset
  *   40 sender[40]  80 slots[2048]  2128 master[40]  2168 ip[46]  2214 extensions
- *   2216 reserved[30]: of Ouro nodes 2216 secret  2224 echo (trust.c)  2232 lineage  2240 quiet  2244 protection,
- *     which others leave zero and ignore
+ *   2216 reserved[30]: of Ouro nodes 2216 secret  2224 echo (trust.c)  2232 lineage  2240 quiet  2244 protection
+ *     2245 ownership, which others leave zero and ignore
  *   2246 other port  2248 bus port  2250 flags  2252 state  2253 mflags[3]                        2256 bytes, then
  *   PING PONG MEET  count entries of 104, then extensions      FAIL  name[40]
  *   PUBLISH(SHARD)  u32 channel, u32 message, both             UPDATE  u64 epoch, name[40], slots[2048]
@@ -51,7 +51,10 @@ enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD 
 #define WIRE_EXT_RECEIPTS 0x4f82   /* for Ouro nodes only: `text` has the names of successful imports (receipts.c) */
 #define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
 #define WIRE_EXT_STANDING 0x4fa0   /* for Ouro nodes only: strong mode is on; the first byte of `text` has flags */
+#define WIRE_EXT_OWNERSHIP 0x4fb0  /* for nodes with WIRE_MAP_SPEAKS only (ownership/notes.c) */
 enum { WIRE_SETTLED = 1 };
+/* The sender understands that extension, has cluster-ownership-map set, and is using a map. */
+enum { WIRE_MAP_SPEAKS = 1, WIRE_MAP_WANTED = 2, WIRE_MAP_LIVE = 4 };
 
 /* Decoded: texts and bitmaps point into the frame; on encoding from anywhere. Names are 40 bytes without NUL. */
 struct frame {
@@ -63,6 +66,7 @@ struct frame {
     uint64_t lineage;       /* of the offset (struct cluster_repl); 0: not said */
     uint32_t quiet;
     uint8_t protection;     /* see cluster_protection; 0: unknown */
+    uint8_t ownership;      /* the WIRE_MAP_ flags */
     const char *sender;
     const uint8_t *slots;   /* WIRE_SLOTS bytes */
     const char *master;     /* NULL: forty zero bytes */

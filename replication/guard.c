@@ -74,6 +74,11 @@ const char *repl_past_id(const struct repl *r, int i)
     return i < r->past.n ? r->past.v[i].id : NULL;
 }
 
+int64_t repl_past_end(const struct repl *r, int i)
+{
+    return r->past.v[i].end;
+}
+
 const char *repl_lineage(const struct repl *r)
 {
     if (r->replica)

@@ -386,6 +386,7 @@ const char *repl_replid(const struct repl *); /* NUL-terminated */
  * the master. Master since the start: the last ID of its files, "" if it had none. NULL: not known. */
 const char *repl_lineage(const struct repl *);
 const char *repl_past_id(const struct repl *, int i); /* ids that ours goes on from, i < REPL_PAST; NULL: no more */
+int64_t repl_past_end(const struct repl *, int i);    /* the offset at which that ID ended */
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
 /* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */

@@ -87,6 +87,11 @@ static bool imports_by_key(const struct cluster *c)
     return false;
 }
 
+bool moves_skip_replica(const struct cluster *c)
+{
+    return imports_by_key(c) && is_degraded(c);
+}
+
 static void note_progress(struct cluster *c)
 {
     if (c->repl.link_up && c->repl.id != c->followed.history) {

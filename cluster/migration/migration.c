@@ -315,7 +315,7 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
     job_close(c, j);
     if (!j->exports && !success)
         target_drop_keys(c, j->slots);
-    else if (!j->exports)
+    else if (!j->exports && !c->ownership.live)
         receipts_add(c, receipt_of(j));
     if ((j->classic || (master && j->inherited)) && !j->exports && !success)
         save_durable(c); /* a restart must not delete the keys that MIGRATE may bring next */
@@ -380,7 +380,7 @@ void job_fail(struct cluster *c, struct job *j, const char *message)
         return;
     }
     job_close(c, j);
-    if (j->state == MIGRATION_STATE_GRANTED)
+    if (j->state == MIGRATION_STATE_GRANTED && !c->ownership.live)
         resolve_begin(c, j);
 }
 
@@ -400,7 +400,7 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR The node is shutting down";
     if (c->repl.follows)
         return "ERR The node has been promoted but is still loading its dataset";
-    if (!c->loaded || cluster_holds_back(c))
+    if (!c->loaded || cluster_holds_back(c) || (c->ownership.live && !ownership_in_term(c)))
         return "ERR The node has just started and is not serving yet";
     if (c->repl.strong.refuses || !strong_may_delete(c))
         return "ERR The node is in strong mode and is not serving; see strong_reason in INFO replication";
@@ -543,7 +543,7 @@ bool cluster_jobs_setslot(struct cluster *c, const struct cluster_command *cmd)
         job_end(c, j, MIGRATION_STATE_CANCELLED, "");
         return false;
     }
-    if (n && node_is(n, CLUSTER_NODE_MASTER) && j->overdue) {
+    if (n && node_is(n, CLUSTER_NODE_MASTER) && j->overdue && !c->ownership.live) {
         resolve_by_operator(c, j, n);
         reply_ok(c);
     } else {
@@ -571,6 +571,8 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
     /* The outcome is found by asking the master of the target's shard, so this node has to know who that is. */
     if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && (peer->master || node_successor(c, peer)))
         return "The target node is not known as the master of its shard";
+    if (c->ownership.live && j->state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->ouro)
+        return "The target node does not use the ownership map";
     if (cluster_hands_over(c))
         return "A manual failover is in progress";
     if (c->now < c->manual.paused_until) /* That replica may not know the job. */
@@ -607,6 +609,8 @@ static void job_step(struct cluster *c, struct job *j)
         job_send(c, j, "ACK");
         job_start_acks(c, j);
     }
+    if (c->ownership.live && !may_give_up(j))
+        return; /* The map decides (ownership/handoff.c). */
     if (j->state == MIGRATION_STATE_ON_MASTER)
         replica_step(c, j);
     else if (j->state == MIGRATION_STATE_RESOLVING)
@@ -627,7 +631,8 @@ void cluster_jobs_step(struct cluster *c)
     struct cluster_jobs *m = &c->migrations;
     EACH_JOB(c, j)
     job_step(c, j);
-    barrier_step(c);
+    if (!c->ownership.live)
+        barrier_step(c);
     sweep(m);
     ASSERT(m->running.n == m->n_running);
     if (m->holds_changed)

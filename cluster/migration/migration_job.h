@@ -41,6 +41,8 @@ struct job {
     bool master_owned; /* replica: its slot table has shown its master as the owner during this export */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when FINISH SUCCESS arrived */
+    uint64_t term;    /* with an ownership map: that of the source, when it granted the slots */
+    struct map_position copy_end; /* target: its replicas acknowledge this before it asks for the slots */
     uint64_t source_epoch;
     uint64_t peer_epoch;    /* the current epoch in the peer's last answer on the cluster bus, or 0 */
     uint64_t decided_epoch; /* replica: the epoch in FINISH SUCCESS, or 0 */
@@ -143,7 +145,7 @@ bool words_take_ranges(struct cluster *, struct words *, bool one_owner, struct 
 struct parts {
     char name[CLUSTER_NAME + 1], node[CLUSTER_NAME + 1]; /* "" if missing; `node` is SOURCE or TARGET */
     struct bytes state, message;
-    uint64_t epoch;
+    uint64_t epoch, term;
     bool ouro, classic;
     struct range_list ranges;
 };

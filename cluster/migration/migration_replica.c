@@ -122,6 +122,8 @@ static void take_orphans(struct cluster *c, struct words w)
 void replica_message(struct cluster *c, struct words w)
 {
     struct parts p;
+    if (c->ownership.live && !(w.n && (bytes_is(w.v[0], "ESTABLISH") || bytes_is(w.v[0], "FINISH"))))
+        return;
     if (w.n > 1 && words_take(&w, "RECEIPT")) {
         if (receipts_read(c, w.v[0]))
             save_later(c);
@@ -138,6 +140,8 @@ void replica_message(struct cluster *c, struct words w)
     struct job *j = job_named(c, bytes_of_str(p.name));
     if (!j && (imports || exports))
         take_record(c, &p, exports);
+    else if (j && !imports && c->ownership.live)
+        handoff_finished(c, j, bytes_is(p.state, "SUCCESS"));
     else if (j && !imports && !exports)
         take_finish(c, j, &p);
 }

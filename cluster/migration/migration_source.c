@@ -146,7 +146,7 @@ static void fail_with(struct cluster *c, struct job *j, const char *prefix, stru
 {
     char message[JOB_MESSAGE_MAX];
     snprintf(message, sizeof message, "%s%.*s", prefix, (int)(text.n < 256 ? text.n : 256), text.n ? text.p : "");
-    if (job_withholds(j))
+    if (job_withholds(j) && !c->ownership.live)
         source_resume(c, j, message);
     else
         job_fail(c, j, message);
@@ -205,6 +205,8 @@ void source_event(struct cluster *c, struct job *j, const struct migration_event
 static void prepare(struct cluster *c, struct job *j)
 {
     job_enter(c, j, MIGRATION_STATE_WAITING_TO_PAUSE);
+    if (c->ownership.live)
+        return job_sync(c, j);
     moves_set_all(&c->arrived, j->slots, NULL); /* the node that they came from may now claim them rightly */
     receipts_keep(c);
     job_record(c, j);
@@ -214,7 +216,8 @@ static void prepare(struct cluster *c, struct job *j)
 
 static void grant(struct cluster *c, struct job *j)
 {
-    ASSERT(j->recorded);
+    j->term = c->ownership.term;
+    ASSERT(j->recorded || j->term);
     job_enter(c, j, MIGRATION_STATE_GRANTED);
     job_send_grant(c, j);
     if (j->classic)
@@ -240,6 +243,8 @@ static bool take_finish(struct cluster *c, struct job *j, struct words w)
         return false;
     if (bytes_is(p.state, "FAILED"))
         fail_with(c, j, "The target ended the migration: ", p.message.n ? p.message : BYTES("cancelled"));
+    else if (bytes_is(p.state, "SUCCESS") && j->term)
+        j->decided = true; /* The map is on its way. */
     else if (bytes_is(p.state, "SUCCESS") && j->state == MIGRATION_STATE_GRANTED)
         source_yield(c, j, job_peer_master(c, j));
     else
@@ -261,7 +266,7 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
 void source_step(struct cluster *c, struct job *j)
 {
     if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && j->waiting && !j->ticket && !j->saving && has_lease(c) &&
-        !strong_is_unsettled(c) && barrier_permits(c, j)) {
+        !strong_is_unsettled(c) && (c->ownership.live || barrier_permits(c, j))) {
         j->waiting = false;
         job_act(c, j, MIGRATION_DRAIN);
     }
@@ -271,7 +276,7 @@ void source_step(struct cluster *c, struct job *j)
     }
     if (j->state == MIGRATION_STATE_PAUSED && j->requested)
         grant_once_epoch_is_known(c, j);
-    if (j->state != MIGRATION_STATE_GRANTED)
+    if (j->state != MIGRATION_STATE_GRANTED || j->term)
         return;
     if (!job_slots_of(c, j, c->me))
         job_end(c, j, MIGRATION_STATE_SUCCESS, ""); /* the claim has arrived on the cluster bus */

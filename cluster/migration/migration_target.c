@@ -143,7 +143,12 @@ static bool take_grant(struct cluster *c, struct job *j, struct words w)
     if (!words_take_parts(c, &w, false, &p))
         return false;
     j->source_epoch = p.epoch;
-    if (!too_late_for_valkey(c, j))
+    j->term = p.term;
+    if ((p.term != 0) != c->ownership.live)
+        job_end(c, j, MIGRATION_STATE_FAILED, "Only one of the two nodes uses the ownership map");
+    else if (p.term)
+        job_enter(c, j, MIGRATION_STATE_COMMITTING);
+    else if (!too_late_for_valkey(c, j))
         target_commit(c, j);
     return true;
 }
@@ -158,6 +163,7 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
             job_act(c, j, MIGRATION_PERSIST);
     } else if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && words_take(&w, "PAUSED")) {
         job_enter(c, j, MIGRATION_STATE_REQUESTED);
+        j->copy_end = change_position(c);
         job_sync(c, j);
         if (!j->ouro && node_find(c, j->peer))
             probe(c, node_find(c, j->peer)); /* see knows_source_epoch */

@@ -113,6 +113,8 @@ static bool take_part(struct words *w, struct parts *p)
         return !p->node[0] && name_copy(take(w), p->node);
     if (words_take(w, "EPOCH"))
         return num_parse_u64(take(w), &p->epoch) && p->epoch <= EPOCH_MAX;
+    if (words_take(w, "TERM"))
+        return num_parse_u64(take(w), &p->term);
     if (words_take(w, "CAPA")) {
         struct bytes capability = take(w);
         p->ouro |= bytes_is(capability, "ouro");
@@ -224,8 +226,8 @@ void job_send_grant(struct cluster *c, struct job *j)
     struct message m = compose(c, j, MIGRATION_SEND, "FAILOVER-GRANTED", 0);
     if (!j->ouro)
         return;
-    add(&m, "EPOCH");
-    add_number(&m, c->me->config_epoch);
+    add(&m, j->term ? "TERM" : "EPOCH");
+    add_number(&m, j->term ? j->term : c->me->config_epoch);
 }
 
 void job_tell_finish(struct cluster *c, struct job *j, enum migration_action_kind kind, bool success)

@@ -99,6 +99,12 @@ void receipts_cron(struct cluster *);
 void slot_vacate(struct cluster *, unsigned slot);
 void slot_export(struct cluster *, unsigned slot, struct cluster_node *to); /* NULL: the target's master is unknown */
 
+/* ---- inference.c ---- */
+
+bool inference_is_idle(const struct cluster *);
+void inference_stop(struct cluster *);
+void inference_resume(struct cluster *);
+
 /* ---- split.c ---- */
 
 void split_cron(struct cluster *);

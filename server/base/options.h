@@ -186,6 +186,7 @@ struct cluster_settings {
     int64_t migration_failover_bytes;     /* unsent bytes at which writes are paused; -1: at once */
     bool auto_balance;
     bool auto_placement;
+    bool ownership_map;
     int auto_balance_by;                  /* enum balance_metric */
     int auto_balance_threshold;           /* percent */
     int auto_balance_cooldown;            /* seconds */

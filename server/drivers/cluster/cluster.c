@@ -60,6 +60,7 @@ struct cluster_driver {
     bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
     bool slots_cached;
+    struct list committing; /* the waits of commands that change the ownership map */
 };
 
 static msec_t now_ms(const struct cluster_driver *d)
@@ -118,6 +119,7 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
         .require_full_coverage = s->require_full_coverage,
         .allow_reads_when_down = s->allow_reads_when_down,
         .allow_pubsubshard_when_down = s->allow_pubsubshard_when_down,
+        .ownership_map = s->ownership_map,
         .endpoint = (enum cluster_endpoint)s->preferred_endpoint_type,
         .persistence = persistence_of(d),
     };
@@ -215,6 +217,23 @@ static void do_note(struct cluster_driver *d, const struct cluster_action *a)
     events_note(node_events(d->node), kinds[a->note.about], "%s", a->note.text);
 }
 
+static const struct wait_kind for_commit = { .size = sizeof(struct wait), .counted = true, .survives_eof = true };
+static const struct wait_kind for_epoch = { .size = sizeof(struct wait), .counted = true, .survives_eof = true };
+
+static void do_committed(struct cluster_driver *d, const char *error)
+{
+    struct cluster_node_view me;
+    cluster_view(d->machine, cluster_myself(d->machine), &me);
+    while (!list_empty(&d->committing)) {
+        struct wait *w = LIST_ITEM(list_first(&d->committing), struct wait, in_queue);
+        char text[32] = "OK";
+        if (w->kind == &for_epoch)
+            (void)snprintf(text, sizeof(text), "BUMPED %llu", (unsigned long long)me.config_epoch);
+        (error ? resp_error : resp_simple)(client_writer(w->client), bytes_of_str(error ? error : text));
+        wait_finish(w, error);
+    }
+}
+
 static void perform(struct cluster_driver *d, const struct cluster_action *a)
 {
     DRIVERS_NOTIFY(d->node, cluster_action, a);
@@ -247,6 +266,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
         break;
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
+    case CLUSTER_COMMITTED: do_committed(d, a->error); break;
     case CLUSTER_DROP_SLOT_KEYS:
     case CLUSTER_MIGRATE: break; /* the migration driver performs these */
     }
@@ -478,6 +498,17 @@ static bool waits_for_proof(struct cluster_driver *d, struct call *c, struct byt
     return true;
 }
 
+/* CLUSTER SETSLOT may already be waiting, for the replicas. */
+static void wait_for_commit(struct cluster_driver *d, struct call *c, const struct wait_kind *kind)
+{
+    if (c->client->wait) {
+        list_remove(&c->client->wait->in_queue);
+        wait_change_kind(c->client->wait, kind);
+    }
+    struct wait *w = wait_in_call(c, kind);
+    list_push_back(&d->committing, &w->in_queue);
+}
+
 void cluster_driver_command(struct cluster_driver *d, struct call *c, struct cluster_command *command)
 {
     if (command->kind == CLUSTER_FORGET)
@@ -485,12 +516,14 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
     struct cluster_event e = { .kind = CLUSTER_COMMAND, .command = *command };
     step(d, &e);
     struct bytes text = arena_copy(c->arena, d->actions.reply.text);
-    bool error = d->actions.reply.error;
+    bool error = d->actions.reply.error, pending = d->actions.reply.pending;
     if (!error)
         DRIVERS_NOTIFY(d->node, cluster_command, command);
     settle(d);
     if (error && command->kind == CLUSTER_FORGET && waits_for_proof(d, c, command->name))
         return;
+    if (pending && call_may_block(c))
+        return wait_for_commit(d, c, command->kind == CLUSTER_BUMPEPOCH ? &for_epoch : &for_commit);
     int r = command->kind == CLUSTER_SAVECONFIG ? save(d) : 0;
     c->w = client_writer(c->client);
     if (r < 0)
@@ -628,6 +661,14 @@ void cluster_driver_configured(struct cluster_driver *d)
     configure_machine(d);
 }
 
+const char *cluster_driver_conflict(const struct cluster_driver *d)
+{
+    if (!node_options(d->node)->replication.strong || (!d->settings->ownership_map && !cluster_map_version(d->machine)))
+        return NULL;
+    return "The ownership map does not support strong mode yet. Set cluster-ownership-map to no, and wait for the map "
+           "to end before you turn on strong mode";
+}
+
 static bool reached_at(void *machine, const char *host, struct buf *addresses)
 {
     return cluster_reached_at(machine, host, addresses);
@@ -642,6 +683,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->secure = node_options(node)->tls.cluster;
     d->bus_port = wanted_bus_port(d);
     cluster_actions_init(&d->actions);
+    list_init(&d->committing);
     for (int i = 0; i < 4; i++)
         writer_buf_init(&d->slots_replies[i / 2][i % 2], 2 + i / 2);
     struct cluster_config config = machine_config(d);
@@ -656,6 +698,10 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
     if (r == 0)
         r = nodes_file_load(d->nodes_conf, d->machine, now_ms(d), io_now_wall(d->io) / 1000);
+    if (r == 0 && cluster_driver_conflict(d)) {
+        log_warning("%s", cluster_driver_conflict(d));
+        r = -EINVAL;
+    }
     if (r == 0)
         r = listen_on_bus(d);
     if (r < 0) {
@@ -674,6 +720,7 @@ void cluster_driver_free(struct cluster_driver *d)
 {
     if (!d)
         return;
+    wait_end_queue(&d->committing);
     bus_free(d->bus);
     lookups_set_fallback(d->io, NULL, NULL);
     for (int i = 0; i < 4; i++)

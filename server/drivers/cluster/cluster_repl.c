@@ -22,6 +22,18 @@ static struct cluster_strong strong_state_of(const struct repl *repl, const stru
     };
 }
 
+/* A replica whose offset is 0 may be in the middle of a full sync. */
+static int64_t last_offset_in(const struct repl *repl, uint64_t history)
+{
+    if (history == cluster_lineage(repl_replid(repl)))
+        return repl_data_offset(repl);
+    bool has_data = !repl_is_replica(repl) || repl_data_offset(repl) > 0;
+    for (int i = 0; history && has_data && repl_past_id(repl, i); i++)
+        if (cluster_lineage(repl_past_id(repl, i)) == history)
+            return repl_past_end(repl, i);
+    return -1;
+}
+
 /* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
  * prefer any other replica in an election. */
 struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
@@ -34,6 +46,8 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     bool has_data = !repl_is_replica(repl) || keys > 0;
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
     s->id = cluster_lineage(repl_replid(repl));
+    s->floor_history = cluster_floor_history(cluster);
+    s->floor_offset = s->floor_history ? last_offset_in(repl, s->floor_history) : -1;
     s->follows = repl_is_replica(repl);
     s->loading = repl_defers_role_change(repl);
     s->master_lost = repl_wants_failover(repl);

@@ -13,6 +13,7 @@ foreach name : [
     'migration/migration_file',
     'nodes_conf',
     'optional',
+    'ownership',
     'balance/planner',
     'placement',
     'recv',

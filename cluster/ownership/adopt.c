@@ -1,0 +1,280 @@
+/* What a node does with a committed map: its term, its role, its slot table and its keys. */
+#include "cluster/machine.h"
+
+enum { PAUSE_MS = 1000 };
+
+uint64_t cluster_map_version(const struct cluster *c)
+{
+    return c->ownership.live ? c->ownership.map->version : 0;
+}
+
+const struct map_line *ownership_line(const struct cluster *c)
+{
+    const struct ownership *o = &c->ownership;
+    return o->named && strcmp(o->named->shard, c->me->shard) == 0 ? o->named : map_shard(o->map, c->me->shard);
+}
+
+bool ownership_in_term(const struct cluster *c)
+{
+    const struct ownership *o = &c->ownership;
+    return o->term && node_is(c->me, CLUSTER_NODE_MASTER) && o->named && o->named == ownership_line(c);
+}
+
+/* A node that is ahead may have a role that only its map explains. A proposer stays in its shard. */
+bool ownership_fixes_role(const struct cluster *c, const struct cluster_node *n)
+{
+    const struct ownership *o = &c->ownership;
+    return o->live && (n->n_slots || (n == c->me->master && o->unsettled) ||
+                       (n->ownership.said.id == o->map->id && n->ownership.said.version > o->map->version));
+}
+
+/* ---- roles and slots ---- */
+
+static struct cluster_node *make_master(struct cluster *c, const struct map_line *line)
+{
+    struct cluster_node *n = node_find(c, line->master);
+    if (n && n != c->me && !node_is(n, CLUSTER_NODE_MASTER)) {
+        election_order_note(c, n, c->current_epoch); /* The next failed shard has its turn. */
+        node_set_master(c, n, NULL);
+    }
+    if (n) {
+        node_set_shard(c, n, line->shard);
+        n->config_epoch = line->epoch;
+    }
+    return n;
+}
+
+static void follow(struct cluster *c, struct cluster_node *master)
+{
+    if (!master || c->me->master == master)
+        return;
+    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+          master->name);
+    c->master_changed_shard = memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
+    become_replica_of(c, master, false);
+    memcpy(c->ownership.shard, c->me->shard, CLUSTER_NAME);
+    broadcast_pong(c, NULL);
+}
+
+static void take_own_role(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    const struct map_line *line = o->named && o->named->n_slots ? o->named : ownership_line(c);
+    const struct cluster_node *old = c->me->master;
+    if (line && line == o->named) {
+        if (node_is(c->me, CLUSTER_NODE_REPLICA)) {
+            trace(c, CLUSTER_TRACE_NOTICE, "Failover election won: I'm the new master.%s",
+                  ownership_reaches_floor(c) ? "" : " This node lacks the keys of its shard's last import.");
+            cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)line->epoch);
+        }
+        become_master(c);
+        (void)make_master(c, line);
+    } else if (line && !o->takeover && !(old && strcmp(old->name, line->master) == 0)) {
+        follow(c, make_master(c, line));
+    } else if (!line && old && old->master != c->me) {
+        follow(c, old->master);
+    }
+    /* A replica's shard ID changes with that of its master, but its data does not. */
+    if (memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0 && c->me->master && !c->foreign_data) {
+        cluster_jobs_demoted(c, false);
+        c->migrating.n = c->importing.n = 0;
+        c->foreign_data = true;
+        follow_master(c, false);
+    }
+    memcpy(o->shard, c->me->shard, CLUSTER_NAME);
+}
+
+void ownership_fill_table(struct cluster *c)
+{
+    const struct ownership_map *m = c->ownership.map;
+    take_own_role(c); /* first, because the new shard ID of a former master would carry over to its replicas */
+    uint16_t *index = arena_array(&c->out->arena, m->n + 1, sizeof *index);
+    for (size_t i = 0; i < m->n; i++) {
+        const struct cluster_node *n = m->lines[i].n_slots ? make_master(c, &m->lines[i]) : NULL;
+        index[i] = n ? (uint16_t)n->index : NOBODY;
+    }
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        uint16_t owner = m->owner[s] == MAP_NO_LINE ? NOBODY : index[m->owner[s]];
+        if (c->owner[s] != owner)
+            slot_assign(c, s, owner == NOBODY ? NULL : c->nodes[owner]);
+    }
+    for (size_t i = 0; i < c->migrating.n + c->importing.n; i++) { /* Open slots outlast a failover of their peer. */
+        struct move *open = i < c->migrating.n ? &c->migrating.v[i] : &c->importing.v[i - c->migrating.n];
+        const struct map_line *line = map_shard(m, open->node->shard);
+        if (line && line != c->ownership.named && node_find(c, line->master))
+            open->node = node_find(c, line->master);
+    }
+    c->slots_version++;
+    c->todo_state = c->todo_served = true;
+}
+
+/* `had` lists the slots of this shard in the previous table, and `granted` those that were expected to leave. Returns
+ * a master that has got some of this master's slots. */
+static struct cluster_node *note_moved_slots(struct cluster *c, const uint8_t *had, const uint8_t *granted, bool keeps)
+{
+    struct cluster_node *mine = c->me->master ? c->me->master : c->me, *heir = NULL;
+    uint8_t changed[WIRE_SLOTS];
+    slots_bitmap(c, mine, changed);
+    for (size_t i = 0; i < WIRE_SLOTS; i++)
+        changed[i] ^= had[i];
+    EACH_BIT(changed, s)
+    {
+        struct cluster_node *owner = slot_owner(c, s);
+        bool expected = bit_get(granted, s) || move_get(&c->migrating, s);
+        move_set(owner == mine ? &c->importing : &c->migrating, s, NULL);
+        if (!owner || same_shard(owner, c->me) || mine != c->me)
+            continue;
+        if (keeps && !expected && !heir)
+            trace(c, CLUSTER_TRACE_WARNING,
+                  "Slots starting at %u were assigned to %.40s without a migration. Their "
+                  "keys remain here until `ouro-slots fix` moves them.",
+                  s, owner->name);
+        if (keeps && !expected)
+            move_set(&c->importing, s, owner);
+        bit_set(c->ownership.stale, s);
+        c->ownership.any_stale = true;
+        heir = owner;
+    }
+    return heir;
+}
+
+/* ---- a new version ---- */
+
+static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
+{
+    struct ownership *o = &c->ownership;
+    buf_clear(&o->change);
+    if (o->live && m->version == o->map->version + 1)
+        (void)buf_append(&o->change, text);
+    buf_clear(&o->text);
+    map_write(m, &o->text);
+    buf_clear(&o->accepted);
+    o->map = m;
+    o->named = map_naming(m, c->me->name);
+    o->accepted_epoch = o->digest = 0;
+    o->unsettled = false;
+    round_stop(c);
+    o->round.start_at = c->now;
+    c->current_epoch = m->epoch > c->current_epoch ? m->epoch : c->current_epoch;
+    memcpy(o->shard, c->me->shard, CLUSTER_NAME);
+
+    uint64_t term = o->named ? o->named->term : 0;
+    bool is_new = term == o->next_term;
+    if (is_new && !o->term && o->live) {
+        memset(o->stale, 0xff, sizeof o->stale);
+        o->any_stale = true;
+    }
+    if (is_new && o->term && o->paused_term == o->term && !cluster_hands_over(c))
+        c->manual.paused_until = 0;
+    if (is_new || !o->live)
+        o->next_term = prng_u64(&c->rng) | 1;
+    o->term = is_new || term == o->term ? term : 0;
+    o->takeover &= !is_new;
+    o->live = true;
+}
+
+void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
+{
+    struct ownership *o = &c->ownership;
+    struct ownership_map *old = o->map;
+    const struct map_line *old_line = o->live ? ownership_line(c) : NULL, *line = map_shard(m, c->me->shard);
+    bool is_first = !o->live, is_forced = !is_first && m->version - old->version >= MAP_FORCED_STEP;
+    bool had_slots = c->me->n_slots > 0, had_term = ownership_in_term(c), stood = c->me->master || o->takeover;
+    uint64_t old_epoch = c->me->config_epoch;
+    uint8_t had[WIRE_SLOTS], granted[WIRE_SLOTS];
+    slots_bitmap(c, c->me->master ? c->me->master : c->me, had);
+    memcpy(granted, c->migrations.withheld, WIRE_SLOTS);
+    trace(c, is_forced || is_first ? CLUSTER_TRACE_NOTICE : CLUSTER_TRACE_VERBOSE,
+          "Using version %llu of the ownership map%s.", (unsigned long long)m->version,
+          is_forced ? ", which was forced without a majority of the masters" : "");
+    if (is_first)
+        inference_stop(c);
+    if (c->me->master && c->manual.master_offset >= 0 && old_line && (!line || line->term != old_line->term))
+        manual_reset(c); /* The master's pause holds only in the term in which it began. */
+    store(c, m, text);
+    handoff_settle(c);
+    ownership_fill_table(c);
+    struct cluster_node *heir = note_moved_slots(c, had, granted, (had_term && o->term) || is_forced);
+    order_step(c, is_first ? NULL : old);
+    map_free(old);
+    /* A node that was not just elected may have restarted with less data than a replica, or been replaced since. */
+    bool is_elected = stood && o->term, is_late = c->now - o->round.entered_at > c->config.node_timeout_ms / 2;
+    if (c->me->n_slots && !had_slots && !had_term && (!is_elected || is_late))
+        c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
+    if (!c->me->n_slots && c->config.allow_replica_migration && !c->importing.n && !cluster_jobs_importing(c))
+        follow(c, heir);
+    /* A vote saves the map that it is cast on, so other changes can wait. */
+    (is_first || heir || c->me->config_epoch != old_epoch ? save_durable : save_later)(c);
+    if (m->ended)
+        ownership_leave(c);
+}
+
+void ownership_leave(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    if (!o->live)
+        return;
+    trace(c, CLUSTER_TRACE_WARNING, "The ownership map has ended. Slots are now assigned by config epochs.");
+    round_stop(c);
+    inference_resume(c);
+    o->live = o->must_end = o->takeover = o->any_stale = false;
+    o->term = 0;
+    o->named = NULL;
+    o->next_term = prng_u64(&c->rng) | 1;
+    buf_clear(&o->drops);
+    for (size_t i = 0; i < c->n_nodes; i++)
+        c->nodes[i]->ownership.stray_since = 0;
+    order_step(c, NULL);
+    c->todo_state = true;
+    save_durable(c);
+}
+
+/* ---- each step ---- */
+
+static void delete_stale_keys(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);
+    EACH_BIT(o->stale, s)
+    if (map_owner(o->map, s) && map_owner(o->map, s) != o->named && !move_get(&c->importing, s) &&
+        !bit_get(c->migrations.busy, s) && !bit_get(o->order.take, s))
+        bit_set(slots, s);
+    act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
+    memset(o->stale, 0, sizeof o->stale);
+    o->any_stale = false;
+}
+
+void ownership_start(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    if (o->next_term || !ownership_support(c))
+        return;
+    o->next_term = prng_u64(&c->rng) | 1;
+    memcpy(o->shard, c->me->shard, CLUSTER_NAME);
+    o->pending_at = c->now;
+    o->named = o->live ? map_naming(o->map, c->me->name) : NULL;
+    if (o->live)
+        inference_stop(c);
+}
+
+void ownership_step(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    if (!o->live)
+        return;
+    o->term = c->me->master ? 0 : o->term;
+    if (c->loaded)
+        take_own_role(c);
+    round_step(c);
+    if (o->live)
+        handoff_settle(c);
+    order_step(c, NULL);
+    if (!ownership_in_term(c))
+        return;
+    lease_heard(c);
+    /* A pause for CLUSTER FAILOVER ends only with the term. Without a majority, writes are refused instead. */
+    if (o->paused_term == o->term && !c->lease.minority && c->manual.paused_until < c->now + PAUSE_MS)
+        c->manual.paused_until = c->now + ((msec_t)2 * PAUSE_MS);
+    if (o->any_stale && !c->repl.loading && !cluster_holds_back(c))
+        delete_stale_keys(c);
+}

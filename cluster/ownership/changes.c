@@ -1,0 +1,188 @@
+/* The changes that this node wants. Each is derived again from the map that it would change, so its conditions are
+ * checked on that map, and a change that another node has completed is simply no longer wanted. */
+#include "cluster/migration/migration_job.h"
+
+uint64_t change_epoch(const struct cluster *c, const struct ownership_map *m)
+{
+    uint64_t epoch = m->epoch >= c->current_epoch ? m->epoch + 1 : c->current_epoch;
+    return epoch > c->ownership.order.epoch ? epoch : c->ownership.order.epoch;
+}
+
+/* ---- the floor ---- */
+
+struct map_position change_position(const struct cluster *c)
+{
+    return (struct map_position){ c->repl.id, c->repl.offset - c->repl.quiet };
+}
+
+uint64_t cluster_floor_history(const struct cluster *c)
+{
+    const struct map_line *line = c->ownership.live ? ownership_line(c) : NULL;
+    return line && line->n_slots ? line->floor.history : 0;
+}
+
+bool ownership_reaches_floor(const struct cluster *c)
+{
+    uint64_t history = cluster_floor_history(c);
+    return !history || (c->repl.floor_history == history && c->repl.floor_offset >= ownership_line(c)->floor.offset);
+}
+
+/* Only CLUSTER FAILOVER FORCE ignores the floor. */
+bool ownership_bars_election(const struct cluster *c)
+{
+    return !ownership_reaches_floor(c) && !(c->manual.can_start && c->manual.master_offset < 0);
+}
+
+static void raise_floor(const struct cluster *c, struct map_position *floor, struct map_position to)
+{
+    if (floor->history == to.history ? to.offset > floor->offset : floor->history != c->repl.id)
+        *floor = to;
+}
+
+/* A master that serves below the floor lowers it, because otherwise none of its replicas could replace it. Files of
+ * an unknown position may well have the import, so the floor then moves to the start of the new history. */
+static void lower_floor(const struct cluster *c, struct map_position *floor)
+{
+    if (ownership_reaches_floor(c) || c->repl.floor_history != floor->history || cluster_holds_back(c) ||
+        c->repl.follows)
+        return;
+    if (c->repl.floor_offset >= 0)
+        floor->offset = c->repl.floor_offset;
+    else
+        *floor = (struct map_position){ c->repl.lineage ? 0 : c->repl.id, 0 };
+}
+
+/* MIGRATE does not wait for a failed replica. The floor rises once, as soon as the data has changed without it. */
+static void pass_skipped_replica(struct cluster *c, struct map_position *floor)
+{
+    struct map_position *skipped = &c->ownership.skipped, now = change_position(c);
+    if (!moves_skip_replica(c))
+        *skipped = (struct map_position){ 0 };
+    else if (skipped->history != now.history)
+        *skipped = now;
+    else if (now.offset > skipped->offset)
+        raise_floor(c, floor, (struct map_position){ now.history, skipped->offset + 1 });
+}
+
+/* ---- lead and drop ---- */
+
+bool change_wants_term(struct cluster *c)
+{
+    const struct ownership *o = &c->ownership;
+    const struct map_line *line = ownership_line(c);
+    if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && line != o->named) || !c->loaded || c->repl.leaving)
+        return false;
+    if (!ownership_in_term(c))
+        return lease_is_due(c);
+    return (o->paused_term == o->term && !cluster_hands_over(c)) || handoff_needs_term(c);
+}
+
+/* election.c has decided on an earlier map if this node has just completed another node's change. */
+static bool stands(const struct cluster *c)
+{
+    if (c->election.state != ELECTION_STANDING || !c->loaded || ownership_bars_election(c))
+        return false;
+    return !ownership_line(c) || strcmp(ownership_line(c)->master, c->me->master->name) == 0;
+}
+
+static void write_drop(const struct map_line *line, struct buf *b)
+{
+    if (line)
+        (void)buf_printf(b, ";%s,-", line->shard);
+}
+
+static void write_lead(const struct ownership_map *m, const struct cluster_node *n, uint64_t term, uint64_t epoch,
+                       struct buf *b)
+{
+    const struct map_line *old = map_shard(m, n->shard), *named = map_naming(m, n->name);
+    struct map_line line = old ? *old : (struct map_line){ 0 };
+    write_drop(named != old ? named : NULL, b);
+    memcpy(line.shard, n->shard, CLUSTER_NAME);
+    memcpy(line.master, n->name, CLUSTER_NAME);
+    line.term = term;
+    line.epoch = old && old == named ? old->epoch : epoch;
+    map_write_line(&line, b);
+}
+
+static void write_drops(const struct ownership *o, const struct ownership_map *m, struct buf *b)
+{
+    for (size_t at = 0; at < o->drops.n; at += CLUSTER_NAME)
+        write_drop(map_naming(m, o->drops.p + at), b);
+}
+
+/* Terms never repeat, so a request that has been overtaken matches no line. */
+void change_write_renewals(const struct cluster *c, struct buf *b)
+{
+    const struct ownership_map *m = c->ownership.map;
+    for (size_t i = 0; i < m->n; i++) {
+        const struct cluster_node *n = node_find(c, m->lines[i].master);
+        if (n && n->ownership.said.renews == m->lines[i].term && m->lines[i].term && n->n_slots)
+            write_lead(m, n, n->ownership.said.next_term, 0, b);
+    }
+}
+
+bool change_write_forced(const struct cluster *c, const struct ownership_map *base, struct buf *b)
+{
+    const struct ownership *o = &c->ownership;
+    uint64_t epoch = change_epoch(c, base);
+    write_drops(o, base, b);
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        const struct ownership_note *said = &n->ownership.said;
+        if (said->flags & NOTE_TAKEOVER && said->version == o->map->version && !n->master && !same_shard(n, c->me) &&
+            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !map_naming(base, n->name))
+            write_lead(base, n, said->next_term, epoch++, b);
+    }
+    if (o->takeover)
+        write_lead(base, c->me, o->next_term, epoch, b);
+    return o->takeover || o->drops.n;
+}
+
+/* ---- move, assign and floor ---- */
+
+static void write_own_line(struct cluster *c, struct buf *b)
+{
+    const struct ownership *o = &c->ownership;
+    struct map_line line = *o->named;
+    lower_floor(c, &line.floor);
+    pass_skipped_replica(c, &line.floor);
+    bool takes = o->order.since && bits_overlap(o->order.take, o->order.take), gains = takes;
+    if (takes)
+        raise_floor(c, &line.floor, change_position(c));
+    EACH_JOB(c, j)
+    if (handoff_may_move(c, j)) {
+        raise_floor(c, &line.floor, j->copy_end);
+        gains = true;
+    }
+    if (gains || o->order.epoch > line.epoch)
+        line.epoch = change_epoch(c, o->map);
+    if (line.epoch != o->named->epoch || memcmp(&line.floor, &o->named->floor, sizeof line.floor) != 0)
+        map_write_line(&line, b);
+    if (takes)
+        map_write_slots(o->order.take, b);
+    EACH_JOB(c, j)
+    if (handoff_may_move(c, j))
+        map_write_slots(j->slots, b);
+    if (o->order.since && bits_overlap(o->order.release, o->order.release)) {
+        (void)buf_append_str(b, ";-");
+        map_write_slots(o->order.release, b);
+    }
+}
+
+enum change_need change_write(struct cluster *c, struct buf *b)
+{
+    struct ownership *o = &c->ownership;
+    bool replaces = o->takeover || stands(c), in_term = ownership_in_term(c);
+    write_drops(o, o->map, b);
+    if (!b->n)
+        buf_clear(&o->drops);
+    if (replaces || change_wants_term(c)) {
+        write_lead(o->map, c->me, o->next_term, change_epoch(c, o->map), b);
+        return replaces || in_term ? CHANGE_NOW : CHANGE_SOON;
+    }
+    if (in_term)
+        write_own_line(c, b);
+    else if (o->named && o->named != ownership_line(c) && !o->named->n_slots)
+        write_drop(o->named, b); /* This node has left that shard. */
+    return b->n ? CHANGE_NOW : o->must_end ? CHANGE_SOON : CHANGE_NONE;
+}

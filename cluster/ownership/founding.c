@@ -1,0 +1,158 @@
+/* When a map begins and ends (part 4 of tests/model/ownership.pml).
+ *
+ * Each founding has a new cluster ID, so the founder needs no votes: a node agrees by taking the map, and nothing can
+ * be committed before a majority has. A node that stays outside the map makes the voters end it. */
+#include "cluster/machine.h"
+
+#include "common/crc64.h"
+
+enum {
+    AGREED_MS = 2000, /* for which all nodes have to show the same table */
+    STRAY_MS = 2000,  /* for a node with support to take the map */
+};
+
+/* ---- founding ---- */
+
+/* Under the rules of Redis, a slot belongs to the claim with the highest config epoch. */
+static bool knows_better(const struct cluster *c, const struct ownership_map *m)
+{
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
+        const struct cluster_node *owner = slot_owner(c, s);
+        const struct map_line *line = map_owner(m, s);
+        if (s && c->owner[s] == c->owner[s - 1] && m->owner[s] == m->owner[s - 1])
+            continue;
+        if (!line ? owner == c->me
+                  : owner && owner->config_epoch >= line->epoch && strcmp(owner->name, line->master) != 0)
+            return true;
+    }
+    return false;
+}
+
+/* A voter takes a first map only if that was just founded for it, because it may have forgotten its votes. */
+bool founding_admits(struct cluster *c, const struct ownership_map *m)
+{
+    const struct map_line *named = map_naming(m, c->me->name);
+    if (m->ended || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
+        return false;
+    return inference_is_idle(c) && !knows_better(c, m);
+}
+
+/* Writes the slot table as the lines of a map, one for each range. */
+static void write_table(const struct cluster *c, bool with_terms, struct buf *b)
+{
+    struct cluster_range r = { 0, -1 };
+    const struct cluster_node *n;
+    while (cluster_next_range(c, r.last + 1, &r, &n)) {
+        struct map_line line = { .epoch = n->config_epoch };
+        memcpy(line.shard, n->shard, CLUSTER_NAME);
+        memcpy(line.master, n->name, CLUSTER_NAME);
+        line.term = !with_terms ? 0 : n == c->me ? c->ownership.next_term : n->ownership.said.next_term;
+        map_write_line(&line, b);
+        (void)buf_printf(b, ",%d-%d", r.first, r.last);
+    }
+}
+
+static bool counts(const struct cluster *c, const struct cluster_node *n)
+{
+    return n != c->me && !node_is(n, CLUSTER_NODE_HANDSHAKE) && (n->n_slots || !node_is(n, CLUSTER_NODE_FAIL));
+}
+
+/* Returns what keeps this node from announcing its table, or NULL. */
+static const char *obstacle(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (counts(c, n) && !(n->ownership.support & WIRE_MAP_WANTED))
+            return n->proved_at ? "unsupported-node" : "unreachable-node";
+        if (n != c->me && n->n_slots && c->me->n_slots && same_shard(n, c->me))
+            return "busy";
+    }
+    if (c->n_nodes < 2 || !c->slots_assigned)
+        return "no-cluster";
+    bool has_open_slots = !c->me->master && (c->migrating.n || c->importing.n);
+    bool may_be_replaced = c->lease.earning || c->lease.minority;
+    return !c->loaded || may_be_replaced || has_open_slots || !inference_is_idle(c) ? "busy" : NULL;
+}
+
+/* The founder is the owner of the lowest assigned slot. It needs answers from after the wait. */
+static bool all_agree(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    bool same = true, recent = true;
+    o->agreed_since = o->agreed_since ? o->agreed_since : c->now;
+    msec_t due = o->agreed_since + AGREED_MS;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        bool differs = n->ownership.said.digest != o->digest, is_old = n->proved_at < due;
+        if (!counts(c, n))
+            continue;
+        same &= !differs;
+        recent &= !is_old;
+        if (!n->n_probes && (differs ? c->now - n->proved_at > AGREED_MS / 4 : is_old && c->now >= due))
+            probe(c, n);
+    }
+    o->agreed_since = same ? o->agreed_since : 0;
+    return same && recent && c->now >= due;
+}
+
+static void try_founding(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    struct cluster_range first;
+    const struct cluster_node *founder;
+    o->why_none = obstacle(c);
+    buf_clear(&c->text);
+    if (!o->why_none)
+        write_table(c, false, &c->text);
+    uint64_t digest = c->text.n ? crc64(0, buf_bytes(&c->text)) | 1 : 0;
+    o->agreed_since = digest == o->digest ? o->agreed_since : 0;
+    o->digest = digest;
+    if (!digest || !cluster_next_range(c, 0, &first, &founder) || founder != c->me || !all_agree(c))
+        return;
+    buf_clear(&c->text);
+    map_write_header(prng_u64(&c->rng) | 1, 1, 0, false, &c->text);
+    write_table(c, true, &c->text);
+    struct ownership_map *m = map_apply(NULL, buf_bytes(&c->text));
+    o->agreed_since = 0;
+    if (!m)
+        return;
+    ownership_adopt(c, m, BYTES(""));
+    ownership_announce(c);
+}
+
+/* ---- ending ---- */
+
+/* Only an answer shows that a node is outside the map. Silence does not. */
+static bool is_stray(const struct cluster_node *n)
+{
+    const struct ownership_peer *p = &n->ownership;
+    return p->stray_since && (!(p->support & WIRE_MAP_WANTED) || n->proved_at - p->stray_since >= STRAY_MS);
+}
+
+/* If half of the voters are outside the map, it can never be ended by a commit, so each node leaves on its own. That is
+ * also how a node that has missed the end of one map gets to the next. */
+static void watch_strays(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    unsigned lost_voters = 0;
+    bool any = !c->config.ownership_map;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
+            probe(c, n);
+        any |= is_stray(n) && !node_is(n, CLUSTER_NODE_FAIL);
+        lost_voters += is_stray(n) && n->n_slots;
+    }
+    o->must_end = any && (c->me->n_slots || !c->config.ownership_map);
+    if (2 * lost_voters >= o->map->voters)
+        ownership_leave(c);
+}
+
+void ownership_cron(struct cluster *c)
+{
+    c->ownership.digest = c->config.ownership_map ? c->ownership.digest : 0;
+    if (c->ownership.live)
+        watch_strays(c);
+    else if (c->config.ownership_map)
+        try_founding(c);
+}

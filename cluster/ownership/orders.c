@@ -1,0 +1,120 @@
+/* The CLUSTER commands that change ownership. With a map, they only record what the operator wants. changes.c proposes
+ * it, and CLUSTER_COMMITTED tells the waiting clients the result. */
+#include "cluster/machine.h"
+
+#include <inttypes.h>
+
+#include "cluster/forget.h"
+
+/* The round starts after this step, so that the commands of a transaction form one change. */
+static void await_commit(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    o->order.since = c->now;
+    o->round.start_at = max_ms(o->round.start_at, c->now + 1);
+    c->out->reply.pending = true;
+}
+
+bool ownership_has_owner(const struct cluster *c, unsigned slot)
+{
+    const struct ownership_order *order = &c->ownership.order;
+    return bit_get(order->take, slot) || (slot_owner(c, slot) && !bit_get(order->release, slot));
+}
+
+void order_slot(struct cluster *c, unsigned slot, bool take)
+{
+    struct ownership_order *order = &c->ownership.order;
+    if (!take && slot_owner(c, slot) != c->me && !bit_get(order->take, slot))
+        return slot_assign(c, slot, NULL); /* until the owner next answers */
+    bit_clear(take ? order->release : order->take, slot);
+    bit_set(take ? order->take : order->release, slot);
+    await_commit(c);
+}
+
+/* Only the new owner can take a slot. Until it does, the old one sends clients there for keys that it lacks. */
+void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
+{
+    unsigned slot = (unsigned)cmd->slot;
+    const struct cluster_node *owner = slot_owner(c, slot);
+    if (n == c->me && (owner != n || c->ownership.order.since)) {
+        possession_save_slot(c, slot);
+        order_slot(c, slot, true);
+    } else if (n == owner) {
+        move_set(&c->importing, slot, NULL);
+    }
+    if (!cmd->keys_in_slot || owner != c->me)
+        move_set(&c->migrating, slot, owner == c->me && n != owner ? n : NULL);
+}
+
+/* A master that still answers keeps its slots, as it would if it were met again. A later FORGET removes it. */
+static bool forget(struct cluster *c, struct bytes name)
+{
+    const struct cluster_node *n = command_node(c, name);
+    const struct map_line *line = name.n == CLUSTER_NAME ? map_naming(c->ownership.map, name.p) : NULL;
+    bool is_refused = n && (n == c->me || n == c->me->master || node_is_needed_by_replica(c, n));
+    if (!line || is_refused || (n ? line->n_slots && cluster_node_is_alive(c, n, 0) : nodes_blacklisted(c, name.p)))
+        return false;
+    (void)buf_append(&c->ownership.drops, name);
+    reply_ok(c);
+    return !n;
+}
+
+bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
+{
+    struct ownership *o = &c->ownership;
+    bool leaves = cmd->kind == CLUSTER_REPLICATE || cmd->kind == CLUSTER_REPLICATE_NO_ONE;
+    if (cmd->kind == CLUSTER_FORGET)
+        return forget(c, cmd->name);
+    if (cmd->kind == CLUSTER_ADDSLOTS && c->me->master) {
+        reply_error(c, "ERR Slots can be assigned only to a master");
+    } else if (leaves && o->unsettled && (c->me->master ? command_node(c, cmd->name) != c->me->master : o->takeover)) {
+        reply_error(c, "TRYAGAIN This node is waiting for the outcome of its election");
+    } else if (cmd->kind != CLUSTER_BUMPEPOCH) {
+        o->takeover &= cmd->kind != CLUSTER_REPLICATE || !cmd->dataset_empty;
+        return false;
+    } else if (c->me->master || (o->term && !o->order.since && o->map->epoch && o->named->epoch == o->map->epoch)) {
+        reply_status(c, "STILL %" PRIu64, c->me->config_epoch);
+    } else {
+        o->order.epoch = change_epoch(c, o->map) + 1;
+        reply_status(c, "BUMPED %" PRIu64, o->order.epoch);
+        await_commit(c);
+    }
+    return true;
+}
+
+/* Forgets the parts of the order that the map satisfies. The operator has decided on the basis of the old map. */
+static const char *update(struct cluster *c, const struct ownership_map *old)
+{
+    struct ownership *o = &c->ownership;
+    EACH_BIT(o->order.release, s)
+    if (slot_owner(c, s) != c->me)
+        bit_clear(o->order.release, s);
+    EACH_BIT(o->order.take, s)
+    {
+        const struct map_line *before = old ? map_owner(old, s) : NULL, *now = map_owner(o->map, s);
+        if (slot_owner(c, s) == c->me)
+            bit_clear(o->order.take, s);
+        else if (old && now && (!before || strcmp(before->shard, now->shard) != 0))
+            return "ERR A slot has been assigned to another node in the meantime";
+    }
+    return NULL;
+}
+
+void order_step(struct cluster *c, const struct ownership_map *old)
+{
+    enum { TIMEOUT_MIN_MS = 2000 };
+    struct ownership *o = &c->ownership;
+    if (!o->order.since || c->out->reply.pending)
+        return;
+    const char *error = !o->live || c->me->master ? "TRYAGAIN The role of this node or the ownership map has changed"
+                        : o->unsettled            ? NULL
+                                                  : update(c, old);
+    bool waits = o->unsettled || c->me->config_epoch < o->order.epoch || bits_overlap(o->order.take, o->order.take) ||
+                 bits_overlap(o->order.release, o->order.release);
+    if (!error && waits && c->now - o->order.since <= max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS))
+        return;
+    if (!error && waits)
+        error = "CLUSTERDOWN A majority of the masters has not confirmed the change; it may still take effect";
+    o->order = (struct ownership_order){ 0 };
+    act(c, CLUSTER_COMMITTED)->error = error;
+}

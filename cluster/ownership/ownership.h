@@ -1,0 +1,134 @@
+/* The ownership map: its state in the cluster machine, and the functions of its files. Private to cluster/. */
+#pragma once
+
+#include "cluster/ownership/map_text.h"
+
+struct cluster_link;
+struct job;
+
+/* The flags of a note. A PING may carry ASK or PROPOSE, and its PONG carries AGREED, REFUSED or neither. */
+enum {
+    NOTE_TAKEOVER = 1, /* the sender has been sent CLUSTER FAILOVER TAKEOVER */
+    NOTE_IMPORTS = 2,  /* it has an import job */
+    NOTE_ASK = 4,
+    NOTE_IF_FAILED = 8, /* with ASK: vote only if the sender's master has failed */
+    NOTE_IF_LOST = 16,  /* with ASK: vote only if a majority of the voters is unreachable */
+    NOTE_PROPOSE = 32,
+    NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
+    NOTE_REFUSED = 128,
+};
+
+/* The numbers of WIRE_EXT_OWNERSHIP, in their order on the wire. */
+struct ownership_note {
+    uint64_t id, version; /* of the sender's map */
+    uint64_t flags;
+    uint64_t epoch, accepted_epoch; /* of the request; of the proposal that comes with a vote */
+    uint64_t term, next_term;
+    uint64_t renews; /* the term that any proposer may replace with next_term, or 0 */
+    uint64_t digest; /* without a map: of the sender's slot table, or 0 if it is not ready for one */
+};
+
+struct ownership_peer {
+    uint8_t support; /* the WIRE_MAP_ flags of its last frame */
+    struct ownership_note said;
+    msec_t stray_since; /* it has been outside this node's map since then; 0 if it is not */
+    uint64_t asked_in;  /* the serial number of the round that awaits its answer */
+    uint16_t line;      /* in the map that decides that round */
+};
+
+struct ownership_round {
+    uint64_t request; /* the flags of its PINGs; 0 while no round is running */
+    uint64_t serial, epoch;
+    struct ownership_map *forced; /* its voters decide instead of the current ones; or NULL */
+    uint8_t answered[MAP_LINES_MAX / 8];
+    unsigned answers, collisions;
+    struct buf text;       /* the proposal; while asking, the latest one that came with a vote */
+    uint64_t text_epoch;   /* in which that was accepted */
+    bool refused, waiting; /* waiting: a change is wanted, and start_at includes its delay */
+    bool won;              /* the votes of `epoch` still count for the next version */
+    msec_t start_at, again_at, entered_at;
+};
+
+struct ownership {
+    struct ownership_map *map; /* NULL if this node has never had one */
+    bool live;                 /* the map applies: it has not ended, and this node has not left it */
+    struct buf text, change;   /* of the whole map; from the previous version to this one, if that is known */
+    struct buf accepted;       /* the proposal for the next version */
+    uint64_t accepted_epoch;
+    bool unsettled;    /* this node's own proposal may still be committed */
+    msec_t pending_at; /* when it last made or accepted a proposal */
+    struct ownership_round round;
+    bool announcing, was_asked; /* the next PING carries `change`; the next PONG carries the following */
+    struct ownership_note answer;
+    struct bytes answer_map;
+
+    const struct map_line *named; /* the line that names this node, or NULL */
+    char shard[CLUSTER_NAME];     /* whose data this node has */
+    uint64_t term, next_term;     /* the one that this process holds, or 0; the one that it would commit */
+    uint64_t paused_term;         /* in which this master has paused for CLUSTER FAILOVER */
+    uint8_t stale[WIRE_SLOTS];    /* it deletes its keys in those of these slots that another shard owns */
+    bool any_stale, takeover, must_end;
+    struct map_position skipped; /* a failed replica has no more than this of an import by MIGRATE */
+    struct buf drops;            /* the IDs of forgotten masters whose lines are to be removed */
+    struct ownership_order {     /* what operators' commands are waiting for */
+        uint8_t take[WIRE_SLOTS], release[WIRE_SLOTS];
+        uint64_t epoch; /* BUMPEPOCH: the lowest config epoch that satisfies it, or 0 */
+        msec_t since;   /* 0: there is no order */
+    } order;
+
+    uint64_t digest;
+    msec_t agreed_since; /* the founder has seen `digest` on all nodes since then, or 0 */
+    const char *why_none;
+};
+
+/* ---- notes.c ---- */
+uint8_t ownership_support(const struct cluster *);
+void ownership_extend(struct cluster *, struct frame *, const struct cluster_node *to); /* a PING or PONG */
+void ownership_announce(struct cluster *); /* sends the last change to all nodes */
+/* Handles a PING or PONG of a known node, before it is answered or anything else is taken from it. */
+void ownership_heard(struct cluster *, const struct cluster_link *, struct cluster_node *, const struct frame *);
+void ownership_write(const struct cluster *, struct buf *);
+bool ownership_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */
+void ownership_clear(struct ownership *); /* frees everything; also initializes a zeroed struct */
+
+/* ---- rounds.c ---- */
+void round_answer(struct cluster *, struct cluster_node *asker, const struct frame *, struct bytes proposal);
+void round_heard(struct cluster *, struct cluster_node *voter, struct bytes accepted);
+void round_stop(struct cluster *);
+void round_step(struct cluster *);
+msec_t ownership_deadline(const struct cluster *);
+
+/* ---- changes.c ---- */
+enum change_need { CHANGE_NONE, CHANGE_SOON, CHANGE_NOW };
+enum change_need change_write(struct cluster *, struct buf *);    /* the lines that this node wants to change */
+void change_write_renewals(const struct cluster *, struct buf *); /* the terms that other masters have asked for */
+bool change_write_forced(const struct cluster *, const struct ownership_map *base, struct buf *); /* false: no order */
+uint64_t change_epoch(const struct cluster *, const struct ownership_map *); /* a config epoch above all others */
+bool change_wants_term(struct cluster *);
+struct map_position change_position(const struct cluster *); /* the end of this node's data */
+bool ownership_reaches_floor(const struct cluster *);
+bool ownership_bars_election(const struct cluster *);
+
+/* ---- adopt.c ---- */
+void ownership_adopt(struct cluster *, struct ownership_map *, struct bytes text); /* takes the map */
+void ownership_leave(struct cluster *);
+void ownership_fill_table(struct cluster *);
+const struct map_line *ownership_line(const struct cluster *); /* of this node's shard, or NULL */
+bool ownership_in_term(const struct cluster *);
+bool ownership_fixes_role(const struct cluster *, const struct cluster_node *); /* its own frames do not count */
+void ownership_start(struct cluster *); /* acts only once, in the first step with support */
+void ownership_step(struct cluster *);
+
+/* ---- founding.c, orders.c, handoff.c ---- */
+bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
+void ownership_cron(struct cluster *);
+void order_slot(struct cluster *, unsigned slot, bool take);
+bool ownership_has_owner(const struct cluster *, unsigned slot); /* once the waiting commands have taken effect */
+void ownership_setslot_node(struct cluster *, const struct cluster_command *, struct cluster_node *);
+bool ownership_command(struct cluster *, const struct cluster_command *); /* false: the ordinary code continues */
+void order_step(struct cluster *, const struct ownership_map *old);       /* `old` is NULL unless the map is new */
+bool handoff_may_move(const struct cluster *, const struct job *);
+bool handoff_needs_term(const struct cluster *); /* a grant has to be withdrawn */
+void handoff_settle(struct cluster *);           /* ends the jobs that the map has decided */
+void handoff_heard(struct cluster *);            /* this replica's master has answered */
+void handoff_finished(struct cluster *, struct job *, bool success);

@@ -1,0 +1,113 @@
+"""Clusters with `cluster-ownership-map yes`. The simulators cover the races; these tests cover the drivers and the tools."""
+
+import signal
+
+import pytest
+
+from cluster import REDIS_CLI, VALKEY_SERVER, Cluster, key_slot
+from harness import Error, wait_until
+from migration_harness import ended, form
+from replication_harness import caught_up
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
+ARGS = ["--cluster-ownership-map", "yes", "--appendonly", "yes", "--cluster-replica-validity-factor", "0",
+        "--enable-debug-command", "yes", "--cluster-node-timeout", "1000"]
+KEYS = ["key:%d" % i for i in range(300)]
+
+
+def version(node):
+    return int(node.cluster_info().get("cluster_ownership_map_version", 0))
+
+
+def wait_for_map(cluster):
+    def agreed():
+        versions = {version(n) for n in cluster.alive()}
+        return len(versions) == 1 and 0 not in versions
+    wait_until(agreed, 30, what="all nodes use one version of the map")
+    cluster.wait_ok()
+
+
+def write(cluster, value, keys=KEYS):
+    with cluster.client() as client:
+        assert [client.cmd("SET", key, value) for key in keys] == [b"OK"] * len(keys)
+
+
+def wait_for_values(cluster, value, keys=KEYS):
+    """Waits for replies that are not errors, and then requires the value."""
+    def read():
+        try:
+            with cluster.client() as client:
+                values = [client.cmd("GET", key) for key in keys]
+        except (OSError, AssertionError):
+            return None
+        return None if any(isinstance(v, Error) for v in values) else set(values)
+    assert wait_until(read, 30, what="all slots are served") == {value}
+
+
+def test_a_stale_replica_does_not_take_back_migrated_slots():
+    with Cluster(7, args=ARGS) as c:
+        source, target, _, _, successor, standby, stale = c.nodes
+        form(c, 4)
+        assert stale.cmd("CLUSTER", "REPLICATE", source.id()) == b"OK"
+        wait_for_map(c)
+        keys = [key for key in KEYS if key_slot(key) < 4096]
+        write(c, "old", keys)
+        caught_up(source, stale)
+        stale.stop(signal.SIGKILL)
+        write(c, "new", keys)
+        caught_up(source, successor)
+        source.may_die = True
+        source.stop(signal.SIGKILL)
+        wait_until(lambda: successor.me()["slots"], 30, what="the replica takes over")
+        c.wait_ok()
+
+        assert target.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 0) == b"OK"  # It answers no PING from now on.
+        assert successor.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 4095, "NODE", target.id()) == b"OK"
+        ended(successor)
+        wait_until(standby.is_master, 30, what="the target is replaced")
+        stale.start()
+        assert target.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+        wait_for_map(c)
+        wait_for_values(c, b"new", keys)
+
+
+def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
+    with Cluster(3, args=ARGS) as c:
+        first, second, third = c.create().nodes
+        write(c, "1")
+        wait_for_map(c)
+        assert "does not support strong mode" in first.cmd("CONFIG", "SET", "strong", "yes")
+
+        before = version(first)
+        c.cli("reshard", first.address, "--cluster-from", first.id(), "--cluster-to", second.id(), "--cluster-slots", 60,
+              "--cluster-yes")
+        wait_for_map(c)
+        assert c.owner(59) is second and version(first) >= before + 60
+        assert third.cmd("CLUSTER", "BUMPEPOCH") == b"BUMPED %d" % third.me()["epoch"]
+        slot = max(key_slot(key) for key in KEYS)
+        assert third.cmd("CLUSTER", "DELSLOTS", slot) == b"OK"
+        wait_until(lambda: all(n.cluster_info()["cluster_slots_assigned"] == "16383" for n in c.nodes), 30,
+                   what="all nodes know that the slot is released")
+        c.cli("fix", first.address)
+        wait_for_map(c)
+        wait_for_values(c, b"1")
+
+        before = version(first)
+        for node in c.nodes:
+            node.stop(signal.SIGKILL)
+        for node in c.nodes:
+            node.start()
+        wait_for_map(c)
+        assert version(first) > before
+        wait_for_values(c, b"1")
+
+        other = c.add(VALKEY_SERVER)  # Without Valkey, this is an Ouro node without support.
+        assert other.cmd("CLUSTER", "MEET", "127.0.0.1", first.port, first.bus_port) == b"OK"
+        wait_until(lambda: all(n.cluster_info()["cluster_ownership_map_status"] == "unsupported-node" for n in c.nodes[:3]),
+                   30, what="the map has ended")
+        c.wait_ok()
+        c.cli("reshard", first.address, "--cluster-from", first.id(), "--cluster-to", other.id(), "--cluster-slots", 3,
+              "--cluster-yes")
+        c.wait_ok()
+        assert c.owner(60) is other
+        wait_for_values(c, b"1")

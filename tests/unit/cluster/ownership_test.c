@@ -1,0 +1,231 @@
+/* The text of the ownership map, and its rounds in a simulated network. */
+#include "cluster/machine.h"
+#include "tests/unit/cluster/world.h"
+
+#define TIMEOUT 2000
+#define SHARD_A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
+#define SHARD_B "bbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbbb"
+#define NODE_1  "1111111111111111111111111111111111111111"
+#define NODE_2  "2222222222222222222222222222222222222222"
+#define FIRST   "7,1,0;" SHARD_A "," NODE_1 ",5,1,0,0,0-99,200-200;" SHARD_B "," NODE_2 ",6,2,10,40,100-199"
+
+/* ---- the text ---- */
+
+static void expect_change(const char *change, const char *expected)
+{
+    struct ownership_map *first = map_apply(NULL, BYTES(FIRST)), *next = map_apply(first, bytes_of_str(change));
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    if (next)
+        map_write(next, &text);
+    cr_assert_str_eq(buf_cstr(&text), expected, "%s", change);
+    buf_done(&text);
+    map_free(first);
+    map_free(next);
+}
+
+Test(ownership, a_change_moves_and_releases_slots_and_removes_shards)
+{
+    expect_change(FIRST, FIRST);
+    expect_change("7,2,1;" SHARD_B "," NODE_2 ",6,3,10,50,99-99;-,0-9",
+                  "7,2,0;" SHARD_A "," NODE_1 ",5,1,0,0,10-98,200-200;" SHARD_B "," NODE_2 ",6,3,10,50,99-199");
+    expect_change("7,2,1;" SHARD_A ",-", "7,2,0;" SHARD_B "," NODE_2 ",6,2,10,40,100-199");
+    expect_change("7,2,1;" SHARD_A ",-;-,100-199", "7,2,0,ended;" SHARD_B "," NODE_2 ",6,2,10,40");
+}
+
+Test(ownership, a_malformed_or_misplaced_change_is_refused)
+{
+    static const char *const texts[] = {
+        "",
+        "0,1,0",
+        "8,2,1",
+        "7,3,2",
+        "7,1,1",
+        "7,2,1,other",
+        "7,2,1;-,5-4",
+        "7,2,1;-,0-16384",
+        "7,2,1;-,5",
+        "7,2,1;" SHARD_A "," NODE_1 ",5,1,0",
+        "7,2,1;" SHARD_A ",1,5,1,0,0",
+        "7,2,1;" SHARD_A "," NODE_2 ",5,1,0,0",
+        "7,2,1;" SHARD_A "," NODE_1 ",5,18446744073709551615,0,0",
+    };
+    for (size_t i = 0; i < sizeof texts / sizeof *texts; i++)
+        expect_change(texts[i], "");
+}
+
+/* ---- the rounds ---- */
+
+static void settle(void)
+{
+    cr_assert(cworld_run_until(&w, cworld_has_map, 20000), "%s %s", cworld_disagreement(&w), w.broken);
+}
+
+static void found(int nodes, int masters)
+{
+    make_world(nodes, masters, 1, TIMEOUT);
+    for (int i = 0; i < nodes; i++)
+        cworld_set_support(&w, i, true);
+    settle();
+}
+
+static const struct ownership *state_of(int i)
+{
+    return &w.nodes[i].m->ownership;
+}
+
+static struct cluster_reply change_slot(int i, enum cluster_command_kind kind, int slot)
+{
+    struct cluster_range r = { slot, slot };
+    return cworld_command(&w, i, (struct cluster_command){ .kind = kind, .ranges = &r, .n_ranges = 1 });
+}
+
+static void fail_over(int i, enum cluster_failover how)
+{
+    cr_assert_not(cworld_command(&w, i, (struct cluster_command){ .kind = CLUSTER_FAILOVER, .failover = how }).error);
+}
+
+static void forget(int i, int other)
+{
+    char name[CLUSTER_NAME + 1];
+    cworld_name(other, name);
+    cr_assert_not(cworld_command(&w, i, (struct cluster_command){ CLUSTER_FORGET, bytes_of_str(name) }).error);
+}
+
+static void run_until_accepted(int i)
+{
+    for (usec_t end = w.now + 1000000; !state_of(i)->accepted.n; cworld_run(&w, w.now + 10))
+        cr_assert_lt(w.now, end);
+}
+
+Test(ownership, founding_does_not_interrupt_the_masters)
+{
+    found(6, 3);
+    cr_assert_eq(cluster_map_version(w.nodes[0].m), 1);
+    for (int i = 0; i < 3; i++)
+        cr_assert(ownership_in_term(w.nodes[i].m));
+    done();
+}
+
+Test(ownership, the_commands_of_a_transaction_are_one_change)
+{
+    found(6, 3);
+    (void)change_slot(0, CLUSTER_DELSLOTS, 16383);
+    cr_assert(change_slot(0, CLUSTER_ADDSLOTS, 16383).pending);
+    cr_assert(change_slot(0, CLUSTER_ADDSLOTS, 16383).error);
+    cr_assert(change_slot(0, CLUSTER_DELSLOTS, 0).pending);
+    cr_assert(cworld_command(&w, 0, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH }).pending);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_eq(cluster_map_version(w.nodes[5].m), 2);
+    cr_assert_eq(cworld_owner(&w, 5, 16383), 0);
+    cr_assert_eq(cworld_owner(&w, 5, 0), CWORLD_NOWHERE);
+    done();
+}
+
+Test(ownership, a_proposal_is_completed_after_its_proposer_and_its_voter_have_restarted)
+{
+    found(6, 3);
+    cworld_side(&w, 2, 1);
+    cr_assert_not(change_slot(0, CLUSTER_DELSLOTS, 16383).pending);
+    cr_assert(change_slot(0, CLUSTER_ADDSLOTS, 16383).pending);
+    run_until_accepted(1);
+    for (int i = 0; i < 2; i++) {
+        cworld_kill(&w, i);
+        cworld_lose_power(&w, i);
+    }
+    cworld_start(&w, 1);
+    cworld_heal(&w);
+    cworld_run_for(&w, 4 * TIMEOUT);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 2, 16383), 3);
+    cr_assert_not_null(cluster_importing_from(w.nodes[2].m, 16383), "the former owner keeps its keys");
+    done();
+}
+
+Test(ownership, a_master_stays_paused_for_a_failover_until_it_has_a_new_term)
+{
+    found(6, 3);
+    uint64_t term = state_of(0)->term;
+    uint32_t number;
+    fail_over(3, CLUSTER_FAILOVER_DEFAULT);
+    while (!state_of(0)->paused_term)
+        cworld_run(&w, w.now + 10);
+    cworld_freeze(&w, 3);
+    for (usec_t end = w.now + 20000000; cworld_write(&w, 0, 0, &number) != CWORLD_OK; cworld_run_for(&w, 1))
+        cr_assert_lt(w.now, end);
+    cr_assert_neq(state_of(0)->term, term);
+    cworld_thaw(&w, 3);
+    cworld_run_for(&w, TIMEOUT);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 1, 0), 0);
+    done();
+}
+
+Test(ownership, takeovers_force_a_map_only_with_a_majority_of_its_voters)
+{
+    found(6, 3);
+    for (int i = 0; i < 3; i++)
+        cworld_side(&w, i, 1);
+    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cr_assert_eq(cluster_map_version(w.nodes[3].m), 1);
+    fail_over(4, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_gt(cluster_map_version(w.nodes[3].m), MAP_FORCED_STEP);
+    cworld_heal(&w);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 0, 0), 3);
+    cr_assert_eq(cworld_owner(&w, 0, 6000), 4);
+    done();
+}
+
+Test(ownership, the_last_master_recovers_by_forgetting_the_others)
+{
+    found(3, 3);
+    cworld_kill(&w, 1);
+    cworld_kill(&w, 2);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    forget(0, 1);
+    forget(0, 2);
+    cworld_run_for(&w, 500);
+    struct cluster_range rest = { 5461, 16383 };
+    cr_assert(
+        cworld_command(&w, 0, (struct cluster_command){ CLUSTER_ADDSLOTS, .ranges = &rest, .n_ranges = 1 }).pending);
+    settle();
+    cr_assert_eq(state_of(0)->map->n, 1);
+    done();
+}
+
+static bool has_ended(struct cworld *x)
+{
+    return !cluster_map_version(x->nodes[0].m);
+}
+
+Test(ownership, a_node_that_has_missed_the_end_joins_the_next_map)
+{
+    found(6, 3);
+    cworld_kill(&w, 5);
+    cworld_set_support(&w, 4, false);
+    cr_assert(cworld_run_until(&w, has_ended, 1000));
+    cworld_set_support(&w, 4, true);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    settle();
+    cworld_start(&w, 5);
+    cr_assert_neq(state_of(5)->map->id, state_of(0)->map->id);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    settle();
+    cr_assert_eq(state_of(5)->map->id, state_of(0)->map->id);
+    done();
+}
+
+Test(ownership, a_node_returns_to_the_map_after_a_reset)
+{
+    found(6, 3);
+    uint64_t id = state_of(0)->map->id;
+    cr_assert_not(cworld_command(&w, 5, (struct cluster_command){ .kind = CLUSTER_RESET }).error);
+    cr_assert_eq(cluster_map_version(w.nodes[5].m), 0);
+    cworld_meet(&w, 5, 0);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    settle();
+    cr_assert_eq(state_of(5)->map->id, id);
+    done();
+}
