@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster_repl.h"
 #include "tests/sim/addresses.h"
 #include "tests/sim/cluster_checks.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/node_strong.h"
@@ -258,7 +259,8 @@ static void write_file(struct bus_node *b, struct bytes text, struct bytes jobs,
 static void save(struct bus_node *b, const struct cluster_action *a)
 {
     msec_t slow_ms = b->crew->save_ms;
-    if (!b->saving.n && !slow_ms && (!migration_running(b->machine) || cluster_is_replica(b->machine)))
+    if (!b->saving.n && !slow_ms && !b->crew->map &&
+        (!migration_running(b->machine) || cluster_is_replica(b->machine)))
         return write_file(b, a->save.bytes, a->save.migrations, a->save.durable);
     if (!b->saving.n)
         world_timer(b->w, b->host, world_now(b->w) + (msec_t)world_between(b->w, 0, 4 + (uint64_t)slow_ms), TAG_SAVED);
@@ -425,6 +427,8 @@ static void step(struct bus_node *b, struct cluster_event *e)
     arm(b);
     witness_disk_flush(&b->witness, b->w, cluster_witness(b->machine));
     b->stepping = false;
+    if (b->crew->map)
+        map_checks_step(b->crew->map, b->i);
     if (!b->migrations)
         return;
     migration_checks_step(b->crew->migration_checks, b->i);
@@ -547,6 +551,7 @@ static struct cluster_config config_of(const struct bus_node *b)
         .allow_replica_migration = b->crew->replicas_migrate,
         .repl_timeout_ms = 6 * b->crew->repl_ping_period,
         .migration_log_max = 4,
+        .ownership_map = b->crew->supports_map[b->i],
         .persistence = b->migrations ? persistences[node_persistence(b->data)] : CLUSTER_PERSISTENCE_UNKNOWN,
     };
 }

@@ -20,6 +20,11 @@ struct crew {
     int keys;                                  /* that can move */
     struct cluster_range key_slots[NODE_KEYS]; /* each key is in the last slot of its range */
 
+    /* Only with --map. */
+    struct map_checks *map;
+    bool supports_map[CREW_MAX];
+    bool takes_over; /* the operator's next failover is a TAKEOVER */
+
     /* Only with --places (places_play.c). */
     const char *hosts[CREW_MAX], *zones[CREW_MAX]; /* IP addresses, which never change; availability-zone or NULL */
     msec_t save_ms;                                /* Every save of nodes.conf takes up to this long. */

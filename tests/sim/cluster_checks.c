@@ -18,10 +18,11 @@ struct cluster_checks {
     enum cluster_failover ordered[CREW_MAX]; /* the option of the last CLUSTER FAILOVER that the node accepted */
     uint64_t own_epoch[CREW_MAX];            /* the highest config epoch that it had as a master */
     msec_t promoted_at[CREW_MAX];
+    enum promotion stood[CREW_MAX]; /* with a map: in its last proposal, which may be committed much later */
 };
 
 /* The owner of a slot that can move, before a step. */
-struct ownership {
+struct slot_state {
     const struct cluster_node *owner;
     uint64_t epoch;
     bool unclaimed;
@@ -91,7 +92,7 @@ static msec_t promoted_at(const struct cluster_checks *k, const struct cluster_n
 
 /* Cluster specification: a frame moves a slot only to a node with a higher config epoch than its owner has. */
 static void check_ownership(const struct cluster_checks *k, int node, const struct cluster *c, unsigned slot,
-                            struct ownership was)
+                            struct slot_state was)
 {
     const struct cluster_node *owner = slot_owner(c, slot);
     if (!was.owner || was.unclaimed || !owner || owner == was.owner || owner == c->me)
@@ -120,7 +121,7 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
 }
 
 static void trace_owners(const struct cluster_checks *k, int node, const struct cluster *c, struct bytes packet,
-                         const struct ownership *was)
+                         const struct slot_state *was)
 {
     struct frame f;
     for (int key = 0; key < k->crew->keys; key++) {
@@ -148,7 +149,7 @@ bool cluster_checks_is_barred(const struct crew *crew, int node)
         if (master && barrier_stops(master, &request))
             return true;
     }
-    return possession_bars_election(c);
+    return c->ownership.live ? ownership_bars_election(c) : possession_bars_election(c);
 }
 
 void cluster_checks_unsaved(struct cluster_checks *k, int node)
@@ -160,15 +161,16 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
                          struct cluster_actions *out)
 {
     const struct cluster_node *master = c->me->master;
-    bool manual = c->manual.can_start;
+    bool had_map = c->ownership.live, manual = c->manual.can_start;
     bool was_asking = c->election.state == ELECTION_ASKING;
+    bool was_proposing = c->ownership.round.request == NOTE_PROPOSE;
     unsigned voters = c->size;
-    struct ownership was[NODE_KEYS];
+    struct slot_state was[NODE_KEYS];
     int tracked = e->kind == CLUSTER_PACKET ? k->crew->keys : 0;
     for (int key = 0; key < tracked; key++) {
         unsigned slot = bus_node_key_slot(k->crew, key);
         const struct cluster_node *owner = slot_owner(c, slot);
-        was[key] = (struct ownership){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
+        was[key] = (struct slot_state){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
         was[key].failed = owner && node_is(owner, CLUSTER_NODE_FAIL);
         was[key].unclaimed |= bit_get(c->migrations.busy, slot);
         was[key].offered = owner == c->me && (move_get(&c->migrating, slot) || survey_is_running(c));
@@ -176,9 +178,16 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     cluster_step(c, e, out);
     if (world_tracing && tracked)
         trace_owners(k, node, c, e->packet.frame, was);
-    for (int key = 0; key < tracked; key++)
+    had_map |= c->ownership.live;
+    for (int key = 0; key < tracked && !had_map; key++)
         check_ownership(k, node, c, bus_node_key_slot(k->crew, key), was[key]);
+    if (had_map && (c->ownership.map->version >= MAP_FORCED_STEP || !c->me->n_slots))
+        k->own_epoch[node] = 0; /* A forced map can undo an epoch. */
     check_own_epoch(k, node, c);
+    if (c->election.state == ELECTION_STANDING && c->ownership.round.request == NOTE_PROPOSE && !was_proposing)
+        k->stood[node] = !c->manual.can_start          ? PROMOTED_BY_FAILURE
+                         : c->manual.master_offset < 0 ? PROMOTED_BY_FORCE
+                                                       : PROMOTED_BY_FAILOVER;
     bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
     if (order)
         k->ordered[node] = e->command.failover;
@@ -188,9 +197,11 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         return;
     k->promoted_at[node] = world_now(k->crew->w);
     order |= master->master == c->me && !c->me->n_slots; /* it ends a cycle of replicas, and claims nothing */
-    if (!order && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
+    if (!order && !had_map && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;
+    if (had_map && !order)
+        return k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT, k->stood[node]);
     k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT,
                          manual || order ? how : PROMOTED_BY_FAILURE);
 }

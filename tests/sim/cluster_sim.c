@@ -5,6 +5,8 @@
  *   ouro-cluster-sim --runs N --masters M    only runs in which a third of M masters fail; by default, every 20th seed
  *   ouro-cluster-sim --figures SIZE...       gossip, time to detect and to elect, of a cluster of that many nodes
  *   ouro-cluster-sim --quick --figures 1000  without the part that waits for a silent node
+ *                    --map                   with the ownership map; nodes withdraw and restore their support
+ *                    --restart               with --figures: also the time until all nodes serve after a restart
  *                    --settle MS             how long to wait before gossip is counted
  */
 #include "tests/sim/cluster_world.h"
@@ -17,13 +19,14 @@
 #include <time.h>
 
 #include "common/assert.h"
+#include "common/stat.h"
 
 /* A thousand nodes touch gigabytes at random, so huge pages save many page faults and TLB misses. */
 __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 /* ---- random runs ---- */
 
-static bool verbose, quick;
+static bool verbose, quick, with_map, restarts;
 static msec_t settle_ms = -1;
 
 static unsigned pick(struct cworld *w, unsigned n)
@@ -92,7 +95,7 @@ static void freeze_or_thaw(struct cworld *w, int i)
 static void fault(struct cworld *w)
 {
     int i = (int)pick(w, (unsigned)w->n);
-    switch (pick(w, 8)) {
+    switch (pick(w, 8 + with_map)) {
     case 0:
     case 1:
         kill_or_start(w, i);
@@ -114,7 +117,23 @@ static void fault(struct cworld *w)
     case 7:
         ask_replicate(w, i);
         break;
+    case 8:
+        say(w, "change the support for the map of", i);
+        if (!w->nodes[i].frozen)
+            cworld_set_support(w, i, !w->nodes[i].supports_map);
+        break;
     }
+}
+
+static void support_everywhere(struct cworld *w)
+{
+    for (int i = 0; i < w->n && with_map; i++)
+        cworld_set_support(w, i, true);
+}
+
+static bool is_settled(struct cworld *w)
+{
+    return with_map && w->n > 1 ? cworld_has_map(w) : cworld_converged(w);
 }
 
 static void peace(struct cworld *w)
@@ -125,6 +144,7 @@ static void peace(struct cworld *w)
     for (int i = 0; i < w->n; i++)
         if (!w->nodes[i].m)
             cworld_start(w, i);
+    support_everywhere(w);
     say(w, "peace", 0);
 }
 
@@ -140,6 +160,15 @@ static void meet_all(struct cworld *w, int masters)
         cworld_meet(w, i, (int)pick(w, (unsigned)i));
 }
 
+static void describe(const struct cworld *w, int i)
+{
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    cluster_info(w->nodes[i].m, &(struct stat_out){ .to = STAT_TO_INFO, .text = &b });
+    cluster_write_nodes(w->nodes[i].m, false, &b);
+    printf("n%d:\n%s", i, buf_cstr(&b));
+    buf_done(&b);
+}
+
 static bool run(uint64_t seed)
 {
     struct cworld w;
@@ -149,12 +178,13 @@ static bool run(uint64_t seed)
     cworld_init(&w, n, seed, 500 + 250 * (msec_t)prng_below(&r, 5));
     w.verbose = verbose;
     w.writes = true;
+    support_everywhere(&w);
     if (prng_below(&r, 8) == 0)
         meet_all(&w, masters);
     else
         cworld_form(&w, masters);
     const char *what = NULL;
-    if (!cworld_run_until(&w, cworld_converged, 10000))
+    if (!cworld_run_until(&w, seed % 4 ? is_settled : cworld_converged, 10000))
         what = "it did not come up";
     cworld_write_back(&w); /* ADDSLOTS and gossip do not fsync */
     for (unsigned k = 4 + pick(&w, 12); k > 0 && !what && !w.broken; k--) {
@@ -163,8 +193,10 @@ static bool run(uint64_t seed)
     }
     if (!what) {
         peace(&w);
-        if (!cworld_run_until(&w, cworld_converged, 60000) && !w.broken)
+        if (!cworld_run_until(&w, is_settled, 60000) && !w.broken)
             what = "it did not converge";
+        for (int i = 0; i < n && what && verbose; i++)
+            describe(&w, i);
     }
     if (w.broken)
         what = w.broken;
@@ -217,19 +249,38 @@ static uint64_t bytes_sent(const struct cworld *w, uint64_t *ret_frames)
     return bytes;
 }
 
+static bool restart_all(struct cworld *w)
+{
+    enum { SAVE_US = 2000 };
+    usec_t at = w->now;
+    w->save_us = SAVE_US;
+    for (int i = 0; i < w->n; i++)
+        cworld_kill(w, i);
+    for (int i = 0; i < w->n; i++)
+        cworld_start(w, i);
+    bool ok = cworld_run_until(w, is_settled, 60000);
+    w->save_us = 0;
+    printf("%5d nodes restart together: %s after %.2f s\n", w->n, ok ? "all serve" : "not all serve",
+           (double)(w->now - at) / 1e6);
+    return ok;
+}
+
 static int figures(int n, msec_t timeout)
 {
     struct cworld w;
     clock_t begin = clock();
     cworld_init(&w, n, 1, timeout);
     w.big = n > 100;
+    support_everywhere(&w);
     cworld_form(&w, n / 2);
     usec_t at = w.now;
-    if (!cworld_run_until(&w, cworld_converged, 60000)) {
+    if (!cworld_run_until(&w, is_settled, 60000)) {
         printf("%d nodes did not converge: %s\n", n, cworld_disagreement(&w));
         return 1;
     }
     double up = (double)(w.now - at) / 1e6;
+    if (restarts && !restart_all(&w))
+        return 1;
     cworld_run_for(&w, settle_ms >= 0 ? settle_ms : 2 * timeout); /* the burst of the start is over */
     uint64_t frames, frames_before, before = bytes_sent(&w, &frames_before);
     msec_t window = timeout > 10000 ? timeout : 10000; /* the PINGs of a large cluster come in waves */
@@ -290,14 +341,18 @@ int main(int argc, char **argv)
             verbose = true;
         else if (!strcmp(argv[i], "--settle") && i + 1 < argc)
             settle_ms = strtoll(argv[++i], NULL, 10);
+        else if (!strcmp(argv[i], "--map"))
+            with_map = true;
+        else if (!strcmp(argv[i], "--restart"))
+            restarts = true;
         else if (!strcmp(argv[i], "--quick"))
             quick = true;
         else if (!strcmp(argv[i], "--figures")) {
             sizes = i + 1;
             break;
         } else {
-            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--trace] |\n"
-                            "       [--quick] [--timeout MS] [--settle MS] --figures SIZE...\n",
+            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--map] [--trace] |\n"
+                            "       [--map] [--restart] [--quick] [--timeout MS] [--settle MS] --figures SIZE...\n",
                     argv[0]);
             return 2;
         }
@@ -308,7 +363,8 @@ int main(int argc, char **argv)
         return failed != 0;
     }
     for (uint64_t k = 0; k < runs; k++)
-        failed += masters || (seed + k) % 20 == 0 ? !mass_failure_run(seed + k, masters, verbose) : !run(seed + k);
+        failed += masters || (seed + k) % 20 == 0 ? !mass_failure_run(seed + k, masters, with_map, verbose)
+                                                  : !run(seed + k);
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed\n", runs, seed, failed);
     return failed != 0;
 }

@@ -133,6 +133,8 @@ void cworld_step(struct cworld *w, int i, struct cluster_event *ev)
     ASSERT(p->m && !p->frozen);
     ev->now = ms(w) + 1000000;
     ev->wall = WALL_START + ms(w) + p->wall_skew;
+    p->repl.floor_history = cluster_floor_history(p->m);
+    p->repl.floor_offset = p->repl.offset;
     ev->repl = p->repl;
     cluster_actions_clear(&w->actions);
     cluster_step(p->m, ev, &w->actions);
@@ -141,6 +143,8 @@ void cworld_step(struct cworld *w, int i, struct cluster_event *ev)
     perform(w, p, &w->actions);
     if (!w->big)
         check_claims(w, p);
+    if (map_history_note(&w->maps, p->m, &p->last_map) == MAP_DIFFERS)
+        w->broken = "two nodes have different texts for one version of the map";
     usec_t at = (cluster_deadline(p->m) - 1000000) * 1000;
     at = at > w->now ? at : w->now + 1000;
     if (!p->next_tick || at < p->next_tick || p->next_tick <= w->now) {
@@ -655,11 +659,9 @@ bool cworld_has(const struct cworld *w, int i, uint32_t number)
 
 /* ---- life and death ---- */
 
-void cworld_start(struct cworld *w, int i)
+static struct cluster_config config_of(const struct cworld *w, int i)
 {
-    struct cworld_node *p = &w->nodes[i];
-    ASSERT(!p->m);
-    struct cluster_config config = {
+    return (struct cluster_config){
         .announce_ip = "127.0.0.1",
         .port = (uint16_t)(PORT + i),
         .bus_port = (uint16_t)(PORT + i + 10000),
@@ -671,7 +673,35 @@ void cworld_start(struct cworld *w, int i)
         .allow_replica_migration = true,
         .require_full_coverage = true,
         .allow_pubsubshard_when_down = true,
+        .ownership_map = w->nodes[i].supports_map,
     };
+}
+
+void cworld_set_support(struct cworld *w, int i, bool supports)
+{
+    w->nodes[i].supports_map = supports;
+    struct cluster_config config = config_of(w, i);
+    if (w->nodes[i].m)
+        cworld_step(w, i, &(struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+}
+
+bool cworld_has_map(struct cworld *w)
+{
+    uint64_t version = 0;
+    for (int i = 0; i < w->n; i++) {
+        uint64_t own = w->nodes[i].m ? cluster_map_version(w->nodes[i].m) : version;
+        if (w->nodes[i].m && (!own || (version && own != version)))
+            return false;
+        version = own;
+    }
+    return cworld_converged(w);
+}
+
+void cworld_start(struct cworld *w, int i)
+{
+    struct cworld_node *p = &w->nodes[i];
+    ASSERT(!p->m);
+    struct cluster_config config = config_of(w, i);
     if (!p->durable.n)
         copy_file(&p->durable, &p->disk);
     p->m = cluster_new(&config, prng_u64(&w->rng));
@@ -796,6 +826,7 @@ void cworld_done(struct cworld *w)
     mem_free(w->heap);
     mem_free(w->nodes);
     mem_free(w->claims);
+    map_history_done(&w->maps);
     cluster_actions_done(&w->actions);
 }
 

@@ -7,6 +7,7 @@
 
 #include "cluster/cluster.h"
 #include "common/prng.h"
+#include "tests/sim/map_history.h"
 
 #define CWORLD_NOWHERE (-1)
 
@@ -21,6 +22,8 @@ struct cworld_node {
     struct buf disk;        /* nodes.conf */
     struct buf durable;     /* the version of it that survives a power failure */
     bool disk_fails;
+    bool supports_map;      /* cluster-ownership-map */
+    uint64_t last_map;      /* for map_history_note */
     usec_t next_tick, last_step;
     usec_t busy_until;      /* it is blocked in a durable save */
     msec_t wall_skew;
@@ -57,6 +60,7 @@ struct cworld {
     bool big;               /* no check after every step */
     struct claims *claims;  /* who has ever owned a slot under an epoch */
     size_t n_claims;
+    struct map_history maps;
     uint64_t next_write;
     const char *broken;     /* an invariant that did not hold */
     char why[400];
@@ -72,6 +76,8 @@ void cworld_done(struct cworld *);
 void cworld_form(struct cworld *, int masters);
 void cworld_name(int i, char name[CLUSTER_NAME + 1]); /* of node i in a formed cluster */
 void cworld_start(struct cworld *, int i);         /* a process with what is on its disk and in its data */
+void cworld_set_support(struct cworld *, int i, bool); /* sets cluster-ownership-map; not on a frozen node */
+bool cworld_has_map(struct cworld *);              /* all that live agree, and use one version of the map */
 void cworld_run(struct cworld *, usec_t until);
 void cworld_run_for(struct cworld *, msec_t);
 /* Runs until `done`, at most for `most`; false: it was not. Looks every 10 ms. */

@@ -21,7 +21,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "                [--strong | --strong-off | --map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -32,6 +32,7 @@ static const char usage[] =
     "  --sentinel    simulate a master with replicas and Sentinels\n"
     "  --strong      simulate strong mode; the seed chooses the topology unless an option above does\n"
     "  --strong-off  run the clients and checks of --strong against servers with `strong no`, which must fail\n"
+    "  --map         set cluster-ownership-map; in a fifth of the runs, nodes withdraw and restore their support\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
     "  --keep-going  continue after a violation, and count the violations by kind\n"
@@ -89,7 +90,7 @@ static struct run_result run_gateway(uint64_t seed)
 {
     run_forwarding(seed);
     enum play_mode chosen = play_mode;
-    if (chosen == PLAY_PLAIN && seed % 2)
+    if (chosen == PLAY_PLAIN && seed % 2 && !play_with_map)
         play_mode = PLAY_STRONG;
     struct run_result result = run_transactions(seed);
     play_mode = chosen;
@@ -113,6 +114,11 @@ static void run_remaining(const struct options *o)
         progress->sum.states += one.states;
         progress->sum.handoffs += one.handoffs;
         progress->sum.excused += one.excused;
+        progress->sum.versions += one.versions;
+        progress->sum.foundings += one.foundings;
+        progress->sum.forced_maps += one.forced_maps;
+        progress->sum.excused_forced += one.excused_forced;
+        progress->sum.excused_floor += one.excused_floor;
         progress->sum.replies += one.replies;
         progress->sum.forced += one.forced;
         progress->sum.ended_runs += one.ended_runs;
@@ -179,7 +185,11 @@ static int random_runs(const struct options *o)
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed: %" PRIu64 " states compared, %" PRIu64
            " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
            sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
-    if (sum->handoffs)
+    if (sum->versions)
+        printf("%" PRIu64 " maps checked, of which %" PRIu64 " were founded and %" PRIu64 " forced; %" PRIu64
+               " moves of keys checked; %" PRIu64 " keys excused by a forced map and %" PRIu64 " below the floor\n",
+               sum->versions, sum->foundings, sum->forced_maps, sum->handoffs, sum->excused_forced, sum->excused_floor);
+    else if (sum->handoffs)
         printf("%" PRIu64 " handoffs of keys checked; %" PRIu64 " keys hit a documented limit\n", sum->handoffs,
                sum->excused);
     if (sum->replies)
@@ -203,6 +213,8 @@ static int parse_option(struct options *o, char **argv)
         play_mode = PLAY_STRONG;
     else if (strcmp(*argv, "--strong-off") == 0)
         play_mode = PLAY_STRONG_OFF;
+    else if (strcmp(*argv, "--map") == 0)
+        play_with_map = true;
     else if (strcmp(*argv, "--cluster") == 0)
         o->run = run_cluster;
     else if (strcmp(*argv, "--migrations") == 0)
@@ -237,6 +249,10 @@ int main(int argc, char **argv)
         }
         if (argv[i][0] != '-')
             argv[1 + files++] = argv[i];
+    }
+    if (play_with_map && play_mode != PLAY_PLAIN) {
+        (void)fputs("ouro-sim: the ownership map does not support strong mode yet\n", stderr);
+        return 2;
     }
     bool ok = true;
     for (int i = 1; i <= files; i++)

@@ -36,7 +36,7 @@ static bool all_replaced(struct cworld *w)
     return promoted == o->failed;
 }
 
-bool mass_failure_run(uint64_t seed, int masters, bool verbose)
+bool mass_failure_run(uint64_t seed, int masters, bool with_map, bool verbose)
 {
     static const msec_t TIMEOUTS_MS[] = { 2000, 5000, 15000 };
     static const usec_t LATENCIES_US[] = { 500, 1000, 5000 }, SAVES_US[] = { 0, 2000, 10000, 30000 };
@@ -52,8 +52,10 @@ bool mass_failure_run(uint64_t seed, int masters, bool verbose)
     w.ctx = &o;
     w.big = w.n > 100;
     w.delay_max = LATENCIES_US[prng_below(&rng, 3)];
+    for (int i = 0; i < w.n; i++)
+        cworld_set_support(&w, i, with_map);
     cworld_form(&w, masters);
-    bool ok = cworld_run_until(&w, cworld_converged, 10000);
+    bool ok = cworld_run_until(&w, with_map ? cworld_has_map : cworld_converged, 10000);
     cworld_run_for(&w, 1000 + (msec_t)prng_below(&rng, (uint64_t)w.node_timeout / 2));
     w.save_us = SAVES_US[prng_below(&rng, 4)];
     w.verbose = verbose;

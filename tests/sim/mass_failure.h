@@ -5,4 +5,4 @@
 #include <stdint.h>
 
 /* Runs one seed, and prints the violation if it returns false. With `masters` 0, the seed chooses 6 or 12. */
-bool mass_failure_run(uint64_t seed, int masters, bool verbose);
+bool mass_failure_run(uint64_t seed, int masters, bool with_map, bool verbose);

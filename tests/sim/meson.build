@@ -7,12 +7,12 @@ sim_repl = static_library('sim_repl', 'repl_node.c', 'node_clients.c', 'node_dis
   dependencies: [sim_world_dep, replication_dep])
 sim_repl_dep = declare_dependency(link_with: sim_repl, dependencies: [sim_world_dep, replication_dep])
 sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'whole.c', 'places_play.c', 'crew_play.c', 'cluster_checks.c',
-  'addresses.c', 'resharding.c', 'migration_node.c', 'migration_checks.c',
+  'addresses.c', 'map_checks.c', 'map_history.c', 'resharding.c', 'migration_node.c', 'migration_checks.c',
   'strong_play.c', 'strong_clients.c', 'strong_checks.c', 'strong_faults.c', 'strong_recovery.c',
   'strong_invariants.c', 'strong_standing.c', 'strong_standalone.c', 'strong_cluster.c',
   'tx_play.c', 'tx_node.c', 'tx_programs.c', 'tx_history.c', 'forward_play.c',
   'group.c', 'sentinel_node.c', 'play.c', 'nemesis.c', 'promises.c', '../../server/drivers/cluster/cluster_repl.c')
 # Cluster nodes have a world of their own: thousands of nodes, whole frames, no byte streams.
-cluster_world = static_library('cluster_world', 'cluster_world.c', 'redis_rules.c', dependencies: [cluster_dep])
+cluster_world = static_library('cluster_world', 'cluster_world.c', 'map_history.c', 'redis_rules.c', dependencies: [cluster_dep])
 cluster_world_dep = declare_dependency(link_with: cluster_world, dependencies: [cluster_dep])
 cluster_sim_src = files('cluster_sim.c', 'mass_failure.c')

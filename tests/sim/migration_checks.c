@@ -7,6 +7,7 @@
 #include "common/assert.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/cluster_checks.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/node_strong.h"
 #include "tests/sim/strong_standing.h"
 
@@ -93,7 +94,7 @@ static bool is_replaced(const struct migration_checks *k, int node)
 
 static void excuse(struct migration_checks *k, int key, int node, const char *why)
 {
-    if (!k->keys[key].excused)
+    if (!k->keys[key].excused && !k->crew->map)
         world_trace(k->crew->w, -1, "key %d is no longer checked: node %d %s", key, node, why);
     k->keys[key].excused = true;
 }
@@ -102,6 +103,8 @@ static void excuse(struct migration_checks *k, int key, int node, const char *wh
 
 void migration_checks_serving(struct migration_checks *k, int key, uint32_t nodes)
 {
+    if (k->crew->map)
+        return map_checks_serving(k->crew->map, key, nodes);
     int first = -1;
     for (int i = 0; i < k->crew->n; i++) {
         if (!(nodes >> i & 1))
@@ -133,6 +136,8 @@ static bool predecessor_claims(const struct migration_checks *k, int key, int no
 
 void migration_checks_read(struct migration_checks *k, int key, int node)
 {
+    if (k->crew->map)
+        return map_checks_read(k->crew->map, key, node);
     const struct key *x = &k->keys[key];
     uint64_t value = node_key(data_of(k, node), key);
     if (x->excused || is_replaced(k, node))
@@ -173,6 +178,8 @@ static void expect(struct migration_checks *k, int key, int node)
 /* A master that has lost its last writes can repeat one of them exactly, and the ledger cannot tell the two apart. */
 void migration_checks_written(struct migration_checks *k, int key, int node)
 {
+    if (k->crew->map)
+        return map_checks_written(k->crew->map, key, node);
     write_id write = node_last_put(data_of(k, node), key);
     if (may_have_outdated_record(k, key, node))
         return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
@@ -305,6 +312,10 @@ static void changed(struct migration_checks *k, int key, int node, enum migratio
 {
     enum migration_state before = k->seen[node][key];
     k->seen[node][key] = state;
+    if (k->crew->map) {
+        map_checks_job(k->crew->map, key, node, state);
+        return k->crew->job_changed(k->crew->ctx, node, key, state);
+    }
     if (before == MIGRATION_STATE_SUCCESS)
         k->began_at[node][key] = world_now(k->crew->w);
     if (before == MIGRATION_STATE_RESOLVING && state == MIGRATION_STATE_SUCCESS)
@@ -432,6 +443,8 @@ static bool restores_lost_write(const struct migration_checks *k, int key, int n
 
 void migration_checks_promoted(struct migration_checks *k, int node, bool forced)
 {
+    if (k->crew->map)
+        map_checks_promoted(k->crew->map, node, forced);
     /* A replica that missed both an export and the return of the slot is stopped only by the importer's barrier. */
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
@@ -454,7 +467,7 @@ bool migration_checks_is_barred(const struct migration_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
     int master = c->me->master ? c->me->master->port - BUS_NODE_PORT : node;
-    bool barred = cluster_checks_is_barred(k->crew, node), missed = false;
+    bool barred = cluster_checks_is_barred(k->crew, node), missed = k->crew->map;
     for (int key = 0; key < k->crew->keys; key++)
         missed |= k->keys[key].unaware >> node & 1;
     for (int key = 0; key < k->crew->keys && c->joined_at; key++)
@@ -487,6 +500,8 @@ void migration_checks_bumped(struct migration_checks *k, int node)
 
 void migration_checks_crashed(struct migration_checks *k, int node)
 {
+    if (k->crew->map)
+        map_checks_crashed(k->crew->map, node);
     for (int i = 0; i < k->crew->n; i++)
         k->uncounted_at[i][node] = world_now(k->crew->w);
     for (int key = 0; key < k->crew->keys; key++) {
@@ -497,7 +512,7 @@ void migration_checks_crashed(struct migration_checks *k, int node)
 
 bool migration_checks_excused(const struct migration_checks *k, int key)
 {
-    return k->keys[key].excused;
+    return k->crew->map ? map_checks_may_need_repair(k->crew->map) : k->keys[key].excused;
 }
 
 uint64_t migration_checks_handoffs(const struct migration_checks *k)

@@ -7,6 +7,7 @@
  * Some windows last only a millisecond, such as the one between a vote and its arrival. An ambush waits for such a
  * moment (world_moment) and then hits the process or the link involved. */
 #include "tests/sim/addresses.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/strong_play.h"
 
 enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
@@ -391,6 +392,8 @@ static void before_fault(struct nemesis *n)
         p->topology->serve(p);
     for (int s = 0; s < p->shards_n; s++)
         promises_advance(p, s);
+    if (p->crew && p->crew->map)
+        map_checks_before_fault(p->crew->map);
     p->faults++;
 }
 

@@ -3,11 +3,13 @@
 
 #include "common/assert.h"
 #include "tests/sim/addresses.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/strong_play.h"
 
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
 
 enum play_mode play_mode;
+bool play_with_map;
 
 static struct node_config random_config(struct world *w)
 {
@@ -150,6 +152,8 @@ void play_for(struct play *p, msec_t ms)
         p->next_write = world_now(p->w) + (msec_t)world_between(p->w, 1, (uint64_t)p->write_gap);
         if (!p->idle)
             p->topology->serve(p);
+        if (p->crew && p->crew->map)
+            map_checks_operate(p->crew->map);
         promises_check_service(p);
     } while (world_now(p->w) < until);
 }
@@ -209,14 +213,16 @@ void play_resync(struct play *p, int member)
 }
 
 /* A replica that finds a loss more than a minute after it happened keeps its data, but leaves the decision to an
- * operator, because a failover would discard too many newer writes. */
+ * operator, because a failover would discard too many newer writes. So does one that lacks its shard's floor. */
 static void decide_old_losses(struct play *p)
 {
     enum { RECENT_MS = 60 * 1000 };
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
-        if (data && node_repl(data) && node_facts(data)->refused && !repl_wants_failover(node_repl(data)) &&
-            node_facts(data)->refused_at - p->faults_from > RECENT_MS)
+        if (!data || !node_repl(data) || !node_facts(data)->refused)
+            continue;
+        if (repl_wants_failover(node_repl(data)) ? p->crew && p->crew->map && cluster_checks_is_barred(p->crew, i)
+                                                 : node_facts(data)->refused_at - p->faults_from > RECENT_MS)
             play_resync(p, i);
     }
 }
@@ -238,6 +244,8 @@ void play_await_agreement(struct play *p, const char *kind)
             problem = shard_problem(p, s, since);
         if (!problem && p->crew)
             problem = addresses_problem(p->crew->addresses);
+        if (!problem && p->crew && p->crew->map)
+            problem = map_checks_problem(p->crew->map);
         if (!problem && p->strong)
             problem = strong_play_problem(p, since);
         if (!problem)

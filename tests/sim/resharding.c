@@ -184,7 +184,7 @@ static void serve(struct play *p)
 static void operate(struct play *p, int member)
 {
     struct bus_node *b = resharding_of(p)->crew.nodes[member];
-    int dice = any_below(p->w, 100);
+    int dice = p->crew->takes_over ? 99 : any_below(p->w, 100);
     if (!bus_node_runs(b))
         return;
     if (!is_master(b))
@@ -507,7 +507,7 @@ static void choose_layout(struct crew *crew)
     crew->keys = KEYS;
     crew->partial_coverage = world_chance(w, 70);
     crew->replicas_migrate = world_chance(w, 30);
-    crew->like_valkey = world_chance(w, 10);
+    crew->like_valkey = world_chance(w, 10) && !play_with_map;
     int with_slots = crew->masters - world_chance(w, 35), shift = any_below(w, crew->masters);
     for (int key = 0, slot = 0; key < KEYS; key++) {
         crew->key_slots[key] = (struct cluster_range){ slot, slot + key % 2 };
@@ -562,8 +562,8 @@ static struct run_result run(uint64_t seed, bool with_transactions)
     struct run_result result = crew_play_end(&r.play);
     result.ended_runs = checked.ended_runs;
     result.transactions = checked.transactions;
-    result.handoffs = migration_checks_handoffs(r.crew.migration_checks);
-    for (int key = 0; key < KEYS; key++)
+    result.handoffs += migration_checks_handoffs(r.crew.migration_checks);
+    for (int key = 0; key < KEYS && !play_with_map; key++)
         result.excused += migration_checks_excused(r.crew.migration_checks, key);
     buf_done(&r.crew.migration_links);
     migration_checks_free(r.crew.migration_checks);

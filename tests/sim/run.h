@@ -9,11 +9,14 @@ struct run_result {
     uint64_t handoffs, excused; /* of keys in migrations: those that were checked, and those that hit a known limit */
     uint64_t replies, forced;   /* in strong mode: replies that were checked, and uses of REPLICATION FORCE */
     uint64_t ended_runs, transactions; /* with --gateway: runs in which all locks ended, and atomic programs */
+    uint64_t versions, foundings, forced_maps; /* with --map */
+    uint64_t excused_forced, excused_floor;    /* likewise: keys, by the reason for which they were not checked */
 };
 
 /* PLAY_STRONG_OFF has the clients, faults and checks of PLAY_STRONG, but the servers run with `strong no`. */
 enum play_mode { PLAY_PLAIN, PLAY_STRONG, PLAY_STRONG_OFF };
 extern enum play_mode play_mode;
+extern bool play_with_map; /* clusters use the ownership map */
 
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */

@@ -104,6 +104,8 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
     const struct node *old = p->members[master].data;
     if (!play_is_master(p, master) || p->members[master].boot_at >= c->asked_at[node])
         return;
+    if (p->members[node].boot_at >= c->asked_at[node]) /* With a map, an election outlasts the winner's process. */
+        return;
     if (!ledger_contains(p->ledger, node_holds(p->members[node].data), node_facts(old)->acknowledged))
         world_fail(p->w, "failover-loses-writes", "CLUSTER FAILOVER promotes node %d without writes that node %d has "
                    "acknowledged", node, master);
@@ -154,7 +156,7 @@ static void operate(struct play *p, int member)
         bus_node_bump_epoch(b);
         return;
     }
-    uint64_t dice = world_between(p->w, 0, 99);
+    uint64_t dice = c->crew.takes_over ? 99 : world_between(p->w, 0, 99);
     p->ordered_at = c->asked_at[member] = world_now(p->w);
     p->shards[p->members[member].shard].disturbed = true;
     hurt(p, member);

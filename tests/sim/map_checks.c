@@ -1,0 +1,325 @@
+/* See map_checks.h. The newest map is the highest version that any node has had. A master is current if that map has a
+ * term of its process. */
+#include "tests/sim/map_checks.h"
+
+#include <inttypes.h>
+
+#include "cluster/machine.h"
+#include "common/memory/alloc.h"
+#include "tests/sim/map_history.h"
+
+struct key {
+    uint64_t value;  /* of the last write by a current master */
+    write_id head;   /* its dataset right afterward, or 0 if the value is unknown */
+    write_id import; /* the target's dataset at the end of the last move's copy */
+    uint64_t grant;  /* the term in which a current master has granted the key, until the next write */
+    uint64_t granted_value;
+    bool excused;
+};
+
+struct map_checks {
+    struct play *p;
+    struct crew *crew;
+    struct map_history history;
+    uint64_t last[CREW_MAX];
+    struct ownership_map *newest;
+    bool is_mixed, takes_over, had_gap;
+    uint32_t outside;  /* a bit for each node that does not use the newest map's cluster ID */
+    uint32_t may_lack; /* the same for those that have restarted or were forced since their last election */
+    struct key keys[NODE_KEYS];
+    struct {
+        uint64_t value;
+        write_id head;
+    } copies[CREW_MAX][NODE_KEYS];
+    struct buf late; /* the write_id of each write by a master that was not current */
+    struct run_result counts;
+};
+
+struct map_checks *map_checks_new(struct play *p, struct crew *crew)
+{
+    struct map_checks *k = mem_zalloc(sizeof(*k));
+    k->p = p;
+    k->crew = crew;
+    k->late = BUF_INIT(BUF_UNLIMITED);
+    k->is_mixed = world_chance(p->w, 20);
+    k->takes_over = world_chance(p->w, 15) && p->topology->operate;
+    k->outside = (1U << crew->n) - 1;
+    for (int i = 0; i < crew->n; i++)
+        crew->supports_map[i] = !k->is_mixed || world_chance(p->w, 90);
+    return k;
+}
+
+void map_checks_end(struct map_checks *k, struct run_result *result)
+{
+    result->handoffs = k->counts.handoffs;
+    result->versions = k->counts.versions;
+    result->foundings = k->counts.foundings;
+    result->forced_maps = k->counts.forced_maps;
+    result->excused_forced = k->counts.excused_forced;
+    result->excused_floor = k->counts.excused_floor;
+    map_history_done(&k->history);
+    map_free(k->newest);
+    buf_done(&k->late);
+    mem_free(k);
+}
+
+static const struct cluster *machine_of(const struct map_checks *k, int node)
+{
+    return bus_node_machine(k->crew->nodes[node]);
+}
+
+static struct node *data_of(const struct map_checks *k, int node)
+{
+    return bus_node_data(k->crew->nodes[node]);
+}
+
+static const struct map_line *owner_in(const struct map_checks *k, const struct ownership_map *m, int key)
+{
+    return map_owner(m, bus_node_key_slot(k->crew, key));
+}
+
+static bool is_checked(const struct map_checks *k, int key)
+{
+    return k->crew->migration_checks && !k->outside && !k->keys[key].excused;
+}
+
+/* Returns the node's line if it is a current master. */
+static const struct map_line *current(const struct map_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    const struct map_line *line = k->newest && c ? map_naming(k->newest, c->me->name) : NULL;
+    return line && (line->term == c->ownership.term || line->term == c->ownership.next_term) ? line : NULL;
+}
+
+static void excuse(struct map_checks *k, int key, uint64_t *counter, const char *why)
+{
+    if (!is_checked(k, key))
+        return;
+    world_trace(k->crew->w, -1, "key %d is not checked until its next move: %s", key, why);
+    k->keys[key].excused = true;
+    ++*counter;
+}
+
+/* ---- clients ---- */
+
+void map_checks_serving(struct map_checks *k, int key, uint32_t nodes)
+{
+    for (; nodes && is_checked(k, key); nodes &= nodes - 1) {
+        int node = __builtin_ctz(nodes);
+        if (!ownership_in_term(machine_of(k, node)))
+            world_fail(k->crew->w, "serves-without-term", "node %d accepts writes for key %d", node, key);
+        if (current(k, node) && current(k, node) != owner_in(k, k->newest, key))
+            world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which the map gives to another shard", node,
+                       key);
+    }
+}
+
+static bool is_late(const struct map_checks *k, write_id write)
+{
+    for (size_t at = 0; at < k->late.n; at += sizeof(write))
+        if (memcmp(k->late.p + at, &write, sizeof(write)) == 0)
+            return true;
+    return false;
+}
+
+static bool has(const struct map_checks *k, int node, write_id data)
+{
+    return ledger_contains(k->p->ledger, node_holds(data_of(k, node)), data);
+}
+
+void map_checks_read(struct map_checks *k, int key, int node)
+{
+    const struct key *x = &k->keys[key];
+    uint64_t value = node_key(data_of(k, node), key);
+    if (is_checked(k, key) && current(k, node) && x->head && value != x->value && has(k, node, x->head) &&
+        !is_late(k, node_last_put(data_of(k, node), key)))
+        world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
+                   value, node, x->value);
+}
+
+/* A master that has lost its last writes can repeat one of them exactly, and the ledger cannot tell the two apart. */
+void map_checks_written(struct map_checks *k, int key, int node)
+{
+    struct key *x = &k->keys[key];
+    write_id write = node_last_put(data_of(k, node), key);
+    if (!current(k, node))
+        return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
+    x->value = node_key(data_of(k, node), key);
+    x->head = write > k->counts.writes ? write : 0;
+    x->grant = 0;
+    k->counts.writes = write > k->counts.writes ? write : k->counts.writes;
+}
+
+/* ---- moves ---- */
+
+void map_checks_job(struct map_checks *k, int key, int node, enum migration_state state)
+{
+    struct key *x = &k->keys[key];
+    if (state == MIGRATION_STATE_WAITING_FOR_PAUSED)
+        k->copies[node][key].head = node_last_put(data_of(k, node), key);
+    if (state == MIGRATION_STATE_REQUESTED) {
+        if (!node_would_keep(data_of(k, node), k->copies[node][key].head))
+            world_fail(k->crew->w, "copy-not-durable", "node %d asks for key %d before it has saved it", node, key);
+        k->copies[node][key].value = node_key(data_of(k, node), key);
+        k->copies[node][key].head = node_holds(data_of(k, node));
+    }
+    if (state == MIGRATION_STATE_GRANTED && current(k, node)) {
+        map_checks_read(k, key, node);
+        x->grant = machine_of(k, node)->ownership.term;
+        x->granted_value = node_key(data_of(k, node), key);
+    }
+}
+
+static void moved(struct map_checks *k, int key, const struct map_line *from, const struct map_line *to)
+{
+    struct key *x = &k->keys[key];
+    int target = 0;
+    while (to && strcmp(bus_node_name(k->crew->nodes[target]), to->master) != 0)
+        target++;
+    bool is_whole =
+        from && to && x->grant && x->grant == from->term && k->copies[target][key].value == x->granted_value;
+    if (!is_whole && is_checked(k, key) && !map_checks_may_need_repair(k))
+        world_fail(k->crew->w, "move-not-whole", "key %d moves to node %d without the source's last value", key,
+                   target);
+    k->counts.handoffs += is_whole && !k->outside;
+    x->excused &= !is_whole;
+    x->value = x->granted_value;
+    x->import = x->head = is_whole ? k->copies[target][key].head : 0;
+    x->grant = 0;
+    if (machine_of(k, target) && current(k, target) && has(k, target, x->import))
+        k->may_lack &= ~(1U << target);
+}
+
+/* Either map was forced, or it is from the majority that a forced map has overruled. */
+static void compare_branches(struct map_checks *k, const struct ownership_map *m)
+{
+    for (int key = 0; key < k->crew->keys; key++) {
+        const struct map_line *a = owner_in(k, m, key), *b = owner_in(k, k->newest, key);
+        if (!a || !b || strcmp(a->shard, b->shard) != 0 || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
+            excuse(k, key, &k->counts.excused_forced, "a forced map has undone a change");
+    }
+}
+
+static void committed(struct map_checks *k, const struct cluster *c)
+{
+    const struct ownership_map *m = c->ownership.map;
+    bool is_founded = m->version == 1, is_same = k->newest && m->id == k->newest->id;
+    world_trace(k->crew->w, -1, "the map is now %.*s", (int)c->ownership.text.n, c->ownership.text.p);
+    k->counts.versions++;
+    k->counts.foundings += is_founded;
+    k->counts.forced_maps += is_same && m->version >= k->newest->version + MAP_FORCED_STEP;
+    if (is_same && m->version != k->newest->version + 1)
+        compare_branches(k, m);
+    if (!is_founded && (!is_same || m->version < k->newest->version))
+        return;
+    struct ownership_map *old = k->newest;
+    k->newest = map_apply(NULL, buf_bytes(&c->ownership.text));
+    for (int key = 0; key < k->crew->keys && is_same && m->version == old->version + 1; key++) {
+        const struct map_line *from = owner_in(k, old, key), *to = owner_in(k, m, key);
+        if (k->crew->migration_checks && (from && to ? strcmp(from->shard, to->shard) != 0 : from != to))
+            moved(k, key, from, to);
+    }
+    k->outside |= is_founded ? (1U << k->crew->n) - 1 : 0;
+    map_free(old);
+}
+
+/* No failover without FORCE or TAKEOVER loses an import. */
+static void check_imports(struct map_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    if (!ownership_in_term(c) || !current(k, node) || cluster_holds_back(c) || c->repl.follows)
+        return;
+    for (int key = 0; key < k->crew->keys; key++) {
+        if (!is_checked(k, key) || owner_in(k, k->newest, key) != current(k, node) || has(k, node, k->keys[key].import))
+            continue;
+        if (!(k->may_lack >> node & 1))
+            world_fail(k->crew->w, "import-lost", "node %d is the master of key %d without its import", node, key);
+        excuse(k, key, &k->counts.excused_floor, "its master serves below the floor");
+    }
+}
+
+void map_checks_step(struct map_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    enum map_news news = map_history_note(&k->history, c, &k->last[node]);
+    if (news == MAP_DIFFERS)
+        world_fail(k->crew->w, "maps-differ", "node %d has another text for version %" PRIu64, node,
+                   c->ownership.map->version);
+    if (news == MAP_NEW)
+        committed(k, c);
+    bool is_inside = c->ownership.live && c->ownership.map->id == k->newest->id && !k->newest->ended;
+    if (!is_inside && !k->is_mixed && k->p->faults_from)
+        world_fail(k->crew->w, "map-ends", "node %d has no map, although all nodes support it", node);
+    k->outside = (k->outside & ~(1U << node)) | (uint32_t)!is_inside << node;
+    k->had_gap |= k->outside && k->p->faults_from;
+    for (int key = 0; key < k->crew->keys && k->outside; key++)
+        k->keys[key] = (struct key){ .grant = k->keys[key].grant, .granted_value = k->keys[key].granted_value };
+    if (k->crew->migration_checks)
+        check_imports(k, node);
+}
+
+void map_checks_promoted(struct map_checks *k, int node, bool forced)
+{
+    if (forced || ownership_in_term(machine_of(k, node))) /* Otherwise, an earlier process was elected. */
+        k->may_lack = (k->may_lack & ~(1U << node)) | (uint32_t)forced << node;
+}
+
+void map_checks_crashed(struct map_checks *k, int node)
+{
+    k->may_lack |= 1U << node;
+}
+
+bool map_checks_may_need_repair(const struct map_checks *k)
+{
+    return k->p->faults_over && (k->had_gap || k->counts.forced_maps);
+}
+
+/* ---- founding and ending ---- */
+
+static void set_support(struct map_checks *k, int node, bool supports)
+{
+    if (k->crew->supports_map[node] == supports || (machine_of(k, node) && !bus_node_runs(k->crew->nodes[node])))
+        return;
+    world_trace(k->crew->w, -1, "node %d has cluster-ownership-map %s", node, supports ? "yes" : "no");
+    k->crew->supports_map[node] = supports;
+    if (machine_of(k, node))
+        bus_node_reconfigure(k->crew->nodes[node]);
+}
+
+void map_checks_before_fault(struct map_checks *k)
+{
+    if (!k->is_mixed)
+        return;
+    for (int i = 0; i < k->crew->n; i++)
+        set_support(k, i, k->crew->supports_map[i] ? !world_chance(k->crew->w, 5) : world_chance(k->crew->w, 70));
+}
+
+/* Forced maps need an operator who acts while most voters are unreachable. */
+void map_checks_operate(struct map_checks *k)
+{
+    for (int i = 0; i < k->crew->n && k->takes_over && k->p->faults && !k->p->faults_over; i++) {
+        const struct cluster *c = machine_of(k, i);
+        if (!c || !c->me->master || c->confirmed || !node_is(c->me->master, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) ||
+            !world_chance(k->crew->w, 30))
+            continue;
+        k->crew->takes_over = true;
+        k->p->faults++;
+        k->p->topology->operate(k->p, i);
+        k->crew->takes_over = false;
+    }
+}
+
+const char *map_checks_problem(struct map_checks *k)
+{
+    if (k->p->dead != NO_MEMBER || (k->is_mixed && !k->p->faults_over && world_chance(k->crew->w, 10)))
+        return NULL;
+    for (int i = 0; i < k->crew->n && k->p->faults_over; i++)
+        set_support(k, i, true);
+    for (int i = 0; i < k->crew->n; i++)
+        if (!k->crew->supports_map[i] && !k->p->faults_over)
+            return NULL;
+    for (int i = 0; i < k->crew->n; i++)
+        if (k->outside || !machine_of(k, i) || cluster_map_version(machine_of(k, i)) != k->newest->version)
+            return "the nodes do not use one version of the ownership map";
+    return NULL;
+}
