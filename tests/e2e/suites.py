@@ -14,7 +14,7 @@ RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page retr
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
-    bench cluster_balance cluster_databases cluster_file cluster_load cluster_scan command commandlog
+    bench cluster_balance cluster_databases cluster_file cluster_load cluster_ownership cluster_scan command commandlog
     composite_lines config_values defrag* doctor eviction* expired_keys hash_fields history* liburing
     memory_bound memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
@@ -26,7 +26,7 @@ BACKEND_INDEPENDENT = """
 # These files take long as a whole, or need a download, a browser or a Go compiler.
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
-    cluster_addresses cluster_valkey_tools gateway_differential gateway_reports
+    cluster_addresses cluster_ownership cluster_valkey_tools gateway_differential gateway_reports
     cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
     full_disk_votes guards handover history_* large_strings liburing lint memory_bound migrate migration* monitoring names newer_files
     overlapping_faults page planned_* power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
