@@ -53,10 +53,10 @@ def test_a_stale_replica_does_not_take_back_migrated_slots():
         keys = [key for key in KEYS if key_slot(key) < 4096]
         write(c, "old", keys)
         caught_up(source, stale)
+        stale.may_die = source.may_die = True
         stale.stop(signal.SIGKILL)
         write(c, "new", keys)
         caught_up(source, successor)
-        source.may_die = True
         source.stop(signal.SIGKILL)
         wait_until(lambda: successor.me()["slots"], 30, what="the replica takes over")
         c.wait_ok()
@@ -64,7 +64,8 @@ def test_a_stale_replica_does_not_take_back_migrated_slots():
         assert target.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 0) == b"OK"  # It answers no PING from now on.
         assert successor.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 4095, "NODE", target.id()) == b"OK"
         ended(successor)
-        wait_until(standby.is_master, 30, what="the target is replaced")
+        # The successor has no slots left, so it joins the target's shard and may win that election.
+        wait_until(lambda: not target.is_master(), 30, what="the target is replaced")
         stale.start()
         assert target.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
         wait_for_map(c)
