@@ -259,7 +259,6 @@ static void commit_cluster(struct node *n)
         cluster_driver_configured(node_cluster(n));
 }
 
-/* The harder an effect is to undo, the later it is prepared. */
 static int prepare_ownership(struct node *n, struct call *call, const char **ret_error)
 {
     (void)call;
@@ -267,6 +266,7 @@ static int prepare_ownership(struct node *n, struct call *call, const char **ret
     return *ret_error ? -EPERM : 0;
 }
 
+/* The harder an effect is to undo, the later it is prepared. */
 static const struct config_effect effects[] = {
     { APPLY_STARTUP_ONLY, NULL, refuse_change, NULL },
     { APPLY_OWNERSHIP, NULL, prepare_ownership, NULL },
