@@ -70,7 +70,7 @@ static const char *obstacle(const struct cluster *c)
     if (c->n_nodes < 2 || !c->slots_assigned)
         return "no-cluster";
     bool has_open_slots = !c->me->master && (c->migrating.n || c->importing.n);
-    bool may_be_replaced = c->lease.earning || c->lease.minority;
+    bool may_be_replaced = (c->lease.earning && !c->lease.quiet) || c->lease.minority;
     return !c->loaded || may_be_replaced || has_open_slots || !inference_is_idle(c) ? "busy" : NULL;
 }
 
