@@ -400,6 +400,14 @@ bool blocked_any_passed(const struct blocked *b)
     return !list_empty(&b->passed);
 }
 
+bool blocked_passed_in(const struct blocked *b, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx)
+{
+    LIST_EACH(&b->passed, at)
+        if (is_wanted(ctx, key_slot(relation_text(LIST_ITEM(at, struct key_state, in_passed)->name))))
+            return true;
+    return false;
+}
+
 void blocked_serve_passed(struct blocked *b)
 {
     while (blocked_any_passed(b))

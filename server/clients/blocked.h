@@ -51,4 +51,5 @@ typedef void block_turn_guard(struct client *, const struct command_entry *, int
 void blocked_set_turn_guard(struct blocked *, block_turn_guard *or_null);
 block_turn_guard *blocked_turn_guard(struct node *);
 bool blocked_any_passed(const struct blocked *);
+bool blocked_passed_in(const struct blocked *, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx);
 void blocked_serve_passed(struct blocked *);

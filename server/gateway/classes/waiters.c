@@ -12,6 +12,7 @@
 #include "server/clients/blocked.h"
 #include "server/clients/multi.h"
 #include "server/gateway/program/scripts.h"
+#include "server/request/dispatch.h"
 #include "server/types/stream.h"
 #include "server/types/stream_id_text.h"
 
@@ -67,7 +68,8 @@ bool gateway_slot_has_turn(struct node *node, bool (*is_wanted)(const void *ctx,
         if (consumes && w->precedes <= arrived && is_wanted(ctx, w->slot))
             return true;
     }
-    return blocked_any_passed(node_blocked(node)); /* The next waiter is about to be woken. */
+    /* The next waiter is about to be woken, unless a pause or the handover of a slot postpones that. */
+    return !dispatch_holds_writes(node_dispatch(node)) && blocked_passed_in(node_blocked(node), is_wanted, ctx);
 }
 
 static bool names_slot(const void *instruction, unsigned slot)
@@ -99,12 +101,18 @@ static usec_t age_of(const struct gateway_classes *all, const struct relation_li
     return (uint32_t)((uint32_t)classes_now(all->node) - arrival->mark);
 }
 
+static bool has_no_turns(const struct gateway_classes *all)
+{
+    return list_empty(&all->woken) && !blocked_any_passed(node_blocked(all->node));
+}
+
 /* A request is asked about again whenever a turn ends. */
 static void await_turns(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     struct gateway_classes *all = node_classes(c->node);
-    if (!cmd || !(cmd->row->flags & (CMD_WRITE | CMD_SCRIPT)) || !command_arity_ok(cmd->row, argc) ||
-        command_is_exec(cmd) != ((c->flags & CLIENT_MULTI) != 0) || !gateway_respects_turns(c))
+    if (!cmd || !(cmd->row->flags & (CMD_WRITE | CMD_SCRIPT)) || has_no_turns(all) ||
+        !command_arity_ok(cmd->row, argc) || command_is_exec(cmd) != ((c->flags & CLIENT_MULTI) != 0) ||
+        !gateway_respects_turns(c))
         return;
     const uint64_t request[] = { c->id, c->commands };
     const struct relation_name *known = relation_find(&all->arrivals, 0, bytes_of(request, sizeof(request)));
@@ -240,7 +248,7 @@ void waiter_serve(struct call *c)
 /* An expired turn passes to two waiters, so the delay grows only with the logarithm of the number of stuck ones. */
 void waiters_tick(struct gateway_classes *all)
 {
-    bool idle = list_empty(&all->woken) && !blocked_any_passed(node_blocked(all->node));
+    bool idle = has_no_turns(all);
     if (idle)
         blocked_set_turn_guard(node_blocked(all->node), NULL);
     LIST_EACH_SAFE(&all->arrived.links, at)
