@@ -14,7 +14,7 @@ from harness import ROOT, Error, encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
-CLIENTS = 100
+CLIENTS = 2000
 
 
 def limit_address_space(node, spare_mb):
@@ -34,7 +34,11 @@ def test_a_node_without_address_space_for_a_stack_runs_scripts_and_refuses_to_lo
 
 
 def test_concurrent_requests_do_not_abort_a_node_with_little_address_space():
-    with gateway_cluster(args=["--cluster-node-timeout", 60000]) as cluster, contextlib.ExitStack() as stack:
+    args = ["--cluster-node-timeout", 60000, "--gateway-timeout", 600000]
+    with gateway_cluster(args=args) as cluster, contextlib.ExitStack() as stack:
+        files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (max(files[0], 2 * CLIENTS), files[1]))
+        stack.callback(resource.setrlimit, resource.RLIMIT_NOFILE, files)
         home = cluster.nodes[0]
         clients = [stack.enter_context(home.gateway(timeout=60)) for _ in range(CLIENTS)]
         keys = [(key_on(0, f"a{n}"), key_on(1, f"b{n}")) for n in range(CLIENTS)]
@@ -53,9 +57,9 @@ def test_concurrent_requests_do_not_abort_a_node_with_little_address_space():
         script = "redis.call('INCR', KEYS[1]) return redis.call('INCR', KEYS[2])"
         replies = run_at_once(lambda a, b: ["EVAL", script, 2, a, b])
         assert 2 in replies
-        for reply, pair in zip(replies, keys):
-            assert reply == 2 or (isinstance(reply, Error) and reply.startswith("OOM"))
-            assert clients[0].cmd("MGET", *pair) == [b"2" if reply == 2 else b"1"] * 2
+        assert all(reply == 2 or (isinstance(reply, Error) and reply.startswith("OOM")) for reply in replies)
+        for side in zip(*keys):
+            assert clients[0].cmd("MGET", *side) == [b"2" if reply == 2 else b"1" for reply in replies]
         resource.prlimit(home.pid, resource.RLIMIT_AS, (resource.RLIM_INFINITY, resource.RLIM_INFINITY))
 
 

@@ -3,6 +3,7 @@
 
 #include "common/fiber.h"
 #include "common/memory/alloc.h"
+#include "common/sizes.h"
 #include "server/gateway/program/interpreter.h"
 #include "server/gateway/program/postponed.h"
 #include "server/gateway/program/scheduler.h"
@@ -12,6 +13,7 @@ enum {
     STACK_BYTES = 1 << 20,        /* Only the pages that are used take memory. */
     SCRIPT_STACK_BYTES = 8 << 20, /* Lua needs as much as on the normal port. */
     SPARE_BYTES = 256 << 20,      /* Stacks must leave address space for allocations, whose failure is fatal. */
+    SPARE_FACTOR = 8,
     IDLE_STACKS_MAX = 64,
 };
 
@@ -44,15 +46,15 @@ static struct run_stack *pop_idle(struct stack_pool *pool)
     return stack;
 }
 
-/* One stack of each size may use the spare space, so that requests still run one at a time near the limit. */
+/* The first stacks of each size leave less spare space, so that some requests still run near the limit. */
 static bool take_stack(struct run *r)
 {
     bool is_script = r->tx && tx_is_script(r->tx);
     struct stack_pool *pool = is_script ? &r->programs->script_stacks : &r->programs->stacks;
     struct run_stack *stack = pool->idle ? pop_idle(pool) : mem_zalloc(sizeof(*stack));
+    size_t bytes = is_script ? SCRIPT_STACK_BYTES : STACK_BYTES;
     if (!stack->fiber)
-        stack->fiber = fiber_try_new(is_script ? SCRIPT_STACK_BYTES : STACK_BYTES, pool->busy_n ? SPARE_BYTES : 0,
-                                     stack_main, stack);
+        stack->fiber = fiber_try_new(bytes, least(SPARE_FACTOR * bytes * pool->busy_n, SPARE_BYTES), stack_main, stack);
     if (!stack->fiber) {
         mem_free(stack);
         return false;
@@ -102,6 +104,8 @@ void run_resume(struct run *r)
         if (r->stack->run)
             return;
         return_stack(r->stack);
+        if (!list_empty(&r->programs->stackless))
+            list_push_back(&r->programs->ready, list_pop_front(&r->programs->stackless));
     }
     scheduler_run_ended(r);
 }
