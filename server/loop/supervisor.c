@@ -23,6 +23,7 @@ int supervisor_attach(void)
     if (index < 0 || index >= shared->n)
         return -EINVAL;
     own = &shared->nodes[index];
+    atomic_store(&own->withdrawing, false); /* The previous process may have been killed during a withdrawal. */
     return 0;
 }
 
