@@ -104,7 +104,7 @@ static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
         return;
     }
     if (is_named(w->cmd, "config|get"))
-        class_state(c)->reported = total_maxmemory(parts, n);
+        class_state(c)->reported[class_state(c)->reported[0].bytes > 0] = total_maxmemory(parts, n);
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
     bool explains = needs_every_reply(w->cmd) && merge_rule(w->cmd, w->request->argc, w->request->argv) != MERGE_ANY;
     if (!explains || !explain_partial_failure(c->node, parts, n, &reply))
@@ -183,13 +183,17 @@ static void on_limits(struct client *c, const struct fanout_part *parts, size_t 
             return;
         }
     }
+    int64_t bytes = 0;
+    int at = find_plain_maxmemory(w->wait.request->argc, w->wait.request->argv, &bytes);
+    struct maxmemory_total total = total_maxmemory(parts, n);
+    if (bytes == total.bytes && w->wait.request->argc == 4) { /* Equal shares could make a larger node evict keys. */
+        classes_reply(&w->wait, BYTES("+OK\r\n"));
+        return;
+    }
+    for (int i = 0; i < 2 && bytes != total.bytes; i++)
+        total = class_state(c)->reported[i];
     struct kept *set = kept_new(w->wait.request->argc, w->wait.request->argv, NULL);
     char text[NUM_I64_MAX];
-    int64_t bytes = 0;
-    int at = find_plain_maxmemory(set->argc, set->argv, &bytes);
-    struct maxmemory_total total = total_maxmemory(parts, n);
-    if (bytes != total.bytes)
-        total = class_state(c)->reported;
     if (total.masters && bytes == total.bytes)
         set->argv[at] = bytes_of(text, num_format_i64(text, bytes / total.masters));
     fanout_free(w->fanout);

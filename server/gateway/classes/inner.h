@@ -74,7 +74,7 @@ struct class_state {
     bool sent_shard_message;             /* that has not been confirmed */
     bool is_shared;                      /* see MIRROR_SHARE */
     struct fanout *fanout;               /* for which a session waits */
-    struct maxmemory_total reported;     /* in its last reply to CONFIG GET */
+    struct maxmemory_total reported[2];  /* in its first and its last reply to CONFIG GET */
     int scripts_searched;                /* commands of the current request */
     bool wrote_anywhere;                 /* It has run a write without keys, such as a flush. */
     bool found_first_key_empty;          /* in its last blocking command */
