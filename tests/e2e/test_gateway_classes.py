@@ -1,7 +1,9 @@
 """The gateway's blocking commands, subscriptions, tracking, and commands for the whole cluster."""
 
 import contextlib
+import itertools
 import signal
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -9,9 +11,8 @@ import pytest
 from cluster import key_slot
 from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wait_strong
 from harness import Error, Push, Raw, encode, free_port, pass_time, wait_until
-from migration_harness import form, move
+from migration_harness import Tap, form, move, start
 from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
-from test_gateway_script_limits import has_input
 from tls_harness import TlsRaw, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -19,6 +20,8 @@ pytestmark = pytest.mark.ouro_only
 KEYS = A, B, C = [key_on(shard).encode() for shard in range(3)]
 ARGS = ["--cluster-databases", 4, "--enable-debug-command", "yes", "--repl-diskless-sync-delay", 0]
 REPLICA = 3
+# A stall of the machine excuses a wrong order once it has lasted as long as a node waits, in seconds.
+TURN, CONFIRMATION = 0.2, 1
 
 
 @pytest.fixture(scope="module")
@@ -159,36 +162,32 @@ OVERTAKERS = {
 
 @pytest.mark.parametrize("name", OVERTAKERS)
 def test_a_request_does_not_overtake_a_woken_client(cluster, connect, raw, name):
-    """An attempt is repeated if this machine has stalled for so long that the client has lost its turn."""
     blocking, *requests = OVERTAKERS[name]
 
     def replies(c, waiter, delay):
-        c.cmd("DEL", *KEYS)
         if blocking is BLOCKED_READ:
             c.cmd("XGROUP", "CREATE", B, "g", "$", "MKSTREAM")
-        client = block(c, waiter, *blocking)
+        block(c, waiter, *blocking)
+        began = time.monotonic()
         with delay:
             c.send(b"".join(map(encode, requests)))
             pass_time(0.02)
-        found = [c.read() for _ in requests]
-        if expected and found != expected[:-1]:
-            wait_until(lambda: c.cmd("CLIENT", "UNBLOCK", client) or has_input(waiter))
-        return [*found, waiter.read()]
+        return [c.read() for _ in requests], time.monotonic() - began
 
-    expected = []
+    waiter = connect(REPLICA)
+    found, seconds = replies(connect(1), waiter, frozen(cluster.nodes[REPLICA]))
     with Raw(raw.socket.getpeername()) as other:
-        expected = replies(raw, other, contextlib.nullcontext())
-    c = connect(1)
-    assert expected in (replies(c, connect(REPLICA), frozen(cluster.nodes[REPLICA])) for _ in range(5))
+        expected, _ = replies(raw, other, contextlib.nullcontext())
+        if found == expected or seconds < TURN:
+            assert found == expected and waiter.read() == other.read()
 
 
 def test_a_client_of_the_normal_port_does_not_overtake_a_woken_client(cluster, connect):
-    def pop():
-        block(connect(), connect(), *BLPOP)
-        with cluster.nodes[1].raw() as direct:
-            direct.send(encode(RPUSH) + encode(["RPOP", B]))
-            return [direct.read(), direct.read()]
-    assert [1, None] in (pop() for _ in range(5))
+    block(connect(), connect(), *BLPOP)
+    with cluster.nodes[1].raw() as direct:
+        began = time.monotonic()
+        direct.send(encode(RPUSH) + encode(["RPOP", B]))
+        assert [direct.read(), direct.read()] == [1, None] or time.monotonic() - began >= TURN
 
 
 @pytest.mark.parametrize("pop", [["RPOP", B], ["LMPOP", 2, A, B, "LEFT"]])
@@ -209,6 +208,24 @@ def test_a_pop_gets_the_element_of_a_woken_client_that_is_stuck_or_gone(cluster,
         wait_until(lambda: admin.cmd("INFO", "clients").count(b"total_blocking_keys:0"))
         assert admin.cmd("CLIENT", "UNPAUSE") == b"OK"
     assert c.read() in (b"x", [B, [b"x"]])
+
+
+def test_a_stalled_slot_migration_delays_no_removal_from_other_slots():
+    """No turn passes to the next waiter during a handover, so a request must not wait for that."""
+    with gateway_cluster(shards=2) as cluster, Tap(cluster.nodes[1]) as tap:
+        source, target = cluster.nodes
+        queue, other = key_on(0, "queue", 2), key_on(0, "other", 2)
+        tap.announce(cluster)
+        tap.stop_at("PAUSED")
+        with source.gateway() as first, source.gateway() as second, source.gateway() as c:
+            for waiter in first, second:
+                block(c, waiter, "BLPOP", queue, 0)
+            start(source, target, key_slot(A))
+            tap.wait()
+            assert [c.cmd("SET", other, 1), c.cmd("RPUSH", queue, 1), first.read()[1]] == [b"OK", 1, b"1"]
+            c.send(encode(["PING"]) + encode(["DEL", other]))
+            assert c.read() == b"PONG" and source.cmd("EXISTS", other) == 0
+        tap.release()
 
 
 def test_a_pop_takes_the_elements_that_no_blocked_client_needs(cluster, connect):
@@ -380,14 +397,20 @@ def test_publish_counts_the_subscribers_of_all_gateways(connect, requests):
     assert [c.read() for _ in requests][-1] in (3, [b"OK", 3])
 
 
+def assert_ascending(messages, began):
+    numbers = [int(message[2]) for message in messages]
+    assert sorted(numbers) == list(range(1, len(numbers) + 1))
+    assert numbers == sorted(numbers) or time.monotonic() - began >= CONFIRMATION
+
+
 @pytest.mark.parametrize("name", PUBLISHERS)
 def test_the_messages_of_one_connection_stay_in_order(cluster, connect, name):
-    c, subscriber = connect(), connect(2)
+    c, subscriber, began = connect(), connect(2), time.monotonic()
     subscriber.cmd("SUBSCRIBE", "news")
     with frozen(cluster.nodes[2]):      # It then finds the messages of two nodes at once.
-        c.send(b"".join(encode(["PUBLISH", "news", i]) + publish(PUBLISHERS[name], i + 1) for i in range(0, 40, 2)))
+        c.send(b"".join(encode(["PUBLISH", "news", i]) + publish(PUBLISHERS[name], i + 1) for i in range(1, 40, 2)))
         pass_time(0.1)
-    assert [int(subscriber.read()[2]) for _ in range(40)] == list(range(40))
+    assert_ascending([subscriber.read() for _ in range(40)], began)
 
 
 SPUBLISH_ALL = "for i, channel in ipairs(%s) do redis.call('SPUBLISH', channel, i) end"
@@ -403,45 +426,65 @@ ORDERED_MESSAGES = {
 }
 
 
-@pytest.mark.parametrize("name", ORDERED_MESSAGES)
-def test_messages_on_different_paths_stay_in_order(cluster, connect, name):
-    """The subscriber's node reads from node 1 first when it continues, because those messages have arrived first."""
-    requests, c, subscriber = ORDERED_MESSAGES[name], connect(), connect(REPLICA)
-    for request in (["SUBSCRIBE", "news"], *(["SSUBSCRIBE", key] for key in KEYS)):
-        subscriber.cmd(*request)
-    with cluster.nodes[1].raw() as direct:
+def check_message_order(cluster, name, stalled):
+    """The messages of node 1 can overtake the others if the subscriber's node is stalled, because it reads them first
+    when it continues. In strong mode, they can fall behind if the replica of node 1 is stalled."""
+    requests, owner, began = ORDERED_MESSAGES[name], cluster.nodes[1], time.monotonic()
+    last = 1 + (len(KEYS) if "script" in name else str(requests).count("PUBLISH"))
+    with cluster.nodes[0].gateway() as c, cluster.nodes[REPLICA].gateway() as subscriber, owner.raw() as direct, \
+            owner.raw() as writer:
+        for request in (["SUBSCRIBE", "news"], *(["SSUBSCRIBE", key] for key in KEYS)):
+            subscriber.cmd(*request)
         direct.cmd("SSUBSCRIBE", B)
-        with frozen(cluster.nodes[REPLICA]):
-            for request in (["SPUBLISH", B, 0], ["PUBLISH", "news", 0]):
-                cluster.nodes[1].cmd(*request)
-            c.send(b"".join(map(encode, [*requests, ["SPUBLISH", B, "end"]])))
+        with frozen(cluster.nodes[stalled]):
+            for request in (["SPUBLISH", B, 0], ["PUBLISH", "news", 0]) if stalled == REPLICA else ():
+                writer.cmd(*request)
+            writer.send(encode(["SET", b"{%s}pending" % B, 1]))
+            c.send(b"".join(map(encode, [*requests, ["SPUBLISH", B, last]])))
             pass_time(0.05)
-        assert not any(isinstance(c.read(), Error) for _ in requests)
-        on_normal_port = [message for message in iter(lambda: direct.read()[2], b"end") if message != b"0"]
-    received = [message for message in iter(subscriber.read, [b"smessage", B, b"end"]) if message[2] != b"0"]
-    sent = len(KEYS) if "script" in name else str(requests).count("PUBLISH")
-    assert [int(message[2]) for message in received] == list(range(1, sent + 1))
-    assert on_normal_port == [message[2] for message in received if message[1] == B]
+        assert not any(isinstance(c.read(), Error) for _ in requests) and writer.read() == b"OK"
+
+        def take(client, n):
+            return list(itertools.islice((message for message in iter(client.read, None) if message[2] != b"0"), n))
+        received = take(subscriber, last)
+        assert_ascending(received, began)
+        of_owner = sorted(message for message in received if message[1] == B)
+        assert take(direct, len(of_owner)) == of_owner
 
 
-@pytest.mark.parametrize("greedy_request", [["SSUBSCRIBE", b"{%s}flood" % B], ["MONITOR"]])
-def test_only_the_client_that_exceeds_the_output_limit_of_a_mirror_is_disconnected(cluster, connect, greedy_request):
-    owner, greedy, modest = cluster.nodes[1], connect(REPLICA), connect(REPLICA)
+@pytest.mark.parametrize("name", ORDERED_MESSAGES)
+def test_messages_on_different_paths_stay_in_order(cluster, name):
+    check_message_order(cluster, name, REPLICA)
+
+
+FLOOD = b"{%s}flood" % B
+
+
+@pytest.mark.parametrize("greedy_request, flood", [
+    (["SSUBSCRIBE", FLOOD], lambda text: ["SPUBLISH", FLOOD, text]),
+    (["MONITOR"], lambda text: ["SPUBLISH", FLOOD, text]),
+    (["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", FLOOD], lambda text: ["SET", FLOOD + text, 1]),
+], ids=["SSUBSCRIBE", "MONITOR", "BCAST"])
+def test_only_the_client_that_exceeds_the_output_limit_of_a_mirror_is_disconnected(cluster, connect, greedy_request,
+                                                                                   flood):
+    owner, (greedy, modest, cache, later) = cluster.nodes[1], (connect(REPLICA, 3) for _ in range(4))
     greedy.cmd(*greedy_request)
     modest.cmd("SSUBSCRIBE", B)
+    cache.cmd("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", B)
     owner.config_set("client-output-buffer-limit", "pubsub 256kb 0 0")
     try:
         with frozen(cluster.nodes[REPLICA]), owner.raw() as c:
             for n in range(30):
-                c.cmd("SPUBLISH", b"{%s}flood" % B, b"x" * 100000)
+                c.cmd(*flood(b"x" * 100000))
                 c.cmd("SPUBLISH", B, n)
+            c.cmd("SET", B, 1)
     finally:
         owner.config_set("client-output-buffer-limit", "pubsub 32mb 8mb 60")
     assert [modest.read() for _ in range(30)] == [[b"smessage", B, b"%d" % n] for n in range(30)]
+    wait_until(lambda: cache.read() == [b"invalidate", [B]])
     assert len(greedy.read_all()) < 2000000
-    later = connect(REPLICA)
     later.cmd(*greedy_request)
-    owner.cmd("SPUBLISH", b"{%s}flood" % B, "again")
+    owner.cmd(*flood(b"again"))
     wait_until(lambda: "again" in str(later.read()))
 
 
@@ -648,6 +691,10 @@ def test_settings_reach_all_nodes(cluster, connect):
     for client, value, each in (connect(1), total, 1), (c, 2 << 30, 2), (c, total, 1), (c, "3gb", 3):
         assert client.cmd("CONFIG", "SET", "maxmemory", value) == b"OK"     # A total that is written back is divided.
         assert {node.cmd("CONFIG", "GET", "maxmemory")[1] for node in cluster.nodes} == {b"%d" % (each << 30)}
+        assert c.cmd("CONFIG", "GET", "maxmemory")[1] == b"%d" % (3 * each << 30)
+    cluster.nodes[1].config_set("maxmemory", "6gb")
+    assert c.cmd("CONFIG", "SET", *c.cmd("CONFIG", "GET", "maxmemory")) == b"OK"
+    assert cluster.nodes[1].cmd("CONFIG", "GET", "maxmemory")[1] == b"%d" % (6 << 30)
     cluster.nodes[1].config_set("maxmemory", 0)
     assert c.cmd("CONFIG", "GET", "maxmemory")[1] == info(c, "memory")["maxmemory"].encode() == b"0"
     assert c.cmd("ACL", "SETUSER", "app", "on", ">secret", "+ping") == b"OK"

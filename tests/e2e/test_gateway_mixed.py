@@ -45,12 +45,13 @@ def test_reads_writes_and_scripts_span_both_versions(node):
         assert c.cmd("SINTERCARD", 3, A, B, C) == c.cmd("SINTERSTORE", C, A, B, C) == 2
 
 
-def test_a_shard_message_of_a_transaction_arrives_once(cluster, node):
+@pytest.mark.parametrize("channel, key", [(B, C), (C, A), (C, B)], ids=["old owner", "new nodes", "old coordinator"])
+def test_a_shard_message_of_a_transaction_arrives_once(cluster, node, channel, key):
     with node.gateway() as subscriber, cluster.nodes[2].gateway() as c:
-        subscriber.cmd("SSUBSCRIBE", B)
-        assert [c.cmd(*request) for request in (["MULTI"], ["DEL", C], ["SPUBLISH", B, 1], ["EXEC"])][-1] == [0, 1]
-        assert c.cmd("SPUBLISH", B, 2) == 1
-        assert [subscriber.read()[2] for _ in range(2)] == [b"1", b"2"]
+        subscriber.cmd("SSUBSCRIBE", channel)
+        assert c.atomically(["DEL", key], ["SPUBLISH", channel, 1])[0] == 0
+        assert subscriber.read()[2] == b"1"
+        assert c.cmd("SPUBLISH", channel, 2) >= 1 and subscriber.read()[2] == b"2"
 
 
 @pytest.mark.parametrize("key", [B, C], ids=["old owner", "new owner"])

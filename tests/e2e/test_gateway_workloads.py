@@ -6,6 +6,7 @@ import pytest
 
 from gateway_harness import gateway_cluster, key_on
 from harness import Server, encode, wait_until
+from test_gateway_classes import check_message_order
 from test_gateway_programs import A, B, C, pipeline, run
 from test_gateway_transactions import kill, wait_ended
 
@@ -99,3 +100,9 @@ def test_successors_repeat_the_time_copies_and_messages_of_an_open_script(cluste
         text = subscriber.read()[2]
         wait_ended(*cluster.alive())
         assert run(c, f"MULTI; EXISTS A; SCARD B; SISMEMBER {moved} {text.decode()}; LRANGE C 0 -1; EXEC") == [0, 298, 1, [text]]
+
+
+@pytest.mark.parametrize("stalled", [3, 4], ids=["subscriber's node", "owner's replica"])
+@pytest.mark.parametrize("name", ["own shard", "SPUBLISH first", "MULTI", "open script"])
+def test_messages_on_different_paths_stay_in_order_in_strong_mode(cluster, name, stalled):
+    check_message_order(cluster, name, stalled)
