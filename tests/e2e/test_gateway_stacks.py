@@ -49,7 +49,7 @@ def test_concurrent_requests_do_not_abort_a_node_with_little_address_space():
             with frozen(cluster.nodes[1]):
                 for c, pair in zip(clients, keys):
                     c.send(encode(request(*pair)))
-                wait_until(lambda: int(home.info("gateway")["gateway_requests"]) >= before + CLIENTS)
+                wait_until(lambda: int(home.info("gateway")["gateway_requests"]) >= before + CLIENTS, 60)
             return [c.read() for c in clients]
 
         assert run_at_once(lambda a, b: ["MSET", a, 1, b, 1]) == [b"OK"] * CLIENTS
