@@ -223,6 +223,21 @@ def test_large_values_are_sent_within_the_limits_of_the_target(make, tmp_path):
     assert (node.cmd("LLEN", "list"), node.cmd("GET", "set"), count(target)) == (25, b"mine", 7)
 
 
+def test_no_command_carries_much_of_a_value_with_many_small_elements(make, tmp_path):
+    """One long command would stall its master until the cluster fails over."""
+    source, target = make(), make(1, "--slowlog-log-slower-than", 0, "--slowlog-max-len", 100000)
+    node, n = target.nodes[0], 20000
+    for first in range(0, n, 1000):
+        pairs = [word for i in range(first, first + 1000) for word in (i, f"member{i}")]
+        write(source, [("ZADD", "zset", *pairs), ("HSET", "hash", *pairs), ("SADD", "set", *pairs), ("RPUSH", "list", *pairs)])
+    slots("backup", address(source), tmp_path / "backup")
+    slots("restore", tmp_path / "backup", node.address)
+    log = b" ".join(b" ".join(entry[3]) for entry in node.cmd("SLOWLOG", "GET", -1))
+    assert max(map(int, re.findall(rb"(\d+) more arguments", log))) < 1000
+    assert max(map(int, re.findall(rb"(\d+) more bytes", log)), default=0) < 20000
+    assert [node.cmd(*size.split()) for size in ("ZCARD zset", "HLEN hash", "SCARD set", "LLEN list")] == [n, n, 2 * n, 2 * n]
+
+
 @pytest.mark.skipif(not REDIS, reason="Redis 7.0 is not installed")
 def test_redis_takes_older_formats_or_stays_unchanged(make, tmp_path):
     source, target = make(), make(0, program=REDIS)
