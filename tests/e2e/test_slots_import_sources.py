@@ -245,3 +245,21 @@ def test_sentinels_do_not_undo_a_cutover(make, program):
             c.send(encode(["SET", "late", 1]))
             pass_time(0.1)
         assert node.cmd("EXISTS", "late") == 0
+
+
+@pytest.mark.parametrize("program", [REDIS70, OURO])
+def test_a_failed_cutover_ends_only_its_own_pause_on_replicas(make, program):
+    source, target = make(0, "--repl-diskless-sync-delay", 0, program=program), make()
+    free, paused = (add_replica(make, source, program).nodes[0] for _ in range(2))
+    sentinel = make(0, "--sentinel", conf=f"sentinel monitor m 127.0.0.1 {source.nodes[0].port} 2\n")
+    write(source, [("SET", "a", 1)])
+    with following(sentinel, target, "--verify") as tool:
+        write(target, [("SET", "a", 2)])
+        assert paused.cmd("CLIENT", "PAUSE", 600000, "WRITE") == b"OK"
+        assert "another value" in cut_over(tool, code=1)
+    assert "cmdstat_client|pause" in free.info("commandstats") and "cmdstat_client|unpause" in free.info("commandstats")
+    with paused.raw() as c:
+        client = c.cmd("CLIENT", "ID")
+        c.send(encode(["PFCOUNT", "none"]))
+        wait_until(lambda: b" flags=b " in paused.cmd("CLIENT", "LIST", "ID", client), 10)
+    assert free.cmd("PFCOUNT", "none") == 0

@@ -144,6 +144,7 @@ static void renew_pause(struct import *im)
 static bool verify_while_paused(struct import *im)
 {
     im->on_tick = renew_pause;
+    renew_pause(im);
     bool ok = (!im->libraries_unsettled || import_libraries(im, false)) && import_verify(im);
     im->on_tick = NULL;
     return ok;

@@ -64,9 +64,6 @@ void import_unpause(struct import *im)
 {
     if (!im->fences)
         (void)masters_unpause(im->source);
-    EACH_MEMBER(im->source, m)
-        if (im->has_paused_replicas && m->replica && m->c && !member_try(m, "CLIENT UNPAUSE"))
-            progress_warn("cannot end the pause of a replica: %s", m->error);
     im->has_paused_replicas = false;
     for (int i = 0; i < im->n; i++) {
         struct source_shard *s = &im->shards[i];
@@ -88,7 +85,7 @@ void import_pause_replicas(struct import *im, int ms)
     EACH_MEMBER(f, m) {
         if (!m->replica)
             continue;
-        if (member_try(m, "CLIENT PAUSE %d WRITE", ms))
+        if (replica_pause(m, ms))
             im->has_paused_replicas = true;
         else
             progress_warn("stop the source's Sentinels, or they may promote a replica that is not paused: %s",

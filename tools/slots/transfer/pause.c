@@ -123,6 +123,8 @@ static enum other_pause probe(struct member *m)
 
 static void look_for_other_pause(struct member *m)
 {
+    if (pause_of(m)->ms || has_owners(m))
+        return;
     struct reply *stats = member_ask(m, "INFO commandstats");
     pause_of(m)->pauses = stats ? count_calls(stats->str, "cmdstat_client|pause") : 0;
     pause_of(m)->unpauses = stats ? count_calls(stats->str, "cmdstat_client|unpause") : 0;
@@ -165,24 +167,38 @@ static const char *owner_name(const struct fleet *f)
     return name;
 }
 
+static void send_pause(struct member *m, int ms)
+{
+    remote_send(m->c, has_owners(m) ? "CLIENT PAUSE %d WRITE OWNER %s" : "CLIENT PAUSE %d WRITE", ms,
+                owner_name(m->fleet));
+    pause_of(m)->ms = ms;
+    pause_of(m)->pauses++;
+}
+
+bool replica_pause(struct member *m, int ms)
+{
+    look_for_other_pause(m);
+    if (!m->c)
+        return false;
+    send_pause(m, ms);
+    struct reply *r = member_reply(m);
+    bool paused = r != NULL;
+    reply_free(r);
+    return paused;
+}
+
 bool masters_pause(struct fleet *f, int ms)
 {
-    EACH_MASTER(f, m) {
-        if (!pause_of(m)->ms && !has_owners(m))
-            look_for_other_pause(m);
-    }
-    EACH_MASTER(f, m) {
-        remote_send(m->c, has_owners(m) ? "CLIENT PAUSE %d WRITE OWNER %s" : "CLIENT PAUSE %d WRITE", ms,
-                    owner_name(f));
-        pause_of(m)->ms = ms;
-        pause_of(m)->pauses++;
-    }
+    EACH_MASTER(f, m)
+        look_for_other_pause(m);
+    EACH_MASTER(f, m)
+        send_pause(m, ms);
     masters_send(f, "INFO gateway");
     bool paused = masters_succeed(f);
     return no_transaction_runs(f) && paused;
 }
 
-/* Sends a command, whose only argument can be the owner, to the paused masters of one kind. */
+/* Sends a command, whose only argument can be the owner, to the paused nodes of one kind. */
 static void send_to_paused(struct fleet *f, bool with_owners, const char *command)
 {
     EACH_MEMBER(f, m) {
