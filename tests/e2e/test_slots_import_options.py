@@ -1,15 +1,18 @@
 """ouro-slots import: selecting keys, --verify, the source's settings, and repeating a finished import."""
 
 import os
+import pathlib
 import pty
 import select
 import subprocess
 
 import pytest
 
+from harness import Error, wait_until
+from replication_harness import linked
 from slots_tool import TOOL, slots, slots_json
 from test_slots_import import cut_over, following, random_writes, wait_for_writes
-from test_slots_import_sources import NEWER, REDIS70
+from test_slots_import_sources import NEWER, REDIS70, add_replica
 from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
@@ -17,6 +20,10 @@ pytestmark = pytest.mark.ouro_only
 
 def keys_of(servers):
     return {name: value for name, value in contents(servers).items() if name != "libraries"}
+
+
+def notes_of(node):
+    return pathlib.Path(node.cmd("CONFIG", "GET", "dir")[1].decode()) / f"notes-{node.port}.ouro"
 
 
 @pytest.mark.parametrize("match", ["*", "[ls][0-4]"])
@@ -122,13 +129,51 @@ def test_repeating_a_finished_cutover_changes_nothing(make):
     write(target, [("SET", "newer", 1)])
     target.nodes[0].stop()
     target.nodes[0].start()
-    assert "source is paused" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
-    assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
-    assert "may have finished" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
+    assert "already finished" in slots(*command, code=1) and target.nodes[0].cmd("EXISTS", "newer")
     write(target, [("DEL", "newer", "s1")])     # An interrupted import leaves this state too.
+    assert "already finished" in slots(*command, code=1)
+    notes_of(target.nodes[0]).write_text("damaged")
+    assert "source is paused" in slots(*command, code=1)
+    assert source.nodes[0].cmd("CLIENT", "UNPAUSE") == b"OK"
     assert "may have finished" in slots(*command, code=1) and not target.nodes[0].cmd("EXISTS", "s1")
-    slots(*command, "--allow-mismatch")
+    assert "cannot save the record" in slots(*command, "--allow-mismatch")
     assert contents(target) == contents(source)
+
+
+def test_flush_needs_no_option_after_a_restart_unless_the_last_import_has_finished(make):
+    source, target = make(), make(0, "--appendonly", "yes")
+    node, replica = target.nodes[0], add_replica(make, target)
+    write(source, sample())
+    write(target, [("SET", "unrelated", 1), ("SCRIPT", "FLUSH")])
+
+    def interrupt_and_restart(*options):
+        with following(source, target, *options):
+            pass
+        node.stop()
+        node.start()
+    interrupt_and_restart("--flush", "--no-undo")
+    linked(replica.nodes[0], 60)
+    slots("import", address(source), address(target), "--flush", "--no-undo")
+    assert contents(target) == contents(source)
+    write(target, [("SET", "newer", 1)])
+    assert node.cmd("ACL", "SETUSER", "default", "-restore") == b"OK"
+    slots("import", address(source), address(target), "--replace", code=1)      # An unfinished merge changes no record.
+    wait_until(lambda: replica.nodes[0].cmd("EXISTS", "newer"), 60)
+    assert replica.nodes[0].cmd("REPLICAOF", "NO", "ONE") == replica.nodes[0].cmd("SCRIPT", "FLUSH") == b"OK"
+    assert "already finished" in slots("import", address(source), address(replica), "--flush", code=1)
+
+
+def test_only_administrators_save_notes_and_their_file_is_bounded(make):
+    node = make().nodes[0]
+    assert node.cmd("REPLICATION", "NOTE", "a") == 0 and not notes_of(node).exists()
+    assert node.cmd("REPLICATION", "NOTE", "a", 100) == 100 and node.cmd("REPLICATION", "NOTE", "a", 7) == 7
+    assert isinstance(node.cmd("REPLICATION", "NOTE", "a", -1), Error)
+    notes_of(node).write_bytes(notes_of(node).read_bytes() * 1024)
+    assert all(isinstance(node.cmd("REPLICATION", "NOTE", "b", *value), Error) for value in ([], [1]))
+    assert node.cmd("REPLICATION", "NOTE", "a", 8) == node.cmd("REPLICATION", "NOTE", "a") == 8
+    assert notes_of(node).stat().st_size == 65536
+    assert node.cmd("ACL", "SETUSER", "default", "-@admin") == b"OK"
+    assert node.cmd("REPLICATION", "NOTE", "a", 9).startswith("NOPERM")
 
 
 def test_a_canceled_cutover_is_not_complete_when_the_source_is_paused_again(make):
@@ -155,4 +200,6 @@ def test_a_finished_copy_is_refreshed_only_while_nobody_has_written_to_it(make, 
     write(target, [("INCR", "later")])
     assert "already finished" in slots(*command, "--flush", code=1)
     write(target, [("SCRIPT", "FLUSH")])
+    assert "already finished" in slots(*command, "--flush", code=1)
+    write(target, [("ACL", "SETUSER", "default", "-replication|note")])     # as on Redis
     assert "may have finished" in slots(*command, "--flush", code=1)

@@ -6,6 +6,7 @@
 #include "common/num.h"
 #include "replication/strong.h"
 #include "server/disk/aof.h"
+#include "server/disk/notes.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
 #include "server/drivers/cluster/cluster.h"
@@ -255,7 +256,7 @@ static void cmd_replication_force(struct call *c)
         cluster_driver_replication_changed(cluster);
 }
 
-/* ---- REPLICATION POSITION and BACKED-UP, for backup tools ---- */
+/* ---- REPLICATION POSITION, BACKED-UP and NOTE, for backup and import tools ---- */
 
 static void put_slots(struct call *c, const char *field, const uint8_t *holdings, enum cluster_holding wanted)
 {
@@ -332,10 +333,26 @@ static void cmd_replication_backed_up(struct call *c)
     reply_ok(c);
 }
 
+static void cmd_replication_note(struct call *c)
+{
+    const struct options *o = node_options(c->node);
+    int64_t value = -1;
+    if (c->argc > 4)
+        reply_error(c, "ERR syntax error");
+    if (c->argc > 4 || (c->argc == 4 && !arg_i64_range(c, 3, 0, INT64_MAX, &value)))
+        return;
+    int r = notes_access(o->net.port ? o->net.port : o->tls.port, c->argv[2], &value);
+    if (r < 0)
+        resp_errorf(c->w, "ERR cannot use the file of notes in the data directory: %s", strerror(-r));
+    else
+        reply_int(c, value);
+}
+
 static const struct command replication_subs[] = {
     { "backed-up", cmd_replication_backed_up, 5, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "force", cmd_replication_force, 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "lag", cmd_replication_lag, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "note", cmd_replication_note, -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "position", cmd_replication_position, 2, CMD_NOSCRIPT | CMD_STALE | CMD_NO_MULTI, NO_KEYS, NULL },
     { "help", reply_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,

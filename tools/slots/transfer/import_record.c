@@ -2,8 +2,12 @@
  *
  * The record must not be part of the data, and must work with every server. It is therefore a set of facts, each a
  * note on the target's nodes (see masters.h). A fact cannot be deleted, so the imports into one selection of keys are
- * numbered, and only the facts of the last one count. If the nodes may have lost their notes, the target counts
- * as in use, because its keys cannot tell an interrupted import from a finished one whose clients have deleted some. */
+ * numbered, and only the facts of the last one count.
+ *
+ * Ouro also saves the last import's stage on disk: twice its number, plus one once it has finished. The other facts
+ * must not survive a restart, which can lose keys and resets the counts of writes. If a master without that ability may
+ * have lost its notes, the target counts as in use, because its keys cannot tell an interrupted import from a finished
+ * one whose clients have deleted some. */
 #include <inttypes.h>
 
 #include "common/sha.h"
@@ -66,27 +70,59 @@ static bool record(struct import *im, enum fact fact)
     return ask_nodes(im, NULL, im->number, fact, member_add_note);
 }
 
+/* Saves the stage, or reads it if it is 0. Returns -1 if the node cannot. */
+static int ask_stage(struct import *im, struct member *m, int stage)
+{
+    struct buf name = BUF_INIT(BUF_UNLIMITED);
+    format_fact(im, m, 0, STARTED, &name);
+    bool may_know = m->reachable && info_find(m->info, "ouro_version");
+    const char *command = stage ? "REPLICATION NOTE %s %d" : "REPLICATION NOTE %s";
+    struct reply *r = may_know ? member_ask(m, command, buf_cstr(&name), stage) : NULL;
+    if (may_know && !r && stage && !strstr(m->error, "unknown"))
+        progress_warn("cannot save the record of this import, so a restart erases it: %s", m->error);
+    stage = r && r->integer < INT32_MAX / 2 ? (int)r->integer : -1;
+    reply_free(r);
+    buf_done(&name);
+    return stage;
+}
+
+/* Returns the highest stage of any node. */
+static int ask_all_for_stage(struct import *im, int stage)
+{
+    int highest = 0;
+    EACH_MEMBER(im->target, m) {
+        int own = ask_stage(im, m, stage);
+        highest = own > highest ? own : highest;
+    }
+    return highest;
+}
+
 /* Returns 0 if there was none. */
 static int last_number(struct import *im)
 {
-    int number = 0;
+    int number = ask_all_for_stage(im, 0) / 2;
     while (is_known(im, number + 1, STARTED))
         number++;
     return number;
 }
 
+/* An interrupted merge must not let --flush delete the keys that it was meant to keep. */
 void import_record_start(struct import *im)
 {
     im->number = last_number(im) + 1;
+    if (import_merges(im))
+        return;
+    (void)ask_all_for_stage(im, 2 * im->number);
     (void)record(im, STARTED);
 }
 
 void import_record_finish(struct import *im)
 {
+    bool saved = ask_all_for_stage(im, 2 * im->number + 1);
     EACH_MASTER(im->target, m) {
         (void)ask_nodes(im, m, im->number, NOT_WRITTEN_SINCE, member_add_note);
     }
-    if (!record(im, OF_THIS_SOURCE) || !record(im, FINISHED))
+    if (!(record(im, OF_THIS_SOURCE) && record(im, FINISHED) && record(im, STARTED)) && !saved)
         progress_warn("cannot record in the target that the import has finished, which requires SCRIPT LOAD");
 }
 
@@ -99,11 +135,13 @@ static bool is_unchanged_since(struct import *im, int number)
     return true;
 }
 
-/* Whether a master has loaded its keys from a file or from another node, or has run SCRIPT FLUSH. */
+/* Whether a master that cannot save a stage has loaded its keys from a file or a node, or has run SCRIPT FLUSH. */
 static bool may_have_lost_notes(struct import *im)
 {
     bool lost = false;
     EACH_MASTER(im->target, m) {
+        if (ask_stage(im, m, 0) >= 0)
+            continue;
         struct reply *statistics = member_ask(m, "INFO commandstats");
         lost |= info_number(m->info, "rdb_last_load_keys_loaded") > 0 ||
                 info_number(m->info, "aof_base_size") > EMPTY_AOF_MAX ||
@@ -116,7 +154,7 @@ static bool may_have_lost_notes(struct import *im)
 enum import_history import_read_history(struct import *im)
 {
     int number = last_number(im);
-    if (number && !is_known(im, number, FINISHED))
+    if (number && ask_all_for_stage(im, 0) != 2 * number + 1 && !is_known(im, number, FINISHED))
         return IMPORT_UNFINISHED;
     bool paused = im->o->follow && import_source_is_paused(im);
     if (!number && paused)
