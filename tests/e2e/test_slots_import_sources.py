@@ -5,6 +5,7 @@ import os
 import signal
 import socketserver
 import threading
+import time
 
 import pytest
 
@@ -147,6 +148,23 @@ def test_the_source_sends_a_large_value_again_only_if_a_command_has_written_all_
             assert copies((0, *command)) == 1, "only the destination is read"
         write(source, [("MULTI",), ("HINCRBY", "hash", "n", 1), ("RENAME", "hash", "{hash}2"), ("SET", "hash", 1), ("EXEC",)])
         assert "no difference" in cut_over(tool)
+
+
+def test_a_value_that_keeps_becoming_stale_is_not_fetched_after_each_write(make):
+    source, target = make(), make(2)
+    node = source.nodes[0]
+    write(source, [("RPUSH", "job:done", *(os.urandom(1000) for _ in range(1000))), ("RPUSH", "other", *range(6))])
+    with following(source, target, "--match", "[jt]o*") as tool:
+        await_target(source, target, tool)
+        started, sent = time.monotonic(), number(node, "total_net_output_bytes")
+        for i in range(6):
+            write(source, [("RPOPLPUSH", "other", "job:done"), ("RPUSH", f"job:{i}", i), ("RPOPLPUSH", f"job:{i}", "job:done"),
+                           ("SADD", "job:small", i), ("COPY", "job:small", "job:copy", "REPLACE")])
+            wait_until(lambda i=i: target.owner(key_slot("job:copy")).cmd("SCARD", "job:copy") == i + 1, 60)
+        allowed = 1500000 + 300000 * (time.monotonic() - started)      # one copy, and the rate of repeated copies
+        assert number(node, "total_net_output_bytes") - sent < allowed
+        cut_over(tool)
+    assert target.owner(key_slot("job:done")).cmd("LRANGE", "job:done", 0, -1) == node.cmd("LRANGE", "job:done", 0, -1)
 
 
 @pytest.mark.parametrize("program", [*NEWER, OURO])

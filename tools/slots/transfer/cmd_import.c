@@ -141,8 +141,9 @@ static bool verify_copy(struct import *im)
     bool may_count_twice = im->o->scan && im->loader.replace; /* SCAN can repeat a key. */
     if (keys >= wanted || may_count_twice || im->target->o->allow_evictions)
         return true;
-    return fleet_fail(im->target, "%" PRIu64 " keys without a TTL were written, but the target has only %" PRIu64
-                                  " keys", wanted, keys);
+    return fleet_fail(im->target,
+                      "%" PRIu64 " keys without a TTL were written, but the target has only %" PRIu64 " keys", wanted,
+                      keys);
 }
 
 static bool finish_copy(struct import *im)
@@ -166,8 +167,8 @@ static void reset(struct import *im)
 {
     for (int i = 0; i < im->n; i++) {
         struct source_shard *s = &im->shards[i];
-        struct keyset *sets[] = { &s->stale,   &s->fetched,      &s->uncertain, &s->expiring,
-                                  &s->emptied, &s->stale_fields, &s->patched,   &s->large };
+        struct keyset *sets[] = { &s->stale,        &s->fetched, &s->uncertain, &s->expiring, &s->emptied,
+                                  &s->stale_fields, &s->patched, &s->large,     &s->resting };
         sync_close(s->link);
         for (size_t k = 0; k < sizeof(sets) / sizeof(*sets); k++)
             keyset_clear(sets[k]);

@@ -41,6 +41,7 @@ struct source_shard {
     struct keyset stale_fields; /* hash fields that must be fetched again; see import_make_field_stale */
     struct keyset patched;      /* hashes with a stale field, or with one that was fetched ahead of the stream */
     struct keyset large;        /* keys whose values were large when they were last fetched */
+    struct keyset resting;      /* keys that are not fetched again before `number`, in milliseconds of progress_now */
     double relocated_until;     /* It is ahead of the clock while moving those takes over half of the time. */
     struct write_batch batch;
 };
@@ -131,7 +132,9 @@ void import_tick(struct import *); /* Once a second, it watches both sides. */
 bool import_start_snapshot(
     struct source_shard *); /* waits until the server begins to send it, unless the shard scans */
 bool import_copy(struct source_shard *);
-bool import_fetch(struct source_shard *); /* copies the current state of the stale keys, and fills `fetched` */
+/* Copies the current state of the stale keys, and fills `fetched`. Unless it is `urgent`, pacing can leave some stale.
+ */
+bool import_fetch(struct source_shard *, bool urgent);
 /* A deployment updates one shard at a time, and a mix of old and new libraries may not load. With `may_defer`, such a
  * mix is not copied until the next change or the cutover. */
 bool import_libraries(struct import *, bool may_defer);

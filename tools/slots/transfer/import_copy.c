@@ -1,12 +1,14 @@
 /* Copies whole keys from a running source: from its snapshot, by SCAN, or by name (see import.h). */
 #include <errno.h>
 #include <inttypes.h>
+#include <math.h>
 
 #include "function_libraries.h"
 #include "import.h"
 #include "server/persist/rdb_format.h"
 
 enum { LARGE_VALUE = 64 << 10, LARGE_BYTES_PER_S = 16 << 20, PUMPS_MAX = 16 };
+enum { RESTS_FROM = 4 << 10, REPEATED_BYTES_PER_S = 256 << 10, REST_MAX_S = 30 };
 
 void import_tick(struct import *im)
 {
@@ -43,9 +45,11 @@ static bool receive_more(struct source_shard *s)
         return import_continues(im);
     if (!s->link->forbidden)
         return fleet_fail(im->source, "%s", s->link->error);
-    return fleet_fail(im->source, "%s. If the source does not allow PSYNC, --scan makes a one-time copy instead. That "
-                                  "misses writes made during and after the copy, so stop the application's writes "
-                                  "first", s->link->error);
+    return fleet_fail(im->source,
+                      "%s. If the source does not allow PSYNC, --scan makes a one-time copy instead. That "
+                      "misses writes made during and after the copy, so stop the application's writes "
+                      "first",
+                      s->link->error);
 }
 
 static ssize_t read_snapshot(void *context, void *to, size_t size)
@@ -147,28 +151,53 @@ static bool update_key(void *context, const struct key_state *k)
     if (k->dump.n > LARGE_VALUE)
         (void)keyset_add(&s->large, db, key);
     (void)import_note_absence(s, db, key, !k->exists);
-    return k->exists ? copy_key(s, k) : loader_delete(&s->import->loader, import_target_db(s->import, db), key);
+    bool ok = k->exists ? copy_key(s, k) : loader_delete(&s->import->loader, import_target_db(s->import, db), key);
+    double rest = fmin((double)k->dump.n / REPEATED_BYTES_PER_S, REST_MAX_S);
+    if (k->dump.n > RESTS_FROM) /* Each small write can make it stale again, and only its last copy matters. */
+        keyset_add(&s->resting, db, key)->number = (int64_t)((progress_now() + rest) * 1000);
+    return ok;
 }
 
 /* A key whose new value is omitted must not keep its old one. */
-static bool delete_stale_keys(struct source_shard *s)
+static bool delete_keys(struct import *im, const struct keyset *keys)
 {
-    for (size_t i = 0; i < s->stale.n; i++)
-        if (!loader_delete(&s->import->loader, import_target_db(s->import, s->stale.items[i].db),
-                           s->stale.items[i].key))
+    for (size_t i = 0; i < keys->n; i++)
+        if (!loader_delete(&im->loader, import_target_db(im, keys->items[i].db), keys->items[i].key))
             return false;
-    return sender_drain(s->import->loader.sender);
+    return sender_drain(im->loader.sender);
 }
 
-bool import_fetch(struct source_shard *s)
+/* The wait for large values starts when they have been written, so that the stream can catch up for a cutover even if
+ * the target is slow. */
+static bool fetch_keys(struct source_shard *s, const struct keyset *keys)
 {
-    if (s->import->o->skip_unsupported && !delete_stale_keys(s))
+    if (s->import->o->skip_unsupported && !delete_keys(s->import, keys))
         return false;
-    s->fetch_at = progress_now();
-    if (!keys_read(s->reader, s->stale.items, s->stale.n, KEYS_VALUES | KEYS_OFFSETS, update_key, s))
-        return false;
-    keyset_clear(&s->stale);
-    return sender_drain(s->import->loader.sender);
+    s->fetch_at = 0;
+    bool ok = keys_read(s->reader, keys->items, keys->n, KEYS_VALUES | KEYS_OFFSETS, update_key, s) &&
+              sender_drain(s->import->loader.sender);
+    s->fetch_at += progress_now();
+    return ok;
+}
+
+bool import_fetch(struct source_shard *s, bool urgent)
+{
+    double now = progress_now();
+    if (!urgent && now < s->fetch_at)
+        return true;
+    struct keyset due = { 0 }, later = { 0 };
+    for (const struct keyset_item *key = s->stale.items; key < s->stale.items + s->stale.n; key++) {
+        const struct keyset_item *rest = urgent ? NULL : keyset_find(&s->resting, key->db, key->key);
+        (void)keyset_add(rest && (double)rest->number > now * 1000 ? &later : &due, key->db, key->key);
+    }
+    bool ok = !due.n || fetch_keys(s, &due);
+    if (ok && due.n)
+        s->failed_fetches = 0;
+    keyset_clear(&due);
+    keyset_clear(ok ? &s->stale : &later);
+    if (ok)
+        s->stale = later;
+    return ok;
 }
 
 static bool copy_page(void *context, const struct keyset *page)

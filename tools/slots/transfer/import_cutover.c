@@ -1,5 +1,6 @@
 /* Follows the source until the operator asks for the cutover, and then pauses, drains and verifies (see import.h). */
 #include <inttypes.h>
+#include <math.h>
 #include <poll.h>
 #include <signal.h>
 #include <unistd.h>
@@ -110,8 +111,10 @@ static bool counts_match(struct import *im)
         uint64_t wanted = keys_without_ttl(im->source, db), present = keys_without_ttl(im->target, to);
         if (present <= wanted && wanted - present <= hashes_with_field_ttls(im->source, db))
             continue;
-        (void)fleet_pending(im->target, "in database %d, the source has %" PRIu64 " keys without a TTL, but the target "
-                                        "has %" PRIu64, db, wanted, present);
+        (void)fleet_pending(im->target,
+                            "in database %d, the source has %" PRIu64 " keys without a TTL, but the target "
+                            "has %" PRIu64,
+                            db, wanted, present);
         if (present > wanted || !(im->target->o->allow_evictions || im->o->skip_unsupported))
             return false;
         progress_warn("%s", im->target->pending);
@@ -150,13 +153,15 @@ static bool verify_while_paused(struct import *im)
     return ok;
 }
 
-/* A failure without an error has its reason in the target's `pending`. */
-static bool cut_over(struct import *im)
+/* A failure without an error has its reason in the target's `pending`. `extra_s` extends the time for the last writes.
+ */
+static bool cut_over(struct import *im, int extra_s)
 {
     bool ok = masters_finish_transactions(im->source);
     double start = progress_now();
-    ok = (ok && import_pause(im, DRAIN_PAUSE_MS)) || fleet_pending(im->target, "%s", im->source->pending);
-    ok = ok && drain(im, start + DRAIN_S) && import_check_slots(im) &&
+    ok = (ok && import_pause(im, DRAIN_PAUSE_MS + extra_s * 1000)) ||
+         fleet_pending(im->target, "%s", im->source->pending);
+    ok = ok && drain(im, start + DRAIN_S + extra_s) && import_check_slots(im) &&
          sender_replicate(im->loader.sender, REPLICAS_WAIT_MS) && loader_check(&im->loader) &&
          masters_update_info(im->target) && counts_match(im);
     uint64_t writes = writes_of_clients(im);
@@ -175,10 +180,13 @@ static bool cut_over(struct import *im)
     return true;
 }
 
-/* Applies everything that the source has written so far, and returns the seconds that this took. */
-static double catch_up(struct import *im)
+/* Applies everything that the source has written so far, and returns the seconds that this took. Before a cutover, the
+ * fetches wait, because a steady supply of stale keys would keep it from ever starting. */
+static double catch_up(struct import *im, bool before_cutover)
 {
     double start = progress_now();
+    for (int i = 0; before_cutover && i < im->n; i++)
+        im->shards[i].fetch_at = fmax(im->shards[i].fetch_at, start + CAUGHT_UP_S);
     char size[TEXT_MEMORY_MAX];
     text_format_memory(size, update_source(im) ? lag_bytes(im) : 0);
     do {
@@ -190,12 +198,21 @@ static double catch_up(struct import *im)
     return progress_now() - start;
 }
 
+/* Fetches the keys that pacing has deferred, so that the pause covers only those that become stale again. It returns
+ * the seconds to allow for that, because a busy key that takes long to copy would otherwise fail every cutover. */
+static int fetch_backlog(struct import *im)
+{
+    double start = progress_now();
+    (void)import_pump(im, true);
+    return (int)(2 * (progress_now() - start));
+}
+
 bool import_follow(struct import *im)
 {
     if (!im->o->cutover)
         progress_step("Following the source. To cut over, %srun: kill -USR1 %d",
                       has_terminal() ? "type cutover, or " : "", (int)getpid());
-    for (int attempts = 0; import_continues(im);) {
+    for (int attempts = 0, extra_s = -1; import_continues(im);) {
         for (double end = progress_now() + ROUND_S; progress_now() < end && import_continues(im);)
             pump_or_wait(im, false);
         import_tick(im);
@@ -204,10 +221,13 @@ bool import_follow(struct import *im)
         if (wanted && !(fleet_wait(im->source, im->source->o->wait_s, masters_serve, NULL) &&
                         fleet_wait(im->target, im->target->o->wait_s, masters_serve, NULL)))
             return false;
-        if (!loader_check(&im->loader) || catch_up(im) > CAUGHT_UP_S || !wanted)
+        if (!loader_check(&im->loader) || catch_up(im, wanted) > CAUGHT_UP_S || !wanted)
             continue;
-        if (import_continues(im) && cut_over(im))
+        if (extra_s < 0 && (extra_s = fetch_backlog(im)) > 0) /* The stream must catch up again. */
+            continue;
+        if (import_continues(im) && cut_over(im, extra_s))
             return true;
+        extra_s = -1;
         if (import_continues(im) && ++attempts == ATTEMPTS)
             return fleet_fail(im->target, "the cutover failed, and the source accepts writes again: %s",
                               im->target->pending);

@@ -219,8 +219,8 @@ static bool update_field(void *context, const struct key_state *k)
     s->db = k->name->db;
     s->fetched_until = k->until;
     const struct bytes write[] = { k->exists ? BYTES("HSET") : BYTES("HDEL"), key, field, k->dump };
-    const struct bytes expire[] = { BYTES("HPEXPIREAT"), key, bytes_of(when, num_format_i64(when, k->expire)),
-                                    BYTES("FIELDS"), BYTES("1"), field };
+    const struct bytes expire[] = { BYTES("HPEXPIREAT"), key,        bytes_of(when, num_format_i64(when, k->expire)),
+                                    BYTES("FIELDS"),     BYTES("1"), field };
     if (import_replay(s, 3 + k->exists, write, 1, !k->exists) && k->exists && k->expire != NO_EXPIRE)
         send_write(s, s->db, 6, expire, 1);
     return true;
@@ -347,6 +347,8 @@ void import_end_batch(struct source_shard *s)
         keyset_clear(&s->emptied);
     if (s->large.n > REMEMBERED_MAX)
         keyset_clear(&s->large);
+    if (s->resting.n > REMEMBERED_MAX)
+        keyset_clear(&s->resting);
 }
 
 static bool on_relocated(void *context, const struct key_state *k)

@@ -396,10 +396,8 @@ static bool pump_shard(struct source_shard *s, bool urgent)
         keyset_clear(&s->fetched);
         keyset_clear(&s->uncertain);
         import_fetch_fields(s);
-        if (s->stale.n && (urgent || progress_now() >= s->fetch_at) && !import_fetch(s) && !fleet_error(im->target) &&
-            s->failed_fetches++ < FETCH_RETRIES)
+        if (s->stale.n && !import_fetch(s, urgent) && !fleet_error(im->target) && s->failed_fetches++ < FETCH_RETRIES)
             import_resume(s, im->source->error);
-        s->failed_fetches = s->stale.n ? s->failed_fetches : 0;
     }
     if (import_continues(im) && progress_now() - s->acknowledged_at >= ACKNOWLEDGE_PERIOD_S) {
         s->acknowledged_at = progress_now();
