@@ -335,7 +335,9 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
         return;
     }
     ownership_leave(c);
-    ownership_clear(&c->ownership); /* It refuses any map in which it is a voter, so it may forget its votes. */
+    struct ownership_left left = cmd->hard ? (struct ownership_left){ 0 } : c->ownership.left;
+    ownership_clear(&c->ownership); /* It may forget its votes; see founding_admits. */
+    c->ownership.left = left;
     leave_shard(c);
     while (c->n_nodes > 1)
         node_remove(c, c->nodes[c->n_nodes - 1] == c->me ? c->nodes[c->n_nodes - 2] : c->nodes[c->n_nodes - 1]);

@@ -217,6 +217,7 @@ void ownership_leave(struct cluster *c)
     trace(c, CLUSTER_TRACE_WARNING, "The ownership map has ended. Slots are now assigned by config epochs.");
     round_stop(c);
     inference_resume(c);
+    o->left = (struct ownership_left){ o->map->id, o->map->version };
     o->live = o->must_end = o->takeover = o->any_stale = false;
     o->term = 0;
     o->named = NULL;

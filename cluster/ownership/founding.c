@@ -28,11 +28,13 @@ static bool knows_better(const struct cluster *c, const struct ownership_map *m)
     return false;
 }
 
-/* A voter takes a first map only if that was just founded for it, because it may have forgotten its votes. */
+/* A voter takes a first map only if that was just founded for it, because it may have forgotten its votes.
+ * A version from before it became a voter would lead it back to those. */
 bool founding_admits(struct cluster *c, const struct ownership_map *m)
 {
     const struct map_line *named = map_naming(m, c->me->name);
-    if (m->ended || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
+    bool is_older = m->id == c->ownership.left.id && m->version < c->ownership.left.version;
+    if (m->ended || is_older || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
         return false;
     return inference_is_idle(c) && !knows_better(c, m);
 }

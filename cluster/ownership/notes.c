@@ -154,6 +154,8 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
 void ownership_write(const struct cluster *c, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
+    if (!o->live && o->left.id)
+        (void)buf_printf(b, "vars ownershipLeft %" PRIu64 ":%" PRIu64 "\n", o->left.id, o->left.version);
     if (!o->live && !(o->map && o->map->ended))
         return;
     (void)buf_printf(b, "vars ownershipMap %.*s ownershipProposing %d", (int)o->text.n, o->text.p,
@@ -176,6 +178,8 @@ bool ownership_read(struct cluster *c, struct bytes name, struct bytes value)
     if (bytes_eq(name, BYTES("ownershipAccepted")))
         return !o->accepted.n && num_parse_u64(text_cut(&value, ':'), &o->accepted_epoch) &&
                map_is_change(o->map, value) && buf_append(&o->accepted, value) == 0;
+    if (bytes_eq(name, BYTES("ownershipLeft")))
+        return num_parse_u64(text_cut(&value, ':'), &o->left.id) && num_parse_u64(value, &o->left.version);
     o->unsettled |= bytes_eq(name, BYTES("ownershipProposing")) && !bytes_eq(value, BYTES("0"));
     return true;
 }

@@ -49,7 +49,13 @@ struct ownership_round {
     msec_t start_at, again_at, entered_at;
 };
 
+/* The last map that a node has used. It may have forgotten its votes in that version and in earlier ones. */
+struct ownership_left {
+    uint64_t id, version;
+};
+
 struct ownership {
+    struct ownership_left left;
     struct ownership_map *map; /* NULL if this node has never had one */
     bool live;                 /* the map applies: it has not ended, and this node has not left it */
     struct buf text, change;   /* of the whole map; from the previous version to this one, if that is known */

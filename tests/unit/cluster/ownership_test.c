@@ -229,3 +229,30 @@ Test(ownership, a_node_returns_to_the_map_after_a_reset)
     cr_assert_eq(state_of(5)->map->id, id);
     done();
 }
+
+/* Nodes 1 and 3 commit version 3, and node 6 still has version 1, in which node 3 is no voter. */
+Test(ownership, a_voter_that_was_reset_does_not_return_through_an_older_version)
+{
+    found(7, 3);
+    cworld_kill(&w, 6);
+    fail_over(3, CLUSTER_FAILOVER_DEFAULT);
+    cworld_run_for(&w, 1500);
+    cr_assert_eq(cluster_map_version(w.nodes[3].m), 2);
+    for (int i = 0; i < 6; i++)
+        if (i != 1 && i != 3)
+            cworld_kill(&w, i);
+    cr_assert(change_slot(1, CLUSTER_DELSLOTS, 6000).pending);
+    for (usec_t end = w.now + 1000000; cluster_map_version(w.nodes[1].m) == 2; cworld_run(&w, w.now + 10))
+        cr_assert_lt(w.now, end);
+    cworld_kill(&w, 1);
+    cr_assert_not(cworld_command(&w, 3, (struct cluster_command){ CLUSTER_RESET, .dataset_empty = true }).error);
+    cworld_kill(&w, 3);
+    cworld_start(&w, 3);
+    cworld_start(&w, 6);
+    cworld_meet(&w, 3, 6);
+    cworld_run_for(&w, 500);
+    cr_assert_eq(cluster_map_version(w.nodes[3].m), 0);
+    cworld_start(&w, 2);
+    cworld_run_for(&w, 4 * TIMEOUT);
+    done();
+}
