@@ -8,6 +8,7 @@ from cluster import REDIS_CLI, VALKEY_SERVER, Cluster, key_slot
 from harness import Error, wait_until
 from migration_harness import ended, form
 from replication_harness import caught_up
+from slots_tool import slots
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 ARGS = ["--cluster-ownership-map", "yes", "--appendonly", "yes", "--cluster-replica-validity-factor", "0",
@@ -78,6 +79,8 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         write(c, "1")
         wait_for_map(c)
         assert "does not support strong mode" in first.cmd("CONFIG", "SET", "strong", "yes")
+        with Cluster(1) as spare:
+            assert "Set cluster-ownership-map to 'yes'" in slots("add", first.address, spare.nodes[0].address, "--dry-run")
 
         before = version(first)
         c.cli("reshard", first.address, "--cluster-from", first.id(), "--cluster-to", second.id(), "--cluster-slots", 60,

@@ -14,7 +14,7 @@ static const char *const patterns[] = {
                                     "masterauth acl-pubsub-default notify-keyspace-events proto-max-bulk-len "
                                     "client-query-buffer-limit lua-memory-limit announce-redis-version "
                                     "cluster-node-timeout cluster-require-full-coverage cluster-allow-*-when-down "
-                                    "cluster-auto-* gateway-*",
+                                    "cluster-auto-* cluster-ownership-map gateway-*",
     [DIRECTIVE_GUARANTEE] = HEALTH_GUARANTEES,
     [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth",
     [DIRECTIVE_LOCAL] = IDENTITIES "*-port bind* *-bind *-announce-* *unixsocket* *file *filename *-file-pass *-dir "
