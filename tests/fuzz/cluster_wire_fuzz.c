@@ -54,6 +54,11 @@ static void check_codec(struct bytes b)
     "4e926fa3d00c8f064b4a5de51ac8609dc43acb05 127.0.0.1:5@6 master - 0 0 3 connected\n"               \
     "vars currentEpoch 3 lastVoteEpoch 0\n"
 
+#define MAP                                                                                            \
+    "vars ownershipMap 7,1,0"                                                                          \
+    ";1111111111111111111111111111111111111111,aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa,5,1,0,0,0-99" \
+    ";2222222222222222222222222222222222222222,d77938c03b65198bf42e3aa4527c6056578107f0,6,2,0,0,100-16383\n"
+
 /* A short header is dropped unless a full one has named the link's sender. */
 static void name_sender(struct cluster *c, struct cluster_event ev, struct cluster_actions *acts)
 {
@@ -67,15 +72,16 @@ static void name_sender(struct cluster *c, struct cluster_event ev, struct clust
 }
 
 /* The same bytes on every link: the one that we opened to each node, and an accepted one. */
-static void check_machine(struct bytes b)
+static void check_machine(struct bytes b, struct bytes nodes, bool wants_map)
 {
     struct cluster_config config = { .port = 1, .bus_port = 2, .node_timeout_ms = 1000 };
     config.allow_replica_migration = true;
+    config.ownership_map = wants_map;
     struct cluster *c = cluster_new(&config, 1);
     struct cluster_actions acts;
     cluster_actions_init(&acts);
     const char *error;
-    ASSERT(cluster_load(c, BYTES(NODES), 1000, 1000, &error));
+    ASSERT(cluster_load(c, nodes, 1000, 1000, &error));
     struct cluster_event ev = { .kind = CLUSTER_LOADED, .now = 1000, .wall = 1000 };
     cluster_step(c, &ev, &acts);
     for (cluster_link_id id = 1; id <= 2; id++) {
@@ -97,6 +103,7 @@ static void check_machine(struct bytes b)
         cluster_actions_clear(&acts);
         cluster_step(c, &ev, &acts);
     }
+    ASSERT(wants_map || !cluster_map_version(c));
     struct buf text = BUF_INIT(1 << 24);
     cluster_write_nodes(c, false, &text);
     cluster_info(c, &(struct stat_out){ STAT_TO_INFO, &text });
@@ -118,7 +125,12 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
             p[4 + i] = (char)(size >> (24 - 8 * i));
     }
     check_codec(bytes_of(p, size));
-    check_machine(bytes_of(p, size));
+    check_machine(bytes_of(p, size), BYTES(NODES), false);
+    struct frame f;
+    if (wire_decode(bytes_of(p, size), &f) && f.ownership) {
+        check_machine(bytes_of(p, size), BYTES(NODES), true);
+        check_machine(bytes_of(p, size), BYTES(NODES MAP), true);
+    }
     free(p);
     return 0;
 }
