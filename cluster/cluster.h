@@ -198,6 +198,7 @@ struct cluster_repl {
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
     bool leased;          /* strong mode: no other member can have replaced this node yet */
     struct bytes record;  /* strong mode: the newest slot record that this member knows; valid during the step */
+    struct bytes map_line; /* strong mode: what the master has told its members about the ownership map; likewise */
     uint64_t record_version;
     struct cluster_strong_shard strong_shard; /* as in struct strong_record */
     struct cluster_strong strong;
@@ -294,6 +295,7 @@ enum cluster_action_kind {
     CLUSTER_PROMOTE,        /* promote: try to become the master. BECOME_MASTER or FOLLOW ends the attempt */
     CLUSTER_LEAVE_SHARD,    /* CLUSTER RESET: give up the membership */
     CLUSTER_RECORD_SLOTS,   /* record: the shard has to commit this slot record */
+    CLUSTER_TELL_MEMBERS,   /* record: the new map_line */
     CLUSTER_SHARD_EXISTS,   /* strong_shard: nodes.conf names this shard, so replication must not found another one */
     CLUSTER_WITNESS_HEARD,  /* witness: this node is selected as a witness and is alive; once a second */
     CLUSTER_WITNESS_GONE,   /* witness: it is no longer selected */

@@ -282,7 +282,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     manual_begin_replica(c);
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
-        if (!c->ownership.live)
+        if (!c->ownership.live || c->repl.strong.on)
             return election_won(c, 0);
         c->ownership.takeover = true;
         become_master(c);

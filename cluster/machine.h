@@ -595,6 +595,8 @@ enum claim_verdict { CLAIM_BY_EPOCH, CLAIM_ACCEPTED, CLAIM_REFUSED, CLAIM_CONFLI
 enum claim_verdict strong_judge_claim(const struct cluster *, unsigned own_slot, const struct cluster_node *sender);
 void strong_defend(struct cluster *, const struct cluster_node *rival, uint64_t epoch, const uint8_t *slots);
 enum node_standing strong_standing(const struct cluster *);
+enum node_standing ownership_standing(const struct cluster *); /* the same with a map */
+enum node_standing own_standing(const struct cluster *);       /* whichever applies */
 enum node_standing strong_standing_in(const struct frame *);
 bool strong_is_unsettled(const struct cluster *);
 bool strong_may_delete(const struct cluster *);     /* no other member can know a slot that this master does not */

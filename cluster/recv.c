@@ -335,7 +335,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
         if (!c->ownership.live)
             c->job_slots = cluster_jobs_answer(c, sender, f);
-        c->standing_to_tell = f->secret ? strong_standing(c) : STANDING_PLAIN;
+        c->standing_to_tell = f->secret ? own_standing(c) : STANDING_PLAIN;
         send_pong(c, l);
         c->asker_offset = 0;
     }

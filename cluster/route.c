@@ -52,7 +52,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
     const char *why = down(c, q, owner);
     if (why)
         return say(ret, CLUSTER_ROUTE_DOWN, why);
-    if (c->me->master == owner && !q->shard_pubsub && !strong_replica_may_read(c, slot))
+    if (c->me->master == owner && !q->shard_pubsub &&
+        !(c->ownership.live ? ownership_member_may_read : strong_replica_may_read)(c, slot))
         return point(ret, CLUSTER_ROUTE_MOVED, owner);
     if (bit_get(c->migrations.busy, slot))
         return cluster_jobs_route(c, q, ret);
@@ -64,6 +65,8 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
         return CLUSTER_ROUTE_SERVE;
     if ((to || imports) && !q->shard_pubsub && !q->counted)
         return CLUSTER_ROUTE_COUNT_KEYS;
+    if (to && q->missing && c->ownership.live && c->repl.strong.on && !to->proved_at)
+        return say(ret, CLUSTER_ROUTE_TRYAGAIN, "TRYAGAIN The slot's target node has not answered yet");
     if (to && q->slot_has_keys && migration_moves_whole(c, slot))
         return CLUSTER_ROUTE_SERVE;
     if (to && q->missing && node_is(to, CLUSTER_NODE_NOADDR))

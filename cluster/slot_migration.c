@@ -145,7 +145,7 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
 /* MIGRATE commits on two shards, so a failover between the two commits would leave a second copy that ASK exposes. */
 static void open_for_export(struct cluster *c, unsigned slot, struct cluster_node *n)
 {
-    if (!move_get(&c->migrating, slot))
+    if (!move_get(&c->migrating, slot) && !c->ownership.live)
         (record_is_adopted(c) && protection_is_strong(n) ? bit_set : bit_clear)(c->record.whole, slot);
     move_set(&c->migrating, slot, n);
     move_set(&c->arrived, slot, NULL);
@@ -153,7 +153,10 @@ static void open_for_export(struct cluster *c, unsigned slot, struct cluster_nod
 
 bool migration_moves_whole(const struct cluster *c, unsigned slot)
 {
-    return bit_get(c->record.whole, slot) && move_get(&c->migrating, slot);
+    const struct cluster_node *to = move_get(&c->migrating, slot);
+    if (to && c->ownership.live)
+        return c->repl.incarnation && (protection_is_strong(to) || !to->proved_at);
+    return to && bit_get(c->record.whole, slot);
 }
 
 static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)

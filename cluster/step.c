@@ -483,7 +483,9 @@ static void finish(struct cluster *c)
     if (!c->ownership.live)
         moves_step(c);
     witnesses_step(c);
-    strong_slots_step(c);
+    if (!c->ownership.live)
+        strong_slots_step(c);
+    ownership_tell_members(c);
     if (c->any_lost && (c->repl.loading || !c->loaded) && !c->me->master) /* the load would bring the keys back */
         c->keep_lost_until = max_ms(c->keep_lost_until, c->now);
     else if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))

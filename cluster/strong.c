@@ -16,6 +16,11 @@ static bool has_foreign_master(const struct cluster *c)
     return c->repl.strong.on && (c->master_changed_shard || c->repl.strong.foreign_master);
 }
 
+enum node_standing own_standing(const struct cluster *c)
+{
+    return c->ownership.live ? ownership_standing(c) : strong_standing(c);
+}
+
 bool strong_bars_election(const struct cluster *c)
 {
     return c->repl.strong.barred || has_foreign_master(c);
@@ -169,9 +174,11 @@ static void repeat_promotion(struct cluster *c)
 
 void strong_cron(struct cluster *c)
 {
-    join_shard_of_master(c);
-    take_over_if_abandoned(c);
-    repeat_promotion(c);
+    if (!c->ownership.live) {
+        join_shard_of_master(c);
+        take_over_if_abandoned(c);
+        repeat_promotion(c);
+    }
     visit_siblings(c);
 }
 
@@ -204,11 +211,11 @@ void strong_step(struct cluster *c, const struct cluster_repl *before)
 {
     const struct cluster_strong *s = &c->repl.strong;
     remember_shard(c, before);
-    record_step(c, before);
+    (c->ownership.live ? ownership_watch_replication : record_step)(c, before);
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c, before);
     watch_shard(c, before);
-    if (!c->me->master && s->refuses && !before->strong.refuses)
+    if (!c->me->master && s->refuses && !before->strong.refuses && !c->ownership.live)
         ask_other_masters(c);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;
     for (size_t i = 0; i < c->n_nodes && (concerns_all || s->serves != before->strong.serves); i++)

@@ -167,6 +167,7 @@ enum repl_event_kind {
                             * next FOLLOW is obeyed at once */
     REPL_STRONG_RECORD,    /* text: the master's new record (strong.h), without colons or line breaks. It counts as
                             * a change, and nothing is committed before it */
+    REPL_STRONG_MAP,       /* text: the master's new map_line (strong.h), likewise */
     REPL_STRONG_EXISTS,    /* n (shard ID), offset (membership number): this node belonged to that shard */
     REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
     REPL_WITNESS_GONE,     /* witness (id, name): it has failed or is no longer eligible; replace it now */

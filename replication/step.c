@@ -313,6 +313,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_FORCE:
     case REPL_STRONG_RESET:
     case REPL_STRONG_RECORD:
+    case REPL_STRONG_MAP:
     case REPL_WITNESS_HEARD:
     case REPL_WITNESS_GONE:
     case REPL_WITNESS_ANSWER: strong_event(r, e); break;

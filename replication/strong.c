@@ -83,8 +83,15 @@ void strong_set_record(struct repl *r, struct bytes text)
     s->record_version++;
 }
 
+void strong_set_map_line(struct repl *r, struct bytes text)
+{
+    r->strong.record_version += !bytes_eq(text, buf_bytes(&r->strong.map_line));
+    record_copy(&r->strong.map_line, text);
+}
+
 void strong_done(struct repl *r)
 {
+    buf_done(&r->strong.map_line);
     buf_done(&r->strong.record);
     buf_done(&r->strong.record_wanted);
     buf_done(&r->strong.record_proposed);
@@ -136,6 +143,7 @@ static void forget_incarnation(struct repl *r)
     term_end(r);
     strong_end_candidacy(r);
     strong_set_record(r, BYTES(""));
+    strong_set_map_line(r, BYTES(""));
     s->id = s->contested = 0;
     s->released_n = 0;
     s->master_of_other_shard = false;
@@ -503,6 +511,7 @@ void strong_event(struct repl *r, const struct repl_event *e)
         r->strong.founding_open = false;
         break;
     case REPL_STRONG_RECORD: term_record(r, e->text); break;
+    case REPL_STRONG_MAP: term_tell_map(r, e->text); break;
     case REPL_STRONG_EXISTS:
         if (r->replica)
             member_relay_veto(r, e->n, (uint64_t)e->offset);

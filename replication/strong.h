@@ -88,7 +88,8 @@ msec_t repl_strong_current_at(const struct repl *);
  * cluster keeps the shard's slots there. */
 struct strong_record {
     struct bytes text;  /* of the newest membership that this node knows; valid until the next step */
-    uint64_t version;   /* changes with the text */
+    struct bytes map_line; /* from STRONG_MAP. It is not saved, but every heartbeat repeats it */
+    uint64_t version;   /* changes with either text */
     uint64_t shard, number; /* the shard that this node is in or knows that it was in, and its membership; or 0 */
     bool committed;     /* this node is a serving master, and all members have its newest membership */
     bool has_committed; /* it is a master, and has committed a membership since it started or was promoted */

@@ -119,6 +119,7 @@ struct strong {
     int64_t membership_end;     /* its offset in the stream; 0 = unknown, or it is committed */
     struct membership committed; /* the newest one that we know to be committed; shard 0 = none */
     struct buf record;          /* it belongs to `membership` */
+    struct buf map_line;
     uint64_t record_version;
     struct buf record_wanted, record_proposed; /* as a master: the newest one, and that of `term.proposal` */
     uint64_t id;                /* our incarnation, which is in `membership`; 0 = none */
@@ -209,6 +210,7 @@ void strong_commit(struct repl *, int64_t offset); /* advances the commit offset
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
 void strong_set_record(struct repl *, struct bytes);
+void strong_set_map_line(struct repl *, struct bytes);
 void strong_done(struct repl *);
 void strong_started(struct repl *, const struct repl_event *);
 void strong_configured(struct repl *);
@@ -233,6 +235,7 @@ struct bytes member_veto_word(struct repl *);                    /* for the hand
 void term_veto(struct repl *, uint64_t shard, uint64_t number);  /* that shard exists, so no other is founded */
 void term_saved(struct repl *, bool ok);            /* the proposal */
 void term_record(struct repl *, struct bytes);      /* STRONG_RECORD */
+void term_tell_map(struct repl *, struct bytes);    /* STRONG_MAP */
 void term_settle(struct repl *);
 msec_t term_deadline(const struct repl *);
 msec_t term_sync_at(const struct repl *);           /* no snapshot starts earlier */

@@ -315,7 +315,8 @@ static void send_heartbeat(struct repl *r)
     for (int i = 0; i < t->followers_n; i++)
         if (t->followers[i].votes.asked)
             append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "renew:%" PRIx64, t->followers[i].id));
-    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "heartbeat:%lld", (long long)s->commit));
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "heartbeat:%lld%s%s", (long long)s->commit,
+                                s->map_line.n ? ":" : "", s->map_line.n ? buf_cstr(&s->map_line) : ""));
     t->heartbeat_end = history_offset(r);
     t->heartbeat_at = r->env.now;
     t->eager -= t->eager > 0;
@@ -578,6 +579,15 @@ void term_record(struct repl *r, struct bytes text)
         r->quiet_from = history_offset(r);
     }
     s->term.announced = false;
+}
+
+void term_tell_map(struct repl *r, struct bytes text)
+{
+    if (!r->strong.term.active || bytes_eq(text, buf_bytes(&r->strong.map_line)))
+        return;
+    strong_set_map_line(r, text);
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "map:%s", buf_cstr(&r->strong.map_line)));
+    r->quiet_from = history_offset(r);
 }
 
 static void report_drops(struct repl *r)

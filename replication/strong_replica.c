@@ -277,11 +277,16 @@ void member_applied(struct repl *r, struct bytes line)
         s->author_stalled = s->link.stalled = true;
     } else if (bytes_is(kind, "heartbeat")) {
         apply_commit(r, line);
+        (void)field_take(&line, ':');
+        strong_set_map_line(r, field_take(&line, ':'));
         apply_heartbeat(r);
         s->author_stalled = s->link.stalled = false;
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
         s->author_stalled = false;
+    } else if (bytes_is(kind, "map")) {
+        strong_set_map_line(r, field_take(&line, ':'));
+        r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "recording")) {
         r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "renew")) {

@@ -7,7 +7,8 @@ bool inference_is_idle(const struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->voted_at && c->now - c->nodes[i]->voted_at < election_timeout(c))
             return false;
-    return (!c->migrations.n_running || c->me->master) && c->election.state != ELECTION_ASKING && !c->manual.end;
+    bool stands = c->election.state == ELECTION_ASKING || c->election.state == ELECTION_PROMOTING;
+    return (!c->migrations.n_running || c->me->master) && !stands && !c->manual.end;
 }
 
 void inference_stop(struct cluster *c)
@@ -27,6 +28,8 @@ void inference_stop(struct cluster *c)
     c->rivals.n = c->arrived.n = c->receipts.n = 0;
     c->import_offset = c->joined_at = 0;
     c->possession = (struct possession){ 0 };
+    c->master_changed_shard &= !record_names_shard(c);
+    c->record = (struct slot_record){ .published = c->record.published };
 }
 
 void inference_resume(struct cluster *c)
@@ -46,6 +49,9 @@ void inference_resume(struct cluster *c)
         }
     }
     inference_stop(c);
+    for (size_t i = 0; i < c->migrating.n; i++)
+        if (c->repl.incarnation && protection_is_strong(c->migrating.v[i].node))
+            bit_set(c->record.whole, c->migrating.v[i].slot);
     c->possession.recorded = c->me->master && !ownership_reaches_floor(c);
     possession_started(c);
     EACH_BIT(o->stale, s)

@@ -402,7 +402,7 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR The node has been promoted but is still loading its dataset";
     if (!c->loaded || cluster_holds_back(c) || (c->ownership.live && !ownership_in_term(c)))
         return "ERR The node has just started and is not serving yet";
-    if (c->repl.strong.refuses || !strong_may_delete(c))
+    if (c->repl.strong.refuses || !(c->ownership.live ? ownership_can_commit : strong_may_delete)(c))
         return "ERR The node is in strong mode and is not serving; see strong_reason in INFO replication";
     return NULL;
 }

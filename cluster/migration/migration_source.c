@@ -266,7 +266,7 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
 void source_step(struct cluster *c, struct job *j)
 {
     if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && j->waiting && !j->ticket && !j->saving && has_lease(c) &&
-        !strong_is_unsettled(c) && (c->ownership.live || barrier_permits(c, j))) {
+        own_standing(c) != STANDING_UNSETTLED && (c->ownership.live || barrier_permits(c, j))) {
         j->waiting = false;
         job_act(c, j, MIGRATION_DRAIN);
     }

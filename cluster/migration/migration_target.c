@@ -222,6 +222,7 @@ static bool knows_source_epoch(const struct cluster *c, const struct job *j)
 void target_step(struct cluster *c, struct job *j)
 {
     bool due = j->waiting && !j->ticket && !j->saving && !j->persisting;
+    due &= !c->ownership.live || ownership_standing(c) != STANDING_UNSETTLED;
     if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due) {
         j->waiting = false;
         job_send(c, j, "REQUEST-PAUSE");

@@ -1,7 +1,10 @@
 /* What a node does with a committed map: its term, its role, its slot table and its keys. */
 #include "cluster/machine.h"
 
-enum { PAUSE_MS = 1000 };
+enum {
+    PAUSE_MS = 1000,
+    REPLIES_MS = 3000, /* for redis-cli to send SETSLOT NODE and get its replies */
+};
 
 uint64_t cluster_map_version(const struct cluster *c)
 {
@@ -50,10 +53,23 @@ static void follow(struct cluster *c, struct cluster_node *master)
         return;
     trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
           master->name);
-    c->master_changed_shard = memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
+    c->master_changed_shard |= memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
     become_replica_of(c, master, false);
     memcpy(c->ownership.shard, c->me->shard, CLUSTER_NAME);
     broadcast_pong(c, NULL);
+}
+
+/* A master joins the shard that has got its last slots. In strong mode, that discards the replies that it holds. */
+static void follow_heir(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    if (!o->heir[0] || c->now < o->follow_at)
+        return;
+    struct cluster_node *heir = node_find(c, o->heir);
+    bool is_idle = !c->me->master && !c->me->n_slots && !c->importing.n && !cluster_jobs_importing(c);
+    if (is_idle && c->config.allow_replica_migration && heir && !heir->master)
+        follow(c, heir);
+    o->heir[0] = '\0';
 }
 
 static void take_own_role(struct cluster *c)
@@ -69,13 +85,16 @@ static void take_own_role(struct cluster *c)
         }
         become_master(c);
         (void)make_master(c, line);
-    } else if (line && !o->takeover && !(old && strcmp(old->name, line->master) == 0)) {
+    } else if (line && !o->takeover && !o->strong.promoted && !(old && strcmp(old->name, line->master) == 0)) {
         follow(c, make_master(c, line));
-    } else if (!line && old && old->master != c->me) {
+    } else if (!line && old && old->master == c->me && strcmp(c->me->name, old->name) < 0) {
+        become_master(c); /* Two nodes without slots were replicas of each other. */
+    } else if (!line && old && old->master && old->master->master != old && old->master != c->me) {
         follow(c, old->master);
     }
     /* A replica's shard ID changes with that of its master, but its data does not. */
-    if (memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0 && c->me->master && !c->foreign_data) {
+    bool has_moved = c->master_changed_shard && c->repl.strong.foreign_master; /* before this node had a map */
+    if ((has_moved || memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0) && c->me->master && !c->foreign_data) {
         cluster_jobs_demoted(c, false);
         c->migrating.n = c->importing.n = 0;
         c->foreign_data = true;
@@ -121,6 +140,7 @@ static struct cluster_node *note_moved_slots(struct cluster *c, const uint8_t *h
     {
         struct cluster_node *owner = slot_owner(c, s);
         bool expected = bit_get(granted, s) || move_get(&c->migrating, s);
+        c->ownership.strong.needed = owner == mine ? c->ownership.strong.needed : c->ownership.map->version;
         move_set(owner == mine ? &c->importing : &c->migrating, s, NULL);
         if (!owner || same_shard(owner, c->me) || mine != c->me)
             continue;
@@ -170,6 +190,8 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
         o->next_term = prng_u64(&c->rng) | 1;
     o->term = is_new || term == o->term ? term : 0;
     o->takeover &= !is_new;
+    o->strong.promoted &= !is_new;
+    o->strong.needed = is_new ? m->version : o->strong.needed;
     o->live = true;
 }
 
@@ -179,7 +201,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     struct ownership_map *old = o->map;
     const struct map_line *old_line = o->live ? ownership_line(c) : NULL, *line = map_shard(m, c->me->shard);
     bool is_first = !o->live, is_forced = !is_first && m->version - old->version >= MAP_FORCED_STEP;
-    bool had_slots = c->me->n_slots > 0, had_term = ownership_in_term(c), stood = c->me->master || o->takeover;
+    bool had_slots = c->me->n_slots > 0, had_term = ownership_in_term(c);
+    bool stood = c->me->master || o->takeover || o->strong.promoted;
     uint64_t old_epoch = c->me->config_epoch;
     uint8_t had[WIRE_SLOTS], granted[WIRE_SLOTS];
     slots_bitmap(c, c->me->master ? c->me->master : c->me, had);
@@ -191,6 +214,9 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         inference_stop(c);
     if (c->me->master && c->manual.master_offset >= 0 && old_line && (!line || line->term != old_line->term))
         manual_reset(c); /* The master's pause holds only in the term in which it began. */
+    /* Two members can be promoted at once. The one that has not committed yields. */
+    if (old_line && line && line->term != old_line->term && line->term != o->next_term && !ownership_can_commit(c))
+        o->takeover = o->strong.promoted = false;
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
@@ -201,8 +227,11 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     bool is_elected = stood && o->term, is_late = c->now - o->round.entered_at > c->config.node_timeout_ms / 2;
     if (c->me->n_slots && !had_slots && !had_term && (!is_elected || is_late))
         c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
-    if (!c->me->n_slots && c->config.allow_replica_migration && !c->importing.n && !cluster_jobs_importing(c))
-        follow(c, heir);
+    if (heir) {
+        memcpy(o->heir, heir->name, sizeof o->heir);
+        o->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);
+        follow_heir(c);
+    }
     /* A vote saves the map that it is cast on, so other changes can wait. */
     (is_first || heir || c->me->config_epoch != old_epoch ? save_durable : save_later)(c);
     if (m->ended)
@@ -218,9 +247,10 @@ void ownership_leave(struct cluster *c)
     round_stop(c);
     inference_resume(c);
     o->left = (struct ownership_left){ o->map->id, o->map->version };
-    o->live = o->must_end = o->takeover = o->any_stale = false;
+    o->live = o->must_end = o->takeover = o->any_stale = o->strong.promoted = false;
     o->term = 0;
     o->named = NULL;
+    o->heir[0] = '\0';
     o->next_term = prng_u64(&c->rng) | 1;
     buf_clear(&o->drops);
     for (size_t i = 0; i < c->n_nodes; i++)
@@ -263,9 +293,10 @@ void ownership_step(struct cluster *c)
     struct ownership *o = &c->ownership;
     if (!o->live)
         return;
-    o->term = c->me->master ? 0 : o->term;
+    o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
     if (c->loaded)
         take_own_role(c);
+    follow_heir(c);
     round_step(c);
     if (o->live)
         handoff_settle(c);
@@ -276,6 +307,6 @@ void ownership_step(struct cluster *c)
     /* A pause for CLUSTER FAILOVER ends only with the term. Without a majority, writes are refused instead. */
     if (o->paused_term == o->term && !c->lease.minority && c->manual.paused_until < c->now + PAUSE_MS)
         c->manual.paused_until = c->now + ((msec_t)2 * PAUSE_MS);
-    if (o->any_stale && !c->repl.loading && !cluster_holds_back(c))
+    if (o->any_stale && !c->repl.loading && !cluster_holds_back(c) && ownership_can_commit(c))
         delete_stale_keys(c);
 }

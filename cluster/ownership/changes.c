@@ -27,10 +27,10 @@ bool ownership_reaches_floor(const struct cluster *c)
     return !history || (c->repl.floor_history == history && c->repl.floor_offset >= ownership_line(c)->floor.offset);
 }
 
-/* Only CLUSTER FAILOVER FORCE ignores the floor. */
+/* CLUSTER FAILOVER FORCE ignores the floor. In strong mode, every full member has all imports. */
 bool ownership_bars_election(const struct cluster *c)
 {
-    return !ownership_reaches_floor(c) && !(c->manual.can_start && c->manual.master_offset < 0);
+    return !c->repl.strong.on && !ownership_reaches_floor(c) && !(c->manual.can_start && c->manual.master_offset < 0);
 }
 
 static void raise_floor(const struct cluster *c, struct map_position *floor, struct map_position to)
@@ -73,7 +73,7 @@ bool change_wants_term(struct cluster *c)
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && line != o->named) || !c->loaded || c->repl.leaving)
         return false;
     if (!ownership_in_term(c))
-        return lease_is_due(c);
+        return !(c->repl.strong.on && c->repl.strong.replica) && lease_is_due(c);
     return (o->paused_term == o->term && !cluster_hands_over(c)) || handoff_needs_term(c);
 }
 
@@ -121,6 +121,12 @@ void change_write_renewals(const struct cluster *c, struct buf *b)
     }
 }
 
+/* In strong mode, a member that was dropped may have missed any number of moves, and it can never serve. */
+bool change_may_force(const struct cluster *c)
+{
+    return c->ownership.takeover && ownership_can_commit(c);
+}
+
 bool change_write_forced(const struct cluster *c, const struct ownership_map *base, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
@@ -133,9 +139,9 @@ bool change_write_forced(const struct cluster *c, const struct ownership_map *ba
             !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !map_naming(base, n->name))
             write_lead(base, n, said->next_term, epoch++, b);
     }
-    if (o->takeover)
+    if (change_may_force(c))
         write_lead(base, c->me, o->next_term, epoch, b);
-    return o->takeover || o->drops.n;
+    return change_may_force(c) || o->drops.n;
 }
 
 /* ---- move, assign and floor ---- */
@@ -172,7 +178,7 @@ static void write_own_line(struct cluster *c, struct buf *b)
 enum change_need change_write(struct cluster *c, struct buf *b)
 {
     struct ownership *o = &c->ownership;
-    bool replaces = o->takeover || stands(c), in_term = ownership_in_term(c);
+    bool replaces = o->takeover || o->strong.promoted || stands(c), in_term = ownership_in_term(c);
     write_drops(o, o->map, b);
     if (!b->n)
         buf_clear(&o->drops);

@@ -73,6 +73,7 @@ static const char *obstacle(const struct cluster *c)
         return "no-cluster";
     bool has_open_slots = !c->me->master && (c->migrating.n || c->importing.n);
     bool may_be_replaced = (c->lease.earning && !c->lease.quiet) || c->lease.minority;
+    may_be_replaced |= c->me->n_slots && strong_is_unsettled(c);
     return !c->loaded || may_be_replaced || has_open_slots || !inference_is_idle(c) ? "busy" : NULL;
 }
 

@@ -39,7 +39,7 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
         proposal = buf_bytes(answers ? &o->accepted : &o->round.text);
     m.id = o->live || (o->map && o->map->ended) ? o->map->id : 0;
     m.version = m.id ? o->map->version : 0;
-    m.flags |= (o->takeover ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
+    m.flags |= (change_may_force(c) ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
     m.accepted_epoch = o->accepted_epoch;
     m.term = ownership_in_term(c) ? o->term : 0;
     m.next_term = o->next_term;
@@ -186,11 +186,13 @@ bool ownership_read(struct cluster *c, struct bytes name, struct bytes value)
 
 void ownership_clear(struct ownership *o)
 {
-    struct buf *bufs[] = { &o->text, &o->change, &o->accepted, &o->drops, &o->round.text };
+    struct buf *bufs[] = { &o->text,       &o->change,      &o->accepted,     &o->drops,
+                           &o->round.text, &o->strong.line, &o->strong.wanted };
     for (size_t i = 0; i < sizeof bufs / sizeof *bufs; i++)
         buf_done(bufs[i]);
     map_free(o->map);
     map_free(o->round.forced);
     *o = (struct ownership){ 0 };
     o->text = o->change = o->accepted = o->drops = o->round.text = BUF_INIT(BUF_UNLIMITED);
+    o->strong.line = o->strong.wanted = BUF_INIT(BUF_UNLIMITED);
 }

@@ -54,6 +54,17 @@ struct ownership_left {
     uint64_t id, version;
 };
 
+struct ownership_strong {
+    struct buf line, wanted;    /* repl.map_line; what this master wants it to be */
+    uint64_t id, version;       /* according to that line: the map that a member needs for reads, */
+    uint8_t listed[WIRE_SLOTS]; /* and the slots that it must not read */
+    uint64_t needed;            /* the version in which this master last got a term or lost slots */
+    bool promoted;              /* replication has made this node the master, and the map does not say so yet */
+    bool has_record;            /* the shard still has a slot record from before the map */
+    uint64_t cleared_in;        /* the incarnation that has asked for its removal */
+    msec_t promote_at;
+};
+
 struct ownership {
     struct ownership_left left;
     struct ownership_map *map; /* NULL if this node has never had one */
@@ -82,6 +93,9 @@ struct ownership {
         msec_t since;   /* 0: there is no order */
     } order;
 
+    char heir[CLUSTER_NAME + 1]; /* the master that last got slots of this one; see follow_heir */
+    msec_t follow_at;
+    struct ownership_strong strong;
     uint64_t digest;
     msec_t agreed_since; /* the founder has seen `digest` on all nodes since then, or 0 */
     const char *why_none;
@@ -110,6 +124,7 @@ enum change_need change_write(struct cluster *, struct buf *);    /* the lines t
 void change_write_renewals(const struct cluster *, struct buf *); /* the terms that other masters have asked for */
 bool change_write_forced(const struct cluster *, const struct ownership_map *base, struct buf *); /* false: no order */
 uint64_t change_epoch(const struct cluster *, const struct ownership_map *); /* a config epoch above all others */
+bool change_may_force(const struct cluster *);
 bool change_wants_term(struct cluster *);
 struct map_position change_position(const struct cluster *); /* the end of this node's data */
 bool ownership_reaches_floor(const struct cluster *);
@@ -124,6 +139,12 @@ bool ownership_in_term(const struct cluster *);
 bool ownership_fixes_role(const struct cluster *, const struct cluster_node *); /* its own frames do not count */
 void ownership_start(struct cluster *); /* acts only once, in the first step with support */
 void ownership_step(struct cluster *);
+
+/* ---- strong_shard.c ---- */
+void ownership_watch_replication(struct cluster *, const struct cluster_repl *before); /* before the event */
+void ownership_tell_members(struct cluster *);                                         /* at the end of a step */
+bool ownership_can_commit(const struct cluster *); /* always true outside strong mode */
+bool ownership_member_may_read(const struct cluster *, unsigned slot);
 
 /* ---- founding.c, orders.c, handoff.c ---- */
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */

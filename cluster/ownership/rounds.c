@@ -199,6 +199,10 @@ static bool choose_own(struct cluster *c)
     struct ownership *o = &c->ownership;
     if (need_of(c) == CHANGE_NONE || conditions_of(c) & ~o->round.request)
         return false;
+    if (c->repl.strong.on && c->election.state == ELECTION_STANDING) {
+        election_won(c, o->round.epoch); /* It proposes once the witnesses have promoted it. */
+        return false;
+    }
     map_write_header(o->map->id, o->map->version + 1, o->map->version, o->must_end, &o->round.text);
     change_write_renewals(c, &o->round.text);
     return buf_append(&o->round.text, buf_bytes(&c->text)) == 0;

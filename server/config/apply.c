@@ -259,17 +259,9 @@ static void commit_cluster(struct node *n)
         cluster_driver_configured(node_cluster(n));
 }
 
-static int prepare_ownership(struct node *n, struct call *call, const char **ret_error)
-{
-    (void)call;
-    *ret_error = node_cluster(n) ? cluster_driver_conflict(node_cluster(n)) : NULL;
-    return *ret_error ? -EPERM : 0;
-}
-
 /* The harder an effect is to undo, the later it is prepared. */
 static const struct config_effect effects[] = {
     { APPLY_STARTUP_ONLY, NULL, refuse_change, NULL },
-    { APPLY_OWNERSHIP, NULL, prepare_ownership, NULL },
     { APPLY_STRONG, commit_strong, prepare_strong, abort_strong },
     { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
     { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },

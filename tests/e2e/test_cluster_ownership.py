@@ -9,6 +9,8 @@ from harness import Error, wait_until
 from migration_harness import ended, form
 from replication_harness import caught_up
 from slots_tool import slots
+from strong_harness import kill
+from test_strong_cluster import KEY, STRONG, Writer, cluster_of, read_on, wait_shard
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
 ARGS = ["--cluster-ownership-map", "yes", "--appendonly", "yes", "--cluster-replica-validity-factor", "0",
@@ -78,7 +80,6 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         first, second, third = c.create().nodes
         write(c, "1")
         wait_for_map(c)
-        assert "does not support strong mode" in first.cmd("CONFIG", "SET", "strong", "yes")
         with Cluster(1) as spare:
             assert "Set cluster-ownership-map to 'yes'" in slots("add", first.address, spare.nodes[0].address, "--dry-run")
 
@@ -115,3 +116,25 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         c.wait_ok()
         assert c.owner(60) is other
         wait_for_values(c, b"1")
+
+
+def test_a_strong_shard_moves_a_whole_slot_and_fails_over():
+    with cluster_of([(None, STRONG + ARGS[:2])] * 6) as c:
+        source, target, _, old_reader, reader, _ = c.nodes
+        for i in range(3):
+            wait_shard(c.nodes[i], c.nodes[i + 3])
+        wait_for_map(c)
+        slot = key_slot(KEY)
+        with Writer([source, target, reader]) as writer:
+            wait_until(lambda: isinstance(read_on(old_reader, "LLEN", KEY), int), what="the member serves reads")
+            assert source.cmd("SET", "{b}other", "1") == b"OK"
+            assert target.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id()) == b"OK"
+            assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
+            assert source.cmd("MIGRATE", "127.0.0.1", target.port, "{b}other", 0, 30000) == b"OK"
+            assert "MOVED" in read_on(old_reader, "LLEN", KEY)
+            wait_until(lambda: read_on(reader, "EXISTS", KEY, "{b}other") == 2, what="the member has both keys")
+            writer.wait_progress()
+            before = version(reader)
+            kill(target)
+            wait_until(lambda: reader.me()["slots"], 30, what="the member takes over")
+        assert version(reader) > before

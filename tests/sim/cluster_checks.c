@@ -191,7 +191,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
     if (order)
         k->ordered[node] = e->command.failover;
-    if (was_asking && c->election.state == ELECTION_PROMOTING && c->election.epoch)
+    if (was_asking && !had_map && c->election.state == ELECTION_PROMOTING && c->election.epoch)
         check_majority(k, node, c->election.epoch, voters < c->size ? voters : c->size);
     if (!master || c->me->master)
         return;

@@ -250,10 +250,6 @@ int main(int argc, char **argv)
         if (argv[i][0] != '-')
             argv[1 + files++] = argv[i];
     }
-    if (play_with_map && play_mode != PLAY_PLAIN) {
-        (void)fputs("ouro-sim: the ownership map does not support strong mode yet\n", stderr);
-        return 2;
-    }
     bool ok = true;
     for (int i = 1; i <= files; i++)
         ok &= run_scenario(argv[i], o.write);

@@ -7,6 +7,7 @@
 #include "cluster/machine.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/map_history.h"
+#include "tests/sim/strong_play.h"
 
 struct key {
     uint64_t value;  /* of the last write by a current master */
@@ -195,7 +196,10 @@ static void compare_branches(struct map_checks *k, const struct ownership_map *m
 {
     for (int key = 0; key < k->crew->keys; key++) {
         const struct map_line *a = owner_in(k, m, key), *b = owner_in(k, k->newest, key);
-        if (!a || !b || strcmp(a->shard, b->shard) != 0 || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
+        bool has_moved = !a || !b || strcmp(a->shard, b->shard) != 0;
+        if (has_moved && k->p->strong)
+            strong_checks_suspend(k->p->strong->checks, key, "a forced map has undone its move");
+        if (has_moved || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
             excuse(k, key, &k->counts.excused_forced, "a forced map has undone a change");
     }
 }
@@ -227,7 +231,8 @@ static void committed(struct map_checks *k, const struct cluster *c)
 static void check_imports(struct map_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
-    if (!ownership_in_term(c) || !current(k, node) || cluster_holds_back(c) || c->repl.follows)
+    if (!ownership_in_term(c) || !current(k, node) || cluster_holds_back(c) || c->repl.follows ||
+        !ownership_can_commit(c))
         return;
     for (int key = 0; key < k->crew->keys; key++) {
         if (!is_checked(k, key) || owner_in(k, k->newest, key) != current(k, node) || has(k, node, k->keys[key].import))

@@ -427,7 +427,8 @@ void migration_checks_step(struct migration_checks *k, int node)
         enum migration_state state = j ? j->state : MIGRATION_STATE_SUCCESS;
         if (state != k->seen[node][key])
             changed(k, key, node, state);
-        note_record(k, key, node);
+        if (!k->crew->map)
+            note_record(k, key, node);
         if (k->keys[key].unaware >> node & 1 && is_up_to_date(k, key, node))
             k->keys[key].unaware &= ~(1U << node);
     }
@@ -488,7 +489,7 @@ bool migration_checks_is_replaced_by(const struct migration_checks *k, int node,
 
 bool migration_checks_is_settled(const struct migration_checks *k, int node)
 {
-    return machine_of(k, node) && strong_standing(machine_of(k, node)) == STANDING_SETTLED;
+    return machine_of(k, node) && own_standing(machine_of(k, node)) == STANDING_SETTLED;
 }
 
 void migration_checks_bumped(struct migration_checks *k, int node)

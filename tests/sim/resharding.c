@@ -412,8 +412,8 @@ static const char *disagreement(struct play *p, msec_t waited)
         if (is_empty_orphan(r, key))
             migration_checks_forced(r->crew.migration_checks, key, 0);
     for (int key = 0; key < KEYS && problem && waited > OPERATOR_MS; key++)
-        if (p->strong ? strong_checks_suspended(p->strong->checks, key)
-                      : migration_checks_excused(r->crew.migration_checks, key))
+        if (p->strong && !play_with_map ? strong_checks_suspended(p->strong->checks, key)
+                                        : migration_checks_excused(r->crew.migration_checks, key))
             repair_key(r, key);
     bool needs_dead_node = problem && (lacks_majority(r) || (waited > 3 * p->timeout && lacks_successor(r)) ||
                                        (waited > OPERATOR_MS && awaits_dead_master(r)));

@@ -7,6 +7,7 @@
 #include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "tests/sim/bus_node.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/strong_play.h"
 #include "tests/sim/strong_standing.h"
 
@@ -284,6 +285,8 @@ static void force(struct play *p, int shard)
     r->forcing = false;
     if (!accepted)
         return;
+    if (cluster && p->crew->map)
+        map_checks_promoted(p->crew->map, best, true);
     if (cluster) /* as the command does */
         bus_node_replication_changed(p->crew->nodes[best]);
     if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))

@@ -251,6 +251,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_PROMOTE:
     case CLUSTER_LEAVE_SHARD:
     case CLUSTER_RECORD_SLOTS:
+    case CLUSTER_TELL_MEMBERS:
     case CLUSTER_SHARD_EXISTS:
     case CLUSTER_WITNESS_HEARD:
     case CLUSTER_WITNESS_GONE:
@@ -661,14 +662,6 @@ void cluster_driver_configured(struct cluster_driver *d)
     configure_machine(d);
 }
 
-const char *cluster_driver_conflict(const struct cluster_driver *d)
-{
-    if (!node_options(d->node)->replication.strong || (!d->settings->ownership_map && !cluster_map_version(d->machine)))
-        return NULL;
-    return "The ownership map does not support strong mode yet. Set cluster-ownership-map to no, and wait for the map "
-           "to end before you turn on strong mode";
-}
-
 static bool reached_at(void *machine, const char *host, struct buf *addresses)
 {
     return cluster_reached_at(machine, host, addresses);
@@ -698,10 +691,6 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
     if (r == 0)
         r = nodes_file_load(d->nodes_conf, d->machine, now_ms(d), io_now_wall(d->io) / 1000);
-    if (r == 0 && cluster_driver_conflict(d)) {
-        log_warning("%s", cluster_driver_conflict(d));
-        r = -EINVAL;
-    }
     if (r == 0)
         r = listen_on_bus(d);
     if (r < 0) {

@@ -13,7 +13,6 @@ int cluster_driver_new(struct node *, struct cluster_driver **ret_driver);
 void cluster_driver_free(struct cluster_driver *);
 const struct cluster *cluster_driver_machine(const struct cluster_driver *);
 void cluster_driver_configured(struct cluster_driver *); /* directives changed */
-const char *cluster_driver_conflict(const struct cluster_driver *); /* why the directives are invalid, or NULL */
 /* Called once, when the data is in memory. `past` is the replication history in the data files. */
 void cluster_driver_loaded(struct cluster_driver *, struct bytes past);
 

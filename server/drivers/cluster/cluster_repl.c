@@ -57,6 +57,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     s->incarnation = fence.incarnation;
     s->leased = fence.lease_until > now;
     s->record = record.text;
+    s->map_line = record.map_line;
     s->record_version = record.version;
     s->strong_shard = (struct cluster_strong_shard){ record.shard, record.number };
     s->needs_votes = record.needs_votes;
@@ -128,6 +129,9 @@ bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
         return true;
     case CLUSTER_RECORD_SLOTS:
         *ret = (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = a->record };
+        return true;
+    case CLUSTER_TELL_MEMBERS:
+        *ret = (struct repl_event){ .kind = REPL_STRONG_MAP, .text = a->record };
         return true;
     case CLUSTER_SHARD_EXISTS:
         *ret = (struct repl_event){ .kind = REPL_STRONG_EXISTS, .n = a->strong_shard.id,

@@ -1,0 +1,139 @@
+/* Strong mode with a map. The witnesses decide which member of a shard can commit, and the map decides what it serves.
+ *
+ *     standing --votes--> the witnesses promote it --> a master without a term --lead--> it serves
+ *
+ * The master tells its members in a line of the replication stream which slots they must not read. */
+#include "cluster/migration/migration_job.h"
+
+#include <inttypes.h>
+
+#include "common/memory/alloc.h"
+#include "common/num.h"
+#include "common/text.h"
+
+enum { PROMOTE_AGAIN_MS = 5000 };
+
+/* Strong mode guarantees nothing until the shard has been founded. */
+static bool applies(const struct cluster *c)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    return s->starting || (s->on && (s->refuses || c->repl.incarnation));
+}
+
+bool ownership_can_commit(const struct cluster *c)
+{
+    return !applies(c) || (c->repl.strong.has_committed && c->repl.leased);
+}
+
+enum node_standing ownership_standing(const struct cluster *c)
+{
+    const struct ownership_strong *s = &c->ownership.strong;
+    if (!applies(c))
+        return STANDING_PLAIN;
+    bool is_told = !s->has_record && bytes_eq(buf_bytes(&s->wanted), buf_bytes(&s->line));
+    bool settled = ownership_in_term(c) && c->repl.strong.committed && c->repl.leased && is_told;
+    return settled ? STANDING_SETTLED : STANDING_UNSETTLED;
+}
+
+/* ---- the line ---- */
+
+static void read_line(struct ownership_strong *s, struct bytes text)
+{
+    struct range_list list;
+    buf_clear(&s->line);
+    (void)buf_append(&s->line, text);
+    bool valid = num_parse_u64(text_cut(&text, ','), &s->id) && num_parse_u64(text_cut(&text, ','), &s->version);
+    if ((!ranges_read(text, &list) && text.n) || !valid)
+        s->id = 0;
+    memcpy(s->listed, list.slots, WIRE_SLOTS);
+    mem_free(list.v);
+}
+
+static void write_line(struct cluster *c, struct buf *b)
+{
+    uint8_t listed[WIRE_SLOTS];
+    if (!ownership_in_term(c))
+        return;
+    (void)buf_printf(b, "%" PRIu64 ",%" PRIu64, c->ownership.map->id, c->ownership.strong.needed);
+    if (!c->migrating.n && !c->migrations.n_running)
+        return;
+    memset(listed, 0, sizeof listed);
+    for (size_t i = 0; i < c->migrating.n; i++)
+        bit_set(listed, c->migrating.v[i].slot);
+    EACH_JOB(c, j)
+    for (size_t i = 0; j->exports && j->state >= MIGRATION_STATE_WAITING_TO_PAUSE && i < WIRE_SLOTS; i++)
+        listed[i] |= j->slots[i];
+    map_write_slots(listed, b);
+}
+
+bool ownership_member_may_read(const struct cluster *c, unsigned slot)
+{
+    const struct ownership_strong *s = &c->ownership.strong;
+    const struct ownership_map *m = c->ownership.map;
+    return !c->repl.strong.on || (!c->repl.strong.refuses && s->id == m->id && m->version >= s->version &&
+                                  !bit_get(s->listed, slot) && !move_get(&c->migrating, slot));
+}
+
+/* A slot record from before the map is removed, because it would be outdated when the map ends. */
+void ownership_tell_members(struct cluster *c)
+{
+    struct ownership_strong *s = &c->ownership.strong;
+    buf_clear(&s->wanted);
+    if (!c->repl.incarnation || c->repl.strong.replica)
+        return;
+    if (c->ownership.live)
+        write_line(c, &s->wanted);
+    if (c->ownership.live && s->has_record && s->cleared_in != c->repl.incarnation)
+        act(c, CLUSTER_RECORD_SLOTS)->record = BYTES("");
+    s->cleared_in = c->ownership.live && s->has_record ? c->repl.incarnation : 0;
+    if (!bytes_eq(buf_bytes(&s->wanted), c->repl.map_line))
+        act(c, CLUSTER_TELL_MEMBERS)->record = arena_copy(&c->out->arena, buf_bytes(&s->wanted));
+}
+
+/* ---- roles ---- */
+
+/* A master that replication has not promoted asks again, unless one of its replicas replaces it first. */
+static void repeat_promotion(struct cluster *c)
+{
+    struct ownership_strong *s = &c->ownership.strong;
+    if (c->me->master || c->ownership.term || !c->repl.strong.needs_successor || !c->repl.incarnation) {
+        s->promote_at = c->now + PROMOTE_AGAIN_MS;
+    } else if (c->now >= s->promote_at) {
+        s->promote_at = c->now + PROMOTE_AGAIN_MS;
+        act(c, CLUSTER_PROMOTE)->promote.handover = false;
+    }
+}
+
+void ownership_watch_replication(struct cluster *c, const struct cluster_repl *before)
+{
+    struct ownership *o = &c->ownership;
+    struct cluster_strong *s = &c->repl.strong;
+    o->strong.has_record = c->repl.record.n > 0;
+    c->repl.record = BYTES("");
+    c->repl.record_version = UINT64_MAX; /* so that the record is read again when the map ends */
+    if (!bytes_eq(c->repl.map_line, buf_bytes(&o->strong.line)))
+        read_line(&o->strong, c->repl.map_line);
+    if (!s->on)
+        return;
+    bool is_forced =
+        !s->replica && before->strong.on && c->repl.incarnation && c->repl.incarnation != before->incarnation;
+    is_forced &= c->repl.strong_shard.number >> 32 || before->strong.refuses;
+    if (c->me->master && before->strong.replica && !s->replica) {
+        trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Asking the masters to confirm it.");
+        o->takeover = c->election.state == ELECTION_PROMOTING && !c->election.epoch;
+        o->strong.promoted = true;
+        cluster_jobs_history_renamed(c, before->id);
+        become_master(c);
+        broadcast_pong(c, NULL);
+    }
+    if (is_forced) { /* Another master may have moved slots since this term began. */
+        o->term = 0;
+        o->takeover = o->strong.promoted = c->todo_state = true;
+    }
+    s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
+    if (c->me->master || s->needs_successor)
+        o->takeover = o->strong.promoted = false;
+    if (s->replica)
+        o->strong.cleared_in = 0;
+    repeat_promotion(c);
+}
