@@ -91,6 +91,8 @@ static bool master_may_return(const struct cluster *c)
         return false;
     if (c->repl.strong.on)
         return false; /* a full member has every acknowledged write */
+    if (c->ownership.live && data_is_loading(m) && c->now - m->proved_at < STARTUP_MS)
+        return true;
     bool is_back = m->answered_at > m->fail_at && m->to && m->to->created > m->fail_at;
     if (is_back && c->now - m->to->created < STARTUP_MS)
         return true;
