@@ -269,6 +269,13 @@ void map_checks_promoted(struct map_checks *k, int node, bool forced)
         k->may_lack = (k->may_lack & ~(1U << node)) | (uint32_t)forced << node;
 }
 
+void map_checks_forced(struct map_checks *k, int node)
+{
+    k->may_lack |= 1U << node;
+    if (ownership_in_term(machine_of(k, node)))
+        world_fail(k->crew->w, "serves-without-term", "node %d continues its term after REPLICATION FORCE", node);
+}
+
 void map_checks_crashed(struct map_checks *k, int node)
 {
     k->may_lack |= 1U << node;

@@ -12,6 +12,7 @@ struct map_checks *map_checks_new(struct play *, struct crew *);
 void map_checks_end(struct map_checks *, struct run_result *); /* adds its counts, and frees it */
 
 void map_checks_step(struct map_checks *, int node); /* after each step of its machine */
+void map_checks_forced(struct map_checks *, int node); /* it has run REPLICATION FORCE */
 void map_checks_crashed(struct map_checks *, int node);
 void map_checks_before_fault(struct map_checks *);   /* in a mixed run, a node may change its support */
 void map_checks_operate(struct map_checks *);        /* in some runs, the operator orders takeovers */
