@@ -477,6 +477,8 @@ bool cluster_may_answer(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
+/* With cluster-ownership-map yes: whether a node without support keeps the cluster from having a map. */
+bool cluster_map_is_blocked(const struct cluster *);
 uint64_t cluster_map_version(const struct cluster *);   /* of the ownership map; 0 if none is in use */
 uint64_t cluster_floor_history(const struct cluster *); /* in which this shard's floor counts; 0 if it has none */
 const char *cluster_myid(const struct cluster *);

@@ -77,6 +77,12 @@ static const char *obstacle(const struct cluster *c)
     return !c->loaded || may_be_replaced || has_open_slots || !inference_is_idle(c) ? "busy" : NULL;
 }
 
+bool cluster_map_is_blocked(const struct cluster *c)
+{
+    const char *why = c->config.ownership_map && !c->ownership.live ? c->ownership.why_none : NULL;
+    return why && strcmp(why, "unsupported-node") == 0;
+}
+
 /* The founder is the owner of the lowest assigned slot. It needs answers from after the wait. */
 static bool all_agree(struct cluster *c)
 {

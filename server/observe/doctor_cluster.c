@@ -117,6 +117,15 @@ static enum doctor_state few_shards(const struct doctor_facts *f, struct doctor_
     return doctor_found(w, "The " PLACEMENT_FEW_SHARDS ".");
 }
 
+static enum doctor_state no_ownership_map(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->map_is_blocked)
+        return DOCTOR_FINE;
+    doctor_fix(w, "run CONFIG SET cluster-ownership-map yes on every node");
+    return doctor_found(w, "The cluster has no ownership map, because a node does not support it. Config epochs decide "
+                           "who owns a slot.");
+}
+
 static enum doctor_state slot_stuck(const struct doctor_facts *f, struct doctor_words *w)
 {
     enum { LONG_S = 600 };
@@ -184,6 +193,7 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
       "the cluster spans several hosts or zones, but the loss of one of them would stop reads or writes" },
     { "few-shards", DOCTOR_WARNING, few_shards,
       "the cluster has replicas, but fewer than three shards, so it cannot elect one" },
+    { "no-map", DOCTOR_WARNING, no_ownership_map, "cluster-ownership-map is on, but another node does not support it" },
     { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,
       "a running or newly introduced node does not respond on its cluster bus port" },

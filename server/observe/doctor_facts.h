@@ -115,6 +115,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         char risk[480], fix[640]; /* "" if the placement is safe */
         bool loses_shard, handover_helps, lacks_voters;
     } placement;
+    bool map_is_blocked;
     struct {
         /* spare_host has a replica that another master can spare */
         char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME];
@@ -229,7 +230,7 @@ enum {
     PERSISTENCE_CHECKS = 8,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
-    CLUSTER_CHECKS = 12,
+    CLUSTER_CHECKS = 13,
     GATEWAY_CHECKS = 5,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 3,

@@ -10,6 +10,7 @@ from migration_harness import ended, form
 from replication_harness import caught_up
 from slots_tool import slots
 from strong_harness import kill
+from test_health import advice
 from test_strong_cluster import KEY, STRONG, Writer, cluster_of, read_on, wait_shard
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -110,6 +111,7 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         assert other.cmd("CLUSTER", "MEET", "127.0.0.1", first.port, first.bus_port) == b"OK"
         wait_until(lambda: all(n.cluster_info()["cluster_ownership_map_status"] == "unsupported-node" for n in c.nodes[:3]),
                    30, what="the map has ended")
+        assert "cluster-ownership-map yes" in advice(first, "no-map")
         c.wait_ok()
         c.cli("reshard", first.address, "--cluster-from", first.id(), "--cluster-to", other.id(), "--cluster-slots", 3,
               "--cluster-yes")

@@ -254,6 +254,10 @@ MAKE(few_shards)
 {
     f->placement.lacks_voters = true;
 }
+MAKE(no_map)
+{
+    f->map_is_blocked = true;
+}
 MAKE(one_is_enough)
 {
     f->calm_s = 90000;
@@ -442,6 +446,7 @@ static const struct {
     { "same-host", same_host, "If 10.0.0.2 fails, 5461 slots", "CLUSTER REPLICATE" },
     { "placement", placement, "the loss of host 10.0.0.2", "ouro-slots fix 10.0.0.1:6379" },
     { "few-shards", few_shards, "cannot fail over automatically", "ouro-slots add 10.0.0.1:6379" },
+    { "no-map", no_map, "has no ownership map", "cluster-ownership-map yes" },
     { "slot-stuck", slot_stuck, "slot 7 has been stuck for 12 min", "ouro-slots fix 10.0.0.1:6379" },
     { "bus-closed", bus_closed, "10.0.0.2:6379 is unreachable on cluster bus port 16379", "open port 16379" },
     { "announce", announce, "redirected to 127.0.0.1, which 10.0.0.9", "cluster-announce-ip" },
