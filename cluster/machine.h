@@ -279,6 +279,7 @@ struct slot_record {
     uint8_t owned[WIRE_SLOTS], moving[WIRE_SLOTS]; /* according to repl.record */
     char shard[CLUSTER_NAME + 1];                  /* the same */
     bool has_slots;              /* false also once other shards have proved that they own all of them */
+    bool has_old_table;          /* this node has left an ownership map whose last version it may not have had */
     msec_t read_at;
     uint64_t adopted_by;         /* master: the incarnation whose record its slot table has taken over; 0 = none */
     struct buf published;        /* master: the newest text */

@@ -224,7 +224,8 @@ bool record_adopt(struct cluster *c)
     r->gained_at = c->now;
     r->jobs_changed = true;
     buf_clear(&r->published);
-    if (!c->repl.record.n && c->repl.strong_shard.number >> 32) /* REPLICATION FORCE has discarded the record. */
+    /* REPLICATION FORCE or an ownership map has discarded the record. */
+    if (!c->repl.record.n && (c->repl.strong_shard.number >> 32 || r->has_old_table))
         survey_begin(c);
     if (!c->repl.record.n)
         return false;

@@ -49,6 +49,7 @@ void inference_resume(struct cluster *c)
         }
     }
     inference_stop(c);
+    c->record.has_old_table = !o->map->ended;
     for (size_t i = 0; i < c->migrating.n; i++)
         if (c->repl.incarnation && protection_is_strong(c->migrating.v[i].node))
             bit_set(c->record.whole, c->migrating.v[i].slot);

@@ -244,10 +244,14 @@ void ownership_leave(struct cluster *c)
     if (!o->live)
         return;
     trace(c, CLUSTER_TRACE_WARNING, "The ownership map has ended. Slots are now assigned by config epochs.");
+    if (o->strong.promoted) { /* As a master without slots, it would write a slot record without any. */
+        o->takeover = o->strong.promoted = false;
+        take_own_role(c);
+    }
     round_stop(c);
     inference_resume(c);
     o->left = (struct ownership_left){ o->map->id, o->map->version };
-    o->live = o->must_end = o->takeover = o->any_stale = o->strong.promoted = false;
+    o->live = o->must_end = o->takeover = o->any_stale = false;
     o->term = 0;
     o->named = NULL;
     o->heir[0] = '\0';
