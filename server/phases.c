@@ -58,7 +58,7 @@ enum phase {
     START,  /* Opens files and ports, and creates the parts of a mode. The first failure ends this phase. */
 
     WAKE,       /* Precedes the requests of an iteration. All phases down to DEADLINE follow them. */
-    TIMERS,     /* Ends pauses and waits. Expiration and eviction stand still during a pause, so they come later. */
+    TIMERS,     /* Ends pauses and waits. Expiration and eviction stop during a pause, so they come later. */
     CRON,       /* Runs `hz` times a second, after the expiration of keys. */
     BACKGROUND, /* Works on the keys within `share_us`. */
     TRANSACT,   /* Advances the transactions across shards. */
@@ -412,7 +412,7 @@ usec_t phases_before_wait(void *ctx)
     due_at(&p, turn_schedule_cron(n, p.bus_due));
     RUN(SEND);
     turns_end(&s->turns);
-    if (s->cron_ran) /* The figures of the iteration are complete only now. */
+    if (s->cron_ran) /* The metrics of the iteration are complete only now. */
         history_turn(n->history);
     s->cron_ran = false;
     RUN(DEADLINE);

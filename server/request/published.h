@@ -2,7 +2,7 @@
  *
  * The state machines are below this directory, so a driver publishes the machine itself, and the answers cannot be
  * stale. A field is either the only place of its value, or a copy that its driver compares with the original in builds
- * with WITH_CHECKS. Only the part that is named beside a field writes it. */
+ * with WITH_CHECKS. Only the part that is named next to a field writes it. */
 #pragma once
 
 #include <stdbool.h>
