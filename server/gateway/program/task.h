@@ -50,8 +50,7 @@ struct task {
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
     struct buf keys;    /* uint64_t from tx_key, possibly repeated */
-    struct buf
-        check; /* for LOCK: the stamp and slot of each watch, or the slot and key of each read or removal of a batch */
+    struct buf check;   /* for LOCK: the stamp and slot of each watch, or a batch's read and removed keys */
     struct buf reply;   /* of a program that has succeeded */
 };
 
