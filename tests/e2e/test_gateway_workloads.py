@@ -73,7 +73,14 @@ def test_replicas_accept_records_and_copies_above_the_limit_for_arguments(cluste
     assert not any("Protocol error" in node.log() for node in cluster.nodes)
 
 
+@pytest.mark.parametrize("stalled", [3, 4], ids=["subscriber's node", "owner's replica"])
+@pytest.mark.parametrize("name", ["own shard", "SPUBLISH first", "MULTI", "open script"])
+def test_messages_on_different_paths_stay_in_order_in_strong_mode(cluster, name, stalled):
+    check_message_order(cluster, name, stalled)
+
+
 def test_successors_repeat_the_time_copies_and_messages_of_an_open_script(cluster):
+    """This test comes last, because it kills two nodes of the shared cluster."""
     cluster.flush()
     nodes, moved = cluster.nodes, key_on(1, "moved")
     request = ["EVAL", """
@@ -100,9 +107,3 @@ def test_successors_repeat_the_time_copies_and_messages_of_an_open_script(cluste
         text = subscriber.read()[2]
         wait_ended(*cluster.alive())
         assert run(c, f"MULTI; EXISTS A; SCARD B; SISMEMBER {moved} {text.decode()}; LRANGE C 0 -1; EXEC") == [0, 298, 1, [text]]
-
-
-@pytest.mark.parametrize("stalled", [3, 4], ids=["subscriber's node", "owner's replica"])
-@pytest.mark.parametrize("name", ["own shard", "SPUBLISH first", "MULTI", "open script"])
-def test_messages_on_different_paths_stay_in_order_in_strong_mode(cluster, name, stalled):
-    check_message_order(cluster, name, stalled)
