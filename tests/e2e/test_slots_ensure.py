@@ -48,10 +48,15 @@ def layout(pods, observer="a0"):
     shards, slots_of = collections.defaultdict(list), collections.Counter()
     for words in map(str.split, pods.cmd(observer, "CLUSTER", "NODES").decode().splitlines()):
         master = words[0] if words[3] == "-" else words[3]
-        shards[master].append(words[1].split(",")[1])
+        shards[master].append(words[1].partition(",")[2].partition(",")[0])
         slots_of[master] += sum(int(word.split("-")[-1]) - int(word.split("-")[0]) + 1 for word in words[8:] if word[0] != "[")
     order = sorted(shards, key=lambda master: sorted(shards[master]))
     return " ".join(",".join(sorted(shards[master])) for master in order), [slots_of[master] for master in order]
+
+
+def wait_for_layout(pods, shards, sizes=None):
+    """The names and roles of new nodes can reach the observer after the tool has ended."""
+    wait_until(lambda: (found := layout(pods))[0] == shards and sizes in (None, found[1]), 30, what=f"the shards are {shards}")
 
 
 def write(pods):
@@ -72,14 +77,15 @@ def test_pods_found_one_cluster_and_keep_it_through_a_rollout_without_volumes(po
     assert layout(pods) == ("a0", [0])
 
     join(pods, THREE, *names(THREE))
-    assert layout(pods) == (THREE, [5461, 5462, 5461])
+    wait_for_layout(pods, THREE, [5461, 5462, 5461])
     write(pods)
     for wave in (["a1", "b1", "c1"], ["a0", "b0", "c0"]):
         wait_until(lambda: all(pods.cmd(name, "WAIT", 1, 10) != 0 for name in wave), 60)
         pods.stop(*wave, wipe=True)
         pods.start(*wave)
         join(pods, THREE, *wave)
-    assert layout(pods)[0] == THREE and read(pods) == DATA
+    wait_for_layout(pods, THREE)
+    assert read(pods) == DATA
     result = json.loads(ends(pods.ensure(THREE, "--json")).splitlines()[-1])
     assert (result["result"], result["changed"]) == ("done", 0)
 
@@ -99,7 +105,8 @@ def test_a_shard_without_its_data_restarts_empty_only_in_a_cache(pods):
     assert layout(pods, "b0") == ("b0", [0])
 
     join(pods, THREE, "b0", "b1", options=["--cache"])
-    assert layout(pods) == (THREE, [5461, 5462, 5461]) and 150 < len(read(pods)) < 250
+    wait_for_layout(pods, THREE, [5461, 5462, 5461])
+    assert 150 < len(read(pods)) < 250
 
 
 def test_scaling_out_and_in_continues_after_a_kill(pods):
@@ -114,7 +121,7 @@ def test_scaling_out_and_in_continues_after_a_kill(pods):
     write(pods)
     assert pods.cmd("a0", "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return 1 end)") == b"l"
     join(pods, FOUR, "d0", "d1")
-    assert layout(pods) == (FOUR, [5461, 5462, 5461, 0])
+    wait_for_layout(pods, FOUR, [5461, 5462, 5461, 0])
     interrupt(FOUR)
     for tool in [pods.ensure(FOUR), pods.ensure(FOUR)]:
         ends(tool)
@@ -126,12 +133,14 @@ def test_scaling_out_and_in_continues_after_a_kill(pods):
     pods.cmd("a0", "CONFIG", "SET", "maxmemory", 0, port=GATEWAY)
     interrupt(THREE, "--drain")
     ends(pods.ensure(THREE, "--drain"))
-    assert layout(pods)[0] == THREE and read(pods) == DATA
+    wait_for_layout(pods, THREE)
+    assert read(pods) == DATA
 
     pods.stop("d0", "d1")
     pods.start("d0", "d1")      # They have their old volumes.
     ends(pods.ensure(FOUR))
-    assert layout(pods)[0] == FOUR and read(pods) == DATA
+    wait_for_layout(pods, FOUR)
+    assert read(pods) == DATA
 
 
 def test_a_cache_from_create_recovers_a_shard_that_has_only_an_ip_address():
@@ -168,7 +177,8 @@ def test_nodes_of_another_cluster_are_left_alone(pods):
     assert "belongs to another cluster" in ends(pods.ensure("a0 b0 c0 x"), 1)
     assert "different clusters" in ends(pods.ensure("a0 x", "--wait", 0), 1)
     assert "List each node with its master" in ends(pods.ensure("a0,b0 c0", "--drain"), 1)
-    assert (layout(pods), layout(pods, "x")) == (("a0 b0 c0", [5461, 5462, 5461]), ("x", [16384]))
+    wait_for_layout(pods, "a0 b0 c0", [5461, 5462, 5461])
+    assert layout(pods, "x") == ("x", [16384])
 
 
 def test_mistakes_on_the_command_line():
