@@ -237,6 +237,8 @@ static struct tx_entry *record_lock(struct tx_machine *m, const struct tx_messag
     struct tx_entry *e = tx_index_find(&m->entries, lock->id);
     tx_ranges_add(&e->keys, &lock->keys);
     e->rank = lock->rank;
+    if (e->rank.level == TX_LEVEL_OPEN) /* A late script loses that level when it is recovered. */
+        e->rank.level = TX_LEVEL_STARTED;
     e->stalls_at = m->now + TX_LOCK_WAIT_MS;
     e->ask_at = m->now + TX_ASK_MS;
     return e;

@@ -426,6 +426,15 @@ Test(tx, a_loan_survives_a_restart_and_keeps_the_slot_locked_until_both_have_end
     cr_assert_eq(tx_stats(f.machine)->locked_slots, 0);
 }
 
+Test(tx, a_holder_that_was_open_is_asked_to_yield_because_a_recovery_may_have_lowered_its_rank)
+{
+    struct tx_message held = {
+        TX_LOCK, { 7, 1 }, .slot = REMOTE_SLOT, .rank = open_rank, .slots = { &(uint16_t){ 5 }, 1 }
+    };
+    cr_assert_eq(ask(held), TX_GRANTED);
+    cr_assert_eq(ask_for_held_slot(TX_LOANS), TX_YIELD);
+}
+
 Test(tx, a_held_slot_is_lent_even_if_a_migration_is_waiting_for_it)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
