@@ -108,13 +108,16 @@ enum { ALL_ROWS = -1 };
 /* A part that every node has. It is missing only at the end of a start that has failed. */
 #define PART(name)            ROW_IF(phase < ABORT || n->name)
 #define PART_IF(name, wanted) ROW_IF(phase <= START ? (wanted) : n->name != NULL)
-#define ON(when)              if (phase == (when) && (phase != START || p->error == 0))
+#define ON(when)              if (ends == ((when) >= ABORT) && phase == (when) && (phase != START || p->error == 0))
 
 /* Runs one phase of one row, or of all rows from top to bottom. Returns the number of rows in the first case.
  *
  * The table is code instead of an array of function pointers because an iteration often serves a single request. With a
- * constant phase, the compiler reduces it to the direct calls of that phase. */
-static inline __attribute__((always_inline)) int run_rows(struct node *n, enum phase phase, int only, struct pass *p)
+ * constant phase, the compiler reduces it to the direct calls of that phase. phases_end has a variable phase, so the
+ * constant `ends` removes the other calls there. Otherwise link-time optimization would count a second caller for each
+ * function of the event loop, and would not inline it. */
+static inline __attribute__((always_inline)) int run_rows(struct node *n, bool ends, enum phase phase, int only,
+                                                          struct pass *p)
 {
     struct node_state *s = state_of(n);
     struct options *o = n->options;
@@ -327,7 +330,7 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, enum p
     return row;
 }
 
-#define RUN(phase) (void)run_rows(n, phase, ALL_ROWS, &p)
+#define RUN(phase) (void)run_rows(n, false, phase, ALL_ROWS, &p)
 
 /* ---- the life of the node ---- */
 
@@ -342,14 +345,14 @@ int phases_start(struct node *n)
 void phases_end(struct node *n)
 {
     struct pass p = { 0 };
-    const int rows = run_rows(n, ABORT, INT_MAX, &p); /* No row has this number, so this only counts them. */
+    const int rows = run_rows(n, true, ABORT, INT_MAX, &p); /* No row has this number, so this only counts them. */
     for (enum phase phase = ABORT; phase <= FREE_LAST; phase++) {
         if (phase == CLOSE)
             n->observers_n = 0; /* The drivers are freed from here on. */
         if (phase == DISCONNECT && n->io)
             io_take_back(n->io);
         for (int i = 0; i < rows; i++)
-            (void)run_rows(n, phase, phase == CLOSE ? i : rows - 1 - i, &p);
+            (void)run_rows(n, true, phase, phase == CLOSE ? i : rows - 1 - i, &p);
     }
 }
 
