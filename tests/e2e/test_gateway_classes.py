@@ -414,6 +414,7 @@ def test_the_messages_of_one_connection_stay_in_order(cluster, connect, name):
 
 
 SPUBLISH_ALL = "for i, channel in ipairs(%s) do redis.call('SPUBLISH', channel, i) end"
+ALTERNATE = "redis.call('SPUBLISH', %s[1], 1) redis.call('PUBLISH', 'news', 2) redis.call('SPUBLISH', KEYS[1], 3)"
 ORDERED_MESSAGES = {
     "shards": [["SPUBLISH", C, 1], ["SPUBLISH", C, 2], ["SPUBLISH", B, 3]],
     "own shard": [["SPUBLISH", A, 1], ["SPUBLISH", B, 2]],
@@ -423,6 +424,9 @@ ORDERED_MESSAGES = {
     "MULTI": [["MULTI"], ["SPUBLISH", A, 1], ["SPUBLISH", C, 2], ["SPUBLISH", B, 3], ["EXEC"], ["SPUBLISH", B, 4]],
     "script": [["EVAL", SPUBLISH_ALL % "KEYS", 3, C, A, B]],
     "open script": [["EVAL", SPUBLISH_ALL % "ARGV", 0, C, A, B]],
+    "both in MULTI": [["MULTI"], ["PUBLISH", "news", 1], ["SPUBLISH", B, 2], ["PUBLISH", "news", 3], ["EXEC"]],
+    "both in a script": [["EVAL", ALTERNATE % "KEYS", 1, A]],
+    "both in an open script": [["EVAL", ALTERNATE % "ARGV", 1, C, B]],
 }
 
 

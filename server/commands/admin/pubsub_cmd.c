@@ -3,7 +3,6 @@
 #include "common/arena.h"
 #include "common/glob.h"
 #include "server/base/call.h"
-#include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/base/parts.h"
@@ -93,20 +92,15 @@ static void cmd_sunsubscribe(struct call *c) { unsubscribe(c, PUBSUB_SHARD); }
 
 static void publish(struct call *c, bool shard)
 {
-    bool consumed = !shard && hello_channel_take(c);
     uint64_t receivers = 0;
-    if (shard)
-        receivers = pubsub_publish_to_shard(node_pubsub(c->node), c->argv[1], c->argv[2]);
-    else if (!consumed)
-        receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], false);
-    if (node_cluster(c->node))
-        receivers += gateway_note_message(c->node, c->argv[1], shard);
-    if (consumed)
+    if (!shard && hello_channel_take(c)) {
         effect_none(c);
-    else if (node_cluster(c->node)) /* the bus reaches the replicas, so the stream would deliver the message twice */
-        cluster_driver_published(node_cluster(c->node), c->argv[1], c->argv[2], shard);
-    else
+    } else if (node_cluster(c->node)) { /* The bus reaches the replicas, so the stream would deliver it twice. */
+        receivers = gateway_publish(c, shard);
+    } else {
+        receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], shard);
         effect_on_replicas(c);
+    }
     c->w = client_writer(c->client); /* publishing wrote to others */
     reply_int(c, (int64_t)receivers);
 }

@@ -49,6 +49,7 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->awaiting);
     list_init(&all->early);
     list_init(&all->receiving);
+    list_init(&all->outboxes);
     all->changes = 1;
     relation_init(&all->waiters);
     relation_init(&all->arrivals);
@@ -72,6 +73,7 @@ void classes_free(struct gateway_classes *all)
     if (!all)
         return;
     tracking_set_gateways(node_tracking(all->node), NULL);
+    outboxes_free(all);
     relation_done(&all->waiters);
     relation_unlink_side(&all->arrivals, &all->arrived);
     relation_done(&all->arrivals);

@@ -6,6 +6,7 @@
 #include "server/clients/client.h"
 #include "server/clients/pubsub.h"
 
+struct call;
 struct gateway_classes;
 
 struct gateway_classes *classes_new(struct node *);
@@ -34,8 +35,8 @@ bool gateway_respects_turns(const struct client *); /* False if the request is i
 /* Whether a request that arrived at that time (monotonic) would overtake a woken client in a slot that it wants. */
 bool gateway_slot_has_turn(struct node *, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
                            usec_t arrived);
-/* For each message that is published in a cluster. Returns the receivers on other gateways that the count lacks. */
-uint64_t gateway_note_message(struct node *, struct bytes channel, bool shard);
+/* Sends the message of any PUBLISH or SPUBLISH in a cluster, and returns the number of its receivers. */
+uint64_t gateway_publish(struct call *, bool shard);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held
  * until its earlier messages have been delivered. A session then gets client_end_of_request again. */
 bool gateway_awaits_messages(struct client *, const struct command_entry *);

@@ -47,7 +47,9 @@ struct gateway_classes {
     struct relation backlogs; /* A link's mark counts the bytes that a session has pushed for an interest. */
 
     /* publishing.c; the messages that have subscribers on other gateways are numbered */
-    uint64_t messages, confirmed, last_message[PUBLISHER_PLACES];
+    uint64_t messages, confirmed;
+    uint64_t last_message[PUBLISHER_PLACES][2]; /* of PUBLISH and of SPUBLISH */
+    struct list outboxes;
 
     usec_t tick_at, connect_at;
     msec_t slots_changed_at; /* monotonic */
@@ -203,6 +205,10 @@ void mirrors_execute(struct gateway_classes *); /* if mirrors_due */
 void mirrors_tick(struct gateway_classes *);
 void mirrors_slots_changed(struct gateway_classes *);
 void mirrors_close(struct gateway_classes *);
+
+/* publishing.c */
+void outboxes_continue(struct gateway_classes *, uint64_t oldest_missing); /* The mirrors have all earlier changes. */
+void outboxes_free(struct gateway_classes *);
 
 /* subscriptions.c */
 gateway_handler *subscriptions_handler(const struct command_entry *); /* NULL if the command concerns no mirror */

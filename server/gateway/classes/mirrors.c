@@ -398,6 +398,7 @@ void mirrors_execute(struct gateway_classes *all)
         if (LIST_ITEM(at, struct class_state, in_early)->tracks_since < missing)
             list_remove(at);
     missing = oldest_missing(all, true);
+    outboxes_continue(all, missing);
     LIST_EACH_SAFE(&all->awaiting, at) {
         struct class_state *s = LIST_ITEM(at, struct class_state, in_awaiting);
         if (s->awaited >= missing)
@@ -408,7 +409,7 @@ void mirrors_execute(struct gateway_classes *all)
 
 void mirrors_tick(struct gateway_classes *all)
 {
-    if (!all->interests.links_n && list_empty(&all->awaiting)) {
+    if (!all->interests.links_n && list_empty(&all->awaiting) && list_empty(&all->outboxes)) {
         if (classes_now(all->node) > all->needed_at + RECONNECT_US)
             mirrors_close(all);
         return;
