@@ -70,6 +70,7 @@ void tx_received(struct tx_machine *, const struct tx_peer *, struct bytes); /* 
 void tx_link_lost(struct tx_machine *, const struct tx_peer *, const char *refusal);
 /* A large message is moving to or from the peer. The waits for its steps start again, so that none is sent twice. */
 void tx_link_progressed(struct tx_machine *, const struct tx_peer *, msec_t now);
+void tx_turn_ended(struct tx_machine *); /* The answer of the hook `has_turn` may have changed. */
 
 /* ---- the ledger; each `records` is a sequence of any length ---- */
 

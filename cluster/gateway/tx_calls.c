@@ -11,6 +11,7 @@ enum {
     RESEND_MIN_MS = 250,
     RESEND_BYTES_PER_MS = 10000, /* A large request needs time to arrive. */
     SCRIPT_RECORDS_MAX = 64 << 20,
+    HELD_SLOTS_MAX = 64,    /* in a further LOCK */
     STEP_RECORD_BYTES = 64, /* in addition to the reply */
 };
 
@@ -203,6 +204,21 @@ static msec_t transfer_ms(const struct tx *tx, const struct tx_call *call)
     return call->slots.n ? 0 : (msec_t)(tx->shards[call->shard].data.n / RESEND_BYTES_PER_MS);
 }
 
+/* The data of a further LOCK names the first slots that the script holds, for the hook `has_turn`. */
+static struct buf held_slots(const struct tx *tx)
+{
+    uint16_t first[HELD_SLOTS_MAX] = { 0 };
+    size_t n = 0;
+    for (unsigned i = 0; i < tx->shards_n; i++)
+        for (size_t j = 0; j < tx->shards[i].slots.n && n < HELD_SLOTS_MAX; j++)
+            first[n++] = tx->shards[i].slots.v[j];
+    struct tx_message held = { TX_RECORD_SHARD, .slots = tx_slots_of(first, n) };
+    struct buf data = BUF_INIT(BUF_UNLIMITED);
+    tx_message_write(&held, &data);
+    tx_message_done(&held);
+    return data;
+}
+
 static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer *to)
 {
     struct tx_machine *m = tx->machine;
@@ -220,10 +236,12 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
             flags |= TX_TENTATIVE;
         split_by_owner(tx, call);
         struct tx_ranges keys = tx_keys_in(&tx->keys, call->slots);
+        struct buf held = tx_has_begun(tx) ? held_slots(tx) : BUF_INIT(0);
         tx_send(m, to,
                 &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->coordinator_slot,
                                       .flags = flags, .rank = tx->rank, .slots = call->slots, .keys = keys,
-                                      .data = tx->probes || tx_has_begun(tx) ? BYTES("") : buf_bytes(&tx->check) });
+                                      .data = buf_bytes(tx->probes || tx_has_begun(tx) ? &held : &tx->check) });
+        buf_done(&held);
         tx_ranges_done(&keys);
         return;
     }

@@ -16,7 +16,7 @@ enum tx_kind {
     TX_RECORD_SHARD, /* anchor, slots, last. The data of BEGIN is one of these per shard, and then the program. */
     TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
     /* from the coordinator */
-    TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check) */
+    TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check, or held slots once it has started) */
     TX_STEP,      /* tag, anchor, count, locks, data (request), last */
     TX_RELEASE,   /* ended */
     /* answers, which repeat the tag */

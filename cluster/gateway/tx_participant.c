@@ -1,7 +1,8 @@
 /* A participant grants locks by rank, runs each step once, and keeps its records until the coordinator releases them.
  *
- * A LOCK waits here only for other transactions. For any other obstacle the answer is RETRY, which makes a transaction
- * that has not started give up its locks. So ranks alone decide who waits for whom, and YIELD breaks every cycle.
+ * A LOCK waits here only for other transactions, and briefly for woken clients. For any other obstacle the answer is
+ * RETRY, which makes a transaction that has not started give up its locks. So ranks alone decide who waits for whom,
+ * and YIELD breaks every cycle.
  *
  * A holder is stalled if its coordinator has reported no progress for a second, which can last as long as another shard
  * is down. Only probes and started transactions wait for it, and they keep nobody from their other slots meanwhile.
@@ -25,6 +26,14 @@ enum {
     RESERVED_MS = 100,                /* from the answer to a probe until its LOCK arrives */
     VACATING_PERIOD_MS = 40,
     FOREIGN_ASKS_MAX = 50, /* leaves time to correct an outdated view of the slot's owner */
+    TURN_WAIT_MS = 250,
+    CONTESTED_TURN_WAIT_MS = 20,
+};
+
+/* The wait of a further lock for woken clients. A time is 0 until it applies. */
+struct turn_wait {
+    msec_t since, contested_since;
+    bool is_over;
 };
 
 struct waiter {
@@ -32,6 +41,7 @@ struct waiter {
     struct tx_peer from;
     struct tx_message lock; /* owns its slots and keys; its data is `check` */
     msec_t expires_at;
+    struct turn_wait turn;
     int stalled_slot;    /* whose stalled holder it has waited for, or -1 */
     bool is_reservation; /* an answered probe, which keeps its place for the LOCK */
     char check[];
@@ -90,8 +100,10 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     while (before != &m->waiters.head && tx_outranks(lock->rank, waiter_at(before)->lock.rank))
         before = before->prev;
     list_insert_between(before, &w->in_waiters, before->next);
-    if (before != &m->waiters.head && is_superseded(waiter_at(before), lock))
+    if (before != &m->waiters.head && is_superseded(waiter_at(before), lock)) {
+        w->turn = waiter_at(before)->turn;
         drop_waiter(waiter_at(before));
+    }
     m->may_grant = true;
 }
 
@@ -286,6 +298,51 @@ static enum verdict wait_for_holders(struct tx_machine *m, struct waiter *w)
     return ANSWERED;
 }
 
+/* Whether a transaction holds one of the slots, or one that is not a script waits for it. */
+static bool is_contested(struct tx_machine *m, struct tx_slots slots)
+{
+    for (size_t i = 0; i < slots.n; i++)
+        if (tx_is_locked(m, slots.v[i]))
+            return true;
+    LIST_EACH(&m->waiters, at) {
+        const struct tx_message *other = &waiter_at(at)->lock;
+        for (size_t i = 0; !has_started(other) && !(other->flags & TX_SCRIPT) && i < other->slots.n; i++)
+            if (tx_slots_has(slots, other->slots.v[i]))
+                return true;
+    }
+    return false;
+}
+
+/* The hook `admit` cannot refuse a further lock, so that lock waits for woken clients as if its message were late. The
+ * client may be behind a transaction that waits for the script, so a contested slot ends the wait early. */
+static bool awaits_turn(struct tx_machine *m, struct waiter *w)
+{
+    struct turn_wait *t = &w->turn;
+    msec_t since = t->since ? t->since : m->now;
+    if (!has_started(&w->lock) || t->is_over || !m->hooks.has_turn)
+        return false;
+    struct tx_message held = { 0 };
+    struct bytes data = w->lock.data;
+    (void)tx_message_read(&data, &held); /* Older coordinators name no slots. */
+    bool has_turn = m->hooks.has_turn(m->hooks.ctx, w->lock.slots, held.slots, since);
+    tx_message_done(&held);
+    if (!has_turn)
+        return false;
+    t->since = since;
+    if (!is_contested(m, w->lock.slots))
+        t->contested_since = 0;
+    else if (!t->contested_since)
+        t->contested_since = m->now;
+    t->is_over =
+        m->now - since >= TURN_WAIT_MS || (t->contested_since && m->now - t->contested_since >= CONTESTED_TURN_WAIT_MS);
+    return !t->is_over;
+}
+
+void tx_turn_ended(struct tx_machine *m)
+{
+    m->may_grant |= !list_empty(&m->waiters) && has_started(&waiter_at(list_first(&m->waiters))->lock);
+}
+
 /* `wanted` has the slots for which higher ranks wait. A started transaction overtakes them, because they may be waiting
  * for its end. */
 static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const uint8_t *wanted)
@@ -313,6 +370,8 @@ static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const u
             answer(m, &w->from, lock, TX_LOST, BYTES(""));
             return ANSWERED;
         }
+        if (awaits_turn(m, w))
+            return WAITS_ASIDE;
         if (contend(m, lock) || (!has_started(lock) && tx_slots_overlap(lock->slots, wanted)))
             return wait_for_holders(m, w);
         if (!admit(m, w))

@@ -71,6 +71,9 @@ struct tx_hooks {
     /* Coordinator: the transaction is freed after this call, during which tx_step, tx_lock and tx_finish do nothing. */
     void (*failed)(void *ctx, struct tx *, enum tx_failure, struct bytes text);
     void (*progressed)(void *ctx, struct tx *); /* Coordinator, optional, at any time: see tx_link_progressed. */
+    /* Participant, optional: whether a blocked client that was woken by that time should use `wanted` before a started
+     * script gets it. `held` has some of the slots that the script has already locked. */
+    bool (*has_turn)(void *ctx, struct tx_slots wanted, struct tx_slots held, msec_t since);
 };
 
 /* Attempts are repeated until the timeout. Either `run` or `failed` follows. */

@@ -141,6 +141,7 @@ RPUSH, ZADD, XADD = ["RPUSH", B, "x"], ["ZADD", B, 1, "x"], ["XADD", B, 1, "f", 
 BLPOP, BZPOPMIN = ["BLPOP", B, 0], ["BZPOPMIN", B, 0]
 GROUP = ["XREADGROUP", "GROUP", "g", "c"]
 BLOCKED_READ = [*GROUP, "BLOCK", 0, "STREAMS", B, ">"]
+POP_UNDECLARED = "return redis.call('LPOP', ARGV[1])"
 OVERTAKERS = {
     "BLPOP": (BLPOP, RPUSH, ["BLPOP", B, -1], ["BLPOP", B, 0.01]),
     "BRPOP": (["BRPOP", A, B, 0], RPUSH, ["BRPOP", A, B, 0.01]),
@@ -154,6 +155,10 @@ OVERTAKERS = {
     "across shards": (BLPOP, RPUSH, ["LMPOP", 2, A, B, "LEFT"]),
     "MULTI": (BLPOP, RPUSH, ["MULTI"], ["LPOP", B], ["EXEC"]),
     "script": (BLPOP, RPUSH, ["EVAL", "return redis.call('LPOP', KEYS[1])", 1, B]),
+    "script without a pop": (BLPOP, RPUSH, ["EVAL", "return redis.call('LREM', KEYS[1], 0, 'x')", 1, B]),
+    "script across shards": (BLPOP, RPUSH, ["EVAL", "return redis.call('DEL', KEYS[2])", 2, A, B]),
+    "undeclared": (BLPOP, RPUSH, ["EVAL", POP_UNDECLARED, 0, B]),
+    "undeclared after a write": (BLPOP, RPUSH, ["EVAL", "redis.call('INCR', KEYS[1]) " + POP_UNDECLARED, 1, C, B]),
     "batch": (BLPOP, *[["INCR", A], ["INCR", C]] * 5, RPUSH, ["RPOP", B]),
     "XREADGROUP": (BLOCKED_READ, XADD, [*GROUP, "STREAMS", B, ">"]),
     "XREADGROUP BLOCK": (BLOCKED_READ, XADD, [*GROUP, "BLOCK", 10, "STREAMS", B, ">"]),
@@ -182,15 +187,30 @@ def test_a_request_does_not_overtake_a_woken_client(cluster, connect, raw, name)
             assert found == expected and waiter.read() == other.read()
 
 
-def test_a_client_of_the_normal_port_does_not_overtake_a_woken_client(cluster, connect):
+@pytest.mark.parametrize("first", ["GET", "INCR"])
+def test_a_script_that_starts_without_locks_does_not_overtake_a_woken_client(cluster, connect, first):
+    c, script = connect(1), f"redis.call('{first}', KEYS[1]); {POP_UNDECLARED}"
+    block(c, connect(REPLICA), *BLPOP)
+    cluster.nodes[1].config_set("gateway-open-scripts", "learned")
+    began = time.monotonic()
+    with frozen(cluster.nodes[REPLICA]):
+        c.send(encode(RPUSH) + encode(["EVAL", script, 1, key_on(1, "other"), B]))
+        pass_time(0.02)
+    replies = [c.read(), c.read()]
+    cluster.nodes[1].config_set("gateway-open-scripts", "auto")
+    assert replies == [1, None] or time.monotonic() - began >= TURN
+
+
+@pytest.mark.parametrize("pop", [["RPOP", B], ["EVAL", POP_UNDECLARED, 0, B]])
+def test_a_client_of_the_normal_port_does_not_overtake_a_woken_client(cluster, connect, pop):
     block(connect(), connect(), *BLPOP)
     with cluster.nodes[1].raw() as direct:
         began = time.monotonic()
-        direct.send(encode(RPUSH) + encode(["RPOP", B]))
+        direct.send(encode(RPUSH) + encode(pop))
         assert [direct.read(), direct.read()] == [1, None] or time.monotonic() - began >= TURN
 
 
-@pytest.mark.parametrize("pop", [["RPOP", B], ["LMPOP", 2, A, B, "LEFT"]])
+@pytest.mark.parametrize("pop", [["RPOP", B], ["LMPOP", 2, A, B, "LEFT"], ["EVAL", POP_UNDECLARED, 0, B]])
 def test_a_pop_gets_the_element_of_a_woken_client_that_is_stuck_or_gone(cluster, connect, pop):
     c, waiter = connect(1), connect(REPLICA)
     block(c, waiter, *BLPOP)

@@ -2,6 +2,7 @@
  * whole cluster. This header has what the rest of the server calls; forwarding uses hooks.h. */
 #pragma once
 
+#include "cluster/gateway/tx_sets.h"
 #include "common/clock.h"
 #include "server/clients/client.h"
 #include "server/clients/pubsub.h"
@@ -32,9 +33,8 @@ enum pubsub_audience gateway_event_audience(struct node *, struct bytes key);
 bool gateway_is_mirrored(const struct command_entry *);
 void gateway_refresh_mirrors(struct client *);
 bool gateway_respects_turns(const struct client *); /* False if the request is itself that of a blocked client. */
-/* Whether a request that arrived at that time (monotonic) would overtake a woken client in a slot that it wants. */
-bool gateway_slot_has_turn(struct node *, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
-                           usec_t arrived);
+/* Whether a request that arrived at that time (monotonic) would overtake a woken client in one of the slots. */
+bool gateway_slots_have_turn(struct node *, struct tx_slots, usec_t arrived);
 /* Sends the message of any PUBLISH or SPUBLISH in a cluster, and returns the number of its receivers. */
 uint64_t gateway_publish(struct call *, bool shard);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held

@@ -11,7 +11,8 @@
 #include "common/num.h"
 #include "server/clients/blocked.h"
 #include "server/clients/multi.h"
-#include "server/gateway/program/scripts.h"
+#include "server/gateway/program/instruction.h"
+#include "server/gateway/tx/driver.h"
 #include "server/request/dispatch.h"
 #include "server/types/stream.h"
 #include "server/types/stream_id_text.h"
@@ -59,8 +60,8 @@ bool waiters_need(struct client *session, const struct entry *e, uint64_t count)
     return block_waiters_ahead(session->node, session->db, e, gateway_origin(session), spare + 1) > spare;
 }
 
-bool gateway_slot_has_turn(struct node *node, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
-                           usec_t arrived)
+static bool has_turn(struct node *node, bool (*is_wanted)(const void *ctx, unsigned slot), const void *ctx,
+                     usec_t arrived)
 {
     LIST_EACH(&node_classes(node)->woken, at) {
         const struct waiter *w = LIST_ITEM(at, struct waiter, in_woken);
@@ -72,17 +73,27 @@ bool gateway_slot_has_turn(struct node *node, bool (*is_wanted)(const void *ctx,
     return !dispatch_holds_writes(node_dispatch(node)) && blocked_passed_in(node_blocked(node), is_wanted, ctx);
 }
 
-static bool names_slot(const void *instruction, unsigned slot)
+static bool is_among(const void *slots, unsigned slot)
+{
+    return tx_slots_has(*(const struct tx_slots *)slots, slot);
+}
+
+bool gateway_slots_have_turn(struct node *node, struct tx_slots slots, usec_t arrived)
+{
+    return has_turn(node, is_among, &slots, arrived);
+}
+
+static bool may_use_slot(const void *instruction, unsigned slot)
 {
     const struct instruction *in = instruction;
     for (int i = 0; i < in->keys_n; i++)
         if (in->keys[i].slot == slot)
             return true;
-    return false;
+    return in->keys_n == 0;
 }
 
 struct arrival {
-    struct node *node;
+    const struct client *client;
     usec_t time;
 };
 
@@ -91,7 +102,9 @@ static bool would_overtake(void *arrival, const struct command_entry *cmd, int a
     const struct arrival *a = arrival;
     struct arena arena = { 0 };
     struct instruction in = instruction_of(&arena, cmd, argc, argv);
-    bool overtakes = gateway_slot_has_turn(a->node, names_slot, &in, a->time) && scripts_may_remove(a->node, &in);
+    /* The script of a gateway's client waits for an undeclared slot when it gets there. */
+    bool overtakes = instruction_may_remove(&in) && (in.keys_n || !gateway_origin(a->client)) &&
+                     has_turn(a->client->node, may_use_slot, &in, a->time);
     arena_done(&arena);
     return overtakes;
 }
@@ -117,7 +130,7 @@ static void await_turns(struct client *c, const struct command_entry *cmd, int a
     const uint64_t request[] = { c->id, c->commands };
     const struct relation_name *known = relation_find(&all->arrivals, 0, bytes_of(request, sizeof(request)));
     usec_t waited = known ? age_of(all, &known->founder) : 0;
-    struct arrival a = { c->node, classes_now(c->node) - waited };
+    struct arrival a = { c, classes_now(c->node) - waited };
     if (waited >= HELD_MAX_US ||
         !(command_is_exec(cmd) ? multi_any(c, would_overtake, &a) : would_overtake(&a, cmd, argc, argv)))
         return;
@@ -125,6 +138,13 @@ static void await_turns(struct client *c, const struct command_entry *cmd, int a
         relation_link(&all->arrivals, &all->arrived, NULL, 0, bytes_of(request, sizeof(request)))->mark =
             (uint32_t)a.time;
     wait_yield(c, &all->held);
+}
+
+static void resume_held(struct gateway_classes *all)
+{
+    wait_end_queue(&all->held);
+    if (all->node->tx)
+        tx_turn_ended(tx_driver_machine(all->node));
 }
 
 /* A turn that was passed on is for earlier data. A turn for later data must not delay a request, which could starve. */
@@ -136,7 +156,7 @@ static void set_woken(struct waiter *w, bool woken)
     w->turn_ends = classes_now(all->node) + TURN_US;
     w->precedes = all->passes_turns ? w->registered : classes_now(all->node);
     if (list_linked(&w->in_woken))
-        wait_end_queue(&all->held);
+        resume_held(all);
     list_remove(&w->in_woken);
     if (!woken)
         return;
@@ -254,7 +274,7 @@ void waiters_tick(struct gateway_classes *all)
     LIST_EACH_SAFE(&all->arrived.links, at)
         if (idle || age_of(all, LIST_ITEM(at, struct relation_link, in_side)) > 2 * HELD_MAX_US)
             relation_unlink(&all->arrivals, LIST_ITEM(at, struct relation_link, in_side));
-    wait_end_queue(&all->held);
+    resume_held(all);
     LIST_EACH_SAFE(&all->woken, at) {
         struct waiter *w = LIST_ITEM(at, struct waiter, in_woken);
         if (w->turn_ends > classes_now(all->node))
@@ -270,7 +290,7 @@ void waiters_pass_turns(struct gateway_classes *all)
     all->passes_turns = true;
     blocked_serve_passed(node_blocked(all->node));
     all->passes_turns = false;
-    wait_end_queue(&all->held);
+    resume_held(all);
 }
 
 void waiters_forget(struct client *session)
@@ -280,7 +300,7 @@ void waiters_forget(struct client *session)
         struct waiter *w = LIST_ITEM(at, struct relation_link, in_side)->owner;
         if (w->queued.woken) {
             block_waiter_pass_turn(&w->queued, 1);
-            wait_end_queue(&node_classes(session->node)->held);
+            resume_held(node_classes(session->node));
         }
         block_waiter_remove(&w->queued);
         list_remove(&w->in_woken);

@@ -55,6 +55,14 @@ bool instruction_crosses_slots(const struct instruction *in)
     return false;
 }
 
+bool instruction_may_remove(const struct instruction *in)
+{
+    for (int i = 0; i < in->keys_n; i++)
+        if (in->keys[i].flags & KEY_DELETE)
+            return true;
+    return (in->cmd->row->flags & (CMD_SCRIPT | CMD_READ)) == CMD_SCRIPT || command_is(in->cmd, "xreadgroup");
+}
+
 /* A pattern stays in one slot if it has a whole hash tag before its star. */
 static enum pattern_reach reach_of(struct bytes pattern, struct bytes key)
 {

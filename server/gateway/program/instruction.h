@@ -30,6 +30,7 @@ static inline struct bytes instruction_key(const struct instruction *in, int i)
 
 bool instruction_is_supported(const struct command_entry *);
 bool instruction_crosses_slots(const struct instruction *);
+bool instruction_may_remove(const struct instruction *); /* It can take data that a blocked client is waiting for. */
 /* Which keys the BY and GET options of SORT can name. */
 enum pattern_reach { PATTERNS_NONE, PATTERNS_OWN_SLOT, PATTERNS_ANY_SLOT };
 enum pattern_reach instruction_patterns(const struct command_entry *, int argc, const struct bytes *argv);

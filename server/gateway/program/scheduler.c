@@ -30,7 +30,7 @@ enum {
     ORPHAN_BYTES_MAX = 8 << 20,
     STACK_RETRY_US = 10000,
     TURN_RETRY_US = 1000,      /* for a task that has met a woken client */
-    TURN_PATIENCE_US = 250000, /* On a busy queue, it would always meet one. */
+    TURN_PATIENCE_US = 250000, /* Stuck clients pass their turns on to each other. */
 };
 
 #define NOT_LOCKED     BYTES("-CLUSTERDOWN The slots of this request could not be locked within gateway-timeout\r\n")
@@ -146,6 +146,13 @@ static struct buf collect_keys(const struct run *r)
     return all;
 }
 
+/* Clients that are woken later do not delay the task, which would otherwise starve on a busy queue. */
+static unsigned time_yielded_ms(const struct task *task)
+{
+    usec_t us = task->yielded ? io_now_monotonic(node_io(task->programs->node)) - task->yielded : 0;
+    return (unsigned)((us < TURN_PATIENCE_US ? us : TURN_PATIENCE_US) / 1000);
+}
+
 static void start_transaction(struct run *r)
 {
     struct programs *p = r->programs;
@@ -158,7 +165,8 @@ static void start_transaction(struct run *r)
     }
     struct tx_request request = make_request(r, flags);
     struct buf check = BUF_INIT(BUF_UNLIMITED);
-    encode_number(&check, flags | (adds_slot_0(&request) ? TASK_ADDS_SLOT_0 : 0));
+    unsigned yielded_ms = is_merged(r) ? 0 : time_yielded_ms(first_task(&r->tasks));
+    encode_number(&check, flags | (adds_slot_0(&request) ? TASK_ADDS_SLOT_0 : 0) | yielded_ms << TASK_FLAG_BITS);
     encode_number(&check, (uint64_t)last_db);
     encode_number(&check, first_task(&r->tasks)->script);
     LIST_EACH(&r->tasks, at) /* A task with watches is never merged. */
@@ -411,7 +419,8 @@ static void refuse_task(struct run *r, struct task *task, struct bytes refusal)
 {
     if (bytes_eq(refusal, SLOT_HAS_TURN)) {
         usec_t now = io_now_monotonic(node_io(r->node));
-        if (now - task->arrived > TURN_PATIENCE_US)
+        task->yielded = task->yielded ? task->yielded : now;
+        if (now - task->yielded > TURN_PATIENCE_US)
             task->flags &= ~(unsigned)TASK_REMOVES;
         if (list_empty(&r->programs->yielding))
             r->programs->yielding_due = now + TURN_RETRY_US;
@@ -446,11 +455,6 @@ static void end_unstarted(struct run *r, enum tx_failure failure, struct bytes r
 }
 
 /* ---- the hooks of transactions ---- */
-
-static bool is_among(const void *slots, unsigned slot)
-{
-    return tx_slots_has(*(const struct tx_slots *)slots, slot);
-}
 
 /* The replies of a step go to the replicas and the files, so the size of the values is estimated beforehand. Blocked
  * clients are served only after a batch, so it could remove what an earlier part has added for them. */
@@ -498,7 +502,8 @@ static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_
         (void)buf_append(ret_refusal, SCRIPT_IS_OPEN); /* It would otherwise become late, and could deadlock. */
         return false;
     }
-    if ((flags & TASK_REMOVES) && gateway_slot_has_turn(p->node, is_among, &locked, INT64_MAX)) {
+    usec_t yielded = io_now_monotonic(node_io(p->node)) - (usec_t)(flags >> TASK_FLAG_BITS) * 1000;
+    if ((flags & TASK_REMOVES) && gateway_slots_have_turn(p->node, locked, yielded)) {
         (void)buf_append(ret_refusal, SLOT_HAS_TURN);
         return false;
     }
@@ -515,6 +520,28 @@ static bool on_admit(void *ctx, struct bytes check, const uint16_t *slots, size_
         }
     }
     return true;
+}
+
+/* A woken BLMOVE cannot go first if the script has locked its destination. */
+static bool is_pop_behind(const struct run *r, struct tx_slots held)
+{
+    const struct client *session = r && r->is_locking ? first_task(&r->tasks)->session : NULL;
+    for (size_t i = 0; session && !gateway_respects_turns(session) && i < slot_list_size(&r->slots); i++)
+        if (tx_slots_has(held, slot_list_items(&r->slots)[i]))
+            return true;
+    return false;
+}
+
+static bool on_has_turn(void *ctx, struct tx_slots wanted, struct tx_slots held, msec_t since)
+{
+    const struct programs *p = ctx;
+    if (!gateway_slots_have_turn(p->node, wanted, since * 1000 + 999))
+        return false;
+    for (size_t i = 0; i < wanted.n; i++)
+        if (gateway_slots_have_turn(p->node, (struct tx_slots){ &wanted.v[i], 1 }, since * 1000 + 999) &&
+            !(p->by_slot && is_pop_behind(p->by_slot[wanted.v[i]], held)))
+            return true;
+    return false;
 }
 
 static void on_step(void *ctx, struct bytes request, struct buf *ret_reply)
@@ -658,8 +685,8 @@ struct programs *programs_new(struct node *node)
     list_init(&p->needing_all);
     step_runner_init(&p->steps, node);
     reads_init(p);
-    tx_driver_start(
-        node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_restart, on_failed, on_progressed });
+    tx_driver_start(node, &(struct tx_hooks){ p, on_admit, on_step, on_run, on_resume, on_restart, on_failed,
+                                              on_progressed, on_has_turn });
     return p;
 }
 

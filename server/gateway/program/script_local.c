@@ -1,6 +1,7 @@
 /* A script that starts on one shard without locks (see scripts.h). */
 #include "cluster/cluster.h"
 #include "server/base/parts.h"
+#include "server/gateway/classes/classes.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/request/route.h"
@@ -29,10 +30,26 @@ static bool has_only_declared_keys(const struct local_script *s, const struct in
     return true;
 }
 
+/* The script has waited for the woken clients of its declared slots. For another slot, only a transaction can wait. */
+static bool would_overtake(const struct local_script *s, const struct instruction *in)
+{
+    for (int i = 0; i < in->keys_n; i++) {
+        bool overtakes = gateway_slots_have_turn(s->call->node, (struct tx_slots){ &in->keys[i].slot, 1 }, INT64_MAX);
+        for (int j = 0; overtakes && j < s->in->keys_n; j++)
+            overtakes = s->in->keys[j].slot != in->keys[i].slot;
+        if (overtakes)
+            return true;
+    }
+    return false;
+}
+
 static bool runs_here(const struct local_script *s, struct client *inner, const struct instruction *in)
 {
     bool served = true;
     if (instruction_patterns(in->cmd, in->argc, in->argv))
+        return false;
+    /* A script that has only read can still start again, and one without its journal would have to be stopped. */
+    if ((s->has_written || !instruction_only_reads(in->cmd)) && !s->is_too_long && would_overtake(s, in))
         return false;
     for (int i = 0; i < in->keys_n; i++)
         served &= cluster_serves(node_served(inner->node), in->keys[i].slot);

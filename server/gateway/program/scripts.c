@@ -51,29 +51,6 @@ bool scripts_find_source(struct node *node, const struct instruction *in, struct
     return script != NULL;
 }
 
-static bool mentions_pop(struct bytes text)
-{
-    static const char *const words[] = { "pop", "POP", "lmove", "LMOVE", "readgroup", "READGROUP" };
-    for (size_t i = 0; i < sizeof(words) / sizeof(*words); i++)
-        if (memmem(text.p, text.n, words[i], strlen(words[i])))
-            return true;
-    return false;
-}
-
-/* If all scripts counted, one that adds a job would wait for the worker that the previous job has woken. */
-bool scripts_may_remove(struct node *node, const struct instruction *in)
-{
-    struct bytes source;
-    if (command_is(in->cmd, "eval")) /* It must not be compiled before the permissions have been checked. */
-        return mentions_pop(in->argv[1]);
-    if (command_is(in->cmd, "evalsha") || command_is(in->cmd, "fcall"))
-        return scripts_find_source(node, in, &source) && mentions_pop(source);
-    for (int i = 0; i < in->keys_n; i++)
-        if (in->keys[i].flags & KEY_DELETE)
-            return true;
-    return command_is(in->cmd, "xreadgroup");
-}
-
 uint64_t scripts_fingerprint(const struct instruction *in, struct bytes source)
 {
     uint64_t hash = xxh3(source) + (scripting_kind_of(in->cmd) == SCRIPTING_FUNCTION ? xxh3(in->argv[1]) : 0);

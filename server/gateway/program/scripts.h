@@ -44,8 +44,6 @@ void scripts_free_all(struct scripts *);
 /* Finds the text of the script or of the function's library. Returns false if the command's handler would fail before
  * it runs anything. The text is valid until the next command. */
 bool scripts_find_source(struct node *, const struct instruction *, struct bytes *ret_source);
-/* Whether a command, or judging by its text a script, may take data that a blocked client is waiting for. */
-bool scripts_may_remove(struct node *, const struct instruction *);
 uint64_t scripts_fingerprint(const struct instruction *, struct bytes source); /* never 0 */
 void scripts_name(const struct instruction *, char ret_name[static SCRIPT_NAME_SIZE]);
 bool scripts_is_open(struct programs *, const struct instruction *, struct bytes source, bool in_transaction);

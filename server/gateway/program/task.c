@@ -125,7 +125,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     }
     for (int i = 0; i < in.keys_n; i++)
         add_key(task, task->flags & TASK_BATCH ? cmd : c->cmd, instruction_key(&in, i), in.keys[i].slot);
-    bool removes = scripts_may_remove(c->node, &in);
+    bool removes = instruction_may_remove(&in);
     if ((task->flags & TASK_BATCH) && (removes || !(flags & CMD_WRITE)))
         add_batch_keys(task, c, &in, removes);
     if (removes && gateway_respects_turns(c->client))

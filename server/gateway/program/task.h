@@ -26,6 +26,7 @@ enum task_flags {
     TASK_WHOLE_SLOTS = 1 << 14, /* It depends on keys that it does not name, or it names too many. */
     TASK_REMOVES = 1 << 15,     /* It must not overtake a blocked client that has been woken. */
 };
+enum { TASK_FLAG_BITS = 16 }; /* In a LOCK, the higher bits have the milliseconds since `yielded`. */
 
 enum { BATCH_READ_BYTES_MAX = 1 << 20 }; /* Larger values are better read separately, with backpressure. */
 #define REPLY_SEPARATELY BYTES("+SEPARATELY\r\n")
@@ -47,6 +48,7 @@ struct task {
     unsigned spanning_parts; /* of a batch, those that span shards by themselves */
     unsigned read_attempts;
     usec_t arrived;     /* monotonic */
+    usec_t yielded;     /* when it first met a woken client, or 0 */
     struct buf text;    /* the context, lua-memory-limit, a late script's journal, and each command with its source */
     struct buf slots;   /* uint16_t, possibly repeated */
     struct buf keys;    /* uint64_t from tx_key, possibly repeated */

@@ -5,7 +5,7 @@
 #include "cluster/gateway/tx.h"
 #include "cluster/gateway/tx_message.h"
 
-enum { REMOTE_SLOT = 8000 };
+enum { REMOTE_SLOT = 8000, POP_DESTINATION = 77 /* The woken client also needs this slot. */ };
 
 static const struct tx_peer fake_peer = { "peer" };
 
@@ -14,7 +14,7 @@ struct fake {
     msec_t now;
     enum tx_location remote;
     unsigned handing_off;    /* The slots below this one are owned, but not served. */
-    bool has_old_replica, moves_keys, has_waiting_request;
+    bool has_old_replica, moves_keys, has_waiting_request, has_turn;
     struct buf sent, stream; /* the last message, and all records */
     struct tx *running;      /* the last program that got control */
     unsigned steps, runs, failures[TX_REPLACED + 1];
@@ -81,6 +81,11 @@ static bool fake_is_awaited(void *ctx, unsigned slot)
     return ((struct fake *)ctx)->has_waiting_request;
 }
 
+static bool fake_has_turn(void *ctx, struct tx_slots wanted, struct tx_slots held, msec_t since)
+{
+    return ((struct fake *)ctx)->has_turn && !tx_slots_has(held, POP_DESTINATION);
+}
+
 static bool fake_admit(void *ctx, struct bytes check, const uint16_t *slots, size_t slots_n, struct buf *ret_refusal)
 {
     return true;
@@ -130,6 +135,7 @@ static void fake_init(struct fake *f)
                             fake_record, fake_step_begins, fake_step_ends, fake_set_locked, fake_may_share };
     host.is_awaited = fake_is_awaited;
     struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_restart, fake_failed };
+    hooks.has_turn = fake_has_turn;
     *f = (struct fake){ tx_machine_new(&host, &hooks, 1), .now = 1000, .remote = TX_REMOTE };
     f->sent = f->stream = BUF_INIT(BUF_UNLIMITED);
 }

@@ -435,6 +435,46 @@ Test(tx, a_holder_that_was_open_is_asked_to_yield_because_a_recovery_may_have_lo
     cr_assert_eq(ask_for_held_slot(TX_LOANS), TX_YIELD);
 }
 
+Test(tx, a_further_lock_is_granted_as_soon_as_a_woken_client_has_had_its_turn)
+{
+    f.has_turn = true;
+    cr_assert_eq(ask_for_held_slot(0), 0);
+    f.has_turn = false;
+    tx_turn_ended(f.machine);
+    fake_pass(&f, 0);
+    cr_assert_eq(last_sent().kind, TX_GRANTED);
+}
+
+Test(tx, a_further_lock_does_not_wait_for_a_woken_client_that_needs_a_slot_of_the_script)
+{
+    f.has_turn = true;
+    start(1, POP_DESTINATION, TX_SCRIPT | TX_OPEN);
+    tx_lock(f.running, &(uint16_t){ 5 }, 1);
+    fake_pass(&f, 0);
+    cr_assert(tx_is_locked(f.machine, 5));
+}
+
+Test(tx, repeating_a_further_lock_does_not_prolong_its_wait_for_woken_clients)
+{
+    f.has_turn = true;
+    for (int i = 0; i < 2; i++) {
+        cr_assert_eq(ask_for_held_slot(0), 0);
+        fake_pass(&f, 150);
+    }
+    cr_assert(tx_is_locked(f.machine, 5));
+}
+
+Test(tx, a_further_lock_waits_only_briefly_for_a_woken_client_that_may_need_the_locks_of_the_script)
+{
+    f.has_turn = true;
+    cr_assert_eq(lock(7, 5), TX_GRANTED);
+    cr_assert_eq(ask_for_held_slot(0), 0);
+    fake_pass(&f, 40);
+    cr_assert_eq(last_sent().kind, TX_YIELD);
+    release(7);
+    cr_assert_eq(last_sent().kind, TX_GRANTED);
+}
+
 Test(tx, a_held_slot_is_lent_even_if_a_migration_is_waiting_for_it)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
