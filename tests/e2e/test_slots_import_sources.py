@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import random
 import signal
 import socketserver
 import threading
@@ -67,16 +68,16 @@ def test_the_source_neither_waits_for_the_import_nor_fails_over_to_it(make, prog
 def test_fetching_large_values_evicts_nothing_and_keeps_idle_times(make, program):
     source, target = make(0, "--maxmemory-policy", "allkeys-lru", program=program), make(2)
     node = source.nodes[0]
-    write(source, [("SET", f"page:{i}", os.urandom(100000)) for i in range(80)])
+    write(source, [("SET", f"page:{i}", os.urandom(60000)) for i in range(130)])
     node.cmd("RESTORE", "cold", 0, node.cmd("DUMP", "page:0"), "IDLETIME", 5000)
     node.config_set("maxmemory", number(node, "used_memory") + (3 << 20))
     slots("import", address(source), address(target), "--scan")
     assert node.cmd("OBJECT", "IDLETIME", "cold") >= 5000
     assert target.owner(key_slot("cold")).cmd("OBJECT", "IDLETIME", "cold") >= 5000
     with following(source, target, "--flush", "--no-undo") as tool:
-        write(source, [("RENAME", f"page:{i}", f"old:{i}") for i in range(80)])
+        write(source, [("RENAME", f"page:{i}", f"old:{i}") for i in range(130)])
         cut_over(tool)
-    assert number(node, "evicted_keys") == 0 and len(contents(target)) == 82
+    assert number(node, "evicted_keys") == 0 and len(contents(target)) == 132
 
 
 @pytest.mark.parametrize("program", [NEWER[1], OURO])
@@ -139,7 +140,7 @@ def test_the_source_sends_a_large_value_again_only_if_a_command_has_written_all_
         return dumps(node) - before
     with following(source, target, "--verify") as tool:
         await_target(source, target, tool)
-        assert copies((0, "RENAME", "a", "b")) == 1
+        assert copies((0, "RENAME", "a", "b")) == 0
         write(target, [("HDEL", "hash", "n", "gone")])      # as if they had expired there
         assert copies((0, "RENAME", "b", "a"), (0, "MOVE", "a", 1), (1, "RENAME", "a", "b")) == 0
         assert copies((0, "HINCRBY", "hash", "n", 1), (0, "HINCRBY", "hash", "new", 1), (0, "HINCRBYFLOAT", "hash", "n", 1),
@@ -150,15 +151,53 @@ def test_the_source_sends_a_large_value_again_only_if_a_command_has_written_all_
         assert "no difference" in cut_over(tool)
 
 
+@pytest.mark.parametrize("program, shards", [(REDIS_SERVER, 0), (None, 2)], ids=["standalone", "cluster"])
+def test_only_the_ends_of_a_large_list_are_fetched_after_it_receives_unknown_elements(make, program, shards):
+    source, target = make(0, "--repl-diskless-sync-delay", 0, program=program), make(shards)
+    node, jobs = source.nodes[0], [os.urandom(500) for _ in range(4000)]
+    write(source, [("RPUSH", "job:done", *jobs), ("RPUSH", "job:old", *jobs), ("RPUSH", "other", *range(1000))])
+    left, right = ("RPOPLPUSH", "other", "job:done"), ("LMOVE", "other", "job:done", "LEFT", "RIGHT")
+    with following(source, target, "--match", "[jt]o*", "--verify") as tool:
+        await_target(source, target, tool)
+        sent = number(node, "total_net_output_bytes")
+        for commands in (
+                [("RPUSH", "job:new", "a", "b"), ("RPOPLPUSH", "job:new", "job:done"), ("LREM", "job:done", 1, "b")],
+                [left, right, ("LPUSH", "job:done", 1, 2), ("RPOP", "job:done", 3), ("PEXPIREAT", "job:done", FAR)],
+                [left, ("LTRIM", "job:done", 0, 3900), ("LSET", "job:done", -3, "c"), ("RPOPLPUSH", "job:done", "job:old")],
+                [left, ("LREM", "job:done", -1, jobs[3]), ("LINSERT", "job:done", "AFTER", jobs[5], "d")],
+                [("RPOPLPUSH", "job:old", "job:done"), ("LPOP", "job:done")] * 300):
+            write(source, [("MULTI",), *commands, ("EXEC",)])
+            await_target(source, target, tool)
+        holder = target.owner(key_slot("job:done")) if shards else target.nodes[0]
+        wait_until(lambda head=node.cmd("LRANGE", "job:done", 0, 20): holder.cmd("LRANGE", "job:done", 0, 20) == head, 60)
+        assert number(node, "total_net_output_bytes") - sent < 1500000, "less than one list"
+        assert "no difference" in cut_over(tool)
+
+
+def test_large_lists_arrive_exactly_under_random_writes(make):
+    seed = int(os.environ.get("OURO_RANDOM_SEED", 20261231))
+    print("seed", seed)
+    source, target, dice = make(), make(2), random.Random(seed)
+    lists = [f"{{{i % 3}}}{i}" for i in range(20)]
+    words = {"L": lists, "S": ["other", "other", "{0}new"], "E": ["LEFT", "RIGHT"], "V": range(4), "I": range(-4, 4)}
+    lines = ["LMOVE S L E E"] * 8 + """LMOVE L L E E|LMOVE L S E E|RPUSH S V|LPUSH L V V|RPUSHX L V|LPOP L V|RPOP L
+        |LTRIM L V 999|LTRIM L -999 -2|LSET L I V""".split("|") * 2 + ["LREM L -1 V", "LINSERT L BEFORE V V"]
+    write(source, [("RPUSH", key, *(dice.randbytes(10) for _ in range(1000))) for key in ("other", *lists)])
+    with following(source, target, "--match", "{*", "--verify") as tool:
+        for _ in range(100):
+            write(source, [[dice.choice(words.get(word, [word])) for word in line.split()] for line in dice.choices(lines, k=5)])
+        assert "no difference" in cut_over(tool)
+
+
 def test_a_value_that_keeps_becoming_stale_is_not_fetched_after_each_write(make):
     source, target = make(), make(2)
     node = source.nodes[0]
-    write(source, [("RPUSH", "job:done", *(os.urandom(1000) for _ in range(1000))), ("RPUSH", "other", *range(6))])
+    write(source, [("RPUSH", "other", *(os.urandom(1000) for _ in range(1000)))])
     with following(source, target, "--match", "[jt]o*") as tool:
         await_target(source, target, tool)
         started, sent = time.monotonic(), number(node, "total_net_output_bytes")
         for i in range(6):
-            write(source, [("RPOPLPUSH", "other", "job:done"), ("RPUSH", f"job:{i}", i), ("RPOPLPUSH", f"job:{i}", "job:done"),
+            write(source, [("RPUSH", "other", i), ("COPY", "other", "job:done", "REPLACE"),
                            ("SADD", "job:small", i), ("COPY", "job:small", "job:copy", "REPLACE")])
             wait_until(lambda i=i: target.owner(key_slot("job:copy")).cmd("SCARD", "job:copy") == i + 1, 60)
         allowed = 1500000 + 300000 * (time.monotonic() - started)      # one copy, and the rate of repeated copies

@@ -169,6 +169,7 @@ static void reset(struct import *im)
         struct source_shard *s = &im->shards[i];
         struct keyset *sets[] = { &s->stale,        &s->fetched, &s->uncertain, &s->expiring, &s->emptied,
                                   &s->stale_fields, &s->patched, &s->large,     &s->resting };
+        import_abandon_lists(s, false);
         sync_close(s->link);
         for (size_t k = 0; k < sizeof(sets) / sizeof(*sets); k++)
             keyset_clear(sets[k]);

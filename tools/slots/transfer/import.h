@@ -5,7 +5,7 @@
 #include "loader.h"
 #include "sync_link.h"
 
-enum { ALL_DATABASES = -1 };
+enum { ALL_DATABASES = -1, WAITS_PER_BATCH = 256, REMEMBERED_MAX = 1 << 16 };
 
 /* The commands of one read from a stream, while the target executes them. */
 struct write_batch {
@@ -14,6 +14,7 @@ struct write_batch {
     struct key_move *first, *last;
     struct keyset awaiting; /* lists that have yet to receive an element from another slot */
     int waits;
+    int64_t answer; /* to the last question about a frozen list */
 };
 
 /* Keys have the database numbers of the source here. */
@@ -40,9 +41,11 @@ struct source_shard {
     struct keyset emptied;   /* keys that data has been moved out of. `number` is 1 while one is known not to exist. */
     struct keyset stale_fields; /* hash fields that must be fetched again; see import_make_field_stale */
     struct keyset patched;      /* hashes with a stale field, or with one that was fetched ahead of the stream */
-    struct keyset large;        /* keys whose values were large when they were last fetched */
+    struct keyset large;        /* keys whose values were large when they were last copied */
     struct keyset resting;      /* keys that are not fetched again before `number`, in milliseconds of progress_now */
     double relocated_until;     /* It is ahead of the clock while moving those takes over half of the time. */
+    struct frozen_list *frozen; /* a queue; see import_lists.c */
+    int frozen_n;
     struct write_batch batch;
 };
 
@@ -164,6 +167,18 @@ void import_end_batch(struct source_shard *);
 /* Updates a key of `emptied`, and returns whether it was known not to exist. */
 bool import_note_absence(struct source_shard *, int db, struct bytes key, bool absent);
 void import_forget_fetches(struct source_shard *); /* makes their keys stale again */
+void import_forgive_read(struct member *);         /* clears the error, because the caller fetches whole keys instead */
+
+/* ---- import_lists.c ---- */
+
+/* Stops replaying the commands of a list until its ends have been fetched. A small list becomes stale instead. */
+void import_freeze(struct source_shard *, int db, struct bytes key);
+bool import_is_frozen(struct source_shard *, int db, struct bytes key);
+/* Notes a command's effect on a frozen list. It returns false if the command must be replayed as usual. */
+bool import_defer(struct source_shard *, int db, int argc, const struct bytes *argv, int key);
+bool import_list_is_due(const struct source_shard *); /* The stream must wait for import_update_lists. */
+void import_update_lists(struct source_shard *);      /* between two batches */
+void import_abandon_lists(struct source_shard *, bool only_stale); /* leaves their keys stale instead of frozen */
 
 /* ---- import_stream.c ---- */
 

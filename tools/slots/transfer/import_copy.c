@@ -28,6 +28,13 @@ static void show_progress(struct import *im)
                  "copying: %" PRIu64 " keys", im->copied);
 }
 
+/* Fetching the ends of a list pays off at a smaller size than moving a value within the target. */
+static void note_size(struct source_shard *s, int db, struct bytes key, bool is_list, uint64_t size)
+{
+    if (size > (is_list ? RESTS_FROM : LARGE_VALUE) && s->large.n <= REMEMBERED_MAX)
+        (void)keyset_add(&s->large, db, key);
+}
+
 /* ---- The snapshot ---- */
 
 /* Meanwhile, the streams of the earlier shards must not pile up on their masters. */
@@ -73,6 +80,7 @@ static bool copy_record(void *context, const struct record *r)
     s->import->copied++;
     if (!import_selects(s->import, r->db, r->key))
         return true;
+    note_size(s, r->db, r->key, entry_type(r->entry) == TYPE_LIST, r->encoded_size);
     struct record renumbered = *r;
     renumbered.db = import_target_db(s->import, r->db);
     s->import->has_field_ttls |= record_field_expiry(r) != NO_EXPIRE;
@@ -148,8 +156,8 @@ static bool update_key(void *context, const struct key_state *k)
     s->fetched_until = keyset_add(&s->fetched, db, key)->number = k->until;
     if (k->from != k->until)
         keyset_add(&s->uncertain, db, key)->number = k->from;
-    if (k->dump.n > LARGE_VALUE)
-        (void)keyset_add(&s->large, db, key);
+    bool is_list = k->dump.n && (k->dump.p[0] == RDB_LIST_QUICKLIST || k->dump.p[0] == RDB_LIST_QUICKLIST_2);
+    note_size(s, db, key, is_list, k->dump.n);
     (void)import_note_absence(s, db, key, !k->exists);
     bool ok = k->exists ? copy_key(s, k) : loader_delete(&s->import->loader, import_target_db(s->import, db), key);
     double rest = fmin((double)k->dump.n / REPEATED_BYTES_PER_S, REST_MAX_S);
@@ -185,6 +193,7 @@ bool import_fetch(struct source_shard *s, bool urgent)
     double now = progress_now();
     if (!urgent && now < s->fetch_at)
         return true;
+    import_abandon_lists(s, true);
     struct keyset due = { 0 }, later = { 0 };
     for (const struct keyset_item *key = s->stale.items; key < s->stale.items + s->stale.n; key++) {
         const struct keyset_item *rest = urgent ? NULL : keyset_find(&s->resting, key->db, key->key);

@@ -73,7 +73,7 @@ static uint64_t lag_bytes(const struct import *im)
 static bool has_stale_keys(const struct import *im)
 {
     for (int i = 0; i < im->n; i++)
-        if (im->shards[i].stale.n || im->shards[i].stale_fields.n)
+        if (im->shards[i].stale.n || im->shards[i].stale_fields.n || im->shards[i].frozen)
             return true;
     return false;
 }

@@ -15,7 +15,7 @@
 #include "common/keyslot.h"
 #include "import.h"
 
-enum { WAITS_PER_BATCH = 256, REMEMBERED_MAX = 1 << 16, RELOCATION_BURST_S = 5 };
+enum { RELOCATION_BURST_S = 5 };
 
 typedef void reply_handler(const struct request *, struct bytes key, const struct resp_token *);
 
@@ -152,16 +152,17 @@ static bool is_ready_for_write(struct source_shard *s, struct bytes key)
         return false;
     if (!keyset_find(&s->batch.awaiting, s->db, key))
         return true;
-    if (s->batch.waits++ < WAITS_PER_BATCH)
+    bool is_flood = s->batch.waits++ >= WAITS_PER_BATCH;
+    if (!is_flood || keyset_find(&s->large, s->db, key))
         import_settle(s);
-    else
-        (void)keyset_add(&s->stale, s->db, key);
+    if (is_flood)
+        import_freeze(s, s->db, key);
     return !keyset_find(&s->stale, s->db, key);
 }
 
 bool import_replay(struct source_shard *s, int argc, const struct bytes *argv, int key, bool blind)
 {
-    if (!is_ready_for_write(s, argv[key]))
+    if (!is_ready_for_write(s, argv[key]) || import_defer(s, s->db, argc, argv, key))
         return false;
     if (!blind)
         check_ttl(s, s->db, argv[key]);
@@ -175,13 +176,12 @@ static void make_all_stale(struct source_shard *s, const struct keyset *keys)
         (void)keyset_add(&s->stale, keys->items[i].db, keys->items[i].key);
 }
 
-static bool is_exact(const struct source_shard *s, int db, struct bytes key)
+static bool is_exact(struct source_shard *s, int db, struct bytes key)
 {
-    return !keyset_find(&s->stale, db, key) && !keyset_find(&s->patched, db, key);
+    return !keyset_find(&s->stale, db, key) && !keyset_find(&s->patched, db, key) && !import_is_frozen(s, db, key);
 }
 
-/* The caller fetches whole keys from the source instead. */
-static void forgive_read(struct member *m)
+void import_forgive_read(struct member *m)
 {
     m->fleet->error[0] = '\0';
     member_probe(m);
@@ -240,7 +240,7 @@ void import_fetch_fields(struct source_shard *s)
     }
     s->batch.started_at = progress_now();
     if (!keys_read(s->reader, fields->items, fields->n, KEYS_FIELDS | KEYS_VALUES | KEYS_OFFSETS, update_field, s)) {
-        forgive_read(s->reader); /* A key may have another type by now. */
+        import_forgive_read(s->reader); /* A key may have another type by now. */
         make_all_stale(s, &s->patched);
     }
     keyset_clear(fields);
@@ -264,11 +264,17 @@ static void note_whether_empty(struct source_shard *s, struct bytes key)
     send_for(s, s->db, on_exists_after, 2, (struct bytes[]){ BYTES("EXISTS"), key }, 1);
 }
 
-static void pop_for_later_push(struct source_shard *s, const struct move_command *c)
+static struct key_move *push_later(struct source_shard *s, const struct move_command *c)
 {
     struct key_move *move = add_move(s, c->argv[1], c->argv[2]);
     move->push = c->push;
     (void)keyset_add(&s->batch.awaiting, s->db, move->to);
+    return move;
+}
+
+static void pop_for_later_push(struct source_shard *s, const struct move_command *c)
+{
+    struct key_move *move = push_later(s, c);
     const struct request r = { .db = import_target_db(s->import, s->db),
                                .slot = (int)key_slot(move->from),
                                .done = on_popped,
@@ -278,15 +284,30 @@ static void pop_for_later_push(struct source_shard *s, const struct move_command
     (void)sender_add(s->import->loader.sender, &r, 2, (struct bytes[]){ bytes_of_str(c->remove), move->from }, 1);
 }
 
+/* The target cannot move the data, so each key is updated on its own. */
+static void replay_halves(struct source_shard *s, const struct move_command *c)
+{
+    struct bytes from = c->argv[1], to = c->argv[2];
+    if (import_replay(s, 2, (struct bytes[]){ bytes_of_str(c->remove), from }, 1, false))
+        note_whether_empty(s, from);
+    if (!c->push)
+        import_make_stale(s, s->db, to);
+    else if (lacks_command(s, s->db, to) &&
+             !import_defer(s, s->db, 3, (struct bytes[]){ bytes_of_str(c->push), to, BYTES("") }, 1))
+        (void)push_later(s, c);
+}
+
 void import_replay_move(struct source_shard *s, const struct move_command *c)
 {
     struct bytes from = c->argv[1], to = c->argv[2];
     bool together = s->import->target->group || key_slot(from) == key_slot(to);
+    if (c->push && keyset_find(&s->large, s->db, to) && !keyset_find(&s->large, s->db, from))
+        together = false; /* A small list may turn out to be stale, and must not spoil a large one. */
     if (import_selects(s->import, s->db, from))
         (void)keyset_add(&s->emptied, s->db, from);
     bool to_is_ready = together ? is_ready_for_write(s, to) : lacks_command(s, s->db, to);
-    if (!is_ready_for_write(s, from)) {
-        import_make_stale(s, s->db, to);
+    if (!is_ready_for_write(s, from) || import_is_frozen(s, s->db, from) || import_is_frozen(s, s->db, to)) {
+        replay_halves(s, c);
         return;
     }
     check_ttl(s, s->db, from);
@@ -300,8 +321,8 @@ void import_replay_move(struct source_shard *s, const struct move_command *c)
     } else if (to_is_ready && c->push) {
         pop_for_later_push(s, c);
     } else if (c->push || !import_relocate(s, from, s->db, to)) {
-        send_write(s, s->db, 2, (struct bytes[]){ bytes_of_str(c->remove), from }, 1);
-        import_make_stale(s, s->db, to);
+        replay_halves(s, c);
+        return;
     }
     note_whether_empty(s, from);
 }
@@ -326,11 +347,18 @@ void import_settle(struct source_shard *s)
     struct write_batch *b = &s->batch;
     await_replies(s);
     for (const struct key_move *move = b->first; move; move = move->next) {
-        if (!is_exact(s, move->db, move->from) || (move->push && !move->element.p)) {
-            (void)keyset_add(&s->stale, move->db, move->to);
-        } else if (move->push && !keyset_find(&s->stale, move->db, move->to)) {
+        bool is_known = is_exact(s, move->db, move->from);
+        if (!move->push) {
+            if (!is_known)
+                (void)keyset_add(&s->stale, move->db, move->to);
+            continue;
+        }
+        if (!is_known || !move->element.p)
+            import_freeze(s, move->db, move->to);
+        const struct bytes push[] = { bytes_of_str(move->push), move->to, move->element };
+        if (!keyset_find(&s->stale, move->db, move->to) && !import_defer(s, move->db, 3, push, 1)) {
             check_ttl(s, move->db, move->to);
-            send_write(s, move->db, 3, (struct bytes[]){ bytes_of_str(move->push), move->to, move->element }, 1);
+            send_write(s, move->db, 3, push, 1);
         }
     }
     b->first = b->last = NULL;
@@ -375,19 +403,21 @@ bool import_relocate(struct source_shard *s, struct bytes from, int to_db, struc
         return false;
     import_settle(s);
     await_replies(s);
-    if (!is_exact(s, s->db, from) || !lacks_command(s, s->db, from) || !lacks_command(s, to_db, to) || fleet_error(f))
+    if (!is_exact(s, s->db, from) || !lacks_command(s, s->db, from) || !lacks_command(s, to_db, to) ||
+        import_is_frozen(s, to_db, to) || fleet_error(f))
         return false;
     struct subject subject = { s, to_db, to };
     struct member *m = f->owner[key_slot(from)];
     const struct keyset_item item = { import_target_db(s->import, s->db), from };
     if (!keys_read(m, &item, 1, KEYS_VALUES | KEYS_USAGE, on_relocated, &subject) && !subject.is_done)
-        forgive_read(m); /* The slot may be moving. */
+        import_forgive_read(m); /* The slot may be moving. */
     s->relocated_until = fmax(s->relocated_until, start) + 2 * (progress_now() - start);
     return subject.is_done;
 }
 
 void import_forget_fetches(struct source_shard *s)
 {
+    import_abandon_lists(s, false);
     make_all_stale(s, &s->fetched);
     make_all_stale(s, &s->patched);
     keyset_clear(&s->fetched);

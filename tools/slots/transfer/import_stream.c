@@ -325,7 +325,7 @@ static void apply_received(struct source_shard *s)
     struct sync_link *l = s->link;
     s->batch.started_at = progress_now();
     size_t used = 0;
-    while (import_continues(s->import)) {
+    while (import_continues(s->import) && !import_list_is_due(s)) {
         struct bytes *argv;
         int argc;
         ssize_t n = aof_read_command(bytes_of(l->in.p + used, l->in.n - used), &s->batch.arena, &argc, &argv);
@@ -391,7 +391,11 @@ static bool pump_shard(struct source_shard *s, bool urgent)
         return true;
     }
     bool received = l->in.n > before;
-    apply_received(s);
+    for (bool stopped = true; stopped && import_continues(im);) {
+        apply_received(s);
+        stopped = import_list_is_due(s);
+        import_update_lists(s);
+    }
     if (import_continues(im) && l->offset >= s->fetched_until) {
         keyset_clear(&s->fetched);
         keyset_clear(&s->uncertain);

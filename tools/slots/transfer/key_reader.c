@@ -185,6 +185,30 @@ bool keys_read(struct member *m, const struct keyset_item *keys, size_t n, unsig
     return true;
 }
 
+bool list_ends_read(struct member *m, const struct keyset_item *key, int64_t head, int64_t tail, struct list_ends *e)
+{
+    if (!select_database(m, key->db))
+        return false;
+    remote_send(m->c, "ROLE");
+    remote_send(m->c, "LLEN %b", key->key.p, key->key.n);
+    remote_send(m->c, "LRANGE %b 0 %lld", key->key.p, key->key.n, (long long)head);
+    remote_send(m->c, "LRANGE %b %lld -1", key->key.p, key->key.n, (long long)-tail - 1);
+    remote_send(m->c, "ROLE");
+    bool ok = read_offset(m, &e->from);
+    e->length = read_number(m, -1);
+    e->head = member_reply(m);
+    e->tail = member_reply(m);
+    ok = ok && ((e->head && e->tail) || member_failed(m));
+    return read_offset(m, &e->until) && ok;
+}
+
+void list_ends_done(struct list_ends *e)
+{
+    reply_free(e->head);
+    reply_free(e->tail);
+    *e = (struct list_ends){ 0 };
+}
+
 bool keys_scan(struct member *m, int db, const char *match, page_visitor *visit, void *context)
 {
     char cursor[64] = "0";
