@@ -42,9 +42,9 @@ def random_writes(servers, seed=1):
 
 
 @contextlib.contextmanager
-def following(source, target, *options):
+def following(source, target, *options, env=None):
     addresses = [side if isinstance(side, str) else address(side) for side in (source, target)]
-    with background("import", *addresses, "--follow", "--wait", 60, "--settle", 0.1, *options) as tool:
+    with background("import", *addresses, "--follow", "--wait", 60, "--settle", 0.1, *options, env=env) as tool:
         try:
             said = ""
             while "kill -USR1" not in said:

@@ -42,6 +42,8 @@ def relay(source, destination):
 class ModuleSource(socketserver.StreamRequestHandler):
     """Passes requests to a real server, but replaces its command table, its DUMP of `json`, and optionally its snapshot."""
 
+    disable_nagle_algorithm = True
+
     def handle(self):
         with self.server.real.raw() as real, contextlib.suppress(ConnectionError):
             while header := self.rfile.readline():
@@ -49,6 +51,7 @@ class ModuleSource(socketserver.StreamRequestHandler):
                 if words[0] == b"PSYNC":
                     self.replicate(words)
                     return
+                self.server.before(words)
                 real.send(encode(words))
                 reply = real.read_frame(60).replace(bulk(self.server.dump), bulk(sealed(b"\x07" + VALUE)))
                 self.wfile.write(with_module_commands(reply) if words == [b"COMMAND"] else reply)
@@ -68,10 +71,11 @@ class ModuleSource(socketserver.StreamRequestHandler):
 
 
 @contextlib.contextmanager
-def mock_of(source, snapshot=None):
+def mock_of(source, snapshot=None, before=lambda words: None):
     write(source, [("MSET", "a", 1, "json", "placeholder", "z", 2)])
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), ModuleSource) as mock:
         mock.real, mock.snapshot, mock.dump = source.nodes[0], snapshot, source.nodes[0].cmd("DUMP", "json")
+        mock.before = before
         threading.Thread(target=mock.serve_forever, args=[0.05]).start()
         try:
             yield "%s:%d" % mock.server_address

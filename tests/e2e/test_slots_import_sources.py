@@ -16,7 +16,8 @@ from migration_harness import VALKEY91
 from replication_harness import linked, of_master
 from slots_tool import slots
 from test_slots_import import cut_over, following
-from test_slots_import_modules import ModuleSource
+from test_slots_import_modules import ModuleSource, mock_of
+from test_suspend import machine  # noqa: F401 (fixture)
 from transfer_harness import FAR, address, contents, make_fixture, masters, pipeline, repeating, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
@@ -206,6 +207,27 @@ def test_a_value_that_keeps_becoming_stale_is_not_fetched_after_each_write(make)
     assert target.owner(key_slot("job:done")).cmd("LRANGE", "job:done", 0, -1) == node.cmd("LRANGE", "job:done", 0, -1)
 
 
+def test_a_cutover_allows_more_time_for_a_busy_key_that_is_slow_to_copy(make, machine):  # noqa: F811
+    source, target, pauses = make(), make(), []
+    write(source, [("SET", "large", os.urandom(8 << 20))])      # Its repeated copies wait for the cutover.
+
+    def touch():
+        write(source, [("COPY", "large", "slow", "REPLACE")])
+
+    def before(words):
+        if words == [b"DUMP", b"slow"]:
+            machine.sleep(6)
+        if words[:2] == [b"CLIENT", b"PAUSE"] and 0 < int(words[2]) < 3600000:
+            pauses.append(int(words[2]))
+            touch()
+    with mock_of(source, before=before) as mock, following(mock, target, env=os.environ | machine.env) as tool:
+        for _ in range(2):
+            touch()
+            await_target(source, target, tool)
+        cut_over(tool)
+    assert pauses[-1] >= 22000 and target.nodes[0].cmd("STRLEN", "slow") == 8 << 20
+
+
 @pytest.mark.parametrize("program", [*NEWER, OURO])
 def test_a_cutover_succeeds_while_hashes_expire_through_their_fields(make, program):
     source, target = make(program=program), make()
@@ -247,8 +269,6 @@ def test_a_cluster_is_read_from_replicas_despite_a_forgotten_mark(make):
 
 class Redis60(ModuleSource):
     """Rejects what Redis 6.0 lacks, and passes everything else to a real server."""
-
-    disable_nagle_algorithm = True
 
     def handle(self):
         with self.server.real.raw() as real, contextlib.suppress(ConnectionError):
