@@ -163,6 +163,19 @@ def test_flush_needs_no_option_after_a_restart_unless_the_last_import_has_finish
     assert "already finished" in slots("import", address(source), address(replica), "--flush", code=1)
 
 
+def test_flush_is_refused_after_all_nodes_that_saw_an_import_have_left(make):
+    source, target = make(), make(1)
+    write(source, [("SET", "a", 1)])
+    slots("import", address(source), address(target))
+    write(target, [("SET", "a", 2)])
+    for _ in range(2):
+        old, new = target.nodes[-1], target.add(args=["--cluster-databases", 4])
+        slots("add", old.address, new.address, "--replica-of", old.address)
+        slots("remove", new.address, old.address, "--settle", 0)
+    assert "may have finished" in slots("import", address(source), new.address, "--flush", code=1)
+    assert new.cmd("GET", "a") == b"2"
+
+
 def test_only_administrators_save_notes_and_their_file_is_bounded(make):
     node = make().nodes[0]
     assert node.cmd("REPLICATION", "NOTE", "a") == 0 and not notes_of(node).exists()

@@ -4,6 +4,7 @@
 #include "replace.h"
 #include "tools/slots/resize/inherit.h"
 #include "tools/slots/settings/settings.h"
+#include "tools/slots/transfer/import.h"
 
 static bool has_master(struct fleet *f)
 {
@@ -70,6 +71,8 @@ static bool copy_settings(struct fleet *f)
     for (int i = 0; i < f->n; i++)
         seats[i].master = f->members[i]->named ? member_index(f->owner[0]) : -1;
     bool ok = inherit_settings(f, seats);
+    if (ok)
+        import_record_new_nodes(f);
     mem_free(seats);
     return ok;
 }

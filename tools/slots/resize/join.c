@@ -4,6 +4,7 @@
 #include "cluster/placement.h"
 #include "common/memory/alloc.h"
 #include "tools/slots/transfer/function_libraries.h"
+#include "tools/slots/transfer/import.h"
 
 bool join_dial(struct fleet *f, double seconds, struct member *ret_nodes[])
 {
@@ -161,6 +162,7 @@ static bool all_met(struct fleet *f, void *context)
 bool join_meet(struct fleet *f, struct member *via)
 {
     struct meeting meeting = { .via = via };
+    import_record_new_nodes(f);
     EACH_MEMBER(f, m)
         m->outside &= !m->named;
     return send_meets(f, &meeting) && fleet_wait(f, f->o->wait_s, all_met, &meeting);

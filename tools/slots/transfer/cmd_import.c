@@ -55,7 +55,8 @@ static bool are_distinct(struct import *im)
 static const char *sign_of_use(enum import_history history)
 {
     if (history == IMPORT_POSSIBLY_IN_USE)
-        return "an import into it may have finished, because a restart or SCRIPT FLUSH erases the record of that";
+        return "an import into it may have finished, because a restart, SCRIPT FLUSH or replacing all nodes can erase "
+               "the record of that";
     if (history == IMPORT_PROBABLY_CUT_OVER)
         return "the source is paused, so a cutover has probably finished";
     return history == IMPORT_IN_USE ? "an import into it has already finished" : NULL;

@@ -222,6 +222,7 @@ enum import_history {
 enum import_history import_read_history(struct import *);
 void import_record_start(struct import *);
 void import_record_finish(struct import *);
+void import_record_new_nodes(struct fleet *); /* Call it before the `named` nodes join. */
 
 /* ---- import_retry.c ---- */
 

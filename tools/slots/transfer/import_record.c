@@ -7,13 +7,18 @@
  * Ouro also saves the last import's stage on disk: twice its number, plus one once it has finished. The other facts
  * must not survive a restart, which can lose keys and resets the counts of writes. If a master without that ability may
  * have lost its notes, the target counts as in use, because its keys cannot tell an interrupted import from a finished
- * one whose clients have deleted some. */
+ * one whose clients have deleted some.
+ *
+ * Stages cannot be listed, so a node that joins later does not get them. It only saves that it has missed some. */
 #include <inttypes.h>
 
 #include "common/sha.h"
 #include "import.h"
 
 enum { EMPTY_AOF_MAX = 300 };
+
+#define COVERAGE "ouro-slots-imports"
+enum coverage { NO_IMPORTS, MISSED_IMPORTS, SAW_IMPORTS };
 
 enum fact { STARTED, FINISHED, OF_THIS_SOURCE, NOT_WRITTEN_SINCE };
 
@@ -70,20 +75,48 @@ static bool record(struct import *im, enum fact fact)
     return ask_nodes(im, NULL, im->number, fact, member_add_note);
 }
 
-/* Saves the stage, or reads it if it is 0. Returns -1 if the node cannot. */
+/* Saves the number, or reads it if it is 0. Returns -1 if the node cannot. */
+static int ask_number(struct member *m, const char *name, int number)
+{
+    bool may_know = m->reachable && info_find(m->info, "ouro_version");
+    const char *command = number ? "REPLICATION NOTE %s %d" : "REPLICATION NOTE %s";
+    struct reply *r = may_know ? member_ask(m, command, name, number) : NULL;
+    if (may_know && !r && number && !strstr(m->error, "unknown"))
+        progress_warn("cannot save the record of an import, so a restart erases it: %s", m->error);
+    number = r && r->integer < INT32_MAX / 2 ? (int)r->integer : -1;
+    reply_free(r);
+    return number;
+}
+
+/* Returns the best coverage of any node. */
+static int read_coverage(struct fleet *f)
+{
+    int best = NO_IMPORTS;
+    EACH_MEMBER(f, m) {
+        int own = best == SAW_IMPORTS ? best : ask_number(m, COVERAGE, 0);
+        best = own > best ? own : best;
+    }
+    return best;
+}
+
+void import_record_new_nodes(struct fleet *f)
+{
+    if (f->o->dry_run || read_coverage(f) == NO_IMPORTS)
+        return;
+    EACH_MEMBER(f, m)
+        if (m->named && !m->slots && !m->replica)
+            (void)ask_number(m, COVERAGE, MISSED_IMPORTS);
+}
+
 static int ask_stage(struct import *im, struct member *m, int stage)
 {
     struct buf name = BUF_INIT(BUF_UNLIMITED);
     format_fact(im, m, 0, STARTED, &name);
-    bool may_know = m->reachable && info_find(m->info, "ouro_version");
-    const char *command = stage ? "REPLICATION NOTE %s %d" : "REPLICATION NOTE %s";
-    struct reply *r = may_know ? member_ask(m, command, buf_cstr(&name), stage) : NULL;
-    if (may_know && !r && stage && !strstr(m->error, "unknown"))
-        progress_warn("cannot save the record of this import, so a restart erases it: %s", m->error);
-    stage = r && r->integer < INT32_MAX / 2 ? (int)r->integer : -1;
-    reply_free(r);
+    int saved = ask_number(m, buf_cstr(&name), stage);
+    if (stage && saved > 0 && ask_number(m, COVERAGE, 0) == NO_IMPORTS)
+        (void)ask_number(m, COVERAGE, SAW_IMPORTS);
     buf_done(&name);
-    return stage;
+    return saved;
 }
 
 /* Returns the highest stage of any node. */
@@ -135,10 +168,11 @@ static bool is_unchanged_since(struct import *im, int number)
     return true;
 }
 
-/* Whether a master that cannot save a stage has loaded its keys from a file or a node, or has run SCRIPT FLUSH. */
+/* Whether all nodes that saw an import have left, or a master that cannot save a stage has loaded its keys from a file
+ * or a node, or has run SCRIPT FLUSH. */
 static bool may_have_lost_notes(struct import *im)
 {
-    bool lost = false;
+    bool lost = read_coverage(im->target) == MISSED_IMPORTS;
     EACH_MASTER(im->target, m) {
         if (ask_stage(im, m, 0) >= 0)
             continue;
