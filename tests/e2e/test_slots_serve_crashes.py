@@ -18,8 +18,10 @@ from guide import answers, ask
 from harness import BINARY, Closed, Raw, die_with_parent, encode, wait_until
 from lossy_disk import lossy, lossy_library   # noqa: F401 (fixtures)
 from slots_tool import TOOL
+from stalled_disk import stalled_disk
 from test_slots_demo import listens
 from test_slots_serve import crash_and_await, layout, port, serving   # noqa: F401 (fixtures)
+from test_suspend import machine   # noqa: F401 (fixtures)
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
 
@@ -238,6 +240,61 @@ def test_waitaof_waits_for_a_rewrite_after_the_supervisor_has_seen_a_sync_fail(t
         lossy.fail(once=True)
         assert c.cmd("WAITAOF", 1, 0, 0) == [1, 0]
         assert b"aof_rewrites:1" in c.cmd("INFO", "persistence")
+
+
+@pytest.fixture
+def stalled(tmp_path, port, machine):   # noqa: F811
+    """Yields a stopped supervisor, its nodes and their disk. The first node has a write that no checkpoint includes."""
+    board, env = stalled_disk(tmp_path)
+    env = os.environ | env | machine.env | {"LD_PRELOAD": f"{env['LD_PRELOAD']} {machine.env['LD_PRELOAD']}"}
+    (tmp_path / "conf").write_text("appendfsync no\ncluster-node-timeout 600000\n")
+    with serving(tmp_path, "serve", "data", "--config", "conf", *layout(port), "--shards", 2, env=env) as (tool, nodes):
+        await_checkpoint(port)
+        tool.send_signal(signal.SIGSTOP)
+        try:
+            assert ask(nodes[0]["port"], "SET", "b", 2) == b"OK"
+            yield tool, nodes, board
+        finally:
+            board.holds_fsync = False
+            tool.send_signal(signal.SIGCONT)
+
+
+def await_checkpoint(gateway):
+    with Raw(("127.0.0.1", gateway)) as c:
+        assert [c.cmd("SET", "a", 1), c.cmd("SET", "b", 1), c.cmd("WAITAOF", 1, 0, 0)] == [b"OK", b"OK", [1, 0]]
+
+
+def test_transactions_stop_waiting_for_the_disk_after_a_node_was_killed_during_a_withdrawal(stalled, port, machine):  # noqa: F811
+    tool, nodes, board = stalled
+    board.holds_fsync = True
+    machine.sleep(45)
+    wait_until(lambda: board.fsync_waits, 60)
+    os.kill(nodes[0]["pid"], signal.SIGKILL)
+    wait_until(lambda: not listens(nodes[0]["port"]), 60)
+    board.holds_fsync = False
+    tool.send_signal(signal.SIGCONT)
+    assert any(b"ready again" in line for line in tool.stdout)
+    await_checkpoint(port)
+    board.holds_fsync = True
+    assert ask(port, "MSET", "a", 3, "b", 3) == b"OK"
+
+
+def test_a_late_supervisor_cannot_save_a_checkpoint_of_files_that_a_rewrite_has_deleted(stalled, tmp_path, machine):  # noqa: F811
+    tool, nodes, board = stalled
+    first, data = nodes[0]["port"], tmp_path / "data/nodes"
+    old, = data.glob(f"{first}/appendonlydir/*.incr.aof")
+    machine.sleep(45)
+    wait_until(lambda: not (data / "checkpoint").exists(), 60)
+    board.holds_fsync = True
+    tool.send_signal(signal.SIGCONT)
+    wait_until(lambda: board.fsync_waits, 60)       # The supervisor has read the end of the old file.
+    tool.send_signal(signal.SIGSTOP)
+    os.waitid(os.P_PID, tool.pid, os.WSTOPPED)
+    board.holds_fsync = False
+    assert (data / "checkpoint.new").exists()
+    ask(first, "BGREWRITEAOF")
+    wait_until(lambda: not old.exists(), 60)
+    assert not (data / "checkpoint.new").exists()
 
 
 @pytest.mark.parametrize("place", ["config", "aclfile"])
