@@ -71,7 +71,7 @@ def test_the_data_survives_a_crashed_node_a_restart_and_a_killed_tool(tmp_path, 
         assert ask(port, "MGET", "a", "b", "c") == [b"1", b"2", b"3"]
     assert tool.returncode == 0
 
-    assert "was created with --shards 3" in slots("serve", tmp_path / "data", "--shards", 2, code=1)
+    assert "was created with --node-port" in slots("serve", tmp_path / "data", "--node-port", port + 2, code=1)
     for file in tmp_path.glob("data/nodes/*/nodes.conf"):       # A node can save this while the others are stopping.
         file.write_text(re.sub(r" master(,fail\??)? ", " master,fail ", file.read_text()))
     with serving(tmp_path, "serve", "data", "-p", port) as (tool, nodes):

@@ -31,6 +31,9 @@ bool create_cluster(struct fleet *, bool quiet, struct member *ret_nodes[], bool
 struct mover;
 /* The work of `remove`, which `ensure` shares. The nodes are `named`, and also `outside` if they have no slots. */
 bool remove_named(struct mover *);
+/* The work of `add` and `remove` for the nodes in the options of an open fleet, which `serve` shares. */
+bool add_listed(struct mover *);
+bool remove_listed(struct mover *);
 
 /* "ouro-slots: text" on stderr; returns 1. */
 int complain(const char *format, ...) __attribute__((format(printf, 1, 2)));

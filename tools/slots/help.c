@@ -97,7 +97,8 @@ static const char help_serve[] =
     "Options:\n"
     "      --config FILE         Directives for every node, such as bind, requirepass, masterauth and maxmemory.\n"
     "                            Put those for one node, such as http-port, in DIR/nodes/PORT/local.conf.\n"
-    "      --shards N            Number of masters of a new cluster (default: the number of CPUs, at most 64).\n"
+    "      --shards N            Number of masters (default for a new cluster: the number of CPUs, at most 64).\n"
+    "                            An existing cluster is resized before it accepts clients.\n"
     "      --node-port PORT      First of the 2 * N ports that the nodes of a new cluster use (default: 7401).\n"
     DRY_RUN_HELP;
 

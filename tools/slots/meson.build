@@ -25,7 +25,7 @@ slots_sources = files(
   'resize/mover.c', 'resize/rebalance.c', 'resize/repair.c',
   'roll/cmd_roll.c', 'roll/roll_journal.c',
   'serve/cmd_demo.c', 'serve/cmd_serve.c', 'serve/demo_load.c', 'serve/demo_servers.c', 'serve/serve_directory.c',
-  'serve/serve_checkpoint.c', 'serve/serve_config.c', 'serve/serve_nodes.c',
+  'serve/serve_checkpoint.c', 'serve/serve_config.c', 'serve/serve_nodes.c', 'serve/serve_resize.c',
   'settings/cmd_settings.c', 'settings/directives.c', 'settings/drift.c', 'settings/harm.c',
   'settings/settings.c', 'settings/unsaved.c',
   'status/cmd_status.c', 'status/status_fix.c', 'status/status_health.c', 'status/status_print.c',

@@ -12,7 +12,7 @@
 enum { TEXT_MAX = 1024, BAR_WIDTH = 20, WARNINGS_MAX = 32, COUNTS_MAX = 8 };
 
 static struct {
-    bool json, events, dry_run, terminal, bar_visible;
+    bool json, events, dry_run, terminal, bar_visible, muted;
     double shown_at, done, total;
     char warnings[WARNINGS_MAX][TEXT_MAX];
     int warnings_n, counts_n;
@@ -111,8 +111,15 @@ static void print_event(const char *event, const char *text, bool counts)
     json_print(&j, stdout);
 }
 
+void progress_mute(bool muted)
+{
+    out.muted = muted;
+}
+
 void progress_step(const char *format, ...)
 {
+    if (out.muted)
+        return;
     char text[TEXT_MAX];
     FORMAT_INTO(text, format);
     progress_clear();
@@ -125,6 +132,8 @@ void progress_step(const char *format, ...)
 
 void progress_warn(const char *format, ...)
 {
+    if (out.muted)
+        return;
     char text[TEXT_MAX];
     FORMAT_INTO(text, format);
     progress_clear();

@@ -21,6 +21,7 @@ void progress_step(const char *format, ...) PRINTF_LIKE(1);
 void progress_warn(const char *format, ...) PRINTF_LIKE(1); /* on stderr, and in the JSON result */
 void progress_bar(double done, double total, const char *format, ...) PRINTF_LIKE(3);
 void progress_waiting(const char *reason); /* shows the last bar again, with the reason for a delay */
+void progress_mute(bool muted);            /* hides steps and warnings, but not the bar */
 void progress_clear(void);                 /* removes the bar, before other output */
 
 void progress_count(const char *name, double value); /* adds a number to the JSON result; keeps `name` */

@@ -120,12 +120,22 @@ static bool add(struct fleet *f, struct mover *v, const struct seat *seats)
 static bool prepare(struct fleet *f, struct mover *v)
 {
     struct member *nodes[NODES_MAX];
-    if (!fleet_open(f))
-        return false;
     int members = f->n;
     f->dialer.allows_anonymous = true;
     return join_dial(f, fleet_patience(f), nodes) && is_in_right_order(f, members, nodes) && join_admit(f, members) &&
            rebalance_prepare(v);
+}
+
+bool add_listed(struct mover *v)
+{
+    struct fleet *f = v->fleet;
+    if (!prepare(f, v))
+        return false;
+    struct seat *seats = join_seats(f);
+    bool seated = f->o->replica_of ? seat_as_replicas(f, seats) : seat_as_shards(f, seats);
+    bool ok = seated && inherit_settings(f, seats) && add(f, v, seats);
+    mem_free(seats);
+    return ok;
 }
 
 int cmd_add(const struct options *o)
@@ -133,13 +143,8 @@ int cmd_add(const struct options *o)
     progress_start(o, true);
     struct fleet *f = fleet_new(o);
     struct mover *v = mover_new(f);
-    if (prepare(f, v)) {
-        struct seat *seats = join_seats(f);
-        bool seated = o->replica_of ? seat_as_replicas(f, seats) : seat_as_shards(f, seats);
-        if (seated && inherit_settings(f, seats) && add(f, v, seats))
-            drift_warn(f);
-        mem_free(seats);
-    }
+    if (fleet_open(f) && add_listed(v))
+        drift_warn(f);
     int code = progress_finish(fleet_error(f), "Done. The cluster has %d node%s. Moved %d slot%s with %.0f key%s.",
                                PLURAL(f->n), PLURAL(v->done), PLURAL(v->keys));
     mem_free(v);

@@ -208,12 +208,17 @@ bool remove_named(struct mover *v)
     return ok && (f->o->dry_run || dismiss(f));
 }
 
+bool remove_listed(struct mover *v)
+{
+    return mark_nodes(v->fleet) && remove_named(v);
+}
+
 int cmd_remove(const struct options *o)
 {
     progress_start(o, true);
     struct fleet *f = fleet_new(o);
     struct mover *v = mover_new(f);
-    (void)(fleet_open(f) && mark_nodes(f) && remove_named(v));
+    (void)(fleet_open(f) && remove_listed(v));
     int remaining = 0;
     EACH_MEMBER(f, m)
         remaining += !m->named && !m->outside;

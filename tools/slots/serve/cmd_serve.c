@@ -5,7 +5,6 @@
 #include "common/notify.h"
 #include "serve.h"
 #include "tools/slots/commands.h"
-#include "tools/slots/launch.h"
 
 /* The nodes run in their own directories. The path can be a pattern, so it is not resolved any further. */
 static bool locate_config(struct served *s, const char *path)
@@ -17,21 +16,6 @@ static bool locate_config(struct served *s, const char *path)
         return SERVE_FAIL(s, "%s: %s", path, strerror(errno));
     (void)snprintf(s->config, sizeof(s->config), "%s%s%s", current, current[0] ? "/" : "", path);
     return true;
-}
-
-static bool port_is_free(struct served *s, int port, const char *option)
-{
-    int error = launch_probe_port(port);
-    return error == 0 || SERVE_FAIL(s, "cannot use port %d (%s): %s", port, option, strerror(-error));
-}
-
-/* The kernel would let a second cluster share the gateway port, and would then spread the clients over both. */
-static bool ports_are_free(struct served *s)
-{
-    bool ok = port_is_free(s, s->gateway_port, "-p");
-    for (int i = 0; ok && i < s->n; i++)
-        ok = port_is_free(s, s->nodes[i].port, "--node-port") && port_is_free(s, s->nodes[i].bus_port, "--node-port");
-    return ok;
 }
 
 static void announce(const struct served *s, const struct options *o)
@@ -67,9 +51,13 @@ static void serve(struct served *s, const struct options *o)
     if (!locate_config(s, o->config) || !serve_open(s, o))
         return;
     progress_step("%s cluster in %s, with masters on ports %d to %d and the shared port %d",
-                  s->exists ? "Start the" : "Create a", o->what, s->nodes[0].port, s->nodes[s->n - 1].port,
+                  s->exists ? "Start the" : "Create a", o->what, s->nodes[0].port, s->nodes[0].port + s->shards - 1,
                   s->gateway_port);
-    if (o->dry_run || !ports_are_free(s) || (!s->exists && !serve_create(s)) || !serve_start(s))
+    bool resizes = s->shards != s->n || s->stable != s->n;
+    if (resizes)
+        progress_step("First change the number of shards to %d", s->shards);
+    if (o->dry_run || !serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)) ||
+        !serve_start(s))
         return;
     announce(s, o);
     serve_supervise(s);

@@ -1,6 +1,6 @@
 /* The cluster of `ouro-slots serve`: masters on one host that share a gateway port.
  *
- *     DIR/nodes/layout      "shards:N" and "first-port:P", one per line
+ *     DIR/nodes/layout      "shards:N" and "first-port:P", one per line; docs/protocols/files.md has more
  *     DIR/nodes/PORT/       the data directory of each node, with its configuration files
  *     DIR/nodes/checkpoint  where the append-only files end after a power failure
  *
@@ -25,6 +25,9 @@ struct served_node {
 struct served {
     struct served_node nodes[SERVE_SHARDS_MAX];
     int n, gateway_port;
+    int shards;                /* the number of nodes that is wanted */
+    int stable;                /* Nodes from this index on may be partly added or removed. */
+    char secret[33];           /* the password of RESIZE_USER during a resize, or "" */
     bool exists;               /* The directory already has a cluster. */
     char config[2 * PATH_MAX]; /* an absolute path, or "" */
     struct checkpoints *checkpoints; /* NULL until the nodes can be started */
@@ -33,6 +36,7 @@ struct served {
     char error[PATH_MAX + 512];
 };
 
+#define RESIZE_USER        "ouro-slots-resize"
 #define SERVE_FAIL(s, ...) ((void)snprintf((s)->error, sizeof((s)->error), __VA_ARGS__), false)
 
 /* ---- serve_directory.c ---- */
@@ -41,10 +45,19 @@ struct served {
  */
 bool serve_open(struct served *, const struct options *);
 bool serve_create(struct served *); /* writes the files of a new cluster, atomically */
+bool serve_lay_out(struct served *, int shards, int first); /* sets `n` and the ports */
+bool serve_save_layout(struct served *, const char *directory);
+bool serve_check_ports(struct served *);
+int serve_rename_directory(const char *from, const char *to); /* 0 or -errno */
+
+/* ---- serve_resize.c ---- */
+
+bool serve_resize(struct served *, const struct options *); /* No node runs before or after this. */
 
 /* ---- serve_config.c ---- */
 
 bool serve_configure(struct served *); /* Writes the nodes' configuration, without any unsaved change. */
+bool serve_prepare_new_nodes(struct served *, int first); /* They get the saved directives and users of node 0. */
 
 /* ---- serve_checkpoint.c ---- */
 

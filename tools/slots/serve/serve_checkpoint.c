@@ -379,7 +379,7 @@ bool serve_checkpoints_start(struct served *s)
     void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
     if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
         return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
-    k.shared = s->shared = address;
+    k = (struct checkpoints){ .shared = s->shared = address };
     k.shared->n = s->n;
     k.shared->first_port = s->nodes[0].port;
     k.shared->withdrawals = 1;
@@ -408,4 +408,7 @@ void serve_checkpoints_stop(struct served *s)
         char path[PATH_SIZE];
         (void)unlink(seal_of(s, i, path));
     }
+    (void)close(s->checkpoints->unsynced_fd);
+    (void)shmdt(s->shared);
+    s->checkpoints = NULL;
 }

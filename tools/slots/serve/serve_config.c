@@ -5,11 +5,13 @@
  * after a crash. When the whole cluster starts, that file is reset to SAVED_CONFIG. */
 #include <errno.h>
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "common/durable.h"
 #include "common/text.h"
 #include "serve.h"
+#include "tools/slots/fleet/nodeline.h"
 
 #define GENERATED "serve.conf"
 
@@ -53,22 +55,94 @@ static bool write_generated(struct served *s, const struct served_node *node, co
     return write_file(s, node, GENERATED, &text);
 }
 
-static bool reset_running(struct served *s, const struct served_node *node)
+static bool read_file(struct served *s, const char *path, const char *if_missing, struct buf *text)
 {
-    char path[64], block[4096];
-    if (unlink(path_of(node, RUNNING_USERS, path)) < 0 && errno != ENOENT)
-        return SERVE_FAIL(s, "cannot delete %s: %s", path, strerror(errno));
-    struct buf text = BUF_INIT(BUF_UNLIMITED);
-    int fd = open(path_of(node, SAVED_CONFIG, path), O_RDONLY | O_CLOEXEC);
+    char block[4096];
+    int fd = open(path, O_RDONLY | O_CLOEXEC);
     ssize_t n = fd < 0 && errno != ENOENT ? -1 : 0;
     while (fd >= 0 && (n = read(fd, block, sizeof(block))) > 0)
-        buf_append(&text, bytes_of(block, (size_t)n));
+        buf_append(text, bytes_of(block, (size_t)n));
     bool ok = n == 0 || SERVE_FAIL(s, "cannot read %s: %s", path, strerror(errno));
     if (fd >= 0)
         (void)close(fd);
     else
-        buf_append_str(&text, "include " GENERATED "\n");
+        buf_append_str(text, if_missing);
+    return ok;
+}
+
+static bool read_saved(struct served *s, const struct served_node *node, struct buf *text)
+{
+    char path[64];
+    return read_file(s, path_of(node, SAVED_CONFIG, path), "include " GENERATED "\n", text);
+}
+
+static bool replace_file(struct served *s, const char *path, const struct buf *text)
+{
+    int r = durable_replace(path, buf_bytes(text), 0600);
+    return r >= 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-r));
+}
+
+/* A resize needs a login without the operator's credentials. Nothing saves checkpoints meanwhile, so the nodes sync. */
+static void append_resize_directives(const struct served *s, struct buf *text)
+{
+    buf_printf(text,
+               "\ngateway-port 0\ngateway-tls-port 0\nbind 127.0.0.1\ncluster-announce-ip 127.0.0.1\n"
+               "tls-cluster no\ntls-replication no\nappendfsync always\n"
+               "cluster-auto-balance no\ncluster-allow-replica-migration no\n"
+               "aclfile \"\"\nrequirepass %s\nuser " RESIZE_USER " on >%s ~* &* +@all\n"
+               "masteruser " RESIZE_USER "\nmasterauth %s\n",
+               s->secret, s->secret, s->secret);
+}
+
+static bool reset_running(struct served *s, const struct served_node *node)
+{
+    char path[64];
+    if (unlink(path_of(node, RUNNING_USERS, path)) < 0 && errno != ENOENT)
+        return SERVE_FAIL(s, "cannot delete %s: %s", path, strerror(errno));
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    bool ok = read_saved(s, node, &text);
+    if (s->secret[0])
+        append_resize_directives(s, &text);
     ok = ok && write_file(s, node, RUNNING_CONFIG, &text);
+    buf_done(&text);
+    return ok;
+}
+
+/* The bus ports depend on the number of nodes. If all change at once, no node can learn them from another. */
+static bool update_bus_addresses(struct served *s, const struct served_node *node)
+{
+    char path[64];
+    struct buf old = BUF_INIT(BUF_UNLIMITED), text = BUF_INIT(BUF_UNLIMITED);
+    bool ok = read_file(s, path_of(node, "nodes.conf", path), "", &old);
+    const char *copied = buf_cstr(&old), *next = copied;
+    struct node_line line;
+    while (node_line_next(&next, &line)) {
+        int i = line.port - s->nodes[0].port, nodes = line.bus_port - line.port;
+        if (i < 0 || i >= s->n || nodes <= i || nodes > SERVE_SHARDS_MAX || (nodes == s->n && !s->secret[0]))
+            continue;
+        buf_append(&text, bytes_of(copied, (size_t)(line.text - copied)));
+        buf_printf(&text, "%s 127.0.0.1:%d@%d", line.id, line.port, s->nodes[i].bus_port);
+        copied = line.text + strcspn(line.text, "@");
+        copied += strspn(copied, "@0123456789");
+    }
+    if (ok && text.n) {
+        buf_append_str(&text, copied);
+        ok = replace_file(s, path, &text);
+    }
+    buf_done(&old);
+    buf_done(&text);
+    return ok;
+}
+
+bool serve_prepare_new_nodes(struct served *s, int first)
+{
+    char path[64];
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    bool ok = read_saved(s, &s->nodes[0], &text);
+    for (int i = first; ok && i < s->n; i++) {
+        (void)mkdir(path_of(&s->nodes[i], "", path), 0700);
+        ok = replace_file(s, path_of(&s->nodes[i], SAVED_CONFIG, path), &text);
+    }
     buf_done(&text);
     return ok;
 }
@@ -78,6 +152,7 @@ bool serve_configure(struct served *s)
     char directory[PATH_MAX];
     bool ok = getcwd(directory, sizeof(directory)) || SERVE_FAIL(s, "cannot name the directory: %s", strerror(errno));
     for (int i = 0; ok && i < s->n; i++)
-        ok = write_generated(s, &s->nodes[i], directory) && reset_running(s, &s->nodes[i]);
+        ok = write_generated(s, &s->nodes[i], directory) && reset_running(s, &s->nodes[i]) &&
+             update_bus_addresses(s, &s->nodes[i]);
     return ok;
 }

@@ -15,6 +15,7 @@
 #include "common/text.h"
 #include "serve.h"
 #include "tools/slots/fleet/nodeline.h"
+#include "tools/slots/launch.h"
 
 enum { DEFAULT_FIRST_PORT = 7401 };
 
@@ -28,7 +29,7 @@ static int default_shards(void)
     return n < SERVE_SHARDS_MAX ? n : SERVE_SHARDS_MAX;
 }
 
-static bool lay_out(struct served *s, int shards, int first)
+bool serve_lay_out(struct served *s, int shards, int first)
 {
     int last = first + 2 * shards - 1;
     if (last > UINT16_MAX)
@@ -40,20 +41,47 @@ static bool lay_out(struct served *s, int shards, int first)
     return true;
 }
 
+static bool port_is_free(struct served *s, int port, const char *option)
+{
+    int error = launch_probe_port(port);
+    return error == 0 || SERVE_FAIL(s, "cannot use port %d (%s): %s", port, option, strerror(-error));
+}
+
+/* The kernel would let a second cluster share the gateway port, and would then spread the clients over both. */
+bool serve_check_ports(struct served *s)
+{
+    bool ok = port_is_free(s, s->gateway_port, "-p");
+    for (int i = 0; ok && i < s->n; i++)
+        ok = port_is_free(s, s->nodes[i].port, "--node-port") && port_is_free(s, s->nodes[i].bus_port, "--node-port");
+    return ok;
+}
+
+/* Returns 0 if the field is missing or out of range. */
+static int read_count(const char *text, const char *field, int max)
+{
+    double n = info_number(text, field);
+    return n >= 1 && n <= max ? (int)n : 0;
+}
+
 static bool read_layout(struct served *s, const struct options *o)
 {
     char text[256];
     if (!file_read_text("nodes/layout", text, sizeof(text)) && access("nodes/layout", R_OK) < 0)
         return SERVE_FAIL(s, "%s/nodes/layout: %s", o->what, strerror(errno));
-    double shards = info_number(text, "shards"), first = info_number(text, "first-port");
-    if (!(shards >= 1 && shards <= SERVE_SHARDS_MAX && first >= 1 && first <= UINT16_MAX))
+    bool resizing = info_find(text, "resize-to");
+    int nodes = read_count(text, resizing ? "resize-nodes" : "shards", SERVE_SHARDS_MAX);
+    int first = read_count(text, "first-port", UINT16_MAX);
+    s->stable = resizing ? read_count(text, "resize-stable", nodes) : nodes;
+    s->shards = resizing ? read_count(text, "resize-to", nodes) : nodes;
+    if (!first || !s->stable || !s->shards)
         return SERVE_FAIL(s, "%s/nodes/layout is damaged: it needs the lines shards:N and first-port:PORT", o->what);
-    if ((o->shards && o->shards != (int)shards) || (o->node_port && o->node_port != (int)first))
+    if (o->node_port && o->node_port != first)
         return SERVE_FAIL(s,
-                          "%s was created with --shards %.0f --node-port %.0f. To change that, serve a new "
-                          "directory and copy the data with 'ouro-slots import'",
-                          o->what, shards, first);
-    return lay_out(s, (int)shards, (int)first);
+                          "%s was created with --node-port %d. To change that, serve a new directory and copy the "
+                          "data with 'ouro-slots import'",
+                          o->what, first);
+    s->shards = o->shards ? o->shards : s->shards;
+    return serve_lay_out(s, nodes, first);
 }
 
 /* Without this file, a node would start with a new identity and still accept clients on the shared port. */
@@ -91,7 +119,8 @@ bool serve_open(struct served *s, const struct options *o)
                           "%s has the data of a single server. Serve a new directory, and load that data with "
                           "'ouro-slots restore'",
                           o->what);
-    return lay_out(s, o->shards ? o->shards : default_shards(), o->node_port ? o->node_port : DEFAULT_FIRST_PORT);
+    s->shards = s->stable = o->shards ? o->shards : default_shards();
+    return serve_lay_out(s, s->shards, o->node_port ? o->node_port : DEFAULT_FIRST_PORT);
 }
 
 static bool write_file(struct served *s, const char *directory, const char *name, struct buf *take_text)
@@ -102,6 +131,18 @@ static bool write_file(struct served *s, const char *directory, const char *name
         mkdir(directory, 0700) < 0 && errno != EEXIST ? -errno : durable_replace(path, buf_bytes(take_text), 0600);
     buf_done(take_text);
     return error >= 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-error));
+}
+
+/* An unfinished resize has no line `shards`, so that releases that cannot finish it refuse the directory. */
+bool serve_save_layout(struct served *s, const char *directory)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    if (s->stable == s->n)
+        buf_printf(&text, "shards:%d\n", s->n);
+    else
+        buf_printf(&text, "resize-nodes:%d\nresize-stable:%d\nresize-to:%d\n", s->n, s->stable, s->shards);
+    buf_printf(&text, "first-port:%d\n", s->nodes[0].port);
+    return write_file(s, directory, "layout", &text);
 }
 
 static bool write_nodes_file(struct served *s, int self, char ids[][NODE_ID_SIZE])
@@ -117,6 +158,15 @@ static bool write_nodes_file(struct served *s, int self, char ids[][NODE_ID_SIZE
     return write_file(s, directory, "nodes.conf", &text);
 }
 
+int serve_rename_directory(const char *from, const char *to)
+{
+    int fd = open(from, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    int error = fd < 0 ? -errno : durable_rename(AT_FDCWD, fd, from, to);
+    if (fd >= 0)
+        (void)close(fd);
+    return error;
+}
+
 bool serve_create(struct served *s)
 {
     char ids[SERVE_SHARDS_MAX][NODE_ID_SIZE] = { 0 };
@@ -125,16 +175,11 @@ bool serve_create(struct served *s)
         clock_random(random, sizeof(random));
         text_hex(ids[i], random, sizeof(random));
     }
-    struct buf layout = BUF_INIT(BUF_UNLIMITED);
-    buf_printf(&layout, "shards:%d\nfirst-port:%d\n", s->n, s->nodes[0].port);
-    if (!write_file(s, STAGING, "layout", &layout))
+    if (!serve_save_layout(s, STAGING))
         return false;
     for (int i = 0; i < s->n; i++)
         if (!write_nodes_file(s, i, ids))
             return false;
-    int fd = open(STAGING, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    int error = fd < 0 ? -errno : durable_rename(AT_FDCWD, fd, STAGING, "nodes");
-    if (fd >= 0)
-        (void)close(fd);
+    int error = serve_rename_directory(STAGING, "nodes");
     return error >= 0 || SERVE_FAIL(s, "cannot rename " STAGING ": %s", strerror(-error));
 }
