@@ -172,12 +172,11 @@ void address_reported(struct cluster *c, struct cluster_node *n, struct node_add
  * cannot connect to it. Only its own link can tell it that it has been replaced. */
 void address_tell_replaced(struct cluster *c, struct cluster_node *n)
 {
-    static const uint8_t none[WIRE_SLOTS];
     if (!n->from || (n->to && n->to->up) || !node_is(n, CLUSTER_NODE_MASTER) || n->n_slots)
         return;
-    struct cluster_node *successor = node_successor(c, n);
+    struct cluster_node *successor = claims_shard_owner(c, n);
     if (successor)
-        slots_tell_owner(c, n, successor, n->config_epoch, none);
+        claims_tell_owner(c, n, successor);
 }
 
 void address_claimed(struct cluster *c, struct cluster_node *n, const struct cluster_link *l, const struct frame *f)

@@ -197,9 +197,11 @@ struct cluster_repl {
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
     bool leased;          /* strong mode: no other member can have replaced this node yet */
-    struct bytes record;  /* strong mode: the newest slot record that this member knows; valid during the step */
-    struct bytes map_line; /* strong mode: what the master has told its members about the ownership map; likewise */
-    uint64_t record_version;
+    struct bytes map_line; /* strong mode: what the master has told its members about the map; valid in the step */
+    uint64_t map_line_version;
+    /* Whether the dataset has keys in a slot. If this is NULL, every slot may have some. */
+    bool (*has_keys)(const void *dataset, unsigned slot);
+    const void *dataset;
     struct cluster_strong_shard strong_shard; /* as in struct strong_record */
     struct cluster_strong strong;
     bool needs_votes;                      /* likewise */
@@ -294,8 +296,7 @@ enum cluster_action_kind {
      * replication. */
     CLUSTER_PROMOTE,        /* promote: try to become the master. BECOME_MASTER or FOLLOW ends the attempt */
     CLUSTER_LEAVE_SHARD,    /* CLUSTER RESET: give up the membership */
-    CLUSTER_RECORD_SLOTS,   /* record: the shard has to commit this slot record */
-    CLUSTER_TELL_MEMBERS,   /* record: the new map_line */
+    CLUSTER_TELL_MEMBERS,   /* map_line: its new text */
     CLUSTER_SHARD_EXISTS,   /* strong_shard: nodes.conf names this shard, so replication must not found another one */
     CLUSTER_WITNESS_HEARD,  /* witness: this node is selected as a witness and is alive; once a second */
     CLUSTER_WITNESS_GONE,   /* witness: it is no longer selected */
@@ -323,7 +324,6 @@ struct cluster_action {
         } send;
         struct {
             struct bytes bytes;
-            struct bytes migrations; /* see migration_file.h */
             bool durable;
         } save;
         struct {
@@ -337,7 +337,7 @@ struct cluster_action {
         struct {
             bool handover; /* the master has paused its writes for this replica */
         } promote;
-        struct bytes record;
+        struct bytes map_line;
         struct {
             struct witness_line line;
             struct bytes name, ip;
@@ -477,7 +477,7 @@ bool cluster_may_answer(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
-/* With cluster-ownership-map yes: whether a node without support keeps the cluster from having a map. */
+/* Whether a node without support, which may be this one, keeps the cluster from having a map. */
 bool cluster_map_is_blocked(const struct cluster *);
 uint64_t cluster_map_version(const struct cluster *);   /* of the ownership map; 0 if none is in use */
 uint64_t cluster_floor_history(const struct cluster *); /* in which this shard's floor counts; 0 if it has none */

@@ -144,9 +144,7 @@ static void change_slots(struct cluster *c, const struct cluster_command *cmd, b
                 order_slot(c, (unsigned)s, add);
                 continue;
             }
-            if (add)
-                move_set(&c->importing, (unsigned)s, NULL);
-            slot_assign(c, (unsigned)s, add ? c->me : NULL);
+            claims_transfer(c, (unsigned)s, add ? c->me : NULL);
         }
     save_now(c); /* nothing was promised to others; redis-cli --cluster fix gives thousands of these */
     reply_ok(c);
@@ -169,15 +167,8 @@ static void flush_slots(struct cluster *c, const struct cluster_command *cmd)
 
 /* ---- epochs ---- */
 
-/* With a new epoch, a replaced master would take back its slots with outdated keys, even from other shards. */
 static void bump_epoch(struct cluster *c)
 {
-    struct cluster_node *n = c->me->master || c->repl.strong.on ? NULL : possible_successor(c);
-    if (n) {
-        probe(c, n);
-        return reply_error(c, "ERR Node %.40s may have replaced this master. Try again later, or run CLUSTER FORGET "
-                              "if that node is permanently down", n->name);
-    }
     bool bumped = epoch_bump(c);
     reply_status(c, "%s %" PRIu64, bumped ? "BUMPED" : "STILL", c->me->config_epoch);
 }
@@ -311,7 +302,7 @@ static void leave_shard(struct cluster *c)
     }
     manual_reset(c);
     c->lease = (struct lease){ 0 };
-    c->migrating.n = c->importing.n = c->rivals.n = c->arrived.n = 0;
+    c->migrating.n = c->importing.n = 0;
 }
 
 /* A replica becomes the empty master of a new shard. */

@@ -91,7 +91,7 @@ static bool master_may_return(const struct cluster *c)
         return false;
     if (c->repl.strong.on)
         return false; /* a full member has every acknowledged write */
-    if (c->ownership.live && data_is_loading(m) && c->now - m->proved_at < STARTUP_MS)
+    if (data_is_loading(m) && c->now - m->proved_at < STARTUP_MS)
         return true;
     bool is_back = m->answered_at > m->fail_at && m->to && m->to->created > m->fail_at;
     if (is_back && c->now - m->to->created < STARTUP_MS)
@@ -116,18 +116,7 @@ static bool wanted(struct cluster *c)
         return true;
     if (c->config.replica_no_failover)
         return false;
-    /* As in Redis, a failed master without slots is not replaced, except that a migration needs its shard to answer. */
-    bool needed = m->n_slots || record_has_slots(c) || cluster_jobs_need_master(c);
-    return (node_is(m, CLUSTER_NODE_FAIL) && needed) || master_is_unfit(c);
-}
-
-/* A replica that has joined a shard may have an outdated table of its slots. If the master stays down, the corrections
- * of the voters have to suffice. */
-static bool awaits_new_master(const struct cluster *c)
-{
-    const struct cluster_node *m = c->me->master;
-    return c->joined_at && !c->ownership.live &&
-           !(node_is(m, CLUSTER_NODE_FAIL) && c->now - m->fail_at > 3 * election_timeout(c));
+    return (node_is(m, CLUSTER_NODE_FAIL) && m->n_slots) || master_is_unfit(c);
 }
 
 /* Two candidates can split the votes again and again, because each voter releases its vote at another time. After two
@@ -158,9 +147,7 @@ static const char *obstacle(struct cluster *c)
         return "Too few of the shard's witnesses are reachable. Restart them or the master.";
     if (c->foreign_data && !c->manual.can_start)
         return "This replica has not received the data of its master yet.";
-    if (awaits_new_master(c) && !c->manual.can_start)
-        return "This replica has not heard from its master on the cluster bus yet.";
-    if (c->ownership.live ? ownership_bars_election(c) : !c->manual.can_start && possession_bars_election(c))
+    if (ownership_bars_election(c))
         return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
                "FAILOVER FORCE to give up those keys.";
     if (data_too_old(c))
@@ -369,9 +356,7 @@ msec_t election_deadline(const struct cluster *c)
 void recv_vote(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     struct election *e = &c->election;
-    /* A member knows no owner at all if a master withholds all slots of the cluster for a migration. */
-    bool has_slots = n->n_slots || (!c->size && c->repl.incarnation);
-    if (e->state != ELECTION_ASKING || !node_is(n, CLUSTER_NODE_MASTER) || !has_slots || f->current_epoch < e->epoch)
+    if (e->state != ELECTION_ASKING || !node_is(n, CLUSTER_NODE_MASTER) || !n->n_slots || f->current_epoch < e->epoch)
         return;
     if (c->now >= e->deadline)
         return; /* This node has stalled, and the voter may have elected a sibling since. */
@@ -387,11 +372,10 @@ void recv_vote(struct cluster *c, struct cluster_node *n, const struct frame *f)
 
 /* ---- the voter ---- */
 
-/* Cluster spec: only masters that serve slots vote. The other nodes already count a promoted node that is completing
- * its predecessor's import, and that job may be waiting for this election. */
+/* Cluster spec: only masters that serve slots vote. */
 static bool may_vote(const struct cluster *c)
 {
-    return node_is(c->me, CLUSTER_NODE_MASTER) && (c->me->n_slots || cluster_jobs_completing(c));
+    return node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots;
 }
 
 static void send_vote(struct cluster *c, struct cluster_node *n)
@@ -409,21 +393,9 @@ static bool omits_slots(const struct cluster *c, const struct cluster_node *mast
     return false;
 }
 
-/* A source that has given its last slots to the failed master may be the only node that knows it. Until the candidate
- * does too, it counts the source as a voter, and may not find a majority. */
-static void correct_candidate(struct cluster *c, struct cluster_node *n, const struct frame *f)
-{
-    if (n->proves && n->master && node_is(n->master, CLUSTER_NODE_FAIL) && omits_slots(c, n->master, f))
-        slots_tell_owner(c, n, n->master, f->config_epoch, f->slots);
-}
-
 void recv_vote_request(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
     n->stood_at = c->now;
-    if (n->master == c->me)
-        c->arrived.n = 0; /* a successor may give these slots back, and then this node must not insist on them */
-    if (node_is(c->me, CLUSTER_NODE_MASTER) && !c->me->n_slots)
-        correct_candidate(c, n, f);
     if (!may_vote(c) || f->current_epoch < c->current_epoch || f->current_epoch < c->last_vote_epoch)
         return;
     if (f->current_epoch == c->last_vote_epoch) {
@@ -449,27 +421,15 @@ void votes_retry(struct cluster *c, struct cluster_node *master)
 }
 
 /* A node that serves one of the slots that the candidate claims for its master under a newer epoch, or NULL. */
-static struct cluster_node *newer_owner(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
+static struct cluster_node *newer_owner(const struct cluster *c, const struct frame *f)
 {
     EACH_BIT(f->slots, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
-        if (owner && slot_claim_is_outdated(c, s, f->config_epoch) &&
-            !cluster_jobs_granted_to(c, s, n, f->config_epoch))
+        if (owner && owner->config_epoch > f->config_epoch && !bit_get(c->unclaimed, s))
             return owner;
     }
     return NULL;
-}
-
-/* The master joined another shard and was promoted there while this replica was cut off from it. Only the shard IDs of
- * Ouro replicas are compared, because those of other servers may differ from their master's. If the replica knows a
- * newer epoch of its master, it is this node that has missed the move. */
-static bool is_left_behind(const struct cluster_node *n, const struct frame *f)
-{
-    size_t at = 0;
-    struct wire_ext x;
-    return n->proves && n->master->told_shard && f->config_epoch <= n->master->config_epoch &&
-           wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) && memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
 }
 
 static void refuse(struct cluster *c, struct cluster_node *n, const char *why)
@@ -489,16 +449,6 @@ static bool last_candidate_withdrew(const struct cluster_node *master)
     return false;
 }
 
-/* The node that has replaced the candidate's master, or NULL. That master may be cut off and not follow it yet. */
-static struct cluster_node *replacement_of(const struct cluster *c, const struct cluster_node *candidate)
-{
-    const struct cluster_node *m = candidate->master;
-    if (m->master)
-        return m->master->n_slots ? m->master : NULL;
-    struct cluster_node *n = m->n_slots || candidate->is_strong ? NULL : node_successor(c, m);
-    return n && (n->n_slots || (node_is(m, CLUSTER_NODE_FAIL) && !node_is(n, CLUSTER_NODE_FAIL))) ? n : NULL;
-}
-
 /* `n` has shown itself that it is in the epoch for which it asks. */
 void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
@@ -516,27 +466,17 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         return refuse(c, n, "its epoch is outdated");
     if (epoch <= c->last_vote_epoch)
         return refuse(c, n, "already voted in this epoch");
-    /* It would win no slots, and its epoch would make the shard's real master look replaced. */
-    struct cluster_node *successor = replacement_of(c, n);
-    if (successor && successor->config_epoch >= f->config_epoch) {
-        slots_tell_owner(c, n, successor, f->config_epoch, f->slots);
-        return refuse(c, n, "its master has already been replaced");
-    }
-    if (!n->is_strong && is_left_behind(n, f)) /* in strong mode, the membership decides */
-        return refuse(c, n, "its master has moved to another shard");
     if ((!node_is(m, CLUSTER_NODE_FAIL) || failure_over(c, m)) && !n->vote_forced)
         return; /* its master is up, as far as we know: if we hear of its end soon, the answer is yes */
     bool lately = m->voted_at && c->now - m->voted_at < 2 * c->config.node_timeout_ms && !last_candidate_withdrew(m);
     if (lately && memcmp(m->voted_for, n->name, sizeof m->voted_for) != 0)
         return refuse(c, n, "this node recently voted for another replica of the same master");
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
-    struct cluster_node *newer = newer_owner(c, n, f);
+    struct cluster_node *newer = newer_owner(c, f);
     if (newer || omits_slots(c, m, f))
-        slots_tell_owner(c, n, newer ? newer : m, f->config_epoch, f->slots);
+        claims_tell_owner(c, n, newer ? newer : m);
     if (newer)
         return refuse(c, n, "a slot that it claims has a newer config epoch");
-    if (!n->vote_forced && barrier_stops(m, f))
-        return refuse(c, n, "it has missed a slot migration of its master");
     n->vote_epoch = 0;
     if (!lately) /* else two of its replicas with a part of the votes each would keep them for ever */
         m->voted_at = c->now;
@@ -554,68 +494,20 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
     trace(c, CLUSTER_TRACE_NOTICE, "Failover auth granted to %.40s for epoch %llu", n->name, (unsigned long long)epoch);
 }
 
-/* Without a majority, only its own answers show that a replica has not been elected. An operator who assigns slots to
- * such a master is recovering from the loss of that majority, though. */
-static struct cluster_node *silent_replica(const struct cluster *c)
-{
-    msec_t since = max_ms(c->lease.since, c->lease.suspect_since);
-    if (has_lease(c) || c->record.gained_at > since + c->config.node_timeout_ms / 2)
-        return NULL;
-    LIST_EACH(&c->me->replicas, r) {
-        struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        if (n->proved_at <= since || (n->ping_sent && c->now - n->ping_sent >= patience(c, n)))
-            return n;
-    }
-    return NULL;
-}
-
-/* A vote counts until the election expires, so only a later answer shows that the replica has lost. */
-static struct cluster_node *known_candidate(const struct cluster *c)
-{
-    struct cluster_node *n = node_successor(c, c->me);
-    LIST_EACH(&c->me->replicas, r) {
-        struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
-        if (!n && replica->vote_epoch > c->me->config_epoch) /* The other masters may have granted its request. */
-            n = replica;
-    }
-    if (n || c->last_vote_epoch <= c->me->config_epoch)
-        return n;
-    n = node_find(c, c->last_vote_for);
-    return n && n->master == c->me && n->answered_at <= n->vote_asked_at + election_timeout(c) ? n : NULL;
-}
-
-struct cluster_node *possible_successor(const struct cluster *c)
-{
-    struct cluster_node *n = known_candidate(c);
-    return n && !node_is(n, CLUSTER_NODE_FAIL) ? n : silent_replica(c);
-}
-
 /* ---- changing places ---- */
 
 void take_over(struct cluster *c)
 {
     struct cluster_node *old = c->me->master;
     ASSERT(old);
-    bool shares = possession_leaves_slots(c);
-    possession_promoted(c, old);
-    node_set_master(c, c->me, NULL);
+    become_master(c);
     for (unsigned s = 0; old->n_slots && s < CLUSTER_SLOTS; s++)
-        if (slot_owner(c, s) == old && possession_inherits(c, s, shares))
+        if (slot_owner(c, s) == old)
             slot_assign(c, s, c->me);
-    if (!shares)
-        slots_vacate(c, old);
-    c->joined_at = 0;
     c->slots_version++;
-    election_stop(c);
-    manual_reset(c);
-    c->foreign_data = false;
     strong_update_flags(c);
-    act(c, CLUSTER_BECOME_MASTER);
-    bool has_record = record_adopt(c);
-    moves_take_over(c); /* The record may still list these slots as importing. */
-    if (!has_record)
-        cluster_jobs_promoted(c, old);
-    save_durable(c);
+    moves_take_over(c);
+    cluster_jobs_promoted(c);
     broadcast_pong(c, NULL);
     address_tell_replaced(c, old);
 }
@@ -657,54 +549,39 @@ struct cluster_action *follow_master(struct cluster *c, bool ordered)
     return a;
 }
 
-/* The node to follow instead of our master, if that has lost all its slots while we were not listening. */
-static struct cluster_node *successor_of_master(const struct cluster *c)
+void follow_successor(struct cluster *c, struct cluster_node *master)
 {
-    const struct cluster_node *m = c->me->master;
-    if (m->n_slots)
-        return NULL;
-    for (size_t i = 0; i < c->n_nodes; i++)
-        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
-            return c->nodes[i];
-    bool abandoned = node_is(m, CLUSTER_NODE_FAIL) && !m->master && !c->repl.strong.on;
-    struct cluster_node *next = abandoned ? node_successor(c, m) : m->master;
-    if (abandoned && next && c->migrations.n_running && node_is(next, CLUSTER_NODE_FAIL))
-        return NULL; /* This replica can still be elected to complete its jobs. */
-    bool leads = next && next != c->me && node_is(next, CLUSTER_NODE_MASTER) && same_shard(next, c->me);
-    return next && (next->n_slots || leads) ? next : NULL;
+    if (!master || c->me->master == master)
+        return;
+    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
+          master->name);
+    c->master_changed_shard |= c->ownership.live && memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
+    become_replica_of(c, master, false);
+    memcpy(c->ownership.shard, c->me->shard, CLUSTER_NAME);
+    broadcast_pong(c, NULL);
 }
 
-/* A master normally learns that it has been replaced by losing its last slot to its successor. That does not happen if
- * it had no slots, or if they have gone to other shards. In strong mode, a master that was promoted at the same time as
- * a sibling may be the only member left, and it can take the slots only as a replica of their owner. It first completes
- * its migrations, unless it cannot commit. */
-static struct cluster_node *successor_of_me(const struct cluster *c)
+/* This replica's master has become a replica itself. Of two nodes that follow each other, one takes over. */
+void follow_chain(struct cluster *c)
 {
-    bool migrates = c->migrations.n_running && !c->repl.strong.needs_successor;
-    for (size_t i = 0; i < c->n_nodes && c->repl.strong.on && !c->me->n_slots && !migrates; i++)
-        if (c->nodes[i]->n_slots && same_shard(c->nodes[i], c->me))
-            return c->nodes[i];
-    struct cluster_node *n = c->me->n_slots ? NULL : node_successor(c, c->me);
-    return n && n->succeeded_me ? n : NULL;
+    const struct cluster_node *old = c->me->master;
+    if (old->master == c->me && strcmp(c->me->name, old->name) < 0)
+        become_master(c);
+    else if (old->master != c->me && old->master->master != old)
+        follow_successor(c, old->master);
 }
 
 void follow_cron(struct cluster *c)
 {
-    struct cluster_node *successor = c->ownership.live ? NULL
-                                     : c->me->master   ? successor_of_master(c)
-                                                       : successor_of_me(c);
-    if (successor) {
-        follow_last_slots(c, successor);
-    } else if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c, c->me->master)) {
+    if (c->me->master && !c->repl.link_up && c->followed_port != port_to_follow(c, c->me->master))
         follow_master(c, false); /* tls-replication has changed; a link that is up stays */
-    }
 }
 
 void become_replica_of(struct cluster *c, struct cluster_node *master, bool ordered)
 {
     if (c->me->master == master)
         return;
-    bool stays = same_shard(master, c->me) && (!c->master_changed_shard || record_names_shard(c));
+    bool stays = same_shard(master, c->me) && !c->master_changed_shard;
     c->master_changed_shard = false;
     cluster_jobs_demoted(c, stays);
     if (node_is(c->me, CLUSTER_NODE_MASTER))
@@ -714,22 +591,11 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
         c->migrating.n = c->importing.n = 0;
         c->foreign_data = true;
         c->left_incarnation = c->repl.incarnation ? c->repl.incarnation : c->left_incarnation;
-        c->joined_at = c->now;
         c->me->told_shard = true;
     }
     node_set_master(c, c->me, master);
-    if (!stays)
-        possession_reset(c);
     c->slots_version++;
     c->todo_slots = true; /* clients that wait for slots of the old one must go */
-    c->record.adopted_by = 0;
-    c->record.heir[0] = '\0';
-    c->keep_lost_until = 0;
-    c->followed = c->followed_before = (struct progress){ 0 };
-    EACH_BIT(c->lost, s)
-    moves_note_departure(c, s); /* this node may be promoted again before it has synced */
-    c->any_lost = false; /* all of the data will be its master's */
-    memset(c->lost, 0, sizeof c->lost);
     master->synced = master->needs_successor = false;
     c->lease = (struct lease){ 0 };
     c->todo_state = c->todo_served = true;

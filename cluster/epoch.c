@@ -24,18 +24,13 @@ void epoch_seen(struct cluster *c, uint64_t current, struct cluster_node *sender
     }
 }
 
-bool epoch_is_final(const struct cluster *c)
-{
-    return !c->repl.strong.on && node_successor(c, c->me);
-}
-
 /* A replica can still collect the votes that it got while this master was marked as failed. */
 static bool election_may_be_unheard(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes && c->me->n_replicas; i++)
         if (c->nodes[i]->gave_us_up_at && c->now - c->nodes[i]->gave_us_up_at < c->config.node_timeout_ms)
             return true;
-    return c->lease.earning || c->lease.minority || possible_successor(c);
+    return c->lease.earning || c->lease.minority;
 }
 
 /* Two masters with one version: the one with the smaller name takes a new one, so that claims have an order. */
@@ -44,10 +39,9 @@ void epoch_collision(struct cluster *c, struct cluster_node *sender)
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !node_is(sender, CLUSTER_NODE_MASTER) ||
         sender->config_epoch != c->me->config_epoch)
         return;
-    bool sender_is_final = !sender->is_strong && !same_shard(sender, c->me) && node_successor(c, sender);
-    if (memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0 && !sender_is_final)
+    if (memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0)
         return;
-    if (epoch_is_final(c) || (!c->repl.strong.on && election_may_be_unheard(c)))
+    if (election_may_be_unheard(c))
         return;
     c->me->config_epoch = ++c->current_epoch;
     c->slots_version++;

@@ -145,7 +145,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
     };
     memcpy(f.ip, c->announce_ip, CLUSTER_IP);
     if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending &&
-        !c->migrations.n_running && !record_is_pending(c))
+        !c->migrations.n_running)
         f.mflags[0] |= WIRE_PAUSED;
     return f;
 }
@@ -263,26 +263,6 @@ static size_t put_extensions(struct cluster *c, const struct cluster_figures *fi
         n += wire_ext_put(p ? p + n : NULL, &x);
         count++;
     }
-    uint64_t barrier[BARRIER_WORDS];
-    const struct {
-        uint16_t type;
-        struct bytes text;
-    } of_jobs[] = {
-        { WIRE_EXT_MIGRATIONS, c->job_slots },
-        { WIRE_EXT_RECEIPTS, c->receipts_to_tell },
-        { WIRE_EXT_BARRIER, c->tells_barrier ? barrier_text(c, barrier) : (struct bytes){ 0 } },
-    };
-    for (size_t i = 0; i < sizeof of_jobs / sizeof of_jobs[0]; i++)
-        if (of_jobs[i].text.n) {
-            n += wire_ext_put(p ? p + n : NULL, &(struct wire_ext){ .type = of_jobs[i].type, .text = of_jobs[i].text });
-            count++;
-        }
-    if (c->standing_to_tell != STANDING_PLAIN) {
-        char flags[8] = { c->standing_to_tell == STANDING_SETTLED ? WIRE_SETTLED : 0 };
-        struct wire_ext x = { .type = WIRE_EXT_STANDING, .text = bytes_of(flags, sizeof flags) };
-        n += wire_ext_put(p ? p + n : NULL, &x);
-        count++;
-    }
     *ret_count = count;
     return n;
 }
@@ -325,22 +305,16 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     struct frame f = frame_begin(c, type);
     if (to && type != WIRE_PONG)
         trust_stamp(c, to, &f);
-    if (to && type == WIRE_PING)
-        c->job_slots = cluster_jobs_question(c, to);
-    c->tells_barrier |= to && type == WIRE_PING && to->echo;
     add_gossip(c, &f, to, news);
     struct wire_ext space;
     if (to && to->extensions && !news.shared)
         add_extensions(c, &f, load_gossip_for(c, to), witnesses_extension_for(c, to, &space));
-    else if ((to && to->extensions) || c->job_slots.n || c->standing_to_tell != STANDING_PLAIN)
+    else if (to && to->extensions)
         add_extensions(c, &f, NULL, NULL);
     if (to && !news.shared)
         add_zone(c, &f, to);
     if (!news.shared)
         ownership_extend(c, &f, to);
-    c->job_slots = c->receipts_to_tell = (struct bytes){ 0 };
-    c->standing_to_tell = STANDING_PLAIN;
-    c->tells_barrier = false;
     return frame_end(c, &f);
 }
 

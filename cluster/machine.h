@@ -2,7 +2,7 @@
 #pragma once
 
 #include "cluster/cluster.h"
-#include "cluster/migration/safety.h"
+#include "cluster/migration/migration.h"
 #include "cluster/ownership/ownership.h"
 #include "cluster/slot_bits.h"
 #include "cluster/wire.h"
@@ -54,9 +54,6 @@ struct probe {
     msec_t at;      /* when the PING was sent */
     uint64_t step;  /* in which it was sent */
 };
-
-/* What a node's claims prove (strong_slots.c). A replica in strong mode is never settled. */
-enum node_standing { STANDING_PLAIN, STANDING_UNSETTLED, STANDING_SETTLED };
 
 struct node_address {
     char ip[CLUSTER_IP];
@@ -136,21 +133,14 @@ struct cluster_node {
     char voted_for[8];       /* of a master: to which replica (the head of its name) our last vote went */
     bool voted_for_nofailover; /* that replica had this flag already, so its failover was a manual one */
     bool vote_forced;
-    bool has_jobs;           /* its last answer named slots with a migration job */
-    bool succeeded_me;       /* it was a replica of this master, and has been promoted */
-    bool deposed;            /* a master that has lost slots to another master of its shard */
     bool told_shard;         /* `shard` is not made up: it has sent one as a master */
     uint8_t protection;      /* in its last frame; see cluster_protection */
-    struct barrier barrier;
-    uint64_t granted_after;  /* its config epoch when it last withheld no slots */
 
     struct cluster_figures figures;
     msec_t figures_at;       /* when it told them; 0: unknown */
     uint64_t load_version;   /* of our own metrics, as last sent to it */
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
-    enum node_standing standing;  /* in its last answer to a PING */
-    bool disputes;           /* during a survey: its last answer claimed a slot that this node has kept */
     bool is_strong;          /* it has said that it is in strong mode */
     bool is_witness;         /* it has been reported to replication as a witness for this shard */
     bool serves_strongly;    /* a master in strong mode that has said that it serves */
@@ -268,33 +258,15 @@ struct cluster_jobs {
     uint8_t busy[WIRE_SLOTS];     /* all slots that have a running job */
     uint8_t held[WIRE_SLOTS], hidden[WIRE_SLOTS];
     uint8_t withheld[WIRE_SLOTS]; /* granted, and so left out of our frames */
-    uint8_t granted[WIRE_SLOTS];  /* unclaimed slots that their owner, another node, withholds for a job */
-    uint8_t inferred[WIRE_SLOTS]; /* replica: slots whose owner only the replication stream or an UPDATE has shown */
-    msec_t asked_at;              /* when another shard last asked this node for the outcome of a job */
     bool holds_changed;
 };
 
-/* Strong mode (strong_record.c). */
-struct slot_record {
-    uint8_t owned[WIRE_SLOTS], moving[WIRE_SLOTS]; /* according to repl.record */
-    char shard[CLUSTER_NAME + 1];                  /* the same */
-    bool has_slots;              /* false also once other shards have proved that they own all of them */
-    bool has_old_table;          /* this node has left an ownership map whose last version it may not have had */
-    msec_t read_at;
-    uint64_t adopted_by;         /* master: the incarnation whose record its slot table has taken over; 0 = none */
-    struct buf published;        /* master: the newest text */
-    uint64_t slots_version;      /* of that text */
-    bool jobs_changed;           /* since that text */
-    msec_t gained_at;            /* when this node last got a slot */
-    uint8_t whole[WIRE_SLOTS];   /* of the migrating slots, those that only a job may move */
-    msec_t stopped_since;        /* master: it reaches the cluster, but has had no lease since then; otherwise 0 */
-    msec_t stays_until;          /* master: it does not leave its shard before this time */
-    bool hearsay;                /* the claim that is being examined comes from a third node */
-    char heir[CLUSTER_NAME + 1]; /* master: it follows this node once the loss of its last slots is committed */
-    struct slot_survey {
-        msec_t since; /* only answers to PINGs from this time on count; 0 = no survey is running */
-        msec_t ask_at, paused_until;
-    } survey;
+/* Slots that have left this shard (departures.c). */
+struct departures {
+    uint8_t stale[WIRE_SLOTS]; /* a master deletes its keys in those of these slots that another shard owns */
+    msec_t at;                 /* when the last of them was added; 0 if there are none */
+    char heir[CLUSTER_NAME + 1]; /* the master that last got slots of this one */
+    msec_t follow_at;
 };
 
 struct forgotten {
@@ -334,31 +306,15 @@ struct cluster {
     uint64_t slots_version;        /* moves with each change of owner[], or of an epoch or import that decides claims */
     uint8_t unclaimed[WIRE_SLOTS]; /* their owners do not say that they are theirs: who says so gets them */
     struct moves migrating, importing;
-    struct moves rivals;           /* who claims a slot that we import from another one */
-    struct moves arrived;          /* slots that came here lately, with their sources */
-    msec_t arrived_at;             /* the last of them */
+    uint8_t by_key[WIRE_SLOTS];    /* migrating slots that were opened before both shards were in strong mode */
     uint8_t imported[WIRE_SLOTS];  /* replica: our master has ended the import of these slots, or is about to */
-    uint8_t departed[WIRE_SLOTS];  /* slots that left this shard while we may still have their keys */
-    bool any_departed;
-    msec_t departed_at;            /* the last of them */
     struct cluster_jobs migrations;
-    struct possession possession;
-    struct receipts receipts;
-    struct bytes receipts_to_tell; /* the text of WIRE_EXT_RECEIPTS in the next PONG; empty for none */
-    int64_t import_offset;         /* master: of an import that a member of the shard has yet to reach, or 0 */
-    bool has_orphans;              /* master: it has the keys of slots that nobody claims */
-    msec_t orphans_since;          /* when it began the wait before it claims them, or 0 */
-    msec_t cycle_since;            /* replica: its master has been its replica since then; 0: it is not */
-    struct progress followed, followed_before; /* replica: in its master's last two histories */
-    bool tells_barrier;            /* the next PING or PONG goes to an Ouro node */
+    struct departures departures;
     msec_t split_since;            /* another master of this shard has had slots since then; 0: none has */
     uint8_t served[WIRE_SLOTS];
     uint8_t header_slots[WIRE_SLOTS]; /* of me, or of my master */
     uint64_t header_version;
     struct cluster_node *header_of;
-    uint8_t lost[WIRE_SLOTS];      /* this step: ours until now */
-    bool any_lost;
-    msec_t keep_lost_until;        /* their keys are not deleted before this time */
     unsigned slots_assigned;
 
     uint64_t current_epoch, last_vote_epoch;
@@ -373,12 +329,10 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
-    struct bytes job_slots;        /* the text of WIRE_EXT_MIGRATIONS in the next PING or PONG; empty for none */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     msec_t synced_at;              /* replica: when its first sync ended, if the link was down again by the next step */
     bool master_changed_shard;     /* replica: its master has moved to another shard */
-    msec_t joined_at;              /* replica: when it changed shards; 0 once it has heard its master on the bus */
     uint64_t left_incarnation;     /* strong mode: the one in its previous shard, until the first sync; 0 = none */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */
@@ -404,11 +358,8 @@ struct cluster {
         msec_t died_at;       /* the end of the bus link, if the replication link ended with it; otherwise 0 */
         msec_t loading_since; /* 0 unless it is loading */
     } master_restart;         /* of this replica's master (data.c) */
-    struct slot_record record;
     msec_t visit_at;               /* non-member whose master has failed: when it next changes whom it contacts */
     bool visiting;                 /* it is contacting a sibling instead of that master */
-    msec_t take_over_at;           /* member in strong mode without a master: when it stops waiting; 0 = it has one */
-    enum node_standing standing_to_tell; /* in the next PONG */
 
     uint64_t sent[WIRE_TYPES], received[WIRE_TYPES], limit_exceeded;
     int debug_drop;
@@ -477,14 +428,8 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
 {
     return memcmp(a->shard, b->shard, CLUSTER_NAME) == 0;
 }
-/* Orders two masters of one shard. A master can take the epoch of its successor's election unheard, so a tie goes
- * against one that was deposed. */
-bool node_is_newer(const struct cluster_node *, const struct cluster_node *than);
-/* The newest master of its shard, if that is another node than this master. Otherwise NULL. */
-struct cluster_node *node_successor(const struct cluster *, const struct cluster_node *);
 /* It claims slots and has a live replica. That replica could never be elected if the voters forgot this master. */
 bool node_is_needed_by_replica(const struct cluster *, const struct cluster_node *);
-bool node_may_be_master(const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);
 
@@ -569,42 +514,12 @@ bool data_was_in_sync(const struct cluster *); /* when the master's process ende
 void data_watch_master(struct cluster *);      /* in every step */
 bool data_replaces_loading_master(const struct cluster *);
 
-/* ---- strong.c, strong_record.c, strong_slots.c, strong_survey.c, witnesses.c ---- */
+/* ---- strong.c, witnesses.c ---- */
 
 void strong_step(struct cluster *, const struct cluster_repl *before); /* before the event is handled */
 void strong_update_flags(struct cluster *);
 bool strong_bars_election(const struct cluster *);
 void strong_cron(struct cluster *);
-
-void record_step(struct cluster *, const struct cluster_repl *before);
-bool record_adopt(struct cluster *);             /* by a new master; false: the shard has no slot record yet */
-void record_publish(struct cluster *);           /* if it has changed */
-bool record_is_adopted(const struct cluster *);
-bool record_is_outdated(const struct cluster *); /* the slots or jobs may have changed in this step */
-bool record_is_pending(const struct cluster *);  /* the replication stream does not have the newest one yet */
-bool record_has_slots(const struct cluster *);
-bool record_names_shard(const struct cluster *); /* this replica keeps its shard ID, whatever its master does */
-void record_check_superseded(struct cluster *);
-
-void survey_begin(struct cluster *);
-void survey_step(struct cluster *);
-bool survey_is_running(const struct cluster *);
-
-/* CONFLICTS: both shards own the slot, which takes an operator. The epoch decides, but the loser keeps its keys.
- * OVERRULES: the same, except that the sender wins with any epoch. */
-enum claim_verdict { CLAIM_BY_EPOCH, CLAIM_ACCEPTED, CLAIM_REFUSED, CLAIM_CONFLICTS, CLAIM_OVERRULES };
-enum claim_verdict strong_judge_claim(const struct cluster *, unsigned own_slot, const struct cluster_node *sender);
-void strong_defend(struct cluster *, const struct cluster_node *rival, uint64_t epoch, const uint8_t *slots);
-enum node_standing strong_standing(const struct cluster *);
-enum node_standing ownership_standing(const struct cluster *); /* the same with a map */
-enum node_standing own_standing(const struct cluster *);       /* whichever applies */
-enum node_standing strong_standing_in(const struct frame *);
-bool strong_is_unsettled(const struct cluster *);
-bool strong_may_delete(const struct cluster *);     /* no other member can know a slot that this master does not */
-bool strong_binds_to_shard(const struct cluster *); /* only an operator may move this node to another shard */
-bool strong_replica_may_read(const struct cluster *, unsigned slot);
-void strong_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it has answered a PING */
-void strong_slots_step(struct cluster *); /* at the end of a step */
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
 const struct wire_ext *witnesses_extension_for(const struct cluster *, const struct cluster_node *to,
@@ -641,33 +556,28 @@ static inline struct cluster_node *slot_owner(const struct cluster *c, unsigned 
 }
 uint64_t slots_word(const struct cluster *, const struct cluster_node *, unsigned w); /* its slots, like bits_word */
 void slots_drop_all(struct cluster *, struct cluster_node *);
-/* The owner has stopped claiming this slot, and no migration could bring it back. It has a new owner that this node has
- * not heard from, whose claim would lose against the epoch of an election. */
-bool slot_is_disowned(const struct cluster *, unsigned slot);
-/* The node has become a replica. Its slots are marked as unclaimed, because they probably have an unknown owner now. */
-void slots_vacate(struct cluster *, struct cluster_node *);
-/* A proved frame of a master that names these: which of its slots does it not name? */
-void slots_note_unclaimed(struct cluster *, const struct cluster_node *sender, const uint8_t *slots);
-/* `sender` says that it owns these; it is proved. */
-void slots_claim(struct cluster *, struct cluster_node *sender, uint64_t epoch, const uint8_t *slots);
-void slots_claim_by_hearsay(struct cluster *, const struct cluster_node *teller, struct cluster_node *owner,
-                            uint64_t epoch, const uint8_t *slots);
-/* Whether a claim with this epoch is too old for a slot that has an owner, even though the owner may not claim it. */
-bool slot_claim_is_outdated(const struct cluster *, unsigned slot, uint64_t epoch);
-/* Sends an UPDATE. `epoch` and `claimed` are the claim of `to` that it corrects. */
-void slots_tell_owner(struct cluster *, struct cluster_node *to, struct cluster_node *owner, uint64_t epoch,
-                      const uint8_t *claimed);
-bool slots_claim_is_known(struct cluster *, struct cluster_node *, uint64_t epoch, const uint8_t *slots);
 bool slots_any_of(const struct cluster *, const struct cluster_node *, const uint8_t *slots);
 const uint8_t *slots_bitmap(const struct cluster *, const struct cluster_node *, uint8_t *space);
 struct cluster_node *move_get(const struct moves *, unsigned slot);
 void move_set(struct moves *, unsigned slot, struct cluster_node *); /* NULL: not any more */
 
-void moves_set_all(struct moves *, const uint8_t *slots, struct cluster_node *); /* move_set for a whole bitmap */
-void follow_last_slots(struct cluster *, struct cluster_node *heir); /* that has the last slots of this shard now */
-void slots_give(struct cluster *, const uint8_t *slots, struct cluster_node *to); /* ours; their keys are deleted */
-/* A node reports that `owner` has these slots, under an epoch that we already know. */
-void slots_insist(struct cluster *, const struct cluster_node *owner, uint64_t epoch, const uint8_t *slots);
+/* ---- claims.c: ownership by config epochs, while there is no ownership map ---- */
+
+/* Takes the claim in a master's own answer. `bonus` is added to its epoch. */
+void claims_heard(struct cluster *, struct cluster_node *, const struct frame *, unsigned bonus);
+void claims_update(struct cluster *, const struct frame *, bool is_trusted); /* handles an UPDATE */
+void claims_tell_owner(struct cluster *, struct cluster_node *to, const struct cluster_node *owner); /* sends one */
+bool claim_is_known(const struct cluster *, const struct cluster_node *, const struct frame *); /* it changes nothing */
+void claims_transfer(struct cluster *, unsigned slot, struct cluster_node *to); /* slot_assign and its consequences */
+struct cluster_node *claims_shard_owner(const struct cluster *, const struct cluster_node *); /* another node, or NULL */
+void claims_cron(struct cluster *);
+
+/* ---- departures.c ---- */
+
+/* A slot of this shard now belongs to `owner`. With `keeps`, a master opens it instead of deleting its keys. */
+void departure_note(struct cluster *, unsigned slot, struct cluster_node *owner, bool keeps);
+void departure_suspect(struct cluster *, unsigned slot); /* this node may have outdated keys of the slot */
+void departures_step(struct cluster *);
 
 /* ---- failure.c ---- */
 
@@ -713,12 +623,12 @@ void election_order_note(struct cluster *, const struct cluster_node *candidate,
 msec_t election_order_turn(struct cluster *); /* when this shard may request votes */
 void election_masters_reset(struct cluster *); /* a node goes: forget it as voter */
 void election_won(struct cluster *, uint64_t epoch); /* 0: TAKEOVER, without a vote */
-/* The node that has replaced this master, or a replica that may have done so unheard. Otherwise NULL. */
-struct cluster_node *possible_successor(const struct cluster *);
 void take_over(struct cluster *);              /* we are the master now */
 void become_replica_of(struct cluster *, struct cluster_node *master, bool ordered);
 struct cluster_action *follow_node(struct cluster *, const struct cluster_node *); /* the roles do not change */
 struct cluster_action *follow_master(struct cluster *, bool ordered); /* tells replication whom to follow */
+void follow_successor(struct cluster *, struct cluster_node *); /* become_replica_of, with a log message */
+void follow_chain(struct cluster *);
 void follow_cron(struct cluster *);
 void become_master(struct cluster *);
 void vote_proved(struct cluster *, struct cluster_node *, const struct frame *);
@@ -738,9 +648,6 @@ msec_t manual_deadline(const struct cluster *);
 void epoch_seen(struct cluster *, uint64_t current, struct cluster_node *sender, uint64_t config);
 void epoch_collision(struct cluster *, struct cluster_node *sender);
 bool epoch_bump(struct cluster *); /* without consensus; false: ours is the highest already */
-/* Whether this master has been replaced. It then takes no new epoch on its own, because that would revive its outdated
- * claims and make its successor look replaced in turn. */
-bool epoch_is_final(const struct cluster *);
 uint64_t epoch_max(const struct cluster *);
 
 void replica_migration_cron(struct cluster *);
@@ -748,33 +655,25 @@ void replica_migration_cron(struct cluster *);
 /* ---- migration*.c ---- */
 
 void cluster_jobs_event(struct cluster *, const struct migration_event *);
-void cluster_jobs_heard(struct cluster *, struct cluster_node *, const struct frame *); /* it answers a PING of ours */
-/* The text of WIRE_EXT_MIGRATIONS in a PING to this node, and in the answer to a PING. It is empty for none. */
-struct bytes cluster_jobs_question(const struct cluster *, const struct cluster_node *to);
-struct bytes cluster_jobs_answer(struct cluster *, const struct cluster_node *asker, const struct frame *ping);
-/* This node has granted the slot to the shard of that node, and a claim with this epoch is newer than the job. */
-bool cluster_jobs_granted_to(const struct cluster *, unsigned slot, const struct cluster_node *, uint64_t epoch);
-/* Adds the slots that this node has granted, and for which that claim is older than the job. */
-void cluster_jobs_add_outdated(const struct cluster *, uint8_t *slots, const uint8_t *claimed, uint64_t epoch);
-bool cluster_jobs_need_master(const struct cluster *); /* this shard has a job, or another shard waits for its answer */
+void cluster_jobs_master_answered(struct cluster *, msec_t asked_at); /* the table has its current slots */
+/* Without a map: this master has answered a PING, and claims these slots. */
+void cluster_jobs_claimed(struct cluster *, struct cluster_node *, const uint8_t *slots);
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);
 void cluster_jobs_cron(struct cluster *);
-msec_t cluster_jobs_deadline(const struct cluster *);
-void cluster_jobs_started(struct cluster *); /* in the first step */
-void cluster_jobs_history_renamed(struct cluster *, uint64_t old_id); /* repl.id continues that history */
-void cluster_jobs_promoted(struct cluster *, const struct cluster_node *old_master);
-void cluster_jobs_master_claims(struct cluster *, uint64_t epoch, const uint8_t *slots); /* according to an UPDATE */
+void cluster_jobs_promoted(struct cluster *); /* without a map */
 void cluster_jobs_demoted(struct cluster *, bool stays_in_shard); /* before it follows another master, or is reset */
-bool cluster_jobs_completing(const struct cluster *);             /* an import that its predecessor had decided */
 bool cluster_jobs_importing(const struct cluster *);
 bool cluster_jobs_setslot(struct cluster *, const struct cluster_command *); /* true: a job has answered the command */
 bool cluster_jobs_refuse_setslot(const struct cluster *, const struct cluster_command *);
 /* For a slot that has a job and an owner. */
 enum cluster_route cluster_jobs_route(const struct cluster *, const struct cluster_query *, struct cluster_redirect *);
-void cluster_jobs_write(const struct cluster *, struct buf *); /* the migration file */
-bool cluster_jobs_read(struct cluster *, struct bytes value); /* false: the value is malformed */
-bool cluster_unclaimed_read(struct cluster *, struct bytes value);
+void cluster_jobs_write(const struct cluster *, struct buf *);                   /* variables of nodes.conf */
+bool cluster_jobs_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */
+void cluster_jobs_save_slot(struct cluster *, unsigned slot); /* emits MIGRATION_SAVE_SLOT if the node needs it */
+/* The error for a migration from this master to that one, or NULL if it would not weaken the data. */
+const char *protection_refusal(const struct cluster *, const struct cluster_node *target);
+bool protection_is_strong(const struct cluster_node *);
 void cluster_jobs_free(struct cluster *);
 
 /* ---- commands.c, slot_migration.c, nodes_conf.c ---- */
@@ -786,9 +685,7 @@ void reply_status(struct cluster *, const char *format, ...) __attribute__((form
 void command_setslot(struct cluster *, const struct cluster_command *);
 bool moves_master_may_have_new_epoch(const struct cluster *); /* it was migrating slots when we last heard it */
 void moves_take_over(struct cluster *);                       /* completes the imports that the old master ended */
-void moves_note_departure(struct cluster *, unsigned slot);
 void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);
-void moves_step(struct cluster *);
 bool moves_skip_replica(const struct cluster *); /* MIGRATE may be bringing keys that a failed replica misses */
 bool moves_involve(const struct cluster *, const struct cluster_node *); /* a slot is open to or from this node */
 struct cluster_node *command_node(struct cluster *, struct bytes name); /* NULL: unknown */

@@ -109,8 +109,6 @@ void node_remove(struct cluster *c, struct cluster_node *n)
     slots_drop_all(c, n);
     moves_forget(&c->migrating, n);
     moves_forget(&c->importing, n);
-    moves_forget(&c->rivals, n);
-    moves_forget(&c->arrived, n);
     forget_reports_by(c, n);
     election_masters_reset(c);
     if (c->manual.replica == n)
@@ -169,8 +167,6 @@ bool node_set_text_if_new(char **field, struct bytes value)
 
 void node_set_shard(struct cluster *c, struct cluster_node *n, const char *shard)
 {
-    if (n == c->me && record_names_shard(c))
-        shard = c->record.shard;
     if (memcmp(n->shard, shard, CLUSTER_NAME) == 0)
         return;
     /* Our master may have joined another shard and been promoted there while we were not listening. If the link is up,
@@ -201,7 +197,6 @@ void node_set_master(struct cluster *c, struct cluster_node *n, struct cluster_n
     if (n->master && n->master != master)
         leave_master(n);
     c->todo_state = true;
-    n->deposed = false;
     if (!master) {
         if (n != c->me && node_is(n, CLUSTER_NODE_REPLICA)) /* it took over, and its shard had a replica: itself */
             n->flags |= CLUSTER_NODE_MIGRATE_TO;
@@ -291,16 +286,11 @@ void nodes_blacklist(struct cluster *c, const char *name, msec_t ms)
     c->forgotten[i].until = c->now + ms;
 }
 
-bool node_is_newer(const struct cluster_node *a, const struct cluster_node *b)
-{
-    return a->config_epoch == b->config_epoch ? b->deposed && !a->deposed : a->config_epoch > b->config_epoch;
-}
-
 bool node_is_needed_by_replica(const struct cluster *c, const struct cluster_node *n)
 {
     bool claims_slots = false;
     for (unsigned w = 0; w < SLOT_WORDS && n->n_slots && !claims_slots; w++)
-        claims_slots = slots_word(c, n, w) & (~bits_word(c->unclaimed, w) | bits_word(c->migrations.granted, w));
+        claims_slots = slots_word(c, n, w) & ~bits_word(c->unclaimed, w);
     LIST_EACH(&n->replicas, r) {
         const struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
         bool is_connected = node_is(replica, CLUSTER_NODE_MYSELF) || (replica->to && replica->to->up);
@@ -318,21 +308,4 @@ bool cluster_forget_awaits_proof(const struct cluster *c, const struct cluster_n
 bool cluster_node_is_alive(const struct cluster *c, const struct cluster_node *n, msec_t since)
 {
     return n->proved_at > since && n->to && n->to->up && (!n->ping_sent || c->now - n->ping_sent < patience(c, n));
-}
-
-/* A node that has replicas may have been promoted without being heard. */
-bool node_may_be_master(const struct cluster_node *n)
-{
-    return node_is(n, CLUSTER_NODE_MASTER) || !list_empty(&n->replicas);
-}
-
-struct cluster_node *node_successor(const struct cluster *c, const struct cluster_node *old)
-{
-    struct cluster_node *best = NULL;
-    for (size_t i = 0; i < c->n_nodes; i++) {
-        struct cluster_node *n = c->nodes[i];
-        if (node_is(n, CLUSTER_NODE_MASTER) && node_is_newer(n, best ? best : old) && same_shard(n, old))
-            best = n;
-    }
-    return best;
 }

@@ -175,6 +175,7 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
                          c->strong_shard.number);
     (void)buf_append_char(b, '\n');
     ownership_write(c, b);
+    cluster_jobs_write(c, b);
 }
 
 /* ---- reading ---- */
@@ -356,7 +357,6 @@ static bool read_slots(struct reader *r, struct cluster_node *n, struct bytes wo
     return true;
 }
 
-/* An earlier release kept slot migrations here, and so does a node that cannot create the migration file. */
 static bool read_vars(struct reader *r)
 {
     r->vars = true;
@@ -372,10 +372,8 @@ static bool read_vars(struct reader *r)
             return broken(r, "invalid shard in strong mode", value);
         if (!ownership_read(r->c, name, value))
             return broken(r, "invalid ownership map", value);
-        if (bytes_eq(name, BYTES("migration")) && !cluster_jobs_read(r->c, value))
+        if (!cluster_jobs_read(r->c, name, value))
             return broken(r, "invalid slot migration", value);
-        if (bytes_eq(name, BYTES("unclaimed")) && !cluster_unclaimed_read(r->c, value))
-            return broken(r, "invalid unclaimed slots", value);
     }
     return true;
 }

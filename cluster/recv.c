@@ -67,7 +67,6 @@ static void take_role(struct cluster *c, struct cluster_node *n, const struct fr
     struct cluster_node *master = f->master ? node_find(c, f->master) : NULL;
     if (!f->master) {
         if (!node_is(n, CLUSTER_NODE_MASTER)) {
-            n->succeeded_me = n->master == c->me;
             n->config_epoch = f->config_epoch; /* As a replica, it had its master's epoch, which may be higher. */
             node_set_master(c, n, NULL);
             save_later(c);
@@ -75,9 +74,7 @@ static void take_role(struct cluster *c, struct cluster_node *n, const struct fr
         return;
     }
     if (node_is(n, CLUSTER_NODE_MASTER)) {
-        if (master && n->n_slots) /* Its successor may be an earlier master that we never saw as a replica. */
-            master->deposed = false;
-        slots_vacate(c, n);
+        slots_drop_all(c, n);
         n->flags = (uint16_t)((n->flags & ~(CLUSTER_NODE_MASTER | CLUSTER_NODE_MIGRATE_TO)) | CLUSTER_NODE_REPLICA);
         c->todo_state = true;
         save_later(c);
@@ -137,16 +134,6 @@ static void take_extensions(struct cluster *c, struct cluster_node *n, const str
         save_later(c);
 }
 
-/* This Ouro replica was cut off while its master joined another shard, so it cannot be that master's successor. */
-static bool stayed_in_old_shard(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
-{
-    size_t at = 0;
-    struct wire_ext x;
-    bool is_ouro = n->echo || f->protection; /* The first answer after a start can precede its PING. */
-    return is_ouro && n->master && n->master->told_shard &&
-           wire_ext_find(f->ext, WIRE_EXT_SHARD, &at, &x) && memcmp(x.text.p, n->master->shard, CLUSTER_NAME) != 0;
-}
-
 /* A replica that takes its master's slots goes on with the shard, and with the moves of its slots. The id that it tells
  * counts for the whole shard: the old master has perhaps never told us one, and what we have is made up. */
 static void take_shard_of_successor(struct cluster *c, struct cluster_node *n, const struct frame *f)
@@ -172,7 +159,7 @@ static bool brings_news(struct cluster *c, struct cluster_node *n, const struct 
         return true;
     if (role_counts && f->master && (!n->master || memcmp(f->master, n->master->name, CLUSTER_NAME) != 0))
         return true;
-    if (!c->ownership.live && !f->master && !slots_claim_is_known(c, n, f->config_epoch, f->slots))
+    if (!c->ownership.live && !f->master && !claim_is_known(c, n, f))
         return true;
     size_t at = 0;
     struct wire_ext x;
@@ -219,35 +206,14 @@ static void follow_empty_successor(struct cluster *c, struct cluster_node *n, co
     if (its_master != mine || mine->n_slots || !node_is(n, CLUSTER_NODE_MASTER) || !same_shard(n, c->me) ||
         n->config_epoch <= mine->config_epoch)
         return;
-    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-          n->name);
-    become_replica_of(c, n, false);
-}
-
-/* A claim that lost a tie has to be examined again when the owner has failed. */
-static bool ties_with_failed_master(const struct cluster *c, const struct cluster_node *n, const struct frame *f)
-{
-    for (size_t i = 0; c->slots_fail && i < c->n_nodes; i++) {
-        const struct cluster_node *other = c->nodes[i];
-        if (other != n && node_is(other, CLUSTER_NODE_FAIL) && other->config_epoch == f->config_epoch &&
-            same_shard(other, n) && slots_any_of(c, other, f->slots))
-            return true;
-    }
-    return false;
+    follow_successor(c, n);
 }
 
 static void take_proved(struct cluster *c, struct cluster_link *l, struct cluster_node *n, const struct frame *f)
 {
     n->data_received = c->now;
-    if (f->type == WIRE_PONG) {
+    if (f->type == WIRE_PONG)
         note_answer(c, n);
-        enum node_standing standing = strong_standing_in(f);
-        if (c->rivals.n && standing != n->standing)
-            n->claim_version = 0; /* a claim that an open slot held back may count now */
-        n->standing = standing;
-    }
-    if (n == c->me->master && n->proved_at >= c->joined_at)
-        c->joined_at = 0;
     address_proved(c, l, f);
     if (c->ownership.live) {
         epoch_seen(c, f->current_epoch, n, ownership_fixes_role(c, n) ? 0 : f->config_epoch);
@@ -259,23 +225,14 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     /* We may have taken the epoch of our replica's election without being heard. The majority's choice wins the tie. */
     bool wins_tie = !c->me->master && n->master == c->me && f->config_epoch == c->me->config_epoch;
     const struct cluster_node *its_master = n->master;
-    if (stayed_in_old_shard(c, n, f))
-        wins_tie = false;
-    else
-        take_shard_of_successor(c, n, f);
+    take_shard_of_successor(c, n, f);
     take_role(c, n, f);
     take_extensions(c, n, f);
-    if (node_is(n, CLUSTER_NODE_MASTER)) {
-        if (ties_with_failed_master(c, n, f) || !slots_claim_is_known(c, n, f->config_epoch, f->slots)) {
-            slots_note_unclaimed(c, n, f->slots);
-            slots_claim(c, n, f->config_epoch + wins_tie, f->slots);
-        }
-        epoch_collision(c, n);
-    }
-    if (f->type == WIRE_PONG)
-        cluster_jobs_heard(c, n, f);
+    if (node_is(n, CLUSTER_NODE_MASTER))
+        claims_heard(c, n, f, wins_tie);
+    if (f->type == WIRE_PONG && n == c->me->master && !f->master)
+        cluster_jobs_master_answered(c, n->proved_at);
     follow_empty_successor(c, n, its_master);
-    strong_heard(c, n, f);
     if (n->vote_epoch)
         vote_proved(c, n, f);
     lease_heard(c);
@@ -300,21 +257,6 @@ static void connect_anew(struct cluster *c, const struct cluster_link *from, str
     node_connect(c, n);
 }
 
-/* Tells the sender about changes in its own shard that no conflict between claims would bring to its attention. */
-static void tell_about_shard(struct cluster *c, struct cluster_node *n, const struct frame *f)
-{
-    struct cluster_node *owner = NULL;
-    if (!n->proves || c->ownership.live)
-        return;
-    if (!f->master && !n->master && (!n->n_slots || n->has_jobs))
-        owner = node_successor(c, n); /* a replaced master that may have nothing left to claim */
-    else if (f->master && n->master && node_is(n->master, CLUSTER_NODE_FAIL) && n->master->n_slots &&
-             !slots_any_of(c, n->master, f->slots))
-        owner = n->master; /* the replica does not know that its failed master had slots */
-    if (owner && owner->config_epoch >= f->config_epoch)
-        slots_tell_owner(c, n, owner, f->config_epoch, f->slots);
-}
-
 void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = sender && trusted(l, sender);
@@ -330,12 +272,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             failure_tell_itself(c, l, sender); /* before the answer, which it may take for the right to serve */
         if (sender && !f->master && !c->ownership.live)
             address_tell_replaced(c, sender);
-        if (counts)
-            tell_about_shard(c, sender, f);
         c->asker_offset = sender && sender->master == c->me ? (int64_t)f->offset : 0;
-        if (!c->ownership.live)
-            c->job_slots = cluster_jobs_answer(c, sender, f);
-        c->standing_to_tell = f->secret ? own_standing(c) : STANDING_PLAIN;
         send_pong(c, l);
         c->asker_offset = 0;
     }
@@ -360,8 +297,6 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
             sender->lineage = f->lineage;
         sender->quiet = f->quiet;
         sender->protection = f->protection;
-        if (!l->to && !c->ownership.live)
-            barrier_take(c, sender, f, false);
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
         witnesses_take(c, l, sender, f);
@@ -373,7 +308,6 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     if (l->to) {
         l->takes_short = f->flags & WIRE_TAKES_SHORT;
         take_proved(c, l, sender, f);
-        tell_about_shard(c, sender, f);
     } else {
         address_claimed(c, sender, l, f);
         connect_anew(c, l, sender);
@@ -384,92 +318,6 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
 }
 
 /* ---- the other kinds, from known senders ---- */
-
-/* Accepts an UPDATE about `n` only for the slots of `loser`. */
-static void take_update_against(struct cluster *c, struct cluster_node *n, const struct frame *f,
-                                const struct cluster_node *loser)
-{
-    if (!node_is(n, CLUSTER_NODE_MASTER) || !n->has_jobs || same_shard(n, c->me) ||
-        f->update.epoch <= loser->config_epoch || !slots_any_of(c, loser, f->update.slots))
-        return;
-    uint8_t slots[WIRE_SLOTS];
-    for (unsigned w = 0; w < SLOT_WORDS; w++)
-        bits_set_word(slots, w, slots_word(c, loser, w) & bits_word(f->update.slots, w));
-    slots_claim(c, n, f->update.epoch, slots);
-}
-
-/* This replica has missed that its failed master lost slots to `n`, and is refused votes as long as it claims them. It
- * cannot learn that from the frames of `n` while `n` withholds them for a job, which may be waiting for this shard. */
-static void correct_failed_master(struct cluster *c, struct cluster_node *n, const struct frame *f)
-{
-    if (c->me->master && node_is(c->me->master, CLUSTER_NODE_FAIL))
-        take_update_against(c, n, f, c->me->master);
-}
-
-/* A source names the slots that it withholds to an earlier owner, with an epoch under which it owned them. A source
- * that has restarted does not know that epoch, so a replaced master also believes other nodes. */
-static void correct_myself(struct cluster *c, struct cluster_node *sender, const struct frame *f)
-{
-    struct cluster_node *n = node_find(c, f->update.name);
-    if (n && !c->repl.strong.on && (n == sender || node_successor(c, c->me)) && f->update.epoch <= n->config_epoch)
-        take_update_against(c, n, f, c->me);
-}
-
-/* The slots that an UPDATE omits may have left before the master took its new epoch. Like granted slots, they stay
- * with the shard unless a claim is newer than the master's last answer. */
-static void doubt_other_slots(struct cluster *c, const struct cluster_node *master, const uint8_t *named)
-{
-    for (unsigned w = 0; w < SLOT_WORDS; w++) {
-        uint64_t omitted = slots_word(c, master, w) & ~bits_word(named, w) & ~bits_word(c->unclaimed, w);
-        bits_set_word(c->unclaimed, w, bits_word(c->unclaimed, w) | omitted);
-        bits_set_word(c->migrations.granted, w, bits_word(c->migrations.granted, w) | omitted);
-    }
-}
-
-/* Somebody tells that a node has newer slots. If that node can be asked, it is; else the word is taken, as it must be
- * when an old master wakes up and the new one has just died. Perhaps so lately that its silence is not noticed yet: who
- * is in doubt about itself believes. */
-static void recv_update(struct cluster *c, const struct frame *f, bool counts)
-{
-    struct cluster_node *n = node_find(c, f->update.name);
-    if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch < n->config_epoch)
-        return;
-    if (counts && n->master == c->me && f->update.epoch > c->me->config_epoch)
-        c->arrived.n = 0; /* as in recv_vote_request */
-    if (counts)
-        slots_insist(c, n, f->update.epoch, f->update.slots);
-    /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
-    if (f->update.epoch == n->config_epoch && n != c->me->master) {
-        if (counts)
-            correct_failed_master(c, n, f);
-        return;
-    }
-    bool answers = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    /* Our replica wins a tie only with its own answer, and only while we still know it as our replica. */
-    bool ties = n->master == c->me && f->update.epoch == c->me->config_epoch && !c->repl.strong.on;
-    if (ties || (answers && !(counts && c->lease.earning))) {
-        probe(c, n);
-        return;
-    }
-    if (!counts)
-        return;
-    if (node_is(n, CLUSTER_NODE_REPLICA)) {
-        n->succeeded_me = n->master == c->me;
-        node_set_master(c, n, NULL);
-    }
-    if (f->update.epoch > n->config_epoch && !same_shard(n, c->me))
-        slots_note_unclaimed(c, n, f->update.slots); /* the new epoch does not cover slots that it has granted */
-    bool unconfirmed = f->update.epoch > n->config_epoch && same_shard(n, c->me);
-    if (unconfirmed && n == c->me->master && !c->repl.strong.on)
-        doubt_other_slots(c, n, f->update.slots);
-    epoch_seen(c, 0, n, f->update.epoch);
-    slots_claim_by_hearsay(c, node_find(c, f->sender), n, f->update.epoch, f->update.slots);
-    if (n == c->me->master)
-        cluster_jobs_master_claims(c, f->update.epoch, f->update.slots);
-    /* Some of them may have left the shard before that epoch, so this node must not report them under it. */
-    for (unsigned w = 0; w < SLOT_WORDS && unconfirmed; w++)
-        bits_set_word(c->migrations.inferred, w, bits_word(c->migrations.inferred, w) | slots_word(c, n, w));
-}
 
 static void recv_fail(struct cluster *c, struct cluster_node *sender, const struct frame *f, bool counts)
 {
@@ -501,9 +349,7 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
             recv_publish(c, f);
         break;
     case WIRE_UPDATE:
-        recv_update(c, f, counts);
-        if (counts)
-            correct_myself(c, sender, f);
+        claims_update(c, f, counts);
         break;
     case WIRE_AUTH_REQUEST:
         if (counts)

@@ -26,9 +26,6 @@ static const char *down(const struct cluster *c, const struct cluster_query *q, 
     if (owner == c->me && c->repl.strong.needs_successor)
         return "CLUSTERDOWN Strong mode: this master cannot prove that it has all acknowledged writes, and waits for a "
                "replica to take over. If no member has kept its data, run REPLICATION FORCE on the best node";
-    if (owner == c->me && survey_is_running(c))
-        return "CLUSTERDOWN Strong mode: after REPLICATION FORCE, this master is waiting for the other nodes to "
-               "confirm its slots";
     if (q->shard_pubsub)
         return c->config.allow_pubsubshard_when_down ? NULL : "CLUSTERDOWN The cluster is down";
     if (!c->config.allow_reads_when_down || cluster_holds_back(c))
@@ -52,8 +49,7 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
     const char *why = down(c, q, owner);
     if (why)
         return say(ret, CLUSTER_ROUTE_DOWN, why);
-    if (c->me->master == owner && !q->shard_pubsub &&
-        !(c->ownership.live ? ownership_member_may_read : strong_replica_may_read)(c, slot))
+    if (c->me->master == owner && !q->shard_pubsub && !ownership_member_may_read(c, slot))
         return point(ret, CLUSTER_ROUTE_MOVED, owner);
     if (bit_get(c->migrations.busy, slot))
         return cluster_jobs_route(c, q, ret);
@@ -65,7 +61,7 @@ enum cluster_route cluster_route(const struct cluster *c, const struct cluster_q
         return CLUSTER_ROUTE_SERVE;
     if ((to || imports) && !q->shard_pubsub && !q->counted)
         return CLUSTER_ROUTE_COUNT_KEYS;
-    if (to && q->missing && c->ownership.live && c->repl.strong.on && !to->proved_at)
+    if (to && q->missing && c->repl.strong.on && !to->proved_at)
         return say(ret, CLUSTER_ROUTE_TRYAGAIN, "TRYAGAIN The slot's target node has not answered yet");
     if (to && q->slot_has_keys && migration_moves_whole(c, slot))
         return CLUSTER_ROUTE_SERVE;

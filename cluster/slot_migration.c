@@ -5,17 +5,13 @@
 #include <stdio.h>
 
 enum { ERROR_MAX = 256 };
-enum { REPLY_MS = 200 }; /* in strong mode, a master that leaves its shard discards the replies that it holds */
 
-/* Who has claimed the slot since we import it, by a better right than its owner as we know it. NULL: nobody. */
+/* Returns the owner of a slot that this node imports, if that is a third shard by now. Otherwise returns NULL. */
 static const struct cluster_node *went_to(const struct cluster *c, unsigned slot)
 {
-    const struct cluster_node *rival = move_get(&c->rivals, slot), *owner = slot_owner(c, slot);
-    if (c->ownership.live)
-        return owner && owner != c->me && !same_shard(owner, move_get(&c->importing, slot)) ? owner : NULL;
-    if (!rival || !node_is(rival, CLUSTER_NODE_MASTER))
-        return NULL;
-    return !owner || rival->config_epoch > owner->config_epoch ? rival : NULL;
+    const struct cluster_node *from = move_get(&c->importing, slot), *owner = slot_owner(c, slot);
+    bool is_current = owner && (c->ownership.live || owner->config_epoch > from->config_epoch);
+    return is_current && owner != c->me && !same_shard(owner, from) ? owner : NULL;
 }
 
 static bool refuse(char error[ERROR_MAX], const char *format, ...) __attribute__((format(printf, 2, 3)));
@@ -77,22 +73,16 @@ bool cluster_setslot_changes_shard(const struct cluster *c, const struct cluster
 static void finish(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
-    struct cluster_node *owner = slot_owner(c, slot), *from = n == c->me ? move_get(&c->importing, slot) : NULL;
+    bool imports = n == c->me && move_get(&c->importing, slot);
     if (cmd->keys_in_slot == 0)
         move_set(&c->migrating, slot, NULL);
-    c->record.stays_until = min_ms(c->record.stays_until, c->now + REPLY_MS);
-    slot_assign(c, slot, n);
-    if (from) {
-        possession_save_slot(c, slot);
+    claims_transfer(c, slot, n);
+    if (imports) {
+        cluster_jobs_save_slot(c, slot);
         if (epoch_bump(c))
             trace(c, CLUSTER_TRACE_NOTICE, "configEpoch updated after importing slot %u", slot);
-        move_set(&c->importing, slot, NULL);
-        move_set(&c->arrived, slot, from);
-        c->arrived_at = c->now;
         broadcast_pong(c, NULL);
     }
-    if (owner == c->me && n != c->me && c->me->n_slots == 0 && c->config.allow_replica_migration)
-        follow_last_slots(c, n);
 }
 
 /* The replication stream can name a node before gossip has introduced it. The open slot must be recorded anyway: after
@@ -123,40 +113,40 @@ bool moves_involve(const struct cluster *c, const struct cluster_node *n)
     return any_move_names(&c->migrating, n) || any_move_names(&c->importing, n);
 }
 
+/* MIGRATE commits on two shards, so a failover between the two commits would leave a second copy that ASK exposes. */
+static bool needs_job(const struct cluster *c, const struct cluster_node *to)
+{
+    return cluster_protection(c) & CLUSTER_PROTECTION_STRONG && (protection_is_strong(to) || !to->proved_at);
+}
+
+static void open_for_export(struct cluster *c, unsigned slot, struct cluster_node *n)
+{
+    if (n && !move_get(&c->migrating, slot))
+        (needs_job(c, n) ? bit_clear : bit_set)(c->by_key, slot);
+    move_set(&c->migrating, slot, n);
+}
+
+bool migration_moves_whole(const struct cluster *c, unsigned slot)
+{
+    const struct cluster_node *to = move_get(&c->migrating, slot);
+    return to && !bit_get(c->by_key, slot) && needs_job(c, to);
+}
+
 /* Our master's moves become ours if we replace it. The new owner of a slot is learned from the cluster bus, so until
  * then the slot stays open here; otherwise its keys could not be reached if the master failed now. */
 static void told_by_master(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
     if (cmd->kind != CLUSTER_SETSLOT_NODE || n == slot_owner(c, slot)) {
-        move_set(&c->migrating, slot, cmd->kind == CLUSTER_SETSLOT_MIGRATING ? n : NULL);
+        open_for_export(c, slot, cmd->kind == CLUSTER_SETSLOT_MIGRATING ? n : NULL);
         move_set(&c->importing, slot, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? n : NULL);
         save_later(c);
     }
     bit_clear(c->imported, slot);
-    bit_clear(c->record.whole, slot); /* a promotion takes this from the slot record */
     if (cmd->kind == CLUSTER_SETSLOT_NODE && n && n == c->me->master && move_get(&c->importing, slot)) {
         bit_set(c->imported, slot);
-        possession_gain(c, slot);
-        possession_save_slot(c, slot);
+        cluster_jobs_save_slot(c, slot);
     }
-}
-
-/* MIGRATE commits on two shards, so a failover between the two commits would leave a second copy that ASK exposes. */
-static void open_for_export(struct cluster *c, unsigned slot, struct cluster_node *n)
-{
-    if (!move_get(&c->migrating, slot) && !c->ownership.live)
-        (record_is_adopted(c) && protection_is_strong(n) ? bit_set : bit_clear)(c->record.whole, slot);
-    move_set(&c->migrating, slot, n);
-    move_set(&c->arrived, slot, NULL);
-}
-
-bool migration_moves_whole(const struct cluster *c, unsigned slot)
-{
-    const struct cluster_node *to = move_get(&c->migrating, slot);
-    if (to && c->ownership.live)
-        return c->repl.incarnation && (protection_is_strong(to) || !to->proved_at);
-    return to && bit_get(c->record.whole, slot);
 }
 
 static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
@@ -168,7 +158,6 @@ static void apply(struct cluster *c, const struct cluster_command *cmd, struct c
         break;
     case CLUSTER_SETSLOT_IMPORTING:
         move_set(&c->importing, slot, n);
-        move_set(&c->rivals, slot, NULL);
         break;
     case CLUSTER_SETSLOT_NODE:
         (c->ownership.live ? ownership_setslot_node : finish)(c, cmd, n);
@@ -178,7 +167,6 @@ static void apply(struct cluster *c, const struct cluster_command *cmd, struct c
         move_set(&c->importing, slot, NULL);
     }
     c->todo_state = c->todo_served = true;
-    c->slots_version++; /* claims that an import held back are looked at again */
     save_now(c);
 }
 
@@ -199,7 +187,7 @@ void command_setslot(struct cluster *c, const struct cluster_command *cmd)
     /* Resharding runs thousands of these commands, so most do not fsync. An import must survive a power failure,
      * because the next start would otherwise delete the imported keys (moves_loaded). */
     if (cmd->kind == CLUSTER_SETSLOT_IMPORTING) {
-        bit_clear(c->departed, (unsigned)cmd->slot);
+        bit_clear(c->departures.stale, (unsigned)cmd->slot);
         save_durable(c);
     }
     reply_ok(c);
@@ -212,36 +200,23 @@ bool moves_master_may_have_new_epoch(const struct cluster *c)
     for (size_t i = 0; i < c->importing.n; i++)
         if (bit_get(c->imported, c->importing.v[i].slot))
             return true;
-    return c->migrations.n_running > 0; /* A source also takes an epoch, when it resumes. */
+    return cluster_jobs_importing(c);
 }
 
 /* The old master may have claimed these slots without being heard. If we left them open, it would return as their
  * owner, with outdated keys. */
 void moves_take_over(struct cluster *c)
 {
-    for (size_t i = c->importing.n; i-- > 0;) {
-        struct move m = c->importing.v[i];
-        if (!bit_get(c->imported, m.slot))
-            continue;
-        slot_assign(c, m.slot, c->me);
-        move_set(&c->arrived, m.slot, m.node);
-        c->arrived_at = c->now;
-    }
+    for (size_t i = c->importing.n; i-- > 0;)
+        if (bit_get(c->imported, c->importing.v[i].slot))
+            claims_transfer(c, c->importing.v[i].slot, c->me);
     memset(c->imported, 0, sizeof c->imported);
-}
-
-void moves_note_departure(struct cluster *c, unsigned slot)
-{
-    bit_set(c->departed, slot);
-    c->any_departed = true;
-    c->departed_at = c->now;
 }
 
 /* Keys in another node's slot are outdated copies only if this node wrote the files. Files from elsewhere, such as the
  * snapshot of a standalone server, may hold the only copy, so the slot is opened for `redis-cli --cluster fix`. */
 void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreign)
 {
-    memcpy(c->possession.loaded, slots_with_keys, WIRE_SLOTS);
     EACH_BIT(slots_with_keys, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
@@ -251,8 +226,8 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
             continue;
         if (node_is(c->me, CLUSTER_NODE_REPLICA)) { /* it deletes them if it is promoted before its master does */
             if (!foreign && owner != c->me->master)
-                moves_note_departure(c, s);
-        } else if (!owner && !c->repl.record.n && (foreign || !bit_get(c->unclaimed, s))) {
+                departure_suspect(c, s);
+        } else if (!owner) {
             trace(c, CLUSTER_TRACE_WARNING, "I have keys for unassigned slot %u. Taking responsibility for it.", s);
             slot_assign(c, s, c->me);
             save_durable(c);
@@ -263,57 +238,21 @@ void moves_loaded(struct cluster *c, const uint8_t *slots_with_keys, bool foreig
             move_set(&c->importing, s, owner);
             save_durable(c);
         } else {
-            moves_note_departure(c, s);
+            departure_suspect(c, s);
         }
     }
-    if (!c->ownership.live)
-        possession_recall(c);
 }
 
-/* A replica that is in sync well after the departure has applied its master's deletions. */
-static bool has_followed_departures(const struct cluster *c)
+bool moves_skip_replica(const struct cluster *c)
 {
-    return c->me->master && c->repl.link_up && c->repl.heard - c->departed_at > c->config.node_timeout_ms &&
-           c->repl.offset >= c->me->master->offset;
-}
-
-/* Either of two masters of a shard may come to follow the other, and then replace it because it has lost data. */
-static bool returns_to(const struct cluster *c, const struct cluster_node *owner)
-{
-    return !c->repl.strong.on && owner != c->me && same_shard(owner, c->me);
-}
-
-/* Its owner may have granted it to this shard, in an import that this node forgot when it restarted. */
-static bool may_have_arrived(const struct cluster *c, unsigned slot)
-{
-    return !c->repl.strong.on && bit_get(c->unclaimed, slot) && !bit_get(c->migrations.hidden, slot);
-}
-
-/* Keys that remain in a departed slot are outdated copies. Deleting them keeps them from overwriting newer values
- * through `redis-cli --cluster fix`, and from reappearing if the slot returns. A master that has just started waits
- * until it is known that no replica has newer data, so that it writes nothing before. A slot that has no owner stays
- * marked until it gets one (moves_end). */
-void moves_step(struct cluster *c)
-{
-    bool master = node_is(c->me, CLUSTER_NODE_MASTER);
-    if (!c->any_departed || (master ? cluster_holds_back(c) : !has_followed_departures(c)))
-        return;
-    if (!master)
-        memset(c->departed, 0, sizeof c->departed);
-    c->any_departed = false;
-    EACH_BIT(c->departed, s)
-    {
-        const struct cluster_node *owner = slot_owner(c, s);
-        if (!owner || (owner != c->me && bit_get(c->migrations.withheld, s))) /* an export may still fail */
-            continue;
-        if (returns_to(c, owner) || may_have_arrived(c, s)) {
-            c->any_departed = true;
-            continue;
-        }
-        bit_clear(c->departed, s);
-        if (owner != c->me && !move_get(&c->importing, s) && !bit_get(c->migrations.hidden, s)) {
-            bit_set(c->lost, s);
-            c->any_lost = true;
-        }
+    bool by_key = false;
+    for (size_t i = 0; i < c->importing.n && !by_key; i++)
+        by_key = !bit_get(c->migrations.busy, c->importing.v[i].slot);
+    for (size_t i = 0; i < c->n_nodes && by_key && !c->repl.strong.on; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && same_shard(n, c->me) &&
+            (n->master != c->me || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)))
+            return true;
     }
+    return false;
 }

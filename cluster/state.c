@@ -54,12 +54,10 @@ static void ask_around(struct cluster *c, msec_t since)
 
 /* ---- earning it (back) ---- */
 
-/* In so long a time another one may have had our slots and have given them away: who claims one may be right. */
 static void away_for(struct cluster *c, msec_t t)
 {
     if (t < c->config.node_timeout_ms / 2)
         return;
-    c->arrived.n = 0;
     if (c->me->config_epoch == c->current_epoch && !c->lease.starting)
         c->lease.epoch = 0; /* a replica that had not heard of our epoch may have been elected in the same one */
 }
@@ -327,8 +325,6 @@ void state_update(struct cluster *c)
     bool serves = node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0;
     if (serves && ((c->lease.earning && !c->lease.quiet) || (c->ownership.live && !ownership_in_term(c))))
         why = "this node is confirming with the other masters that it is still a master";
-    if (survey_is_running(c))
-        why = "this node is checking which of its slots have moved to other shards";
     if (serves && c->lease.minority)
         why = "a majority of masters is not responding to this node";
     c->confirmed = !why;
@@ -367,10 +363,6 @@ void pause_update(struct cluster *c)
     if (l->earning && l->quiet) {
         what = CLUSTER_PAUSE_ALL;
         until = max_ms(until, l->since + quiet_for(c) + 2 * CRON_MS);
-    }
-    if (c->record.survey.paused_until > c->now) {
-        what = CLUSTER_PAUSE_ALL;
-        until = max_ms(until, c->record.survey.paused_until);
     }
     if (what == c->pause && (what == CLUSTER_PAUSE_NOTHING || until == c->pause_until))
         return;

@@ -10,7 +10,6 @@
 #include "common/text.h"
 
 #define SAVE_DELAY_MS 250 /* in a large cluster, news that nothing relies on are saved together */
-#define ARRIVAL_MS 10000 /* after its move a slot may still be claimed by who has not heard of that */
 
 /* ---- small things ---- */
 
@@ -142,7 +141,6 @@ struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
     list_init(&c->suspects);
     ownership_clear(&c->ownership);
     buf_init(&c->text, BUF_UNLIMITED);
-    buf_init(&c->record.published, BUF_UNLIMITED);
     memset(c->owner, 0xff, sizeof c->owner);
     c->debug_drop = -1;
     c->next_link = 1;
@@ -191,11 +189,8 @@ void cluster_free(struct cluster *c)
     mem_free(c->forgotten);
     mem_free(c->migrating.v);
     mem_free(c->importing.v);
-    mem_free(c->rivals.v);
-    mem_free(c->arrived.v);
     mem_free(c->election.voters);
     buf_done(&c->text);
-    buf_done(&c->record.published);
     mem_free(c);
 }
 
@@ -276,14 +271,9 @@ static void cron(struct cluster *c)
     follow_cron(c);
     strong_cron(c);
     cluster_jobs_cron(c);
-    if (!c->ownership.live) {
-        possession_cron(c);
-        receipts_cron(c);
-        split_cron(c);
-    }
+    if (!c->ownership.live)
+        claims_cron(c);
     ownership_cron(c);
-    if (c->now - c->arrived_at > 2 * c->config.node_timeout_ms + ARRIVAL_MS)
-        c->arrived.n = 0;
     if (c->crons % 100 == 0 && c->n_forgotten)
         (void)nodes_blacklisted(c, c->me->name); /* lets go of those whose time is over */
     /* Nodes that start together shall not do everything in the same instant for ever. */
@@ -297,7 +287,7 @@ static void check_replica_keys(struct cluster *c, const uint8_t *slots)
 {
     static const uint8_t none[WIRE_SLOTS];
     const struct cluster_node *m = c->me->master;
-    if (!m || !m->n_slots || record_has_slots(c) || memcmp(slots, none, WIRE_SLOTS) == 0 || slots_any_of(c, m, slots))
+    if (!m || !m->n_slots || memcmp(slots, none, WIRE_SLOTS) == 0 || slots_any_of(c, m, slots))
         return;
     c->foreign_data = true;
     follow_master(c, true);
@@ -436,9 +426,6 @@ static void save_if_due(struct cluster *c)
     nodes_conf_write(c, &c->text);
     struct cluster_action save = { .kind = CLUSTER_SAVE };
     save.save.bytes = arena_copy(&c->out->arena, buf_bytes(&c->text));
-    buf_clear(&c->text);
-    cluster_jobs_write(c, &c->text);
-    save.save.migrations = arena_copy(&c->out->arena, buf_bytes(&c->text));
     save.save.durable = c->todo_durable || c->save_failed;
     act(c, CLUSTER_SAVE);
     memmove(c->out->v + 1, c->out->v, (c->out->n - 1) * sizeof *c->out->v);
@@ -448,25 +435,6 @@ static void save_if_due(struct cluster *c)
         c->save_step = c->steps;
 }
 
-static void drop_lost_keys(struct cluster *c)
-{
-    bool deferred = c->keep_lost_until || c->repl.strong.on;
-    EACH_BIT(c->lost, s)
-    {
-        bool is_orphan = !c->repl.strong.on && !slot_owner(c, s) && !bit_get(c->possession.lacking, s);
-        if (deferred && is_orphan)
-            moves_note_departure(c, s);
-        if (deferred && (is_orphan || slot_owner(c, s) == c->me || move_get(&c->importing, s))) /* it has come back */
-            bit_clear(c->lost, s);
-    }
-    if (node_is(c->me, CLUSTER_NODE_MASTER))
-        act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots =
-            (const uint8_t *)arena_copy(&c->out->arena, bytes_of(c->lost, WIRE_SLOTS)).p;
-    c->any_lost = false;
-    c->keep_lost_until = 0;
-    memset(c->lost, 0, sizeof c->lost);
-}
-
 static void finish(struct cluster *c)
 {
     if (c->todo_state) {
@@ -474,22 +442,13 @@ static void finish(struct cluster *c)
         state_update(c);
     }
     manual_step(c);
-    if (!c->ownership.live)
-        possession_step(c);
     data_watch_master(c);
     election_step(c);
     ownership_step(c);
     cluster_jobs_step(c);
-    if (!c->ownership.live)
-        moves_step(c);
+    departures_step(c);
     witnesses_step(c);
-    if (!c->ownership.live)
-        strong_slots_step(c);
     ownership_tell_members(c);
-    if (c->any_lost && (c->repl.loading || !c->loaded) && !c->me->master) /* the load would bring the keys back */
-        c->keep_lost_until = max_ms(c->keep_lost_until, c->now);
-    else if (c->any_lost && c->now >= c->keep_lost_until && strong_may_delete(c))
-        drop_lost_keys(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);
     if (c->todo_state || c->todo_slots || c->todo_served) { /* an election may have been won */
@@ -507,10 +466,6 @@ static void first_step(struct cluster *c)
     c->next_cron = c->now;
     if (c->me->master)
         follow_master(c, false);
-    if (c->ownership.live)
-        return;
-    possession_started(c);
-    cluster_jobs_started(c);
 }
 
 void cluster_step(struct cluster *c, const struct cluster_event *ev, struct cluster_actions *out)
@@ -549,6 +504,6 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
 msec_t cluster_deadline(const struct cluster *c)
 {
     msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_deadline(c)));
-    at = min_ms(at, min_ms(cluster_jobs_deadline(c), ownership_deadline(c)));
+    at = min_ms(at, ownership_deadline(c));
     return c->todo_save ? min_ms(at, max_ms(c->save_at, c->now + 1)) : at;
 }

@@ -46,13 +46,9 @@ enum { WIRE_PAUSED = 1, WIRE_FORCEACK = 2, WIRE_EXT_DATA = 4 }; /* of mflags[0] 
 enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD };
 #define WIRE_EXT_ZONE 8         /* of Valkey 9.1: the availability zone */
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */
-#define WIRE_EXT_MIGRATIONS 0x4f80 /* for Ouro nodes only: `text` is a bitmap of slots (migration_resolve.c) */
-#define WIRE_EXT_BARRIER 0x4f81    /* `text` is the offset that a replica of the sender needs for a vote (barrier.c) */
-#define WIRE_EXT_RECEIPTS 0x4f82   /* for Ouro nodes only: `text` has the names of successful imports (receipts.c) */
+/* Earlier releases send 0x4f80 to 0x4f82 and 0x4fa0, so those numbers must not be reused. */
 #define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
-#define WIRE_EXT_STANDING 0x4fa0   /* for Ouro nodes only: strong mode is on; the first byte of `text` has flags */
 #define WIRE_EXT_OWNERSHIP 0x4fb0  /* for nodes with WIRE_MAP_SPEAKS only (ownership/notes.c) */
-enum { WIRE_SETTLED = 1 };
 /* The sender understands that extension, has cluster-ownership-map set, and is using a map. */
 enum { WIRE_MAP_SPEAKS = 1, WIRE_MAP_WANTED = 2, WIRE_MAP_LIVE = 4 };
 

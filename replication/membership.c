@@ -144,14 +144,6 @@ static bool parse_members(struct bytes list, struct membership *m)
     return true;
 }
 
-struct bytes membership_record(struct bytes text)
-{
-    enum { FIELDS_BEFORE = 5 };
-    for (int i = 0; i < FIELDS_BEFORE; i++)
-        (void)field_take(&text, ':');
-    return field_take(&text, ':');
-}
-
 bool membership_parse(struct bytes text, struct membership *ret)
 {
     struct membership m = { 0 };

@@ -38,7 +38,6 @@ void membership_remove(struct membership *, uint64_t id);
 /* <shard>:<number>:<timeout>:<member>,...:<witness>,... IDs are hexadecimal, and '+' precedes a joining member. */
 struct bytes membership_format(const struct membership *, struct arena *);
 bool membership_parse(struct bytes, struct membership *ret);
-struct bytes membership_record(struct bytes); /* the field that follows the witnesses in the stream; may be empty */
 
 /* Returns the record that retires `id`. Its audience is the other members of this membership. */
 struct retirement retirement_of(uint64_t id, const struct membership *);

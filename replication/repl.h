@@ -165,9 +165,8 @@ enum repl_event_kind {
     REPL_STRONG_FORCE,     /* REPLICATION FORCE: become the master and only member, and accept any loss */
     REPL_STRONG_RESET,     /* leave the shard and forget it, because the data is being discarded (CLUSTER RESET). The
                             * next FOLLOW is obeyed at once */
-    REPL_STRONG_RECORD,    /* text: the master's new record (strong.h), without colons or line breaks. It counts as
+    REPL_STRONG_MAP,       /* text: the master's new map_line (strong.h), without colons or line breaks. It counts as
                             * a change, and nothing is committed before it */
-    REPL_STRONG_MAP,       /* text: the master's new map_line (strong.h), likewise */
     REPL_STRONG_EXISTS,    /* n (shard ID), offset (membership number): this node belonged to that shard */
     REPL_WITNESS_HEARD,    /* witness (id, name, host, local): an eligible witness is alive. About once a second */
     REPL_WITNESS_GONE,     /* witness (id, name): it has failed or is no longer eligible; replace it now */

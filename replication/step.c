@@ -312,7 +312,6 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_STRONG_STOPPED:
     case REPL_STRONG_FORCE:
     case REPL_STRONG_RESET:
-    case REPL_STRONG_RECORD:
     case REPL_STRONG_MAP:
     case REPL_WITNESS_HEARD:
     case REPL_WITNESS_GONE:

@@ -74,27 +74,17 @@ void strong_close_held(struct repl *r, const char *why)
     repl_act(r, REPL_STRONG_CLOSE_HELD)->text = arena_printf(&r->arena, "%s", why);
 }
 
-void strong_set_record(struct repl *r, struct bytes text)
-{
-    struct strong *s = &r->strong;
-    if (bytes_eq(text, buf_bytes(&s->record)))
-        return;
-    record_copy(&s->record, text);
-    s->record_version++;
-}
-
 void strong_set_map_line(struct repl *r, struct bytes text)
 {
-    r->strong.record_version += !bytes_eq(text, buf_bytes(&r->strong.map_line));
-    record_copy(&r->strong.map_line, text);
+    r->strong.map_line_version += !bytes_eq(text, buf_bytes(&r->strong.map_line));
+    r->strong.map_line.max = BUF_UNLIMITED;
+    buf_clear(&r->strong.map_line);
+    (void)buf_append(&r->strong.map_line, text);
 }
 
 void strong_done(struct repl *r)
 {
     buf_done(&r->strong.map_line);
-    buf_done(&r->strong.record);
-    buf_done(&r->strong.record_wanted);
-    buf_done(&r->strong.record_proposed);
 }
 
 /* ---- incarnations ---- */
@@ -142,7 +132,6 @@ static void forget_incarnation(struct repl *r)
     struct strong *s = &r->strong;
     term_end(r);
     strong_end_candidacy(r);
-    strong_set_record(r, BYTES(""));
     strong_set_map_line(r, BYTES(""));
     s->id = s->contested = 0;
     s->released_n = 0;
@@ -324,7 +313,7 @@ bool repl_strong_may_promote(const struct repl *r)
         return true;
     if (!s->on)
         return !s->master_is_strong;
-    if (s->master_of_other_shard && !s->record.n) /* an election would give us that shard's slots */
+    if (s->master_of_other_shard) /* an election would give us that shard's slots */
         return false;
     if (!strong_is_full(r) || !strong_needs_votes(r))
         return strong_is_full(r);
@@ -510,7 +499,6 @@ void strong_event(struct repl *r, const struct repl_event *e)
         r->strong.was_reset = r->replica;
         r->strong.founding_open = false;
         break;
-    case REPL_STRONG_RECORD: term_record(r, e->text); break;
     case REPL_STRONG_MAP: term_tell_map(r, e->text); break;
     case REPL_STRONG_EXISTS:
         if (r->replica)

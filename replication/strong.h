@@ -82,14 +82,11 @@ bool repl_may_hide_expired(const struct repl *);
 /* Returns the monotonic time as of which this replica is known to have its master's stream; it may be negative. */
 msec_t repl_strong_current_at(const struct repl *);
 
-/* ---- the record ---- */
+/* ---- the state that the cluster needs ---- */
 
-/* A text that the master commits as a part of the membership (STRONG_RECORD), so that every member has it durably. The
- * cluster keeps the shard's slots there. */
 struct strong_record {
-    struct bytes text;  /* of the newest membership that this node knows; valid until the next step */
     struct bytes map_line; /* from STRONG_MAP. It is not saved, but every heartbeat repeats it */
-    uint64_t version;   /* changes with either text */
+    uint64_t version;   /* changes with map_line */
     uint64_t shard, number; /* the shard that this node is in or knows that it was in, and its membership; or 0 */
     bool committed;     /* this node is a serving master, and all members have its newest membership */
     bool has_committed; /* it is a master, and has committed a membership since it started or was promoted */
@@ -97,7 +94,7 @@ struct strong_record {
     bool starting;      /* strong mode is configured, but strong.conf has not been read yet */
     bool needs_votes;   /* this member cannot be promoted without a majority of the witnesses */
     int witnesses_n;
-    const uint64_t *witnesses; /* the IDs in the same membership; valid until the next step */
+    const uint64_t *witnesses; /* the IDs in the newest membership; valid until the next step */
 };
 struct strong_record repl_strong_record(const struct repl *);
 

@@ -22,8 +22,6 @@ struct bytes strong_file_format(const struct strong_file *f, struct arena *arena
         arena_printf(arena, MAGIC VERSION "\nmembership %s\n", membership_format(&f->membership, arena).p);
     if (f->committed.shard)
         text = arena_printf(arena, "%scommitted %s\n", text.p, membership_format(&f->committed, arena).p);
-    if (f->record.n)
-        text = arena_printf(arena, "%srecord %.*s\n", text.p, (int)f->record.n, f->record.p);
     text = add_id(text, "incarnation", f->incarnation, arena);
     if (f->joined)
         text = arena_printf(arena, "%sjoined %" PRIu64 "\n", text.p, f->joined);
@@ -53,10 +51,8 @@ static bool parse_record(struct bytes line, struct strong_file *f)
         return field_take_id(&line, &f->incarnation);
     if (field_skip(&line, "committed "))
         return membership_parse(line, &f->committed);
-    if (field_skip(&line, "record ")) {
-        f->record = line;
+    if (field_skip(&line, "record ")) /* Earlier releases listed the slots of the shard here. */
         return true;
-    }
     if (field_skip(&line, "joined "))
         return num_parse_u64(line, &f->joined);
     if (field_skip(&line, "retired "))

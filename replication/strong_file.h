@@ -7,7 +7,6 @@
 struct strong_file {
     struct membership membership;
     struct membership committed;
-    struct bytes record;  /* after parsing, it points into the text */
     uint64_t incarnation; /* 0 = this node is not a member */
     uint64_t joined;
     struct retirement retired;

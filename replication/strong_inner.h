@@ -118,10 +118,8 @@ struct strong {
     struct membership membership; /* the newest one that we have applied or announced */
     int64_t membership_end;     /* its offset in the stream; 0 = unknown, or it is committed */
     struct membership committed; /* the newest one that we know to be committed; shard 0 = none */
-    struct buf record;          /* it belongs to `membership` */
     struct buf map_line;
-    uint64_t record_version;
-    struct buf record_wanted, record_proposed; /* as a master: the newest one, and that of `term.proposal` */
+    uint64_t map_line_version;
     uint64_t id;                /* our incarnation, which is in `membership`; 0 = none */
     uint64_t joined;            /* the number of the first membership that had it */
     bool confirmed;             /* a master has counted our acknowledgments, so the data files were written */
@@ -183,13 +181,6 @@ static inline bool strong_has_work(const struct strong *s)
     return s->on || s->store.dirty;
 }
 
-static inline void record_copy(struct buf *to, struct bytes text)
-{
-    to->max = BUF_UNLIMITED;
-    buf_clear(to);
-    (void)buf_append(to, text);
-}
-
 /* ---- strong.c ---- */
 /* Returns the shard's timeout, or the configured one if this node has no membership. */
 msec_t strong_timeout(const struct repl *);
@@ -209,7 +200,6 @@ void strong_note_progress(struct repl *);          /* Writes were applied or com
 void strong_commit(struct repl *, int64_t offset); /* advances the commit offset */
 void strong_close_held(struct repl *, const char *why);
 int strong_copies_required(const struct repl *);    /* min-replicas-to-write, if it is in effect */
-void strong_set_record(struct repl *, struct bytes);
 void strong_set_map_line(struct repl *, struct bytes);
 void strong_done(struct repl *);
 void strong_started(struct repl *, const struct repl_event *);
@@ -234,7 +224,6 @@ void member_relay_veto(struct repl *, uint64_t shard, uint64_t number);
 struct bytes member_veto_word(struct repl *);                    /* for the handshake, or nothing */
 void term_veto(struct repl *, uint64_t shard, uint64_t number);  /* that shard exists, so no other is founded */
 void term_saved(struct repl *, bool ok);            /* the proposal */
-void term_record(struct repl *, struct bytes);      /* STRONG_RECORD */
 void term_tell_map(struct repl *, struct bytes);    /* STRONG_MAP */
 void term_settle(struct repl *);
 msec_t term_deadline(const struct repl *);

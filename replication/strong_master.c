@@ -189,7 +189,6 @@ void term_begin(struct repl *r)
         history_backlog_make(r, history_offset(r));
     }
     s->term = (struct strong_term){ .active = true, .write_end = r->quiet_from, .commit_told = -1 };
-    record_copy(&s->record_wanted, buf_bytes(&s->record));
     s->confirmed = true;
     s->waiting_since = r->env.now;
     list_followers(r, false);
@@ -562,23 +561,8 @@ static void propose(struct repl *r)
     put_first(m, s->id);
     m->number = (t->number_needed > m->number ? t->number_needed : m->number) + 1;
     t->proposed = true;
-    record_copy(&s->record_proposed, buf_bytes(&s->record_wanted));
     /* A save that fails may still reach the disk. No lease may be granted that a restart would then ignore. */
     store_changed(r, drops);
-}
-
-/* The line in the stream makes the output of this event loop iteration wait for the membership with the record. */
-void term_record(struct repl *r, struct bytes text)
-{
-    struct strong *s = &r->strong;
-    if (!s->term.active)
-        return;
-    record_copy(&s->record_wanted, text);
-    if (s->term.announced) {
-        append_line(r, BYTES(STRONG_LINE_PREFIX "recording"));
-        r->quiet_from = history_offset(r);
-    }
-    s->term.announced = false;
 }
 
 void term_tell_map(struct repl *r, struct bytes text)
@@ -661,14 +645,11 @@ void term_saved(struct repl *r, bool ok)
     strong_set_membership(r, &t->proposal);
     list_followers(r, true);
     update_contested(r);
-    strong_set_record(r, buf_bytes(&s->record_proposed));
-    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s%s%s",
-                                membership_format(&s->membership, &r->arena).p, s->record.n ? ":" : "",
-                                s->record.n ? buf_cstr(&s->record) : ""));
+    struct bytes members = membership_format(&s->membership, &r->arena);
+    append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "members:%s", members.p));
     s->membership_end = t->membership_end = history_offset(r);
     r->quiet_from = t->membership_end; /* no partial sync may skip or undo it */
-    t->announced = s->membership.number >= t->number_needed &&
-                   bytes_eq(buf_bytes(&s->record), buf_bytes(&s->record_wanted));
+    t->announced = s->membership.number >= t->number_needed;
     s->restarted = false;
 }
 

@@ -222,8 +222,6 @@ static void apply_membership(struct repl *r, struct bytes text)
         joined(r);
     else if (s->id && !membership_find(&m, s->id))
         dropped(r);
-    if (s->id)
-        strong_set_record(r, membership_record(text));
     if (s->contested != CONTESTED_SEVERAL && !membership_find(&m, s->contested))
         s->contested = 0;
     store_changed(r, s->id != 0);
@@ -287,7 +285,7 @@ void member_applied(struct repl *r, struct bytes line)
     } else if (bytes_is(kind, "map")) {
         strong_set_map_line(r, field_take(&line, ':'));
         r->quiet_from = history_offset(r);
-    } else if (bytes_is(kind, "recording")) {
+    } else if (bytes_is(kind, "recording")) { /* from an earlier release */
         r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "renew")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)

@@ -29,7 +29,6 @@ static struct bytes contents(struct repl *r)
     struct strong_file f = {
         .membership = s->term.proposed ? s->term.proposal : s->membership,
         .committed = s->committed,
-        .record = buf_bytes(s->term.proposed ? &s->record_proposed : &s->record),
         .incarnation = s->id,
         .joined = s->id ? s->joined : 0,
         .retired = s->retired,
@@ -125,7 +124,6 @@ static void restore(struct repl *r, const struct strong_file *f, const struct re
         s->retired = retirement_of(f->incarnation, &f->membership);
     } else {
         s->id = f->incarnation;
-        strong_set_record(r, f->record);
         s->joined = f->joined ? f->joined : f->membership.number;
         s->retired = f->retired;
         s->contested = f->contested;

@@ -188,9 +188,8 @@ struct strong_record repl_strong_record(const struct repl *r)
 {
     const struct strong *s = &r->strong;
     return (struct strong_record){
-        .text = buf_bytes(&s->record),
         .map_line = buf_bytes(&s->map_line),
-        .version = s->record_version,
+        .version = s->map_line_version,
         .shard = s->membership.shard ? s->membership.shard : s->shard_seen,
         .number = s->membership.shard ? s->membership.number : s->number_seen,
         .committed = s->term.announced && !s->refusal && s->commit >= s->term.membership_end,

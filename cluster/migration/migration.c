@@ -8,6 +8,8 @@
 
 #define ACK_MS          1000
 #define REPL_TIMEOUT_MS 60000
+#define MAP_MS          5000 /* for a map to begin or end, in addition to the time for a failover */
+#define OVERDUE_MIN_MS  4000
 
 /* ---- states ---- */
 
@@ -26,16 +28,14 @@ static const struct {
     [MIGRATION_STATE_REPLICATING] = { "replicating", TO(WAITING_TO_PAUSE) | GIVE_UP },
     [MIGRATION_STATE_WAITING_TO_PAUSE] = { "waiting-to-pause", TO(PAUSED) | GIVE_UP },
     [MIGRATION_STATE_PAUSED] = { "failover-paused", TO(GRANTED) | GIVE_UP },
-    [MIGRATION_STATE_GRANTED] = { "failover-granted", TO(RESOLVING) | TO(ON_MASTER) | TO(SUCCESS) | TO(FAILED) },
+    [MIGRATION_STATE_GRANTED] = { "failover-granted", TO(SUCCESS) | TO(FAILED) },
     [MIGRATION_STATE_WAITING_FOR_ACK] = { "waiting-for-ack", TO(RECEIVING) | GIVE_UP },
     [MIGRATION_STATE_RECEIVING] = { "receiving-snapshot", TO(WAITING_FOR_PAUSED) | GIVE_UP },
     [MIGRATION_STATE_WAITING_FOR_PAUSED] = { "waiting-for-paused", TO(REQUESTED) | GIVE_UP },
-    [MIGRATION_STATE_REQUESTED] = { "failover-requested", TO(COMMITTING) | GIVE_UP },
-    [MIGRATION_STATE_COMMITTING] = { "failover-granted", TO(CLAIMING) | TO(RESOLVING) | TO(ON_MASTER) | TO(FAILED) },
+    [MIGRATION_STATE_REQUESTED] = { "failover-requested", TO(COMMITTING) | TO(CLAIMING) | GIVE_UP },
+    [MIGRATION_STATE_COMMITTING] = { "failover-granted", TO(SUCCESS) | TO(FAILED) },
     [MIGRATION_STATE_CLAIMING] = { "failover-granted", TO(SUCCESS) | TO(FAILED) },
-    [MIGRATION_STATE_ON_MASTER] = { "occurring-on-primary", TO(RESOLVING) | TO(SUCCESS) | TO(FAILED) },
-    [MIGRATION_STATE_RESOLVING] = { "failover-granted",
-                                    TO(COMMITTING) | TO(CLAIMING) | TO(ON_MASTER) | TO(SUCCESS) | TO(FAILED) },
+    [MIGRATION_STATE_ON_MASTER] = { "occurring-on-primary", TO(GRANTED) | TO(SUCCESS) | TO(FAILED) },
     [MIGRATION_STATE_SUCCESS] = { "success", 0 },
     [MIGRATION_STATE_FAILED] = { "failed", 0 },
     [MIGRATION_STATE_CANCELLED] = { "cancelled", 0 },
@@ -46,15 +46,6 @@ const char *migration_state_name(enum migration_state state)
     return states[state].name;
 }
 
-/* Valkey has one name for several of our states. The log tells them apart. */
-static const char *log_name(enum migration_state state)
-{
-    return state == MIGRATION_STATE_COMMITTING  ? "committing"
-           : state == MIGRATION_STATE_CLAIMING  ? "claiming"
-           : state == MIGRATION_STATE_RESOLVING ? "resolving"
-                                                : states[state].name;
-}
-
 static bool may_give_up(const struct job *j)
 {
     return states[j->state].next & TO(CANCELLED);
@@ -62,7 +53,7 @@ static bool may_give_up(const struct job *j)
 
 bool job_withholds(const struct job *j)
 {
-    return j->exports && (j->state == MIGRATION_STATE_GRANTED || j->state == MIGRATION_STATE_RESOLVING);
+    return j->state == MIGRATION_STATE_GRANTED;
 }
 
 static bool holds_writes(const struct job *j)
@@ -114,7 +105,8 @@ struct job *job_new(struct cluster *c, enum migration_state state, bool exports,
     j->ended = BUF_INIT(BUF_UNLIMITED);
     j->state = state;
     j->exports = exports;
-    j->inherited = j->recorded = state == MIGRATION_STATE_ON_MASTER;
+    j->inherited = state == MIGRATION_STATE_ON_MASTER;
+    j->recorded = j->inherited && !exports;
     if (name)
         memcpy(j->name, name, CLUSTER_NAME);
     else
@@ -125,7 +117,6 @@ struct job *job_new(struct cluster *c, enum migration_state state, bool exports,
     j->slots = memcpy(mem_alloc(WIRE_SLOTS), ranges->slots, WIRE_SLOTS);
     for (size_t i = 0; i < ranges->n; i++)
         j->n_slots += (unsigned)(ranges->v[i].last - ranges->v[i].first + 1);
-    j->owner_epoch = c->me ? (c->me->master ? c->me->master : c->me)->config_epoch : EPOCH_MAX;
     j->since = j->heard_at = c->now;
     j->created_wall = j->updated_wall = j->acked_wall = c->wall;
     mark(j, m->busy, true);
@@ -152,7 +143,6 @@ void cluster_jobs_free(struct cluster *c)
         job_free(m->all.v[i]);
     mem_free(m->all.v);
     mem_free(m->running.v);
-    mem_free(c->receipts.v);
 }
 
 /* Ended jobs stay in the running list until the end of the step, so that loops over it may end any job. */
@@ -173,7 +163,7 @@ static void sweep(struct cluster_jobs *m)
 }
 
 /* Forgets the oldest of the jobs that ended in earlier steps. */
-static void trim_log(struct cluster *c)
+void cluster_jobs_cron(struct cluster *c)
 {
     struct cluster_jobs *m = &c->migrations;
     size_t ended = m->all.n - m->running.n, kept = 0;
@@ -181,7 +171,7 @@ static void trim_log(struct cluster *c)
         return;
     for (size_t i = 0; i < m->all.n; i++) {
         struct job *j = m->all.v[i];
-        if (ended > c->config.migration_log_max && !j->slots && !(c->me->master && replica_must_revoke(c, j))) {
+        if (ended > c->config.migration_log_max && !j->slots) {
             job_free(j);
             ended--;
         } else {
@@ -189,13 +179,6 @@ static void trim_log(struct cluster *c)
         }
     }
     m->all.n = kept;
-}
-
-void cluster_jobs_cron(struct cluster *c)
-{
-    trim_log(c);
-    if (c->slots_fail)
-        replica_doubt_failed_owners(c);
 }
 
 static struct job *job_by_id(const struct cluster *c, migration_id id)
@@ -256,11 +239,10 @@ struct migration_action *job_act(struct cluster *c, const struct job *j, enum mi
 void job_enter(struct cluster *c, struct job *j, enum migration_state state)
 {
     ASSERT(states[j->state].next & 1U << state);
-    trace(c, CLUSTER_TRACE_VERBOSE, "Slot migration %s: %s -> %s", j->name, log_name(j->state), log_name(state));
+    trace(c, CLUSTER_TRACE_VERBOSE, "Slot migration %s: %s -> %s", j->name, states[j->state].name, states[state].name);
     bool held = holds_writes(j), withheld = job_withholds(j);
     j->state = state;
     j->since = c->now;
-    c->record.jobs_changed = true;
     j->updated_wall = c->wall;
     j->waiting = j->overdue = false;
     mark_slots(c, j, held, withheld);
@@ -268,7 +250,6 @@ void job_enter(struct cluster *c, struct job *j, enum migration_state state)
 
 void job_sync(struct cluster *c, struct job *j)
 {
-    j->sync_offset = c->repl.offset;
     j->waiting = true;
     j->ticket = job_act(c, j, MIGRATION_SYNC)->ticket = ++c->migrations.last_ticket;
 }
@@ -308,56 +289,22 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
     mark(j, m->busy, false);
     mark(j, m->hidden, false);
     m->n_running--;
-    if (master && j->recorded && !(success && j->decided))
+    if (master && j->recorded)
         job_tell_finish(c, j, MIGRATION_REPLICATE, success);
     if (j->linked && j->ouro && !j->exports)
         job_tell_finish(c, j, MIGRATION_SEND, success);
     job_close(c, j);
-    if (!j->exports && !success)
+    JOB_EACH_SLOT(j, s)
+    if (j->keeps_copy && !success && slot_owner(c, s) != c->me)
+        move_set(&c->importing, s, slot_owner(c, s));
+    if (!j->exports && !success && !j->keeps_copy)
         target_drop_keys(c, j->slots);
-    else if (!j->exports && !c->ownership.live)
-        receipts_add(c, receipt_of(j));
-    if ((j->classic || (master && j->inherited)) && !j->exports && !success)
+    if ((j->classic || j->keeps_copy) && !j->exports && !success)
         save_durable(c); /* a restart must not delete the keys that MIGRATE may bring next */
-    else if (j->recorded && (j->exports || (master ? j->inherited : j->classic)))
+    else if (j->classic || j->inherited)
         save_later(c);
     log_end(c, j);
     job_act(c, j, MIGRATION_ENDED);
-}
-
-/* Makes the job's ranges match its bitmap. */
-static void update_ranges(struct job *j)
-{
-    j->ranges = mem_realloc(j->ranges, j->n_slots * sizeof *j->ranges);
-    j->n_ranges = j->n_slots = 0;
-    EACH_BIT(j->slots, s)
-    {
-        if (!s || !bit_get(j->slots, s - 1))
-            j->ranges[j->n_ranges++].first = (int)s;
-        j->ranges[j->n_ranges - 1].last = (int)s;
-        j->n_slots++;
-    }
-}
-
-bool job_narrow(struct cluster *c, struct job *j, const uint8_t *slots)
-{
-    struct cluster_jobs *m = &c->migrations;
-    uint8_t removed[WIRE_SLOTS];
-    for (size_t i = 0; i < WIRE_SLOTS; i++)
-        removed[i] = j->slots[i] & slots[i];
-    if (memcmp(removed, j->slots, WIRE_SLOTS) == 0)
-        return false;
-    EACH_BIT(removed, s)
-    {
-        bit_clear(j->slots, s);
-        bit_clear(m->busy, s);
-        bit_clear(m->hidden, s);
-    }
-    update_ranges(j);
-    target_drop_keys(c, removed);
-    j->may_be_stale |= !j->exports;
-    m->holds_changed = c->todo_served = true;
-    return true;
 }
 
 /* A target that is out of memory can fail before it has read the source's CAPA. To send the reason anyway, it relies on
@@ -375,13 +322,10 @@ void job_fail(struct cluster *c, struct job *j, const char *message)
 {
     if (j->state == MIGRATION_STATE_WAITING_FOR_ACK)
         recognize_source(c, j);
-    if (may_give_up(j)) {
+    if (may_give_up(j))
         job_end(c, j, MIGRATION_STATE_FAILED, message);
-        return;
-    }
-    job_close(c, j);
-    if (j->state == MIGRATION_STATE_GRANTED && !c->ownership.live)
-        resolve_begin(c, j);
+    else
+        job_close(c, j);
 }
 
 /* ---- events ---- */
@@ -400,9 +344,9 @@ const char *jobs_obstacle(const struct cluster *c, bool classic)
         return "ERR The node is shutting down";
     if (c->repl.follows)
         return "ERR The node has been promoted but is still loading its dataset";
-    if (!c->loaded || cluster_holds_back(c) || (c->ownership.live && !ownership_in_term(c)))
+    if (!c->loaded || cluster_holds_back(c) || (c->ownership.live && ownership_line(c) && !ownership_in_term(c)))
         return "ERR The node has just started and is not serving yet";
-    if (c->repl.strong.refuses || !(c->ownership.live ? ownership_can_commit : strong_may_delete)(c))
+    if (c->repl.strong.refuses || !ownership_can_commit(c))
         return "ERR The node is in strong mode and is not serving; see strong_reason in INFO replication";
     return NULL;
 }
@@ -482,15 +426,11 @@ static void take_link_event(struct cluster *c, const struct migration_event *e)
 /* A snapshot says nothing about jobs, so a replica that comes online is told about all of them again. */
 static void record_again(struct cluster *c)
 {
-    receipts_replicate(c);
-    orphans_replicate(c);
     EACH_JOB(c, j)
     {
         if (!j->recorded || j->state == MIGRATION_STATE_ON_MASTER)
             continue;
         job_record(c, j);
-        if (j->decided && !(j->resumed && j->state == MIGRATION_STATE_RESOLVING)) /* the restart may have lost keys */
-            job_tell_finish(c, j, MIGRATION_REPLICATE, true);
         if (j->ticket)
             job_sync(c, j); /* the new replica has passed the old offset without seeing the record */
     }
@@ -514,8 +454,6 @@ void cluster_jobs_event(struct cluster *c, const struct migration_event *e)
     case MIGRATION_PERSISTED:
         if (job_by_id(c, e->job))
             job_by_id(c, e->job)->persisting = false;
-        else if (e->ticket == c->possession.unsaved)
-            c->possession.unsaved = 0;
         return;
     case MIGRATION_SYNCED:
         EACH_JOB(c, j)
@@ -544,7 +482,7 @@ bool cluster_jobs_setslot(struct cluster *c, const struct cluster_command *cmd)
         return false;
     }
     if (n && node_is(n, CLUSTER_NODE_MASTER) && j->overdue && !c->ownership.live) {
-        resolve_by_operator(c, j, n);
+        source_conclude(c, j, n);
         reply_ok(c);
     } else {
         reply_error(c, j->exports ? "ERR Slot export in progress." : "ERR Slot import in progress.");
@@ -568,11 +506,12 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return j->exports ? "The target node was forgotten" : "The source node was forgotten";
     if (node_is(peer, CLUSTER_NODE_FAIL) && peer->fail_at >= j->heard_at)
         return j->exports ? "The target node has failed" : "The source node has failed";
-    /* The outcome is found by asking the master of the target's shard, so this node has to know who that is. */
-    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && (peer->master || node_successor(c, peer)))
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && peer->master)
         return "The target node is not known as the master of its shard";
-    if (c->ownership.live && j->state == MIGRATION_STATE_WAITING_TO_PAUSE && !j->ouro)
-        return "The target node does not use the ownership map";
+    if (c->repl.strong.on && protection_is_strong(peer) && cluster_map_is_blocked(c))
+        return "Slots move between shards in strong mode only with an ownership map; see DOCTOR";
+    if (j->waiting && c->now - j->since > election_timeout(c) + MAP_MS && handoff_awaits_map(c, j))
+        return "Timed out waiting for the ownership map; see cluster_ownership_map_status in CLUSTER INFO";
     if (cluster_hands_over(c))
         return "A manual failover is in progress";
     if (c->now < c->manual.paused_until) /* That replica may not know the job. */
@@ -597,6 +536,29 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
     return j->exports ? "Slots are no longer owned by myself" : "Slots are no longer owned by source node";
 }
 
+static void note_overdue(struct cluster *c, struct job *j)
+{
+    if (j->overdue || c->now - j->since < max_ms(2 * c->config.node_timeout_ms, OVERDUE_MIN_MS))
+        return;
+    j->overdue = c->migrations.holds_changed = true;
+    if (!c->ownership.live)
+        trace(c, CLUSTER_TRACE_WARNING,
+              "The outcome of slot migration %s is unknown because the shard of node %s does not answer, so its %u "
+              "slots are unavailable. If that shard is gone for good, run CLUSTER SETSLOT %d NODE %s on this node.",
+              j->name, j->peer, j->n_slots, j->ranges[0].first, c->me->name);
+}
+
+bool job_is_due(struct cluster *c, struct job *j)
+{
+    struct cluster_node *peer = node_find(c, j->peer);
+    if (!j->waiting || j->ticket || j->saving || j->persisting || !ownership_is_settled(c))
+        return false;
+    bool waits = handoff_awaits_map(c, j);
+    if (waits && !peer->n_probes && c->now - peer->proved_at > CRON_MS / 2)
+        probe(c, peer);
+    return !waits;
+}
+
 static void job_step(struct cluster *c, struct job *j)
 {
     const struct cluster_node *peer = node_find(c, j->peer);
@@ -609,12 +571,12 @@ static void job_step(struct cluster *c, struct job *j)
         job_send(c, j, "ACK");
         job_start_acks(c, j);
     }
+    if (job_withholds(j))
+        note_overdue(c, j);
     if (c->ownership.live && !may_give_up(j))
         return; /* The map decides (ownership/handoff.c). */
     if (j->state == MIGRATION_STATE_ON_MASTER)
         replica_step(c, j);
-    else if (j->state == MIGRATION_STATE_RESOLVING)
-        resolve_step(c, j);
     else if (j->exports)
         source_step(c, j);
     else
@@ -631,22 +593,11 @@ void cluster_jobs_step(struct cluster *c)
     struct cluster_jobs *m = &c->migrations;
     EACH_JOB(c, j)
     job_step(c, j);
-    if (!c->ownership.live)
-        barrier_step(c);
     sweep(m);
     ASSERT(m->running.n == m->n_running);
     if (m->holds_changed)
         job_act(c, NULL, MIGRATION_HOLDS);
     m->holds_changed = false;
-}
-
-msec_t cluster_jobs_deadline(const struct cluster *c)
-{
-    msec_t at = INT64_MAX;
-    EACH_JOB(c, j)
-    if (j->state == MIGRATION_STATE_RESOLVING)
-        at = min_ms(at, max_ms(j->ask_at, c->now + 1));
-    return at;
 }
 
 /* ---- queries ---- */
@@ -667,9 +618,6 @@ enum cluster_route cluster_jobs_route(const struct cluster *c, const struct clus
     }
     if (j->classic && !j->exports && !c->me->master && (q->asking || q->migrate))
         return CLUSTER_ROUTE_HOLD; /* the source has fallen back to MIGRATE, and the copy is about to be deleted */
-    bool replica_read = c->me->master == owner && ((q->readonly && !q->write) || q->shard_pubsub);
-    if (replica_read && j->exports && !j->decided)
-        return CLUSTER_ROUTE_SERVE;
     ret->node = owner;
     return CLUSTER_ROUTE_MOVED;
 }
@@ -695,6 +643,7 @@ static void view(const struct cluster *c, const struct job *j, struct migration_
         .exports = j->exports,
         .classic = j->classic,
         .ended = job_ended(j),
+        .overdue = j->overdue,
         .ouro = j->ouro,
         .created = j->created_wall,
         .updated = j->updated_wall,
@@ -729,9 +678,9 @@ migration_id migration_of_slot(const struct cluster *c, unsigned slot)
     return j ? j->id : 0;
 }
 
-bool migration_informs_replicas(const struct cluster *c)
+bool migration_may_restore(const struct cluster *c)
 {
-    return c->receipts.n || c->has_orphans;
+    return c->loaded && !c->me->master && !cluster_holds_back(c) && !c->repl.strong.needs_successor;
 }
 
 size_t migration_running(const struct cluster *c)

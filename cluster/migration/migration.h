@@ -10,12 +10,11 @@
  *   CONNECTED      ->    SEND ESTABLISH       ->    (reply: OK)              ESTABLISH binds the client to the job
  *   REPLY          ->    SEND CAPA, ACK; COPY       REPLICATE ESTABLISH      applies commands to the hidden slots
  *   COPIED         ->    SEND SNAPSHOT-EOF    ->    SYNC, PERSIST         -> SYNCED, PERSISTED
- *                        REPLICATE, SYNC      <-    SEND REQUEST-PAUSE
+ *                        SYNC                 <-    SEND REQUEST-PAUSE
  *   SYNCED         ->    DRAIN
  *   DRAINED        ->    HOLDS; SEND PAUSED   ->    SYNC                  -> SYNCED
  *                        HOLDS                <-    SEND REQUEST-FAILOVER
- *                        SEND FAILOVER-GRANTED ->   REPLICATE FINISH, SYNC -> SYNCED
- *                                                   CLUSTER_SAVE          -> CLUSTER_SAVED
+ *                        SEND FAILOVER-GRANTED ->   commits the move (ownership/handoff.c)
  *                        HOLDS, CLOSE, ENDED  <-    HOLDS, SEND FINISH, CLOSE, ENDED
  *
  * Keys are deleted by the ordinary CLUSTER_DROP_SLOT_KEYS action: on the source after a success, and on the target
@@ -69,7 +68,7 @@ enum migration_event_kind {
      * continues without the link. */
     MIGRATION_FAILED,
     MIGRATION_SYNCED,         /* answers SYNC: `ticket`, which also answers all lower tickets */
-    MIGRATION_PERSISTED,      /* answers PERSIST: its `job` and `ticket` */
+    MIGRATION_PERSISTED,      /* answers PERSIST: its `job` */
     MIGRATION_REPLICA_ONLINE, /* a replica has finished a full or partial sync: the machine repeats its REPLICATEs */
 };
 
@@ -110,7 +109,7 @@ enum migration_action_kind {
      * file has it as far as appendfsync promises. Without replicas, answer in the same event loop iteration. */
     MIGRATION_SYNC,
     /* Give PERSISTED once the imported keys would survive a power failure, or FAILED if they cannot be saved. If `job`
-     * is 0, nothing waits: take a snapshot soon, and answer only the latest such action. */
+     * is 0, nothing waits: take a snapshot soon, and do not answer. */
     MIGRATION_PERSIST,
     /* The import of `slot`, which SETSLOT has opened, is complete. Save its keys now if that is cheap. `job` is 0. */
     MIGRATION_SAVE_SLOT,
@@ -168,11 +167,10 @@ enum migration_state {
     MIGRATION_STATE_RECEIVING, /* "receiving-snapshot" */
     MIGRATION_STATE_WAITING_FOR_PAUSED,
     MIGRATION_STATE_REQUESTED,  /* "failover-requested" */
-    MIGRATION_STATE_COMMITTING, /* "failover-granted" */
-    MIGRATION_STATE_CLAIMING,   /* "failover-granted" */
+    MIGRATION_STATE_COMMITTING, /* "failover-granted": the masters are committing the move */
+    MIGRATION_STATE_CLAIMING,   /* "failover-granted": without a map, the claim is being saved */
     /* either */
     MIGRATION_STATE_ON_MASTER, /* "occurring-on-primary": this node is a replica */
-    MIGRATION_STATE_RESOLVING, /* "failover-granted": the link is gone, and the other nodes are asked for the outcome */
     MIGRATION_STATE_SUCCESS,
     MIGRATION_STATE_FAILED,
     MIGRATION_STATE_CANCELLED,
@@ -194,6 +192,7 @@ struct migration_view {
     bool exports;
     bool classic; /* started by CLUSTER SETSLOT */
     bool ended;
+    bool overdue; /* the outcome has been unknown for so long that its slots return errors */
     bool ouro;                      /* the other side has sent CAPA ouro; never known before COPY */
     msec_t created, updated, acked; /* wall clock, ms since 1970 */
     msec_t paused_ms;               /* source: how long writes were held, once that is over */
@@ -207,5 +206,3 @@ bool migration_find(const struct cluster *, migration_id, struct migration_view 
 /* The running job that moves this slot, or 0. */
 migration_id migration_of_slot(const struct cluster *, unsigned slot);
 size_t migration_running(const struct cluster *);
-/* Whether REPLICA_ONLINE is needed even without a job, to pass on receipts or slots without an owner. */
-bool migration_informs_replicas(const struct cluster *);

@@ -1,16 +1,12 @@
 /* Atomic slot migration on the source: it copies the slots, holds their writes, and grants them to the target.
  *
- * Until the grant, the source may give up at any time. After it, only the target's shard can decide the outcome, and
- * the source neither serves nor claims the slots until it knows that decision. Its successor must do the same, so the
- * job is saved and replicated first. That happens before writes are held, and so does not lengthen the pause. */
+ * Until the grant, the source may give up at any time. After it, the source neither serves nor claims the slots until
+ * it knows the outcome, from the ownership map or else from the target's shard. */
 #include "cluster/migration/migration_job.h"
 
 #include <stdio.h>
 
 #include "common/assert.h"
-
-#define FINISH_MS 1000 /* after the grant, how long the link may take to bring the outcome */
-#define TOOL_MS   3000 /* redis-cli expects a source to stay a master until it has sent SETSLOT NODE */
 
 /* ---- starting and canceling ---- */
 
@@ -21,6 +17,7 @@ static struct job *start(struct cluster *c, const struct cluster_node *target, c
     a->ip = arena_copy(&c->out->arena, bytes_of(address_ip(target), CLUSTER_IP)).p;
     a->port = cluster_client_port(c, target, c->config.tls_replication);
     j->linked = true;
+    j->owner_epoch = c->me->config_epoch;
     return j;
 }
 
@@ -68,8 +65,6 @@ static struct cluster_node *take_group(struct cluster *c, struct words *w, const
         reply_error(c, "ERR Target node can not be this node.");
     else if (node_is(target, CLUSTER_NODE_MASTER) && same_shard(target, c->me))
         reply_error(c, "ERR Target node is in the same shard as this node");
-    else if (node_is(target, CLUSTER_NODE_MASTER) && node_successor(c, target))
-        reply_error(c, "ERR Target node has been replaced by another master of its shard");
     else if (!*ret_may_weaken && protection_refusal(c, target))
         reply_error(c, "%s", protection_refusal(c, target));
     else
@@ -111,8 +106,7 @@ void source_start_classic(struct cluster *c, unsigned slot)
     const struct cluster_node *target = move_get(&c->migrating, slot);
     if (obstacle)
         return reply_error(c, "%s", obstacle);
-    if (!target || same_shard(target, c->me) || node_successor(c, target) || slot_owner(c, slot) != c->me ||
-        job_of_slot(c, slot))
+    if (!target || same_shard(target, c->me) || slot_owner(c, slot) != c->me || job_of_slot(c, slot))
         return reply_error(c, "ERR Slot %u is not open for a migration", slot);
     if (!target->proves && !target->protection)
         return reply_error(c, "ERR The target is not known to be an Ouro node");
@@ -140,6 +134,51 @@ void source_cancel(struct cluster *c, migration_id id)
         reply_error(c, "ERR No migrations ongoing");
 }
 
+/* ---- the outcome of a grant without a map ---- */
+
+static void resume(struct cluster *c, struct job *j, const char *message)
+{
+    job_end(c, j, MIGRATION_STATE_FAILED, message);
+    broadcast_pong(c, NULL);
+}
+
+void source_conclude(struct cluster *c, struct job *j, struct cluster_node *to)
+{
+    if (to == c->me) {
+        (void)epoch_bump(c); /* A failed target may have claimed the slots unheard. That claim must lose. */
+        return resume(c, j, "The target did not claim the slots");
+    }
+    JOB_EACH_SLOT(j, s)
+    if (slot_owner(c, s) == c->me)
+        claims_transfer(c, s, to);
+    job_end(c, j, MIGRATION_STATE_SUCCESS, "");
+}
+
+/* This node's epoch may have risen since the grant, so the claim of the target's shard counts with any epoch. */
+void cluster_jobs_claimed(struct cluster *c, struct cluster_node *n, const uint8_t *slots)
+{
+    EACH_JOB(c, j)
+    if (job_withholds(j) && job_is_peer(j, n) && n->proved_at >= j->since && bits_overlap(slots, j->slots))
+        source_conclude(c, j, n);
+}
+
+/* Silence proves nothing. The target's master has to answer after the time in which a target claims, and the other
+ * masters too, because the slots may have moved on. */
+static bool target_has_declined(struct cluster *c, const struct job *j)
+{
+    msec_t due = j->since + JOB_VALKEY_GRANT_MS;
+    bool has_spoken = !node_find(c, j->peer), all = c->now >= due;
+    for (size_t i = 0; i < c->n_nodes && c->now >= due; i++) {
+        struct cluster_node *n = c->nodes[i];
+        bool answered = n == c->me || n->proved_at >= due;
+        has_spoken |= answered && job_is_peer(j, n) && (!n->master || n->master == c->me || n->master->proved_at >= due);
+        all &= answered || n->master || node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE);
+        if (!answered && !n->n_probes)
+            probe(c, n);
+    }
+    return has_spoken && all;
+}
+
 /* ---- the link ---- */
 
 static void fail_with(struct cluster *c, struct job *j, const char *prefix, struct bytes text)
@@ -147,7 +186,7 @@ static void fail_with(struct cluster *c, struct job *j, const char *prefix, stru
     char message[JOB_MESSAGE_MAX];
     snprintf(message, sizeof message, "%s%.*s", prefix, (int)(text.n < 256 ? text.n : 256), text.n ? text.p : "");
     if (job_withholds(j) && !c->ownership.live)
-        source_resume(c, j, message);
+        resume(c, j, message);
     else
         job_fail(c, j, message);
 }
@@ -164,7 +203,7 @@ static void established(struct cluster *c, struct job *j, struct bytes reply)
 
 static void pause_writes(struct cluster *c, struct job *j)
 {
-    if (!has_lease(c)) { /* a replica may have replaced this node before it learned about the job */
+    if (!has_lease(c) || handoff_awaits_map(c, j)) { /* a replica may have replaced this node */
         j->waiting = true;
         return;
     }
@@ -205,34 +244,21 @@ void source_event(struct cluster *c, struct job *j, const struct migration_event
 static void prepare(struct cluster *c, struct job *j)
 {
     job_enter(c, j, MIGRATION_STATE_WAITING_TO_PAUSE);
-    if (c->ownership.live)
-        return job_sync(c, j);
-    moves_set_all(&c->arrived, j->slots, NULL); /* the node that they came from may now claim them rightly */
-    receipts_keep(c);
-    job_record(c, j);
     job_sync(c, j);
-    job_save(c, j);
-}
-
-static void grant(struct cluster *c, struct job *j)
-{
-    j->term = c->ownership.term;
-    ASSERT(j->recorded || j->term);
-    job_enter(c, j, MIGRATION_STATE_GRANTED);
-    job_send_grant(c, j);
-    if (j->classic)
-        c->record.stays_until = c->now + TOOL_MS;
 }
 
 /* The grant to a Valkey target cannot name an epoch. If this node has taken a new one during the job, the target has to
  * hear of it first. Otherwise, the target's claim would lose against what the other nodes remember about this node. */
-static void grant_once_epoch_is_known(struct cluster *c, struct job *j)
+static void grant(struct cluster *c, struct job *j)
 {
     struct cluster_node *target = node_find(c, j->peer);
-    if (j->ouro || c->me->config_epoch <= j->owner_epoch || c->me->config_epoch <= j->peer_epoch)
-        grant(c, j);
-    else if (!target->n_probes)
+    if (j->ouro || c->me->config_epoch == j->owner_epoch || target->proved_at > j->since) {
+        j->term = c->ownership.term;
+        job_enter(c, j, MIGRATION_STATE_GRANTED);
+        job_send_grant(c, j);
+    } else if (!target->n_probes) {
         probe(c, target);
+    }
 }
 
 /* An Ouro target sends FINISH FAILED only if its shard will never claim the slots. */
@@ -246,7 +272,7 @@ static bool take_finish(struct cluster *c, struct job *j, struct words w)
     else if (bytes_is(p.state, "SUCCESS") && j->term)
         j->decided = true; /* The map is on its way. */
     else if (bytes_is(p.state, "SUCCESS") && j->state == MIGRATION_STATE_GRANTED)
-        source_yield(c, j, job_peer_master(c, j));
+        source_conclude(c, j, node_find(c, j->peer));
     else
         return false;
     return true;
@@ -265,8 +291,7 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
 
 void source_step(struct cluster *c, struct job *j)
 {
-    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && j->waiting && !j->ticket && !j->saving && has_lease(c) &&
-        own_standing(c) != STANDING_UNSETTLED && (c->ownership.live || barrier_permits(c, j))) {
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && has_lease(c) && job_is_due(c, j)) {
         j->waiting = false;
         job_act(c, j, MIGRATION_DRAIN);
     }
@@ -275,26 +300,11 @@ void source_step(struct cluster *c, struct job *j)
         job_send_paused(c, j);
     }
     if (j->state == MIGRATION_STATE_PAUSED && j->requested)
-        grant_once_epoch_is_known(c, j);
+        grant(c, j);
     if (j->state != MIGRATION_STATE_GRANTED || j->term)
         return;
     if (!job_slots_of(c, j, c->me))
         job_end(c, j, MIGRATION_STATE_SUCCESS, ""); /* the claim has arrived on the cluster bus */
-    else if (c->now - j->since > FINISH_MS)
-        job_fail(c, j, "");
-}
-
-/* ---- outcomes ---- */
-
-void source_yield(struct cluster *c, struct job *j, struct cluster_node *to)
-{
-    job_end(c, j, MIGRATION_STATE_SUCCESS, "");
-    slots_give(c, j->slots, to);
-}
-
-void source_resume(struct cluster *c, struct job *j, const char *message)
-{
-    job_end(c, j, MIGRATION_STATE_FAILED, message);
-    save_durable(c);
-    broadcast_pong(c, NULL);
+    else if (target_has_declined(c, j) && has_lease(c))
+        source_conclude(c, j, c->me);
 }

@@ -109,16 +109,14 @@ static bool take_part(struct words *w, struct parts *p)
         return false;
     if (words_take(w, "NAME"))
         return !p->name[0] && name_copy(take(w), p->name);
-    if (words_take(w, "SOURCE") || words_take(w, "TARGET"))
+    if (words_take(w, "SOURCE"))
         return !p->node[0] && name_copy(take(w), p->node);
     if (words_take(w, "EPOCH"))
         return num_parse_u64(take(w), &p->epoch) && p->epoch <= EPOCH_MAX;
     if (words_take(w, "TERM"))
         return num_parse_u64(take(w), &p->term);
     if (words_take(w, "CAPA")) {
-        struct bytes capability = take(w);
-        p->ouro |= bytes_is(capability, "ouro");
-        p->classic |= bytes_is(capability, "classic");
+        p->classic |= bytes_is(take(w), "classic");
         return true;
     }
     struct bytes *text = words_take(w, "STATE") ? &p->state : words_take(w, "MESSAGE") ? &p->message : NULL;
@@ -243,36 +241,11 @@ void job_tell_finish(struct cluster *c, struct job *j, enum migration_action_kin
     }
 }
 
-void receipts_replicate(struct cluster *c)
-{
-    for (size_t i = 0; i < c->receipts.n && !c->me->master; i++) {
-        struct message m = compose(c, NULL, MIGRATION_REPLICATE, "RECEIPT", 0);
-        buf_clear(&c->text);
-        receipt_write(&c->receipts.v[i], &c->text);
-        add(&m, buf_cstr(&c->text));
-    }
-}
-
-void orphans_replicate(struct cluster *c)
-{
-    if (!c->has_orphans || c->me->master)
-        return;
-    for (unsigned s = next_orphan(c, 0); s < CLUSTER_SLOTS; s = next_orphan(c, s + 1)) {
-        struct message m = compose(c, NULL, MIGRATION_REPLICATE, "UNOWNED", 1);
-        add_number(&m, s);
-        while (s + 1 < CLUSTER_SLOTS && next_orphan(c, s + 1) == s + 1)
-            s++;
-        add_number(&m, s);
-    }
-}
-
 void job_record(struct cluster *c, struct job *j)
 {
-    struct message m = compose(c, j, MIGRATION_REPLICATE, j->exports ? "EXPORT" : "ESTABLISH", j->n_ranges);
-    add_pair(&m, j->exports ? "TARGET" : "SOURCE", j->peer);
+    struct message m = compose(c, j, MIGRATION_REPLICATE, "ESTABLISH", j->n_ranges);
+    add_pair(&m, "SOURCE", j->peer);
     add_job(&m, j);
-    if (j->exports && j->ouro)
-        add_pair(&m, "CAPA", "ouro");
     if (j->classic)
         add_pair(&m, "CAPA", "classic");
     j->recorded = true;

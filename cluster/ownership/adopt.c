@@ -1,10 +1,7 @@
 /* What a node does with a committed map: its term, its role, its slot table and its keys. */
 #include "cluster/machine.h"
 
-enum {
-    PAUSE_MS = 1000,
-    REPLIES_MS = 3000, /* for redis-cli to send SETSLOT NODE and get its replies */
-};
+enum { PAUSE_MS = 1000 };
 
 uint64_t cluster_map_version(const struct cluster *c)
 {
@@ -47,31 +44,6 @@ static struct cluster_node *make_master(struct cluster *c, const struct map_line
     return n;
 }
 
-static void follow(struct cluster *c, struct cluster_node *master)
-{
-    if (!master || c->me->master == master)
-        return;
-    trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
-          master->name);
-    c->master_changed_shard |= memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
-    become_replica_of(c, master, false);
-    memcpy(c->ownership.shard, c->me->shard, CLUSTER_NAME);
-    broadcast_pong(c, NULL);
-}
-
-/* A master joins the shard that has got its last slots. In strong mode, that discards the replies that it holds. */
-static void follow_heir(struct cluster *c)
-{
-    struct ownership *o = &c->ownership;
-    if (!o->heir[0] || c->now < o->follow_at)
-        return;
-    struct cluster_node *heir = node_find(c, o->heir);
-    bool is_idle = !c->me->master && !c->me->n_slots && !c->importing.n && !cluster_jobs_importing(c);
-    if (is_idle && c->config.allow_replica_migration && heir && !heir->master)
-        follow(c, heir);
-    o->heir[0] = '\0';
-}
-
 static void take_own_role(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
@@ -86,11 +58,9 @@ static void take_own_role(struct cluster *c)
         become_master(c);
         (void)make_master(c, line);
     } else if (line && !o->takeover && !o->strong.promoted && !(old && strcmp(old->name, line->master) == 0)) {
-        follow(c, make_master(c, line));
-    } else if (!line && old && old->master == c->me && strcmp(c->me->name, old->name) < 0) {
-        become_master(c); /* Two nodes without slots were replicas of each other. */
-    } else if (!line && old && old->master && old->master->master != old && old->master != c->me) {
-        follow(c, old->master);
+        follow_successor(c, make_master(c, line));
+    } else if (!line && old && old->master) {
+        follow_chain(c);
     }
     /* A replica's shard ID changes with that of its master, but its data does not. */
     bool has_moved = c->master_changed_shard && c->repl.strong.foreign_master; /* before this node had a map */
@@ -127,11 +97,21 @@ void ownership_fill_table(struct cluster *c)
     c->todo_state = c->todo_served = true;
 }
 
-/* `had` lists the slots of this shard in the previous table, and `granted` those that were expected to leave. Returns
- * a master that has got some of this master's slots. */
-static struct cluster_node *note_moved_slots(struct cluster *c, const uint8_t *had, const uint8_t *granted, bool keeps)
+/* As in Redis, an operator can discard a slot's keys by assigning it to a master with a higher epoch. */
+static bool is_discarded(const struct cluster *c, const struct ownership_map *old, unsigned slot)
 {
-    struct cluster_node *mine = c->me->master ? c->me->master : c->me, *heir = NULL;
+    const struct map_line *from = old ? map_owner(old, slot) : NULL;
+    const struct map_line *to = old ? map_naming(old, slot_owner(c, slot)->name) : NULL;
+    return from && to && to->epoch > from->epoch && !c->repl.strong.on && !move_get(&c->migrating, slot);
+}
+
+/* `had` lists the slots of this shard in the previous table, and `granted` those that were expected to leave. `old` is
+ * NULL unless a majority has committed this map. Returns whether this master has lost slots. */
+static bool note_moved_slots(struct cluster *c, const uint8_t *had, const uint8_t *granted, bool keeps,
+                             const struct ownership_map *old)
+{
+    const struct cluster_node *mine = c->me->master ? c->me->master : c->me;
+    bool has_lost = false;
     uint8_t changed[WIRE_SLOTS];
     slots_bitmap(c, mine, changed);
     for (size_t i = 0; i < WIRE_SLOTS; i++)
@@ -139,23 +119,14 @@ static struct cluster_node *note_moved_slots(struct cluster *c, const uint8_t *h
     EACH_BIT(changed, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
-        bool expected = bit_get(granted, s) || move_get(&c->migrating, s);
         c->ownership.strong.needed = owner == mine ? c->ownership.strong.needed : c->ownership.map->version;
+        if (owner && !same_shard(owner, c->me)) {
+            departure_note(c, s, owner, keeps && !bit_get(granted, s) && !is_discarded(c, old, s));
+            has_lost = mine == c->me;
+        }
         move_set(owner == mine ? &c->importing : &c->migrating, s, NULL);
-        if (!owner || same_shard(owner, c->me) || mine != c->me)
-            continue;
-        if (keeps && !expected && !heir)
-            trace(c, CLUSTER_TRACE_WARNING,
-                  "Slots starting at %u were assigned to %.40s without a migration. Their "
-                  "keys remain here until `ouro-slots fix` moves them.",
-                  s, owner->name);
-        if (keeps && !expected)
-            move_set(&c->importing, s, owner);
-        bit_set(c->ownership.stale, s);
-        c->ownership.any_stale = true;
-        heir = owner;
     }
-    return heir;
+    return has_lost;
 }
 
 /* ---- a new version ---- */
@@ -180,10 +151,8 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
 
     uint64_t term = o->named ? o->named->term : 0;
     bool is_new = term == o->next_term;
-    if (is_new && !o->term && o->live) {
-        memset(o->stale, 0xff, sizeof o->stale);
-        o->any_stale = true;
-    }
+    for (unsigned s = 0; s < CLUSTER_SLOTS && is_new && !o->term && o->live; s++)
+        departure_suspect(c, s);
     if (is_new && o->term && o->paused_term == o->term && !cluster_hands_over(c))
         c->manual.paused_until = 0;
     if (is_new || !o->live)
@@ -211,7 +180,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
           "Using version %llu of the ownership map%s.", (unsigned long long)m->version,
           is_forced ? ", which was forced without a majority of the masters" : "");
     if (is_first)
-        inference_stop(c);
+        memset(c->unclaimed, 0, WIRE_SLOTS);
     if (c->me->master && c->manual.master_offset >= 0 && old_line && (!line || line->term != old_line->term))
         manual_reset(c); /* The master's pause holds only in the term in which it began. */
     /* Two members can be promoted at once. The one that has not committed yields. */
@@ -220,20 +189,16 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
-    struct cluster_node *heir = note_moved_slots(c, had, granted, (had_term && o->term) || is_forced);
+    bool keeps = (had_term && o->term) || is_forced;
+    bool has_lost = note_moved_slots(c, had, granted, keeps, is_first || is_forced ? NULL : old);
     order_step(c, is_first ? NULL : old);
     map_free(old);
     /* A node that was not just elected may have restarted with less data than a replica, or been replaced since. */
     bool is_elected = stood && o->term, is_late = c->now - o->round.entered_at > c->config.node_timeout_ms / 2;
     if (c->me->n_slots && !had_slots && !had_term && (!is_elected || is_late))
         c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
-    if (heir) {
-        memcpy(o->heir, heir->name, sizeof o->heir);
-        o->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);
-        follow_heir(c);
-    }
     /* A vote saves the map that it is cast on, so other changes can wait. */
-    (is_first || heir || c->me->config_epoch != old_epoch ? save_durable : save_later)(c);
+    (is_first || has_lost || c->me->config_epoch != old_epoch ? save_durable : save_later)(c);
     if (m->ended)
         ownership_leave(c);
 }
@@ -244,17 +209,22 @@ void ownership_leave(struct cluster *c)
     if (!o->live)
         return;
     trace(c, CLUSTER_TRACE_WARNING, "The ownership map has ended. Slots are now assigned by config epochs.");
-    if (o->strong.promoted) { /* As a master without slots, it would write a slot record without any. */
+    if (o->takeover || o->strong.promoted) { /* It has to be elected again, under the other rules. */
         o->takeover = o->strong.promoted = false;
         take_own_role(c);
     }
+    if (c->election.state == ELECTION_STANDING)
+        election_stop(c);
     round_stop(c);
-    inference_resume(c);
+    handoff_leave(c);
+    if (!o->map->ended) /* A later version may have given those slots to this shard. */
+        c->departures = (struct departures){ 0 };
+    memset(c->imported, 0, WIRE_SLOTS);
+    o->why_none = NULL;
     o->left = (struct ownership_left){ o->map->id, o->map->version };
-    o->live = o->must_end = o->takeover = o->any_stale = false;
+    o->live = o->must_end = false;
     o->term = 0;
     o->named = NULL;
-    o->heir[0] = '\0';
     o->next_term = prng_u64(&c->rng) | 1;
     buf_clear(&o->drops);
     for (size_t i = 0; i < c->n_nodes; i++)
@@ -266,19 +236,6 @@ void ownership_leave(struct cluster *c)
 
 /* ---- each step ---- */
 
-static void delete_stale_keys(struct cluster *c)
-{
-    struct ownership *o = &c->ownership;
-    uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);
-    EACH_BIT(o->stale, s)
-    if (map_owner(o->map, s) && map_owner(o->map, s) != o->named && !move_get(&c->importing, s) &&
-        !bit_get(c->migrations.busy, s) && !bit_get(o->order.take, s))
-        bit_set(slots, s);
-    act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
-    memset(o->stale, 0, sizeof o->stale);
-    o->any_stale = false;
-}
-
 void ownership_start(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
@@ -288,8 +245,6 @@ void ownership_start(struct cluster *c)
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);
     o->pending_at = c->now;
     o->named = o->live ? map_naming(o->map, c->me->name) : NULL;
-    if (o->live)
-        inference_stop(c);
 }
 
 void ownership_step(struct cluster *c)
@@ -300,7 +255,6 @@ void ownership_step(struct cluster *c)
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
     if (c->loaded)
         take_own_role(c);
-    follow_heir(c);
     round_step(c);
     if (o->live)
         handoff_settle(c);
@@ -311,6 +265,4 @@ void ownership_step(struct cluster *c)
     /* A pause for CLUSTER FAILOVER ends only with the term. Without a majority, writes are refused instead. */
     if (o->paused_term == o->term && !c->lease.minority && c->manual.paused_until < c->now + PAUSE_MS)
         c->manual.paused_until = c->now + ((msec_t)2 * PAUSE_MS);
-    if (o->any_stale && !c->repl.loading && !cluster_holds_back(c) && ownership_can_commit(c))
-        delete_stale_keys(c);
 }

@@ -7,7 +7,7 @@
 #include "common/crc64.h"
 
 enum {
-    AGREED_MS = 2000, /* for which all nodes have to show the same table */
+    AGREED_MS = 2000, /* for which all nodes have to show the same table, if it has unassigned slots */
     STRAY_MS = 2000,  /* for a node with support to take the map */
 };
 
@@ -28,6 +28,16 @@ static bool knows_better(const struct cluster *c, const struct ownership_map *m)
     return false;
 }
 
+/* Nothing is under way that could change an owner without the map. A vote counts until its election has ended. */
+static bool is_idle(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i]->n_slots && c->nodes[i]->voted_at && c->now - c->nodes[i]->voted_at < election_timeout(c))
+            return false;
+    bool stands = c->election.state == ELECTION_ASKING || c->election.state == ELECTION_PROMOTING;
+    return !handoff_is_running(c) && !stands && !c->manual.end;
+}
+
 /* A voter takes a first map only if that was just founded for it, because it may have forgotten its votes.
  * A version from before it became a voter would lead it back to those. */
 bool founding_admits(struct cluster *c, const struct ownership_map *m)
@@ -36,7 +46,7 @@ bool founding_admits(struct cluster *c, const struct ownership_map *m)
     bool is_older = m->id == c->ownership.left.id && m->version < c->ownership.left.version;
     if (m->ended || is_older || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
         return false;
-    return inference_is_idle(c) && !knows_better(c, m);
+    return is_idle(c) && !knows_better(c, m);
 }
 
 /* Writes the slot table as the lines of a map, one for each range. */
@@ -59,28 +69,31 @@ static bool counts(const struct cluster *c, const struct cluster_node *n)
     return n != c->me && !node_is(n, CLUSTER_NODE_HANDSHAKE) && (n->n_slots || !node_is(n, CLUSTER_NODE_FAIL));
 }
 
+bool cluster_map_is_blocked(const struct cluster *c)
+{
+    bool blocked = !c->config.ownership_map;
+    for (size_t i = 0; i < c->n_nodes && !blocked && !c->ownership.live; i++)
+        blocked = counts(c, c->nodes[i]) && c->nodes[i]->proved_at && !(c->nodes[i]->ownership.support & WIRE_MAP_WANTED);
+    return blocked && !c->ownership.live;
+}
+
 /* Returns what keeps this node from announcing its table, or NULL. */
 static const char *obstacle(const struct cluster *c)
 {
+    if (cluster_map_is_blocked(c))
+        return "unsupported-node";
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         if (counts(c, n) && !(n->ownership.support & WIRE_MAP_WANTED))
-            return n->proved_at ? "unsupported-node" : "unreachable-node";
+            return "unreachable-node";
         if (n != c->me && n->n_slots && c->me->n_slots && same_shard(n, c->me))
             return "busy";
     }
     if (c->n_nodes < 2 || !c->slots_assigned)
         return "no-cluster";
-    bool has_open_slots = !c->me->master && (c->migrating.n || c->importing.n);
     bool may_be_replaced = (c->lease.earning && !c->lease.quiet) || c->lease.minority;
-    may_be_replaced |= c->me->n_slots && strong_is_unsettled(c);
-    return !c->loaded || may_be_replaced || has_open_slots || !inference_is_idle(c) ? "busy" : NULL;
-}
-
-bool cluster_map_is_blocked(const struct cluster *c)
-{
-    const char *why = c->config.ownership_map && !c->ownership.live ? c->ownership.why_none : NULL;
-    return why && strcmp(why, "unsupported-node") == 0;
+    may_be_replaced |= c->me->n_slots && !ownership_can_commit(c);
+    return !c->loaded || may_be_replaced || !is_idle(c) ? "busy" : NULL;
 }
 
 /* The founder is the owner of the lowest assigned slot. It needs answers from after the wait. */
@@ -89,7 +102,8 @@ static bool all_agree(struct cluster *c)
     struct ownership *o = &c->ownership;
     bool same = true, recent = true;
     o->agreed_since = o->agreed_since ? o->agreed_since : c->now;
-    msec_t due = o->agreed_since + AGREED_MS;
+    msec_t due = o->agreed_since + (c->slots_assigned == CLUSTER_SLOTS ? 0 : AGREED_MS);
+    msec_t pause = c->n_nodes <= SMALL_CLUSTER ? CRON_MS / 2 : AGREED_MS / 4;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         bool differs = n->ownership.said.digest != o->digest, is_old = n->proved_at < due;
@@ -97,7 +111,7 @@ static bool all_agree(struct cluster *c)
             continue;
         same &= !differs;
         recent &= !is_old;
-        if (!n->n_probes && (differs ? c->now - n->proved_at > AGREED_MS / 4 : is_old && c->now >= due))
+        if (!n->n_probes && (differs ? c->now - n->proved_at >= pause : is_old && c->now >= due))
             probe(c, n);
     }
     o->agreed_since = same ? o->agreed_since : 0;

@@ -2,7 +2,7 @@
  * replicas read the outcome from the map. A source withdraws its grant by committing a new term. */
 #include "cluster/migration/migration_job.h"
 
-enum { GRANT_MS = 1000, OVERDUE_MIN_MS = 4000 };
+enum { GRANT_MS = 1000 };
 
 static unsigned slots_in(const struct cluster *c, const struct job *j, const struct map_line *line)
 {
@@ -26,27 +26,12 @@ bool handoff_needs_term(const struct cluster *c)
     return false;
 }
 
-/* Ends an import, on the target or on one of its replicas. */
-void handoff_finished(struct cluster *c, struct job *j, bool success)
-{
-    if (success && j->classic && c->me->master)
-        possession_save_slot(c, (unsigned)j->ranges[0].first);
-    if (success && c->config.persistence == CLUSTER_PERSISTENCE_SNAPSHOTS)
-        job_act(c, NULL, MIGRATION_PERSIST)->ticket = ++c->migrations.last_ticket;
-    if (success && j->state == MIGRATION_STATE_COMMITTING)
-        job_enter(c, j, MIGRATION_STATE_CLAIMING);
-    job_end(c, j, success ? MIGRATION_STATE_SUCCESS : MIGRATION_STATE_FAILED,
-            success ? "" : "The import ended before the slots were moved");
-}
-
 static void settle_export(struct cluster *c, struct job *j)
 {
     if (!slots_in(c, j, ownership_line(c)))
         job_end(c, j, MIGRATION_STATE_SUCCESS, "");
     else if (j->term != c->ownership.term)
         job_end(c, j, MIGRATION_STATE_FAILED, "The target did not take the slots in time");
-    else if (!j->overdue && c->now - j->since > max_ms(2 * c->config.node_timeout_ms, OVERDUE_MIN_MS))
-        j->overdue = c->migrations.holds_changed = true;
 }
 
 /* A move is proposed only while it is possible, so none is pending once the current map rules it out. A job from the
@@ -61,18 +46,43 @@ void handoff_settle(struct cluster *c)
             settle_export(c, j);
         else if (is_inherited ? in_term && !cluster_holds_back(c) && !c->repl.follows
                               : commits && (!in_term || !handoff_may_move(c, j)))
-            handoff_finished(c, j, slots_in(c, j, ownership_line(c)) > 0);
-        else if (!is_inherited && !in_term)
+            target_finished(c, j, slots_in(c, j, ownership_line(c)) > 0);
+        else if (!is_inherited && !in_term && ownership_line(c))
             job_end(c, j, MIGRATION_STATE_FAILED, "This node is no longer the master of its shard");
     }
 }
 
-/* A full sync skips the end of a job, and a master that restarts forgets its imports. */
-void handoff_heard(struct cluster *c)
+/* A job waits for a map that is about to begin or end, and for the first term of a new master. */
+bool handoff_awaits_map(const struct cluster *c, const struct job *j)
 {
-    const struct cluster_node *master = c->me->master;
-    bool is_idle = !(master->ownership.said.flags & NOTE_IMPORTS) && c->repl.link_up;
+    const struct cluster_node *peer = node_find(c, j->peer);
+    bool peer_has_map = peer && peer->ownership.support & WIRE_MAP_LIVE;
+    return c->ownership.live ? !peer_has_map || !ownership_in_term(c) : peer_has_map || !cluster_map_is_blocked(c);
+}
+
+static bool has_paused(const struct job *j)
+{
+    return j->state >= (j->exports ? MIGRATION_STATE_PAUSED : MIGRATION_STATE_REQUESTED) &&
+           j->state != MIGRATION_STATE_ON_MASTER;
+}
+
+bool handoff_is_running(const struct cluster *c)
+{
     EACH_JOB(c, j)
-    if (master->n_probes && master->probes[0].at > j->since && (is_idle || slots_in(c, j, ownership_line(c))))
-        handoff_finished(c, j, slots_in(c, j, ownership_line(c)) > 0);
+    if (has_paused(j))
+        return true;
+    return false;
+}
+
+/* The commit that ends a map also decides every move. Without it, the source asks the target, which keeps its copy. */
+void handoff_leave(struct cluster *c)
+{
+    bool is_decided = c->ownership.map->ended;
+    EACH_JOB(c, j)
+    {
+        j->term = 0;
+        j->keeps_copy |= !is_decided && j->state == MIGRATION_STATE_COMMITTING;
+        if (has_paused(j) && (is_decided || j->state != MIGRATION_STATE_GRANTED))
+            job_end(c, j, MIGRATION_STATE_FAILED, "The ownership map has ended");
+    }
 }

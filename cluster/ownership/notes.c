@@ -102,8 +102,8 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
         round_answer(c, n, f, proposal);
     else
         round_heard(c, n, proposal);
-    if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG)
-        handoff_heard(c);
+    if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG && n->n_probes)
+        cluster_jobs_master_answered(c, n->probes[0].at);
     if (n == c->me->master && n->ownership.said.term && f->mflags[0] & WIRE_PAUSED)
         manual_told_offset(c, (int64_t)f->offset, f->lineage);
     const struct ownership_map *m = c->ownership.map;

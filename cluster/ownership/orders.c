@@ -37,7 +37,7 @@ void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd
     unsigned slot = (unsigned)cmd->slot;
     const struct cluster_node *owner = slot_owner(c, slot);
     if (n == c->me && (owner != n || c->ownership.order.since)) {
-        possession_save_slot(c, slot);
+        cluster_jobs_save_slot(c, slot);
         order_slot(c, slot, true);
     } else if (n == owner) {
         move_set(&c->importing, slot, NULL);

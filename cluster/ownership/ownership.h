@@ -60,8 +60,6 @@ struct ownership_strong {
     uint8_t listed[WIRE_SLOTS]; /* and the slots that it must not read */
     uint64_t needed;            /* the version in which this master last got a term or lost slots */
     bool promoted;              /* replication has made this node the master, and the map does not say so yet */
-    bool has_record;            /* the shard still has a slot record from before the map */
-    uint64_t cleared_in;        /* the incarnation that has asked for its removal */
     msec_t promote_at;
 };
 
@@ -83,8 +81,7 @@ struct ownership {
     char shard[CLUSTER_NAME];     /* whose data this node has */
     uint64_t term, next_term;     /* the one that this process holds, or 0; the one that it would commit */
     uint64_t paused_term;         /* in which this master has paused for CLUSTER FAILOVER */
-    uint8_t stale[WIRE_SLOTS];    /* it deletes its keys in those of these slots that another shard owns */
-    bool any_stale, takeover, must_end;
+    bool takeover, must_end;
     struct map_position skipped; /* a failed replica has no more than this of an import by MIGRATE */
     struct buf drops;            /* the IDs of forgotten masters whose lines are to be removed */
     struct ownership_order {     /* what operators' commands are waiting for */
@@ -93,8 +90,6 @@ struct ownership {
         msec_t since;   /* 0: there is no order */
     } order;
 
-    char heir[CLUSTER_NAME + 1]; /* the master that last got slots of this one; see follow_heir */
-    msec_t follow_at;
     struct ownership_strong strong;
     uint64_t digest;
     msec_t agreed_since; /* the founder has seen `digest` on all nodes since then, or 0 */
@@ -144,6 +139,7 @@ void ownership_step(struct cluster *);
 void ownership_watch_replication(struct cluster *, const struct cluster_repl *before); /* before the event */
 void ownership_tell_members(struct cluster *);                                         /* at the end of a step */
 bool ownership_can_commit(const struct cluster *); /* always true outside strong mode */
+bool ownership_is_settled(const struct cluster *); /* likewise; the members know which slots may leave */
 bool ownership_member_may_read(const struct cluster *, unsigned slot);
 
 /* ---- founding.c, orders.c, handoff.c ---- */
@@ -157,5 +153,6 @@ void order_step(struct cluster *, const struct ownership_map *old);       /* `ol
 bool handoff_may_move(const struct cluster *, const struct job *);
 bool handoff_needs_term(const struct cluster *); /* a grant has to be withdrawn */
 void handoff_settle(struct cluster *);           /* ends the jobs that the map has decided */
-void handoff_heard(struct cluster *);            /* this replica's master has answered */
-void handoff_finished(struct cluster *, struct job *, bool success);
+void handoff_leave(struct cluster *);            /* ends the jobs that depend on the map */
+bool handoff_awaits_map(const struct cluster *, const struct job *); /* the two sides do not follow the same rules yet */
+bool handoff_is_running(const struct cluster *);                     /* writes are paused for some job */

@@ -25,14 +25,11 @@ bool ownership_can_commit(const struct cluster *c)
     return !applies(c) || (c->repl.strong.has_committed && c->repl.leased);
 }
 
-enum node_standing ownership_standing(const struct cluster *c)
+bool ownership_is_settled(const struct cluster *c)
 {
     const struct ownership_strong *s = &c->ownership.strong;
-    if (!applies(c))
-        return STANDING_PLAIN;
-    bool is_told = !s->has_record && bytes_eq(buf_bytes(&s->wanted), buf_bytes(&s->line));
-    bool settled = ownership_in_term(c) && c->repl.strong.committed && c->repl.leased && is_told;
-    return settled ? STANDING_SETTLED : STANDING_UNSETTLED;
+    bool is_told = bytes_eq(buf_bytes(&s->wanted), buf_bytes(&s->line));
+    return !applies(c) || (c->repl.strong.committed && c->repl.leased && is_told);
 }
 
 /* ---- the line ---- */
@@ -70,11 +67,12 @@ bool ownership_member_may_read(const struct cluster *c, unsigned slot)
 {
     const struct ownership_strong *s = &c->ownership.strong;
     const struct ownership_map *m = c->ownership.map;
-    return !c->repl.strong.on || (!c->repl.strong.refuses && s->id == m->id && m->version >= s->version &&
-                                  !bit_get(s->listed, slot) && !move_get(&c->migrating, slot));
+    if (!c->repl.strong.on)
+        return true;
+    return c->ownership.live && !c->repl.strong.refuses && s->id == m->id && m->version >= s->version &&
+           !bit_get(s->listed, slot) && !move_get(&c->migrating, slot);
 }
 
-/* A slot record from before the map is removed, because it would be outdated when the map ends. */
 void ownership_tell_members(struct cluster *c)
 {
     struct ownership_strong *s = &c->ownership.strong;
@@ -83,11 +81,8 @@ void ownership_tell_members(struct cluster *c)
         return;
     if (c->ownership.live)
         write_line(c, &s->wanted);
-    if (c->ownership.live && s->has_record && s->cleared_in != c->repl.incarnation)
-        act(c, CLUSTER_RECORD_SLOTS)->record = BYTES("");
-    s->cleared_in = c->ownership.live && s->has_record ? c->repl.incarnation : 0;
     if (!bytes_eq(buf_bytes(&s->wanted), c->repl.map_line))
-        act(c, CLUSTER_TELL_MEMBERS)->record = arena_copy(&c->out->arena, buf_bytes(&s->wanted));
+        act(c, CLUSTER_TELL_MEMBERS)->map_line = arena_copy(&c->out->arena, buf_bytes(&s->wanted));
 }
 
 /* ---- roles ---- */
@@ -108,13 +103,12 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
 {
     struct ownership *o = &c->ownership;
     struct cluster_strong *s = &c->repl.strong;
-    o->strong.has_record = c->repl.record.n > 0;
-    c->repl.record = BYTES("");
-    c->repl.record_version = UINT64_MAX; /* so that the record is read again when the map ends */
     if (!bytes_eq(c->repl.map_line, buf_bytes(&o->strong.line)))
         read_line(&o->strong, c->repl.map_line);
     if (!s->on)
         return;
+    if (!o->live)
+        return repeat_promotion(c);
     bool is_forced =
         !s->replica && before->strong.on && c->repl.incarnation && c->repl.incarnation != before->incarnation;
     is_forced &= c->repl.strong_shard.number >> 32 || before->strong.refuses;
@@ -122,7 +116,6 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
         trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Asking the masters to confirm it.");
         o->takeover = c->election.state == ELECTION_PROMOTING && !c->election.epoch;
         o->strong.promoted = true;
-        cluster_jobs_history_renamed(c, before->id);
         become_master(c);
         broadcast_pong(c, NULL);
     }
@@ -133,7 +126,5 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
     s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
     if (c->me->master || s->needs_successor)
         o->takeover = o->strong.promoted = false;
-    if (s->replica)
-        o->strong.cleared_in = 0;
     repeat_promotion(c);
 }

@@ -88,7 +88,7 @@ const struct config_row cluster_rows[] = {
     INT("cluster-announce-tls-port", announce_tls_port, "0", 0, 65535, TELLS),
     ENUM("cluster-preferred-endpoint-type", preferred_endpoint_type, "ip", endpoint_words, TELLS),
     BOOL("cluster-auto-placement", auto_placement, "no"),
-    BOOL("cluster-ownership-map", ownership_map, "no", .apply = APPLY_CLUSTER),
+    BOOL("cluster-ownership-map", ownership_map, "yes", .apply = APPLY_CLUSTER),
     BOOL("cluster-auto-balance", auto_balance, "no"),
     ENUM("cluster-auto-balance-by", auto_balance_by, "memory", balance_words),
     INT("cluster-auto-balance-threshold", auto_balance_threshold, "10", 1, 1000),

@@ -160,7 +160,7 @@ static void do_send(struct cluster_driver *d, const struct cluster_action *a)
 /* Written at the end of the turn; until then nothing is said that may rely on it. */
 static void do_save(struct cluster_driver *d, const struct cluster_action *a)
 {
-    nodes_file_put(d->nodes_conf, a->save.bytes, a->save.migrations, a->save.durable);
+    nodes_file_put(d->nodes_conf, a->save.bytes, a->save.durable);
     bus_hold(d->bus);
 }
 
@@ -250,7 +250,6 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_FOLLOW:
     case CLUSTER_PROMOTE:
     case CLUSTER_LEAVE_SHARD:
-    case CLUSTER_RECORD_SLOTS:
     case CLUSTER_TELL_MEMBERS:
     case CLUSTER_SHARD_EXISTS:
     case CLUSTER_WITNESS_HEARD:
@@ -275,6 +274,11 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
 
 /* ---- steps ---- */
 
+static bool has_keys(const void *keyspace, unsigned slot)
+{
+    return ks_slot_size(keyspace, slot) > 0;
+}
+
 static void step(struct cluster_driver *d, struct cluster_event *e)
 {
     ASSERT(!d->performing);
@@ -286,6 +290,8 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     struct driver_activity activity = drivers_activity(d->node);
     e->repl.writes_pending = activity.migrates_keys || activity.drops_keys || activity.runs_transactions;
     e->repl.leaving = activity.shuts_down;
+    e->repl.has_keys = has_keys;
+    e->repl.dataset = node_keyspace(d->node);
     d->slots_cached = false;
     cluster_actions_clear(&d->actions);
     cluster_step(d->machine, e, &d->actions);
@@ -430,8 +436,6 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     if (nodes_file_waits(d->nodes_conf)) {
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
-    } else if (nodes_file_tidy(d->nodes_conf, now_ms(d))) {
-        look_for_hole(d);
     }
     if (nodes_file_waits(d->nodes_conf) || d->heard_n)
         return 0; /* hearing of it had consequences: they are saved at the end of the next turn */

@@ -56,9 +56,8 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     struct strong_fence fence = repl_strong_fence(repl);
     s->incarnation = fence.incarnation;
     s->leased = fence.lease_until > now;
-    s->record = record.text;
     s->map_line = record.map_line;
-    s->record_version = record.version;
+    s->map_line_version = record.version;
     s->strong_shard = (struct cluster_strong_shard){ record.shard, record.number };
     s->needs_votes = record.needs_votes;
     s->witnesses_n = record.witnesses_n;
@@ -88,7 +87,7 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
     bool loaded = memory->state.loading && !cluster_is_replica(cluster) && !repl_defers_role_change(repl);
     return moved || loaded || repl_link_up(repl) != memory->state.link_up ||
            repl_wants_failover(repl) != memory->state.master_lost ||
-           record.version != memory->state.record_version ||
+           record.version != memory->state.map_line_version ||
            memcmp(&strong, &memory->state.strong, sizeof strong) != 0;
 }
 
@@ -127,11 +126,8 @@ bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
     case CLUSTER_LEAVE_SHARD:
         *ret = (struct repl_event){ .kind = REPL_STRONG_RESET };
         return true;
-    case CLUSTER_RECORD_SLOTS:
-        *ret = (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = a->record };
-        return true;
     case CLUSTER_TELL_MEMBERS:
-        *ret = (struct repl_event){ .kind = REPL_STRONG_MAP, .text = a->record };
+        *ret = (struct repl_event){ .kind = REPL_STRONG_MAP, .text = a->map_line };
         return true;
     case CLUSTER_SHARD_EXISTS:
         *ret = (struct repl_event){ .kind = REPL_STRONG_EXISTS, .n = a->strong_shard.id,

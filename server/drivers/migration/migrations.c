@@ -140,17 +140,15 @@ bool slot_jobs_conceals(struct node *node, unsigned slot)
            (cluster_importing_from(j->machine, slot) && cluster_serves(migration_hidden(j->machine), slot));
 }
 
-static enum guard_holds holds_of(enum migration_state state)
+static enum guard_holds holds_of(const struct migration_view *v)
 {
-    switch (state) {
+    switch (v->state) {
     case MIGRATION_STATE_PAUSED:
     case MIGRATION_STATE_GRANTED:
     case MIGRATION_STATE_REQUESTED:
     case MIGRATION_STATE_COMMITTING:
     case MIGRATION_STATE_CLAIMING:
-        return GUARD_HOLDS_SCRIPTS;
-    case MIGRATION_STATE_RESOLVING:
-        return GUARD_HOLDS_FLUSH;
+        return v->overdue ? GUARD_HOLDS_FLUSH : GUARD_HOLDS_SCRIPTS;
     default:
         return GUARD_HOLDS_SLOTS;
     }
@@ -179,8 +177,8 @@ static void update_holds(struct slot_jobs *j)
         struct migration_view v;
         migration_at(j->machine, i, &v);
         left -= !v.ended;
-        if (!v.ended && holds_of(v.state) > holds)
-            holds = holds_of(v.state);
+        if (!v.ended && holds_of(&v) > holds)
+            holds = holds_of(&v);
     }
     if (holds == guard_holds(dispatch_guard(dispatch)) && !j->holds_changed)
         return;
@@ -326,8 +324,6 @@ usec_t slot_jobs_turn(struct slot_jobs *j)
 {
     usec_t next = slot_durability_turn(j), release = slot_classic_turn(j);
     next = release < next ? release : next;
-    if (migration_informs_replicas(j->machine))
-        watch_replicas(j);
     if (!j->wants_turn && list_empty(&j->links) && !j->trim.slots_n && !migration_running(j->machine))
         return next;
     j->wants_turn = false;

@@ -31,7 +31,7 @@ struct slot_durability {
     struct slot_files files;
     uint64_t saved;                  /* the changes in the snapshot for which `files` was last checked */
     usec_t snapshot_at, snapshot_by; /* of the snapshot that follows imports; the first is 0 if none is due */
-    uint64_t changes, ticket;        /* that this snapshot must have, and answers */
+    uint64_t changes;                /* that this snapshot must have */
     struct buf senders;              /* the IDs of the clients whose RESTORE-ASKING is not on disk yet */
 };
 

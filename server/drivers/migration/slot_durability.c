@@ -10,7 +10,6 @@
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
 #include "server/disk/saving.h"
-#include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/request/published.h"
 
@@ -77,7 +76,6 @@ void slot_durability_perform(struct slot_jobs *j, struct slot_link *l, const str
     if (a->kind == MIGRATION_SAVE_SLOT) {
         (void)write_slot_file(j, a->slot);
     } else if (!a->job) {
-        j->durability.ticket = a->ticket;
         plan_snapshot(j);
     } else if (l && migration_find(j->machine, a->job, &v)) {
         bool written = v.classic && v.n_slots == 1 && write_slot_file(j, (unsigned)v.ranges[0].first);
@@ -205,11 +203,8 @@ usec_t slot_durability_turn(struct slot_jobs *j)
     if (!d->snapshot_at || now < d->snapshot_at)
         return next; /* the cluster's timer is precise enough */
     d->snapshot_by = now + POSTPONED_MAX_US;
-    if (snapshot_has(j->node, d->changes)) {
+    if (snapshot_has(j->node, d->changes))
         d->snapshot_at = 0;
-        (void)cluster_driver_migration(node_cluster(j->node),
-                                       &(struct migration_event){ MIGRATION_PERSISTED, .ticket = d->ticket }, NULL);
-    }
     return next;
 }
 

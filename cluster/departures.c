@@ -1,0 +1,91 @@
+/* What follows when slots leave this shard, with or without an ownership map: their keys are deleted or kept for a
+ * repair, and a master that has no slots left joins the shard that has got them. */
+#include "cluster/machine.h"
+
+/* In strong mode, a master that leaves its shard discards the replies that it holds. This gives redis-cli the time to
+ * send SETSLOT NODE and get its replies. */
+enum { REPLIES_MS = 3000 };
+
+void departure_suspect(struct cluster *c, unsigned slot)
+{
+    bit_set(c->departures.stale, slot);
+    c->departures.at = max_ms(c->now, 1);
+}
+
+static bool may_have_keys(const struct cluster *c, unsigned slot)
+{
+    return !c->loaded || c->repl.loading || !c->repl.has_keys || c->repl.has_keys(c->repl.dataset, slot);
+}
+
+void departure_note(struct cluster *c, unsigned slot, struct cluster_node *owner, bool keeps)
+{
+    struct departures *d = &c->departures;
+    departure_suspect(c, slot);
+    if (c->me->master)
+        return;
+    if (keeps && may_have_keys(c, slot)) {
+        if (!c->importing.n)
+            trace(c, CLUSTER_TRACE_WARNING,
+                  "Slots starting at %u were assigned to %.40s without a migration. Their "
+                  "keys remain here until `ouro-slots fix` moves them.",
+                  slot, owner->name);
+        move_set(&c->importing, slot, owner);
+        save_durable(c);
+    }
+    memcpy(d->heir, owner->name, sizeof d->heir);
+    d->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);
+}
+
+static void follow_heir(struct cluster *c)
+{
+    struct cluster_node *heir = node_find(c, c->departures.heir);
+    bool is_idle = !c->me->master && !c->me->n_slots && !c->importing.n && !cluster_jobs_importing(c);
+    if (is_idle && c->config.allow_replica_migration && heir && !heir->master && !claims_shard_owner(c, c->me))
+        follow_successor(c, heir);
+    c->departures.heir[0] = '\0';
+}
+
+static bool is_foreign(const struct cluster *c, unsigned slot)
+{
+    const struct ownership *o = &c->ownership;
+    if (o->live)
+        return map_owner(o->map, slot) && map_owner(o->map, slot) != o->named && !bit_get(o->order.take, slot);
+    return slot_owner(c, slot) && !same_shard(slot_owner(c, slot), c->me);
+}
+
+/* Outdated copies could overwrite newer values through `redis-cli --cluster fix`, or reappear if the slot returns. */
+static void delete_stale_keys(struct cluster *c)
+{
+    uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);
+    EACH_BIT(c->departures.stale, s)
+    if (is_foreign(c, s) && !move_get(&c->importing, s) && !bit_get(c->migrations.busy, s))
+        bit_set(slots, s);
+    act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
+}
+
+/* A master that has just started writes nothing until it is known that no replica has newer data. */
+static bool may_delete(const struct cluster *c)
+{
+    return node_is(c->me, CLUSTER_NODE_MASTER) && (!c->ownership.live || ownership_in_term(c)) && c->loaded &&
+           !c->repl.loading && !cluster_holds_back(c) && ownership_can_commit(c);
+}
+
+/* A replica that is in sync well after the departure has applied its master's deletions. */
+static bool has_followed(const struct cluster *c)
+{
+    return c->me->master && c->repl.link_up && c->repl.heard - c->departures.at > c->config.node_timeout_ms &&
+           c->repl.offset >= c->me->master->offset;
+}
+
+void departures_step(struct cluster *c)
+{
+    struct departures *d = &c->departures;
+    if (d->heir[0] && c->now >= d->follow_at)
+        follow_heir(c);
+    if (!d->at || !(may_delete(c) || has_followed(c)))
+        return;
+    if (!c->me->master)
+        delete_stale_keys(c);
+    memset(d->stale, 0, sizeof d->stale);
+    d->at = 0;
+}
