@@ -569,7 +569,7 @@ void claims_update(struct cluster *, const struct frame *, bool is_trusted); /* 
 void claims_tell_owner(struct cluster *, struct cluster_node *to, const struct cluster_node *owner); /* sends one */
 bool claim_is_known(const struct cluster *, const struct cluster_node *, const struct frame *); /* it changes nothing */
 void claims_transfer(struct cluster *, unsigned slot, struct cluster_node *to); /* slot_assign and its consequences */
-struct cluster_node *claims_shard_owner(const struct cluster *, const struct cluster_node *); /* another node, or NULL */
+struct cluster_node *claims_shard_owner(const struct cluster *, const struct cluster_node *); /* not itself */
 void claims_cron(struct cluster *);
 
 /* ---- departures.c ---- */

@@ -1,5 +1,5 @@
-/* Earlier releases kept the state of slot migrations in a file next to nodes.conf. A node that finds this file reads it,
- * and removes it once nodes.conf has been saved. */
+/* Earlier releases kept the state of slot migrations in a file next to nodes.conf. A node that finds this file reads
+ * it, and removes it once nodes.conf has been saved. */
 #pragma once
 
 #include "cluster/cluster.h"

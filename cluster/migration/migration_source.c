@@ -171,7 +171,8 @@ static bool target_has_declined(struct cluster *c, const struct job *j)
     for (size_t i = 0; i < c->n_nodes && c->now >= due; i++) {
         struct cluster_node *n = c->nodes[i];
         bool answered = n == c->me || n->proved_at >= due;
-        has_spoken |= answered && job_is_peer(j, n) && (!n->master || n->master == c->me || n->master->proved_at >= due);
+        bool master_answered = !n->master || n->master == c->me || n->master->proved_at >= due;
+        has_spoken |= answered && master_answered && job_is_peer(j, n);
         all &= answered || n->master || node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE);
         if (!answered && !n->n_probes)
             probe(c, n);

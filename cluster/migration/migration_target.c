@@ -116,7 +116,8 @@ static bool take_grant(struct cluster *c, struct job *j, struct words w)
     else if (p.term)
         job_enter(c, j, MIGRATION_STATE_COMMITTING);
     else if (c->now - j->handoff_at > CLAIM_MS || !has_lease(c))
-        job_end(c, j, MIGRATION_STATE_FAILED, "The slots were granted too late to claim them before the source resumes");
+        job_end(c, j, MIGRATION_STATE_FAILED,
+                "The slots were granted too late to claim them before the source resumes");
     else
         claim(c, j, p.epoch);
     return true;

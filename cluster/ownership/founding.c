@@ -72,8 +72,10 @@ static bool counts(const struct cluster *c, const struct cluster_node *n)
 bool cluster_map_is_blocked(const struct cluster *c)
 {
     bool blocked = !c->config.ownership_map;
-    for (size_t i = 0; i < c->n_nodes && !blocked && !c->ownership.live; i++)
-        blocked = counts(c, c->nodes[i]) && c->nodes[i]->proved_at && !(c->nodes[i]->ownership.support & WIRE_MAP_WANTED);
+    for (size_t i = 0; i < c->n_nodes && !blocked && !c->ownership.live; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        blocked = counts(c, n) && n->proved_at && !(n->ownership.support & WIRE_MAP_WANTED);
+    }
     return blocked && !c->ownership.live;
 }
 

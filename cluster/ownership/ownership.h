@@ -154,5 +154,5 @@ bool handoff_may_move(const struct cluster *, const struct job *);
 bool handoff_needs_term(const struct cluster *); /* a grant has to be withdrawn */
 void handoff_settle(struct cluster *);           /* ends the jobs that the map has decided */
 void handoff_leave(struct cluster *);            /* ends the jobs that depend on the map */
-bool handoff_awaits_map(const struct cluster *, const struct job *); /* the two sides do not follow the same rules yet */
+bool handoff_awaits_map(const struct cluster *, const struct job *); /* the two sides follow different rules */
 bool handoff_is_running(const struct cluster *);                     /* writes are paused for some job */
