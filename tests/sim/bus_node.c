@@ -3,14 +3,12 @@
 
 #include <stdio.h>
 
-#include "cluster/migration/migration_file.h"
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/drivers/cluster/cluster_repl.h"
 #include "tests/sim/addresses.h"
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/map_checks.h"
-#include "tests/sim/migration_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/node_strong.h"
 #include "tests/sim/witness_disk.h"
@@ -48,8 +46,6 @@ struct bus_node {
     struct buf durable; /* the version of it that survives a power failure */
     struct buf saving;  /* the version that is being written */
     bool saving_durable;
-    bool jobs_unsure; /* the first save after a start rewrites the migration file */
-    struct buf jobs, saving_jobs; /* the migration file, whose writes are all synced, and its next version */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct buf questions; /* struct cluster_event: for the witnesses */
     struct witness_disk witness;
@@ -236,17 +232,9 @@ static void ask_witnesses(struct bus_node *b)
     buf_clear(&b->questions);
 }
 
-/* The kernel writes some files back without a sync. Old lines stay in the migration file for longer than they do in
- * the server. */
-static void write_file(struct bus_node *b, struct bytes text, struct bytes jobs, bool durable)
+/* The kernel writes some files back without a sync. */
+static void write_file(struct bus_node *b, struct bytes text, bool durable)
 {
-    bool postpones = !durable && !b->jobs_unsure && migration_file_covers(buf_bytes(&b->jobs), jobs);
-    if (!bytes_eq(jobs, buf_bytes(&b->jobs)) && (!postpones || world_chance(b->w, 20))) {
-        durable = true;
-        buf_clear(&b->jobs);
-        buf_append(&b->jobs, jobs);
-    }
-    b->jobs_unsure = false;
     buf_clear(&b->disk);
     buf_append(&b->disk, text);
     if (!durable && !world_chance(b->w, 10))
@@ -255,36 +243,15 @@ static void write_file(struct bus_node *b, struct bytes text, struct bytes jobs,
     buf_append(&b->durable, text);
 }
 
-/* On a master with jobs, a save takes time, so that a fault can strike between a decision and its save. */
+/* A save takes time, so that a fault can strike between a decision and its save. */
 static void save(struct bus_node *b, const struct cluster_action *a)
 {
     msec_t slow_ms = b->crew->save_ms;
-    if (!b->saving.n && !slow_ms && !b->crew->map &&
-        (!migration_running(b->machine) || cluster_is_replica(b->machine)))
-        return write_file(b, a->save.bytes, a->save.migrations, a->save.durable);
     if (!b->saving.n)
         world_timer(b->w, b->host, world_now(b->w) + (msec_t)world_between(b->w, 0, 4 + (uint64_t)slow_ms), TAG_SAVED);
     buf_clear(&b->saving);
     buf_append(&b->saving, a->save.bytes);
-    buf_clear(&b->saving_jobs);
-    buf_append(&b->saving_jobs, a->save.migrations);
     b->saving_durable |= a->save.durable;
-}
-
-/* A save that changes the migration file has up to three writes, and a crash can fall between them. The checks count a
- * handoff when its save completes, so a claim never reaches the disk this way. */
-static void save_partly(struct bus_node *b)
-{
-    static const uint8_t none[CLUSTER_SLOTS / 8];
-    if (bytes_eq(buf_bytes(&b->saving_jobs), buf_bytes(&b->jobs)) || world_chance(b->w, 30))
-        return;
-    struct buf merged = BUF_INIT(BUF_UNLIMITED);
-    migration_file_merge(buf_bytes(&b->jobs), buf_bytes(&b->saving_jobs), &merged);
-    bool imports = !bytes_eq(bytes_of(migration_hidden(b->machine), sizeof(none)), bytes_of(none, sizeof(none)));
-    if (!imports && world_chance(b->w, 50))
-        write_file(b, buf_bytes(&b->saving), buf_bytes(&merged), true);
-    buf_done(&b->jobs);
-    b->jobs = merged;
 }
 
 static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes frame)
@@ -302,7 +269,7 @@ static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes fram
 
 static void saved(struct bus_node *b)
 {
-    write_file(b, buf_bytes(&b->saving), buf_bytes(&b->saving_jobs), b->saving_durable);
+    write_file(b, buf_bytes(&b->saving), b->saving_durable);
     buf_clear(&b->saving);
     b->saving_durable = false;
     struct held h;
@@ -427,12 +394,8 @@ static void step(struct bus_node *b, struct cluster_event *e)
     arm(b);
     witness_disk_flush(&b->witness, b->w, cluster_witness(b->machine));
     b->stepping = false;
-    if (b->crew->map)
-        map_checks_step(b->crew->map, b->i);
-    if (!b->migrations)
-        return;
-    migration_checks_step(b->crew->migration_checks, b->i);
-    if (!b->actions.reply.error) /* the caller has yet to read it */
+    map_checks_step(b->crew->map, b->i);
+    if (b->migrations && !b->actions.reply.error) /* the caller has yet to read it */
         migration_node_settle(b->migrations);
 }
 
@@ -568,11 +531,9 @@ static void on_booted(void *self)
     struct cluster_config config = config_of(b);
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
-    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error) ||
-        !migration_file_load(b->machine, buf_bytes(&b->jobs), &error))
+    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error))
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
     witness_disk_load(&b->witness, b->w, cluster_witness(b->machine));
-    b->jobs_unsure = b->jobs.n > 0;
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
     b->repl = (struct cluster_repl_memory){ 0 };
@@ -587,13 +548,11 @@ static void on_crashed(void *self)
 {
     struct bus_node *b = self;
     if (b->machine && b->migrations) {
-        migration_checks_crashed(b->crew->migration_checks, b->i);
+        map_checks_crashed(b->crew->map, b->i);
         migration_node_crashed(b->migrations);
     }
-    if (b->saving.n) {
-        save_partly(b);
+    if (b->saving.n)
         cluster_checks_unsaved(b->crew->checks, b->i);
-    }
     buf_clear(&b->saving);
     buf_clear(&b->unsent);
     buf_clear(&b->questions);
@@ -652,8 +611,8 @@ struct bus_node *bus_node_new(struct crew *crew, int i, struct node *data)
     b->data = data;
     snprintf(b->host_name, sizeof(b->host_name), "%d.bus", i);
     name_of(i, b->name);
-    b->disk = b->durable = b->saving = b->jobs = b->saving_jobs = b->unsent = BUF_INIT(BUF_UNLIMITED);
-    if (crew->migration_checks)
+    b->disk = b->durable = b->saving = b->unsent = BUF_INIT(BUF_UNLIMITED);
+    if (crew->has_jobs)
         b->migrations = migration_node_new(crew, i, b, data);
     node_observe_turns(data, (struct node_observer){ on_turn, b });
     b->questions = BUF_INIT(BUF_UNLIMITED);
@@ -673,8 +632,6 @@ void bus_node_free(struct bus_node *b)
     buf_done(&b->disk);
     buf_done(&b->durable);
     buf_done(&b->saving);
-    buf_done(&b->jobs);
-    buf_done(&b->saving_jobs);
     buf_done(&b->unsent);
     buf_done(&b->questions);
     buf_done(&b->witness.file);
@@ -914,11 +871,10 @@ void bus_node_replicate(struct bus_node *b, const struct bus_node *master)
         b, (struct cluster_command){ .kind = CLUSTER_REPLICATE, .name = bytes_of_str(name), .dataset_empty = true });
 }
 
-bool bus_node_bump_epoch(struct bus_node *b)
+void bus_node_bump_epoch(struct bus_node *b)
 {
     world_trace(b->w, b->host, "is sent CLUSTER BUMPEPOCH");
     (void)command(b, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });
-    return strncmp(b->actions.reply.text.p, "BUMPED", strlen("BUMPED")) == 0;
 }
 
 void bus_node_add_slots(struct bus_node *b, struct cluster_range r)

@@ -20,7 +20,6 @@ struct crew {
     int keys;                                  /* that can move */
     struct cluster_range key_slots[NODE_KEYS]; /* each key is in the last slot of its range */
 
-    /* Only with --map. */
     struct map_checks *map;
     bool supports_map[CREW_MAX];
     bool takes_over; /* the operator's next failover is a TAKEOVER */
@@ -30,7 +29,7 @@ struct crew {
     msec_t save_ms;                                /* Every save of nodes.conf takes up to this long. */
 
     /* Only with atomic migrations (resharding.c). The ranges of the keys are then the only slots that have owners. */
-    struct migration_checks *migration_checks;
+    bool has_jobs;
     struct tx_play *transactions; /* NULL without --gateway */
     int first_owner[NODE_KEYS];
     bool replicas_migrate;
@@ -67,7 +66,7 @@ int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1
 
 void bus_node_reconfigure(struct bus_node *); /* CONFIG SET after a change of its zone in the crew */
 void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last durable version */
-bool bus_node_bump_epoch(struct bus_node *); /* returns whether the node took a new epoch */
+void bus_node_bump_epoch(struct bus_node *);
 void bus_node_add_slots(struct bus_node *, struct cluster_range);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
 

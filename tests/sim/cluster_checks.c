@@ -27,7 +27,6 @@ struct slot_state {
     uint64_t epoch;
     bool unclaimed;
     bool failed; /* The same step may clear the flag, once that node has no slots. */
-    bool offered; /* SETSLOT MIGRATING has opened it on this node, or that is asking around after REPLICATION FORCE */
 };
 
 struct cluster_checks *cluster_checks_new(const struct crew *crew, struct promotion_observer observer)
@@ -97,8 +96,6 @@ static void check_ownership(const struct cluster_checks *k, int node, const stru
     const struct cluster_node *owner = slot_owner(c, slot);
     if (!was.owner || was.unclaimed || !owner || owner == was.owner || owner == c->me)
         return;
-    if (was.offered && owner->standing == STANDING_SETTLED) /* in strong mode, the commit decides and not the epoch */
-        return;
     /* An elected replica wins against its master, and a live master against a failed one of its shard. */
     bool failed = was.failed || node_is(was.owner, CLUSTER_NODE_FAIL);
     bool replaced = promoted_at(k, owner) > promoted_at(k, was.owner);
@@ -142,14 +139,7 @@ uint64_t cluster_checks_witness(const struct crew *crew, int node)
 bool cluster_checks_is_barred(const struct crew *crew, int node)
 {
     const struct cluster *c = bus_node_machine(crew->nodes[node]);
-    for (int i = 0; i < crew->n && c->me->master; i++) {
-        const struct cluster *voter = bus_node_machine(crew->nodes[i]);
-        const struct cluster_node *master = voter ? node_find(voter, c->me->master->name) : NULL;
-        struct frame request = { .offset = (uint64_t)c->repl.offset, .lineage = data_lineage(c) };
-        if (master && barrier_stops(master, &request))
-            return true;
-    }
-    return c->ownership.live ? ownership_bars_election(c) : possession_bars_election(c);
+    return c->ownership.live && ownership_bars_election(c);
 }
 
 void cluster_checks_unsaved(struct cluster_checks *k, int node)
@@ -173,7 +163,6 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         was[key] = (struct slot_state){ owner, owner ? owner->config_epoch : 0, bit_get(c->unclaimed, slot) };
         was[key].failed = owner && node_is(owner, CLUSTER_NODE_FAIL);
         was[key].unclaimed |= bit_get(c->migrations.busy, slot);
-        was[key].offered = owner == c->me && (move_get(&c->migrating, slot) || survey_is_running(c));
     }
     cluster_step(c, e, out);
     if (world_tracing && tracked)

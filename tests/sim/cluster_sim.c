@@ -5,7 +5,7 @@
  *   ouro-cluster-sim --runs N --masters M    only runs in which a third of M masters fail; by default, every 20th seed
  *   ouro-cluster-sim --figures SIZE...       gossip, time to detect and to elect, of a cluster of that many nodes
  *   ouro-cluster-sim --quick --figures 1000  without the part that waits for a silent node
- *                    --map                   with the ownership map; nodes withdraw and restore their support
+ *                    --no-map                without the ownership map; --map is the default
  *                    --restart               with --figures: also the time until all nodes serve after a restart
  *                    --settle MS             how long to wait before gossip is counted
  */
@@ -26,7 +26,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 /* ---- random runs ---- */
 
-static bool verbose, quick, with_map, restarts;
+static bool verbose, quick, with_map = true, restarts;
 static msec_t settle_ms = -1;
 
 static unsigned pick(struct cworld *w, unsigned n)
@@ -343,6 +343,8 @@ int main(int argc, char **argv)
             settle_ms = strtoll(argv[++i], NULL, 10);
         else if (!strcmp(argv[i], "--map"))
             with_map = true;
+        else if (!strcmp(argv[i], "--no-map"))
+            with_map = false;
         else if (!strcmp(argv[i], "--restart"))
             restarts = true;
         else if (!strcmp(argv[i], "--quick"))
@@ -351,8 +353,8 @@ int main(int argc, char **argv)
             sizes = i + 1;
             break;
         } else {
-            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--map] [--trace] |\n"
-                            "       [--map] [--restart] [--quick] [--timeout MS] [--settle MS] --figures SIZE...\n",
+            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--no-map] [--trace] |\n"
+                            "       [--no-map] [--restart] [--quick] [--timeout MS] [--settle MS] --figures N...\n",
                     argv[0]);
             return 2;
         }

@@ -13,7 +13,7 @@ void crew_play_build(struct play *p, struct crew *crew)
     p->crew = crew;
     p->config.clustered = true;
     crew->addresses = addresses_new(p);
-    crew->map = play_with_map ? map_checks_new(p, crew) : NULL;
+    crew->map = map_checks_new(p, crew);
     for (int i = 0; i < crew->n; i++) {
         struct member *m = play_add_server(p, names[i], crew_first_master(crew, i));
         m->hosts[m->hosts_n++] = bus_node_host(bus_node_new(crew, i, m->data));
@@ -26,8 +26,7 @@ struct run_result crew_play_end(struct play *p)
     struct run_result result = play_end(p);
     for (int i = 0; i < p->crew->n; i++)
         bus_node_free(p->crew->nodes[i]);
-    if (p->crew->map)
-        map_checks_end(p->crew->map, &result);
+    map_checks_end(p->crew->map, &result);
     addresses_free(p->crew->addresses);
     cluster_checks_free(p->crew->checks);
     checks_free(p->checks);

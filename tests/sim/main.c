@@ -21,7 +21,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off | --map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "                [--strong | --strong-off] [--no-map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -32,7 +32,8 @@ static const char usage[] =
     "  --sentinel    simulate a master with replicas and Sentinels\n"
     "  --strong      simulate strong mode; the seed chooses the topology unless an option above does\n"
     "  --strong-off  run the clients and checks of --strong against servers with `strong no`, which must fail\n"
-    "  --map         set cluster-ownership-map; in a fifth of the runs, nodes withdraw and restore their support\n"
+    "  --map         use the ownership map (the default); in a fifth of the runs, it ends and is founded again\n"
+    "  --no-map      run clusters without the map, and check only what Valkey guarantees\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
     "  --keep-going  continue after a violation, and count the violations by kind\n"
@@ -90,7 +91,7 @@ static struct run_result run_gateway(uint64_t seed)
 {
     run_forwarding(seed);
     enum play_mode chosen = play_mode;
-    if (chosen == PLAY_PLAIN && seed % 2 && !play_with_map)
+    if (chosen == PLAY_PLAIN && seed % 2 && play_with_map)
         play_mode = PLAY_STRONG;
     struct run_result result = run_transactions(seed);
     play_mode = chosen;
@@ -112,8 +113,13 @@ static void run_remaining(const struct options *o)
         struct run_result one = o->run(progress->seed);
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
-        progress->sum.handoffs += one.handoffs;
-        progress->sum.excused += one.excused;
+        progress->sum.keys += one.keys;
+        progress->sum.moves += one.moves;
+        progress->sum.claims += one.claims;
+        progress->sum.repaired += one.repaired;
+        progress->sum.key_writes += one.key_writes;
+        progress->sum.unmapped_writes += one.unmapped_writes;
+        progress->sum.suspended += one.suspended;
         progress->sum.versions += one.versions;
         progress->sum.foundings += one.foundings;
         progress->sum.forced_maps += one.forced_maps;
@@ -186,15 +192,16 @@ static int random_runs(const struct options *o)
            " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
            sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
     if (sum->versions)
-        printf("%" PRIu64 " maps checked, of which %" PRIu64 " were founded and %" PRIu64 " forced; %" PRIu64
-               " moves of keys checked; %" PRIu64 " keys excused by a forced map and %" PRIu64 " below the floor\n",
-               sum->versions, sum->foundings, sum->forced_maps, sum->handoffs, sum->excused_forced, sum->excused_floor);
-    else if (sum->handoffs)
-        printf("%" PRIu64 " handoffs of keys checked; %" PRIu64 " keys hit a documented limit\n", sum->handoffs,
-               sum->excused);
+        printf("%" PRIu64 " maps checked, of which %" PRIu64 " were founded and %" PRIu64 " forced\n", sum->versions,
+               sum->foundings, sum->forced_maps);
+    if (sum->keys)
+        printf("%" PRIu64 " moves of %" PRIu64 " keys checked; %" PRIu64 " keys excused by a forced map and %" PRIu64
+               " below the floor\nwithout a map: %" PRIu64 " moves and %" PRIu64 " of %" PRIu64 " writes; %" PRIu64
+               " keys needed a repair after that or a forced map\n", sum->moves, sum->keys, sum->excused_forced,
+               sum->excused_floor, sum->claims, sum->unmapped_writes, sum->key_writes, sum->repaired);
     if (sum->replies)
-        printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times\n", sum->replies,
-               sum->forced);
+        printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times; %" PRIu64
+               " keys hit a limit of strong mode\n", sum->replies, sum->forced, sum->suspended);
     if (sum->ended_runs)
         printf("all locks ended in %" PRIu64 " runs; %" PRIu64 " programs checked for atomicity and isolation\n",
                sum->ended_runs, sum->transactions);
@@ -215,6 +222,8 @@ static int parse_option(struct options *o, char **argv)
         play_mode = PLAY_STRONG_OFF;
     else if (strcmp(*argv, "--map") == 0)
         play_with_map = true;
+    else if (strcmp(*argv, "--no-map") == 0)
+        play_with_map = false;
     else if (strcmp(*argv, "--cluster") == 0)
         o->run = run_cluster;
     else if (strcmp(*argv, "--migrations") == 0)

@@ -4,7 +4,7 @@
 
 #include <inttypes.h>
 
-#include "cluster/machine.h"
+#include "cluster/migration/migration_job.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/map_history.h"
 #include "tests/sim/strong_play.h"
@@ -24,17 +24,25 @@ struct map_checks {
     struct map_history history;
     uint64_t last[CREW_MAX];
     struct ownership_map *newest;
-    bool is_mixed, takes_over, had_gap;
+    bool is_mixed, takes_over;
+    uint32_t may_need_repair, repaired; /* a bit for each key */
     uint32_t outside;  /* a bit for each node that does not use the newest map's cluster ID */
     uint32_t may_lack; /* the same for those that have restarted or were forced since their last election */
     struct key keys[NODE_KEYS];
     struct {
         uint64_t value;
         write_id head;
+        enum migration_state state; /* of the node's job; SUCCESS if it has none */
     } copies[CREW_MAX][NODE_KEYS];
     struct buf late; /* the write_id of each write by a master that was not current */
     struct run_result counts;
 };
+
+static void forget_jobs(struct map_checks *k, int node)
+{
+    for (int key = 0; key < NODE_KEYS; key++)
+        k->copies[node][key].state = MIGRATION_STATE_SUCCESS;
+}
 
 struct map_checks *map_checks_new(struct play *p, struct crew *crew)
 {
@@ -42,17 +50,24 @@ struct map_checks *map_checks_new(struct play *p, struct crew *crew)
     k->p = p;
     k->crew = crew;
     k->late = BUF_INIT(BUF_UNLIMITED);
-    k->is_mixed = world_chance(p->w, 20);
-    k->takes_over = world_chance(p->w, 15) && p->topology->operate;
+    k->is_mixed = world_chance(p->w, 20) && play_with_map;
+    k->takes_over = world_chance(p->w, 15) && p->topology->operate && play_with_map;
     k->outside = (1U << crew->n) - 1;
-    for (int i = 0; i < crew->n; i++)
-        crew->supports_map[i] = !k->is_mixed || world_chance(p->w, 90);
+    for (int i = 0; i < crew->n; i++) {
+        crew->supports_map[i] = play_with_map && (!k->is_mixed || world_chance(p->w, 90));
+        forget_jobs(k, i);
+    }
     return k;
 }
 
 void map_checks_end(struct map_checks *k, struct run_result *result)
 {
-    result->handoffs = k->counts.handoffs;
+    result->keys = k->crew->has_jobs ? (uint64_t)k->crew->keys : 0;
+    result->repaired = (uint64_t)__builtin_popcount(k->repaired);
+    result->moves = k->counts.moves;
+    result->claims = k->counts.claims;
+    result->key_writes = k->counts.key_writes;
+    result->unmapped_writes = k->counts.unmapped_writes;
     result->versions = k->counts.versions;
     result->foundings = k->counts.foundings;
     result->forced_maps = k->counts.forced_maps;
@@ -81,14 +96,14 @@ static const struct map_line *owner_in(const struct map_checks *k, const struct 
 
 static bool is_checked(const struct map_checks *k, int key)
 {
-    return k->crew->migration_checks && !k->outside && !k->keys[key].excused;
+    return k->crew->has_jobs && !k->keys[key].excused;
 }
 
 /* Returns the node's line if it is a current master. */
 static const struct map_line *current(const struct map_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
-    const struct map_line *line = k->newest && c ? map_naming(k->newest, c->me->name) : NULL;
+    const struct map_line *line = c && !(k->outside >> node & 1) ? map_naming(k->newest, c->me->name) : NULL;
     return line && (line->term == c->ownership.term || line->term == c->ownership.next_term) ? line : NULL;
 }
 
@@ -105,7 +120,7 @@ static void excuse(struct map_checks *k, int key, uint64_t *counter, const char 
 
 void map_checks_serving(struct map_checks *k, int key, uint32_t nodes)
 {
-    for (; nodes && is_checked(k, key); nodes &= nodes - 1) {
+    for (nodes &= ~k->outside; nodes; nodes &= nodes - 1) {
         int node = __builtin_ctz(nodes);
         if (!ownership_in_term(machine_of(k, node)))
             world_fail(k->crew->w, "serves-without-term", "node %d accepts writes for key %d", node, key);
@@ -143,6 +158,8 @@ void map_checks_written(struct map_checks *k, int key, int node)
 {
     struct key *x = &k->keys[key];
     write_id write = node_last_put(data_of(k, node), key);
+    k->counts.key_writes++;
+    k->counts.unmapped_writes += k->outside >> node & 1;
     if (!current(k, node))
         return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
     x->value = node_key(data_of(k, node), key);
@@ -153,7 +170,23 @@ void map_checks_written(struct map_checks *k, int key, int node)
 
 /* ---- moves ---- */
 
-void map_checks_job(struct map_checks *k, int key, int node, enum migration_state state)
+static int node_named(const struct map_checks *k, const char *name)
+{
+    int node = 0;
+    while (strcmp(bus_node_name(k->crew->nodes[node]), name) != 0)
+        node++;
+    return node;
+}
+
+static void check_claim(struct map_checks *k, int key, int node, int source)
+{
+    k->counts.claims++;
+    if (k->copies[source][key].state == MIGRATION_STATE_GRANTED &&
+        node_key(data_of(k, node), key) != node_key(data_of(k, source), key))
+        world_fail(k->crew->w, "migration-loses-writes", "node %d claims key %d without its last value", node, key);
+}
+
+static void job_changed(struct map_checks *k, int key, int node, enum migration_state state)
 {
     struct key *x = &k->keys[key];
     if (state == MIGRATION_STATE_WAITING_FOR_PAUSED)
@@ -171,18 +204,32 @@ void map_checks_job(struct map_checks *k, int key, int node, enum migration_stat
     }
 }
 
+static void watch_jobs(struct map_checks *k, int node)
+{
+    const struct cluster *c = machine_of(k, node);
+    for (int key = 0; key < k->crew->keys; key++) {
+        const struct job *j = c->migrations.n_running ? job_of_slot(c, bus_node_key_slot(k->crew, key)) : NULL;
+        enum migration_state state = j ? j->state : MIGRATION_STATE_SUCCESS;
+        if (state == k->copies[node][key].state)
+            continue;
+        k->copies[node][key].state = state;
+        if (state == MIGRATION_STATE_CLAIMING)
+            check_claim(k, key, node, node_named(k, j->peer));
+        job_changed(k, key, node, state);
+        k->crew->job_changed(k->crew->ctx, node, key, state);
+    }
+}
+
 static void moved(struct map_checks *k, int key, const struct map_line *from, const struct map_line *to)
 {
     struct key *x = &k->keys[key];
-    int target = 0;
-    while (to && strcmp(bus_node_name(k->crew->nodes[target]), to->master) != 0)
-        target++;
+    int target = to ? node_named(k, to->master) : 0;
     bool is_whole =
         from && to && x->grant && x->grant == from->term && k->copies[target][key].value == x->granted_value;
-    if (!is_whole && is_checked(k, key) && !map_checks_may_need_repair(k))
+    if (!is_whole && is_checked(k, key) && !(k->repaired >> key & 1))
         world_fail(k->crew->w, "move-not-whole", "key %d moves to node %d without the source's last value", key,
                    target);
-    k->counts.handoffs += is_whole && !k->outside;
+    k->counts.moves += is_whole;
     x->excused &= !is_whole;
     x->value = x->granted_value;
     x->import = x->head = is_whole ? k->copies[target][key].head : 0;
@@ -197,6 +244,7 @@ static void compare_branches(struct map_checks *k, const struct ownership_map *m
     for (int key = 0; key < k->crew->keys; key++) {
         const struct map_line *a = owner_in(k, m, key), *b = owner_in(k, k->newest, key);
         bool has_moved = !a || !b || strcmp(a->shard, b->shard) != 0;
+        k->may_need_repair |= (uint32_t)has_moved << key;
         if (has_moved && k->p->strong)
             strong_checks_suspend(k->p->strong->checks, key, "a forced map has undone its move");
         if (has_moved || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
@@ -220,10 +268,13 @@ static void committed(struct map_checks *k, const struct cluster *c)
     k->newest = map_apply(NULL, buf_bytes(&c->ownership.text));
     for (int key = 0; key < k->crew->keys && is_same && m->version == old->version + 1; key++) {
         const struct map_line *from = owner_in(k, old, key), *to = owner_in(k, m, key);
-        if (k->crew->migration_checks && (from && to ? strcmp(from->shard, to->shard) != 0 : from != to))
+        if (k->crew->has_jobs && (from && to ? strcmp(from->shard, to->shard) != 0 : from != to))
             moved(k, key, from, to);
     }
-    k->outside |= is_founded ? (1U << k->crew->n) - 1 : 0;
+    if (is_founded) {
+        k->outside = (1U << k->crew->n) - 1;
+        memset(k->keys, 0, sizeof(k->keys));
+    }
     map_free(old);
 }
 
@@ -252,15 +303,16 @@ void map_checks_step(struct map_checks *k, int node)
                    c->ownership.map->version);
     if (news == MAP_NEW)
         committed(k, c);
-    bool is_inside = c->ownership.live && c->ownership.map->id == k->newest->id && !k->newest->ended;
-    if (!is_inside && !k->is_mixed && k->p->faults_from)
+    bool is_inside = c->ownership.live && c->ownership.map->id == k->newest->id;
+    if (!is_inside && play_with_map && !k->is_mixed && k->p->faults_from)
         world_fail(k->crew->w, "map-ends", "node %d has no map, although all nodes support it", node);
     k->outside = (k->outside & ~(1U << node)) | (uint32_t)!is_inside << node;
-    k->had_gap |= k->outside && k->p->faults_from;
-    for (int key = 0; key < k->crew->keys && k->outside; key++)
-        k->keys[key] = (struct key){ .grant = k->keys[key].grant, .granted_value = k->keys[key].granted_value };
-    if (k->crew->migration_checks)
-        check_imports(k, node);
+    if (!is_inside && k->p->faults_from)
+        k->may_need_repair = UINT32_MAX;
+    if (!k->crew->has_jobs)
+        return;
+    check_imports(k, node);
+    watch_jobs(k, node);
 }
 
 void map_checks_promoted(struct map_checks *k, int node, bool forced)
@@ -279,11 +331,20 @@ void map_checks_forced(struct map_checks *k, int node)
 void map_checks_crashed(struct map_checks *k, int node)
 {
     k->may_lack |= 1U << node;
+    forget_jobs(k, node);
 }
 
-bool map_checks_may_need_repair(const struct map_checks *k)
+bool map_checks_is_settled(const struct map_checks *k, int node)
 {
-    return k->p->faults_over && (k->had_gap || k->counts.forced_maps);
+    const struct cluster *c = machine_of(k, node);
+    return c && c->repl.incarnation && !c->me->master && (!c->ownership.live || ownership_in_term(c)) &&
+           ownership_is_settled(c);
+}
+
+bool map_checks_repair(struct map_checks *k, int key)
+{
+    k->repaired |= k->p->faults_over ? k->may_need_repair & 1U << key : 0;
+    return k->repaired >> key & 1;
 }
 
 /* ---- founding and ending ---- */
@@ -323,7 +384,8 @@ void map_checks_operate(struct map_checks *k)
 
 const char *map_checks_problem(struct map_checks *k)
 {
-    if (k->p->dead != NO_MEMBER || (k->is_mixed && !k->p->faults_over && world_chance(k->crew->w, 10)))
+    if (!play_with_map || k->p->dead != NO_MEMBER ||
+        (k->is_mixed && !k->p->faults_over && world_chance(k->crew->w, 10)))
         return NULL;
     for (int i = 0; i < k->crew->n && k->p->faults_over; i++)
         set_support(k, i, true);

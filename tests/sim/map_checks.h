@@ -1,7 +1,8 @@
-/* What --map adds to a cluster run: nodes that withdraw their support, and the invariants of the ownership map.
+/* The invariants of the ownership map and of atomic migration, and the nodes that withdraw their support for the map.
  *
- * With --migrations, these checks replace those of migration_checks.c. They excuse a key only after a forced map or
- * when a master serves below the floor, and only until the key's next move. */
+ * Replication is asynchronous, so a shard can lose a write without any migration. The checks tell the two apart with
+ * the ledger. They excuse a key only after a forced map or when a master serves below the floor, and only until the
+ * key's next move. A node without a map only has to claim a key with the value that the source has granted. */
 #pragma once
 
 #include "tests/sim/bus_node.h"
@@ -18,10 +19,12 @@ void map_checks_before_fault(struct map_checks *);   /* in a mixed run, a node m
 void map_checks_operate(struct map_checks *);        /* in some runs, the operator orders takeovers */
 const char *map_checks_problem(struct map_checks *); /* NULL if all nodes use one version, or need not yet */
 
-/* As in migration_checks.h. */
-void map_checks_job(struct map_checks *, int key, int node, enum migration_state);
-void map_checks_promoted(struct map_checks *, int node, bool forced);
-void map_checks_serving(struct map_checks *, int key, uint32_t nodes);
-void map_checks_read(struct map_checks *, int key, int node);
-void map_checks_written(struct map_checks *, int key, int node);
-bool map_checks_may_need_repair(const struct map_checks *); /* after the faults: a map was forced, or has ended */
+/* The rest is for runs with atomic migrations (resharding.c). */
+void map_checks_promoted(struct map_checks *, int node, bool forced);  /* by FORCE or TAKEOVER */
+void map_checks_serving(struct map_checks *, int key, uint32_t nodes); /* these nodes accept its writes now */
+void map_checks_read(struct map_checks *, int key, int node);          /* before it executes a write */
+void map_checks_written(struct map_checks *, int key, int node);       /* after that */
+bool map_checks_is_settled(const struct map_checks *, int node);       /* a serving master in strong mode */
+/* Returns whether the key may need an operator after the faults, and counts it if so. That requires a forced map or a
+ * time without a map. */
+bool map_checks_repair(struct map_checks *, int key);

@@ -36,7 +36,6 @@ struct migration_node {
         int64_t offset;
     } syncs[SYNCS_MAX];
     int syncs_n;
-    uint64_t persist_ticket;
     uint64_t online[CREW_MAX * 2]; /* the connections of the replicas that have been told about the jobs */
     int online_n;
     bool settling;
@@ -304,7 +303,6 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
         node_propagate(m->data, buf_bytes(&m->text));
         break;
     case MIGRATION_PERSIST:
-        m->persist_ticket = a->job ? m->persist_ticket : a->ticket;
         later(m, a->job, WORK_PERSIST, a->job ? COPY_MS : 2000);
         break;
     case MIGRATION_SYNC:
@@ -320,10 +318,10 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
 
 static void persist(struct migration_node *m, migration_id job)
 {
-    if (node_persist(m->data))
-        (void)give(m, (struct migration_event){ MIGRATION_PERSISTED, job, .ticket = job ? 0 : m->persist_ticket });
-    else
+    if (!node_persist(m->data))
         later(m, job, WORK_PERSIST, 100);
+    else if (job)
+        (void)give(m, (struct migration_event){ MIGRATION_PERSISTED, job });
 }
 
 static void drain(struct migration_node *m, const struct link *l)
@@ -408,10 +406,7 @@ static bool give_next(struct migration_node *m)
         (void)give(m, (struct migration_event){ MIGRATION_FROM_MASTER, 0, cmd.argv + 2, (size_t)cmd.argc - 2 });
         return true;
     }
-    if (!migration_running(machine_of(m)))
-        m->syncs_n = 0;
-    if (!(migration_running(machine_of(m)) || migration_informs_replicas(machine_of(m))) ||
-        cluster_is_replica(machine_of(m))) {
+    if (!migration_running(machine_of(m)) || cluster_is_replica(machine_of(m))) {
         m->syncs_n = 0;
         return false;
     }

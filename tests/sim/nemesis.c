@@ -392,7 +392,7 @@ static void before_fault(struct nemesis *n)
         p->topology->serve(p);
     for (int s = 0; s < p->shards_n; s++)
         promises_advance(p, s);
-    if (p->crew && p->crew->map)
+    if (p->crew)
         map_checks_before_fault(p->crew->map);
     p->faults++;
 }

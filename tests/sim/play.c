@@ -9,7 +9,7 @@
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
 
 enum play_mode play_mode;
-bool play_with_map;
+bool play_with_map = true;
 
 static struct node_config random_config(struct world *w)
 {
@@ -152,7 +152,7 @@ void play_for(struct play *p, msec_t ms)
         p->next_write = world_now(p->w) + (msec_t)world_between(p->w, 1, (uint64_t)p->write_gap);
         if (!p->idle)
             p->topology->serve(p);
-        if (p->crew && p->crew->map)
+        if (p->crew)
             map_checks_operate(p->crew->map);
         promises_check_service(p);
     } while (world_now(p->w) < until);
@@ -221,7 +221,7 @@ static void decide_old_losses(struct play *p)
         const struct node *data = p->members[i].data;
         if (!data || !node_repl(data) || !node_facts(data)->refused)
             continue;
-        if (repl_wants_failover(node_repl(data)) ? p->crew && p->crew->map && cluster_checks_is_barred(p->crew, i)
+        if (repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i)
                                                  : node_facts(data)->refused_at - p->faults_from > RECENT_MS)
             play_resync(p, i);
     }
@@ -244,7 +244,7 @@ void play_await_agreement(struct play *p, const char *kind)
             problem = shard_problem(p, s, since);
         if (!problem && p->crew)
             problem = addresses_problem(p->crew->addresses);
-        if (!problem && p->crew && p->crew->map)
+        if (!problem && p->crew)
             problem = map_checks_problem(p->crew->map);
         if (!problem && p->strong)
             problem = strong_play_problem(p, since);
@@ -348,6 +348,9 @@ struct run_result play_end(struct play *p)
     if (p->strong) {
         result.replies = strong_checks_replies(p->strong->checks);
         result.forced = strong_recovery_forced(p->strong->recovery);
+        for (int key = 0; key < p->strong->keys; key++)
+            result.suspended += (p->topology->shards_change || p->strong->shards >> key & 1) &&
+                                strong_checks_suspended(p->strong->checks, key);
         strong_play_free(p);
     }
     return result;

@@ -4,7 +4,7 @@
  * masters without slots or without replicas, sources that give away their last slot, and many jobs at a time. Each run
  * picks one step of the protocol, and its ambushes (nemesis.c) and connection resets strike at that step. */
 #include "tests/sim/crew_play.h"
-#include "tests/sim/migration_checks.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/strong_play.h"
 #include "tests/sim/tx_play.h"
@@ -21,7 +21,6 @@ struct resharding {
     uint32_t written;  /* a bit for each key that has accepted a write since the last look */
     uint32_t opened;   /* a bit for each key whose slot SETSLOT has ever opened */
     uint32_t copied;   /* a bit for each key of which an interrupted MIGRATE has left a copy */
-    uint32_t promoted; /* a bit for each node that has been */
     int host;          /* of the clients and the operator, for their timers */
 };
 
@@ -49,7 +48,7 @@ static void put(struct play *p, int i, int key, uint64_t value)
     if (r->copied >> key & 1 && cluster_migrating_to(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key)))
         world_fail(p->w, "second-copy", "node %d changes key %d, and ASK can expose its old copy", i, key);
     node_apply(bus_node_data(crew->nodes[i]), key, value);
-    migration_checks_written(crew->migration_checks, key, i);
+    map_checks_written(crew->map, key, i);
     migration_node_wrote(bus_node_migrations(crew->nodes[i]), key);
     r->written |= 1U << key;
     p->shards[p->members[i].shard].writer = i;
@@ -64,10 +63,10 @@ static void write_key(struct resharding *r, int key)
         return strong_clients_use(r->play.strong->clients, key);
     for (int i = 0; i < crew->n; i++)
         serving |= (uint32_t)bus_node_accepts(crew->nodes[i], key) << i;
-    migration_checks_serving(crew->migration_checks, key, serving);
+    map_checks_serving(crew->map, key, serving);
     for (; serving; serving &= serving - 1) {
         int i = __builtin_ctz(serving);
-        migration_checks_read(crew->migration_checks, key, i);
+        map_checks_read(crew->map, key, i);
         uint64_t value = world_chance(crew->w, 15) ? 0 : ++r->last_value;
         if (!node_is_writable(bus_node_data(crew->nodes[i])))
             continue;
@@ -119,7 +118,7 @@ static void migrate_key(struct resharding *r, int source, int key)
     unsigned slot = bus_node_key_slot(&r->crew, key);
     if (migration_moves_whole(bus_node_machine(b), slot))
         (void)migration_node_start_classic(bus_node_migrations(b), key);
-    else if (migration_checks_is_settled(r->crew.migration_checks, source) && !r->play.strong->told_to_leave &&
+    else if (map_checks_is_settled(r->crew.map, source) && !r->play.strong->told_to_leave &&
              !strong_checks_suspended(r->play.strong->checks, key))
         r->copied |= 1U << key;
 }
@@ -193,8 +192,8 @@ static void operate(struct play *p, int member)
                                          : CLUSTER_FAILOVER_TAKEOVER);
     else if (dice >= 70)
         migration_node_cancel(bus_node_migrations(b));
-    else if (bus_node_bump_epoch(b))
-        migration_checks_bumped(resharding_of(p)->crew.migration_checks, member);
+    else
+        bus_node_bump_epoch(b);
 }
 
 /* ---- the steps of a job ---- */
@@ -252,8 +251,7 @@ static void job_changed(void *ctx, int node, int key, enum migration_state state
 static void promoted(void *ctx, int node, int master, enum promotion how)
 {
     struct resharding *r = ctx;
-    r->promoted |= 1U << node;
-    migration_checks_promoted(r->crew.migration_checks, node, how == PROMOTED_BY_FORCE);
+    map_checks_promoted(r->crew.map, node, how == PROMOTED_BY_FORCE);
 }
 
 /* ---- recovery ---- */
@@ -282,29 +280,17 @@ static bool lacks_majority(const struct resharding *r)
     return false;
 }
 
-/* The dead master has the only copy of an import, or is the only node that knows the outcome of a handoff. */
+/* The dead master has the only copy of an import. */
 static bool lacks_successor(const struct resharding *r)
 {
     for (int i = 0; i < r->crew.n && r->play.dead != NO_MEMBER; i++)
         if (i != r->play.dead && node_master(r->play.members[i].data) == r->play.members[r->play.dead].hosts[0] &&
-            migration_checks_is_barred(r->crew.migration_checks, i))
+            cluster_checks_is_barred(&r->crew, i))
             return true;
     return false;
 }
 
-/* A master does not take back a slot without an owner while another master is silent. */
-static bool awaits_dead_master(const struct resharding *r)
-{
-    for (int i = 0; i < r->crew.n && r->play.dead != NO_MEMBER; i++)
-        for (int key = 0; key < KEYS && is_master(r->crew.nodes[i]); key++)
-            if (bus_node_key_owner(r->crew.nodes[i], key) < 0 && node_key(r->play.members[i].data, key) &&
-                bus_node_sees_master(r->crew.nodes[i], r->crew.nodes[r->play.dead]))
-                return true;
-    return false;
-}
-
-/* A forced failover can leave a slot without an owner, or with two jobs that wait for each other. The operator then
- * follows the log and the manual. */
+/* Without a map, a failover can leave a slot without an owner. The operator then follows the log and the manual. */
 static void repair_key(struct resharding *r, int key)
 {
     struct bus_node *owner = NULL, *any = NULL;
@@ -313,17 +299,15 @@ static void repair_key(struct resharding *r, int key)
         if (!is_master(b))
             continue;
         migration_id job = migration_of_slot(bus_node_machine(b), bus_node_key_slot(&r->crew, key));
-        for (int other = 0; job && other < KEYS; other++) /* the command decides the whole job */
-            if (migration_of_slot(bus_node_machine(b), bus_node_key_slot(&r->crew, other)) == job)
-                migration_checks_forced(r->crew.migration_checks, other, i);
-        if (job)
+        if (job && !cluster_map_version(bus_node_machine(b)) && map_checks_repair(r->crew.map, key))
             return (void)bus_node_setslot(b, CLUSTER_SETSLOT_NODE, key, b);
-        if (cluster_importing_from(bus_node_machine(b), bus_node_key_slot(&r->crew, key))) /* it lost a conflict */
+        if (cluster_importing_from(bus_node_machine(b), bus_node_key_slot(&r->crew, key)) &&
+            map_checks_repair(r->crew.map, key)) /* it lost a conflict */
             (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
         owner = bus_node_key_owner(b, key) == i ? b : owner;
         any = !any || bus_node_epoch(b) > bus_node_epoch(any) ? b : any;
     }
-    if (!owner && any)
+    if (!owner && any && map_checks_repair(r->crew.map, key))
         bus_node_take_slot(any, key);
 }
 
@@ -356,18 +340,15 @@ static const char *node_problem(const struct resharding *r, int i)
     const struct crew *crew = &r->crew;
     const struct bus_node *b = crew->nodes[i], *first = crew->nodes[r->play.dead == 0];
     const struct node *data = bus_node_data(b);
-    /* A replica may not know which keys its master had yet to delete, and a master that restarts keeps them in an
-     * open slot. They are harmless, because an import deletes them first. A replaced master keeps them for a dead
-     * successor. */
-    bool tidy = is_master(b) && !(r->promoted >> i & 1) && !(r->classic_percent && r->play.members[i].hurt);
-    tidy &= r->play.dead == NO_MEMBER || !migration_checks_is_replaced_by(crew->migration_checks, i, r->play.dead);
+    /* The operator closes slots without moving the keys that a master has kept in them. */
+    uint32_t tidy = is_master(b) ? ~r->opened : 0;
     if (has_overdue_job(r, i))
         return "a job has not ended";
     for (int key = 0; key < KEYS; key++) {
         int owner = bus_node_key_owner(b, key);
         if (owner != bus_node_key_owner(first, key))
             return "the nodes disagree about a slot";
-        if (tidy && owner != i && node_key(data, key) && !migration_checks_excused(crew->migration_checks, key))
+        if (tidy >> key & 1 && owner != i && node_key(data, key) && !map_checks_repair(crew->map, key))
             return "a master keeps a key of a slot that it does not own";
     }
     for (int m = 0; m < crew->n; m++) {
@@ -382,20 +363,6 @@ static const char *node_problem(const struct resharding *r, int i)
     return NULL;
 }
 
-/* No node can tell that a slot without an owner and without keys should be its own. */
-static bool is_empty_orphan(const struct resharding *r, int key)
-{
-    bool unassigned = false;
-    for (int i = 0; i < r->crew.n; i++) {
-        const struct bus_node *b = r->crew.nodes[i];
-        if (!bus_node_runs(b) || node_key(bus_node_data(b), key) || bus_node_key_owner(b, key) == i ||
-            migration_running(bus_node_machine(b)))
-            return false;
-        unassigned |= bus_node_key_owner(b, key) < 0;
-    }
-    return unassigned;
-}
-
 static const char *disagreement(struct play *p, msec_t waited)
 {
     struct resharding *r = resharding_of(p);
@@ -408,15 +375,9 @@ static const char *disagreement(struct play *p, msec_t waited)
     for (int i = 0; i < p->n && p->strong && !problem && waited > OPERATOR_MS; i++)
         if (i != p->dead && follows_dead_node(r, i)) /* all slots are served, so the dead master has none */
             return PLAY_LEFT_TO_OPERATOR;
-    for (int key = 0; key < KEYS && problem && waited > OPERATOR_MS && !p->strong; key++)
-        if (is_empty_orphan(r, key))
-            migration_checks_forced(r->crew.migration_checks, key, 0);
     for (int key = 0; key < KEYS && problem && waited > OPERATOR_MS; key++)
-        if (p->strong && !play_with_map ? strong_checks_suspended(p->strong->checks, key)
-                                        : migration_checks_excused(r->crew.migration_checks, key))
-            repair_key(r, key);
-    bool needs_dead_node = problem && (lacks_majority(r) || (waited > 3 * p->timeout && lacks_successor(r)) ||
-                                       (waited > OPERATOR_MS && awaits_dead_master(r)));
+        repair_key(r, key);
+    bool needs_dead_node = problem && (lacks_majority(r) || (waited > 3 * p->timeout && lacks_successor(r)));
     return needs_dead_node ? PLAY_LEFT_TO_OPERATOR : problem;
 }
 
@@ -462,17 +423,14 @@ static void follow(struct play *p, int member, int other)
 static void give_up(struct play *p, uint32_t members)
 {
     struct crew *crew = &resharding_of(p)->crew;
-    resharding_of(p)->promoted |= members;
     for (int key = 0; key < KEYS; key++) {
         bool safe = false;
         for (int i = 0; i < crew->n; i++)
-            safe |= !(members >> i & 1) && migration_checks_is_settled(crew->migration_checks, i) &&
+            safe |= !(members >> i & 1) && map_checks_is_settled(crew->map, i) &&
                     bus_node_key_owner(crew->nodes[i], key) == i &&
                     !migration_of_slot(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key));
-        if (safe)
-            continue;
-        strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
-        migration_checks_forced(crew->migration_checks, key, __builtin_ctz(members));
+        if (!safe)
+            strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
     }
 }
 
@@ -507,7 +465,7 @@ static void choose_layout(struct crew *crew)
     crew->keys = KEYS;
     crew->partial_coverage = world_chance(w, 70);
     crew->replicas_migrate = world_chance(w, 30);
-    crew->like_valkey = world_chance(w, 10) && !play_with_map;
+    crew->like_valkey = world_chance(w, 50) && !play_with_map;
     int with_slots = crew->masters - world_chance(w, 35), shift = any_below(w, crew->masters);
     for (int key = 0, slot = 0; key < KEYS; key++) {
         crew->key_slots[key] = (struct cluster_range){ slot, slot + key % 2 };
@@ -532,7 +490,7 @@ static void build(struct resharding *r)
         crew->like_valkey = false;
     }
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, r });
-    crew->migration_checks = migration_checks_new(crew, p->ledger);
+    crew->has_jobs = true;
     crew_play_build(p, crew);
     r->host = world_host(p->w, "clients", &ops, r);
     world_boot(p->w, r->host);
@@ -541,8 +499,8 @@ static void build(struct resharding *r)
         p->strong->give_up = give_up;
     }
     /* Half of the runs aim at the steps from the pause to the claim. */
-    static const enum migration_state late[] = { MIGRATION_STATE_PAUSED, MIGRATION_STATE_GRANTED,
-                                                 MIGRATION_STATE_COMMITTING, MIGRATION_STATE_CLAIMING };
+    const enum migration_state late[] = { MIGRATION_STATE_PAUSED, MIGRATION_STATE_REQUESTED, MIGRATION_STATE_GRANTED,
+                                          play_with_map ? MIGRATION_STATE_COMMITTING : MIGRATION_STATE_CLAIMING };
     r->aim = world_chance(p->w, 50) ? late[any_below(p->w, 4)]
                                     : (enum migration_state)any_below(p->w, MIGRATION_STATE_SUCCESS + 1);
     r->blackout = world_chance(p->w, p->config.persistence == NODE_SNAPSHOTS ? 25 : 5);
@@ -562,11 +520,7 @@ static struct run_result run(uint64_t seed, bool with_transactions)
     struct run_result result = crew_play_end(&r.play);
     result.ended_runs = checked.ended_runs;
     result.transactions = checked.transactions;
-    result.handoffs += migration_checks_handoffs(r.crew.migration_checks);
-    for (int key = 0; key < KEYS && !play_with_map; key++)
-        result.excused += migration_checks_excused(r.crew.migration_checks, key);
     buf_done(&r.crew.migration_links);
-    migration_checks_free(r.crew.migration_checks);
     return result;
 }
 

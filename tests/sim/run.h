@@ -6,11 +6,15 @@
 
 struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
-    uint64_t handoffs, excused; /* of keys in migrations: those that were checked, and those that hit a known limit */
     uint64_t replies, forced;   /* in strong mode: replies that were checked, and uses of REPLICATION FORCE */
+    uint64_t suspended;         /* likewise: keys whose replies were no longer checked at the end */
     uint64_t ended_runs, transactions; /* with --gateway: runs in which all locks ended, and atomic programs */
-    uint64_t versions, foundings, forced_maps; /* with --map */
-    uint64_t excused_forced, excused_floor;    /* likewise: keys, by the reason for which they were not checked */
+    uint64_t versions, foundings, forced_maps; /* of the ownership map */
+    /* The rest counts only in runs with atomic migrations. */
+    uint64_t keys, moves, claims;           /* claims are moves without a map */
+    uint64_t excused_forced, excused_floor; /* keys, by the reason for which they were not checked */
+    uint64_t repaired;                      /* keys that needed an operator after a forced map or a time without one */
+    uint64_t key_writes, unmapped_writes;   /* all writes, and those on a node without a map */
 };
 
 /* PLAY_STRONG_OFF has the clients, faults and checks of PLAY_STRONG, but the servers run with `strong no`. */

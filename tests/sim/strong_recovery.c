@@ -285,10 +285,10 @@ static void force(struct play *p, int shard)
     r->forcing = false;
     if (!accepted)
         return;
-    if (cluster) /* as the command does */
-        bus_node_replication_changed(p->crew->nodes[best]);
-    if (cluster && p->crew->map)
+    if (cluster) {
+        bus_node_replication_changed(p->crew->nodes[best]); /* as the command does */
         map_checks_forced(p->crew->map, best);
+    }
     if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))
         strong_checks_resume(p->strong->checks, shard);
     r->forced++;

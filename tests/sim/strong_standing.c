@@ -36,11 +36,6 @@ bool standing_lists(const struct standing *s, uint64_t member)
     return false;
 }
 
-bool standing_waits_for(const struct repl *master, const struct repl *replica)
-{
-    return !master->strong.term.active || membership_is_full(&master->strong.membership, replica->strong.id);
-}
-
 bool standing_releases(const struct repl *r, uint64_t id, uint64_t listener)
 {
     const struct strong *s = &r->strong;

@@ -16,7 +16,5 @@ bool standing_is_current(const struct repl *, const struct standing *); /* the m
 uint64_t standing_id(const struct repl *);
 msec_t standing_drop_after(const struct repl *); /* on its clock; before that, it drops only retired members */
 bool standing_lists(const struct standing *, uint64_t member);
-/* False if `master` is in strong mode and `replica` is not a member of its shard. */
-bool standing_waits_for(const struct repl *master, const struct repl *replica);
 /* Whether the node can tell `listener` that the incarnation `id` has retired, or is that listener and knows it. */
 bool standing_releases(const struct repl *, uint64_t id, uint64_t listener);
