@@ -148,18 +148,22 @@ void claims_update(struct cluster *c, const struct frame *f, bool is_trusted)
 }
 
 /* A successor that has missed an import leaves those slots to its old master. A map needs one master per shard. */
-static void end_split(struct cluster *c, const struct cluster_node *rival)
+static void end_split(struct cluster *c, struct cluster_node *rival)
 {
     enum { SETTLE_MS = 2000 };
     char shard[CLUSTER_NAME + 1];
     bool is_split = rival && c->me->n_slots && rival->config_epoch > c->me->config_epoch;
     c->split_since = !is_split ? 0 : c->split_since ? c->split_since : c->now;
+    if (is_split && !rival->n_probes)
+        probe(c, rival);
     if (!is_split || rival->proved_at - c->split_since < (2 * c->config.node_timeout_ms) + SETTLE_MS)
         return;
     trace(c, CLUSTER_TRACE_WARNING,
           "Node %.40s has replaced this master but does not have %u of its slots. This node keeps them as a new "
           "shard; add a replica to it or migrate them.",
           rival->name, c->me->n_slots);
+    for (unsigned s = 0; s < CLUSTER_SLOTS && !c->repl.strong.on; s++)
+        departure_suspect(c, s);
     random_name(c, shard);
     node_set_shard(c, c->me, shard);
     save_durable(c);
