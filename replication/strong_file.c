@@ -51,8 +51,6 @@ static bool parse_record(struct bytes line, struct strong_file *f)
         return field_take_id(&line, &f->incarnation);
     if (field_skip(&line, "committed "))
         return membership_parse(line, &f->committed);
-    if (field_skip(&line, "record ")) /* Earlier releases listed the slots of the shard here. */
-        return true;
     if (field_skip(&line, "joined "))
         return num_parse_u64(line, &f->joined);
     if (field_skip(&line, "retired "))
