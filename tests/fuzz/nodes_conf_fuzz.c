@@ -1,7 +1,6 @@
 /* nodes.conf: any text is refused with a reason, or loaded; what is loaded is saved as a text that loads. */
 #include "cluster/cluster.h"
 
-#include "cluster/migration/migration_file.h"
 #include "common/assert.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -20,7 +19,6 @@ static bool load(struct bytes text, struct buf *ret_saved)
         cluster_step(c, &ev, &acts);
         ASSERT(acts.v[0].kind == CLUSTER_SAVE);
         (void)buf_append(ret_saved, acts.v[0].save.bytes);
-        ASSERT(migration_file_load(c, acts.v[0].save.migrations, &error));
         cluster_actions_done(&acts);
     } else {
         ASSERT(error && error[0]);

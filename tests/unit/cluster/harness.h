@@ -20,6 +20,7 @@ static struct cluster_actions acts;
 static msec_t now;
 static struct cluster_repl repl;
 static uint32_t next_accepted;
+static uint8_t deleted_slots[WIRE_SLOTS]; /* whose keys the machine has deleted since it began */
 
 static struct cluster_config test_config(void)
 {
@@ -38,6 +39,9 @@ __attribute__((unused)) static void step(struct cluster_event ev)
     ev.repl = repl;
     cluster_actions_clear(&acts);
     cluster_step(m, &ev, &acts);
+    for (size_t i = 0; i < acts.n; i++)
+        for (size_t k = 0; acts.v[i].kind == CLUSTER_DROP_SLOT_KEYS && k < WIRE_SLOTS; k++)
+            deleted_slots[k] |= acts.v[i].drop.slots[k];
 }
 
 __attribute__((unused)) static void tick_after(msec_t t)
@@ -52,6 +56,7 @@ __attribute__((unused)) static void begin_with_migrations(const char *conf, cons
     struct cluster_config config = test_config();
     now = 100000;
     next_accepted = 1;
+    memset(deleted_slots, 0, sizeof deleted_slots);
     repl = (struct cluster_repl){ 0 };
     m = cluster_new(&config, 1);
     cluster_actions_init(&acts);

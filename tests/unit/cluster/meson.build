@@ -2,6 +2,7 @@ cluster_vectors = '-DVECTORS="' + meson.project_source_root() / 'tests/vectors/b
 foreach name : [
     'address',
     'balance/balance',
+    'claims',
     'commands',
     'failure',
     'health',
@@ -21,7 +22,6 @@ foreach name : [
     'route',
     'scenario',
     'strong',
-    'strong_slots',
     'succession',
     'trust',
     'wire',

@@ -642,22 +642,6 @@ static const struct cluster_node *owner_after(const char *name, const uint8_t *c
     return cluster_owner(m, 10921);
 }
 
-Test(recv, a_claim_that_an_import_held_back_counts_when_that_is_over)
-{
-    struct cluster_range slot = { 10921, 10921 };
-    struct cluster_command forget = { .kind = CLUSTER_DELSLOTS, .ranges = &slot, .n_ranges = 1 };
-    struct cluster_command import = { .kind = CLUSTER_SETSLOT_IMPORTING, .slot = 10921, .name = BYTES(C) };
-    struct cluster_command stable = { .kind = CLUSTER_SETSLOT_STABLE, .slot = 10921 };
-    begin(THREE_MASTERS);
-    connect_all();
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = import });
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = forget });
-    cr_assert_null(owner_after(B, slots(3, 5461, 10921)));
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = stable });
-    cr_assert_eq(owner_after(B, slots(3, 5461, 10921)), node_of(B));
-    end();
-}
-
 Test(recv, a_slot_that_its_owner_does_not_name_goes_to_who_does)
 {
     begin(THREE_MASTERS);
@@ -781,7 +765,6 @@ Test(recv, a_replica_believes_who_claims_a_slot_that_its_master_once_imported)
     f.current_epoch = f.config_epoch = 4;
     receive(link_to(C), &f);
     cr_assert_eq(cluster_owner(m, 7), node_of(C));
-    cr_assert_null(cluster_importing_from(m, 7));
     end();
 }
 
@@ -810,22 +793,6 @@ static void claims(const char *name, int first, int last, uint64_t epoch)
     receive(link_to(name), &f);
 }
 
-/* B imported another slot at the same time, under a newer epoch, and had not heard yet of the end of this move. */
-Test(recv, a_slot_that_came_does_not_go_back_with_an_old_claim_under_a_new_epoch)
-{
-    begin(THREE_MASTERS);
-    connect_all();
-    import_slot(6000);
-    claims(B, 5461, 10921, 5);
-    cr_assert_eq(cluster_owner(m, 6000), cluster_myself(m));
-    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
-    struct frame pong;
-    cr_assert_neq(place_of_send(link_to(B), WIRE_PONG, &pong), SIZE_MAX, "B is told");
-    cr_assert_eq(pong.config_epoch, 6);
-    end();
-}
-
-/* When it has gone back by a move, it is as any other. */
 Test(recv, a_slot_that_came_may_go_back)
 {
     begin(THREE_MASTERS);
@@ -837,18 +804,6 @@ Test(recv, a_slot_that_came_may_go_back)
     end();
 }
 
-Test(recv, of_two_moves_of_a_slot_that_end_together_the_loser_keeps_its_keys)
-{
-    begin(THREE_MASTERS);
-    connect_all();
-    import_slot(10921);
-    claims(C, 10921, 16383, 5);
-    cr_assert_eq(cluster_owner(m, 10921), node_of(C));
-    cr_assert_null(find_action(CLUSTER_DROP_SLOT_KEYS));
-    cr_assert_eq(cluster_importing_from(m, 10921), node_of(C), "an open slot, which redis-cli finds and mends");
-    end();
-}
-
 Test(recv, a_move_does_not_take_a_slot_that_went_to_a_third_one_meanwhile)
 {
     begin(THREE_MASTERS);
@@ -857,7 +812,5 @@ Test(recv, a_move_does_not_take_a_slot_that_went_to_a_third_one_meanwhile)
     claims(C, 10921, 16383, 4);
     struct cluster_reply r = setslot(CLUSTER_SETSLOT_NODE, 10921, A);
     cr_assert(r.error && memmem(r.text.p, r.text.n, "assigned to " C, 52));
-    claims(C, 10922, 16383, 4);
-    cr_assert_not(setslot(CLUSTER_SETSLOT_NODE, 10921, A).error, "C has no part in it any more");
     end();
 }

@@ -532,12 +532,14 @@ Test(scenario, a_disk_that_fails_makes_a_node_fall_silent)
     done();
 }
 
-/* Node 0 gives a slot to node 1, and takes one from it. Both take a new epoch before they have heard of each other. */
+/* Node 0 gives a slot to node 1, and takes one from it. Without a map, the higher epoch would win both. */
 Test(scenario, moves_that_cross_end_both)
 {
     for (uint64_t seed = 1; seed <= 20; seed++) {
         make(6, 3, seed);
-        w.big = true; /* not checked after each step: for a moment both have one epoch */
+        for (int i = 0; i < w.n; i++)
+            cworld_set_support(&w, i, true);
+        cr_assert(cworld_run_until(&w, cworld_has_map, 5000));
         int there = 0, back = 16383 / 2;
         cr_assert_eq(cworld_owner(&w, 0, (unsigned)back), 1);
         cr_assert_not(setslot(1, CLUSTER_SETSLOT_IMPORTING, there, 0).error);
@@ -547,6 +549,7 @@ Test(scenario, moves_that_cross_end_both)
         cworld_run_for(&w, (msec_t)seed * 7);
         cr_assert_not(setslot(1, CLUSTER_SETSLOT_NODE, there, 1).error);
         cr_assert_not(setslot(0, CLUSTER_SETSLOT_NODE, back, 0).error);
+        cworld_run_for(&w, 1000);
         settle();
         for (int i = 0; i < w.n; i++) {
             cr_assert_eq(cworld_owner(&w, i, (unsigned)there), 1, "seed %d, n%d", (int)seed, i);

@@ -189,10 +189,9 @@ static enum cluster_route read_slot(void)
     return cluster_route(m, &(struct cluster_query){ .slot = SLOT, .readonly = true }, &to);
 }
 
-static void record(const char *text)
+static void master_says(const char *map_line)
 {
-    repl.record = bytes_of_str(text);
-    repl.record_version++;
+    repl.map_line = bytes_of_str(map_line);
     tick_after(1);
 }
 
@@ -203,18 +202,30 @@ static void setslot_from_master(enum cluster_command_kind kind)
                                  .command = { kind, .name = BYTES(C), .slot = SLOT, .from_master = true } });
 }
 
-Test(reads, a_replica_redirects_while_the_slot_may_be_served_by_another_shard)
+Test(reads, a_member_without_a_map_redirects)
 {
     begin_as_member();
     repl.link_up = true;
     repl.incarnation = 7;
-    record("slots,5461-5999");
-    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED, "its slot table is outdated");
-    record("slots,5461-10921;job,eo," E "," C "," C ",6000-6001");
+    master_says("9,5");
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
-    record("slots,5461-10921;migrating," C ",6000-6000");
-    cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
-    record("slots,5461-10921");
+    end();
+}
+
+Test(reads, a_replica_redirects_while_the_slot_may_be_served_by_another_shard)
+{
+    static const char *const forbidding[] = { "", "8,5", "9,6", "9,5,6000-6001", "9,5,x" };
+    begin(A " 127.0.0.1:7000@17000,,shard-id=" B " myself,slave " B " 0 0 2 connected\n"
+          B " 127.0.0.1:7001@17001,,shard-id=" B " master - 0 0 2 connected 0-16383\n"
+          C " 127.0.0.1:7002@17002 master - 0 0 0 connected\n"
+          "vars ownershipMap 9,5,0;" B "," B ",1,2,0,0,0-16383\n");
+    repl.link_up = repl.strong.on = repl.strong.replica = true;
+    repl.incarnation = 7;
+    for (size_t i = 0; i < sizeof forbidding / sizeof forbidding[0]; i++) {
+        master_says(forbidding[i]);
+        cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED, "%s", forbidding[i]);
+    }
+    master_says("9,5,6001-6001");
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_SERVE);
     setslot_from_master(CLUSTER_SETSLOT_MIGRATING);
     cr_assert_eq(read_slot(), CLUSTER_ROUTE_MOVED);
@@ -269,39 +280,6 @@ Test(promotion, a_member_is_barred_when_its_master_turns_up_as_the_master_of_ano
     end();
 }
 
-/* Returns whether this node asks to be promoted within a minute, while C and E answer. */
-static bool takes_over_unasked(void)
-{
-    for (int i = 0; i < 600 && !find_action(CLUSTER_PROMOTE); i++) {
-        for (int k = 0; k < 3; k++) {
-            struct frame f = frame_of((const char *[]){ B, C, E }[k], WIRE_PONG);
-            f.slots = k == 2 ? slots(0, 0, 5460) : f.slots;
-            receive(link_to(f.sender), &f);
-        }
-        tick_after(100);
-    }
-    return find_action(CLUSTER_PROMOTE);
-}
-
-Test(promotion, a_member_whose_master_has_moved_to_another_shard_takes_over_its_own)
-{
-    begin_as_member();
-    repl.incarnation = 7;
-    repl.link_up = true;
-    master_tells_shard(B);
-    record("shard," B ";slots,100-199");
-    cr_assert_not(takes_over_unasked());
-    repl.link_up = false;
-    repl.strong.refuses = true;
-    master_tells_shard(C);
-    cr_assert(takes_over_unasked());
-    repl.strong.replica = false;
-    tick_after(1);
-    cr_assert_eq(cluster_owner(m, 100), cluster_myself(m));
-    cr_assert_not(owns_slot(), "that slot belongs to the other shard");
-    end();
-}
-
 /* Replication starts with this incarnation. Also frees the machine. */
 static bool leaves_shard_after_start(uint64_t incarnation)
 {
@@ -325,11 +303,11 @@ Test(promotion, a_restart_does_not_revive_the_membership_in_the_previous_shard)
     begin_as_member();
     repl.incarnation = 7;
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = { CLUSTER_REPLICATE, .name = BYTES(C) } });
-    cr_assert(bytes_eq(find_action(CLUSTER_SAVE)->save.migrations, BYTES(A " left 7\n")));
+    const char *conf = memory_of().p;
     end();
-    begin_with_migrations(AS_REPLICA, A " left 7\n");
+    begin(conf);
     cr_assert(leaves_shard_after_start(7));
-    begin_with_migrations(AS_REPLICA, A " left 7\n");
+    begin(conf);
     cr_assert_not(leaves_shard_after_start(8), "it has joined the new shard since");
 }
 
@@ -352,7 +330,7 @@ Test(promotion, a_decided_import_survives_the_new_replication_id_of_the_promotio
     repl.id = 6;
     tick_after(1);
     cr_assert(owns_slot());
-    cr_assert(migration_running(m));
+    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
     end();
 }
 

@@ -3,6 +3,8 @@
 
 #include <criterion/criterion.h>
 
+#include "common/crc64.h"
+
 /* Every later release must read this file. */
 static const char version_1[] = "# Ouro writes this file. Do not edit it or restore it from a backup.\n"
                                 "ouro-strong 1\n"
@@ -28,6 +30,17 @@ Test(strong_file, version_1_is_read_and_written)
     cr_assert(retirement_tells(&f.retired, 0xc2) && !retirement_tells(&f.retired, 0xc3));
     cr_assert(f.clean.files_id == 0xf00e && f.clean.last_change == 90 && f.clean.offset == 120);
     cr_assert_str_eq(strong_file_format(&f, &arena).p, version_1);
+    arena_done(&arena);
+}
+
+Test(strong_file, the_slot_record_of_an_earlier_release_is_skipped)
+{
+    struct strong_file f;
+    struct arena arena = { 0 };
+    struct bytes text = BYTES("ouro-strong 1\nmembership 5a:7:1000:a1,b2:e1\nrecord slots,0-99\nincarnation b2\n");
+    text = arena_printf(&arena, "%schecksum %016llx\n", text.p, (unsigned long long)crc64(0, text));
+    cr_assert_null(strong_file_parse(text, &f));
+    cr_assert_eq(f.incarnation, 0xb2);
     arena_done(&arena);
 }
 

@@ -117,7 +117,7 @@ Test(founding, a_master_with_a_full_disk_ends_its_shard_without_releasing_held_o
     crash(b);
     run(3 * TIMEOUT);
     a->disk_full = true;
-    step(a, (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = BYTES("slots,1-2") });
+    a->r->strong.term.announced = false; /* as after a replica has shown a higher membership number */
     int closes = a->closes;
     set_strong(a, false);
     cr_assert_gt(a->closes, closes);
@@ -692,34 +692,6 @@ Test(restart, a_clean_shutdown_vouches_for_one_start)
     crash(a);
     start_with(a, NULL, files);
     is_in(a, "void");
-}
-
-static bool has_record(const struct node *n, const char *text)
-{
-    return bytes_is(repl_strong_record(n->r).text, text);
-}
-
-Test(restart, a_record_is_saved_by_all_members_before_anything_else_is_committed)
-{
-    found(2, 0);
-    b->disk_full = true;
-    step(a, (struct repl_event){ .kind = REPL_STRONG_RECORD, .text = BYTES("slots,1-2") });
-    cr_assert_not(answers(a));
-    run(100);
-    cr_assert_not(answers(a) || repl_strong_record(a->r).committed);
-    b->disk_full = false;
-    run(600);
-    cr_assert(answers(a) && repl_strong_record(a->r).committed);
-    start(c, a);
-    run(TIMEOUT);
-    cr_assert(has_record(b, "slots,1-2") && has_record(c, "slots,1-2"));
-    a->paused = true;
-    run(2 * TIMEOUT);
-    start_with(b, a, shut_down(b));
-    cr_assert(has_record(b, "slots,1-2"));
-    crash(c);
-    start(c, a);
-    cr_assert(has_record(c, ""), "it is no longer a member");
 }
 
 Test(restart, other_data_files_than_those_of_the_shutdown_do_not_count)

@@ -1,76 +1,111 @@
-/* The migration file: what it records, and what a node makes of one that does not match its nodes.conf. */
+/* What migrations keep in nodes.conf, and the migration file of earlier releases. */
 #include "cluster/migration/migration_job.h"
 #include "tests/unit/cluster/migration/migration_harness.h"
 
-#define EXPORT_LINE(flags, epoch) A " migration " flags "," JOB "," C ",,5-6 epoch " epoch "\n"
+#define EXPORT_LINE(flags) A " migration " flags "," JOB "," C ",,5-6 epoch 1\n"
+#define IMPORT_LINE(flags) A " migration " flags "," JOB "," C "," C ",16000-16000 epoch 1\n"
 
 TestSuite(migration_file, .fini = end);
 
-Test(migration_file, reads_the_lines_that_an_earlier_release_wrote_into_nodes_conf)
+static void restart(void)
 {
-    begin(THREE_MASTERS "vars unclaimed 10921-10923,16383-16383\nvars migration eo," JOB "," C "," C ",5-6\n");
-    cr_assert(cluster_serves(m->migrations.held, 5));
-    cr_assert_str_eq(migration_file(), A " unclaimed 10921-10921 owner " B "\n"
-                                       A " unclaimed 10922-10923,16383-16383 owner " C "\n"
-                                       A " migration eo," JOB "," C "," C ",5-6 epoch 1\n");
+    const char *conf = memory_of().p;
+    end();
+    begin(conf);
+}
+
+static void upgrade_and_restart(const char *lines)
+{
+    begin_with_migrations(THREE_MASTERS, lines);
+    restart();
+    connect_all();
+    pass(200, "bcd");
+}
+
+Test(migration_file, an_old_export_is_held_until_the_target_has_declined)
+{
+    upgrade_and_restart(EXPORT_LINE("eo"));
+    cr_assert_eq(route(5, false), CLUSTER_ROUTE_HOLD);
+    pass(2500, "bcd");
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
+    cr_assert_not(cluster_serves(deleted_slots, 5));
     cr_assert_null(strstr(memory_of().p, "migration"));
-    cr_assert_null(strstr(memory_of().p, "unclaimed"));
+}
+
+Test(migration_file, an_old_export_ends_with_the_claim_of_the_target)
+{
+    upgrade_and_restart(EXPORT_LINE("eod"));
+    hear(claim_of(C, 4, 5, 6));
+    cr_assert_eq(migration_running(m), 0);
+    cr_assert(cluster_serves(deleted_slots, 6));
+}
+
+Test(migration_file, a_replica_ignores_an_old_export)
+{
+    begin_with_migrations(A " 127.0.0.1:7000@17000 myself,slave " B " 0 0 2 connected\n"
+                          B " 127.0.0.1:7001@17001 master - 0 0 2 connected 0-16383\n", EXPORT_LINE("eo"));
+    cr_assert_eq(migration_count(m), 0);
+}
+
+Test(migration_file, the_partial_copy_of_an_old_import_is_deleted)
+{
+    upgrade_and_restart(IMPORT_LINE("ioc"));
+    cr_assert_eq(migration_running(m), 0);
+    cr_assert(cluster_serves(deleted_slots, 16000));
+}
+
+Test(migration_file, the_copy_of_a_decided_import_is_kept_in_an_open_slot)
+{
+    upgrade_and_restart(IMPORT_LINE("iod"));
+    cr_assert_eq(cluster_importing_from(m, 16000), node_of(C));
+    cr_assert_not(cluster_serves(deleted_slots, 16000));
 }
 
 Test(migration_file, a_crash_during_the_upgrade_leaves_the_job_in_both_files)
 {
-    begin_with_migrations(THREE_MASTERS "vars migration eo," JOB "," C ",,5-6\n", EXPORT_LINE("eo", "1"));
+    begin_with_migrations(THREE_MASTERS "vars migration eo," JOB "," C ",,5-6\n", EXPORT_LINE("eo"));
     cr_assert_eq(migration_running(m), 1);
 }
 
-Test(migration_file, embedded_lines_are_read_back)
-{
-    struct buf conf = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_append_str(&conf, THREE_MASTERS);
-    migration_file_embed(BYTES(A " unclaimed 16383-16383 owner " C "\n" EXPORT_LINE("eo", "1")), &conf);
-    begin(buf_cstr(&conf));
-    cr_assert(cluster_serves(m->migrations.held, 5));
-    cr_assert(bit_get(m->unclaimed, 16383));
-    buf_done(&conf);
-}
+#define OBSOLETE_LINES(first)                                                                                          \
+    first " unclaimed 1-2,16383-16383 owner " B "\n" first " unclaimed 7-7 owner -\n" first " kept 7-7\n"              \
+    first " receipt " JOB "," C ",5\n" first " incomplete yes\n" first " barrier " B " offset 256\n"
 
-Test(migration_file, an_export_counts_until_the_save_that_replaces_it_completes)
+Test(migration_file, obsolete_lines_and_those_of_another_node_change_nothing)
 {
-    struct buf merged = BUF_INIT(BUF_UNLIMITED);
-    migration_file_merge(BYTES(EXPORT_LINE("eo", "1") A " unclaimed 16383-16383 owner " C "\n"),
-                         BYTES(A " unclaimed 16383-16383 owner " C "\n"
-                               A " migration ioc," JOB "," B ",,5-5 epoch 1\n"),
-                         &merged);
-    cr_assert_str_eq(buf_cstr(&merged), EXPORT_LINE("eo", "1") A " unclaimed 16383-16383 owner " C "\n"
-                                        A " migration ioc," JOB "," B ",,5-5 epoch 1\n");
-    begin_with_migrations(THREE_MASTERS, buf_cstr(&merged));
-    cr_assert_eq(migration_running(m), 1);
-    cr_assert(job().exports);
-    buf_done(&merged);
-}
-
-Test(migration_file, skips_lines_of_another_node_of_another_owner_and_of_an_unknown_kind)
-{
-    begin_with_migrations(THREE_MASTERS, B " migration eo," JOB "," C ",,5-6 epoch 1\r\n"
-                                         A " unclaimed 16383-16383 owner " B "\n\n"
-                                         A " later 1 2 3\n");
-    cr_assert_str_eq(migration_file(), "");
-}
-
-Test(migration_file, a_recorded_success_does_not_count_once_the_shard_has_a_higher_epoch)
-{
-    begin_with_migrations(THREE_MASTERS, EXPORT_LINE("eod", "1"));
-    cr_assert(job_of_slot(m, 5)->decided);
+    begin(THREE_MASTERS);
+    const char *plain = memory_of().p;
     end();
-    begin_with_migrations(THREE_MASTERS, EXPORT_LINE("eod", "0"));
-    cr_assert_not(job_of_slot(m, 5)->decided);
+    begin_with_migrations(THREE_MASTERS OBSOLETE_LINES("vars"),
+                          OBSOLETE_LINES(A) B " migration eo," JOB "," C ",,5-6 epoch 1\r\n\n" A " later 1 2 3\n");
+    cr_assert_str_eq(memory_of().p, plain);
+}
+
+Test(migration_file, the_incarnation_in_a_previous_shard_moves_into_nodes_conf)
+{
+    upgrade_and_restart(A " left 18446744073709551615\n");
+    cr_assert_eq(m->left_incarnation, UINT64_MAX);
+}
+
+Test(migration_file, a_slot_that_was_opened_before_strong_mode_moves_key_by_key_after_a_restart)
+{
+    serving(THREE_MASTERS);
+    setslot(CLUSTER_SETSLOT_MIGRATING, 5, C);
+    restart();
+    repl.strong.on = true;
+    repl.incarnation = 7;
+    node_find(m, C)->is_strong = true;
+    setslot(CLUSTER_SETSLOT_MIGRATING, 6, C);
+    cr_assert_not(migration_moves_whole(m, 5));
+    cr_assert(migration_moves_whole(m, 6));
+    setslot(CLUSTER_SETSLOT_STABLE, 5, "");
+    cr_assert_null(strstr(memory_of().p, "byKey"));
 }
 
 Test(migration_file, a_malformed_line_is_named)
 {
-    static const char *const texts[] = { "\nvars migration\n", "\n" A "\n", "\n" EXPORT_LINE("x", "1"),
-                                         "\n" EXPORT_LINE("e", ""), "\n" A " unclaimed 5-4 owner -\n",
-                                         "\n" A " unclaimed 4-5\n", "\n" A " unclaimed 4-5 owner aa" };
+    static const char *const texts[] = { "\nvars migration\n", "\n" A "\n", "\n" EXPORT_LINE("x"),
+                                         "\n" A " left x\n", "\n" A " byKey 16384\n", "\n" A " left 1" };
     begin(THREE_MASTERS);
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         const char *error;

@@ -51,7 +51,7 @@ static const char *give(enum migration_event_kind kind, const char *line)
     return reply;
 }
 
-static void saved(bool ok)
+__attribute__((unused)) static void saved(bool ok)
 {
     step((struct cluster_event){ .kind = CLUSTER_SAVED, .saved.ok = ok });
 }
@@ -61,16 +61,6 @@ __attribute__((unused)) static struct migration_view job(void)
     struct migration_view v;
     cr_assert(migration_find(m, 1, &v));
     return v;
-}
-
-/* The migration file as it would be saved. The text is valid until the next call. */
-__attribute__((unused)) static const char *migration_file(void)
-{
-    static char text[1024];
-    (void)memory_of();
-    struct bytes saved_text = find_action(CLUSTER_SAVE)->save.migrations;
-    snprintf(text, sizeof text, "%.*s", (int)saved_text.n, saved_text.n ? saved_text.p : "");
-    return text;
 }
 
 __attribute__((unused)) static enum cluster_route route(int slot, bool write)
@@ -114,15 +104,8 @@ __attribute__((unused)) static void export_until_paused(bool ouro)
         give(MIGRATION_MESSAGE, "CAPA ouro");
     give(MIGRATION_COPIED, "");
     give(MIGRATION_MESSAGE, "REQUEST-PAUSE");
-    cr_assert(find_action(CLUSTER_SAVE)->save.durable);
-    give(MIGRATION_SYNCED, "");
     cr_assert_null(action_of(MIGRATION_DRAIN));
-    saved(true);
-    struct frame pong = frame_of(B, WIRE_PONG);
-    for (int i = 0; i < 4 && !action_of(MIGRATION_DRAIN); i++) { /* with a failed replica, a majority has to answer */
-        tick_after(1);
-        receive(link_to(B), &pong);
-    }
+    give(MIGRATION_SYNCED, "");
     cr_assert_not_null(action_of(MIGRATION_DRAIN));
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
     give(MIGRATION_DRAINED, "");
@@ -133,8 +116,6 @@ __attribute__((unused)) static void import_until_requested(bool ouro)
 {
     cr_assert_str_eq(give(MIGRATION_REQUEST, "ESTABLISH NAME " JOB " SLOTSRANGE 16000 16001 SOURCE " C), "OK");
     cr_assert(cluster_serves(migration_hidden(m), 16000));
-    cr_assert(find_action(CLUSTER_SAVE)->save.durable);
-    saved(true);
     give(MIGRATION_MESSAGE, ouro ? "CAPA ouro" : "CAPA other");
     give(MIGRATION_MESSAGE, "ACK");
     give(MIGRATION_MESSAGE, "SNAPSHOT-EOF");
@@ -149,4 +130,26 @@ __attribute__((unused)) static void import_until_requested(bool ouro)
     for (int i = 0; i < 4 && !said()[0] && !ouro; i++)
         receive(link_to(C), &pong);
     cr_assert_str_eq(said(), "link: REQUEST-FAILOVER;");
+}
+
+/* The PONG of a master with this epoch and these slots. */
+__attribute__((unused)) static struct frame claim_of(const char *name, uint64_t epoch, int first, int last)
+{
+    struct frame f = frame_of(name, WIRE_PONG);
+    f.master = NULL;
+    f.flags = CLUSTER_NODE_MASTER | CLUSTER_NODE_MYSELF;
+    f.current_epoch = f.config_epoch = epoch;
+    f.slots = slots(3, first, last);
+    return f;
+}
+
+__attribute__((unused)) static void hear(struct frame f)
+{
+    receive(link_to(f.sender), &f);
+}
+
+__attribute__((unused)) static void setslot(enum cluster_command_kind kind, int slot, const char *name)
+{
+    struct cluster_command command = { .kind = kind, .slot = slot, .name = bytes_of_str(name) };
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = command });
 }

@@ -71,36 +71,37 @@ Test(migration, a_valkey_target_gets_plain_messages_and_time_to_claim)
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
 }
 
-Test(migration, a_grant_survives_a_restart_until_an_operator_decides)
+Test(migration, a_grant_to_a_silent_target_holds_until_an_operator_decides)
 {
     export_until_paused(true);
     give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
-    const char *conf = memory_of().p, *migrations = migration_file();
-    cr_assert_null(strstr(conf, "migration"));
-    end();
-    begin_with_migrations(conf, migrations);
-    struct cluster_config config = test_config();
-    config.require_full_coverage = false;
-    step((struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
-    connect_to(B);
-    connect_to(D);
-    struct cluster_command take = { .kind = CLUSTER_SETSLOT_NODE, .slot = 6, .name = BYTES(A) };
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = take });
+    give(MIGRATION_FAILED, "");
+    setslot(CLUSTER_SETSLOT_NODE, 6, A);
     cr_assert(bytes_eq(acts.reply.text, BYTES("ERR Slot export in progress.")));
     pass(10000, "bd");
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_DOWN);
     cr_assert_eq(route(7, true), CLUSTER_ROUTE_SERVE);
-    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command = take });
+    setslot(CLUSTER_SETSLOT_NODE, 6, A);
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
+    cr_assert_not(cluster_serves(deleted_slots, 5));
+}
+
+Test(migration, the_claim_of_the_target_counts_even_if_the_source_has_a_higher_epoch_by_now)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    give(MIGRATION_FAILED, "");
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_BUMPEPOCH });
+    pass(1200, "bd");
+    hear(claim_of(C, 3, 5, 6));
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+    cr_assert(cluster_serves(deleted_slots, 5));
 }
 
 Test(migration, the_target_serves_only_after_its_claim_is_saved)
 {
     import_until_requested(true);
     give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 9");
-    cr_assert_str_eq(said(), "replicas: FINISH STATE SUCCESS NAME " JOB " EPOCH 9;");
-    cr_assert_eq(route(16000, true), CLUSTER_ROUTE_MOVED);
-    give(MIGRATION_SYNCED, "");
     cr_assert(find_action(CLUSTER_SAVE)->save.durable);
     struct frame claim;
     cr_assert_neq(place_of_send(link_to(B), WIRE_PONG, &claim), SIZE_MAX);
@@ -109,7 +110,8 @@ Test(migration, the_target_serves_only_after_its_claim_is_saved)
     cr_assert_eq(route(16000, false), CLUSTER_ROUTE_HOLD);
     tick_after(100);
     saved(true);
-    cr_assert_str_eq(said(), "link: FINISH STATE SUCCESS NAME " JOB ";");
+    cr_assert_str_eq(said(), "replicas: FINISH STATE SUCCESS NAME " JOB " EPOCH 10;"
+                             "link: FINISH STATE SUCCESS NAME " JOB ";");
     cr_assert(cluster_serves(cluster_served(m), 16001));
     cr_assert_not(cluster_serves(migration_hidden(m), 16001));
 }
@@ -131,60 +133,6 @@ Test(migration, a_message_out_of_order_fails_the_job)
     cr_assert_not_null(action_of(MIGRATION_CLOSE));
     cr_assert_str_eq(job().message, "Unexpected state machine transition");
     cr_assert_eq(cluster_owner(m, 16000), node_of(C));
-}
-
-/* Redis 7.0 keeps the source as the owner if the source took a new epoch before the claim arrived. */
-Test(migration, an_update_that_names_the_source_makes_the_target_take_a_higher_epoch)
-{
-    import_until_requested(true);
-    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
-    give(MIGRATION_SYNCED, "");
-    saved(true);
-    struct frame source = frame_of(C, WIRE_PONG), update = frame_of(B, WIRE_UPDATE);
-    source.current_epoch = source.config_epoch = 7;
-    source.slots = slots(2, 10922, 15999);
-    receive(link_to(C), &source);
-    update.update.name = C;
-    update.update.epoch = 7;
-    update.update.slots = slots(3, 10922, 16383);
-    receive(link_to(B), &update);
-    struct cluster_node_view me;
-    cluster_view(m, cluster_myself(m), &me);
-    cr_assert_eq(me.config_epoch, 8);
-    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
-}
-
-/* Its replica may have replaced it meanwhile, and may have returned the slots to the source. */
-Test(migration, a_target_that_may_be_cut_off_takes_no_higher_epoch)
-{
-    struct cluster_node_view before, after;
-    import_until_requested(true);
-    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
-    give(MIGRATION_SYNCED, "");
-    saved(true);
-    cluster_view(m, cluster_myself(m), &before);
-    for (int i = 0; i < 2; i++) {
-        link_event(CLUSTER_LINK_DOWN, link_to(i ? C : B), CLUSTER_DOWN_RESET);
-        link_event(CLUSTER_LINK_DOWN, link_to(i ? C : B), CLUSTER_DOWN_REFUSED);
-    }
-    struct frame update = frame_of(B, WIRE_UPDATE);
-    update.update.name = C;
-    update.update.epoch = 7;
-    update.update.slots = slots(3, 10922, 16383);
-    receive(accepted(), &update);
-    cluster_view(m, cluster_myself(m), &after);
-    cr_assert_eq(after.config_epoch, before.config_epoch);
-}
-
-Test(migration, a_restarted_source_imports_nothing_until_it_knows_the_outcome)
-{
-    end();
-    begin_with_migrations(THREE_MASTERS, A " migration eo," NOBODY_KNOWN "," C ",,5-6 epoch 1\n");
-    connect_to(B);
-    connect_to(D);
-    pass(10000, "bd");
-    cr_assert_str_eq(give(MIGRATION_REQUEST, "ESTABLISH SOURCE " B " NAME " JOB " SLOTSRANGE 6000 6000"),
-                     "ERR Target node does not know the outcome of an earlier export yet");
 }
 
 Test(migration, a_promoted_node_takes_no_job_while_it_is_loading)
@@ -209,25 +157,4 @@ Test(migration, a_malformed_record_keeps_the_node_from_starting)
         cr_assert_not(cluster_load(other, bytes_of_str(conf), now, now, &error), "%s", values[i]);
         cluster_free(other);
     }
-}
-
-/* ---- a silent replica ---- */
-
-/* Time passes, B and D answer as usual, and C answers that it has granted slots 16000 and above. */
-static void pass_with_grant(msec_t ms)
-{
-    for (msec_t until = now + ms; now < until;) {
-        pass(20, "bd");
-        struct frame f = frame_of(C, WIRE_PONG);
-        f.slots = slots(2, 10922, 15999);
-        receive(link_to(C), &f);
-    }
-}
-
-Test(migration, without_strong_mode_a_target_does_not_wait_for_a_silent_replica)
-{
-    import_until_requested(true);
-    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 3");
-    pass_with_grant(1500);
-    cr_assert_eq(cluster_owner(m, 16000), cluster_myself(m));
 }

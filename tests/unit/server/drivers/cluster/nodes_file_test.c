@@ -1,4 +1,4 @@
-/* The order in which nodes.conf and the migration file are written, and what happens when one of them cannot be. */
+/* Saving nodes.conf, and removing the migration file of an earlier release. */
 #include "server/drivers/cluster/nodes_file.h"
 
 #include <criterion/criterion.h>
@@ -7,13 +7,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/resource.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #define ME     "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 #define CONF   ME " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected\n"
-#define FIRST  ME " unclaimed 1-1 owner -\n"
-#define SECOND ME " unclaimed 2-2 owner -\n"
 
 static char directory[64], conf[128], migrations[128];
 static struct nodes_file *file;
@@ -40,113 +37,39 @@ static void teardown(void)
 
 TestSuite(nodes_file, .init = setup, .fini = teardown);
 
-static int save(const char *lines)
+static int save(bool durable)
 {
-    nodes_file_put(file, BYTES(CONF), bytes_of_str(lines), true);
+    nodes_file_put(file, BYTES(CONF), durable);
     return nodes_file_write(file);
 }
 
-static int save_without_sync(const char *lines)
-{
-    nodes_file_put(file, BYTES(CONF), bytes_of_str(lines), false);
-    return nodes_file_write(file);
-}
-
-static const char *contents(const char *path)
-{
-    static char text[8192];
-    struct buf b;
-    cr_assert_eq(io_read_file(path, sizeof text - 1, &b), 0);
-    (void)snprintf(text, sizeof text, "%s", buf_cstr(&b));
-    buf_done(&b);
-    return text;
-}
-
-Test(nodes_file, a_node_without_migrations_creates_no_second_file)
-{
-    cr_assert_eq(save(""), 0);
-    cr_assert_eq(access(migrations, F_OK), -1);
-}
-
-/* nodes.conf is padded to a page, so the size limit stops only that file. */
-Test(nodes_file, old_lines_stay_until_nodes_conf_has_been_written)
+static int save_with_limit(int resource, rlim_t limit, bool durable)
 {
     struct rlimit old;
-    cr_assert_eq(save(FIRST), 0);
     (void)signal(SIGXFSZ, SIG_IGN);
-    cr_assert_eq(getrlimit(RLIMIT_FSIZE, &old), 0);
-    cr_assert_eq(setrlimit(RLIMIT_FSIZE, &(struct rlimit){ 1024, old.rlim_max }), 0);
-    int r = save(SECOND);
-    cr_assert_eq(setrlimit(RLIMIT_FSIZE, &old), 0);
-    cr_assert_eq(r, -EFBIG);
-    cr_assert_str_eq(contents(migrations), FIRST SECOND);
-    cr_assert_eq(save(SECOND), 0);
-    cr_assert_str_eq(contents(migrations), SECOND);
+    cr_assert_eq(getrlimit(resource, &old), 0);
+    cr_assert_eq(setrlimit(resource, &(struct rlimit){ limit, old.rlim_max }), 0);
+    int r = save(durable);
+    cr_assert_eq(setrlimit(resource, &old), 0);
+    return r;
 }
 
-Test(nodes_file, a_save_without_sync_leaves_old_lines_for_later)
+Test(nodes_file, an_old_migration_file_stays_until_nodes_conf_has_been_written)
 {
-    cr_assert_eq(save(FIRST), 0);
-    cr_assert_eq(save_without_sync(""), 0);
-    cr_assert_not(nodes_file_tidy(file, 1000));
-    cr_assert_str_eq(contents(migrations), FIRST);
-    cr_assert(nodes_file_tidy(file, 3000));
-    cr_assert_str_eq(contents(migrations), "");
-    cr_assert_not(nodes_file_tidy(file, 9000));
-}
-
-Test(nodes_file, a_save_with_a_new_line_removes_the_old_ones_at_once)
-{
-    cr_assert_eq(save(FIRST), 0);
-    cr_assert_eq(save_without_sync(""), 0);
-    cr_assert_eq(save_without_sync(SECOND), 0);
-    cr_assert_str_eq(contents(migrations), SECOND);
-}
-
-Test(nodes_file, both_files_follow_the_working_directory)
-{
-    nodes_file_close(file);
-    cr_assert_eq(chdir(directory), 0);
-    cr_assert_eq(mkdir("old", 0700), 0);
-    cr_assert_eq(chdir("old"), 0);
-    cr_assert_eq(nodes_file_open("nodes.conf", &file), 0);
-    cr_assert_eq(save(FIRST), 0);
-    cr_assert_eq(chdir(directory), 0);
-    cr_assert_eq(unlink("old/nodes.conf.spare"), 0);
-    cr_assert_eq(unlink("old/nodes.conf") + unlink("old/nodes.conf.migrations") + rmdir("old"), 0);
-    cr_assert_eq(save_without_sync(FIRST), 0);
-    cr_assert_str_eq(contents(migrations), FIRST);
-    cr_assert_not_null(strstr(contents(conf), ME));
+    struct cluster *machine = cluster_new(&(struct cluster_config){ .node_timeout_ms = 1000 }, 1);
+    cr_assert_eq(save(true), 0);
+    cr_assert_eq(io_replace_file(migrations, BYTES(ME " left 7\n"), 0644), 0);
+    cr_assert_eq(nodes_file_load(file, machine, 1, 1), 0);
+    cr_assert_eq(save_with_limit(RLIMIT_FSIZE, 1024, false), -EFBIG); /* nodes.conf is padded to a page. */
+    cr_assert_eq(access(migrations, F_OK), 0);
+    cr_assert_eq(save(false), 0);
+    cr_assert_eq(access(migrations, F_OK), -1);
+    cluster_free(machine);
 }
 
 /* As on a full disk, no file can be created, but nodes.conf can be overwritten. */
 Test(nodes_file, a_save_without_sync_needs_no_new_file)
 {
-    struct rlimit old;
-    cr_assert_eq(save(""), 0);
-    cr_assert_eq(getrlimit(RLIMIT_NOFILE, &old), 0);
-    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &(struct rlimit){ 0, old.rlim_max }), 0);
-    int synced = save(FIRST), unsynced = save_without_sync(FIRST);
-    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &old), 0);
-    cr_assert_eq(synced, -EMFILE);
-    cr_assert_eq(unsynced, 0);
-    cr_assert_not_null(strstr(contents(conf), CONF "vars unclaimed 1-1 owner -"));
-    cr_assert_eq(save_without_sync(FIRST), 0);
-    cr_assert_str_eq(contents(migrations), FIRST);
-    cr_assert_null(strstr(contents(conf), "unclaimed"));
-}
-
-Test(nodes_file, without_permission_on_the_directory_the_lines_go_into_nodes_conf)
-{
-    bool root = geteuid() == 0;
-    cr_assert_eq(chmod(directory, 0555), 0);
-    if (root && seteuid(65534) < 0)
-        cr_skip_test("root can write everywhere");
-    int r = save(FIRST);
-    cr_assert(!root || seteuid(0) == 0);
-    cr_assert_eq(chmod(directory, 0700), 0);
-    cr_assert_eq(r, 0);
-    cr_assert_not_null(strstr(contents(conf), CONF "vars unclaimed 1-1 owner -"));
-    cr_assert_eq(save(""), 0);
-    cr_assert_null(strstr(contents(conf), "unclaimed"));
+    cr_assert_eq(save(true), 0);
+    cr_assert_eq(save_with_limit(RLIMIT_NOFILE, 0, false), 0);
 }

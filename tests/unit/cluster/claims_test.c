@@ -1,0 +1,141 @@
+/* Ownership without a map, and what becomes of the keys of slots that leave a shard. */
+#include "cluster/machine.h"
+#include "tests/unit/cluster/migration/migration_harness.h"
+
+#define WITH_REPLICA                                                                                                   \
+    A " 127.0.0.1:7000@17000,,shard-id=" A " myself,master - 0 0 1 connected 0-5460\n"                                 \
+    B " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n"                                                    \
+    C " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-16383\n"                                                   \
+    D " 127.0.0.1:7003@17003,,shard-id=" A " slave " A " 0 0 1 connected\n"
+
+TestSuite(claims, .fini = end);
+
+static void turn_strong(void)
+{
+    repl.strong.on = repl.strong.committed = repl.strong.has_committed = repl.leased = true;
+    repl.incarnation = 7;
+    tick_after(1);
+}
+
+static bool only_slot_5_has_keys(const void *dataset, unsigned slot)
+{
+    (void)dataset;
+    return slot == 5;
+}
+
+Test(claims, a_lower_epoch_is_corrected_until_the_owner_stops_claiming_the_slot)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(B, 2, 5461, 10922));
+    cr_assert(sent(link_to(B), WIRE_UPDATE));
+    hear(claim_of(C, 9, 10923, 16383));
+    cr_assert_eq(cluster_owner(m, 10922), node_of(C));
+    hear(claim_of(B, 2, 5461, 10922));
+    cr_assert_eq(cluster_owner(m, 10922), node_of(B));
+}
+
+Test(claims, a_higher_epoch_deletes_keys_unless_migrate_has_yet_to_move_them)
+{
+    serving(THREE_MASTERS);
+    setslot(CLUSTER_SETSLOT_MIGRATING, 5, C);
+    hear(claim_of(C, 9, 5, 6));
+    cr_assert_eq(deleted_slots[0], 1 << 6);
+    cr_assert_eq(cluster_importing_from(m, 5), node_of(C));
+}
+
+Test(claims, strong_mode_opens_a_lost_slot_only_if_it_has_keys)
+{
+    serving(THREE_MASTERS);
+    repl.has_keys = only_slot_5_has_keys;
+    turn_strong();
+    hear(claim_of(C, 9, 5, 6));
+    cr_assert_not(cluster_serves(deleted_slots, 5));
+    cr_assert_eq(cluster_importing_from(m, 5), node_of(C));
+    cr_assert_null(cluster_importing_from(m, 6));
+}
+
+Test(claims, a_deletion_waits_for_a_load_and_spares_slots_that_have_returned_or_were_opened)
+{
+    serving(THREE_MASTERS);
+    repl.loading = true;
+    hear(claim_of(C, 9, 5, 7));
+    setslot(CLUSTER_SETSLOT_NODE, 5, A);
+    setslot(CLUSTER_SETSLOT_IMPORTING, 6, C);
+    cr_assert_eq(deleted_slots[0], 0);
+    repl.loading = false;
+    tick_after(1);
+    cr_assert_eq(deleted_slots[0], 1 << 7);
+}
+
+Test(claims, a_master_follows_its_last_slots)
+{
+    serving(THREE_MASTERS);
+    hear(claim_of(B, 9, 0, 10921));
+    cr_assert_str_eq(find_action(CLUSTER_FOLLOW)->follow.name, B);
+}
+
+Test(claims, a_master_that_keeps_keys_does_not_follow_its_last_slots)
+{
+    serving(THREE_MASTERS);
+    turn_strong();
+    hear(claim_of(B, 9, 0, 10921));
+    pass(4000, "cd");
+    cr_assert_not(cluster_is_replica(m));
+}
+
+Test(claims, a_replaced_master_with_slots_left_becomes_a_new_shard_without_the_keys_of_the_old_one)
+{
+    begin(WITH_REPLICA);
+    connect_to(B);
+    connect_to(C);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    for (int i = 0; i < 500; i++) {
+        pass(20, "bc");
+        hear(claim_of(D, 4, 1, 5460));
+    }
+    cr_assert_str_neq(cluster_myshardid(m), A);
+    cr_assert_eq(deleted_slots[0], 0xfe);
+}
+
+Test(claims, force_is_refused_only_while_a_connected_successor_serves)
+{
+    begin(WITH_REPLICA);
+    turn_strong();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = claim_of(D, 9, 0, 5460);
+    hear(f);
+    cr_assert_null(cluster_force_refusal(m));
+    node_find(m, D)->serves_strongly = true;
+    cr_assert_not_null(cluster_force_refusal(m));
+    link_event(CLUSTER_LINK_DOWN, link_to(D), 0);
+    cr_assert_null(cluster_force_refusal(m));
+}
+
+Test(claims, a_strong_source_hands_over_only_writes_that_its_shard_has_committed)
+{
+    serving(THREE_MASTERS);
+    turn_strong();
+    give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C " ALLOWWEAKER");
+    give(MIGRATION_CONNECTED, "");
+    give(MIGRATION_REPLY, "+OK");
+    give(MIGRATION_MESSAGE, "CAPA ouro");
+    give(MIGRATION_COPIED, "");
+    give(MIGRATION_MESSAGE, "REQUEST-PAUSE");
+    give(MIGRATION_SYNCED, "");
+    give(MIGRATION_DRAINED, "ended-ids");
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_HOLD);
+    cr_assert_str_empty(said());
+    give(MIGRATION_SYNCED, "");
+    cr_assert_str_eq(said(), "link: CAPA ouro-tx ended-ids;link: PAUSED;");
+}
+
+Test(claims, two_strong_shards_move_no_slots)
+{
+    serving(THREE_MASTERS);
+    turn_strong();
+    struct frame f = frame_of(C, WIRE_PONG);
+    f.protection = CLUSTER_PERSISTENCE_NONE | CLUSTER_PROTECTION_STRONG;
+    hear(f);
+    give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C);
+    cr_assert_not_null(strstr(job().message, "only with an ownership map"));
+}
