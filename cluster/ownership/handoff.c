@@ -35,7 +35,7 @@ static void settle_export(struct cluster *c, struct job *j)
 }
 
 /* A move is proposed only while it is possible, so none is pending once the current map rules it out. A job from the
- * replication stream or the migration file only hides keys, and this node's term has settled its move. */
+ * replication stream or nodes.conf only hides keys, and this node's term has settled its move. */
 void handoff_settle(struct cluster *c)
 {
     bool in_term = ownership_in_term(c);
@@ -80,6 +80,7 @@ void handoff_leave(struct cluster *c)
     bool is_decided = c->ownership.map->ended;
     EACH_JOB(c, j)
     {
+        j->since = j->term ? c->now : j->since; /* The claims in earlier answers were ignored. */
         j->term = 0;
         j->keeps_copy |= !is_decided && j->state == MIGRATION_STATE_COMMITTING;
         if (has_paused(j) && (is_decided || j->state != MIGRATION_STATE_GRANTED))

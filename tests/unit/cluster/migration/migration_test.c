@@ -1,4 +1,5 @@
 /* Atomic slot migration, one machine at a time: the messages, their order, and what the simulator does not reach. */
+#include "cluster/migration/migration_job.h"
 #include "tests/unit/cluster/migration/migration_harness.h"
 
 static void setup(void)
@@ -96,6 +97,22 @@ Test(migration, the_claim_of_the_target_counts_even_if_the_source_has_a_higher_e
     hear(claim_of(C, 3, 5, 6));
     cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
     cr_assert(cluster_serves(deleted_slots, 5));
+}
+
+/* The others have committed the move and ended the map without this node, which ignored their claims until it left. */
+Test(migration, answers_from_before_the_source_left_its_map_do_not_withdraw_a_grant)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    job_of_slot(m, 5)->term = 7;
+    m->ownership.map = map_apply(NULL, BYTES("9,1,0;" A "," A ",7,1,0,0,0-5460"));
+    pass(3000, "bcd");
+    node_find(m, B)->proved_at = node_find(m, C)->proved_at = now;
+    handoff_leave(m);
+    tick_after(1);
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_HOLD);
+    hear(claim_of(C, 4, 5, 6));
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
 }
 
 Test(migration, the_target_serves_only_after_its_claim_is_saved)
