@@ -303,7 +303,7 @@ struct cluster {
     uint32_t next_link;
 
     uint16_t owner[CLUSTER_SLOTS]; /* index of a node, or NOBODY */
-    uint64_t slots_version;        /* moves with each change of owner[], or of an epoch or import that decides claims */
+    uint64_t slots_version;        /* moves with each change of owner[], or of an epoch that decides claims */
     uint8_t unclaimed[WIRE_SLOTS]; /* their owners do not say that they are theirs: who says so gets them */
     struct moves migrating, importing;
     uint8_t by_key[WIRE_SLOTS];    /* migrating slots that were opened before both shards were in strong mode */

@@ -26,7 +26,7 @@ enum {
     STRONG_MEMBERS_MAX = 16,
     STRONG_WITNESSES_MAX = 5,
     STRONG_NOTICE_MAX = 64,
-    STRONG_FILE_MAX = 8 << 20, /* a larger state file is damaged; the record may list a job for every slot */
+    STRONG_FILE_MAX = 8 << 20, /* a larger state file is damaged; earlier releases listed slots and jobs in it */
     STRONG_TIMEOUT_MIN_MS = 100,
     STRONG_TIMEOUT_MAX_MS = 600 * 1000,
 };

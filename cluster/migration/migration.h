@@ -18,7 +18,7 @@
  *                        HOLDS, CLOSE, ENDED  <-    HOLDS, SEND FINISH, CLOSE, ENDED
  *
  * Keys are deleted by the ordinary CLUSTER_DROP_SLOT_KEYS action: on the source after a success, and on the target
- * before an import and after a failure. Jobs are saved through the ordinary CLUSTER_SAVE action (migration_file.h). The
+ * before an import and after a failure. Classic imports are saved in nodes.conf (migration_file.c). The
  * machine waits for CLUSTER_SAVED where it must, so migration links need not be held back during a save. The
  * append-only file and snapshots need no record of a job. They contain the imported keys like any others, and a master
  * that starts with keys of slots that it does not own deletes them.

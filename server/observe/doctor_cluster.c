@@ -193,7 +193,7 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
       "the cluster spans several hosts or zones, but the loss of one of them would stop reads or writes" },
     { "few-shards", DOCTOR_WARNING, few_shards,
       "the cluster has replicas, but fewer than three shards, so it cannot elect one" },
-    { "no-map", DOCTOR_WARNING, no_ownership_map, "cluster-ownership-map is on, but another node does not support it" },
+    { "no-map", DOCTOR_WARNING, no_ownership_map, "a node lacks support for the ownership map or has it turned off" },
     { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,
       "a running or newly introduced node does not respond on its cluster bus port" },
