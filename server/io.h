@@ -227,6 +227,7 @@ void io_fence_end(struct io *); /* closes the connections that have fenced outpu
  * the fence is off. io_fence_resume lets that output continue, or without `send` closes its connections. */
 void io_fence_suspend(struct io *);
 void io_fence_resume(struct io *, bool send);
+void conn_withhold_output(struct conn *, bool on); /* holds all output of one connection, also while the fence is off */
 /* The output written since conn_out_bytes was `from` reveals no data. Returns false if it has to wait nevertheless,
  * behind earlier output. */
 bool conn_exempt_output(struct conn *, size_t from);

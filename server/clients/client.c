@@ -166,6 +166,12 @@ size_t client_output_since(const struct client *c, const char *at)
     return c->conn ? conn_out_since(c->conn, at) : 0;
 }
 
+void client_withhold_output(struct client *c, bool on)
+{
+    if (c->conn)
+        conn_withhold_output(c->conn, on);
+}
+
 void client_note_unanswered(struct client *c)
 {
     if (c->conn)

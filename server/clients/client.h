@@ -209,6 +209,7 @@ void client_flush_pushes(struct client *); /* what waits for its reply goes out 
  * call client_output_bytes, write, and pass that mark to client_exempt_output, which returns false if the output has
  * to wait nevertheless. */
 bool client_exempt_output(struct client *, size_t mark);
+void client_withhold_output(struct client *, bool on);             /* see conn_withhold_output */
 void client_note_unanswered(struct client *);                      /* see conn_note_unanswered */
 size_t client_output_bytes(const struct client *);                 /* that are queued and not sent yet */
 size_t client_output_since(const struct client *, const char *at); /* see conn_out_since */

@@ -82,6 +82,12 @@ bool conn_exempt_output(struct conn *c, size_t from)
     return true;
 }
 
+void conn_withhold_output(struct conn *c, bool on)
+{
+    c->flags = on ? c->flags | CONN_WITHHELD : c->flags & ~(uint32_t)CONN_WITHHELD;
+    conn_attend(c);
+}
+
 void conn_note_unanswered(struct conn *c)
 {
     if (!(c->flags & CONN_FENCED))

@@ -108,6 +108,7 @@ enum conn_flag {
     CONN_SOCKET_FULL = 1 << 24, /* uring: a quiet send failed, so the next send must wait for room */
     CONN_UNANSWERED = 1 << 25,  /* conn_note_unanswered was called in this iteration */
     CONN_QUIET = 1 << 26,       /* conn_send_quietly */
+    CONN_WITHHELD = 1 << 27,    /* conn_withhold_output */
 };
 
 struct conn {
@@ -283,7 +284,9 @@ static inline bool conn_drops_input(const struct conn *c)
 }
 static inline size_t conn_sendable(const struct conn *c) /* queued bytes that the fence does not hold */
 {
-    return __builtin_expect(c->flags & CONN_FENCED, 0) ? c->fence.cleared : c->out.bytes;
+    if (__builtin_expect(c->flags & (CONN_FENCED | CONN_WITHHELD), 0))
+        return c->flags & CONN_WITHHELD ? 0 : c->fence.cleared;
+    return c->out.bytes;
 }
 bool secure_sends(struct conn *);
 static inline bool conn_sends(struct conn *c) /* there is output the kernel may have, which conn_iovec gives */

@@ -121,9 +121,9 @@ static enum doctor_state no_ownership_map(const struct doctor_facts *f, struct d
 {
     if (!f->cluster || !f->map_is_blocked)
         return DOCTOR_FINE;
-    doctor_fix(w, "run CONFIG SET cluster-ownership-map yes on every node");
-    return doctor_found(w, "The cluster has no ownership map, because a node does not support it. Config epochs decide "
-                           "who owns a slot.");
+    doctor_fix(w, "finish the upgrade or the move from Redis, and set cluster-ownership-map yes on every node");
+    return doctor_found(w, "The cluster has no ownership map, because a node does not support it. Failovers and slot "
+                           "migrations have only the guarantees of Redis and Valkey.");
 }
 
 static enum doctor_state slot_stuck(const struct doctor_facts *f, struct doctor_words *w)

@@ -1,12 +1,12 @@
-"""Clusters with `cluster-ownership-map yes`. The simulators cover the races; these tests cover the drivers and the tools."""
+"""The ownership map. The simulators cover the races; these tests cover the drivers and the tools."""
 
 import signal
 
 import pytest
 
 from cluster import REDIS_CLI, VALKEY_SERVER, Cluster, key_slot
-from harness import Error, wait_until
-from migration_harness import ended, form
+from harness import Closed, Error, wait_until
+from migration_harness import OTHER, SLOT, count, ended, form
 from replication_harness import caught_up
 from slots_tool import slots
 from strong_harness import kill
@@ -14,7 +14,7 @@ from test_health import advice
 from test_strong_cluster import KEY, STRONG, Writer, cluster_of, read_on, wait_shard
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
-ARGS = ["--cluster-ownership-map", "yes", "--appendonly", "yes", "--cluster-replica-validity-factor", "0",
+ARGS = ["--appendonly", "yes", "--cluster-replica-validity-factor", "0",
         "--enable-debug-command", "yes", "--cluster-node-timeout", "1000"]
 KEYS = ["key:%d" % i for i in range(300)]
 
@@ -81,8 +81,6 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         first, second, third = c.create().nodes
         write(c, "1")
         wait_for_map(c)
-        with Cluster(1) as spare:
-            assert "Set cluster-ownership-map to 'yes'" in slots("add", first.address, spare.nodes[0].address, "--dry-run")
 
         before = version(first)
         c.cli("reshard", first.address, "--cluster-from", first.id(), "--cluster-to", second.id(), "--cluster-slots", 60,
@@ -107,7 +105,7 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         assert version(first) > before
         wait_for_values(c, b"1")
 
-        other = c.add(VALKEY_SERVER)  # Without Valkey, this is an Ouro node without support.
+        other = c.add(VALKEY_SERVER, [] if VALKEY_SERVER else ["--cluster-ownership-map", "no"])
         assert other.cmd("CLUSTER", "MEET", "127.0.0.1", first.port, first.bus_port) == b"OK"
         wait_until(lambda: all(n.cluster_info()["cluster_ownership_map_status"] == "unsupported-node" for n in c.nodes[:3]),
                    30, what="the map has ended")
@@ -120,8 +118,40 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         wait_for_values(c, b"1")
 
 
+def test_transactions_and_scripts_reply_only_after_the_commit():
+    def release(link, slot, scripted):
+        if scripted:
+            return link.cmd("EVAL", "return {redis.call('CLUSTER', 'DELSLOTS', ARGV[1])}", 0, slot)
+        assert [link.cmd("MULTI"), link.cmd("CLUSTER", "DELSLOTS", slot)] == [b"OK", b"QUEUED"]
+        return link.cmd("EXEC")
+
+    with Cluster(3, args=ARGS) as c, c.nodes[0].raw() as link:
+        wait_for_map(form(c, 3))
+        for slot in 0, 1:
+            assert release(link, slot, scripted=slot) == [b"OK"]
+            assert b"cluster_slots_assigned:%d" % (16383 - slot) in link.cmd("CLUSTER", "INFO")
+        kill(c.nodes[1])
+        kill(c.nodes[2])
+        with pytest.raises((Closed, ConnectionResetError)):
+            release(link, 2, scripted=False)
+
+
+def test_a_slot_that_is_taken_without_a_migration_is_opened_only_if_it_has_keys():
+    with Cluster(3, args=ARGS) as c:
+        owner, taker, _ = c.nodes
+        wait_for_map(form(c, 3))
+        write(c, "1", ["b"])
+        for slot in OTHER, SLOT:
+            assert owner.cmd("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")
+            assert taker.cmd("CLUSTER", "SETSLOT", slot, "NODE", taker.id()) == b"OK"
+            wait_until(lambda: c.owner(slot) is taker)
+        assert [s for s in owner.me()["slots"] if "[" in s] == ["[%d-<-%s]" % (SLOT, taker.id())] and count(owner) == 1
+        slots("fix", owner.address)
+        wait_for_values(c, b"1", ["b"])
+
+
 def test_a_strong_shard_moves_a_whole_slot_and_fails_over():
-    with cluster_of([(None, STRONG + ARGS[:2])] * 6) as c:
+    with cluster_of([(None, STRONG)] * 6) as c:
         source, target, _, old_reader, reader, _ = c.nodes
         for i in range(3):
             wait_shard(c.nodes[i], c.nodes[i + 3])

@@ -61,6 +61,7 @@ struct cluster_driver {
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
     bool slots_cached;
     struct list committing; /* the waits of commands that change the ownership map */
+    struct buf withheld;    /* the IDs of clients that have sent such commands in a transaction or script */
 };
 
 static msec_t now_ms(const struct cluster_driver *d)
@@ -220,8 +221,34 @@ static void do_note(struct cluster_driver *d, const struct cluster_action *a)
 static const struct wait_kind for_commit = { .size = sizeof(struct wait), .counted = true, .survives_eof = true };
 static const struct wait_kind for_epoch = { .size = sizeof(struct wait), .counted = true, .survives_eof = true };
 
+/* A transaction or script cannot wait, so its reply does. */
+static void withhold_reply(struct cluster_driver *d)
+{
+    struct client *client = dispatch_actor(node_dispatch(d->node));
+    client_withhold_output(client, true);
+    (void)buf_append(&d->withheld, bytes_of(&client->id, sizeof(client->id)));
+}
+
+/* These replies already report success, so a failure closes their connections. */
+static void release_replies(struct cluster_driver *d, const char *error)
+{
+    if (error && d->withheld.n)
+        log_warning("A transaction or script could not change the owner of a slot: %s", error);
+    for (size_t at = 0; at < d->withheld.n; at += sizeof(uint64_t)) {
+        uint64_t id;
+        memcpy(&id, d->withheld.p + at, sizeof(id));
+        struct client *client = client_by_id(node_clients(d->node), id);
+        if (client && error)
+            client_close(client);
+        else if (client)
+            client_withhold_output(client, false);
+    }
+    buf_done(&d->withheld);
+}
+
 static void do_committed(struct cluster_driver *d, const char *error)
 {
+    release_replies(d, error);
     struct cluster_node_view me;
     cluster_view(d->machine, cluster_myself(d->machine), &me);
     while (!list_empty(&d->committing)) {
@@ -524,11 +551,14 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
     bool error = d->actions.reply.error, pending = d->actions.reply.pending;
     if (!error)
         DRIVERS_NOTIFY(d->node, cluster_command, command);
-    settle(d);
+    if (!pending) /* Another step could report the outcome before the client waits for it. */
+        settle(d);
     if (error && command->kind == CLUSTER_FORGET && waits_for_proof(d, c, command->name))
         return;
     if (pending && call_may_block(c))
         return wait_for_commit(d, c, command->kind == CLUSTER_BUMPEPOCH ? &for_epoch : &for_commit);
+    if (pending)
+        withhold_reply(d);
     int r = command->kind == CLUSTER_SAVECONFIG ? save(d) : 0;
     c->w = client_writer(c->client);
     if (r < 0)
@@ -681,6 +711,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->bus_port = wanted_bus_port(d);
     cluster_actions_init(&d->actions);
     list_init(&d->committing);
+    d->withheld = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < 4; i++)
         writer_buf_init(&d->slots_replies[i / 2][i % 2], 2 + i / 2);
     struct cluster_config config = machine_config(d);
@@ -714,6 +745,7 @@ void cluster_driver_free(struct cluster_driver *d)
     if (!d)
         return;
     wait_end_queue(&d->committing);
+    buf_done(&d->withheld);
     bus_free(d->bus);
     lookups_set_fallback(d->io, NULL, NULL);
     for (int i = 0; i < 4; i++)
