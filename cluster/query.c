@@ -103,17 +103,11 @@ bool cluster_next_range(const struct cluster *c, int first, struct cluster_range
                         const struct cluster_node **ret_owner)
 {
     ASSERT(first >= 0);
-    while (first < CLUSTER_SLOTS && c->owner[first] == NOBODY)
-        first++;
+    if (first < CLUSTER_SLOTS && c->owner[first] == NOBODY)
+        first = (int)owners_run_end(c->owner, (unsigned)first) + 1;
     if (first >= CLUSTER_SLOTS)
         return false;
-    enum { BLOCK = 64 };
-    int last = first;
-    while (last + BLOCK < CLUSTER_SLOTS && memcmp(c->owner + last, c->owner + last + 1, BLOCK * sizeof(*c->owner)) == 0)
-        last += BLOCK;
-    while (last + 1 < CLUSTER_SLOTS && c->owner[last + 1] == c->owner[first])
-        last++;
-    *ret = (struct cluster_range){ first, last };
+    *ret = (struct cluster_range){ first, (int)owners_run_end(c->owner, (unsigned)first) };
     *ret_owner = c->nodes[c->owner[first]];
     return true;
 }

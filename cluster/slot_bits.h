@@ -56,6 +56,17 @@ static inline bool bits_overlap(const uint8_t *a, const uint8_t *b)
     return any;
 }
 
+/* In a table with an owner for each slot, returns the end of the range that has the same owner as `first`. */
+static inline unsigned owners_run_end(const uint16_t *owner, unsigned first)
+{
+    unsigned last = first;
+    for (unsigned block = 512; block; block /= 8)
+        while (last + block < CLUSTER_SLOTS && owner[last + block] == owner[last] &&
+               memcmp(owner + last, owner + last + 1, block * sizeof *owner) == 0)
+            last += block;
+    return last;
+}
+
 /* Iterates over the slots of a bitmap in ascending order. The body may change the bitmap. */
 /* NOLINTNEXTLINE(bugprone-macro-parentheses): the second argument is declared */
 #define EACH_BIT(bits, s) for (unsigned s = bits_next(bits, 0); (s) < CLUSTER_SLOTS; (s) = bits_next(bits, (s) + 1))

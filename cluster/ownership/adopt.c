@@ -82,9 +82,10 @@ void ownership_fill_table(struct cluster *c)
         const struct cluster_node *n = m->lines[i].n_slots ? make_master(c, &m->lines[i]) : NULL;
         index[i] = n ? (uint16_t)n->index : NOBODY;
     }
-    for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        uint16_t owner = m->owner[s] == MAP_NO_LINE ? NOBODY : index[m->owner[s]];
-        if (c->owner[s] != owner)
+    for (unsigned first = 0, last; first < CLUSTER_SLOTS; first = last + 1) {
+        uint16_t owner = m->owner[first] == MAP_NO_LINE ? NOBODY : index[m->owner[first]];
+        last = owners_run_end(m->owner, first);
+        for (unsigned s = c->owner[first] == owner ? owners_run_end(c->owner, first) + 1 : first; s <= last; s++)
             slot_assign(c, s, owner == NOBODY ? NULL : c->nodes[owner]);
     }
     for (size_t i = 0; i < c->migrating.n + c->importing.n; i++) { /* Open slots outlast a failover of their peer. */

@@ -19,8 +19,8 @@ static bool knows_better(const struct cluster *c, const struct ownership_map *m)
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
         const struct cluster_node *owner = slot_owner(c, s);
         const struct map_line *line = map_owner(m, s);
-        if (s && c->owner[s] == c->owner[s - 1] && m->owner[s] == m->owner[s - 1])
-            continue;
+        unsigned end = owners_run_end(c->owner, s), map_end = owners_run_end(m->owner, s);
+        s = end < map_end ? end : map_end;
         if (!line ? owner == c->me
                   : owner && owner->config_epoch >= line->epoch && strcmp(owner->name, line->master) != 0)
             return true;

@@ -90,17 +90,6 @@ static bool apply_line(struct ownership_map *m, struct bytes rest)
     return assign_ranges(m, rest, index);
 }
 
-static unsigned run_end(const struct ownership_map *m, unsigned first)
-{
-    enum { BLOCK = 64 };
-    unsigned last = first;
-    while (last + BLOCK < CLUSTER_SLOTS && memcmp(m->owner + last, m->owner + last + 1, BLOCK * sizeof *m->owner) == 0)
-        last += BLOCK;
-    while (last + 1 < CLUSTER_SLOTS && m->owner[last + 1] == m->owner[first])
-        last++;
-    return last;
-}
-
 static void count(struct ownership_map *m)
 {
     for (size_t i = 0; i < m->n; i++) {
@@ -108,7 +97,7 @@ static void count(struct ownership_map *m)
         m->epoch = m->lines[i].epoch > m->epoch ? m->lines[i].epoch : m->epoch;
     }
     for (unsigned first = 0, last; first < CLUSTER_SLOTS; first = last + 1) {
-        last = run_end(m, first);
+        last = owners_run_end(m->owner, first);
         if (m->owner[first] == MAP_NO_LINE)
             continue;
         m->voters += !m->lines[m->owner[first]].n_slots;
@@ -182,7 +171,7 @@ void map_write(const struct ownership_map *m, struct buf *b)
 {
     uint16_t starts[CLUSTER_SLOTS + 1];
     size_t runs = 0;
-    for (unsigned first = 0; first < CLUSTER_SLOTS; first = run_end(m, first) + 1)
+    for (unsigned first = 0; first < CLUSTER_SLOTS; first = owners_run_end(m->owner, first) + 1)
         starts[runs++] = (uint16_t)first;
     starts[runs] = CLUSTER_SLOTS;
     map_write_header(m->id, m->version, 0, m->ended, b);
