@@ -89,8 +89,8 @@ static void accept_nomination(struct cluster *c)
 void manual_told_offset(struct cluster *c, int64_t offset, uint64_t lineage)
 {
     struct manual *m = &c->manual;
-    if (!m->end || !c->me->master || m->master_offset >= 0)
-        return;
+    if (!m->end || !c->me->master || m->master_offset >= 0 || m->can_start)
+        return; /* The pause for an earlier command must not turn FORCE into a planned failover. */
     m->master_offset = offset;
     m->master_lineage = lineage;
     m->told_at = c->now;
