@@ -215,7 +215,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (f->type == WIRE_PONG)
         note_answer(c, n);
     address_proved(c, l, f);
-    if (c->ownership.live) {
+    if (c->ownership.live || ownership_fixes_role(c, n)) {
         epoch_seen(c, f->current_epoch, n, ownership_fixes_role(c, n) ? 0 : f->config_epoch);
         take_role(c, n, f);
         take_extensions(c, n, f);

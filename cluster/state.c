@@ -32,12 +32,13 @@ static bool is_voter(const struct cluster *c, const struct cluster_node *n)
     return n != c->me && n->n_slots > 0 && node_is(n, CLUSTER_NODE_MASTER);
 }
 
-/* Has a majority (we count) answered PINGs that were sent at `since` or later? */
+/* Has a majority (we count) answered PINGs that were sent at `since` or later? A voter that is outside this
+ * node's map cannot report a successor, so it does not count. */
 static bool majority_since(const struct cluster *c, msec_t since)
 {
     unsigned heard = 1;
     for (size_t i = 0; i < c->n_nodes; i++)
-        heard += is_voter(c, c->nodes[i]) && c->nodes[i]->proved_at >= since;
+        heard += is_voter(c, c->nodes[i]) && c->nodes[i]->proved_at >= since && !c->nodes[i]->ownership.stray_since;
     return heard >= quorum(c);
 }
 

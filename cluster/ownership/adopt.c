@@ -20,12 +20,16 @@ bool ownership_in_term(const struct cluster *c)
     return o->term && node_is(c->me, CLUSTER_NODE_MASTER) && o->named && o->named == ownership_line(c);
 }
 
-/* A node that is ahead may have a role that only its map explains. A proposer stays in its shard. */
+/* A node that is ahead may have a role that only its map explains, and so may a replica outside the map, for which the
+ * lease has to wait. A proposer stays in its shard. A node that has yet to hear of the end may not know its role. */
 bool ownership_fixes_role(const struct cluster *c, const struct cluster_node *n)
 {
     const struct ownership *o = &c->ownership;
-    return o->live && (n->n_slots || (n == c->me->master && o->unsettled) ||
-                       (n->ownership.said.id == o->map->id && n->ownership.said.version > o->map->version));
+    const struct ownership_note *said = &n->ownership.said;
+    if (!o->live)
+        return o->map && o->map->ended && n->ownership.support & WIRE_MAP_LIVE && (!said->id || said->id == o->map->id);
+    return n->n_slots || (n == c->me->master && o->unsettled) || (n->master == c->me && n->ownership.stray_since) ||
+           (said->id == o->map->id && said->version > o->map->version);
 }
 
 /* ---- roles and slots ---- */
@@ -230,6 +234,7 @@ void ownership_leave(struct cluster *c)
     buf_clear(&o->drops);
     for (size_t i = 0; i < c->n_nodes; i++)
         c->nodes[i]->ownership.stray_since = 0;
+    c->lease.since = c->now + 1; /* The claims in earlier answers were ignored. */
     order_step(c, NULL);
     c->todo_state = true;
     save_durable(c);

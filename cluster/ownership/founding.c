@@ -4,6 +4,7 @@
  * be committed before a majority has. A node that stays outside the map makes the voters end it. */
 #include "cluster/machine.h"
 
+#include "cluster/forget.h"
 #include "common/crc64.h"
 
 enum {
@@ -46,7 +47,7 @@ bool founding_admits(struct cluster *c, const struct ownership_map *m)
     bool is_older = m->id == c->ownership.left.id && m->version < c->ownership.left.version;
     if (m->ended || is_older || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
         return false;
-    return is_idle(c) && !knows_better(c, m);
+    return is_idle(c) && !knows_better(c, m) && !(named && c->me->n_slots && c->me->config_epoch > named->epoch);
 }
 
 /* Writes the slot table as the lines of a map, one for each range. */
@@ -154,22 +155,22 @@ static bool is_stray(const struct cluster_node *n)
     return p->stray_since && (!(p->support & WIRE_MAP_WANTED) || n->proved_at - p->stray_since >= STRAY_MS);
 }
 
-/* If half of the voters are outside the map, it can never be ended by a commit, so each node leaves on its own. That is
- * also how a node that has missed the end of one map gets to the next. */
+/* If half of the voters are outside the map or unreachable, no commit can end it, so each node leaves on its own. That
+ * is also how a node that has missed the end of one map gets to the next. */
 static void watch_strays(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     unsigned lost_voters = 0;
-    bool any = !c->config.ownership_map;
+    bool any = false;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
             probe(c, n);
-        any |= is_stray(n) && !node_is(n, CLUSTER_NODE_FAIL);
-        lost_voters += is_stray(n) && n->n_slots;
+        any |= is_stray(n) && (!node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || cluster_node_is_alive(c, n, 0));
+        lost_voters += n->n_slots && (is_stray(n) || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL));
     }
-    o->must_end = any && (c->me->n_slots || !c->config.ownership_map);
-    if (2 * lost_voters >= o->map->voters)
+    o->must_end = (any && c->me->n_slots) || !c->config.ownership_map;
+    if (any && 2 * lost_voters >= o->map->voters)
         ownership_leave(c);
 }
 

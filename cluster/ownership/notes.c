@@ -112,6 +112,22 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
         ownership_fill_table(c);
 }
 
+/* Only answers count, because a frame on the other link may be older. A node that has the end of this map is merely
+ * ahead. */
+static void note_stray(struct cluster *c, const struct cluster_link *l, struct cluster_node *n, bool has_note)
+{
+    const struct ownership *o = &c->ownership;
+    struct ownership_peer *p = &n->ownership;
+    if (!o->live || (!has_note && p->support & WIRE_MAP_LIVE))
+        return;
+    bool is_inside = has_note && p->said.id == o->map->id &&
+                     (p->support & WIRE_MAP_LIVE || p->said.version > o->map->version);
+    if (l->to)
+        p->stray_since = is_inside ? 0 : p->stray_since ? p->stray_since : c->now;
+    else if (is_inside == (p->stray_since != 0))
+        probe(c, n);
+}
+
 void ownership_heard(struct cluster *c, const struct cluster_link *l, struct cluster_node *n, const struct frame *f)
 {
     struct ownership *o = &c->ownership;
@@ -134,10 +150,7 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
         epoch_seen(c, has_note ? f->current_epoch : 0, n, 0);
         if (map.n && is_ahead(c, f, &m))
             take_map(c, &m, map);
-        if (!o->live || (f->ownership & WIRE_MAP_LIVE && m.id == o->map->id))
-            p->stray_since = 0;
-        else if (!p->stray_since && (has_note || !(f->ownership & WIRE_MAP_LIVE)))
-            p->stray_since = c->now;
+        note_stray(c, l, n, has_note);
     }
     if (is_new || (f->type != WIRE_PONG && is_ahead(c, f, &m)))
         probe(c, n); /* Its answer has the map. */

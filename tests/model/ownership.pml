@@ -259,7 +259,6 @@ active proctype rounds()
 #define PRESENT(x)   AT(x, id[n], version[n])
 #define MAJORITY     (PRESENT(1) + PRESENT(2) + PRESENT(MASTER(table[n])) >= 2)
 #define STRAY(x)     (id[x] != id[n] || left[x])
-#define STRAYS       (STRAY(1) + STRAY(2) + STRAY(MASTER(table[n])))
 #define MAY_ADOPT    (!live[n] && live[m] && (id[n] != id[m] || version[m] > version[n]) && \
                       (!voted[n] || ADOPTS_AFTER_VOTE) && (table[n] <= table[m] || ADOPTS_OLDER_TABLE) && \
                       (!VOTES(n, table[m]) || IN(fresh[id[m]], n)))
@@ -314,10 +313,11 @@ active proctype founding()
             assert(won <= table[n] && !(standing == table[n] + 1 && ballots >= 2));     /* EXCLUSIVE */
             failovers++; table[n]++; advance()
         :: live[n] && version[n] == latest[id[n]] && MAJORITY && STRAY(m) -> live[n] = 0; advance()
-        :: live[n] && m == 0 && STRAYS >= 2 && !NEVER_ABANDONS -> live[n] = 0; left[n] = 1
+        /* It leaves if half of the voters are strays or unreachable, and any voter may be unreachable. */
+        :: live[n] && STRAY(m) && !NEVER_ABANDONS -> live[n] = 0; left[n] = 1
         :: else ->
             /* Node n is stuck if it has a map that two of its voters have replaced, and no rule lets it leave. */
-            assert(!(m == 0 && live[n] && live[1] && live[2] && id[1] != id[n] && id[2] != id[n]))  /* SETTLES */
+            assert(!(m == 1 && live[n] && live[1] && live[2] && id[1] != id[n] && id[2] != id[n]))  /* SETTLES */
         fi;
         n = 0; m = 0; i = 0
     }

@@ -256,3 +256,63 @@ Test(ownership, a_voter_that_was_reset_does_not_return_through_an_older_version)
     cworld_run_for(&w, 4 * TIMEOUT);
     done();
 }
+
+Test(ownership, the_pause_for_an_earlier_failover_does_not_change_a_forced_one)
+{
+    found(6, 3);
+    cworld_freeze(&w, 1);
+    cworld_freeze(&w, 2);
+    fail_over(3, CLUSTER_FAILOVER_DEFAULT);
+    fail_over(3, CLUSTER_FAILOVER_FORCE);
+    cworld_run_for(&w, 300);
+    cr_assert(state_of(0)->paused_term);
+    cr_assert_lt(w.nodes[3].m->manual.master_offset, 0);
+    done();
+}
+
+/* ---- founding and ending ---- */
+
+/* Node 0 is cut off while its replica replaces it, the map ends, and another one is founded. */
+static void leave_first_master_behind(void)
+{
+    found(6, 3);
+    cworld_side(&w, 0, 1);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_set_support(&w, 4, false);
+    cworld_run_for(&w, TIMEOUT);
+    cworld_set_support(&w, 4, true);
+    settle();
+    cworld_heal(&w);
+}
+
+Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
+{
+    uint32_t number;
+    found(6, 3);
+    cworld_set_support(&w, 4, false);
+    cr_assert(cworld_run_until(&w, has_ended, 1000));
+    cworld_run_for(&w, 100);
+    cworld_set_support(&w, 4, true);
+    for (usec_t end = w.now + 5000000; has_ended(&w); cworld_run(&w, w.now + 10))
+        cr_assert_lt(w.now, end);
+    cworld_side(&w, 0, 1); /* No other node has heard of its map. */
+    cworld_run_for(&w, 6 * TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    cworld_heal(&w);
+    for (int ms = 0; ms < 4 * TIMEOUT; ms++, cworld_run_for(&w, 1))
+        cr_assert_neq(cworld_write(&w, 0, 0, &number), CWORLD_OK);
+    settle();
+    done();
+}
+
+Test(ownership, a_node_leaves_an_old_map_although_one_of_its_voters_is_dead)
+{
+    leave_first_master_behind();
+    cworld_kill(&w, 1);
+    cworld_run_for(&w, TIMEOUT);
+    cworld_start(&w, 0);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 0, 0), 3);
+    done();
+}
