@@ -173,7 +173,10 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     if (had_map && (c->ownership.map->version >= MAP_FORCED_STEP || !c->me->n_slots))
         k->own_epoch[node] = 0; /* A forced map can undo an epoch. */
     check_own_epoch(k, node, c);
-    if (c->election.state == ELECTION_STANDING && c->ownership.round.request == NOTE_PROPOSE && !was_proposing)
+    bool proposes = c->ownership.round.request == NOTE_PROPOSE && !was_proposing;
+    if (proposes && !c->migrations.n_running) /* Jobs have their own ambushes. */
+        world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
+    if (proposes && c->election.state == ELECTION_STANDING)
         k->stood[node] = !c->manual.can_start          ? PROMOTED_BY_FAILURE
                          : c->manual.master_offset < 0 ? PROMOTED_BY_FORCE
                                                        : PROMOTED_BY_FAILOVER;

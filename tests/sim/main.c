@@ -21,7 +21,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off] [--no-map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "                [--strong | --strong-off] [--mixed | --no-map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -32,7 +32,8 @@ static const char usage[] =
     "  --sentinel    simulate a master with replicas and Sentinels\n"
     "  --strong      simulate strong mode; the seed chooses the topology unless an option above does\n"
     "  --strong-off  run the clients and checks of --strong against servers with `strong no`, which must fail\n"
-    "  --map         use the ownership map (the default); in a fifth of the runs, it ends and is founded again\n"
+    "  --map         use the ownership map (the default); a tenth of the runs are mixed\n"
+    "  --mixed       let nodes withdraw and restore their support, so that maps end and are founded again\n"
     "  --no-map      run clusters without the map, and check only what Valkey guarantees\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
@@ -120,6 +121,7 @@ static void run_remaining(const struct options *o)
         progress->sum.key_writes += one.key_writes;
         progress->sum.unmapped_writes += one.unmapped_writes;
         progress->sum.suspended += one.suspended;
+        progress->sum.unmapped_waits += one.unmapped_waits;
         progress->sum.versions += one.versions;
         progress->sum.foundings += one.foundings;
         progress->sum.forced_maps += one.forced_maps;
@@ -199,6 +201,8 @@ static int random_runs(const struct options *o)
                " below the floor\nwithout a map: %" PRIu64 " moves and %" PRIu64 " of %" PRIu64 " writes; %" PRIu64
                " keys needed a repair after that or a forced map\n", sum->moves, sum->keys, sum->excused_forced,
                sum->excused_floor, sum->claims, sum->unmapped_writes, sum->key_writes, sum->repaired);
+    if (sum->unmapped_waits)
+        printf("%" PRIu64 " runs without a map had to wait for a dead node\n", sum->unmapped_waits);
     if (sum->replies)
         printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times; %" PRIu64
                " keys hit a limit of strong mode\n", sum->replies, sum->forced, sum->suspended);
@@ -224,6 +228,8 @@ static int parse_option(struct options *o, char **argv)
         play_with_map = true;
     else if (strcmp(*argv, "--no-map") == 0)
         play_with_map = false;
+    else if (strcmp(*argv, "--mixed") == 0)
+        play_mixed = true;
     else if (strcmp(*argv, "--cluster") == 0)
         o->run = run_cluster;
     else if (strcmp(*argv, "--migrations") == 0)

@@ -24,8 +24,10 @@ struct map_checks {
     struct map_history history;
     uint64_t last[CREW_MAX];
     struct ownership_map *newest;
-    bool is_mixed, takes_over;
-    uint32_t may_need_repair, repaired; /* a bit for each key */
+    bool is_mixed, takes_over, may_need_repair;
+    uint64_t forced_version; /* the highest one */
+    uint32_t repaired;       /* a bit for each key */
+    uint32_t suspended;      /* likewise: a forced map has suspended the checks of strong mode */
     uint32_t outside;  /* a bit for each node that does not use the newest map's cluster ID */
     uint32_t may_lack; /* the same for those that have restarted or were forced since their last election */
     struct key keys[NODE_KEYS];
@@ -50,7 +52,7 @@ struct map_checks *map_checks_new(struct play *p, struct crew *crew)
     k->p = p;
     k->crew = crew;
     k->late = BUF_INIT(BUF_UNLIMITED);
-    k->is_mixed = world_chance(p->w, 20) && play_with_map;
+    k->is_mixed = (world_chance(p->w, 10) || play_mixed) && play_with_map;
     k->takes_over = world_chance(p->w, 15) && p->topology->operate && play_with_map;
     k->outside = (1U << crew->n) - 1;
     for (int i = 0; i < crew->n; i++) {
@@ -68,6 +70,7 @@ void map_checks_end(struct map_checks *k, struct run_result *result)
     result->claims = k->counts.claims;
     result->key_writes = k->counts.key_writes;
     result->unmapped_writes = k->counts.unmapped_writes;
+    result->unmapped_waits = k->counts.unmapped_waits;
     result->versions = k->counts.versions;
     result->foundings = k->counts.foundings;
     result->forced_maps = k->counts.forced_maps;
@@ -107,13 +110,13 @@ static const struct map_line *current(const struct map_checks *k, int node)
     return line && (line->term == c->ownership.term || line->term == c->ownership.next_term) ? line : NULL;
 }
 
-static void excuse(struct map_checks *k, int key, uint64_t *counter, const char *why)
+static void excuse(struct map_checks *k, int key)
 {
     if (!is_checked(k, key))
         return;
-    world_trace(k->crew->w, -1, "key %d is not checked until its next move: %s", key, why);
+    world_trace(k->crew->w, -1, "key %d is not checked until its next move: a forced map has undone a change", key);
     k->keys[key].excused = true;
-    ++*counter;
+    k->counts.excused_forced++;
 }
 
 /* ---- clients ---- */
@@ -124,7 +127,7 @@ void map_checks_serving(struct map_checks *k, int key, uint32_t nodes)
         int node = __builtin_ctz(nodes);
         if (!ownership_in_term(machine_of(k, node)))
             world_fail(k->crew->w, "serves-without-term", "node %d accepts writes for key %d", node, key);
-        if (current(k, node) && current(k, node) != owner_in(k, k->newest, key))
+        if (is_checked(k, key) && current(k, node) && current(k, node) != owner_in(k, k->newest, key))
             world_fail(k->crew->w, "wrong-owner", "node %d serves key %d, which the map gives to another shard", node,
                        key);
     }
@@ -158,8 +161,8 @@ void map_checks_written(struct map_checks *k, int key, int node)
 {
     struct key *x = &k->keys[key];
     write_id write = node_last_put(data_of(k, node), key);
-    k->counts.key_writes++;
-    k->counts.unmapped_writes += k->outside >> node & 1;
+    k->counts.key_writes += k->p->faults_from > 0;
+    k->counts.unmapped_writes += k->p->faults_from && k->outside >> node & 1;
     if (!current(k, node))
         return (void)buf_append(&k->late, bytes_of(&write, sizeof(write)));
     x->value = node_key(data_of(k, node), key);
@@ -220,6 +223,16 @@ static void watch_jobs(struct map_checks *k, int node)
     }
 }
 
+/* A node that has not heard of the forced map may still serve the key's other history. */
+static void resume_strong_checks(struct map_checks *k, int key)
+{
+    for (int i = 0; i < k->crew->n; i++)
+        if (!machine_of(k, i) || cluster_map_version(machine_of(k, i)) < k->forced_version)
+            return;
+    k->suspended &= ~(1U << key);
+    strong_checks_resume(k->p->strong->checks, key);
+}
+
 static void moved(struct map_checks *k, int key, const struct map_line *from, const struct map_line *to)
 {
     struct key *x = &k->keys[key];
@@ -231,6 +244,8 @@ static void moved(struct map_checks *k, int key, const struct map_line *from, co
                    target);
     k->counts.moves += is_whole;
     x->excused &= !is_whole;
+    if (is_whole && k->suspended >> key & 1)
+        resume_strong_checks(k, key);
     x->value = x->granted_value;
     x->import = x->head = is_whole ? k->copies[target][key].head : 0;
     x->grant = 0;
@@ -241,14 +256,17 @@ static void moved(struct map_checks *k, int key, const struct map_line *from, co
 /* Either map was forced, or it is from the majority that a forced map has overruled. */
 static void compare_branches(struct map_checks *k, const struct ownership_map *m)
 {
+    k->may_need_repair = true; /* A master that takes a forced map keeps the keys of the slots that it loses. */
+    k->forced_version = m->version > k->newest->version ? m->version : k->forced_version;
     for (int key = 0; key < k->crew->keys; key++) {
         const struct map_line *a = owner_in(k, m, key), *b = owner_in(k, k->newest, key);
         bool has_moved = !a || !b || strcmp(a->shard, b->shard) != 0;
-        k->may_need_repair |= (uint32_t)has_moved << key;
-        if (has_moved && k->p->strong)
+        if (has_moved && k->p->strong && !strong_checks_suspended(k->p->strong->checks, key)) {
             strong_checks_suspend(k->p->strong->checks, key, "a forced map has undone its move");
+            k->suspended |= 1U << key;
+        }
         if (has_moved || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
-            excuse(k, key, &k->counts.excused_forced, "a forced map has undone a change");
+            excuse(k, key);
     }
 }
 
@@ -282,15 +300,21 @@ static void committed(struct map_checks *k, const struct cluster *c)
 static void check_imports(struct map_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
-    if (!ownership_in_term(c) || !current(k, node) || cluster_holds_back(c) || c->repl.follows ||
-        !ownership_can_commit(c))
+    const struct map_line *line = ownership_in_term(c) ? current(k, node) : NULL;
+    if (!line || cluster_holds_back(c) || c->repl.follows || !ownership_can_commit(c))
         return;
+    /* Without keys and a position, its files cannot show that clients have deleted the import. */
+    bool is_blank = c->repl.lineage == CLUSTER_NO_LINEAGE && !ownership_reaches_floor(c) && k->may_lack >> node & 1;
     for (int key = 0; key < k->crew->keys; key++) {
-        if (!is_checked(k, key) || owner_in(k, k->newest, key) != current(k, node) || has(k, node, k->keys[key].import))
+        write_id import = k->keys[key].import;
+        if (!import || !is_checked(k, key) || owner_in(k, k->newest, key) != line ||
+            (has(k, node, import) && !is_blank))
             continue;
         if (!(k->may_lack >> node & 1))
             world_fail(k->crew->w, "import-lost", "node %d is the master of key %d without its import", node, key);
-        excuse(k, key, &k->counts.excused_floor, "its master serves below the floor");
+        world_trace(k->crew->w, -1, "the import of key %d is not checked: its master serves below the floor", key);
+        k->keys[key].import = 0;
+        k->counts.excused_floor++;
     }
 }
 
@@ -303,12 +327,14 @@ void map_checks_step(struct map_checks *k, int node)
                    c->ownership.map->version);
     if (news == MAP_NEW)
         committed(k, c);
+    if (news == MAP_NEW && (c->ownership.map->version == 1 || c->ownership.map->ended))
+        world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
     bool is_inside = c->ownership.live && c->ownership.map->id == k->newest->id;
     if (!is_inside && play_with_map && !k->is_mixed && k->p->faults_from)
         world_fail(k->crew->w, "map-ends", "node %d has no map, although all nodes support it", node);
     k->outside = (k->outside & ~(1U << node)) | (uint32_t)!is_inside << node;
     if (!is_inside && k->p->faults_from)
-        k->may_need_repair = UINT32_MAX;
+        k->may_need_repair = true;
     if (!k->crew->has_jobs)
         return;
     check_imports(k, node);
@@ -343,11 +369,19 @@ bool map_checks_is_settled(const struct map_checks *k, int node)
 
 bool map_checks_repair(struct map_checks *k, int key)
 {
-    k->repaired |= k->p->faults_over ? k->may_need_repair & 1U << key : 0;
+    k->repaired |= (uint32_t)(k->p->faults_over && k->may_need_repair) << key;
     return k->repaired >> key & 1;
 }
 
 /* ---- founding and ending ---- */
+
+bool map_checks_covers_all(const struct map_checks *k)
+{
+    for (int i = 0; i < k->crew->n; i++)
+        if (machine_of(k, i) && k->outside >> i & 1)
+            return false;
+    return true;
+}
 
 static void set_support(struct map_checks *k, int node, bool supports)
 {
@@ -359,9 +393,9 @@ static void set_support(struct map_checks *k, int node, bool supports)
         bus_node_reconfigure(k->crew->nodes[node]);
 }
 
-void map_checks_before_fault(struct map_checks *k)
+void map_checks_mix(struct map_checks *k)
 {
-    if (!k->is_mixed)
+    if (!k->is_mixed || !k->p->faults_from || k->p->faults_over)
         return;
     for (int i = 0; i < k->crew->n; i++)
         set_support(k, i, k->crew->supports_map[i] ? !world_chance(k->crew->w, 5) : world_chance(k->crew->w, 70));
@@ -370,6 +404,8 @@ void map_checks_before_fault(struct map_checks *k)
 /* Forced maps need an operator who acts while most voters are unreachable. */
 void map_checks_operate(struct map_checks *k)
 {
+    if (world_chance(k->crew->w, 10))
+        map_checks_mix(k);
     for (int i = 0; i < k->crew->n && k->takes_over && k->p->faults && !k->p->faults_over; i++) {
         const struct cluster *c = machine_of(k, i);
         if (!c || !c->me->master || c->confirmed || !node_is(c->me->master, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) ||
@@ -382,18 +418,42 @@ void map_checks_operate(struct map_checks *k)
     }
 }
 
+void map_checks_restore_support(struct map_checks *k)
+{
+    for (int i = 0; i < k->crew->n && k->p->faults_over; i++)
+        set_support(k, i, play_with_map);
+}
+
+/* By the rules of Redis, only the dead node itself can tell the others what they have missed about its slots. */
+bool map_checks_awaits_dead_node(struct map_checks *k)
+{
+    const struct cluster_node *first = NULL;
+    bool differs = false;
+    for (int i = 0; i < k->crew->n && k->p->dead != NO_MEMBER; i++) {
+        const struct cluster *c = machine_of(k, i);
+        if (!c)
+            continue;
+        if (c->ownership.live)
+            return false;
+        const struct cluster_node *dead = node_find(c, bus_node_name(k->crew->nodes[k->p->dead]));
+        first = first ? first : dead;
+        differs |= dead->n_slots != first->n_slots;
+    }
+    k->counts.unmapped_waits += differs;
+    return differs;
+}
+
 const char *map_checks_problem(struct map_checks *k)
 {
     if (!play_with_map || k->p->dead != NO_MEMBER ||
         (k->is_mixed && !k->p->faults_over && world_chance(k->crew->w, 10)))
         return NULL;
-    for (int i = 0; i < k->crew->n && k->p->faults_over; i++)
-        set_support(k, i, true);
+    map_checks_restore_support(k);
     for (int i = 0; i < k->crew->n; i++)
         if (!k->crew->supports_map[i] && !k->p->faults_over)
             return NULL;
     for (int i = 0; i < k->crew->n; i++)
-        if (k->outside || !machine_of(k, i) || cluster_map_version(machine_of(k, i)) != k->newest->version)
+        if (!machine_of(k, i) || !machine_of(k, i)->ownership.live || k->last[i] != k->last[0])
             return "the nodes do not use one version of the ownership map";
     return NULL;
 }

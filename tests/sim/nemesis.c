@@ -393,7 +393,7 @@ static void before_fault(struct nemesis *n)
     for (int s = 0; s < p->shards_n; s++)
         promises_advance(p, s);
     if (p->crew)
-        map_checks_before_fault(p->crew->map);
+        map_checks_mix(p->crew->map);
     p->faults++;
 }
 

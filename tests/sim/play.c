@@ -9,7 +9,7 @@
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
 
 enum play_mode play_mode;
-bool play_with_map = true;
+bool play_with_map = true, play_mixed;
 
 static struct node_config random_config(struct world *w)
 {
@@ -255,6 +255,10 @@ void play_await_agreement(struct play *p, const char *kind)
             return;
         if (play_mode != PLAY_STRONG && waited > RECOVERY_MS * 2 / 3)
             decide_old_losses(p);
+        if (p->crew && waited > RECOVERY_MS / 3)
+            map_checks_restore_support(p->crew->map);
+        if (p->crew && waited > RECOVERY_MS && map_checks_awaits_dead_node(p->crew->map))
+            return;
         if (waited > RECOVERY_MS) {
             describe(p);
             world_fail(p->w, kind, "%s %d s after the last fault%s%s", problem, RECOVERY_MS / 1000,

@@ -198,7 +198,7 @@ static void operate(struct play *p, int member)
 
 /* ---- the steps of a job ---- */
 
-enum deed { DEED_WRITE, DEED_CUT, DEED_OPERATE, DEED_BLACKOUT, DEEDS };
+enum deed { DEED_WRITE, DEED_CUT, DEED_OPERATE, DEED_BLACKOUT, DEED_MIX, DEEDS };
 
 static void soon(struct resharding *r, enum deed deed, int argument)
 {
@@ -214,6 +214,8 @@ static void on_timer(void *self, uint64_t tag)
         write_key(r, argument);
     } else if (tag % DEEDS == DEED_OPERATE) {
         operate(&r->play, argument);
+    } else if (tag % DEEDS == DEED_MIX) {
+        map_checks_mix(r->crew.map);
     } else if (tag % DEEDS == DEED_BLACKOUT) {
         for (int i = 0; i < r->crew.n && r->play.dead == NO_MEMBER && !r->play.faults_over; i++)
             nemesis_restart(&r->play, i, NODE_POWER_LOST);
@@ -238,6 +240,7 @@ static void job_changed(void *ctx, int node, int key, enum migration_state state
     int other = any_below(w, r->crew.n);
     if (world_chance(w, r->cut_percent))
         soon(r, world_chance(w, 70) ? DEED_CUT : DEED_OPERATE, world_chance(w, 60) ? node : other);
+    soon(r, DEED_MIX, 0);
     if (r->blackout && world_chance(w, 20)) {
         r->blackout = false;
         soon(r, DEED_BLACKOUT, 0);

@@ -10,6 +10,7 @@ struct run_result {
     uint64_t suspended;         /* likewise: keys whose replies were no longer checked at the end */
     uint64_t ended_runs, transactions; /* with --gateway: runs in which all locks ended, and atomic programs */
     uint64_t versions, foundings, forced_maps; /* of the ownership map */
+    uint64_t unmapped_waits; /* runs that needed their dead node because they had no map */
     /* The rest counts only in runs with atomic migrations. */
     uint64_t keys, moves, claims;           /* claims are moves without a map */
     uint64_t excused_forced, excused_floor; /* keys, by the reason for which they were not checked */
@@ -21,6 +22,7 @@ struct run_result {
 enum play_mode { PLAY_PLAIN, PLAY_STRONG, PLAY_STRONG_OFF };
 extern enum play_mode play_mode;
 extern bool play_with_map; /* clusters use the ownership map */
+extern bool play_mixed;    /* in every run, nodes withdraw and restore their support for it */
 
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */
