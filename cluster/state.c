@@ -379,6 +379,11 @@ bool cluster_ok(const struct cluster *c)
     return c->ok;
 }
 
+bool cluster_may_coordinate(const struct cluster *c)
+{
+    return c->ok && (!c->ownership.live || c->me->master || ownership_in_term(c));
+}
+
 bool cluster_holds_back(const struct cluster *c)
 {
     return c->lease.earning && c->lease.starting;

@@ -249,7 +249,8 @@ static enum tx_mode mode_of(const struct tx_node *n)
     const struct cluster *c = bus_node_machine(n->bus);
     if (node_loading(n->data) || cluster_is_replica(c) || repl_is_replica(node_repl(n->data)))
         return TX_FOLLOWING;
-    return cluster_ok(c) && node_is_writable(n->data) && node_admits(n->data, true) ? TX_SERVING : TX_PAUSED;
+    bool serves = cluster_may_coordinate(c) && node_is_writable(n->data) && node_admits(n->data, true);
+    return serves ? TX_SERVING : TX_PAUSED;
 }
 
 /* A replica needs its ledger only when it is promoted. */

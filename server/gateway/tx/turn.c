@@ -40,7 +40,8 @@ static enum tx_mode current_mode(struct tx_driver *d)
     if (cluster_is_replica(d->cluster) || node_published(d->node)->replica ||
         (gates & (GATE_LOADING | GATE_LOADING_BESIDE)))
         return TX_FOLLOWING;
-    bool serves = cluster_ok(d->cluster) && !(gates & GATE_STRONG) && !dispatch_is_busy(node_dispatch(d->node));
+    bool serves =
+        cluster_may_coordinate(d->cluster) && !(gates & GATE_STRONG) && !dispatch_is_busy(node_dispatch(d->node));
     return serves ? mode : TX_PAUSED;
 }
 

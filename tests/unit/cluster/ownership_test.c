@@ -270,6 +270,17 @@ Test(ownership, the_pause_for_an_earlier_failover_does_not_change_a_forced_one)
     done();
 }
 
+Test(ownership, a_promoted_node_recovers_no_transactions_before_it_has_its_slots)
+{
+    found(6, 3);
+    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert(cluster_ok(w.nodes[3].m));
+    cr_assert_not(cluster_may_coordinate(w.nodes[3].m));
+    cworld_run_for(&w, 100);
+    cr_assert(cluster_may_coordinate(w.nodes[3].m));
+    done();
+}
+
 /* ---- founding and ending ---- */
 
 /* Node 0 is cut off while its replica replaces it, the map ends, and another one is founded. */
