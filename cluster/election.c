@@ -198,6 +198,12 @@ static void start_waiting(struct cluster *c)
           (long long)(e->start_at - c->now), e->rank, (long long)c->repl.offset);
 }
 
+void election_log_start(struct cluster *c, uint64_t epoch)
+{
+    trace(c, CLUSTER_TRACE_NOTICE, "Starting a failover election for epoch %llu.", (unsigned long long)epoch);
+    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu started", (unsigned long long)epoch);
+}
+
 static void start_asking(struct cluster *c)
 {
     struct election *e = &c->election;
@@ -210,8 +216,7 @@ static void start_asking(struct cluster *c)
     e->needed = quorum(c);
     e->votes = 0;
     save_durable(c);
-    trace(c, CLUSTER_TRACE_NOTICE, "Starting a failover election for epoch %llu.", (unsigned long long)e->epoch);
-    cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu started", (unsigned long long)e->epoch);
+    election_log_start(c, e->epoch);
     ask_for_votes(c);
 }
 

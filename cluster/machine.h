@@ -616,6 +616,7 @@ bool has_lease(const struct cluster *); /* false while this master may have been
 /* ---- election.c, election_order.c, failover.c, epoch.c, replica_migration.c ---- */
 
 void election_step(struct cluster *);
+void election_log_start(struct cluster *, uint64_t epoch);
 void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 msec_t election_timeout(const struct cluster *); /* how long an attempt lasts */

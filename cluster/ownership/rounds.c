@@ -75,6 +75,9 @@ void round_answer(struct cluster *c, struct cluster_node *n, const struct frame 
         (flags & NOTE_IF_FAILED && (!master || !node_is(master, CLUSTER_NODE_FAIL) || failure_over(c, master))))
         return;
     o->answer.flags = request | (agree(c, n, flags, o->answer.epoch, proposal) ? NOTE_AGREED : NOTE_REFUSED);
+    if (o->answer.flags == (NOTE_ASK | NOTE_AGREED) && f->master && !map_naming(o->map, n->name))
+        trace(c, CLUSTER_TRACE_NOTICE, "Failover auth granted to %.40s for epoch %llu", n->name,
+              (unsigned long long)o->answer.epoch);
     if (o->answer.flags == (NOTE_PROPOSE | NOTE_AGREED) && n->master == c->me &&
         memmem(proposal.p, proposal.n, c->me->shard, CLUSTER_NAME))
         c->manual.paused_until = max_ms(c->manual.paused_until, c->now + OWN_VOTE_MS);
@@ -258,7 +261,8 @@ static void while_idle(struct cluster *c)
         propose(c);
     } else {
         r->epoch = ++c->current_epoch;
-        trace(c, CLUSTER_TRACE_VERBOSE, "Starting an election for epoch %llu.", (unsigned long long)r->epoch);
+        if (c->election.state == ELECTION_STANDING)
+            election_log_start(c, r->epoch);
         enter(c, NOTE_ASK | (r->forced ? NOTE_IF_LOST : conditions_of(c)));
     }
 }

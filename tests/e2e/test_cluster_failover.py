@@ -168,7 +168,8 @@ def test_masters_that_fail_together_are_replaced_without_an_expired_election(vot
         logs = "".join(replica.output() for replica in replicas)
         assert "attempt expired" not in logs
         epochs = re.findall(r"Starting a failover election for epoch (\d+)", logs)
-        assert len(epochs) == len(set(epochs)) >= len(replicas)
+        assert len(set(epochs)) >= len(replicas)
+        assert not voter or len(epochs) == len(set(epochs))  # With a map, a collision costs only one round.
 
 
 def test_forgetting_a_dead_master_before_the_election_does_not_prevent_it():

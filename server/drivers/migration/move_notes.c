@@ -48,9 +48,9 @@ static void begin(struct move_notes *m, struct node *n, const struct cluster *c,
     m->heard_at = now_of(n);
 }
 
-static void count(struct move_notes *m, const struct cluster *c, int slot)
+static void count(struct move_notes *m, const struct cluster *c, int slot, struct bytes owner)
 {
-    if ((cluster_owner(c, (unsigned)slot) == cluster_myself(c)) == m->out)
+    if ((cluster_find(c, owner) == cluster_myself(c)) == m->out)
         return; /* the owner did not change */
     m->first = !m->moved || slot < m->first ? slot : m->first;
     m->last = !m->moved || slot > m->last ? slot : m->last;
@@ -66,7 +66,7 @@ void move_notes_command(struct move_notes *m, struct node *n, const struct clust
         begin(m, n, c, cmd);
     } else if (m->heard_at && (cmd->kind == CLUSTER_SETSLOT_NODE || cmd->kind == CLUSTER_SETSLOT_STABLE)) {
         if (cmd->kind == CLUSTER_SETSLOT_NODE)
-            count(m, c, cmd->slot);
+            count(m, c, cmd->slot, cmd->name);
         else
             m->given_up++;
         m->heard_at = now_of(n);
