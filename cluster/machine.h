@@ -230,6 +230,7 @@ struct manual {
 
 /* How sure a master is that the majority still knows it as such (state.c). */
 struct lease {
+    bool due; /* while earning: only a term of the ownership map is missing */
     bool earning;       /* after a start, a hole in time, or a minority: nothing is executed */
     bool quiet;         /* ... as a pause of clients, not as CLUSTERDOWN */
     msec_t since;
@@ -609,7 +610,6 @@ void lease_cron(struct cluster *);
 void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
 void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
-bool lease_is_due(struct cluster *);  /* this master has its lease, or lacks only a term for it */
 bool lease_applies(const struct cluster *);
 bool has_lease(const struct cluster *); /* false while this master may have been replaced without knowing it */
 

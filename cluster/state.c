@@ -109,16 +109,10 @@ static bool earned(struct cluster *c)
     return data_heard(c) != DATA_HEARD_SOME || c->now - l->since >= enough;
 }
 
-bool lease_is_due(struct cluster *c)
-{
-    return !c->lease.earning || earned(c);
-}
-
 void lease_heard(struct cluster *c)
 {
-    if (c->ownership.live && !ownership_in_term(c))
-        return;
-    if (!c->lease.earning || !earned(c))
+    c->lease.due = c->lease.earning && earned(c);
+    if (!c->lease.due || (c->ownership.live && !ownership_in_term(c)))
         return;
     if (c->lease.quiet)
         trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",

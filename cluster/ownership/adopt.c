@@ -267,7 +267,8 @@ void ownership_step(struct cluster *c)
     order_step(c, NULL);
     if (!ownership_in_term(c))
         return;
-    lease_heard(c);
+    if (c->lease.due)
+        lease_heard(c);
     /* A pause for CLUSTER FAILOVER ends only with the term. Without a majority, writes are refused instead. */
     if (o->paused_term == o->term && !c->lease.minority && c->manual.paused_until < c->now + PAUSE_MS)
         c->manual.paused_until = c->now + ((msec_t)2 * PAUSE_MS);

@@ -73,7 +73,7 @@ bool change_wants_term(struct cluster *c)
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && line != o->named) || !c->loaded || c->repl.leaving)
         return false;
     if (!ownership_in_term(c))
-        return !(c->repl.strong.on && c->repl.strong.replica) && lease_is_due(c);
+        return !(c->repl.strong.on && c->repl.strong.replica) && (!c->lease.earning || c->lease.due);
     return (o->paused_term == o->term && !cluster_hands_over(c)) || handoff_needs_term(c);
 }
 
