@@ -6,7 +6,7 @@
  *   ouro-cluster-sim --figures SIZE...       gossip, time to detect and to elect, of a cluster of that many nodes
  *   ouro-cluster-sim --quick --figures 1000  without the part that waits for a silent node
  *                    --no-map                without the ownership map; --map is the default
- *                    --restart               with --figures: also the time until all nodes serve after a restart
+ *                    --outages               with --figures: only the mean times to recover, over --runs seeds
  *                    --settle MS             how long to wait before gossip is counted
  */
 #include "tests/sim/cluster_world.h"
@@ -26,7 +26,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 /* ---- random runs ---- */
 
-static bool verbose, quick, with_map = true, restarts;
+static bool verbose, quick, with_map = true, outages;
 static msec_t settle_ms = -1;
 
 static unsigned pick(struct cworld *w, unsigned n)
@@ -249,22 +249,6 @@ static uint64_t bytes_sent(const struct cworld *w, uint64_t *ret_frames)
     return bytes;
 }
 
-static bool restart_all(struct cworld *w)
-{
-    enum { SAVE_US = 2000 };
-    usec_t at = w->now;
-    w->save_us = SAVE_US;
-    for (int i = 0; i < w->n; i++)
-        cworld_kill(w, i);
-    for (int i = 0; i < w->n; i++)
-        cworld_start(w, i);
-    bool ok = cworld_run_until(w, is_settled, 60000);
-    w->save_us = 0;
-    printf("%5d nodes restart together: %s after %.2f s\n", w->n, ok ? "all serve" : "not all serve",
-           (double)(w->now - at) / 1e6);
-    return ok;
-}
-
 static int figures(int n, msec_t timeout)
 {
     struct cworld w;
@@ -279,8 +263,6 @@ static int figures(int n, msec_t timeout)
         return 1;
     }
     double up = (double)(w.now - at) / 1e6;
-    if (restarts && !restart_all(&w))
-        return 1;
     cworld_run_for(&w, settle_ms >= 0 ? settle_ms : 2 * timeout); /* the burst of the start is over */
     uint64_t frames, frames_before, before = bytes_sent(&w, &frames_before);
     msec_t window = timeout > 10000 ? timeout : 10000; /* the PINGs of a large cluster come in waves */
@@ -345,8 +327,8 @@ int main(int argc, char **argv)
             with_map = true;
         else if (!strcmp(argv[i], "--no-map"))
             with_map = false;
-        else if (!strcmp(argv[i], "--restart"))
-            restarts = true;
+        else if (!strcmp(argv[i], "--outages"))
+            outages = true;
         else if (!strcmp(argv[i], "--quick"))
             quick = true;
         else if (!strcmp(argv[i], "--figures")) {
@@ -354,14 +336,15 @@ int main(int argc, char **argv)
             break;
         } else {
             fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--no-map] [--trace] |\n"
-                            "       [--no-map] [--restart] [--quick] [--timeout MS] [--settle MS] --figures N...\n",
+                            "       [--no-map] [--outages] [--quick] [--timeout MS] [--settle MS] --figures N...\n",
                     argv[0]);
             return 2;
         }
     }
     if (sizes) {
         for (int i = sizes; i < argc; i++)
-            failed += (uint64_t)figures(atoi(argv[i]), timeout);
+            failed += outages ? !outages_measure(atoi(argv[i]), timeout, with_map, seed, runs)
+                              : (uint64_t)figures(atoi(argv[i]), timeout);
         return failed != 0;
     }
     for (uint64_t k = 0; k < runs; k++)
