@@ -121,7 +121,7 @@ static bool slots_can_change(struct cluster *c, const struct cluster_command *cm
             bool owner = ownership_has_owner(c, (unsigned)s);
             if (add && owner)
                 reply_error(c, "ERR Slot %d is already busy", s);
-            else if (!add && !owner)
+            else if (!add && !owner && !(c->ownership.live && bit_get(c->unclaimed, (unsigned)s)))
                 reply_error(c, "ERR Slot %d is already unassigned", s);
             else if (bit_get(seen, (unsigned)s))
                 reply_error(c, "ERR Slot %d specified multiple times", s);

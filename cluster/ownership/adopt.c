@@ -89,8 +89,12 @@ void ownership_fill_table(struct cluster *c)
     for (unsigned first = 0, last; first < CLUSTER_SLOTS; first = last + 1) {
         uint16_t owner = m->owner[first] == MAP_NO_LINE ? NOBODY : index[m->owner[first]];
         last = owners_run_end(m->owner, first);
-        for (unsigned s = c->owner[first] == owner ? owners_run_end(c->owner, first) + 1 : first; s <= last; s++)
+        for (unsigned s = c->owner[first] == owner ? owners_run_end(c->owner, first) + 1 : first; s <= last; s++) {
+            bool is_released = owner == NOBODY && slot_owner(c, s) && slot_owner(c, s) != c->me;
             slot_assign(c, s, owner == NOBODY ? NULL : c->nodes[owner]);
+            if (is_released) /* Scripts send DELSLOTS to every node, so it has to succeed here once more. */
+                bit_set(c->unclaimed, s);
+        }
     }
     for (size_t i = 0; i < c->migrating.n + c->importing.n; i++) { /* Open slots outlast a failover of their peer. */
         struct move *open = i < c->migrating.n ? &c->migrating.v[i] : &c->importing.v[i - c->migrating.n];
@@ -102,12 +106,13 @@ void ownership_fill_table(struct cluster *c)
     c->todo_state = c->todo_served = true;
 }
 
-/* As in Redis, an operator can discard a slot's keys by assigning it to a master with a higher epoch. */
+/* As in Redis, BUMPEPOCH and then SETSLOT NODE on another master discards a slot's keys. No other change gives a master
+ * slots without a new epoch. */
 static bool is_discarded(const struct cluster *c, const struct ownership_map *old, unsigned slot)
 {
-    const struct map_line *from = old ? map_owner(old, slot) : NULL;
-    const struct map_line *to = old ? map_naming(old, slot_owner(c, slot)->name) : NULL;
-    return from && to && to->epoch > from->epoch && !c->repl.strong.on && !move_get(&c->migrating, slot);
+    const struct cluster_node *owner = slot_owner(c, slot);
+    const struct map_line *before = old ? map_naming(old, owner->name) : NULL;
+    return before && before->epoch == owner->config_epoch && !c->repl.strong.on && !move_get(&c->migrating, slot);
 }
 
 /* `had` lists the slots of this shard in the previous table, and `granted` those that were expected to leave. `old` is

@@ -152,7 +152,8 @@ static void write_own_line(struct cluster *c, struct buf *b)
     struct map_line line = *o->named;
     lower_floor(c, &line.floor);
     pass_skipped_replica(c, &line.floor);
-    bool takes = o->order.since && bits_overlap(o->order.take, o->order.take), gains = takes;
+    bool takes = o->order.since && bits_overlap(o->order.take, o->order.take);
+    bool gains = takes && !(o->order.discards && line.epoch == o->map->epoch);
     if (takes)
         raise_floor(c, &line.floor, change_position(c));
     EACH_JOB(c, j)
@@ -162,7 +163,7 @@ static void write_own_line(struct cluster *c, struct buf *b)
     }
     if (gains || o->order.epoch > line.epoch)
         line.epoch = change_epoch(c, o->map);
-    if (line.epoch != o->named->epoch || memcmp(&line.floor, &o->named->floor, sizeof line.floor) != 0)
+    if (takes || line.epoch != o->named->epoch || memcmp(&line.floor, &o->named->floor, sizeof line.floor) != 0)
         map_write_line(&line, b);
     if (takes)
         map_write_slots(o->order.take, b);

@@ -56,6 +56,11 @@ static void write_table(const struct cluster *c, bool with_terms, struct buf *b)
     struct cluster_range r = { 0, -1 };
     const struct cluster_node *n;
     while (cluster_next_range(c, r.last + 1, &r, &n)) {
+        bool is_released = bit_get(c->unclaimed, (unsigned)r.first); /* Its owner's table omits it too. */
+        int end = is_released ? r.first : (int)bits_next(c->unclaimed, (unsigned)r.first) - 1;
+        r.last = end < r.last ? end : r.last;
+        if (is_released)
+            continue;
         struct map_line line = { .epoch = n->config_epoch };
         memcpy(line.shard, n->shard, CLUSTER_NAME);
         memcpy(line.master, n->name, CLUSTER_NAME);

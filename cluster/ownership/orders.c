@@ -11,6 +11,7 @@ static void await_commit(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     o->order.since = c->now;
+    o->order.discards = false;
     o->round.start_at = max_ms(o->round.start_at, c->now + 1);
     c->out->reply.pending = true;
 }
@@ -24,6 +25,7 @@ bool ownership_has_owner(const struct cluster *c, unsigned slot)
 void order_slot(struct cluster *c, unsigned slot, bool take)
 {
     struct ownership_order *order = &c->ownership.order;
+    bit_clear(c->unclaimed, slot);
     if (!take && slot_owner(c, slot) != c->me && !bit_get(order->take, slot))
         return slot_assign(c, slot, NULL); /* until the owner next answers */
     bit_clear(take ? order->release : order->take, slot);
@@ -35,10 +37,15 @@ void order_slot(struct cluster *c, unsigned slot, bool take)
 void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
+    struct ownership *o = &c->ownership;
+    if (map_owner(o->map, slot) && map_owner(o->map, slot) == map_naming(o->map, n->name))
+        slot_assign(c, slot, n); /* This undoes a DELSLOTS that changed only the local table. */
     const struct cluster_node *owner = slot_owner(c, slot);
-    if (n == c->me && (owner != n || c->ownership.order.since)) {
+    if (n == c->me && (owner != n || o->order.since)) {
+        bool discards = (!o->order.since || o->order.discards) && !move_get(&c->importing, slot);
         cluster_jobs_save_slot(c, slot);
         order_slot(c, slot, true);
+        o->order.discards = discards;
     } else if (n == owner) {
         move_set(&c->importing, slot, NULL);
     }

@@ -87,6 +87,7 @@ struct ownership {
     struct ownership_order {     /* what operators' commands are waiting for */
         uint8_t take[WIRE_SLOTS], release[WIRE_SLOTS];
         uint64_t epoch; /* BUMPEPOCH: the lowest config epoch that satisfies it, or 0 */
+        bool discards;  /* it has only SETSLOT NODE for slots that were not open; see is_discarded */
         msec_t since;   /* 0: there is no order */
     } order;
 

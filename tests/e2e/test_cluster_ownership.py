@@ -149,6 +149,31 @@ def test_a_slot_that_is_taken_without_a_migration_is_opened_only_if_it_has_keys(
         slots("fix", owner.address)
         wait_for_values(c, b"1", ["b"])
 
+        assert owner.cmd("CLUSTER", "BUMPEPOCH").startswith(b"BUMPED")  # As in Redis, this sequence discards the keys.
+        wait_for_map(c)
+        assert owner.cmd("CLUSTER", "SETSLOT", SLOT, "NODE", owner.id()) == b"OK"
+        wait_until(lambda: count(taker) == 0, what="the old owner deletes its keys")
+
+
+def test_redis_cli_fix_loses_no_key_when_it_chooses_a_new_owner():
+    with Cluster(3, args=ARGS) as c:
+        source, _, target = c.nodes
+        wait_for_map(form(c, 3))
+        keys = ["{b}%d" % i for i in range(10)]
+        write(c, "1", keys)
+        assert target.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", source.id()) == b"OK"
+        assert source.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 5000, "KEYS", *keys[:7]) == b"OK"
+        c.cli("fix", source.address)
+        wait_for_values(c, b"1", keys)
+
+
+def test_a_slot_that_only_its_owner_has_released_does_not_prevent_a_map():
+    with Cluster(3, args=[*ARGS, "--cluster-ownership-map", "no"]) as c:
+        assert form(c, 3).nodes[0].cmd("CLUSTER", "DELSLOTS", SLOT) == b"OK"
+        for node in c.nodes:
+            node.config_set("cluster-ownership-map", "yes")
+        wait_until(lambda: all(map(version, c.nodes)), what="all nodes have a map")
+
 
 def test_a_strong_shard_moves_a_whole_slot_and_fails_over():
     with cluster_of([(None, STRONG)] * 6) as c:
