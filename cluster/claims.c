@@ -17,11 +17,17 @@ struct cluster_node *claims_shard_owner(const struct cluster *c, const struct cl
     return NULL;
 }
 
-/* In strong mode, an epoch is no reason to delete keys. Nor is it for those that MIGRATE has yet to move. */
+/* In strong mode, an epoch is no reason to delete keys. Nor is it for those that MIGRATE has yet to move, or for
+ * imported ones, whose source may have taken a new epoch before it heard of the move. */
 void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
 {
     bool leaves = slot_owner(c, slot) == own_master(c) && !(to && same_shard(to, c->me));
-    bool keeps = (c->repl.strong.on || move_get(&c->migrating, slot)) && !bit_get(c->migrations.withheld, slot);
+    bool keeps = c->repl.strong.on || move_get(&c->migrating, slot) || (bit_get(c->imported, slot) && has_lease(c));
+    keeps &= !bit_get(c->migrations.withheld, slot);
+    if (leaves)
+        bit_clear(c->imported, slot);
+    else if (to == c->me && move_get(&c->importing, slot))
+        bit_set(c->imported, slot);
     if (leaves || to == own_master(c))
         move_set(leaves ? &c->migrating : &c->importing, slot, NULL);
     if (leaves && to)

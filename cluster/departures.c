@@ -1,6 +1,6 @@
 /* What follows when slots leave this shard, with or without an ownership map: their keys are deleted or kept for a
  * repair, and a master that has no slots left joins the shard that has got them. */
-#include "cluster/machine.h"
+#include "cluster/migration/migration_job.h"
 
 /* In strong mode, a master that leaves its shard discards the replies that it holds. This gives redis-cli the time to
  * send SETSLOT NODE and get its replies. */
@@ -17,6 +17,13 @@ static bool may_have_keys(const struct cluster *c, unsigned slot)
     return !c->loaded || c->repl.loading || !c->repl.has_keys || c->repl.has_keys(c->repl.dataset, slot);
 }
 
+void departure_keep(struct cluster *c, unsigned slot, struct cluster_node *owner)
+{
+    move_set(&c->importing, slot, owner);
+    job_act(c, NULL, MIGRATION_OPENED)->slot = slot;
+    save_durable(c);
+}
+
 void departure_note(struct cluster *c, unsigned slot, struct cluster_node *owner, bool keeps)
 {
     struct departures *d = &c->departures;
@@ -29,8 +36,7 @@ void departure_note(struct cluster *c, unsigned slot, struct cluster_node *owner
                   "Slots starting at %u were assigned to %.40s without a migration. Their "
                   "keys remain here until `ouro-slots fix` moves them.",
                   slot, owner->name);
-        move_set(&c->importing, slot, owner);
-        save_durable(c);
+        departure_keep(c, slot, owner);
     }
     memcpy(d->heir, owner->name, sizeof d->heir);
     d->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);

@@ -307,8 +307,8 @@ struct cluster {
     uint64_t slots_version;        /* moves with each change of owner[], or of an epoch that decides claims */
     uint8_t unclaimed[WIRE_SLOTS]; /* their owners do not say that they are theirs: who says so gets them */
     struct moves migrating, importing;
-    uint8_t by_key[WIRE_SLOTS];    /* migrating slots that were opened before both shards were in strong mode */
-    uint8_t imported[WIRE_SLOTS];  /* replica: our master has ended the import of these slots, or is about to */
+    uint8_t whole[WIRE_SLOTS];     /* migrating slots that were opened while both shards were in strong mode */
+    uint8_t imported[WIRE_SLOTS];  /* this shard's master has ended the import of these slots, or is about to */
     struct cluster_jobs migrations;
     struct departures departures;
     msec_t split_since;            /* another master of this shard has had slots since then; 0: none has */
@@ -577,6 +577,7 @@ void claims_cron(struct cluster *);
 
 /* A slot of this shard now belongs to `owner`. With `keeps`, a master opens it instead of deleting its keys. */
 void departure_note(struct cluster *, unsigned slot, struct cluster_node *owner, bool keeps);
+void departure_keep(struct cluster *, unsigned slot, struct cluster_node *owner); /* opens it, also on the replicas */
 void departure_suspect(struct cluster *, unsigned slot); /* this node may have outdated keys of the slot */
 void departures_step(struct cluster *);
 

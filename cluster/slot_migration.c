@@ -122,14 +122,14 @@ static bool needs_job(const struct cluster *c, const struct cluster_node *to)
 static void open_for_export(struct cluster *c, unsigned slot, struct cluster_node *n)
 {
     if (n && !move_get(&c->migrating, slot))
-        (needs_job(c, n) ? bit_clear : bit_set)(c->by_key, slot);
+        (needs_job(c, n) ? bit_set : bit_clear)(c->whole, slot);
     move_set(&c->migrating, slot, n);
 }
 
 bool migration_moves_whole(const struct cluster *c, unsigned slot)
 {
     const struct cluster_node *to = move_get(&c->migrating, slot);
-    return to && !bit_get(c->by_key, slot) && needs_job(c, to);
+    return to && bit_get(c->whole, slot) && needs_job(c, to);
 }
 
 /* Our master's moves become ours if we replace it. The new owner of a slot is learned from the cluster bus, so until

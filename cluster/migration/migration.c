@@ -296,10 +296,10 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
     job_close(c, j);
     JOB_EACH_SLOT(j, s)
     if (j->keeps_copy && !success && slot_owner(c, s) != c->me)
-        move_set(&c->importing, s, slot_owner(c, s));
+        departure_keep(c, s, slot_owner(c, s));
     if (!j->exports && !success && !j->keeps_copy)
         target_drop_keys(c, j->slots);
-    if ((j->classic || j->keeps_copy) && !j->exports && !success)
+    if (j->classic && !j->exports && !success)
         save_durable(c); /* a restart must not delete the keys that MIGRATE may bring next */
     else if (j->classic || j->inherited)
         save_later(c);
@@ -498,6 +498,15 @@ bool cluster_jobs_refuse_setslot(const struct cluster *c, const struct cluster_c
 
 /* ---- each step ---- */
 
+/* A cluster with Redis or Valkey nodes can never have a map, and its slots must still move. */
+static bool has_other_servers(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i]->proved_at && !c->nodes[i]->protection && !c->nodes[i]->echo)
+            return true;
+    return false;
+}
+
 /* Returns why a job that may still give up has to do so, or NULL. */
 static const char *reason_to_give_up(struct cluster *c, struct job *j, const struct cluster_node *peer)
 {
@@ -508,7 +517,7 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return j->exports ? "The target node has failed" : "The source node has failed";
     if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && peer->master)
         return "The target node is not known as the master of its shard";
-    if (c->repl.strong.on && protection_is_strong(peer) && cluster_map_is_blocked(c))
+    if (c->repl.strong.on && protection_is_strong(peer) && cluster_map_is_blocked(c) && !has_other_servers(c))
         return "Slots move between shards in strong mode only with an ownership map; see DOCTOR";
     if (j->waiting && c->now - j->since > election_timeout(c) + MAP_MS && handoff_awaits_map(c, j))
         return "Timed out waiting for the ownership map; see cluster_ownership_map_status in CLUSTER INFO";

@@ -113,6 +113,7 @@ enum migration_action_kind {
     MIGRATION_PERSIST,
     /* The import of `slot`, which SETSLOT has opened, is complete. Save its keys now if that is cheap. `job` is 0. */
     MIGRATION_SAVE_SLOT,
+    MIGRATION_OPENED, /* `slot` is importing without a command, which the replicas must learn. `job` is 0. */
     /* The held slots or migration_hidden have changed: route the held clients again. `job` is 0. */
     MIGRATION_HOLDS,
     MIGRATION_ENDED, /* the job has reached success, failed or cancelled */

@@ -1,7 +1,7 @@
 /* What migrations keep in nodes.conf, as variables that Redis and Valkey skip:
  *
  *   migration <flags>,<name>,<peer>,<peer's shard or nothing>,<ranges>
- *   byKey <a slot in cluster.by_key>
+ *   whole <a slot in cluster.whole>
  *   left <the strong mode incarnation that this node had in its previous shard, in decimal>
  *
  * The flags are e (export) or i (import), c (classic) and d (the import may have succeeded). */
@@ -31,8 +31,8 @@ void cluster_jobs_write(const struct cluster *c, struct buf *b)
     if (c->left_incarnation) /* a crash may come after the save of nodes.conf, but before that of strong.conf */
         (void)buf_printf(b, "vars left %" PRIu64 "\n", c->left_incarnation);
     for (size_t i = 0; i < c->migrating.n; i++)
-        if (bit_get(c->by_key, c->migrating.v[i].slot))
-            (void)buf_printf(b, "vars byKey %u\n", c->migrating.v[i].slot);
+        if (bit_get(c->whole, c->migrating.v[i].slot))
+            (void)buf_printf(b, "vars whole %u\n", c->migrating.v[i].slot);
     EACH_JOB(c, j)
     if (j->exports ? j->inherited : j->classic || j->keeps_copy)
         write_job(j, b);
@@ -87,11 +87,11 @@ bool cluster_jobs_read(struct cluster *c, struct bytes name, struct bytes value)
         return read_job(c, value);
     if (bytes_eq(name, BYTES("left")))
         return num_parse_u64(value, &c->left_incarnation);
-    if (!bytes_eq(name, BYTES("byKey")))
+    if (!bytes_eq(name, BYTES("whole")))
         return true;
     if (!num_parse_u64(value, &slot) || slot >= CLUSTER_SLOTS)
         return false;
-    bit_set(c->by_key, (unsigned)slot);
+    bit_set(c->whole, (unsigned)slot);
     return true;
 }
 

@@ -130,6 +130,7 @@ class Cluster:
         out = self.cli("create", *args, "--cluster-replicas", str(replicas), "--cluster-yes")
         assert "All 16384 slots covered" in out, out
         self.wait_ok(nodes=masters)
+        self.wait_map(masters)
         return self
 
     def create_pairs(self, masters):
@@ -188,6 +189,13 @@ class Cluster:
                            tuple(sorted((x["id"], x["master"]) for x in known if x["port"] in ports))))
             return len(views) == 1
         wait_until(agreed, timeout, 0.05, "cluster ok; %s" % [n.nodes() for n in self.alive()[:1]])
+
+    def wait_map(self, nodes=None):
+        """Waits until the nodes have an ownership map, unless one of them cannot use it."""
+        def settled():
+            states = {n.cluster_info().get("cluster_ownership_map_status") for n in nodes or self.alive()}
+            return states == {"active"} or states & {None, "no-cluster"}
+        wait_until(settled, 30, what="the nodes have an ownership map")
 
     def by_port(self, port):
         return next(n for n in self.nodes if n.port == port)

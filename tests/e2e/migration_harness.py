@@ -37,6 +37,7 @@ def form(cluster, masters, login=()):
     for node in nodes[masters:]:
         wait_until(node.in_sync, 30, what="the replica is in sync")
     cluster.wait_ok()
+    cluster.wait_map()
     return cluster
 
 

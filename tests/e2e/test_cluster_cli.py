@@ -5,7 +5,7 @@ import threading
 import pytest
 
 from cluster import PEERS, REDIS_CLI, Cluster, key_slot
-from harness import wait_until
+from harness import encode, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
               pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")]
@@ -135,14 +135,18 @@ def begin_move(slot, source, target, keys):
 
 
 def end_together(*moves):
-    """Both targets own their slots before they have heard of each other: no PONG gets through."""
+    """Both targets claim their slots before they have heard of each other: no PONG gets through."""
     targets = [target for _, target in moves]
     for n in targets:
         assert n.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", 1) == b"OK"
-    for slot, target in moves:
-        assert target.cmd("CLUSTER", "SETSLOT", slot, "NODE", target.id()) == b"OK"
-    for n in targets:
-        assert n.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+    with targets[0].raw() as one, targets[1].raw() as two:
+        for link, (slot, target) in zip((one, two), moves):
+            link.send(encode(["CLUSTER", "SETSLOT", slot, "NODE", target.id()]))
+        for n in targets:
+            assert n.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+            for other in set(n.nodes()) - {n.id()}:  # Those links still wait for the dropped answers.
+                assert n.cmd("DEBUG", "CLUSTERLINK", "KILL", "TO", other) == b"OK"
+        assert b"OK" in [one.read(), two.read()]
 
 
 def owner_of_all(c, slot):
@@ -174,8 +178,9 @@ def test_two_slots_change_places():
         assert all_there(c, foos + bars)
 
 
-def test_a_slot_that_went_to_two_nodes_at_once_has_one_owner_and_all_its_keys():
-    with Cluster(3, args=PATIENT) as c:
+@pytest.mark.parametrize("has_map", ["yes", "no"])
+def test_a_slot_that_went_to_two_nodes_at_once_has_one_owner_and_all_its_keys(has_map):
+    with Cluster(3, args=[*PATIENT, "--cluster-ownership-map", has_map]) as c:
         c.create()
         slot, keys = key_slot("foo"), ["{foo}%d" % i for i in range(20)]
         source = c.owner(slot)

@@ -237,15 +237,16 @@ def test_an_import_makes_room_for_a_pipeline_of_writes(cluster, form, policy):
 
 @pytest.mark.parametrize("policy", ["noeviction", "allkeys-random", "allkeys-lru"])
 def test_a_target_that_runs_out_of_memory_after_the_grant_keeps_the_copy(cluster, tap, policy):
-    """The stopped replica keeps the target from claiming the slot, and it is too late to give up the import."""
-    source, target, _, replica = cluster.nodes
+    """The stopped masters keep the move from being committed, and it is too late to give up the import."""
+    source, target, third, replica = cluster.nodes
     limit, writes = 40_000_000, 60
     run_all(source, [["SETRANGE", f"{{b}}{i}", 99_999, "x"] for i in range(160)])
     target.config_set("maxmemory-policy", policy, "maxmemory", limit)
     tap.stop_at("FAILOVER-GRANTED")
     start(source, target)
     tap.wait()
-    with stopped(replica), target.raw() as c:
+    target.config_set("cluster-node-timeout", 600000)  # It keeps its lease meanwhile.
+    with stopped(source), stopped(third), target.raw() as c:
         tap.release()
         in_state(target, "failover-granted")
         c.send(b"".join(encode(["SETRANGE", f"{{own}}{i}", 499_999, "x"]) for i in range(writes)))

@@ -3,7 +3,6 @@
 import contextlib
 import random
 import signal
-from pathlib import Path
 
 import pytest
 
@@ -11,7 +10,7 @@ from cluster import key_slot
 from harness import Server, wait_until
 from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
 from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended, fill_slot,
-                               in_state, jobs, make_cluster, move, run_all, start)
+                               jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -261,29 +260,16 @@ def test_a_target_with_save_points_saves_what_it_has_imported():
         assert data(target) == before
 
 
-@pytest.mark.parametrize("written_by", ["this release", "an earlier release"])
-def test_a_source_that_restarts_after_its_grant_withholds_the_slot(written_by):
+def test_a_source_that_restarts_after_its_grant_withdraws_it():
     with make_cluster([None] * 3, 3, DURABLE) as cluster, Tap(cluster.nodes[1]) as tap:
         source, target, _ = cluster.nodes
-        conf, migrations = (Path(source.dir, name) for name in ("nodes.conf", "nodes.conf.migrations"))
+        assert source.cmd("SET", "b", 1) == b"OK"
         tap.announce(cluster)
         tap.stop_at("FAILOVER-GRANTED")
         start(source, target)
         tap.wait()
-        target.process.send_signal(signal.SIGSTOP)
-        try:
-            kill(source)
-            _, kind, job, *_ = migrations.read_text().split()
-            assert kind == "migration" and job.endswith(f",{SLOT}-{SLOT}") and "migration" not in conf.read_text()
-            if written_by == "an earlier release":
-                conf.write_text(conf.read_text().replace("vars ", f"vars migration {job}\nvars "))
-                migrations.unlink()
-            source.start()
-            in_state(source, "failover-granted")
-            assert source.cmd("CLUSTER", "SAVECONFIG") == b"OK"
-            assert job in migrations.read_text() and "migration" not in conf.read_text()
-        finally:
-            target.process.send_signal(signal.SIGCONT)
-        tap.cut()
-        assert ended(source, 60)["state"] == "failed"
-        wait_until(lambda: migrations.read_text() == "")
+        kill(source)
+        source.start()
+        wait_until(lambda: source.cmd("INCR", "b") == 2, 30, what="the source serves the slot")
+        tap.release()
+        assert ended(target)["state"] == "failed" and source.cmd("GET", "b") == b"2"

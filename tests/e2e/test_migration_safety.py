@@ -239,8 +239,7 @@ def test_a_replica_that_missed_an_import_is_not_elected(restarts):
         assert not replica.is_master()
         replica.config_set("masteruser", "", "masterauth", "")
         restart(target)
-        record = pathlib.Path(replica.dir, "nodes.conf.migrations")
-        wait_until(lambda: "incomplete" not in record.read_text(), 30)
+        wait_until(lambda: replica.in_sync() and replica.cmd("DBSIZE") == 1, 30)
         kill(target)
         wait_until(lambda: replica.cmd("GET", "b") == b"old", 30, what="the replica is elected once it has the keys")
 
@@ -260,8 +259,8 @@ def test_a_replica_is_not_elected_for_the_shard_that_its_master_has_joined():
         assert not replica.is_master()
 
 
-def test_a_master_that_keeps_slots_after_a_takeover_becomes_a_shard():
-    with cluster_of(3, 5, AOF) as c:
+def test_without_a_map_a_master_that_keeps_slots_after_a_takeover_becomes_a_shard():
+    with cluster_of(3, 5, [*AOF, "--cluster-ownership-map", "no"]) as c:
         source, target, replica = c.nodes[0], c.nodes[1], c.nodes[4]
         run_all(source, [["SET", "b", "old"]])
         kill(replica)
@@ -381,6 +380,7 @@ def test_a_source_that_missed_the_outcome_does_not_take_back_a_slot_that_has_mov
         wait_until(lambda: str(SLOT) in third.nodes()[b.id()]["slots"])
         move(b, third)
         run_all(third, [["SET", "b", "new"]])
+        name = third.id()
         kill(c.nodes[7])
         kill(third)
         for path in pathlib.Path(successor.dir).glob("appendonlydir/*"):
@@ -389,8 +389,8 @@ def test_a_source_that_missed_the_outcome_does_not_take_back_a_slot_that_has_mov
         wait_until(successor.in_sync, 30)
         wait_until(lambda: successor.cmd("CLUSTER", "FAILOVER") and successor.is_master(), 30, 0.5)
         restart(a, c.nodes[6])
-        wait_until(lambda: jobs(a) and ended(a))
-        assert a.cmd("GET", "b") != b"old" and "did not claim" not in a.log() + c.nodes[6].log()
+        assert a.cmd("GET", "b") != b"old"
+        wait_until(lambda: str(SLOT) in a.nodes()[name]["slots"], what="the source knows the owner")
         restart(third, c.nodes[7])
         wait_until(lambda: b"new" in (third.cmd("GET", "b"), c.nodes[7].cmd("GET", "b")), 30)
 
@@ -403,7 +403,6 @@ def test_a_forced_replica_deletes_the_keys_that_left_after_its_snapshot():
         move(source, target)
         c.wait_ok()
         ended(replica)
-        wait_until(lambda: "migration" not in pathlib.Path(replica.dir, "nodes.conf.migrations").read_text())
         kill(replica)
         kill(source)
         restart(replica)
@@ -411,7 +410,7 @@ def test_a_forced_replica_deletes_the_keys_that_left_after_its_snapshot():
         wait_until(lambda: replica.cmd("DBSIZE") == 1)
 
 
-def test_a_dropped_member_that_is_promoted_and_forced_does_not_serve_a_slot_that_has_left():
+def test_a_dropped_member_that_is_forced_does_not_serve_a_slot_that_has_left():
     with cluster_of(3, 6, [*STRONG, *PATIENT]) as c:
         old, target, successor = c.nodes[0], c.nodes[1], c.nodes[3]
         run_all(old, [["SET", "b", "old"], ["SET", "bar", "kept"]])
@@ -423,7 +422,7 @@ def test_a_dropped_member_that_is_promoted_and_forced_does_not_serve_a_slot_that
             move(successor, target)
             wait_until(lambda: target.cmd("SET", "b", "new") == b"OK")
             kill(successor)
-        old.wait_log("Strong mode has promoted this node", 60)
+        wait_until(lambda: not old.is_master(), 60, what="it learns of its successor")
         with old.raw() as client:
             client.send(encode(["REPLICATION", "FORCE"]) + encode(["GET", "b"]))
             assert client.read() == b"OK" and isinstance(client.read(), Error)

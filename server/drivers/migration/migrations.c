@@ -300,6 +300,9 @@ void slot_jobs_perform(struct slot_jobs *j, const struct migration_action *a)
     case MIGRATION_SAVE_SLOT:
         slot_durability_perform(j, l, a);
         break;
+    case MIGRATION_OPENED:
+        moves_revoke(&j->moves, a->slot);
+        break;
     case MIGRATION_HOLDS:
         j->holds_changed = true;
         break;

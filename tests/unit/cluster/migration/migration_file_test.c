@@ -98,14 +98,14 @@ Test(migration_file, a_slot_that_was_opened_before_strong_mode_moves_key_by_key_
     setslot(CLUSTER_SETSLOT_MIGRATING, 6, C);
     cr_assert_not(migration_moves_whole(m, 5));
     cr_assert(migration_moves_whole(m, 6));
-    setslot(CLUSTER_SETSLOT_STABLE, 5, "");
-    cr_assert_null(strstr(memory_of().p, "byKey"));
+    setslot(CLUSTER_SETSLOT_STABLE, 6, "");
+    cr_assert_null(strstr(memory_of().p, "whole"));
 }
 
 Test(migration_file, a_malformed_line_is_named)
 {
     static const char *const texts[] = { "\nvars migration\n", "\n" A "\n", "\n" EXPORT_LINE("x"),
-                                         "\n" A " left x\n", "\n" A " byKey 16384\n", "\n" A " left 1" };
+                                         "\n" A " left x\n", "\n" A " whole 16384\n", "\n" A " left 1" };
     begin(THREE_MASTERS);
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         const char *error;
