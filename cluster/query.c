@@ -175,13 +175,6 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
     GAUGE("cluster_size", NUM, ONE, "redis_*", "Masters with slots", c->size);
     GAUGE("cluster_current_epoch", NUM, ONE, "redis_*", "Current cluster epoch", c->current_epoch);
     GAUGE("cluster_my_epoch", NUM, ONE, "redis_*", "Configuration epoch of this node", of->config_epoch);
-    if (c->config.ownership_map || c->ownership.live) {
-        const char *why_none = c->ownership.why_none ? c->ownership.why_none : "waiting";
-        FIELD("cluster_ownership_map_version", NUM, ONE, "Version of the ownership map, or 0 without one",
-              cluster_map_version(c));
-        FIELD("cluster_ownership_map_status", TEXT, ONE, "`active`, or the reason why there is no ownership map",
-              c->ownership.live ? "active" : why_none);
-    }
     info_messages(c->sent, "sent", out);
     GAUGE("cluster_stats_messages_sent", NUM, ONE, "redis_cluster_messages_sent_total",
           "Cluster bus messages sent (exposed as a gauge)", sent);
@@ -190,6 +183,13 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
           "Cluster bus messages received (exposed as a gauge)", received);
     FIELD("total_cluster_links_buffer_limit_exceeded", NUM, ONE, "Links closed by cluster-link-sendbuf-limit",
           c->limit_exceeded);
+    if (c->config.ownership_map || c->ownership.live) {
+        const char *why_none = c->ownership.why_none ? c->ownership.why_none : "waiting";
+        FIELD("cluster_ownership_map_version", NUM, ONE, "Version of the ownership map, or 0 without one",
+              cluster_map_version(c));
+        FIELD("cluster_ownership_map_status", TEXT, ONE, "`active`, or the reason why there is no ownership map",
+              c->ownership.live ? "active" : why_none);
+    }
 }
 
 static void add_once(struct buf *addresses, const char *ip)

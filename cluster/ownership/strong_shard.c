@@ -11,7 +11,10 @@
 #include "common/num.h"
 #include "common/text.h"
 
-enum { PROMOTE_AGAIN_MS = 5000 };
+enum {
+    PROMOTE_AGAIN_MS = 5000,
+    NO_MAP = 2, /* in place of a cluster ID, which is odd: the line also lists the slots of all other shards */
+};
 
 /* Strong mode guarantees nothing until the shard has been founded. */
 static bool applies(const struct cluster *c)
@@ -49,12 +52,14 @@ static void read_line(struct ownership_strong *s, struct bytes text)
 static void write_line(struct cluster *c, struct buf *b)
 {
     uint8_t listed[WIRE_SLOTS];
-    if (!ownership_in_term(c))
+    const struct ownership *o = &c->ownership;
+    if (o->live ? !ownership_in_term(c) : !c->confirmed)
         return;
-    (void)buf_printf(b, "%" PRIu64 ",%" PRIu64, c->ownership.map->id, c->ownership.strong.needed);
-    if (!c->migrating.n && !c->migrations.n_running)
+    (void)buf_printf(b, "%" PRIu64 ",%" PRIu64, o->live ? o->map->id : NO_MAP, o->live ? o->strong.needed : 0);
+    if (o->live && !c->migrating.n && !c->migrations.n_running)
         return;
-    memset(listed, 0, sizeof listed);
+    for (unsigned w = 0; w < SLOT_WORDS; w++)
+        bits_set_word(listed, w, o->live ? 0 : ~slots_word(c, c->me, w));
     for (size_t i = 0; i < c->migrating.n; i++)
         bit_set(listed, c->migrating.v[i].slot);
     EACH_JOB(c, j)
@@ -69,8 +74,8 @@ bool ownership_member_may_read(const struct cluster *c, unsigned slot)
     const struct ownership_map *m = c->ownership.map;
     if (!c->repl.strong.on)
         return true;
-    return c->ownership.live && !c->repl.strong.refuses && s->id == m->id && m->version >= s->version &&
-           !bit_get(s->listed, slot) && !move_get(&c->migrating, slot);
+    bool is_current = s->id == NO_MAP || (c->ownership.live && s->id == m->id && m->version >= s->version);
+    return is_current && !c->repl.strong.refuses && !bit_get(s->listed, slot) && !move_get(&c->migrating, slot);
 }
 
 void ownership_tell_members(struct cluster *c)
@@ -79,8 +84,7 @@ void ownership_tell_members(struct cluster *c)
     buf_clear(&s->wanted);
     if (!c->repl.incarnation || c->repl.strong.replica)
         return;
-    if (c->ownership.live)
-        write_line(c, &s->wanted);
+    write_line(c, &s->wanted);
     if (!bytes_eq(buf_bytes(&s->wanted), c->repl.map_line))
         act(c, CLUSTER_TELL_MEMBERS)->map_line = arena_copy(&c->out->arena, buf_bytes(&s->wanted));
 }

@@ -195,3 +195,13 @@ def test_a_strong_shard_moves_a_whole_slot_and_fails_over():
             kill(target)
             wait_until(lambda: reader.me()["slots"], 30, what="the member takes over")
         assert version(reader) > before
+
+
+def test_a_member_serves_reads_without_a_map_unless_the_slot_is_open():
+    with cluster_of([(None, [*STRONG, "--cluster-ownership-map", "no"])] * 6) as c:
+        master, other, _, member, *_ = c.nodes
+        wait_shard(master, member)
+        assert master.cmd("SET", "b", 1) == b"OK"
+        wait_until(lambda: read_on(member, "GET", "b") == b"1", 5, what="the member serves reads")
+        assert master.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", other.id()) == b"OK"
+        assert "MOVED" in read_on(member, "GET", "b")

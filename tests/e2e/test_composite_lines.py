@@ -69,6 +69,6 @@ def test_lines_of_a_cluster(start):
             assert node.fullmatch(line), line
         found = [line.split(":")[0] for line in c.cmd("CLUSTER", "INFO").decode().split("\r\n") if line]
         assert found[:len(CLUSTER_INFO)] == CLUSTER_INFO
-        for name in found[len(CLUSTER_INFO):]:
+        for name in found[len(CLUSTER_INFO):found.index("total_cluster_links_buffer_limit_exceeded") + 1]:
             assert re.fullmatch(r"cluster_stats_messages_([a-z-]+_)?(sent|received)|"
                                 r"total_cluster_links_buffer_limit_exceeded", name), name

@@ -279,6 +279,9 @@ def test_a_former_master_with_the_data_replaces_a_successor_that_lost_it(shard, 
 @needs_cli
 def test_a_replica_that_missed_the_last_epoch_of_its_master_is_elected(shard):
     cluster, master, replica = shard
+    for node in cluster.nodes:      # A map would reach the replica in PINGs too.
+        node.config_set("cluster-ownership-map", "no")
+    wait_until(lambda: not any("cluster_ownership_map_status" in n.cluster_info() for n in cluster.nodes))
     cluster.nodes[1].cmd("CLUSTER", "BUMPEPOCH")       # so that the master's epoch is not the highest
     other, taken = cluster.nodes[1].id(), cluster.nodes[1].me()["epoch"]
     wait_until(lambda: master.nodes()[other]["epoch"] == taken)       # otherwise both take the same epoch

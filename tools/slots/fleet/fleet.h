@@ -32,6 +32,7 @@ struct member {
     bool replaced; /* A node with another ID answers at its address. */
     bool failing;  /* Some node flags it as failed or possibly failed. */
     bool replica, state_ok;
+    bool awaits_map; /* it expects an ownership map soon */
     struct member *master; /* NULL for a master, or if the master is unknown */
     int slots, claimed;    /* the slots that it owns, and those that it believes it owns */
     int peers;             /* the number of other nodes that it knows */

@@ -212,6 +212,7 @@ static bool take_state(struct member *m)
     struct reply *r = member_reply(m);
     bool received = r != NULL;
     m->state_ok = received && info_is(r->str, "cluster_state", "ok");
+    m->awaits_map = received && info_is(r->str, "cluster_ownership_map_status", "waiting");
     reply_free(r);
     return received;
 }

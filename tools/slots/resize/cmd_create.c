@@ -105,6 +105,19 @@ static bool named_are_reachable(struct fleet *f, void *context)
     return true;
 }
 
+/* A node that fails before the map exists would keep the cluster from getting one. */
+static bool have_map(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m)
+        if (!m->reachable)
+            return true;
+    EACH_MEMBER(f, m)
+        if (m->awaits_map)
+            return fleet_pending(f, "%s has no ownership map yet", m->address);
+    return true;
+}
+
 /* In strong mode, a new shard serves clients only after a replica has joined it. */
 static bool await_strong_shards(struct fleet *f)
 {
@@ -160,7 +173,8 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
         progress_bar(1, 3, "introducing the nodes");
         ok = join_meet(f, via);
         progress_bar(2, 3, "attaching the replicas");
-        ok = ok && join_replicate(f, seats, n) && await_strong_shards(f) && fleet_await_witnesses(f);
+        ok = ok && join_replicate(f, seats, n) && await_strong_shards(f) && fleet_await_witnesses(f) &&
+             fleet_wait(f, f->o->wait_s, have_map, NULL);
     }
     mem_free(seats);
     return ok;
