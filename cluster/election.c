@@ -563,7 +563,8 @@ void follow_successor(struct cluster *c, struct cluster_node *master)
     c->master_changed_shard |= c->ownership.live && memcmp(c->ownership.shard, master->shard, CLUSTER_NAME) != 0;
     become_replica_of(c, master, false);
     memcpy(c->ownership.shard, c->me->shard, CLUSTER_NAME);
-    broadcast_pong(c, NULL);
+    if (c->ownership.live) /* Without a map, this could overtake the new claim and leave the slots unassigned. */
+        broadcast_pong(c, NULL);
 }
 
 /* This replica's master has become a replica itself. Of two nodes that follow each other, one takes over. */

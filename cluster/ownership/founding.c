@@ -100,7 +100,7 @@ static const char *obstacle(const struct cluster *c)
     if (c->n_nodes < 2 || !c->slots_assigned)
         return "no-cluster";
     bool may_be_replaced = (c->lease.earning && !c->lease.quiet) || c->lease.minority;
-    may_be_replaced |= c->me->n_slots && !ownership_can_commit(c);
+    may_be_replaced |= c->me->n_slots && c->strong_shard.id && !ownership_can_commit(c);
     return !c->loaded || may_be_replaced || !is_idle(c) ? "busy" : NULL;
 }
 
