@@ -350,7 +350,8 @@ void map_checks_promoted(struct map_checks *k, int node, bool forced)
 void map_checks_forced(struct map_checks *k, int node)
 {
     k->may_lack |= 1U << node;
-    if (ownership_in_term(machine_of(k, node)))
+    bool had_shard = machine_of(k, node)->repl.strong_shard.number > 0; /* Otherwise, the command has founded it. */
+    if (had_shard && ownership_in_term(machine_of(k, node)))
         world_fail(k->crew->w, "serves-without-term", "node %d continues its term after REPLICATION FORCE", node);
 }
 

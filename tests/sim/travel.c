@@ -63,8 +63,8 @@ void travel_step(struct travel *t, int key)
     case MIGRATING:
         k->stage += bus_node_runs(from) && bus_node_migrate(from, to, key);
         break;
-    case MOVED:
-        k->stage += bus_node_setslot(to, CLUSTER_SETSLOT_NODE, key, to);
+    case MOVED: /* With a map, the reply comes after the commit. */
+        k->stage += bus_node_setslot(to, CLUSTER_SETSLOT_NODE, key, to) && bus_node_key_owner(to, key) == k->to;
         break;
     case TOLD_TARGET:
         (void)bus_node_setslot(from, CLUSTER_SETSLOT_NODE, key, to); /* it may know already */

@@ -281,25 +281,32 @@ Test(ownership, a_promoted_node_recovers_no_transactions_before_it_has_its_slots
     done();
 }
 
-/* ---- founding and ending ---- */
-
-/* Node 0 is cut off while its replica replaces it, the map ends, and another one is founded. */
-static void leave_first_master_behind(void)
+/* Node 8 misses the failover of its shard, and a move of all its slots whose target fails before the outcome. */
+Test(ownership, a_stale_replica_does_not_take_back_slots_that_have_moved)
 {
-    found(6, 3);
-    cworld_side(&w, 0, 1);
-    cworld_run_for(&w, 3 * TIMEOUT);
+    struct cluster_range all = { 0, 4095 };
+    found(9, 4);
+    cworld_side(&w, 8, 1);
     cworld_kill(&w, 0);
-    cworld_set_support(&w, 4, false);
-    cworld_run_for(&w, TIMEOUT);
-    cworld_set_support(&w, 4, true);
-    settle();
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 4);
+    (void)cworld_command(&w, 1, (struct cluster_command){ CLUSTER_DELSLOTS, .ranges = &all, .n_ranges = 1 });
+    (void)cworld_command(&w, 1, (struct cluster_command){ CLUSTER_ADDSLOTS, .ranges = &all, .n_ranges = 1 });
+    run_until_accepted(2);
+    cworld_side(&w, 1, 2);
+    cworld_side(&w, 8, 0);
+    cworld_run_for(&w, 4 * TIMEOUT);
     cworld_heal(&w);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 8, 0), 5);
+    done();
 }
 
-Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
+/* ---- founding and ending ---- */
+
+/* Stops when node 0 has founded a second map. */
+static void found_again(void)
 {
-    uint32_t number;
     found(6, 3);
     cworld_set_support(&w, 4, false);
     cr_assert(cworld_run_until(&w, has_ended, 1000));
@@ -307,6 +314,22 @@ Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
     cworld_set_support(&w, 4, true);
     for (usec_t end = w.now + 5000000; has_ended(&w); cworld_run(&w, w.now + 10))
         cr_assert_lt(w.now, end);
+}
+
+Test(ownership, a_first_map_does_not_undo_a_new_epoch)
+{
+    found_again();
+    (void)cworld_command(&w, 1, (struct cluster_command){ .kind = CLUSTER_BUMPEPOCH });
+    uint64_t epoch = w.nodes[1].m->me->config_epoch;
+    settle();
+    cr_assert_eq(w.nodes[1].m->me->config_epoch, epoch);
+    done();
+}
+
+Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
+{
+    uint32_t number;
+    found_again();
     cworld_side(&w, 0, 1); /* No other node has heard of its map. */
     cworld_run_for(&w, 6 * TIMEOUT);
     cr_assert_eq(cworld_owner(&w, 1, 0), 3);
@@ -319,11 +342,34 @@ Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
 
 Test(ownership, a_node_leaves_an_old_map_although_one_of_its_voters_is_dead)
 {
-    leave_first_master_behind();
+    found(6, 3);
+    cworld_kill(&w, 0);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cworld_set_support(&w, 4, false);
+    cworld_run_for(&w, TIMEOUT);
+    cworld_set_support(&w, 4, true);
+    settle();
     cworld_kill(&w, 1);
     cworld_run_for(&w, TIMEOUT);
     cworld_start(&w, 0);
     settle();
     cr_assert_eq(cworld_owner(&w, 0, 0), 3);
+    done();
+}
+
+Test(ownership, a_winner_that_is_loading_when_the_map_ends_gets_its_slots)
+{
+    found(6, 3);
+    fail_over(3, CLUSTER_FAILOVER_FORCE);
+    run_until_accepted(1);
+    cworld_kill(&w, 3);
+    cworld_start(&w, 3);
+    w.nodes[3].m->loaded = false;
+    cworld_kill(&w, 0);
+    cworld_set_support(&w, 4, false);
+    cworld_run_for(&w, 4 * TIMEOUT);
+    cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_LOADED });
+    cr_assert(cworld_run_until(&w, cworld_converged, 4 * TIMEOUT), "%s", cworld_disagreement(&w));
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
     done();
 }
