@@ -162,7 +162,7 @@ void map_write_slots(const uint8_t *slots, struct buf *b)
     {
         unsigned first = s;
         while (s + 1 < CLUSTER_SLOTS && bit_get(slots, s + 1))
-            s++;
+            s = bits_word(slots, (s + 1) / 64) == UINT64_MAX ? (s + 1) | 63 : s + 1;
         (void)buf_printf(b, ",%u-%u", first, s);
     }
 }
