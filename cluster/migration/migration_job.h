@@ -14,7 +14,7 @@ struct job {
     migration_id id;
     enum migration_state state;
     char name[CLUSTER_NAME + 1];
-    char peer[CLUSTER_NAME + 1];       /* the node at the other end when the job began */
+    char peer[CLUSTER_NAME + 1];       /* the node at the other end when the job began; replica: the epoch at its end */
     char peer_shard[CLUSTER_NAME + 1]; /* its shard, which may have another master by now; "" if unknown */
     char message[JOB_MESSAGE_MAX];
     struct cluster_range *ranges;
@@ -39,7 +39,7 @@ struct job {
     uint64_t history; /* replica: repl.id when its master last mentioned the job */
     uint64_t term;    /* with an ownership map: that of the source, when it granted the slots */
     struct map_position copy_end; /* target: its replicas acknowledge this before it asks for the slots */
-    uint64_t owner_epoch;   /* source: its config epoch when the job began */
+    uint64_t owner_epoch;   /* source: its config epoch when the job began; replica: the epoch at its end */
     uint64_t slots_version; /* at which the ownership of its slots was last checked */
 
     msec_t since;      /* when it entered its state */

@@ -20,6 +20,7 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
 {
     j->decided = bytes_is(p->state, "SUCCESS");
     j->since = c->now;
+    j->owner_epoch = p->epoch ? p->epoch : EPOCH_MAX;
     if (c->ownership.live || !j->decided)
         return target_finished(c, j, j->decided);
     c->current_epoch = p->epoch > c->current_epoch ? p->epoch : c->current_epoch;
@@ -60,12 +61,16 @@ void cluster_jobs_master_answered(struct cluster *c, msec_t asked_at)
     }
 }
 
+/* If the source has a higher epoch than the claim, the slots may have returned to it. */
 void cluster_jobs_promoted(struct cluster *c)
 {
     EACH_JOB(c, j)
     JOB_EACH_SLOT(j, s)
-    if (j->decided && (!slot_owner(c, s) || job_is_peer(j, slot_owner(c, s))))
-        claims_transfer(c, s, c->me);
+    {
+        const struct cluster_node *owner = slot_owner(c, s);
+        if (j->decided && (!owner || (job_is_peer(j, owner) && owner->config_epoch <= j->owner_epoch)))
+            claims_transfer(c, s, c->me);
+    }
 }
 
 /* An export comes from the files of an earlier release, which may have granted the slots. */

@@ -111,6 +111,7 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
         read_line(&o->strong, c->repl.map_line);
     if (!s->on)
         return;
+    s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
     if (!o->live)
         return repeat_promotion(c);
     bool is_forced =
@@ -127,7 +128,6 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
         o->term = 0;
         o->takeover = o->strong.promoted = c->todo_state = true;
     }
-    s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
     if (c->me->master || s->needs_successor)
         o->takeover = o->strong.promoted = false;
     repeat_promotion(c);

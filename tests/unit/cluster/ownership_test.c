@@ -1,5 +1,6 @@
 /* The text of the ownership map, and its rounds in a simulated network. */
 #include "cluster/machine.h"
+#include "cluster/migration/migration.h"
 #include "tests/unit/cluster/world.h"
 
 #define TIMEOUT 2000
@@ -365,11 +366,48 @@ Test(ownership, a_winner_that_is_loading_when_the_map_ends_gets_its_slots)
     cworld_kill(&w, 3);
     cworld_start(&w, 3);
     w.nodes[3].m->loaded = false;
-    cworld_kill(&w, 0);
     cworld_set_support(&w, 4, false);
     cworld_run_for(&w, 4 * TIMEOUT);
     cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_LOADED });
     cr_assert(cworld_run_until(&w, cworld_converged, 4 * TIMEOUT), "%s", cworld_disagreement(&w));
     cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    done();
+}
+
+static void end_map(void)
+{
+    found(6, 3);
+    cworld_set_support(&w, 4, false);
+    cworld_run_for(&w, TIMEOUT);
+}
+
+Test(ownership, a_named_node_that_strong_mode_cannot_promote_asks_for_a_successor_after_the_end)
+{
+    end_map();
+    w.nodes[0].repl.strong = (struct cluster_strong){ .on = true, .replica = true };
+    cworld_step(&w, 0, &(struct cluster_event){ .kind = CLUSTER_REPL });
+    cr_assert(w.nodes[0].m->repl.strong.needs_successor);
+    done();
+}
+
+static void replicate_words(int i, const char *const *words)
+{
+    struct bytes argv[16];
+    struct migration_event e = { .kind = MIGRATION_FROM_MASTER, .argv = argv };
+    for (; words[e.argc]; e.argc++)
+        argv[e.argc] = bytes_of_str(words[e.argc]);
+    cworld_step(&w, i, &(struct cluster_event){ .kind = CLUSTER_MIGRATION, .migration = &e });
+}
+
+Test(ownership, a_lagging_replica_does_not_claim_an_import_that_has_returned_to_its_source)
+{
+    end_map();
+    const char *source = cluster_myid(w.nodes[2].m);
+    replicate_words(
+        3, (const char *[]){ "ESTABLISH", "SOURCE", source, "NAME", NODE_1, "SLOTSRANGE", "16383", "16383", NULL });
+    replicate_words(3, (const char *[]){ "FINISH", "STATE", "SUCCESS", "NAME", NODE_1, "EPOCH", "2", NULL });
+    cr_assert_eq(migration_running(w.nodes[3].m), 1);
+    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert_eq(cworld_owner(&w, 3, 16383), 2);
     done();
 }
