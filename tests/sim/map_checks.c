@@ -28,8 +28,8 @@ struct map_checks {
     uint64_t forced_version; /* the highest one */
     uint32_t repaired;       /* a bit for each key */
     uint32_t suspended;      /* likewise: a forced map has suspended the checks of strong mode */
-    uint32_t outside;  /* a bit for each node that does not use the newest map's cluster ID */
-    uint32_t may_lack; /* the same for those that have restarted or were forced since their last election */
+    uint32_t outside;        /* a bit for each node that does not use the newest map's cluster ID */
+    uint32_t may_lack;       /* the same for those that have restarted or were forced since their last election */
     struct key keys[NODE_KEYS];
     struct {
         uint64_t value;
@@ -376,12 +376,9 @@ bool map_checks_repair(struct map_checks *k, int key)
 
 /* ---- founding and ending ---- */
 
-bool map_checks_covers_all(const struct map_checks *k)
+bool map_checks_had_gap(const struct map_checks *k)
 {
-    for (int i = 0; i < k->crew->n; i++)
-        if (machine_of(k, i) && k->outside >> i & 1)
-            return false;
-    return true;
+    return k->may_need_repair;
 }
 
 static void set_support(struct map_checks *k, int node, bool supports)

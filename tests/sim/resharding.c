@@ -307,11 +307,15 @@ static void repair_key(struct resharding *r, int key)
         if (cluster_importing_from(bus_node_machine(b), bus_node_key_slot(&r->crew, key)) &&
             map_checks_repair(r->crew.map, key)) /* it lost a conflict */
             (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
-        owner = bus_node_key_owner(b, key) == i ? b : owner;
+        int seen = bus_node_key_owner(b, key);
+        owner = seen == i || (seen >= 0 && seen == r->play.dead) ? r->crew.nodes[seen] : owner;
         any = !any || bus_node_epoch(b) > bus_node_epoch(any) ? b : any;
     }
-    if (!owner && any && map_checks_repair(r->crew.map, key))
-        bus_node_take_slot(any, key);
+    if (owner || !any || !map_checks_repair(r->crew.map, key))
+        return;
+    if (r->play.strong)
+        strong_checks_suspend(r->play.strong->checks, key, "the operator assigns its slot without moving it");
+    bus_node_take_slot(any, key);
 }
 
 /* Whether the node replicates from the dead one, directly or through other replicas. */

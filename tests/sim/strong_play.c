@@ -2,7 +2,7 @@
 #include "tests/sim/strong_play.h"
 
 #include "common/memory/alloc.h"
-#include "tests/sim/map_checks.h"
+#include "tests/sim/bus_node.h"
 #include "tests/sim/tx_play.h"
 
 static int member_of_host(const struct play *p, int host)
@@ -189,7 +189,6 @@ void strong_play_heal(struct play *p)
 const char *strong_play_problem(const struct play *p, msec_t since)
 {
     const struct strong_play *s = p->strong;
-    bool reads = !p->topology->shards_change && (!p->crew || map_checks_covers_all(p->crew->map));
     for (int key = 0; key < s->keys; key++)
         if (strong_clients_written_at(s->clients, key) <= since)
             return "a key accepts no writes";
@@ -199,7 +198,7 @@ const char *strong_play_problem(const struct play *p, msec_t since)
         struct strong_view v = node_strong_view(p->members[i].data);
         if (v.state != (!s->on ? STRONG_OFF : play_is_master(p, i) ? STRONG_MASTER : STRONG_MEMBER))
             return "a node is not a member";
-        if (reads ? strong_clients_read_at(s->clients, i) <= since : s->on && !v.lease_ms)
+        if (p->topology->shards_change ? s->on && !v.lease_ms : strong_clients_read_at(s->clients, i) <= since)
             return "a member serves no reads";
     }
     return NULL;

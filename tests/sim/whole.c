@@ -8,6 +8,7 @@
 #include <inttypes.h>
 
 #include "tests/sim/crew_play.h"
+#include "tests/sim/map_checks.h"
 #include "tests/sim/play.h"
 #include "tests/sim/travel.h"
 
@@ -21,6 +22,7 @@ struct cluster_play {
     bool forced[SHARDS_MAX];    /* a failover has not asked the master, which may therefore go on writing */
     bool promoted;              /* some replica has been */
     msec_t asked_at[CREW_MAX];  /* the last CLUSTER FAILOVER */
+    msec_t promoted_at[CREW_MAX];
 };
 
 static struct cluster_play *cluster_of(struct play *p)
@@ -70,8 +72,18 @@ static bool nothing_lost(const struct play *p)
     return true;
 }
 
+/* Without a map, two moves that cross can leave a slot that no master claims. The next map shows it as unassigned. */
+static void cover_orphans(struct cluster_play *c)
+{
+    const struct bus_node *b = c->crew.nodes[0];
+    for (int k = 0; k < c->crew.masters && bus_node_runs(b) && map_checks_had_gap(c->crew.map); k++)
+        if (!c->play.master_hurt && bus_node_key_owner(b, k) < 0)
+            return travel_mend(&c->travel);
+}
+
 static void move_keys(struct cluster_play *c)
 {
+    cover_orphans(c);
     for (int k = 0; k < c->crew.masters; k++) {
         struct travel_key *key = &c->travel.keys[k];
         if (c->play.faults_until >= world_now(c->play.w) || key->stage)
@@ -106,6 +118,9 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
         return;
     if (p->members[node].boot_at >= c->asked_at[node]) /* With a map, an election outlasts the winner's process. */
         return;
+    if (c->promoted_at[master] > c->asked_at[node] &&
+        bus_node_epoch(c->crew.nodes[master]) > bus_node_epoch(c->crew.nodes[node]))
+        return; /* The winner hears of its election only after it has been replaced again. */
     if (!ledger_contains(p->ledger, node_holds(p->members[node].data), node_facts(old)->acknowledged))
         world_fail(p->w, "failover-loses-writes", "CLUSTER FAILOVER promotes node %d without writes that node %d has "
                    "acknowledged", node, master);
@@ -129,6 +144,7 @@ static void promoted(void *ctx, int node, int master, enum promotion how)
     struct cluster_play *c = ctx;
     const struct member *m = &c->play.members[node];
     c->promoted = true;
+    c->promoted_at[node] = world_now(c->play.w);
     if (how == PROMOTED_BY_FAILOVER)
         check_plain_failover(c, node, master);
     if (how == PROMOTED_BY_FAILURE)
