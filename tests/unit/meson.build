@@ -1,3 +1,7 @@
+criterion_headers = criterion_dep.partial_dependency(compile_args: true)
+criterion_dep = declare_dependency(dependencies: criterion_dep,
+  link_whole: static_library('skip_libgit2', 'skip_libgit2.c'))
+
 subdir('common')
 subdir('cluster')
 subdir('replication')

@@ -48,7 +48,7 @@ foreach name : [
 ]
     test('common/' + name,
         executable('common_' + name.underscorify() + '_test', name + '_test.c',
-            dependencies: [common_dep, dependency('criterion')]),
+            dependencies: [common_dep, criterion_dep]),
         suite: 'common',
         args: ['--short-filename', '-j1'],
         timeout: 60)

@@ -3,7 +3,7 @@ foreach name : ['backlog', 'failover', 'feed', 'freshness', 'guard', 'halt', 'la
     test('replication/' + name,
         executable('replication_' + name + '_test', name + '_test.c',
             include_directories: root_inc,
-            dependencies: [replication_dep, dependency('criterion')]),
+            dependencies: [replication_dep, criterion_dep]),
         suite: 'replication',
         args: ['--short-filename', '-j1'],
         timeout: 60)

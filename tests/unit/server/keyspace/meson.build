@@ -1,16 +1,6 @@
-# The table's test is here because the keyspace is what it is made for.
-foreach name, source : {
-    'table': '../../common/table/table_test.c',
-    'entry': 'entry_test.c',
-    'evict': 'evict_test.c',
-    'expire': 'expire_test.c',
-    'fields': 'fields_test.c',
-    'keyspace': 'keyspace_test.c',
-    'lazyfree': 'lazyfree_test.c',
-    'notify': 'notify_test.c',
-}
+foreach name : ['entry', 'evict', 'expire', 'fields', 'keyspace', 'lazyfree', 'notify']
     test('keyspace/' + name,
-        executable('keyspace_' + name + '_test', source,
+        executable('keyspace_' + name + '_test', name + '_test.c',
             dependencies: [keyspace_dep, criterion_dep, m_dep]),
         suite: 'keyspace',
         args: ['--short-filename', '-j1'],

@@ -1,7 +1,7 @@
 foreach name : ['replies', 'histogram', 'workload']
     test('tools/bench/' + name,
         executable('bench_' + name + '_test', name + '_test.c',
-            dependencies: [bench_dep, dependency('criterion')]),
+            dependencies: [bench_dep, criterion_dep]),
         suite: 'tools',
         args: ['--short-filename', '-j1'],
         timeout: 60)
