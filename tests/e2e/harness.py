@@ -129,7 +129,8 @@ class Raw:
             raise TimeoutError("no reply; so far %r" % bytes(self.buf[:200]))
         self.socket.settimeout(left)
         try:
-            data = self.socket.recv(1 << 20)
+            # A large buffer is mapped and unmapped for each call, which costs more than a small reply does.
+            data = self.socket.recv(1 << 16 if len(self.buf) < 1 << 16 else 1 << 20)
         except socket.timeout:
             raise TimeoutError("no reply; so far %r" % bytes(self.buf[:200])) from None
         except ConnectionError as e:
@@ -195,9 +196,12 @@ class WaitTimeout(AssertionError):
     """A condition did not become true in time."""
 
 
-def wait_until(condition, timeout=15.0, step=0.01, what="condition"):
-    """Polls; returns the first true value. WaitTimeout when the time is up."""
-    end = time.monotonic() + timeout
+def wait_until(condition, timeout=15.0, step=None, what="condition"):
+    """Polls the condition and returns its first true value. Raises WaitTimeout when the time is up.
+
+    Without `step`, the pause between polls grows from 10 to 40 ms, so that long waits use little CPU time."""
+    begin = time.monotonic()
+    end = begin + timeout
     while True:
         try:
             value = condition()
@@ -210,7 +214,7 @@ def wait_until(condition, timeout=15.0, step=0.01, what="condition"):
             return value
         if time.monotonic() > end:
             raise WaitTimeout("not within %.1f s: %s" % (timeout, what))
-        time.sleep(step)
+        time.sleep(min(max((time.monotonic() - begin) / 20, 0.01), 0.04) if step is None else step)
 
 
 def check_exit_code(code, expected, output):
