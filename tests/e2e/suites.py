@@ -1,10 +1,11 @@
 """Selects and orders the end-to-end tests for the steps of tools/test (`--suite NAME`).
 
-A new test file belongs to every suite until a list below names it.
+A new test file belongs to every suite but "quick" until a list below names it.
 """
 
 import collections
 import fnmatch
+import functools
 
 # These files check the source tree or the manual, so the server's build and backend make no difference to them.
 WITHOUT_SERVER = "gauges lint manual_examples manual_log references".split()
@@ -21,9 +22,11 @@ BACKEND_INDEPENDENT = """
     data_edges generated_commands huge_page* large_strings largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files full_disk_votes guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
-    gateway_differential gateway_mixed gateway_reports planned_* tool_options transactions walk_random""".split()
+    gateway_differential gateway_mixed gateway_reports planned_* tool_options transactions walk_random
+    backup_reports cluster_valkey_tools gateway_program_fuzz gateway_reads gateway_script* health* hot_keys own_text places
+    scan_cursors strong_expiry strong_reports strong_restarts tracking_memory zero_tail""".split()
 
-# These files take long as a whole, or need a download, a browser or a Go compiler.
+# These files take long as a whole, so they start first.
 LONG = """
     *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
     cluster_addresses cluster_ownership cluster_valkey_tools gateway_differential gateway_reports
@@ -32,12 +35,42 @@ LONG = """
     overlapping_faults page planned_* power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
     sizes slots* staleness steady_memory strong* suspend tls* wakeups walk""".split()
 
+# The quick suite has the basics of each area, from files that start few servers.
+QUICK = """
+    acl aof client_cmd cluster_file cluster_routing command commandlog config_set data expired_keys gateway_forwarding
+    gateway_programs hash_fields history lifecycle manual_examples manual_log manual_tables metrics
+    newer_commands observe old_files payloads persist pipeline_gates protocol pubsub references repair
+    script_state scripts start tool_options transactions""".split()
+
+# The sanitizer suite omits the files of each value, because the files of its key run the same parts of the server.
+COVERED_WITH_SANITIZERS = {
+    # Most of these tests start a cluster in order to check a decision of ouro-slots.
+    "slots slots_analyze slots_archive slots_ensure slots_import slots_restore slots_serve cluster_replicas migration": """
+        places slots_connections slots_demo slots_full_cache slots_import_* slots_recovery slots_repair slots_replace
+        slots_reruns slots_resize slots_restore_safety slots_serve_* slots_settings""",
+    # These repeat a feature with other clients, tools or server versions.
+    "clients tls tls_servers": "liburing tls_clients tls_tools tool_options",
+    "migration handover failover": "planned_*",
+    "replication replication_mixed replication_states": "replication_generations replication_log",
+    "gateway_classes gateway_forwarding gateway_programs": "gateway_mixed gateway_rounds",
+    # These repeat one scenario at many points of failure.
+    "aof persist disk_full zero_tail": "power_loss",
+    # These measure memory or scheduling under load, or check wording.
+    "aof eviction limits strong pipeline_gates": "aof_memory eviction_overheads full_cache strong_load wakeups",
+    "command doctor": "own_text",
+}
+
 # Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
 NOT_WITH_SANITIZERS = "crash switched_off bench defrag memory_bound allocator spill".split()
 
 
+@functools.cache
+def matches(file_name, patterns):
+    return any(fnmatch.fnmatch(file_name, "test_%s.py" % pattern) for pattern in patterns)
+
+
 def is_in(item, patterns):
-    return any(fnmatch.fnmatch(item.path.name, "test_%s.py" % pattern) for pattern in patterns)
+    return matches(item.path.name, tuple(patterns))
 
 
 def is_slow(item):
@@ -48,11 +81,15 @@ def needs_plain_build(item):
     return any(word in keyword.lower() for keyword in item.keywords for word in NOT_WITH_SANITIZERS)
 
 
+def is_covered_with_sanitizers(item):
+    return is_in(item, RUN_ONCE + " ".join(COVERED_WITH_SANITIZERS.values()).split())
+
+
 SUITES = {
     "all": lambda item: True,
-    "quick": lambda item: not is_slow(item) and not is_in(item, LONG),
+    "quick": lambda item: not is_slow(item) and is_in(item, QUICK),
     "backend": lambda item: not is_slow(item) and not is_in(item, RUN_ONCE + BACKEND_INDEPENDENT),
-    "sanitizer": lambda item: not is_slow(item) and not is_in(item, RUN_ONCE) and not needs_plain_build(item),
+    "sanitizer": lambda item: not is_slow(item) and not is_covered_with_sanitizers(item) and not needs_plain_build(item),
 }
 
 
