@@ -56,8 +56,8 @@ ensure_packages() {
     fi
 }
 
-# build_dir DIR [meson options]: configures if there is need, builds what changed.
-build_dir() {
+# configure_dir DIR [meson options]: configures the build directory if necessary.
+configure_dir() {
     local dir=$1 log
     shift
     if [ ! -f "$dir/build.ninja" ]; then
@@ -65,11 +65,16 @@ build_dir() {
     elif [ -n "$reconfigure" ]; then
         meson setup --reconfigure "$dir" "$root" >/dev/null
     fi
-    ninja -C "$dir" >"$dir/build.log" 2>&1 || { cat "$dir/build.log" >&2; return 1; }
 }
+
+# build_targets DIR [TARGET...]: builds the targets, or everything, and prints the output only after a failure.
+build_targets() { ninja -C "$@" >"$1/build.log" 2>&1 || { cat "$1/build.log" >&2; return 1; }; }
+
+# build_dir DIR [meson options]
+build_dir() { configure_dir "$@" && build_targets "$1"; }
 
 # The debug build has the unit tests and the assertions of WITH_CHECKS. Its options favor a short compilation.
 # It links over 200 programs, which gold does in half the time.
 debug_options=(-Dtests=enabled -Db_lto=false -Ddebug=true -Dc_args=-g1)
 fast_linker=$(! command -v ld.gold >/dev/null || echo -fuse-ld=gold)
-build_debug() { build_dir "$root/build-debug" "${debug_options[@]}" -Doptimization=0 "-Dc_link_args=$fast_linker" --werror; }
+configure_debug() { configure_dir "$root/build-debug" "${debug_options[@]}" -Doptimization=0 "-Dc_link_args=$fast_linker" --werror; }
