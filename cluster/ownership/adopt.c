@@ -156,6 +156,7 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->unsettled = false;
     round_stop(c);
     o->round.start_at = c->now;
+    o->round.backoff_ms = 0;
     c->current_epoch = m->epoch > c->current_epoch ? m->epoch : c->current_epoch;
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);
 

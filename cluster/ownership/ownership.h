@@ -47,6 +47,7 @@ struct ownership_round {
     bool refused, waiting; /* waiting: a change is wanted, and start_at includes its delay */
     bool won;              /* the votes of `epoch` still count for the next version */
     msec_t start_at, again_at, entered_at;
+    msec_t backoff_ms; /* 0 unless a slow round has been lost in this version */
 };
 
 /* The last map that a node has used. It may have forgotten its votes in that version and in earlier ones. */

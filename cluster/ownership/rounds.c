@@ -37,6 +37,16 @@ static bool has_majority(const struct cluster *c, const struct ownership_map *m)
     return is_majority(m, reachable);
 }
 
+/* With slow disks or links, a round outlasts the fixed delays, and rivals would interrupt each other forever. So after
+ * a slow round has been lost, they grow with its duration until the next version. */
+static void note_lost_round(struct cluster *c)
+{
+    struct ownership_round *r = &c->ownership.round;
+    msec_t took = c->now - r->entered_at;
+    if (r->request && took > RIVAL_MS)
+        r->backoff_ms = max_ms(r->backoff_ms, min_ms(took * 8, c->config.node_timeout_ms));
+}
+
 /* ---- the voter ---- */
 
 /* Votes, or with NOTE_PROPOSE accepts. Returns whether this node has agreed, now or earlier. */
@@ -57,9 +67,10 @@ static bool agree(struct cluster *c, const struct cluster_node *n, uint64_t flag
     memcpy(c->last_vote_for, n->name, CLUSTER_NAME);
     save_durable(c);
     if (n != c->me) {
+        note_lost_round(c);
         o->round.collisions += o->round.request != 0;
         round_stop(c);
-        o->round.start_at = c->now + RIVAL_MS;
+        o->round.start_at = c->now + max_ms(RIVAL_MS, o->round.backoff_ms / 2);
     }
     return true;
 }
@@ -244,7 +255,7 @@ static void while_idle(struct cluster *c)
     enum change_need need = need_of(c);
     if (!r->waiting && need != CHANGE_NONE && (need == CHANGE_SOON || r->collisions)) {
         msec_t limit = min_ms((((msec_t)o->map->voters * 2) + 4) << min_ms(r->collisions, 8), OUTCOME_MS);
-        r->start_at = max_ms(r->start_at, c->now) + (msec_t)prng_below(&c->rng, (uint64_t)limit);
+        r->start_at = max_ms(r->start_at, c->now) + (msec_t)prng_below(&c->rng, (uint64_t)max_ms(limit, r->backoff_ms));
     }
     r->waiting = need != CHANGE_NONE;
     r->collisions = r->waiting ? r->collisions : 0;
@@ -279,6 +290,8 @@ void round_step(struct cluster *c)
     bool is_due = r->request && c->now >= r->again_at;
     bool is_late = is_due && c->now - r->entered_at > OUTCOME_MS << min_ms(r->collisions, 2);
     if (is_late || (r->request && r->refused && (is_due || c->current_epoch > r->epoch))) {
+        if (r->refused)
+            note_lost_round(c);
         r->collisions++;
         round_stop(c);
     } else if (is_due) {

@@ -179,6 +179,22 @@ Test(ownership, takeovers_force_a_map_only_with_a_majority_of_its_voters)
     done();
 }
 
+Test(ownership, rivals_with_slow_disks_do_not_interrupt_each_other_forever)
+{
+    make_world(6, 3, 1, 15000);
+    for (int i = 0; i < 6; i++)
+        cworld_set_support(&w, i, true);
+    settle();
+    w.save_us = 700000;
+    for (int i = 0; i < 3; i++) {
+        cworld_kill(&w, i);
+        fail_over(3 + i, CLUSTER_FAILOVER_TAKEOVER);
+    }
+    cworld_run_for(&w, 60000);
+    cr_assert_gt(cluster_map_version(w.nodes[3].m), MAP_FORCED_STEP);
+    done();
+}
+
 Test(ownership, the_last_master_recovers_by_forgetting_the_others)
 {
     found(3, 3);
