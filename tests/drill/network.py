@@ -39,10 +39,10 @@ def build(hosts):
             f"route add 10.0.0.0/16 via {ROUTER}"], "-n", host.name)
 
 
-def drop(prefix, table, rules):
+def drop(prefix, table, rules, sets=""):
     """Installs nftables rules, given by hook, and returns the function that removes them."""
     chains = "".join("chain c_%s {\ntype filter hook %s priority 0\n%s\n}\n" % (hook, hook, text) for hook, text in rules.items())
-    sh(*prefix, "nft", "-f", "-", stdin="table ip %s {\n%s}\n" % (table, chains))
+    sh(*prefix, "nft", "-f", "-", stdin="table ip %s {\n%s}\n" % (table, sets + chains))
     return lambda: sh(*prefix, "nft", "delete", "table", "ip", table)
 
 
@@ -54,10 +54,15 @@ def isolate_hosts(hosts):
 
 
 def isolate_node(node):
-    """Cuts one node off from all others. Its sockets are recognized by its group ID, which equals its port."""
+    """Cuts one node off from all others. Its sockets are recognized by its group ID, which equals its port.
+
+    A closed socket has no group ID and would still deliver its queued data, so the connections are remembered.
+    """
+    own, connection = f"meta skgid {node.port} ip daddr != {ROUTER}", "tcp sport . ip daddr . tcp dport"
+    sets = "set cut { type inet_service . ipv4_addr . inet_service; flags dynamic; }\n"
     return drop(node.host.enter, "cut_%d" % node.port, {
-        "output": f"meta skgid {node.port} ip daddr != {ROUTER} drop",
-        "input": f"tcp dport {{ {node.port}, {node.port + 10000} }} ip saddr != {ROUTER} drop"})
+        "output": f"{own} add @cut {{ {connection} }}\n{own} drop\n{connection} @cut drop",
+        "input": f"tcp dport {{ {node.port}, {node.port + 10000} }} ip saddr != {ROUTER} drop"}, sets)
 
 
 class NameServer:
