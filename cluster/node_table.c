@@ -204,6 +204,7 @@ void node_set_master(struct cluster *c, struct cluster_node *n, struct cluster_n
         return;
     }
     n->flags = (uint16_t)((n->flags & ~CLUSTER_NODE_MASTER) | CLUSTER_NODE_REPLICA);
+    n->voted_at = 0; /* The election of its successor is over. */
     if (n->master == master)
         return;
     join_master(n, master);

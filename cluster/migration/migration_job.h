@@ -14,7 +14,7 @@ struct job {
     migration_id id;
     enum migration_state state;
     char name[CLUSTER_NAME + 1];
-    char peer[CLUSTER_NAME + 1];       /* the node at the other end when the job began; replica: the epoch at its end */
+    char peer[CLUSTER_NAME + 1];       /* the node at the other end when the job began */
     char peer_shard[CLUSTER_NAME + 1]; /* its shard, which may have another master by now; "" if unknown */
     char message[JOB_MESSAGE_MAX];
     struct cluster_range *ranges;

@@ -121,7 +121,7 @@ static enum doctor_state no_ownership_map(const struct doctor_facts *f, struct d
 {
     if (!f->cluster || !f->map_is_blocked)
         return DOCTOR_FINE;
-    doctor_fix(w, "finish the upgrade or the move from Redis, and set cluster-ownership-map yes on every node");
+    doctor_fix(w, "run Ouro 0.3.0 or later with cluster-ownership-map yes on every node");
     return doctor_found(w, "The cluster has no ownership map, because a node does not support it. Failovers and slot "
                            "migrations have only the guarantees of Redis and Valkey.");
 }

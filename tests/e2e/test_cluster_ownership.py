@@ -205,3 +205,15 @@ def test_a_member_serves_reads_without_a_map_unless_the_slot_is_open():
         wait_until(lambda: read_on(member, "GET", "b") == b"1", 5, what="the member serves reads")
         assert master.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", other.id()) == b"OK"
         assert "MOVED" in read_on(member, "GET", "b")
+
+
+def test_completed_handovers_do_not_delay_the_map():
+    with Cluster(4, args=["--cluster-ownership-map", "no", "--cluster-node-timeout", "60000"]) as c:
+        master, _, _, replica = form(c, 3).nodes
+        for old, new in (master, replica), (replica, master):
+            assert new.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(old.in_sync, 30, what="the master has handed over")
+            c.wait_ok()
+        for node in c.nodes:
+            node.config_set("cluster-ownership-map", "yes")
+        wait_for_map(c)

@@ -121,6 +121,7 @@ Test(claims, a_strong_source_hands_over_only_writes_that_its_shard_has_committed
     give(MIGRATION_MESSAGE, "CAPA ouro");
     give(MIGRATION_COPIED, "");
     give(MIGRATION_MESSAGE, "REQUEST-PAUSE");
+    repl.map_line = BYTES("2,0,5-6,5461-16383");
     give(MIGRATION_SYNCED, "");
     give(MIGRATION_DRAINED, "ended-ids");
     cr_assert_eq(route(5, true), CLUSTER_ROUTE_HOLD);
@@ -129,7 +130,7 @@ Test(claims, a_strong_source_hands_over_only_writes_that_its_shard_has_committed
     cr_assert_str_eq(said(), "link: CAPA ouro-tx ended-ids;link: PAUSED;");
 }
 
-Test(claims, two_strong_shards_move_no_slots)
+Test(claims, two_strong_shards_move_slots_only_beside_other_servers)
 {
     serving(THREE_MASTERS);
     turn_strong();
@@ -137,5 +138,9 @@ Test(claims, two_strong_shards_move_no_slots)
     f.protection = CLUSTER_PERSISTENCE_NONE | CLUSTER_PROTECTION_STRONG;
     hear(f);
     give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C);
+    cr_assert_not(job().ended);
+    f = frame_of(B, WIRE_PONG);
+    f.protection = CLUSTER_PERSISTENCE_NONE;
+    hear(f);
     cr_assert_not_null(strstr(job().message, "only with an ownership map"));
 }
