@@ -332,7 +332,7 @@ struct cluster {
     struct lease lease;
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
-    msec_t synced_at;              /* replica: when its first sync ended, if the link was down again by the next step */
+    msec_t synced_at;              /* replica: when its data was last current, if repl.heard does not show that */
     bool master_changed_shard;     /* replica: its master has moved to another shard */
     uint64_t left_incarnation;     /* strong mode: the one in its previous shard, until the first sync; 0 = none */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
@@ -611,6 +611,7 @@ void lease_cron(struct cluster *);
 void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
 void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
+void lease_note_successor(struct cluster *); /* before this master takes a map that replaces it */
 bool lease_applies(const struct cluster *);
 bool has_lease(const struct cluster *); /* false while this master may have been replaced without knowing it */
 

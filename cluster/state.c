@@ -179,6 +179,22 @@ static msec_t majority_proved_at(const struct cluster *c)
     return at;
 }
 
+/* A winner can die before it serves, and others then complete its proposal. Its predecessor has never synced with it,
+ * but its data is current if a majority has just reported no newer map. */
+void lease_note_successor(struct cluster *c)
+{
+    unsigned heard = 1;
+    bool may_lack_data = c->lease.starting && !c->lease.due && c->repl.lineage == CLUSTER_NO_LINEAGE;
+    if (!lease_applies(c) || !c->loaded || may_lack_data)
+        return;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        heard += is_voter(c, n) && n->ownership.agreed_at && c->now - n->ownership.agreed_at < election_timeout(c);
+    }
+    if (heard >= quorum(c))
+        c->synced_at = c->now;
+}
+
 /* Nodes whose connections to us are refused take us for crashed, and replace us long before the node timeout. */
 static bool majority_refuses(const struct cluster *c)
 {

@@ -197,6 +197,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     /* Two members can be promoted at once. The one that has not committed yields. */
     if (old_line && line && line->term != old_line->term && line->term != o->next_term && !ownership_can_commit(c))
         o->takeover = o->strong.promoted = false;
+    if (old_line && line && strcmp(line->master, c->me->name) != 0)
+        lease_note_successor(c);
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);

@@ -102,6 +102,8 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
         round_answer(c, n, f, proposal);
     else
         round_heard(c, n, proposal);
+    if (f->type == WIRE_PONG && n->n_probes)
+        n->ownership.agreed_at = n->probes[0].at;
     if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG && n->n_probes)
         cluster_jobs_master_answered(c, n->probes[0].at);
     if (n == c->me->master && n->ownership.said.term && f->mflags[0] & WIRE_PAUSED)

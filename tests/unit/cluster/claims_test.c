@@ -139,8 +139,8 @@ Test(claims, two_strong_shards_move_slots_only_beside_other_servers)
     hear(f);
     give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C);
     cr_assert_not(job().ended);
-    f = frame_of(B, WIRE_PONG);
-    f.protection = CLUSTER_PERSISTENCE_NONE;
+    for (size_t i = 0; i < m->n_nodes; i++)
+        m->nodes[i]->protection = f.protection;
     hear(f);
     cr_assert_not_null(strstr(job().message, "only with an ownership map"));
 }

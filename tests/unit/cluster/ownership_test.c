@@ -179,6 +179,20 @@ Test(ownership, takeovers_force_a_map_only_with_a_majority_of_its_voters)
     done();
 }
 
+Test(ownership, a_master_returns_if_its_successor_dies_before_it_serves)
+{
+    found(10, 5);
+    cworld_run_for(&w, 60000);
+    fail_over(5, CLUSTER_FAILOVER_FORCE);
+    for (int i = 1; i < 4; i++)
+        run_until_accepted(i);
+    cworld_kill(&w, 5);
+    cworld_run_for(&w, 20000);
+    cr_assert_gt(cluster_map_version(w.nodes[1].m), 1);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 0);
+    done();
+}
+
 Test(ownership, rivals_with_slow_disks_do_not_interrupt_each_other_forever)
 {
     make_world(6, 3, 1, 15000);
