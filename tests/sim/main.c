@@ -202,7 +202,7 @@ static int random_runs(const struct options *o)
                " keys needed a repair after that or a forced map\n", sum->moves, sum->keys, sum->excused_forced,
                sum->excused_floor, sum->claims, sum->unmapped_writes, sum->key_writes, sum->repaired);
     if (sum->unmapped_waits)
-        printf("%" PRIu64 " runs without a map had to wait for a dead node\n", sum->unmapped_waits);
+        printf("%" PRIu64 " runs had to wait for a dead node\n", sum->unmapped_waits);
     if (sum->replies)
         printf("%" PRIu64 " replies checked; REPLICATION FORCE was needed %" PRIu64 " times; %" PRIu64
                " keys hit a limit of strong mode\n", sum->replies, sum->forced, sum->suspended);

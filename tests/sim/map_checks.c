@@ -303,10 +303,17 @@ static void check_imports(struct map_checks *k, int node)
     const struct map_line *line = ownership_in_term(c) ? current(k, node) : NULL;
     if (!line || cluster_holds_back(c) || c->repl.follows || !ownership_can_commit(c))
         return;
+    bool is_below = !ownership_reaches_floor(c) && k->may_lack >> node & 1;
     /* Without keys and a position, its files cannot show that clients have deleted the import. */
-    bool is_blank = c->repl.lineage == CLUSTER_NO_LINEAGE && !ownership_reaches_floor(c) && k->may_lack >> node & 1;
+    bool is_blank = c->repl.lineage == CLUSTER_NO_LINEAGE && is_below;
     for (int key = 0; key < k->crew->keys; key++) {
-        write_id import = k->keys[key].import;
+        struct key *x = &k->keys[key];
+        if (is_below && owner_in(k, k->newest, key) == line && x->head && has(k, node, x->head) &&
+            !node_key(data_of(k, node), key) && x->value) { /* It deleted the key while it was in another shard. */
+            x->head = 0;
+            k->counts.excused_floor++;
+        }
+        write_id import = x->import;
         if (!import || !is_checked(k, key) || owner_in(k, k->newest, key) != line ||
             (has(k, node, import) && !is_blank))
             continue;
@@ -422,6 +429,19 @@ void map_checks_restore_support(struct map_checks *k)
         set_support(k, i, play_with_map);
 }
 
+/* A proposal that names the dead node can commit after the run has decided that the others must recover. They cannot
+ * without a majority, and must not if no replica has any data. */
+static bool lacks_successor(const struct map_checks *k)
+{
+    const struct map_line *line = map_naming(k->newest, bus_node_name(k->crew->nodes[k->p->dead]));
+    for (int i = 0; line && k->newest->voters >= 3 && i < k->crew->n; i++) {
+        const struct cluster *c = machine_of(k, i);
+        if (c && strcmp(c->me->shard, line->shard) == 0 && (c->repl.lineage || c->repl.heard))
+            return false;
+    }
+    return line && line->n_slots;
+}
+
 /* By the rules of Redis, only the dead node itself can tell the others what they have missed about its slots. */
 bool map_checks_awaits_dead_node(struct map_checks *k)
 {
@@ -431,8 +451,10 @@ bool map_checks_awaits_dead_node(struct map_checks *k)
         const struct cluster *c = machine_of(k, i);
         if (!c)
             continue;
-        if (c->ownership.live)
-            return false;
+        if (c->ownership.live) {
+            differs = lacks_successor(k);
+            break;
+        }
         const struct cluster_node *dead = node_find(c, bus_node_name(k->crew->nodes[k->p->dead]));
         first = first ? first : dead;
         differs |= dead->n_slots != first->n_slots;

@@ -20,7 +20,7 @@ void map_checks_mix(struct map_checks *);              /* in a mixed run, a node
 void map_checks_operate(struct map_checks *);          /* in some runs, the operator orders takeovers */
 const char *map_checks_problem(struct map_checks *);   /* NULL if all nodes use one version, or need not yet */
 void map_checks_restore_support(struct map_checks *);  /* once the faults are over */
-bool map_checks_awaits_dead_node(struct map_checks *); /* no node has a map, and they disagree about its slots */
+bool map_checks_awaits_dead_node(struct map_checks *); /* the others cannot replace it */
 
 /* The rest is for runs with atomic migrations (resharding.c). */
 void map_checks_promoted(struct map_checks *, int node, bool forced);  /* by FORCE or TAKEOVER */
