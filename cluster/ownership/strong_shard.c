@@ -103,6 +103,19 @@ static void repeat_promotion(struct cluster *c)
     }
 }
 
+/* Replication has refused to promote this master, which is not a member. It must stop following its predecessor, which
+ * could join another shard and replace the data that REPLICATION FORCE would need. */
+static void leave_predecessor(struct cluster *c)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    if (c->me->master || !s->replica || s->candidate || c->repl.incarnation || c->repl.loading || !c->me->n_slots ||
+        !c->followed_port)
+        return;
+    struct cluster_action *a = follow_node(c, c->me);
+    a->follow.ip = "?";
+    a->follow.port = c->followed_port = 0;
+}
+
 void ownership_watch_replication(struct cluster *c, const struct cluster_repl *before)
 {
     struct ownership *o = &c->ownership;
@@ -112,6 +125,7 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
     if (!s->on)
         return;
     s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
+    leave_predecessor(c);
     if (!o->live)
         return repeat_promotion(c);
     bool is_forced =

@@ -144,3 +144,15 @@ Test(claims, two_strong_shards_move_slots_only_beside_other_servers)
     hear(f);
     cr_assert_not_null(strstr(job().message, "only with an ownership map"));
 }
+
+Test(claims, a_master_whose_promotion_was_refused_stops_following_its_predecessor)
+{
+    serving(THREE_MASTERS);
+    turn_strong();
+    m->followed_port = 7003;
+    repl.incarnation = 0;
+    repl.strong.replica = true;
+    hear(frame_of(C, WIRE_PONG));
+    cr_assert_not_null(find_action(CLUSTER_FOLLOW));
+    cr_assert_eq(find_action(CLUSTER_FOLLOW)->follow.port, 0);
+}
