@@ -56,7 +56,8 @@ static bool is_foreign(const struct cluster *c, unsigned slot)
     const struct ownership *o = &c->ownership;
     if (o->live)
         return map_owner(o->map, slot) && map_owner(o->map, slot) != o->named && !bit_get(o->order.take, slot);
-    return slot_owner(c, slot) && !same_shard(slot_owner(c, slot), c->me);
+    const struct cluster_node *owner = slot_owner(c, slot);
+    return owner && !same_shard(owner, c->me);
 }
 
 /* Outdated copies could overwrite newer values through `redis-cli --cluster fix`, or reappear if the slot returns. */
