@@ -595,8 +595,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     c->me->flags &= (uint16_t)~CLUSTER_NODE_MIGRATE_TO;
     if (!stays) { /* else its moves are ours, should we take over */
         c->migrating.n = c->importing.n = 0;
-        c->foreign_data = true;
-        c->left_incarnation = c->repl.incarnation ? c->repl.incarnation : c->left_incarnation;
+        note_foreign_data(c);
         c->me->told_shard = true;
     }
     node_set_master(c, c->me, master);

@@ -518,6 +518,7 @@ bool data_replaces_loading_master(const struct cluster *);
 /* ---- strong.c, witnesses.c ---- */
 
 void strong_step(struct cluster *, const struct cluster_repl *before); /* before the event is handled */
+void note_foreign_data(struct cluster *); /* this replica has moved to another shard, and a restart must know that */
 void strong_update_flags(struct cluster *);
 bool strong_bars_election(const struct cluster *);
 void strong_cron(struct cluster *);

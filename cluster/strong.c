@@ -9,6 +9,7 @@
  * could not serve. */
 #include "cluster/machine.h"
 
+#define ANY_INCARNATION UINT64_MAX /* The node has left its shard before it read strong.conf. */
 #define PATIENCE_MS 5000 /* for an ordinary failover, in addition to two node timeouts */
 
 static bool has_foreign_master(const struct cluster *c)
@@ -38,13 +39,26 @@ static void promoted(struct cluster *c)
     take_over(c);
 }
 
+void note_foreign_data(struct cluster *c)
+{
+    c->foreign_data = true;
+    if (c->repl.incarnation || c->repl.strong.starting)
+        c->left_incarnation = c->repl.incarnation ? c->repl.incarnation : ANY_INCARNATION;
+    save_durable(c);
+}
+
 /* A member of one shard must not be elected for the slots of another one. */
 static void watch_shard(struct cluster *c, const struct cluster_repl *before)
 {
     if (!c->repl.strong.on)
         return;
-    bool has_left = c->repl.incarnation && (c->foreign_data || c->repl.incarnation == c->left_incarnation);
-    if (c->me->master && !before->strong.on && has_left) {
+    bool has_left = c->foreign_data || c->repl.incarnation == c->left_incarnation;
+    if (c->left_incarnation == ANY_INCARNATION) {
+        has_left = true;
+        c->left_incarnation = c->repl.incarnation;
+        save_durable(c);
+    }
+    if (c->me->master && !before->strong.on && c->repl.incarnation && has_left) {
         c->foreign_data = true; /* a start has restored the membership that this node was told to leave */
         c->left_incarnation = c->repl.incarnation;
         follow_master(c, false);

@@ -71,7 +71,7 @@ static void take_own_role(struct cluster *c)
     if ((has_moved || memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0) && c->me->master && !c->foreign_data) {
         cluster_jobs_demoted(c, false);
         c->migrating.n = c->importing.n = 0;
-        c->foreign_data = true;
+        note_foreign_data(c);
         follow_master(c, false);
     }
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);

@@ -108,8 +108,8 @@ static void repeat_promotion(struct cluster *c)
 static void leave_predecessor(struct cluster *c)
 {
     const struct cluster_strong *s = &c->repl.strong;
-    if (c->me->master || !s->replica || s->candidate || c->repl.incarnation || c->repl.loading || !c->me->n_slots ||
-        !c->followed_port)
+    if (c->me->master || !s->replica || s->candidate || c->repl.incarnation || c->repl.loading ||
+        !c->followed_port || !(c->me->n_slots || c->ownership.named))
         return;
     struct cluster_action *a = follow_node(c, c->me);
     a->follow.ip = "?";
