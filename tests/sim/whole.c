@@ -7,6 +7,7 @@
  *  - A key whose slot moves is in one place, with all acknowledged writes (travel.h). */
 #include <inttypes.h>
 
+#include "cluster/machine.h"
 #include "tests/sim/crew_play.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/play.h"
@@ -116,7 +117,10 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
     const struct node *old = p->members[master].data;
     if (!play_is_master(p, master) || p->members[master].boot_at >= c->asked_at[node])
         return;
-    if (p->members[node].boot_at >= c->asked_at[node]) /* With a map, an election outlasts the winner's process. */
+    const struct cluster *winner = bus_node_machine(c->crew.nodes[node]);
+    if (winner->ownership.live && !ownership_in_term(winner)) /* An earlier process was elected. */
+        return;
+    if (p->members[node].boot_at >= c->asked_at[node])
         return;
     if (c->promoted_at[master] > c->asked_at[node] &&
         bus_node_epoch(c->crew.nodes[master]) > bus_node_epoch(c->crew.nodes[node]))
