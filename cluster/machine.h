@@ -334,7 +334,7 @@ struct cluster {
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     msec_t synced_at;              /* replica: when its data was last current, if repl.heard does not show that */
     bool master_changed_shard;     /* replica: its master has moved to another shard */
-    uint64_t left_incarnation;     /* strong mode: the one in its previous shard, until the first sync; 0 = none */
+    uint64_t left_incarnation;     /* strong mode: the one in its previous shard, which never returns; 0 = none */
     bool foreign_data;             /* replica: until the first sync our data are not of our master's shard */
     uint16_t followed_port;        /* of our master: what replication was told last */
     enum cluster_pause pause;

@@ -64,7 +64,6 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
         follow_master(c, false);
     } else if (!c->me->master || (c->repl.link_up && !before->link_up && !c->me->master->master)) {
         c->master_changed_shard = false; /* it is a master, or replication has accepted its master */
-        c->left_incarnation = 0;
     }
 }
 

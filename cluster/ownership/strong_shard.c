@@ -122,6 +122,8 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
     struct cluster_strong *s = &c->repl.strong;
     if (!bytes_eq(c->repl.map_line, buf_bytes(&o->strong.line)))
         read_line(&o->strong, c->repl.map_line);
+    if (!s->on && before->strong.on && node_is(c->me, CLUSTER_NODE_MASTER) && c->repl.follows)
+        act(c, CLUSTER_BECOME_MASTER); /* Only strong mode had refused this. */
     if (!s->on)
         return;
     s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */

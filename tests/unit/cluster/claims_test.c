@@ -155,4 +155,8 @@ Test(claims, a_master_whose_promotion_was_refused_stops_following_its_predecesso
     hear(frame_of(C, WIRE_PONG));
     cr_assert_not_null(find_action(CLUSTER_FOLLOW));
     cr_assert_eq(find_action(CLUSTER_FOLLOW)->follow.port, 0);
+    repl.strong = (struct cluster_strong){ 0 };
+    repl.follows = true;
+    hear(frame_of(C, WIRE_PONG));
+    cr_assert_not_null(find_action(CLUSTER_BECOME_MASTER));
 }
