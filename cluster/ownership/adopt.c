@@ -240,8 +240,11 @@ void ownership_leave(struct cluster *c)
     o->named = NULL;
     o->next_term = prng_u64(&c->rng) | 1;
     buf_clear(&o->drops);
-    for (size_t i = 0; i < c->n_nodes; i++)
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        if (c->nodes[i]->ownership.stray_since) /* It may have replaced this node. */
+            probe(c, c->nodes[i]);
         c->nodes[i]->ownership.stray_since = 0;
+    }
     c->lease.since = c->now + 1; /* The claims in earlier answers were ignored. */
     order_step(c, NULL);
     c->todo_state = true;
