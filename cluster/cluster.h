@@ -474,6 +474,8 @@ uint64_t cluster_lineage(const char *replid);
 bool cluster_may_answer(const struct cluster *);
 /* Like cluster_ok, but false on a master without a term, which does not know yet which slots it will have. */
 bool cluster_may_coordinate(const struct cluster *);
+/* Another node has this shard's slots. That also holds for a promoted replica until the ownership map names it. */
+bool cluster_has_other_master(const struct cluster *);
 
 /* ---- queries ---- */
 

@@ -394,6 +394,12 @@ bool cluster_may_coordinate(const struct cluster *c)
     return c->ok && (!c->ownership.live || c->me->master || ownership_in_term(c));
 }
 
+bool cluster_has_other_master(const struct cluster *c)
+{
+    return node_is(c->me, CLUSTER_NODE_REPLICA) ||
+           (!c->me->n_slots && (c->ownership.takeover || c->ownership.strong.promoted));
+}
+
 bool cluster_holds_back(const struct cluster *c)
 {
     return c->lease.earning && c->lease.starting;

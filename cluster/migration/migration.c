@@ -689,7 +689,7 @@ migration_id migration_of_slot(const struct cluster *c, unsigned slot)
 
 bool migration_may_restore(const struct cluster *c)
 {
-    return c->loaded && !c->me->master && !cluster_holds_back(c) && !c->repl.strong.needs_successor;
+    return c->loaded && !cluster_has_other_master(c) && !cluster_holds_back(c) && !c->repl.strong.needs_successor;
 }
 
 size_t migration_running(const struct cluster *c)

@@ -29,7 +29,7 @@ bool slot_events_withhold(struct node *node, int db, enum notify_class class, co
     bool removal = (class & (NOTIFY_EXPIRED | NOTIFY_EVICTED)) != 0;
     if (!j || !(removal || class == NOTIFY_GENERIC) || replication_is_replica(node_replication(node)))
         return false;
-    if (cluster_is_replica(j->machine)) /* Strong mode has promoted it, and it is about to take over the slots. */
+    if (cluster_has_other_master(j->machine)) /* It has been promoted, and is about to take over the slots. */
         return false;
     enum cluster_route route = route_write(j, key);
     if (route != CLUSTER_ROUTE_HOLD)

@@ -239,7 +239,7 @@ enum pubsub_audience gateway_event_audience(struct node *node, struct bytes key)
     const struct cluster *cluster = node_cluster(node) ? classes_cluster(node) : NULL;
     if (!cluster || (node_gates(node) & GATE_LOADING))
         return PUBSUB_NORMAL_PORT;
-    if (cluster_is_replica(cluster)) /* In strong mode, a successor expires keys before it takes over the slots. */
+    if (cluster_has_other_master(cluster)) /* A successor expires keys before it takes over the slots. */
         return replication_is_replica(node_replication(node)) ? PUBSUB_NORMAL_PORT : PUBSUB_ALL_GATEWAYS;
     unsigned slot = key_slot(key);
     bool moves = cluster_importing_from(cluster, slot) || cluster_migrating_to(cluster, slot);
