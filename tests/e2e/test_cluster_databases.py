@@ -86,12 +86,13 @@ def test_a_node_with_keys_in_another_database_is_not_empty(three):
 
 
 def test_the_keys_of_a_slot_that_is_lost_go_from_all_databases(three):
-    """The slot is taken without its keys, as old tools do that move database 0 alone."""
+    """The slot is taken without its keys, by the master with the highest epoch."""
     source, target, replica = three.owner(0), three.owner(16383), three.nodes[3]
     fill(source, "06S")
     fill(source, "Qi")
     wait_until(lambda: sizes(replica) == [60] * DATABASES, what="the replica has all databases")
-    assert target.cmd("CLUSTER", "SETSLOT", 0, "IMPORTING", source.id()) == b"OK"
+    epoch = int(target.cmd("CLUSTER", "BUMPEPOCH").split()[1])
+    wait_until(lambda: source.nodes()[target.id()]["epoch"] == epoch)
     assert target.cmd("CLUSTER", "SETSLOT", 0, "NODE", target.id()) == b"OK"
     wait_until(lambda: sizes(source) == [30] * DATABASES, what="the keys of the slot are gone")
     source.wait_log("Deleted 120 keys in slots that are now owned by other nodes")

@@ -86,7 +86,7 @@ def test_a_replica_is_elected_although_all_disks_are_full(disk, strong):
         kill(voter)
         disk.fill()
         voter.start()
-        assert voter.id() == name and last_vote(disk, 1) == epoch
+        assert voter.id() == name and last_vote(disk, 1) >= epoch  # It votes again for its new term.
         assert voter.cmd("CLUSTER", "SAVECONFIG") == b"OK"
         assert "starts as a new witness" not in voter.output()
 
