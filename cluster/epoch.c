@@ -41,7 +41,7 @@ void epoch_collision(struct cluster *c, struct cluster_node *sender)
         return;
     if (memcmp(c->me->name, sender->name, CLUSTER_NAME) >= 0)
         return;
-    if (election_may_be_unheard(c))
+    if (!c->repl.strong.on && election_may_be_unheard(c))
         return;
     c->me->config_epoch = ++c->current_epoch;
     c->slots_version++;
