@@ -108,8 +108,8 @@ def test_the_report_of_an_incident(start):
                    b", down for " in c.cmd("HISTORY", "REPORT", begin, end + 60))
         text = c.cmd("HISTORY", "REPORT", begin).decode()
     assert re.search(r"(?m)^turn_max +\S+ +\S+ .* -> 1\.\d+ s ", text), text      # a gap in the line
-    assert re.search(r"(?m)^[\d:]+  slow +debug from nightly took [1-9] s$", text), text
-    assert re.search(r"(?m)^[\d:]+  start .* the previous process was killed or crashed", text), text
+    assert re.search(r"(?m)^(\d+-\d+ )?[\d:]+  slow +debug from nightly took [1-9] s$", text), text
+    assert re.search(r"(?m)^(\d+-\d+ )?[\d:]+  start .* the previous process was killed or crashed", text), text
     assert max(map(len, text.splitlines())) <= 100
 
 
