@@ -70,7 +70,7 @@ bool change_wants_term(struct cluster *c)
 {
     const struct ownership *o = &c->ownership;
     const struct map_line *line = ownership_line(c);
-    if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && line != o->named) || !c->loaded || c->repl.leaving)
+    if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && (line != o->named || c->repl.leaving)) || !c->loaded)
         return false;
     if (!ownership_in_term(c))
         return !(c->repl.strong.on && c->repl.strong.replica) && (!c->lease.earning || c->lease.due);

@@ -98,9 +98,9 @@ static struct bytes map_for(const struct ownership *o, const struct frame *f, co
 /* The sender has this node's version. */
 static void heard_peer(struct cluster *c, struct cluster_node *n, const struct frame *f, struct bytes proposal)
 {
-    if (f->type != WIRE_PONG)
+    if (f->type != WIRE_PONG && c->debug_drop != WIRE_AUTH_REQUEST)
         round_answer(c, n, f, proposal);
-    else
+    else if (f->type == WIRE_PONG && c->debug_drop != WIRE_AUTH_ACK)
         round_heard(c, n, proposal);
     if (f->type == WIRE_PONG && n->n_probes)
         n->ownership.agreed_at = n->probes[0].at;

@@ -35,6 +35,7 @@ def shard(replicas=1, program=None, args=()):
             wait_until(lambda node=node: node.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK")
             wait_until(node.in_sync, 30)
         c.wait_ok()
+        c.wait_map()
         assert master.cmd("SET", "k", 0) == b"OK"
         yield c.nodes
 
