@@ -379,16 +379,11 @@ bool map_checks_is_settled(const struct map_checks *k, int node)
 
 bool map_checks_repair(struct map_checks *k, int key)
 {
-    k->repaired |= (uint32_t)(k->p->faults_over && k->may_need_repair) << key;
+    k->repaired |= (uint32_t)((k->p->faults_over || !k->crew->has_jobs) && k->may_need_repair) << key;
     return k->repaired >> key & 1;
 }
 
 /* ---- founding and ending ---- */
-
-bool map_checks_had_gap(const struct map_checks *k)
-{
-    return k->may_need_repair;
-}
 
 static void set_support(struct map_checks *k, int node, bool supports)
 {

@@ -15,7 +15,6 @@ void map_checks_end(struct map_checks *, struct run_result *); /* adds its count
 void map_checks_step(struct map_checks *, int node);   /* after each step of its machine */
 void map_checks_forced(struct map_checks *, int node); /* it has run REPLICATION FORCE */
 void map_checks_crashed(struct map_checks *, int node);
-bool map_checks_had_gap(const struct map_checks *);    /* during the faults, a node had no map or forced one */
 void map_checks_mix(struct map_checks *);              /* in a mixed run, a node may change its support */
 void map_checks_operate(struct map_checks *);          /* in some runs, the operator orders takeovers */
 const char *map_checks_problem(struct map_checks *);   /* NULL if all nodes use one version, or need not yet */

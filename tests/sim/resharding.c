@@ -123,7 +123,18 @@ static void migrate_key(struct resharding *r, int source, int key)
         r->copied |= 1U << key;
 }
 
-/* An operator who finds no job for an open slot closes it, without moving any key. */
+/* A master keeps the keys of a slot that is open for import, because MIGRATE may have brought them. Like
+ * `ouro-slots fix`, the operator takes them off that node first. */
+static void close_slot(struct resharding *r, struct bus_node *b, int key)
+{
+    const struct cluster *c = bus_node_machine(b);
+    unsigned slot = bus_node_key_slot(&r->crew, key);
+    bool has_copy = cluster_importing_from(c, slot) && !migration_of_slot(c, slot) && node_key(bus_node_data(b), key);
+    if (!has_copy || node_put(bus_node_data(b), key, 0))
+        (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
+}
+
+/* An operator who finds no job for an open slot closes it. */
 static void close_slots(struct resharding *r)
 {
     for (uint32_t left = r->opened; left; left &= left - 1) {
@@ -138,7 +149,7 @@ static void close_slots(struct resharding *r)
             if (continues && cluster_migrating_to(c, slot) && !migration_of_slot(c, slot))
                 migrate_key(r, i, key);
             else if (!continues && (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
-                (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
+                close_slot(r, b, key);
         }
     }
 }
@@ -347,15 +358,13 @@ static const char *node_problem(const struct resharding *r, int i)
     const struct crew *crew = &r->crew;
     const struct bus_node *b = crew->nodes[i], *first = crew->nodes[r->play.dead == 0];
     const struct node *data = bus_node_data(b);
-    /* The operator closes slots without moving the keys that a master has kept in them. */
-    uint32_t tidy = is_master(b) ? ~r->opened : 0;
     if (has_overdue_job(r, i))
         return "a job has not ended";
     for (int key = 0; key < KEYS; key++) {
         int owner = bus_node_key_owner(b, key);
         if (owner != bus_node_key_owner(first, key))
             return "the nodes disagree about a slot";
-        if (tidy >> key & 1 && owner != i && node_key(data, key) && !map_checks_repair(crew->map, key))
+        if (is_master(b) && owner != i && node_key(data, key) && !map_checks_repair(crew->map, key))
             return "a master keeps a key of a slot that it does not own";
     }
     for (int m = 0; m < crew->n; m++) {

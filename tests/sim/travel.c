@@ -3,6 +3,8 @@
 
 #include <inttypes.h>
 
+#include "tests/sim/map_checks.h"
+
 enum { SETTLE_MS = 1000 }; /* until the replicas have heard of a move that has ended */
 enum stage { RESTS, IMPORTING, MIGRATING, MOVED, TOLD_TARGET };
 static const char *const names[] = { "done", "importing", "migrating", "key moved", "the target owns its slot" };
@@ -119,7 +121,7 @@ static void cover(struct travel *t, int key)
 void travel_mend(struct travel *t)
 {
     for (int key = 0; key < t->crew->masters; key++) {
-        if (!owner_of(t, key))
+        if (!owner_of(t, key) && map_checks_repair(t->crew->map, key))
             cover(t, key);
         struct bus_node *owner = owner_of(t, key);
         for (int i = 0; i < t->crew->n && owner; i++) {

@@ -77,8 +77,8 @@ static bool nothing_lost(const struct play *p)
 static void cover_orphans(struct cluster_play *c)
 {
     const struct bus_node *b = c->crew.nodes[0];
-    for (int k = 0; k < c->crew.masters && bus_node_runs(b) && map_checks_had_gap(c->crew.map); k++)
-        if (!c->play.master_hurt && bus_node_key_owner(b, k) < 0)
+    for (int k = 0; k < c->crew.masters && bus_node_runs(b); k++)
+        if (!c->play.master_hurt && bus_node_key_owner(b, k) < 0 && map_checks_repair(c->crew.map, k))
             return travel_mend(&c->travel);
 }
 
