@@ -275,9 +275,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
         if (!c->ownership.live || c->repl.strong.on)
             return election_won(c, 0);
-        c->ownership.takeover = true;
-        become_master(c);
-        ownership_announce(c);
+        order_takeover(c);
     } else if (cmd->failover == CLUSTER_FAILOVER_FORCE) {
         trace(c, CLUSTER_TRACE_NOTICE, "Forced failover user request accepted.");
         if (!reaches_majority(c))

@@ -16,6 +16,15 @@ static void await_commit(struct cluster *c)
     c->out->reply.pending = true;
 }
 
+void order_takeover(struct cluster *c)
+{
+    c->ownership.takeover = true;
+    c->ownership.round.lacks_voters = false;
+    become_master(c);
+    ownership_announce(c);
+    await_commit(c);
+}
+
 bool ownership_has_owner(const struct cluster *c, unsigned slot)
 {
     const struct ownership_order *order = &c->ownership.order;
@@ -109,15 +118,18 @@ static const char *update(struct cluster *c, const struct ownership_map *old)
 
 void order_step(struct cluster *c, const struct ownership_map *old)
 {
-    enum { TIMEOUT_MIN_MS = 2000 };
+    enum { TIMEOUT_MIN_MS = 2000, TAKEOVER_MS = 1800 };
     struct ownership *o = &c->ownership;
     if (!o->order.since || c->out->reply.pending)
         return;
     const char *error = !o->live || c->me->master ? "TRYAGAIN The role of this node or the ownership map has changed"
                         : o->unsettled            ? NULL
                                                   : update(c, old);
-    bool waits = o->unsettled || c->me->config_epoch < o->order.epoch || bits_overlap(o->order.take, o->order.take) ||
-                 bits_overlap(o->order.release, o->order.release);
+    /* A takeover stays in force and may need those of other shards, so its reply is only delayed. */
+    if (!error && o->takeover && !o->round.lacks_voters && c->now - o->order.since < TAKEOVER_MS)
+        return;
+    bool waits = (o->unsettled && !o->takeover) || c->me->config_epoch < o->order.epoch ||
+                 bits_overlap(o->order.take, o->order.take) || bits_overlap(o->order.release, o->order.release);
     if (!error && waits && c->now - o->order.since <= max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS))
         return;
     if (!error && waits)

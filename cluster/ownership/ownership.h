@@ -47,6 +47,7 @@ struct ownership_round {
     uint64_t text_epoch;   /* in which that was accepted */
     bool refused, waiting; /* waiting: a change is wanted, and start_at includes its delay */
     bool won;              /* the votes of `epoch` still count for the next version */
+    bool lacks_voters;     /* at the last attempt, too few were reachable even for a forced map */
     msec_t start_at, again_at, entered_at;
     msec_t backoff_ms; /* 0 unless a slow round has been lost in this version */
 };
@@ -149,6 +150,7 @@ bool ownership_member_may_read(const struct cluster *, unsigned slot);
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
 void ownership_cron(struct cluster *);
 void order_slot(struct cluster *, unsigned slot, bool take);
+void order_takeover(struct cluster *);
 bool ownership_has_owner(const struct cluster *, unsigned slot); /* once the waiting commands have taken effect */
 void ownership_setslot_node(struct cluster *, const struct cluster_command *, struct cluster_node *);
 bool ownership_command(struct cluster *, const struct cluster_command *); /* false: the ordinary code continues */

@@ -262,10 +262,10 @@ static void while_idle(struct cluster *c)
     if (!r->waiting || c->now < r->start_at)
         return;
     buf_clear(&r->text);
-    bool can_start = has_majority(c, o->map) || choose_forced(c);
+    r->lacks_voters = !has_majority(c, o->map) && !choose_forced(c);
     buf_clear(&r->text);
     r->text_epoch = 0;
-    if (!can_start) {
+    if (r->lacks_voters) {
         round_stop(c);
         r->start_at = c->now + CRON_MS;
     } else if (r->won && !r->forced) {

@@ -114,7 +114,7 @@ def test_a_failed_replica_is_not_awaited_and_drops_the_moved_keys_when_it_is_pro
     wait_until(lambda: str(SLOT) in replica.nodes()[move.target.id()]["slots"])
     assert keys(replica) == 2 or replica.is_master()
     replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER")
-    assert replica.is_master() and keys(replica) == 0
+    wait_until(lambda: replica.me()["slots"] and keys(replica) == 0, 30, what="the new master deletes the moved keys")
 
 
 def test_a_target_that_dies_before_its_claim_is_heard_returns_as_a_replica(move):

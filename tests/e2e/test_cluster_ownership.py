@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from cluster import REDIS_CLI, VALKEY_SERVER, Cluster, key_slot
-from harness import Closed, Error, wait_until
+from harness import Closed, Error, encode, wait_until
 from migration_harness import OTHER, SLOT, count, ended, form
 from replication_harness import caught_up
 from slots_tool import slots
@@ -217,3 +217,24 @@ def test_completed_handovers_do_not_delay_the_map():
         for node in c.nodes:
             node.config_set("cluster-ownership-map", "yes")
         wait_for_map(c)
+
+
+@pytest.mark.parametrize("masters", [1, 3], ids=["forced map", "majority"])
+def test_takeover_replies_once_the_replica_has_the_slots(masters):
+    with Cluster(masters + 1, args=[*ARGS, "--cluster-replica-no-failover", "yes"]) as c:
+        master, replica = form(c, masters).nodes[0], c.nodes[-1]
+        kill(master)
+        wait_until(lambda: any(flag.startswith("fail") for n in replica.nodes().values() for flag in n["flags"]))
+        with replica.raw() as link:
+            link.send(encode(["CLUSTER", "FAILOVER", "TAKEOVER"]) + encode(["CLUSTER", "SLOTS"]))
+            assert link.read() == b"OK"
+            assert min(link.read())[2][1] == replica.port
+
+
+def test_takeover_succeeds_although_it_needs_further_takeovers():
+    with Cluster(4, args=ARGS) as c:
+        form(c, 2)
+        for master in c.nodes[:2]:
+            kill(master)
+        assert [replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") for replica in c.nodes[2:]] == [b"OK"] * 2
+        wait_for_values(c, None)

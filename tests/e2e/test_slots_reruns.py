@@ -32,6 +32,7 @@ def test_removing_the_shard_of_a_master_that_has_failed_over_asks_for_its_succes
         master.stop(signal.SIGKILL)
         master.may_die = True
         assert replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        wait_until(lambda: replica.me()["slots"], 30, what="the replica has the slots")
         assert "current master" in slots("remove", replica.address, master.address, "--shard", *NO_SETTLE, code=1)
         assert len(replica.nodes()) == 2
 
