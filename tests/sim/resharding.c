@@ -22,6 +22,7 @@ struct resharding {
     uint32_t opened;   /* a bit for each key whose slot SETSLOT has ever opened */
     uint32_t copied;   /* a bit for each key of which an interrupted MIGRATE has left a copy */
     int host;          /* of the clients and the operator, for their timers */
+    uint64_t abandoned[CREW_MAX][KEYS]; /* the value that the operator has left in a slot by closing it, or 0 */
 };
 
 static struct resharding *resharding_of(struct play *p)
@@ -123,15 +124,15 @@ static void migrate_key(struct resharding *r, int source, int key)
         r->copied |= 1U << key;
 }
 
-/* A master keeps the keys of a slot that is open for import, because MIGRATE may have brought them. Like
- * `ouro-slots fix`, the operator takes them off that node first. */
-static void close_slot(struct resharding *r, struct bus_node *b, int key)
+/* A master keeps the keys of a slot that is open for import, because MIGRATE may have brought them. */
+static void close_slot(struct resharding *r, int i, int key)
 {
+    struct bus_node *b = r->crew.nodes[i];
     const struct cluster *c = bus_node_machine(b);
     unsigned slot = bus_node_key_slot(&r->crew, key);
     bool has_copy = cluster_importing_from(c, slot) && !migration_of_slot(c, slot) && node_key(bus_node_data(b), key);
-    if (!has_copy || node_put(bus_node_data(b), key, 0))
-        (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
+    if (bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL) && has_copy)
+        r->abandoned[i][key] = node_key(bus_node_data(b), key);
 }
 
 /* An operator who finds no job for an open slot closes it. */
@@ -149,7 +150,7 @@ static void close_slots(struct resharding *r)
             if (continues && cluster_migrating_to(c, slot) && !migration_of_slot(c, slot))
                 migrate_key(r, i, key);
             else if (!continues && (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
-                close_slot(r, b, key);
+                close_slot(r, i, key);
         }
     }
 }
@@ -319,6 +320,8 @@ static void repair_key(struct resharding *r, int key)
             map_checks_repair(r->crew.map, key)) /* it lost a conflict */
             (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
         int seen = bus_node_key_owner(b, key);
+        if (seen >= 0 && seen != i && r->abandoned[i][key] && r->abandoned[i][key] == node_key(bus_node_data(b), key))
+            (void)node_put(bus_node_data(b), key, 0); /* as `ouro-slots fix` does */
         owner = seen == i || (seen >= 0 && seen == r->play.dead) ? r->crew.nodes[seen] : owner;
         any = !any || bus_node_epoch(b) > bus_node_epoch(any) ? b : any;
     }
