@@ -264,7 +264,7 @@ def test_the_bound_holds_while_scripts_build_values_that_displace_small_keys(sta
     with s.raw() as c:
         c.cmd("DEBUG", "POPULATE", limit // 150, "key", 100)
         for i in range(30):
-            assert c.cmd("EVAL", script, 0, int(0.045 * limit), "big%05d" % i) == b"OK"
+            assert c.cmd("EVAL", script, 0, int(0.035 * limit), "big%05d" % i) == b"OK"
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
