@@ -37,7 +37,8 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     struct bytes map = answers ? o->answer_map : sends_change ? buf_bytes(&o->change) : BYTES(""), proposal = BYTES("");
     if (m.flags & (answers ? NOTE_ASK : NOTE_PROPOSE))
         proposal = buf_bytes(answers ? &o->accepted : &o->round.text);
-    m.id = o->live || (o->map && o->map->ended) ? o->map->id : 0;
+    /* A node that has left still passes on its last version, which may have made the receiver a master. */
+    m.id = o->live || (o->map && (o->map->ended || (answers && map.n))) ? o->map->id : 0;
     m.version = m.id ? o->map->version : 0;
     m.flags |= (change_may_force(c) ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
     m.accepted_epoch = o->accepted_epoch;
@@ -159,7 +160,7 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     o->was_asked = has_note && f->type != WIRE_PONG;
     o->answer = (struct ownership_note){ .epoch = m.epoch };
     o->answer_map = map_for(o, f, &m);
-    if (verified && o->live && m.id == o->map->id && m.version == o->map->version)
+    if (verified && o->live && f->ownership & WIRE_MAP_LIVE && m.id == o->map->id && m.version == o->map->version)
         heard_peer(c, n, f, rest);
 }
 
