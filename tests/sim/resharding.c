@@ -438,6 +438,18 @@ static void follow(struct play *p, int member, int other)
     bus_node_replicate(resharding_of(p)->crew.nodes[member], resharding_of(p)->crew.nodes[other]);
 }
 
+/* Without a map, a forced node claims all slots that it still takes for its shard's, as after TAKEOVER in Valkey. */
+static bool may_claim_by_epoch(const struct crew *crew, uint32_t members, int key)
+{
+    for (int i = 0; i < crew->n; i++) {
+        const struct cluster *c = members >> i & 1 ? bus_node_machine(crew->nodes[i]) : NULL;
+        int owner = c && !cluster_map_version(c) ? bus_node_key_owner(crew->nodes[i], key) : -1;
+        if (owner >= 0 && members >> owner & 1)
+            return true;
+    }
+    return false;
+}
+
 /* A key that another shard serves keeps its guarantees. */
 static void give_up(struct play *p, uint32_t members)
 {
@@ -448,7 +460,7 @@ static void give_up(struct play *p, uint32_t members)
             safe |= !(members >> i & 1) && map_checks_is_settled(crew->map, i) &&
                     bus_node_key_owner(crew->nodes[i], key) == i &&
                     !migration_of_slot(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key));
-        if (!safe)
+        if (!safe || may_claim_by_epoch(crew, members, key))
             strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
     }
 }
