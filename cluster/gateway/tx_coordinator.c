@@ -252,6 +252,19 @@ bool tx_kill(struct tx_machine *m, uint64_t term, uint64_t number)
     return true;
 }
 
+/* Only an earlier open script outranks the open one. That script has normally ended, and its LOCK has merely arrived
+ * late. It can still be running only if a failover has lost the lock of slot 0, and then it keeps renewing its LOCK. */
+static bool is_deadlocked(struct tx *tx)
+{
+    msec_t now = tx->machine->now;
+    if (tx->rank.level != TX_LEVEL_OPEN)
+        return now - tx->since >= TX_LOCK_WAIT_MS;
+    if (now - tx->yield_at >= TX_LOCK_WAIT_MS)
+        tx->yields_since = now;
+    tx->yield_at = now;
+    return now - tx->yields_since >= TX_WAITER_MS + TX_RESEND_MAX_MS;
+}
+
 /* While another script is open, a started one can be waiting only for slot 0, and cannot continue before that script's
  * END. The exception is a failover that has lost the lock of slot 0. A loan then still lets both scripts finish. */
 void tx_coordinator_yield(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *yield)
@@ -264,7 +277,7 @@ void tx_coordinator_yield(struct tx_machine *m, const struct tx_peer *from, cons
         rest(tx, 0);
     else if (is_blocked && lends && yield->rank.level == TX_LEVEL_OPEN)
         tx_send(m, from, &(struct tx_message){ TX_OFFER, yield->id, .rank = yield->rank });
-    else if (is_blocked && !lends && m->now - tx->since >= TX_LOCK_WAIT_MS)
+    else if (is_blocked && !lends && is_deadlocked(tx))
         tx_fail(tx, TX_STOPPED, BYTES("it reached an undeclared key after a write and blocked another script"));
 }
 

@@ -13,6 +13,7 @@ enum {
     TX_ASK_MS = 100,        /* between two ASKs or YIELDs about a record */
     TX_LOCK_WAIT_MS = 1000, /* before an attempt ends, or a script that cannot lend obeys YIELD */
     TX_RESEND_MAX_MS = 2000,
+    TX_WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A coordinator that still needs a lock has asked again by then. */
     TX_SLOW_PEERS = 8,
 };
 
@@ -140,6 +141,7 @@ struct tx {
     msec_t timeout_ms, expires_at; /* for reaching BEGIN */
     msec_t since;                  /* when the current calls began */
     msec_t longest_wait_ms;        /* at which it lost patience */
+    msec_t yields_since, yield_at; /* the first and the last of an uninterrupted series of YIELDs */
     msec_t rest_until, backoff_ms;
     struct list calls;
     struct tx_shard *shards;

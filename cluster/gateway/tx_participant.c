@@ -22,8 +22,7 @@
 #include "common/xxh3.h"
 
 enum {
-    WAITER_MS = 2 * TX_RESEND_MAX_MS, /* A coordinator that still needs the lock has asked again by then. */
-    RESERVED_MS = 100,                /* from the answer to a probe until its LOCK arrives */
+    RESERVED_MS = 100, /* from the answer to a probe until its LOCK arrives */
     VACATING_PERIOD_MS = 40,
     FOREIGN_ASKS_MAX = 50, /* leaves time to correct an outdated view of the slot's owner */
     TURN_WAIT_MS = 250,
@@ -89,7 +88,7 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     if (lock->slots.n == 0)
         return;
     struct waiter *w = mem_alloc(sizeof(*w) + lock->data.n);
-    *w = (struct waiter){ .from = *from, .expires_at = m->now + WAITER_MS, .stalled_slot = -1 };
+    *w = (struct waiter){ .from = *from, .expires_at = m->now + TX_WAITER_MS, .stalled_slot = -1 };
     w->lock = (struct tx_message){ TX_LOCK, lock->id, .tag = lock->tag, .slot = lock->slot, .rank = lock->rank };
     w->lock.flags = lock->flags;
     w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);

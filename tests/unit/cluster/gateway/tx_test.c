@@ -484,6 +484,27 @@ Test(tx, a_held_slot_is_lent_even_if_a_migration_is_waiting_for_it)
     cr_assert_eq(offer(), TX_GRANTED);
 }
 
+static void send_yields(struct tx_message yield, msec_t ms)
+{
+    for (msec_t until = f.now + ms; f.now < until; fake_pass(&f, 100))
+        (void)ask(yield);
+}
+
+Test(tx, an_open_script_that_cannot_lend_outlasts_the_lock_request_of_its_predecessor)
+{
+    start(1, 1, TX_SCRIPT | TX_OPEN);
+    struct tx_message yield = { TX_YIELD, .rank = open_rank };
+    tx_each(f.machine, keep_id_of_coordinator, &yield.id);
+    tx_lock(f.running, &(uint16_t){ REMOTE_SLOT }, 1);
+    for (int i = 0; i < 3; i++) {
+        fake_pass(&f, 2000);
+        send_yields(yield, 4000);
+    }
+    cr_assert_eq(f.failures[TX_STOPPED], 0);
+    send_yields(yield, 10000); /* A failover has lost the lock of slot 0, so the other script is still running. */
+    cr_assert_eq(f.failures[TX_STOPPED], 1);
+}
+
 Test(tx, nothing_is_lent_to_a_script_that_can_start_again_or_beside_an_older_node)
 {
     cr_assert_eq(lock(7, 5), TX_GRANTED);
