@@ -50,6 +50,8 @@ struct tx_host {
     void (*warn)(void *ctx, const char *text); /* for the log; may be NULL */
     /* Whether a request waits for this locked slot, which then gets no further holder. May be NULL. */
     bool (*is_awaited)(void *ctx, unsigned slot);
+    /* Called repeatedly while a script needs this TX_MOVING_KEYS slot and blocks another migration. May be NULL. */
+    void (*finish_migration)(void *ctx, unsigned slot);
 };
 
 enum tx_mode {

@@ -219,6 +219,13 @@ static struct buf held_slots(const struct tx *tx)
     return data;
 }
 
+/* A tool that works on several slots in parallel gets time to finish the awaited one itself. */
+static bool blocks_migration(const struct tx *tx)
+{
+    msec_t now = tx->machine->now;
+    return tx_has_written(tx) && now < tx->blocks_migration_until && now - tx->since >= TX_LOCK_WAIT_MS;
+}
+
 static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer *to)
 {
     struct tx_machine *m = tx->machine;
@@ -240,6 +247,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         tx_send(m, to,
                 &(struct tx_message){ TX_LOCK, tx->item.id, .tag = call->tag, .slot = tx->coordinator_slot,
                                       .flags = flags, .rank = tx->rank, .slots = call->slots, .keys = keys,
+                                      .blocks_migration = blocks_migration(tx),
                                       .data = buf_bytes(tx->probes || tx_has_begun(tx) ? &held : &tx->check) });
         buf_done(&held);
         tx_ranges_done(&keys);

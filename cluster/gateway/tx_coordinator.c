@@ -157,7 +157,9 @@ static void release_attempt(struct tx *tx)
 /* During a handoff, the new owner may already be the coordinator of transactions that this node has never seen. */
 void tx_coordinator_ask(struct tx_machine *m, const struct tx_peer *from, const struct tx_message *ask)
 {
-    const struct tx *tx = tx_index_find(&m->attempts, ask->id);
+    struct tx *tx = tx_index_find(&m->attempts, ask->id);
+    if (tx && ask->blocks_migration)
+        tx->blocks_migration_until = m->now + TX_RESEND_MAX_MS;
     if (tx && tx_may_write(m) && !tx_is_delayed(tx) && tx->state != TX_RECOVERING)
         tx_send(m, from, &(struct tx_message){ .kind = TX_BUSY, .id = ask->id });
     if (!m->last_id.term || tx)

@@ -60,6 +60,7 @@ struct tx_entry {
     struct tx_rank borrower; /* from the latest OFFER */
     msec_t ask_at, yield_at;
     msec_t stalls_at;      /* unless the coordinator reports progress */
+    bool blocks_migration; /* since the last ASK */
     unsigned foreign_asks; /* consecutive ASKs for which the coordinator was TX_FOREIGN */
 };
 
@@ -142,6 +143,7 @@ struct tx {
     msec_t since;                  /* when the current calls began */
     msec_t longest_wait_ms;        /* at which it lost patience */
     msec_t yields_since, yield_at; /* the first and the last of an uninterrupted series of YIELDs */
+    msec_t blocks_migration_until; /* unless an ASK reports it again */
     msec_t rest_until, backoff_ms;
     struct list calls;
     struct tx_shard *shards;

@@ -59,7 +59,11 @@ struct tx_message {
     struct tx_id id;
     uint64_t tag, slot;
     uint64_t anchor; /* The first slot that a participant has granted. It is the address of that shard. */
-    uint64_t count, last, time, flags;
+    uint64_t count, time, flags;
+    union {
+        uint64_t last;
+        uint64_t blocks_migration; /* of ASK and LOCK: A key-by-key migration waits for this transaction. */
+    };
     uint64_t locks; /* the number of slots that the participant has granted */
     struct tx_rank rank;
     struct tx_slots slots;

@@ -91,6 +91,7 @@ void tx_participant_lock(struct tx_machine *m, const struct tx_peer *from, const
     *w = (struct waiter){ .from = *from, .expires_at = m->now + TX_WAITER_MS, .stalled_slot = -1 };
     w->lock = (struct tx_message){ TX_LOCK, lock->id, .tag = lock->tag, .slot = lock->slot, .rank = lock->rank };
     w->lock.flags = lock->flags;
+    w->lock.blocks_migration = lock->blocks_migration;
     w->lock.data = bytes_of(memcpy(w->check, lock->data.p, lock->data.n), lock->data.n);
     tx_slots_add(&w->lock.slots, lock->slots);
     if (lock->rank.level == TX_LEVEL_UNSTARTED)
@@ -175,6 +176,17 @@ static bool slots_are_unavailable(const struct tx_machine *m, const struct tx_me
     return vacating || m->mode != TX_SERVING;
 }
 
+/* A tool that has opened several slots may be waiting for this script before it turns to the slot that the script
+ * needs. The script cannot give way, so this node takes over that part of the tool's work. */
+static void finish_migrations(const struct tx_machine *m, const struct tx_message *lock)
+{
+    if (!lock->blocks_migration || !m->host.finish_migration || !tx_may_write(m))
+        return;
+    for (size_t i = 0; i < lock->slots.n; i++)
+        if (m->host.service(m->host.ctx, lock->slots.v[i]) == TX_MOVING_KEYS && !tx_is_locked(m, lock->slots.v[i]))
+            m->host.finish_migration(m->host.ctx, lock->slots.v[i]);
+}
+
 /* If the waiter can neither borrow nor start again, a holder that has written must stop. */
 static void send_yield(struct tx_machine *m, struct tx_entry *holder, const struct tx_message *lock)
 {
@@ -194,6 +206,7 @@ static bool contend(struct tx_machine *m, const struct tx_message *lock)
             if (!excludes(m, h->entry, lock, lock->slots.v[i]))
                 continue;
             excluded = true;
+            h->entry->blocks_migration |= lock->blocks_migration != 0;
             if (m->now >= h->entry->yield_at && tx_outranks(lock->rank, h->entry->rank))
                 send_yield(m, h->entry, lock);
         }
@@ -355,6 +368,7 @@ static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const u
     if (e)
         tx_slots_remove(&lock->slots, e->slots);
     if (!tx_may_write(m) || slots_are_unavailable(m, lock)) {
+        finish_migrations(m, lock);
         answer(m, &w->from, lock, TX_RETRY, BYTES(""));
         return ANSWERED;
     }
@@ -471,13 +485,26 @@ void tx_participant_release(struct tx_machine *m, const struct tx_message *relea
         tx_record(m, &(struct tx_message){ TX_RECORD_RELEASE, release->id, .ended = release->ended });
 }
 
+static bool holds_awaited_open_slot(const struct tx_machine *m, const struct tx_entry *e)
+{
+    for (size_t i = 0; m->vacating_periods && i < e->slots.n; i++) {
+        unsigned slot = e->slots.v[i];
+        if ((bit_get(m->vacating[0], slot) || bit_get(m->vacating[1], slot)) &&
+            m->host.service(m->host.ctx, slot) == TX_MOVING_KEYS)
+            return true;
+    }
+    return false;
+}
+
 /* If a server without a ledger has replaced the coordinator, nobody will ever finish the transaction or answer. */
 static void ask_coordinator(struct tx_machine *m, struct tx_entry *e)
 {
     struct tx_id id = e->item.id;
     e->ask_at = m->now + TX_ASK_MS;
-    enum tx_location coordinator =
-        tx_send_to_owner(m, e->coordinator_slot, &(struct tx_message){ TX_ASK, id, .slot = e->coordinator_slot });
+    struct tx_message ask = { TX_ASK, id, .slot = e->coordinator_slot,
+                              .blocks_migration = e->blocks_migration || holds_awaited_open_slot(m, e) };
+    e->blocks_migration = false;
+    enum tx_location coordinator = tx_send_to_owner(m, e->coordinator_slot, &ask);
     e->foreign_asks = coordinator == TX_FOREIGN ? e->foreign_asks + 1 : 0;
     if (e->foreign_asks < FOREIGN_ASKS_MAX)
         return;

@@ -108,6 +108,39 @@ def test_a_script_that_has_written_locks_all_slots_only_when_it_can_get_them(clu
     wait_ended(*cluster.nodes)
 
 
+@pytest.mark.parametrize("strong", [False, True])
+def test_a_tool_that_opens_several_slots_does_not_deadlock_with_a_script(strong):
+    with gateway_cluster(strong=strong, args=[*ARGS, "--cluster-databases", 2, "--strong-timeout", 60_000]) as cluster:
+        first, target, last = cluster.nodes[:3]
+        others = [f"{{{C}}}{i}" for i in range(250)]
+
+        def migrate(source, key):
+            assert source.cmd("MIGRATE", "127.0.0.1", target.port, key, 0, 60_000) == b"OK"
+
+        def open_slot(source, key):
+            assert target.cmd("CLUSTER", "SETSLOT", key_slot(key), "IMPORTING", source.id()) == b"OK"
+            assert source.cmd("CLUSTER", "SETSLOT", key_slot(key), "MIGRATING", target.id()) == b"OK"
+
+        with first.gateway(timeout=60) as c:
+            for db in 0, 1:
+                assert c.cmd("SELECT", db) == c.cmd("MSET", C, 5, *(w for key in others for w in (key, 1))) == b"OK"
+            open_slot(last, C)
+            if not strong:      # Strong mode never splits a slot.
+                migrate(last, C)
+            client = begin(first, ["EVAL", INCR_ALL, 1, A, A, others[0], C])
+            wait_until(lambda: first.cmd("DBSIZE"), 30)
+            open_slot(first, A)
+            for source, key in (first, A), (last, C):
+                with source.raw(timeout=30) as tool:
+                    for found in tool.cmd("CLUSTER", "GETKEYSINSLOT", key_slot(key), 10):
+                        migrate(source, found)
+                for node in target, source:
+                    assert node.cmd("CLUSTER", "SETSLOT", key_slot(key), "NODE", target.id()) == b"OK"
+            assert result(client) == 6
+            assert c.cmd("EXISTS", *others) == len(others)
+        assert [target.cmd("GET", A), target.cmd("GET", others[0]), target.cmd("DBSIZE")] == [b"1", b"2", 252]
+
+
 def test_requests_behind_a_stuck_transaction_neither_hold_nor_reserve_other_slots(cluster, c):
     first, second, last = cluster.nodes
     with frozen(last):

@@ -18,6 +18,7 @@
 #include "server/drivers/cluster/cluster_repl.h"
 #include "server/drivers/migration/moves.h"
 #include "server/drivers/replication/replication.h"
+#include "server/drivers/peer/peer_link.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
 #include "server/request/upcalls.h"
@@ -325,6 +326,7 @@ void slot_jobs_perform(struct slot_jobs *j, const struct migration_action *a)
 
 usec_t slot_jobs_turn(struct slot_jobs *j)
 {
+    slot_finish_turn(j);
     usec_t next = slot_durability_turn(j), release = slot_classic_turn(j);
     next = release < next ? release : next;
     if (!j->wants_turn && list_empty(&j->links) && !j->trim.slots_n && !migration_running(j->machine))
@@ -580,6 +582,7 @@ void slot_jobs_free(struct slot_jobs *j)
     if (j->sink >= 0)
         propagate_detach(node_propagate(j->node), j->sink);
     wait_end_queue(&j->classic.waiting);
+    peer_link_free(j->finish.link);
     moves_done(&j->moves);
     slot_durability_done(j);
     buf_done(&j->syncs);

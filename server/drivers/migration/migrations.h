@@ -92,3 +92,7 @@ struct slot_jobs_figures {
     bool forked;
 };
 struct slot_jobs_figures slot_jobs_figures(struct node *);
+
+/* Begins to move the remaining keys of a slot that SETSLOT MIGRATING has opened, and then assigns it to its target. It
+ * does nothing while keys are being moved or just after an error, so call it for as long as the slot is needed. */
+void slot_jobs_finish(struct node *, unsigned slot);

@@ -5,6 +5,7 @@
  *   slot_import.c   the target's link; request/dispatch_import.c runs its commands
  *   slot_trim.c     deletes the keys of slots in steps
  *   slot_durability.c  puts imported keys on disk
+ *   slot_finish.c   finishes a key-by-key migration for which a script waits
  *   slot_classic.c  runs the SETSLOT and MIGRATE sequence of redis-cli as a job */
 #pragma once
 
@@ -71,6 +72,17 @@ struct slot_classic {
 
 enum { SLOT_JOBS_PAST = 256 };
 
+enum slot_finish_stage { FINISH_OPENING, FINISH_MOVING, FINISH_COUNTING, FINISH_ASSIGNING };
+
+struct slot_finish {
+    struct peer_link *link; /* NULL between attempts */
+    enum slot_finish_stage stage;
+    unsigned slot, replies; /* `replies` counts those that are outstanding, except for AUTH. */
+    char target[CLUSTER_NAME];
+    bool awaits_login, target_has_password;
+    usec_t not_before, expires_at;
+};
+
 struct slot_jobs {
     struct node *node;
     const struct cluster *machine;
@@ -98,6 +110,7 @@ struct slot_jobs {
     struct slot_trim trim;
     struct pace *pace;
     struct slot_classic classic;
+    struct slot_finish finish;
     struct {
         migration_id id;
         struct slot_job_progress progress;
@@ -159,6 +172,11 @@ void slot_durability_done(struct slot_jobs *);
 void slot_durability_perform(struct slot_jobs *, struct slot_link *, const struct migration_action *);
 void slot_durability_after_step(struct slot_jobs *);
 usec_t slot_durability_turn(struct slot_jobs *); /* returns when to call it again */
+
+/* ---- slot_finish.c ---- */
+void slot_finish_turn(struct slot_jobs *);
+void slot_finish_postpone(struct slot_jobs *);                     /* A tool is still moving keys. */
+bool slot_finish_assigns(const struct slot_jobs *, unsigned slot); /* The target has been told to take the slot. */
 
 /* ---- slot_classic.c ---- */
 usec_t slot_classic_turn(struct slot_jobs *); /* returns when to call it again */

@@ -198,6 +198,8 @@ bool slot_classic_migrate(struct call *c, const struct migrate_request *q)
         reply_error(c, "TRYAGAIN The slot of the keys is being migrated");
         return true;
     }
+    if (!q->copy)
+        slot_finish_postpone(j);
     bool whole = !q->copy && migration_moves_whole(j->machine, slot);
     if (whole)
         job = move_whole(c, q, slot);

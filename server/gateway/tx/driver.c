@@ -7,6 +7,7 @@
 #include "common/memory/alloc.h"
 #include "replication/strong.h"
 #include "server/drivers/cluster/cluster.h"
+#include "server/drivers/migration/migrations.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
 #include "server/gateway/messages.h"
@@ -155,6 +156,12 @@ static bool is_awaited(void *ctx, unsigned slot)
     return slot_locks_is_awaited(d->locks, slot);
 }
 
+static void finish_migration(void *ctx, unsigned slot)
+{
+    const struct tx_driver *d = ctx;
+    slot_jobs_finish(d->node, slot);
+}
+
 static void warn(void *ctx, const char *text)
 {
     log_warning("%s", text);
@@ -214,7 +221,8 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
                             .set_locked = set_locked,
                             .may_share = may_share,
                             .warn = warn,
-                            .is_awaited = is_awaited };
+                            .is_awaited = is_awaited,
+                            .finish_migration = finish_migration };
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
     d->node = node;
