@@ -703,6 +703,34 @@ def test_debug_agrees_with_one_server(connect, raw):
     assert all(b"encoding:" in c.cmd("DEBUG", "OBJECT", key) for key in KEYS)
 
 
+def test_writing_back_a_total_of_maxmemory_lowers_no_limit(cluster, connect):
+    def limits():
+        return [int(node.cmd("CONFIG", "GET", "maxmemory")[1]) >> 30 for node in cluster.nodes[:3]]
+
+    def write(value, *more):
+        return c.cmd("CONFIG", "SET", "maxmemory", value, *more)
+
+    def read(gigabytes):    # CONFIG GET omits a slow master.
+        wait_until(lambda: int(c.cmd("CONFIG", "GET", "maxmemory")[1]) == gigabytes << 30)
+        return gigabytes << 30
+    c = connect()
+    try:
+        write("2gb")
+        total = read(6)
+        assert [write("1gb"), write(total), limits()] == [b"OK", b"OK", [2, 2, 2]]
+        write("4gb")
+        assert "add a unit" in str(write(total)) and limits() == [4, 4, 4]
+        cluster.nodes[1].config_set("maxmemory", "7gb")
+        total = read(15)
+        assert [write(total, "maxmemory-samples", 6), limits()] == [b"OK", [4, 7, 4]]
+        assert cluster.nodes[2].cmd("CONFIG", "GET", "maxmemory-samples")[1] == b"6"
+        write("1gb")
+        assert "add a unit" in str(write(total)) and limits() == [1, 1, 1]
+        assert [write(f"{total}b"), limits()] == [b"OK", [15, 15, 15]]
+    finally:
+        write(0, "maxmemory-samples", 5)
+
+
 def test_settings_reach_all_nodes(cluster, connect):
     c = connect()
     assert c.cmd("CONFIG", "SET", "maxmemory", "1gb", "slowlog-log-slower-than", 0) == b"OK"
@@ -712,8 +740,8 @@ def test_settings_reach_all_nodes(cluster, connect):
     assert connect(REPLICA, 3).cmd("CONFIG", "GET", "MAXMEM*", "port")[b"maxmemory"] == total
     assert [c.cmd("MULTI"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")][2] == [[b"maxmemory", total]]
     assert c.cmd("CONFIG", "GET", "maxmemory")[1] == total
-    for client, value, each in (connect(1), total, 1), (c, 2 << 30, 2), (c, total, 1), (c, "3gb", 3):
-        assert client.cmd("CONFIG", "SET", "maxmemory", value) == b"OK"     # A total that is written back is divided.
+    for client, value, each in (connect(1), total, 1), (c, 2 << 30, 2), (c, "3gb", 3):
+        assert client.cmd("CONFIG", "SET", "maxmemory", value) == b"OK"
         assert {node.cmd("CONFIG", "GET", "maxmemory")[1] for node in cluster.nodes} == {b"%d" % (each << 30)}
         assert c.cmd("CONFIG", "GET", "maxmemory")[1] == b"%d" % (3 * each << 30)
     cluster.nodes[1].config_set("maxmemory", "6gb")

@@ -89,6 +89,8 @@ static struct maxmemory_total total_maxmemory(const struct fanout_part *parts, s
             continue;
         total.bytes = merge_add_maxmemory(total.bytes, buf_bytes(&p->reply));
         total.masters++;
+        int64_t limit = total.bytes < 0 ? INT64_MAX : merge_add_maxmemory(0, buf_bytes(&p->reply));
+        total.largest = limit > total.largest ? limit : total.largest;
     }
     return total;
 }
@@ -173,7 +175,26 @@ static int find_plain_maxmemory(int argc, const struct bytes *argv, int64_t *ret
     return 0;
 }
 
-/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. */
+/* Runs the CONFIG SET with this value at index `at`, or without that directive if the value is 0. */
+static void set_on_all(struct fanout_wait *w, int at, int64_t bytes)
+{
+    struct client *c = w->wait.client;
+    int argc = w->wait.request->argc;
+    struct bytes *argv = mem_dup(w->wait.request->argv, (size_t)argc * sizeof(*argv));
+    char text[NUM_I64_MAX];
+    argv[at] = bytes_of(text, num_format_i64(text, bytes));
+    if (!bytes) {
+        memmove(&argv[at - 1], &argv[at + 1], (size_t)(argc - at - 1) * sizeof(*argv));
+        argc -= 2;
+    }
+    fanout_free(w->fanout);
+    w->fanout = fanout_start(c, &(struct fanout_request){ argc, argv, NOTE_RUN, .done = on_done,
+                                                          .timeout_ms = node_options(c->node)->gateway.timeout_ms });
+    mem_free(argv);
+}
+
+/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. The client
+ * may also mean that number for each node, so taking it for a total must never lower a limit and evict keys. */
 static void on_limits(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct fanout_wait *w = (struct fanout_wait *)c->wait;
@@ -185,21 +206,20 @@ static void on_limits(struct client *c, const struct fanout_part *parts, size_t 
     }
     int64_t bytes = 0;
     int at = find_plain_maxmemory(w->wait.request->argc, w->wait.request->argv, &bytes);
-    struct maxmemory_total total = total_maxmemory(parts, n);
-    if (bytes == total.bytes && w->wait.request->argc == 4) { /* Equal shares could make a larger node evict keys. */
+    struct maxmemory_total current = total_maxmemory(parts, n), meant = current;
+    for (int i = 0; i < 2 && bytes != meant.bytes; i++)
+        meant = class_state(c)->reported[i];
+    if (bytes != meant.bytes || meant.masters == 1)
+        set_on_all(w, at, bytes);
+    else if (bytes == current.bytes && w->wait.request->argc == 4)
         classes_reply(&w->wait, BYTES("+OK\r\n"));
-        return;
-    }
-    for (int i = 0; i < 2 && bytes != total.bytes; i++)
-        total = class_state(c)->reported[i];
-    struct kept *set = kept_new(w->wait.request->argc, w->wait.request->argv, NULL);
-    char text[NUM_I64_MAX];
-    if (total.masters && bytes == total.bytes)
-        set->argv[at] = bytes_of(text, num_format_i64(text, bytes / total.masters));
-    fanout_free(w->fanout);
-    w->fanout = fanout_start(c, &(struct fanout_request){ set->argc, set->argv, NOTE_RUN, .done = on_done,
-                                                          .timeout_ms = node_options(c->node)->gateway.timeout_ms });
-    kept_free(set);
+    else if (bytes == current.bytes)
+        set_on_all(w, at, 0);
+    else if (meant.largest == bytes / meant.masters && meant.largest >= current.largest)
+        set_on_all(w, at, meant.largest);
+    else
+        wait_fail(&w->wait, "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - this value is an "
+                            "earlier total of all masters. Give the limit for each node and add a unit, such as mb");
 }
 
 void broadcast_begin(struct call *c)

@@ -60,6 +60,7 @@ struct gateway_classes {
 
 struct maxmemory_total {
     int64_t bytes, masters;
+    int64_t largest; /* of the masters' limits; INT64_MAX if one has none */
 };
 
 /* Of a gateway client or a session. */
