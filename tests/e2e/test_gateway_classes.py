@@ -187,6 +187,22 @@ def test_a_request_does_not_overtake_a_woken_client(cluster, connect, raw, name)
             assert found == expected and waiter.read() == other.read()
 
 
+def test_a_move_whose_destination_a_script_has_locked_runs_as_if_it_arrived_after_the_script(cluster, connect):
+    c, mover, runner = connect(1), connect(REPLICA), connect()
+    block(c, mover, "BLMOVE", B, A, "LEFT", "RIGHT", 0)
+    script = """redis.call('RPUSH', KEYS[1], 'first') redis.call('INCR', ARGV[2])
+        return {redis.call('LPOP', ARGV[1]), redis.call('RPUSH', KEYS[1], 'second')}"""
+    cluster.nodes[2].cmd("CLIENT", "PAUSE", 60000, "WRITE")
+    try:
+        runner.send(encode(["EVAL", script, 1, A, B, C]))
+        wait_until(lambda: cluster.nodes[0].cmd("DBSIZE"))
+        assert c.cmd("RPUSH", B, "x", "y") == 2
+    finally:
+        cluster.nodes[2].cmd("CLIENT", "UNPAUSE")
+    assert [runner.read(), mover.read()] == [[b"x", 2], b"y"]
+    assert c.cmd("LRANGE", A, 0, -1) == [b"first", b"second", b"y"]
+
+
 @pytest.mark.parametrize("first", ["GET", "INCR"])
 def test_a_script_that_starts_without_locks_does_not_overtake_a_woken_client(cluster, connect, first):
     c, script = connect(1), f"redis.call('{first}', KEYS[1]); {POP_UNDECLARED}"
