@@ -166,6 +166,9 @@ def test_only_the_ends_of_a_large_list_are_fetched_after_it_receives_unknown_ele
                 [left, right, ("LPUSH", "job:done", 1, 2), ("RPOP", "job:done", 3), ("PEXPIREAT", "job:done", FAR)],
                 [left, ("LTRIM", "job:done", 0, 3900), ("LSET", "job:done", -3, "c"), ("RPOPLPUSH", "job:done", "job:old")],
                 [left, ("LREM", "job:done", -1, jobs[3]), ("LINSERT", "job:done", "AFTER", jobs[5], "d")],
+                [left, right, ("LREM", "job:done", 1, jobs[2000]), ("LREM", "job:done", 0, jobs[3800])],
+                [left, ("LSET", "job:done", 1900, "e"), ("LINSERT", "job:done", "BEFORE", jobs[2100], jobs[1000])],
+                [("RPUSH", "other", jobs[1500]), left, ("LREM", "job:done", 1, jobs[1500]), ("LREM", "job:done", 1, jobs[1600])],
                 [("RPOPLPUSH", "job:old", "job:done"), ("LPOP", "job:done")] * 300):
             write(source, [("MULTI",), *commands, ("EXEC",)])
             await_target(source, target, tool)
@@ -175,18 +178,29 @@ def test_only_the_ends_of_a_large_list_are_fetched_after_it_receives_unknown_ele
         assert "no difference" in cut_over(tool)
 
 
+def test_any_number_of_lists_can_wait_for_their_ends(make):
+    source, target, lists = make(), make(), [f"job:{i}" for i in range(300)]
+    write(source, [("RPUSH", "other", *lists), *[("RPUSH", key, *(os.urandom(600) for _ in range(8))) for key in lists]])
+    with following(source, target, "--match", "[jt]o*") as tool:
+        write(source, [("MULTI",), *[("RPOPLPUSH", "other", key) for key in lists], ("EXEC",)])
+        cut_over(tool)
+    assert dumps(source.nodes[0]) == 0 and contents(target) == contents(source)
+
+
 def test_large_lists_arrive_exactly_under_random_writes(make):
     seed = int(os.environ.get("OURO_RANDOM_SEED", 20261231))
     print("seed", seed)
     source, target, dice = make(), make(2), random.Random(seed)
-    lists = [f"{{{i % 3}}}{i}" for i in range(20)]
-    words = {"L": lists, "S": ["other", "other", "{0}new"], "E": ["LEFT", "RIGHT"], "V": range(4), "I": range(-4, 4)}
+    lists, jobs = [f"{{{i % 3}}}{i}" for i in range(10)], [dice.randbytes(10) for _ in range(1000)]
+    words = {"L": lists, "S": ["other", "other", "{0}new"], "E": ["LEFT", "RIGHT"], "V": range(4), "I": range(-4, 4),
+             "J": [*range(4), *jobs[::111]], "C": [1, 1, -1, -1, 0, 2]}
     lines = ["LMOVE S L E E"] * 8 + """LMOVE L L E E|LMOVE L S E E|RPUSH S V|LPUSH L V V|RPUSHX L V|LPOP L V|RPOP L
-        |LTRIM L V 999|LTRIM L -999 -2|LSET L I V""".split("|") * 2 + ["LREM L -1 V", "LINSERT L BEFORE V V"]
-    write(source, [("RPUSH", key, *(dice.randbytes(10) for _ in range(1000))) for key in ("other", *lists)])
+        |LTRIM L V 999|LTRIM L -999 -2|LSET L I V""".split("|") + ["LREM L C J", "LINSERT L BEFORE J J"] * 4
+    write(source, [("RPUSH", "other", *dice.choices(words["J"], k=1000)), *[("RPUSH", key, *jobs) for key in lists]])
     with following(source, target, "--match", "{*", "--verify") as tool:
-        for _ in range(100):
-            write(source, [[dice.choice(words.get(word, [word])) for word in line.split()] for line in dice.choices(lines, k=5)])
+        for _ in range(60):
+            words["L"] = dice.sample(lists, 2)
+            write(source, [[dice.choice(words.get(word, [word])) for word in line.split()] for line in dice.choices(lines, k=10)])
         assert "no difference" in cut_over(tool)
 
 

@@ -15,6 +15,7 @@ struct write_batch {
     struct keyset awaiting; /* lists that have yet to receive an element from another slot */
     int waits;
     int64_t answer; /* to the last question about a frozen list */
+    struct bytes element; /* that answer, if it is a string */
 };
 
 /* Keys have the database numbers of the source here. */
@@ -45,7 +46,8 @@ struct source_shard {
     struct keyset resting;      /* keys that are not fetched again before `number`, in milliseconds of progress_now */
     double relocated_until;     /* It is ahead of the clock while moving those takes over half of the time. */
     struct frozen_list *frozen; /* a queue; see import_lists.c */
-    int frozen_n;
+    struct frozen_list *frozen_last;
+    struct keyset frozen_names; /* `text` is the list in that queue, or NULL. */
     struct write_batch batch;
 };
 
@@ -152,6 +154,11 @@ struct move_command {
     const char *push;   /* the one that adds the reply of `remove` to argv[2]; NULL if the whole value moves */
 };
 
+typedef void reply_handler(const struct request *, struct bytes key, const struct resp_token *);
+
+/* These send a command to the target without any checks. The request's `number` is `db`. */
+void import_send(struct source_shard *, int db, reply_handler *, int argc, const struct bytes *argv, int key);
+void import_send_write(struct source_shard *, int db, int argc, const struct bytes *argv, int key);
 /* The arguments must stay valid until import_end_batch. With `blind`, the result does not depend on the key's previous
  * value. It returns false if the command is skipped. */
 bool import_replay(struct source_shard *, int argc, const struct bytes *argv, int key, bool blind);

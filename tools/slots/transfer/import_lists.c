@@ -11,14 +11,25 @@
  * The unknown ends are read from the source, which is ahead of the stream. When the stream reaches the offset of that
  * read, the ranges describe what was read, and the ends are written to the target. One list is read at a time.
  *
- * If anything else happens, the key becomes stale, which overrides all of this. */
+ * LREM and LINSERT find their place by value, so they may act on an unknown end or anywhere between. The ranges ignore
+ * them, and `drift` bounds the resulting error. The shared range is then narrowed to two anchors, which are elements
+ * that must still exist and that are recognized in the ends. Between them, the target runs every LREM and no LINSERT.
+ * That leaves a subsequence of the source's elements, so equal lengths prove that the two are equal. Otherwise, the
+ * list stays frozen, and the next read also asks for the positions of the values that the target may lack.
+ *
+ * If anything else happens, the key becomes stale, which overrides all of this. README.md lists those cases. */
+#include <stdlib.h>
 #include <sys/param.h>
 
+#include "common/clock.h"
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "import.h"
 
-enum { FROZEN_MAX = 256, READS_MAX = 16 };
+enum { READS_MAX = 16, ANCHOR_TRIES = 16, FAILED = -1 };
+/* Searching through more elements than this for one update would block a server for longer than a copy does. */
+enum { SOURCE_SEARCH_MAX = 1 << 26, TARGET_SEARCH_MAX = 1 << 29 };
+enum side { HEAD = 1, TAIL = -1 }; /* the direction from that end into the list */
 
 struct range {
     int64_t start, end; /* The end is exclusive. */
@@ -28,82 +39,122 @@ struct frozen_list {
     struct frozen_list *next;
     struct keyset_item name;
     struct range whole, shared;
-    int64_t changed_at; /* The last change was at or before this offset of the stream. */
+    int64_t drift;         /* LREM and LINSERT have removed or added at most this many elements. */
+    int64_t added;         /* elements that the target lacks, and whose removal `drift` does not cover yet */
+    struct keyset removed; /* the values of LREM. `db` is its side, and `number` is the sum of its counts. */
+    struct keyset missing; /* the values that the target may lack within `shared` */
+    int64_t changed_at;    /* The last change was at or before this offset of the stream. */
     int reads;
     struct list_ends ends; /* `head` is NULL unless a read waits for the stream. */
     char key[];
 };
 
-/* Returns the link to the list, or the link at the end of the queue. */
-static struct frozen_list **find(struct source_shard *s, int db, struct bytes key)
+static struct frozen_list *find(const struct source_shard *s, int db, struct bytes key)
 {
-    struct frozen_list **link = &s->frozen;
-    while (*link && !((*link)->name.db == db && bytes_eq((*link)->name.key, key)))
-        link = &(*link)->next;
-    return link;
+    const struct keyset_item *item = keyset_find(&s->frozen_names, db, key);
+    return item ? (void *)item->text.p : NULL;
 }
 
 bool import_is_frozen(struct source_shard *s, int db, struct bytes key)
 {
-    return *find(s, db, key) != NULL;
-}
-
-static struct frozen_list *take(struct source_shard *s, struct frozen_list **link)
-{
-    struct frozen_list *l = *link;
-    *link = l->next;
-    l->next = NULL;
-    s->frozen_n--;
-    return l;
+    return find(s, db, key) != NULL;
 }
 
 static void enqueue(struct source_shard *s, struct frozen_list *l)
 {
-    *find(s, l->name.db, l->name.key) = l;
-    s->frozen_n++;
+    *(s->frozen ? &s->frozen_last->next : &s->frozen) = l;
+    s->frozen_last = l;
+    keyset_add(&s->frozen_names, l->name.db, l->name.key)->text = bytes_of(l, sizeof(*l));
 }
 
-static void give_up(struct source_shard *s, struct frozen_list *take_list)
+static struct frozen_list *dequeue(struct source_shard *s)
 {
-    (void)keyset_add(&s->stale, take_list->name.db, take_list->name.key);
-    list_ends_done(&take_list->ends);
-    mem_free(take_list);
+    struct frozen_list *l = s->frozen;
+    s->frozen = l->next;
+    l->next = NULL;
+    keyset_add(&s->frozen_names, l->name.db, l->name.key)->text.p = NULL;
+    if (!s->frozen)
+        keyset_clear(&s->frozen_names);
+    return l;
+}
+
+static void list_free(struct frozen_list *l)
+{
+    list_ends_done(&l->ends);
+    keyset_clear(&l->removed);
+    keyset_clear(&l->missing);
+    mem_free(l);
+}
+
+static bool give_up(struct source_shard *s, const struct frozen_list *l)
+{
+    (void)keyset_add(&s->stale, l->name.db, l->name.key);
+    return false;
+}
+
+static bool is_stale(const struct source_shard *s, const struct frozen_list *l)
+{
+    return keyset_find(&s->stale, l->name.db, l->name.key) != NULL;
 }
 
 void import_abandon_lists(struct source_shard *s, bool only_stale)
 {
-    for (struct frozen_list **link = &s->frozen; *link;) {
-        if (!only_stale || keyset_find(&s->stale, (*link)->name.db, (*link)->name.key))
-            give_up(s, take(s, link));
-        else
-            link = &(*link)->next;
+    const struct frozen_list *last = s->frozen_last;
+    for (bool done = false; !done && s->frozen;) {
+        struct frozen_list *l = dequeue(s);
+        done = l == last;
+        if (only_stale && !is_stale(s, l)) {
+            enqueue(s, l);
+            continue;
+        }
+        (void)give_up(s, l);
+        list_free(l);
     }
 }
 
-/* ---- Following the stream ---- */
+/* ---- The target's copy ---- */
 
-enum { NOT_FOUND = -1, FAILED = -2 };
+#define WORDS(...)                                                                                                     \
+    (int)(sizeof((struct bytes[]){ __VA_ARGS__ }) / sizeof(struct bytes)), (struct bytes[])                            \
+    {                                                                                                                  \
+        __VA_ARGS__                                                                                                    \
+    }
 
-static void on_number(const struct request *r, struct bytes key, const struct resp_token *reply)
+static struct bytes decimal(struct source_shard *s, int64_t n)
 {
-    (void)key;
-    struct source_shard *s = r->context;
-    s->batch.answer = reply->kind == ':' ? reply->n : reply->null ? NOT_FOUND : FAILED;
+    return arena_printf(&s->batch.arena, "%lld", (long long)n);
 }
 
+static void on_answer(const struct request *r, struct bytes key, const struct resp_token *reply)
+{
+    struct source_shard *s = r->context;
+    bool failed = reply->kind == '-' || reply->null;
+    s->batch.answer = failed ? FAILED : reply->n;
+    s->batch.element = !failed && reply->kind == '$' && reply->n ? arena_copy(&s->batch.arena, reply->text) : BYTES("");
+    if (failed)
+        (void)keyset_add(&s->stale, (int)r->number, key);
+}
+
+/* A failure makes the key stale. */
 static int64_t ask_target(struct source_shard *s, int db, int argc, const struct bytes *argv)
 {
-    struct sender *sender = s->import->loader.sender;
-    const struct request r = { import_target_db(s->import, db), (int)key_slot(argv[1]), on_number, s, true };
-    return sender_add(sender, &r, argc, argv, 1) && sender_drain(sender) ? s->batch.answer : FAILED;
+    import_send(s, db, on_answer, argc, argv, 1);
+    return sender_drain(s->import->loader.sender) ? s->batch.answer : FAILED;
 }
+
+static struct bytes element_at(struct source_shard *s, const struct frozen_list *l, int64_t index)
+{
+    bool ok = ask_target(s, l->name.db, WORDS(BYTES("LINDEX"), l->name.key, decimal(s, index))) != FAILED;
+    return ok ? s->batch.element : BYTES("");
+}
+
+/* ---- Following the stream ---- */
 
 void import_freeze(struct source_shard *s, int db, struct bytes key)
 {
     if (keyset_find(&s->stale, db, key) || import_is_frozen(s, db, key))
         return;
-    bool is_worthwhile = keyset_find(&s->large, db, key) && s->frozen_n < FROZEN_MAX;
-    int64_t length = is_worthwhile ? ask_target(s, db, 2, (struct bytes[]){ BYTES("LLEN"), key }) : 0;
+    int64_t length = keyset_find(&s->large, db, key) ? ask_target(s, db, WORDS(BYTES("LLEN"), key)) : 0;
     if (length <= 0) {
         (void)keyset_add(&s->stale, db, key);
         return;
@@ -114,33 +165,44 @@ void import_freeze(struct source_shard *s, int db, struct bytes key)
     enqueue(s, l);
 }
 
-/* Something within `changed` has added `growth` elements. The longer side of it remains shared. */
-static void edit(struct frozen_list *l, struct range changed, int growth)
+/* If the position is not exact, the longer side of it remains shared. */
+static void follow_lset(struct source_shard *s, struct frozen_list *l, int64_t at, struct bytes value)
 {
-    if (l->shared.end - changed.end > changed.start - l->shared.start) {
-        l->shared.start = MAX(l->shared.start, changed.end);
-        l->whole.start -= growth;
-    } else {
-        l->shared.end = MIN(l->shared.end, changed.start);
-        l->whole.end += growth;
-    }
+    if (!l->drift && at >= l->shared.start && at < l->shared.end)
+        import_send_write(s, l->name.db, WORDS(BYTES("LSET"), l->name.key, decimal(s, at), value), 1);
+    else if (l->shared.end - at > at - l->shared.start)
+        l->shared.start = MAX(l->shared.start, at + 1);
+    else
+        l->shared.end = MIN(l->shared.end, at);
+    l->added++;
 }
 
-/* The stream has the command only if it found the value, either where the target has it or in an unknown end. */
-static bool edit_at_value(struct source_shard *s, struct frozen_list *l, struct bytes value, int growth)
+static void on_occurrences(const struct request *r, struct bytes key, const struct resp_token *reply)
 {
-    if (s->batch.waits++ >= WAITS_PER_BATCH)
-        return false;
-    struct bytes search[] = { BYTES("LPOS"), l->name.key, value, BYTES("RANK"), BYTES("-1") };
-    int64_t first = ask_target(s, l->name.db, 3, search);
-    int64_t last = first < 0 ? first : ask_target(s, l->name.db, 5, search);
-    struct range changed = { first < 0 ? l->shared.end : first, last < 0 ? l->shared.start : last + 1 };
-    if (l->whole.start < l->shared.start)
-        changed.start = l->whole.start;
-    if (l->whole.end > l->shared.end)
-        changed.end = l->whole.end;
-    edit(l, changed, growth);
-    return last != FAILED;
+    struct frozen_list *l = find(r->context, (int)r->number, key);
+    if (l && reply->kind == '*')
+        l->drift += reply->n;
+    else if (l)
+        (void)give_up(r->context, l);
+}
+
+static void follow_lrem(struct source_shard *s, struct frozen_list *l, int64_t count, struct bytes value)
+{
+    int64_t most = count && count > -INT32_MAX && count < INT32_MAX ? llabs(count) : INT32_MAX;
+    keyset_add(&l->removed, count < 0 ? TAIL : HEAD, value)->number += most;
+    l->drift++;
+    if (most == 1)
+        return;
+    l->drift += l->added;
+    l->added = 0;
+    import_send(s, l->name.db, on_occurrences, WORDS(BYTES("LPOS"), l->name.key, value, BYTES("COUNT"), BYTES("0")), 1);
+}
+
+static void follow_linsert(struct frozen_list *l, struct bytes value)
+{
+    (void)keyset_add(&l->missing, 0, value);
+    l->drift++;
+    l->added++;
 }
 
 static int64_t position_of(const struct frozen_list *l, int64_t index)
@@ -166,57 +228,153 @@ static bool follow(struct source_shard *s, struct frozen_list *l, int argc, cons
         whole->end = position_of(l, -n);
     else if (bytes_is(name, "ltrim") && has_number && argc == 4 && num_parse_i64(argv[3], &stop))
         *whole = (struct range){ MAX(whole->start, position_of(l, n)), MIN(whole->end, position_of(l, stop) + 1) };
-    else if (bytes_is(name, "lset") && has_number)
-        edit(l, (struct range){ position_of(l, n), position_of(l, n) + 1 }, 0);
-    else if (bytes_is(name, "lrem") && has_number && argc == 4 && (n == 1 || n == -1))
-        return edit_at_value(s, l, argv[3], -1);
+    else if (bytes_is(name, "lset") && has_number && argc == 4)
+        follow_lset(s, l, position_of(l, n), argv[3]);
+    else if (bytes_is(name, "lrem") && has_number && argc == 4)
+        follow_lrem(s, l, n, argv[3]);
+    else if (bytes_is(name, "linsert") && argc == 5)
+        follow_linsert(l, argv[4]);
     else
-        return bytes_is(name, "linsert") && argc == 5 && edit_at_value(s, l, argv[3], 1);
+        return false;
     return true;
+}
+
+static int64_t length_of(struct range r)
+{
+    return r.end - r.start;
 }
 
 bool import_defer(struct source_shard *s, int db, int argc, const struct bytes *argv, int key)
 {
-    struct frozen_list **link = find(s, db, argv[key]), *l = *link;
+    struct frozen_list *l = find(s, db, argv[key]);
     if (!l || bytes_is(argv[0], "pexpireat") || bytes_is(argv[0], "persist"))
         return false;
+    int64_t length = length_of(l->whole);
     bool followed = follow(s, l, argc, argv);
+    l->added += MAX(length_of(l->whole) - length, 0);
     l->shared = (struct range){ MAX(l->shared.start, l->whole.start), MIN(l->shared.end, l->whole.end) };
     l->changed_at = s->link->offset;
-    if (!followed || l->shared.start >= l->shared.end)
-        give_up(s, take(s, link));
+    if (!followed || length_of(l->shared) <= 2 * l->drift)
+        (void)give_up(s, l);
     return true;
 }
 
-/* ---- Copying the ends ---- */
+/* ---- Updating the target ---- */
 
-static void push(struct source_shard *s, struct bytes command, struct bytes key, const struct reply *element)
+static int64_t unknown_at(const struct frozen_list *l, enum side side)
 {
-    (void)import_replay(s, 3, (struct bytes[]){ command, key, bytes_of(element->str, element->len) }, 1, false);
+    return side == HEAD ? l->shared.start - l->whole.start : l->whole.end - l->shared.end;
 }
 
-/* Returns false if the read does not cover the unknown ends. */
-static bool write_ends(struct source_shard *s, const struct frozen_list *l)
+/* `depth` counts from that end of the list. */
+static struct bytes element_of(const struct list_ends *e, enum side side, int64_t depth)
+{
+    const struct reply *r =
+        side == HEAD ? e->head->element[depth] : e->tail->element[e->tail->elements - 1 - (size_t)depth];
+    return bytes_of(r->str, r->len);
+}
+
+struct anchor {
+    int64_t index; /* in the target's copy */
+    int64_t depth; /* in the source */
+};
+
+/* Returns false if the read does not reach an anchor. */
+static bool find_anchor(struct source_shard *s, const struct frozen_list *l, enum side side, struct anchor *a)
+{
+    int64_t known = (int64_t)(side == HEAD ? l->ends.head : l->ends.tail)->elements;
+    int64_t edge = side == HEAD ? l->shared.start : l->shared.end - 1;
+    for (int64_t skip = l->drift; skip < l->drift + ANCHOR_TRIES && 2 * skip < length_of(l->shared); skip++) {
+        int64_t expected = unknown_at(l, side) + skip;
+        *a = (struct anchor){ edge + side * skip, expected };
+        if (!l->drift || expected + l->drift >= known)
+            return !l->drift && expected <= known;
+        struct bytes value = element_at(s, l, a->index);
+        int matches = 0;
+        for (int64_t depth = expected - l->drift; depth <= expected + l->drift; depth++)
+            if (bytes_eq(element_of(&l->ends, side, depth), value) && ++matches)
+                a->depth = depth;
+        if (matches == 1 && !keyset_find(&l->removed, HEAD, value) && !keyset_find(&l->removed, TAIL, value) &&
+            !keyset_find(&l->missing, 0, value))
+            return true;
+    }
+    return give_up(s, l);
+}
+
+static void replay(struct source_shard *s, int argc, const struct bytes *argv)
+{
+    (void)import_replay(s, argc, argv, 1, false);
+}
+
+/* Returns the number of removed elements. */
+static int64_t remove_value(struct source_shard *s, struct frozen_list *l, int64_t count, struct bytes value)
+{
+    int64_t n = ask_target(s, l->name.db, WORDS(BYTES("LREM"), l->name.key, decimal(s, count), value));
+    s->import->loader.sent += n != FAILED;
+    if (n > 0)
+        (void)keyset_add(&l->missing, 0, value);
+    return n;
+}
+
+/* No command inserts at an index, so a random value marks the place. */
+static void insert_at(struct source_shard *s, const struct frozen_list *l, int64_t index, struct bytes value)
+{
+    char random[16];
+    clock_random(random, sizeof(random));
+    struct bytes key = l->name.key, mark = arena_copy(&s->batch.arena, bytes_of(random, sizeof(random)));
+    struct bytes displaced = element_at(s, l, index);
+    replay(s, WORDS(BYTES("LSET"), key, decimal(s, index), mark));
+    replay(s, WORDS(BYTES("LINSERT"), key, BYTES("AFTER"), mark, displaced));
+    replay(s, WORDS(BYTES("LSET"), key, decimal(s, index), value));
+}
+
+/* The target has only the `length` elements from one anchor to the other, which the source has at `middle`. Returns how
+ * many elements the target still lacks afterward. */
+static int64_t update_middle(struct source_shard *s, struct frozen_list *l, int64_t length, struct range middle)
 {
     const struct list_ends *e = &l->ends;
-    size_t head = (size_t)(l->shared.start - l->whole.start), tail = (size_t)(l->whole.end - l->shared.end);
-    if (l->changed_at > e->from || e->length != l->whole.end - l->whole.start || head > e->head->elements ||
-        tail > e->tail->elements)
+    int64_t lacking = length_of(middle) - length;
+    if (!lacking && !l->missing.n)
+        return 0;
+    if ((int64_t)(l->removed.n + 2 * e->places_n) * length > TARGET_SEARCH_MAX)
+        return FAILED;
+    for (size_t i = 0; i < l->removed.n; i++)
+        lacking += remove_value(s, l, l->removed.items[i].db * l->removed.items[i].number, l->removed.items[i].key);
+    if (!lacking)
+        return 0;
+    size_t first = 0, end;
+    while (first < e->places_n && e->places[first].index < middle.start)
+        first++;
+    for (end = first; end < e->places_n && e->places[end].index < middle.end; end++)
+        lacking += remove_value(s, l, 0, e->places[end].value);
+    if (lacking != (int64_t)(end - first))
+        return lacking;
+    for (size_t i = first; i < end; i++)
+        insert_at(s, l, e->places[i].index - middle.start, e->places[i].value);
+    return 0;
+}
+
+/* Returns true if the target's copy is exact again. */
+static bool update(struct source_shard *s, struct frozen_list *l)
+{
+    const struct list_ends *e = &l->ends;
+    struct bytes key = l->name.key;
+    struct anchor head, tail;
+    if (l->changed_at > e->from || !find_anchor(s, l, HEAD, &head) || !find_anchor(s, l, TAIL, &tail) || is_stale(s, l))
         return false;
-    char start[NUM_I64_MAX], stop[NUM_I64_MAX];
-    const struct bytes trim[] = { BYTES("LTRIM"), l->name.key, bytes_of(start, num_format_i64(start, l->shared.start)),
-                                  bytes_of(stop, num_format_i64(stop, l->shared.end - 1)) };
-    int db = s->db;
-    s->db = l->name.db;
-    s->batch.started_at = progress_now();
-    (void)import_replay(s, 4, trim, 1, false);
-    while (head)
-        push(s, BYTES("LPUSH"), l->name.key, e->head->element[--head]);
-    while (tail)
-        push(s, BYTES("RPUSH"), l->name.key, e->tail->element[e->tail->elements - tail--]);
-    import_end_batch(s);
-    s->db = db;
-    return true;
+    replay(s, WORDS(BYTES("LTRIM"), key, decimal(s, head.index), decimal(s, tail.index)));
+    int64_t lacking =
+        update_middle(s, l, tail.index - head.index + 1, (struct range){ head.depth, e->length - tail.depth });
+    if (lacking < 0 || (lacking && !l->missing.n))
+        return give_up(s, l);
+    while (head.depth--)
+        replay(s, WORDS(BYTES("LPUSH"), key, element_of(e, HEAD, head.depth)));
+    while (tail.depth--)
+        replay(s, WORDS(BYTES("RPUSH"), key, element_of(e, TAIL, tail.depth)));
+    l->whole = l->shared = (struct range){ 0, e->length - lacking };
+    l->drift = l->added = lacking;
+    keyset_clear(&l->removed);
+    return !lacking;
 }
 
 bool import_list_is_due(const struct source_shard *s)
@@ -227,29 +385,35 @@ bool import_list_is_due(const struct source_shard *s)
 /* The ends may have grown in the source, so twice their known size is read. */
 static bool read_ends(struct source_shard *s, struct frozen_list *l)
 {
-    int64_t head = 2 * (l->shared.start - l->whole.start), tail = 2 * (l->whole.end - l->shared.end);
-    if (l->reads++ == READS_MAX || head + tail > l->whole.end - l->whole.start)
-        return false;
-    if (list_ends_read(s->reader, &l->name, head, tail, &l->ends))
+    int64_t margin = 2 * l->drift + l->reads, length = length_of(l->whole);
+    int64_t head = 2 * (unknown_at(l, HEAD) + margin), tail = 2 * (unknown_at(l, TAIL) + margin);
+    if (l->reads++ == READS_MAX || head + tail > length || (int64_t)l->missing.n * length > SOURCE_SEARCH_MAX)
+        return give_up(s, l);
+    if (list_ends_read(s->reader, &l->name, head, tail, &l->missing, &l->ends))
         return true;
     import_forgive_read(s->reader); /* The key may have another type by now. */
-    return false;
+    return give_up(s, l);
 }
 
 void import_update_lists(struct source_shard *s)
 {
     while (s->frozen && import_continues(s->import)) {
-        if (!s->frozen->ends.head && !read_ends(s, s->frozen)) {
-            give_up(s, take(s, &s->frozen));
+        if (is_stale(s, s->frozen) || (!s->frozen->ends.head && !read_ends(s, s->frozen))) {
+            list_free(dequeue(s));
             continue;
         }
         if (!import_list_is_due(s))
             return;
-        struct frozen_list *l = take(s, &s->frozen);
-        bool written = write_ends(s, l);
+        struct frozen_list *l = dequeue(s);
+        int db = s->db;
+        s->db = l->name.db;
+        s->batch.started_at = progress_now();
+        bool is_exact = update(s, l);
+        import_end_batch(s);
+        s->db = db;
         list_ends_done(&l->ends);
-        if (written)
-            mem_free(l);
+        if (is_exact)
+            list_free(l);
         else
             enqueue(s, l);
     }

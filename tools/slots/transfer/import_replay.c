@@ -17,8 +17,6 @@
 
 enum { RELOCATION_BURST_S = 5 };
 
-typedef void reply_handler(const struct request *, struct bytes key, const struct resp_token *);
-
 /* Data that has gone from one key to another in the current batch. */
 struct key_move {
     struct source_shard *shard;
@@ -37,7 +35,7 @@ struct subject {
     bool is_done;
 };
 
-static void send_for(struct source_shard *s, int db, reply_handler *done, int argc, const struct bytes *argv, int key)
+void import_send(struct source_shard *s, int db, reply_handler *done, int argc, const struct bytes *argv, int key)
 {
     const struct request r = { .db = import_target_db(s->import, db),
                                .slot = (int)key_slot(argv[key]),
@@ -114,13 +112,13 @@ static void on_popped(const struct request *r, struct bytes key, const struct re
 
 static void check_ttl(struct source_shard *s, int db, struct bytes key)
 {
-    send_for(s, db, on_ttl_before, 2, (struct bytes[]){ BYTES("PTTL"), key }, 1);
+    import_send(s, db, on_ttl_before, 2, (struct bytes[]){ BYTES("PTTL"), key }, 1);
 }
 
-static void send_write(struct source_shard *s, int db, int argc, const struct bytes *argv, int key)
+void import_send_write(struct source_shard *s, int db, int argc, const struct bytes *argv, int key)
 {
     s->import->loader.sent++;
-    send_for(s, db, on_written, argc, argv, key);
+    import_send(s, db, on_written, argc, argv, key);
 }
 
 /* Returns false if the key is not selected, or if a past or future fetch includes the current command. */
@@ -166,7 +164,7 @@ bool import_replay(struct source_shard *s, int argc, const struct bytes *argv, i
         return false;
     if (!blind)
         check_ttl(s, s->db, argv[key]);
-    send_write(s, s->db, argc, argv, key);
+    import_send_write(s, s->db, argc, argv, key);
     return true;
 }
 
@@ -222,7 +220,7 @@ static bool update_field(void *context, const struct key_state *k)
     const struct bytes expire[] = { BYTES("HPEXPIREAT"), key,        bytes_of(when, num_format_i64(when, k->expire)),
                                     BYTES("FIELDS"),     BYTES("1"), field };
     if (import_replay(s, 3 + k->exists, write, 1, !k->exists) && k->exists && k->expire != NO_EXPIRE)
-        send_write(s, s->db, 6, expire, 1);
+        import_send_write(s, s->db, 6, expire, 1);
     return true;
 }
 
@@ -261,7 +259,7 @@ static struct key_move *add_move(struct source_shard *s, struct bytes from, stru
 
 static void note_whether_empty(struct source_shard *s, struct bytes key)
 {
-    send_for(s, s->db, on_exists_after, 2, (struct bytes[]){ BYTES("EXISTS"), key }, 1);
+    import_send(s, s->db, on_exists_after, 2, (struct bytes[]){ BYTES("EXISTS"), key }, 1);
 }
 
 static struct key_move *push_later(struct source_shard *s, const struct move_command *c)
@@ -314,7 +312,7 @@ void import_replay_move(struct source_shard *s, const struct move_command *c)
     if (to_is_ready && together) {
         if (c->push)
             check_ttl(s, s->db, to);
-        send_write(s, s->db, c->argc, c->argv, 1);
+        import_send_write(s, s->db, c->argc, c->argv, 1);
         (void)add_move(s, from, to);
         if (keyset_find(&s->emptied, s->db, to))
             note_whether_empty(s, to);
@@ -358,7 +356,7 @@ void import_settle(struct source_shard *s)
         const struct bytes push[] = { bytes_of_str(move->push), move->to, move->element };
         if (!keyset_find(&s->stale, move->db, move->to) && !import_defer(s, move->db, 3, push, 1)) {
             check_ttl(s, move->db, move->to);
-            send_write(s, move->db, 3, push, 1);
+            import_send_write(s, move->db, 3, push, 1);
         }
     }
     b->first = b->last = NULL;

@@ -1,9 +1,13 @@
 /* See key_reader.h. */
 #include "key_reader.h"
 
+#include <stdlib.h>
+
 #include "common/keyslot.h"
+#include "common/memory/alloc.h"
 
 enum { BATCH_KEYS = 256, SCAN_KEYS = 1000, BUDGET_MIN = 4 << 10, BUDGET_MAX = 4 << 20, BYTES_PER_KEY = 256 };
+enum { PLACES_MAX = 256 };
 
 struct reading {
     struct member *m;
@@ -185,7 +189,26 @@ bool keys_read(struct member *m, const struct keyset_item *keys, size_t n, unsig
     return true;
 }
 
-bool list_ends_read(struct member *m, const struct keyset_item *key, int64_t head, int64_t tail, struct list_ends *e)
+static bool read_places(struct member *m, struct bytes value, struct list_ends *e)
+{
+    struct reply *r = member_reply(m);
+    bool ok = r && r->elements < PLACES_MAX;
+    if (ok && r->elements)
+        e->places = mem_realloc(e->places, (e->places_n + r->elements) * sizeof(*e->places));
+    for (size_t i = 0; ok && i < r->elements; i++)
+        e->places[e->places_n++] = (struct list_place){ r->element[i]->integer, value };
+    reply_free(r);
+    return ok || fleet_fail(m->fleet, "%s cannot list the positions of a value", m->address);
+}
+
+static int by_index(const void *a, const void *b)
+{
+    const struct list_place *x = a, *y = b;
+    return (x->index > y->index) - (x->index < y->index);
+}
+
+bool list_ends_read(struct member *m, const struct keyset_item *key, int64_t head, int64_t tail,
+                    const struct keyset *values, struct list_ends *e)
 {
     if (!select_database(m, key->db))
         return false;
@@ -193,12 +216,19 @@ bool list_ends_read(struct member *m, const struct keyset_item *key, int64_t hea
     remote_send(m->c, "LLEN %b", key->key.p, key->key.n);
     remote_send(m->c, "LRANGE %b 0 %lld", key->key.p, key->key.n, (long long)head);
     remote_send(m->c, "LRANGE %b %lld -1", key->key.p, key->key.n, (long long)-tail - 1);
+    for (size_t i = 0; i < values->n; i++)
+        remote_send(m->c, "LPOS %b %b COUNT %d", key->key.p, key->key.n, values->items[i].key.p, values->items[i].key.n,
+                    PLACES_MAX);
     remote_send(m->c, "ROLE");
     bool ok = read_offset(m, &e->from);
     e->length = read_number(m, -1);
     e->head = member_reply(m);
     e->tail = member_reply(m);
     ok = ok && ((e->head && e->tail) || member_failed(m));
+    for (size_t i = 0; i < values->n; i++)
+        ok &= read_places(m, values->items[i].key, e);
+    if (e->places_n)
+        qsort(e->places, e->places_n, sizeof(*e->places), by_index);
     return read_offset(m, &e->until) && ok;
 }
 
@@ -206,6 +236,7 @@ void list_ends_done(struct list_ends *e)
 {
     reply_free(e->head);
     reply_free(e->tail);
+    mem_free(e->places);
     *e = (struct list_ends){ 0 };
 }
 

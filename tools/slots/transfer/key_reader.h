@@ -32,14 +32,23 @@ bool keys_read(struct member *, const struct keyset_item *keys, size_t n, unsign
  * can appear more than once. */
 bool keys_scan(struct member *, int db, const char *match, page_visitor *, void *context);
 
+struct list_place {
+    int64_t index;
+    struct bytes value;
+};
+
 struct list_ends {
     struct reply *head, *tail; /* arrays of elements */
+    struct list_place *places; /* in ascending order */
+    size_t places_n;
     int64_t length;
     int64_t from, until; /* as in key_state */
 };
 
-/* Reads the first `head` and last `tail` elements of a list, or more. Call list_ends_done also after a failure. */
-bool list_ends_read(struct member *, const struct keyset_item *key, int64_t head, int64_t tail, struct list_ends *);
+/* Reads the first `head` and last `tail` elements of a list, or more, and all places of `values`, which it borrows. It
+ * fails if a value is very frequent. Call list_ends_done also after a failure. */
+bool list_ends_read(struct member *, const struct keyset_item *key, int64_t head, int64_t tail,
+                    const struct keyset *values, struct list_ends *);
 void list_ends_done(struct list_ends *);
 
 bool keys_stay_untouched(const struct member *); /* Reading does not make keys look recently used. */
