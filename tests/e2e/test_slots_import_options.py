@@ -13,7 +13,8 @@ from replication_harness import linked
 from slots_tool import TOOL, slots, slots_json
 from test_slots_import import cut_over, following, random_writes, wait_for_writes
 from test_slots_import_sources import NEWER, REDIS70, add_replica
-from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, sample, write  # noqa: F401
+from test_slots_replace import kill
+from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, masters, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
 
@@ -172,6 +173,28 @@ def test_flush_is_refused_after_all_nodes_that_saw_an_import_have_left(make):
         old, new = target.nodes[-1], target.add(args=["--cluster-databases", 4])
         slots("add", old.address, new.address, "--replica-of", old.address)
         slots("remove", new.address, old.address, "--settle", 0)
+    assert "may have finished" in slots("import", address(source), new.address, "--flush", code=1)
+    assert new.cmd("GET", "a") == b"2"
+
+
+@pytest.mark.parametrize("shards", [0, 1], ids=["standalone", "cluster"])
+def test_replace_passes_the_record_of_an_import_to_new_nodes(make, shards):
+    source, target = make(), make(shards, replicas=1)
+    write(source, [("SET", "a", 1)])
+    slots("import", address(source), address(target))
+    write(target, [("SET", "a", 2)])
+    old, = masters(target)
+    new = target.add(args=["--cluster-databases", 4]) if shards else make().nodes[0]
+    if shards:
+        kill(target.replica_of(old))
+        old.config_set("cluster-node-timeout", 200)
+        wait_until(lambda: b"fail" in old.cmd("CLUSTER", "NODES"), 60)
+        old.config_set("cluster-node-timeout", 15000)
+    slots("replace", old.address, new.address)
+    if shards:
+        slots("remove", new.address, old.address, "--settle", 0)
+    else:
+        assert new.cmd("REPLICAOF", "NO", "ONE") == b"OK"
     assert "may have finished" in slots("import", address(source), new.address, "--flush", code=1)
     assert new.cmd("GET", "a") == b"2"
 
