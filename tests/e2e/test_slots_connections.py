@@ -6,11 +6,13 @@ import re
 import select
 import signal
 import socket
+import threading
 
 import pytest
 
 from cluster import REDIS_SERVER, Cluster
-from harness import free_port, wait_until
+from harness import encode, free_port, wait_until
+from migration_harness import Tap, shut
 from slots_tool import TOOL, background, check, fill, form, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -72,6 +74,46 @@ def test_nodes_are_reached_by_their_announced_host_names(tmp_path):
         wait_until(lambda: seed.cmd("CLUSTER", "NODES").count(b" 127.0.0.77:") == 3)
         assert slots_json("backup", seed.address, tmp_path / "backup")[-1]["keys"] == len(data)
         assert "%d keys" % len(data) in slots("analyze", seed.address)
+
+
+class LockstepTap(Tap):
+    """Holds each request of a write pause until all masters have got it, so asking them in turn cannot succeed."""
+
+    def __init__(self, target, barriers):
+        self.barriers, self.requests = barriers, []
+        super().__init__(target)
+
+    def pump(self, source, sink):
+        with contextlib.suppress(OSError, threading.BrokenBarrierError), source.makefile("rb") as stream:
+            paused = False
+            while source.getsockname()[1] == self.port and (header := stream.readline()):
+                words = [stream.read(int(stream.readline()[1:]) + 2)[:-2] for _ in range(int(header[1:] or 0))]
+                name = b" ".join(words[:2]).decode()
+                paused |= name == "CLIENT PAUSE"
+                if paused:
+                    self.requests.append(name)
+                if paused or name == "PSYNC ?":
+                    self.barriers[paused].wait(60)
+                paused &= name != "CLIENT UNPAUSE"
+                sink.sendall(encode(words) if words else header)
+            while chunk := stream.read1():
+                sink.sendall(chunk)
+        shut([source, sink])
+        source.close()
+
+
+def test_the_pause_of_a_backup_takes_the_same_round_trips_for_any_number_of_masters(tmp_path):
+    with Cluster(3, args=PATIENT) as c, contextlib.ExitStack() as stack:
+        barriers = [threading.Barrier(len(c.nodes)) for _ in range(2)]
+        taps = [stack.enter_context(LockstepTap(node, barriers)) for node in c.nodes]
+        for tap in taps:
+            tap.target.config_set("cluster-announce-port", tap.port)
+        addresses = ["127.0.0.1:%d" % tap.port for tap in taps]
+        slots("create", *addresses)
+        slots("backup", addresses[0], tmp_path / "backup")
+        for tap in taps:
+            attempts = calls(tap.target, "client|pause")
+            assert attempts and tap.requests == ["CLIENT PAUSE", "INFO gateway", "CLIENT UNPAUSE"] * attempts
 
 
 def test_add_reads_few_whole_views():
