@@ -110,6 +110,21 @@ def test_a_host_with_the_majority_is_replaced_at_the_same_address():
         check(c, data)
 
 
+def test_a_new_node_that_is_still_starting_at_an_old_address_is_reported():
+    with Cluster(3) as c:
+        seed, fast, slow = form(c, 0).nodes
+        kill(fast, slow)
+        seed.config_set("cluster-node-timeout", 200)
+        wait_until(lambda: seed.cmd("CLUSTER", "NODES").count(b"fail") == 2, 60)
+        for node in (fast, slow):
+            pathlib.Path(node.dir, "nodes.conf").unlink()
+        replace = ("replace", seed.address, fast.address, slow.address, "--takeover", "--empty", "--dry-run")
+        fast.start()
+        assert "no node answers at " + slow.address in slots(*replace, code=1)
+        slow.start()
+        assert slots(*replace).count("as a master") == 2
+
+
 def test_a_lost_shard_is_given_up_only_on_request(tmp_path):
     with Cluster(3) as c:
         seed, second, lost = form(c, 0).nodes

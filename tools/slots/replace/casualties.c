@@ -89,6 +89,33 @@ static bool select_by_default(struct fleet *f, int new_nodes)
     return true;
 }
 
+static bool is_listed_address(const struct fleet *f, const struct member *m)
+{
+    for (int i = 0; i < f->o->nodes_n; i++)
+        if (strcmp(f->o->nodes[i], m->address) == 0)
+            return m->host[0];
+    return false;
+}
+
+/* The address of a new node that is still starting looks like that of the dead node before it. It then selects only
+ * that node, and leaves out the dead nodes whose addresses the faster new nodes have taken. */
+static bool check_reused_addresses(struct fleet *f)
+{
+    const struct member *silent = NULL, *displaced = NULL;
+    EACH_MEMBER(f, m) {
+        bool listed = is_listed_address(f, m);
+        if (!m->reachable && m->outside && listed && !m->replaced)
+            silent = m;
+        if (!m->reachable && !m->outside && (listed || !m->host[0]))
+            displaced = m;
+    }
+    return !silent || !displaced ||
+           fleet_fail(f,
+                      "no node answers at %s. Nothing was changed. If a new node is starting there, wait until it "
+                      "answers and run this again. Otherwise, list the dead nodes by their IDs, such as %.8s and %.8s",
+                      silent->address, silent->id, displaced->id);
+}
+
 /* No new node gets a role before all have joined. So if one has not joined, this is not a repeated run. */
 static bool check_first_run(struct fleet *f)
 {
@@ -133,7 +160,7 @@ bool casualties_select(struct fleet *f)
     if (selected && !new_nodes && !f->o->empty)
         return fleet_fail(f, "no new node is running at these addresses. To only forget dead nodes, use 'ouro-slots "
                              "remove'");
-    return join_admit(f, members) && (f->n == members || check_first_run(f)) &&
+    return check_reused_addresses(f) && join_admit(f, members) && (f->n == members || check_first_run(f)) &&
            (selected || unknown[0] || select_by_default(f, new_nodes));
 }
 

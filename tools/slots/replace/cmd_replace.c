@@ -61,7 +61,8 @@ static bool find_lost_shards(struct replacement *r)
         new_nodes += m->named;
         can_fix &= m->reachable || m->replica;
         if (!m->reachable && !m->outside && shard_is_lost(member_shard(m)))
-            return fleet_fail(f, "%s belongs to a shard that has no live node. Restart it, or list it too", m->address);
+            return fleet_fail(f, "%s belongs to a shard that has no live node. Restart it, or list its ID %.8s too",
+                              m->address, m->id);
         if (!shard_is_lost(m))
             continue;
         r->lost[r->lost_n++] = m;
