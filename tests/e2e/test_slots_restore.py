@@ -290,6 +290,25 @@ def test_an_append_only_file_is_replayed_to_the_requested_point(make, tmp_path):
     assert not strings(target)
 
 
+def test_a_time_at_which_a_slot_was_moving_is_refused_with_a_usable_one(make, tmp_path):
+    target, usable = make(), "1970-01-01T00:16:40Z"
+
+    def restore(source, destination, *options, code=1):
+        write_aof(tmp_path / "1.aof", "#TS:998", "MSET a 1 {a}2 1", *source)
+        write_aof(tmp_path / "2.aof", "#TS:998", "SET b 1", *destination)
+        return slots("restore", tmp_path, address(target), *options, code=code)
+    slow = ["#TS:1003", "UNLINK a {a}2"], ["#TS:1001", "MSET a 1", "#TS:1003", "MSET {a}2 1", "#TS:1004", "SET a 2"]
+    clocks_differ = ["#TS:1001", "UNLINK a {a}2"], ["#TS:1002", "MSET a 1 {a}2 1"]
+    flushed = ["#TS:1001", "FLUSHALL"], ["#TS:1001", "MSET a 1", "#TS:1002", "FLUSHALL"]
+    for case in (*clocks_differ, "--until", 1001), (*slow, "--until", 1002), (*flushed, "--before-flush"):
+        assert f"Use --until {usable} instead" in restore(*case) and not strings(target)
+    assert "one at a time" in restore(["#TS:1001"], ["MSET a 1"], "--until", 998)
+    restore(*slow, "--until", 1002, "--slots", key_slot("b"), code=0)
+    for second in usable, 1003:
+        restore(*slow, "--until", second, code=0)
+        assert strings(target) == {"0:a": b"1", "0:{a}2": b"1", "0:b": b"1"}
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("victim", ["master", "tool"])
 def test_a_restore_is_completed_after_a_kill_halfway(make, saved, tmp_path, victim):

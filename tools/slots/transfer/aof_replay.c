@@ -9,18 +9,20 @@
 #include <libgen.h>
 #include <signal.h>
 #include <stdlib.h>
+#include <sys/param.h>
 #include <sys/stat.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "archive.h"
 #include "common/durable.h"
+#include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "server/persist/aof_manifest.h"
 #include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 
-enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
+enum { CHUNK = 1 << 20, ALL_DATABASES = -1, RESTORED = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
 
 struct flush {
     uint64_t offset, writes_before;
@@ -59,8 +61,11 @@ static bool copy_failed(struct replay *r, int error)
 static bool rewritten_later(struct replay *r, int64_t time)
 {
     char text[TIME_TEXT_SIZE];
-    return fleet_fail(r->a->f, "%s cannot be restored to a time before %s, when it was rewritten or its timestamps "
-                               "begin; try the file of another node of that shard", r->name, time_text(time, text));
+    return fleet_fail(
+        r->a->f,
+        "%s cannot be restored to a time before %s, when it was rewritten or its timestamps "
+        "begin. Try the file of another node of that shard, or omit it if the shard was added after the requested time",
+        r->name, time_text(time, text));
 }
 
 /* Returns the number of bytes, or -errno. */
@@ -135,6 +140,7 @@ static bool scan_preamble(struct replay *r, const char *path)
         return !fleet_error(r->a->f);
     }
     end_block(r, report.bytes);
+    r->a->first_time = MAX(r->a->first_time, report.ctime_s);
     if (report.foreign)
         progress_warn("%s: keys of unsupported types that are omitted: %" PRIu64, path, report.foreign);
     return ok && (!r->o->until || report.ctime_s <= r->o->until || rewritten_later(r, report.ctime_s));
@@ -146,7 +152,10 @@ static void scan_annotation(struct replay *r, struct bytes line)
     if (!aof_read_timestamp(line, &time))
         return;
     r->reached_time |= r->o->until && time > r->o->until;
-    if (r->reached_time && !r->time && (r->writes || r->flushes_n || !r->whole))
+    bool begins = !r->time && (r->writes || r->flushes_n || !r->whole);
+    if (begins)
+        r->a->first_time = MAX(r->a->first_time, time);
+    if (begins && r->reached_time)
         (void)rewritten_later(r, time);
     r->time = time;
 }
@@ -158,6 +167,45 @@ static void scan_ledger(struct replay *r, struct bytes text)
     if (text.n < prefix || memcmp(text.p, RDB_LEDGER_PREFIX, prefix) != 0)
         return;
     r->block.writes |= cut_add_records(&r->a->cut, r->index, bytes_of(text.p + prefix, text.n - prefix)) > 1;
+}
+
+/* If clocks differ, a moving key can leave one file before --until and arrive in another after it. A departure has its
+ * file in `number`. An arrival has its file in `db`, and the time of its first write in `number`. */
+static void note_moving_keys(struct replay *r, int argc, const struct bytes *argv)
+{
+    if (!r->o->until || r->o->before_flush || r->stream.read || r->time < r->o->until - 1 || r->time > r->o->until + 1)
+        return;
+    bool deletes = bytes_is(argv[0], "del") || bytes_is(argv[0], "unlink");
+    for (int i = 1; deletes && r->time == r->o->until && i < argc; i++)
+        keyset_add(&r->a->departures, 0, argv[i])->number = r->index;
+    for (int i = 1; !deletes && i < argc; i += bytes_is(argv[0], "mset") ? 2 : argc) {
+        struct keyset_item *arrival = keyset_add(&r->a->arrivals, r->index, argv[i]);
+        arrival->number = arrival->number ? arrival->number : r->time;
+    }
+}
+
+void aof_note_restored_key(struct archive *a, struct bytes key)
+{
+    struct keyset_item *departure = keyset_find(&a->departures, 0, key);
+    if (departure)
+        departure->number = RESTORED;
+}
+
+bool aof_check_moving_keys(struct archive *a)
+{
+    for (size_t i = 0; i < a->arrivals.n && !fleet_error(a->f); i++) {
+        const struct keyset_item *to = &a->arrivals.items[i], *from = keyset_find(&a->departures, 0, to->key);
+        unsigned slot = key_slot(to->key);
+        if (!from || from->number == RESTORED || from->number == to->db || to->number <= a->f->o->transfer.until ||
+            (a->selected && !a->selected[slot]))
+            continue;
+        a->has_moving_slot = true;
+        (void)fleet_fail(a->f, "slot %u was moving at that time from %s to %s", slot, a->cuts[from->number].name,
+                         a->cuts[to->db].name);
+    }
+    keyset_clear(&a->departures);
+    keyset_clear(&a->arrivals);
+    return !fleet_error(a->f);
 }
 
 static void scan_command(struct replay *r, int argc, const struct bytes *argv)
@@ -180,6 +228,7 @@ static void scan_command(struct replay *r, int argc, const struct bytes *argv)
     } else if (!bytes_is(argv[0], "ping")) {
         r->block.writes = true;
         r->writes += !r->reached_time;
+        note_moving_keys(r, argc, argv);
     } else if (argc == 2) {
         scan_ledger(r, argv[1]);
     }
@@ -325,6 +374,8 @@ static const bool *choose_flush(struct replay *r)
     if (chosen->time && r->a->flush_time && llabs(chosen->time - r->a->flush_time) > SAME_ACCIDENT_S)
         (void)fleet_fail(r->a->f, "the shards were flushed at different times; restore them one at a time");
     r->a->flush_time = chosen->time;
+    if (!r->a->first_flush_time || chosen->time < r->a->first_flush_time)
+        r->a->first_flush_time = chosen->time;
     r->cut.at = r->cut.limit = chosen->offset;
     return databases;
 }

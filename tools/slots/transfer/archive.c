@@ -27,6 +27,8 @@ void archive_free(struct archive *a)
     keyset_clear(&a->libraries);
     keyset_clear(&a->users);
     keyset_clear(&a->identity);
+    keyset_clear(&a->departures);
+    keyset_clear(&a->arrivals);
     cut_done(&a->cut);
     scratch_remove(&a->scratch);
     arena_done(&a->arena);
@@ -247,6 +249,20 @@ static ssize_t read_file(void *context, void *to, size_t size)
     return fleet_continues(w->a->f) ? n : -EINTR;
 }
 
+static bool slot_is_shared(struct walk *w, int slot)
+{
+    struct archive *a = w->a;
+    const char *first = w->holder[slot]->name, *second = w->file->name;
+    a->has_moving_slot = a->f->o->transfer.until || a->f->o->transfer.before_flush;
+    if (a->has_moving_slot)
+        return fleet_fail(a->f, "%s and %s both have keys of slot %d at that time", first, second, slot);
+    return fleet_fail(a->f,
+                      "%s and %s both have keys of slot %d. They are copies of one shard, come from "
+                      "different backups, or were saved while that slot was moving. To merge them, "
+                      "restore them one at a time",
+                      first, second, slot);
+}
+
 static bool on_record(void *context, const struct record *r)
 {
     struct walk *w = context;
@@ -255,12 +271,12 @@ static bool on_record(void *context, const struct record *r)
         return true;
     if (w->open[r->slot] && keyset_add(&w->seen, r->db, r->key)->number++)
         return true;
-    if (!w->open[r->slot] && w->holder[r->slot] && w->holder[r->slot] != w->file)
-        return fleet_fail(w->a->f, "%s and %s both have keys of slot %d. They are copies of one shard, come from "
-                                   "different backups, or were saved while that slot was moving. To merge them, "
-                                   "restore them one at a time", w->holder[r->slot]->name, w->file->name, r->slot);
+    bool matters = !w->open[r->slot] && (!w->a->selected || w->a->selected[r->slot]);
+    if (matters && w->holder[r->slot] && w->holder[r->slot] != w->file)
+        return slot_is_shared(w, r->slot);
     w->holder[r->slot] = w->file;
     w->a->keys++;
+    aof_note_restored_key(w->a, r->key);
     return !w->visit || w->visit(w->context, r);
 }
 
@@ -329,5 +345,5 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     a->walks++;
     keyset_clear(&w->seen);
     mem_free(w);
-    return ok;
+    return ok && aof_check_moving_keys(a);
 }

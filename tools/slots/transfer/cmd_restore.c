@@ -3,6 +3,7 @@
  * Each step reads the files again, so memory does not grow with the number of keys. A key that already has the right
  * value is not a conflict, which lets an interrupted restore run again without any saved state. */
 #include <inttypes.h>
+#include <sys/param.h>
 
 #include "archive.h"
 #include "common/crc64.h"
@@ -409,6 +410,58 @@ bool restore_lost_slots(struct fleet *f, struct member *const heirs[SLOTS], uint
     return true;
 }
 
+/* Replays the sources up to another time. It leaves the fleet without an error. */
+static bool is_restorable(struct restore *r, int64_t time)
+{
+    struct fleet *f = r->f;
+    const struct options *given = f->o;
+    struct options o = *given;
+    o.transfer.until = time;
+    o.transfer.before_flush = false;
+    f->o = &o;
+    struct archive *a = archive_new(f);
+    a->selected = r->slots;
+    a->is_supplement = r->archive->is_supplement;
+    bool ok = true;
+    for (int i = 0; ok && i < o.nodes_n; i++)
+        ok = archive_add(a, o.nodes[i]);
+    ok = ok && archive_walk(a, "checking", NULL, NULL) && a->keys; /* Two copies of one shard also begin empty. */
+    archive_free(a);
+    f->o = given;
+    f->error[0] = '\0';
+    return ok;
+}
+
+/* Append-only files do not record who owned a slot, so only a replay shows whether a time is usable. Each one is slow,
+ * so the steps double and then halve. A later time could include the accident. Returns 0 if it finds none. */
+static int64_t find_earlier_time(struct restore *r, int64_t unusable)
+{
+    int64_t first = MAX(r->archive->first_time, 1), usable = 0;
+    for (int64_t step = 1; unusable > (usable ? usable + 1 : first) && fleet_continues(r->f); step *= usable ? 1 : 2) {
+        int64_t time = usable ? (usable + unusable) / 2 : MAX(unusable - step, first);
+        *(is_restorable(r, time) ? &usable : &unusable) = time;
+    }
+    return usable;
+}
+
+static bool suggest_earlier_time(struct restore *r)
+{
+    struct fleet *f = r->f;
+    const struct transfer_options *o = &f->o->transfer;
+    char text[TIME_TEXT_SIZE];
+    progress_warn("%s; looking for an earlier time", f->error);
+    f->error[0] = '\0';
+    int64_t time = find_earlier_time(r, o->before_flush ? r->archive->first_flush_time : o->until);
+    if (time)
+        return fleet_fail(f, "a slot was moving at that time. Nothing was changed. Use --until %s instead%s",
+                          time_text(time, text),
+                          o->before_flush ? " of --before-flush, with the files of every master" : "");
+    return fleet_fail(
+        f, "two files share a slot, and no earlier time was found at which they do not. Nothing was changed. "
+           "If they are copies of one shard, omit one. Otherwise, restore them one at a time with "
+           "--keep-existing, starting with the master that owned the slot at that time");
+}
+
 static bool read_sources(struct restore *r)
 {
     const struct options *o = r->f->o;
@@ -419,7 +472,7 @@ static bool read_sources(struct restore *r)
         return fleet_fail(r->f, "found no flush to undo. A rewrite removes it from an append-only file, so try the "
                                 "file of another node of the shard");
     if (!check_until(r->archive, o->transfer.before_flush) || !archive_walk(r->archive, "checking", survey_key, r))
-        return false;
+        return r->archive->has_moving_slot && suggest_earlier_time(r);
     if (!r->keys && (r->selective || o->transfer.before_flush))
         return fleet_fail(r->f, "the source has no %skeys that have not expired", r->selective ? "matching " : "");
     return true;
