@@ -129,6 +129,17 @@ def test_an_error_that_looks_like_a_redirect_is_not_retried(c):
     assert pipeline(c, ["EVAL", script, 1, REMOTE], ["GET", REMOTE]) == ["MOVED 1 127.0.0.1:1", b"1"]
 
 
+def test_no_transaction_or_script_can_change_the_owner_of_a_slot(nodes, c):
+    """A session could not withhold its reply until the ownership map commits, as a normal connection does."""
+    for change in ["ADDSLOTS", 1], ["DELSLOTS", 1], ["SETSLOT", 1, "NODE", nodes[1].id()], ["BUMPEPOCH"]:
+        assert pipeline(c, ["MULTI"], ["INCR", REMOTE], ["CLUSTER", *change], ["EXEC"])[-1].startswith("EXECABORT")
+        for keys in [], [key_on(0)], [REMOTE], [key_on(0), REMOTE]:
+            for call in "redis.call('CLUSTER', unpack(ARGV, 2))", "redis.call(unpack(ARGV))":
+                script = ["EVAL", "return " + call, len(keys), *keys, "CLUSTER", *change]
+                for reply in c.cmd(*script), pipeline(c, ["MULTI"], script, ["EXEC"])[-1][0]:
+                    assert "cluster support disabled" in reply
+
+
 def test_commands_for_one_node_are_rejected(nodes, c):
     for command in (["CLUSTER", "INFO"], ["READONLY"], ["ASKING"], ["CLUSTER", "GATEWAY", 1, "a" * 40]):
         assert c.cmd(*command) == "ERR This instance has cluster support disabled"
