@@ -719,7 +719,7 @@ def test_debug_agrees_with_one_server(connect, raw):
     assert all(b"encoding:" in c.cmd("DEBUG", "OBJECT", key) for key in KEYS)
 
 
-def test_writing_back_a_total_of_maxmemory_lowers_no_limit(cluster, connect):
+def test_writing_back_a_total_of_maxmemory_restores_the_limits_exactly_or_fails(cluster, connect):
     def limits():
         return [int(node.cmd("CONFIG", "GET", "maxmemory")[1]) >> 30 for node in cluster.nodes[:3]]
 
@@ -735,7 +735,7 @@ def test_writing_back_a_total_of_maxmemory_lowers_no_limit(cluster, connect):
         total = read(6)
         assert [write("1gb"), write(total), limits()] == [b"OK", b"OK", [2, 2, 2]]
         write("4gb")
-        assert "add a unit" in str(write(total)) and limits() == [4, 4, 4]
+        assert [write(total), limits(), write("4gb")] == [b"OK", [2, 2, 2], b"OK"]
         cluster.nodes[1].config_set("maxmemory", "7gb")
         total = read(15)
         assert [write(total, "maxmemory-samples", 6), limits()] == [b"OK", [4, 7, 4]]

@@ -193,8 +193,8 @@ static void set_on_all(struct fanout_wait *w, int at, int64_t bytes)
     mem_free(argv);
 }
 
-/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. The client
- * may also mean that number for each node, so taking it for a total must never lower a limit and evict keys. */
+/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. Equal shares
+ * of unequal limits could make the larger nodes evict keys. */
 static void on_limits(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct fanout_wait *w = (struct fanout_wait *)c->wait;
@@ -215,7 +215,7 @@ static void on_limits(struct client *c, const struct fanout_part *parts, size_t 
         classes_reply(&w->wait, BYTES("+OK\r\n"));
     else if (bytes == current.bytes)
         set_on_all(w, at, 0);
-    else if (meant.largest == bytes / meant.masters && meant.largest >= current.largest)
+    else if (meant.largest == bytes / meant.masters)
         set_on_all(w, at, meant.largest);
     else
         wait_fail(&w->wait, "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - this value is an "
