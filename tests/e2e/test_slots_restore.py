@@ -309,6 +309,19 @@ def test_a_time_at_which_a_slot_was_moving_is_refused_with_a_usable_one(make, tm
         assert strings(target) == {"0:a": b"1", "0:{a}2": b"1", "0:b": b"1"}
 
 
+def test_a_copy_that_is_cut_by_clock_skew_is_told_from_the_writes_of_clients(make, tmp_path):
+    target, piece = make(), "RPUSH a" + " x" * 256
+
+    def restore(source, destination, code):
+        write_aof(tmp_path / "1.aof", "#TS:1000", piece, "RPUSH a y", "#TS:1001", *source)
+        write_aof(tmp_path / "2.aof", "#TS:1000", "SET b 1", "#TS:1001", *destination)
+        return slots("restore", tmp_path, address(target), "--until", 1001, "--replace", code=code)
+    assert "Use --until" in restore(["UNLINK a"], [piece, "#TS:1002", "RPUSH a y"], 1)
+    assert "clocks" in restore(["UNLINK a"], [piece, "RPUSH a y", "#TS:1002", "RPUSH a z"], 0)
+    restore(["DEL a", "UNLINK lock c", "#TS:1002", "SET c 1", "UNLINK c"],
+            ["#TS:1002", "MSET a 1", "SET lock 1 PXAT 1003000", "MSET c 1"], 0)
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("victim", ["master", "tool"])
 def test_a_restore_is_completed_after_a_kill_halfway(make, saved, tmp_path, victim):

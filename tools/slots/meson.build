@@ -34,7 +34,7 @@ slots_sources = files(
   'transfer/import_pause.c', 'transfer/import_record.c', 'transfer/import_replay.c', 'transfer/import_retry.c',
   'transfer/import_select.c', 'transfer/import_source.c', 'transfer/import_verify.c', 'transfer/key_reader.c',
   'transfer/import_lists.c', 'transfer/import_stream.c', 'transfer/keyset.c', 'transfer/ledgers.c',
-  'transfer/flush.c', 'transfer/pause.c', 'transfer/pieces.c', 'transfer/target.c',
+  'transfer/flush.c', 'transfer/moving_keys.c', 'transfer/pause.c', 'transfer/pieces.c', 'transfer/target.c',
   '../../server/snapshot/value_copy.c',
   'transfer/loader.c', 'transfer/manifest.c', 'transfer/masters.c', 'transfer/moment.c', 'transfer/records.c',
   'transfer/sender.c', 'transfer/sync_link.c', 'transfer/users.c',

@@ -16,13 +16,12 @@
 
 #include "archive.h"
 #include "common/durable.h"
-#include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "server/persist/aof_manifest.h"
 #include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 
-enum { CHUNK = 1 << 20, ALL_DATABASES = -1, RESTORED = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
+enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
 
 struct flush {
     uint64_t offset, writes_before;
@@ -169,45 +168,6 @@ static void scan_ledger(struct replay *r, struct bytes text)
     r->block.writes |= cut_add_records(&r->a->cut, r->index, bytes_of(text.p + prefix, text.n - prefix)) > 1;
 }
 
-/* If clocks differ, a moving key can leave one file before --until and arrive in another after it. A departure has its
- * file in `number`. An arrival has its file in `db`, and the time of its first write in `number`. */
-static void note_moving_keys(struct replay *r, int argc, const struct bytes *argv)
-{
-    if (!r->o->until || r->o->before_flush || r->stream.read || r->time < r->o->until - 1 || r->time > r->o->until + 1)
-        return;
-    bool deletes = bytes_is(argv[0], "del") || bytes_is(argv[0], "unlink");
-    for (int i = 1; deletes && r->time == r->o->until && i < argc; i++)
-        keyset_add(&r->a->departures, 0, argv[i])->number = r->index;
-    for (int i = 1; !deletes && i < argc; i += bytes_is(argv[0], "mset") ? 2 : argc) {
-        struct keyset_item *arrival = keyset_add(&r->a->arrivals, r->index, argv[i]);
-        arrival->number = arrival->number ? arrival->number : r->time;
-    }
-}
-
-void aof_note_restored_key(struct archive *a, struct bytes key)
-{
-    struct keyset_item *departure = keyset_find(&a->departures, 0, key);
-    if (departure)
-        departure->number = RESTORED;
-}
-
-bool aof_check_moving_keys(struct archive *a)
-{
-    for (size_t i = 0; i < a->arrivals.n && !fleet_error(a->f); i++) {
-        const struct keyset_item *to = &a->arrivals.items[i], *from = keyset_find(&a->departures, 0, to->key);
-        unsigned slot = key_slot(to->key);
-        if (!from || from->number == RESTORED || from->number == to->db || to->number <= a->f->o->transfer.until ||
-            (a->selected && !a->selected[slot]))
-            continue;
-        a->has_moving_slot = true;
-        (void)fleet_fail(a->f, "slot %u was moving at that time from %s to %s", slot, a->cuts[from->number].name,
-                         a->cuts[to->db].name);
-    }
-    keyset_clear(&a->departures);
-    keyset_clear(&a->arrivals);
-    return !fleet_error(a->f);
-}
-
 static void scan_command(struct replay *r, int argc, const struct bytes *argv)
 {
     if (bytes_is(argv[0], "multi") || bytes_is(argv[0], "exec")) {
@@ -228,7 +188,8 @@ static void scan_command(struct replay *r, int argc, const struct bytes *argv)
     } else if (!bytes_is(argv[0], "ping")) {
         r->block.writes = true;
         r->writes += !r->reached_time;
-        note_moving_keys(r, argc, argv);
+        if (r->o->until && !r->o->before_flush && !r->stream.read)
+            moving_keys_note_write(r->a, r->index, r->time, argc, argv);
     } else if (argc == 2) {
         scan_ledger(r, argv[1]);
     }

@@ -27,8 +27,7 @@ void archive_free(struct archive *a)
     keyset_clear(&a->libraries);
     keyset_clear(&a->users);
     keyset_clear(&a->identity);
-    keyset_clear(&a->departures);
-    keyset_clear(&a->arrivals);
+    keyset_clear(&a->moving_keys);
     cut_done(&a->cut);
     scratch_remove(&a->scratch);
     arena_done(&a->arena);
@@ -276,7 +275,7 @@ static bool on_record(void *context, const struct record *r)
         return slot_is_shared(w, r->slot);
     w->holder[r->slot] = w->file;
     w->a->keys++;
-    aof_note_restored_key(w->a, r->key);
+    moving_keys_note_restored(w->a, r->key);
     return !w->visit || w->visit(w->context, r);
 }
 
@@ -345,5 +344,5 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     a->walks++;
     keyset_clear(&w->seen);
     mem_free(w);
-    return ok && aof_check_moving_keys(a);
+    return ok && moving_keys_check(a);
 }

@@ -37,8 +37,8 @@ struct archive {
     int64_t first_flush_time; /* the earliest of those */
     int64_t first_time;       /* from which all append-only files can be restored */
     bool has_moving_slot;     /* A walk has failed because two files share a slot. */
-    /* The keys that append-only files change around --until; see aof_replay.c */
-    struct keyset departures, arrivals;
+    /* The keys that append-only files change around --until */
+    struct keyset moving_keys;
     struct replay *replays[FLEET_MAX]; /* the append-only files that have not been converted yet */
     int replays_n;
     struct cut cut;
@@ -94,9 +94,13 @@ bool aof_add(struct archive *, const char *path, bool is_manifest);
 bool aof_add_stream(struct archive *, const struct stream_file *);
 void aof_forget_all(struct archive *);  /* undoes these two */
 bool aof_convert_all(struct archive *); /* The first walk calls it, because the points depend on each other. */
-/* The walk reports each key that it finds, and then fails if a moving key is in no file at the time of --until. */
-void aof_note_restored_key(struct archive *, struct bytes key);
-bool aof_check_moving_keys(struct archive *);
+
+/* ---- moving_keys.c ---- */
+
+void moving_keys_note_write(struct archive *, int file, int64_t time, int argc, const struct bytes *argv);
+/* The walk reports each key that it finds, and then fails if no file has all of a moving key at the time of --until. */
+void moving_keys_note_restored(struct archive *, struct bytes key);
+bool moving_keys_check(struct archive *);
 
 /* ---- ../archive/ ---- */
 
