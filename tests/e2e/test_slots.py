@@ -255,7 +255,7 @@ class TestPlanAndRun:
         ids = [c.cmd("CLUSTER", "MYID").decode() for c in cluster.connections]
         other = [i for i in ids if i not in move[2:]][0]
         plan.write_text("\n".join(text[:2] + ["move %s %s %s" % (move[1], other, move[3])]) + "\n")
-        assert "make a new plan" in tool("run", plan, code=1)
+        assert "make a new plan; progress has been saved\n" in tool("run", plan, code=1)
         plan.write_text("\n".join(text[:2] + ["move %s %s %s" % (move[1], move[2], "f" * 40)]) + "\n")
         assert "not a reachable master" in tool("run", plan, code=1)
         plan.write_text("nonsense\n")

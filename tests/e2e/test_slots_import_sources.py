@@ -178,6 +178,15 @@ def test_only_the_ends_of_a_large_list_are_fetched_after_it_receives_unknown_ele
         assert "no difference" in cut_over(tool)
 
 
+def test_an_error_that_quotes_a_name_is_not_taken_for_a_failed_login(make):
+    source = make()
+    write(source, [("ACL", "SETUSER", "NOAUTH", "on", ">x"), ("CONFIG", "SET", "requirepass", "secret")])
+    command = "import", address(source), address(source)
+    assert "--source-pass" not in slots(*command, "--source-user", "NOAUTH", "--source-pass", "x", code=1)
+    for login in (), ("--source-pass", "wrong"):
+        assert "--source-pass" in slots(*command, *login, code=1)
+
+
 def test_any_number_of_lists_can_wait_for_their_ends(make):
     source, target, lists = make(), make(), [f"job:{i}" for i in range(300)]
     write(source, [("RPUSH", "other", *lists), *[("RPUSH", key, *(os.urandom(600) for _ in range(8))) for key in lists]])

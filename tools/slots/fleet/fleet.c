@@ -40,12 +40,14 @@ void fleet_free(struct fleet *f)
     mem_free(f);
 }
 
-bool fleet_fail(struct fleet *f, const char *format, ...)
+bool fleet_fail_as(struct fleet *f, enum failure_kind kind, const char *format, ...)
 {
+    if (f->error[0])
+        return false;
+    f->failure = kind;
     va_list args;
     va_start(args, format);
-    if (!f->error[0])
-        (void)vsnprintf(f->error, sizeof(f->error), format, args);
+    (void)vsnprintf(f->error, sizeof(f->error), format, args);
     va_end(args);
     printable(f->error);
     return false;

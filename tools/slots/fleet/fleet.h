@@ -55,6 +55,9 @@ struct slot_mark {
     struct member *at, *peer; /* `peer` is the current master of the other shard, or NULL if it is unknown. */
 };
 
+/* The failures that callers treat differently. They must not search the text, which can contain users' names. */
+enum failure_kind { FAILURE_OTHER, FAILURE_LOGIN, FAILURE_OUTDATED_PLAN, FAILURE_FUNCTION_EXISTS };
+
 struct fleet {
     const struct options *o;
     struct dialer dialer;
@@ -71,6 +74,7 @@ struct fleet {
     } absence;
     bool advancing; /* The pending condition needs only time, as for a full sync. */
     char error[900], pending[640];
+    enum failure_kind failure; /* of `error`, if that is set */
     bool interrupted; /* `error` reports a signal. */
     bool recovering;  /* Nodes may join although the cluster is down. */
     bool ignores_state; /* CLUSTER INFO is not read, so the user needs no permission for it. */
@@ -95,6 +99,7 @@ bool member_do(struct member *, const char *format, ...);         /* A failure i
 struct reply *member_reply(struct member *);                      /* of a command that was sent to `c` */
 bool member_failed(struct member *);                              /* makes its `error` the fleet's; returns false */
 bool member_replied(const struct member *, const char *code);     /* whether its `error` has this code */
+bool member_needs_login(const struct member *);                   /* The password is missing or wrong. */
 /* Sets `error` to a finding of our own, which has no code. It returns false. */
 bool member_set_error(struct member *, const char *format, ...) PRINTF_LIKE(2);
 void member_set_fault(struct member *, const struct fault *);
@@ -126,8 +131,10 @@ void member_probe(struct member *);
 
 struct fleet *fleet_new(const struct options *);
 void fleet_free(struct fleet *);
-bool fleet_fail(struct fleet *, const char *format, ...) PRINTF_LIKE(2); /* keeps the first error; returns false */
-const char *fleet_error(const struct fleet *);                           /* NULL if there is none */
+/* These keep the first error, and return false. */
+bool fleet_fail_as(struct fleet *, enum failure_kind, const char *format, ...) PRINTF_LIKE(3);
+#define fleet_fail(f, ...) fleet_fail_as(f, FAILURE_OTHER, __VA_ARGS__)
+const char *fleet_error(const struct fleet *); /* NULL if there is none */
 
 /* Connects to the node that the options name, which becomes members[0], and discovers the others. */
 bool fleet_open(struct fleet *);

@@ -34,6 +34,11 @@ bool member_replied(const struct member *m, const char *code)
     return strcmp(m->code, code) == 0;
 }
 
+bool member_needs_login(const struct member *m)
+{
+    return member_replied(m, "NOAUTH") || member_replied(m, "WRONGPASS");
+}
+
 struct remote *member_connect(struct member *m)
 {
     struct remote *c =
@@ -149,7 +154,7 @@ int member_index(const struct member *m)
 
 bool member_failed(struct member *m)
 {
-    return fleet_fail(m->fleet, "%s", m->error);
+    return fleet_fail_as(m->fleet, member_needs_login(m) ? FAILURE_LOGIN : FAILURE_OTHER, "%s", m->error);
 }
 
 void member_set_timeout(struct member *m, int seconds)

@@ -71,13 +71,15 @@ static struct member *shard_of(const struct fleet *f, const char *id)
 static bool check_move(struct fleet *f, const struct planned_move *planned, const struct transfer *t)
 {
     if (!t->to || !t->to->reachable || t->to->replica)
-        return fleet_fail(f,
-                          "the target of slot %d, %s, is not a reachable master; make a new plan or restore the node",
-                          t->slot, planned->to);
+        return fleet_fail_as(
+            f, FAILURE_OUTDATED_PLAN,
+            "the target of slot %d, %s, is not a reachable master; make a new plan or restore the node", t->slot,
+            planned->to);
     if (f->owner[t->slot] == t->to)
         return true;
     if (f->owner[t->slot] != t->from || (!t->from && strcmp(planned->from, "-") != 0))
-        return fleet_fail(f, "slot %d is no longer owned by %s; make a new plan", t->slot, planned->from);
+        return fleet_fail_as(f, FAILURE_OUTDATED_PLAN, "slot %d is no longer owned by %s; make a new plan", t->slot,
+                             planned->from);
     if (t->from && !t->from->reachable)
         return member_failed(t->from);
     for (int i = 0; i < f->marks_n; i++) {
@@ -128,7 +130,7 @@ static int work_off(struct running *r)
     report(r, failed ? "failed" : r->left ? "stopped" : "done");
     if (failed)
         return complain("%s; progress has been saved%s", f->error,
-                        strstr(f->error, "make a new plan") ? "" : ", run the command again to resume");
+                        f->failure == FAILURE_OUTDATED_PLAN ? "" : ", run the command again to resume");
     if (r->left)
         progress_step("stopped; run the command again to resume");
     return 0;

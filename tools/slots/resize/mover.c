@@ -208,8 +208,9 @@ static bool move_round(struct mover *v, const struct transfer *list, int n, bool
     if (postponed_n == 0 || !fleet_continues(f))
         return false;
     if (v->done == done)
-        return fleet_fail(f, "slot %d is its master's last slot, and no other can arrive first; make a new plan",
-                          postponed[0]);
+        return fleet_fail_as(f, FAILURE_OUTDATED_PLAN,
+                             "slot %d is its master's last slot, and no other can arrive first; make a new plan",
+                             postponed[0]);
     return fleet_wait(f, f->o->wait_s, fleet_agrees, NULL);
 }
 
@@ -245,9 +246,10 @@ static bool resumes_after_failover(struct mover *v, struct transfer *list, int n
     if (!fleet_error(f) || f->interrupted)
         return false;
     memcpy(cause, f->error, sizeof(cause));
+    enum failure_kind kind = f->failure;
     f->error[0] = '\0';
     if (!fleet_wait_at_most(f, fleet_patience(f), has_settled, NULL) || !follow_shards(v, list, n, moved))
-        return fleet_fail(f, "%s", cause);
+        return fleet_fail_as(f, kind, "%s", cause);
     progress_step("Continue with the new masters after a failover");
     return true;
 }

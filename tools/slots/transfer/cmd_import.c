@@ -275,6 +275,12 @@ static const char *next_step(const struct import *im)
                  "hours, or until you run CLIENT UNPAUSE on its masters.";
 }
 
+/* A master that was found through a Sentinel only makes a wait time out. */
+static bool needs_login(const struct fleet *f)
+{
+    return f->failure == FAILURE_LOGIN || (f->owner[0] && !f->owner[0]->reachable && member_needs_login(f->owner[0]));
+}
+
 static int finish(struct import *im, enum outcome outcome)
 {
     const char *error = fleet_error(im->target) ? fleet_error(im->target) : fleet_error(im->source);
@@ -283,7 +289,7 @@ static int finish(struct import *im, enum outcome outcome)
         (void)buf_append_str(&text, progress_interrupted() ? "interrupted" : error);
         if (outcome == CHANGED)
             (void)buf_append_str(&text, ". The target is incomplete, so keep using the source and import again");
-        else if (!fleet_error(im->target) && (strstr(error, "NOAUTH") || strstr(error, "WRONGPASS")))
+        else if (!fleet_error(im->target) && needs_login(im->source))
             (void)buf_append_str(&text, " Give the source's password with --source-pass or OURO_SOURCE_AUTH");
         if (outcome == CHANGED && flush_undo_command()[0])
             (void)buf_printf(&text, ". To get the target's earlier keys back, run: %s", flush_undo_command());

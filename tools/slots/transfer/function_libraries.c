@@ -88,12 +88,23 @@ bool libraries_match(struct fleet *f, const struct keyset *set)
     return !fleet_error(f);
 }
 
+/* Other errors can quote the library's code, so this matches from the start of the reply, which follows the address. */
+static bool replied_that_exists(const struct member *m, const char *what)
+{
+    char subject[16];
+    int end = 0;
+    return sscanf(m->error, "%*s ERR %15s %*s already exists%n", subject, &end) == 1 && end &&
+           strcmp(subject, what) == 0;
+}
+
 static bool load(struct member *m, const struct keyset_item *library, bool replace)
 {
     struct bytes name = library->key, code = library->text;
-    return member_try(m, replace ? "FUNCTION LOAD REPLACE %b" : "FUNCTION LOAD %b", code.p, code.n) ||
-           (strstr(m->error, "ERR Library") && strstr(m->error, "already exists")) ||
-           fleet_fail(m->fleet, "cannot load the function library %.*s: %s", (int)name.n, name.p, m->error);
+    if (member_try(m, replace ? "FUNCTION LOAD REPLACE %b" : "FUNCTION LOAD %b", code.p, code.n) ||
+        replied_that_exists(m, "Library"))
+        return true;
+    return fleet_fail_as(m->fleet, replied_that_exists(m, "Function") ? FAILURE_FUNCTION_EXISTS : FAILURE_OTHER,
+                         "cannot load the function library %.*s: %s", (int)name.n, name.p, m->error);
 }
 
 bool libraries_load(struct fleet *f, const struct keyset *set, bool replace)

@@ -264,7 +264,7 @@ bool import_libraries(struct import *im, bool may_defer)
     struct keyset current = { 0 };
     im->libraries_changed = false;
     if (libraries_collect(im->source, &current) && (!may_defer || libraries_are_everywhere(im->source, &current)) &&
-        !write_libraries(im, &current) && may_defer && strstr(im->target->error, "already exists"))
+        !write_libraries(im, &current) && may_defer && im->target->failure == FAILURE_FUNCTION_EXISTS)
         im->target->error[0] = '\0'; /* A slot migration in the target has brought an old library back. */
     keyset_clear(&current);
     return import_continues(im);
