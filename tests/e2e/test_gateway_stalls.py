@@ -17,6 +17,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 ARGS = ["--cluster-node-timeout", 120_000, "--gateway-timeout", 240_000]
 A, B, C = (key_on(shard) for shard in range(3))
 X, Y = (key_on(shard, "unrelated") for shard in range(2))
+PING = 0    # on the cluster bus
 LIST_KEYS = "local n = #redis.call('KEYS', 'key:*') "
 INCR_ALL = "local n for _, key in ipairs(ARGV) do n = redis.call('INCR', key) end return n"
 
@@ -40,6 +41,11 @@ def migrating_keys(node):
         yield
     finally:
         assert node.cmd("CLUSTER", "SETSLOT", key_slot(C), "STABLE") == b"OK"
+
+
+def open_slot(source, target, key):
+    assert target.cmd("CLUSTER", "SETSLOT", key_slot(key), "IMPORTING", source.id()) == b"OK"
+    assert source.cmd("CLUSTER", "SETSLOT", key_slot(key), "MIGRATING", target.id()) == b"OK"
 
 
 def begin(home, *commands):
@@ -117,19 +123,15 @@ def test_a_tool_that_opens_several_slots_does_not_deadlock_with_a_script(strong)
         def migrate(source, key):
             assert source.cmd("MIGRATE", "127.0.0.1", target.port, key, 0, 60_000) == b"OK"
 
-        def open_slot(source, key):
-            assert target.cmd("CLUSTER", "SETSLOT", key_slot(key), "IMPORTING", source.id()) == b"OK"
-            assert source.cmd("CLUSTER", "SETSLOT", key_slot(key), "MIGRATING", target.id()) == b"OK"
-
         with first.gateway(timeout=60) as c:
             for db in 0, 1:
                 assert c.cmd("SELECT", db) == c.cmd("MSET", C, 5, *(w for key in others for w in (key, 1))) == b"OK"
-            open_slot(last, C)
+            open_slot(last, target, C)
             if not strong:      # Strong mode never splits a slot.
                 migrate(last, C)
             client = begin(first, ["EVAL", INCR_ALL, 1, A, A, others[0], C])
             wait_until(lambda: first.cmd("DBSIZE"), 30)
-            open_slot(first, A)
+            open_slot(first, target, A)
             for source, key in (first, A), (last, C):
                 with source.raw(timeout=30) as tool:
                     for found in tool.cmd("CLUSTER", "GETKEYSINSLOT", key_slot(key), 10):
@@ -139,6 +141,33 @@ def test_a_tool_that_opens_several_slots_does_not_deadlock_with_a_script(strong)
             assert result(client) == 6
             assert c.cmd("EXISTS", *others) == len(others)
         assert [target.cmd("GET", A), target.cmd("GET", others[0]), target.cmd("DBSIZE")] == [b"1", b"2", 252]
+
+
+def test_a_migration_that_the_source_is_finishing_cannot_be_canceled():
+    with gateway_cluster(args=ARGS) as cluster, cluster.nodes[0].raw() as tool, contextlib.ExitStack() as stack:
+        first, target, source = cluster.nodes
+        changes = ["STABLE"], ["NODE", source.id()], ["MIGRATING", first.id()]
+
+        def assert_rejects_changes():
+            for change in changes:
+                assert "TRYAGAIN" in str(source.cmd("CLUSTER", "SETSLOT", key_slot(C), *change))
+
+        assert source.cmd("SET", C, 5) == b"OK"
+        open_slot(source, target, C)
+        client = begin(first, ["EVAL", INCR_ALL, 1, A, A, C])
+        wait_until(lambda: first.cmd("DBSIZE"), 30)
+        open_slot(first, target, A)
+        with paused(target):
+            tool.send(encode(["CLUSTER", "COUNTKEYSINSLOT", key_slot(A)]))
+            wait_until(lambda: b"cmd=restore" in target.cmd("CLIENT", "LIST"), 30)
+            assert_rejects_changes()
+            stack.enter_context(frozen(first))      # Without either vote, the target cannot commit the assignment.
+            assert source.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", PING) == b"OK"
+        wait_until(lambda: b"cmd=cluster|setslot" in target.cmd("CLIENT", "LIST"), 30)
+        assert_rejects_changes()
+        assert source.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", -1) == b"OK"
+        stack.close()
+        assert [result(client), target.cmd("GET", C), source.cmd("DBSIZE")] == [6, b"6", 0]
 
 
 def test_requests_behind_a_stuck_transaction_neither_hold_nor_reserve_other_slots(cluster, c):

@@ -175,8 +175,9 @@ usec_t slot_durability_turn(struct slot_jobs *); /* returns when to call it agai
 
 /* ---- slot_finish.c ---- */
 void slot_finish_turn(struct slot_jobs *);
-void slot_finish_postpone(struct slot_jobs *);                     /* A tool is still moving keys. */
-bool slot_finish_assigns(const struct slot_jobs *, unsigned slot); /* The target has been told to take the slot. */
+void slot_finish_postpone(struct slot_jobs *); /* A tool is still moving keys. */
+/* Whether this SETSLOT would strand the keys that this node is moving, by closing or redirecting their slot. */
+bool slot_finish_rejects(const struct slot_jobs *, const struct cluster_command *);
 
 /* ---- slot_classic.c ---- */
 usec_t slot_classic_turn(struct slot_jobs *); /* returns when to call it again */

@@ -239,9 +239,8 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     const struct cluster *machine = machine_of(c->node);
     bool changes = cluster_setslot_changes_shard(machine, cmd);
     effect_none(c);
-    bool keeps_slot = cmd->kind == CLUSTER_SETSLOT_STABLE || bytes_is(cmd->name, cluster_myid(machine));
-    if (changes && keeps_slot && slot_finish_assigns(slot_jobs_of(c->node), (unsigned)cmd->slot))
-        return reply_error(c, "TRYAGAIN The slot is being assigned to the target of its migration");
+    if (changes && slot_finish_rejects(slot_jobs_of(c->node), cmd))
+        return reply_error(c, "TRYAGAIN This node is finishing the migration of the slot");
     if (changes && call_may_block(c) && moves_must_wait(c->node) && !replicas_agree(c, cmd, timeout_ms))
         return;
     struct setslot_wait *k = wait_of(c->client, &for_replicas);

@@ -55,10 +55,12 @@ static bool is_current(const struct slot_jobs *j, struct cluster_node_view *ret_
     return memcmp(ret_target->name, j->finish.target, CLUSTER_NAME) == 0 && now_of(j) < j->finish.expires_at;
 }
 
-bool slot_finish_assigns(const struct slot_jobs *j, unsigned slot)
+bool slot_finish_rejects(const struct slot_jobs *j, const struct cluster_command *setslot)
 {
     struct cluster_node_view target;
-    return j->finish.link && j->finish.slot == slot && j->finish.stage == FINISH_ASSIGNING && is_current(j, &target);
+    if (!j->finish.link || j->finish.slot != (unsigned)setslot->slot || j->finish.stage == FINISH_OPENING)
+        return false;
+    return is_current(j, &target) && (setslot->kind == CLUSTER_SETSLOT_STABLE || !bytes_is(setslot->name, target.name));
 }
 
 /* ---- requests ---- */
