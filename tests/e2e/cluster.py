@@ -145,6 +145,7 @@ class Cluster:
         for node in self.nodes[masters:]:
             wait_until(node.in_sync, 30, what="the replica is in sync")
         self.wait_ok()
+        self.wait_map()
         return self
 
     def master_of(self, replica):
@@ -193,8 +194,10 @@ class Cluster:
     def wait_map(self, nodes=None):
         """Waits until the nodes have an ownership map, unless one of them cannot use it."""
         def settled():
-            states = {n.cluster_info().get("cluster_ownership_map_status") for n in nodes or self.alive()}
-            return states == {"active"} or states & {None, "no-cluster"}
+            infos = [n.cluster_info() for n in nodes or self.alive()]
+            states = {info.get("cluster_ownership_map_status") for info in infos}
+            # The status "no-cluster" lasts until the first cron run after a node has joined.
+            return states == {"active"} or None in states or any(info["cluster_known_nodes"] == "1" for info in infos)
         wait_until(settled, 30, what="the nodes have an ownership map")
 
     def by_port(self, port):

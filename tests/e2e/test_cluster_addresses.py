@@ -50,6 +50,7 @@ def form(c, programs, masters, args=lambda node: [], env=None):
         assert node.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
         wait_until(node.in_sync, 30)
     c.wait_ok()
+    c.wait_map()
     write(c.nodes[0], "b", "before")
     return c.nodes
 

@@ -42,6 +42,7 @@ def make(program):
         for node in c.nodes[masters:]:
             wait_until(node.in_sync, 30, what="the replica is in sync")
         c.wait_ok()
+        c.wait_map()
         return c
     yield cluster
     for c in made:

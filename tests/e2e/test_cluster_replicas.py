@@ -132,6 +132,7 @@ def test_a_replica_records_a_migration_to_a_node_that_it_has_not_heard_of(ending
         wait_until(lambda: all(n.cmd("CLUSTER", "INFO").startswith(b"cluster_state:ok") for n in (source, replica)))
         assert replica.cmd("CLUSTER", "REPLICATE", source.id()) == b"OK"
         wait_until(replica.in_sync, 30, what="the replica is in sync")
+        cluster.wait_map([source, replica])
         assert replica.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", pong) == b"OK"
         assert source.cmd("CLUSTER", "MEET", "127.0.0.1", target.port, target.bus_port) == b"OK"
         wait_until(lambda: target.id() in source.nodes(), what="the source knows the target")

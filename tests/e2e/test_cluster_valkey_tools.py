@@ -26,6 +26,7 @@ def join(c, pairs):
         wait_until(c.nodes[replica].in_sync, 30)
         wait_until(lambda r=c.nodes[replica], m=c.nodes[master]: m.nodes()[r.id()]["flags"] == ["slave"], 30)
     c.wait_ok()
+    c.wait_map()
     return c.nodes
 
 

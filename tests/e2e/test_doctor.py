@@ -417,6 +417,7 @@ def test_a_cluster_misses_a_replica_that_died():
         cluster.wait_ok()
         assert replica.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
         cluster.wait_ok()
+        cluster.wait_map()
         wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
         wait_for_a_full_check(hurry(master))
         replica_id, replica.may_die = replica.id(), True
@@ -440,6 +441,7 @@ def test_a_cluster(start):
             assert node.cmd("CLUSTER", "REPLICATE", full.id()) == b"OK"
         cluster.wait_ok()
         wait_until(lambda: all(node.in_sync() for node in replicas), what="the replicas are in sync")
+        cluster.wait_map()
         wait_for_a_full_check(full)
 
         finding = found(full, "no-replica")

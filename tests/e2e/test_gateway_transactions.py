@@ -396,6 +396,7 @@ def test_a_full_sync_and_a_snapshot_in_the_middle_of_a_borrowed_command(method):
         assert replica.cmd("CLUSTER", "REPLICATE", destination.id()) == b"OK"
         wait_until(replica.in_sync, 30, what="the replica is in sync")
         replace_master(destination, replica)
+        wait_until(lambda: replica.me()["slots"], 30, what="the replica has the slots")
         for node in home, source:
             save(node, "BGSAVE")
             kill(node)

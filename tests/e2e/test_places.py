@@ -53,6 +53,7 @@ def test_a_shard_without_its_witnesses_holds_no_elections_and_gets_working_advic
         for leader, follower in zip(cluster.nodes, cluster.nodes[3:]):
             wait_serving(leader, follower)
         cluster.wait_ok()
+        cluster.wait_map()
         for node in master, replica:
             wait_until(lambda: node.info("replication")["strong_witnesses"] == "3/3", 30)
         data = fill(cluster, tags=10)

@@ -230,6 +230,7 @@ def test_words_of_cluster_masters(start):
         wait_until(lambda: b"cluster_state:ok" in r.cmd("CLUSTER", "INFO") and
                    r.cmd("CLUSTER", "REPLICATE", m.cmd("CLUSTER", "MYID")) == b"OK")
         linked(nodes[1])
+        wait_until(lambda: all(b"map_status:active" in c.cmd("CLUSTER", "INFO") for c in (m, r)), 30)
         for i in range(100):
             wait_until(lambda: m.cmd("SET", "{a}%d" % i, i) == b"OK")
         m.cmd("SET", "b", 1)

@@ -232,6 +232,7 @@ def test_a_backup_whose_master_fails_halfway_is_incomplete_and_can_be_repeated(m
         assert replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
         assert master.address in tool.stdout.read() and tool.wait() == 1
     assert "incomplete" in slots("restore", tmp_path / "backup", address(target), code=1)
+    wait_until(lambda: replica.me()["slots"], 30, what="the replica has the slots")
     slots("backup", replica.address, tmp_path / "backup")
     slots("restore", tmp_path / "backup", address(target))
     assert contents(target) == expected
