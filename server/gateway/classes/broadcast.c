@@ -193,8 +193,8 @@ static void set_on_all(struct fanout_wait *w, int at, int64_t bytes)
     mem_free(argv);
 }
 
-/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. Equal shares
- * of unequal limits could make the larger nodes evict keys. */
+/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. Equal
+ * shares of unequal limits could make the larger nodes evict keys. */
 static void on_limits(struct client *c, const struct fanout_part *parts, size_t n)
 {
     struct fanout_wait *w = (struct fanout_wait *)c->wait;
