@@ -307,7 +307,7 @@ static void check_imports(struct map_checks *k, int node)
         return;
     bool is_below = !ownership_reaches_floor(c) && k->may_lack >> node & 1;
     /* Without keys and a position, its files cannot show that clients have deleted the import. */
-    bool is_blank = c->repl.lineage == CLUSTER_NO_LINEAGE && is_below;
+    bool is_blank = c->repl.lineage && c->repl.floor_offset < 0 && is_below;
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
         if (is_below && owner_in(k, k->newest, key) == line && x->head && has(k, node, x->head) &&
