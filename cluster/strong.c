@@ -63,6 +63,8 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
         c->left_incarnation = c->repl.incarnation;
         follow_master(c, false);
     } else if (!c->me->master || (c->repl.link_up && !before->link_up && !c->me->master->master)) {
+        if (c->master_changed_shard)
+            save_durable(c);
         c->master_changed_shard = false; /* it is a master, or replication has accepted its master */
     }
 }

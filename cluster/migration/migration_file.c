@@ -3,6 +3,7 @@
  *   migration <flags>,<name>,<peer>,<peer's shard or nothing>,<ranges>
  *   whole <a slot in cluster.whole>
  *   left <the strong mode incarnation that this node had in its previous shard, in decimal>
+ *   masterMoved 1, if this member's master has joined another shard
  *
  * The flags are e (export) or i (import), c (classic) and d (the import may have succeeded). */
 #include "cluster/migration/migration_file.h"
@@ -30,6 +31,8 @@ void cluster_jobs_write(const struct cluster *c, struct buf *b)
 {
     if (c->left_incarnation) /* a crash may come after the save of nodes.conf, but before that of strong.conf */
         (void)buf_printf(b, "vars left %" PRIu64 "\n", c->left_incarnation);
+    if (c->master_changed_shard && c->me->master && c->strong_shard.id) /* The saved shard ID is already the new one. */
+        (void)buf_append_str(b, "vars masterMoved 1\n");
     for (size_t i = 0; i < c->migrating.n; i++)
         if (bit_get(c->whole, c->migrating.v[i].slot))
             (void)buf_printf(b, "vars whole %u\n", c->migrating.v[i].slot);
@@ -87,6 +90,7 @@ bool cluster_jobs_read(struct cluster *c, struct bytes name, struct bytes value)
         return read_job(c, value);
     if (bytes_eq(name, BYTES("left")))
         return num_parse_u64(value, &c->left_incarnation);
+    c->master_changed_shard |= bytes_eq(name, BYTES("masterMoved"));
     if (!bytes_eq(name, BYTES("whole")))
         return true;
     if (!num_parse_u64(value, &slot) || slot >= CLUSTER_SLOTS)
