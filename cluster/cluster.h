@@ -509,6 +509,7 @@ struct cluster_node_view {
     uint16_t port, tls_port, bus_port;
     unsigned flags;
     const struct cluster_node *master; /* of a replica; NULL = unknown */
+    const struct cluster_node *replaces; /* its former master, until its takeover is committed; or NULL */
     unsigned slots;                    /* how many it owns */
     unsigned replicas;                 /* how many it has */
     int64_t offset;                    /* replication offset, as it last said */

@@ -57,6 +57,12 @@ const struct cluster_node *cluster_replica(const struct cluster *c, const struct
     return NULL;
 }
 
+static const struct cluster_node *replaced_by(const struct cluster *c, const struct cluster_node *n)
+{
+    bool takes_over = n == c->me ? c->ownership.takeover : n->ownership.said.flags & NOTE_TAKEOVER;
+    return takes_over && !n->master && !n->n_slots ? claims_shard_owner(c, n) : NULL;
+}
+
 void cluster_view(const struct cluster *c, const struct cluster_node *n, struct cluster_node_view *v)
 {
     bool me = n == c->me, lost = node_is(n, CLUSTER_NODE_NOADDR);
@@ -72,6 +78,7 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .bus_port = lost ? 0 : n->bus_port,
         .flags = n->flags,
         .master = n->master,
+        .replaces = replaced_by(c, n),
         .slots = n->n_slots,
         .replicas = n->n_replicas,
         .offset = me ? c->repl.offset : n->offset,
@@ -184,12 +191,15 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
     FIELD("total_cluster_links_buffer_limit_exceeded", NUM, ONE, "Links closed by cluster-link-sendbuf-limit",
           c->limit_exceeded);
     if (c->config.ownership_map || c->ownership.live) {
-        const char *why_none = c->ownership.why_none ? c->ownership.why_none : "waiting";
+        const char *why_none = c->ownership.live ? NULL : founding_obstacle(c);
         FIELD("cluster_ownership_map_version", NUM, ONE, "Version of the ownership map, or 0 without one",
               cluster_map_version(c));
         FIELD("cluster_ownership_map_status", TEXT, ONE, "`active`, or the reason why there is no ownership map",
-              c->ownership.live ? "active" : why_none);
+              c->ownership.live ? "active" : why_none ? why_none : "waiting");
     }
+    if (replaced_by(c, c->me))
+        FIELD("cluster_takeover_of", TEXT, ONE, "ID of the master that this node replaces, until that is committed",
+              replaced_by(c, c->me)->name);
 }
 
 static void add_once(struct buf *addresses, const char *ip)

@@ -233,7 +233,6 @@ void ownership_leave(struct cluster *c)
     if (!o->map->ended) /* A later version may have given those slots to this shard. */
         c->departures = (struct departures){ 0 };
     memset(c->imported, 0, WIRE_SLOTS);
-    o->why_none = NULL;
     o->left = (struct ownership_left){ o->map->id, o->map->version };
     o->live = o->must_end = false;
     o->term = 0;

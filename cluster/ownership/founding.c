@@ -85,8 +85,7 @@ bool cluster_map_is_blocked(const struct cluster *c)
     return blocked && !c->ownership.live;
 }
 
-/* Returns what keeps this node from announcing its table, or NULL. */
-static const char *obstacle(const struct cluster *c)
+const char *founding_obstacle(const struct cluster *c)
 {
     if (cluster_map_is_blocked(c))
         return "unsupported-node";
@@ -131,9 +130,8 @@ static void try_founding(struct cluster *c)
     struct ownership *o = &c->ownership;
     struct cluster_range first;
     const struct cluster_node *founder;
-    o->why_none = obstacle(c);
     buf_clear(&c->text);
-    if (!o->why_none)
+    if (!founding_obstacle(c))
         write_table(c, false, &c->text);
     uint64_t digest = c->text.n ? crc64(0, buf_bytes(&c->text)) | 1 : 0;
     o->agreed_since = digest == o->digest ? o->agreed_since : 0;

@@ -97,7 +97,6 @@ struct ownership {
     struct ownership_strong strong;
     uint64_t digest;
     msec_t agreed_since; /* the founder has seen `digest` on all nodes since then, or 0 */
-    const char *why_none;
 };
 
 /* ---- notes.c ---- */
@@ -148,6 +147,7 @@ bool ownership_member_may_read(const struct cluster *, unsigned slot);
 
 /* ---- founding.c, orders.c, handoff.c ---- */
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
+const char *founding_obstacle(const struct cluster *); /* what keeps this node from announcing its table, or NULL */
 void ownership_cron(struct cluster *);
 void order_slot(struct cluster *, unsigned slot, bool take);
 void order_takeover(struct cluster *);

@@ -157,9 +157,9 @@ static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
         *node = (struct health_node){
             .host = v->ip[0] || i != k->myself ? v->ip : "127.0.0.1",
             .zone = v->zone,
-            .replica = v->flags & CLUSTER_NODE_REPLICA,
+            .replica = v->flags & CLUSTER_NODE_REPLICA || v->replaces,
             .no_failover = v->flags & CLUSTER_NODE_NOFAILOVER,
-            .master = index_of(k, c, v->master),
+            .master = index_of(k, c, v->replaces ? v->replaces : v->master),
             .slots = v->slots,
             .symptoms = peer_symptoms(c, v),
         };

@@ -201,3 +201,20 @@ def test_a_dead_replica_is_replaced_outside_a_cluster(start, monitored, strong):
         assert not monitored or dead.port not in [x["port"] for x in sentinel.redis().sentinel_slaves("m")]
         kill(master)
         assert "promote" in slots("replace", first if monitored else new.address, code=1)
+
+
+@pytest.mark.parametrize("begun", [False, True], ids=["at once", "after one takeover"])
+def test_the_replicas_take_over_after_the_loss_of_all_masters(tmp_path, begun):
+    with Cluster(6, args=["--cluster-replica-no-failover", "yes"]) as c:
+        data = fill(form(c, 1))
+        synced(c)
+        kill(*[node for node in c.nodes if node.is_master()])
+        seed = c.alive()[0]
+        if begun:  # It cannot be committed until a second shard has a master.
+            assert seed.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        plan = slots("status", seed.address, code=1)
+        assert "--takeover" in plan and "--empty" not in plan
+        slots("backup", seed.address, tmp_path / "survivors", "--allow-partial")
+        slots("replace", seed.address, "--takeover", "--wait", 20)
+        c.wait_ok()
+        check(c, data)

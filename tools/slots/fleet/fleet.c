@@ -282,6 +282,13 @@ void fleet_refresh(struct fleet *f)
     for (int s = 0; s < SLOTS; s++)
         if (f->owner[s])
             f->owner[s]->slots++;
+    EACH_MEMBER(f, m) {
+        struct member *former = m->takeover_of[0] && !m->slots ? fleet_by_id(f, m->takeover_of) : NULL;
+        if (former && former->slots && !former->reachable) {
+            m->replica = true;
+            m->master = former;
+        }
+    }
     for (int i = 0; i < f->marks_n; i++)
         if (f->marks[i].peer)
             f->marks[i].peer = member_shard(f->marks[i].peer);

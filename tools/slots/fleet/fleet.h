@@ -32,7 +32,8 @@ struct member {
     bool replaced; /* A node with another ID answers at its address. */
     bool failing;  /* Some node flags it as failed or possibly failed. */
     bool replica, state_ok;
-    bool awaits_map; /* it expects an ownership map soon */
+    bool awaits_map;                /* it expects an ownership map soon */
+    char takeover_of[NODE_ID_SIZE]; /* It counts as a replica of this dead master until its takeover is committed. */
     struct member *master; /* NULL for a master, or if the master is unknown */
     int slots, claimed;    /* the slots that it owns, and those that it believes it owns */
     int peers;             /* the number of other nodes that it knows */

@@ -213,6 +213,7 @@ static bool take_state(struct member *m)
     bool received = r != NULL;
     m->state_ok = received && info_is(r->str, "cluster_state", "ok");
     m->awaits_map = received && info_is(r->str, "cluster_ownership_map_status", "waiting");
+    info_copy(received ? r->str : "", "cluster_takeover_of", m->takeover_of, sizeof(m->takeover_of));
     reply_free(r);
     return received;
 }

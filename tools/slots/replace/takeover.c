@@ -12,7 +12,7 @@ static bool is_stopped(const struct member *m)
 
 static double offset_of(const struct member *m)
 {
-    return info_number(m->info, m->replica ? "slave_repl_offset" : "master_repl_offset");
+    return info_number(m->info, m->replica && !m->takeover_of[0] ? "slave_repl_offset" : "master_repl_offset");
 }
 
 static bool is_strong(const struct member *m)
@@ -23,6 +23,8 @@ static bool is_strong(const struct member *m)
 /* A replica outside strong mode would end the shard's guarantees, so it is the last resort. */
 static bool is_better(const struct member *a, const struct member *b)
 {
+    if (a->takeover_of[0] || b->takeover_of[0]) /* That choice has been made. */
+        return a->takeover_of[0];
     return is_strong(a) != is_strong(b) ? is_strong(a) : offset_of(a) > offset_of(b);
 }
 
@@ -104,6 +106,9 @@ bool takeover_offer(struct fleet *f)
 static bool has_taken_over(struct fleet *f, void *context)
 {
     const struct member *former = context;
+    EACH_MEMBER(f, m) /* With an ownership map, it may need the takeovers of other shards. */
+        if (strcmp(m->takeover_of, former->id) == 0)
+            return true;
     EACH_MEMBER(f, m) {
         struct node_line line;
         struct slot_word w;
