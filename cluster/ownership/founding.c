@@ -58,6 +58,8 @@ static void write_table(const struct cluster *c, bool with_terms, struct buf *b)
     while (cluster_next_range(c, r.last + 1, &r, &n)) {
         bool is_released = bit_get(c->unclaimed, (unsigned)r.first); /* Its owner's table omits it too. */
         int end = is_released ? r.first : (int)bits_next(c->unclaimed, (unsigned)r.first) - 1;
+        while (is_released && end < r.last && bit_get(c->unclaimed, (unsigned)end + 1))
+            end++;
         r.last = end < r.last ? end : r.last;
         if (is_released)
             continue;
