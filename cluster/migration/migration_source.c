@@ -154,11 +154,18 @@ void source_conclude(struct cluster *c, struct job *j, struct cluster_node *to)
     job_end(c, j, MIGRATION_STATE_SUCCESS, "");
 }
 
+/* A former master of the target's shard may still claim the slots from an earlier ownership. */
+static bool speaks_for_target(const struct cluster *c, const struct job *j, const struct cluster_node *n)
+{
+    const struct cluster_node *target = node_find(c, j->peer);
+    return job_is_peer(j, n) && (!target || n->config_epoch >= target->config_epoch);
+}
+
 /* This node's epoch may have risen since the grant, so the claim of the target's shard counts with any epoch. */
 void cluster_jobs_claimed(struct cluster *c, struct cluster_node *n, const uint8_t *slots)
 {
     EACH_JOB(c, j)
-    if (job_withholds(j) && job_is_peer(j, n) && n->proved_at >= j->since && bits_overlap(slots, j->slots))
+    if (job_withholds(j) && speaks_for_target(c, j, n) && n->proved_at >= j->since && bits_overlap(slots, j->slots))
         source_conclude(c, j, n);
 }
 
