@@ -7,7 +7,7 @@
 #include "common/memory/alloc.h"
 #include "tests/sim/strong_play.h"
 
-enum { POLL_MS = 100, STRAY_MS = 1500, END_MS = 40 * 1000 };
+enum { POLL_MS = 100, STRAY_MS = 1500, END_MS = 100 * 1000 }; /* A recovered script can wait for a minute. */
 
 /* The tag of a timer is a packet's address, or one of these plus DEEDS times an argument. */
 enum deed { DEED_DELIVER, DEED_TURN, DEED_POLL, DEED_REQUEST, DEED_READ, DEEDS = 8 };
