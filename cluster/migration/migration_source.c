@@ -170,7 +170,7 @@ void cluster_jobs_claimed(struct cluster *c, struct cluster_node *n, const uint8
 }
 
 /* Silence proves nothing. The target's master has to answer after the time in which a target claims, and the other
- * masters too, because the slots may have moved on. */
+ * masters too, because the slots may have moved on. Nodes that still use the map could yet commit the move. */
 static bool target_has_declined(struct cluster *c, const struct job *j)
 {
     msec_t due = j->since + JOB_VALKEY_GRANT_MS;
@@ -179,8 +179,9 @@ static bool target_has_declined(struct cluster *c, const struct job *j)
         struct cluster_node *n = c->nodes[i];
         bool answered = n == c->me || n->proved_at >= due;
         bool master_answered = !n->master || n->master == c->me || n->master->proved_at >= due;
-        has_spoken |= answered && master_answered && job_is_peer(j, n);
-        all &= answered || n->master || node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE);
+        bool is_final = answered && !(n->ownership.support & WIRE_MAP_LIVE);
+        has_spoken |= is_final && master_answered && job_is_peer(j, n);
+        all &= is_final || n->master || node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE);
         if (!answered && !n->n_probes)
             probe(c, n);
     }
