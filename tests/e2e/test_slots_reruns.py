@@ -17,12 +17,16 @@ NO_SETTLE = ("--settle", 0)
 def test_removing_a_drained_shard_spares_the_shard_that_it_has_joined():
     with make_cluster([None] * 3, 3) as c:
         drained, heir, seed = c.nodes
+        assert drained.cmd("SET", "b", 0) == drained.cmd("SAVE") == b"OK"
         move(drained, heir, 0, 5460)
         wait_until(drained.in_sync, 30)
         c.wait_ok()
         assert "omit --shard" in slots("remove", seed.address, drained.address, "--shard", *NO_SETTLE, code=1)
         slots("remove", seed.address, drained.address, *NO_SETTLE)
         assert set(seed.nodes()) == {seed.id(), heir.id()} and heir.cmd("SET", "b", 1) == b"OK"
+        drained.may_die = True
+        drained.stop(signal.SIGKILL)
+        assert not drained.start().me()["slots"] and drained.cmd("DBSIZE") == 0
 
 
 def test_removing_the_shard_of_a_master_that_has_failed_over_asks_for_its_successor():

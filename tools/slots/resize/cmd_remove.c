@@ -184,6 +184,9 @@ static bool dismiss(struct fleet *f)
         EACH_MEMBER(f, m)
             if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))
                 return false;
+    EACH_MEMBER(f, m) /* A node that restarts from an old snapshot claims the slots of its keys. */
+        if (m->named && m->reachable && !member_try(m, "SAVE"))
+            progress_warn("delete the old snapshot of this node before it restarts: %s", m->error);
     return true;
 }
 
