@@ -398,6 +398,7 @@ void collect_replicas(struct doctor_collector *l, struct doctor_facts *f, usec_t
     f->gone_n = 0;
     bool synced = v.sync_full > l->data.full_syncs;
     l->data.full_syncs = v.sync_full;
+    int connected = 0;
     for (int i = 0; i < v.replicas && i < TRACKED_REPLICAS; i++) {
         struct repl_replica_view r;
         char name[DOCTOR_NAME];
@@ -410,7 +411,10 @@ void collect_replicas(struct doctor_collector *l, struct doctor_facts *f, usec_t
         note_copy(past, &r, synced || r.state != REPL_REPLICA_ONLINE, now);
         note_lag(past, r.lag_ms > 0 ? (double)r.lag_ms / 1000 : 0, now);
         judge_replica(past, &r, f, now);
+        connected += r.port != 0;
     }
+    if (f->cluster && connected - f->gone_n >= f->cluster_replicas)
+        f->gone_n = 0; /* The silent replicas were forgotten, and their connections have yet to time out. */
     find_gone_replicas(&l->data, v.replica, f, now);
 }
 

@@ -409,7 +409,8 @@ def test_a_replica_that_was_removed_on_purpose_is_acknowledged(start):
     assert "Replica 127.0.0.1:%d left" % stays.port in found(master, "replica-gone")["say"]
 
 
-def test_a_cluster_misses_a_replica_that_died():
+@pytest.mark.parametrize("frozen", [False, True], ids=["stopped", "frozen"])
+def test_a_cluster_misses_a_replica_that_died(frozen):
     with Cluster(2) as cluster:
         master, replica = cluster.nodes
         assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
@@ -421,9 +422,10 @@ def test_a_cluster_misses_a_replica_that_died():
         wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
         wait_for_a_full_check(hurry(master))
         replica_id, replica.may_die = replica.id(), True
-        replica.stop()
+        replica.send_signal(signal.SIGSTOP if frozen else signal.SIGTERM)
         finding = found(master, "replica-gone")
         mend(master, {**finding, "do": "CLUSTER FORGET " + replica_id})
+        replica.stop(signal.SIGKILL)
 
 
 def test_a_cluster(start):
