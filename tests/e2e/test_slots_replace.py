@@ -218,3 +218,22 @@ def test_the_replicas_take_over_after_the_loss_of_all_masters(tmp_path, begun):
         slots("replace", seed.address, "--takeover", "--wait", 20)
         c.wait_ok()
         check(c, data)
+
+
+def test_a_takeover_is_completed_by_giving_up_the_lost_shards():
+    args = ["--cluster-replica-no-failover", "yes", "--cluster-allow-replica-migration", "no"]
+    with Cluster(2, args=args) as c:
+        master, lost = form(c, 0).nodes
+        seed, heir = [c.add(args=args) for _ in range(2)]
+        slots("add", master.address, seed.address, heir.address, "--replica-of", master.address)
+        data = fill(c)
+        synced(c)
+        c.wait_map()
+        kept = master.cmd("KEYS", "*")
+        kill(master, lost)
+        assert heir.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        assert "takeover is pending" in slots("replace", seed.address, "--takeover")
+        assert len(heir.nodes()) == 4
+        slots("replace", seed.address, c.add().address, c.add().address, "--takeover", "--empty")
+        c.wait_ok()
+        check(c, {key: value if key.encode() in kept else None for key, value in data.items()})

@@ -166,23 +166,30 @@ bool casualties_select(struct fleet *f)
 
 /* ---- Forgetting ---- */
 
+static bool has_forgotten(struct member *m, const struct member *dead)
+{
+    if (!member_knows(m, dead))
+        return true;
+    return member_try(m, "CLUSTER FORGET %s", dead->id)
+               ? fleet_pending(m->fleet, "%s still lists %s", m->address, dead->address)
+               : fleet_pending(m->fleet, "%s", m->error);
+}
+
 /* Gossip can introduce a dead node to a new one, and a replica refuses to forget its master, so this is repeated. */
 static bool are_forgotten(struct fleet *f, void *context)
 {
     (void)context;
     bool forgotten = true;
     EACH_MEMBER(f, dead) {
-        if (!dead->outside)
+        if (!dead->outside || (!dead->reachable && takeover_candidate(dead)))
             continue;
         if (dead->reachable)
             return fleet_fail(f, "%s has returned. Check the cluster with 'ouro-slots status'", dead->address);
-        EACH_MEMBER(f, m) {
-            if (!member_knows(m, dead))
-                continue;
-            forgotten = member_try(m, "CLUSTER FORGET %s", dead->id)
-                            ? fleet_pending(f, "%s still lists %s", m->address, dead->address)
-                            : fleet_pending(f, "%s", m->error);
-        }
+        /* A node that is taking over must get the command before the gossip, which does not change its proposal. */
+        for (int taking_over = 1; taking_over >= 0; taking_over--)
+            EACH_MEMBER(f, m)
+                if ((m->takeover_of[0] != '\0') == taking_over)
+                    forgotten &= has_forgotten(m, dead);
     }
     return forgotten;
 }
@@ -197,7 +204,7 @@ bool casualties_dismiss(struct fleet *f)
     if (!fleet_wait(f, casualties_patience(f), are_forgotten, NULL))
         return false;
     EACH_MEMBER(f, m) {
-        if (!m->outside)
+        if (!m->outside || takeover_candidate(m))
             continue;
         m->master = NULL;
         m->retry_at = INFINITY;

@@ -175,12 +175,21 @@ static bool plan(struct replacement *r)
 
 /* ---- Acting ---- */
 
+/* This skips the shards whose takeovers are not committed. */
+static bool assign_roles_and_forget(struct replacement *r)
+{
+    return join_replicate(r->f, r->seats, r->seats_n) && casualties_forget(r->f);
+}
+
 static bool exchange_nodes(struct replacement *r)
 {
     struct fleet *f = r->f;
     f->recovering = true;
-    return casualties_confirm(f) && takeover_run(f) && join_meet(f, f->members[0]) &&
-           join_replicate(f, r->seats, r->seats_n) && casualties_forget(f);
+    if (!casualties_confirm(f) || !takeover_run(f) || !join_meet(f, f->members[0]))
+        return false;
+    if (takeover_is_blocked(f) && !(assign_roles_and_forget(r) && takeover_run(f)))
+        return false;
+    return assign_roles_and_forget(r);
 }
 
 static bool has_only_new_nodes(const struct member *master)
@@ -299,13 +308,15 @@ int cmd_replace(const struct options *o)
         (void)snprintf(restored, sizeof(restored), " The backup had %" PRIu64 " lost key%s.", PLURAL(r->restored));
     progress_count("restored", (double)r->restored);
     progress_count("unavailable_slots", r->spared);
-    int code =
-        r->spared ? progress_finish(fleet_error(f),
-                                    "Every surviving shard has a master, but %d lost slot%s still unavailable. Restart "
-                                    "a node that has them, or see 'ouro-slots status' for how to rebuild them.",
-                                    r->spared, r->spared == 1 ? " is" : "s are")
-                  : progress_finish(fleet_error(f), "Done. The %s %d live node%s.%s",
-                                    f->group ? "group has" : "cluster serves all slots with", PLURAL(nodes), restored);
+    const char *survivors = takeover_is_blocked(f) ? "The takeover is pending until most shards have a master, and"
+                                                   : "Every surviving shard has a master, but";
+    int code = r->spared
+                   ? progress_finish(fleet_error(f),
+                                     "%s %d lost slot%s still unavailable. Restart a node that has them, or see "
+                                     "'ouro-slots status' for how to rebuild them.",
+                                     survivors, r->spared, r->spared == 1 ? " is" : "s are")
+                   : progress_finish(fleet_error(f), "Done. The %s %d live node%s.%s",
+                                     f->group ? "group has" : "cluster serves all slots with", PLURAL(nodes), restored);
     mem_free(r->seats);
     mem_free(r);
     fleet_free(f);

@@ -9,6 +9,7 @@
 bool casualties_confirm(struct fleet *);
 /* Sorts the operands into dead and new nodes, and connects to the new ones. */
 bool casualties_select(struct fleet *);
+/* Forgets the selected nodes, except for a master whose slots a survivor has yet to take over. */
 bool casualties_forget(struct fleet *);
 bool casualties_dismiss(struct fleet *); /* the same, for nodes that are known to be gone */
 bool shard_is_lost(const struct member *master); /* It has slots, and none of its nodes is reachable. */
@@ -21,7 +22,10 @@ double casualties_patience(struct fleet *);
 struct member *takeover_candidate(struct member *master);
 /* Waits for automatic failovers if they are possible. It describes the remaining ones, which need --takeover. */
 bool takeover_offer(struct fleet *);
+/* Promotes the candidates, and waits until that is committed or blocked. */
 bool takeover_run(struct fleet *);
+/* Whether a takeover cannot be committed until the lost shards, which are at least half, return or are forgotten. */
+bool takeover_is_blocked(struct fleet *);
 
 /* ---- replicas.c ---- */
 

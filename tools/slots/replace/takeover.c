@@ -39,12 +39,27 @@ struct member *takeover_candidate(struct member *master)
     return best;
 }
 
+bool takeover_is_blocked(struct fleet *f)
+{
+    int shards = 0, lost = 0;
+    bool pending = false;
+    EACH_MEMBER(f, m) {
+        shards += m->slots > 0;
+        lost += shard_is_lost(m);
+        pending |= m->reachable && m->takeover_of[0];
+    }
+    return pending && 2 * lost >= shards;
+}
+
+/* A blocked takeover counts, because waiting does not complete it. */
 static bool shards_have_masters(struct fleet *f, void *context)
 {
     (void)context;
-    EACH_MEMBER(f, m)
-        if (takeover_candidate(m))
+    EACH_MEMBER(f, m) {
+        const struct member *chosen = takeover_candidate(m);
+        if (chosen && !(chosen->takeover_of[0] && f->o->takeover && takeover_is_blocked(f)))
             return fleet_pending(f, "the shard of %s has no working master", m->address);
+    }
     return true;
 }
 
@@ -137,7 +152,7 @@ bool takeover_run(struct fleet *f)
         return true;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);
-        if (chosen && !m->reachable && !promote(m, chosen))
+        if (chosen && !chosen->takeover_of[0] && !m->reachable && !promote(m, chosen))
             return false;
     }
     if (!fleet_wait_at_most(f, PROOF_S, shards_have_masters, NULL))

@@ -171,7 +171,7 @@ bool join_meet(struct fleet *f, struct member *via)
 bool join_replicate(struct fleet *f, const struct seat *seats, int seats_n)
 {
     for (int i = 0; i < seats_n; i++)
-        if (becomes_replica(f, seats, i) &&
+        if (becomes_replica(f, seats, i) && !f->members[seats[i].master]->takeover_of[0] &&
             !member_do(f->members[i], "CLUSTER REPLICATE %s", member_shard(f->members[seats[i].master])->id))
             return false;
     return fleet_wait(f, f->o->wait_s, all_joined, NULL);

@@ -21,7 +21,8 @@ void join_warn_of_risk(const struct fleet *, const struct seat *);
 
 /* Introduces the named nodes to `via` and waits until all nodes know each other. */
 bool join_meet(struct fleet *, struct member *via);
-/* Attaches the new replicas to their masters and waits until all nodes know the roles. */
+/* Attaches the new replicas to their masters and waits until all nodes know the roles. It skips the replicas of a node
+ * whose takeover is not committed. */
 bool join_replicate(struct fleet *, const struct seat *, int seats_n);
 /* Loads the function libraries of the other shards that the master `to` lacks. It never replaces a library. */
 bool join_copy_libraries(struct fleet *, struct member *to);
