@@ -153,6 +153,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     const struct cluster_node *master = c->me->master;
     bool had_map = c->ownership.live, manual = c->manual.can_start;
     bool was_asking = c->election.state == ELECTION_ASKING;
+    bool had_votes = c->election.state == ELECTION_PROMOTING && c->election.epoch;
     bool was_proposing = c->ownership.round.request == NOTE_PROPOSE;
     unsigned voters = c->size;
     struct slot_state was[NODE_KEYS];
@@ -192,6 +193,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     if (!order && !had_map && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;
+    if (!had_map && c->repl.strong.on && !had_votes)
+        return k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT, PROMOTED_BY_FORCE);
     if (had_map && !order)
         return k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT, k->stood[node]);
     k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT,

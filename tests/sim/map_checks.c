@@ -385,6 +385,12 @@ bool map_checks_repair(struct map_checks *k, int key)
 
 /* ---- founding and ending ---- */
 
+bool map_checks_has_left(const struct map_checks *k, int key, int node)
+{
+    const struct map_line *line = k->newest ? owner_in(k, k->newest, key) : NULL;
+    return line && strcmp(line->shard, machine_of(k, node)->me->shard) != 0;
+}
+
 static void set_support(struct map_checks *k, int node, bool supports)
 {
     if (k->crew->supports_map[node] == supports || (machine_of(k, node) && !bus_node_runs(k->crew->nodes[node])))

@@ -30,3 +30,4 @@ bool map_checks_is_settled(const struct map_checks *, int node);       /* a serv
 /* Returns whether the key may need an operator after the faults, and counts it if so. That requires a forced map or a
  * time without a map. */
 bool map_checks_repair(struct map_checks *, int key);
+bool map_checks_has_left(const struct map_checks *, int key, int node); /* The newest map gives it to another shard. */

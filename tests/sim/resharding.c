@@ -263,10 +263,21 @@ static void job_changed(void *ctx, int node, int key, enum migration_state state
                      bus_node_host(r->crew.nodes[self ? other : node]));
 }
 
+/* Without a map, a forced node claims all slots that it still takes for its shard's, as after TAKEOVER in Valkey. */
+static void note_stale_claims(struct resharding *r, int node)
+{
+    const struct bus_node *b = r->crew.nodes[node];
+    for (int key = 0; key < KEYS && !cluster_map_version(bus_node_machine(b)); key++)
+        if (bus_node_key_owner(b, key) == node && map_checks_has_left(r->crew.map, key, node))
+            strong_checks_suspend(r->play.strong->checks, key, "a forced node without a map has missed its move");
+}
+
 static void promoted(void *ctx, int node, int master, enum promotion how)
 {
     struct resharding *r = ctx;
     map_checks_promoted(r->crew.map, node, how == PROMOTED_BY_FORCE);
+    if (r->play.strong && how == PROMOTED_BY_FORCE)
+        note_stale_claims(r, node);
 }
 
 /* ---- recovery ---- */
@@ -438,18 +449,6 @@ static void follow(struct play *p, int member, int other)
     bus_node_replicate(resharding_of(p)->crew.nodes[member], resharding_of(p)->crew.nodes[other]);
 }
 
-/* Without a map, a forced node claims all slots that it still takes for its shard's, as after TAKEOVER in Valkey. */
-static bool may_claim_by_epoch(const struct crew *crew, uint32_t members, int key)
-{
-    for (int i = 0; i < crew->n; i++) {
-        const struct cluster *c = members >> i & 1 ? bus_node_machine(crew->nodes[i]) : NULL;
-        int owner = c && !cluster_map_version(c) ? bus_node_key_owner(crew->nodes[i], key) : -1;
-        if (owner >= 0 && members >> owner & 1)
-            return true;
-    }
-    return false;
-}
-
 /* A key that another shard serves keeps its guarantees. */
 static void give_up(struct play *p, uint32_t members)
 {
@@ -460,7 +459,7 @@ static void give_up(struct play *p, uint32_t members)
             safe |= !(members >> i & 1) && map_checks_is_settled(crew->map, i) &&
                     bus_node_key_owner(crew->nodes[i], key) == i &&
                     !migration_of_slot(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key));
-        if (!safe || may_claim_by_epoch(crew, members, key))
+        if (!safe)
             strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
     }
 }
