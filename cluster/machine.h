@@ -430,6 +430,8 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
     return memcmp(a->shard, b->shard, CLUSTER_NAME) == 0;
 }
 /* It claims slots and has a live replica. That replica could never be elected if the voters forgot this master. */
+/* Returns the node's former master while its takeover is not committed, and otherwise NULL. */
+const struct cluster_node *node_replaced_by(const struct cluster *, const struct cluster_node *);
 bool node_is_needed_by_replica(const struct cluster *, const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);

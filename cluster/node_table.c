@@ -287,15 +287,23 @@ void nodes_blacklist(struct cluster *c, const char *name, msec_t ms)
     c->forgotten[i].until = c->now + ms;
 }
 
+const struct cluster_node *node_replaced_by(const struct cluster *c, const struct cluster_node *n)
+{
+    bool takes_over = n == c->me ? c->ownership.takeover : n->ownership.said.flags & NOTE_TAKEOVER;
+    return takes_over && !n->master && !n->n_slots ? claims_shard_owner(c, n) : NULL;
+}
+
 bool node_is_needed_by_replica(const struct cluster *c, const struct cluster_node *n)
 {
     bool claims_slots = false;
     for (unsigned w = 0; w < SLOT_WORDS && n->n_slots && !claims_slots; w++)
         claims_slots = slots_word(c, n, w) & ~bits_word(c->unclaimed, w);
-    LIST_EACH(&n->replicas, r) {
-        const struct cluster_node *replica = LIST_ITEM(r, struct cluster_node, in_master);
+    for (size_t i = 0; i < c->n_nodes && claims_slots; i++) {
+        const struct cluster_node *replica = c->nodes[i];
+        if (replica->master != n && node_replaced_by(c, replica) != n)
+            continue;
         bool is_connected = node_is(replica, CLUSTER_NODE_MYSELF) || (replica->to && replica->to->up);
-        if (claims_slots && is_connected && !node_is(replica, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+        if (is_connected && !node_is(replica, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
             return true;
     }
     return false;

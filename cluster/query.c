@@ -57,12 +57,6 @@ const struct cluster_node *cluster_replica(const struct cluster *c, const struct
     return NULL;
 }
 
-static const struct cluster_node *replaced_by(const struct cluster *c, const struct cluster_node *n)
-{
-    bool takes_over = n == c->me ? c->ownership.takeover : n->ownership.said.flags & NOTE_TAKEOVER;
-    return takes_over && !n->master && !n->n_slots ? claims_shard_owner(c, n) : NULL;
-}
-
 void cluster_view(const struct cluster *c, const struct cluster_node *n, struct cluster_node_view *v)
 {
     bool me = n == c->me, lost = node_is(n, CLUSTER_NODE_NOADDR);
@@ -78,7 +72,7 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .bus_port = lost ? 0 : n->bus_port,
         .flags = n->flags,
         .master = n->master,
-        .replaces = replaced_by(c, n),
+        .replaces = node_replaced_by(c, n),
         .slots = n->n_slots,
         .replicas = n->n_replicas,
         .offset = me ? c->repl.offset : n->offset,
@@ -197,9 +191,9 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
         FIELD("cluster_ownership_map_status", TEXT, ONE, "`active`, or the reason why there is no ownership map",
               c->ownership.live ? "active" : why_none ? why_none : "waiting");
     }
-    if (replaced_by(c, c->me))
+    if (node_replaced_by(c, c->me))
         FIELD("cluster_takeover_of", TEXT, ONE, "ID of the master that this node replaces, until that is committed",
-              replaced_by(c, c->me)->name);
+              node_replaced_by(c, c->me)->name);
 }
 
 static void add_once(struct buf *addresses, const char *ip)

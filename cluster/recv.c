@@ -96,6 +96,8 @@ static void forget_by_word(struct cluster *c, const struct wire_ext *x)
         probe(c, n);
         return; /* The sender repeats it for a minute, which usually outlasts the answer or the failover. */
     }
+    if (c->ownership.takeover && !cluster_node_is_alive(c, n, 0)) /* The takeover may need one voter less. */
+        (void)buf_append(&c->ownership.drops, bytes_of(n->name, CLUSTER_NAME));
     nodes_blacklist(c, x->name, left_ms);
     node_remove(c, n);
     save_durable(c); /* Our own CLUSTER FORGET then finds nothing left to save. */

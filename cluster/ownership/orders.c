@@ -68,7 +68,8 @@ static bool forget(struct cluster *c, struct bytes name)
     const struct cluster_node *n = command_node(c, name);
     const struct map_line *line = name.n == CLUSTER_NAME ? map_naming(c->ownership.map, name.p) : NULL;
     bool is_refused = n && (n == c->me || n == c->me->master || node_is_needed_by_replica(c, n));
-    if (!line || is_refused || (n ? line->n_slots && cluster_node_is_alive(c, n, 0) : nodes_blacklisted(c, name.p)))
+    bool is_repeated = line && !n && nodes_blacklisted(c, name.p) && !c->ownership.takeover;
+    if (!line || is_refused || is_repeated || (n && line->n_slots && cluster_node_is_alive(c, n, 0)))
         return false;
     (void)buf_append(&c->ownership.drops, name);
     reply_ok(c);

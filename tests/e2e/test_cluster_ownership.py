@@ -6,6 +6,7 @@ import time
 import pytest
 
 from cluster import REDIS_CLI, VALKEY_SERVER, Cluster, key_slot
+from gateway_harness import frozen
 from harness import Closed, Error, encode, wait_until
 from migration_harness import OTHER, SLOT, count, ended, form
 from replication_harness import caught_up
@@ -241,3 +242,21 @@ def test_takeover_succeeds_although_it_needs_further_takeovers():
             kill(master)
         assert [replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") for replica in c.nodes[2:]] == [b"OK"] * 2
         wait_for_values(c, None)
+
+
+def test_forgetting_nodes_completes_a_pending_takeover_and_keeps_its_slots():
+    with Cluster(4, args=[*ARGS, "--cluster-allow-replica-migration", "no"]) as c:
+        master, lost, heir, sibling = form(c, 2).nodes
+        assert sibling.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
+        wait_for_map(c)
+        former, other = master.id(), lost.id()
+        kill(master)
+        kill(lost)
+        wait_until(lambda: all({"fail", "fail?"} & set(n.nodes()[other]["flags"]) for n in c.alive()), 30)
+        assert heir.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+        with frozen(sibling):
+            wait_until(lambda: all(x["port"] == heir.port or {"fail", "fail?"} & set(x["flags"])
+                                   for x in heir.nodes().values()), 30)
+            assert "Can't forget" in str(heir.cmd("CLUSTER", "FORGET", former))
+        assert sibling.cmd("CLUSTER", "FORGET", other) == b"OK"
+        wait_until(lambda: heir.me()["slots"] == ["0-8191"], 30, what="the takeover is committed")

@@ -185,11 +185,8 @@ static bool are_forgotten(struct fleet *f, void *context)
             continue;
         if (dead->reachable)
             return fleet_fail(f, "%s has returned. Check the cluster with 'ouro-slots status'", dead->address);
-        /* A node that is taking over must get the command before the gossip, which does not change its proposal. */
-        for (int taking_over = 1; taking_over >= 0; taking_over--)
-            EACH_MEMBER(f, m)
-                if ((m->takeover_of[0] != '\0') == taking_over)
-                    forgotten &= has_forgotten(m, dead);
+        EACH_MEMBER(f, m)
+            forgotten &= has_forgotten(m, dead);
     }
     return forgotten;
 }
