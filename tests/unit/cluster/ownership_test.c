@@ -441,3 +441,15 @@ Test(ownership, a_lagging_replica_does_not_claim_an_import_that_has_returned_to_
     cr_assert_eq(cworld_owner(&w, 3, 16383), 2);
     done();
 }
+
+Test(ownership, a_new_master_closes_an_export_that_has_already_moved)
+{
+    found(6, 3);
+    struct cluster *replica = w.nodes[3].m;
+    move_set(&replica->migrating, 16383, slot_owner(replica, 16383));
+    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run(&w, w.now + 1000000);
+    cr_assert(ownership_in_term(replica));
+    cr_assert_eq(replica->migrating.n, 0);
+    done();
+}
