@@ -80,11 +80,12 @@ bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
 {
     struct ownership *o = &c->ownership;
     bool leaves = cmd->kind == CLUSTER_REPLICATE || cmd->kind == CLUSTER_REPLICATE_NO_ONE;
+    bool may_gain = o->takeover || cluster_jobs_importing(c); /* Its undecided proposal could give it slots. */
     if (cmd->kind == CLUSTER_FORGET)
         return forget(c, cmd->name);
     if (cmd->kind == CLUSTER_ADDSLOTS && c->me->master) {
         reply_error(c, "ERR Slots can be assigned only to a master");
-    } else if (leaves && o->unsettled && (c->me->master ? command_node(c, cmd->name) != c->me->master : o->takeover)) {
+    } else if (leaves && o->unsettled && (c->me->master ? command_node(c, cmd->name) != c->me->master : may_gain)) {
         reply_error(c, "TRYAGAIN This node is waiting for the outcome of its election");
     } else if (cmd->kind != CLUSTER_BUMPEPOCH) {
         o->takeover &= cmd->kind != CLUSTER_REPLICATE || !cmd->dataset_empty;
