@@ -303,6 +303,8 @@ static void check_imports(struct map_checks *k, int node)
 {
     const struct cluster *c = machine_of(k, node);
     const struct map_line *line = ownership_in_term(c) ? current(k, node) : NULL;
+    if (line && c->repl.strong.refuses && !c->repl.incarnation) /* Only an operator can make it serve. */
+        k->may_lack |= 1U << node;
     if (!line || cluster_holds_back(c) || c->repl.follows || !ownership_can_commit(c))
         return;
     bool is_below = !ownership_reaches_floor(c) && k->may_lack >> node & 1;
