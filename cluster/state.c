@@ -53,6 +53,48 @@ static void ask_around(struct cluster *c, msec_t since)
     }
 }
 
+/* How long an answer may be late before it counts as silence. */
+static msec_t silence_after(const struct cluster *c, const struct cluster_node *n)
+{
+    return max_ms(2 * patience(c, n), c->config.node_timeout_ms / 15);
+}
+
+/* It has answered, and does not owe an answer that others give at once. The first late answer of anybody makes us ask
+ * all masters. */
+static bool heard_lately(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->proved_at && (!n->ping_sent || c->now - n->ping_sent < silence_after(c, n));
+}
+
+/* Nodes whose connections to us are refused take us for crashed, and replace us long before the node timeout. */
+static bool majority_refuses(const struct cluster *c)
+{
+    unsigned others = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        others += is_voter(c, c->nodes[i]) && !c->nodes[i]->refused_at;
+    return 1 + others < quorum(c);
+}
+
+static bool silence(const struct cluster *c)
+{
+    const struct lease *l = &c->lease;
+    if (majority_refuses(c))
+        return true;
+    if (c->n_nodes <= SMALL_CLUSTER) {
+        unsigned heard = 1;
+        for (size_t i = 0; i < c->n_nodes; i++)
+            heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]);
+        return heard < quorum(c);
+    }
+    return l->overdue >= 3 && l->overdue >= l->answers + l->answers_before;
+}
+
+/* A node of a large cluster has no recent answers of a majority unless it has asked for them at `since` or later. */
+static bool majority_answers(const struct cluster *c, msec_t since)
+{
+    return c->n_nodes <= SMALL_CLUSTER ? !silence(c) : majority_since(c, since);
+}
+
 /* ---- earning it (back) ---- */
 
 static void away_for(struct cluster *c, msec_t t)
@@ -100,6 +142,9 @@ static bool earned(struct cluster *c)
         return false;
     l->majority_at = l->majority_at < l->since ? c->now : l->majority_at;
     if (!c->loaded)
+        return false;
+    /* The waits below can outlast the answers, and a master that is cut off again may have been replaced by then. */
+    if (c->size > 1 && silence(c) && !majority_answers(c, c->now - (c->config.node_timeout_ms / 2)))
         return false;
     if (l->starting)
         return data_is_safe(c) && !may_be_replaced(c) && !has_just_rejoined(c);
@@ -151,19 +196,6 @@ void lease_step(struct cluster *c, msec_t before)
 
 /* ---- holding it ---- */
 
-/* How long an answer may be late before it counts as silence. */
-static msec_t silence_after(const struct cluster *c, const struct cluster_node *n)
-{
-    return max_ms(2 * patience(c, n), c->config.node_timeout_ms / 15);
-}
-
-/* It has answered, and does not owe an answer that others give at once. The first late answer of anybody makes us ask
- * all masters. */
-static bool heard_lately(const struct cluster *c, const struct cluster_node *n)
-{
-    return n->proved_at && (!n->ping_sent || c->now - n->ping_sent < silence_after(c, n));
-}
-
 /* The last moment of which is known that a majority had not given us up: no PING sent later was answered by one. */
 static msec_t majority_proved_at(const struct cluster *c)
 {
@@ -195,29 +227,6 @@ void lease_note_successor(struct cluster *c)
         c->synced_at = c->now;
 }
 
-/* Nodes whose connections to us are refused take us for crashed, and replace us long before the node timeout. */
-static bool majority_refuses(const struct cluster *c)
-{
-    unsigned others = 0;
-    for (size_t i = 0; i < c->n_nodes; i++)
-        others += is_voter(c, c->nodes[i]) && !c->nodes[i]->refused_at;
-    return 1 + others < quorum(c);
-}
-
-static bool silence(const struct cluster *c)
-{
-    const struct lease *l = &c->lease;
-    if (majority_refuses(c))
-        return true;
-    if (c->n_nodes <= SMALL_CLUSTER) {
-        unsigned heard = 1;
-        for (size_t i = 0; i < c->n_nodes; i++)
-            heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]);
-        return heard < quorum(c);
-    }
-    return l->overdue >= 3 && l->overdue >= l->answers + l->answers_before;
-}
-
 static void count_answers(struct cluster *c)
 {
     struct lease *l = &c->lease;
@@ -242,7 +251,7 @@ static void hold(struct cluster *c)
         return;
     away_for(c, c->now - l->suspect_since);
     bool newer = c->current_epoch != l->epoch; /* somebody was elected, or asked to be */
-    bool heard = c->n_nodes <= SMALL_CLUSTER ? !silence(c) : majority_since(c, l->suspect_since);
+    bool heard = majority_answers(c, l->suspect_since);
     if (heard && (l->minority || newer)) {
         earn(c, !l->minority);
     } else if (heard) {
@@ -272,7 +281,7 @@ void lease_cron(struct cluster *c)
         return;
     }
     if (l->earning) {
-        ask_around(c, l->since);
+        ask_around(c, silence(c) ? max_ms(l->since, c->now - (c->config.node_timeout_ms / 4)) : l->since);
         lease_heard(c);
         if (l->earning && l->quiet && c->now - l->since > quiet_for(c)) {
             l->quiet = false;

@@ -108,6 +108,7 @@ Test(lease, a_master_with_data_waits_for_as_long_as_its_replica_is_loading)
     for (int i = 0; i < 30; i++) {
         replica_says(LOADING, 0);
         tick_after(100);
+        answer(A);
     }
     cr_assert(cluster_holds_back(m));
     replica_says(OURS, 0);
@@ -115,8 +116,7 @@ Test(lease, a_master_with_data_waits_for_as_long_as_its_replica_is_loading)
     end();
 }
 
-/* While its replica may be elected it would lose what it executes. */
-Test(lease, a_master_that_was_given_up_waits_for_the_election_of_its_replica)
+static void begin_given_up(void)
 {
     begin(WITH_REPLICA);
     link_event(CLUSTER_LINK_UP, link_to(A), 0);
@@ -127,9 +127,30 @@ Test(lease, a_master_that_was_given_up_waits_for_the_election_of_its_replica)
     connect_to(C);
     connect_to(D);
     cr_assert_not(cluster_ok(m), "the majority has answered, and votes for another one");
-    for (int i = 0; i < 21; i++)
+}
+
+/* While its replica may be elected it would lose what it executes. */
+Test(lease, a_master_that_was_given_up_waits_for_the_election_of_its_replica)
+{
+    begin_given_up();
+    for (int i = 0; i < 21; i++) {
+        cr_assert(i >= 20 || !cluster_ok(m));
         tick_after(100);
+        answer(A);
+    }
     cr_assert(cluster_ok(m), "nobody was elected");
+    end();
+}
+
+Test(lease, a_master_that_is_cut_off_again_while_it_waits_gets_no_lease)
+{
+    begin_given_up();
+    for (int i = 0; i < 25; i++) {
+        tick_after(100);
+        cr_assert_not(cluster_ok(m), "the majority has been silent for %d ms", (i + 1) * 100);
+    }
+    connect_to(A);
+    cr_assert(cluster_ok(m));
     end();
 }
 
