@@ -162,6 +162,7 @@ struct cluster_strong {
     bool on;
     bool replica;         /* the role in replication; a promotion changes it before the role in the cluster */
     bool candidate;       /* PROMOTE has neither succeeded nor failed yet */
+    bool joining;         /* this replica has an incarnation, but is not a full member yet */
     bool barred;          /* this replica must not be promoted; possible even if `on` is false */
     bool serves;          /* this is the shard's master, and it accepts data commands */
     bool refuses;         /* data commands are refused */

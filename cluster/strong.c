@@ -94,13 +94,14 @@ static const struct cluster_node *any_sibling(struct cluster *c)
     return pick;
 }
 
-/* A member may be unable to take over until it hears that this node has retired. Retirements are reported only in the
- * replication handshake, so while the master is down or cannot serve, this node contacts a sibling now and then. */
+/* A member may be unable to take over until it hears that an incarnation of this node has retired, even if the next one
+ * is already joining. Retirements are reported only in the replication handshake, so while the master is down or cannot
+ * serve, this node contacts a sibling now and then. */
 void strong_cron(struct cluster *c)
 {
     enum { VISIT_MS = 1000 };
     const struct cluster_node *m = c->me->master;
-    bool stranded = m && c->repl.strong.on && !c->repl.incarnation && !c->foreign_data &&
+    bool stranded = m && c->repl.strong.on && (!c->repl.incarnation || c->repl.strong.joining) && !c->foreign_data &&
                     (node_is(m, CLUSTER_NODE_FAIL) || (m->needs_successor && (c->repl.link_up || c->visiting)));
     if (stranded && c->now < c->visit_at)
         return;

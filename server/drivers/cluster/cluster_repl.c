@@ -11,6 +11,7 @@ static struct cluster_strong strong_state_of(const struct repl *repl, const stru
         .on = state != STRONG_OFF,
         .replica = replica && state != STRONG_OFF,
         .candidate = state == STRONG_CANDIDATE,
+        .joining = state == STRONG_JOINING,
         .barred = replica && state != STRONG_CANDIDATE && !repl_strong_may_promote(repl),
         .serves = state == STRONG_MASTER && !repl_strong_refusal(repl),
         .refuses = repl_strong_refusal(repl) != NULL,

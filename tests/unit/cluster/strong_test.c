@@ -334,10 +334,11 @@ Test(promotion, a_decided_import_survives_the_new_replication_id_of_the_promotio
     end();
 }
 
-Test(promotion, a_retired_replica_of_a_deposed_master_reports_to_a_sibling_and_returns)
+static void expect_visit_to_sibling(bool is_joining)
 {
     begin(AS_REPLICA);
-    repl = (struct cluster_repl){ .link_up = true, .strong = { .on = true, .replica = true, .barred = true } };
+    repl = (struct cluster_repl){ .link_up = true, .incarnation = is_joining ? 7 : 0 };
+    repl.strong = (struct cluster_strong){ .on = true, .replica = true, .joining = is_joining, .barred = true };
     join(B, true);
     join(D, true);
     char followed[3] = "";
@@ -350,4 +351,15 @@ Test(promotion, a_retired_replica_of_a_deposed_master_reports_to_a_sibling_and_r
     }
     cr_assert_str_eq(followed, "db");
     end();
+}
+
+Test(promotion, a_retired_replica_of_a_deposed_master_reports_to_a_sibling_and_returns)
+{
+    expect_visit_to_sibling(false);
+}
+
+/* The sibling may have missed the membership that dropped this node's previous incarnation. */
+Test(promotion, a_joining_member_reports_its_earlier_retirement_to_a_sibling)
+{
+    expect_visit_to_sibling(true);
 }
