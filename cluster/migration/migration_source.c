@@ -154,7 +154,8 @@ void source_conclude(struct cluster *c, struct job *j, struct cluster_node *to)
     job_end(c, j, MIGRATION_STATE_SUCCESS, "");
 }
 
-/* A former master of the target's shard may still claim the slots from an earlier ownership. */
+/* A former master of the target's shard knows nothing of the job. It may still claim the slots from an earlier
+ * ownership, or omit them although the target has claimed them. */
 static bool speaks_for_target(const struct cluster *c, const struct job *j, const struct cluster_node *n)
 {
     const struct cluster_node *target = node_find(c, j->peer);
@@ -180,7 +181,7 @@ static bool target_has_declined(struct cluster *c, const struct job *j)
         bool answered = n == c->me || n->proved_at >= due;
         bool master_answered = !n->master || n->master == c->me || n->master->proved_at >= due;
         bool is_final = answered && !(n->ownership.support & WIRE_MAP_LIVE);
-        has_spoken |= is_final && master_answered && job_is_peer(j, n);
+        has_spoken |= is_final && master_answered && speaks_for_target(c, j, n);
         all &= is_final || n->master || node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE);
         if (!answered && !n->n_probes)
             probe(c, n);

@@ -100,6 +100,55 @@ Test(migration, the_claim_of_the_target_counts_even_if_the_source_has_a_higher_e
 }
 
 /* The others have committed the move and ended the map without this node, which ignored their claims until it left. */
+/* C has replaced D, which has not heard of that and still claims these slots. */
+static void hear_former_master_of_target(int first, int last)
+{
+    struct cluster_node *former = node_find(m, D);
+    node_set_master(m, former, NULL);
+    node_set_shard(m, former, node_of(C)->shard);
+    hear(claim_of(D, 2, first, last));
+}
+
+Test(migration, the_answer_of_a_former_master_of_the_target_does_not_withdraw_a_grant)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    struct frame fail = frame_of(B, WIRE_FAIL);
+    fail.fail.name = C;
+    for (int i = 0; i < 300; i++) {
+        pass(20, "b");
+        hear(fail);
+        hear_former_master_of_target(10922, 16383);
+    }
+    cr_assert(flags_of(C) & CLUSTER_NODE_FAIL);
+    cr_assert_eq(job().state, MIGRATION_STATE_GRANTED, "the target may have claimed the slots and accepted writes");
+}
+
+Test(migration, the_outdated_claim_of_a_former_master_of_the_target_does_not_end_a_grant)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    m->me->config_epoch = m->current_epoch = 4; /* This node has imported the slots from that shard. */
+    for (int i = 0; i < 100; i++) {
+        pass(20, "b");
+        hear_former_master_of_target(5, 6);
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_GRANTED);
+    cr_assert_not(cluster_serves(deleted_slots, 5));
+}
+
+Test(migration, a_grant_holds_while_another_master_could_commit_it_in_a_map)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    node_find(m, B)->ownership.support = WIRE_MAP_LIVE;
+    pass(3000, "bcd");
+    cr_assert_eq(job().state, MIGRATION_STATE_GRANTED);
+    node_find(m, B)->ownership.support = 0;
+    pass(100, "bcd");
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+}
+
 Test(migration, answers_from_before_the_source_left_its_map_do_not_withdraw_a_grant)
 {
     export_until_paused(true);
