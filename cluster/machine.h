@@ -429,9 +429,9 @@ static inline bool same_shard(const struct cluster_node *a, const struct cluster
 {
     return memcmp(a->shard, b->shard, CLUSTER_NAME) == 0;
 }
-/* It claims slots and has a live replica. That replica could never be elected if the voters forgot this master. */
 /* Returns the node's former master while its takeover is not committed, and otherwise NULL. */
 const struct cluster_node *node_replaced_by(const struct cluster *, const struct cluster_node *);
+/* It claims slots and has a live replica. That replica could never be elected if the voters forgot this master. */
 bool node_is_needed_by_replica(const struct cluster *, const struct cluster_node *);
 void nodes_blacklist(struct cluster *, const char *name, msec_t ms);
 bool nodes_blacklisted(struct cluster *, const char *name);
@@ -691,6 +691,7 @@ void reply_status(struct cluster *, const char *format, ...) __attribute__((form
 void command_setslot(struct cluster *, const struct cluster_command *);
 bool moves_master_may_have_new_epoch(const struct cluster *); /* it was migrating slots when we last heard it */
 void moves_take_over(struct cluster *);                       /* completes the imports that the old master ended */
+void moves_close_finished(struct cluster *);                  /* call when this node has become the master */
 void moves_loaded(struct cluster *, const uint8_t *slots_with_keys, bool foreign);
 bool moves_skip_replica(const struct cluster *); /* MIGRATE may be bringing keys that a failed replica misses */
 bool moves_involve(const struct cluster *, const struct cluster_node *); /* a slot is open to or from this node */

@@ -203,6 +203,17 @@ bool moves_master_may_have_new_epoch(const struct cluster *c)
     return cluster_jobs_importing(c);
 }
 
+/* The cluster bus can overtake the replication stream, so a replica may have opened a slot that had already moved. */
+void moves_close_finished(struct cluster *c)
+{
+    for (size_t i = c->migrating.n; i-- > 0;)
+        if (slot_owner(c, c->migrating.v[i].slot) != c->me)
+            move_set(&c->migrating, c->migrating.v[i].slot, NULL);
+    for (size_t i = c->importing.n; i-- > 0;)
+        if (slot_owner(c, c->importing.v[i].slot) == c->me)
+            move_set(&c->importing, c->importing.v[i].slot, NULL);
+}
+
 /* The old master may have claimed these slots without being heard. If we left them open, it would return as their
  * owner, with outdated keys. */
 void moves_take_over(struct cluster *c)
@@ -211,6 +222,7 @@ void moves_take_over(struct cluster *c)
         if (bit_get(c->imported, c->importing.v[i].slot))
             claims_transfer(c, c->importing.v[i].slot, c->me);
     memset(c->imported, 0, sizeof c->imported);
+    moves_close_finished(c);
 }
 
 /* Keys in another node's slot are outdated copies only if this node wrote the files. Files from elsewhere, such as the

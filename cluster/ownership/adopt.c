@@ -139,14 +139,6 @@ static bool note_moved_slots(struct cluster *c, const uint8_t *had, const uint8_
     return has_lost;
 }
 
-/* The map can overtake the replication stream, so a replica may have opened a slot that had already left. */
-static void close_finished_exports(struct cluster *c)
-{
-    for (size_t i = c->migrating.n; i-- > 0;)
-        if (slot_owner(c, c->migrating.v[i].slot) != c->me)
-            move_set(&c->migrating, c->migrating.v[i].slot, NULL);
-}
-
 /* ---- a new version ---- */
 
 static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
@@ -212,8 +204,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     ownership_fill_table(c);
     bool keeps = (had_term && o->term) || is_forced;
     bool has_lost = note_moved_slots(c, had, granted, keeps, is_first || is_forced ? NULL : old);
-    if (stood && ownership_in_term(c))
-        close_finished_exports(c);
+    if (!had_term && ownership_in_term(c))
+        moves_close_finished(c);
     order_step(c, is_first ? NULL : old);
     map_free(old);
     /* A node that was not just elected may have restarted with less data than a replica, or been replaced since. */

@@ -442,14 +442,32 @@ Test(ownership, a_lagging_replica_does_not_claim_an_import_that_has_returned_to_
     done();
 }
 
-Test(ownership, a_new_master_closes_an_export_that_has_already_moved)
+/* The cluster bus can overtake the replication stream, which then opens slots that have already moved. */
+static void expect_promotion_to_close_finished_moves(void)
+{
+    struct cluster *replica = w.nodes[3].m;
+    struct cluster_node *peer = slot_owner(replica, 16383);
+    move_set(&replica->migrating, 16383, peer);
+    move_set(&replica->importing, 0, peer);
+    move_set(&replica->migrating, 1, peer);
+    move_set(&replica->importing, 16382, peer);
+    fail_over(3, CLUSTER_FAILOVER_FORCE);
+    cworld_run_for(&w, 1000);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    cr_assert_null(move_get(&replica->migrating, 16383));
+    cr_assert_null(move_get(&replica->importing, 0));
+    cr_assert(move_get(&replica->migrating, 1) && move_get(&replica->importing, 16382), "these moves are unfinished");
+    done();
+}
+
+Test(ownership, a_new_master_closes_the_slots_that_have_already_moved)
 {
     found(6, 3);
-    struct cluster *replica = w.nodes[3].m;
-    move_set(&replica->migrating, 16383, slot_owner(replica, 16383));
-    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
-    cworld_run(&w, w.now + 1000000);
-    cr_assert(ownership_in_term(replica));
-    cr_assert_eq(replica->migrating.n, 0);
-    done();
+    expect_promotion_to_close_finished_moves();
+}
+
+Test(ownership, a_new_master_without_a_map_closes_the_slots_that_have_already_moved)
+{
+    end_map();
+    expect_promotion_to_close_finished_moves();
 }
