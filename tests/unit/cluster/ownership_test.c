@@ -1,6 +1,9 @@
 /* The text of the ownership map, and its rounds in a simulated network. */
+#include <stdio.h>
+
 #include "cluster/machine.h"
 #include "cluster/migration/migration.h"
+#include "common/text.h"
 #include "tests/unit/cluster/world.h"
 
 #define TIMEOUT 2000
@@ -90,6 +93,28 @@ static void forget(int i, int other)
     char name[CLUSTER_NAME + 1];
     cworld_name(other, name);
     cr_assert_not(cworld_command(&w, i, (struct cluster_command){ CLUSTER_FORGET, bytes_of_str(name) }).error);
+}
+
+/* Gives node `i` an event for its first migration job, with the words of `line` as the arguments. */
+static void migration_event(int i, enum migration_event_kind kind, const char *line)
+{
+    static const uint8_t no_keys[WIRE_SLOTS];
+    struct migration_event e = { kind, 1, .ticket = UINT64_MAX, .slots_with_keys = no_keys };
+    struct arena arena;
+    struct bytes *argv;
+    arena_init(&arena);
+    cr_assert(text_split(bytes_of_str(line), &arena, &argv, &e.argc));
+    e.argv = argv;
+    cworld_step(&w, i, &(struct cluster_event){ .kind = CLUSTER_MIGRATION, .migration = &e });
+    arena_done(&arena);
+}
+
+static void establish_import(int i, enum migration_event_kind kind)
+{
+    char line[200];
+    snprintf(line, sizeof line, "ESTABLISH SOURCE %s NAME " NODE_1 " SLOTSRANGE 16383 16383",
+             cluster_myid(w.nodes[2].m));
+    migration_event(i, kind, line);
 }
 
 static void run_until_accepted(int i)
@@ -333,6 +358,32 @@ Test(ownership, a_stale_replica_does_not_take_back_slots_that_have_moved)
     done();
 }
 
+/* CLUSTER REPLICATE would discard the only copy of the slot if the voters then committed the move. */
+Test(ownership, an_importing_master_stays_in_its_shard_while_its_move_is_undecided)
+{
+    char grant[64];
+    found(6, 3);
+    cr_assert_not(cworld_command(&w, 5, (struct cluster_command){ .kind = CLUSTER_RESET }).error);
+    cworld_meet(&w, 5, 0);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    settle();
+    establish_import(5, MIGRATION_REQUEST);
+    static const char *const messages[] = { "CAPA ouro", "ACK", "SNAPSHOT-EOF", "PAUSED" };
+    for (size_t i = 0; i < sizeof messages / sizeof *messages; i++) {
+        migration_event(5, MIGRATION_MESSAGE, messages[i]);
+        migration_event(5, MIGRATION_SYNCED, "");
+    }
+    snprintf(grant, sizeof grant, "FAILOVER-GRANTED TERM %llu", (unsigned long long)state_of(2)->term);
+    migration_event(5, MIGRATION_MESSAGE, grant);
+    run_until_accepted(0);
+    struct cluster_command leave = { CLUSTER_REPLICATE, bytes_of_str(cluster_myid(w.nodes[0].m)),
+                                     .dataset_empty = true };
+    cr_assert(cworld_command(&w, 5, leave).error);
+    cworld_run_for(&w, 500);
+    cr_assert_eq(cworld_owner(&w, 0, 16383), 5);
+    done();
+}
+
 /* ---- founding and ending ---- */
 
 /* Stops when node 0 has founded a second map. */
@@ -404,6 +455,27 @@ Test(ownership, a_winner_that_is_loading_when_the_map_ends_gets_its_slots)
     done();
 }
 
+Test(ownership, a_winner_that_was_down_hears_of_its_election_from_nodes_that_have_left_the_map)
+{
+    found(6, 3);
+    fail_over(3, CLUSTER_FAILOVER_FORCE);
+    run_until_accepted(1);
+    cworld_kill(&w, 3);
+    for (usec_t end = w.now + 5000000; cluster_map_version(w.nodes[0].m) < 2; cworld_run(&w, w.now + 10))
+        cr_assert_lt(w.now, end);
+    cworld_kill(&w, 2); /* The remaining voter can commit neither a successor nor the end. */
+    cworld_set_support(&w, 4, false);
+    cr_assert_not(cworld_command(&w, 4, (struct cluster_command){ .kind = CLUSTER_RESET }).error);
+    cworld_meet(&w, 4, 1);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert(!state_of(1)->live && !state_of(1)->map->ended);
+    cworld_start(&w, 3);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert_not(cluster_is_replica(w.nodes[3].m));
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    done();
+}
+
 static void end_map(void)
 {
     found(6, 3);
@@ -420,22 +492,11 @@ Test(ownership, a_named_node_that_strong_mode_cannot_promote_asks_for_a_successo
     done();
 }
 
-static void replicate_words(int i, const char *const *words)
-{
-    struct bytes argv[16];
-    struct migration_event e = { .kind = MIGRATION_FROM_MASTER, .argv = argv };
-    for (; words[e.argc]; e.argc++)
-        argv[e.argc] = bytes_of_str(words[e.argc]);
-    cworld_step(&w, i, &(struct cluster_event){ .kind = CLUSTER_MIGRATION, .migration = &e });
-}
-
 Test(ownership, a_lagging_replica_does_not_claim_an_import_that_has_returned_to_its_source)
 {
     end_map();
-    const char *source = cluster_myid(w.nodes[2].m);
-    replicate_words(
-        3, (const char *[]){ "ESTABLISH", "SOURCE", source, "NAME", NODE_1, "SLOTSRANGE", "16383", "16383", NULL });
-    replicate_words(3, (const char *[]){ "FINISH", "STATE", "SUCCESS", "NAME", NODE_1, "EPOCH", "2", NULL });
+    establish_import(3, MIGRATION_FROM_MASTER);
+    migration_event(3, MIGRATION_FROM_MASTER, "FINISH STATE SUCCESS NAME " NODE_1 " EPOCH 2");
     cr_assert_eq(migration_running(w.nodes[3].m), 1);
     fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
     cr_assert_eq(cworld_owner(&w, 3, 16383), 2);

@@ -280,6 +280,27 @@ Test(promotion, a_member_is_barred_when_its_master_turns_up_as_the_master_of_ano
     end();
 }
 
+Test(promotion, a_member_whose_master_has_changed_shards_is_still_barred_after_a_restart)
+{
+    begin_as_member();
+    repl.link_up = true;
+    repl.strong_shard.id = 9;
+    master_tells_shard(B);
+    master_tells_shard(C);
+    const char *conf = memory_of().p;
+    end();
+    begin(conf);
+    repl.strong.on = repl.strong.replica = true;
+    repl.strong_shard.id = 9;
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert(acts.reply.error && !find_action(CLUSTER_PROMOTE));
+    repl.link_up = true;
+    tick_after(1);
+    cr_assert_not_null(find_action(CLUSTER_SAVE));
+    cr_assert_null(strstr(memory_of().p, "masterMoved"));
+    end();
+}
+
 /* Replication starts with this incarnation. Also frees the machine. */
 static bool leaves_shard_after_start(uint64_t incarnation)
 {
