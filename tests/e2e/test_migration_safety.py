@@ -424,8 +424,12 @@ def test_a_dropped_member_that_is_forced_does_not_serve_a_slot_that_has_left():
             kill(successor)
         wait_until(lambda: not old.is_master(), 60, what="it learns of its successor")
         with old.raw() as client:
-            client.send(encode(["REPLICATION", "FORCE"]) + encode(["GET", "b"]))
-            assert client.read() == b"OK" and isinstance(client.read(), Error)
+            def is_forced():    # It refuses until it has noticed that the successor is gone.
+                client.send(encode(["REPLICATION", "FORCE"]) + encode(["GET", "b"]))
+                forced, value = client.read(), client.read()
+                assert isinstance(value, Error)
+                return forced == b"OK"
+            wait_until(is_forced, 30)
         wait_until(lambda: old.cmd("GET", "bar") == b"kept", 60)
         assert old.cmd("GET", "b") == f"MOVED {SLOT} {target.address}"
         wait_until(lambda: target.cmd("GET", "b") == b"new")
