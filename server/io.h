@@ -377,6 +377,9 @@ int io_tail_cut(struct io_tail *, uint64_t size); /* what is behind goes; 0 or -
 int io_tail_sync(struct io_tail *);
 /* The same in a background job, which then wakes the loop (may be NULL). False: the previous one is still running. */
 bool io_tail_sync_aside(struct io_tail *, struct io *);
+/* Takes the text, which the next sync writes to the start of another file and makes durable before it counts as
+ * finished. If that fails, it deletes that file and logs the cause. */
+void io_tail_give_receipt(struct io_tail *, const char *path, struct buf *text);
 /* Bytes on the disk; whether a thread is at it; the -errno that spoilt the file, or 0. */
 uint64_t io_tail_synced(struct io_tail *, bool *ret_busy, int *ret_error);
 usec_t io_tail_unsynced_since(struct io_tail *); /* monotonic, of the oldest such write; 0: there is none */

@@ -5,7 +5,11 @@
  * message, a new id) would the old record be wrong: then it is replaced, or made void, at once.
  *
  * After a crash of the machine the two files may be of different moments. So a record counts in the same boot of the
- * machine only, unless it was the last one of a clean shutdown. */
+ * machine only, unless it was the last one of a clean shutdown.
+ *
+ * With appendfsync everysec, replicas can have writes that the file loses. The record from the start of each fsync is
+ * therefore copied to a second file as the last step of that fsync. The copy is true in any boot: it is the position of
+ * a file that still has that size, and a lower bound for a longer one. */
 #include "server/disk/aof_position.h"
 
 #include <inttypes.h>
@@ -30,18 +34,26 @@
 #define TEXT_MAX 4096
 enum { BOOT_MAX = 64, FIELDS = 8 };
 
+/* These replace the first byte of a record that is no longer the position. */
+#define VOID   '-'
+#define BEHIND '<' /* Replicas are also getting writes that are not in the file yet. */
+
 struct aof_position {
     struct io_spot *spot; /* NULL: not open yet */
     char boot[BOOT_MAX];  /* of the machine; "" = not known */
     bool failed;          /* the folder takes no such file */
     char path[512];
     /* as recorded */
-    bool there;
+    char first_byte; /* MAGIC[0], VOID or BEHIND; 0 if the record describes another file */
     struct io_birth birth; /* of the file that grows; the inode is 0 until it is known */
     uint64_t size;
     int64_t offset;
     char id[41];
     usec_t at, due;
+    struct {
+        bool may_exist, is_current;
+    } synced;
+    bool may_lack_writes;
 };
 
 /* In the working folder: that of the append-only file holds what its format names, and nothing else. */
@@ -49,6 +61,13 @@ static const char *path_of(struct aof *a)
 {
     struct aof_position *p = a->position;
     snprintf(p->path, sizeof(p->path), "%s.position", a->config->appendfilename);
+    return p->path;
+}
+
+static const char *synced_path_of(struct aof *a)
+{
+    struct aof_position *p = a->position;
+    snprintf(p->path, sizeof(p->path), "%s.position.synced", a->config->appendfilename);
     return p->path;
 }
 
@@ -112,7 +131,8 @@ static void give_up(struct aof *a, int r)
     (void)io_unlink(path_of(a));
 }
 
-static void record(struct aof *a, usec_t now, bool clean)
+/* Returns the text of the record, which the caller owns. */
+static struct buf record_and_keep(struct aof *a, usec_t now, bool clean)
 {
     struct aof_position *p = a->position;
     struct rdb_replication position;
@@ -124,45 +144,102 @@ static void record(struct aof *a, usec_t now, bool clean)
         r = io_spot_write(p->spot, buf_bytes(&text));
     if (r == 0 && clean)
         r = io_spot_sync(p->spot);
-    buf_done(&text);
     if (r < 0) {
         give_up(a, r);
-        return;
+        return text;
     }
-    p->there = true;
+    p->first_byte = MAGIC[0];
     p->size = io_tail_size(a->tail);
     p->offset = repl_last_change(node_published(a->node)->repl);
     memcpy(p->id, repl_replid(node_published(a->node)->repl), sizeof(p->id));
     p->at = now;
     p->due = INT64_MAX;
+    p->synced.is_current = false;
+    return text;
 }
 
-static void make_void(struct aof *a)
+static void record(struct aof *a, usec_t now, bool clean)
+{
+    struct buf text = record_and_keep(a, now, clean);
+    buf_done(&text);
+}
+
+static void invalidate(struct aof *a, char first_byte)
 {
     struct aof_position *p = a->position;
-    int r = p->spot ? io_spot_write(p->spot, BYTES("-")) : 0;
-    p->there = false;
+    int r = p->spot && p->first_byte != first_byte ? io_spot_write(p->spot, bytes_of(&first_byte, 1)) : 0;
+    p->first_byte = first_byte;
     if (r < 0)
         give_up(a, r);
 }
 
-void aof_position_turn(struct aof *a, usec_t now)
+/* ---- the synced copy ---- */
+
+/* With `always`, no replica is ahead of the file. With `no`, the copy could be days old. `ouro-slots serve` may
+ * truncate the file below its synced size. */
+static bool needs_copy(struct aof *a)
+{
+    const struct repl *repl = node_published(a->node)->repl;
+    return a->config->appendfsync == AOF_FSYNC_EVERY_SECOND && !a->checkpoint.shared && !a->position->failed &&
+           (a->position->synced.may_exist || repl_is_replica(repl) || repl_streams(repl));
+}
+
+void aof_position_sync_begins(struct aof *a, usec_t now)
 {
     struct aof_position *p = a->position;
-    if (a->state != AOF_ON || a->pending.n || p->failed)
+    if (a->state != AOF_ON || !needs_copy(a) || !propagate_is_settled(node_propagate(a->node)))
         return;
+    struct buf text = record_and_keep(a, now, false);
+    io_tail_give_receipt(a->tail, synced_path_of(a), &text);
+    p->synced.may_exist = p->synced.is_current = true;
+}
+
+bool aof_position_wants_sync(struct aof *a)
+{
+    return !a->position->synced.is_current && a->state == AOF_ON && needs_copy(a);
+}
+
+static void delete_copy(struct aof *a)
+{
+    bool busy;
+    int error;
+    (void)io_tail_synced(a->tail, &busy, &error);
+    (void)io_unlink(synced_path_of(a));
+    a->position->synced.may_exist = busy; /* The running fsync may write it again. */
+}
+
+/* ---- each turn ---- */
+
+static void update_record(struct aof *a, usec_t now)
+{
+    struct aof_position *p = a->position;
     const struct repl *repl = node_published(a->node)->repl;
-    bool same_size = p->there && io_tail_size(a->tail) == p->size;
+    bool same_size = p->first_byte == MAGIC[0] && io_tail_size(a->tail) == p->size;
+    if (a->pending.n) {
+        if (!same_size)
+            invalidate(a, BEHIND);
+        return;
+    }
     if (same_size && repl_last_change(repl) == p->offset && !memcmp(repl_replid(repl), p->id, sizeof(p->id)))
         return;
     if (now - p->at >= PAUSE_US && propagate_is_settled(node_propagate(a->node))) {
         record(a, now, false);
         return;
     }
-    if (same_size)
-        make_void(a);
+    if (same_size || p->first_byte == BEHIND)
+        invalidate(a, VOID);
     if (p->due == INT64_MAX || p->due <= now) /* While writes flow, one of them usually makes the record earlier. */
         p->due = now + PAUSE_US;
+}
+
+void aof_position_turn(struct aof *a, usec_t now)
+{
+    if (a->state != AOF_ON)
+        return;
+    if (!a->position->failed)
+        update_record(a, now);
+    if (a->position->synced.may_exist && !needs_copy(a))
+        delete_copy(a);
 }
 
 usec_t aof_position_deadline(const struct aof *a)
@@ -172,15 +249,21 @@ usec_t aof_position_deadline(const struct aof *a)
 
 void aof_position_forget(struct aof *a)
 {
-    a->position->there = false;
-    a->position->birth = (struct io_birth){ 0 };
-    a->position->due = INT64_MAX;
+    struct aof_position *p = a->position;
+    p->first_byte = 0;
+    p->birth = (struct io_birth){ 0 };
+    p->due = INT64_MAX;
+    p->synced.is_current = false;
+    if (needs_copy(a))
+        aof_hurry(a); /* The copy names the old file until the next fsync. */
 }
 
 void aof_position_finish(struct aof *a)
 {
     if (a->state == AOF_ON && !a->pending.n && !a->position->failed)
         record(a, clock_monotonic_us(), true);
+    if (a->tail) /* Only an operator or another server changes the files now, and replicas must copy the result. */
+        delete_copy(a);
 }
 
 /* ---- reading ---- */
@@ -226,25 +309,46 @@ static bool names_last_file(struct aof *a, const struct bytes line[FIELDS], int6
     return true;
 }
 
-/* Is the file that grows exactly what was recorded? */
-static bool fits(struct aof *a, const struct bytes line[FIELDS])
-{
+struct record {
+    char first_byte;
+    struct buf text;
+    struct bytes line[FIELDS];
     int64_t growth;
-    bool same_boot = a->position->boot[0] && bytes_eq(line[3], bytes_of_str(a->position->boot));
-    return names_last_file(a, line, &growth) && growth == 0 && (same_boot || bytes_eq(line[3], BYTES("any")));
+    bool same_boot, is_clean;
+};
+
+/* Returns false unless the file has a record about the file that grows. The caller frees `text` in either case. */
+static bool read_record(struct aof *a, const char *path, struct record *ret)
+{
+    *ret = (struct record){ .text = BUF_INIT(0) };
+    if (io_read_file(path, TEXT_MAX, &ret->text) < 0 || !ret->text.n)
+        return false;
+    ret->first_byte = ret->text.p[0];
+    ret->text.p[0] = MAGIC[0]; /* the size in a void record is still true */
+    if (!split(buf_bytes(&ret->text), ret->line) || !names_last_file(a, ret->line, &ret->growth))
+        return false;
+    ret->same_boot = a->position->boot[0] && bytes_eq(ret->line[3], bytes_of_str(a->position->boot));
+    ret->is_clean = bytes_eq(ret->line[3], BYTES("any"));
+    return true;
+}
+
+/* Is the file that grows exactly what was recorded? */
+static bool fits(const struct record *r)
+{
+    return r->first_byte == MAGIC[0] && r->growth == 0 && (r->same_boot || r->is_clean);
+}
+
+/* Returns true if only the process has ended, and it had written everything that it had sent to replicas. */
+static bool has_every_write(const struct record *last, const struct record *synced)
+{
+    return last->same_boot && last->first_byte != BEHIND && last->growth >= 0 && last->growth <= synced->growth;
 }
 
 bool aof_has_shrunk(struct aof *a)
 {
-    struct buf text;
-    struct bytes line[FIELDS];
-    int64_t growth;
-    if (io_read_file(path_of(a), TEXT_MAX, &text) < 0)
-        return false;
-    if (text.n)
-        text.p[0] = MAGIC[0]; /* the size in a void record is still true */
-    bool shrunk = split(buf_bytes(&text), line) && names_last_file(a, line, &growth) && growth < 0;
-    buf_done(&text);
+    struct record last;
+    bool shrunk = read_record(a, path_of(a), &last) && last.growth < 0;
+    buf_done(&last.text);
     return shrunk;
 }
 
@@ -255,22 +359,44 @@ static void copy(char *to, size_t room, struct bytes from)
     to[n] = 0;
 }
 
+/* A lower bound has a history but no current ID, because a partial sync would apply some writes twice. */
+static bool report(const struct record *r, bool is_exact, struct rdb_load_report *ret)
+{
+    int64_t db, offset;
+    if (!num_parse_i64(r->line[4], &db) || !num_parse_i64(r->line[6], &offset))
+        return false;
+    copy(ret->repl_past, sizeof(ret->repl_past), r->line[7]);
+    if (!is_exact)
+        return true;
+    ret->has_replication = r->line[5].n == 40;
+    ret->repl_stream_db = (int)db;
+    ret->repl_offset = offset;
+    copy(ret->repl_id, sizeof(ret->repl_id), r->line[5]);
+    return true;
+}
+
 bool aof_position_read(struct aof *a, struct rdb_load_report *ret)
 {
-    struct buf text;
-    struct bytes line[FIELDS];
-    int64_t db, offset;
-    if (io_read_file(path_of(a), TEXT_MAX, &text) < 0)
-        return false;
-    bool ok = split(buf_bytes(&text), line) && fits(a, line) && num_parse_i64(line[4], &db) &&
-              num_parse_i64(line[6], &offset);
-    if (ok) {
-        ret->has_replication = line[5].n == 40;
-        ret->repl_stream_db = (int)db;
-        ret->repl_offset = offset;
-        copy(ret->repl_id, sizeof(ret->repl_id), line[5]);
-        copy(ret->repl_past, sizeof(ret->repl_past), line[7]);
-    }
-    buf_done(&text);
-    return ok;
+    struct record last, synced;
+    bool has_last = read_record(a, path_of(a), &last);
+    bool has_synced = read_record(a, synced_path_of(a), &synced) && synced.growth >= 0;
+    a->position->synced.may_exist = has_synced;
+    if (!has_synced) /* It could become wrong when the file grows again. */
+        (void)io_unlink(synced_path_of(a));
+    bool known = false, is_whole = has_last && fits(&last);
+    if (is_whole)
+        known = report(&last, true, ret);
+    else if (has_synced && !(has_last && has_every_write(&last, &synced)))
+        known = report(&synced, synced.growth == 0, ret);
+    else if (has_last && !last.same_boot && !last.is_clean && a->config->appendfsync == AOF_FSYNC_NO)
+        known = report(&last, false, ret); /* The kernel has written both files back at about the same time. */
+    a->position->may_lack_writes = known && !is_whole;
+    buf_done(&last.text);
+    buf_done(&synced.text);
+    return known;
+}
+
+bool aof_may_lack_writes(const struct aof *a)
+{
+    return a->position->may_lack_writes;
 }

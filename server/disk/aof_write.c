@@ -168,8 +168,10 @@ static void sync_aside(struct aof *a, usec_t now)
         return;
     }
     tell_synced(a, synced);
-    if (synced < io_tail_size(a->tail) && !a->pending.n && now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a)) {
+    if (!a->pending.n && now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a) &&
+        (synced < io_tail_size(a->tail) || aof_position_wants_sync(a))) {
         note_sync(a, now);
+        aof_position_sync_begins(a, now);
         (void)io_tail_sync_aside(a->tail, node_io(a->node));
     }
 }
@@ -352,6 +354,7 @@ int aof_sync(struct aof *a)
     int r = aof_write_pending(a);
     if (r < 0)
         return r;
+    aof_position_sync_begins(a, clock_monotonic_us());
     r = io_tail_sync(a->tail);
     if (r < 0)
         aof_spoil(a, r);

@@ -10,14 +10,22 @@
 
 #include "common/memory/alloc.h"
 #include "common/durable.h"
+#include "common/log.h"
 #include "server/io.h"
 #include "server/loop/jobs.h"
+
+struct receipt {
+    char *path; /* NULL if there is none */
+    struct buf text;
+};
 
 struct io_tail {
     int fd;
     uint64_t size;
     pthread_mutex_t disk; /* held while it is synced: of two calls at once only one would hear of a failure */
+    bool receipt_failed;
     pthread_mutex_t lock; /* of what follows */
+    struct receipt receipt;
     int refs;
     bool syncing;
     uint64_t to_sync, synced;
@@ -48,6 +56,12 @@ int io_tail_open(const char *path, struct io_tail **ret_tail)
     return 0;
 }
 
+static void receipt_done(struct receipt *r)
+{
+    mem_free(r->path);
+    buf_done(&r->text);
+}
+
 static void let_go(struct io_tail *t)
 {
     (void)pthread_mutex_lock(&t->lock);
@@ -56,6 +70,7 @@ static void let_go(struct io_tail *t)
     if (left)
         return;
     (void)close(t->fd);
+    receipt_done(&t->receipt);
     (void)pthread_mutex_destroy(&t->disk);
     (void)pthread_mutex_destroy(&t->lock);
     mem_free(t);
@@ -141,13 +156,46 @@ static int last_error(struct io_tail *t)
     return r;
 }
 
+static struct receipt exchange_receipt(struct io_tail *t, struct receipt next)
+{
+    (void)pthread_mutex_lock(&t->lock);
+    struct receipt previous = t->receipt;
+    t->receipt = next;
+    (void)pthread_mutex_unlock(&t->lock);
+    return previous;
+}
+
+void io_tail_give_receipt(struct io_tail *t, const char *path, struct buf *text)
+{
+    struct receipt unsaved = exchange_receipt(t, (struct receipt){ mem_strdup(path), *text });
+    receipt_done(&unsaved);
+}
+
+static void save_receipt(struct io_tail *t, const struct receipt *receipt)
+{
+    struct io_spot *spot = NULL;
+    int r = io_spot_open(receipt->path, &spot);
+    r = r < 0 ? r : io_spot_write(spot, buf_bytes(&receipt->text));
+    r = r < 0 ? r : io_spot_sync(spot);
+    io_spot_close(spot);
+    if (r < 0)
+        (void)unlink(receipt->path);
+    if (r < 0 && !t->receipt_failed)
+        log_warning("Can't save %s: %s", receipt->path, strerror(-r));
+    t->receipt_failed = r < 0;
+}
+
 static int sync_now(struct io_tail *t, uint64_t size)
 {
     (void)pthread_mutex_lock(&t->disk);
     usec_t began = clock_monotonic_us();
+    struct receipt receipt = exchange_receipt(t, (struct receipt){ 0 });
     int r = last_error(t);
     if (r == 0)
         r = durable_sync_data(t->fd);
+    if (r == 0 && receipt.path)
+        save_receipt(t, &receipt);
+    receipt_done(&receipt);
     note_synced(t, size, r, clock_monotonic_us() - began);
     (void)pthread_mutex_unlock(&t->disk);
     return r;

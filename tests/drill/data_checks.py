@@ -64,7 +64,7 @@ class History:
         layout = self.drill.layout
         return not self.strong and (layout.mode, layout.appendfsync) != ("serve", "always") and any(
             (outage.begun - LAG_SECONDS <= write.ended or set(write.keys) & set(outage.lost_keys)) and write.begun <= outage.ended and
-            (outage.compound or ((outage.rolls_back or not write.confirmed) and (write.by_gateway or write.node in outage.nodes)))
+            (outage.compound or (not write.confirmed and (write.by_gateway or write.node in outage.nodes)))
             for outage in self.drill.outages)
 
     def may_be_split(self, write):

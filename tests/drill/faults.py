@@ -27,7 +27,6 @@ class Outage:
     begun: float
     ended: float = math.inf     # when replicas had taken over, or else when the cluster had recovered
     lost_keys: tuple = ()       # Every copy of them was destroyed.
-    rolls_back: bool = False    # Its masters returned without their unsynced writes before a failover, and replicas copy them.
 
 
 def begin_outage(drill, event):
@@ -105,7 +104,6 @@ def power(drill, event):
     drill.counts["files that ended in zeros"] += sum(path.read_bytes().endswith(b"\0") for node in outage.nodes
                                                      for path in node.dir.glob("appendonlydir/*.incr.aof"))
     hold(drill, event, outage)
-    outage.rolls_back = outage.ended == math.inf and (drill.layout.mode, drill.layout.appendfsync) == ("async", "everysec")
     reconnect()
     nodes.start(outage.nodes)
 

@@ -16,6 +16,7 @@
 #include "cluster/cluster.h"
 #include "server/drivers/replication/master_poll.h"
 #include "server/drivers/observer.h"
+#include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
@@ -692,9 +693,10 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
         e.started.replid = bytes_of_str(file->repl_id);
     e.started.offset = file->repl_offset;
     e.started.unknown = !known;
-    e.started.current = node_options(r->node)->persist.appendonly;
+    bool appends = node_options(r->node)->persist.appendonly;
+    e.started.current = appends && !aof_may_lack_writes(node_aof(r->node));
     e.started.past = bytes_of_str(file->repl_past);
-    bool persists = e.started.current || saving_has_points(node_saving(r->node));
+    bool persists = appends || saving_has_points(node_saving(r->node));
     e.started.leftover = !persists && file->has_replication && e.started.past.n == 0; /* SAVE adds the history */
     configured_master(r, &e);
     strong_driver_starting(node_strong(r->node), from_aof, &e);
