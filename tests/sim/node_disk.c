@@ -3,7 +3,7 @@
  * A snapshot holds the data with its replication ID and offset. An append-only file holds every write after the process
  * is killed, but only the synced ones after a power failure. Its position is kept in a second file that is written at
  * most every 10 ms and is valid for one boot of the machine (server/disk/aof_position.c), so the position is often
- * unknown after a crash. */
+ * unknown after a crash. With `everysec`, the position of the last fsync survives a power failure. */
 #include <stdlib.h>
 
 #include "tests/sim/node_inner.h"
@@ -22,7 +22,7 @@ static void after(struct node *n, enum tag tag, msec_t min, msec_t max)
 /* As `identity` in server/drivers/replication/replication.c. */
 static void capture(const struct node *n, struct files *f)
 {
-    *f = (struct files){ .there = true, .data = n->data };
+    *f = (struct files){ .there = true, .data = n->data, .bound = n->disk.bound };
     f->past_n = repl_past(n->repl, f->past).n;
     if (!repl_is_replica(n->repl) && !repl_streams(n->repl))
         return;
@@ -36,11 +36,36 @@ static void forget_position(struct files *f)
     f->id[0] = 0;
     f->offset = 0;
     f->unknown = true;
+    f->may_lack_writes = false;
+}
+
+static void use_synced_position(struct disk *d)
+{
+    struct data data = d->files.data;
+    d->files = d->at_sync;
+    d->files.data = data;
+    d->files.may_lack_writes = true;
+    if (data.head == d->at_sync.data.head && data.db == d->at_sync.data.db)
+        return;
+    d->files.id[0] = 0;
+    d->files.offset = 0;
+    if (!d->files.bound.applies)
+        d->files.bound = (struct bound){ true, d->at_sync.data.head };
 }
 
 static bool can_save(const struct node *n)
 {
     return n->repl && !n->loading && !ring_count(&n->events);
+}
+
+/* Only a node that has taken part in replication keeps this position. */
+static void capture_at_sync(struct node *n, struct files *f)
+{
+    if (n->config.persistence == NODE_AOF_EVERYSEC &&
+        (n->disk.at_sync.there || repl_is_replica(n->repl) || repl_streams(n->repl)))
+        capture(n, f);
+    else
+        f->there = false;
 }
 
 /* ---- while the node runs ---- */
@@ -49,6 +74,7 @@ void disk_load(struct node *n)
 {
     struct disk *d = &n->disk;
     n->data = d->files.there ? d->files.data : (struct data){ 0 };
+    d->bound = d->files.bound;
     d->told_offset = 0;
     d->fsync_due = d->rewriting = false;
     if (n->config.persistence == NODE_SNAPSHOTS)
@@ -73,6 +99,7 @@ void disk_turn(struct node *n)
 {
     struct disk *d = &n->disk;
     strong_driver_report_durable(n);
+    d->bound.applies &= !repl_streams(n->repl); /* The first replica starts a history that covers everything. */
     if (!has_aof(n) || d->rewriting || d->fsync_due)
         return;
     bool dirty = d->synced.head != n->data.head || d->synced.db != n->data.db;
@@ -83,6 +110,10 @@ void disk_turn(struct node *n)
     }
     if (dirty)
         make_durable(n, &n->data);
+    if (world_now(n->w) >= d->position_due && can_save(n)) {
+        capture_at_sync(n, &d->at_sync);
+        d->position_due = world_now(n->w) + 1000;
+    }
     tell_offset(n, repl_offset(n->repl));
 }
 
@@ -115,6 +146,7 @@ void disk_replacing(struct node *n)
         return;
     if (!d->rewriting) {
         capture(n, &d->files);
+        capture_at_sync(n, &d->at_sync);
         make_durable(n, &n->data);
     }
     d->rewriting = true;
@@ -128,6 +160,7 @@ void disk_replacing(struct node *n)
 /* A snapshot that was received into a file becomes the node's own. */
 void disk_replaced(struct node *n)
 {
+    n->disk.bound.applies = false;
     if (n->config.persistence == NODE_SNAPSHOTS && n->load_mode == REPL_LOAD_FILE)
         (void)node_save(n);
 }
@@ -145,16 +178,23 @@ void disk_timer(struct node *n, uint64_t tag)
     case TAG_FSYNC:
         d->syncing = n->data;
         d->syncing_offset = repl_offset(n->repl);
+        d->at_next_sync.there = false;
+        if (can_save(n))
+            capture_at_sync(n, &d->at_next_sync);
         after(n, TAG_FSYNCED, 1, world_chance(n->w, 10) ? 1500 : 20);
         return;
     case TAG_FSYNCED:
         make_durable(n, &d->syncing);
+        if (d->at_next_sync.there)
+            d->at_sync = d->at_next_sync;
         d->fsync_due = false;
         tell_offset(n, d->syncing_offset);
         break;
     default:
         make_durable(n, &n->data);
         d->rewriting = false;
+        d->at_sync.there = false;
+        d->position_due = 0;
         break;
     }
     disk_turn(n);
@@ -183,6 +223,8 @@ bool node_persist(struct node *n)
     if (n->disk.rewriting)
         return false;
     n->disk.syncing = n->data;
+    n->disk.at_next_sync.there = false;
+    capture_at_sync(n, &n->disk.at_sync);
     make_durable(n, &n->data);
     return true;
 }
@@ -223,13 +265,17 @@ void node_dying(struct node *n, enum node_death how)
         d->files.data = d->synced;
     if (how != NODE_KILLED)
         make_durable(n, &d->files.data);
-    if (how == NODE_POWER_LOST || (how == NODE_KILLED && world_chance(n->w, 30)))
+    if (how == NODE_STOPPED)
+        d->at_sync.there = false;
+    if (how == NODE_POWER_LOST && d->at_sync.there)
+        use_synced_position(d);
+    else if (how == NODE_POWER_LOST || (how == NODE_KILLED && world_chance(n->w, 30)))
         forget_position(&d->files);
 }
 
 void node_wipe(struct node *n)
 {
-    n->disk.files = (struct files){ 0 };
+    n->disk.files = n->disk.at_sync = (struct files){ 0 };
     n->disk.synced = (struct data){ 0 };
     n->disk.files_id++;
     strong_driver_files_replaced(n, false);
@@ -248,6 +294,7 @@ void node_back_up(struct node *n)
 void node_restore(struct node *n)
 {
     n->disk.files = n->disk.backup;
+    n->disk.at_sync.there = false;
     make_durable(n, &n->disk.files.data);
     n->disk.files_id++;
     strong_driver_files_replaced(n, true);
@@ -256,6 +303,12 @@ void node_restore(struct node *n)
 write_id node_holds(const struct node *n)
 {
     return n->repl ? n->data.head : n->disk.files.data.head;
+}
+
+write_id node_proves(const struct node *n)
+{
+    const struct bound *bound = n->repl ? &n->disk.bound : &n->disk.files.bound;
+    return bound->applies ? bound->last_covered : node_holds(n);
 }
 
 bool node_position_unknown(const struct node *n)

@@ -52,6 +52,12 @@ struct conn {
 };
 
 /* What a start loads. */
+/* After a power failure, the data can have writes beyond the position of the last fsync. */
+struct bound {
+    bool applies;
+    write_id last_covered;
+};
+
 struct files {
     bool there;
     struct data data;
@@ -60,13 +66,18 @@ struct files {
     char past[REPL_PAST_TEXT];
     size_t past_n;
     bool unknown; /* an append-only file without a valid record of its position */
+    bool may_lack_writes; /* The position is that of the last fsync. */
+    struct bound bound;
 };
 
 struct disk {
     struct files files, backup;
+    struct files at_sync, at_next_sync; /* the position of the last fsync with `everysec`, and of the running one */
     struct data synced;  /* the part of the append-only file that survives a power failure */
     struct data syncing; /* what the running fsync covers, up to syncing_offset */
     int64_t syncing_offset, told_offset;
+    struct bound bound;  /* of the data in memory */
+    msec_t position_due; /* when `at_sync` is next updated without an fsync */
     bool fsync_due, rewriting;
     uint32_t generation; /* timers from before the last rewrite are ignored */
     uint64_t files_id;   /* changes when the files are deleted or replaced */

@@ -13,14 +13,15 @@ static int member_of(const struct play *p, const struct node *data)
     return i;
 }
 
-/* The longest part of the promised data that some member of the shard still has. */
-static write_id surviving(const struct play *p, int shard)
+/* The longest part of the promised data that some member of the shard still has, or can prove that it has. */
+static write_id surviving(const struct play *p, int shard, bool provably)
 {
     write_id best = 0;
     for (int i = 0; i < p->n; i++) {
         if (p->members[i].shard != shard)
             continue;
-        write_id part = ledger_common(p->ledger, p->shards[shard].promised, node_holds(p->members[i].data));
+        const struct node *n = p->members[i].data;
+        write_id part = ledger_common(p->ledger, p->shards[shard].promised, provably ? node_proves(n) : node_holds(n));
         if (ledger_count(p->ledger, part) > ledger_count(p->ledger, best))
             best = part;
     }
@@ -50,7 +51,7 @@ void promises_after_crash(struct play *p, int member)
     struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
     write_id files = node_holds(m->data);
-    s->promised = surviving(p, m->shard);
+    s->promised = surviving(p, m->shard, true);
     if (s->death.member == member && !ledger_contains(p->ledger, files, s->acknowledged))
         s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
     m->position_lost = node_position_unknown(m->data);
@@ -102,7 +103,7 @@ static void replaced(struct play *p, int member)
 {
     const struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
-    write_id left = surviving(p, m->shard);
+    write_id left = surviving(p, m->shard, false);
     if (left == s->promised)
         return;
     int master = 0;

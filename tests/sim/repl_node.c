@@ -811,7 +811,7 @@ void node_start(struct node *n)
     e.started.offset = f->offset;
     e.started.past = bytes_of(f->past, f->past_n);
     e.started.unknown = f->unknown;
-    e.started.current = n->config.persistence >= NODE_AOF_EVERYSEC;
+    e.started.current = n->config.persistence >= NODE_AOF_EVERYSEC && !f->may_lack_writes;
     strong_driver_started(n, &e);
     n->started = true;
     n->first_master = n->boot_master;

@@ -68,6 +68,7 @@ enum node_persistence node_persistence(const struct node *);
 void node_back_up(struct node *);
 void node_restore(struct node *);                /* replaces the files with the last backup, if there is one */
 bool node_position_unknown(const struct node *); /* of the files of a node that is down */
+write_id node_proves(const struct node *);       /* node_holds without the writes that its history does not cover */
 
 /* ---- for the cluster half of the node (bus_node.h) ---- */
 
