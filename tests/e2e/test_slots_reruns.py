@@ -1,6 +1,7 @@
 """ouro-slots commands that are repeated after the cluster has changed, or after they were killed."""
 
 import os
+import pathlib
 import signal
 
 import pytest
@@ -14,12 +15,17 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X
 NO_SETTLE = ("--settle", 0)
 
 
+def snapshots(*nodes):
+    return {path: path.read_bytes() for node in nodes for path in pathlib.Path(node.dir).glob("*.rdb")}
+
+
 def test_removing_a_drained_shard_spares_the_shard_that_it_has_joined():
     with make_cluster([None] * 3, 3) as c:
         drained, heir, seed = c.nodes
         assert drained.cmd("SET", "b", 0) == drained.cmd("SAVE") == b"OK"
         move(drained, heir, 0, 5460)
         wait_until(drained.in_sync, 30)
+        drained.config_set("save", "3600 1")
         c.wait_ok()
         assert "omit --shard" in slots("remove", seed.address, drained.address, "--shard", *NO_SETTLE, code=1)
         slots("remove", seed.address, drained.address, *NO_SETTLE)
@@ -27,6 +33,18 @@ def test_removing_a_drained_shard_spares_the_shard_that_it_has_joined():
         drained.may_die = True
         drained.stop(signal.SIGKILL)
         assert not drained.start().me()["slots"] and drained.cmd("DBSIZE") == 0
+
+
+def test_removing_nodes_without_save_points_writes_no_snapshot():
+    with make_cluster([None] * 4, 2) as c:
+        seed, _, saved, unsaved = c.nodes
+        assert seed.cmd("SET", "b", 0) == b"OK"
+        wait_until(lambda: saved.cmd("DBSIZE") == 1)
+        assert saved.cmd("SAVE") == b"OK"
+        before = snapshots(saved, unsaved)
+        output = slots("remove", seed.address, saved.address, unsaved.address, *NO_SETTLE)
+        assert snapshots(saved, unsaved) == before
+        assert f"{saved.address} may have a snapshot" in output and f"{unsaved.address} may have" not in output
 
 
 def test_removing_the_shard_of_a_master_that_has_failed_over_asks_for_its_successor():

@@ -168,6 +168,20 @@ static bool settle(struct fleet *f, bool of_remaining_shards)
     return true;
 }
 
+/* A node that restarts from an old snapshot claims the slots of its keys. With save points, the node would replace that
+ * file when it stops, so saving now only covers a crash. An operator may want to keep any other snapshot. */
+static void retire_snapshot(struct member *m)
+{
+    if (info_is(m->info, "aof_enabled", "1"))
+        return;
+    struct reply *r = member_ask(m, "CONFIG GET save");
+    bool has_save_points = r && reply_text(r, "save")[0];
+    reply_free(r);
+    bool has_snapshot = info_number(m->info, "rdb_saves") > 0 || info_number(m->info, "rdb_last_load_keys_loaded") > 0;
+    if (has_save_points ? !member_try(m, "SAVE") : has_snapshot)
+        progress_warn("%s may have a snapshot with old keys; move that file away before the node restarts", m->address);
+}
+
 /* A node keeps redirecting clients until it is reset. A drained shard has left the slot map already, but the replica of
  * a remaining shard leaves it only when the others forget it. */
 static bool dismiss(struct fleet *f)
@@ -184,9 +198,9 @@ static bool dismiss(struct fleet *f)
         EACH_MEMBER(f, m)
             if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))
                 return false;
-    EACH_MEMBER(f, m) /* A node that restarts from an old snapshot claims the slots of its keys. */
-        if (m->named && m->reachable && !member_try(m, "SAVE"))
-            progress_warn("delete the old snapshot of this node before it restarts: %s", m->error);
+    EACH_MEMBER(f, m)
+        if (m->named && m->reachable)
+            retire_snapshot(m);
     return true;
 }
 
