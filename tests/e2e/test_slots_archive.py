@@ -342,6 +342,20 @@ def test_the_service_starts_with_the_file_of_the_production_guide(make, tmp_path
         archiver.stop()
 
 
+@pytest.mark.parametrize("recovers", [True, False])
+def test_the_archiver_warns_of_the_gaps_that_are_listed(make, tmp_path, recovers):
+    source, path = make(1), tmp_path / "archive"
+    node, env = source.nodes[0], {**os.environ, **preload("stopped_clock", tmp_path)}   # All points are in one second.
+    assert node.cmd("CLUSTER", "DELSLOTS", 0) == b"OK"
+    with Archiver(address(source), path, env=env) as archiver:
+        wait_until(lambda: any(b"\npoint " in file.read_bytes() for file in path.glob("points/*")), 60)
+        if recovers:
+            assert node.cmd("CLUSTER", "ADDSLOTS", 0) == b"OK"
+            wait_until(lambda: "can be restored" in archiver.log.read_text(), 60)
+        archiver.stop()
+    assert ("a gap begins" in archiver.log.read_text()) == bool(listing(path)["gaps"]) == (not recovers)
+
+
 def board(path, layout):
     path.write_bytes(layout)
     with open(path, "r+b") as file:

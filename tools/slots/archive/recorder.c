@@ -259,6 +259,28 @@ static bool awaits_log(const struct recorder *r)
     return false;
 }
 
+static void report_gap(struct recorder *r)
+{
+    char text[TIME_TEXT_SIZE];
+    if (r->gap.second && !r->gap.is_reported)
+        recorder_warn(r, "a gap begins at %s: %s", time_text(r->gap.second, text), r->gap.cause);
+    r->gap.is_reported = true;
+}
+
+/* Only the last point of a second counts, so an incomplete one is not a gap until its second has ended. */
+static void track_gap(struct recorder *r, const struct census *c)
+{
+    if (point_second(c->time_ms) != r->gap.second)
+        report_gap(r);
+    if (c->is_complete) {
+        r->gap.second = 0;
+    } else if (!r->gap.second) {
+        r->gap.second = point_second(c->time_ms);
+        r->gap.is_reported = false;
+        (void)snprintf(r->gap.cause, sizeof(r->gap.cause), "%s", gap_cause(c));
+    }
+}
+
 /* A point need not wait for its logs or bases. It becomes restorable when they arrive. Returns whether it is now. */
 static bool record(struct recorder *r, const struct census *c)
 {
@@ -271,6 +293,7 @@ static bool record(struct recorder *r, const struct census *c)
         return false;
     bool is_restorable = c->is_complete;
     r->recorded++;
+    track_gap(r, c);
     for (struct source *s = r->sources; s; s = s->next) {
         struct stream *stream = s->stream;
         if (!stream)
@@ -316,8 +339,6 @@ static void tick(struct recorder *r, struct census *c)
     bool is_restorable = record(r, c), is_first = is_restorable && !r->newest;
     if (is_restorable && (is_first || r->has_gap))
         progress_step("Every second from %s on can be restored", time_text(point_second(c->time_ms), text));
-    if (!c->is_complete && !r->has_gap)
-        recorder_warn(r, "a gap begins at %s: %s", time_text(point_second(c->time_ms), text), gap_cause(c));
     r->has_gap = !is_restorable;
     r->newest = is_restorable ? c->time_ms / 1000 : r->newest;
     r->oldest = r->oldest || !is_restorable ? r->oldest : point_second(c->time_ms);
@@ -343,6 +364,7 @@ void recorder_run(struct recorder *r)
         int64_t now = wall_ms(), second = (now + 1000 - TICK_AT_MS + 49) / 1000;
         pump_until(r, progress_now() + (double)((second + (second == r->newest)) * 1000 + TICK_AT_MS - now) / 1000);
     }
+    report_gap(r);
     for (struct stream *s = r->streams; s; s = s->next)
         base_cancel(r, s);
     seal(r);

@@ -106,6 +106,11 @@ struct recorder {
     int64_t known_nodes;
     uint64_t recorded;
     bool has_gap, lost_point;
+    struct {
+        int64_t second; /* the first in which slots have lacked an owner; 0 if they have one now */
+        char cause[FAULT_TEXT_SIZE];
+        bool is_reported;
+    } gap;
     struct upkeep upkeep;
     struct keyset warnings;
 };
