@@ -6,6 +6,13 @@
 #include "common/arena.h"
 #include "common/bytes.h"
 
+/* The arguments of the PINGs that mark slot migrations. docs/protocols/files.md describes them. */
+#define AOF_MOVE_PREFIX   "ouro-move:"
+#define AOF_MOVE_BEGUN    AOF_MOVE_PREFIX "begun:"
+#define AOF_MOVE_RECEIVED AOF_MOVE_PREFIX "received:"
+#define AOF_MOVE_SENT     AOF_MOVE_PREFIX "sent:"
+#define AOF_MOVE_KEYS     AOF_MOVE_PREFIX "keys"
+
 /* The command or note at the beginning of `in`. Returns how many bytes it has; 0: it is not whole; -1: it is neither.
  * *ret_argc is 0 for a note. Arguments lie in `in`, the array of them in the arena. */
 ssize_t aof_read_command(struct bytes in, struct arena *, int *ret_argc, struct bytes **ret_argv);

@@ -1,5 +1,6 @@
 /* Requests of a master's stream: past the gates, without replies. */
 #include "common/log.h"
+#include "replication/membership.h"
 #include "server/clients/blocked.h"
 #include "server/request/dispatch_inner.h"
 #include "server/request/published.h"
@@ -7,6 +8,7 @@
 #include "server/base/kept.h"
 #include "server/clients/multi.h"
 #include "server/base/parts.h"
+#include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 #include "server/request/propagate.h"
 #include "server/request/route.h"
@@ -84,12 +86,13 @@ static struct request *unwrapped(struct dispatch *d, struct request *r)
     return inner;
 }
 
-/* A PING with a record of a transaction across shards counts as a write. */
+/* A PING with a record of a transaction across shards, or with the mark of a slot migration, counts as a write. */
 static bool is_plain_ping(const struct dispatch *d, const struct request *r)
 {
-    const struct bytes prefix = BYTES(RDB_LEDGER_PREFIX);
-    return r->cmd == d->ping &&
-           (r->argc != 2 || r->argv[1].n < prefix.n || memcmp(r->argv[1].p, prefix.p, prefix.n) != 0);
+    if (r->cmd != d->ping)
+        return false;
+    struct bytes text = r->argc == 2 ? r->argv[1] : BYTES("");
+    return !field_skip(&text, RDB_LEDGER_PREFIX) && !field_skip(&text, AOF_MOVE_PREFIX);
 }
 
 /* Of a master's stream: obeyed as it comes; what cannot be obeyed is told in the log, not to the master. */

@@ -1,13 +1,16 @@
 """ouro-slots backup and restore. test_recovery_guide.py runs the procedures of the manual."""
 
+import calendar
 import contextlib
 import itertools
 import pathlib
+import re
 import resource
 import shutil
 import signal
 import socket
 import socketserver
+import struct
 import threading
 import time
 
@@ -15,12 +18,14 @@ import pytest
 
 from cluster import Cluster, key_slot
 from gateway_harness import gateway_cluster
-from harness import ROOT, encode, free_port, wait_until
+from harness import ROOT, encode, free_port, preload, wait_until
+from migration_harness import count, form, move
 from slots_tool import background, slots, slots_json
 from tls_harness import at, tls_args
 from transfer_harness import FAR, LIBRARY, address, contents, make_fixture, masters, repeating, sample, write  # noqa: F401
 
 pytestmark = pytest.mark.ouro_only
+IDLE_AOF = {"aof_enabled": "1", "aof_rewrite_in_progress": "0", "aof_rewrite_scheduled": "0"}
 VECTORS = pathlib.Path(ROOT, "tests/vectors/rdb")
 
 
@@ -37,6 +42,10 @@ def saved(make, tmp_path):
 def write_aof(path, *lines):
     path.write_bytes(b"".join(line.encode() + b"\r\n" if line[0] == "#" else encode(line.split()) for line in lines))
     return path
+
+
+def incremental_files(node):
+    return b"".join(path.read_bytes() for path in sorted(pathlib.Path(node.dir).glob("*/*.incr.aof")))
 
 
 def limit_file_size(handler=signal.SIG_IGN):
@@ -299,9 +308,8 @@ def test_a_time_at_which_a_slot_was_moving_is_refused_with_a_usable_one(make, tm
         write_aof(tmp_path / "2.aof", "#TS:998", "SET b 1", *destination)
         return slots("restore", tmp_path, address(target), *options, code=code)
     slow = ["#TS:1003", "UNLINK a {a}2"], ["#TS:1001", "MSET a 1", "#TS:1003", "MSET {a}2 1", "#TS:1004", "SET a 2"]
-    clocks_differ = ["#TS:1001", "UNLINK a {a}2"], ["#TS:1002", "MSET a 1 {a}2 1"]
     flushed = ["#TS:1001", "FLUSHALL"], ["#TS:1001", "MSET a 1", "#TS:1002", "FLUSHALL"]
-    for case in (*clocks_differ, "--until", 1001), (*slow, "--until", 1002), (*flushed, "--before-flush"):
+    for case in (*slow, "--until", 1002), (*flushed, "--before-flush"):
         assert f"Use --until {usable} instead" in restore(*case) and not strings(target)
     assert "one at a time" in restore(["#TS:1001"], ["MSET a 1"], "--until", 998)
     restore(*slow, "--until", 1002, "--slots", key_slot("b"), code=0)
@@ -310,17 +318,78 @@ def test_a_time_at_which_a_slot_was_moving_is_refused_with_a_usable_one(make, tm
         assert strings(target) == {"0:a": b"1", "0:{a}2": b"1", "0:b": b"1"}
 
 
-def test_a_copy_that_is_cut_by_clock_skew_is_told_from_the_writes_of_clients(make, tmp_path):
-    target, piece = make(), "RPUSH a" + " x" * 256
+def test_only_the_marks_of_a_split_migration_make_a_restore_fail(make, tmp_path):
+    target, piece, slot = make(), "RPUSH a" + " x" * 256, key_slot("a")
+    begun, received, sent = (f"PING ouro-move:{event}:job:1-2,{slot}-{slot}" for event in ("begun", "received", "sent"))
+    leaves, arrives = ["PING ouro-move:keys", "DEL a"], "RESTORE-ASKING a 0 payload"
 
-    def restore(source, destination, code):
-        write_aof(tmp_path / "1.aof", "#TS:1000", piece, "RPUSH a y", "#TS:1001", *source)
+    def restore(source, destination, *options, code=0):
+        write_aof(tmp_path / "1.aof", "#TS:1000", "RPUSH a y", "#TS:1001", *source)
         write_aof(tmp_path / "2.aof", "#TS:1000", "SET b 1", "#TS:1001", *destination)
-        return slots("restore", tmp_path, address(target), "--until", 1001, "--replace", code=code)
-    assert "Use --until" in restore(["UNLINK a"], [piece, "#TS:1002", "RPUSH a y"], 1)
-    assert "clocks" in restore(["UNLINK a"], [piece, "RPUSH a y", "#TS:1002", "RPUSH a z"], 0)
-    restore(["DEL a", "UNLINK lock c", "#TS:1002", "SET c 1", "UNLINK c"],
-            ["#TS:1002", "MSET a 1", "SET lock 1 PXAT 1003000", "MSET c 1"], 0)
+        return slots("restore", tmp_path, address(target), "--until", 1001, "--replace", *options, code=code)
+    for late in piece, "MSET a 1", f"SET a 1 PXAT {FAR}", "RESTORE a 0 payload", arrives:     # Clients can send these.
+        assert "clocks" in restore(["UNLINK a"], ["#TS:1002", late])
+    assert "clocks" not in restore([sent, "UNLINK a"], [piece, received, "#TS:1002", piece])
+    assert "clocks" in restore([sent, "UNLINK a"], [piece, "#TS:1002", piece])
+    restore([*leaves, "#TS:1002", arrives], ["#TS:1002", "DEL a"])          # The key returns from an unmarked file.
+    restore([*leaves, "#TS:1002", arrives, *leaves], ["#TS:1002", *leaves, arrives])
+    split = [sent, "UNLINK a"], [piece, "#TS:1002", piece, received]
+    assert "Use --until 1970-01-01T00:16:40Z" in restore(*split, code=1)
+    restore(*split, "--slots", key_slot("b"))
+    for source, expected in ([], [b"y"]), (["DEL a"], []):      # The target has only a part of the value.
+        target.nodes[0].cmd("FLUSHALL")
+        restore([*source, "#TS:1002", piece, sent, "UNLINK a"], [begun, piece, "#TS:1002", piece, received])
+        assert target.nodes[0].cmd("LRANGE", "a", 0, -1) == expected
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("way", ["atomic", "migrate", "multi"])
+def test_a_migration_between_different_clocks_is_found_in_the_files_of_masters_and_replicas(make, tmp_path, monkeypatch, way):
+    def set_clock(shard, seconds):
+        with open(tmp_path / f"clock{shard}", "r+b") as file:
+            file.write(struct.pack("q", seconds * 10 ** 9))
+
+    def restore(nodes, ago, code=0):
+        return slots("restore", *(node.dir for node in nodes), address(target), "--until", now - ago, "--replace", code=code)
+    target, library, slot, now = make(), preload("clock_step", tmp_path), key_slot("b"), int(time.time())
+    with Cluster(0) as cluster:
+        for shard in 0, 1:
+            (tmp_path / f"clock{shard}").write_bytes(struct.pack("q", -4000 * 10 ** 9))
+        for shard in 0, 1, 0, 1:
+            with monkeypatch.context() as patch:
+                for name, value in {**library, "CLOCK_STEP": str(tmp_path / f"clock{shard}")}.items():
+                    patch.setenv(name, value)
+                cluster.add(args=["--appendonly", "yes", "--aof-timestamp-enabled", "yes", "--cluster-node-timeout", "15000"])
+        old, new, *replicas = form(cluster, 2).nodes
+        for node in cluster.nodes:
+            wait_until(lambda: node.info("persistence").items() >= IDLE_AOF.items())
+        write(cluster, [("RPUSH", "b", *range(2000)), ("SET", "a", 1)])
+        expected = contents(cluster)
+        wait_until(lambda: all(node.cmd("DBSIZE") == 1 for node in replicas))
+        set_clock(0, -3000)
+        set_clock(1, -1000)
+        if way == "atomic":
+            move(old, new, slot)
+        else:
+            assert new.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", old.id()) == b"OK"
+            assert old.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", new.id()) == b"OK"
+            with old.raw() as c:
+                (c.atomically if way == "multi" else lambda args: c.cmd(*args))(("MIGRATE", "127.0.0.1", new.port, "b", 0, 30000))
+        wait_until(lambda: [count(node, slot) for node in cluster.nodes] == [0, 1, 0, 1])
+        set_clock(1, -100)
+        assert new.cmd("SET", "a", "too late") == b"OK"
+        wait_until(lambda: b"too late" in incremental_files(replicas[1]))
+        for node in cluster.nodes:
+            node.may_die = True
+            node.stop()
+        for nodes in (old, new), replicas:
+            marks = re.findall(rb"ouro-move:(\w+)", b"".join(map(incremental_files, nodes)))
+            assert marks == ([b"sent", b"begun", b"received"] if way == "atomic" else [b"keys"])
+            usable = re.search(r"Use --until (\S+)", restore(nodes, 2000, code=1))[1]
+            assert calendar.timegm(time.strptime(usable, "%Y-%m-%dT%H:%M:%SZ")) in range(now - 3001, now - 2500)
+            for ago in 3500, 500:
+                target.nodes[0].cmd("FLUSHALL")
+                assert "clocks" not in restore(nodes, ago) and contents(target) == expected
 
 
 @pytest.mark.slow

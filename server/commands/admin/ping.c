@@ -1,7 +1,9 @@
 /* PING and ECHO. */
+#include "replication/membership.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
 #include "server/gateway/tx/driver.h"
+#include "server/persist/aof_read.h"
 
 static void cmd_echo(struct call *c)
 {
@@ -11,13 +13,24 @@ static void cmd_echo(struct call *c)
         reply_bulk(c, c->argv[1]);
 }
 
+/* Returns false if the record is damaged. */
+static bool replay_record(struct call *c)
+{
+    struct bytes text = c->argv[1];
+    if (!field_skip(&text, AOF_MOVE_PREFIX))
+        return tx_driver_replay(c);
+    effect_force(c);
+    effect_replace(c, c->argc, c->argv); /* for a replica's append-only file */
+    return true;
+}
+
 static void cmd_ping(struct call *c)
 {
     if (c->argc > 2) {
         reply_arity_error(c);
         return;
     }
-    if (c->argc == 2 && (c->flags & (CALL_FROM_MASTER | CALL_SCRIPTED)) == CALL_FROM_MASTER && !tx_driver_replay(c)) {
+    if (c->argc == 2 && (c->flags & (CALL_FROM_MASTER | CALL_SCRIPTED)) == CALL_FROM_MASTER && !replay_record(c)) {
         reply_error(c, "ERR The record of a transaction across shards is damaged");
         return;
     }

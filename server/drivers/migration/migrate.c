@@ -36,6 +36,7 @@
 #include "server/drivers/migration/moves.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 #include "server/request/propagate.h"
@@ -521,6 +522,8 @@ static bool delete_moved(struct migration *m)
     m->all->deleting = false;
     node_stats(node)->backup.slot_changes += n > 1;
     struct client *client = client_by_id(node_clients(node), m->client_id);
+    if (n > 1 && ks_by_slot(node_keyspace(node)))
+        propagate_command(p, m->source_db, 2, (struct bytes[]){ BYTES("PING"), BYTES(AOF_MOVE_KEYS) });
     if (n > 1)
         propagate_command(p, m->source_db, n, argv);
     propagate_multi_end(p);

@@ -15,6 +15,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 
@@ -206,6 +207,8 @@ static void delete_moved(struct call *c, int n, struct bytes *effect)
         effect[gone++] = effect[i];
     }
     node_stats(c->node)->backup.slot_changes += gone > 1;
+    if (gone > 1 && ks_by_slot(c->ks))
+        effect_replace(c, 2, (struct bytes[]){ BYTES("PING"), BYTES(AOF_MOVE_KEYS) });
     if (gone > 1)
         effect_replace(c, gone, effect);
     else

@@ -19,6 +19,7 @@
 #include "server/drivers/migration/moves.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/persist/aof_read.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
 #include "server/request/upcalls.h"
@@ -260,11 +261,39 @@ static void watch_replicas(struct slot_jobs *j)
 
 /* ---- actions ---- */
 
+/* `ouro-slots restore --until` matches the marks of the two shards, whose clocks may differ. A PING reaches the files
+ * of the replicas, which an annotation would not, and other servers ignore it. */
+void slot_jobs_mark(struct slot_jobs *j, migration_id id, const char *mark)
+{
+    struct migration_view v;
+    if (!migration_find(j->machine, id, &v) || replication_is_replica(node_replication(j->node)))
+        return;
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&text, "%s%s", mark, v.name);
+    for (size_t i = 0; i < v.n_ranges; i++)
+        (void)buf_printf(&text, "%c%d-%d", i ? ',' : ':', v.ranges[i].first, v.ranges[i].last);
+    propagate_command(node_propagate(j->node), 0, 2, (struct bytes[]){ BYTES("PING"), buf_bytes(&text) });
+    buf_done(&text);
+}
+
+static bool has_keys(struct slot_jobs *j, const struct migration_view *v)
+{
+    for (size_t i = 0; i < v->n_ranges; i++)
+        for (int slot = v->ranges[i].first; slot <= v->ranges[i].last; slot++)
+            if (ks_slot_size(node_keyspace(j->node), (unsigned)slot))
+                return true;
+    return false;
+}
+
 static void end_job(struct slot_jobs *j, migration_id id)
 {
     struct migration_view v;
     slot_classic_ended(j, id);
-    if (!migration_find(j->machine, id, &v) || !v.source || v.classic)
+    if (!migration_find(j->machine, id, &v) || !v.source)
+        return;
+    if (v.exports && v.state == MIGRATION_STATE_SUCCESS && has_keys(j, &v))
+        slot_jobs_mark(j, id, AOF_MOVE_SENT);
+    if (v.classic)
         return;
     events_note(node_events(j->node), EVENT_SLOT_MOVE, "%s of %u slots %s %.8s: %s", v.exports ? "export" : "import",
                 v.n_slots, v.exports ? "to" : "from", v.exports ? v.target : v.source, migration_state_name(v.state));

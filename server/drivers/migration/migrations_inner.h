@@ -127,6 +127,8 @@ void slot_link_fail(struct slot_link *, const char *format, ...) __attribute__((
 void slot_link_lost(struct slot_link *);
 void slot_link_report(struct slot_link *, struct migration_event); /* sets its `job` */
 void slot_jobs_hide(struct slot_jobs *);                           /* updates the keyspace's hidden slots */
+/* Propagates one of the marks of persist/aof_read.h, with the job's name and slots. */
+void slot_jobs_mark(struct slot_jobs *, migration_id, const char *mark);
 
 /* ---- slot_export.c ---- */
 void slot_export_begin(struct slot_jobs *, const struct migration_action *);

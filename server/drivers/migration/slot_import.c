@@ -13,6 +13,7 @@
 #include "server/drivers/peer/peer_link.h"
 #include "server/drivers/replication/replication.h"
 #include "server/disk/aof.h"
+#include "server/persist/aof_read.h"
 #include "server/request/published.h"
 #include "server/request/upcalls.h"
 
@@ -197,6 +198,8 @@ void slot_import_message(struct call *c)
         return;
     }
     m->link.may_evict |= arg_is(c, 2, "capa") && arg_is(c, 3, "ouro-evict");
+    if (arg_is(c, 2, "paused"))
+        slot_jobs_mark(m->link.jobs, m->link.id, AOF_MOVE_RECEIVED);
     if (arg_is(c, 2, "snapshot-eof")) {
         c->client->db = ks_db(c->ks, 0); /* Valkey continues in database 0 without saying so */
         m->source_paces = false;
@@ -226,6 +229,7 @@ void slot_import_begin(struct slot_jobs *j, const struct migration_action *a)
     m->awaits_trim = true;
     j->requester = NULL;
     conn_nodelay(m->client->conn, true);
+    slot_jobs_mark(j, a->job, AOF_MOVE_BEGUN);
 }
 
 static void pause_input(struct import *m, bool pause)

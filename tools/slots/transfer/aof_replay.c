@@ -47,6 +47,7 @@ struct replay {
     uint64_t position;         /* in the RDB data */
     int first_db;              /* that a stream has selected after its base */
     size_t first_record, thin_at;
+    struct logged_command command;
 };
 
 static bool copy_failed(struct replay *r, int error)
@@ -170,6 +171,10 @@ static void scan_ledger(struct replay *r, struct bytes text)
 
 static void scan_command(struct replay *r, int argc, const struct bytes *argv)
 {
+    if (r->o->until && !r->o->before_flush && !r->stream.read) {
+        r->command = (struct logged_command){ r->index, r->whole, r->time, r->command.follows_migrate };
+        moving_keys_note(r->a, &r->command, argc, argv);
+    }
     if (bytes_is(argv[0], "multi") || bytes_is(argv[0], "exec")) {
         r->in_transaction = bytes_is(argv[0], "multi");
     } else if (bytes_is(argv[0], "select")) {
@@ -188,8 +193,6 @@ static void scan_command(struct replay *r, int argc, const struct bytes *argv)
     } else if (!bytes_is(argv[0], "ping")) {
         r->block.writes = true;
         r->writes += !r->reached_time;
-        if (r->o->until && !r->o->before_flush && !r->stream.read)
-            moving_keys_note_write(r->a, r->index, r->time, argc, argv);
     } else if (argc == 2) {
         scan_ledger(r, argv[1]);
     }

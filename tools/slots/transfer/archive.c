@@ -19,6 +19,7 @@ struct archive *archive_new(struct fleet *f)
 {
     struct archive *a = mem_zalloc(sizeof(*a));
     a->f = f;
+    a->moves = BUF_INIT(BUF_UNLIMITED);
     return a;
 }
 
@@ -27,7 +28,7 @@ void archive_free(struct archive *a)
     keyset_clear(&a->libraries);
     keyset_clear(&a->users);
     keyset_clear(&a->identity);
-    keyset_clear(&a->moving_keys);
+    buf_done(&a->moves);
     cut_done(&a->cut);
     scratch_remove(&a->scratch);
     arena_done(&a->arena);
@@ -275,7 +276,6 @@ static bool on_record(void *context, const struct record *r)
         return slot_is_shared(w, r->slot);
     w->holder[r->slot] = w->file;
     w->a->keys++;
-    moving_keys_note_restored(w->a, r->key);
     return !w->visit || w->visit(w->context, r);
 }
 
@@ -328,7 +328,7 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     w->context = context;
     a->keys = 0;
     ledgers_check(a);
-    bool ok = aof_convert_all(a);
+    bool ok = (a->walks || moving_keys_check(a)) && aof_convert_all(a);
     for (int i = 0; ok && i < a->n; i++) {
         struct stat st = { 0 };
         ok = archive_check_file(a, a->files[i]->path);
@@ -344,5 +344,5 @@ bool archive_walk(struct archive *a, const char *activity, bool (*visit)(void *,
     a->walks++;
     keyset_clear(&w->seen);
     mem_free(w);
-    return ok && moving_keys_check(a);
+    return ok;
 }

@@ -37,8 +37,9 @@ struct archive {
     int64_t first_flush_time; /* the earliest of those */
     int64_t first_time;       /* from which all append-only files can be restored */
     bool has_moving_slot;     /* A walk has failed because two files share a slot. */
-    /* The keys that append-only files change around --until */
-    struct keyset moving_keys;
+    /* For moving_keys.c: the marks of migrations, and what each file does with each slot around --until. */
+    struct buf moves;
+    uint8_t *slot_uses[FLEET_MAX];
     struct replay *replays[FLEET_MAX]; /* the append-only files that have not been converted yet */
     int replays_n;
     struct cut cut;
@@ -97,9 +98,18 @@ bool aof_convert_all(struct archive *); /* The first walk calls it, because the 
 
 /* ---- moving_keys.c ---- */
 
-void moving_keys_note_write(struct archive *, int file, int64_t time, int argc, const struct bytes *argv);
-/* The walk reports each key that it finds, and then fails if no file has all of a moving key at the time of --until. */
-void moving_keys_note_restored(struct archive *, struct bytes key);
+/* A command of an append-only file that is restored with --until. */
+struct logged_command {
+    int file;       /* its index in `cuts` */
+    uint64_t start; /* of the command, or of its MULTI */
+    int64_t time;
+    bool follows_migrate; /* The previous command was the mark of the keys that MIGRATE deletes. */
+};
+
+/* Pass the same struct for all commands of a file. This function maintains its `follows_migrate`. */
+void moving_keys_note(struct archive *, struct logged_command *, int argc, const struct bytes *argv);
+/* Fails if the final `cuts` have the departure of keys from one file, but not their arrival in another. It also removes
+ * the claims of the files that have an unfinished copy of a slot. */
 bool moving_keys_check(struct archive *);
 
 /* ---- ../archive/ ---- */

@@ -1,119 +1,214 @@
-/* Finds keys that --until would lose because the clocks of a slot's old and new masters differed (see archive.h).
+/* Handles the keys that were moving between two append-only files at the time of --until (see archive.h).
  *
- * Such a key leaves one append-only file in the requested second, and some of it arrives in another in the next. The
- * files do not mark the commands of a migration, and clients can leave the same pattern. The restore therefore fails
- * only if the commands have the form of a copy (server/snapshot/value_copy.c). Other cases get a warning. */
+ * The source deletes keys only after the target has them, but if the clocks differ, the timestamps can show the
+ * opposite order. Servers mark both events (docs/protocols/files.md), and only those marks make a restore fail. Without
+ * them, a migration cannot be told from the writes of clients, so a slot that changes files only causes a warning. */
+#include <stdlib.h>
+
 #include "archive.h"
+#include "common/crc64.h"
 #include "common/keyslot.h"
+#include "server/persist/aof_read.h"
 
-enum { PIECE_ARGS = 256, PIECE_BYTES = 16 * 1024 };
-enum { RESTORED = -1 }; /* In place of a file. That item's `number` says whether the walk has found the key. */
+enum event { DEPARTURE, COPY_START, ARRIVAL };
 
-/* The bits of `number` in `moving_keys`, where `db` is the file. "Late" means in the second after --until. */
-enum {
-    DELETED = 1,  /* The last command deleted the key in the requested second. */
-    UNLINKED = 2, /* That command was UNLINK, as after an atomic migration. */
-    WRITTEN = 4,
-    AWAITS_PIECE = 8, /* The last piece was full. */
-    LATE_WRITE = 16,
-    LATE_PIECE = 32,
-    LATE_STRING = 64, /* These two describe the first write. */
-    LATE_DUMP = 128,
+/* An event of one key, or of all keys of an atomic migration. */
+struct move {
+    uint64_t id; /* the hash of the name of the key or job */
+    uint64_t start;
+    const char *ranges; /* NULL for a key */
+    uint16_t file, slot;
+    enum event event;
 };
 
-static bool is_full_piece(int argc, const struct bytes *argv)
+/* The bits of `slot_uses`. */
+enum {
+    MARKED = 1,
+    DELETED = 2,      /* in the requested second */
+    WRITTEN_LATE = 4, /* in the next second */
+};
+
+static void use_slot(struct archive *a, int file, unsigned slot, uint8_t use)
 {
-    size_t size = 0;
-    for (int i = 2; i < argc; i++)
-        size += argv[i].n + (size_t)snprintf(NULL, 0, "$%zu\r\n\r\n", argv[i].n);
-    return argc - 2 >= PIECE_ARGS || size >= PIECE_BYTES;
+    if (!a->slot_uses[file])
+        a->slot_uses[file] = arena_zalloc(&a->arena, SLOTS);
+    a->slot_uses[file][slot] |= use;
 }
 
-/* A string that has expired since then cannot be lost. */
-static int kind_of_late_copy(int argc, const struct bytes *argv)
+static bool is_selected(const struct archive *a, unsigned slot)
 {
-    int64_t expire;
-    if (bytes_is(argv[0], "restore") || bytes_is(argv[0], "restore-asking"))
-        return LATE_DUMP;
-    bool lives = bytes_is(argv[0], "set") && argc == 5 && num_parse_i64(argv[4], &expire) && expire > wall_ms();
-    return lives || bytes_is(argv[0], "mset") ? LATE_STRING : 0;
+    return !a->selected || a->selected[slot];
 }
 
-static int64_t after_write(int64_t state, bool is_late, int argc, const struct bytes *argv)
+static void add_move(struct archive *a, const struct logged_command *c, struct bytes name, struct move move)
 {
-    struct bytes name = argv[0];
-    bool is_piece = bytes_is(name, "xsetid"); /* It follows the last entry of a stream. */
-    if (bytes_is(name, "rpush") || bytes_is(name, "hset") || bytes_is(name, "sadd") || bytes_is(name, "zadd") ||
-        bytes_is(name, "setrange")) {
-        bool is_full = is_full_piece(argc, argv);
-        is_piece = is_full || (state & AWAITS_PIECE);
-        state = is_full ? state | AWAITS_PIECE : state & ~AWAITS_PIECE;
-    }
-    if (is_late)
-        state |= LATE_WRITE | (is_piece ? LATE_PIECE : 0) | (state & WRITTEN ? 0 : kind_of_late_copy(argc, argv));
-    return state | WRITTEN;
+    move.id = crc64(0, name);
+    move.start = c->start;
+    move.file = (uint16_t)c->file;
+    use_slot(a, c->file, move.slot, MARKED);
+    if (is_selected(a, move.slot))
+        (void)buf_append(&a->moves, bytes_of(&move, sizeof(move)));
 }
 
-void moving_keys_note_write(struct archive *a, int file, int64_t time, int argc, const struct bytes *argv)
+static void note_key(struct archive *a, const struct logged_command *c, struct bytes key, enum event event)
 {
-    int64_t until = a->f->o->transfer.until;
-    if (time < until - 1 || time > until + 1)
+    add_move(a, c, key, (struct move){ .slot = (uint16_t)key_slot(key), .event = event });
+}
+
+/* All marks of a job have the same text after their prefixes: NAME:RANGES. */
+static void note_job(struct archive *a, const struct logged_command *c, struct bytes text, const char *prefix,
+                     enum event event)
+{
+    size_t n = strlen(prefix);
+    if (text.n < n || memcmp(text.p, prefix, n) != 0)
         return;
-    bool unlinks = bytes_is(argv[0], "unlink"), deletes = unlinks || bytes_is(argv[0], "del");
+    struct bytes job = arena_printf(&a->arena, "%.*s", (int)(text.n - n), text.p + n);
+    const char *colon = strchr(job.p, ':');
+    uint8_t slots[SLOTS] = { 0 };
+    if (!colon || !slot_ranges_parse(colon + 1, slots, 1))
+        return;
+    bool is_added = false;
+    for (unsigned slot = 0; slot < SLOTS; slot++) {
+        if (!slots[slot] || !is_selected(a, slot))
+            continue;
+        use_slot(a, c->file, slot, MARKED);
+        if (!is_added)
+            add_move(a, c, job, (struct move){ .ranges = colon + 1, .slot = (uint16_t)slot, .event = event });
+        is_added = true;
+    }
+}
+
+static bool begins_with_key(struct bytes name)
+{
+    static const char *const others[] = { "select", "flushall", "flushdb", "function", "xgroup", "bitop" };
+    for (size_t i = 0; i < sizeof(others) / sizeof(*others); i++)
+        if (bytes_is(name, others[i]))
+            return false;
+    return true;
+}
+
+static void note_write(struct archive *a, const struct logged_command *c, int argc, const struct bytes *argv)
+{
+    bool deletes = bytes_is(argv[0], "del") || bytes_is(argv[0], "unlink");
+    if (c->time != a->f->o->transfer.until + !deletes || !begins_with_key(argv[0]))
+        return;
     int step = deletes ? 1 : bytes_is(argv[0], "mset") ? 2 : argc;
-    for (int i = 1; i < argc; i += step) {
-        int64_t *state = &keyset_add(&a->moving_keys, file, argv[i])->number;
-        *state &= ~(DELETED | UNLINKED);
-        if (!deletes) {
-            *state = after_write(*state, time > until, argc, argv);
-        } else if (time == until) {
-            *state = WRITTEN | DELETED | (unlinks ? UNLINKED : 0);
-            (void)keyset_add(&a->moving_keys, RESTORED, argv[i]);
+    for (int i = 1; i < argc; i += step)
+        use_slot(a, c->file, key_slot(argv[i]), deletes ? DELETED : WRITTEN_LATE);
+}
+
+void moving_keys_note(struct archive *a, struct logged_command *c, int argc, const struct bytes *argv)
+{
+    bool departs = c->follows_migrate && bytes_is(argv[0], "del");
+    c->follows_migrate = false;
+    if (argc < 2)
+        return;
+    if (bytes_is(argv[0], "ping")) {
+        c->follows_migrate = bytes_is(argv[1], AOF_MOVE_KEYS);
+        note_job(a, c, argv[1], AOF_MOVE_BEGUN, COPY_START);
+        note_job(a, c, argv[1], AOF_MOVE_RECEIVED, ARRIVAL);
+        note_job(a, c, argv[1], AOF_MOVE_SENT, DEPARTURE);
+        return;
+    }
+    for (int i = 1; departs && i < argc; i++)
+        note_key(a, c, argv[i], DEPARTURE);
+    if (bytes_is(argv[0], "restore-asking"))
+        note_key(a, c, argv[1], ARRIVAL);
+    note_write(a, c, argc, argv);
+}
+
+/* ---- The decision ---- */
+
+enum side { BEFORE_CUT, AFTER_CUT };
+
+/* The events of one key or job. */
+struct span {
+    const struct move *first, *end;
+};
+
+static int by_id(const void *a, const void *b)
+{
+    const struct move *x = a, *y = b;
+    return (x->id > y->id) - (x->id < y->id);
+}
+
+static bool is_event(const struct archive *a, const struct move *m, enum event event, enum side side)
+{
+    return m->event == event && (m->start < a->cuts[m->file].at ? BEFORE_CUT : AFTER_CUT) == side;
+}
+
+static int count(const struct archive *a, struct span moves, enum event event, enum side side)
+{
+    int n = 0;
+    for (const struct move *m = moves.first; m < moves.end; m++)
+        n += is_event(a, m, event, side);
+    return n;
+}
+
+/* A key can move many times. A rewrite removes early marks, and a file that ends early lacks late ones, so a move is
+ * split only if the marks are unbalanced on both sides of the cuts. */
+static void refuse_split_move(struct archive *a, struct span moves)
+{
+    if (count(a, moves, DEPARTURE, BEFORE_CUT) <= count(a, moves, ARRIVAL, BEFORE_CUT) ||
+        count(a, moves, ARRIVAL, AFTER_CUT) <= count(a, moves, DEPARTURE, AFTER_CUT))
+        return;
+    for (const struct move *from = moves.first; from < moves.end; from++) {
+        for (const struct move *to = moves.first; to < moves.end; to++) {
+            if (!is_event(a, from, DEPARTURE, BEFORE_CUT) || !is_event(a, to, ARRIVAL, AFTER_CUT) ||
+                from->file == to->file)
+                continue;
+            a->has_moving_slot = true;
+            (void)fleet_fail(a->f, "slot %u was moving at that time from %s to %s", from->slot,
+                             a->cuts[from->file].name, a->cuts[to->file].name);
+            return;
         }
     }
 }
 
-void moving_keys_note_restored(struct archive *a, struct bytes key)
+/* During a copy, the target's values may be partial, and the source still has all keys. With --until, no file is
+ * skipped, so `files` and `cuts` have the same indexes. */
+static void ignore_unfinished_copy(struct archive *a, struct span moves)
 {
-    struct keyset_item *item = keyset_find(&a->moving_keys, RESTORED, key);
-    if (item)
-        item->number = true;
+    if (!count(a, moves, DEPARTURE, AFTER_CUT) || !count(a, moves, ARRIVAL, AFTER_CUT))
+        return;
+    for (const struct move *m = moves.first; m < moves.end; m++)
+        if (is_event(a, m, COPY_START, BEFORE_CUT))
+            (void)slot_ranges_parse(m->ranges, a->files[m->file]->claims, CLAIM_NONE);
 }
 
-/* Returns true if another file has a late write to the deleted key. */
-static bool check_deleted_key(struct archive *a, const struct keyset_item *from)
+static bool has_unmarked_move(const struct archive *a, unsigned slot)
 {
-    int evidence = LATE_PIECE | LATE_STRING | LATE_DUMP;
-    if (keyset_find(&a->moving_keys, RESTORED, from->key)->number)
-        evidence &= LATE_PIECE;
-    if (!(from->number & UNLINKED))
-        evidence &= LATE_DUMP; /* MIGRATE deletes with DEL. */
-    for (int file = 0; file < a->cuts_n; file++) {
-        const struct keyset_item *to = keyset_find(&a->moving_keys, file, from->key);
-        if (!to || file == from->db || !(to->number & LATE_WRITE))
-            continue;
-        a->has_moving_slot = to->number & evidence;
-        if (a->has_moving_slot)
-            (void)fleet_fail(a->f, "slot %u was moving at that time from %s to %s", key_slot(from->key),
-                             a->cuts[from->db].name, a->cuts[file].name);
-        return true;
+    for (int from = 0; from < a->cuts_n; from++) {
+        uint8_t source = a->slot_uses[from] ? a->slot_uses[from][slot] : 0;
+        for (int to = 0; (source & DELETED) && to < a->cuts_n; to++) {
+            uint8_t target = a->slot_uses[to] && to != from ? a->slot_uses[to][slot] : 0;
+            if ((target & WRITTEN_LATE) && !(source & target & MARKED))
+                return true;
+        }
     }
     return false;
 }
 
 bool moving_keys_check(struct archive *a)
 {
-    const struct keyset_item *doubtful = NULL;
-    for (size_t i = 0; i < a->moving_keys.n && !fleet_error(a->f); i++) {
-        const struct keyset_item *item = &a->moving_keys.items[i];
-        if (item->db != RESTORED && (item->number & DELETED) && (!a->selected || a->selected[key_slot(item->key)]) &&
-            check_deleted_key(a, item))
-            doubtful = item;
+    struct move *moves = (struct move *)(void *)a->moves.p;
+    size_t n = a->moves.n / sizeof(*moves);
+    if (n)
+        qsort(moves, n, sizeof(*moves), by_id);
+    for (size_t first = 0, end = 0; first < n && !fleet_error(a->f); first = end) {
+        while (end < n && moves[end].id == moves[first].id)
+            end++;
+        struct span span = { moves + first, moves + end };
+        refuse_split_move(a, span);
+        ignore_unfinished_copy(a, span);
     }
-    if (doubtful && !fleet_error(a->f))
-        progress_warn("slot %u moved within a second of that time. If its masters' clocks differed, some keys or TTLs "
-                      "may be incomplete; an earlier time avoids that",
-                      key_slot(doubtful->key));
-    keyset_clear(&a->moving_keys);
-    return !fleet_error(a->f);
+    buf_done(&a->moves);
+    unsigned slot = 0;
+    while (slot < SLOTS && !(is_selected(a, slot) && has_unmarked_move(a, slot)))
+        slot++;
+    if (slot < SLOTS && !fleet_error(a->f))
+        progress_warn("slot %u moved within a second of that time, and the files do not mark its migration. If its "
+                      "masters' clocks differed, some keys may be missing or incomplete; an earlier time avoids that",
+                      slot);
+    return !a->has_moving_slot;
 }
