@@ -371,8 +371,15 @@ void member_settle(struct repl *r)
     bool pair = s->membership.n == 2 && s->link.id != s->id && membership_find(&s->membership, s->link.id);
     if (pair && may_acknowledge(r) && repl_link_up(r))
         strong_commit(r, history_offset(r));
-    if (must_tell_retired(r)) /* a process that shuts down has no later step */
-        link_ack(r);
+    if (!must_tell_retired(r))
+        return;
+    if (r->link.state == REPL_LINK_HANDSHAKE && s->link.stalled) {
+        /* Without this report, the master may never start the sync after which we could send it. */
+        repl_link_close(r);
+        r->link.retry_at = r->env.now;
+    } else {
+        link_ack(r); /* a process that shuts down has no later step */
+    }
 }
 
 /* Leaving spares the master a timeout. A replica stays a member if its master may be gone or cannot do without it,

@@ -455,6 +455,26 @@ Test(failover, a_master_that_stays_stalled_makes_way_for_a_member_that_may_know_
     cr_assert(answers(a) && answers(b));
 }
 
+Test(failover, a_replica_that_waits_for_a_full_sync_reports_a_retirement_that_it_saved_after_the_handshake)
+{
+    found(2, 3);
+    a->config.diskless_sync = true;
+    a->config.diskless_delay_ms = 50 * TIMEOUT;
+    reconfigure(a);
+    command(b, "REPLICAOF NO ONE");
+    run(0);
+    crash(b);
+    run(4 * TIMEOUT);
+    is_in(a, "deposed");
+    b->disk_full = true;
+    start(b, a);
+    run(100);
+    is_in(a, "deposed");
+    b->disk_full = false;
+    run(5 * TIMEOUT);
+    cr_assert(answers(a));
+}
+
 Test(failover, a_retirement_reaches_a_member_through_a_node_that_cannot_serve)
 {
     found(3, 0);
