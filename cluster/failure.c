@@ -8,6 +8,8 @@
 
 #define REPLICA_ASKS_MS 1000
 
+enum { COLLECTORS = 8 }; /* the masters of a large cluster that collect the reports about one node */
+
 unsigned quorum(const struct cluster *c)
 {
     return c->size / 2 + 1;
@@ -25,11 +27,17 @@ void failure_clear(struct cluster *c, struct cluster_node *n, unsigned flag)
     save_later(c);
 }
 
+/* Whether `a` comes before `b` in the order of names that starts after `n` and wraps around. */
+static bool follows_sooner(const struct cluster_node *n, const struct cluster_node *a, const struct cluster_node *b)
+{
+    bool behind_a = memcmp(a->name, n->name, CLUSTER_NAME) > 0, behind_b = memcmp(b->name, n->name, CLUSTER_NAME) > 0;
+    return behind_a != behind_b ? behind_a : memcmp(a->name, b->name, CLUSTER_NAME) < 0;
+}
+
 /* Tells those who can make a verdict of it: everybody in a small cluster, else the replicas of the node and the masters
  * that stand next to it in the order of names, where the reports of all meet. */
 static void tell_suspicion(struct cluster *c, struct cluster_node *n)
 {
-    enum { ASKED = 8 };
     if (!node_is(n, CLUSTER_NODE_MASTER) && c->n_nodes > SMALL_CLUSTER)
         return;
     for (size_t i = 0; i < c->n_nodes; i++) {
@@ -41,17 +49,14 @@ static void tell_suspicion(struct cluster *c, struct cluster_node *n)
     }
     if (c->n_nodes <= SMALL_CLUSTER)
         return;
-    struct cluster_node *next[ASKED] = { 0 };
+    struct cluster_node *next[COLLECTORS] = { 0 };
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *to = c->nodes[i];
         if (to == c->me || to == n || !to->n_slots || node_is(to, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
             continue;
         /* Insertion into the sorted few that follow n's name, around the end. */
-        for (int k = 0; k < ASKED; k++) {
-            bool behind_a = memcmp(to->name, n->name, CLUSTER_NAME) > 0;
-            bool behind_b = next[k] && memcmp(next[k]->name, n->name, CLUSTER_NAME) > 0;
-            if (!next[k] || behind_a > behind_b ||
-                (behind_a == behind_b && memcmp(to->name, next[k]->name, CLUSTER_NAME) < 0)) {
+        for (int k = 0; k < COLLECTORS; k++) {
+            if (!next[k] || follows_sooner(n, to, next[k])) {
                 struct cluster_node *swap = next[k];
                 next[k] = to;
                 to = swap;
@@ -60,7 +65,7 @@ static void tell_suspicion(struct cluster *c, struct cluster_node *n)
             }
         }
     }
-    for (int k = 0; k < ASKED && next[k]; k++)
+    for (int k = 0; k < COLLECTORS && next[k]; k++)
         send_report(c, next[k]);
 }
 
@@ -69,6 +74,7 @@ void failure_suspect(struct cluster *c, struct cluster_node *n, const char *why)
     if (node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE))
         return;
     n->flags |= CLUSTER_NODE_PFAIL;
+    n->suspected_at = c->now;
     list_push_back(&c->suspects, &n->in_suspects);
     c->todo_state = true;
     trace(c, CLUSTER_TRACE_DEBUG, "*** NODE %.40s possibly failing: %s", n->name, why);
@@ -115,6 +121,22 @@ bool failure_over(const struct cluster *c, const struct cluster_node *n)
     return node_is(n, CLUSTER_NODE_FAIL) && n->answered_at > n->fail_at && answers_us(c, n) && n->serves;
 }
 
+/* A verdict goes to all nodes. If every node of a large cluster announced it, the loss of many nodes would cost a cubic
+ * number of frames, and the overload would cause more verdicts. So the nodes that tell_suspicion informs go first, and
+ * the others announce it only if they have heard no verdict for another node timeout. */
+static bool may_announce(const struct cluster *c, const struct cluster_node *n)
+{
+    if (c->n_nodes <= SMALL_CLUSTER || c->me->master == n || c->now - n->suspected_at >= c->config.node_timeout_ms)
+        return true;
+    unsigned ahead = c->me->n_slots ? 0 : COLLECTORS;
+    for (size_t i = 0; i < c->n_nodes && ahead < COLLECTORS; i++) {
+        const struct cluster_node *other = c->nodes[i];
+        ahead += other->n_slots && !node_is(other, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) &&
+                 follows_sooner(n, other, c->me);
+    }
+    return ahead < COLLECTORS;
+}
+
 void failure_weigh(struct cluster *c, struct cluster_node *n)
 {
     if (node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE) || n == c->me)
@@ -123,16 +145,18 @@ void failure_weigh(struct cluster *c, struct cluster_node *n)
     if (!node_is(n, CLUSTER_NODE_PFAIL) && !told)
         return; /* it is fine as we see it, and nobody has said that the majority thinks otherwise */
     unsigned votes = node_reports(c, n) + (node_is(n, CLUSTER_NODE_PFAIL) && node_is(c->me, CLUSTER_NODE_MASTER));
-    if (votes >= quorum(c))
+    if (votes >= quorum(c) && (told || may_announce(c, n)))
         failure_set(c, n, !told);
     else if (told && !answers_us(c, n))
         failure_set(c, n, false);
 }
 
-/* The verdict is told once: who was away then only suspects the node, and finds no majority for it any more. */
+/* The verdict is announced once, so a node that was away only suspects `n` and no longer finds a majority. In a large
+ * cluster, many frames cross the announcement on their way, and each of them lists all suspects. */
 void failure_doubted(struct cluster *c, const struct cluster_node *n, struct cluster_node *by)
 {
-    if (node_is(n, CLUSTER_NODE_FAIL) && n->answered_at <= n->fail_at)
+    bool may_have_crossed = c->n_nodes > SMALL_CLUSTER && c->now - n->fail_at < c->config.node_timeout_ms / 2;
+    if (node_is(n, CLUSTER_NODE_FAIL) && n->answered_at <= n->fail_at && !may_have_crossed)
         node_send(c, by, fail_frame(c, n), WIRE_FAIL);
 }
 

@@ -158,6 +158,16 @@ static void note_refusal(struct cluster *c, struct cluster_node *n)
         n->connect_at = min_ms(c->now + CRON_MS, n->refused_at + wait);
 }
 
+/* Ten attempts per second for each absent node take much of the CPU time of a large cluster. A node that starts
+ * connects to this one, which ends the delay (recv.c). */
+static void delay_next_attempt(struct cluster *c, struct cluster_node *n)
+{
+    enum { DELAY_MS = 1000 };
+    bool awaits_second_refusal = n->dropped_at && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    if (c->n_nodes > SMALL_CLUSTER && !awaits_second_refusal && !node_is(n, CLUSTER_NODE_HANDSHAKE))
+        n->connect_at = max_ms(n->connect_at, c->now + min_ms(DELAY_MS, c->config.node_timeout_ms / 2));
+}
+
 void link_down(struct cluster *c, const struct cluster_event *ev)
 {
     struct cluster_link *l = link_find(c, ev->link.id);
@@ -176,6 +186,7 @@ void link_down(struct cluster *c, const struct cluster_event *ev)
         node_connect(c, n); /* at once: is there still somebody? */
     } else if (ev->link.reason == CLUSTER_DOWN_REFUSED) {
         note_refusal(c, n);
+        delay_next_attempt(c, n);
     }
 }
 

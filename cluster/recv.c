@@ -250,6 +250,8 @@ static bool understands_extensions(const struct frame *f)
 static void connect_anew(struct cluster *c, const struct cluster_link *from, struct cluster_node *n)
 {
     enum { SYN_AGAIN_MS = 1000 };
+    if (!n->to && n->connect_at > c->now + CRON_MS) /* See delay_next_attempt. */
+        n->connect_at = c->now;
     if (!n->to || n->to->up)
         return;
     bool nearly_failed = n->ping_sent && c->now - n->ping_sent > c->config.node_timeout_ms / 2;
