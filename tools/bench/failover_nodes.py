@@ -114,8 +114,8 @@ class Network:
 # ---- nodes ----
 
 class Node:
-    def __init__(self, program, index, address, space, timeout_ms):
-        self.program, self.index, self.address, self.space = program, index, address, space
+    def __init__(self, command, index, address, space, timeout_ms):
+        self.command, self.index, self.address, self.space = command, index, address, space
         self.dir = tempfile.mkdtemp(prefix="failover-")
         self.args = ["--port", str(address[1]), "--bind", address[0], "--dir", self.dir, "--save", "", "--appendonly", "no",
                      "--protected-mode", "no", "--cluster-enabled", "yes", "--cluster-node-timeout", str(timeout_ms),
@@ -125,7 +125,7 @@ class Node:
     def start(self):
         inside = ["nsenter", "-t", str(self.space), "-n"] if self.space else []
         with open(os.path.join(self.dir, "log"), "ab") as log:
-            self.process = subprocess.Popen([*inside, self.program, *self.args], stdin=subprocess.DEVNULL, stdout=log,
+            self.process = subprocess.Popen([*inside, *self.command, *self.args], stdin=subprocess.DEVNULL, stdout=log,
                                             stderr=log, cwd=self.dir)
 
     def signal(self, number):
@@ -166,14 +166,14 @@ class Node:
 
 
 class Cluster:
-    def __init__(self, program, timeout_ms, port, apart=False):
+    def __init__(self, command, timeout_ms, port, apart=False):
         self.network = Network() if apart else None
         self.timeout = timeout_ms / 1000
         self.nodes = []
         try:
             for i in range(NODES):
                 ip, space = self.network.add(i) if apart else ("127.0.0.1", None)
-                self.nodes.append(Node(program, i, (ip, port if apart else port + i), space, timeout_ms))
+                self.nodes.append(Node(command, i, (ip, port if apart else port + i), space, timeout_ms))
                 self.nodes[-1].start()
             self.form()
         except BaseException:
