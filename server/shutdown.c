@@ -29,7 +29,12 @@ static int keep_data(struct node *n, unsigned flags)
     if (n->sentinel)
         return 0;
     int r = aof_at_shutdown(n->aof, flags & SHUTDOWN_FORCE);
-    return r ? r : saving_at_shutdown(n->saving, flags);
+    if (r)
+        return r;
+    r = saving_at_shutdown(n->saving, flags);
+    if (r < 0 && !(flags & SHUTDOWN_FORCE)) /* The server keeps running, so it needs the synced position again. */
+        (void)aof_sync(n->aof);
+    return r;
 }
 
 /* SHUTDOWN would fail now. Who sends a signal hears of no failure, and kills what does not end. */

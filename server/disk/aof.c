@@ -117,6 +117,8 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
     a->told_second = 0;
     a->sync.size = a->always_synced = 0;
     listen_to_effects(a, true);
+    if (aof_position_wants_sync(a)) /* The synced position names the old file, and the next fsync may be far away. */
+        (void)aof_sync(a);
     return 0;
 }
 

@@ -17,9 +17,11 @@
 
 #include "common/memory/alloc.h"
 #include "common/crc64.h"
+#include "common/lineage.h"
 #include "common/log.h"
 #include "common/num.h"
 #include "common/text.h"
+#include "replication/membership.h"
 #include "replication/repl.h"
 #include "server/disk/aof_inner.h"
 #include "server/disk/upcalls.h"
@@ -38,6 +40,10 @@ enum { BOOT_MAX = 64, FIELDS = 8 };
 #define VOID   '-'
 #define BEHIND '<' /* Replicas are also getting writes that are not in the file yet. */
 
+/* These words can precede the history in a record. Each names a case in which it is a useful lower bound. */
+#define ALONE    "alone "    /* No replica has this ID, but one may have writes that an earlier start lost. */
+#define UNSYNCED "unsynced " /* With appendfsync no, the kernel writes both files back at about the same time. */
+
 struct aof_position {
     struct io_spot *spot; /* NULL: not open yet */
     char boot[BOOT_MAX];  /* of the machine; "" = not known */
@@ -50,6 +56,7 @@ struct aof_position {
     int64_t offset;
     char id[41];
     usec_t at, due;
+    bool is_alone, is_unsynced;
     struct {
         bool may_exist, is_current;
     } synced;
@@ -112,9 +119,10 @@ static void write_text(struct aof *a, const struct rdb_replication *now, bool cl
     if (!p->birth.inode)
         (void)io_file_birth(aof_files_path(&a->files, name), &p->birth);
     const struct io_birth birth = p->birth;
-    (void)buf_printf(b, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n%d\n%.*s\n%" PRId64 "\n%.*s\n", name,
+    (void)buf_printf(b, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n%d\n%.*s\n%" PRId64 "\n", name,
                      birth.inode, birth.at_ns, io_tail_size(a->tail), clean ? "any" : p->boot[0] ? p->boot : "none",
-                     now->stream_db, (int)now->id.n, now->id.n ? now->id.p : "", now->offset, (int)now->past.n,
+                     now->stream_db, (int)now->id.n, now->id.n ? now->id.p : "", now->offset);
+    (void)buf_printf(b, "%s%s%.*s\n", p->is_alone ? ALONE : "", p->is_unsynced ? UNSYNCED : "", (int)now->past.n,
                      now->past.n ? now->past.p : "");
     (void)buf_printf(b, "%016" PRIx64 "\n", crc64(0, buf_bytes(b)));
 }
@@ -210,10 +218,31 @@ static void delete_copy(struct aof *a)
 
 /* ---- each turn ---- */
 
+static bool is_master_without_replicas(const struct aof *a)
+{
+    struct repl_view v;
+    repl_view(node_published(a->node)->repl, node_now(a->node), &v);
+    return !v.replica && v.replicas == 0;
+}
+
+static void update_words(struct aof *a)
+{
+    struct aof_position *p = a->position;
+    bool is_alone = p->is_alone && is_master_without_replicas(a);
+    bool is_unsynced = a->config->appendfsync == AOF_FSYNC_NO;
+    if (is_alone == p->is_alone && is_unsynced == p->is_unsynced)
+        return;
+    p->is_alone = is_alone;
+    p->is_unsynced = is_unsynced;
+    p->offset = -1; /* This forces a new record, without the pause. */
+    p->at = 0;
+}
+
 static void update_record(struct aof *a, usec_t now)
 {
     struct aof_position *p = a->position;
     const struct repl *repl = node_published(a->node)->repl;
+    update_words(a);
     bool same_size = p->first_byte == MAGIC[0] && io_tail_size(a->tail) == p->size;
     if (a->pending.n) {
         if (!same_size)
@@ -264,6 +293,7 @@ void aof_position_finish(struct aof *a)
         record(a, clock_monotonic_us(), true);
     if (a->tail) /* Only an operator or another server changes the files now, and replicas must copy the result. */
         delete_copy(a);
+    a->position->synced.is_current = true; /* Another fsync would replace the clean record. */
 }
 
 /* ---- reading ---- */
@@ -314,7 +344,7 @@ struct record {
     struct buf text;
     struct bytes line[FIELDS];
     int64_t growth;
-    bool same_boot, is_clean;
+    bool same_boot, is_clean, is_alone, is_unsynced;
 };
 
 /* Returns false unless the file has a record about the file that grows. The caller frees `text` in either case. */
@@ -329,6 +359,8 @@ static bool read_record(struct aof *a, const char *path, struct record *ret)
         return false;
     ret->same_boot = a->position->boot[0] && bytes_eq(ret->line[3], bytes_of_str(a->position->boot));
     ret->is_clean = bytes_eq(ret->line[3], BYTES("any"));
+    ret->is_alone = field_skip(&ret->line[7], ALONE);
+    ret->is_unsynced = field_skip(&ret->line[7], UNSYNCED);
     return true;
 }
 
@@ -338,10 +370,26 @@ static bool fits(const struct record *r)
     return r->first_byte == MAGIC[0] && r->growth == 0 && (r->same_boot || r->is_clean);
 }
 
-/* Returns true if only the process has ended, and it had written everything that it had sent to replicas. */
-static bool has_every_write(const struct record *last, const struct record *synced)
+/* Returns true if only the process has ended, so that the file has everything that was written to it. */
+static bool was_only_killed(const struct record *last)
 {
-    return last->same_boot && last->first_byte != BEHIND && last->growth >= 0 && last->growth <= synced->growth;
+    return last->same_boot && last->growth >= 0;
+}
+
+/* Returns the record that describes a file which `last` does not fit, or NULL. The arguments may be NULL too. A lower
+ * bound would make replicas refuse a master that has lost nothing, so there is none after an ordinary kill. */
+static const struct record *choose_fallback(const struct record *last, const struct record *synced)
+{
+    if (!last)
+        return synced;
+    if (was_only_killed(last) && (!synced || last->growth <= synced->growth)) {
+        if (last->first_byte != BEHIND && !last->is_alone)
+            return NULL;
+        return synced && synced->growth == 0 ? synced : last;
+    }
+    if (synced)
+        return synced;
+    return last->is_unsynced && !last->same_boot && !last->is_clean ? last : NULL;
 }
 
 bool aof_has_shrunk(struct aof *a)
@@ -359,6 +407,23 @@ static void copy(char *to, size_t room, struct bytes from)
     to[n] = 0;
 }
 
+/* The record reached the disk, but the last `lost` bytes before it did not. They were about as long in the stream. */
+static void shorten_history(struct bytes text, int64_t lost, struct rdb_load_report *ret)
+{
+    struct lineage history;
+    char shortened[LINEAGE_TEXT];
+    lineage_parse(text, &history);
+    const char *details = memmem(text.p, text.n, "history:", strlen("history:")), *end = text.p + text.n;
+    if (!history.n || !details)
+        return;
+    int64_t *offset = &history.v[history.n - 1].end;
+    *offset = *offset < history.changed ? *offset : history.changed;
+    *offset = history.changed = *offset > lost ? *offset - lost : 0;
+    const char *more = memchr(details, ' ', (size_t)(end - details)); /* the words that follow the history */
+    snprintf(ret->repl_past, sizeof(ret->repl_past), "%.*s%.*s", (int)lineage_format(&history, shortened), shortened,
+             more ? (int)(end - more) : 0, more ? more : "");
+}
+
 /* A lower bound has a history but no current ID, because a partial sync would apply some writes twice. */
 static bool report(const struct record *r, bool is_exact, struct rdb_load_report *ret)
 {
@@ -366,6 +431,8 @@ static bool report(const struct record *r, bool is_exact, struct rdb_load_report
     if (!num_parse_i64(r->line[4], &db) || !num_parse_i64(r->line[6], &offset))
         return false;
     copy(ret->repl_past, sizeof(ret->repl_past), r->line[7]);
+    if (r->growth < 0)
+        shorten_history(r->line[7], -r->growth, ret);
     if (!is_exact)
         return true;
     ret->has_replication = r->line[5].n == 40;
@@ -383,14 +450,11 @@ bool aof_position_read(struct aof *a, struct rdb_load_report *ret)
     a->position->synced.may_exist = has_synced;
     if (!has_synced) /* It could become wrong when the file grows again. */
         (void)io_unlink(synced_path_of(a));
-    bool known = false, is_whole = has_last && fits(&last);
-    if (is_whole)
-        known = report(&last, true, ret);
-    else if (has_synced && !(has_last && has_every_write(&last, &synced)))
-        known = report(&synced, synced.growth == 0, ret);
-    else if (has_last && !last.same_boot && !last.is_clean && a->config->appendfsync == AOF_FSYNC_NO)
-        known = report(&last, false, ret); /* The kernel has written both files back at about the same time. */
+    bool is_whole = has_last && fits(&last);
+    const struct record *r = is_whole ? &last : choose_fallback(has_last ? &last : NULL, has_synced ? &synced : NULL);
+    bool known = r && report(r, is_whole || (r == &synced && r->growth == 0), ret);
     a->position->may_lack_writes = known && !is_whole;
+    a->position->is_alone = known && (!is_whole || has_synced || last.is_alone);
     buf_done(&last.text);
     buf_done(&synced.text);
     return known;

@@ -207,3 +207,117 @@ def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writ
         replica.send_signal(signal.SIGCONT)
         wait_until(lambda: b"OK" in (master.cmd("SET", "b", 1), replica.cmd("SET", "b", 1)), 60)
         assert replica.is_master() and replica.cmd("GET", "{b}lost") == b"1"
+
+
+def test_a_replica_keeps_what_its_master_lost_during_a_rewrite(start):
+    master = start([*AOF, "--no-appendfsync-on-rewrite", "yes"])
+    replica = start(of_master(master.port))
+    linked(replica)
+    write(master, "synced")
+    wait_synced(master)
+    master.config_set("rdb-key-save-delay", 60_000_000)
+    master.redis().bgrewriteaof()
+    write(master, "lost")
+    lose_power(master, 0)
+    master.start()
+    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
+    assert keys_of(replica) == [b"lost", b"synced"]
+
+
+def test_a_replica_keeps_writes_of_which_the_kernel_saved_only_the_position(start):
+    master = start(AOF)
+    master.config_set("appendfsync", "no")      # The next start has another policy.
+    replica = start(of_master(master.port))
+    linked(replica)
+    write(master, "kept")
+    size = incremental_file(master).stat().st_size
+    write(master, "lost")
+    position = Path(master.dir, "appendonly.aof.position")
+    wait_until(lambda: b"\n%d\n" % incremental_file(master).stat().st_size in position.read_bytes())
+    lose_power(master, size)
+    master.start()
+    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
+    assert keys_of(replica) == [b"kept", b"lost"]
+
+
+def kill_under_load(server):
+    """Leaves a write in the append-only file that is too recent for the position file."""
+    kill(server)
+    with incremental_file(server).open("ab") as f:
+        f.write(encode(["SET", "recent", 1]))
+
+
+def test_a_replica_keeps_the_writes_if_the_master_is_killed_after_the_power_failure(start, disk):
+    board, env = disk
+    master = start(AOF, env=env)
+    replica = start(of_master(master.port))
+    linked(replica)
+    write(master, "synced")
+    size = wait_synced(master)
+    write_without_fsync(master, board, "lost")
+    replica.send_signal(signal.SIGSTOP)
+    lose_power(master, size)
+    board.holds_fsync = 0
+    for _ in range(2):
+        master.start()
+        master.redis().incr("n")
+        wait_synced(master)
+        kill_under_load(master)
+    master.start()
+    replica.send_signal(signal.SIGCONT)
+    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
+    assert keys_of(replica) == [b"lost", b"synced"]
+
+
+def test_a_replica_copies_a_killed_master_that_it_had_accepted_after_a_power_failure(start):
+    master = start(AOF)
+    replica = start(of_master(master.port))
+    linked(replica)
+    write(master, "synced")
+    lose_power(master, wait_synced(master))
+    master.start()
+    write(master, "accepted")
+    wait_synced(master)
+    position = Path(master.dir, "appendonly.aof.position")
+    recorded = {path: path.read_bytes() for path in (position, synced_position(master))}
+    write(master, "recent")
+    wait_synced(master)
+    kill(master)
+    for path, text in recorded.items():     # as if the kill had come directly after the write
+        path.write_bytes(text)
+    master.start()
+    wait_until(lambda: guards(replica) or master.info("stats")["sync_full"] == "1")
+    assert not guards(replica)
+
+
+def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(start, disk):
+    board, env = disk
+    master = start(AOF, env=env)
+    replica = start([*AOF, *of_master(master.port)])
+    linked(replica)
+    write(master, "synced")
+    size = wait_synced(master)
+    write_without_fsync(master, board, "lost")
+    wait_synced(replica)
+    kill_under_load(replica)
+    lose_power(replica, incremental_file(replica).stat().st_size)
+    lose_power(master, size)
+    board.holds_fsync = 0
+    replica.start()
+    wait_synced(replica)
+    replica.stop()
+    master.start()
+    replica.start()
+    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
+    assert keys_of(replica) == [b"lost", b"recent", b"synced"]
+
+
+def test_a_failed_shutdown_keeps_the_synced_position(start):
+    master = start(AOF)
+    linked(start(of_master(master.port)))
+    write(master, "a")
+    wait_synced(master)
+    Path(master.dir, "dump.rdb").mkdir()
+    with master.raw() as c:
+        assert c.cmd("SHUTDOWN", "SAVE", "NOW") != b"OK"
+    assert synced_position(master).exists()

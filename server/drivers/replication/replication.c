@@ -606,8 +606,11 @@ static void identity(void *ctx, struct rdb_replication *ret)
 
 void replication_position(struct replication *r, struct rdb_replication *ret)
 {
+    struct repl_view v;
     identity(r, ret);
-    ret->offset = ret->id.n ? repl_last_change(r->machine) : 0;
+    repl_view(r->machine, replication_now(r), &v);
+    if (ret->id.n) /* Without a backlog, the last change is not known. Too low a value would disarm the guard. */
+        ret->offset = v.backlog ? repl_last_change(r->machine) : v.offset;
 }
 
 static void on_idle(void *ctx)
