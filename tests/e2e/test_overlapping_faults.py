@@ -93,7 +93,7 @@ def test_a_frozen_replica_keeps_its_data_when_the_master_restarts_empty(start):
 
 
 @pytest.mark.parametrize("files, number, lost", [(RDB, signal.SIGTERM, []), (AOF, signal.SIGKILL, []),
-                                                 (AOF, signal.SIGKILL, ["*.position"])], ids=["rdb", "aof", "power"])
+                                                 (AOF, signal.SIGKILL, ["*.position*"])], ids=["rdb", "aof", "power"])
 def test_a_replica_that_restarts_with_its_files_keeps_its_data(start, files, number, lost):
     master = start([*FAST, *files])
     replica = start([*of_master(master.port), *files])
@@ -118,7 +118,7 @@ def test_a_replica_without_its_position_copies_a_master_that_lost_nothing(start)
     wait_until(lambda: has_written_its_aof(replica))
     for server in (replica, master):
         stop(server)
-        remove(server, "*.position")
+        remove(server, "*.position*")
     master.start()
     write(master, "new")
     replica.start()
