@@ -19,7 +19,7 @@
 #include "server/loop/secure.h"
 
 #define BIND_RETRY_US    (2 * 1000)
-#define BIND_PATIENCE_US (150 * 1000)
+#define BIND_PATIENCE_US (1500 * 1000)
 
 static uint32_t listener_slot(struct io *io)
 {
@@ -59,9 +59,8 @@ static int listener_new(struct io *io, int fd, char *path, int backlog,
     return 0;
 }
 
-/* When a process with an io_uring is killed, the kernel lets go of its listening sockets some 10 ms
- * after it is gone. A server that is restarted at once must not trip over its own ghost; once it
- * runs, it does not wait. */
+/* When a process with an io_uring is killed, the kernel lets go of its listening sockets some 10 ms after it is gone,
+ * and much later on a busy host. A server that is restarted at once waits for that; a running server does not. */
 static int bind_patiently(const struct io *io, int fd, const struct sockaddr *a, socklen_t n)
 {
     for (usec_t waited = 0;; waited += BIND_RETRY_US) {

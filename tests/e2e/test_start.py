@@ -366,6 +366,18 @@ def test_a_taken_port_is_said_in_the_log(start):
     assert "Address already in use" in out or "bind:" in out.lower()
 
 
+@pytest.mark.ouro_only
+def test_a_start_waits_for_the_port_of_a_killed_server(start):
+    """On a busy host, the kernel needs a while to close the sockets of a process that used io_uring."""
+    with socket.create_server(("127.0.0.1", free_port())) as lingering:
+        port = lingering.getsockname()[1]
+        s = start(["--port", str(port)], wait=False)
+        wait_until(lambda: "Configuration loaded" in s.output() or "config file" in s.output())
+        time.sleep(0.3)
+    wait_until(lambda: "Ready to accept connections" in s.output() or not s.alive())
+    assert s.alive()
+
+
 def test_the_port_can_be_bound_again_at_once(start):
     s = start()
     conns = [s.raw() for _ in range(20)]
