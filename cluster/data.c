@@ -198,6 +198,7 @@ enum data_heard data_heard(const struct cluster *c)
     LIST_EACH(&c->me->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
         bool answered = n->proved_at && n->proved_at >= c->lease.since && !may_turn_out_to_have_more(c, n);
+        answered &= c->ownership.live || !n->ownership.stray_since; /* Its map may have made it the master. */
         if (answered && has_more(c, n))
             return DATA_HEARD_MORE;
         if (!answered && !is_gone(c, n))

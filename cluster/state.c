@@ -33,7 +33,7 @@ static bool is_voter(const struct cluster *c, const struct cluster_node *n)
 }
 
 /* Has a majority (we count) answered PINGs that were sent at `since` or later? A voter that is outside this
- * node's map cannot report a successor, so it does not count. */
+ * node's map, or has a map while this node has none, cannot report a successor, so it does not count. */
 static bool majority_since(const struct cluster *c, msec_t since)
 {
     unsigned heard = 1;
@@ -47,7 +47,8 @@ static void ask_around(struct cluster *c, msec_t since)
     c->lease.asked_at = c->now;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        bool owes_answer = n->proved_at < since || (c->lease.starting && data_is_loading(n));
+        bool owes_answer =
+            n->proved_at < since || n->ownership.stray_since || (c->lease.starting && data_is_loading(n));
         if ((is_voter(c, n) || n->master == c->me) && owes_answer && n->to && n->to->up)
             probe(c, n);
     }

@@ -192,6 +192,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
           is_forced ? ", which was forced without a majority of the masters" : "");
     if (is_first)
         memset(c->unclaimed, 0, WIRE_SLOTS);
+    for (size_t i = 0; i < c->n_nodes && is_first; i++)
+        c->nodes[i]->ownership.stray_since = 0;
     if (c->me->master && c->manual.master_offset >= 0 && old_line && (!line || line->term != old_line->term))
         manual_reset(c); /* The master's pause holds only in the term in which it began. */
     /* Two members can be promoted at once. The one that has not committed yields. */

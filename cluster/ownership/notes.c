@@ -121,10 +121,11 @@ static void note_stray(struct cluster *c, const struct cluster_link *l, struct c
 {
     const struct ownership *o = &c->ownership;
     struct ownership_peer *p = &n->ownership;
-    if (!o->live || (!has_note && p->support & WIRE_MAP_LIVE))
+    bool has_map = p->support & WIRE_MAP_LIVE;
+    if (o->live && has_map && !has_note)
         return;
-    bool is_inside = has_note && p->said.id == o->map->id &&
-                     (p->support & WIRE_MAP_LIVE || p->said.version > o->map->version);
+    bool is_inside =
+        o->live ? has_note && p->said.id == o->map->id && (has_map || p->said.version > o->map->version) : !has_map;
     if (l->to)
         p->stray_since = is_inside ? 0 : p->stray_since ? p->stray_since : c->now;
     else if (is_inside == (p->stray_since != 0))

@@ -31,7 +31,7 @@ struct ownership_note {
 struct ownership_peer {
     uint8_t support; /* the WIRE_MAP_ flags of its last frame */
     struct ownership_note said;
-    msec_t stray_since; /* it has been outside this node's map since then; 0 if it is not */
+    msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
     uint64_t asked_in;  /* the serial number of the round that awaits its answer */
     uint16_t line;      /* in the map that decides that round */

@@ -422,6 +422,25 @@ Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
     done();
 }
 
+/* Node 2 saves the end of one map. The others replace it and found the next map while it is down. */
+Test(ownership, a_replaced_master_without_a_map_gets_no_lease_from_nodes_that_have_one)
+{
+    uint32_t number;
+    found(6, 3);
+    cworld_set_support(&w, 4, false);
+    cworld_run_for(&w, TIMEOUT);
+    cworld_kill(&w, 2);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cworld_set_support(&w, 4, true);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 1, 16383), 5);
+    cworld_start(&w, 2);
+    for (usec_t end = w.now + 100000; w.now < end; cworld_run(&w, w.now + 10))
+        cr_assert_neq(cworld_write(&w, 2, 16383, &number), CWORLD_OK);
+    settle();
+    done();
+}
+
 Test(ownership, a_node_leaves_an_old_map_although_one_of_its_voters_is_dead)
 {
     found(6, 3);
