@@ -65,6 +65,14 @@ def test_the_source_neither_waits_for_the_import_nor_fails_over_to_it(make, prog
     assert contents(target) == contents(replica)
 
 
+@pytest.mark.parametrize("program", [REDIS70, OURO])
+def test_an_import_warns_if_it_counts_for_min_replicas_to_write(make, program):
+    source, target = make(0, "--repl-diskless-sync-delay", "0", program=program), make()
+    source.nodes[0].config_set("min-replicas-to-write", 1)
+    said = slots("import", address(source), address(target), "--cutover")
+    assert ("counts the import as a replica" in said) == bool(program)
+
+
 @pytest.mark.parametrize("program", [NEWER[1], OURO])
 def test_fetching_large_values_evicts_nothing_and_keeps_idle_times(make, program):
     source, target = make(0, "--maxmemory-policy", "allkeys-lru", program=program), make(2)
@@ -238,7 +246,7 @@ def test_a_cutover_allows_more_time_for_a_busy_key_that_is_slow_to_copy(make, ma
         write(source, [("COPY", "large", "slow", "REPLACE")])
 
     def before(words):
-        if words == [b"DUMP", b"slow"]:
+        if words == [b"WATCH", b"slow"]:
             machine.sleep(6)
         if words[:2] == [b"CLIENT", b"PAUSE"] and 0 < int(words[2]) < 3600000:
             pauses.append(int(words[2]))

@@ -142,7 +142,7 @@ static bool copy_key(void *context, const struct key_state *k)
     struct import *im = s->import;
     if (!k->exists)
         return true;
-    if (k->dump.n > LARGE_VALUE) /* DUMP blocks the source, so large values must not be fetched all the time. */
+    if (k->dump.n > LARGE_VALUE) /* Large values load the source, so they must not be fetched all the time. */
         s->fetch_at += (double)k->dump.n / LARGE_BYTES_PER_S;
     im->has_field_ttls |= (uint8_t)k->dump.p[0] > RDB_TYPE_MAX_7_2;
     return loader_put_dump(&im->loader, import_target_db(im, k->name->db), k->name->key, k->dump, k->expire, k->usage);

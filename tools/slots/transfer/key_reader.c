@@ -5,9 +5,11 @@
 
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
+#include "large_value.h"
+#include "pieces.h"
 
 enum { BATCH_KEYS = 256, SCAN_KEYS = 1000, BUDGET_MIN = 4 << 10, BUDGET_MAX = 4 << 20, BYTES_PER_KEY = 256 };
-enum { PLACES_MAX = 256 };
+enum { PLACES_MAX = 256, PIECE_SIZE = 256 << 10, ATTEMPTS = 3, WARNINGS_MAX = 10 };
 
 struct reading {
     struct member *m;
@@ -17,6 +19,7 @@ struct reading {
     int db;
     struct key_state states[BATCH_KEYS];
     uint64_t sizes[BATCH_KEYS];
+    bool is_large[BATCH_KEYS];
 };
 
 bool keys_have_exact_ttls(const struct member *m)
@@ -80,6 +83,7 @@ static void measure(struct reading *r, size_t n)
 {
     struct member *m = r->m;
     bool frequency = counts_accesses(m);
+    uint64_t whole_max = budget_of(m) > PIECES_FROM ? budget_of(m) : PIECES_FROM;
     for (size_t i = 0; i < n; i++) {
         struct bytes key = r->states[i].name->key, field = r->states[i].name->text;
         remote_send(m->c, r->flags & KEYS_FIELDS ? "HSTRLEN %b %b" : "MEMORY USAGE %b SAMPLES 100", key.p, key.n,
@@ -90,6 +94,7 @@ static void measure(struct reading *r, size_t n)
     for (size_t i = 0; i < n; i++) {
         struct reply *size = member_reply(m);
         r->sizes[i] = size ? (uint64_t)size->integer : info_number(m->info, "maxmemory") > 0 ? BUDGET_MAX : 0;
+        r->is_large[i] = size && r->sizes[i] > whole_max && !(r->flags & KEYS_FIELDS);
         reply_free(size);
         if (r->flags & KEYS_USAGE)
             *(frequency ? &r->states[i].usage.freq : &r->states[i].usage.idle_s) = read_number(m, -1);
@@ -108,6 +113,17 @@ static bool read_offset(struct member *m, int64_t *ret_offset)
     return *ret_offset >= 0 || fleet_fail(m->fleet, "%s has lost the link to its master", m->address);
 }
 
+static const char *ttl_request(const struct member *m)
+{
+    return keys_have_exact_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b";
+}
+
+static void set_ttl(const struct member *m, struct key_state *k, int64_t time)
+{
+    k->exists = time >= -1;
+    k->expire = time < 0 ? NO_EXPIRE : time + (keys_have_exact_ttls(m) ? 0 : wall_ms());
+}
+
 static bool read_state(struct reading *r, struct key_state *k, int64_t *offset)
 {
     struct member *m = r->m;
@@ -120,10 +136,9 @@ static bool read_state(struct reading *r, struct key_state *k, int64_t *offset)
     ok = ok && (!(r->flags & KEYS_OFFSETS) || read_offset(m, offset));
     k->until = *offset;
     if (ok) {
-        int64_t time = (ttl->elements ? ttl->element[0] : ttl)->integer;
-        k->exists = time >= -1 && (!dump || dump->str);
+        set_ttl(m, k, (ttl->elements ? ttl->element[0] : ttl)->integer);
+        k->exists &= !dump || dump->str;
         k->dump = dump ? bytes_of(dump->str, dump->len) : BYTES("");
-        k->expire = time < 0 ? NO_EXPIRE : time + (keys_have_exact_ttls(m) ? 0 : wall_ms());
         ok = r->visit(r->context, k);
     }
     reply_free(ttl);
@@ -136,12 +151,11 @@ static bool read_pipelined(struct reading *r, struct key_state *keys, size_t n)
 {
     struct member *m = r->m;
     bool offsets = r->flags & KEYS_OFFSETS, fields = r->flags & KEYS_FIELDS;
-    const char *ask_ttl = keys_have_exact_ttls(m) ? "PEXPIRETIME %b" : "PTTL %b";
     if (offsets)
         remote_send(m->c, "ROLE");
     for (size_t i = 0; i < n; i++) {
         struct bytes key = keys[i].name->key, field = keys[i].name->text;
-        remote_send(m->c, fields ? "HPEXPIRETIME %b FIELDS 1 %b" : ask_ttl, key.p, key.n, field.p, field.n);
+        remote_send(m->c, fields ? "HPEXPIRETIME %b FIELDS 1 %b" : ttl_request(m), key.p, key.n, field.p, field.n);
         if (r->flags & KEYS_VALUES)
             remote_send(m->c, fields ? "HGET %b %b" : "DUMP %b", key.p, key.n, field.p, field.n);
         if (offsets)
@@ -156,6 +170,54 @@ static bool read_pipelined(struct reading *r, struct key_state *keys, size_t n)
     return ok;
 }
 
+static bool ask_offset(struct reading *r, int64_t *ret_offset)
+{
+    if (!(r->flags & KEYS_OFFSETS))
+        return true;
+    remote_send(r->m->c, "ROLE");
+    return read_offset(r->m, ret_offset);
+}
+
+/* Returns false if the key cannot be read at all. If `payload` stays empty, `v` has the reason. */
+static bool try_pieces(struct reading *r, struct key_state *k, struct large_value *v, struct buf *payload)
+{
+    struct member *m = r->m;
+    uint64_t size = budget_of(m) / 2;
+    *v = (struct large_value){ m, k->name->key, size < PIECE_SIZE ? size : PIECE_SIZE };
+    large_value_begin(v);
+    bool ok = ask_offset(r, &k->from);
+    large_value_read_groups(v);
+    struct reply *ttl = member_ask(m, ttl_request(m), v->key.p, v->key.n);
+    if (ttl && ttl->type != REPLY_INTEGER)
+        ok = fleet_fail(m->fleet, "%s allows MULTI, but neither EXEC nor DISCARD", m->address);
+    ok = ok && (ttl || member_failed(m)) && ask_offset(r, &k->until);
+    set_ttl(m, k, ttl ? ttl->integer : -1);
+    reply_free(ttl);
+    if (!large_value_end(v, payload))
+        buf_clear(payload);
+    return ok && (m->c || member_failed(m)) && fleet_continues(m->fleet);
+}
+
+static bool read_large(struct reading *r, struct key_state *k)
+{
+    static int warnings;
+    struct large_value v = { .has_changed = true };
+    struct buf payload = BUF_INIT(BUF_UNLIMITED);
+    char text[KEY_TEXT_SIZE];
+    bool ok = true;
+    for (int i = 0; ok && v.has_changed && i < ATTEMPTS; i++)
+        ok = try_pieces(r, k, &v, &payload);
+    bool is_read = payload.n || !k->exists;
+    k->dump = k->exists ? buf_bytes(&payload) : BYTES("");
+    if (ok && !is_read && ++warnings <= WARNINGS_MAX)
+        progress_warn("reading the large key %s with DUMP, which blocks %s, instead of in pieces: %s%s",
+                      key_text(k->name->db, v.key, text), r->m->address, v.error,
+                      warnings == WARNINGS_MAX ? "; further such keys are not listed" : "");
+    ok = ok && (is_read ? r->visit(r->context, k) : read_pipelined(r, k, 1));
+    buf_done(&payload);
+    return ok;
+}
+
 /* The keys are in the selected database. */
 static bool read_batch(struct reading *r, size_t n)
 {
@@ -166,7 +228,8 @@ static bool read_batch(struct reading *r, size_t n)
         uint64_t bytes = r->sizes[end++];
         while (end < n && (bytes += r->sizes[end]) <= budget)
             end++;
-        if (!read_pipelined(r, r->states + first, end - first))
+        struct key_state *keys = r->states + first; /* A large key exceeds the budget, so it is alone. */
+        if (!(r->is_large[first] ? read_large(r, keys) : read_pipelined(r, keys, end - first)))
             return false;
     }
     return true;

@@ -1,8 +1,10 @@
 /* Reads keys from a running server with as little effect on it as possible.
  *
  * Unread replies count toward a server's maxmemory, so the requests are pipelined only as far as its free memory
- * allows, according to the member's last INFO. The reader uses no MULTI, which a full server rejects, and it leaves the
- * keys' idle times alone where the server has CLIENT NO-TOUCH. Failures are recorded in the member's fleet. */
+ * allows, according to the member's last INFO. A value that exceeds this budget is read in pieces (see large_value.h),
+ * or, if that fails, with DUMP and a warning. The reader queues no commands in MULTI, which a full server rejects, and
+ * it leaves the keys' idle times alone where the server has CLIENT NO-TOUCH. Failures are recorded in the member's
+ * fleet. */
 #pragma once
 
 #include "records.h"

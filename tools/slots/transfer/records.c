@@ -120,6 +120,17 @@ void record_done(struct record *r)
     r->entry = NULL;
 }
 
+bool value_encode(struct rdb_value *v, int version, struct buf *payload)
+{
+    msec_t hidden_before = hash_hidden_before; /* The keyspace can change it. */
+    struct record r = { .entry = rdb_value_make(v, ks_db(empty_keyspace(), 0), BYTES(""), NO_EXPIRE) };
+    hash_hidden_before = 0;
+    bool ok = rdb_dump_for(r.entry, version, false, payload) == 0;
+    record_done(&r);
+    hash_hidden_before = hidden_before;
+    return ok;
+}
+
 msec_t record_field_expiry(const struct record *r)
 {
     bool timed = entry_type(r->entry) == TYPE_HASH && hash_has_times(entry_collection(r->entry));

@@ -33,6 +33,8 @@ struct types_limits *records_limits(void); /* the encodings into which values ar
  * if Ouro cannot read it. Otherwise, call record_done later. */
 bool record_decode(struct record *, struct bytes payload);
 void record_done(struct record *);
+/* Appends an uncompressed DUMP payload, and takes the value. `version` is as for rdb_dump_for. */
+bool value_encode(struct rdb_value *, int version, struct buf *payload);
 msec_t record_field_expiry(const struct record *); /* when its first hash field expires, or NO_EXPIRE */
 
 /* Equal values have equal digests, regardless of their encodings. */
