@@ -256,13 +256,13 @@ class Proxy:
                 pass
 
     def cut(self):
-        for s in self.open:
+        current, self.open = self.open, []      # The replica can reconnect before this loop ends.
+        for s in current:
             try:
                 s.shutdown(socket.SHUT_RDWR)
                 s.close()
             except OSError:
                 pass
-        self.open = []
 
     def close(self):
         self.closed = True
