@@ -25,14 +25,14 @@ class Layout:
     replicas: int
     names: str          # the directive that announces the host names
     appendfsync: str
+    hosts: int = 0      # The first size decides, because later shards are added to the same hosts.
+
+    def __post_init__(self):
+        self.hosts = self.hosts or (3 if self.nodes < 12 else 6)
 
     @property
     def nodes(self):
         return self.shards * (1 + self.replicas)
-
-    @property
-    def hosts(self):
-        return 3 if self.nodes < 12 else 6
 
     @classmethod
     def choose(cls, dice, mode, shards=None):
