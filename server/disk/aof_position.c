@@ -216,7 +216,7 @@ static void delete_copy(struct aof *a)
     a->position->synced.may_exist = busy; /* The running fsync may write it again. */
 }
 
-/* ---- each turn ---- */
+/* ---- at the end of each event loop iteration ---- */
 
 static bool is_master_without_replicas(const struct aof *a)
 {
