@@ -67,7 +67,8 @@ enum phase {
     REPLICATE,  /* Follows the requests, so that one step of the machine sends all of their changes. */
     SETTLE,     /* Acts on the output, the invalidations and the acknowledgments that those two phases have left. */
     PERSIST,    /* Writes the changes to the append-only file, before any reply can reveal them. */
-    BUS,        /* Follows REPLICATE and PERSIST, whose offset and safety decide what the cluster bus may carry. */
+    BUS,        /* Follows REPLICATE and PERSIST, whose offset and safety decide what the cluster bus may carry.
+                 * A strong member stops reading a moving slot here, before its acknowledgment allows the move. */
     SEND,       /* Completes the output, which the loop then sends. */
     DEADLINE,   /* Only asks when to wake up. It is last because any phase can create work for any part. */
 

@@ -52,6 +52,7 @@ struct bus_node {
     struct link links[LINKS_MAX];
     int links_n;    /* entries from here on are free */
     bool told_soon; /* a timer will tell the machine how replication stands */
+    msec_t changed_at; /* when that timer was set */
     unsigned spins; /* consecutive ticks after which the deadline was still due */
     uint32_t accepted;
     msec_t armed, stepped_at;
@@ -422,6 +423,7 @@ static void on_turn(void *self, struct node *data, enum node_news news)
     if (!b->machine || b->told_soon || !cluster_repl_changed(&b->repl, b->machine, node_repl(data)))
         return;
     b->told_soon = true;
+    b->changed_at = world_now(b->w);
     world_timer(b->w, b->host, world_now(b->w), TAG_REPLICATION);
 }
 
@@ -775,9 +777,18 @@ unsigned bus_node_key_slot(const struct crew *crew, int key)
     return (unsigned)crew->key_slots[key].last;
 }
 
+/* The server tells the machine about replication before the iteration's acknowledgments leave. Here, a freeze can delay
+ * that timer, and the node must then finish the iteration before it reads another request. */
+static bool is_ending_turn(const struct bus_node *b)
+{
+    return b->told_soon && world_now(b->w) > b->changed_at;
+}
+
 /* As in the server, a slot in cluster_served needs no routing. */
 bool bus_node_routes(const struct bus_node *b, int key, bool write)
 {
+    if (is_ending_turn(b))
+        return false;
     unsigned slot = bus_node_key_slot(b->crew, key);
     struct cluster_query q = {
         .slot = (int)slot,
