@@ -123,18 +123,25 @@ static bool take_grant(struct cluster *c, struct job *j, struct words w)
     return true;
 }
 
+static void persist_if(struct cluster *c, struct job *j, enum cluster_persistence at_least)
+{
+    j->persisting = c->config.persistence >= at_least;
+    if (j->persisting)
+        job_act(c, j, MIGRATION_PERSIST);
+}
+
 bool target_message(struct cluster *c, struct job *j, struct words w)
 {
     if (j->state == MIGRATION_STATE_RECEIVING && words_take(&w, "SNAPSHOT-EOF")) {
         job_enter(c, j, MIGRATION_STATE_WAITING_FOR_PAUSED);
         job_sync(c, j); /* the replicas catch up now, and not while writes are held */
-        j->persisting = c->config.persistence > CLUSTER_PERSISTENCE_NONE;
-        if (j->persisting)
-            job_act(c, j, MIGRATION_PERSIST);
+        persist_if(c, j, CLUSTER_PERSISTENCE_SNAPSHOTS);
     } else if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && words_take(&w, "PAUSED")) {
         job_enter(c, j, MIGRATION_STATE_REQUESTED);
         j->copy_end = change_position(c);
         job_sync(c, j);
+        /* The source may have synced the writes that followed the copy. A snapshot would hold clients too long. */
+        persist_if(c, j, CLUSTER_PERSISTENCE_AOF);
         if (!j->ouro && node_find(c, j->peer))
             probe(c, node_find(c, j->peer)); /* see knows_source_epoch */
     } else {

@@ -42,7 +42,7 @@ bool aof_has_synced(const struct aof *, int64_t offset);
 void aof_hurry(struct aof *); /* appendfsync everysec: somebody waits for the next */
 /* Makes this event loop iteration write its changes before its output leaves, even during an fsync. */
 void aof_write_promptly(struct aof *);
-void aof_start_sync(struct aof *); /* in the background, whatever appendfsync is, unless one is running */
+void aof_start_sync(struct aof *); /* in the background, whatever the directives say, unless one is running */
 
 /* Which failures the append-only file survives with every change so far. */
 enum aof_safety {

@@ -155,7 +155,7 @@ static void note_sync(struct aof *a, usec_t now)
     a->sync.offset = repl_offset(node_published(a->node)->repl);
 }
 
-static void sync_aside(struct aof *a, usec_t now)
+static void sync_aside(struct aof *a, usec_t now, bool is_due)
 {
     bool busy;
     int error;
@@ -168,8 +168,7 @@ static void sync_aside(struct aof *a, usec_t now)
         return;
     }
     tell_synced(a, synced);
-    if (!a->pending.n && now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a) &&
-        (synced < io_tail_size(a->tail) || aof_position_wants_sync(a))) {
+    if (!a->pending.n && is_due && (synced < io_tail_size(a->tail) || aof_position_wants_sync(a))) {
         note_sync(a, now);
         aof_position_sync_begins(a, now);
         (void)io_tail_sync_aside(a->tail, node_io(a->node));
@@ -180,7 +179,7 @@ void aof_start_sync(struct aof *a)
 {
     aof_hurry(a);
     if (a->tail && !a->error && a->config->appendfsync != AOF_FSYNC_ALWAYS)
-        sync_aside(a, io_now_monotonic(node_io(a->node)));
+        sync_aside(a, io_now_monotonic(node_io(a->node)), true);
 }
 
 /* The loop stood still for it. */
@@ -198,7 +197,7 @@ static void note_cost(struct aof *a, const char *event, const char *when, uint64
 static void sync_by_policy(struct aof *a, usec_t now)
 {
     if (a->config->appendfsync == AOF_FSYNC_EVERY_SECOND) {
-        sync_aside(a, now);
+        sync_aside(a, now, now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a));
     } else if (a->config->appendfsync == AOF_FSYNC_ALWAYS && io_tail_size(a->tail) != a->always_synced) {
         usec_t began = clock_monotonic_us();
         int r = io_tail_sync(a->tail);

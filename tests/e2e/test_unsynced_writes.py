@@ -8,7 +8,7 @@ import pytest
 
 from cluster import Cluster
 from harness import encode, wait_until
-from migration_harness import form
+from migration_harness import Tap, ended, form, start as start_job
 from replication_harness import FAST, caught_up, linked, of_master
 from stalled_disk import stalled_disk
 from strong_harness import kill
@@ -321,3 +321,28 @@ def test_a_failed_shutdown_keeps_the_synced_position(start):
     with master.raw() as c:
         assert c.cmd("SHUTDOWN", "SAVE", "NOW") != b"OK"
     assert synced_position(master).exists()
+
+
+@pytest.mark.parametrize("saves", [False, True], ids=["idle", "during a save"])
+def test_a_synced_write_survives_a_move_of_its_slot_and_a_power_failure(saves):
+    args = [*AOF, "--no-appendfsync-on-rewrite", "yes", "--cluster-replica-no-failover", "yes"]
+    with Cluster(4, None, args) as c, Tap(c.nodes[1]) as tap:
+        form(c, 2)
+        source, target = c.nodes[:2]
+        tap.announce(c)
+        tap.stop_at("REQUEST-PAUSE")
+        start_job(source, target)
+        tap.wait()
+        if saves:
+            target.config_set("rdb-key-save-delay", 100000)
+            assert target.cmd("MSET", *[f"{{a}}{i}" for i in range(200)]) == b"OK"
+            assert target.cmd("BGSAVE") == b"Background saving started"
+        with source.raw() as client:
+            assert client.cmd("SET", "b", "synced") == b"OK" and client.cmd("WAITAOF", 1, 0, 0) == [1, 0]
+        tap.release()
+        assert ended(source)["state"] == "success"
+        kill(target)
+        lose_power(target, int(synced_position(target).read_text().split("\n")[3]))
+        target.start()
+        wait_until(lambda: target.cmd("SET", "a", 1) == b"OK")
+        assert target.cmd("GET", "b") == b"synced"

@@ -200,6 +200,10 @@ static void job_changed(struct map_checks *k, int key, int node, enum migration_
         k->copies[node][key].value = node_key(data_of(k, node), key);
         k->copies[node][key].head = node_holds(data_of(k, node));
     }
+    if ((state == MIGRATION_STATE_COMMITTING || state == MIGRATION_STATE_CLAIMING) &&
+        node_persistence(data_of(k, node)) >= NODE_AOF_EVERYSEC &&
+        !node_would_keep(data_of(k, node), k->copies[node][key].head))
+        world_fail(k->crew->w, "copy-not-durable", "node %d takes key %d before it has synced it", node, key);
     if (state == MIGRATION_STATE_GRANTED && current(k, node)) {
         map_checks_read(k, key, node);
         x->grant = machine_of(k, node)->ownership.term;
@@ -310,6 +314,8 @@ static void check_imports(struct map_checks *k, int node)
     bool is_below = !ownership_reaches_floor(c) && k->may_lack >> node & 1;
     /* Without keys and a position, its files cannot show that clients have deleted the import. */
     bool is_blank = c->repl.lineage && c->repl.floor_offset < 0 && is_below;
+    /* It lowers the floor to its synced position, even if later writes have survived a power failure. */
+    write_id data = is_below ? node_proves(data_of(k, node)) : node_holds(data_of(k, node));
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
         if (is_below && owner_in(k, k->newest, key) == line && x->head && has(k, node, x->head) &&
@@ -319,7 +325,7 @@ static void check_imports(struct map_checks *k, int node)
         }
         write_id import = x->import;
         if (!import || !is_checked(k, key) || owner_in(k, k->newest, key) != line ||
-            (has(k, node, import) && !is_blank))
+            (ledger_contains(k->p->ledger, data, import) && !is_blank))
             continue;
         if (!(k->may_lack >> node & 1))
             world_fail(k->crew->w, "import-lost", "node %d is the master of key %d without its import", node, key);
