@@ -93,6 +93,7 @@ void departures_step(struct cluster *c)
         return;
     if (!c->me->master)
         delete_stale_keys(c);
-    memset(d->stale, 0, sizeof d->stale);
+    for (size_t i = 0; i < WIRE_SLOTS; i++) /* The slots of a job are checked when it ends. */
+        d->stale[i] &= c->migrations.busy[i];
     d->at = 0;
 }

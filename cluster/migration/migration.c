@@ -297,6 +297,8 @@ void job_end(struct cluster *c, struct job *j, enum migration_state state, const
     JOB_EACH_SLOT(j, s)
     if (j->keeps_copy && !success && slot_owner(c, s) != c->me)
         departure_keep(c, s, slot_owner(c, s));
+    else if (bit_get(c->departures.stale, s))
+        departure_suspect(c, s);
     if (!j->exports && !success && !j->keeps_copy)
         target_drop_keys(c, j->slots);
     if (j->classic && !j->exports && !success)

@@ -182,6 +182,19 @@ Test(migration, the_target_serves_only_after_its_claim_is_saved)
     cr_assert_not(cluster_serves(migration_hidden(m), 16001));
 }
 
+Test(migration, outdated_keys_in_the_slots_of_a_job_are_deleted_when_it_ends)
+{
+    import_until_requested(true);
+    give(MIGRATION_MESSAGE, "FAILOVER-GRANTED EPOCH 9");
+    memset(deleted_slots, 0, sizeof deleted_slots);
+    hear(claim_of(C, 11, 16001, 16383));
+    cr_assert_eq(cluster_owner(m, 16001), node_of(C));
+    saved(true);
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+    cr_assert(cluster_serves(deleted_slots, 16001));
+    cr_assert_not(cluster_serves(deleted_slots, 16000));
+}
+
 Test(migration, a_late_grant_of_a_valkey_source_is_not_claimed)
 {
     import_until_requested(false);
