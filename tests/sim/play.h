@@ -19,6 +19,7 @@ struct member {
     bool hurt;             /* it was the victim of a fault */
     msec_t hurt_until;     /* the end of its last freeze or downtime */
     bool position_lost;   /* its data is from an append-only file of unknown position */
+    write_id proved, kept; /* If they differ, the writes in between were not synced but survived a power failure. */
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
 };
 

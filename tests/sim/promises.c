@@ -56,6 +56,10 @@ void promises_after_crash(struct play *p, int member)
         s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
     m->position_lost = node_position_unknown(m->data);
     s->position_lost |= m->position_lost;
+    if (node_proves(m->data) != files) {
+        m->proved = node_proves(m->data);
+        m->kept = files;
+    }
     bool older_origin = files < s->promised && !ledger_common(p->ledger, files, s->promised);
     if (files && (node_position_unknown(m->data) || older_origin))
         promises_give_up(p, m->shard, files);
@@ -84,6 +88,14 @@ static bool is_unprovable(const struct play *p, int member, int master, write_id
            (!theirs || !share_an_id(node_repl(p->members[member].data), theirs));
 }
 
+/* A node of unknown position has had these writes, and has since copied this member, which cannot prove them either. */
+static bool loses_only_unsynced(const struct play *p, const struct member *m, write_id left)
+{
+    const struct shard *s = &p->shards[m->shard];
+    return s->position_lost && ledger_contains(p->ledger, m->kept, s->promised) &&
+           ledger_contains(p->ledger, left, m->proved);
+}
+
 /* The kinds tell which defense has failed. */
 static const char *kind_of_loss(const struct play *p, int member, int master)
 {
@@ -109,7 +121,8 @@ static void replaced(struct play *p, int member)
     int master = 0;
     while (p->members[master].hosts[0] != node_master(m->data))
         master++;
-    if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data)))) {
+    if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data))) ||
+        loses_only_unsynced(p, m, left)) {
         s->promised = left;
         return;
     }
@@ -150,7 +163,10 @@ void promises_observe(void *play, struct node *data, enum node_news news)
         replaced(p, member);
     else if (news == NODE_PROMOTED)
         promoted(p, member);
-    p->members[member].position_lost &= news != NODE_REPLACED;
+    if (news == NODE_REPLACED) {
+        p->members[member].position_lost = false;
+        p->members[member].kept = 0;
+    }
 }
 
 /* Faults of replicas stop no writes. An ordered failover pauses them for 10 s at most, also when it fails. */
