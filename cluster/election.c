@@ -64,6 +64,16 @@ static unsigned my_rank(const struct cluster *c)
     return rank;
 }
 
+/* In strong mode, the only member that can continue may have the lowest offset, because it refuses to follow the
+ * others. A deposed master therefore ranks behind its siblings. The order is random in case all were deposed. */
+static unsigned initial_rank(struct cluster *c)
+{
+    unsigned replicas = c->me->master->n_replicas;
+    if (!c->election.was_deposed || replicas < 2)
+        return my_rank(c);
+    return replicas + (unsigned)prng_below(&c->rng, replicas);
+}
+
 static void why_not(struct cluster *c, const char *text)
 {
     if (c->election.why_not == text)
@@ -185,7 +195,7 @@ static void start_waiting(struct cluster *c)
     ASSERT(e->state == ELECTION_IDLE);
     ASSERT(c->me->master);
     e->state = ELECTION_WAITING;
-    e->rank = my_rank(c);
+    e->rank = initial_rank(c);
     e->rivals = 0;
     e->votes = 0;
     e->start_at = e->ready_at = c->now;

@@ -199,6 +199,7 @@ struct election {
     uint64_t step;     /* promoting: the step in which that began */
     unsigned votes, rank;
     unsigned failed_promotions; /* each doubles the delay before the next election, up to a limit */
+    bool was_deposed;  /* strong mode: this node has needed a successor, and has had no lease since */
     bool forced;       /* votes are asked for although the master is not FAIL */
     const char *why_not; /* last reason that was traced */
     struct cluster_node **voters; /* who voted for us, `votes` of them */

@@ -138,6 +138,7 @@ void strong_step(struct cluster *c, const struct cluster_repl *before)
     if (c->me->master && s->on && before->strong.replica && !s->replica)
         promoted(c);
     watch_shard(c, before);
+    c->election.was_deposed = s->on && !c->repl.leased && (c->election.was_deposed || s->needs_successor);
     bool concerns_all = s->on != before->strong.on || s->needs_successor != before->strong.needs_successor;
     for (size_t i = 0; i < c->n_nodes && (concerns_all || s->serves != before->strong.serves); i++)
         if (concerns_all || c->nodes[i]->master == c->me)

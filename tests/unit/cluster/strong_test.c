@@ -384,3 +384,39 @@ Test(promotion, a_joining_member_reports_its_earlier_retirement_to_a_sibling)
 {
     expect_visit_to_sibling(true);
 }
+
+/* B replaces this node, which was deposed, and is then deposed too. Returns how long this node waits before it asks for
+ * votes. It has a higher offset than D. */
+static msec_t election_delay_after_deposal(bool had_lease_since)
+{
+    begin_as_member();
+    repl.offset = 100;
+    fail_over(CLUSTER_FAILOVER_TAKEOVER);
+    repl.strong.replica = false;
+    tick_after(1);
+    repl.strong.needs_successor = true;
+    tick_after(1);
+    struct frame claim = frame_of(B, WIRE_PONG);
+    claim.current_epoch = claim.config_epoch = 9;
+    receive(link_to(B), &claim);
+    cr_assert(cluster_is_replica(m));
+    repl.strong = (struct cluster_strong){ .on = true, .replica = true };
+    repl.leased = had_lease_since;
+    tick_after(1);
+    repl.leased = false;
+    join(D, true);
+    hear(link_to(B), B, (struct witness_line){ WITNESS_HERE, 22 }, true);
+    msec_t since = now;
+    while (!sent(link_to(C), WIRE_AUTH_REQUEST)) {
+        cr_assert_lt(now - since, 1500);
+        tick_after(10);
+    }
+    end();
+    return now - since;
+}
+
+Test(promotion, a_deposed_master_lets_members_with_lower_offsets_go_first_until_it_has_a_lease)
+{
+    cr_assert_leq(election_delay_after_deposal(true), 100);
+    cr_assert_gt(election_delay_after_deposal(false), 600, "D asks within 400 ms");
+}
