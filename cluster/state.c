@@ -87,7 +87,8 @@ static bool silence(const struct cluster *c)
             heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]);
         return heard < quorum(c);
     }
-    return l->overdue >= 3 && l->overdue >= l->answers + l->answers_before;
+    bool are_many = l->overdue >= 3 || l->overdue + quorum(c) > c->size;
+    return are_many && l->overdue >= l->answers + l->answers_before;
 }
 
 /* A node of a large cluster has no recent answers of a majority unless it has asked for them at `since` or later. */

@@ -603,3 +603,15 @@ Test(scenario, a_calm_cluster_sends_no_more_bytes_than_the_rules_of_Redis_give)
             done();
         }
 }
+
+Test(large, an_isolated_one_of_three_masters_stops_writes_within_the_node_timeout)
+{
+    uint32_t number;
+    make_world(33, 3, 1, 5000);
+    cworld_run_for(&w, 5000);
+    cr_assert_eq(cworld_write(&w, 0, 0, &number), CWORLD_OK);
+    cworld_side(&w, 0, 1);
+    cworld_run_for(&w, 4900);
+    cr_assert_neq(cworld_write(&w, 0, 0, &number), CWORLD_OK);
+    done();
+}
