@@ -357,6 +357,13 @@ void send_report(struct cluster *c, struct cluster_node *n)
     ping_with(c, n, WIRE_PING, (struct news){ 0 });
 }
 
+/* The cost is quadratic in the number of nodes that take part, so in a large cluster only masters do, if they are few.
+ * If there are only three, an isolated one that runs release 0.3.0 would still accept writes when it is replaced. */
+bool shares_late_answers(const struct cluster *c, const struct cluster_node *n)
+{
+    return c->n_nodes <= SMALL_CLUSTER || (c->size > 3 && c->size <= SMALL_CLUSTER && c->me->n_slots && n->n_slots);
+}
+
 /* `late` has not answered in time. Those who can make a verdict of it shall know, and look at it themselves. */
 void late_answer(struct cluster *c, struct cluster_node *late)
 {
@@ -420,7 +427,7 @@ static void take_signs(struct cluster *c, struct cluster_node *n, const struct g
         n->pong_received = min_ms(at, c->now);
         ping_later(c, n, n->pong_received);
     }
-    if (e->ping_sent_s && proves && c->n_nodes <= SMALL_CLUSTER) /* Redis names all who owe one */
+    if (e->ping_sent_s && proves && shares_late_answers(c, n)) /* Redis names all who owe one */
         probe(c, n);
 }
 

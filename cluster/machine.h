@@ -505,6 +505,7 @@ void ping_by_chance(struct cluster *);  /* about once a second */
 void pings_unsent(struct cluster *);    /* those of the last step with a SAVE did not leave */
 void ping_in_silence(struct cluster *); /* ten times a second */
 msec_t patience(const struct cluster *, const struct cluster_node *); /* an answer later than that is late */
+bool shares_late_answers(const struct cluster *, const struct cluster_node *); /* of that node, with all masters */
 void late_answer(struct cluster *, struct cluster_node *);
 
 /* ---- load_gossip.c ---- */

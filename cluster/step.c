@@ -216,7 +216,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
     if (c->manual.end && c->manual.replica == n)
         send_report(c, n); /* with our offset, until it takes over */
     if (n->ping_sent && n->late_at != n->ping_sent && c->now - n->ping_sent >= patience(c, n) &&
-        c->n_nodes <= SMALL_CLUSTER && !node_is(n, CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+        shares_late_answers(c, n) && !node_is(n, CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
         late_answer(c, n);
     address_cron(c, n);
     failure_cron(c, n);

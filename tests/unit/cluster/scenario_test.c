@@ -615,3 +615,16 @@ Test(large, an_isolated_one_of_three_masters_stops_writes_within_the_node_timeou
     cr_assert_neq(cworld_write(&w, 0, 0, &number), CWORLD_OK);
     done();
 }
+
+Test(large, replicas_do_not_delay_the_detection_of_frozen_masters)
+{
+    enum { MASTERS = 18, FROZEN = 6 };
+    make_world(2 * MASTERS, MASTERS, 1, 15000);
+    cworld_run_for(&w, 10000);
+    for (int i = 0; i < FROZEN; i++)
+        cworld_freeze(&w, i);
+    cworld_run_for(&w, 15000 + 5000);
+    for (int i = 0; i < FROZEN; i++)
+        cr_assert_not(cluster_is_replica(w.nodes[MASTERS + i].m), "shard %d", i);
+    done();
+}
