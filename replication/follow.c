@@ -248,7 +248,6 @@ void follow_started(struct repl *r, const struct repl_event *e)
         want_node(r, e->follow.node_id);
         become_replica(r, e->follow.host, e->follow.port, false);
         r->link.trusted = known;
-        r->caught_up_at = e->started.current ? 0 : INT64_MAX;
         if (known)
             omit_load(r, e->started.past);
     } else {

@@ -5,6 +5,10 @@
  * new id, so that a pair of id and offset never means two things. */
 #include "replication/inner.h"
 
+/* In the files of a replica that has restarted with less data and has not caught up, however complete they are now. */
+#define BEHIND " behind"
+_Static_assert(sizeof(BEHIND) - 1 == REPL_BEHIND_TEXT, "repl_past has room for the word");
+
 int64_t history_offset(const struct repl *r)
 {
     return r->backlog.shown;
@@ -117,6 +121,8 @@ struct bytes repl_past(const struct repl *r, char text[REPL_PAST_TEXT])
     history_lineage(r, &ours);
     size_t n = lineage_format(&ours, text);
     n += format_node(r, text + n);
+    if (history_offset(r) < r->caught_up_at)
+        n = (size_t)(stpcpy(text + n, BEHIND) - text);
     size_t omitted = omit_save(r, text + n + 1);
     text[n] = ' ';
     return bytes_of(text, omitted ? n + 1 + omitted : n);
@@ -156,6 +162,8 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 {
     struct lineage *past = &r->past;
     lineage_parse(e->started.past, past);
+    bool was_behind = e->started.past.n && memmem(e->started.past.p, e->started.past.n, BEHIND, REPL_BEHIND_TEXT);
+    r->caught_up_at = e->follow.host.n && (was_behind || !e->started.current) ? INT64_MAX : 0;
     if (e->started.unknown && r->env.keys == 0) { /* whatever the files held is gone */
         history_new_origin(r);
     } else if (e->started.unknown) { /* only the origin still holds for all of the data */

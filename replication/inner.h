@@ -359,7 +359,7 @@ struct repl {
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
     struct lineage past;         /* the IDs that ours continues; history_lineage adds the current one */
-    int64_t caught_up_at;        /* a replica that started from a snapshot is outdated below this offset */
+    int64_t caught_up_at;        /* a replica that restarted with less data is outdated below this offset */
     bool has_backlog;
     bool stream_on;              /* as the driver was told */
     struct backlog backlog;      /* empty at its position when !has_backlog */

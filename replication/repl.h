@@ -390,8 +390,8 @@ int64_t repl_past_end(const struct repl *, int i);    /* the offset at which tha
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
 /* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */
-enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46 };
-enum { REPL_PAST_TEXT = LINEAGE_TEXT + REPL_NODE_TEXT + REPL_OMIT_TEXT + 2 };
+enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46, REPL_BEHIND_TEXT = 7 };
+enum { REPL_PAST_TEXT = LINEAGE_TEXT + REPL_NODE_TEXT + REPL_BEHIND_TEXT + REPL_OMIT_TEXT + 2 };
 struct bytes repl_past(const struct repl *, char text[REPL_PAST_TEXT]);
 bool repl_past_is_ours(const struct repl *, struct bytes past); /* this cluster node wrote it */
 bool repl_past_omits(struct bytes past); /* who wrote it had omitted commands of its master */

@@ -41,7 +41,7 @@ def write(master, *keys):
     with master.raw() as c:
         for key in keys:
             assert c.cmd("SET", key, 1) == b"OK"
-        assert c.cmd("WAIT", 1, 0) == 1
+        assert c.cmd("WAIT", 1, 0) >= 1
 
 
 def lose_power(server, size):
@@ -310,6 +310,31 @@ def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(
     replica.start()
     wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
     assert keys_of(replica) == [b"lost", b"recent", b"synced"]
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+def test_a_replica_remembers_across_another_restart_that_it_has_lost_writes(start, disk, end):
+    board, env = disk
+    master = start(AOF)
+    replica, sibling = start([*AOF, *of_master(master.port)], env=env), start(of_master(master.port))
+    linked(replica), linked(sibling)
+    write(master, "synced")
+    caught_up(master, replica)
+    size = wait_synced(replica)
+    write_without_fsync(master, board, "lost")
+    caught_up(master, sibling)
+    kill(master)
+    lose_power(replica, size)
+    board.holds_fsync = 0
+    replica.start()
+    wait_until(lambda: "an-earlier-boot" not in synced_position(replica).read_text())
+    replica.stop() if end == "stop" else kill(replica)
+    replica.start()
+    replica.redis().replicaof("NO", "ONE")
+    replica.config_set("port", master.port)    # REPLICAOF would order the sibling to give up its data.
+    replica.port = master.port
+    wait_until(lambda: guards(sibling) or keys_of(sibling) == keys_of(replica))
+    assert keys_of(sibling) == [b"lost", b"synced"]
 
 
 def test_a_failed_shutdown_keeps_the_synced_position(start):
