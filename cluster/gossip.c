@@ -358,7 +358,7 @@ void send_report(struct cluster *c, struct cluster_node *n)
 }
 
 /* The cost is quadratic in the number of nodes that take part, so in a large cluster only masters do, if they are few.
- * If there are only three, an isolated one that runs release 0.3.0 would still accept writes when it is replaced. */
+ * If there are only three, an isolated one of an earlier release would still accept writes when it is replaced. */
 bool shares_late_answers(const struct cluster *c, const struct cluster_node *n)
 {
     return c->n_nodes <= SMALL_CLUSTER || (c->size > 3 && c->size <= SMALL_CLUSTER && c->me->n_slots && n->n_slots);
