@@ -533,6 +533,9 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return "Timed out after too long with no interaction";
     if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? JOB_HANDOFF_MS : timeout))
         return "Timed out waiting for the replicas to acknowledge";
+    /* This limit is lower than that of the source, so that the operator learns the cause. */
+    if (j->persisting && j->state == MIGRATION_STATE_REQUESTED && c->now - j->since > JOB_HANDOFF_MS * 2 / 3)
+        return "Timed out waiting for the target's disk";
     /* That transaction may need a slot whose recovery waits until this node and the target have no jobs. */
     if (j->still_locked_at - j->locked_at > timeout)
         return "Timed out waiting for a transaction across shards, which may need a shard that is down";

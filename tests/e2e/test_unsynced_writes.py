@@ -371,3 +371,29 @@ def test_a_synced_write_survives_a_move_of_its_slot_and_a_power_failure(saves):
         target.start()
         wait_until(lambda: target.cmd("SET", "a", 1) == b"OK")
         assert target.cmd("GET", "b") == b"synced"
+
+
+@pytest.mark.parametrize("writes, message", [(False, ""), (True, "Timed out waiting for the target's disk")],
+                         ids=["idle slot", "written slot"])
+def test_a_stalled_disk_holds_a_handoff_only_for_new_writes_and_not_for_long(disk, writes, message):
+    board, env = disk
+    with Cluster(2, None, AOF) as c, Tap(c.nodes[1]) as tap:
+        source, target = c.nodes
+        target.stop()
+        target.env = {**(target.env or {}), **env}
+        target.start()
+        form(c, 2)
+        assert source.cmd("SET", "b", "old") == b"OK"
+        tap.announce(c)
+        tap.stop_at("REQUEST-PAUSE")
+        start_job(source, target)
+        tap.wait()
+        board.holds_fsync = 1
+        try:
+            assert (source.cmd("SET", "b", "new") if writes else target.cmd("SET", "a", 1)) == b"OK"
+            tap.release()
+            job = ended(target)
+        finally:
+            board.holds_fsync = 0
+        assert job["message"] == message
+        assert (source if writes else target).cmd("GET", "b") == (b"new" if writes else b"old")

@@ -202,7 +202,7 @@ static void job_changed(struct map_checks *k, int key, int node, enum migration_
     }
     if ((state == MIGRATION_STATE_COMMITTING || state == MIGRATION_STATE_CLAIMING) &&
         node_persistence(data_of(k, node)) >= NODE_AOF_EVERYSEC &&
-        !node_would_keep(data_of(k, node), k->copies[node][key].head))
+        !node_would_keep(data_of(k, node), node_last_put(data_of(k, node), key)))
         world_fail(k->crew->w, "copy-not-durable", "node %d takes key %d before it has synced it", node, key);
     if (state == MIGRATION_STATE_GRANTED && current(k, node)) {
         map_checks_read(k, key, node);

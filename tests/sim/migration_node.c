@@ -17,6 +17,7 @@ struct link {
     uint64_t end;     /* 0 = free */
     migration_id job; /* 0 until the target has accepted it */
     bool awaits_reply, forwards;
+    bool is_saved;     /* no key has arrived since the last save */
     uint32_t uncopied; /* a bit for each key */
     struct buf in;
 };
@@ -134,13 +135,14 @@ static bool moves_key(const struct migration_node *m, const struct link *l, int 
     return migration_of_slot(machine_of(m), bus_node_key_slot(m->crew, key)) == l->job;
 }
 
-static void take_key(struct migration_node *m, const struct link *l, const struct resp_command *cmd)
+static void take_key(struct migration_node *m, struct link *l, const struct resp_command *cmd)
 {
     uint64_t key, value;
     bool parsed = cmd->argc == 3 && num_parse_u64(cmd->argv[1], &key) && num_parse_u64(cmd->argv[2], &value);
     if (!parsed || !moves_key(m, l, (int)key) ||
         !cluster_serves(migration_hidden(machine_of(m)), bus_node_key_slot(m->crew, (int)key)))
         world_fail(m->w, "import-not-hidden", "node %d is sent a key of a slot that it does not import", m->i);
+    l->is_saved = false;
     node_apply(m->data, (int)key, value);
 }
 
@@ -318,9 +320,12 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
 
 static void persist(struct migration_node *m, migration_id job)
 {
-    if (!node_persist(m->data))
-        later(m, job, WORK_PERSIST, 100);
-    else if (job)
+    struct link *l = job ? link_of_job(m, job) : NULL;
+    if (!(l && l->is_saved) && !node_persist(m->data))
+        return later(m, job, WORK_PERSIST, 100);
+    if (l)
+        l->is_saved = true;
+    if (job)
         (void)give(m, (struct migration_event){ MIGRATION_PERSISTED, job });
 }
 

@@ -23,6 +23,8 @@
 /* The MIGRATION_PERSIST of an import. */
 struct slot_persist {
     bool waits;
+    bool is_needless; /* The previous save of this job has everything. */
+    uint64_t unsaved; /* the link's requests since the last save began, other than CLUSTER SYNCSLOTS */
     uint64_t changes; /* of the keyspace, that a snapshot must have */
     int64_t offset;   /* that the append-only file must have synced */
     uint64_t saves;   /* snapshots that had begun before */

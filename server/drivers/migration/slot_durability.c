@@ -80,6 +80,7 @@ void slot_durability_perform(struct slot_jobs *j, struct slot_link *l, const str
     } else if (l && migration_find(j->machine, a->job, &v)) {
         bool written = v.classic && v.n_slots == 1 && write_slot_file(j, (unsigned)v.ranges[0].first);
         l->persist = (struct slot_persist){ .waits = true,
+                                            .is_needless = v.state == MIGRATION_STATE_REQUESTED && !l->persist.unsaved,
                                             .changes = written ? 0 : changes_of(j->node),
                                             .offset = repl_offset(node_published(j->node)->repl),
                                             .saves = figures_of(j->node).saves };
@@ -161,8 +162,16 @@ static void sync_arrived_keys(struct slot_jobs *j)
     buf_clear(senders);
 }
 
+static void report_saved(struct slot_link *l)
+{
+    l->persist.waits = false;
+    slot_link_report(l, (struct migration_event){ .kind = MIGRATION_PERSISTED });
+}
+
 static void check_link(struct slot_link *l)
 {
+    if (l->persist.is_needless)
+        return report_saved(l);
     struct node *node = l->jobs->node;
     struct aof *aof = node_aof(node);
     struct saving_figures f = figures_of(node);
@@ -171,10 +180,8 @@ static void check_link(struct slot_link *l)
         return slot_link_fail(l, "The target could not save the imported keys to disk; see its log");
     if (aof_is_on(aof) && !aof_has_synced(aof, l->persist.offset))
         return aof_start_sync(aof);
-    if (!snapshot_has(node, l->persist.changes))
-        return;
-    l->persist.waits = false;
-    slot_link_report(l, (struct migration_event){ .kind = MIGRATION_PERSISTED });
+    if (snapshot_has(node, l->persist.changes))
+        report_saved(l);
 }
 
 static void remove_replaced_files(struct slot_jobs *j)

@@ -158,6 +158,7 @@ const uint8_t *slot_import_admit(struct client *c)
         m->awaits_trim = false;
     }
     m->link.jobs->pace->imported_commands++;
+    m->link.persist.unsaved++;
     slot_import_check_memory(&m->link);
     if (m->has_keys && !m->link.failed && evicts(&m->link) && node_evict(c->node) == EVICT_FAIL)
         run_out_of_memory(&m->link);
@@ -183,6 +184,7 @@ const struct client_kind slot_import_kind = {
 void slot_import_message(struct call *c)
 {
     struct import *m = import_of_client(c->client);
+    m->link.persist.unsaved--;
     if (c->argc == 6 && arg_is(c, 2, "capa") && arg_is(c, 3, "ouro-size")) {
         take_size(m, c->argv[4], c->argv[5]);
         m->source_paces = true;
