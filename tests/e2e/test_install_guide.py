@@ -9,7 +9,7 @@ import urllib.request
 
 import pytest
 
-from guide import Shell, answers, ask, page, section
+from guide import Shell, answers, ask, blocks, page, section
 from harness import ROOT, free_port, free_ports, wait_until
 
 REDIS = shutil.which("redis-server")
@@ -117,7 +117,7 @@ def test_with_the_files_of_redis_and_back(shell):
     assert ask(shell.port, "GET", "from") == b"redis"
     assert ask(shell.port, "HSET", "back", "from", "ouro") == 1
 
-    version, rewrite, *rest = page("docs/migrate.md", "Switching back to Redis")
+    (version, rewrite), _, rest = map(str.splitlines, blocks("docs/migrate.md", "Switching back to Redis"))
     assert shell(version) == "OK\n"
     assert "rewriting" in shell(rewrite)
     idle = rb"aof_rewrite_in_progress:0\r\naof_rewrite_scheduled:0"

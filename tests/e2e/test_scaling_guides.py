@@ -189,7 +189,7 @@ def test_the_production_cluster_with_tls(shell_on, tmp_path):
     names = re.search("subjectAltName=[^`]*", section(name, "With TLS"))[0]
     shell.paste(re.sub("subjectAltName=[^']*", names, blocks("docs/tls.md", "Quick start")[0]))
     (tmp_path / "tls/cluster.conf").write_text(blocks(name, "2. Write the configuration", "conf")[0])
-    (own,), (options,) = blocks(name, "With TLS", "conf"), page(name, "With TLS")
+    (own,), options = blocks(name, "With TLS", "conf"), page(name, "With TLS")[-1]
     for host in "123":
         shell("mkdir %s; ouro-server - --dir %s <<END &\n%sEND" % (host, host, own.replace("10.0.0.1", "10.0.0." + host)))
     shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
