@@ -209,7 +209,8 @@ static void stop(struct aof *a)
     if (a->rewrite.scheduled)
         log_notice("AOF was disabled but there is a scheduled AOF background, cancel it.");
     a->rewrite.scheduled = false;
-    (void)aof_sync(a);
+    if (aof_sync(a) == 0 && a->state == AOF_ON && !a->recovery.needed)
+        aof_position_stop(a);
     if (a->tail)
         aof_close_tail(a);
     a->state = AOF_OFF;

@@ -43,6 +43,7 @@ enum { BOOT_MAX = 64, FIELDS = 8 };
 /* These words can precede the history in a record. Each names a case in which it is a useful lower bound. */
 #define ALONE    "alone "    /* No replica has this ID, but one may have writes that an earlier start lost. */
 #define UNSYNCED "unsynced " /* With appendfsync no, the kernel writes both files back at about the same time. */
+#define STOPPED  "stopped "  /* The server went on without this file, after a full sync or appendonly no. */
 
 struct aof_position {
     struct io_spot *spot; /* NULL: not open yet */
@@ -56,7 +57,7 @@ struct aof_position {
     int64_t offset;
     char id[41];
     usec_t at, due;
-    bool is_alone, is_unsynced;
+    bool is_alone, is_unsynced, is_stopped;
     struct {
         bool may_exist, is_current;
     } synced;
@@ -122,8 +123,8 @@ static void write_text(struct aof *a, const struct rdb_replication *now, bool cl
     (void)buf_printf(b, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n%d\n%.*s\n%" PRId64 "\n", name,
                      birth.inode, birth.at_ns, io_tail_size(a->tail), clean ? "any" : p->boot[0] ? p->boot : "none",
                      now->stream_db, (int)now->id.n, now->id.n ? now->id.p : "", now->offset);
-    (void)buf_printf(b, "%s%s%.*s\n", p->is_alone ? ALONE : "", p->is_unsynced ? UNSYNCED : "", (int)now->past.n,
-                     now->past.n ? now->past.p : "");
+    (void)buf_printf(b, "%s%s%s%.*s\n", p->is_alone ? ALONE : "", p->is_unsynced ? UNSYNCED : "",
+                     p->is_stopped ? STOPPED : "", (int)now->past.n, now->past.n ? now->past.p : "");
     (void)buf_printf(b, "%016" PRIx64 "\n", crc64(0, buf_bytes(b)));
 }
 
@@ -296,6 +297,15 @@ void aof_position_finish(struct aof *a)
     a->position->synced.is_current = true; /* Another fsync would replace the clean record. */
 }
 
+void aof_position_stop(struct aof *a)
+{
+    if (!propagate_is_settled(node_propagate(a->node)))
+        return;
+    a->position->is_stopped = true;
+    aof_position_finish(a);
+    a->position->is_stopped = false;
+}
+
 /* ---- reading ---- */
 
 static bool take_line(struct bytes *rest, struct bytes *ret_line)
@@ -344,7 +354,7 @@ struct record {
     struct buf text;
     struct bytes line[FIELDS];
     int64_t growth;
-    bool same_boot, is_clean, is_alone, is_unsynced;
+    bool same_boot, is_clean, is_alone, is_unsynced, is_stopped;
 };
 
 /* Returns false unless the file has a record about the file that grows. The caller frees `text` in either case. */
@@ -361,6 +371,7 @@ static bool read_record(struct aof *a, const char *path, struct record *ret)
     ret->is_clean = bytes_eq(ret->line[3], BYTES("any"));
     ret->is_alone = field_skip(&ret->line[7], ALONE);
     ret->is_unsynced = field_skip(&ret->line[7], UNSYNCED);
+    ret->is_stopped = field_skip(&ret->line[7], STOPPED);
     return true;
 }
 
@@ -453,8 +464,8 @@ bool aof_position_read(struct aof *a, struct rdb_load_report *ret)
     bool is_whole = has_last && fits(&last);
     const struct record *r = is_whole ? &last : choose_fallback(has_last ? &last : NULL, has_synced ? &synced : NULL);
     bool known = r && report(r, is_whole || (r == &synced && r->growth == 0), ret);
-    a->position->may_lack_writes = known && !is_whole;
-    a->position->is_alone = known && (!is_whole || has_synced || last.is_alone);
+    a->position->may_lack_writes = known && (!is_whole || last.is_stopped);
+    a->position->is_alone = known && (a->position->may_lack_writes || has_synced || last.is_alone);
     buf_done(&last.text);
     buf_done(&synced.text);
     return known;

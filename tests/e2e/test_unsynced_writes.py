@@ -312,6 +312,15 @@ def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(
     assert keys_of(replica) == [b"lost", b"recent", b"synced"]
 
 
+def restart_and_promote(replica, master, sibling):
+    """The replica takes the master's port, because REPLICAOF would order the sibling to give up its data."""
+    replica.start()
+    replica.redis().replicaof("NO", "ONE")
+    replica.config_set("port", master.port)
+    replica.port = master.port
+    wait_until(lambda: guards(sibling) or keys_of(sibling) == keys_of(replica))
+
+
 @pytest.mark.parametrize("end", ["stop", "kill"])
 def test_a_replica_remembers_across_another_restart_that_it_has_lost_writes(start, disk, end):
     board, env = disk
@@ -329,12 +338,31 @@ def test_a_replica_remembers_across_another_restart_that_it_has_lost_writes(star
     replica.start()
     wait_until(lambda: "an-earlier-boot" not in synced_position(replica).read_text())
     replica.stop() if end == "stop" else kill(replica)
-    replica.start()
-    replica.redis().replicaof("NO", "ONE")
-    replica.config_set("port", master.port)    # REPLICAOF would order the sibling to give up its data.
-    replica.port = master.port
-    wait_until(lambda: guards(sibling) or keys_of(sibling) == keys_of(replica))
+    restart_and_promote(replica, master, sibling)
     assert keys_of(sibling) == [b"lost", b"synced"]
+
+
+@pytest.mark.parametrize("policy", ["everysec", "always"])
+@pytest.mark.parametrize("cause", ["full sync", "appendonly no"])
+def test_a_replica_knows_after_a_restart_that_its_file_had_stopped_growing(start, policy, cause):
+    master = start(AOF)
+    replica, sibling = start([*AOF, "--appendfsync", policy, *of_master(master.port)]), start(of_master(master.port))
+    linked(replica), linked(sibling)
+    write(master, "synced")
+    caught_up(master, replica)
+    wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0")
+    if cause == "full sync":
+        replica.config_set("rdb-key-save-delay", 60_000_000)
+        master.redis().execute_command("DEBUG", "CHANGE-REPL-ID")
+        master.redis().client_kill_filter(_type="slave")
+        wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "1")
+    else:
+        replica.config_set("appendonly", "no")
+    write(master, "lost")
+    wait_until(lambda: keys_of(replica) == keys_of(sibling) == [b"lost", b"synced"])
+    kill(master), kill(replica)
+    restart_and_promote(replica, master, sibling)
+    assert (keys_of(replica), keys_of(sibling)) == ([b"synced"], [b"lost", b"synced"])
 
 
 def test_a_failed_shutdown_keeps_the_synced_position(start):

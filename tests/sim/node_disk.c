@@ -146,6 +146,7 @@ void disk_replacing(struct node *n)
         return;
     if (!d->rewriting) {
         capture(n, &d->files);
+        d->files.may_lack_writes = true;
         capture_at_sync(n, &d->at_sync);
         make_durable(n, &n->data);
     }
