@@ -182,6 +182,8 @@ void address_tell_replaced(struct cluster *c, struct cluster_node *n)
 void address_claimed(struct cluster *c, struct cluster_node *n, const struct cluster_link *l, const struct frame *f)
 {
     struct node_address a = address_in_frame(c, f, l->peer_ip);
+    if (node_is(n, CLUSTER_NODE_NOADDR) && l->created > n->search.next_at - SCOUT_EVERY_MS)
+        n->search.next_at = c->now; /* It has connected since the last scout, so it may have its address back. */
     if (f->type == WIRE_PONG || !address_is_new(n, a))
         return;
     if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_PFAIL))

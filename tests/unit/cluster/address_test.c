@@ -44,6 +44,21 @@ Test(address, a_node_that_is_found_twice_by_its_host_name_has_moved)
     cr_assert_str_eq(find_action(CLUSTER_FOLLOW)->follow.ip, "10.0.0.2");
 }
 
+Test(address, a_node_that_returns_to_its_lost_address_is_found_at_once)
+{
+    begin(FOLLOWING("10.0.0.1:7001@17001", "master"));
+    answer_at(link_to(B), "10.0.0.1", C);
+    answer_at(next_connection_to("10.0.0.1"), "10.0.0.1", C);
+    tick_after(10);
+    struct frame ping = frame_of(B, WIRE_PING);
+    snprintf(ping.ip, sizeof ping.ip, "10.0.0.1");
+    receive(accepted(), &ping);
+    msec_t returned_at = now;
+    answer_at(next_connection_to("10.0.0.1"), "10.0.0.1", B);
+    cr_assert_str_eq(ip_of(B), "10.0.0.1");
+    cr_assert_leq(now - returned_at, 200);
+}
+
 Test(address, a_host_name_that_leads_to_another_node_changes_nothing)
 {
     begin(FOLLOWING("10.0.0.1:7001@17001,balancer.invalid", "master"));
