@@ -121,6 +121,8 @@ void data_watch_master(struct cluster *c)
         c->master_restart.loading_since = 0;
     else if (!c->master_restart.loading_since)
         c->master_restart.loading_since = c->now;
+    if (m && (data_is_loading(m) || m->serves))
+        c->master_restart.loading_at = data_is_loading(m) ? m->proved_at : 0;
     if (m && c->loaded && data_is_loading(m) && !m->ping_sent && c->now - m->answered_at >= CRON_MS / 2)
         probe(c, m);
 }

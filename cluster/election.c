@@ -101,7 +101,7 @@ static bool master_may_return(const struct cluster *c)
         return false;
     if (c->repl.strong.on)
         return false; /* a full member has every acknowledged write */
-    if (data_is_loading(m) && c->now - m->proved_at < STARTUP_MS)
+    if (c->master_restart.loading_at && c->now - c->master_restart.loading_at < STARTUP_MS)
         return true;
     bool is_back = m->answered_at > m->fail_at && m->to && m->to->created > m->fail_at;
     if (is_back && c->now - m->to->created < STARTUP_MS)

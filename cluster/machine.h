@@ -360,6 +360,7 @@ struct cluster {
     struct {
         msec_t died_at;       /* the end of the bus link, if the replication link ended with it; otherwise 0 */
         msec_t loading_since; /* 0 unless it is loading */
+        msec_t loading_at;    /* when it last said so, or 0 */
     } master_restart;         /* of this replica's master (data.c) */
     msec_t visit_at;               /* non-member whose master has failed: when it next changes whom it contacts */
     bool visiting;                 /* it is contacting a sibling instead of that master */
@@ -616,6 +617,7 @@ void lease_step(struct cluster *, msec_t before);  /* first thing of a step: is 
 void lease_cron(struct cluster *);
 void lease_heard(struct cluster *);   /* an answer came while earning */
 void pause_update(struct cluster *);
+void lease_contested(struct cluster *, uint64_t epoch, const uint8_t *slots); /* by a claim from outside the map */
 void lease_refused(struct cluster *); /* a peer whose link was reset has refused a connection */
 void lease_note_successor(struct cluster *); /* before this master takes a map that replaces it */
 bool lease_applies(const struct cluster *);

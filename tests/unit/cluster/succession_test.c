@@ -1,4 +1,5 @@
 /* Failovers without an ownership map: replaced masters, outdated claims, and masters without slots. */
+#include "cluster/machine.h"
 #include "tests/unit/cluster/migration/migration_harness.h"
 
 #define SHARD_A  "3333333333333333333333333333333333333333"
@@ -116,6 +117,31 @@ Test(succession, the_quorum_does_not_shrink_during_an_election)
       " 127.0.0.1:7001@17001 master - 0 0 2 connected 5461-10921\n" C                                                  \
       " 127.0.0.1:7002@17002 master - 0 0 3 connected 10922-15999\n" D                                                 \
       " 127.0.0.1:7003@17003 master,fail - 0 0 1 connected 0-5460 16000-16383\nvars currentEpoch 3 lastVoteEpoch 0\n"
+
+static bool stands_while_master_says(uint64_t lineage, msec_t ms)
+{
+    struct frame pong = claim_of(D, 1, 0, 5460);
+    pong.lineage = lineage;
+    pong.state = 1;
+    for (msec_t until = now + ms; now < until;) {
+        hear(pong);
+        pass(100, "bc");
+        if (m->election.state != ELECTION_IDLE)
+            return true;
+    }
+    return false;
+}
+
+Test(succession, a_stale_replica_lets_its_master_resume_after_a_long_load)
+{
+    enum { LOADING = 4, LOADED = 6 };
+    start_without_replica(FAILED_MASTER);
+    m->config.node_timeout_ms = 4000;
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    cr_assert_not(stands_while_master_says(LOADING, 4200));
+    cr_assert_not(stands_while_master_says(LOADED, 2500));
+    cr_assert(stands_while_master_says(LOADED, 1000), "a master that does not resume is replaced");
+}
 
 static void start_with_failed_master(void)
 {
