@@ -221,6 +221,8 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
         epoch_seen(c, f->current_epoch, n, ownership_fixes_role(c, n) ? 0 : f->config_epoch);
         take_role(c, n, f);
         take_extensions(c, n, f);
+        if (c->ownership.live && n->ownership.stray_since && !f->master)
+            lease_contested(c, f->config_epoch, f->slots);
         return lease_heard(c);
     }
     epoch_seen(c, f->current_epoch, n, f->config_epoch);
@@ -341,6 +343,8 @@ static void recv_publish(struct cluster *c, const struct frame *f)
 static void recv_message(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = trusted(l, sender);
+    if (c->ownership.live && f->type == WIRE_UPDATE && counts)
+        lease_contested(c, f->update.epoch, f->update.slots);
     if (c->ownership.live && (f->type == WIRE_UPDATE || f->type == WIRE_AUTH_REQUEST || f->type == WIRE_AUTH_ACK))
         return;
     switch (f->type) {

@@ -268,6 +268,14 @@ static void hold(struct cluster *c)
     }
 }
 
+/* A map that was founded during an election is refused by the voters, and the winner's claim does not change it. Only
+ * a majority inside the map can prove that this master has not been replaced. */
+void lease_contested(struct cluster *c, uint64_t epoch, const uint8_t *slots)
+{
+    if (lease_applies(c) && !c->lease.earning && epoch > c->me->config_epoch && slots_any_of(c, c->me, slots))
+        earn(c, !c->lease.minority);
+}
+
 void lease_refused(struct cluster *c)
 {
     if (lease_applies(c) && !c->lease.earning)

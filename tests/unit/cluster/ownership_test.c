@@ -422,6 +422,23 @@ Test(ownership, a_replaced_master_gets_no_lease_from_the_voters_of_another_map)
     done();
 }
 
+/* The others refuse the new map because of the election. */
+Test(ownership, a_founder_stops_writing_if_it_is_replaced_outside_its_map)
+{
+    uint32_t number;
+    found_again();
+    cworld_freeze(&w, 0); /* This is too short to end its lease. */
+    fail_over(3, CLUSTER_FAILOVER_FORCE);
+    cworld_run_for(&w, 50);
+    cworld_thaw(&w, 0);
+    cworld_run_for(&w, 50);
+    cr_assert_eq(cworld_write(&w, 3, 0, &number), CWORLD_OK);
+    for (int ms = 0; ms < 2 * TIMEOUT; ms++, cworld_run_for(&w, 1))
+        cr_assert_neq(cworld_write(&w, 0, 0, &number), CWORLD_OK);
+    settle();
+    done();
+}
+
 /* Node 2 saves the end of one map. The others replace it and found the next map while it is down. */
 Test(ownership, a_replaced_master_without_a_map_gets_no_lease_from_nodes_that_have_one)
 {
