@@ -27,7 +27,9 @@ static void capture(const struct node *n, struct files *f)
     if (!repl_is_replica(n->repl) && !repl_streams(n->repl))
         return;
     memcpy(f->id, repl_replid(n->repl), REPL_ID_LEN);
-    f->offset = has_aof(n) ? repl_last_change(n->repl) : repl_offset(n->repl);
+    struct repl_view v;
+    repl_view(n->repl, node_now(n), &v);
+    f->offset = has_aof(n) && v.backlog ? repl_last_change(n->repl) : repl_offset(n->repl);
 }
 
 /* `past` stays, because the base of the file records the origin of the data. */
