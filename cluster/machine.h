@@ -237,6 +237,7 @@ struct lease {
     bool quiet;         /* ... as a pause of clients, not as CLUSTERDOWN */
     msec_t since;
     uint64_t epoch;     /* current epoch when it was held last */
+    uint64_t contested; /* the highest epoch of a claim from outside the map that has ended it */
     msec_t asked_at;
     bool suspect;       /* the majority has been silent for a little: writes wait */
     msec_t suspect_since;

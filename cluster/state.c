@@ -272,8 +272,12 @@ static void hold(struct cluster *c)
  * a majority inside the map can prove that this master has not been replaced. */
 void lease_contested(struct cluster *c, uint64_t epoch, const uint8_t *slots)
 {
-    if (lease_applies(c) && !c->lease.earning && epoch > c->me->config_epoch && slots_any_of(c, c->me, slots))
-        earn(c, !c->lease.minority);
+    struct lease *l = &c->lease;
+    bool is_new = epoch > c->me->config_epoch && epoch > l->contested;
+    if (!is_new || !lease_applies(c) || l->earning || !slots_any_of(c, c->me, slots))
+        return;
+    l->contested = epoch;
+    earn(c, !l->minority);
 }
 
 void lease_refused(struct cluster *c)
