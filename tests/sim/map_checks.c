@@ -293,8 +293,9 @@ static void committed(struct map_checks *k, const struct cluster *c)
         if (k->crew->has_jobs && (from && to ? strcmp(from->shard, to->shard) != 0 : from != to))
             moved(k, key, from, to);
     }
-    for (int i = 0; i < k->crew->n; i++) /* A replica can die after its proposal was accepted. */
-        k->p->master_hurt |= !machine_of(k, i) && map_naming(m, bus_node_name(k->crew->nodes[i]));
+    for (int i = 0; i < k->crew->n; i++) /* A replica can die after its proposal was accepted, and still be loading. */
+        k->p->master_hurt |= (!machine_of(k, i) || !machine_of(k, i)->loaded) &&
+                             map_naming(m, bus_node_name(k->crew->nodes[i]));
     if (is_founded) {
         k->outside = (1U << k->crew->n) - 1;
         memset(k->keys, 0, sizeof(k->keys));
