@@ -58,6 +58,7 @@ void follow_promote(struct repl *r)
     /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
     history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;
+    r->promoted_from_files = r->alone && (r->past.n || !r->env.keys);
     r->alone = false;
     if (!r->past.origin_at && r->past.origin > LINEAGE_ORIGIN_FOREIGN)
         r->past.origin = r->env.wall; /* it never had data, so its start must not make it older than data that exists */

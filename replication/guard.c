@@ -83,7 +83,7 @@ const char *repl_lineage(const struct repl *r)
 {
     if (r->replica)
         return r->link.agreed ? NULL : r->id.hex;
-    if (!r->started || !r->files_known)
+    if (!r->started || !(r->files_known || r->promoted_from_files))
         return NULL;
     return r->past.n ? r->past.v[r->past.n - 1].id : "";
 }

@@ -354,6 +354,7 @@ struct repl {
     bool leftover;               /* started.leftover */
     msec_t hold_until;           /* see repl_is_held; 0 = it is not */
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
+    bool promoted_from_files;    /* the same, except that it started as a replica and never reached its master */
     bool files_unknown;          /* a master since its start, and that is not known */
     msec_t started_at;
     struct repl_id id, id2;

@@ -383,7 +383,7 @@ int64_t repl_data_offset(const struct repl *);
 int64_t repl_last_change(const struct repl *); /* behind this offset only PINGs and GETACKs follow */
 const char *repl_replid(const struct repl *); /* NUL-terminated */
 /* The ID under which repl_offset can be compared with that of others. Replica: ours, until the guard has agreed to copy
- * the master. Master since the start: the last ID of its files, "" if it had none. NULL: not known. */
+ * the master. Master with the data of its start: the last ID of its files, "" if it had none. NULL: not known. */
 const char *repl_lineage(const struct repl *);
 const char *repl_past_id(const struct repl *, int i); /* ids that ours goes on from, i < REPL_PAST; NULL: no more */
 int64_t repl_past_end(const struct repl *, int i);    /* the offset at which that ID ended */

@@ -314,3 +314,14 @@ Test(guard, a_ping_at_the_end_of_an_old_snapshot_does_not_make_it_the_newer_one)
     cr_assert(syncs_with(&b, 1, 10000, ID_A ":100 " ID_B ":900 history:5000:5000:900:1:r9000:o0"));
     bench_done(&b);
 }
+
+/* In a cluster, a proposal from before the restart can promote it. It then waits for nodes that have more. */
+Test(guard, a_replica_that_is_promoted_with_only_its_files_names_their_history)
+{
+    struct bench b = restarted_replica();
+    bench_step(&b, &(struct repl_event){ .kind = REPL_FOLLOW });
+    cr_assert_not(repl_is_replica(b.r));
+    cr_assert_not_null(repl_lineage(b.r));
+    cr_assert_str_eq(repl_lineage(b.r), ID_A);
+    bench_done(&b);
+}
