@@ -209,8 +209,9 @@ static void stop(struct aof *a)
     if (a->rewrite.scheduled)
         log_notice("AOF was disabled but there is a scheduled AOF background, cancel it.");
     a->rewrite.scheduled = false;
-    if (aof_sync(a) == 0 && a->state == AOF_ON && !a->recovery.needed)
-        aof_position_stop(a);
+    bool is_synced = aof_sync(a) == 0 && !a->recovery.needed;
+    if (a->state == AOF_ON || a->recovery.needed)
+        aof_position_stop(a, is_synced);
     if (a->tail)
         aof_close_tail(a);
     a->state = AOF_OFF;

@@ -297,10 +297,10 @@ void aof_position_finish(struct aof *a)
     a->position->synced.is_current = true; /* Another fsync would replace the clean record. */
 }
 
-void aof_position_stop(struct aof *a)
+void aof_position_stop(struct aof *a, bool is_synced)
 {
-    if (!propagate_is_settled(node_propagate(a->node)))
-        return;
+    if (!is_synced || !propagate_is_settled(node_propagate(a->node)))
+        return invalidate(a, BEHIND);
     a->position->is_stopped = true;
     aof_position_finish(a);
     a->position->is_stopped = false;

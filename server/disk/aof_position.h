@@ -24,7 +24,7 @@ bool aof_position_wants_sync(struct aof *);              /* The position has cha
 usec_t aof_position_deadline(const struct aof *); /* when the next turn is wanted; INT64_MAX: no matter */
 void aof_position_forget(struct aof *);           /* another file grows from now on */
 void aof_position_finish(struct aof *);           /* everything is synced, and the process ends */
-void aof_position_stop(struct aof *);             /* The same, but the process continues without this file. */
+void aof_position_stop(struct aof *, bool is_synced); /* The process continues without this file. */
 /* After the files were loaded and before the first turn: fills what a report of an RDB file would say. False: the
  * position is not known. */
 bool aof_position_read(struct aof *, struct rdb_load_report *);

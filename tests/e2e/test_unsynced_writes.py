@@ -425,3 +425,21 @@ def test_a_stalled_disk_holds_a_handoff_only_for_new_writes_and_not_for_long(dis
             board.holds_fsync = 0
         assert job["message"] == message
         assert (source if writes else target).cmd("GET", "b") == (b"new" if writes else b"old")
+
+
+def test_a_replica_keeps_what_its_master_wrote_after_a_transaction_had_stopped_the_file(start):
+    master = start(AOF)
+    replica = start(of_master(master.port))
+    linked(replica)
+    write(master, "a")
+    wait_synced(master)
+    with master.raw() as c:
+        for key in "b", "c":    # The second write follows too soon to get a record of its position.
+            assert c.cmd("SET", key, 1) == b"OK"
+        c.cmd("MULTI"), c.cmd("SET", "d", 1), c.cmd("CONFIG", "SET", "appendonly", "no")
+        assert c.cmd("EXEC") == [b"OK", b"OK"]
+    write(master, "lost")
+    kill(master)
+    master.start()
+    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
+    assert b"lost" in keys_of(replica)
