@@ -43,7 +43,7 @@ enum { BOOT_MAX = 64, FIELDS = 8 };
 /* These words can precede the history in a record. Each names a case in which it is a useful lower bound. */
 #define ALONE    "alone "    /* No replica has this ID, but one may have writes that an earlier start lost. */
 #define UNSYNCED "unsynced " /* With appendfsync no, the kernel writes both files back at about the same time. */
-#define STOPPED  "stopped "  /* The server went on without this file, after a full sync or appendonly no. */
+#define STOPPED  "stopped "  /* The server continued without this file, after a full sync or appendonly no. */
 
 struct aof_position {
     struct io_spot *spot; /* NULL: not open yet */
