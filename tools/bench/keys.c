@@ -1,61 +1,50 @@
-/* Zipfian draws by rejection-inversion (W. Hörmann, G. Derflinger: Rejection-inversion to generate
- * variates from monotone discrete distributions, 1996): exact for any number of keys, without a
- * table, a little more than one try.
+/* Zipfian draws without a table entry for each key.
  *
- * h(x) = x^-s is the density; H its integral, written so that it is precise near s = 1. */
+ * The ranks are split into bands, each about an eighth wider than the one before. A draw first treats every rank as if
+ * it were as popular as the first rank of its band. It then keeps the rank with the probability that corrects this
+ * overestimate, and otherwise starts again. The result follows the law exactly. */
 #include "tools/bench/keys.h"
 
-static double log1p_over_x(double x)
-{
-    return fabs(x) > 1e-8 ? log1p(x) / x : 1 - x * (0.5 - x * (1.0 / 3));
-}
+#include <math.h>
 
-static double expm1_over_x(double x)
+static void build_bands(struct keys *k)
 {
-    return fabs(x) > 1e-8 ? expm1(x) / x : 1 + x * 0.5 * (1 + x * (1.0 / 3));
-}
-
-static double h(const struct keys *k, double x)
-{
-    return exp(-k->exponent * log(x));
-}
-
-static double h_integral(const struct keys *k, double x)
-{
-    double l = log(x);
-    return expm1_over_x((1 - k->exponent) * l) * l;
-}
-
-static double h_inverse(const struct keys *k, double x)
-{
-    double t = x * (1 - k->exponent);
-    if (t < -1)
-        t = -1; /* rounding */
-    return exp(log1p_over_x(t) * x);
+    double total = 0;
+    for (uint64_t start = 0; start < k->n; k->bands_n++) {
+        uint64_t width = 1 + start / 8;
+        if (width > k->n - start)
+            width = k->n - start;
+        total += (double)width * pow((double)start + 1, -k->exponent);
+        k->bands[k->bands_n] = (struct key_band){ .start = start, .width = width, .cumulative_weight = total };
+        start += width;
+    }
 }
 
 void keys_init(struct keys *k, enum distribution dist, uint64_t n, double exponent, uint64_t seed)
 {
     *k = (struct keys){ .dist = dist, .n = n, .exponent = exponent };
     prng_init(&k->random, seed);
-    if (dist != DIST_ZIPF)
-        return;
-    k->h_first = h_integral(k, 1.5) - 1;
-    k->h_last = h_integral(k, (double)n + 0.5);
-    k->squeeze = 2 - h_inverse(k, h_integral(k, 2.5) - h(k, 2));
+    if (dist == DIST_ZIPF)
+        build_bands(k);
+}
+
+static const struct key_band *pick_band(struct keys *k)
+{
+    double weight = prng_double(&k->random) * k->bands[k->bands_n - 1].cumulative_weight;
+    const struct key_band *band = k->bands;
+    for (unsigned n = k->bands_n; n > 1; n -= n / 2)
+        band += band[n / 2 - 1].cumulative_weight <= weight ? n / 2 : 0;
+    return band;
 }
 
 uint64_t keys_next_zipf(struct keys *k)
 {
     for (;;) {
-        double u = k->h_last + prng_double(&k->random) * (k->h_first - k->h_last);
-        double x = h_inverse(k, u);
-        double rank = floor(x + 0.5);
-        if (rank < 1)
-            rank = 1;
-        else if (rank > (double)k->n)
-            rank = (double)k->n;
-        if (rank - x <= k->squeeze || u >= h_integral(k, rank + 0.5) - h(k, rank))
-            return (uint64_t)rank - 1;
+        const struct key_band *band = pick_band(k);
+        uint64_t key = band->start + prng_below(&k->random, band->width);
+        double ratio = ((double)band->start + 1) / ((double)key + 1), chance = prng_double(&k->random);
+        /* ratio^exponent is at least 1 - exponent * (1 / ratio - 1), which decides most draws without pow(). */
+        if (chance * ratio < ratio - k->exponent * (1 - ratio) || chance < pow(ratio, k->exponent))
+            return key;
     }
 }

@@ -11,12 +11,21 @@ enum distribution {
     DIST_SEQUENTIAL, /* 0, 1, ... n-1, 0, ... over all connections together */
 };
 
+enum { KEY_BANDS_MAX = 384 }; /* enough for 2^64 keys */
+
+struct key_band {
+    uint64_t start, width;
+    double cumulative_weight; /* of this band and all earlier ones */
+};
+
 struct keys {
     enum distribution dist;
     uint64_t n;    /* how many there are, > 0 */
     uint64_t next; /* sequential */
     struct prng random;
-    double exponent, h_first, h_last, squeeze; /* zipf, see keys.c */
+    double exponent; /* zipf, as are the bands; see keys.c */
+    unsigned bands_n;
+    struct key_band bands[KEY_BANDS_MAX];
 };
 
 /* `exponent` (> 0) is the skew of the zipfian draw: key 0 is the most popular, key k by

@@ -105,13 +105,53 @@ Test(bench_keys, zipfian_keys_follow_their_law)
         }
         for (int i = 0; i < N; i++)
             sum += pow(i + 1, -exponents[e]);
-        for (int i = 0; i < 5; i++) {
+        for (int i = 0; i < N; i++) {
             double expected = DRAWS * pow(i + 1, -exponents[e]) / sum;
             cr_expect(fabs((double)counts[i] - expected) < 6 * sqrt(expected),
                       "exponent %g, key %d: %llu for %g", exponents[e], i,
                       (unsigned long long)counts[i], expected);
         }
     }
+}
+
+/* The weight of the ranks from 1 to `last`. Beyond the first thousand, an integral is as good as the sum. */
+static double zipf_weight(double last, double exponent)
+{
+    double sum = 0;
+    for (int rank = 1; rank <= 1000 && rank <= last; rank++)
+        sum += pow(rank, -exponent);
+    return last <= 1000 ? sum : sum + (pow(last + 0.5, 1 - exponent) - pow(1000.5, 1 - exponent)) / (1 - exponent);
+}
+
+Test(bench_keys, zipfian_keys_follow_their_law_in_the_tail)
+{
+    enum { DECADES = 12, DRAWS = 400000 };
+    static const double exponents[] = { 0.01, 0.7, 0.99, 1.2, 10 };
+    for (size_t e = 0; e < sizeof exponents / sizeof exponents[0]; e++) {
+        double counts[DECADES] = { 0 }, s = exponents[e];
+        struct keys k;
+        keys_init(&k, DIST_ZIPF, 1000000000000, s, 7);
+        for (int i = 0; i < DRAWS; i++) {
+            uint64_t v = keys_next(&k);
+            if (v >= k.n)
+                cr_assert_fail();
+            counts[v ? (int)log10((double)v) : 0]++;
+        }
+        for (int d = 0; d < DECADES; d++) {
+            double weight = zipf_weight(pow(10, d + 1), s) - (d ? zipf_weight(pow(10, d), s) : 0);
+            double expected = DRAWS * weight / zipf_weight(1e12, s);
+            cr_expect(fabs(counts[d] - expected) < 5 * sqrt(expected) + 2, "exponent %g, decade %d: %g for %g", s, d,
+                      counts[d], expected);
+        }
+    }
+}
+
+Test(bench_keys, the_bands_cover_the_largest_number_of_keys)
+{
+    struct keys k;
+    keys_init(&k, DIST_ZIPF, UINT64_MAX, 1, 1);
+    cr_assert(k.bands_n <= KEY_BANDS_MAX);
+    cr_expect(k.bands[k.bands_n - 1].start + k.bands[k.bands_n - 1].width == UINT64_MAX);
 }
 
 Test(bench_keys, every_distribution_takes_a_single_key)
