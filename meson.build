@@ -31,15 +31,7 @@ if get_option('sigterm-failover')
   add_project_arguments('-DSHUTDOWN_ON_SIGTERM="failover"', language: 'c')
 endif
 
-sanitized = get_option('b_sanitize') != 'none'
-thread_dep = dependency('threads')
-m_dep = cc.find_library('m')
-liburing_dep = dependency('liburing', version: '>=2.3')
-# A sanitizer sees every block only if the C library hands it out.
-jemalloc_dep = dependency('jemalloc', required: not sanitized, disabler: false)
-if sanitized
-  jemalloc_dep = dependency('', required: false)
-endif
+subdir('tools/dependencies')
 
 root_inc = include_directories('.')
 python = find_program('python3')
@@ -71,7 +63,6 @@ slots = executable('ouro-slots', slots_sources, dependencies: [slots_dep, repair
 subdir('tools/install')
 install_subdir('docs', install_dir: doc_dir)
 
-criterion_dep = dependency('criterion', required: get_option('tests'))
 if criterion_dep.found()
   subdir('tests')
 endif

@@ -1,11 +1,5 @@
-# The top level sets jemalloc_dep; not found means libc's allocator (sanitizer builds).
+# In a sanitizer build, jemalloc_dep is not found, and the allocator is the C library's.
 common_inc = include_directories('..')
-common_threads = dependency('threads')
-common_m = meson.get_compiler('c').find_library('m', required: false)
-xxhash_dep = dependency('libxxhash', version: '>= 0.8.1')
-nettle_dep = dependency('nettle')
-# This C++ library is called from C (num_print.c), so no C++ compiler is needed.
-double_conversion_dep = meson.get_compiler('c').find_library('double-conversion')
 
 if meson.get_compiler('c').get_define('__CET__') in ['2', '3']
     warning('ouro-server will keep the IBT mark of -fcf-protection, but not the shadow stack mark (common/fiber_switch.S).')
@@ -82,11 +76,11 @@ common_lib = static_library('common',
     link_whole: value_heap_lib,
     c_args: jemalloc_dep.found() ? ['-DHAVE_JEMALLOC'] : [],
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, common_threads, common_m, xxhash_dep, nettle_dep, double_conversion_dep],
+    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, nettle_dep, double_conversion_dep],
 )
 common_dep = declare_dependency(
     link_with: common_lib,
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, common_threads, common_m, xxhash_dep, nettle_dep, double_conversion_dep],
+    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, nettle_dep, double_conversion_dep],
 )
 subdir('tls')

@@ -34,11 +34,14 @@ as_root() {
     fi
 }
 
+has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
+
 # ensure_packages NAME...: installs those that are missing; quick when none is. A build directory made before that is
-# configured anew, since what depends on them was left out there.
+# configured anew, since what depends on them was left out there. Without apt, Meson reports the missing libraries.
 reconfigure=
 ensure_packages() {
     local missing=() p
+    has_apt || { say "this system has no apt, so nothing is installed; docs/install.md lists the requirements"; return 0; }
     for p in "$@"; do
         # A Go that is there already serves as well as Debian's.
         [ "$p" = golang-go ] && command -v go >/dev/null && continue

@@ -1,5 +1,4 @@
 # Apart from common, which the programs without TLS are linked with, too.
-openssl_dep = dependency('openssl', version: '>= 3.0', required: get_option('tls'))
 tls_lib = static_library('tls', openssl_dep.found() ? ['pem.c', 'side.c', 'tls.c'] : ['none.c'],
   dependencies: [common_dep, openssl_dep])
 tls_dep = declare_dependency(link_with: tls_lib, compile_args: openssl_dep.found() ? ['-DHAVE_TLS'] : [],

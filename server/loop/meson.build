@@ -33,6 +33,6 @@ loop_lib = static_library('loop',
   'system.c',
   'tail.c',
   'uring.c',
-  dependencies: [tls_dep, dependency('liburing', version: '>= 2.3')],
+  dependencies: [tls_dep, liburing_dep],
 )
-loop_dep = declare_dependency(link_with: loop_lib, dependencies: [tls_dep, dependency('liburing')])
+loop_dep = declare_dependency(link_with: loop_lib, dependencies: [tls_dep, liburing_dep])

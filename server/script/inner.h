@@ -164,5 +164,7 @@ void debugger_failed(lua_State *, const char *text); /* redis.error_reply(text) 
 void redis_lib_push(lua_State *);
 void redis_lib_push_loading(lua_State *); /* what a library has while it is loaded, but for register_function */
 void redis_lib_add_version(lua_State *); /* to the table on top */
+int luaopen_cjson(lua_State *); /* Only Debian ships headers for these two libraries. */
+int luaopen_bit(lua_State *);
 int luaopen_struct(lua_State *);
 int luaopen_cmsgpack(lua_State *);

@@ -5,8 +5,6 @@
  * replaced by ones that look through such a front. The global table is a front itself, behind which a name that is not
  * there is an error. */
 #include <lualib.h>
-#include <lua5.1/lua-bitop.h>
-#include <lua5.1/lua-cjson.h>
 #include <math.h>
 
 #include "common/assert.h"

@@ -86,7 +86,7 @@ foreach t : server_tests
     timeout: 120)
 endforeach
 
-foreach t : [['string_hash', script_dep, get_option('shared-lua')], ['shared_lua', script_shared_lua_dep, true]]
+foreach t : [['string_hash', script_dep, shared_lua], ['shared_lua', script_shared_lua_dep, true]]
   test('server/script/' + t[0],
     executable('server_script_' + t[0] + '_test', 'script/string_hash_test.c',
       c_args: '-DSHARED_LUA=@0@'.format(t[2].to_int()), dependencies: [t[1], criterion_dep, m_dep]),

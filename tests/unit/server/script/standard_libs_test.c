@@ -2,11 +2,12 @@
  * results and errors of seeded random calls, and must log the same in the engine and in an unmodified Lua 5.1. */
 #include <criterion/criterion.h>
 #include <lauxlib.h>
-#include <lua5.1/lua-bitop.h>
-#include <lua5.1/lua-cjson.h>
 #include <lualib.h>
 
 #include "server/script/engine.h"
+
+int luaopen_cjson(lua_State *);
+int luaopen_bit(lua_State *);
 
 static const char prelude[] =
     "local seed, lines = 20261226, {} "
