@@ -2,6 +2,7 @@
 #include "common/memory/blob.h"
 
 #include <criterion/criterion.h>
+#include <sys/prctl.h>
 #include <sys/wait.h>
 #include <time.h>
 #include <unistd.h>
@@ -271,6 +272,8 @@ Test(blob, values_beyond_the_limit_of_mappings_use_the_heap, .disabled = WITH_AS
 {
     enum { BLOBS = 8200 };
     static struct blob *blobs[BLOBS];
+    /* Each blob's header would otherwise touch a huge page, which adds up to 16 GB. */
+    cr_assert_eq(prctl(PR_SET_THP_DISABLE, 1, 0, 0, 0), 0);
     for (int i = 0; i < BLOBS; i++)
         blobs[i] = blob_new(0, BLOB_HEAP_MAX + 1);
     size_t mappings = mapping_count();
