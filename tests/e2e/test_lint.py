@@ -28,8 +28,7 @@ def lint(project, *arguments):
     return done.returncode, done.stdout + done.stderr
 
 
-@pytest.mark.slow
-def test_findings_fail_in_new_files_and_not_in_listed_ones_wherever_they_move(tmp_path):
+def make_project(tmp_path):
     for name, text in FAULTY.items():
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text(text)
@@ -41,6 +40,40 @@ def test_findings_fail_in_new_files_and_not_in_listed_ones_wherever_they_move(tm
     exempt = tmp_path / "tools/lint-exempt.txt"
     exempt.write_text("tools/lib.sh\ntools/lint\n")
     git(tmp_path, "init", "-q")
+    return exempt
+
+
+@pytest.mark.slow
+def test_since_a_commit_only_the_affected_c_files_are_checked(tmp_path):
+    exempt = make_project(tmp_path)
+    (tmp_path / "deep").mkdir()
+    (tmp_path / "deep/inner.h").write_text("\n")
+    (tmp_path / "deep/outer.h").write_text('#include "inner.h"\n')
+    (tmp_path / "part.h").write_text('#include "deep/outer.h"\n' + FAULTY["part.h"])
+    git(tmp_path, "add", ".")
+    git(tmp_path, "commit", "-qm", "all")
+
+    def finds_main():
+        said = lint(tmp_path, "--since", "HEAD")[1]
+        assert "In tools/remove line 2" in said
+        return "main.c:5:" in said
+
+    assert not finds_main()
+    for name in "deep/inner.h", ".clang-tidy":
+        with open(tmp_path / name, "a") as f:
+            f.write("\n")
+        assert finds_main(), name
+        git(tmp_path, "commit", "-qam", name)
+    exempt.write_text(exempt.read_text() + "main.c\n")
+    git(tmp_path, "commit", "-qam", "exempt")
+    exempt.write_text(exempt.read_text().replace("main.c\n", ""))
+    assert finds_main()
+    assert lint(tmp_path, "--since", "nowhere")[0] == 2
+
+
+@pytest.mark.slow
+def test_findings_fail_in_new_files_and_not_in_listed_ones_wherever_they_move(tmp_path):
+    exempt = make_project(tmp_path)
     code, said = lint(tmp_path)
     assert code == 1
     assert [f for f in FINDINGS if f not in said] == [], said
