@@ -21,6 +21,8 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "ouro_only: about something only Ouro has")
     config.addinivalue_line("markers",
                             "crashes: provokes a crash report; a sanitizer would write its own")
+    config.addinivalue_line("markers", "plain_build: measures the server or needs jemalloc, so it never runs with sanitizers")
+    config.addinivalue_line("markers", "sanitized: runs with sanitizers in every CI run, even if it is slow")
     config.addinivalue_line("markers",
                             "needs(*commands): skipped when the server does not have them")
 

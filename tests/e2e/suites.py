@@ -1,14 +1,15 @@
 """Selects and orders the end-to-end tests for the steps of tools/test (`--suite NAME`).
 
-A new test file belongs to every suite but "quick" until a list below names it.
+A new test file belongs to the suites "all", "backend" and "sanitizer" until a list below names it.
 """
 
 import collections
 import fnmatch
 import functools
+import os
 
 # These files check the source tree or the manual, so the server's build and backend make no difference to them.
-WITHOUT_SERVER = "gauges lint manual_examples manual_log references".split()
+WITHOUT_SERVER = "build_help gauges lint manual_examples manual_log references".split()
 
 # These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
 RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page retries samples".split()
@@ -60,9 +61,6 @@ COVERED_WITH_SANITIZERS = {
     "command doctor": "own_text",
 }
 
-# Tests with these words in their names measure the server, crash it on purpose, or need jemalloc.
-NOT_WITH_SANITIZERS = "crash switched_off bench defrag memory_bound allocator spill".split()
-
 
 @functools.cache
 def matches(file_name, patterns):
@@ -73,23 +71,32 @@ def is_in(item, patterns):
     return matches(item.path.name, tuple(patterns))
 
 
-def is_slow(item):
-    return item.get_closest_marker("slow") is not None
+def is_marked(item, *names):
+    return any(item.get_closest_marker(name) for name in names)
 
 
-def needs_plain_build(item):
-    return any(word in keyword.lower() for keyword in item.keywords for word in NOT_WITH_SANITIZERS)
+def is_changed(item):
+    """OURO_CHANGED_TESTS has the paths of the test files that changed since the last commit that passed tools/test --all."""
+    return "tests/e2e/" + item.path.name in os.environ.get("OURO_CHANGED_TESTS", "").split()
 
 
 def is_covered_with_sanitizers(item):
     return is_in(item, RUN_ONCE + " ".join(COVERED_WITH_SANITIZERS.values()).split())
 
 
+def runs_with_sanitizers(item):
+    if is_marked(item, "plain_build", "crashes"):
+        return False
+    return is_marked(item, "sanitized") or not (is_marked(item, "slow") or is_covered_with_sanitizers(item))
+
+
 SUITES = {
     "all": lambda item: True,
-    "quick": lambda item: not is_slow(item) and is_in(item, QUICK),
-    "backend": lambda item: not is_slow(item) and not is_in(item, RUN_ONCE + BACKEND_INDEPENDENT),
-    "sanitizer": lambda item: not is_slow(item) and not is_covered_with_sanitizers(item) and not needs_plain_build(item),
+    "quick": lambda item: not is_marked(item, "slow") and is_in(item, QUICK),
+    "backend": lambda item: not is_marked(item, "slow") and not is_in(item, RUN_ONCE + BACKEND_INDEPENDENT),
+    "backend-quick": lambda item: SUITES["backend"](item) and SUITES["quick"](item),
+    "sanitizer": runs_with_sanitizers,
+    "sanitizer-changed": lambda item: runs_with_sanitizers(item) and (is_marked(item, "sanitized") or is_changed(item)),
 }
 
 
@@ -97,5 +104,5 @@ def longest_files_first(items):
     """Orders the files by their estimated run time, so that no worker starts a long file when the others are nearly done."""
     seconds = collections.Counter()
     for item in items:
-        seconds[item.path] += 8 if is_slow(item) else 1 if is_in(item, LONG) else 0.2
+        seconds[item.path] += 8 if is_marked(item, "slow") else 1 if is_in(item, LONG) else 0.2
     return sorted(items, key=lambda item: (-seconds[item.path], item.path))

@@ -57,6 +57,7 @@ def check_buffer(s):
 
 
 @pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_during_an_fsync(start, slow_sync, kind):
     s = start(cache(LIMIT) + AOF, env=slow_sync)
     empty = resident(s)
@@ -65,6 +66,7 @@ def test_the_allocator_keeps_the_bound_during_an_fsync(start, slow_sync, kind):
     assert peak_resident(s) - empty <= 1.25 * LIMIT
 
 
+@pytest.mark.plain_build
 def test_the_allocator_of_a_replica_keeps_the_bound_during_an_fsync(start, slow_sync):
     master = start(cache(LIMIT) + FAST)
     replica = start(cache(LIMIT) + AOF + of_master(master.port), env=slow_sync)
@@ -91,6 +93,7 @@ def test_changes_that_are_written_during_an_fsync_keep_their_order(start, slow_s
 
 
 @pytest.mark.parametrize("policy", ["always", "everysec"])
+@pytest.mark.plain_build
 def test_short_and_blocked_writes_keep_the_order_and_the_allocator_bound(start, tmp_path, policy):
     """The server is killed within a write, which must have been preceded by every earlier change."""
     board, env = stalled_disk(tmp_path)
@@ -152,6 +155,7 @@ def test_a_full_disk_loses_no_change_that_exceeds_the_buffer(start, disk):  # no
 
 
 @pytest.mark.parametrize("options", [[], ["EX", 1000]])
+@pytest.mark.plain_build
 def test_the_allocator_holds_one_copy_of_a_large_transaction(start, options):
     size = 20 * MB
 

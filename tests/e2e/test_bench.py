@@ -20,6 +20,8 @@ import pytest
 from harness import die_with_parent, free_port, free_ports, pass_time, wait_until
 from replication_harness import FAST, linked, of_master
 
+pytestmark = pytest.mark.plain_build
+
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 
 

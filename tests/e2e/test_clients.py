@@ -178,6 +178,7 @@ class TestRedisCli:
                                   ["-t", "set,get", "-n", "300", "-d", "100000", "-c", "5"],
                                   ["-t", "set", "-n", "5000", "-r", "1000", "--threads", "2"]],
                                   ids=" ".join)
+@pytest.mark.plain_build
 def test_redis_benchmark(shared, args):
     program = shutil.which("redis-benchmark")
     if program is None:
@@ -191,6 +192,7 @@ def test_redis_benchmark(shared, args):
 
 
 @pytest.mark.needs("LPUSH", "SADD", "HSET", "ZADD")
+@pytest.mark.plain_build
 def test_redis_benchmark_collections(shared):
     program = shutil.which("redis-benchmark")
     if program is None:

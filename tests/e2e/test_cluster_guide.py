@@ -7,6 +7,7 @@ import time
 
 import pytest
 
+import releases
 from cluster import REDIS_CLI, key_slot
 from guide import Shell, answers, ask, blocks, page
 from harness import BINARY, free_ports, wait_until
@@ -54,7 +55,7 @@ def test_a_rolling_upgrade_and_adding_and_removing_a_shard_keep_all_keys(shell):
     """The cluster starts with the previous release if that is available."""
     from redis.cluster import RedisCluster
     start, _, _ = blocks("docs/cluster.md", "Quick start")
-    shell.install(os.environ.get("OURO_PREVIOUS") or BINARY)
+    shell.install(releases.program(releases.LATEST) or BINARY)
     shell.paste(start)
     keys = ["k%d" % i for i in range(200)]
     with RedisCluster("127.0.0.1", shell.ports[0]) as client:

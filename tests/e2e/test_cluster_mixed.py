@@ -10,6 +10,7 @@ import signal
 
 import pytest
 
+import releases
 from cluster import PEERS, REDIS_CLI, REDIS_SERVER, VALKEY_SERVER, Cluster, key_slot
 from harness import Error, WaitTimeout, wait_until
 from migration_harness import form
@@ -260,7 +261,7 @@ def test_a_cluster_changes_its_make_node_by_node_and_back(peer):
 
 def test_every_node_gets_the_messages_of_every_other_with_both_headers():
     """All nodes are in one shard, so that SPUBLISH reaches them too."""
-    others = [REDIS_SERVER, VALKEY_SERVER, os.environ.get("VALKEY91"), os.environ.get("OURO_PREVIOUS")]
+    others = [REDIS_SERVER, VALKEY_SERVER, os.environ.get("VALKEY91"), releases.program("523000a2")]
     programs = [None, None, *filter(None, others)]
     with Cluster(len(programs), programs) as c:
         first = c.nodes[0]

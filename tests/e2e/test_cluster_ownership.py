@@ -107,7 +107,7 @@ def test_the_map_survives_tools_and_restarts_and_ends_for_valkey():
         assert version(first) > before
         wait_for_values(c, b"1")
 
-        other = c.add(VALKEY_SERVER, [] if VALKEY_SERVER else ["--cluster-ownership-map", "no"])
+        other = c.add(VALKEY_SERVER, [] if VALKEY_SERVER else [*ARGS, "--cluster-ownership-map", "no"])
         assert other.cmd("CLUSTER", "MEET", "127.0.0.1", first.port, first.bus_port) == b"OK"
         wait_until(lambda: all(n.cluster_info()["cluster_ownership_map_status"] == "unsupported-node" for n in c.nodes[:3]),
                    30, what="the map has ended")

@@ -9,7 +9,7 @@ import pytest
 from harness import encode, pass_time, preload, wait_until
 from replication_harness import FAST
 
-pytestmark = pytest.mark.ouro_only
+pytestmark = [pytest.mark.ouro_only, pytest.mark.plain_build]
 MB = 1024 * 1024
 LIMITS = ["--active-defrag-ignore-bytes", "1mb", "--active-defrag-cycle-min", 20, "--active-defrag-cycle-max", 50]
 WRITE_BATCH = "for i = 1, ARGV[1] do redis.call('SET', ARGV[2] .. i, ARGV[3]) end"

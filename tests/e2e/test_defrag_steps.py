@@ -11,7 +11,7 @@ import pytest
 from harness import encode, pass_time, preload
 from test_defrag import MB, counters, each, peak_resident, resident, run_all, zeros
 
-pytestmark = pytest.mark.ouro_only
+pytestmark = [pytest.mark.ouro_only, pytest.mark.plain_build]
 STEP_US = 10
 BUDGET_US, SLICE_US = 2000, 500
 SLEEP_US = 10000

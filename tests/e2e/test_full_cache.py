@@ -70,10 +70,12 @@ def check_bound(s, kind, limit, clients_n):
     ("string", 16 * MB, 1), ("string", 16 * MB, 4), ("hash", 16 * MB, 4), ("list", 16 * MB, 4),
     ("small keys too", 32 * MB, 1), ("set", 32 * MB, 1), ("script", 32 * MB, 1),
 ])
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_with_mixed_sizes(start, kind, limit, clients_n):
     check_bound(start(cache(limit)), kind, limit, clients_n)
 
 
+@pytest.mark.plain_build
 def test_the_allocator_gives_an_announced_value_the_place_of_the_key_that_it_evicts(start):
     """The values have one size, so the cache never needs a page beyond the limit."""
     limit, size = 64 * MB, 3 * MB
@@ -86,6 +88,7 @@ def test_the_allocator_gives_an_announced_value_the_place_of_the_key_that_it_evi
     assert peak_resident(s) - empty < 21 * size
 
 
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_when_many_announced_values_arrive_later(start):
     """The values do not fit into the gaps of the keys that they evict, and they get new pages only as they arrive."""
     limit, clients_n, size = 60 * MB, 16, 3 * MB
@@ -117,6 +120,7 @@ def test_no_key_is_evicted_for_an_announced_value_that_exceeds_maxmemory_clients
     assert s.info("stats")["evicted_keys"] == "0"
 
 
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_when_clients_are_evicted_for_their_announcements(start):
     limit, clients_n = 32 * MB, 16
     s = start(cache(limit) + ["--maxmemory-clients", "5%"])
@@ -133,6 +137,7 @@ def test_the_allocator_keeps_the_bound_when_clients_are_evicted_for_their_announ
     assert peak_resident(s) - empty <= 1.25 * limit
 
 
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_with_mixed_sizes_in_cluster_mode(start):
     s = start(cache(32 * MB) + ["--cluster-enabled", "yes", "--cluster-port", free_port()])
     with s.raw() as c:
@@ -141,6 +146,7 @@ def test_the_allocator_keeps_the_bound_with_mixed_sizes_in_cluster_mode(start):
     check_bound(s, "string", 32 * MB, 4)
 
 
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_while_scripts_build_large_values(start):
     limit, rng = 64 * MB, random.Random(3)
     s = start(cache(limit))

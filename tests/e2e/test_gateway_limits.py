@@ -101,6 +101,7 @@ def resident(node, field):
 
 
 @pytest.mark.parametrize("name", ["MGET", "MULTI", "LRANGE"])
+@pytest.mark.plain_build
 def test_the_allocator_peaks_below_two_and_a_half_replies(nodes, name):
     for node in nodes:
         node.cmd("MEMORY", "PURGE")

@@ -1,19 +1,19 @@
 """A cluster in which one master still has version 1 of the gateway link, as during a rolling upgrade."""
 
-import os
 import signal
 
 import pytest
 
+import releases
 from gateway_harness import GatewayCluster, GatewayNode, key_on
 from harness import encode, wait_until
 from migration_harness import form
 
-OLD_SERVER = os.environ.get("OURO_GATEWAY_V1")
+OLD_SERVER = releases.program("b74254da")
 A, B, C = (key_on(shard) for shard in range(3))
 NEW, OLD = 0, 1
 
-pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not OLD_SERVER, reason="no OURO_GATEWAY_V1")]
+pytestmark = [pytest.mark.ouro_only, releases.needs("b74254da")]
 
 
 @pytest.fixture(scope="module")

@@ -7,7 +7,7 @@ import pytest
 from gateway_harness import frozen, gateway_cluster, key_on
 from harness import encode, wait_until
 
-pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.sanitized]
 
 ARGS = ["--cluster-node-timeout", 120_000, "--gateway-timeout", 240_000, "--shutdown-timeout", 120]
 LOCAL, QUEUE, COUNTER = (key_on(shard) for shard in range(3))

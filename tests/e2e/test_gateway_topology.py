@@ -8,6 +8,7 @@ import socket
 import struct
 
 import pytest
+import releases
 from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
 from harness import Error, Raw, encode, free_port, pass_time, wait_until
@@ -248,7 +249,7 @@ def test_a_node_outside_the_cluster_leaves_the_shared_port_to_the_others():
                 assert c.cmd("INCR", "n") == n + 1
 
 
-@pytest.mark.parametrize("program", [shutil.which("redis-server"), os.environ.get("VALKEY91"), os.environ.get("OURO_PREVIOUS")],
+@pytest.mark.parametrize("program", [shutil.which("redis-server"), os.environ.get("VALKEY91"), releases.program("523000a2")],
                          ids=["redis", "valkey", "previous"])
 def test_a_shard_without_a_gateway_gives_a_clear_error(program):
     if not program:

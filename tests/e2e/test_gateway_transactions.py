@@ -12,14 +12,14 @@ import time
 import pytest
 
 import migration_harness
+import releases
 from cluster import PEERS, REDIS_SERVER, key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on
 from harness import Closed, Error, encode, pass_time, wait_until
 from strong_harness import wait_serving
 
-pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.sanitized]
 
-PREVIOUS = os.environ.get("OURO_PREVIOUS")
 PATIENT = ["--cluster-node-timeout", 15000]
 A, B, C = (key_on(shard) for shard in range(3))
 SCRIPT = """
@@ -310,8 +310,7 @@ def test_a_client_cannot_forge_a_record(shared_clusters):
     wait_ended(node)
 
 
-@pytest.mark.parametrize("program", [*PEERS, pytest.param(PREVIOUS, id="previous", marks=pytest.mark.skipif(
-    not PREVIOUS, reason="no OURO_PREVIOUS"))])
+@pytest.mark.parametrize("program", [*PEERS, *releases.servers_since("523000a2")])
 def test_other_servers_load_files_with_a_ledger(shared_clusters, program):
     cluster = emptied(shared_clusters[1])
     node = cluster.nodes[1]
@@ -444,11 +443,11 @@ def test_redis_replicates_the_data_and_its_promotion_ends_the_locks():
         assert [redis.cmd("GET", A), participant.cmd("GET", B)] == [b"1", b"1"]
 
 
-@pytest.mark.skipif(not PREVIOUS, reason="no OURO_PREVIOUS")
+@releases.needs("523000a2")
 def test_a_strong_shard_with_an_older_member_refuses_transactions():
     with GatewayCluster(["--shutdown-timeout", 0]) as cluster:
         strong = ["--strong", "yes"]
-        master, other, member = cluster.add(args=strong), cluster.add(), cluster.add(PREVIOUS, strong)
+        master, other, member = cluster.add(args=strong), cluster.add(), cluster.add(releases.program("523000a2"), strong)
         migration_harness.form(cluster, 2)
         wait_serving(master, member)
         with other.gateway() as c:

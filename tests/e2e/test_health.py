@@ -1,7 +1,6 @@
 """`ouro-slots status`, DOCTOR, the metrics and /health/cluster give one verdict, and the cluster restores its placement."""
 import contextlib
 import json
-import os
 import re
 import signal
 import time
@@ -10,6 +9,7 @@ import urllib.request
 
 import pytest
 
+import releases
 import tls_setups
 from cluster import REDIS_SERVER, Cluster
 from harness import free_port, pass_time, wait_until
@@ -213,7 +213,7 @@ def test_all_reports_agree_on_settings_and_users_that_differ():
         assert any("user app differs" in f["message"] for f in status(here)["findings"])
 
 
-@pytest.mark.parametrize("program", [REDIS_SERVER, os.environ.get("OURO_PREVIOUS")], ids=["redis70", "previous"])
+@pytest.mark.parametrize("program", [REDIS_SERVER, releases.program("523000a2")], ids=["redis70", "previous"])
 def test_all_reports_agree_on_a_node_that_sends_no_health_report(program):
     if not program:
         pytest.skip("that server is not installed")

@@ -20,6 +20,7 @@ def resident_mb_by_advice(server):
 
 
 @pytest.mark.parametrize("disabled", ["yes", "no"])
+@pytest.mark.plain_build
 def test_only_the_general_allocator_refuses_huge_pages(start, tmp_path, disabled):
     server = start(["--disable-thp", disabled, "--client-output-buffer-limit", "pubsub 0 0 0"],
                    env=preload("debian_kernel", tmp_path))
@@ -34,6 +35,7 @@ def test_only_the_general_allocator_refuses_huge_pages(start, tmp_path, disabled
     assert after[advice] - before[advice] > 30, (before, after)
 
 
+@pytest.mark.plain_build
 def test_a_kernel_that_copies_whole_huge_pages_gives_the_allocator_none(start, tmp_path):
     server = start(env=preload("debian_kernel", tmp_path), launcher=["setarch", "--uname-2.6"])
     assert "THP_enabled:\t0" in Path(f"/proc/{server.pid}/status").read_text()

@@ -41,6 +41,7 @@ def at_most_faults(server, limit):
     assert page_faults(server) - before <= limit
 
 
+@pytest.mark.plain_build
 def test_the_allocator_has_few_page_faults_in_a_full_cache_of_large_values(start):
     limit, rng, data = 256 * MB, random.Random(1), b"x" * (30 * MB)
     server = start(["--save", "", "--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
@@ -57,6 +58,7 @@ def test_the_allocator_has_few_page_faults_in_a_full_cache_of_large_values(start
     assert peak_resident(server) - empty <= 1.25 * limit
 
 
+@pytest.mark.plain_build
 def test_the_allocator_uses_huge_pages_for_new_values_without_wasting_memory(start):
     server, size, count = start(["--save", ""]), 16 * MB + PAGE, 8
     empty = resident(server)
@@ -66,6 +68,7 @@ def test_the_allocator_uses_huge_pages_for_new_values_without_wasting_memory(sta
     assert resident(server) - empty < count * size + 4 * MB
 
 
+@pytest.mark.plain_build
 def test_the_allocator_copies_a_growing_string_into_huge_pages(start):
     server, size = start(["--save", ""]), 6 * MB
     with server.raw() as c:
@@ -75,6 +78,7 @@ def test_the_allocator_copies_a_growing_string_into_huge_pages(start):
 
 
 @pytest.mark.parametrize("size", [2 * MB, 10 * MB])
+@pytest.mark.plain_build
 def test_the_allocator_limits_the_pages_of_values_that_are_only_announced(start, size):
     server, value = start(["--save", ""]), random.Random(1).randbytes(size)
     empty = resident(server)
@@ -89,6 +93,7 @@ def test_the_allocator_limits_the_pages_of_values_that_are_only_announced(start,
             assert c.read() == b"OK" and c.cmd("GET", "k") == value
 
 
+@pytest.mark.plain_build
 def test_the_allocator_uses_huge_pages_again_after_abandoned_and_finished_values(start):
     server, size, count = start(["--save", ""]), 10 * MB, 24
     with contextlib.ExitStack() as stack:

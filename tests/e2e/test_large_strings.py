@@ -71,6 +71,7 @@ def test_random_changes_match_a_model(start):
 
 
 @pytest.mark.parametrize("purge", [True, False])
+@pytest.mark.plain_build
 def test_the_allocator_releases_a_deleted_string_while_a_small_one_keeps_reusing_it(start, purge):
     server = start()
     empty = resident(server)
@@ -87,6 +88,7 @@ def test_the_allocator_releases_a_deleted_string_while_a_small_one_keeps_reusing
         wait_until(is_released, timeout=60)
 
 
+@pytest.mark.plain_build
 def test_the_memory_bound_holds_while_values_drift_between_small_and_large(start):
     limit, rng = 64 * MB, random.Random(1)
     server = start(["--maxmemory", limit, "--maxmemory-policy", "allkeys-lru"])
@@ -106,6 +108,7 @@ def replace_all_data(c, total, sizes):
             assert c.cmd("SET", key, value) == b"OK"
 
 
+@pytest.mark.plain_build
 def test_the_allocators_release_old_pages_while_values_of_another_size_are_written(start):
     server, total = start(), 300 * MB
     with server.raw() as c:
@@ -113,6 +116,7 @@ def test_the_allocators_release_old_pages_while_values_of_another_size_are_writt
     assert peak_resident(server) < 1.7 * total
 
 
+@pytest.mark.plain_build
 def test_the_allocators_share_a_limited_address_space(start):
     server, total = start(), 300 * MB
     limit_address_space(server, 560 * MB)
@@ -124,6 +128,7 @@ def test_the_allocators_share_a_limited_address_space(start):
         replace_all_data(c, total, [20 * MB])
 
 
+@pytest.mark.plain_build
 def test_the_allocator_frees_the_first_large_value_when_the_address_space_is_exhausted(start):
     server = start(["--save", ""])
     with server.raw() as c:
@@ -135,6 +140,7 @@ def test_the_allocator_frees_the_first_large_value_when_the_address_space_is_exh
         assert c.cmd("DBSIZE") == 0
 
 
+@pytest.mark.plain_build
 def test_the_allocator_has_room_for_a_short_append_to_a_value_of_megabytes(start):
     server, sizes = start(["--save", ""]), [1100000, 2 * MB, 3000000, 7000000]
     with server.raw() as c:
@@ -146,6 +152,7 @@ def test_the_allocator_has_room_for_a_short_append_to_a_value_of_megabytes(start
         assert page_faults(server) - before < 200
 
 
+@pytest.mark.plain_build
 def test_the_allocators_keep_their_pages_while_megabytes_are_appended_to_new_keys(start):
     server, piece = start(["--save", ""]), b"v" * 2000000
 
@@ -162,6 +169,7 @@ def test_the_allocators_keep_their_pages_while_megabytes_are_appended_to_new_key
 
 
 @pytest.mark.parametrize(("sizes", "tail"), [((500000, 1500000), 200000), ((1000000, 3000000), 100000)])
+@pytest.mark.plain_build
 def test_the_allocators_keep_their_pages_while_large_values_are_replaced_and_appended_to(start, sizes, tail):
     server, rng, data = start(["--save", ""]), random.Random(1), b"v" * sizes[1]
 

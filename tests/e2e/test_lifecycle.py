@@ -549,6 +549,7 @@ def thread_names(pid):
     return names
 
 
+@pytest.mark.plain_build
 def test_the_thread_of_the_allocator(start):
     """jemalloc-bg-thread: pages go back to the system without the loop, unless it is told to do it."""
     s = start(args=["--jemalloc-bg-thread", "no"])

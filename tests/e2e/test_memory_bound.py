@@ -15,7 +15,7 @@ from harness import Error, encode, wait_until
 from replication_harness import FAST, linked
 from test_defrag import MB, peak_resident, resident
 
-pytestmark = pytest.mark.ouro_only
+pytestmark = [pytest.mark.ouro_only, pytest.mark.plain_build]
 LIMIT = 16 * MB
 BOUND = 1.25 * LIMIT
 STEPS = 128  # One script writes this fraction of the limit, far below the 5% that are exempt from the bound.

@@ -16,6 +16,7 @@ def memory_stats(c):
     return {k.decode(): v for k, v in zip(reply[::2], reply[1::2])}
 
 
+@pytest.mark.plain_build
 def test_the_allocator_is_asked_for_everything(server):
     """Alerts on fragmentation compare these fields."""
     with server.raw() as c:

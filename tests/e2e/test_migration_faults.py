@@ -13,7 +13,7 @@ from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, assert_wri
                                jobs, make_cluster, move, run_all, start)
 from replication_harness import caught_up
 
-pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.sanitized]
 
 STEPS = ["ESTABLISH", "MSET", "SNAPSHOT-EOF", "REQUEST-PAUSE", "PAUSED", "REQUEST-FAILOVER", "FAILOVER-GRANTED", "FINISH"]
 DURABLE = ["--appendonly", "yes", "--appendfsync", "always"]

@@ -1,14 +1,14 @@
 """Atomic slot migration with Valkey 9, with older servers in the cluster, and over TLS.
 
-OURO_OLDER names the ouro-server of release 56c5c70, which has no atomic migration."""
+Release 56c5c70 has no atomic migration."""
 
 import contextlib
-import os
 import signal
 import subprocess
 
 import pytest
 
+import releases
 import tls_setups
 from cluster import REDIS_CLI, REDIS_SERVER, key_slot
 from harness import wait_until
@@ -18,9 +18,8 @@ from replication_harness import caught_up
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
-PREVIOUS = os.environ.get("OURO_OLDER")
 OLDER = [pytest.param(REDIS_SERVER, id="redis70", marks=pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server")),
-         pytest.param(PREVIOUS, id="previous", marks=pytest.mark.skipif(not PREVIOUS, reason="no OURO_OLDER"))]
+         releases.server("56c5c70")]
 
 
 @needs_valkey9

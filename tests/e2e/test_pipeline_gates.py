@@ -84,6 +84,7 @@ def test_repeated_writes_exceed_maxmemory_by_at_most_one_value(server: Server, p
     assert writes.count(size) == (existing if policy == "noeviction" else len(keys))
 
 
+@pytest.mark.plain_build
 def test_the_allocator_keeps_the_bound_during_a_series_below_maxmemory(start: Start, tmp_path: Path) -> None:
     """Large values replace small ones whose slabs stay partly used, so only compaction between requests makes room."""
     limit, small, large = 32 * MB, 130000, 15

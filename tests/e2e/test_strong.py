@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 import redis
 
+import releases
 from harness import Closed, Error, Server, encode, pass_time, run_once, wait_until
 from ports import free_port
 from replication_harness import FAST, REDIS, Counter, Redis, caught_up, linked, of_master
@@ -303,7 +304,7 @@ def test_a_member_that_cannot_execute_a_command_stops_serving_old_data(start: St
 
 # ---- other servers ----
 
-OTHERS = [program for program in (REDIS, os.environ.get("VALKEY91"), os.environ.get("OURO_OLDER")) if program]
+OTHERS = [program for program in (REDIS, os.environ.get("VALKEY91"), releases.program("56c5c70")) if program]
 
 
 @pytest.mark.parametrize("program", OTHERS)

@@ -14,6 +14,7 @@ import time
 import pytest
 
 import migration_harness
+import releases
 from cluster import REDIS_SERVER, Cluster, Node
 from deployments import Shards
 from harness import Closed, Error, encode, pass_time, wait_until
@@ -28,7 +29,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
 KEY = "{b}list"     # in SLOT, which the first master owns
 STRONG = ["--strong", "yes", "--save", "", "--shutdown-on-sigterm", "failover"]
-PREVIOUS = os.environ.get("OURO_OLDER")
+PREVIOUS = releases.program("56c5c70")
 
 
 def has_witnesses(node, count):

@@ -1,7 +1,6 @@
 """Silence is not proof: a node that is loading or unreachable may have the data, in every mode and topology."""
 
 import contextlib
-import os
 import pathlib
 import shutil
 import signal
@@ -9,6 +8,7 @@ import signal
 import pytest
 
 import harness
+import releases
 from harness import pass_time, wait_until
 from replication_harness import FAST, caught_up
 from strong_harness import force, kill, start_shard, state, stopped, wait_held, wait_serving, wait_state
@@ -18,7 +18,6 @@ from test_strong_sentinel import CONF, command, retry, wait_fields, wait_named, 
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
-PREVIOUS = os.environ.get("OURO_PREVIOUS")
 AOF = ["--appendonly", "yes"]
 FILL = "for i = ARGV[1] + 1, ARGV[1] + 1000 do redis.call('SET', '{b}' .. i, i) end"
 
@@ -263,9 +262,9 @@ def wait_pair(a, b):
     retry(lambda: wait_shard(*sorted([a, b], key=state)) or True, "the shard serves")
 
 
-@pytest.mark.skipif(not PREVIOUS, reason="no OURO_PREVIOUS")
-def test_a_rolling_upgrade_of_a_cluster_loses_no_write():
-    with cluster_of([(PREVIOUS, [*STRONG, *AOF])] * 6) as c:
+@pytest.mark.parametrize("previous", releases.servers_since("523000a2"))
+def test_a_rolling_upgrade_of_a_cluster_loses_no_write(previous):
+    with cluster_of([(previous, [*STRONG, *AOF])] * 6) as c:
         for i in range(3):
             wait_shard(c.nodes[i], c.nodes[i + 3])
         with Writer(c.nodes[::3]) as writer:
@@ -277,9 +276,9 @@ def test_a_rolling_upgrade_of_a_cluster_loses_no_write():
             kill(min(c.nodes[::3], key=state))
 
 
-@pytest.mark.skipif(not PREVIOUS, reason="no OURO_PREVIOUS")
-def test_a_rolling_upgrade_under_sentinel_loses_no_write():
-    with monitored([*STRONG, *AOF], down_after=2000, program=PREVIOUS) as (servers, sentinels):
+@pytest.mark.parametrize("previous", releases.servers_since("523000a2"))
+def test_a_rolling_upgrade_under_sentinel_loses_no_write(previous):
+    with monitored([*STRONG, *AOF], down_after=2000, program=previous) as (servers, sentinels):
         with Writer(servers) as writer:
             for node in sentinels[0], servers[1], sentinels[1], servers[0], sentinels[2]:
                 upgrade(node)

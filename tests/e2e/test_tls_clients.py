@@ -61,6 +61,7 @@ def test_redis_cli(place):
         wait_until(lambda: run("redis-cli", place.replica.tls_port, "GET", "c") == "1c\n", what="the replica has it")
 
 
+@pytest.mark.plain_build
 def test_redis_benchmark(place):
     def benchmark(port, tests, *more):
         out = run("redis-benchmark", port, "-n", "500", "-c", "5", "-P", "4", "-q", "-t", tests, *more)

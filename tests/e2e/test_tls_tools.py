@@ -49,6 +49,7 @@ def server():
     (["--command", "ECHO __value__", "-d", 50000, "-n", 300, "-P", 4], 300),
     (["--rate", 2000, "-n", 500], 500),
 ])
+@pytest.mark.plain_build
 def test_bench(server, engine, load, sent):
     """Every request is sent once, and every reply is read."""
     with server.raw() as c:
