@@ -270,9 +270,9 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     }
     reply_ok(c);
     cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by CLUSTER FAILOVER");
-    manual_begin_replica(c);
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
+        manual_begin(c, MANUAL_TAKEOVER);
         if (!c->ownership.live || c->repl.strong.on)
             return election_won(c, 0);
         order_takeover(c);
@@ -282,10 +282,10 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
             trace(c, CLUSTER_TRACE_WARNING,
                   "A majority of the masters is unreachable, so this election will fail. If they are lost for good, "
                   "use ouro-slots replace --takeover or CLUSTER FAILOVER TAKEOVER.");
-        c->manual.can_start = true;
+        manual_begin(c, MANUAL_FORCED);
     } else {
         trace(c, CLUSTER_TRACE_NOTICE, "Manual failover user request accepted.");
-        manual_ask(c);
+        manual_begin(c, MANUAL_ASKING);
     }
 }
 
@@ -298,7 +298,7 @@ static void leave_shard(struct cluster *c)
         become_master(c);
         act(c, CLUSTER_FLUSH);
     }
-    manual_reset(c);
+    manual_cancel(c);
     c->lease = (struct lease){ 0 };
     c->migrating.n = c->importing.n = 0;
 }

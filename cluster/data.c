@@ -60,7 +60,7 @@ static bool has_later_history(const struct cluster *c, const struct cluster_node
 int64_t data_offset(const struct cluster *c)
 {
     int64_t offset = c->repl.offset;
-    if (c->me->master || c->repl.lineage || c->manual.end) /* in a manual failover the replica waits for our offset */
+    if (c->me->master || c->repl.lineage || manual_is_running(c)) /* The replica waits for our offset. */
         return offset;
     LIST_EACH(&c->me->replicas, r) {
         int64_t theirs = LIST_ITEM(r, struct cluster_node, in_master)->offset;
@@ -76,12 +76,12 @@ uint64_t data_lineage(const struct cluster *c)
     if (!c->loaded && (m || c->lease.starting))
         return LOADING;
     if (!m && !(c->lease.earning && c->lease.starting))
-        return c->manual.end ? c->repl.id : 0;
+        return manual_is_running(c) ? c->repl.id : 0;
     if (!m) {
         LIST_EACH(&c->me->replicas, r)
             if (has_later_history(c, LIST_ITEM(r, struct cluster_node, in_master)))
                 return CLUSTER_NO_LINEAGE; /* of what it has we have nothing */
-        return c->repl.lineage || !c->manual.end ? c->repl.lineage : c->repl.id;
+        return c->repl.lineage || !manual_is_running(c) ? c->repl.lineage : c->repl.id;
     }
     return c->repl.lineage ? (c->repl.lineage & ~(uint64_t)IN_SYNC) | m->synced : 0;
 }

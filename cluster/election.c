@@ -84,7 +84,7 @@ static void why_not(struct cluster *c, const char *text)
 
 static bool data_too_old(struct cluster *c)
 {
-    if (c->config.replica_validity_factor == 0 || c->manual.can_start || c->repl.master_lost || c->repl.strong.on)
+    if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
         return false;
     msec_t age = c->now - max_ms(c->repl.heard, c->synced_at);
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
@@ -96,7 +96,7 @@ static bool data_too_old(struct cluster *c)
 static bool master_may_return(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    if (c->manual.can_start || c->repl.master_lost || c->election.state != ELECTION_IDLE || data_was_in_sync(c) ||
+    if (manual_wants_election(c) || c->repl.master_lost || c->election.state != ELECTION_IDLE || data_was_in_sync(c) ||
         data_replaces_loading_master(c))
         return false;
     if (c->repl.strong.on)
@@ -122,7 +122,7 @@ static bool wanted(struct cluster *c)
     struct cluster_node *m = c->me->master;
     if (!m || c->repl.leaving)
         return false;
-    if (c->manual.can_start)
+    if (manual_wants_election(c))
         return true;
     if (c->config.replica_no_failover)
         return false;
@@ -153,9 +153,9 @@ static const char *obstacle(struct cluster *c)
 {
     if (strong_bars_election(c))
         return "The shard is in strong mode, and this replica is not a full member.";
-    if (!c->manual.can_start && witnesses_are_missing(c))
+    if (!manual_wants_election(c) && witnesses_are_missing(c))
         return "Too few of the shard's witnesses are reachable. Restart them or the master.";
-    if (c->foreign_data && !c->manual.can_start)
+    if (c->foreign_data && !manual_wants_election(c))
         return "This replica has not received the data of its master yet.";
     if (ownership_bars_election(c))
         return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
@@ -163,7 +163,7 @@ static const char *obstacle(struct cluster *c)
     if (data_too_old(c))
         return "Disconnected from master for longer than allowed. Run CLUSTER FAILOVER FORCE to accept the old "
                "data, or raise cluster-replica-validity-factor.";
-    if (!c->manual.can_start && yields_to_sibling(c))
+    if (!manual_wants_election(c) && yields_to_sibling(c))
         return "The votes may be split. Letting another replica go first.";
     if (master_may_return(c))
         return "This replica was not in sync when its master failed. Waiting for the node timeout.";
@@ -199,7 +199,7 @@ static void start_waiting(struct cluster *c)
     e->rivals = 0;
     e->votes = 0;
     e->start_at = e->ready_at = c->now;
-    if (!c->manual.can_start) {
+    if (!manual_wants_election(c)) {
         e->ready_at += DELAY_MS + (msec_t)prng_below(&c->rng, DELAY_MS);
         e->start_at = election_order_turn(c) + e->rank * RANK_MS;
     }
@@ -235,7 +235,7 @@ static void while_waiting(struct cluster *c)
     struct election *e = &c->election;
     unsigned rank = my_rank(c);
     e->rank = rank > e->rank ? rank : e->rank;
-    e->start_at = c->manual.can_start ? c->now : election_order_turn(c) + e->rank * RANK_MS;
+    e->start_at = manual_wants_election(c) ? c->now : election_order_turn(c) + e->rank * RANK_MS;
     if (c->now >= e->start_at && c->ownership.live)
         e->state = ELECTION_STANDING;
     else if (c->now >= e->start_at)
@@ -255,11 +255,11 @@ static bool epoch_is_taken(const struct cluster *c)
 static bool outdated(const struct cluster *c)
 {
     const struct election *e = &c->election;
-    if (c->manual.can_start && epoch_is_taken(c))
+    if (manual_wants_election(c) && epoch_is_taken(c))
         return true;
     msec_t asked_for = election_timeout(c) - (e->deadline - c->now);
     bool has_rival = e->rival_epoch >= e->epoch;
-    bool is_patient = e->votes || (has_rival && !c->manual.can_start);
+    bool is_patient = e->votes || (has_rival && !manual_wants_election(c));
     return asked_for > (is_patient ? 4 : 1) * ASK_AGAIN_MS &&
            (c->current_epoch > e->epoch || e->rival_epoch == e->epoch || epoch_is_taken(c));
 }
@@ -272,7 +272,7 @@ void election_won(struct cluster *c, uint64_t epoch)
         e->epoch = epoch;
         e->step = c->steps;
         e->deadline = c->now + PROMOTION_MS;
-        act(c, CLUSTER_PROMOTE)->promote.handover = c->manual.can_start && c->manual.master_offset >= 0;
+        act(c, CLUSTER_PROMOTE)->promote.handover = c->manual.as_replica.state == MANUAL_CAUGHT_UP;
         return;
     }
     c->me->config_epoch = epoch; /* after a restart it was the master's, which epoch_bump could keep */
@@ -291,7 +291,7 @@ static void while_promoting(struct cluster *c)
                                                : "the witnesses have not confirmed it";
     trace(c, CLUSTER_TRACE_WARNING, "Strong mode has not promoted this replica: %s.", why);
     cluster_note(c, CLUSTER_ABOUT_FAILOVER, "promotion failed: %s", why);
-    manual_reset(c);
+    manual_cancel(c);
     election_stop(c);
     e->again_at = c->now + ((msec_t)RECONNECT_MS << e->failed_promotions);
     e->failed_promotions += e->failed_promotions < 3;
@@ -343,8 +343,8 @@ void election_step(struct cluster *c)
         e->state = ELECTION_IDLE;
         return;
     }
-    e->forced = c->manual.can_start || master_is_unfit(c);
-    if (e->state == ELECTION_IDLE && (c->now >= e->again_at || c->manual.can_start))
+    e->forced = manual_wants_election(c) || master_is_unfit(c);
+    if (e->state == ELECTION_IDLE && (c->now >= e->again_at || manual_wants_election(c)))
         start_waiting(c);
     if (e->state == ELECTION_WAITING)
         while_waiting(c);
@@ -533,7 +533,7 @@ void become_master(struct cluster *c)
         return;
     node_set_master(c, c->me, NULL);
     election_stop(c);
-    manual_reset(c);
+    manual_cancel(c);
     c->foreign_data = false;
     c->todo_served = true;
     act(c, CLUSTER_BECOME_MASTER);
@@ -615,7 +615,7 @@ void become_replica_of(struct cluster *c, struct cluster_node *master, bool orde
     c->lease = (struct lease){ 0 };
     c->todo_state = c->todo_served = true;
     election_stop(c);
-    manual_reset(c);
+    manual_cancel(c);
     save_durable(c);
     c->repl.link_up = c->repl.master_lost = false; /* both were about the previous master */
     follow_master(c, ordered);

@@ -15,7 +15,6 @@
 #define HEARSAY_MAX      2048  /* nodes that others told of and that never answered us */
 #define HANDSHAKES_MAX   64    /* begun by strangers */
 #define MANUAL_FAILOVER_MS 5000
-#define MANUAL_ASK_MS 200 /* a replica asks a master again that does not answer: it was perhaps heard as a stranger */
 #define BLACKLIST_MS     60000
 #define PROBES           4     /* unanswered PINGs that are followed on a link */
 #define SMALL_CLUSTER    32    /* nodes: up to here trouble is told to everybody, and a lease goes by own eyes only */
@@ -216,18 +215,49 @@ struct election {
     } last_request;
 };
 
+/* The replica's side of CLUSTER FAILOVER (failover_replica.c). Every state returns to `idle` at its deadline.
+ *
+ *      idle ----> nominated ----> asking ----> catching up ----> caught up
+ *        |                         ^  ^_____________|________________|      the master is no longer paused
+ *        |_________________________|
+ *        |----> forced
+ *        '----> takeover
+ *
+ * An election runs in `caught up` and in `forced`. A takeover needs none, and lasts only in strong mode. */
+enum manual_replica_state {
+    MANUAL_IDLE,
+    MANUAL_NOMINATED,
+    MANUAL_ASKING,
+    MANUAL_CATCHING_UP,
+    MANUAL_CAUGHT_UP,
+    MANUAL_FORCED,
+    MANUAL_TAKEOVER,
+};
+
+struct manual_replica {
+    enum manual_replica_state state;
+    msec_t deadline;
+    msec_t ask_at;     /* asking: when to send the next request */
+    struct manual_goal {
+        int64_t offset;
+        uint64_t lineage; /* the history in which the offset counts, or 0 for any */
+        msec_t set_at;
+    } goal;            /* nominated, catching up, caught up: the position that the master has reported */
+};
+
+/* The master's side (failover_master.c): serving <----> yielding. */
+enum manual_master_state { MANUAL_SERVING, MANUAL_YIELDING };
+
+struct manual_master {
+    enum manual_master_state state;
+    msec_t deadline;           /* yielding */
+    struct cluster_node *heir; /* the replica that takes over, or NULL while serving */
+};
+
 struct manual {
-    msec_t end;                     /* 0 = none under way */
-    bool can_start;                 /* replica: the election may begin */
-    msec_t ask_at;                  /* replica: when the master is asked again; INT64_MAX = not at all */
-    int64_t master_offset;          /* replica: to be reached; -1 = not told yet */
-    msec_t told_at;                 /* replica: when the master reported that offset */
-    uint64_t master_lineage;        /* replica: the history in which that offset counts; 0 = not told */
-    msec_t nominated_until;         /* replica: it begins if it reaches nominated_offset by then; 0 = not nominated */
-    int64_t nominated_offset;
-    struct cluster_node *replica;   /* master: who takes over */
-    cluster_link_id link;           /* master: where it asked */
-    msec_t paused_until;            /* master */
+    struct manual_replica as_replica;
+    struct manual_master as_master;
+    msec_t paused_until; /* Writes are paused until then. A vote for one of this master's replicas also sets it. */
 };
 
 /* How sure a master is that the majority still knows it as such (state.c). */
@@ -624,7 +654,7 @@ void lease_note_successor(struct cluster *); /* before this master takes a map t
 bool lease_applies(const struct cluster *);
 bool has_lease(const struct cluster *); /* false while this master may have been replaced without knowing it */
 
-/* ---- election.c, election_order.c, failover.c, epoch.c, replica_migration.c ---- */
+/* ---- election.c, election_order.c, failover*.c, epoch.c, replica_migration.c ---- */
 
 void election_step(struct cluster *);
 void election_log_start(struct cluster *, uint64_t epoch);
@@ -646,16 +676,24 @@ void become_master(struct cluster *);
 void vote_proved(struct cluster *, struct cluster_node *, const struct frame *);
 void votes_retry(struct cluster *, struct cluster_node *master);
 
-void manual_begin_replica(struct cluster *);
-void manual_ask(struct cluster *); /* the master, now and until it answers */
-void manual_asked(struct cluster *, struct cluster_link *, struct cluster_node *replica);
-void manual_told_offset(struct cluster *, int64_t offset, uint64_t lineage);
-void manual_told_unpaused(struct cluster *, const struct cluster_link *);
-void manual_nominate(struct cluster *, const struct cluster_node *replica);
+/* The replica's side. `first` is MANUAL_ASKING, MANUAL_FORCED or MANUAL_TAKEOVER. */
+void manual_begin(struct cluster *, enum manual_replica_state first);
 void manual_nominated(struct cluster *, int64_t offset);
-void manual_step(struct cluster *);
-void manual_reset(struct cluster *);
-msec_t manual_deadline(const struct cluster *);
+void manual_master_paused(struct cluster *, int64_t offset, uint64_t lineage);
+void manual_master_unpaused(struct cluster *, const struct cluster_link *);
+bool manual_wants_election(const struct cluster *); /* caught up or forced */
+bool manual_relies_on_pause(const struct cluster *); /* catching up or caught up */
+void manual_replica_step(struct cluster *);
+msec_t manual_replica_deadline(const struct cluster *);
+/* The master's side. */
+void manual_nominate(struct cluster *, const struct cluster_node *replica);
+void manual_yield(struct cluster *, struct cluster_link *, struct cluster_node *heir);
+void manual_master_step(struct cluster *);
+msec_t manual_master_deadline(const struct cluster *);
+/* Both sides. */
+bool manual_is_running(const struct cluster *);
+void manual_cancel(struct cluster *); /* also ends the pause, and the election if a failover was running */
+void manual_time_out(struct cluster *);
 
 void epoch_seen(struct cluster *, uint64_t current, struct cluster_node *sender, uint64_t config);
 void epoch_collision(struct cluster *, struct cluster_node *sender);

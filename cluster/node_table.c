@@ -111,8 +111,8 @@ void node_remove(struct cluster *c, struct cluster_node *n)
     moves_forget(&c->importing, n);
     forget_reports_by(c, n);
     election_masters_reset(c);
-    if (c->manual.replica == n)
-        manual_reset(c);
+    if (c->manual.as_master.heir == n)
+        manual_cancel(c);
     while (!list_empty(&n->replicas)) {
         struct cluster_node *r = LIST_ITEM(list_first(&n->replicas), struct cluster_node, in_master);
         leave_master(r);

@@ -308,9 +308,9 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         witnesses_take(c, l, sender, f);
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master && !c->ownership.live)
-        manual_told_offset(c, (int64_t)f->offset, f->lineage);
+        manual_master_paused(c, (int64_t)f->offset, f->lineage);
     if (!(f->mflags[0] & WIRE_PAUSED) && sender == c->me->master)
-        manual_told_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
+        manual_master_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
     if (l->to) {
         l->takes_short = f->flags & WIRE_TAKES_SHORT;
         take_proved(c, l, sender, f);
@@ -372,7 +372,7 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
         break;
     case WIRE_MFSTART:
         if (counts && sender->master == c->me)
-            manual_asked(c, l, sender);
+            manual_yield(c, l, sender);
         else if (counts && sender == c->me->master)
             manual_nominated(c, (int64_t)f->offset);
         break;

@@ -144,7 +144,6 @@ struct cluster *cluster_new(const struct cluster_config *config, uint64_t seed)
     memset(c->owner, 0xff, sizeof c->owner);
     c->debug_drop = -1;
     c->next_link = 1;
-    c->manual.master_offset = -1;
     c->me = node_add(c, NULL, CLUSTER_NODE_MYSELF | CLUSTER_NODE_MASTER);
     configure(c, config);
     c->todo_save = c->todo_durable = true;
@@ -213,7 +212,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
         node_connect(c, n);
     if (n->to && n->to->up && (n->ping_sent ? n->n_probes == 0 : ping_due(c, n)))
         send_ping(c, n, WIRE_PING);
-    if (c->manual.end && c->manual.replica == n)
+    if (c->manual.as_master.heir == n)
         send_report(c, n); /* with our offset, until it takes over */
     if (n->ping_sent && n->late_at != n->ping_sent && c->now - n->ping_sent >= patience(c, n) &&
         shares_late_answers(c, n) && !node_is(n, CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
@@ -441,7 +440,8 @@ static void finish(struct cluster *c)
         c->todo_state = false;
         state_update(c);
     }
-    manual_step(c);
+    manual_master_step(c);
+    manual_replica_step(c);
     data_watch_master(c);
     election_step(c);
     ownership_step(c);
@@ -503,7 +503,8 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
 
 msec_t cluster_deadline(const struct cluster *c)
 {
-    msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_deadline(c)));
+    msec_t manual_at = min_ms(manual_master_deadline(c), manual_replica_deadline(c));
+    msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_at));
     at = min_ms(at, ownership_deadline(c));
     return c->todo_save ? min_ms(at, max_ms(c->save_at, c->now + 1)) : at;
 }

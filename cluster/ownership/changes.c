@@ -30,7 +30,7 @@ bool ownership_reaches_floor(const struct cluster *c)
 /* CLUSTER FAILOVER FORCE ignores the floor. In strong mode, every full member has all imports. */
 bool ownership_bars_election(const struct cluster *c)
 {
-    return !c->repl.strong.on && !ownership_reaches_floor(c) && !(c->manual.can_start && c->manual.master_offset < 0);
+    return !c->repl.strong.on && !ownership_reaches_floor(c) && c->manual.as_replica.state != MANUAL_FORCED;
 }
 
 static void raise_floor(const struct cluster *c, struct map_position *floor, struct map_position to)

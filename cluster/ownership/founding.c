@@ -36,7 +36,7 @@ static bool is_idle(const struct cluster *c)
         if (c->nodes[i]->n_slots && c->nodes[i]->voted_at && c->now - c->nodes[i]->voted_at < election_timeout(c))
             return false;
     bool stands = c->election.state == ELECTION_ASKING || c->election.state == ELECTION_PROMOTING;
-    return !handoff_is_running(c) && !stands && !c->manual.end;
+    return !handoff_is_running(c) && !stands && !manual_is_running(c);
 }
 
 /* A voter takes a first map only if that was just founded for it, because it may have forgotten its votes.

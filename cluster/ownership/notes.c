@@ -108,7 +108,7 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
     if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG && n->n_probes)
         cluster_jobs_master_answered(c, n->probes[0].at);
     if (n == c->me->master && n->ownership.said.term && f->mflags[0] & WIRE_PAUSED)
-        manual_told_offset(c, (int64_t)f->offset, f->lineage);
+        manual_master_paused(c, (int64_t)f->offset, f->lineage);
     const struct ownership_map *m = c->ownership.map;
     const struct map_line *line = c->slots_assigned != m->assigned ? map_naming(m, n->name) : NULL;
     if (line && line->n_slots != n->n_slots && f->type == WIRE_PONG) /* It was unknown, or DELSLOTS has taken some. */

@@ -151,7 +151,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
                          struct cluster_actions *out)
 {
     const struct cluster_node *master = c->me->master;
-    bool had_map = c->ownership.live, manual = c->manual.can_start;
+    bool had_map = c->ownership.live, manual = manual_wants_election(c);
     bool was_asking = c->election.state == ELECTION_ASKING;
     bool had_votes = c->election.state == ELECTION_PROMOTING && c->election.epoch;
     bool was_proposing = c->ownership.round.request == NOTE_PROPOSE;
@@ -178,8 +178,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     if (proposes && !c->migrations.n_running) /* Jobs have their own ambushes. */
         world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
     if (proposes && c->election.state == ELECTION_STANDING)
-        k->stood[node] = !c->manual.can_start          ? PROMOTED_BY_FAILURE
-                         : c->manual.master_offset < 0 ? PROMOTED_BY_FORCE
+        k->stood[node] = !manual_wants_election(c)    ? PROMOTED_BY_FAILURE
+                         : !manual_relies_on_pause(c) ? PROMOTED_BY_FORCE
                                                        : PROMOTED_BY_FAILOVER;
     bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
     if (order)

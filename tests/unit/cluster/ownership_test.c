@@ -322,7 +322,7 @@ Test(ownership, the_pause_for_an_earlier_failover_does_not_change_a_forced_one)
     fail_over(3, CLUSTER_FAILOVER_FORCE);
     cworld_run_for(&w, 300);
     cr_assert(state_of(0)->paused_term);
-    cr_assert_lt(w.nodes[3].m->manual.master_offset, 0);
+    cr_assert_not(manual_relies_on_pause(w.nodes[3].m));
     done();
 }
 

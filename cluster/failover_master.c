@@ -1,0 +1,47 @@
+/* The master's side of CLUSTER FAILOVER. While it yields, it pauses writes and reports its offset to the heir. The
+ * state ends when this node becomes a replica or at the deadline. failover.c shows the whole exchange. */
+#include "cluster/machine.h"
+
+void manual_nominate(struct cluster *c, const struct cluster_node *replica)
+{
+    struct frame f = frame_begin(c, WIRE_MFSTART);
+    node_send(c, c->nodes[replica->index], frame_end(c, &f), WIRE_MFSTART);
+}
+
+static void start_yielding(struct cluster *c, struct cluster_node *heir)
+{
+    manual_cancel(c);
+    msec_t deadline = c->now + MANUAL_FAILOVER_MS;
+    c->manual.as_master = (struct manual_master){ .state = MANUAL_YIELDING, .deadline = deadline, .heir = heir };
+    c->manual.paused_until = deadline + MANUAL_FAILOVER_MS; /* The pause must not run out before the state does. */
+    trace(c, CLUSTER_TRACE_WARNING, "Manual failover requested by replica %.40s.", heir->name);
+}
+
+/* A repeated request is answered again, but does not extend the pause. */
+void manual_yield(struct cluster *c, struct cluster_link *l, struct cluster_node *heir)
+{
+    if (c->manual.as_master.heir != heir)
+        start_yielding(c, heir);
+    struct frame f = frame_begin(c, WIRE_PING);
+    if (c->ownership.live) {
+        add_extensions(c, &f, NULL, NULL);
+        ownership_extend(c, &f, heir);
+    }
+    link_send(c, l, frame_end(c, &f), WIRE_PING);
+}
+
+bool cluster_hands_over(const struct cluster *c)
+{
+    return c->manual.as_master.state == MANUAL_YIELDING;
+}
+
+msec_t manual_master_deadline(const struct cluster *c)
+{
+    return cluster_hands_over(c) ? c->manual.as_master.deadline : INT64_MAX;
+}
+
+void manual_master_step(struct cluster *c)
+{
+    if (c->now >= manual_master_deadline(c))
+        manual_time_out(c);
+}
