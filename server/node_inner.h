@@ -22,6 +22,7 @@ struct node_state {
     usec_t next_cron;  /* monotonic us; see turn_schedule_cron */
     usec_t cron_target, cron_period; /* when `hz` alone would run it next, and how often */
     uint64_t cron_runs;
+    uint64_t cron_ns_per_client; /* the estimated time of one visit, for dynamic-hz */
     bool cron_paused;  /* DEBUG PAUSE-CRON */
     bool cron_ran;     /* in this turn */
     struct turns turns;

@@ -7,6 +7,7 @@
 #include "common/memory/mapping.h"
 #include "server/base/latency.h"
 #include "server/base/options.h"
+#include "server/base/pacing.h"
 #include "server/base/stats.h"
 #include "server/clients/clients.h"
 #include "server/disk/loading.h"
@@ -52,13 +53,30 @@ static void note_peak_memory(struct node *n)
     n->stats->peak_memory_at = io_now_wall(n->io) / 1000;
 }
 
+static int cron_hz(struct node *n)
+{
+    const struct node_state *s = state_of(n);
+    if (!n->options->process.dynamic_hz)
+        return n->options->process.hz;
+    return pacing_cron_hz(n->options->process.hz, clients_count(n->clients), s->cron_ns_per_client);
+}
+
+/* The estimate falls at once but rises slowly, so that one preempted run does not change the cron's period. */
+static void visit_clients(struct node *n, usec_t now, int hz)
+{
+    struct node_state *s = state_of(n);
+    size_t share = clients_cron_share(clients_count(n->clients), hz);
+    usec_t begin = clock_monotonic_us();
+    clients_cron(n->clients, now / 1000, hz);
+    uint64_t measured = share ? (uint64_t)(clock_monotonic_us() - begin) * 1000 / share : 0;
+    uint64_t ceiling = s->cron_ns_per_client + (s->cron_ns_per_client / 4) + 10;
+    s->cron_ns_per_client = measured < ceiling ? measured : ceiling;
+}
+
 void turn_cron(struct node *n, usec_t now, usec_t budget_us)
 {
     struct node_state *s = state_of(n);
-    int hz = n->options->process.hz;
-    if (n->options->process.dynamic_hz) /* more clients, more ticks: each tick looks at a share of them */
-        while (clients_count(n->clients) / (uint64_t)hz > 200 && hz < 500)
-            hz *= 2;
+    int hz = cron_hz(n);
     s->cron_period = 1000000 / hz;
     s->cron_target = now + s->cron_period;
     if (n->options->process.watchdog_period)
@@ -76,7 +94,7 @@ void turn_cron(struct node *n, usec_t now, usec_t budget_us)
         io_reap_orphans();
     }
     note_peak_memory(n);
-    clients_cron(n->clients, now / 1000, hz);
+    visit_clients(n, now, hz);
     ks_housekeep(n->ks, clock_monotonic_us, budget_us);
     mapping_expire_spares(now);
     phases_cron(n, now);

@@ -2,6 +2,7 @@
  * and syncs the file that grows. */
 #pragma once
 
+#include "server/base/pacing.h"
 #include "server/disk/aof.h"
 #include "server/disk/aof_files.h"
 #include "server/disk/aof_position.h"
@@ -41,8 +42,7 @@ struct aof {
         bool last_ok;
         bool early; /* changes since are in the early incr */
         uint64_t started, failures; /* failures: in a row */
-        int rest_minutes;           /* after the last of too many failures */
-        usec_t rests_until;
+        struct backoff backoff;     /* after too many of them */
         bool complete; /* The snapshot has ended with `result`, but a checkpoint needs the old files. */
         struct snapshot_result result;
         uint64_t settles; /* size of the file that is synced beside, before a rewrite that can wait; 0: none */
@@ -50,8 +50,7 @@ struct aof {
     struct rdb_replication base_history; /* of the base that is requested */
     struct { /* from a sync that failed: see "a spoilt file" */
         bool needed;
-        int pause_s; /* after the last failure */
-        usec_t next;
+        struct backoff backoff;
     } recovery;
     struct {
         struct supervised_node *shared; /* NULL unless this is a node of `ouro-slots serve` */

@@ -15,12 +15,9 @@ enum { FAILURES_BEFORE_REST = 3 }; /* consecutive failed rewrites before backing
 /* Backs off, so that a full disk or lack of memory does not cause constant retries. */
 static void rest(struct aof *a)
 {
-    enum { HOUR = 60 };
-    int minutes = a->rewrite.rest_minutes ? a->rewrite.rest_minutes * 2 : 1;
-    a->rewrite.rest_minutes = minutes < HOUR ? minutes : HOUR;
-    a->rewrite.rests_until = clock_monotonic_us() + a->rewrite.rest_minutes * (usec_t)60000000;
+    int minutes = backoff_wait(&a->rewrite.backoff, 60 * (usec_t)1000000, clock_monotonic_us());
     log_warning("Background AOF rewrite has repeatedly failed and triggered the limit, will retry in %d minutes",
-                a->rewrite.rest_minutes);
+                minutes);
 }
 
 /* If the first base file failed, schedules a retry and stops appending, because an incremental file is useless
@@ -73,7 +70,7 @@ void aof_finish_rewrite(struct aof *a)
     log_notice("Background AOF rewrite terminated with success");
     a->rewrite.last_ok = true;
     a->rewrite.failures = 0;
-    a->rewrite.rest_minutes = 0;
+    a->rewrite.backoff = (struct backoff){ 0 };
     if (a->rewrite.early) {
         a->state = AOF_ON;
         aof_position_forget(a);
@@ -218,8 +215,8 @@ static bool may_rewrite(const struct aof *a)
 {
     usec_t now = clock_monotonic_us();
     if (a->recovery.needed)
-        return now >= a->recovery.next;
-    return a->rewrite.failures < FAILURES_BEFORE_REST || now >= a->rewrite.rests_until;
+        return now >= a->recovery.backoff.retry_at;
+    return a->rewrite.failures < FAILURES_BEFORE_REST || now >= a->rewrite.backoff.retry_at;
 }
 
 void aof_cron(struct aof *a)

@@ -118,19 +118,14 @@ void aof_spoil(struct aof *a, int r)
     aof_note_error(a, r, "syncing");
     log_warning("The append-only file on disk may be incomplete. Writes are rejected until it has been rewritten.");
     a->recovery.needed = true;
-    a->recovery.pause_s = 0;
-    a->recovery.next = 0;
+    a->recovery.backoff = (struct backoff){ 0 };
     a->sync.size = 0;
 }
 
 void aof_recovery_failed(struct aof *a)
 {
-    enum { LONGEST_S = 60 };
-    int pause = a->recovery.pause_s ? a->recovery.pause_s * 2 : 1;
-    a->recovery.pause_s = pause < LONGEST_S ? pause : LONGEST_S;
-    a->recovery.next = clock_monotonic_us() + a->recovery.pause_s * (usec_t)1000000;
-    log_warning("Writes are still rejected. Retrying the rewrite of the append-only file in %d seconds.",
-                a->recovery.pause_s);
+    int seconds = backoff_wait(&a->recovery.backoff, 1000000, clock_monotonic_us());
+    log_warning("Writes are still rejected. Retrying the rewrite of the append-only file in %d seconds.", seconds);
 }
 
 /* The new files are complete, unless the new incr was spoilt as well. */

@@ -14,13 +14,13 @@
 #include "common/log.h"
 #include "server/base/oom_score.h"
 #include "server/base/options.h"
+#include "server/base/pacing.h"
 #include "server/base/parts.h"
 #include "server/base/title.h"
 #include "server/loop/process.h"
 #include "server/snapshot/slot_copy.h"
 
-#define COW_EVERY_US 1000000
-#define COW_SHARE    100 /* measuring takes at most one part in so many */
+#define FIRST_STRIDE_BYTES (1 << 20)
 
 /* The page: the child writes, the parent reads. */
 struct board {
@@ -48,8 +48,8 @@ struct work {
     struct io_child *child;
     struct io_file *file;
     uint64_t pushed; /* bytes */
-    usec_t cow_next, cow_cost;
-    uint64_t keys;
+    uint64_t stride_start, stride; /* The child reports its memory again after `stride` more bytes of output. */
+    size_t memory;                 /* in use at the fork */
     int delay_left;
 };
 
@@ -94,18 +94,18 @@ static int to_stream(void *ctx, struct bytes b)
     return 0;
 }
 
-/* Measured about once a second, less often where there is so much memory that it takes long. */
-static void measure_cow(struct work *w)
+static void report_cow(struct board *b)
 {
-    usec_t begin = clock_monotonic_us();
-    size_t cow = process_private_dirty();
-    w->cow_cost = clock_monotonic_us() - begin;
-    usec_t wait = w->cow_cost * COW_SHARE;
-    w->cow_next = begin + (wait > COW_EVERY_US ? wait : COW_EVERY_US);
-    w->board->cow = cow;
-    w->board->cow_at = begin;
-    if (cow > w->board->cow_peak)
-        w->board->cow_peak = cow;
+    b->cow = process_private_dirty();
+    b->cow_at = clock_monotonic_us();
+    b->cow_peak = b->cow > b->cow_peak ? b->cow : b->cow_peak;
+}
+
+static void end_stride(struct work *w, uint64_t bytes)
+{
+    w->stride = pacing_cow_stride(bytes - w->stride_start, clock_monotonic_us() - w->board->cow_at, w->memory);
+    w->stride_start = bytes;
+    report_cow(w->board);
 }
 
 static void delay(struct work *w)
@@ -123,15 +123,12 @@ static void delay(struct work *w)
 
 static int saved_key(void *ctx, uint64_t bytes)
 {
-    enum { KEYS = 1024 }; /* between two looks at the clock */
-    (void)bytes;
     struct work *w = ctx;
-    w->board->keys = ++w->keys;
+    w->board->keys++;
     if (w->req->key_delay_us)
         delay(w);
-    bool look = w->keys % KEYS == 0 || w->req->key_delay_us;
-    if (w->child && look && clock_monotonic_us() >= w->cow_next)
-        measure_cow(w);
+    if (w->child && bytes - w->stride_start >= w->stride)
+        end_stride(w, bytes);
     return 0;
 }
 
@@ -231,13 +228,14 @@ static int run_child(void *ctx, struct io_child *self)
     const struct fork *f = ctx;
     struct options *o = node_options(f->node);
     enum snapshot_purpose purpose = f->req->purpose;
-    struct work w = { .req = f->req, .board = io_child_page(self), .child = self };
+    struct work w = { .req = f->req, .board = io_child_page(self), .child = self, .memory = mem_used() };
+    w.stride = f->req->key_delay_us ? 1 : FIRST_STRIDE_BYTES;
     title_set_child(o, names[purpose].title);
     (void)oom_score_set(&o->process, OOM_CHILD, NULL);
     (void)process_pin(purpose == SNAPSHOT_AOF ? o->process.aof_rewrite_cpulist : o->process.bgsave_cpulist);
-    measure_cow(&w);
+    report_cow(w.board);
     int r = take(&w, node_keyspace(f->node), io_child_pid(self));
-    measure_cow(&w);
+    report_cow(w.board);
     log_notice("Fork CoW for %s: current %zu MB, peak %zu MB, average %zu MB", names[purpose].in_log,
                w.board->cow >> 20, w.board->cow_peak >> 20, (w.board->cow + w.board->cow_peak) >> 21);
     w.board->whole = r == 0;
