@@ -33,15 +33,19 @@ usec_t turn_background_share(struct node *n, usec_t now)
 static void sample_rates(struct node *n, msec_t now)
 {
     const struct io_stats *io = io_stats(n->io);
-    stats_sample(n->stats, RATE_COMMANDS, n->stats->commands, now);
-    stats_sample(n->stats, RATE_BYTES_IN, io->bytes_in, now);
-    stats_sample(n->stats, RATE_BYTES_OUT, io->bytes_out, now);
-    stats_sample(n->stats, RATE_TURNS, n->stats->turns, now);
-    stats_sample(n->stats, RATE_TURN_US, n->stats->turn_us_sum, now);
     struct repl_view v;
     repl_view(replication_machine(n->replication), now, &v);
-    stats_sample(n->stats, RATE_REPL_IN, v.input_bytes, now);
-    stats_sample(n->stats, RATE_REPL_OUT, v.output_bytes, now);
+    const struct recent_reading reading = {
+        .at = now,
+        .value = { [RATE_COMMANDS] = n->stats->commands,
+                   [RATE_BYTES_IN] = io->bytes_in,
+                   [RATE_BYTES_OUT] = io->bytes_out,
+                   [RATE_TURNS] = n->stats->turns,
+                   [RATE_TURN_US] = n->stats->turn_us_sum,
+                   [RATE_REPL_IN] = v.input_bytes,
+                   [RATE_REPL_OUT] = v.output_bytes },
+    };
+    recent_record(&n->stats->rates, &reading);
 }
 
 static void note_peak_memory(struct node *n)

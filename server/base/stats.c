@@ -4,7 +4,7 @@
 #include "common/memory/alloc.h"
 #include "server/base/command.h"
 
-enum { SAMPLES = 16, CODES_MAX = 128, CODE_BYTES = 64 };
+enum { CODES_MAX = 128, CODE_BYTES = 64 };
 
 struct error_codes {
     int n;
@@ -89,25 +89,4 @@ void stats_each_error(const struct stats *s, void (*visit)(void *ctx, struct byt
     const struct error_codes *codes = s->error_codes;
     for (int i = 0; i < codes->n; i++)
         visit(ctx, bytes_of_str(codes->list[i].code), codes->list[i].count);
-}
-
-void stats_sample(struct stats *s, enum stats_rate which, uint64_t value, msec_t now)
-{
-    msec_t elapsed = now - s->rate[which].last_at;
-    if (s->rate[which].last_at && elapsed > 0) {
-        uint64_t last = s->rate[which].last_value;
-        uint64_t delta = value > last ? value - last : 0; /* a reset takes counters back */
-        s->rate[which].samples[s->rate[which].next] = delta * 1000 / (uint64_t)elapsed;
-        s->rate[which].next = (s->rate[which].next + 1) % SAMPLES;
-    }
-    s->rate[which].last_at = now;
-    s->rate[which].last_value = value;
-}
-
-uint64_t stats_per_second(const struct stats *s, enum stats_rate which)
-{
-    uint64_t sum = 0;
-    for (int i = 0; i < SAMPLES; i++)
-        sum += s->rate[which].samples[i];
-    return sum / SAMPLES;
 }

@@ -3,6 +3,7 @@
 
 #include "common/bytes.h"
 #include "common/clock.h"
+#include "server/base/recent.h"
 
 #define TURN_STEPS 7
 extern const uint64_t turn_steps_us[TURN_STEPS]; /* ouro_turn_duration_seconds */
@@ -31,13 +32,6 @@ struct stats {
     struct {
         uint64_t full, partial_ok, partial_err, input, output;
     } base_repl; /* those of replication */
-    /* 16 samples, about 100 ms apart, for instantaneous_ops_per_sec and _kbps */
-    struct {
-        uint64_t last_value;
-        uint64_t samples[16];
-        msec_t last_at;
-        int next;
-    } rate[7]; /* enum stats_rate */
     uint64_t turn_us_sum, turn_us_max, turn_commands_sum, turn_commands_max; /* eventloop_* */
     uint64_t turns, cron_us_sum, aof_us_sum;
     uint64_t longer_turns[TURN_STEPS]; /* than turn_steps_us[i], and not than the next */
@@ -48,9 +42,9 @@ struct stats {
         uint64_t turn, cron, fork, aof_write, aof_fsync; /* aof_fsync: with appendfsync always */
     } worst;
     struct stats_backup backup;
+    struct recent_rates rates;
     void *error_codes;          /* counts by first word: stats.c */
 };
-enum stats_rate { RATE_COMMANDS, RATE_BYTES_IN, RATE_BYTES_OUT, RATE_TURNS, RATE_REPL_IN, RATE_REPL_OUT, RATE_TURN_US };
 
 struct command_entry;
 struct stats *stats_new(void);
@@ -66,6 +60,4 @@ static inline void stats_at_most(uint64_t *worst, usec_t took)
 int64_t stats_backup_age(const struct stats *, msec_t started, msec_t now);
 void stats_reset(struct stats *);                        /* CONFIG RESETSTAT's part */
 void stats_error(struct stats *, struct bytes text);     /* counts the error by its first word (at most 128 kinds) */
-void stats_sample(struct stats *, enum stats_rate, uint64_t value_now, msec_t now); /* about every 100 ms */
-uint64_t stats_per_second(const struct stats *, enum stats_rate);
 void stats_each_error(const struct stats *, void (*visit)(void *ctx, struct bytes code, uint64_t count), void *ctx);

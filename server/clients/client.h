@@ -16,6 +16,7 @@
 #include "server/base/command.h"
 #include "server/io.h"
 #include "server/base/kept.h"
+#include "server/base/recent.h"
 #include "server/clients/client_kind.h"
 #include "server/keyspace/keyspace.h"
 
@@ -119,17 +120,13 @@ struct client {
 };
 
 /* ---- the set of all clients ---- */
-#define CLIENTS_RECENT 8 /* seconds */
 struct clients_stats {
     uint64_t total, rejected, evicted, output_limit_closed, query_limit_closed;
     usec_t tls_told_until; /* monotonic: the log has a line about TLS clients on the plain port */
     size_t memory_normal, memory_replicas; /* bytes */
     size_t memory_closing; /* of closed clients, until they are freed, which waits for a pending receive */
     size_t memory_kept;    /* memory_normal when nobody else could be evicted; 0: it was below the limit */
-    struct {
-        msec_t second;
-        size_t in, out;
-    } recent[CLIENTS_RECENT]; /* largest buffers of a client, by second: client_recent_max_* */
+    struct recent_peak input_peak, output_peak; /* the largest buffers of any client, in bytes */
 };
 uint64_t clients_count(const struct clients *);   /* connected, replicas not counted */
 uint64_t clients_connections(const struct clients *); /* with replicas and our master: what maxclients is about */
@@ -147,8 +144,6 @@ static inline size_t clients_cron_share(size_t clients, int hz) /* clients that 
     n = n < AT_LEAST ? AT_LEAST : n;
     return n < clients ? n : clients;
 }
-/* The largest input and output buffer of a client in the last CLIENTS_RECENT seconds, bytes; `now`: monotonic ms. */
-void clients_recent_max(const struct clients_stats *, msec_t now, size_t *ret_in, size_t *ret_out);
 /* rbp of CLIENT LIST is the peak of about the last `ms`; INT64_MAX: for ever. */
 #define CLIENTS_PEAK_PERIOD 5000
 void clients_set_peak_period(struct clients *, msec_t ms);
@@ -243,7 +238,7 @@ size_t client_reply_max(const struct client *);
 void client_close_oversized(struct client *, size_t bytes); /* for a reply that is too large to be queued */
 void client_count_memory(struct client *);       /* brings clients_stats' memory up to date for this client */
 void client_uncount_memory(struct client *);     /* removes this client from those sums */
-void client_note_buffers(struct client *, msec_t now); /* for clients_recent_max */
+void client_note_buffers(struct client *, msec_t now); /* offers their sizes to the peaks in clients_stats */
 void client_memory_changed(struct client *);     /* the same, if maxmemory-clients needs it at once */
 /* RESP2 with channels or patterns: only those may be changed, and PING answers like a message. */
 bool client_in_subscriber_mode(const struct client *);

@@ -127,27 +127,8 @@ void client_count_memory(struct client *c)
 void client_note_buffers(struct client *c, msec_t now)
 {
     struct clients_stats *stats = clients_stats(node_clients(c->node));
-    msec_t second = now / 1000;
-    __typeof__(stats->recent[0]) *r = &stats->recent[second % CLIENTS_RECENT];
-    if (r->second != second) {
-        r->second = second;
-        r->in = r->out = 0;
-    }
-    size_t in = query_memory(c), out = c->conn ? conn_output(c->conn).memory : 0;
-    r->in = in > r->in ? in : r->in;
-    r->out = out > r->out ? out : r->out;
-}
-
-void clients_recent_max(const struct clients_stats *stats, msec_t now, size_t *ret_in, size_t *ret_out)
-{
-    *ret_in = *ret_out = 0;
-    for (int i = 0; i < CLIENTS_RECENT; i++) {
-        __typeof__(stats->recent[0]) *r = &stats->recent[i];
-        if (r->second <= now / 1000 - CLIENTS_RECENT)
-            continue;
-        *ret_in = r->in > *ret_in ? r->in : *ret_in;
-        *ret_out = r->out > *ret_out ? r->out : *ret_out;
-    }
+    recent_peak_offer(&stats->input_peak, query_memory(c), now);
+    recent_peak_offer(&stats->output_peak, c->conn ? conn_output(c->conn).memory : 0, now);
 }
 
 void client_memory_changed(struct client *c)

@@ -96,8 +96,9 @@ void info_server(struct node *n, struct stat_out *out)
 void info_clients(struct node *n, struct stat_out *out)
 {
     struct clients *all = node_clients(n);
-    size_t in_max, out_max;
-    clients_recent_max(clients_stats(all), io_now_monotonic(node_io(n)) / 1000, &in_max, &out_max);
+    msec_t now = io_now_monotonic(node_io(n)) / 1000;
+    size_t in_max = recent_peak_get(&clients_stats(all)->input_peak, now);
+    size_t out_max = recent_peak_get(&clients_stats(all)->output_peak, now);
     GAUGE("connected_clients", NUM, SUM, "redis_*", "Client connections, replicas excluded", gateway_count_clients(n));
     GAUGE("cluster_connections", NUM, ZERO, "redis_*", "Cluster bus connections",
           node_cluster(n) ? cluster_driver_figures(node_cluster(n)).connections : 0);

@@ -73,7 +73,7 @@ static uint64_t all_commands_us(void)
 
 static void info_turns(const struct stats *s, struct stat_out *out)
 {
-    uint64_t turns = stats_per_second(s, RATE_TURNS);
+    uint64_t turns = recent_per_second(&s->rates, RATE_TURNS);
     COUNTER("eventloop_cycles", NUM, SUM, "redis_*_total", "Event loop iterations", s->turns);
     COUNTER("eventloop_duration_sum", USEC, SUM, "redis_*_usec_total", "Microseconds spent in the event loop",
             s->turn_us_sum);
@@ -82,7 +82,7 @@ static void info_turns(const struct stats *s, struct stat_out *out)
     GAUGE("instantaneous_eventloop_cycles_per_sec", NUM, SUM, "redis_*", "Recent event loop iterations per second",
           turns);
     GAUGE("instantaneous_eventloop_duration_usec", USEC, MAX, "redis_*", "Recent duration of an event loop iteration",
-          turns ? stats_per_second(s, RATE_TURN_US) / turns : 0);
+          turns ? recent_per_second(&s->rates, RATE_TURN_US) / turns : 0);
 }
 
 void info_stats(struct node *n, struct stat_out *out)
@@ -93,7 +93,8 @@ void info_stats(struct node *n, struct stat_out *out)
     COUNTER("total_connections_received", NUM, SUM, "redis_connections_received_total", "Connections accepted",
             cs->total);
     COUNTER("total_commands_processed", NUM, SUM, "redis_commands_processed_total", "Commands processed", s->commands);
-    FIELD("instantaneous_ops_per_sec", NUM, SUM, "Recent commands per second", stats_per_second(s, RATE_COMMANDS));
+    FIELD("instantaneous_ops_per_sec", NUM, SUM, "Recent commands per second",
+          recent_per_second(&s->rates, RATE_COMMANDS));
     COUNTER("total_net_input_bytes", BYTES, SUM, "redis_net_input_bytes_total", "Bytes received",
             io->bytes_in - s->base_bytes_in);
     COUNTER("total_net_output_bytes", BYTES, SUM, "redis_net_output_bytes_total", "Bytes sent",
@@ -110,13 +111,13 @@ void info_stats(struct node *n, struct stat_out *out)
     FIELD("total_net_cluster_slot_export_bytes", BYTES, SUM, "Bytes sent by atomic slot migrations",
           slot_jobs_figures(n).exported);
     FIELD("instantaneous_input_kbps", NUM, SUM, "Recent input in KiB/s",
-          (double)stats_per_second(s, RATE_BYTES_IN) / 1024);
+          (double)recent_per_second(&s->rates, RATE_BYTES_IN) / 1024);
     FIELD("instantaneous_output_kbps", NUM, SUM, "Recent output in KiB/s",
-          (double)stats_per_second(s, RATE_BYTES_OUT) / 1024);
+          (double)recent_per_second(&s->rates, RATE_BYTES_OUT) / 1024);
     FIELD("instantaneous_input_repl_kbps", NUM, SUM, "Replication input",
-          (double)stats_per_second(s, RATE_REPL_IN) / 1024);
+          (double)recent_per_second(&s->rates, RATE_REPL_IN) / 1024);
     FIELD("instantaneous_output_repl_kbps", NUM, SUM, "Replication output",
-          (double)stats_per_second(s, RATE_REPL_OUT) / 1024);
+          (double)recent_per_second(&s->rates, RATE_REPL_OUT) / 1024);
     COUNTER("rejected_connections", NUM, SUM, "redis_*_total", "Connections rejected because of maxclients",
             cs->rejected);
     GAUGE("sync_full", NUM, SUM, "redis_replica_resyncs_full", "Full resyncs served", v.sync_full - s->base_repl.full);

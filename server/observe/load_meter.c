@@ -68,7 +68,7 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
         .busy = (double)(cpu - m->cpu) / (double)(now - m->at),
         .memory = mem_used(),
         .maxmemory = node_options(n)->keyspace.maxmemory,
-        .commands = in_32_bits(stats_per_second(node_stats(n), RATE_COMMANDS)),
+        .commands = in_32_bits(recent_per_second(&node_stats(n)->rates, RATE_COMMANDS)),
         .clients = in_32_bits(clients_count(node_clients(n))),
         .replica_lag_ms = oldest_replica(replication_machine(node_replication(n)), now / 1000),
         .http_port = (uint16_t)node_options(n)->net.http_port,

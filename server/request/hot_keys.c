@@ -127,7 +127,7 @@ int64_t hot_keys_sample(struct hot_keys *h, const struct client *client, const s
         count_request(h, client, cmd, argc, argv);
     uint64_t mean = DISTANCE;
     if (now < h->watched_until)
-        mean = stats_per_second(node_stats(h->node), RATE_COMMANDS) / WATCHED_SAMPLES_PER_SECOND + 2;
+        mean = recent_per_second(&node_stats(h->node)->rates, RATE_COMMANDS) / WATCHED_SAMPLES_PER_SECOND + 2;
     h->weight = mean;
     return 1 + (int64_t)prng_below(&h->random, 2 * mean - 1); /* A fixed distance would miss periodic requests. */
 }

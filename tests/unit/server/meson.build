@@ -24,6 +24,7 @@ server_tests = [
   ['base/latency', [], server_dep],
   ['memory/footprint', [], [server_dep, thread_dep]],
   ['base/pacing', [], server_dep],
+  ['base/recent', [], server_dep],
   ['base/relation', [], server_dep],
   ['script/engine', [], script_dep],
   ['script/standard_libs', [], script_dep],

@@ -74,30 +74,6 @@ Test(stats, a_code_that_is_too_long_or_empty_has_no_line)
     cr_expect_eq(strlen(errors()), 63 + 3);
 }
 
-Test(stats, a_rate_is_the_mean_of_sixteen_samples)
-{
-    msec_t now = 1000;
-    uint64_t value = 0;
-    stats_sample(s, RATE_COMMANDS, value, now);
-    cr_expect_eq(stats_per_second(s, RATE_COMMANDS), 0, "one sample is no rate");
-    for (int i = 0; i < 16; i++)
-        stats_sample(s, RATE_COMMANDS, value += 50, now += 100);
-    cr_expect_eq(stats_per_second(s, RATE_COMMANDS), 500);
-    for (int i = 0; i < 8; i++)
-        stats_sample(s, RATE_COMMANDS, value, now += 100);
-    cr_expect_eq(stats_per_second(s, RATE_COMMANDS), 250);
-    cr_expect_eq(stats_per_second(s, RATE_BYTES_IN), 0);
-}
-
-Test(stats, a_counter_that_went_back_or_a_clock_that_stands_gives_no_nonsense)
-{
-    stats_sample(s, RATE_TURNS, 1000, 1000);
-    stats_sample(s, RATE_TURNS, 0, 1100);
-    cr_expect_eq(stats_per_second(s, RATE_TURNS), 0);
-    stats_sample(s, RATE_TURNS, 500, 1100);
-    cr_expect_eq(stats_per_second(s, RATE_TURNS), 0);
-}
-
 Test(stats, a_reset_keeps_what_belongs_to_the_start)
 {
     s->startup_memory = 77;
