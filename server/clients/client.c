@@ -56,7 +56,7 @@ static struct writer *buffer_writer(struct client *c)
     return &c->pushes->w;
 }
 
-static const unsigned mute = CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_CLOSE_ASAP;
+static const unsigned mute = CLIENT_MUTED | CLIENT_CLOSE_ASAP;
 
 /* A reply would corrupt the replication stream; see clients_disconnect_stray. */
 struct writer *client_replica_writer(struct client *c)
@@ -285,6 +285,16 @@ void client_count_waited(struct client *c, const struct command_entry *cmd, cons
                      io_now_wall(node_io(c->node)) / 1000);
 }
 
+void client_set_reply_mode(struct client *c, enum client_reply_mode mode)
+{
+    if (mode != CLIENT_REPLIES_SKIP)
+        c->flags = mode == CLIENT_REPLIES_OFF ? c->flags | CLIENT_MUTED : c->flags & ~(unsigned)CLIENT_MUTED;
+    else if (c->reply_mode == CLIENT_REPLIES_OFF)
+        return;
+    c->reply_mode = mode;
+    c->replies_from = (c->commands + 2) % 8;
+}
+
 void client_end_of_request(struct client *c)
 {
     if ((c->flags & CLIENT_FORWARDING) && client_is_session(c)) {
@@ -292,9 +302,11 @@ void client_end_of_request(struct client *c)
             c->kind->transport->request_ended(c);
         return;
     }
-    if ((c->flags & (CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT)) && !(c->flags & CLIENT_BLOCKED)) {
-        unsigned skip = c->flags & CLIENT_REPLY_SKIP_NEXT ? CLIENT_REPLY_SKIP : 0;
-        c->flags = (c->flags & ~(unsigned)(CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT)) | skip;
+    if (c->reply_mode == CLIENT_REPLIES_SKIP && !(c->flags & CLIENT_BLOCKED)) {
+        if ((c->commands + 2) % 8 == c->replies_from) /* The next request is the last one without a reply. */
+            c->flags |= CLIENT_MUTED;
+        else
+            client_set_reply_mode(c, CLIENT_REPLIES_ON);
     }
     if (c->pushes && !awaits_forwarded_reply(c))
         client_flush_pushes(c);

@@ -32,16 +32,12 @@ struct call;
 
 enum client_flags {
     CLIENT_MULTI = 1 << 0,
-    CLIENT_DIRTY_CAS = 1 << 1,   /* a watched key changed */
-    CLIENT_DIRTY_EXEC = 1 << 2,  /* an error while queueing */
     CLIENT_BLOCKED = 1 << 3,     /* its command is suspended (wait.h) */
     CLIENT_CLOSE_ASAP = 1 << 4,  /* conn_close was asked; runs nothing more */
     CLIENT_CLOSE_AFTER = 1 << 5, /* closes after its output; runs nothing more */
     CLIENT_UNIX = 1 << 6,
     CLIENT_MONITOR = 1 << 7,
-    CLIENT_REPLY_OFF = 1 << 8,
-    CLIENT_REPLY_SKIP = 1 << 9,  /* this reply is dropped */
-    CLIENT_REPLY_SKIP_NEXT = 1 << 10,
+    CLIENT_MUTED = 1 << 8,       /* The reply to the current request is dropped; see `reply_mode`. */
     CLIENT_READONLY = 1 << 11,
     CLIENT_ASKING = 1 << 12,
     CLIENT_NO_EVICT = 1 << 13,
@@ -108,6 +104,8 @@ struct client {
     bool oversized : 1;        /* It was closed for the size of its buffers. */
     bool overran : 1;          /* It has exceeded its time budget before. */
     uint8_t surveyed_at : 3;   /* `commands` at its last CLUSTER NODES, if that was one of its first; otherwise 0 */
+    uint8_t reply_mode : 2;    /* enum client_reply_mode */
+    uint8_t replies_from : 3;  /* in SKIP mode: `commands`, modulo 8, of the next request that gets a reply */
     size_t query_used;         /* bytes of `query` that are parsed; they stay at least while it is pinned */
     struct list_node later;
     size_t stash_memory;       /* bytes */
@@ -215,14 +213,21 @@ void client_reset(struct client *);             /* RESET: back to the state of a
 bool client_is_closing(const struct client *);
 /* Keeps a request of the queue for when the client is released, before those that were not gathered yet. */
 void client_stash(struct client *, struct kept *take);
-void client_end_of_request(struct client *); /* SKIP flags, deferred close, output limit */
+/* CLIENT REPLY. OFF and ON apply at once, and SKIP applies to the next request. */
+enum client_reply_mode { CLIENT_REPLIES_ON, CLIENT_REPLIES_OFF, CLIENT_REPLIES_SKIP };
+void client_set_reply_mode(struct client *, enum client_reply_mode);
+static inline bool client_skips_one_reply(const struct client *c)
+{
+    return (c->flags & CLIENT_MUTED) && c->reply_mode == CLIENT_REPLIES_SKIP;
+}
+void client_end_of_request(struct client *); /* CLIENT REPLY SKIP, deferred close, output limit */
 /* The same, when there is something to do; the output's limit is looked at after the last request of a pipeline, and
  * now and then in between. */
 static inline void client_request_ended(struct client *c)
 {
     enum { OUTPUT_CHECK_EVERY = 16 };
-    const unsigned busy = CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT | CLIENT_CLOSE_AFTER | CLIENT_FORWARDING;
-    if ((c->flags & busy) || c->pushes || c->tracking || c->gathered == 0 || c->commands % OUTPUT_CHECK_EVERY == 0)
+    if ((c->flags & (CLIENT_CLOSE_AFTER | CLIENT_FORWARDING)) || c->reply_mode || c->pushes || c->tracking ||
+        c->gathered == 0 || c->commands % OUTPUT_CHECK_EVERY == 0)
         client_end_of_request(c);
 }
 /* Its command, which waited, ends without being run again: counts in statistics. `request`: for SLOWLOG, or NULL. */

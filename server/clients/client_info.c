@@ -146,7 +146,7 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
     } letters[] = {
         { CLIENT_PUBSUB, 'P' },      { CLIENT_MULTI, 'x' },       { CLIENT_BLOCKED, 'b' },
         { CLIENT_TRACKING, 't' },    { CLIENT_TRACKING_BROKEN, 'R' },
-        { 0, 'B' },                  { CLIENT_DIRTY_CAS, 'd' },  { CLIENT_CLOSE_AFTER, 'c' },
+        { 0, 'B' },                  { 0, 'd' },                 { CLIENT_CLOSE_AFTER, 'c' },
         { CLIENT_CLOSE_ASAP, 'A' },  { CLIENT_UNIX, 'U' },       { CLIENT_READONLY, 'r' },
         { CLIENT_NO_EVICT, 'e' },    { CLIENT_NO_TOUCH, 'T' },
     };
@@ -160,6 +160,8 @@ void client_flag_letters(const struct client *c, char ret_letters[static CLIENT_
         bool on = c->flags & letters[i].flag;
         if (letters[i].letter == 'B')
             on = c->tracking && c->tracking->o.bcast;
+        if (letters[i].letter == 'd')
+            on = watch_has_fired(c);
         if (letters[i].letter == 'b')
             on = (on && !client_is_gateway(c)) || (c->wait && c->wait->kind->counted);
         if (on)

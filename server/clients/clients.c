@@ -356,10 +356,10 @@ void client_reset(struct client *c)
 {
     const struct clients_hooks *hooks = &node_clients(c->node)->hooks;
     hooks->leaves(hooks->ctx, c, false);
-    c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC | CLIENT_MONITOR | CLIENT_REPLY_OFF |
-                            CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT | CLIENT_READONLY | CLIENT_ASKING |
-                            CLIENT_NO_EVICT | CLIENT_NO_TOUCH | CLIENT_TRACKING | CLIENT_AUTHENTICATED |
-                            CLIENT_PUBSUB | CLIENT_TRACKING_BROKEN | CLIENT_DEBUGS | CLIENT_DEBUGS_SYNC);
+    client_set_reply_mode(c, CLIENT_REPLIES_ON);
+    c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_MONITOR | CLIENT_READONLY | CLIENT_ASKING | CLIENT_NO_EVICT |
+                            CLIENT_NO_TOUCH | CLIENT_TRACKING | CLIENT_AUTHENTICATED | CLIENT_PUBSUB |
+                            CLIENT_TRACKING_BROKEN | CLIENT_DEBUGS | CLIENT_DEBUGS_SYNC);
     begin_as_default(c);
     c->db = ks_db(node_keyspace(c->node), 0);
     c->resp = 2;

@@ -4,17 +4,26 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
+#include "server/clients/watch.h"
 
 struct queued {
-    struct command_entry *cmd;
     struct kept *request;
+    unsigned flags; /* as of the time of queuing, because a script's flags can change */
+    int command_id;
 };
+
+static struct command_entry *command_of(const struct queued *q)
+{
+    return command_by_id(q->command_id);
+}
 
 struct transaction {
     struct queued *queue;
     int n, cap;
     struct db *db; /* multi_db */
-    unsigned flags, lacks; /* what some of the commands have, and have not */
+    enum multi_state state;   /* open or rejected; watch.c knows about conflicts */
+    struct multi_needs needs; /* of the first `surveyed` commands */
+    int surveyed;
     size_t request_bytes; /* of the arguments, as client-query-buffer-limit counts them */
     size_t memory;  /* bytes */
     size_t kept_memory; /* of these, what becomes values without being copied */
@@ -25,6 +34,7 @@ void multi_begin(struct client *c)
     ASSERT(!c->multi);
     c->multi = mem_zalloc(sizeof(*c->multi));
     c->multi->db = c->db;
+    c->multi->state = MULTI_OPEN;
     c->flags |= CLIENT_MULTI;
 }
 
@@ -50,33 +60,68 @@ static size_t blob_memory(const struct kept *k)
     return n;
 }
 
-void multi_queue(struct client *c, struct command_entry *cmd, struct kept *k, unsigned flags)
+enum multi_state multi_state(const struct client *c)
 {
-    struct transaction *t = c->multi;
-    if (c->flags & (CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC)) { /* it will not run: keep nothing */
-        kept_free(k);
-        return;
-    }
+    if (!c->multi)
+        return MULTI_NONE;
+    return c->multi->state == MULTI_OPEN && watch_has_fired(c) ? MULTI_CONFLICTED : c->multi->state;
+}
+
+void multi_reject(struct client *c)
+{
+    if (c->multi)
+        c->multi->state = MULTI_REJECTED;
+}
+
+static void account(struct transaction *t, const struct queued *q)
+{
+    const struct kept *k = q->request;
+    for (int i = 0; i < k->argc; i++)
+        t->request_bytes += k->argv[i].n + sizeof("$0\r\n\r\n") - 1; /* empty arguments take memory, too */
+    t->memory += k->memory + sizeof(*q);
+    if (command_of(q)->row->flags & CMD_KEEPS_BLOBS)
+        t->kept_memory += blob_memory(k);
+}
+
+static void append(struct transaction *t, struct queued q)
+{
     if (t->n == t->cap) {
         t->cap = t->cap ? t->cap * 2 : 4;
         t->queue = mem_realloc(t->queue, (size_t)t->cap * sizeof(*t->queue));
     }
-    t->queue[t->n++] = (struct queued){ cmd, k };
-    t->db = multi_select(t->db, cmd, k->argc, k->argv);
-    for (int i = 0; i < k->argc; i++)
-        t->request_bytes += k->argv[i].n + sizeof("$0\r\n\r\n") - 1; /* empty arguments take memory, too */
-    t->memory += k->memory + sizeof(struct queued);
-    if (cmd->row->flags & CMD_KEEPS_BLOBS)
-        t->kept_memory += blob_memory(k);
-    t->flags |= flags;
-    t->lacks |= ~flags;
+    t->queue[t->n++] = q;
+    t->db = multi_select(t->db, command_of(&q), q.request->argc, q.request->argv);
+    account(t, &q);
+}
+
+void multi_queue(struct client *c, struct command_entry *cmd, struct kept *k, unsigned flags)
+{
+    if (multi_state(c) == MULTI_OPEN)
+        append(c->multi, (struct queued){ .request = k, .flags = flags, .command_id = cmd->id });
+    else
+        kept_free(k);
+}
+
+/* Several checks ask about the same EXEC, and only the first one reads the queue. */
+struct multi_needs multi_needs(const struct client *c)
+{
+    struct transaction *t = c->multi;
+    if (!t)
+        return (struct multi_needs){ 0 };
+    for (; t->surveyed < t->n; t->surveyed++) {
+        unsigned flags = t->queue[t->surveyed].flags;
+        t->needs.flags |= flags;
+        t->needs.fresh_data |= !(flags & CMD_STALE);
+        t->needs.loaded_data |= !(flags & CMD_LOADING);
+    }
+    return t->needs;
 }
 
 void multi_discard(struct client *c)
 {
     struct transaction *t = c->multi;
     c->multi = NULL;
-    c->flags &= ~(unsigned)(CLIENT_MULTI | CLIENT_DIRTY_EXEC);
+    c->flags &= ~(unsigned)CLIENT_MULTI;
     if (!t)
         return;
     for (int i = 0; i < t->n; i++)
@@ -94,7 +139,7 @@ struct kept *multi_at(const struct client *c, int i, struct command_entry **ret_
 {
     if (!c->multi || i >= c->multi->n)
         return NULL;
-    *ret_cmd = c->multi->queue[i].cmd;
+    *ret_cmd = command_of(&c->multi->queue[i]);
     return c->multi->queue[i].request;
 }
 
@@ -113,22 +158,12 @@ size_t multi_kept_memory(const struct client *c)
     return c->multi ? c->multi->kept_memory : 0;
 }
 
-bool multi_has_flags(const struct client *c, unsigned flags)
-{
-    return c->multi && (c->multi->flags & flags);
-}
-
 bool multi_any(const struct client *c,
                bool (*test)(void *ctx, const struct command_entry *, int argc, const struct bytes *argv), void *ctx)
 {
     const struct transaction *t = c->multi;
     for (int i = 0; t && i < t->n; i++)
-        if (test(ctx, t->queue[i].cmd, t->queue[i].request->argc, t->queue[i].request->argv))
+        if (test(ctx, command_of(&t->queue[i]), t->queue[i].request->argc, t->queue[i].request->argv))
             return true;
     return false;
-}
-
-bool multi_lacks_flags(const struct client *c, unsigned flags)
-{
-    return c->multi && (c->multi->lacks & flags);
 }

@@ -16,6 +16,7 @@ enum { WATCH_ARMED, WATCH_EXPIRED /* the key had already expired at WATCH */, WA
 
 struct watches { /* per client */
     struct relation_side side;
+    bool fired;
 };
 
 enum { DB_CLASSES = 64 };
@@ -53,17 +54,37 @@ uint64_t watch_keys(const struct watch_table *t)
 
 size_t watch_client_memory(const struct client *c)
 {
-    return c->watches ? sizeof(*c->watches) + c->watches->side.links_n * sizeof(struct relation_link) : 0;
+    return watch_has_keys(c) ? sizeof(c->watches->side) + c->watches->side.links_n * sizeof(struct relation_link) : 0;
+}
+
+static struct watches *watches_of(struct client *c)
+{
+    if (!c->watches) {
+        c->watches = mem_zalloc(sizeof(*c->watches));
+        relation_side_init(&c->watches->side);
+    }
+    return c->watches;
+}
+
+bool watch_has_keys(const struct client *c)
+{
+    return c->watches && c->watches->side.links_n > 0;
+}
+
+bool watch_has_fired(const struct client *c)
+{
+    return c->watches && c->watches->fired;
+}
+
+void watch_fire(struct client *c)
+{
+    watches_of(c)->fired = true;
 }
 
 void watch_add(struct watch_table *t, struct client *c, struct db *db, struct bytes key)
 {
-    if (!c->watches) {
-        c->watches = mem_alloc(sizeof(*c->watches));
-        relation_side_init(&c->watches->side);
-        t->clients++;
-    }
-    struct relation_link *l = relation_link(&t->keys, &c->watches->side, c, db_id(db), key);
+    t->clients += !watch_has_keys(c);
+    struct relation_link *l = relation_link(&t->keys, &watches_of(c)->side, c, db_id(db), key);
     if (!l)
         return;
     t->links_by_db[db_id(db) % DB_CLASSES]++;
@@ -73,9 +94,9 @@ void watch_add(struct watch_table *t, struct client *c, struct db *db, struct by
 
 void watch_drop_all(struct watch_table *t, struct client *c)
 {
-    c->flags &= ~(unsigned)CLIENT_DIRTY_CAS;
     if (!c->watches)
         return;
+    t->clients -= watch_has_keys(c);
     struct list *links = &c->watches->side.links;
     while (!list_empty(links)) {
         struct relation_link *l = LIST_ITEM(list_first(links), struct relation_link, in_side);
@@ -84,7 +105,6 @@ void watch_drop_all(struct watch_table *t, struct client *c)
     }
     mem_free(c->watches);
     c->watches = NULL;
-    t->clients--;
 }
 
 /* An expired key counts as missing. Removing it does not affect clients that watched it after it expired, and swapping
@@ -104,7 +124,7 @@ static void key_changed(struct relation_name *key, enum change change)
         } else if (l->mark == WATCH_EXPIRED && change != KEY_WRITTEN) {
             l->mark = change == KEY_REMOVED ? WATCH_ARMED : WATCH_EXPIRED;
         } else {
-            ((struct client *)l->owner)->flags |= CLIENT_DIRTY_CAS;
+            watch_fire(l->owner);
             l->mark = WATCH_TRIGGERED;
             list_remove(n);
             list_push_front(&key->links, n);

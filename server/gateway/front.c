@@ -219,8 +219,7 @@ bool gateway_is_rejected(const struct command_entry *cmd)
 void gateway_reject(struct call *c)
 {
     const struct options *o = node_options(c->node);
-    if (c->client->flags & CLIENT_MULTI)
-        c->client->flags |= CLIENT_DIRTY_EXEC;
+    multi_reject(c->client);
     size_t mark = client_output_bytes(c->client);
     if (command_routing(c->cmd) == ROUTING_CLUSTER)
         reply_error(c, "ERR This instance has cluster support disabled");
@@ -269,7 +268,7 @@ static gateway_handler *choose_handler(struct client *c, const struct gateway_re
 static bool may_pipeline(const struct client *c, const struct gateway_request *r)
 {
     int at;
-    if ((c->flags & (CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_REPLY_SKIP)) != CLIENT_AUTHENTICATED ||
+    if ((c->flags & (CLIENT_AUTHENTICATED | CLIENT_MULTI)) != CLIENT_AUTHENTICATED || client_skips_one_reply(c) ||
         ((c->flags & CLIENT_PUBSUB) && client_in_subscriber_mode(c)) || (c->tracking && c->tracking->caching))
         return false;
     if (r->slot < 0 && ((r->cmd->row->flags & CMD_PROTECTED) || front_splits(c, r->cmd, r->argc)))

@@ -7,6 +7,7 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "server/clients/multi.h"
+#include "server/clients/watch.h"
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/tokens.h"
@@ -32,7 +33,7 @@ static void add_watch(struct front *f, struct gateway_watch watch)
     }
     if (at < f->watches_n && f->watches[at].slot == watch.slot) {
         if (f->watches[at].stamp != watch.stamp) /* The slot has moved since an earlier WATCH. */
-            f->client->flags |= CLIENT_DIRTY_CAS;
+            watch_fire(f->client);
         return;
     }
     f->watches = mem_realloc(f->watches, (f->watches_n + 1) * sizeof(*f->watches));
@@ -47,7 +48,7 @@ static void on_watched(void *ctx, const struct gateway_answer *a)
     struct bytes reply = a->reply;
     struct gateway_watch watch;
     if (!watch_take(&reply, &watch)) {
-        c->flags |= CLIENT_DIRTY_CAS; /* A pipelined EXEC must not run without its protection. */
+        watch_fire(c); /* A pipelined EXEC must not run without its protection. */
         front_finish_call(w, a);
         return;
     }
@@ -59,7 +60,7 @@ static void on_watched(void *ctx, const struct gateway_answer *a)
 static void handle_watch(struct call *c)
 {
     static const struct wait_kind kind = { sizeof(struct watching), .relays = true, .release = front_cancel_asks };
-    if (c->client->flags & (CLIENT_MULTI | CLIENT_DIRTY_CAS)) {
+    if ((c->client->flags & CLIENT_MULTI) || watch_has_fired(c->client)) {
         c->cmd->row->handler(c);
         return;
     }
@@ -81,7 +82,7 @@ static void handle_watch(struct call *c)
 void front_unwatch(struct client *c)
 {
     struct front *f = client_extra(c);
-    if (f->channel && (f->watches || (c->flags & CLIENT_DIRTY_CAS)))
+    if (f->channel && (f->watches || watch_has_fired(c)))
         channel_unwatch(f->channel);
     mem_free(f->watches);
     f->watches = NULL;
@@ -198,7 +199,7 @@ gateway_handler *front_multi_handler(struct client *c, const struct command_entr
     if (!(cmd->row->flags & CMD_NOSCRIPT))
         return NULL;
     if (command_is_exec(cmd))
-        return c->flags & (CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC) ? unwatch_and_run : handle_exec;
+        return watch_has_fired(c) || multi_state(c) == MULTI_REJECTED ? unwatch_and_run : handle_exec;
     if (command_is(cmd, "discard"))
         return c->flags & CLIENT_MULTI ? unwatch_and_run : cmd->row->handler;
     if (command_is(cmd, "watch"))

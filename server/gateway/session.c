@@ -397,7 +397,7 @@ static void queue_command(struct session *s, const struct resp_command *request)
         return;
     }
     kept_free(k);
-    c->flags |= CLIENT_DIRTY_EXEC;
+    multi_reject(c);
     writer_buf_reset(&s->reply);
 }
 

@@ -61,7 +61,7 @@ void sessions_check_watches(struct gateway *g)
     LIST_EACH(clients_list(node_clients(g->node)), at) {
         struct client *c = LIST_ITEM(at, struct client, all);
         if (client_is_session(c) && watch_any(c, is_elsewhere, g))
-            c->flags |= CLIENT_DIRTY_CAS;
+            watch_fire(c);
     }
 }
 
@@ -69,7 +69,7 @@ bool gateway_watch_holds(struct node *node, struct gateway_watch watch)
 {
     struct gateway *g = node_gateway(node);
     struct client *c = client_by_id(node_clients(node), watch.stamp - g->stamp_base);
-    if (!c || !client_is_session(c) || !c->watches || (c->flags & CLIENT_DIRTY_CAS))
+    if (!c || !client_is_session(c) || !watch_has_keys(c) || watch_has_fired(c))
         return false;
     struct session *s = client_extra(c);
     msec_t now = node_now(node);
@@ -261,8 +261,8 @@ static struct gateway_plan plan_here(struct client *c, const struct gateway_requ
         return plan;
     if (command_is_exec(r->cmd)) {
         if (!spans && !all_watches_hold(c))
-            c->flags |= CLIENT_DIRTY_CAS;
-        if ((c->flags & (CLIENT_MULTI | CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC)) != CLIENT_MULTI)
+            watch_fire(c);
+        if (multi_state(c) != MULTI_OPEN)
             return plan;
     }
     if (gateway_is_rejected(r->cmd)) {
@@ -301,7 +301,7 @@ static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session
     if (s->invalid || !r->cmd)
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, reject_identity }; /* The gates reject unknown commands. */
     /* This EXEC aborts on any node, so this node's gates must not answer it. It may have become a replica. */
-    if (command_is_exec(r->cmd) && (s->client->flags & (CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC)))
+    if (command_is_exec(r->cmd) && (watch_has_fired(s->client) || multi_state(s->client) == MULTI_REJECTED))
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, r->cmd->row->handler };
     if (gateway_session_note(s->client).n && gateway_session_note(s->client).p[0] == GATEWAY_NOTE_READ)
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, gateway_serve_read };

@@ -419,7 +419,7 @@ static inline __attribute__((always_inline)) void run_request(struct dispatch *d
         return;
     }
     client->last_cmd = r->cmd;
-    if (__builtin_expect(client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP), 0) && plan.way != GATEWAY_ELSEWHERE &&
+    if (__builtin_expect(client->flags & CLIENT_MUTED, 0) && plan.way != GATEWAY_ELSEWHERE &&
         !is_exempt(d, r))
         client_note_unanswered(client);
     if (__builtin_expect(client->flags & CLIENT_MULTI, 0) && !plan.handler && command_is_queued(r->cmd)) {

@@ -80,7 +80,7 @@ void aside_free(struct aside *a)
 
 bool dispatch_takes_long(const struct request *r)
 {
-    return !command_is_exec(r->cmd) || multi_has_flags(r->client, CMD_SCRIPT);
+    return !command_is_exec(r->cmd) || (multi_needs(r->client).flags & CMD_SCRIPT);
 }
 
 /* ---- putting away what belongs to it, and back ---- */

@@ -20,7 +20,7 @@ static uint64_t budget_of(const struct budget *b, const struct client *client)
  * cannot retry that. Queuing is cheap, so the client yields after EXEC instead. */
 static bool is_in_short_transaction(struct client *client)
 {
-    return (client->flags & CLIENT_MULTI) && !(client->flags & CLIENT_DIRTY_EXEC) &&
+    return (client->flags & CLIENT_MULTI) && multi_state(client) != MULTI_REJECTED &&
            multi_count(client) <= SHORT_PIPELINE;
 }
 

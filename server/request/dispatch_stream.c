@@ -43,7 +43,7 @@ static void refuse_streamed(struct dispatch *d, const struct request *r)
 static bool unsaved_write(const struct dispatch *d, const struct request *r)
 {
     return (node_gates(d->node) & GATE_MISCONF) && r->cmd &&
-           ((r->cmd->row->flags & CMD_WRITE) || (command_is_exec(r->cmd) && multi_has_flags(r->client, CMD_WRITE)));
+           ((r->cmd->row->flags | (command_is_exec(r->cmd) ? multi_needs(r->client).flags : 0)) & CMD_WRITE);
 }
 
 static void warn_unsaved(struct dispatch *d)

@@ -39,8 +39,7 @@ static bool refuse(struct client *client, struct command_entry *cmd, const char 
 {
     if (cmd)
         cmd->stats->rejected++;
-    if (client->flags & CLIENT_MULTI)
-        client->flags |= CLIENT_DIRTY_EXEC;
+    multi_reject(client);
     if (!cmd || !command_is_exec(cmd) || client->kind->is_scripted) {
         client_error_now(client, bytes_of_str(text));
         return false;
@@ -81,8 +80,7 @@ static bool refuse_unknown(struct client *client, int argc, const struct bytes *
     buf_append(&b, bytes_of(argv[0].p, strnlen(argv[0].p, argv[0].n < CUT ? argv[0].n : CUT)));
     buf_append_str(&b, "', with args beginning with: ");
     buf_append(&b, bytes_of(args, n));
-    if (client->flags & CLIENT_MULTI)
-        client->flags |= CLIENT_DIRTY_EXEC;
+    multi_reject(client);
     client_error_now(client, buf_bytes(&b));
     buf_done(&b);
     return false;
@@ -196,7 +194,7 @@ static bool memory_passes(struct client *client, struct command_entry *cmd)
         return true;
     bool deny = cmd->row->flags & CMD_DENY_OOM;
     if (command_is_exec(cmd))
-        deny = multi_has_flags(client, CMD_DENY_OOM);
+        deny = multi_needs(client).flags & CMD_DENY_OOM;
     else if (client->flags & CLIENT_MULTI) /* queueing would take memory without bound */
         deny = command_is_queued(cmd);
     return !deny || refuse(client, cmd, oom_text);
@@ -205,7 +203,7 @@ static bool memory_passes(struct client *client, struct command_entry *cmd)
 /* The command, or one of those that EXEC runs, has one of the flags. */
 static bool does(const struct client *client, const struct command_entry *cmd, unsigned flags)
 {
-    return (cmd->row->flags & flags) || (command_is_exec(cmd) && multi_has_flags(client, flags));
+    return (cmd->row->flags & flags) || (command_is_exec(cmd) && (multi_needs(client).flags & flags));
 }
 
 /* Why nothing may be changed: it would not be on the disk. NULL: it would. */
@@ -282,7 +280,7 @@ static bool gives_answer(struct client *client, struct command_entry *cmd, int a
 {
     if (!(gates & GATE_REPLICATION))
         return true;
-    bool stale_ok = (cmd->row->flags & CMD_STALE) && !(command_is_exec(cmd) && multi_lacks_flags(client, CMD_STALE));
+    bool stale_ok = (cmd->row->flags & CMD_STALE) && !(command_is_exec(cmd) && multi_needs(client).fresh_data);
     if (!stale_ok && node_is_stale(client->node))
         return refuse(client, cmd, masterdown_text);
     if (!(gates & GATE_LOADING) && !age_passes(client, cmd, argc, argv)) /* LOADING is the more specific error */
@@ -320,7 +318,7 @@ static bool is_for_new_masters(const struct command_entry *cmd, int argc, const 
 bool gate_touches_data(const struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
-        return (client->flags & CLIENT_MULTI) && (client->watches || multi_any(client, touches_data, NULL));
+        return (client->flags & CLIENT_MULTI) && (watch_has_keys(client) || multi_any(client, touches_data, NULL));
     if (cmd->parent && is_for_new_masters(cmd, argc, argv) && node_is_new_in_cluster(client->node))
         return false;
     return touches_data(NULL, cmd, argc, argv);
@@ -393,8 +391,8 @@ static void send_away(struct client *client, struct command_entry *cmd, struct b
     if (command_is_exec(cmd)) {
         multi_discard(client);
         watch_drop_all(node_watches(client->node), client);
-    } else if (client->flags & CLIENT_MULTI) {
-        client->flags |= CLIENT_DIRTY_EXEC;
+    } else {
+        multi_reject(client);
     }
     cmd->stats->rejected++;
     if (by_keys)
@@ -437,7 +435,7 @@ static bool role_passes(struct client *client, struct command_entry *cmd)
 static bool loading_passes(struct client *client, struct command_entry *cmd, unsigned gates)
 {
     unsigned flags = cmd->row->flags;
-    bool lacks = command_is_exec(cmd) && multi_lacks_flags(client, CMD_LOADING);
+    bool lacks = command_is_exec(cmd) && multi_needs(client).loaded_data;
     if ((gates & GATE_LOADING) && (lacks || !(flags & CMD_LOADING)))
         return refuse(client, cmd, loading_text);
     if ((gates & GATE_LOADING_BESIDE) && (flags & CMD_NO_ASYNC_LOADING))

@@ -160,7 +160,7 @@ enum cluster_route route_decide(struct client *client, const struct command_entr
     struct cluster_query q = {
         .slot = r->slot,
         .first_slot = r->slot == ROUTE_SEVERAL_SLOTS ? (int)key_slot(r->key) : r->slot,
-        .write = (flags & CMD_WRITE) || (command_is_exec(cmd) && multi_has_flags(client, CMD_WRITE)),
+        .write = (flags & CMD_WRITE) || (command_is_exec(cmd) && (multi_needs(client).flags & CMD_WRITE)),
         .readonly = client->flags & CLIENT_READONLY,
         .asking = (client->flags & CLIENT_ASKING) || (cmd->row->flags & CMD_ASKING),
         .migrate = cmd->row->routing == ROUTING_MIGRATE,
@@ -277,8 +277,7 @@ bool route_needs_master(const struct client *client, const struct command_entry 
 {
     unsigned flags = cmd->row->flags;
     if (command_is_exec(cmd))
-        flags |= (multi_has_flags(client, CMD_WRITE) ? CMD_WRITE : 0) |
-                 (multi_has_flags(client, CMD_READ) ? CMD_READ : 0);
+        flags |= multi_needs(client).flags & (CMD_WRITE | CMD_READ);
     else if ((flags & CMD_SCRIPT) && (client->capabilities & CAPABLE_OF_SCRIPT_REDIRECT))
         flags |= CMD_READ; /* Other clients chose a replica, and their scripts run there, as in Valkey. */
     return client_wants_master(client, flags);

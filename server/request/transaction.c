@@ -64,14 +64,14 @@ void transaction_exec(struct call *c)
     struct client *client = c->client;
     struct watch_table *watches = node_watches(c->node);
     if (watch_is_stale(client))
-        client->flags |= CLIENT_DIRTY_CAS;
-    unsigned dirty = client->flags & (CLIENT_DIRTY_CAS | CLIENT_DIRTY_EXEC);
+        watch_fire(client);
+    enum multi_state state = multi_state(client);
     watch_drop_all(watches, client);
-    if (dirty & CLIENT_DIRTY_EXEC)
-        resp_error_str(c->w, "EXECABORT Transaction discarded because of previous errors.");
-    else if (dirty)
+    if (state == MULTI_OPEN)
+        run_queue(c);
+    else if (state == MULTI_CONFLICTED)
         resp_null_array(c->w);
     else
-        run_queue(c);
+        resp_error_str(c->w, "EXECABORT Transaction discarded because of previous errors.");
     multi_discard(client);
 }

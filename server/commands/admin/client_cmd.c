@@ -75,14 +75,13 @@ static void cmd_client_reply(struct call *c)
 {
     struct client *client = c->client;
     if (arg_is(c, 2, "on")) {
-        client->flags &= ~(unsigned)(CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP | CLIENT_REPLY_SKIP_NEXT);
+        client_set_reply_mode(client, CLIENT_REPLIES_ON);
         c->w = client_writer(client);
         reply_ok(c);
     } else if (arg_is(c, 2, "off")) {
-        client->flags |= CLIENT_REPLY_OFF;
+        client_set_reply_mode(client, CLIENT_REPLIES_OFF);
     } else if (arg_is(c, 2, "skip")) {
-        if (!(client->flags & CLIENT_REPLY_OFF))
-            client->flags |= CLIENT_REPLY_SKIP_NEXT;
+        client_set_reply_mode(client, CLIENT_REPLIES_SKIP);
     } else {
         reply_syntax_error(c);
     }

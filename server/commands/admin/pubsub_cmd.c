@@ -22,7 +22,7 @@ static uint64_t counted(const struct client *client, enum pubsub_kind kind)
 /* Goes out as a message does, even when replies are off. */
 static void confirm(struct call *c, const char *verb, struct bytes name, enum pubsub_kind kind)
 {
-    bool muted = c->client->flags & (CLIENT_REPLY_OFF | CLIENT_REPLY_SKIP);
+    bool muted = c->client->flags & CLIENT_MUTED;
     struct writer *w = muted ? client_push_writer(c->client) : c->w;
     resp_push(w, 3);
     resp_bulk_str(w, verb);

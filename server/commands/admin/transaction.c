@@ -41,7 +41,7 @@ static void cmd_watch(struct call *c)
         reply_error(c, "ERR WATCH inside MULTI is not allowed");
         return;
     }
-    if (!(c->client->flags & CLIENT_DIRTY_CAS)) /* else EXEC fails already */
+    if (!watch_has_fired(c->client)) /* else EXEC fails already */
         for (int i = 1; i < c->argc; i++)
             watch_add(node_watches(c->node), c->client, c->db, c->argv[i]);
     reply_ok(c);

@@ -362,8 +362,7 @@ gateway_handler *gateway_program_handler(struct client *session, const struct co
                                          const struct bytes *argv, bool spans)
 {
     if (command_is_exec(cmd)) {
-        if ((session->flags & (CLIENT_MULTI | CLIENT_DIRTY_EXEC | CLIENT_DIRTY_CAS)) != CLIENT_MULTI ||
-            !(spans || multi_any(session, may_leave_shard, NULL)))
+        if (multi_state(session) != MULTI_OPEN || !(spans || multi_any(session, may_leave_shard, NULL)))
             return NULL;
         return find_unsupported(session) ? reject_transaction : handle_as_program;
     }
