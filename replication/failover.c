@@ -10,7 +10,7 @@
  * A replica has all when it acknowledged what was written before the pause; behind that there is only our GETACK. */
 #include "replication/inner.h"
 
-#include "common/num.h"
+#include "common/option.h"
 
 struct request {
     struct bytes host;
@@ -18,32 +18,32 @@ struct request {
     bool to, force, abort, timed;
 };
 
+enum { WITH_TO = 1 << 0, WITH_FORCE = 1 << 1, WITH_TIMEOUT = 1 << 2, WITH_ABORT = 1 << 3 };
+
+static const char syntax_error[] = "ERR syntax error";
+
+static const struct option_row failover_rows[] = {
+    { "TO", WITH_TO, { OPTION_TEXT(struct request, host), OPTION_INTEGER(struct request, port) }, .unless = WITH_TO },
+    { "FORCE", WITH_FORCE, .unless = WITH_FORCE },
+    { "TIMEOUT", WITH_TIMEOUT,
+      { OPTION_INTEGER(struct request, timeout, OPTION_AT_LEAST(1, "ERR FAILOVER timeout must be greater than 0")) },
+      .unless = WITH_TIMEOUT | WITH_ABORT },
+    { "ABORT", WITH_ABORT, .unless = WITH_ABORT },
+    { NULL },
+};
+static const struct option_syntax failover_syntax = { failover_rows, syntax_error };
+
 /* The error, or NULL. */
-static const char *parse(const struct repl_command *c, struct request *q)
+static const char *read_request(const struct repl_command *c, struct request *q)
 {
-    for (int i = 1; i < c->argc; i++) {
-        if (bytes_is(c->argv[i], "timeout") && i + 1 < c->argc && !q->timed && !q->abort) {
-            if (!num_parse_i64(c->argv[++i], &q->timeout))
-                return "ERR value is not an integer or out of range";
-            if (q->timeout <= 0)
-                return "ERR FAILOVER timeout must be greater than 0";
-            q->timed = true;
-        } else if (bytes_is(c->argv[i], "abort") && !q->abort) {
-            q->abort = true;
-        } else if (bytes_is(c->argv[i], "to") && i + 2 < c->argc && !q->to) {
-            q->host = c->argv[++i];
-            if (!num_parse_i64(c->argv[++i], &q->port))
-                return "ERR value is not an integer or out of range";
-            q->to = true;
-        } else if (bytes_is(c->argv[i], "force") && !q->force) {
-            q->force = true;
-        } else {
-            return "ERR syntax error";
-        }
-    }
-    if (q->abort && (q->to || q->timed || q->force))
-        return "ERR syntax error";
-    return NULL;
+    struct option_reader options = { .argv = c->argv, .argc = c->argc, .at = 1, .target = q };
+    if (!option_read(&options, &failover_syntax))
+        return options.error;
+    q->to = options.seen & WITH_TO;
+    q->force = options.seen & WITH_FORCE;
+    q->timed = options.seen & WITH_TIMEOUT;
+    q->abort = options.seen & WITH_ABORT;
+    return q->abort && options.seen != WITH_ABORT ? syntax_error : NULL;
 }
 
 static bool is_target(const struct replica *p, const char *host, size_t n, int64_t port)
@@ -242,7 +242,7 @@ static const char *check(struct repl *r, const struct request *q)
 void failover_command(struct repl *r, uint64_t client, const struct repl_command *c)
 {
     struct request q = { 0 };
-    const char *error = parse(c, &q);
+    const char *error = read_request(c, &q);
     if (!error && q.abort && r->failover.state == REPL_NO_FAILOVER)
         error = "ERR No failover in progress.";
     if (!error && !q.abort)

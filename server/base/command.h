@@ -77,6 +77,8 @@ enum command_merge {
     MERGE_CUSTOM, /* The gateway has a function for this command. */
 };
 
+struct option_syntax;
+
 struct command {
     const char *name;              /* lower case; of a subcommand: the word only ("set" of "config|set") */
     void (*handler)(struct call *);
@@ -86,6 +88,7 @@ struct command {
     const struct command *subs;    /* containers: rows of the subcommands, ended by COMMANDS_END */
     enum command_routing routing;
     enum command_merge merge;
+    const struct option_syntax *options; /* only for KEYS_BY_OPTIONS: the options after the first key */
 };
 #define COMMANDS_END { .name = NULL }
 

@@ -62,10 +62,9 @@ struct key_spec {
 enum keys_by {
     KEYS_BY_SPECS,
     KEYS_BY_ONE,      /* by the specs, which come to one key at a fixed argument: most commands */
-    KEYS_BY_SORT,     /* STORE anywhere among the options */
+    KEYS_BY_OPTIONS,  /* by the specs and the table of options in the command's row */
     KEYS_BY_MIGRATE,  /* one key, or KEYS at the end */
     KEYS_BY_SET,      /* access depends on GET */
-    KEYS_BY_BITFIELD, /* access depends on the operations */
 };
 
 /* ---- the grammar of the arguments ---- */

@@ -12,6 +12,7 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/num.h"
+#include "common/option.h"
 #include "server/base/command_docs.h"
 
 /* What a ref's flags keep of its spec's: the others tell about the spec itself. */
@@ -178,25 +179,20 @@ static int by_one(const struct command_docs *d, int argc, struct key_refs *k)
 
 /* ---- the commands with a way of their own ---- */
 
-/* SORT key [BY p] [LIMIT a b] [GET p ...] [STORE target]: the last STORE counts, words after BY,
- * LIMIT and GET are not options. */
-static int by_sort(const struct command_docs *d, const struct bytes *argv, int argc,
-                   struct key_refs *k)
+/* The last spec describes the key that an option names. A first key with variable flags is only read unless an option
+ * writes. */
+static int by_options(const struct command_docs *d, const struct option_syntax *options, const struct bytes *argv,
+                      int argc, struct key_refs *k)
 {
-    int r = by_specs(d, argv, argc, k);
+    ASSERT(options);
+    int r = by_one(d, argc, k);
     if (r < 0)
         return r;
-    int store = 0;
-    for (int i = 2; i < argc; i++) {
-        if (bytes_is(argv[i], "limit"))
-            i += 2;
-        else if (bytes_is(argv[i], "get") || bytes_is(argv[i], "by"))
-            i++;
-        else if (bytes_is(argv[i], "store") && i + 1 < argc)
-            store = ++i;
-    }
-    if (store)
-        refs_add(k, store, store, 1, d->specs[d->specs_n - 1].flags);
+    struct option_access access = option_scan(options, argv, argc, k->refs[0].index + 1);
+    if ((d->specs[0].flags & KEY_VARIABLE_FLAGS) && !access.writes)
+        k->refs[0].flags = KEY_RO | KEY_ACCESS;
+    if (access.key_at)
+        refs_add(k, access.key_at, access.key_at, 1, d->specs[d->specs_n - 1].flags);
     return 0;
 }
 
@@ -240,28 +236,6 @@ static int by_set(const struct bytes *argv, int argc, struct key_refs *k)
     return 0;
 }
 
-/* BITFIELD only reads while every operation is a whole GET (or OVERFLOW, which changes nothing by
- * itself). */
-static int by_bitfield(const struct bytes *argv, int argc, struct key_refs *k)
-{
-    if (argc < 2)
-        return -EINVAL;
-    unsigned flags = KEY_RO | KEY_ACCESS;
-    for (int i = 2; i < argc; i++) {
-        int left = argc - i - 1;
-        if (bytes_is(argv[i], "get") && left >= 2) {
-            i += 2;
-        } else if (bytes_is(argv[i], "overflow") && left >= 1) {
-            i++;
-        } else {
-            flags = KEY_RW | KEY_ACCESS | KEY_UPDATE;
-            break;
-        }
-    }
-    refs_add(k, 1, 1, 1, flags);
-    return 0;
-}
-
 /* ---- the whole ---- */
 
 /* A command that docs.json does not know: what its row says, any access possible. */
@@ -277,7 +251,7 @@ static int by_row(const struct command *row, int argc, struct key_refs *k)
     return 0;
 }
 
-static int find_keys(const struct command_docs *d, const struct bytes *argv, int argc,
+static int find_keys(const struct command *row, const struct command_docs *d, const struct bytes *argv, int argc,
                      struct key_refs *k)
 {
     switch ((enum keys_by)d->keys_by) {
@@ -285,14 +259,12 @@ static int find_keys(const struct command_docs *d, const struct bytes *argv, int
         return by_specs(d, argv, argc, k);
     case KEYS_BY_ONE:
         return by_one(d, argc, k);
-    case KEYS_BY_SORT:
-        return by_sort(d, argv, argc, k);
+    case KEYS_BY_OPTIONS:
+        return by_options(d, row->options, argv, argc, k);
     case KEYS_BY_MIGRATE:
         return by_migrate(d, argv, argc, k);
     case KEYS_BY_SET:
         return by_set(argv, argc, k);
-    case KEYS_BY_BITFIELD:
-        return by_bitfield(argv, argc, k);
     }
     PANIC("keys_by %d of %s", d->keys_by, d->name);
 }
@@ -307,7 +279,7 @@ int command_keys(const struct command_entry *e, const struct bytes *argv, int ar
         return by_row(e->row, argc, ret_keys);
     if (d->specs_n == 0)
         return 0;
-    int r = find_keys(d, argv, argc, ret_keys);
+    int r = find_keys(e->row, d, argv, argc, ret_keys);
     if (r == 0 && ret_keys->n == 0 && !(d->flags & CMD_NO_MANDATORY_KEYS))
         r = -EINVAL;
     if (r < 0) {

@@ -6,15 +6,28 @@
 
 #include "common/arena.h"
 #include "common/assert.h"
-#include "common/num.h"
 #include "server/base/parts.h"
 #include "server/clients/tracking.h"
+#include "server/commands/data/option_args.h"
 #include "server/gateway/classes/classes.h"
 
 struct request {
-    struct tracking_options o;
-    struct bytes *prefixes;
-    int prefixes_n;
+    int64_t redirect;
+    struct option_texts prefixes;
+};
+
+enum {
+    REDIRECT = 1 << 0,
+    PREFIX = 1 << 1,
+    BCAST = 1 << 2,
+    OPTIN = 1 << 3,
+    OPTOUT = 1 << 4,
+    NOLOOP = 1 << 5,
+    /* These describe the tracking that is already on. */
+    HAD_KEYS = 1 << 6,
+    HAD_BCAST = 1 << 7,
+    HAD_OPTIN = 1 << 8,
+    HAD_OPTOUT = 1 << 9,
 };
 
 /* A missing client of another gateway is noticed at the first invalidation, which breaks the redirection. */
@@ -24,42 +37,40 @@ static bool may_exist(const struct call *c, uint64_t id)
     return local ? !client_is_session(local) : client_is_gateway(c->client) && gateway_node_of_client(c->node, id);
 }
 
-/* The options after ON / OFF. False after an error reply. */
-static bool parse(struct call *c, struct request *r)
+static bool check_redirect(struct option_reader *r)
 {
-    r->prefixes = arena_array(c->arena, (size_t)c->argc, sizeof(*r->prefixes));
-    for (int i = 3; i < c->argc; i++) {
-        bool more = i + 1 < c->argc;
-        if (arg_is(c, i, "redirect") && more) {
-            if (r->o.redirect) {
-                reply_error(c, "ERR A client can only redirect to a single other client");
-                return false;
-            }
-            int64_t id;
-            if (!arg_i64(c, ++i, &id))
-                return false;
-            if (id < 1 || !may_exist(c, (uint64_t)id)) {
-                reply_error(c, "ERR The client ID you want redirect to does not exist");
-                return false;
-            }
-            r->o.redirect = (uint64_t)id;
-        } else if (arg_is(c, i, "bcast")) {
-            r->o.bcast = true;
-        } else if (arg_is(c, i, "optin")) {
-            r->o.optin = true;
-        } else if (arg_is(c, i, "optout")) {
-            r->o.optout = true;
-        } else if (arg_is(c, i, "noloop")) {
-            r->o.noloop = true;
-        } else if (arg_is(c, i, "prefix") && more) {
-            r->prefixes[r->prefixes_n++] = c->argv[++i];
-        } else {
-            reply_syntax_error(c);
-            return false;
-        }
-    }
-    return true;
+    int64_t id = ((const struct request *)r->target)->redirect;
+    return (id > 0 && may_exist(r->context, (uint64_t)id)) ||
+           option_fail(r, "ERR The client ID you want redirect to does not exist");
 }
+
+static const struct option_row tracking_rows[] = {
+    { "REDIRECT", REDIRECT, { OPTION_INTEGER(struct request, redirect) },
+      .rejected = { REDIRECT, "ERR A client can only redirect to a single other client" }, .check = check_redirect },
+    { "PREFIX", PREFIX, { OPTION_TEXTS(struct request, prefixes) } },
+    { "BCAST", BCAST },
+    { "OPTIN", OPTIN },
+    { "OPTOUT", OPTOUT },
+    { "NOLOOP", NOLOOP },
+    { NULL },
+};
+static const struct option_syntax tracking_syntax = { tracking_rows, err_syntax };
+
+#define CANNOT_SWITCH(mode) \
+    "ERR You can't switch " mode " before disabling tracking for this client, and then re-enabling it with a " \
+    "different mode."
+
+static const struct option_conflict tracking_conflicts[] = {
+    { PREFIX, BCAST, "ERR PREFIX option requires BCAST mode to be enabled" },
+    { HAD_KEYS | BCAST, 0, CANNOT_SWITCH("BCAST mode on/off") },
+    { HAD_BCAST, BCAST, CANNOT_SWITCH("BCAST mode on/off") },
+    { BCAST | OPTIN, 0, "ERR OPTIN and OPTOUT are not compatible with BCAST" },
+    { BCAST | OPTOUT, 0, "ERR OPTIN and OPTOUT are not compatible with BCAST" },
+    { OPTIN | OPTOUT, 0, "ERR You can't specify both OPTIN mode and OPTOUT mode" },
+    { HAD_OPTOUT | OPTIN, 0, CANNOT_SWITCH("OPTIN/OPTOUT mode") },
+    { HAD_OPTIN | OPTOUT, 0, CANNOT_SWITCH("OPTIN/OPTOUT mode") },
+    { 0 },
+};
 
 static bool overlap(struct bytes a, struct bytes b)
 {
@@ -116,31 +127,31 @@ static int first_overlapping(struct arena *arena, const struct candidate *all, s
 static bool prefixes_fit(struct call *c, const struct request *r)
 {
     const struct client_tracking *t = c->client->tracking;
-    if (r->prefixes_n == 0)
+    if (r->prefixes.n == 0)
         return true;
-    size_t n = 0, most = (size_t)r->prefixes_n + (t ? t->prefixes.links_n : 0);
+    size_t n = 0, most = (size_t)r->prefixes.n + (t ? t->prefixes.links_n : 0);
     struct candidate *all = arena_array(c->arena, most, sizeof(*all));
     if (t)
         LIST_EACH(&t->prefixes.links, node)
             all[n++] = (struct candidate){ relation_text(LIST_ITEM(node, struct relation_link, in_side)->name), -1 };
-    for (int i = 0; i < r->prefixes_n; i++)
-        all[n++] = (struct candidate){ r->prefixes[i], i };
+    for (int i = 0; i < r->prefixes.n; i++)
+        all[n++] = (struct candidate){ r->prefixes.items[i], i };
     qsort(all, n, sizeof(*all), by_text);
     int place = first_overlapping(c->arena, all, n);
     if (place == INT_MAX)
         return true;
     /* Named with it: the first of the client's in the order of their bytes, else the first given later. */
-    struct bytes p = r->prefixes[place], other = BYTES("");
+    struct bytes p = r->prefixes.items[place], other = BYTES("");
     const char *what = NULL;
     for (size_t i = 0; i < n && !what; i++)
         if (all[i].place < 0 && overlap(p, all[i].text)) {
             what = "an existing";
             other = all[i].text;
         }
-    for (int i = place + 1; i < r->prefixes_n && !what; i++)
-        if (overlap(p, r->prefixes[i])) {
+    for (int i = place + 1; i < r->prefixes.n && !what; i++)
+        if (overlap(p, r->prefixes.items[i])) {
             what = "another provided";
-            other = r->prefixes[i];
+            other = r->prefixes.items[i];
         }
     ASSERT(what);
     resp_errorf(c->w,
@@ -149,37 +160,19 @@ static bool prefixes_fit(struct call *c, const struct request *r)
     return false;
 }
 
-/* Whether the options go together, and with what is on already. False after an error reply. */
-static bool check(struct call *c, const struct request *r)
+static uint32_t current_mode(const struct client_tracking *t)
 {
-    const struct client_tracking *t = c->client->tracking;
-    const char *error = NULL;
-    if (r->prefixes_n && !r->o.bcast)
-        error = "ERR PREFIX option requires BCAST mode to be enabled";
-    else if (t && t->o.bcast != r->o.bcast)
-        error =
-            "ERR You can't switch BCAST mode on/off before disabling tracking for this client, and then re-enabling "
-            "it with a different mode.";
-    else if (r->o.bcast && (r->o.optin || r->o.optout))
-        error = "ERR OPTIN and OPTOUT are not compatible with BCAST";
-    else if (r->o.optin && r->o.optout)
-        error = "ERR You can't specify both OPTIN mode and OPTOUT mode";
-    else if (t && ((r->o.optin && t->o.optout) || (r->o.optout && t->o.optin)))
-        error =
-            "ERR You can't switch OPTIN/OPTOUT mode before disabling tracking for this client, and then re-enabling "
-            "it with a different mode.";
-    if (error) {
-        reply_error(c, error);
-        return false;
-    }
-    return !r->o.bcast || prefixes_fit(c, r);
+    if (!t)
+        return 0;
+    return (t->o.bcast ? HAD_BCAST : HAD_KEYS) | (t->o.optin ? HAD_OPTIN : 0) | (t->o.optout ? HAD_OPTOUT : 0);
 }
 
 void cmd_client_tracking(struct call *c)
 {
     struct tracking *t = node_tracking(c->node);
-    struct request r = { 0 };
-    if (!parse(c, &r))
+    struct request r = { .prefixes.items = arena_array(c->arena, (size_t)c->argc, sizeof(struct bytes)) };
+    struct option_reader options = arg_reader(c, 3, current_mode(c->client->tracking), &r);
+    if (!arg_options(&options, &tracking_syntax))
         return;
     if (arg_is(c, 2, "off")) {
         tracking_forget(t, c->client);
@@ -190,12 +183,17 @@ void cmd_client_tracking(struct call *c)
         reply_syntax_error(c);
         return;
     }
-    if (!check(c, &r))
+    if (!arg_compatible(&options, tracking_conflicts) || !prefixes_fit(c, &r))
         return;
-    tracking_enable(t, c->client, &r.o);
-    for (int i = 0; i < r.prefixes_n; i++)
-        tracking_add_prefix(t, c->client, r.prefixes[i]);
-    if (r.o.bcast && r.prefixes_n == 0)
+    struct tracking_options o = { .redirect = (uint64_t)r.redirect,
+                                  .bcast = options.seen & BCAST,
+                                  .optin = options.seen & OPTIN,
+                                  .optout = options.seen & OPTOUT,
+                                  .noloop = options.seen & NOLOOP };
+    tracking_enable(t, c->client, &o);
+    for (int i = 0; i < r.prefixes.n; i++)
+        tracking_add_prefix(t, c->client, r.prefixes.items[i]);
+    if (o.bcast && r.prefixes.n == 0)
         tracking_add_prefix(t, c->client, BYTES("")); /* every key */
     reply_ok(c);
 }

@@ -7,9 +7,11 @@
 #include "common/num.h"
 #include "server/base/call.h"
 #include "server/commands/data/bits.h"
+#include "server/commands/data/option_args.h"
 
-enum field_kind { FIELD_GET, FIELD_SET, FIELD_INCRBY };
-enum field_overflow { OVERFLOW_WRAP, OVERFLOW_SAT, OVERFLOW_FAIL };
+/* These are also the bits of the options. */
+enum field_kind { FIELD_GET = 0, FIELD_SET = 1 << 0, FIELD_INCRBY = 1 << 1 };
+enum field_overflow { OVERFLOW_WRAP = 0, OVERFLOW_SAT = 1 << 2, OVERFLOW_FAIL = 1 << 3 };
 
 struct field {
     enum field_kind kind;
@@ -63,66 +65,45 @@ static bool arg_field_offset(struct call *c, int i, struct field *f)
     return false;
 }
 
-static bool arg_overflow(struct call *c, int i, enum field_overflow *ret_overflow)
+static bool add_field(struct option_reader *r)
 {
-    if (arg_is(c, i, "WRAP"))
-        *ret_overflow = OVERFLOW_WRAP;
-    else if (arg_is(c, i, "SAT"))
-        *ret_overflow = OVERFLOW_SAT;
-    else if (arg_is(c, i, "FAIL"))
-        *ret_overflow = OVERFLOW_FAIL;
-    else {
-        reply_error(c, "ERR Invalid OVERFLOW type specified");
+    struct call *c = r->context;
+    struct fields *fs = r->target;
+    struct field *f = &fs->v[fs->n++];
+    *f = (struct field){ .kind = r->row->sets, .overflow = r->seen & (OVERFLOW_SAT | OVERFLOW_FAIL) };
+    if (!arg_type(c, r->values_at, f) || !arg_field_offset(c, r->values_at + 1, f))
         return false;
-    }
-    return true;
+    if (!r->row->writes)
+        return true;
+    fs->writes = true;
+    uint64_t end = (f->offset + f->bits + 7) / 8;
+    if (end > fs->end)
+        fs->end = end;
+    return arg_i64(c, r->values_at + 2, &f->operand);
 }
 
-/* One operation, its word at argument i; *ret_next is the argument after it. */
-static bool parse_field(struct call *c, int i, struct field *f, int *ret_next)
+static bool reject_overflow(struct option_reader *r)
 {
-    int left = c->argc - i - 1; /* arguments after the word */
-    if (arg_is(c, i, "GET") && left >= 2)
-        f->kind = FIELD_GET;
-    else if (arg_is(c, i, "SET") && left >= 3)
-        f->kind = FIELD_SET;
-    else if (arg_is(c, i, "INCRBY") && left >= 3)
-        f->kind = FIELD_INCRBY;
-    else {
-        reply_syntax_error(c);
-        return false;
-    }
-    if (!arg_type(c, i + 1, f) || !arg_field_offset(c, i + 2, f))
-        return false;
-    if (f->kind != FIELD_GET && !arg_i64(c, i + 3, &f->operand))
-        return false;
-    *ret_next = i + (f->kind == FIELD_GET ? 3 : 4);
-    return true;
+    return option_fail(r, "ERR Invalid OVERFLOW type specified");
 }
+
+static const struct option_row field_rows[] = {
+    { "GET", FIELD_GET, { OPTION_RAW, OPTION_RAW }, .check = add_field },
+    { "SET", FIELD_SET, { OPTION_RAW, OPTION_RAW, OPTION_RAW }, .writes = true, .check = add_field },
+    { "INCRBY", FIELD_INCRBY, { OPTION_RAW, OPTION_RAW, OPTION_RAW }, .writes = true, .check = add_field },
+    { "OVERFLOW WRAP", OVERFLOW_WRAP, .clears = OVERFLOW_SAT | OVERFLOW_FAIL },
+    { "OVERFLOW SAT", OVERFLOW_SAT, .clears = OVERFLOW_FAIL },
+    { "OVERFLOW FAIL", OVERFLOW_FAIL, .clears = OVERFLOW_SAT },
+    { "OVERFLOW", 0, { OPTION_RAW }, .check = reject_overflow },
+    { NULL },
+};
+static const struct option_syntax field_syntax = { field_rows, err_syntax };
 
 static bool parse_fields(struct call *c, struct fields *fs)
 {
-    enum field_overflow overflow = OVERFLOW_WRAP;
     *fs = (struct fields){ .v = arena_array(c->arena, (size_t)c->argc, sizeof(*fs->v)) };
-    for (int i = 2; i < c->argc;) {
-        if (arg_is(c, i, "OVERFLOW") && i + 1 < c->argc) {
-            if (!arg_overflow(c, i + 1, &overflow))
-                return false;
-            i += 2;
-            continue;
-        }
-        struct field f = { .overflow = overflow };
-        if (!parse_field(c, i, &f, &i))
-            return false;
-        fs->v[fs->n++] = f;
-        if (f.kind == FIELD_GET)
-            continue;
-        fs->writes = true;
-        uint64_t end = (f.offset + f.bits + 7) / 8;
-        if (end > fs->end)
-            fs->end = end;
-    }
-    return true;
+    struct option_reader r = arg_reader(c, 2, 0, fs);
+    return arg_options(&r, &field_syntax);
 }
 
 /* ---- arithmetic: what a field holds after the operation; false: OVERFLOW FAIL says it must not
@@ -281,7 +262,7 @@ static void cmd_bitfield_ro(struct call *c)
 }
 
 const struct command bitfield_commands[] = {
-    { "bitfield", cmd_bitfield, -2, CMD_WRITE | CMD_DENY_OOM, KEY_1, NULL },
+    { "bitfield", cmd_bitfield, -2, CMD_WRITE | CMD_DENY_OOM, KEY_1, NULL, .options = &field_syntax },
     { "bitfield_ro", cmd_bitfield_ro, -2, CMD_READ | CMD_FAST, KEY_1, NULL },
     COMMANDS_END,
 };

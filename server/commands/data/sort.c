@@ -12,6 +12,7 @@
 #include "common/sort.h"
 #include "common/work.h"
 #include "server/commands/data/collection.h"
+#include "server/commands/data/option_args.h"
 #include "server/types/hash.h"
 #include "server/types/list.h"
 #include "server/types/set.h"
@@ -21,10 +22,9 @@ struct sort_args {
     bool descending, alpha, unsorted; /* unsorted: BY a pattern without a star */
     bool by_pattern, stores;
     bool breaks_ties; /* Elements with equal weights are ordered by their own text. */
-    int by_at, store_at;
+    struct bytes by, destination;
     int64_t offset, count; /* LIMIT; count < 0: all */
-    int *gets;             /* in argv */
-    int gets_n;
+    struct option_texts gets;
 };
 
 struct sort_item {
@@ -37,52 +37,58 @@ struct sort_item {
  * the result. */
 enum { SORT_ROOM = 6 * sizeof(struct sort_item) };
 
-static bool parse_args(struct call *c, bool read_only, struct sort_args *a)
+enum {
+    READ_ONLY = 1 << 0,
+    DESCENDING = 1 << 1,
+    ALPHA = 1 << 2,
+    STORE = 1 << 3,
+    BY_PATTERN = 1 << 4,
+    UNSORTED = 1 << 5,
+};
+
+/* A pattern can name any key, so neither slots nor ACL key patterns can be checked in advance. */
+static bool allow_pattern(struct option_reader *r)
 {
-    *a = (struct sort_args){ .count = -1,
-                             .gets = arena_array(c->arena, (size_t)c->argc, sizeof(int)) };
-    for (int i = 2; i < c->argc; i++) {
-        int more = c->argc - 1 - i;
-        if (arg_is(c, i, "ASC")) {
-            a->descending = false;
-        } else if (arg_is(c, i, "DESC")) {
-            a->descending = true;
-        } else if (arg_is(c, i, "ALPHA")) {
-            a->alpha = true;
-        } else if (more >= 2 && arg_is(c, i, "LIMIT")) {
-            if (!arg_i64(c, i + 1, &a->offset) || !arg_i64(c, i + 2, &a->count))
-                return false;
-            i += 2;
-        } else if (more && !read_only && arg_is(c, i, "STORE")) {
-            a->stores = true;
-            a->store_at = ++i;
-        } else if (more && arg_is(c, i, "BY")) {
-            a->by_at = ++i;
-            a->by_pattern = memchr(c->argv[i].p, '*', c->argv[i].n);
-            a->unsorted |= !a->by_pattern;
-            if (a->by_pattern && ks_by_slot(c->ks)) {
-                reply_error(c, "ERR BY option of SORT denied in Cluster mode.");
-                return false;
-            }
-            if (a->by_pattern && !call_reads_all_keys(c)) {
-                reply_error(c, "ERR BY option of SORT denied due to insufficient ACL permissions.");
-                return false;
-            }
-        } else if (more && arg_is(c, i, "GET")) {
-            if (ks_by_slot(c->ks)) {
-                reply_error(c, "ERR GET option of SORT denied in Cluster mode.");
-                return false;
-            }
-            if (!call_reads_all_keys(c)) {
-                reply_error(c, "ERR GET option of SORT denied due to insufficient ACL permissions.");
-                return false;
-            }
-            a->gets[a->gets_n++] = ++i;
-        } else {
-            reply_syntax_error(c);
-            return false;
-        }
-    }
+    struct call *c = r->context;
+    const char *reason = ks_by_slot(c->ks)        ? "in Cluster mode"
+                         : call_reads_all_keys(c) ? NULL
+                                                  : "due to insufficient ACL permissions";
+    if (reason)
+        resp_errorf(c->w, "ERR %s option of SORT denied %s.", r->row->keyword, reason);
+    return !reason;
+}
+
+static bool classify_by(struct option_reader *r)
+{
+    struct bytes by = r->argv[r->values_at];
+    bool is_pattern = memchr(by.p, '*', by.n);
+    r->seen |= is_pattern ? BY_PATTERN : UNSORTED;
+    return !is_pattern || allow_pattern(r);
+}
+
+static const struct option_row sort_rows[] = {
+    { "BY", 0, { OPTION_TEXT(struct sort_args, by) }, .clears = BY_PATTERN, .check = classify_by },
+    { "LIMIT", 0, { OPTION_INTEGER(struct sort_args, offset), OPTION_INTEGER(struct sort_args, count) } },
+    { "GET", 0, { OPTION_TEXTS(struct sort_args, gets) }, .check = allow_pattern },
+    { "ASC", 0, .clears = DESCENDING },
+    { "DESC", DESCENDING },
+    { "ALPHA", ALPHA },
+    { "STORE", STORE, { OPTION_KEY(struct sort_args, destination) }, .unless = READ_ONLY, .writes = true },
+    { NULL },
+};
+static const struct option_syntax sort_syntax = { sort_rows, err_syntax };
+
+static bool read_options(struct call *c, bool read_only, struct sort_args *a)
+{
+    *a = (struct sort_args){ .count = -1, .gets.items = arena_array(c->arena, (size_t)c->argc, sizeof(struct bytes)) };
+    struct option_reader r = arg_reader(c, 2, read_only ? READ_ONLY : 0, a);
+    if (!arg_options(&r, &sort_syntax))
+        return false;
+    a->descending = r.seen & DESCENDING;
+    a->alpha = r.seen & ALPHA;
+    a->stores = r.seen & STORE;
+    a->by_pattern = r.seen & BY_PATTERN;
+    a->unsorted = r.seen & UNSORTED;
     return true;
 }
 
@@ -270,7 +276,7 @@ static bool weigh(struct call *c, const struct sort_args *a, struct sort_item *i
     for (uint64_t i = 0; i < n; i++) {
         struct sort_item *item = &items[i];
         item->score = 0;
-        item->weight = a->by_pattern ? lookup(c, a, c->argv[a->by_at], item->text) : item->text;
+        item->weight = a->by_pattern ? lookup(c, a, a->by, item->text) : item->text;
         if (!item->weight.p)
             continue;
         if (!a->alpha) {
@@ -360,12 +366,12 @@ static void limit(const struct sort_args *a, uint64_t n, uint64_t *ret_from, uin
 static void reply_items(struct call *c, const struct sort_args *a, const struct sort_item *items,
                         uint64_t n)
 {
-    reply_array(c, (int64_t)(a->gets_n ? n * (uint64_t)a->gets_n : n));
+    reply_array(c, (int64_t)(a->gets.n ? n * (uint64_t)a->gets.n : n));
     for (uint64_t i = 0; i < n; i++) {
-        if (!a->gets_n)
+        if (!a->gets.n)
             reply_bulk(c, items[i].text);
-        for (int k = 0; k < a->gets_n; k++) {
-            struct bytes v = lookup(c, a, c->argv[a->gets[k]], items[i].text);
+        for (int k = 0; k < a->gets.n; k++) {
+            struct bytes v = lookup(c, a, a->gets.items[k], items[i].text);
             if (v.p)
                 reply_bulk(c, v);
             else
@@ -377,19 +383,19 @@ static void reply_items(struct call *c, const struct sort_args *a, const struct 
 static void store_items(struct call *c, const struct sort_args *a, const struct sort_item *items,
                         uint64_t n)
 {
-    struct bytes key = c->argv[a->store_at];
+    struct bytes key = a->destination;
     if (n == 0) {
         store_nothing(c, key);
         reply_int(c, 0);
         return;
     }
-    size_t out_n = n * (a->gets_n ? (size_t)a->gets_n : 1), at = 0;
+    size_t out_n = n * (a->gets.n ? (size_t)a->gets.n : 1), at = 0;
     struct bytes *out = arena_array(c->arena, out_n, sizeof(*out));
     for (uint64_t i = 0; i < n; i++) {
-        if (!a->gets_n)
+        if (!a->gets.n)
             out[at++] = items[i].text;
-        for (int k = 0; k < a->gets_n; k++) {
-            struct bytes v = lookup(c, a, c->argv[a->gets[k]], items[i].text);
+        for (int k = 0; k < a->gets.n; k++) {
+            struct bytes v = lookup(c, a, a->gets.items[k], items[i].text);
             out[at++] = v.p ? v : BYTES("");
         }
     }
@@ -409,7 +415,7 @@ static void store_items(struct call *c, const struct sort_args *a, const struct 
 static void sort(struct call *c, bool read_only)
 {
     struct sort_args a;
-    if (!parse_args(c, read_only, &a))
+    if (!read_options(c, read_only, &a))
         return;
     struct entry *e = ks_read(c->db, c->argv[1]);
     if (e && entry_type(e) != TYPE_LIST && entry_type(e) != TYPE_SET &&
@@ -461,7 +467,8 @@ static void cmd_sort_ro(struct call *c)
 }
 
 const struct command sort_commands[] = {
-    { "sort", cmd_sort, -2, CMD_WRITE | CMD_DENY_OOM | CMD_MOVABLE_KEYS, KEY_1, NULL, ROUTING_BORROWED },
+    { "sort", cmd_sort, -2, CMD_WRITE | CMD_DENY_OOM | CMD_MOVABLE_KEYS, KEY_1, NULL, ROUTING_BORROWED,
+      .options = &sort_syntax },
     { "sort_ro", cmd_sort_ro, -2, CMD_READ | CMD_MOVABLE_KEYS | CMD_UNNAMED_KEYS, KEY_1, NULL, ROUTING_BORROWED },
     COMMANDS_END,
 };

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "common/buf.h"
+#include "common/option.h"
 #include "server/base/call.h"
 #include "server/commands/data/collection.h"
 #include "server/types/stream.h"
@@ -39,25 +40,20 @@ enum stream_refs {
     REFS_DROP, /* they go, pending or not */
     REFS_ACKED /* they stay */
 };
-/* KEEPREF, DELREF, ACKED. False: another word. */
-bool arg_refs(const struct call *, int i, enum stream_refs *ret_refs);
 
 /* MAXLEN and MINID with what belongs to them, of XADD and XTRIM. */
 struct trim_args {
     struct stream_trim trim;
     enum stream_refs refs;
-    int refs_at;            /* of KEEPREF, DELREF or ACKED, 0: not there */
-    int strategy_at;        /* of MAXLEN or MINID */
+    int64_t maxlen, limit; /* as given */
+    struct option_span strategy_words, limit_words, refs_words;
+    struct option_span producer_words; /* IDMP or IDMPAUTO, which only a master of Redis 8.6 may send */
     int id_at;              /* XADD: where the ID is */
-    int specifier_at;       /* of ~ or =, 0: not there */
-    int threshold_at;       /* 0: no trimming */
-    int limit_at;           /* of the word LIMIT, 0: not there */
-    int producer_at, producer_n; /* from Redis 8.6 as a master: IDMP or IDMPAUTO, and how many words that is */
     bool no_create;         /* NOMKSTREAM */
     bool auto_ms, auto_seq; /* XADD: *, ms-* */
     struct stream_id id;
 };
-bool trim_args_parse(struct call *, bool xadd, struct trim_args *ret_args);
+bool trim_args_read(struct call *, bool xadd, struct trim_args *ret_args); /* false after an error reply */
 /* Trims by DELREF or ACKED. `ret_ids`, made here, gets the struct stream_id of what went. */
 uint64_t trim_with_refs(struct stream *, const struct trim_args *, struct buf *ret_ids);
 /* The rest of that, when the effect of the request itself has been stated; frees the buffer. */

@@ -4,150 +4,6 @@
 #include "common/arena.h"
 #include "common/num.h"
 
-/* ---- arguments ---- */
-
-/* Entries that `~` removes at most when no LIMIT says so: that many nodes' worth. */
-static uint64_t default_limit(const struct types_limits *limits)
-{
-    enum { NODES = 100, WITHOUT_NODE_LIMIT = 10000, MOST = 1000000 };
-    int64_t per_node = limits->stream_node_max_entries;
-    if (per_node <= 0)
-        return WITHOUT_NODE_LIMIT;
-    return per_node > MOST / NODES ? MOST : (uint64_t)per_node * NODES;
-}
-
-/* MAXLEN or MINID at i, its specifier and threshold. Gives the index behind them, or 0 after an
- * error. */
-static int parse_strategy(struct call *c, int i, struct trim_args *a)
-{
-    bool by_length = bytes_is(c->argv[i], "MAXLEN");
-    if (a->trim.by != STREAM_TRIM_NONE) {
-        reply_error(
-            c, "ERR syntax error, MAXLEN and MINID options at the same time are not compatible");
-        return 0;
-    }
-    a->trim.approximate = false;
-    a->strategy_at = i++;
-    if (i + 1 < c->argc && c->argv[i].n == 1 && (*c->argv[i].p == '~' || *c->argv[i].p == '=')) {
-        a->trim.approximate = *c->argv[i].p == '~';
-        a->specifier_at = i++;
-    }
-    a->threshold_at = i;
-    if (by_length) {
-        int64_t maxlen;
-        if (!arg_i64(c, i, &maxlen))
-            return 0;
-        if (maxlen < 0) {
-            reply_error(c, "ERR The MAXLEN argument must be >= 0.");
-            return 0;
-        }
-        a->trim.maxlen = (uint64_t)maxlen;
-        a->trim.by = STREAM_TRIM_MAXLEN;
-    } else {
-        if (!arg_stream_id(c, i, 0, &a->trim.minid))
-            return 0;
-        a->trim.by = STREAM_TRIM_MINID;
-    }
-    return i + 1;
-}
-
-static int parse_limit(struct call *c, int i, struct trim_args *a)
-{
-    int64_t limit;
-    if (!arg_i64(c, i + 1, &limit))
-        return 0;
-    if (limit < 0) {
-        reply_error(c, "ERR The LIMIT argument must be >= 0.");
-        return 0;
-    }
-    a->trim.limit = (uint64_t)limit;
-    a->limit_at = i;
-    return i + 2;
-}
-
-/* The ID of XADD: *, ms-*, ms-seq, ms. */
-static bool parse_new_id(struct call *c, int i, struct trim_args *a)
-{
-    struct bytes s = c->argv[i];
-    a->id_at = i;
-    if (s.n == 1 && *s.p == '*') {
-        a->auto_ms = a->auto_seq = true;
-        return true;
-    }
-    if (s.n > 2 && memcmp(s.p + s.n - 2, "-*", 2) == 0) {
-        a->auto_seq = true;
-        if (stream_id_parse(bytes_of(s.p, s.n - 2), 0, &a->id) && !memchr(s.p, '-', s.n - 2))
-            return true;
-        reply_error(c, err_stream_id);
-        return false;
-    }
-    return arg_stream_id(c, i, 0, &a->id);
-}
-
-static bool check_limit(struct call *c, bool xadd, struct trim_args *a)
-{
-    if (a->trim.by == STREAM_TRIM_NONE && (a->trim.limit || !xadd)) {
-        reply_error(
-            c, a->trim.limit
-                   ? "ERR syntax error, LIMIT cannot be used without specifying a trimming strategy"
-                   : "ERR syntax error, XTRIM must be called with a trimming strategy");
-        return false;
-    }
-    if (c->flags & CALL_FROM_MASTER) {
-        a->trim.limit = 0; /* the threshold is the result already */
-    } else if (a->limit_at) {
-        if (!a->trim.approximate) {
-            reply_error(c, "ERR syntax error, LIMIT cannot be used without the special ~ option");
-            return false;
-        }
-    } else if (a->trim.approximate) {
-        a->trim.limit = default_limit(c->limits);
-    }
-    return true;
-}
-
-/* IDMP producer message, IDMPAUTO producer: how a master of Redis 8.6 recognized the entry. Gives the number of words,
- * 0: it is neither. */
-static int parse_producer(const struct call *c, int i, struct trim_args *a)
-{
-    int n = arg_is(c, i, "IDMP") ? 3 : arg_is(c, i, "IDMPAUTO") ? 2 : 0;
-    if (n) {
-        a->producer_at = i;
-        a->producer_n = n;
-    }
-    return n;
-}
-
-bool trim_args_parse(struct call *c, bool xadd, struct trim_args *a)
-{
-    *a = (struct trim_args){ 0 };
-    for (int i = 2, n; i < c->argc && !a->id_at;) {
-        bool more = i + 1 < c->argc;
-        if (xadd && bytes_eq(c->argv[i], BYTES("*"))) {
-            parse_new_id(c, i, a);
-        } else if (more && (arg_is(c, i, "MAXLEN") || arg_is(c, i, "MINID"))) {
-            if ((i = parse_strategy(c, i, a)) == 0)
-                return false;
-        } else if (more && arg_is(c, i, "LIMIT")) {
-            if ((i = parse_limit(c, i, a)) == 0)
-                return false;
-        } else if (!a->refs_at && arg_refs(c, i, &a->refs)) {
-            a->refs_at = i++;
-        } else if (xadd && (c->flags & CALL_FROM_MASTER) && (n = parse_producer(c, i, a))) {
-            i += n;
-        } else if (xadd && arg_is(c, i, "NOMKSTREAM")) {
-            a->no_create = true;
-            i++;
-        } else if (!xadd) {
-            reply_syntax_error(c);
-            return false;
-        } else if (!parse_new_id(c, i, a)) {
-            return false;
-        }
-    }
-    return check_limit(c, xadd, a);
-}
-
 /* ---- effects ---- */
 
 /* What MINID leaves: of a stream that it has emptied, nothing. */
@@ -156,13 +12,17 @@ static struct stream_id first_left(const struct stream *s)
     return s->length ? s->first : STREAM_ID_MAX;
 }
 
+static bool is_in(struct option_span words, int i)
+{
+    return i >= words.at && i < words.at + words.n;
+}
+
 /* Whether argument i is left out for others: LIMIT with its number, words of Redis 8.2, and trimming that is told as
  * XDEL. */
 static bool is_ours_alone(const struct trim_args *a, int i)
 {
-    return (a->limit_at && (i == a->limit_at || i == a->limit_at + 1)) || (a->refs_at && i == a->refs_at) ||
-           (a->producer_at && i >= a->producer_at && i < a->producer_at + a->producer_n) ||
-           (a->refs == REFS_ACKED && a->strategy_at && i >= a->strategy_at && i <= a->threshold_at);
+    return is_in(a->limit_words, i) || is_in(a->refs_words, i) || is_in(a->producer_words, i) ||
+           (a->refs == REFS_ACKED && is_in(a->strategy_words, i));
 }
 
 /* What others must hear: the ID as it was given, the exact result of approximate trimming. */
@@ -177,9 +37,9 @@ static void effect_exact(struct call *c, const struct trim_args *a, const struct
         argv[n] = c->argv[i];
         if (a->auto_seq && i == a->id_at)
             argv[n] = effect_stream_id(c, id);
-        else if (a->trim.approximate && i == a->specifier_at)
+        else if (a->trim.approximate && i == a->strategy_words.at + 1)
             argv[n] = BYTES("=");
-        else if (a->trim.approximate && i == a->threshold_at)
+        else if (a->trim.approximate && i == a->strategy_words.at + 2)
             argv[n] = a->trim.by == STREAM_TRIM_MAXLEN ? effect_i64(c, (int64_t)s->length)
                                                        : effect_stream_id(c, first_left(s));
         n++;
@@ -231,7 +91,7 @@ static void cmd_xadd(struct call *c)
     struct trim_args a;
     struct entry *e;
     struct bytes key = c->argv[1];
-    if (!trim_args_parse(c, true, &a))
+    if (!trim_args_read(c, true, &a))
         return;
     int first = a.id_at + 1, n = c->argc - first;
     if (!a.id_at || n < 2 || n % 2) {
@@ -242,7 +102,7 @@ static void cmd_xadd(struct call *c)
         reply_error(c, "ERR The ID specified in XADD must be greater than 0-0");
         return;
     }
-    if (a.producer_at && a.auto_ms) { /* an entry that the master has already: one that it adds comes with its ID */
+    if (a.producer_words.n && a.auto_ms) { /* The master already had this entry. One that it adds comes with an ID. */
         reply_null(c);
         return;
     }
@@ -270,7 +130,7 @@ static void cmd_xadd(struct call *c)
     struct buf ids;
     if (a.refs ? trim_with_refs(s, &a, &ids) : trim_oldest(c, s, &a.trim))
         ks_notify(c->db, key, NOTIFY_STREAM, "xtrim");
-    if (a.auto_seq || a.trim.approximate || a.refs_at || a.producer_at)
+    if (a.auto_seq || a.trim.approximate || a.refs_words.n || a.producer_words.n)
         effect_exact(c, &a, s, a.id);
     if (a.refs)
         trim_with_refs_end(c, key, s, &a, &ids);
@@ -283,7 +143,7 @@ static void cmd_xtrim(struct call *c)
 {
     struct trim_args a;
     struct entry *e;
-    if (!trim_args_parse(c, false, &a) || !write_typed(c, c->argv[1], TYPE_STREAM, &e))
+    if (!trim_args_read(c, false, &a) || !write_typed(c, c->argv[1], TYPE_STREAM, &e))
         return;
     if (!e) {
         reply_int(c, 0);
@@ -294,7 +154,7 @@ static void cmd_xtrim(struct call *c)
     uint64_t removed = a.refs ? trim_with_refs(s, &a, &ids) : trim_oldest(c, s, &a.trim);
     if (removed) {
         changed_elements(c, c->argv[1], NOTIFY_STREAM, "xtrim", removed);
-        if (a.refs != REFS_ACKED && (a.trim.approximate || a.refs_at))
+        if (a.refs != REFS_ACKED && (a.trim.approximate || a.refs_words.n))
             effect_exact(c, &a, s, STREAM_ID_MIN);
     }
     if (a.refs)

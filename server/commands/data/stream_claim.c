@@ -5,6 +5,7 @@
 #include "common/assert.h"
 #include "common/buf.h"
 #include "common/num.h"
+#include "server/commands/data/option_args.h"
 
 struct claim_args {
     msec_t min_idle, delivered; /* delivered: the time that the entries get */
@@ -25,46 +26,38 @@ static bool arg_min_idle(struct call *c, msec_t *ret_ms, const char *command)
     return true;
 }
 
-static bool arg_option(struct call *c, int i, int64_t *ret_v, const char *option)
+enum { FORCE = 1 << 0, JUST_ID = 1 << 1, RELATIVE = 1 << 2 };
+
+static bool store_last_id(struct option_reader *r)
 {
-    if (num_parse_i64(c->argv[i], ret_v))
-        return true;
-    resp_errorf(c->w, "ERR Invalid %s option argument for XCLAIM", option);
-    return false;
+    return arg_stream_id(r->context, r->values_at, 0, &((struct claim_args *)r->target)->last_id);
 }
 
-/* What follows the IDs. */
-static bool parse_claim_options(struct call *c, struct claim_args *a)
+#define CLAIM_INTEGER(field, name) \
+    { OPTION_INTEGER(struct claim_args, field, "ERR Invalid " name " option argument for XCLAIM") }
+
+static const struct option_row claim_rows[] = {
+    { "IDLE", RELATIVE, CLAIM_INTEGER(delivered, "IDLE") },
+    { "TIME", 0, CLAIM_INTEGER(delivered, "TIME"), .clears = RELATIVE },
+    { "RETRYCOUNT", 0, CLAIM_INTEGER(deliveries, "RETRYCOUNT") },
+    { "FORCE", FORCE },
+    { "JUSTID", JUST_ID },
+    { "LASTID", 0, { OPTION_RAW }, .check = store_last_id },
+    { NULL },
+};
+static const struct option_syntax claim_syntax = { claim_rows, "ERR Unrecognized XCLAIM option '%s'" };
+
+static bool read_claim_options(struct call *c, struct claim_args *a)
 {
-    for (int i = 5 + a->ids_n; i < c->argc; i++) {
-        bool more = i + 1 < c->argc;
-        int64_t v;
-        if (arg_is(c, i, "FORCE")) {
-            a->force = true;
-        } else if (arg_is(c, i, "JUSTID")) {
-            a->just_id = true;
-        } else if (more && arg_is(c, i, "IDLE")) {
-            if (!arg_option(c, ++i, &v, "IDLE"))
-                return false;
-            if (__builtin_sub_overflow(c->now, v, &a->delivered))
-                a->delivered = c->now;
-        } else if (more && arg_is(c, i, "TIME")) {
-            if (!arg_option(c, ++i, &a->delivered, "TIME"))
-                return false;
-        } else if (more && arg_is(c, i, "RETRYCOUNT")) {
-            if (!arg_option(c, ++i, &a->deliveries, "RETRYCOUNT"))
-                return false;
-        } else if (more && arg_is(c, i, "LASTID")) {
-            if (!arg_stream_id(c, ++i, 0, &a->last_id))
-                return false;
-        } else {
-            resp_errorf(c->w, "ERR Unrecognized XCLAIM option '%.*s'", (int)c->argv[i].n,
-                        c->argv[i].p);
-            return false;
-        }
-    }
-    if (a->delivered < 0 || a->delivered > c->now)
-        a->delivered = c->now; /* a clock of another node may be ahead */
+    struct option_reader r = arg_reader(c, 5 + a->ids_n, 0, a);
+    if (!arg_options(&r, &claim_syntax))
+        return false;
+    a->force = r.seen & FORCE;
+    a->just_id = r.seen & JUST_ID;
+    if (a->delivered < 0 || a->delivered > c->now) /* The clock of another node may be ahead. */
+        a->delivered = c->now;
+    else if (r.seen & RELATIVE)
+        a->delivered = c->now - a->delivered;
     return true;
 }
 
@@ -136,7 +129,7 @@ static void cmd_xclaim(struct call *c)
     struct stream_id *ids = arena_array(c->arena, (size_t)c->argc, sizeof(*ids));
     while (5 + a.ids_n < c->argc && stream_id_parse(c->argv[5 + a.ids_n], 0, &ids[a.ids_n]))
         a.ids_n++;
-    if (!parse_claim_options(c, &a))
+    if (!read_claim_options(c, &a))
         return;
     bool moves = stream_id_cmp(a.last_id, g->last) > 0;
     if (moves && tells_of_a_read(c, &a, ids))

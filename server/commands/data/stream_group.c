@@ -4,6 +4,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/arena.h"
+#include "server/commands/data/option_args.h"
 
 /* ---- shared ---- */
 
@@ -255,43 +256,30 @@ static void cmd_xack(struct call *c)
 /* ---- XPENDING ---- */
 
 struct pending_args {
-    bool extended;
     msec_t min_idle; /* 0: any */
     int64_t count;
     struct stream_id start, end;
-    int consumer_at; /* 0: of all */
+    struct option_span consumer_words;
 };
 
-/* key group [[IDLE ms] start end count [consumer]] */
-static bool parse_pending(struct call *c, struct pending_args *a)
+enum { PENDING_IDLE = 1 << 0, PENDING_RANGE = 1 << 1 };
+
+static bool store_bounds(struct option_reader *r)
 {
-    *a = (struct pending_args){ 0 };
-    int at = 3;
-    if (c->argc != 3 && (c->argc < 6 || c->argc > 9)) {
-        reply_syntax_error(c);
-        return false;
-    }
-    if (c->argc == 3)
-        return true;
-    a->extended = true;
-    if (arg_is(c, 3, "IDLE")) {
-        if (!arg_i64(c, 4, &a->min_idle))
-            return false;
-        if (c->argc < 8) {
-            reply_syntax_error(c);
-            return false;
-        }
-        at = 5;
-    }
-    if (!arg_i64(c, at + 2, &a->count) || !arg_stream_bound(c, at, STREAM_BOUND_START, &a->start) ||
-        !arg_stream_bound(c, at + 1, STREAM_BOUND_END, &a->end))
-        return false;
-    if (a->count < 0)
-        a->count = 0;
-    if (at + 3 < c->argc)
-        a->consumer_at = at + 3;
-    return true;
+    struct pending_args *a = r->target;
+    return arg_stream_bound(r->context, r->values_at, STREAM_BOUND_START, &a->start) &&
+           arg_stream_bound(r->context, r->values_at + 1, STREAM_BOUND_END, &a->end);
 }
+
+/* [IDLE ms] start end count [consumer]. Arguments after the consumer are ignored. */
+static const struct option_row pending_rows[] = {
+    { "IDLE", PENDING_IDLE, { OPTION_INTEGER(struct pending_args, min_idle) }, .unless = PENDING_IDLE | PENDING_RANGE },
+    { "", PENDING_RANGE, { OPTION_RAW, OPTION_RAW, OPTION_INTEGER(struct pending_args, count) },
+      .unless = PENDING_RANGE, .check = store_bounds },
+    { "", 0, { OPTION_REST }, .needs = PENDING_RANGE, OPTION_SPAN(struct pending_args, consumer_words) },
+    { NULL },
+};
+static const struct option_syntax pending_syntax = { pending_rows, err_syntax };
 
 static void reply_pending_summary(struct call *c, const struct stream_group *g)
 {
@@ -320,8 +308,8 @@ static void reply_pending_range(struct call *c, const struct stream_group *g,
                                 const struct pending_args *a)
 {
     const struct id_tree *t = &g->pending;
-    if (a->consumer_at) {
-        const struct stream_consumer *consumer = stream_consumer_find(g, c->argv[a->consumer_at]);
+    if (a->consumer_words.n) {
+        const struct stream_consumer *consumer = stream_consumer_find(g, c->argv[a->consumer_words.at]);
         if (!consumer) {
             reply_array(c, 0);
             return;
@@ -348,14 +336,21 @@ static void reply_pending_range(struct call *c, const struct stream_group *g,
 
 static void cmd_xpending(struct call *c)
 {
-    struct pending_args a;
+    enum { RANGE_WORDS_MIN = 3, RANGE_WORDS_MAX = 6 };
+    struct pending_args a = { 0 };
+    struct option_reader r = arg_reader(c, 3, 0, &a);
     struct entry *e;
-    if (!parse_pending(c, &a) || !read_typed(c, c->argv[1], TYPE_STREAM, &e))
+    int words = c->argc - r.at;
+    if (words && (words < RANGE_WORDS_MIN || words > RANGE_WORDS_MAX)) {
+        reply_syntax_error(c);
+        return;
+    }
+    if (!arg_options(&r, &pending_syntax) || !read_typed(c, c->argv[1], TYPE_STREAM, &e))
         return;
     struct stream_group *g = e ? stream_group_find(stream_at(e), c->argv[2]) : NULL;
     if (!g)
         reply_no_group(c, c->argv[1], c->argv[2]);
-    else if (a.extended)
+    else if (r.seen & PENDING_RANGE)
         reply_pending_range(c, g, &a);
     else
         reply_pending_summary(c, g);

@@ -7,15 +7,16 @@
 
 #include "common/arena.h"
 #include "common/assert.h"
-#include "common/num.h"
+#include "server/commands/data/option_args.h"
 
 struct read_args {
-    bool group_given, no_ack;
+    bool no_ack;
     struct bytes group, consumer;
-    uint64_t count; /* 0: all */
+    int64_t count; /* 0: all */
     msec_t min_idle; /* CLAIM; -1: not given */
     bool block;
     msec_t deadline;     /* 0: never */
+    struct option_span streams_words;
     int keys_at, keys_n; /* in argv; as many IDs follow */
 };
 
@@ -27,110 +28,68 @@ struct source {             /* one of the streams */
 
 /* ---- arguments ---- */
 
-static bool parse_block(struct call *c, int i, struct read_args *a)
+enum {
+    PLAIN = 1 << 0, /* The command is XREAD. */
+    SCRIPTED = 1 << 1,
+    GROUP = 1 << 2,
+    BLOCK = 1 << 3,
+    NO_ACK = 1 << 4,
+    STREAMS = 1 << 5,
+    UNBALANCED = 1 << 6,
+};
+
+static bool timeout_to_deadline(struct option_reader *r)
 {
-    int64_t ms, deadline = 0;
-    if (c->flags & CALL_SCRIPTED) {
-        resp_errorf(c->w, "ERR %.*s command is not allowed with BLOCK option from scripts", (int)c->argv[0].n,
-                    c->argv[0].p);
-        return false;
-    }
-    if (!num_parse_i64(c->argv[i], &ms)) {
-        reply_error(c, "ERR timeout is not an integer or out of range");
-        return false;
-    }
-    if (ms < 0) {
-        reply_error(c, "ERR timeout is negative");
-        return false;
-    }
-    if (ms && __builtin_add_overflow(ms, c->now, &deadline)) {
-        reply_error(c, "ERR timeout is out of range");
-        return false;
-    }
-    a->block = true;
-    a->deadline = deadline;
-    return true;
+    const struct call *c = r->context;
+    msec_t *ms = &((struct read_args *)r->target)->deadline;
+    return *ms == 0 || !__builtin_add_overflow(*ms, c->now, ms) || option_fail(r, "ERR timeout is out of range");
 }
 
-static bool only_of_group(struct call *c, bool xreadgroup, const char *option)
-{
-    if (!xreadgroup)
-        resp_errorf(c->w,
-                    "ERR The %s option is only supported by XREADGROUP. You called XREAD instead.",
-                    option);
-    return xreadgroup;
-}
+#define ONLY_IN_GROUPS(name) \
+    .rejected = { PLAIN, "ERR The " name " option is only supported by XREADGROUP. You called XREAD instead." }
 
-static bool parse_claim(struct call *c, int i, struct read_args *a)
-{
-    if (!num_parse_i64(c->argv[i], &a->min_idle)) {
-        reply_error(c, "ERR min-idle-time is not an integer or out of range");
-        return false;
-    }
-    if (a->min_idle < 0)
-        reply_error(c, "ERR min-idle-time must be a positive integer");
-    return a->min_idle >= 0;
-}
+static const struct option_row read_rows[] = {
+    { "STREAMS", STREAMS, { OPTION_REST }, OPTION_SPAN(struct read_args, streams_words) },
+    { "COUNT", 0, { OPTION_INTEGER(struct read_args, count) } },
+    { "GROUP", GROUP, { OPTION_TEXT(struct read_args, group), OPTION_TEXT(struct read_args, consumer) },
+      ONLY_IN_GROUPS("GROUP") },
+    { "BLOCK", BLOCK,
+      { OPTION_INTEGER(struct read_args, deadline, "ERR timeout is not an integer or out of range",
+                       OPTION_AT_LEAST(0, "ERR timeout is negative")) },
+      .rejected = { SCRIPTED, "ERR %s command is not allowed with BLOCK option from scripts" },
+      .check = timeout_to_deadline },
+    { "NOACK", NO_ACK, ONLY_IN_GROUPS("NOACK") },
+    { "CLAIM", 0,
+      { OPTION_INTEGER(struct read_args, min_idle, "ERR min-idle-time is not an integer or out of range",
+                       OPTION_AT_LEAST(0, "ERR min-idle-time must be a positive integer")) },
+      ONLY_IN_GROUPS("CLAIM") },
+    { NULL },
+};
+static const struct option_syntax read_syntax = { read_rows, err_syntax };
 
-/* The streams: the rest of the arguments, half of them IDs. */
-static bool parse_streams(struct call *c, int i, bool xreadgroup, struct read_args *a)
-{
-    int n = c->argc - i;
-    if (n % 2) {
-        resp_errorf(c->w,
-                    "ERR Unbalanced '%s' list of streams: for each stream key an ID or '%c' must "
-                    "be specified.",
-                    c->cmd->full_name, xreadgroup ? '>' : '$');
-        return false;
-    }
-    a->keys_at = i;
-    a->keys_n = n / 2;
-    return true;
-}
+static const struct option_conflict read_conflicts[] = {
+    { 0, STREAMS, err_syntax },
+    { UNBALANCED | PLAIN, 0,
+      "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified." },
+    { UNBALANCED, 0,
+      "ERR Unbalanced 'xreadgroup' list of streams: for each stream key an ID or '>' must be specified." },
+    { 0, PLAIN | GROUP, "ERR Missing GROUP option for XREADGROUP" },
+    { 0 },
+};
 
-/* The options up to STREAMS. */
-static bool parse_options(struct call *c, bool xreadgroup, struct read_args *a)
+static bool read_options(struct call *c, bool xreadgroup, struct read_args *a)
 {
     *a = (struct read_args){ .min_idle = -1 };
-    for (int i = 1; i < c->argc && !a->keys_at; i++) {
-        int more = c->argc - 1 - i;
-        if (more && arg_is(c, i, "BLOCK")) {
-            if (!parse_block(c, ++i, a))
-                return false;
-        } else if (more && arg_is(c, i, "COUNT")) {
-            int64_t count;
-            if (!arg_i64(c, ++i, &count))
-                return false;
-            a->count = count < 0 ? 0 : (uint64_t)count;
-        } else if (more && arg_is(c, i, "STREAMS")) {
-            if (!parse_streams(c, i + 1, xreadgroup, a))
-                return false;
-        } else if (more >= 2 && arg_is(c, i, "GROUP")) {
-            if (!only_of_group(c, xreadgroup, "GROUP"))
-                return false;
-            a->group_given = true;
-            a->group = c->argv[i + 1];
-            a->consumer = c->argv[i + 2];
-            i += 2;
-        } else if (more && arg_is(c, i, "CLAIM")) {
-            if (!only_of_group(c, xreadgroup, "CLAIM") || !parse_claim(c, ++i, a))
-                return false;
-        } else if (arg_is(c, i, "NOACK")) {
-            if (!only_of_group(c, xreadgroup, "NOACK"))
-                return false;
-            a->no_ack = true;
-        } else {
-            reply_syntax_error(c);
-            return false;
-        }
-    }
-    if (!a->keys_at) {
-        reply_syntax_error(c);
+    struct option_reader r = arg_reader(c, 1, (xreadgroup ? 0 : PLAIN) | (c->flags & CALL_SCRIPTED ? SCRIPTED : 0), a);
+    if (!arg_options(&r, &read_syntax))
         return false;
-    }
-    if (xreadgroup && !a->group_given)
-        reply_error(c, "ERR Missing GROUP option for XREADGROUP");
-    return !xreadgroup || a->group_given;
+    a->count = a->count < 0 ? 0 : a->count;
+    a->block = r.seen & BLOCK;
+    a->no_ack = r.seen & NO_ACK;
+    a->keys_at = a->streams_words.at + 1;
+    a->keys_n = a->streams_words.n / 2;
+    r.seen |= (c->argc - a->keys_at) % 2 ? UNBALANCED : 0;
+    return arg_compatible(&r, read_conflicts);
 }
 
 /* Where to read on, from the ID argument at i. */
@@ -236,7 +195,7 @@ struct claimed { /* a pending entry that the reader takes over */
 static void take_idle(const struct call *c, const struct stream *s, struct stream_group *g, const struct read_args *a,
                       struct buf *ids)
 {
-    for (uint64_t n = 0; !a->count || n < a->count; n++) {
+    for (uint64_t n = 0; !a->count || n < (uint64_t)a->count; n++) {
         struct claimed one = { .delivered = stream_oldest_delivery(s, g) };
         if (one.delivered > c->now - a->min_idle)
             break;
@@ -281,7 +240,7 @@ static void reply_fresh(struct call *c, struct bytes key, const struct stream *s
         reply_claimed(c, key, s, src->group, consumer, (const struct claimed *)(const void *)claimed->p + n);
     if (stream_id_next(&start)) {
         stream_walk_begin(&w, s, start, STREAM_ID_MAX, false);
-        for (; (!a->count || n < a->count) && stream_walk_next(&w); n++) {
+        for (; (!a->count || n < (uint64_t)a->count) && stream_walk_next(&w); n++) {
             if (a->min_idle >= 0)
                 reply_with_age(c, &w, 0, 0);
             else
@@ -411,7 +370,7 @@ static void read_streams(struct call *c, bool xreadgroup)
 {
     struct read_args a;
     struct answer answer = { 0 };
-    if (!parse_options(c, xreadgroup, &a))
+    if (!read_options(c, xreadgroup, &a))
         return;
     struct source *sources = arena_array(c->arena, (size_t)a.keys_n, sizeof(*sources));
     if (!parse_sources(c, &a, xreadgroup, sources))

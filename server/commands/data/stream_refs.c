@@ -6,19 +6,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/arena.h"
-#include "common/num.h"
-
-bool arg_refs(const struct call *c, int i, enum stream_refs *ret_refs)
-{
-    static const char *const words[] = { "KEEPREF", "DELREF", "ACKED" }; /* order of enum stream_refs */
-    for (int k = 0; k < 3; k++) {
-        if (arg_is(c, i, words[k])) {
-            *ret_refs = (enum stream_refs)k;
-            return true;
-        }
-    }
-    return false;
-}
+#include "server/commands/data/option_args.h"
 
 /* ---- references ---- */
 
@@ -129,36 +117,40 @@ void trim_with_refs_end(struct call *c, struct bytes key, struct stream *s, cons
 
 struct delete_args {
     enum stream_refs refs;
-    int ids_at, ids_n;
+    int ids_at;
+    int64_t ids_n;
 };
 
-/* [KEEPREF | DELREF | ACKED] IDS n id .. */
+static bool skip_ids(struct option_reader *r)
+{
+    struct delete_args *a = r->target;
+    if (a->ids_n > r->argc - r->at)
+        return option_fail(r, "ERR The `numids` parameter must match the number of arguments");
+    a->ids_at = r->at;
+    r->at += (int)a->ids_n;
+    return true;
+}
+
+enum { REFS_GIVEN = 1 << 2 }; /* The bits below it hold an enum stream_refs. */
+static const char err_ids_n[] = "ERR Number of IDs must be a positive integer";
+
+static const struct option_row delete_rows[] = {
+    { "KEEPREF", REFS_GIVEN | REFS_KEEP, .unless = REFS_GIVEN },
+    { "DELREF", REFS_GIVEN | REFS_DROP, .unless = REFS_GIVEN },
+    { "ACKED", REFS_GIVEN | REFS_ACKED, .unless = REFS_GIVEN },
+    { "IDS", 0, { OPTION_INTEGER(struct delete_args, ids_n, err_ids_n, OPTION_AT_LEAST(1, err_ids_n)) },
+      .check = skip_ids },
+    { NULL },
+};
+static const struct option_syntax delete_syntax = { delete_rows, err_syntax };
+
 static bool parse_delete(struct call *c, int i, struct delete_args *a)
 {
-    bool refs_given = false;
     *a = (struct delete_args){ 0 };
-    while (i < c->argc) {
-        int64_t n;
-        if (!refs_given && arg_refs(c, i, &a->refs)) {
-            refs_given = true;
-            i++;
-        } else if (arg_is(c, i, "IDS") && i + 1 < c->argc) {
-            if (!num_parse_i64(c->argv[i + 1], &n) || n < 1) {
-                reply_error(c, "ERR Number of IDs must be a positive integer");
-                return false;
-            }
-            if (n > c->argc - i - 2) {
-                reply_error(c, "ERR The `numids` parameter must match the number of arguments");
-                return false;
-            }
-            a->ids_at = i + 2;
-            a->ids_n = (int)n;
-            i += 2 + (int)n;
-        } else {
-            a->ids_n = 0;
-            break;
-        }
-    }
+    struct option_reader r = arg_reader(c, i, 0, a);
+    if (!arg_options(&r, &delete_syntax))
+        return false;
+    a->refs = r.seen & ~REFS_GIVEN;
     if (a->ids_n == 0)
         reply_syntax_error(c);
     return a->ids_n > 0;
@@ -228,7 +220,7 @@ static void cmd_xdelex(struct call *c)
     if (ids)
         delete_entries(c, stream_at(e), NULL, &a, ids);
     else if (!e)
-        reply_none(c, a.ids_n);
+        reply_none(c, (int)a.ids_n);
 }
 
 static void cmd_xackdel(struct call *c)
@@ -242,7 +234,7 @@ static void cmd_xackdel(struct call *c)
     if (ids)
         delete_entries(c, stream_at(e), g, &a, ids);
     else if (!g)
-        reply_none(c, a.ids_n);
+        reply_none(c, (int)a.ids_n);
 }
 
 const struct command stream_refs_commands[] = {

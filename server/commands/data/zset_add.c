@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "common/arena.h"
+#include "server/commands/data/option_args.h"
 
 /* ---- replies and keys, for all files ---- */
 
@@ -57,43 +58,28 @@ struct add_args {
     int pairs;
 };
 
-static bool parse_add_options(struct call *c, struct add_args *a)
-{
-    int i = 2;
-    for (; i < c->argc; i++) {
-        if (arg_is(c, i, "NX"))
-            a->flags |= ZSET_NX;
-        else if (arg_is(c, i, "XX"))
-            a->flags |= ZSET_XX;
-        else if (arg_is(c, i, "CH"))
-            a->changed = true;
-        else if (arg_is(c, i, "INCR"))
-            a->flags |= ZSET_INCR;
-        else if (arg_is(c, i, "GT"))
-            a->flags |= ZSET_GT;
-        else if (arg_is(c, i, "LT"))
-            a->flags |= ZSET_LT;
-        else
-            break;
-    }
-    a->at = i;
-    if (c->argc == i || (c->argc - i) % 2 != 0) {
-        reply_syntax_error(c);
-        return false;
-    }
-    a->pairs = (c->argc - i) / 2;
-    unsigned f = a->flags, one_of = f & (ZSET_GT | ZSET_LT);
-    const char *error = NULL;
-    if ((f & ZSET_NX) && (f & ZSET_XX))
-        error = "ERR XX and NX options at the same time are not compatible";
-    else if (one_of == (ZSET_GT | ZSET_LT) || (one_of && (f & ZSET_NX)))
-        error = "ERR GT, LT, and/or NX options at the same time are not compatible";
-    else if ((f & ZSET_INCR) && a->pairs > 1)
-        error = "ERR INCR option supports a single increment-element pair";
-    if (error)
-        reply_error(c, error);
-    return !error;
-}
+enum { ADD_CHANGED = ZSET_INCR << 1, ADD_SEVERAL = ZSET_INCR << 2 };
+
+static const struct option_row add_rows[] = {
+    { "NX", ZSET_NX },
+    { "XX", ZSET_XX },
+    { "GT", ZSET_GT },
+    { "LT", ZSET_LT },
+    { "CH", ADD_CHANGED },
+    { "INCR", ZSET_INCR },
+    { NULL },
+};
+static const struct option_syntax add_syntax = { add_rows };
+
+static const char err_conditions[] = "ERR GT, LT, and/or NX options at the same time are not compatible";
+static const struct option_conflict add_conflicts[] = {
+    { ZSET_NX | ZSET_XX, 0, "ERR XX and NX options at the same time are not compatible" },
+    { ZSET_NX | ZSET_GT, 0, err_conditions },
+    { ZSET_NX | ZSET_LT, 0, err_conditions },
+    { ZSET_GT | ZSET_LT, 0, err_conditions },
+    { ZSET_INCR | ADD_SEVERAL, 0, "ERR INCR option supports a single increment-element pair" },
+    { 0 },
+};
 
 /* All scores first: nothing may change before one that is wrong. */
 static bool parse_scores(struct call *c, const struct add_args *a, double *scores)
@@ -194,8 +180,15 @@ static void add(struct call *c, const struct add_args *a)
 
 static void cmd_zadd(struct call *c)
 {
-    struct add_args a = { 0 };
-    if (parse_add_options(c, &a))
+    struct option_reader r = arg_reader(c, 2, 0, NULL);
+    if (!arg_options(&r, &add_syntax))
+        return;
+    int words = c->argc - r.at;
+    struct add_args a = { r.seen & ~ADD_CHANGED, r.seen & ADD_CHANGED, r.at, words / 2 };
+    r.seen |= a.pairs > 1 ? ADD_SEVERAL : 0;
+    if (words == 0 || words % 2)
+        reply_syntax_error(c);
+    else if (!a.flags || arg_compatible(&r, add_conflicts))
         add(c, &a);
 }
 

@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/num.h"
+#include "server/commands/data/option_args.h"
 #include "server/commands/data/zset_cmd.h"
 
 /* ---- bounds ---- */
@@ -81,62 +82,54 @@ struct zset_span span_by_rank(uint64_t count, int64_t from, int64_t to)
 
 /* ---- a range as the arguments say it ---- */
 
-enum range_by { BY_AUTO, BY_RANK, BY_SCORE, BY_LEX };
+enum range_by { BY_RANK = 0, BY_SCORE = 1 << 0, BY_LEX = 1 << 1 };
+enum {
+    BACKWARDS = 1 << 2,
+    WITH_SCORES = 1 << 3,
+    LIMITED = 1 << 4,
+    FIXED = 1 << 5,  /* The name of the command determines the order and the kind of bounds. */
+    WRITES = 1 << 6, /* The reply has no members. */
+};
 
 struct range {
     enum range_by by;
-    bool backwards, with_scores, limited;
+    bool backwards, with_scores;
     int64_t offset, limit; /* limit < 0: none */
     int64_t from, to;      /* ranks */
     struct zset_score_range scores;
     struct zset_lex_range names;
 };
 
-static bool parse_range_options(struct call *c, int at, bool store, enum range_by fixed,
-                                bool fixed_direction, struct range *r)
-{
-    for (int i = at; i < c->argc; i++) {
-        if (!store && arg_is(c, i, "WITHSCORES")) {
-            r->with_scores = true;
-        } else if (i + 2 < c->argc && arg_is(c, i, "LIMIT")) {
-            if (!arg_i64(c, i + 1, &r->offset) || !arg_i64(c, i + 2, &r->limit))
-                return false;
-            r->limited = true;
-            i += 2;
-        } else if (!fixed_direction && !r->backwards && arg_is(c, i, "REV")) {
-            r->backwards = true;
-        } else if (fixed == BY_AUTO && r->by == BY_AUTO && arg_is(c, i, "BYLEX")) {
-            r->by = BY_LEX;
-        } else if (fixed == BY_AUTO && r->by == BY_AUTO && arg_is(c, i, "BYSCORE")) {
-            r->by = BY_SCORE;
-        } else {
-            reply_syntax_error(c);
-            return false;
-        }
-    }
-    return true;
-}
+static const struct option_row range_rows[] = {
+    { "WITHSCORES", WITH_SCORES, .unless = WRITES },
+    { "LIMIT", 0, { OPTION_INTEGER(struct range, offset), OPTION_INTEGER(struct range, limit) } },
+    { "BYSCORE", BY_SCORE, .unless = FIXED | BY_SCORE | BY_LEX },
+    { "BYLEX", BY_LEX, .unless = FIXED | BY_SCORE | BY_LEX },
+    { "REV", BACKWARDS, .unless = FIXED | BACKWARDS },
+    { NULL },
+};
+static const struct option_syntax range_syntax = { range_rows, err_syntax };
 
-/* Reads bounds at argument `at` and options behind them. A direction or kind that the command's
- * name fixes is not BY_AUTO. */
-static bool parse_range(struct call *c, int at, bool store, enum range_by by, bool fixed_direction,
-                        struct range *r)
+static const struct option_conflict range_conflicts[] = {
+    { LIMITED, BY_SCORE | BY_LEX,
+      "ERR syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX" },
+    { WITH_SCORES | BY_LEX, 0, "ERR syntax error, WITHSCORES not supported in combination with BYLEX" },
+    { 0 },
+};
+
+/* Reads the bounds at argument `at` and the options after them. `form` has the bits that the command implies. */
+static bool parse_range(struct call *c, int at, uint32_t form, struct range *r)
 {
-    r->by = by;
+    struct option_reader options = arg_reader(c, at + 2, form, r);
     r->limit = -1;
-    if (!parse_range_options(c, at + 2, store, by, fixed_direction, r))
+    if (!arg_options(&options, &range_syntax))
         return false;
-    if (r->by == BY_AUTO)
-        r->by = BY_RANK;
-    if (r->limited && r->limit != -1 && r->by == BY_RANK) {
-        reply_error(c, "ERR syntax error, LIMIT is only supported in combination with either "
-                       "BYSCORE or BYLEX");
+    options.seen |= r->limit != -1 ? LIMITED : 0;
+    if (!arg_compatible(&options, range_conflicts))
         return false;
-    }
-    if (r->with_scores && r->by == BY_LEX) {
-        reply_error(c, "ERR syntax error, WITHSCORES not supported in combination with BYLEX");
-        return false;
-    }
+    r->by = options.seen & (BY_SCORE | BY_LEX);
+    r->backwards = options.seen & BACKWARDS;
+    r->with_scores = options.seen & WITH_SCORES;
     /* Backwards the first bound is the greater one, but ranks are always counted from where the
      * walk begins. */
     int min = r->backwards && r->by != BY_RANK ? at + 1 : at, max = min == at ? at + 1 : at;
@@ -195,12 +188,11 @@ static void effect_by_rank(struct call *c, struct bytes command, int keys_n, str
     effect_replace(c, keys_n + 3, argv);
 }
 
-static void range(struct call *c, enum range_by by, bool fixed_direction, bool backwards)
+static void range(struct call *c, uint32_t form)
 {
-    struct range r = { .backwards = backwards };
+    struct range r = { 0 };
     struct entry *e;
-    if (!parse_range(c, 2, false, by, fixed_direction, &r) ||
-        !read_typed(c, c->argv[1], TYPE_ZSET, &e))
+    if (!parse_range(c, 2, form, &r) || !read_typed(c, c->argv[1], TYPE_ZSET, &e))
         return;
     if (!e) {
         reply_array(c, 0);
@@ -214,32 +206,32 @@ static void range(struct call *c, enum range_by by, bool fixed_direction, bool b
 
 static void cmd_zrange(struct call *c)
 {
-    range(c, BY_AUTO, false, false);
+    range(c, 0);
 }
 
 static void cmd_zrevrange(struct call *c)
 {
-    range(c, BY_RANK, true, true);
+    range(c, FIXED | BY_RANK | BACKWARDS);
 }
 
 static void cmd_zrangebyscore(struct call *c)
 {
-    range(c, BY_SCORE, true, false);
+    range(c, FIXED | BY_SCORE);
 }
 
 static void cmd_zrevrangebyscore(struct call *c)
 {
-    range(c, BY_SCORE, true, true);
+    range(c, FIXED | BY_SCORE | BACKWARDS);
 }
 
 static void cmd_zrangebylex(struct call *c)
 {
-    range(c, BY_LEX, true, false);
+    range(c, FIXED | BY_LEX);
 }
 
 static void cmd_zrevrangebylex(struct call *c)
 {
-    range(c, BY_LEX, true, true);
+    range(c, FIXED | BY_LEX | BACKWARDS);
 }
 
 /* ---- ZRANGESTORE ---- */
@@ -263,7 +255,7 @@ static void cmd_zrangestore(struct call *c)
     struct range r = { 0 };
     struct entry *e;
     struct zset_build b;
-    if (!parse_range(c, 3, true, BY_AUTO, false, &r) || !read_typed(c, c->argv[2], TYPE_ZSET, &e))
+    if (!parse_range(c, 3, WRITES, &r) || !read_typed(c, c->argv[2], TYPE_ZSET, &e))
         return;
     struct zset_span s = { 0, 0 };
     if (e)
@@ -317,9 +309,9 @@ static void cmd_zlexcount(struct call *c)
 static void remove_range(struct call *c, enum range_by by, const char *event)
 {
     struct bytes key = c->argv[1];
-    struct range r = { .limit = -1 };
+    struct range r = { 0 };
     struct entry *e;
-    if (!parse_range(c, 2, true, by, true, &r) || !write_typed(c, key, TYPE_ZSET, &e))
+    if (!parse_range(c, 2, WRITES | FIXED | by, &r) || !write_typed(c, key, TYPE_ZSET, &e))
         return;
     struct zset_span s = { 0, 0 };
     if (e)

@@ -32,6 +32,7 @@ foreach name : [
     'metrics',
     'num',
     'num_double',
+    'option',
     'memory/poison',
     'prng',
     'memory/relocate',

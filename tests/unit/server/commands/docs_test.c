@@ -20,6 +20,10 @@ static struct command_entry *entry_of(struct known *k, const char *full_name)
     *k = (struct known){
         .row = { .name = d->name, .arity = d->arity, .flags = d->flags, .keys = d->keys }
     };
+    if (d->keys_by == KEYS_BY_OPTIONS) {
+        command_table_init();
+        k->row.options = command_find(bytes_of_str(full_name))->row->options;
+    }
     k->entry = (struct command_entry){ .row = &k->row, .full_name = d->name, .id = UINT16_MAX };
     return &k->entry;
 }
@@ -31,6 +35,7 @@ static void check_row(const struct command_entry *e, unsigned printed)
     const struct command_docs *d = command_docs(e);
     cr_assert(d, "'%s' is not in docs.json", e->full_name);
     cr_expect_str_eq(d->name, e->full_name);
+    cr_expect_eq(d->keys_by == KEYS_BY_OPTIONS, e->row->options != NULL, "%s: keys_by and options", e->full_name);
     cr_expect_eq(e->row->arity, d->arity, "%s: arity %d, docs.json says %d", e->full_name,
                  e->row->arity, d->arity);
     for (const struct flag_name *f = command_flag_names; f->name; f++)
