@@ -86,16 +86,16 @@ def known(node):
 def test_the_log_names_those_who_report_a_dead_node_for_people():
     with Cluster(3, args=["--loglevel", "verbose"]) as c:
         c.create()
-        for i, n in enumerate(c.nodes):
-            assert n.cmd("CONFIG", "SET", "cluster-announce-human-nodename", "nodename-%d" % i) == b"OK"
+        for n, city in zip(c.nodes, ["lisbon", "oslo", "quito"]):
+            assert n.cmd("CONFIG", "SET", "cluster-announce-human-nodename", city) == b"OK"
         dead = c.nodes[0]
         name = dead.id()
         for n in c.nodes[1:]:
-            wait_until(lambda: "nodename=nodename-0" in known(n), 20, what="the name is known")
+            wait_until(lambda: "nodename=lisbon" in known(n), 20, what="the name is known")
         dead.may_die = True
         dead.send_signal(signal.SIGKILL)
         dead.process.wait()
-        pattern = r"Node [0-9a-f]{40} \(nodename-[12]\) reported node %s \(nodename-0\) as not reachable" % name
+        pattern = r"Node [0-9a-f]{40} \((oslo|quito)\) reported node %s \(lisbon\) as not reachable" % name
         wait_until(lambda: any(re.search(pattern, n.log()) for n in c.nodes[1:]), 20, what="the report is in a log")
 
 
