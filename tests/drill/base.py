@@ -47,3 +47,8 @@ def wait_until_none(obstacle, seconds, pause=0.25):
     while (found := obstacle()) and now() < end:
         time.sleep(pause)
     return found
+
+
+def seed_list(text):
+    ranges = [[int(number) for number in part.split("-")] for part in text.split(",")]
+    return [seed for numbers in ranges for seed in range(numbers[0], numbers[-1] + 1)]

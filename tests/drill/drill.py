@@ -34,6 +34,7 @@ class Drill:
         self.report, self.shards = None, []     # what status said, and the shards, before the current round
         self.round, self.threads, self.command_started = "setup", [], threading.Event()
         self.round_begun, self.stall_offsets = 0, {}
+        self.repairs = []       # functions that end the faults that last for the whole round
         self.finished = threading.Event()
 
     def fail(self, check, text):
@@ -113,6 +114,8 @@ class Drill:
             thread.start()
         self.await_other_events()
         self.settle()
+        while self.repairs:
+            self.repairs.pop()()
 
     def read_data(self):
         return data_checks.read_cluster(self.deployment, data_checks.reads(self))

@@ -15,6 +15,9 @@ from commands import require
 from deployment import NODE_TIMEOUT_SECONDS
 from resp import Error, slot_tags
 
+BOOT_SPREAD_SECONDS = 90
+RESUMED_SECONDS = 3     # A master that has served for 2 seconds no longer yields to a replica that has its lost tail.
+
 
 @dataclasses.dataclass
 class Outage:
@@ -59,17 +62,9 @@ def hold(drill, event, outage):
         time.sleep(2 * NODE_TIMEOUT_SECONDS if event.seconds is None else event.seconds)
 
 
-def kill(victims):
-    for node in victims:
-        node.may_be_down = True
-        node.signal(signal.SIGKILL)
-    for node in victims:
-        node.kill()
-
-
 def crash(drill, event):
     outage = begin_outage(drill, event)
-    kill(outage.nodes)
+    nodes.kill(outage.nodes)
     hold(drill, event, outage)
     nodes.start(outage.nodes)
 
@@ -90,22 +85,57 @@ def partition(drill, event):
     reconnect()
 
 
-def power(drill, event):
-    outage = begin_outage(drill, event)
-    for node in outage.nodes:
-        node.signal(signal.SIGSTOP)
-    reconnect = network.isolate_hosts(outage.hosts)     # A host without power does not close its connections.
-    for host in outage.hosts:
-        host.cut_power()
-    kill(outage.nodes)
-    for host in outage.hosts:
-        host.unmount()
-        host.boot()
+def cut_power(drill, outage):
+    reconnect = nodes.cut_power(outage.hosts, outage.nodes)
     drill.counts["files that ended in zeros"] += sum(path.read_bytes().endswith(b"\0") for node in outage.nodes
                                                      for path in node.dir.glob("appendonlydir/*.incr.aof"))
+    return reconnect
+
+
+def power(drill, event):
+    outage = begin_outage(drill, event)
+    reconnect = cut_power(drill, outage)
     hold(drill, event, outage)
-    reconnect()
+    for host in outage.hosts:
+        reconnect[host]()
     nodes.start(outage.nodes)
+
+
+def staggered_boot(drill, event):
+    """After a power failure, the hosts boot one by one. Once all slots serve, a host that boots later may not cost any write."""
+    outage = begin_outage(drill, event)
+    reconnect, absent = cut_power(drill, outage), list(outage.nodes)
+    spread = BOOT_SPREAD_SECONDS if event.seconds is None else event.seconds
+    delays = [0, spread, *(drill.dice.uniform(0, spread) for _ in outage.hosts[2:])]
+
+    def boot(host):
+        reconnect[host]()
+        nodes.start([node for node in absent if node.host is host])
+        absent[:] = [node for node in absent if node.host is not host]
+
+    def watch():
+        if outage.ended == math.inf and len(absent) < len(drill.deployment.nodes) and not checks.unserved(drill.deployment, absent):
+            outage.ended = now() + RESUMED_SECONDS
+            drill.counts["recoveries before the last boot"] += 1
+
+    nodes.boot_staggered(dict(zip(drill.dice.sample(outage.hosts, len(outage.hosts)), delays)), boot, watch)
+
+
+def slow_disk(drill, event):
+    """Without a duration, the disks stay slow for the whole round, so its other events and the recovery must succeed with them."""
+    outage = begin_outage(drill, event)
+
+    def set_delay(seconds):
+        for host in outage.hosts:
+            host.set_fsync_seconds(seconds)
+
+    set_delay(event.fsync)
+    if event.seconds is None:
+        drill.repairs.append(lambda: set_delay(0))
+        time.sleep(0 if event.overlaps else 2 * NODE_TIMEOUT_SECONDS)
+    else:
+        time.sleep(event.seconds)
+        set_delay(0)
 
 
 def full_disk(drill, event):
@@ -154,7 +184,7 @@ def replace_nodes(drill, outage, plan):
 def destroy(drill, event):
     """The nodes are lost with their data, and the operator replaces them with the command that status prints."""
     outage = begin_outage(drill, event)
-    kill(outage.nodes)
+    nodes.kill(outage.nodes)
     if not outage.nodes or not checks.calls_safe(drill, outage):
         return nodes.start(outage.nodes)
     checks.check_survival(drill, outage)
@@ -172,7 +202,7 @@ def lose_majority(drill, event):
     outage.target, outage.compound, ranges = "all but " + outage.target, True, deployment.ranges()
     lost = [shard.master for shard in drill.shards if {shard.master, *shard.replicas} <= set(outage.nodes)]
     outage.lost_keys = [key for key in LISTS if owner(ranges, key).master in lost]
-    kill(outage.nodes)
+    nodes.kill(outage.nodes)
     report, plan = await_plan(drill, outage, "down")
     for finding in report["findings"]:
         if finding["fix"].startswith("ouro-slots backup "):
@@ -187,7 +217,7 @@ def dns_outage(drill, event):
     """The target crashes while DNS drops all queries. The gateways must still find the new masters."""
     drill.deployment.dns.down = True
     outage = begin_outage(drill, event)
-    kill(outage.nodes)
+    nodes.kill(outage.nodes)
     hold(drill, event, outage)
     if outage.ended < math.inf:
         checks.check_gateways(drill, outage)

@@ -3,19 +3,31 @@
 import errno
 import fcntl
 import os
+import shutil
 import struct
 import uuid
 
-from base import LOGS, WORK, sh, wait_until_none
+from base import HERE, LOGS, WORK, sh, wait_until_none
 
 DISK_BYTES = 4 << 30    # The image is sparse.
 EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
+SLOW_DISK = WORK / "slow_disk.so"
 
 
-def prepare_mounts():
-    """Gives the run its own /run. The mount is shared, so that unmounting a disk reaches the nodes' mount namespaces."""
+def build_slow_disk(path):
+    sh("cc", "-O1", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", path, HERE / "slow_disk.c")
+
+
+def prepare_mounts(slow_disk=None):
+    """Gives the run its own /run. The mount is shared, so that unmounting a disk reaches the nodes' mount namespaces.
+
+    A caller with many runs passes the library from build_slow_disk, which is otherwise built here."""
     sh("mount", "-t", "tmpfs", "-o", "size=100%", "--make-shared", "drill", "/run")
     LOGS.mkdir(parents=True)
+    if slow_disk:
+        shutil.copy(slow_disk, SLOW_DISK)
+    else:
+        build_slow_disk(SLOW_DISK)
 
 
 class Host:
@@ -27,6 +39,7 @@ class Host:
         self.etc.mkdir(parents=True)
         self.disk.mkdir()
         self.next_port = 7000
+        self.set_fsync_seconds(0)
 
     def format_disk(self):
         with open(self.image, "wb") as image:
@@ -40,17 +53,23 @@ class Host:
     def command(self, *words):
         """Returns a command line that runs a program on this host. A server tells a reboot from a crash by the boot ID."""
         return [*self.enter, "unshare", "--mount", "--propagation", "slave", "sh", "-c",
-                'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', self.etc / "boot_id", *words]
+                'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', self.etc / "boot_id",
+                "env", "LD_PRELOAD=%s" % SLOW_DISK, "SLOW_DISK_FILE=%s" % (self.etc / "fsync_ms"), *words]
 
-    def cut_power(self):
+    def set_fsync_seconds(self, seconds):
+        """Delays every later fsync of the host's programs, including those that are already running."""
+        (self.etc / "fsync_ms").write_text("%d\n" % (seconds * 1000))
+
+    def cut_power(self, zeros=True):
         """Discards everything that has not reached the disk. The caller has stopped the host's processes.
 
-        Another program syncs a file first, as a log daemon does. That commits the new sizes of files whose last block has not
-        been written yet, so these files end in zeros afterward."""
+        With `zeros`, another program syncs a file first, as a log daemon does. That commits the new sizes of files whose last
+        block has not been written yet, so these files end in zeros afterward."""
         with open(self.disk / "syslog", "a") as log:
-            log.write("The power is about to fail.\n")
-            log.flush()
-            os.fsync(log.fileno())
+            if zeros:
+                log.write("The power is about to fail.\n")
+                log.flush()
+                os.fsync(log.fileno())
             fcntl.ioctl(log, EXT4_IOC_SHUTDOWN, struct.pack("I", EXT4_GOING_FLAGS_NOLOGFLUSH))
 
     def unmount(self):

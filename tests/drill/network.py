@@ -4,6 +4,7 @@ Each host has a network namespace. The drill's own namespace is the router betwe
 host, on both sides of a partition.
 """
 
+import itertools
 import pathlib
 import socket
 import struct
@@ -15,6 +16,7 @@ ROUTER = "10.0.255.254"
 ZONES = (1, 2, 3)
 ROUND_TRIP_US = 1000
 MTU = 65000     # Large packets save CPU time.
+TABLES = itertools.count(1)     # for unique names
 
 
 def ip(lines, *options):
@@ -25,9 +27,11 @@ def build(hosts):
     """Connects the hosts. Packets between zones take a detour through the delay program."""
     for setting, value in ("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0):
         pathlib.Path("/proc/sys/net/ipv4", setting).write_text(str(value))
-    sh("cc", "-O1", "-D_GNU_SOURCE", "-o", WORK / "delay", HERE / "delay.c")
-    subprocess.Popen([WORK / "delay", "delay", str(ROUND_TRIP_US // 2)], stdout=subprocess.PIPE).stdout.read()
-    lines = ["link set lo up", f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
+    lines = ["link set lo up"]
+    if any(host.zone in ZONES for host in hosts):
+        sh("cc", "-O1", "-D_GNU_SOURCE", "-o", WORK / "delay", HERE / "delay.c")
+        subprocess.Popen([WORK / "delay", "delay", str(ROUND_TRIP_US // 2)], stdout=subprocess.PIPE).stdout.read()
+        lines += [f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
     for host in hosts:
         lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {host.name}",
                   f"addr add {ROUTER}/32 dev to-{host.name}", f"link set to-{host.name} up", f"route add {host.ip}/32 dev to-{host.name}"]
@@ -50,7 +54,22 @@ def isolate_hosts(hosts):
     """Cuts the hosts off from all others. Returns the function that reconnects them."""
     side = "{ %s }" % ", ".join(host.ip for host in hosts)
     rules = f"ip saddr {side} ip daddr != {side} drop\nip saddr != {side} ip daddr {side} drop"
-    return drop([], "cut_" + hosts[0].name, {"forward": rules})
+    return drop([], "cut_hosts_%d" % next(TABLES), {"forward": rules})
+
+
+def silence(host):
+    """Drops what the host sends to other hosts, and takes effect at once, unlike nft on a busy machine. Returns the function
+    that ends this."""
+    forwarding = pathlib.Path("/proc/sys/net/ipv4/conf/to-%s/forwarding" % host.name)
+    forwarding.write_text("0")
+    return lambda: forwarding.write_text("1")
+
+
+def lose_packets(senders, receivers, percent):
+    """Drops this share of the packets from some hosts to others. Returns the function that repairs the links."""
+    sources, targets = ("{ %s }" % ", ".join(host.ip for host in hosts) for hosts in (senders, receivers))
+    chance = "numgen random mod 100 < %d" % percent if percent < 100 else ""
+    return drop([], "lossy_%d" % next(TABLES), {"forward": f"ip saddr {sources} ip daddr {targets} {chance} drop"})
 
 
 def isolate_node(node):

@@ -1,12 +1,16 @@
 """A server process, which the drill starts and stops as a service manager would."""
 
+import concurrent.futures
+import contextlib
 import os
 import re
 import signal
 import subprocess
 import threading
+import time
 
-from base import LOGS, Failure, wait_until_none
+import network
+from base import LOGS, Failure, note, now, wait_until_none
 from resp import Connection, Error
 
 ADMIN = ("default", "admin-password")
@@ -26,6 +30,9 @@ class Node:
 
     def arguments(self):
         return self.config, "--dir", self.dir
+
+    def connect(self, timeout):
+        return Connection(self.address, ADMIN, timeout)
 
     def launch(self):
         self.dir.mkdir(exist_ok=True)
@@ -48,7 +55,8 @@ class Node:
         """Signals the server and its children."""
         if self.running():
             self.measure()
-            os.killpg(self.process.pid, number)
+            with contextlib.suppress(ProcessLookupError):   # Its last thread is about to exit.
+                os.killpg(self.process.pid, number)
 
     def kill(self):
         self.may_be_down = True
@@ -78,7 +86,7 @@ class Node:
             while True:
                 reused = self.connection is not None
                 try:
-                    self.connection = self.connection or Connection(self.address, ADMIN, 10)
+                    self.connection = self.connection or self.connect(10)
                     return self.connection.call(*command)
                 except OSError as error:
                     self.connection = None
@@ -101,3 +109,35 @@ def start(nodes):
         node.launch()
     for node in nodes:
         node.await_start()
+
+
+def kill(nodes):
+    for node in nodes:
+        node.may_be_down = True
+        node.signal(signal.SIGKILL)
+    for node in nodes:
+        node.kill()
+
+
+def cut_power(hosts, nodes, zeros=True):
+    """The hosts lose what they have not synced. Returns a function for each host that reconnects it."""
+    for node in nodes:
+        node.signal(signal.SIGSTOP)
+    reconnect = {host: network.silence(host) for host in hosts}     # A host without power does not close its connections.
+    for host in hosts:
+        host.cut_power(zeros)
+    kill(nodes)
+    with concurrent.futures.ThreadPoolExecutor(len(hosts) or 1) as pool:    # On a busy machine, each unmount waits for seconds.
+        list(pool.map(lambda host: (host.unmount(), host.boot()), hosts))
+    return reconnect
+
+
+def boot_staggered(delays, boot, meanwhile=lambda: None):
+    """Calls `boot` for each host after its delay in seconds, and `meanwhile` about twice a second until the last one."""
+    begun = now()
+    for host in sorted(delays, key=delays.get):
+        while (left := begun + delays[host] - now()) > 0:
+            time.sleep(min(left, 0.5))
+            meanwhile()
+        note("%s boots" % host.name)
+        boot(host)

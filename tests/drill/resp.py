@@ -47,12 +47,12 @@ def encode(command):
 class Connection:
     """Replies are bytes, integers, lists, None or Error. A broken connection raises OSError."""
 
-    def __init__(self, address, login, timeout):
+    def __init__(self, address, login, timeout, tls=True):
         plain = socket.create_connection(address, timeout)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket = tls_context().wrap_socket(plain)
+        self.socket = tls_context().wrap_socket(plain) if tls else plain
         self.file = self.socket.makefile("rb")
-        if (reply := self.call("AUTH", *login)) != b"OK":
+        if login and (reply := self.call("AUTH", *login)) != b"OK":
             raise ConnectionRefusedError(reply)
 
     def close(self):

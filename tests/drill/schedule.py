@@ -4,7 +4,9 @@ import dataclasses
 import re
 import signal
 
+from deployment import NODE_TIMEOUT_SECONDS
 from events import EVENTS
+from faults import BOOT_SPREAD_SECONDS
 
 SIGNALS = {"interrupt": signal.SIGINT, "kill": signal.SIGKILL}
 
@@ -16,6 +18,7 @@ class Event:
     target: str = None
     after: float = 0
     seconds: float = None
+    fsync: float = 0.3      # the delay of a slow disk
     stop: tuple = None      # a signal, and the number of output lines after which a command gets it
 
 
@@ -28,8 +31,8 @@ def parse_event(text, overlaps):
         option, _, value = word.partition("=")
         if re.fullmatch(r"[mr][1-9]\d*|h[1-6]|z[1-3]|all", word):
             event.target = word
-        elif option in ("after", "for"):
-            setattr(event, "after" if option == "after" else "seconds", float(value))
+        elif option in ("after", "for", "fsync"):
+            setattr(event, "seconds" if option == "for" else option, float(value))
         elif option in SIGNALS:
             event.stop = (SIGNALS[option], int(value))
         else:
@@ -56,20 +59,32 @@ def choose_name(dice, names):
     return dice.choices(names, [EVENTS[name].weight for name in names])[0]
 
 
-def choose_round(dice, layout, name):
+def choose_duration(dice, name):
+    """A disk takes 10 ms to 3 s for each fsync. It stays slow for the whole round if a few syncs fit into the node timeout."""
+    duration = ["for=%.1f" % dice.uniform(0.2, 6)]
+    if name != "slow-disk":
+        return duration
+    fsync = 0.01 * 300 ** dice.random()
+    return ["fsync=%.2f" % fsync] + (duration if fsync > NODE_TIMEOUT_SECONDS / 10 else [])
+
+
+def choose_round(dice, layout, name, seconds_left):
     kind, (zone, other_zone) = EVENTS[name], dice.sample([1, 2, 3], 2)
+    if name == "staggered-boot":
+        spread = dice.uniform(2, min(BOOT_SPREAD_SECONDS, seconds_left))
+        return "%s all for=%.0f" % (name, spread), kind.seconds + spread
     overlaps, words = kind.overlaps and dice.random() < 0.35, [name]
     if kind.places:
         # Overlapping faults get places in different zones, so that they never act on the same node.
         words.append(choose_target(dice, layout, [p for p in kind.places if p != "node" or not overlaps], zone))
-        if overlaps or words[-1] == "all" or (kind.overlaps and dice.random() < 0.2):
-            words.append("for=%.1f" % dice.uniform(0.2, 6))
+        if overlaps or words[-1] == "all" or name == "slow-disk" or (kind.overlaps and dice.random() < 0.2):
+            words += choose_duration(dice, name)
     elif kind.lines and dice.random() < 0.6:
         words.append("%s=%d" % (dice.choice(list(SIGNALS)), dice.randint(1, kind.lines)))
     if overlaps:
         fault = choose_name(dice, [name for name, kind in EVENTS.items() if kind.places and kind.overlaps])
         target = choose_target(dice, layout, [p for p in EVENTS[fault].places if p != "node" or not kind.places], other_zone)
-        words += ["+", fault, target, "after=%.1f" % dice.uniform(0, 3 if kind.places else 1), "for=%.1f" % dice.uniform(0.2, 6)]
+        words += ["+", fault, target, "after=%.1f" % dice.uniform(0, 3 if kind.places else 1), *choose_duration(dice, fault)]
     return " ".join(words), kind.seconds + 7 * overlaps
 
 
@@ -94,7 +109,7 @@ def choose(dice, layout, seconds):
     layout = dataclasses.replace(layout)
     while left > 4:
         name = choose_name(dice, [n for n, kind in EVENTS.items() if n != name and kind.possible(layout) and kind.seconds < left + 5])
-        text, cost = choose_round(dice, layout, name)
+        text, cost = choose_round(dice, layout, name, left)
         layout.shards += (name == "add-shard") - (name == "remove-shard")
         rounds.append(text)
         left -= cost
