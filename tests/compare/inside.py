@@ -1,0 +1,28 @@
+"""inside.py SCENARIO PROGRAM LIBRARY DIRECTORY: the first process of one run's namespaces. It saves the logs and the result."""
+
+import json
+import os
+import pathlib
+import shutil
+import sys
+
+sys.dont_write_bytecode = True
+sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "drill"))
+
+import catalog  # noqa: E402
+import hosts  # noqa: E402
+import seeded  # noqa: E402
+from base import LOGS  # noqa: E402
+
+
+def main(name, program, slow_disk, directory):
+    scenario = seeded.choose(int(name[5:])) if name.startswith("seed-") else catalog.load()[name]
+    hosts.prepare_mounts(slow_disk)
+    result = scenario.topology(program, scenario.settings, **scenario.options).run(scenario.play)
+    shutil.copytree(LOGS, directory, dirs_exist_ok=True)
+    pathlib.Path(directory, "result.json").write_text(json.dumps(result))
+    os._exit(0)
+
+
+if __name__ == "__main__":
+    main(*sys.argv[1:])

@@ -1,0 +1,63 @@
+"""A server or Sentinel of any of the compared programs. Each has a host of its own and uses neither TLS nor passwords."""
+
+import collections
+
+import nodes
+from hosts import Host
+from resp import Connection, Error
+
+PORT = 6379
+ZONE = 9    # The drill's network adds no delay in this zone.
+Line = collections.namedtuple("Line", "id address flags master slots")
+
+
+def text_of(reply):
+    return reply.decode() if isinstance(reply, bytes) else ""
+
+
+class Member(nodes.Node):
+    def __init__(self, program, name, number):
+        super().__init__(program, Host(name, ZONE, number), PORT)
+        self.name, self.endpoint = name, "%s:%d" % self.address
+        self.options = ()
+        self.unreachable = False    # It is frozen or partitioned on purpose.
+        self.id = None              # in the cluster
+        self.reconnect = None       # while its host has no power
+
+    def configure(self, settings, *lines):
+        settings = {"port": PORT, "bind": self.host.ip, "protected-mode": "no", "dir": self.dir, **settings}
+        self.config.write_text("".join(line + "\n" for line in [*("%s %s" % pair for pair in settings.items()), *lines]))
+
+    def arguments(self):
+        return self.config, *self.options
+
+    def connect(self, timeout):
+        return Connection(self.address, None, 3 * timeout, tls=False)   # One command can wait for several slow syncs.
+
+    def is_up(self):
+        return bool(self.process) and self.running() and not self.unreachable
+
+    def answers(self):
+        reply = self.ask("PING")
+        return not isinstance(reply, Error) or reply.code not in ("UNREACHABLE", "LOADING")
+
+    def role(self):
+        return self.fields("INFO", "replication").get("role")
+
+    def view(self):
+        """The lines of CLUSTER NODES, by node ID."""
+        rows = [line.split() for line in text_of(self.ask("CLUSTER", "NODES")).splitlines()]
+        return {row[0]: Line(row[0], row[1].partition("@")[0], row[2].split(","), row[3], row[8:]) for row in rows}
+
+    def is_rewriting(self):
+        info = self.fields("INFO", "persistence")
+        return {info.get(name) for name in ("aof_rewrite_in_progress", "aof_rewrite_scheduled", "rdb_bgsave_in_progress")} != {"0"}
+
+    def newest_aof(self):
+        return max(self.dir.glob("appendonlydir/*.incr.aof"), key=lambda path: int(path.name.split(".")[-3]))
+
+
+def as_dict(reply):
+    """Converts a flat array of names and values."""
+    pairs = zip(reply[::2], reply[1::2]) if isinstance(reply, list) else ()
+    return {name.decode(): value.decode() if isinstance(value, bytes) else value for name, value in pairs}
