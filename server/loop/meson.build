@@ -32,7 +32,7 @@ loop_lib = static_library('loop',
   'symbols.c',
   'system.c',
   'tail.c',
-  'uring.c',
+  'uring.c', 'uring_wait.c',
   dependencies: [tls_dep, liburing_dep],
 )
 loop_dep = declare_dependency(link_with: loop_lib, dependencies: [tls_dep, liburing_dep])

@@ -15,6 +15,7 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/loop/uring.h"
+#include "server/loop/uring_wait.h"
 
 int buf_ring_init(struct buf_ring *b, struct io_uring *ring, unsigned n, size_t bytes,
                   unsigned n_offered)
@@ -80,19 +81,11 @@ int uring_setup(struct io_uring *ret_ring, unsigned n_sq, unsigned n_cq, unsigne
     return r;
 }
 
-int uring_enter(struct io_uring *ring, unsigned n_wait, struct __kernel_timespec *timeout)
-{
-    struct io_uring_cqe *first;
-    if (n_wait == 0)
-        return io_uring_submit_and_get_events(ring);
-    return timeout ? io_uring_submit_and_wait_timeout(ring, &first, n_wait, timeout, NULL)
-                   : io_uring_submit_and_wait(ring, n_wait);
-}
-
 /* ---- the trial ---- */
 
 struct trial {
     struct io_uring ring;
+    struct uring_waiter waiter;
     struct buf_ring bufs;
     int pair[2];
     const char *step; /* under way; what the reason names */
@@ -129,7 +122,7 @@ static int check_operations(struct trial *t)
 static int one_completion(struct trial *t, struct io_uring_cqe *ret_cqe)
 {
     struct __kernel_timespec ts = { .tv_sec = 1 };
-    int r = uring_enter(&t->ring, 1, &ts);
+    int r = uring_submit_and_sleep(&t->waiter, &ts);
     if (r < 0)
         return r;
     struct io_uring_cqe *cqe;
@@ -144,8 +137,12 @@ static int one_completion(struct trial *t, struct io_uring_cqe *ret_cqe)
 /* The receive must survive its first completion, and hand out one of our buffers. */
 static int check_multishot_receive(struct trial *t)
 {
+    t->step = "eventfd";
+    int r = uring_waiter_init(&t->waiter, &t->ring, -1);
+    if (r < 0)
+        return r;
     t->step = "provided buffers";
-    int r = buf_ring_init(&t->bufs, &t->ring, 2, 4096, 2);
+    r = buf_ring_init(&t->bufs, &t->ring, 2, 4096, 2);
     if (r < 0)
         return r;
     t->step = "multishot receive";
@@ -224,6 +221,7 @@ static int run_trial(struct trial *t, struct uring_probe *ret_probe)
         (void)close(t->pair[1]);
     }
     io_uring_queue_exit(&t->ring);
+    uring_waiter_done(&t->waiter);
     buf_ring_done(&t->bufs);
     return r;
 }
@@ -241,7 +239,7 @@ void uring_explain(const char *step, int r, char *ret_reason, size_t n)
 
 int probe_uring(struct uring_probe *ret_probe, char *ret_reason, size_t n)
 {
-    struct trial t = { .pair = { -1, -1 } };
+    struct trial t = { .waiter.event_fd = -1, .pair = { -1, -1 } };
     int r = run_trial(&t, ret_probe);
     if (r < 0)
         uring_explain(t.step, r, ret_reason, n);

@@ -33,6 +33,7 @@
 #include "common/log.h"
 #include "server/loop/backend.h"
 #include "server/loop/secure.h"
+#include "server/loop/uring_wait.h"
 
 #define URING_BUFS     1024 /* at most, each of LOOP_BUF_BYTES then */
 #define URING_BUFS_MIN 16
@@ -57,6 +58,7 @@ enum recv_kind { RECV_NONE, RECV_MULTI, RECV_ONE, RECV_INTO };
 
 struct uring {
     struct io_uring ring;
+    struct uring_waiter waiter;
     struct buf_ring bufs;
     uint16_t *lent; /* buffers to give back after execute */
     unsigned n_lent;
@@ -105,7 +107,7 @@ static struct conn *conn_of_tag(struct io *io, uint64_t tag)
 static void enter(struct io *io, unsigned n_wait, struct __kernel_timespec *timeout)
 {
     struct uring *u = io->backend;
-    int r = uring_enter(&u->ring, n_wait, timeout);
+    int r = n_wait ? uring_submit_and_sleep(&u->waiter, timeout) : io_uring_submit_and_get_events(&u->ring);
     io->stats.syscalls++;
     /* EBUSY, EAGAIN: the kernel is short of memory for now; what it did not take stays in the
      * queue. */
@@ -746,9 +748,15 @@ static int uring_start(struct io *io)
         mem_free(u);
         return r;
     }
-    r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_LONG_BUF_BYTES, URING_BUFS_MIN);
+    const char *step = "io_uring eventfd";
+    r = uring_waiter_init(&u->waiter, &u->ring, io->wake_fd);
+    if (r == 0) {
+        step = "io_uring provided buffers";
+        r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_LONG_BUF_BYTES, URING_BUFS_MIN);
+    }
     if (r < 0) {
-        uring_explain("io_uring provided buffers", r, io->reason, sizeof io->reason);
+        uring_explain(step, r, io->reason, sizeof io->reason);
+        uring_waiter_done(&u->waiter);
         io_uring_queue_exit(&u->ring);
         mem_free(u);
         return r;
@@ -796,6 +804,7 @@ static void uring_stop(struct io *io)
     struct uring *u = io->backend;
     uring_take_back(io);
     io_uring_queue_exit(&u->ring);
+    uring_waiter_done(&u->waiter);
     buf_ring_done(&u->bufs);
     mem_free(u->direct);
     mem_free(u->lent);
@@ -808,6 +817,7 @@ static void uring_forked(struct io *io)
 {
     struct uring *u = io->backend;
     (void)close(u->ring.ring_fd);
+    uring_waiter_done(&u->waiter);
 }
 
 const struct backend_ops uring_backend = {

@@ -52,6 +52,3 @@ static inline void uring_make_quiet(struct io_uring_sqe *send)
 int uring_setup(struct io_uring *ret_ring, unsigned n_sq, unsigned n_cq, unsigned *ret_setup_flags);
 /* Why io_uring is unavailable: the step that failed and its -errno, as text for the log and INFO. */
 void uring_explain(const char *step, int r, char *ret_reason, size_t n);
-/* Submits new entries and waits for n_wait completions; timeout NULL = none. -errno on failure. The queues inside of
- * struct io_uring belong to the library: releases with the same soname fill them in different ways. */
-int uring_enter(struct io_uring *, unsigned n_wait, struct __kernel_timespec *timeout);

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 import unit_calls
-from harness import BACKEND, encode, wait_until
+from harness import BACKEND, encode, preload, wait_until
 from ports import free_port
 from tls_harness import TlsRaw, at, tls_args
 
@@ -100,6 +100,14 @@ def test_data_files_and_replicas(start, unit, backend):
     assert master.process.returncode == 0, master.output()
     master.start()
     wait_until(lambda: master.info("keyspace").get("db0", "").startswith("keys=100,"), what="the data are loaded")
+
+
+def test_sleeping_on_a_kernel_without_the_iowait_flag(start, unit, is_ouro, tmp_path):
+    s = start(launcher=unit, env=preload("old_uring", tmp_path))
+    with s.raw() as c:
+        assert c.cmd("BLPOP", "none", 0.01) is None and c.cmd("PING") == b"PONG"
+    if is_ouro:
+        assert s.info("server")["io_backend"] == start().info("server")["io_backend"]
 
 
 def test_scripts_names_and_configuration(start, unit, backend):

@@ -12,6 +12,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/assert.h"
+#include "server/loop/uring_wait.h"
 
 #define GROUP 0
 #define BUFFERS_BYTES_MAX (32u << 20)
@@ -21,6 +22,7 @@
 struct engine {
     struct engine_config config;
     struct io_uring ring;
+    struct uring_waiter waiter;
     struct io_uring_buf_ring *buffers;
     char *memory; /* of the buffers */
     size_t buffer_bytes;
@@ -108,6 +110,7 @@ static int buffers_open(struct engine *e)
 static void uring_close(struct engine *e)
 {
     io_uring_queue_exit(&e->ring);
+    uring_waiter_done(&e->waiter);
     if (e->buffers)
         munmap(e->buffers, e->mapped);
     if (e->memory)
@@ -130,7 +133,9 @@ static int uring_open(const struct engine_config *config, struct engine **ret_en
         mem_free(e);
         return r;
     }
-    r = buffers_open(e);
+    r = uring_waiter_init(&e->waiter, &e->ring, -1);
+    if (r == 0)
+        r = buffers_open(e);
     if (r < 0) {
         uring_close(e);
         return r;
@@ -154,9 +159,8 @@ static int uring_wait(struct engine *e, nsec_t timeout)
 {
     int r;
     if (timeout > 0) {
-        struct io_uring_cqe *cqe;
         struct __kernel_timespec t = { timeout / NSEC_PER_SEC, timeout % NSEC_PER_SEC };
-        r = io_uring_submit_and_wait_timeout(&e->ring, &cqe, 1, &t, NULL);
+        r = uring_submit_and_sleep(&e->waiter, &t);
     } else {
         r = io_uring_submit_and_get_events(&e->ring);
     }
