@@ -142,6 +142,7 @@ void ks_swap(struct keyspace *ks, int a, int b)
     walk_swapped(x, y);
     look_anew(x);
     look_anew(y);
+    huge_swapped(x, y);
     ks->pool_n = 0; /* Candidates store the number of their database. */
     ks_touched(x, KS_SWAPPED);
     ks_touched(y, KS_SWAPPED);

@@ -5,7 +5,7 @@
 #include "server/keyspace/inner.h"
 
 enum {
-    HUGE_BYTES = 1 << 20,
+    HUGE_BYTES = 256 * 1024,
     SEARCH_STEPS = 4096,
 };
 
@@ -16,19 +16,32 @@ static size_t size_of_key(struct db *db, struct bytes key)
     return e ? walk_bytes_to_save(e) : 0;
 }
 
+static void update(struct keyspace *ks, struct huge_key *k)
+{
+    k->bytes = k->name ? size_of_key(ks_db(ks, k->db), bytes_of(k->name, k->name_n)) : 0;
+}
+
+static struct huge_key *smallest_record(struct keyspace *ks)
+{
+    struct huge_key *smallest = ks->huge;
+    for (struct huge_key *k = ks->huge; k < ks->huge + HUGE_KEYS; k++)
+        smallest = k->bytes < smallest->bytes ? k : smallest;
+    return smallest;
+}
+
 /* Replaces the key's own record, or else the one with the smallest value. */
 static void remember(struct db *db, struct bytes key, size_t bytes)
 {
     if (bytes < HUGE_BYTES)
         return;
-    struct huge_key *all = db->ks->huge, *chosen = all;
+    struct huge_key *all = db->ks->huge;
     for (struct huge_key *k = all; k < all + HUGE_KEYS; k++) {
         if (k->name && k->db == db->id && bytes_eq(bytes_of(k->name, k->name_n), key)) {
             k->bytes = bytes;
             return;
         }
-        chosen = k->bytes < chosen->bytes ? k : chosen;
     }
+    struct huge_key *chosen = smallest_record(db->ks);
     if (chosen->bytes > bytes)
         return;
     char *name = mem_realloc(chosen->name, key.n + 1);
@@ -43,14 +56,27 @@ void ks_huge_note(struct db *db, const struct entry *e)
 
 void ks_huge_note_key(struct db *db, struct bytes key)
 {
-    remember(db, key, size_of_key(db, key));
+    size_t bytes = size_of_key(db, key);
+    if (bytes < HUGE_BYTES)
+        return;
+    struct huge_key *smallest = smallest_record(db->ks);
+    if (smallest->bytes > bytes) /* The record of a deleted value must not keep this one out. */
+        update(db->ks, smallest);
+    remember(db, key, bytes);
+}
+
+void huge_swapped(struct db *a, struct db *b)
+{
+    for (struct huge_key *k = a->ks->huge; k < a->ks->huge + HUGE_KEYS; k++)
+        if (k->db == a->id || k->db == b->id)
+            k->db = a->id + b->id - k->db;
 }
 
 uint64_t ks_huge_bytes(struct keyspace *ks)
 {
     uint64_t sum = 0;
     for (struct huge_key *k = ks->huge; k < ks->huge + HUGE_KEYS; k++) {
-        k->bytes = k->name ? size_of_key(ks_db(ks, k->db), bytes_of(k->name, k->name_n)) : 0;
+        update(ks, k);
         sum += k->bytes;
     }
     return sum;

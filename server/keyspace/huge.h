@@ -1,7 +1,8 @@
 /* Remembers the keys with the largest values, whose writers would wait noticeably during a walk (walk.h).
  *
  * Counting them exactly would slow down every write. Instead, values are noted wherever they are seen anyway: during a
- * load, during a walk, and in the requests that are sampled for hot keys. */
+ * load, during a walk, when a key is renamed or gets a large string, in the requests that are sampled for hot keys, and
+ * in the writes that are sampled by the memory that they allocate (huge_sample). */
 #pragma once
 
 #include "server/keyspace/keyspace.h"

@@ -149,6 +149,7 @@ struct keyspace {
     struct defrag_round defrag;
     struct walk walk;
     struct huge_key huge[HUGE_KEYS];
+    size_t huge_sampled_at; /* mem_used() at the last write that was sampled */
     uint32_t walks; /* that have begun */
     uint8_t *hidden; /* a bitmap of slots (hidden.c); NULL if there are none */
     unsigned locked_n;
@@ -343,6 +344,7 @@ __attribute__((noinline)) void walk_save_if_written(struct db *, struct entry *)
 struct entry *walk_find_unsaved(struct db *, struct bytes key); /* NULL if the key is missing or saved */
 void walk_swapped(struct db *, struct db *);
 size_t walk_bytes_to_save(const struct entry *); /* an estimate; 0 for a value that cannot be saved in parts */
+void huge_swapped(struct db *, struct db *);
 void huge_forget(struct keyspace *);
 void huge_take(struct keyspace *, struct keyspace *from);
 

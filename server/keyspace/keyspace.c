@@ -8,6 +8,7 @@
 #include "server/keyspace/keyspace.h"
 
 #include "common/memory/alloc.h"
+#include "server/keyspace/huge.h"
 #include "server/keyspace/inner.h"
 #include "server/types/hash.h"
 
@@ -537,6 +538,7 @@ struct entry *ks_move(struct db *from, struct bytes key, struct db *to, struct b
     if (rename)
         e = entry_with_key(e, to_key);
     e = db_add(to, to_hash, e);
+    ks_huge_note(to, e);
     if (own_matters(to))
         own_changed(to, to_key, expiry_get(e));
     return e;

@@ -2,6 +2,8 @@
  * one. */
 #include <errno.h>
 
+#include "common/memory/alloc.h"
+#include "server/keyspace/huge.h"
 #include "server/keyspace/inner.h"
 
 static const struct {
@@ -79,10 +81,22 @@ void ks_touched(struct db *db, struct bytes key)
         ks->hooks.touched(ks->hooks.ctx, db, key);
 }
 
+/* Samples a write whenever the used memory has changed by a step. This finds a value that grows large in a few requests,
+ * which the sampling of hot keys would miss. */
+static void huge_sample(struct db *db, struct bytes key)
+{
+    const size_t step = (size_t)64 * 1024, used = mem_used();
+    if (used - db->ks->huge_sampled_at + step < 2 * step)
+        return;
+    db->ks->huge_sampled_at = used;
+    ks_huge_note_key(db, key);
+}
+
 void ks_changed(struct db *db, struct bytes key, enum notify_class class, const char *event)
 {
     ASSERT(!WITH_CHECKS || !walk_find_unsaved(db, key));
     ks_touched(db, key);
     ks_notify(db, key, class, event);
     db->ks->stats.dirty++;
+    huge_sample(db, key);
 }

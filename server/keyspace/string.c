@@ -1,6 +1,7 @@
 /* Setting strings: which of the forms a value gets, and growing one in place. */
 #include "common/memory/alloc.h"
 #include "common/num.h"
+#include "server/keyspace/huge.h"
 #include "server/keyspace/inner.h"
 
 /* Cheap, and true for all numbers. */
@@ -44,7 +45,9 @@ struct entry *ks_set_blob(struct db *db, struct bytes key, struct blob *take, un
         return e;
     }
     struct entry_value v = entry_value_blob(take);
-    return db_put(db, key, &v, flags, expire);
+    struct entry *e = db_put(db, key, &v, flags, expire);
+    ks_huge_note(db, e); /* Its memory was allocated before the command, so huge_sample can miss it. */
+    return e;
 }
 
 /* Room for a string that grows: twice the size while small, a quarter more when large. */
