@@ -248,6 +248,13 @@ void saving_schedule(struct saving *s)
     (void)snapshot_take_turn(s->snapshots, &s->ticket); /* If the queue is empty, saving_cron starts the save. */
 }
 
+bool saving_unschedule(struct saving *s)
+{
+    bool was_scheduled = s->scheduled;
+    s->scheduled = false; /* The ticket may stay in the queue, because save_if_due checks again. */
+    return was_scheduled;
+}
+
 static bool may_try(const struct saving *s)
 {
     return s->last_ok || now_ms() - s->last_try > RETRY_MS;

@@ -27,6 +27,7 @@ int saving_background(struct saving *, enum snapshot_purpose, int version,
                       void (*done)(void *ctx, const struct snapshot_result *), void *ctx);
 /* BGSAVE SCHEDULE: begins as soon as nothing else runs. */
 void saving_schedule(struct saving *);
+bool saving_unschedule(struct saving *); /* Returns false if no save was scheduled. */
 /* What a stream for replicas is to be made with: everything of the request but purpose, filters,
  * output, done. Version 0 as above. Good until the next verb of this header. */
 void saving_fill_request(struct saving *, int version, struct snapshot_request *ret);

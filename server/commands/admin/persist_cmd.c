@@ -37,9 +37,26 @@ static void bgsave_later(struct call *c, bool schedule)
     }
 }
 
+/* A walk has no child process that an operator could kill. The replies are those of Valkey. */
+static void bgsave_cancel(struct call *c)
+{
+    if (snapshot_is_saving(node_snapshots(c->node))) {
+        snapshot_cancel(node_snapshots(c->node));
+        resp_simple_str(c->w, "Background saving cancelled");
+    } else if (saving_unschedule(node_saving(c->node))) {
+        resp_simple_str(c->w, "Scheduled background saving cancelled");
+    } else {
+        reply_error(c, "ERR Background saving is currently not in progress or scheduled");
+    }
+}
+
 static void cmd_bgsave(struct call *c)
 {
     struct saving *s = node_saving(c->node);
+    if (c->argc == 2 && arg_is(c, 1, "cancel")) {
+        bgsave_cancel(c);
+        return;
+    }
     if (c->argc > 2 || (c->argc == 2 && !arg_is(c, 1, "schedule"))) {
         reply_syntax_error(c);
         return;
