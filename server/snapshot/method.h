@@ -22,7 +22,8 @@ struct snapshot_method {
 
 /* The request stays valid until snapshot_ended. Returns 0 or -errno. */
 int fork_start(struct node *, const struct snapshot_request *, struct snapshot_run **ret_run);
-struct snapshot_run *walk_start(struct node *, const struct snapshot_request *);
+/* The walk buffers at least `spare_memory` bytes before it uses a scratch file. */
+struct snapshot_run *walk_start(struct node *, const struct snapshot_request *, size_t spare_memory);
 
 /* A walk is failing for a reason that a fork would avoid. Returns true if the next snapshot will fork. */
 bool snapshot_fall_back(struct snapshots *);

@@ -175,24 +175,57 @@ static bool copy_fits(const struct snapshots *s)
     return 2 * used <= s->memory_limit && copy + growth <= s->memory_unused;
 }
 
-/* A walk saves one large value at a time, so a writer can wait for all of them. */
+/* A walk saves a whole value before its first change, and large values one at a time, so a writer can wait for all of
+ * them. A fork copies only the pages that change. With maxmemory, a longer wait is accepted to save memory. */
 static bool would_delay_writers(const struct snapshots *s)
 {
-    enum { HUGE_BYTES = 16 << 20 }; /* A walk needs some tens of milliseconds for this much. */
-    return ks_huge_bytes(node_keyspace(s->node)) >= HUGE_BYTES;
+    enum {
+        HUGE_MIN = 2 << 20,     /* Saving this much takes a few milliseconds, */
+        HUGE_MAX = 16 << 20,    /* and this much takes some tens. */
+        HUGE_SHARE = 1024,      /* The delay of a fork grows with the data, too. */
+        MEAN_BYTES = 32 * 1024, /* Saving a larger value costs more than the page faults of a write. */
+    };
+    struct keyspace *ks = node_keyspace(s->node);
+    uint64_t huge = ks_huge_bytes(ks), used = mem_used();
+    if (huge >= HUGE_MAX || node_options(s->node)->keyspace.maxmemory)
+        return huge >= HUGE_MAX;
+    return (huge >= HUGE_MIN && huge >= used / HUGE_SHARE) || used / MEAN_BYTES >= ks_keys(ks);
 }
 
-static bool should_walk(const struct snapshots *s, bool urgent)
+/* Tools for Redis find, signal and measure the child process. They get one if a directive about that child is set, and
+ * if there are so few pages to copy that a walk would gain nothing. */
+static bool child_is_expected(const struct options *o, enum snapshot_purpose purpose)
+{
+    enum { SMALL_BYTES = 8 << 20 };
+    const char *cpus = purpose == SNAPSHOT_AOF ? o->process.aof_rewrite_cpulist : o->process.bgsave_cpulist;
+    return !o->keyspace.maxmemory && (o->persist.rdb_key_save_delay || (cpus && cpus[0]) || mem_used() < SMALL_BYTES);
+}
+
+static bool should_walk(const struct snapshots *s, enum snapshot_purpose purpose, bool urgent)
 {
     const struct options *o = node_options(s->node);
     if (o->persist.snapshot_method != SNAPSHOT_BY_AUTO)
         return o->persist.snapshot_method == SNAPSHOT_BY_WALK;
-    return !copy_fits(s) || (!s->falls_back && (urgent || (o->keyspace.maxmemory && !would_delay_writers(s))));
+    if (!copy_fits(s))
+        return true;
+    /* A new walk would first have to finish a canceled one at once. */
+    if (s->falls_back || ks_walk_is_active(node_keyspace(s->node)))
+        return false;
+    return urgent || !(child_is_expected(o, purpose) || would_delay_writers(s));
+}
+
+/* Where there is room for a fork and no limit, a walk may buffer as much as the fork could have copied. It then needs no
+ * scratch file, so a slow, full or read-only `dir` can neither delay clients nor fail a diskless sync. */
+static size_t spare_memory(const struct snapshots *s, bool urgent)
+{
+    const struct options *o = node_options(s->node);
+    bool replaces_fork = o->persist.snapshot_method == SNAPSHOT_BY_AUTO && !o->keyspace.maxmemory && !urgent;
+    return replaces_fork && copy_fits(s) ? mem_used() + mem_used() / 4 : 0;
 }
 
 bool snapshot_walks(const struct snapshots *s)
 {
-    return s->run ? s->run->method->turn != NULL : should_walk(s, false);
+    return s->run ? s->run->method->turn != NULL : should_walk(s, SNAPSHOT_SAVE, false);
 }
 
 bool snapshot_fall_back(struct snapshots *s)
@@ -236,16 +269,15 @@ int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
     s->keys_total = ks_keys(node_keyspace(s->node));
     s->started = clock_monotonic_us();
     measure_memory(s);
-    const struct options *o = node_options(s->node);
-    bool prefers_walk = o->persist.snapshot_method == SNAPSHOT_BY_AUTO && o->keyspace.maxmemory && !s->falls_back;
+    bool prefers_walk = node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO && !s->falls_back;
     bool can_walk = !req->slots && !req->rdb.as_commands; /* A walk produces only RDB data. */
     if (prefers_walk && !req->urgent)
         ks_huge_search(node_keyspace(s->node));
-    bool walks = can_walk && should_walk(s, req->urgent);
+    bool walks = can_walk && should_walk(s, req->purpose, req->urgent);
     s->falls_back = false;
     int r = walks ? 0 : fork_start(s->node, &s->req, &s->run);
     if (walks || (r < 0 && prefers_walk && can_walk)) { /* The kernel may refuse a fork that would fit. */
-        s->run = walk_start(s->node, &s->req);
+        s->run = walk_start(s->node, &s->req, spare_memory(s, req->urgent));
         return 0;
     }
     if (r < 0) {

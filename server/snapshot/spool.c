@@ -20,11 +20,24 @@ static void close_scratch(void *scratch)
     io_scratch_close(scratch);
 }
 
+static void free_list(void *blocks)
+{
+    spool_free_blocks(blocks);
+    mem_free(blocks);
+}
+
 void spool_done(struct spool *s)
 {
-    static struct job_queue queue = { .name = "scratch_close", .parallel = true };
-    spool_free_blocks(&s->ready);
-    spool_free_blocks(&s->held);
+    enum { FREED_AT_ONCE_BYTES = 32 << 20 };
+    static struct job_queue queue = { .name = "spool_free", .parallel = true };
+    struct list *blocks = mem_alloc(sizeof(*blocks));
+    list_init(blocks);
+    list_splice(blocks, &s->ready);
+    list_splice(blocks, &s->held);
+    if (s->frees_later && s->memory > FREED_AT_ONCE_BYTES)
+        (void)job_start(NULL, &queue, free_list, NULL, blocks);
+    else
+        free_list(blocks);
     if (s->scratch) /* Closing it frees its pages, which can take long. */
         (void)job_start(NULL, &queue, close_scratch, NULL, s->scratch);
 }

@@ -19,6 +19,7 @@ struct spool {
     struct list ready, held;
     uint64_t ready_bytes, held_bytes;
     size_t memory, memory_max; /* `memory` includes blocks that have been taken and not yet released. */
+    bool frees_later; /* A thread may free the unsent blocks. They count as used memory until then. */
     struct io_scratch *scratch;
     uint64_t scratch_end, spilled_bytes;
 };

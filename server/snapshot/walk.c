@@ -284,7 +284,7 @@ static size_t spool_limit(uint64_t maxmemory)
     return maxmemory / 50 > usual ? maxmemory / 50 : usual;
 }
 
-struct snapshot_run *walk_start(struct node *node, const struct snapshot_request *req)
+struct snapshot_run *walk_start(struct node *node, const struct snapshot_request *req, size_t spare_memory)
 {
     static const struct snapshot_method method = {
         .turn = walk_turn, .pause = walk_pause, .cancel = walk_cancel, .wait = walk_end, .progress = walk_progress
@@ -292,14 +292,18 @@ struct snapshot_run *walk_start(struct node *node, const struct snapshot_request
     struct keyspace *ks = node_keyspace(node);
     struct walk_run *w = mem_alloc(sizeof(*w));
     *w = (struct walk_run){ .run = { .method = &method, .pid = node_pid(node) }, .node = node, .req = req };
-    spool_init(&w->spool, spool_limit(ks_config(ks)->maxmemory));
-    w->batch_bytes = w->spool.memory_max / 8 < MB ? w->spool.memory_max / 8 : MB;
+    size_t limit = spool_limit(ks_config(ks)->maxmemory);
+    spool_init(&w->spool, limit > spare_memory ? limit : spare_memory);
+    w->spool.frees_later = spare_memory > 0; /* With maxmemory, that would cause evictions. */
+    w->batch_bytes = limit / 8 < MB ? limit / 8 : MB;
     w->encoder = encoder_new(ks, &req->rdb, &w->spool);
-    w->file = req->path ? walk_file_new(req) : NULL;
+    w->file = req->path ? walk_file_new(req, node_io(node)) : NULL;
     if (!req->rdb.no_keys)
         ks_walk_begin(ks, &(struct ks_saver){ save, save_part, may_write, w });
     snapshots_pace(node_snapshots(node))->copies++;
     dispatch_set_walking(node_dispatch(node), true);
     io_wake(node_io(node));
+    /* The caller logs a process ID, which an operator could take for that of a child. */
+    log_notice("The server takes this snapshot itself, without a child process");
     return &w->run;
 }

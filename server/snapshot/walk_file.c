@@ -13,19 +13,37 @@
 
 static struct job_queue queue = { .name = "snapshot_write", .stays = true };
 
-struct walk_file *walk_file_new(const struct snapshot_request *req)
+static void create_file(void *arg)
 {
+    struct walk_file *f = arg;
+    f->what = "opening the temp file";
+    f->error = io_file_create(f->temp, 0644, &f->file);
+    if (f->error == 0)
+        f->keep = io_keep_new(f->file, f->temp, f->path);
+}
+
+static void on_created(void *arg)
+{
+    struct walk_file *f = arg;
+    f->job = NULL;
+    f->is_open = f->error == 0;
+    if (!f->is_open)
+        snapshot_log_open_error(f->error, f->temp);
+}
+
+struct walk_file *walk_file_new(const struct snapshot_request *req, struct io *io)
+{
+    enum { CREATE_WAIT_MS = 10 };
     struct walk_file *f = mem_zalloc(sizeof(*f));
     list_init(&f->blocks);
     f->incremental_fsync = req->incremental_fsync;
+    f->path = mem_strdup(req->path);
     /* SAVE may run during an AOF rewrite, and it uses temp-<pid>.rdb. */
     (void)snprintf(f->temp, sizeof(f->temp), "temp-walk-%d.rdb", process_id());
-    f->what = "opening the temp file";
-    f->error = io_file_create(f->temp, 0644, &f->file);
-    if (f->error < 0)
-        snapshot_log_open_error(f->error, f->temp);
-    else
-        f->keep = io_keep_new(f->file, f->temp, req->path);
+    /* A frozen or overloaded file system must not stop the event loop. On any other, the file exists before the next
+     * command can change `dir`. */
+    f->job = job_start(io, &queue, create_file, on_created, f);
+    (void)job_wait(f->job, CREATE_WAIT_MS);
     return f;
 }
 
@@ -67,6 +85,7 @@ static void free_file(void *arg)
     struct walk_file *f = arg;
     io_keep_drop(f->keep);
     spool_free_blocks(&f->blocks);
+    mem_free(f->path);
     mem_free(f);
 }
 
@@ -74,7 +93,7 @@ void walk_file_free(struct walk_file *f)
 {
     if (!f)
         return;
-    if (f->keep)
+    if (f->is_open)
         io_keep_cancel(f->keep);
     if (f->job)
         job_cancel(f->job, on_written);

@@ -4,7 +4,8 @@
 #include "server/snapshot/snapshot.h"
 
 struct walk_file {
-    char temp[48];
+    char temp[48], *path;
+    bool is_open;    /* `keep` is set, and the event loop may use it at any time. */
     struct job *job; /* While this is not NULL, the remaining fields belong to the thread. */
     struct io_file *file;
     struct io_keep *keep;
@@ -15,7 +16,8 @@ struct walk_file {
     const char *what; /* the operation that failed */
 };
 
-struct walk_file *walk_file_new(const struct snapshot_request *); /* A failure sets `error`. */
+/* Starts a job that creates the file. A failure sets `error`. */
+struct walk_file *walk_file_new(const struct snapshot_request *, struct io *);
 /* Starts a job that writes `blocks` and wakes the loop. After the last blocks, it replaces the old file. */
 void walk_file_write(struct walk_file *, struct io *, bool is_last);
 /* Removes the file unless it has been renamed. It does not wait for a write or an fsync. NULL is fine. */

@@ -86,6 +86,78 @@ def disk(tmp_path):
 
 # ---- the method ----
 
+def takes(server, command="BGSAVE"):
+    """Takes a snapshot, and returns its method."""
+    before = forks(server)
+    assert cmd(server, command).endswith(b"started")
+    server.config_set("rdb-key-save-delay", 0)
+    wait_idle(server)
+    assert field(server, "snapshot_last_error") == "none"
+    return "fork" if forks(server) > before else "walk"
+
+
+def test_the_default_walks_for_saves_rewrites_and_full_syncs(start):
+    master = start(FAST)
+    populate(master, 10)
+    assert field(master, "snapshot_method") == takes(master) == takes(master, "BGREWRITEAOF") == "walk"
+    for diskless in "yes", "no":
+        master.config_set("repl-diskless-sync", diskless)
+        replica = start(of_master(master.port))
+        linked(replica)
+        assert digest(replica) == digest(master)
+    assert forks(master) == 0 and master.log().count("takes this snapshot itself") == 4
+
+
+@pytest.mark.parametrize("args, keys, size, save, rewrite", [
+    ([], 100, 10000, "fork", "fork"),
+    ([], 200, 60000, "fork", "fork"),
+    (["--rdb-key-save-delay", 1], 1000, 10000, "fork", "walk"),     # `takes` removes the delay.
+    (["--bgsave_cpulist", "0"], 1000, 10000, "fork", "walk"),
+    (["--aof_rewrite_cpulist", "0"], 1000, 10000, "walk", "fork"),
+], ids=["little data", "large values", "delay", "bgsave_cpulist", "aof_rewrite_cpulist"])
+def test_without_maxmemory_the_default_forks_for_a_reason(start, args, keys, size, save, rewrite):
+    server = start(args)
+    cmd(server, "DEBUG", "POPULATE", keys, "key", size)
+    assert (takes(server), takes(server, "BGREWRITEAOF")) == (save, rewrite)
+    server.config_set("maxmemory", "200mb", "rdb-key-save-delay", 1)
+    assert takes(server) == "walk"
+
+
+def test_the_default_notices_a_new_large_value_among_many_keys(server):
+    """The search before a snapshot does not reach the last database, and a few requests are not sampled as hot."""
+    cmd(server, "DEBUG", "POPULATE", 20000, "key", 500)
+    with server.raw() as c:
+        def expect_fork_until_deleted(*keys):
+            assert field(server, "snapshot_method") == "fork"
+            assert c.cmd("DEL", *keys) == len(keys) and field(server, "snapshot_method") == "walk"
+
+        c.cmd("SELECT", 15)
+        c.cmd("EVAL", ADD_MEMBERS, 1, "large", 0, 100000)
+        payload = c.cmd("DUMP", "large")
+        assert takes(server) == "fork"
+        assert c.cmd("RENAME", "large", "renamed") == c.cmd("SWAPDB", 15, 14) == c.cmd("SELECT", 14) == b"OK"
+        expect_fork_until_deleted("renamed")
+        c.cmd("RESTORE", "restored", 0, payload)
+        expect_fork_until_deleted("restored")
+        c.cmd("SETBIT", "bitmap", 40 * MB, 1)
+        expect_fork_until_deleted("bitmap")
+        c.cmd("MSET", *[part for key in range(16) for part in (key, bytes(300000))])
+        expect_fork_until_deleted(*range(16))
+    assert takes(server) == "walk"
+
+
+def test_a_save_right_after_a_canceled_walk_is_complete(server):
+    """It forks if the first walk is still marking keys."""
+    cmd(server, "DEBUG", "POPULATE", 300000)
+    with server.raw() as c:
+        c.send(b"".join(map(encode, [["BGSAVE"], ["BGSAVE", "CANCEL"]])))
+        assert (c.read(), c.read(), forks(server)) == (b"Background saving started", b"Background saving cancelled", 0)
+        wait_until(lambda: c.cmd("BGSAVE") == b"Background saving started", step=0)
+    finish(server)
+    restart(server)
+    assert cmd(server, "DBSIZE") == 300000
+
+
 def test_auto_walks_if_maxmemory_is_set(server):
     for setting, maxmemory, method in [("auto", 0, "fork"), ("auto", "1gb", "walk"), ("fork", "1gb", "fork"), ("walk", 0, "walk")]:
         server.config_set("maxmemory", maxmemory)
@@ -339,7 +411,68 @@ def test_a_failing_scratch_file_does_not_affect_clients(start, disk, method):
     fail_after(-1)
 
 
+@pytest.mark.parametrize("ending", ["synced", "dropped"])
+def test_the_default_needs_no_disk_for_a_diskless_sync(start, disk, ending):
+    """Every write to a file fails, as it does in a read-only or full directory."""
+    env, fail_after = disk
+    master = start(PLAIN, env=env)
+    populate(master, 72)
+    used = int(master.info("memory")["used_memory"])
+    fail_after(0)
+    proxy = Proxy(master.port, MB)
+    try:
+        replica = start(of_master(proxy.port))
+        wait_until(lambda: int(field(master, "snapshot_buffer_bytes")) > MB, what="the walk is ahead of the replica")
+        modify_all(master, 72)
+        assert int(field(master, "snapshot_buffer_bytes")) > 32 * MB and field(master, "snapshot_spilled_bytes") == "0"
+        if ending == "synced":
+            proxy.rate = 0
+            linked(replica, 60)
+            caught_up(master, replica)
+            assert digest(replica) == digest(master) and master.info("stats")["sync_full"] == "1"
+        cmd(replica, "REPLICAOF", "NO", "ONE")
+    finally:
+        proxy.close()
+    wait_until(lambda: int(master.info("memory")["used_memory"]) < used + 24 * MB, what="the buffer is freed")
+    assert (forks(master), field(master, "snapshot_last_error")) == (0, "none")
+    fail_after(-1)
+
+
+def test_clients_are_served_while_the_file_cannot_be_created(server):
+    """Opening a pipe blocks until it has a reader, as creating a file does on a frozen file system."""
+    pipe = Path(server.dir, f"temp-walk-{server.pid}.rdb")
+    os.mkfifo(pipe)
+    begin(server, delay=0)
+    assert cmd(server, "SET", "key", 1) == b"OK" and field(server, "rdb_bgsave_in_progress") == "1"
+    assert cmd(server, "BGSAVE", "CANCEL") == b"Background saving cancelled"
+    wait_idle(server)
+    reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
+    wait_until(lambda: not temp_files(server))
+    os.close(reader)
+    begin(server, delay=0)
+    assert b"key" in finish(server)
+
+
 # ---- interruptions ----
+
+@pytest.mark.parametrize("method", ["walk", "fork"])
+def test_bgsave_cancel_stops_a_running_or_scheduled_save(server, method):
+    cmd(server, "MSET", *range(200))
+    assert "not in progress or scheduled" in str(cmd(server, "BGSAVE", "CANCEL"))
+    begin(server, method)
+    assert cmd(server, "BGSAVE", "CANCEL") == b"Background saving cancelled"
+    wait_idle(server)
+    assert field(server, "rdb_last_bgsave_status") == "ok"
+    wait_until(lambda: not temp_files(server))
+
+    assert cmd(server, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+    assert cmd(server, "BGSAVE", "SCHEDULE") == b"Background saving scheduled"
+    assert cmd(server, "BGSAVE", "cancel") == b"Scheduled background saving cancelled"
+    assert field(server, "aof_rewrite_in_progress") == "1"
+    server.config_set("appendonly", "no", "rdb-key-save-delay", 0)
+    wait_idle(server)
+    assert field(server, "rdb_saves") == "1" and not Path(server.dir, "dump.rdb").exists()
+
 
 @pytest.mark.parametrize("how, keys", [("NOSAVE", 1), ("SAVE", 2), ("kill", 1), ("FLUSHALL", 1)])
 def test_an_interrupted_walk_leaves_a_complete_file(server, how, keys):
@@ -347,7 +480,7 @@ def test_an_interrupted_walk_leaves_a_complete_file(server, how, keys):
     cmd(server, "SAVE")
     add_large_zset(server, 20000)
     begin(server)
-    assert temp_files(server)
+    wait_until(lambda: temp_files(server))
     if how == "FLUSHALL":
         assert cmd(server, "FLUSHALL") == b"OK" and field(server, "rdb_last_bgsave_status") == "ok" and not temp_files(server)
     if how.endswith("SAVE"):
