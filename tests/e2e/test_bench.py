@@ -359,6 +359,19 @@ def test_compare_sets_a_server_in_cluster_mode_beside_itself(tmp_path):
 
 
 @pytest.mark.slow
+@pytest.mark.ouro_only
+def test_the_snapshot_benchmark_reports_the_latency_of_paced_writes():
+    out = subprocess.run([ROOT / "tools/bench/snapshot-memory", "--megabytes", "10", "--rate", "2000", "--methods", "auto",
+                          "--server", program("OURO_SERVER", ROOT / "build/ouro-server"), "--json",
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
+                         capture_output=True, text=True, timeout=120, check=False)
+    assert out.returncode == 0, out.stderr
+    rows = json.loads(out.stdout)
+    assert [row["snapshot"] for row in rows] == ["none", "BGSAVE"]
+    assert all(row["count"] > 0 and 0 < row["p50"] <= row["p99"] for row in rows), rows
+
+
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", [[], ["--cluster"]])
 def test_stalls_reports_every_operation(mode):
     server = program("OURO_SERVER", ROOT / "build/ouro-server")
