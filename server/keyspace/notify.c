@@ -81,8 +81,8 @@ void ks_touched(struct db *db, struct bytes key)
         ks->hooks.touched(ks->hooks.ctx, db, key);
 }
 
-/* Samples a write whenever the used memory has changed by a step. This finds a value that grows large in a few requests,
- * which the sampling of hot keys would miss. */
+/* Samples a write whenever the used memory has changed by a step. This finds a value that grows large in a few
+ * requests, which the sampling of hot keys would miss. */
 static void huge_sample(struct db *db, struct bytes key)
 {
     const size_t step = (size_t)64 * 1024, used = mem_used();

@@ -214,8 +214,8 @@ static bool should_walk(const struct snapshots *s, enum snapshot_purpose purpose
     return urgent || !(child_is_expected(o, purpose) || would_delay_writers(s));
 }
 
-/* Where there is room for a fork and no limit, a walk may buffer as much as the fork could have copied. It then needs no
- * scratch file, so a slow, full or read-only `dir` can neither delay clients nor fail a diskless sync. */
+/* Where there is room for a fork and no limit, a walk may buffer as much as the fork could have copied. It then needs
+ * no scratch file, so a slow, full or read-only `dir` can neither delay clients nor fail a diskless sync. */
 static size_t spare_memory(const struct snapshots *s, bool urgent)
 {
     const struct options *o = node_options(s->node);
