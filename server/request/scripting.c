@@ -592,13 +592,18 @@ static const char *pause_script(void *ctx)
     return s->killed ? killed_text : NULL;
 }
 
+static bool is_unkillable(const struct scripting *s)
+{
+    return s->has_written || (s->detour && s->detour->is_rerun);
+}
+
 enum script_end scripting_kill(struct scripting *s, enum scripting_kind kind)
 {
     if (!s->caller)
         return SCRIPT_NONE;
     if (s->kind != kind)
         return SCRIPT_OF_OTHER_KIND;
-    if (s->has_written)
+    if (is_unkillable(s))
         return SCRIPT_HAS_WRITTEN;
     s->killed = true;
     return SCRIPT_ENDS;
@@ -618,7 +623,7 @@ static struct scripting *find_slow(struct scripting *parent)
     LIST_EACH(&parent->apart, at) {
         struct scripting *s = LIST_ITEM(at, struct scripting, in_parent);
         if (!parent->caller && s->caller && clock_monotonic_us() - s->began >= scripting_busy_threshold(s) &&
-            (found == parent || !(s->has_written || s->killed)))
+            (found == parent || !(is_unkillable(s) || s->killed)))
             found = s;
     }
     return found;

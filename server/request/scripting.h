@@ -60,6 +60,7 @@ struct script_detour {
     void (*pause)(struct script_detour *); /* called periodically */
     const char *stop; /* Set this and answer with nothing to end the script with this error. */
     bool discards;    /* Set this to drop the script's reply. */
+    bool is_rerun;    /* An earlier run has written, so this one cannot be killed even before its first call. */
     uint64_t random;  /* the state of math.random at the start */
 };
 /* Runs the handler of EVAL, FCALL or a variant. It uses `call` and `answered`, and sets `random`. */

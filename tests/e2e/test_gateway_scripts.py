@@ -285,6 +285,28 @@ def test_an_endless_script_delays_only_its_slots_and_can_be_killed(cluster, c, l
     assert run(c, "MSET A 1 B 1") == b"OK"
 
 
+@pytest.mark.slow
+def test_a_script_that_wrote_before_a_restart_cannot_be_killed():
+    def kill_script():
+        reply = home.cmd("SCRIPT", "KILL")
+        return not str(reply).startswith(("NOTBUSY", "LOADING")) and reply
+    with gateway_cluster(aof=True, args=["--busy-reply-threshold", 1, "--cluster-node-timeout", 60000]) as cluster:
+        home, target, _ = cluster.nodes
+        with home.gateway() as c:
+            c.cmd("RPUSH", A, "job")
+            c.send(encode(script("""
+                for i = 1, 5e7 do end
+                local job = redis.call('LPOP', a)
+                for i = 1, 5e7 do end
+                redis.call('RPUSH', b, job)""", 2)))
+            wait_until(lambda: home.cmd("DBSIZE") == 0, 30, 0.002)
+            home.stop(signal.SIGKILL)
+        home.start()
+        assert str(wait_until(kill_script, 30, 0.002)).startswith("UNKILLABLE")
+        with target.gateway() as c:
+            wait_until(lambda: c.cmd("LRANGE", B, 0, -1) == [b"job"], 30)
+
+
 def test_a_script_does_not_become_open_by_waiting_for_a_declared_key(cluster, c):
     learned = counter(cluster, "gateway_open_script_runs")
     with cluster.nodes[0].gateway() as other:

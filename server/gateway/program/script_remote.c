@@ -425,6 +425,7 @@ static void prepare(struct remote_script *s)
     struct run *r = s->run;
     s->detour = (struct script_detour){ .replay = on_replay, .call = on_call, .pause = on_pause };
     s->detour.random = tx_seed(r->tx) * (2 * r->scripts_begun++ + 1);
+    s->detour.is_rerun = r->journal.n || (list_empty(&r->tasks) && tx_has_written(r->tx)); /* late, or recovered */
     s->resumed = clock_monotonic_us();
     s->checked_db = r->context.db;
     s->checked_shards = r->admitted_shards;
