@@ -4,7 +4,6 @@
 #include <stdlib.h>
 
 #include "common/crc64.h"
-#include "common/glob.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/sha.h"
@@ -235,66 +234,14 @@ static void merge_digests(struct merging *m)
     (void)buf_printf(m->out, "+%.*s\r\n", (int)sizeof(text), text);
 }
 
-bool merge_sums_config(const struct command_entry *cmd, int argc, const struct bytes *argv)
-{
-    for (int i = 2; i < argc && cmd->parent && strcmp(cmd->full_name, "config|get") == 0; i++)
-        if (glob_match_nocase(argv[i], BYTES("maxmemory")))
-            return true;
-    return false;
-}
-
-/* Returns the end of a reply of CONFIG GET, from the value of `maxmemory` on. */
-static struct bytes find_maxmemory(struct bytes reply)
-{
-    for ((void)token_take(&reply); reply.n && !bytes_is(token_take(&reply).text, "maxmemory");)
-        (void)token_take(&reply);
-    return reply;
-}
-
-int64_t merge_add_maxmemory(int64_t total, struct bytes reply)
-{
-    int64_t limit;
-    bool limited = total >= 0 && num_parse_i64(token_peek(find_maxmemory(reply)).text, &limit) && limit;
-    return limited && !__builtin_add_overflow(total, limit, &total) ? total : -1;
-}
-
-void merge_config(const struct merge_info *m, struct buf *out)
-{
-    int64_t total = 0;
-    for (size_t i = m->first_has_no_slots && m->n > 1; i < m->n; i++)
-        total = merge_add_maxmemory(total, m->replies[i]);
-    char text[NUM_I64_MAX];
-    struct bytes rest = find_maxmemory(m->replies[0]);
-    (void)buf_append(out, bytes_of(m->replies[0].p, m->replies[0].n - rest.n));
-    if (token_take(&rest).kind)
-        token_put_bulk(out, bytes_of(text, num_format_i64(text, total < 0 ? 0 : total)));
-    (void)buf_append(out, rest);
-}
-
-/* After a success, a backup job would copy one file and take it for the whole dataset. */
-static void merge_saves(const struct command_entry *cmd, struct merging *m)
-{
-    if (m->n == 1)
-        merge_first(m);
-    else
-        (void)buf_printf(m->out,
-                         "-ERR Each of the %zu shards %s its own file, so no file has all keys. To back up the "
-                         "cluster, run ouro-slots backup\r\n",
-                         m->n, command_is(cmd, "save") ? "has saved" : "is saving");
-}
-
 static void merge_custom(const struct command_entry *cmd, struct merging *m)
 {
     if (command_is(cmd, "info"))
         merge_info(&(struct merge_info){ .replies = m->in, .n = m->n }, m->out);
-    else if (command_is(cmd, "save") || command_is(cmd, "bgsave"))
-        merge_saves(cmd, m);
     else if (command_is(cmd, "randomkey"))
         merge_random_key(m);
     else if (command_is(cmd, "debug"))
         (bytes_is(m->argv[1], "digest") ? merge_digests : merge_value_digests)(m);
-    else if (command_is(cmd->parent, "config"))
-        merge_config(&(struct merge_info){ .replies = m->in, .n = m->n }, m->out);
     else if (command_is(cmd->parent, "function"))
         merge_function_stats(m);
     else if (command_is(cmd->parent, "pubsub"))
@@ -339,7 +286,7 @@ enum command_merge merge_rule(const struct command_entry *cmd, int argc, const s
         return rule_of_debug(argv[1]);
     if (strcmp(cmd->full_name, "client|kill") == 0)
         return argc == 3 ? MERGE_ANY : MERGE_SUM;
-    return merge_sums_config(cmd, argc, argv) ? MERGE_CUSTOM : cmd->row->merge;
+    return cmd->row->merge;
 }
 
 void merge_replies(const struct command_entry *cmd, int argc, const struct bytes *argv, const struct bytes *replies,

@@ -21,11 +21,6 @@ struct merge_info {
 };
 void merge_info(const struct merge_info *, struct buf *out);
 
-/* Whether this is a CONFIG GET that matches `maxmemory`, which is the total of all masters, as in INFO. */
-bool merge_sums_config(const struct command_entry *, int argc, const struct bytes *argv);
-int64_t merge_add_maxmemory(int64_t total, struct bytes reply); /* -1 once one node is unlimited */
-void merge_config(const struct merge_info *, struct buf *out); /* Other directives are the first node's. */
-
 /* For replies that are a bulk string in RESP2 and a verbatim string in RESP3. */
 struct bytes merge_text_of(struct bytes reply);
 void merge_put_text(struct buf *out, struct bytes like_reply, struct bytes text);

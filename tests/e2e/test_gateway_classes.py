@@ -696,14 +696,30 @@ def test_all_gateways_report_the_same_server(cluster, connect):
 def test_a_backup_job_for_one_server_is_referred_to_the_tool(cluster, connect):
     c = connect()
     fill(c, KEYS)
-    for request in (["SAVE"], ["CONFIG", "GET", "dir"], ["CONFIG", "GET", "maxmemory", "DIR"], ["SYNC"],
-                    ["PSYNC", "?", -1], ["REPLCONF", "rdb-only", 1], ["BGSAVE"]):
+    for request in (["CONFIG", "GET", "dir"], ["CONFIG", "GET", "maxmemory", "DIR"], ["SYNC"], ["PSYNC", "?", -1],
+                    ["REPLCONF", "rdb-only", 1]):
         reply = c.cmd(*request)
         assert isinstance(reply, Error) and "ouro-slots backup" in reply, request
-        assert all(node.info("persistence")["rdb_changes_since_last_save"] == "0" for node in cluster.nodes[:3])
     assert b"dir" not in c.cmd("CONFIG", "GET", "*") and b"dir" in cluster.nodes[0].cmd("CONFIG", "GET", "*")
-    wait_until(lambda: info(c, "persistence")["rdb_bgsave_in_progress"] == "0")
-    assert "ouro-slots backup" in [c.cmd("MULTI"), c.cmd("BGSAVE"), c.cmd("EXEC")][2][0]
+
+
+@pytest.mark.parametrize("requests, reply", [("SAVE", b"OK"), ("BGSAVE", b"Background saving started"),
+                                             ("MULTI BGSAVE EXEC", [b"Background saving scheduled"])])
+def test_a_save_covers_every_shard_and_logs_that_one_file_is_no_backup(cluster, connect, requests, reply):
+    def warnings():
+        return [node.log().count("so it is not a backup") for node in cluster.nodes[:3]]
+
+    def saves():
+        infos = [node.info("persistence") for node in cluster.nodes[:3]]
+        return all(i["rdb_bgsave_in_progress"] == "0" for i in infos) and [int(i["rdb_saves"]) for i in infos]
+    c = connect()
+    before = warnings()
+    assert cluster.nodes[0].cmd("SAVE") == b"OK"
+    saved = saves()
+    fill(c, KEYS)
+    assert [c.cmd(request) for request in requests.split()][-1] == reply
+    wait_until(lambda: saves() == [n + 1 for n in saved])
+    assert warnings() == [n + 1 for n in before]
 
 
 def test_the_only_shard_can_be_backed_up_like_one_server():
@@ -719,32 +735,20 @@ def test_debug_agrees_with_one_server(connect, raw):
     assert all(b"encoding:" in c.cmd("DEBUG", "OBJECT", key) for key in KEYS)
 
 
-def test_writing_back_a_total_of_maxmemory_restores_the_limits_exactly_or_fails(cluster, connect):
+def test_maxmemory_is_that_of_one_node_however_it_is_written(cluster, connect):
     def limits():
-        return [int(node.cmd("CONFIG", "GET", "maxmemory")[1]) >> 30 for node in cluster.nodes[:3]]
+        return {int(node.cmd("CONFIG", "GET", "maxmemory")[1]) for node in cluster.nodes}
 
-    def write(value, *more):
-        return c.cmd("CONFIG", "SET", "maxmemory", value, *more)
-
-    def read(gigabytes):    # CONFIG GET omits a slow master.
-        wait_until(lambda: int(c.cmd("CONFIG", "GET", "maxmemory")[1]) == gigabytes << 30)
-        return gigabytes << 30
-    c = connect()
+    def write(value):
+        assert connect().cmd("CONFIG", "SET", "maxmemory", value) == b"OK"
+        return limits()
     try:
-        write("2gb")
-        total = read(6)
-        assert [write("1gb"), write(total), limits()] == [b"OK", b"OK", [2, 2, 2]]
-        write("4gb")
-        assert [write(total), limits(), write("4gb")] == [b"OK", [2, 2, 2], b"OK"]
-        cluster.nodes[1].config_set("maxmemory", "7gb")
-        total = read(15)
-        assert [write(total, "maxmemory-samples", 6), limits()] == [b"OK", [4, 7, 4]]
-        assert cluster.nodes[2].cmd("CONFIG", "GET", "maxmemory-samples")[1] == b"6"
-        write("1gb")
-        assert "add a unit" in str(write(total)) and limits() == [1, 1, 1]
-        assert [write(f"{total}b"), limits()] == [b"OK", [15, 15, 15]]
+        assert write("2gb") == {2 << 30}
+        saved = connect().cmd("CONFIG", "GET", "maxmemory")[1]
+        assert [write("1gb"), write(saved)] == [{1 << 30}, {2 << 30}]
+        assert [write(6 << 30), write((6 << 30) + 1)] == [{6 << 30}, {(6 << 30) + 1}]
     finally:
-        write(0, "maxmemory-samples", 5)
+        write(0)
 
 
 def test_settings_reach_all_nodes(cluster, connect):
@@ -752,19 +756,13 @@ def test_settings_reach_all_nodes(cluster, connect):
     assert c.cmd("CONFIG", "SET", "maxmemory", "1gb", "slowlog-log-slower-than", 0) == b"OK"
     assert all(node.cmd("CONFIG", "GET", "maxmemory")[1] == b"1073741824" for node in cluster.nodes)
     assert info(c, "memory")["maxmemory_human"] == "3.00G"
-    total = b"%d" % (3 * 2 ** 30)
-    assert connect(REPLICA, 3).cmd("CONFIG", "GET", "MAXMEM*", "port")[b"maxmemory"] == total
-    assert [c.cmd("MULTI"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")][2] == [[b"maxmemory", total]]
-    assert c.cmd("CONFIG", "GET", "maxmemory")[1] == total
-    for client, value, each in (connect(1), total, 1), (c, 2 << 30, 2), (c, "3gb", 3):
-        assert client.cmd("CONFIG", "SET", "maxmemory", value) == b"OK"
-        assert {node.cmd("CONFIG", "GET", "maxmemory")[1] for node in cluster.nodes} == {b"%d" % (each << 30)}
-        assert c.cmd("CONFIG", "GET", "maxmemory")[1] == b"%d" % (3 * each << 30)
-    cluster.nodes[1].config_set("maxmemory", "6gb")
-    assert c.cmd("CONFIG", "SET", *c.cmd("CONFIG", "GET", "maxmemory")) == b"OK"
-    assert cluster.nodes[1].cmd("CONFIG", "GET", "maxmemory")[1] == b"%d" % (6 << 30)
+    each = b"%d" % 2 ** 30
+    assert connect(REPLICA, 3).cmd("CONFIG", "GET", "MAXMEM*", "port")[b"maxmemory"] == each
+    assert [c.cmd("MULTI"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")][2] == [[b"maxmemory", each]]
+    in_all_shards = [c.cmd("MULTI"), c.cmd("DBSIZE"), c.cmd("CONFIG", "GET", "maxmemory"), c.cmd("EXEC")]
+    assert in_all_shards[3][1] == [b"maxmemory", each]
     cluster.nodes[1].config_set("maxmemory", 0)
-    assert c.cmd("CONFIG", "GET", "maxmemory")[1] == info(c, "memory")["maxmemory"].encode() == b"0"
+    assert info(c, "memory")["maxmemory"] == "0"
     assert c.cmd("ACL", "SETUSER", "app", "on", ">secret", "+ping") == b"OK"
     c.cmd("STRLEN", C)
     log = c.cmd("SLOWLOG", "GET", -1)

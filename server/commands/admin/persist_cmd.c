@@ -1,20 +1,31 @@
 /* SAVE BGSAVE LASTSAVE SHUTDOWN. */
 #include <errno.h>
 
+#include "common/log.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/aof.h"
 #include "server/base/call.h"
 #include "server/drivers/shutdown/ending.h"
 #include "server/drivers/shutdown/handover.h"
+#include "server/gateway/classes/classes.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
 
 static const char in_progress[] = "ERR Background save already in progress";
 static const char failed[] = "ERR"; /* as Redis: the log tells why */
 
+/* A backup job that was written for one server would copy this file and take it for the whole dataset. */
+static void warn_of_partial_file(const struct call *c)
+{
+    if (gateway_origin(c->client) && !gateway_owns_all_slots(c->node))
+        log_warning("A gateway client has requested a snapshot. This node's file has only one shard's keys, so it is "
+                    "not a backup. To back up the cluster, run ouro-slots backup.");
+}
+
 static void cmd_save(struct call *c)
 {
+    warn_of_partial_file(c);
     int r = saving_by_command(node_saving(c->node));
     if (r == 0)
         reply_ok(c);
@@ -61,6 +72,7 @@ static void cmd_bgsave(struct call *c)
         reply_syntax_error(c);
         return;
     }
+    warn_of_partial_file(c);
     /* In a transaction the image would have a part of it. */
     int r = c->flags & CALL_IN_EXEC ? -EBUSY : saving_background(s, SNAPSHOT_SAVE, 0, NULL, NULL);
     if (r == -EBUSY)
@@ -151,9 +163,9 @@ static void cmd_shutdown(struct call *c)
 
 const struct command persist_commands[] = {
     { "save", cmd_save, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING | CMD_NO_MULTI, NO_KEYS, NULL,
-      ROUTING_ALL_SHARDS, MERGE_CUSTOM },
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "bgsave", cmd_bgsave, -1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
-      ROUTING_ALL_SHARDS, MERGE_CUSTOM },
+      ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "bgrewriteaof", cmd_bgrewriteaof, 1, CMD_ADMIN | CMD_NOSCRIPT | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL,
       ROUTING_ALL_SHARDS, MERGE_FIRST },
     { "lastsave", cmd_lastsave, 1, CMD_LOADING | CMD_STALE | CMD_FAST, NO_KEYS, NULL, ROUTING_ALL_SHARDS, MERGE_MIN },

@@ -15,12 +15,6 @@ static bool is_named(const struct command_entry *cmd, const char *full_name)
     return strcmp(cmd->full_name, full_name) == 0;
 }
 
-/* Such a reply describes this node, with the totals of all masters. */
-static bool adds_totals(const struct command_entry *cmd)
-{
-    return command_is(cmd, "info") || is_named(cmd, "config|get");
-}
-
 /* A node that misses SCRIPT LOAD fetches the script when it needs it. */
 static bool needs_every_reply(const struct command_entry *cmd)
 {
@@ -71,28 +65,13 @@ static void merge_parts(const struct wait *w, const struct fanout_part *parts, s
         if (start && !token_peek(replies[i]).null)
             break;
     }
-    if (adds_totals(w->cmd) && !has_failed(parts)) {
-        const struct merge_info all = { replies, used, !parts[0].has_slots, n - used,
-                                        node_options(node)->gateway.port };
-        (command_is(w->cmd, "info") ? merge_info : merge_config)(&all, out);
+    if (command_is(w->cmd, "info") && !has_failed(parts)) {
+        int port = node_options(node)->gateway.port;
+        merge_info(&(struct merge_info){ replies, used, !parts[0].has_slots, n - used, port }, out);
     } else {
         merge_replies(w->cmd, w->request->argc, w->request->argv, replies, used, out);
     }
     mem_free(replies);
-}
-
-static struct maxmemory_total total_maxmemory(const struct fanout_part *parts, size_t n)
-{
-    struct maxmemory_total total = { 0 };
-    for (const struct fanout_part *p = parts; p < parts + n; p++) {
-        if (!p->has_slots || has_failed(p))
-            continue;
-        total.bytes = merge_add_maxmemory(total.bytes, buf_bytes(&p->reply));
-        total.masters++;
-        int64_t limit = total.bytes < 0 ? INT64_MAX : merge_add_maxmemory(0, buf_bytes(&p->reply));
-        total.largest = limit > total.largest ? limit : total.largest;
-    }
-    return total;
 }
 
 static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
@@ -105,8 +84,6 @@ static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
         wait_fail(w, "CLUSTERDOWN Not all hash slots are served");
         return;
     }
-    if (is_named(w->cmd, "config|get"))
-        class_state(c)->reported[class_state(c)->reported[0].bytes > 0] = total_maxmemory(parts, n);
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
     bool explains = needs_every_reply(w->cmd) && merge_rule(w->cmd, w->request->argc, w->request->argv) != MERGE_ANY;
     if (!explains || !explain_partial_failure(c->node, parts, n, &reply))
@@ -166,62 +143,6 @@ static bool masters_and_this_node(struct client *c, const struct cluster_node_vi
     return v->slots || (v->flags & CLUSTER_NODE_MYSELF);
 }
 
-/* Returns the index of the value if this CONFIG SET gives maxmemory as CONFIG GET reports it, without a unit, or 0. */
-static int find_plain_maxmemory(int argc, const struct bytes *argv, int64_t *ret_bytes)
-{
-    for (int i = 3; i < argc; i += 2)
-        if (bytes_is(argv[i - 1], "maxmemory") && num_parse_i64(argv[i], ret_bytes) && *ret_bytes > 0)
-            return i;
-    return 0;
-}
-
-/* Runs the CONFIG SET with this value at index `at`, or without that directive if the value is 0. */
-static void set_on_all(struct fanout_wait *w, int at, int64_t bytes)
-{
-    struct client *c = w->wait.client;
-    int argc = w->wait.request->argc;
-    struct bytes *argv = mem_dup(w->wait.request->argv, (size_t)argc * sizeof(*argv));
-    char text[NUM_I64_MAX];
-    argv[at] = bytes_of(text, num_format_i64(text, bytes));
-    if (!bytes) {
-        memmove(&argv[at - 1], &argv[at + 1], (size_t)(argc - at - 1) * sizeof(*argv));
-        argc -= 2;
-    }
-    fanout_free(w->fanout);
-    w->fanout = fanout_start(c, &(struct fanout_request){ argc, argv, NOTE_RUN, .done = on_done,
-                                                          .timeout_ms = node_options(c->node)->gateway.timeout_ms });
-    mem_free(argv);
-}
-
-/* CONFIG SET maxmemory sets each node's limit, so writing back the total from CONFIG GET would multiply it. Equal
- * shares of unequal limits could make the larger nodes evict keys. */
-static void on_limits(struct client *c, const struct fanout_part *parts, size_t n)
-{
-    struct fanout_wait *w = (struct fanout_wait *)c->wait;
-    for (const struct fanout_part *p = parts; p < parts + n; p++) {
-        if (p->has_slots && has_failed(p)) {
-            wait_fail(&w->wait, "CLUSTERDOWN A master did not reply. To set maxmemory on the others, add a unit");
-            return;
-        }
-    }
-    int64_t bytes = 0;
-    int at = find_plain_maxmemory(w->wait.request->argc, w->wait.request->argv, &bytes);
-    struct maxmemory_total current = total_maxmemory(parts, n), meant = current;
-    for (int i = 0; i < 2 && bytes != meant.bytes; i++)
-        meant = class_state(c)->reported[i];
-    if (bytes != meant.bytes || meant.masters == 1)
-        set_on_all(w, at, bytes);
-    else if (bytes == current.bytes && w->wait.request->argc == 4)
-        classes_reply(&w->wait, BYTES("+OK\r\n"));
-    else if (bytes == current.bytes)
-        set_on_all(w, at, 0);
-    else if (meant.largest == bytes / meant.masters)
-        set_on_all(w, at, meant.largest);
-    else
-        wait_fail(&w->wait, "ERR CONFIG SET failed (possibly related to argument 'maxmemory') - this value is an "
-                            "earlier total of all masters. Give the limit for each node and add a unit, such as mb");
-}
-
 void broadcast_begin(struct call *c)
 {
     static const struct wait_kind for_nodes = {
@@ -239,15 +160,10 @@ void broadcast_begin(struct call *c)
         .done = on_done,
     };
     /* Client libraries send these when they connect, which must work while a shard is frozen. */
-    if (adds_totals(c->cmd) || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
+    if (command_is(c->cmd, "info") || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
         r.timeout_ms = PATIENCE_MS;
-    if (adds_totals(c->cmd))
+    if (command_is(c->cmd, "info"))
         r.includes = masters_and_this_node;
-    const struct bytes get[] = { BYTES("CONFIG"), BYTES("GET"), BYTES("maxmemory") };
-    if (is_named(c->cmd, "config|set") && find_plain_maxmemory(c->argc, c->argv, &(int64_t){ 0 }))
-        r = (struct fanout_request){
-            3, get, NOTE_RUN, GATEWAY_UNCHECKED, masters_and_this_node, .timeout_ms = r.timeout_ms, .done = on_limits
-        };
     struct fanout_wait *w = wait_in_call(c, &for_nodes);
     w->wait.shown = c->redacted ? shown_request(c) : NULL;
     w->began = clock_monotonic_us();

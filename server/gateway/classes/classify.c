@@ -49,8 +49,6 @@ gateway_handler *gateway_classify(struct client *c, const struct command_entry *
         return gateway_reject;
     switch (command_routing(cmd)) {
     case ROUTING_LOCAL:
-        if (merge_sums_config(cmd, argc, argv))
-            return broadcast_begin;
         return needs_master(cmd) ? gateway_forward : NULL;
     case ROUTING_CURSOR:
         return cursor_begin;

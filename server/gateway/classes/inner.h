@@ -58,11 +58,6 @@ struct gateway_classes {
     uint32_t last_client;
 };
 
-struct maxmemory_total {
-    int64_t bytes, masters;
-    int64_t largest; /* of the masters' limits; INT64_MAX if one has none */
-};
-
 /* Of a gateway client or a session. */
 struct class_state {
     struct client *client;
@@ -77,7 +72,6 @@ struct class_state {
     bool sent_shard_message;             /* that has not been confirmed */
     bool is_shared;                      /* see MIRROR_SHARE */
     struct fanout *fanout;               /* for which a session waits */
-    struct maxmemory_total reported[2];  /* in its first and its last reply to CONFIG GET */
     int scripts_searched;                /* commands of the current request */
     bool wrote_anywhere;                 /* It has run a write without keys, such as a flush. */
     bool found_first_key_empty;          /* in its last blocking command */

@@ -1,6 +1,7 @@
 /* See interpreter.h. */
 #include "server/gateway/program/interpreter.h"
 
+#include "common/glob.h"
 #include "server/base/parts.h"
 #include "server/clients/multi.h"
 #include "server/gateway/merge.h"
@@ -94,12 +95,20 @@ static struct result *split(struct run *r, const struct instruction *in)
     return result;
 }
 
+/* Version 0.3.0 sent this to every shard, and a recovery must repeat its steps. Only the first reply is used. */
+static bool reads_maxmemory(const struct instruction *in)
+{
+    for (int i = 2; i < in->argc && in->cmd->parent && strcmp(in->cmd->full_name, "config|get") == 0; i++)
+        if (glob_match_nocase(in->argv[i], BYTES("maxmemory")))
+            return true;
+    return false;
+}
+
 static struct result *without_keys(struct run *r, const struct instruction *in)
 {
     if (command_routing(in->cmd) == ROUTING_CURSOR)
         return interpret_scan(r, in);
-    bool sums = (r->flags & TASK_ALL_SLOTS) && merge_sums_config(in->cmd, in->argc, in->argv);
-    if ((sums || instruction_needs_all_shards(in->cmd)) && r->tx) {
+    if ((instruction_needs_all_shards(in->cmd) || ((r->flags & TASK_ALL_SLOTS) && reads_maxmemory(in))) && r->tx) {
         struct result *result = result_new(r, in, (int)tx_shards(r->tx));
         for (int i = 0; i < result->n; i++)
             run_queue(r, (unsigned)i, OP_CALL, in->argc, in->argv, BYTES(""), &result->parts[i]);

@@ -13,7 +13,6 @@
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/inner.h"
-#include "server/gateway/merge.h"
 #include "server/gateway/program/scheduler.h"
 #include "server/gateway/session.h"
 #include "server/request/gates.h"
@@ -133,7 +132,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
     if (!instruction_only_reads(cmd) || reads_consumer_groups(cmd))
         task->flags |= TASK_LOCKS;
-    if (instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv))
+    if (instruction_needs_all_shards(cmd))
         task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
     if ((flags & CMD_WRITE) && cmd->parent && command_is(cmd->parent, "function"))
         task->flags |= TASK_LIBRARIES;
@@ -354,8 +353,7 @@ static void reject_transaction(struct call *c)
 
 static bool may_leave_shard(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd) || merge_sums_config(cmd, argc, argv) ||
-           instruction_patterns(cmd, argc, argv);
+    return (cmd->row->flags & CMD_SCRIPT) || instruction_needs_all_shards(cmd) || instruction_patterns(cmd, argc, argv);
 }
 
 gateway_handler *gateway_program_handler(struct client *session, const struct command_entry *cmd, int argc,
