@@ -120,6 +120,19 @@ def test_the_command_of_the_service_reads_its_files_and_notifies_systemd(tmp_pat
         assert first.cmd("AUTH", "secret") == b"OK" and first.cmd("CONFIG", "GET", "maxclients")[1] == b"77"
 
 
+@pytest.mark.parametrize("directives", ["requirepass secret", ""])
+def test_the_nodes_log_in_to_each_other_with_requirepass(tmp_path, port, directives):
+    (tmp_path / "conf").write_text(directives)
+    with serving(tmp_path, "serve", "data", "--config", "conf", *layout(port)) as (tool, nodes):
+        if not directives:
+            assert ask(port, "CONFIG", "SET", "requirepass", "secret") == b"OK"
+        crash_and_await(tool, nodes[1])
+        for _ in range(6):      # Each connection may reach another node.
+            with Raw(("127.0.0.1", port)) as c:
+                assert c.cmd("GET", "a").startswith("NOAUTH")
+                assert [c.cmd("AUTH", "secret"), c.cmd("MSET", "a", 1, "b", 2, "c", 3)] == [b"OK"] * 2
+
+
 @pytest.mark.parametrize("directives, message", [("maxmemory much", "did not start"),
                                                  ("bind 127.0.0.2", "bind must include 127.0.0.1")])
 def test_a_bad_configuration_stops_all_nodes(tmp_path, port, directives, message):

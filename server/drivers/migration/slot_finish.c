@@ -70,7 +70,7 @@ static bool connect_to(struct slot_jobs *j, const struct cluster_node_view *v)
     static const struct peer_link_events events = { .token = on_token, .down = on_down };
     const struct options *o = node_options(j->node);
     disconnect(j);
-    j->finish.awaits_login = o->replication.masterauth.n > 0;
+    j->finish.awaits_login = peer_login_of(j->node).password.n > 0;
     j->finish.replies = 0;
     int r = peer_link_login(j->node, v->ip, o->tls.replication ? v->tls_port : v->port, &events, j, &j->finish.link);
     if (r < 0)
@@ -127,9 +127,10 @@ static void send_migrate(struct slot_jobs *j, struct db *db, const struct cluste
     add_number(&w, db_id(db));
     add_number(&w, MIGRATE_TIMEOUT_MS);
     if (j->finish.target_has_password) {
+        struct peer_login login = peer_login_of(j->node);
         add(&w, "AUTH2");
-        add(&w, o->replication.masteruser && o->replication.masteruser[0] ? o->replication.masteruser : "default");
-        w.v[w.n++] = o->replication.masterauth;
+        w.v[w.n++] = login.user.n ? login.user : BYTES("default");
+        w.v[w.n++] = login.password;
     }
     add(&w, "KEYS");
     uint64_t cursor = 0;

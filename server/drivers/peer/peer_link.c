@@ -8,6 +8,7 @@
 #include "common/buf.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/loop/supervisor.h"
 
 enum { REPLY_MAX = 512 * 1024 * 1024 }; /* bytes of a bulk */
 
@@ -143,12 +144,23 @@ void peer_auth(struct writer *w, struct bytes user, struct bytes password)
     resp_request(w, user.n ? 3 : 2, (struct bytes[]){ BYTES("AUTH"), user.n ? user : password, password });
 }
 
+/* The nodes of `ouro-slots serve` share a host and a configuration. Elsewhere, requirepass must not be sent to an
+ * address that the cluster bus has supplied. Naming the user makes the login work on a node without a password too. */
+struct peer_login peer_login_of(struct node *node)
+{
+    const struct options *o = node_options(node);
+    struct bytes user = bytes_of_str(o->replication.masteruser ? o->replication.masteruser : "");
+    if (supervisor_state() && !user.n && !o->replication.masterauth.n)
+        return (struct peer_login){ BYTES("default"), o->client.requirepass };
+    return (struct peer_login){ user, o->replication.masterauth };
+}
+
 bool peer_auth_as_replica(struct writer *w, struct node *node)
 {
-    const struct replication_config *c = &node_options(node)->replication;
-    if (c->masterauth.n)
-        peer_auth(w, bytes_of_str(c->masteruser ? c->masteruser : ""), c->masterauth);
-    return c->masterauth.n > 0;
+    struct peer_login login = peer_login_of(node);
+    if (login.password.n)
+        peer_auth(w, login.user, login.password);
+    return login.password.n > 0;
 }
 
 struct bytes peer_link_error(int err)

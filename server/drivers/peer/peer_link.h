@@ -23,8 +23,8 @@ struct peer_link_events {
 /* `addresses` as for io_connect. What is written before it is up is sent then. 0 or -errno (nothing begun). */
 int peer_link_new(struct io *, const char *addresses, int port, const char *source_addr, bool secure,
                   const struct peer_link_events *must_outlive, void *owner, struct peer_link **ret_link);
-/* Connects as a replica would: with bind-source-addr and tls-replication, and with AUTH if masterauth is set. The owner
- * gets the reply to AUTH as the first token. */
+/* Connects as a replica would: with bind-source-addr and tls-replication, and with AUTH if it has a password. The
+ * owner gets the reply to AUTH as the first token. */
 int peer_link_login(struct node *, const char *addresses, int port, const struct peer_link_events *must_outlive,
                     void *owner, struct peer_link **ret_link);
 struct writer *peer_link_writer(struct peer_link *); /* as conn_writer: ask again after writing elsewhere */
@@ -36,7 +36,11 @@ void peer_link_free(struct peer_link *); /* the loop runs no more; NULL is fine 
 
 /* Writes AUTH. `user` may be empty. */
 void peer_auth(struct writer *, struct bytes user, struct bytes password);
-/* Writes AUTH with masteruser and masterauth. Returns false, and writes nothing, if masterauth is not set. */
+/* Returns masteruser and masterauth, for which `ouro-slots serve` has a default. Either may be empty. */
+struct peer_login {
+    struct bytes user, password;
+} peer_login_of(struct node *);
+/* Writes AUTH with that login. Returns false, and writes nothing, if it has no password. */
 bool peer_auth_as_replica(struct writer *, struct node *);
 /* Describes the `err` of a `down` event. */
 struct bytes peer_link_error(int err);
