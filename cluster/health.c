@@ -76,7 +76,7 @@ struct judge {
     const struct health_input *in;
     struct health_verdict *verdict;
     struct shard {
-        int live_replicas;
+        int live_replicas, nonmembers;
         unsigned symptoms;
     } * shards; /* by the index of the master */
     int masters, unreachable_masters;
@@ -100,6 +100,7 @@ static void count(struct judge *j)
         const struct health_node *node = &j->in->nodes[i];
         bool unreachable = is_unreachable(node);
         shard_of(j, i)->live_replicas += node->replica && !unreachable;
+        shard_of(j, i)->nonmembers += node->replica && (node->symptoms & SYMPTOM_NONMEMBER);
         shard_of(j, i)->symptoms |= node->symptoms;
         j->assigned += node->slots;
         j->masters += node->slots > 0;
@@ -287,6 +288,13 @@ static void judge_coverage(struct judge *j)
         FORMAT(r->fix, "ouro-slots fix %s", j->in->seed);
 }
 
+/* Restarting nodes does not help such a shard. Only `ouro-slots status` can compare their data. */
+static bool has_only_nonmembers(const struct shard *shard)
+{
+    return shard->nonmembers && shard->nonmembers == shard->live_replicas &&
+           !(shard->symptoms & (SYMPTOM_UNREACHABLE | SYMPTOM_LOADING));
+}
+
 static void judge_master(struct judge *j, int i)
 {
     const struct health_node *node = &j->in->nodes[i];
@@ -299,6 +307,9 @@ static void judge_master(struct judge *j, int i)
     struct health_reason *r = add_symptom(j, HEALTH_DOWN, i, node->symptoms & SERVES_NOTHING, consequence);
     if (j->verdict->needs_repair && (node->symptoms & SYMPTOM_STOPPED))
         FORMAT(r->fix, "%s", j->plan);
+    else if ((node->symptoms & SYMPTOM_STOPPED) && has_only_nonmembers(&j->shards[i]))
+        FORMAT(r->fix, "all nodes of the shard are up; if it does not resume within a minute, ouro-slots status shows "
+                       "where to run REPLICATION FORCE");
 }
 
 static void judge_outages(struct judge *j)
@@ -326,7 +337,7 @@ static void judge_problem(struct judge *j, int i)
     if (node->slots && (node->symptoms & SERVES_NOTHING))
         return;
     if (node->master >= 0 && (j->in->nodes[node->master].symptoms & SYMPTOM_UNREACHABLE))
-        explained |= SYMPTOM_DISCONNECTED | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
+        explained |= SYMPTOM_DISCONNECTED | SYMPTOM_SYNCING | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
     if (most_serious(shard_of(j, i)->symptoms)->bit != SYMPTOM_FINDING)
         explained |= SYMPTOM_FINDING;
     if (!most_serious(node->symptoms & ~explained)->bit)

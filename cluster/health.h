@@ -82,5 +82,9 @@ struct health_verdict {
 };
 
 void health_judge(const struct health_input *, struct health_verdict *ret);
+/* The risks that are not among the reasons, because the deployment is too small to avoid them or has worse problems.
+ * Their `id` is "placement", "few-shards", or empty if the whole cluster is in one place. Returns their number. */
+enum { HEALTH_WARNINGS = 3 };
+int health_warnings(const struct health_verdict *, const char *seed, struct health_reason ret[static HEALTH_WARNINGS]);
 void health_verdict_done(struct health_verdict *);
 void health_survey_places(const struct health_input *, struct health_verdict *); /* a part of health_judge */

@@ -124,3 +124,30 @@ void health_survey_places(const struct health_input *in, struct health_verdict *
     }
     mem_free(nodes);
 }
+
+static struct health_reason warning(const char *id, const char *clause, const char *fix)
+{
+    struct health_reason r = { .id = id, .node = -1 };
+    (void)snprintf(r.say, sizeof(r.say), "T%s.", clause + 1);
+    (void)snprintf(r.fix, sizeof(r.fix), "%s", fix);
+    return r;
+}
+
+int health_warnings(const struct health_verdict *v, const char *seed, struct health_reason ret[static HEALTH_WARNINGS])
+{
+    int n = 0;
+    char text[sizeof(v->risk_text)];
+    if (v->risk_text[0] && !(v->reasons_n && strcmp(v->reasons[v->reasons_n - 1].id, "placement") == 0))
+        ret[n++] = warning("placement", v->risk_text, v->risk_fix);
+    for (int i = 0; i < v->places_n; i++) {
+        if (v->places[i].places > 1 || v->places[i].danger <= PLACEMENT_NO_FAILOVER)
+            continue;
+        placement_describe(&v->places[i], text, sizeof(text));
+        ret[n++] = warning("", text, "");
+        break;
+    }
+    (void)snprintf(text, sizeof(text), "add shards until there are three: ouro-slots add %s NEW... --replicas 1", seed);
+    if (v->lacks_voters)
+        ret[n++] = warning("few-shards", "The " PLACEMENT_FEW_SHARDS, text);
+    return n;
+}

@@ -45,8 +45,10 @@ static unsigned master_symptoms(struct node *n)
 
 static unsigned replica_symptoms(const struct repl_view *v)
 {
+    /* The first handshake lasts for the master's repl-diskless-sync-delay. */
+    bool awaits_first_sync = v->link == REPL_LINK_HANDSHAKE && v->down_ms < 0 && !v->link_failure;
     if (v->link != REPL_LINK_CONNECTED)
-        return v->sync_in_progress ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
+        return v->sync_in_progress || awaits_first_sync ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
     return v->staleness_ms > HEALTH_LAG_MS ? SYMPTOM_LAGGING : 0;
 }
 

@@ -149,7 +149,8 @@ def test_status_shows_health_a_dead_replica_and_an_outage():
         fill(c)
         wait_until(lambda: all(n.in_sync() for n in c.nodes[2:]), 30)
         text = slots("status", second.address)
-        assert text.startswith("CLUSTER OK: 2 shards, 4 nodes\n") and "cannot survive the loss of host" in text
+        assert text.startswith("CLUSTER OK: 2 shards, 4 nodes; not safe to lose host 127.0.0.1\n")
+        assert "cannot survive the loss of host" in text
         status, = slots_json("status", "-p", replica.port)
         assert [(x["address"], x["role"], x["slots"]) for x in status["nodes"][:2]] == [
             (first.address, "master", 8192), (replica.address, "replica", 0)]

@@ -28,6 +28,8 @@ struct fleet;
 struct member;
 /* The work of `create`, which `demo` shares. `ret_nodes` receives the nodes of the command line. */
 bool create_cluster(struct fleet *, bool quiet, struct member *ret_nodes[], bool *ret_changed);
+/* The verdict of `status`, for `fix --await-ok`. If it is not OK, the fleet's `pending` has the first reason. */
+bool status_is_ok(struct fleet *, bool *ret_needs_handover);
 struct mover;
 /* The work of `remove`, which `ensure` shares. The nodes are `named`, and also `outside` if they have no slots. */
 bool remove_named(struct mover *);

@@ -89,7 +89,7 @@ static void cmd_doctor_health(struct call *c)
 {
     struct checkup k;
     checkup_init(&k, c->node);
-    resp_map(c->w, 7);
+    resp_map(c->w, 8);
     put(c, "state", health_state_names[k.verdict.state]);
     put_int(c, "unavailable-slots", k.verdict.unavailable_slots);
     put_int(c, "read-only-slots", k.verdict.read_only_slots);
@@ -115,6 +115,11 @@ static void cmd_doctor_health(struct call *c)
         put(c, "state", health_symptom_name(k.nodes[i].symptoms));
     }
     put_int(c, "unchecked-nodes", k.unchecked);
+    struct health_reason warnings[HEALTH_WARNINGS];
+    int n = health_warnings(&k.verdict, "", warnings);
+    put_array(c, "warnings", n);
+    for (int i = 0; i < n; i++)
+        resp_bulk_str(c->w, warnings[i].say);
     checkup_done(&k);
 }
 

@@ -26,6 +26,7 @@ static const struct example {
     { "abcbca", { SYMPTOM_NO_LOGIN }, HEALTH_DEGRADED, 0, 0, "refused ", "password" },
     { "abcbca", { REFUSING }, HEALTH_DOWN, 8192, 0, "clusterdown ", "CLUSTER NODES" },
     { "abcbca", { SYMPTOM_STOPPED | REFUSING }, HEALTH_DOWN, 8192, 0, "stopped ", "reconnect" },
+    { "abcbca", { SYMPTOM_STOPPED, [3] = SYMPTOM_NONMEMBER }, HEALTH_DOWN, 8192, 0, "stopped nonmember ", "FORCE" },
     { "abcbca", { DEAD, REFUSING, REFUSING, ORPHAN }, HEALTH_DOWN, 16384, 0, "unreachable ", "for the failover" },
     { "abcbca", { DEAD, REFUSING, 0, DEAD }, HEALTH_DOWN, 12288, 0, "unreachable unreachable ", "--from BACKUP" },
     { "bbcaca", { DEAD, [3] = ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },

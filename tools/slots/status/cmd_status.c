@@ -230,14 +230,33 @@ static void collect(struct status *s)
     (f->group ? collect_group : collect_cluster)(s);
     drift_find(f, note_drift, s);
     collect_restore(s);
-    collect_keys(s);
-    for (int i = 0; i < 3 && s->scanning; i++) {
-        progress_sleep(0.1);
-        collect_keys(s);
-    }
     EACH_MEMBER(f, m)
         if (m->reachable)
             collect_findings(s, m);
+}
+
+static void status_free(struct status *s)
+{
+    mem_free(s->notes);
+    mem_free(s->places);
+    mem_free(s);
+}
+
+bool status_is_ok(struct fleet *f, bool *ret_needs_handover)
+{
+    struct status *s = mem_zalloc(sizeof(*s));
+    s->fleet = f;
+    collect(s);
+    for (int i = s->notes_n - 1; i >= 0; i--) { /* Outages come first, so the first one must remain. */
+        const struct status_note *n = &s->notes[i];
+        if (strcmp(n->kind, "outage") == 0 || strcmp(n->kind, "problem") == 0 || strcmp(n->kind, "error") == 0)
+            (void)fleet_pending(f, "%s%s%s", n->names_node ? "" : n->node, n->names_node || !n->node[0] ? "" : ": ",
+                                n->text);
+    }
+    bool ok = s->health == HEALTH_OK;
+    *ret_needs_handover = s->needs_handover;
+    status_free(s);
+    return ok;
 }
 
 int cmd_status(const struct options *o)
@@ -247,6 +266,11 @@ int cmd_status(const struct options *o)
     int code = EXIT_DOWN;
     if (fleet_open_any(s->fleet)) {
         collect(s);
+        collect_keys(s);
+        for (int i = 0; i < 3 && s->scanning; i++) {
+            progress_sleep(0.1);
+            collect_keys(s);
+        }
         for (int i = 0; i < s->notes_n; i++)
             status_complete_fix(&s->notes[i], &o->server);
         (o->json ? status_print_json : status_print_text)(s);
@@ -256,8 +280,6 @@ int cmd_status(const struct options *o)
         (void)progress_finish(s->fleet->error, "The state is unknown.");
     }
     fleet_free(s->fleet);
-    mem_free(s->notes);
-    mem_free(s->places);
-    mem_free(s);
+    status_free(s);
     return code;
 }

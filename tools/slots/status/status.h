@@ -42,9 +42,10 @@ struct status {
     struct status_place {
         char name[256];
         bool zone;
-        const char *loss; /* see placement_danger_name */
-    } * places;           /* none while the cluster is down */
+        enum placement_danger danger;
+    } * places; /* none while the cluster is down */
     int places_n;
+    bool needs_handover; /* A handover would make the placement safer. */
     struct status_keys hot, large;
     bool scanning; /* A master has not finished its search for large keys. */
     struct status_note *notes;
@@ -58,5 +59,7 @@ void status_judge(struct status *); /* once the rows are listed */
 void status_judge_sentinels(struct status *);
 /* Appends the user and the TLS options, but never the password, to the note's `ouro-slots` command. */
 void status_complete_fix(struct status_note *, const struct connection_options *);
+/* Replaces the note's fix and returns true if this master's shard stays stopped until an operator forces a node. */
+bool status_advise_force(struct status_note *, struct member *master);
 void status_print_text(const struct status *);
 void status_print_json(const struct status *);

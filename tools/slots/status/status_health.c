@@ -4,27 +4,47 @@
 #include "common/memory/alloc.h"
 #include "status.h"
 
+enum { REPLICA_LINE_SIZE = 400 };
+
+/* Returns the number of the line in which the master's INFO describes this replica, or -1. */
+static int find_replica_line(const struct member *m, char ret_line[static REPLICA_LINE_SIZE])
+{
+    char name[32], address[320];
+    (void)snprintf(address, sizeof(address), "ip=%s,port=%d,", m->host, m->port);
+    for (int i = 0; i < info_number(m->master->info, "connected_slaves") && i < FLEET_MAX; i++) {
+        (void)snprintf(name, sizeof(name), "slave%d", i);
+        info_copy(m->master->info, name, ret_line, REPLICA_LINE_SIZE);
+        if (strstr(ret_line, address))
+            return i;
+    }
+    return -1;
+}
+
 /* The master's figure is exact. The replica's own is an upper bound, which is used if the master's list is ambiguous.
  */
 static double lag_ms(const struct member *m)
 {
-    char name[32], line[400], address[320];
-    (void)snprintf(address, sizeof(address), "ip=%s,port=%d,", m->host, m->port);
-    for (int i = 0; i < info_number(m->master->info, "connected_slaves") && i < FLEET_MAX; i++) {
-        (void)snprintf(name, sizeof(name), "slave%d", i);
-        info_copy(m->master->info, name, line, sizeof(line));
-        (void)snprintf(name, sizeof(name), "replica%d_lag_ms", i);
-        if (strstr(line, address) && info_find(m->master->info, name))
-            return info_number(m->master->info, name);
-    }
+    char name[32], line[REPLICA_LINE_SIZE];
+    (void)snprintf(name, sizeof(name), "replica%d_lag_ms", find_replica_line(m, line));
+    if (info_find(m->master->info, name))
+        return info_number(m->master->info, name);
     return info_find(m->info, "slave_lag_ms") ? info_number(m->info, "slave_lag_ms") : -1;
+}
+
+/* Until the snapshot starts, only the master reports the sync. */
+static bool is_syncing(const struct member *m)
+{
+    char line[REPLICA_LINE_SIZE];
+    if (info_is(m->info, "master_sync_in_progress", "1"))
+        return true;
+    return m->master && m->master->reachable && find_replica_line(m, line) >= 0 && strstr(line, "state=wait_bgsave");
 }
 
 static unsigned examine_link(struct status_row *row)
 {
     const struct member *m = row->node;
     if (!info_is(m->info, "master_link_status", "up") || !m->master)
-        return info_is(m->info, "master_sync_in_progress", "1") ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
+        return is_syncing(m) ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
     if (!m->master->reachable)
         return m->master->refuses ? 0 : SYMPTOM_DISCONNECTED;
     double ms = lag_ms(m);
@@ -117,11 +137,12 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
     row->state = health_symptom_name(ret->symptoms & ~only_in_notes);
 }
 
-static void note_reason(struct status *s, const struct health_reason *r)
+/* Returns true if it advises REPLICATION FORCE. */
+static bool note_reason(struct status *s, const struct health_reason *r)
 {
     if (health_symptom_find(r->id) & (SYMPTOM_FINDING | SYMPTOM_OPEN_SLOT))
-        return; /* These are listed one by one. */
-    const struct member *m = r->node >= 0 ? s->rows[r->node].node : NULL;
+        return false; /* These are listed one by one. */
+    struct member *m = r->node >= 0 ? s->rows[r->node].node : NULL;
     char reason[STOP_REASON_SIZE] = "";
     const char *detail = m && !member_is_stopped(m, reason) && !m->reachable ? m->error : reason;
     if (r->whole_host || is_forgotten(m))
@@ -132,38 +153,25 @@ static void note_reason(struct status *s, const struct health_reason *r)
     (void)snprintf(n->id, sizeof(n->id), "%s", r->state == HEALTH_DOWN && !s->fleet->group ? "cluster-down" : r->id);
     (void)snprintf(n->fix, sizeof(n->fix), "%s", r->fix);
     printable(n->fix);
+    return r->state == HEALTH_DOWN && m && status_advise_force(n, m);
 }
 
-static void warn(struct status *s, const char *id, const char *text, const char *fix)
-{
-    struct status_note *n = status_note(s, "warning", NULL, "T%s.", text + 1);
-    (void)snprintf(n->id, sizeof(n->id), "%s", id);
-    (void)snprintf(n->fix, sizeof(n->fix), "%s", fix);
-    printable(n->fix);
-}
-
-/* Unlike the nodes, `status` also warns if the whole cluster is on one host or in one zone. */
 static void note_places(struct status *s, const struct health_verdict *v)
 {
-    char text[512];
-    const struct placement_risk *only = NULL;
     s->places = mem_zalloc(((size_t)v->places_n + 1) * sizeof(*s->places));
     for (const struct placement_risk *r = v->places; r < v->places + v->places_n; r++) {
         struct status_place *place = &s->places[s->places_n++];
-        *place = (struct status_place){ .zone = r->zone, .loss = placement_danger_name(r->danger) };
+        *place = (struct status_place){ .zone = r->zone, .danger = r->danger };
         (void)snprintf(place->name, sizeof(place->name), "%s", r->name);
-        only = !only && r->places == 1 && r->danger > PLACEMENT_NO_FAILOVER ? r : only;
+        printable(place->name);
     }
-    if (v->risk_text[0] && !(v->reasons_n && strcmp(v->reasons[v->reasons_n - 1].id, "placement") == 0))
-        warn(s, "placement", v->risk_text, v->risk_fix);
-    if (only) {
-        placement_describe(only, text, sizeof(text));
-        warn(s, "", text, "");
+    struct health_reason warnings[HEALTH_WARNINGS];
+    for (int i = 0, count = health_warnings(v, s->fleet->members[0]->address, warnings); i < count; i++) {
+        struct status_note *n = status_note(s, "warning", NULL, "%s", warnings[i].say);
+        (void)snprintf(n->id, sizeof(n->id), "%s", warnings[i].id);
+        (void)snprintf(n->fix, sizeof(n->fix), "%s", warnings[i].fix);
+        printable(n->fix);
     }
-    (void)snprintf(text, sizeof(text), "add shards until there are three: ouro-slots add %s NEW... --replicas 1",
-                   s->fleet->members[0]->address);
-    if (v->lacks_voters)
-        warn(s, "few-shards", "The " PLACEMENT_FEW_SHARDS, text);
 }
 
 void status_judge(struct status *s)
@@ -176,9 +184,11 @@ void status_judge(struct status *s)
     s->health = v.state;
     s->unavailable_slots = (int)v.unavailable_slots;
     s->read_only_slots = (int)v.read_only_slots;
+    s->needs_handover = v.handover >= 0;
+    bool needs_repair = v.needs_repair;
     for (int i = 0; i < v.reasons_n; i++)
-        note_reason(s, &v.reasons[i]);
-    if (v.needs_repair) {
+        needs_repair |= note_reason(s, &v.reasons[i]);
+    if (needs_repair) {
         struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
         (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots backup %s survivors --allow-partial",
                        s->fleet->members[0]->address);

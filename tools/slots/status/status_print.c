@@ -26,6 +26,25 @@ static const char *topology(const struct status *s)
     return s->fleet->sentinels || s->rows_n > 1 ? "group" : "server";
 }
 
+/* "OK" alone does not say this, because a risk that the deployment is too small to avoid is only a warning. */
+static void print_safety(const struct status *s)
+{
+    const struct status_place *first = NULL;
+    int unsafe = 0;
+    bool zones = false;
+    for (int i = 0; i < s->places_n; i++) {
+        zones |= s->places[i].zone;
+        if (s->places[i].danger != PLACEMENT_SAFE && unsafe++ == 0)
+            first = &s->places[i];
+    }
+    if (first)
+        printf("; not safe to lose %s %s", first->zone ? "zone" : "host", first->name);
+    else if (s->places_n && s->health == HEALTH_OK)
+        printf("; safe to lose any one host%s", zones ? " or zone" : "");
+    if (unsafe > 1)
+        printf(" and %d more", unsafe - 1);
+}
+
 static void print_headline(const struct status *s)
 {
     static const char *const colors[] = { "1;32", "1;30;43", "1;37;41" };
@@ -47,6 +66,7 @@ static void print_headline(const struct status *s)
         printf(", %d of %d slots reject writes", s->read_only_slots, SLOTS);
     if (s->fleet->sentinels)
         printf(", %d Sentinel%s", PLURAL(s->fleet->sentinels->n));
+    print_safety(s);
     printf("\n\n");
 }
 
@@ -278,7 +298,7 @@ void status_print_json(const struct status *s)
         json_object(&j, NULL);
         json_str(&j, "kind", s->places[i].zone ? "zone" : "host");
         json_str(&j, "name", s->places[i].name);
-        json_str(&j, "loss", s->places[i].loss);
+        json_str(&j, "loss", placement_danger_name(s->places[i].danger));
         json_end_object(&j);
     }
     json_end_array(&j);
