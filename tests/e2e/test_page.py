@@ -256,7 +256,7 @@ def test_the_overview_follows_another_shard_from_lag_to_outage(tab):
     with Cluster(4, args=["--cluster-node-timeout", "8000"]) as cluster:
         master, _, other, replica = cluster.create_pairs(3).nodes
         tab.open(serve_page(other))
-        status_says(tab, "note", "have no replica")
+        assert "cannot survive the loss of host 127.0.0.1" in status_says(tab, "note", "have no replica")
         row_of = "[...document.querySelectorAll('tr')].find(row => row.textContent.includes('%s')).innerText"
         tab.wait(row_of % replica.address + ".includes('replica, up to date')")
         replica.send_signal(signal.SIGSTOP)
@@ -364,7 +364,9 @@ def test_the_heaviest_slot_is_told_with_its_node(listen, tab):
         "Slot 200 on 127.0.0.1:7002 accounts for 50% of the cluster's load, so more than 2 masters would not help.",
         ["http://127.0.0.1:9002/#slots"]]
     assert tab.run(say % (2, 0.15)) == [
-        "No slot stands out. The hottest slot, 200 on this node, accounts for 10% of the cluster's load.", []]
+        "Slot 200 on this node is hot. It accounts for 10% of the cluster's load, which does not limit this cluster.", []]
+    assert tab.run(say % (2, 0.03)) == [
+        "No slot stands out. The hottest slot, 200 on this node, accounts for 2% of the cluster's load.", []]
 
 
 def test_a_replica_that_stands_still(listen, start, tab):

@@ -44,6 +44,7 @@ function clusterStatus(cluster, state, migrations, findings, now) {
     const reasons = reasonLines(health, errors.length > 0), isExplained = reasons.length > 0;
     const warnings = [...reasons, ...isExplained ? [] : errors, ...warningsOf(cluster), ...strongWarnings(now),
         migrations.failure, uncheckedText(health["unchecked-nodes"])].filter(Boolean);
+    const risks = health.warnings || []; // As in ouro-slots status, they do not change the verdict.
     if (isStopped(now))
         return stoppedStatus(now, reasons);
     if (health.state === "down" || (health instanceof Trouble && isClusterDown(state)))
@@ -54,11 +55,11 @@ function clusterStatus(cluster, state, migrations, findings, now) {
         return status("bad", "The cluster is degraded: " +
             `${several(health["read-only-slots"], "slot rejects", "slots reject")} writes.`, warnings);
     if (health.state === "degraded")
-        return status("note", "The cluster is degraded.", warnings);
+        return status("note", "The cluster is degraded.", [...warnings, ...risks]);
     if (warnings.length > 0)
-        return status("note", "The cluster is up, but it needs attention.", warnings);
+        return status("note", "The cluster is up, but it needs attention.", [...warnings, ...risks]);
     return status("good", "The cluster is up.",
-        [`All ${number(SLOTS)} slots are served, and all nodes are responding.`]);
+        [`All ${number(SLOTS)} slots are served, and all nodes are responding.`, ...risks]);
 }
 
 /** Replicas repeat their master's writes and data, so only the masters count toward the load. */

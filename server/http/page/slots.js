@@ -135,6 +135,8 @@ function answerSlots(cluster) {
     if (useful < masters.length * 2)
         return answer(useful < masters.length ? "bad" : "note", "Slot ", ...slot, ` accounts for ${share}, so `,
             `more than ${several(useful, "master")} would not help.`);
+    if (hotSlots(cluster).length > 0)
+        return answer("good", "Slot ", ...slot, ` is hot. It accounts for ${share}, which does not limit this cluster.`);
     return answer("good", "No slot stands out. The hottest slot, ", ...slot, `, accounts for ${share}.`);
 }
 
