@@ -8,7 +8,7 @@ import subprocess
 import tempfile
 
 import harness
-from cluster import key_slot
+from cluster import Node, key_slot
 
 TOOL = os.environ.get("OURO_SLOTS") or os.path.join(os.path.dirname(harness.BINARY), "ouro-slots")
 UNDO = tempfile.TemporaryDirectory(prefix="ouro-undo-")
@@ -37,6 +37,23 @@ def background(*args, **options):
     """The tool gets the default signal handling, even if the tests run under nohup or as a background job."""
     return subprocess.Popen(["env", "--default-signal=HUP,INT", TOOL, *map(str, args)], stdout=subprocess.PIPE,
                             stderr=subprocess.STDOUT, text=True, **away_from_sources(args, options))
+
+
+class HostNode(Node):
+    def __init__(self, host, args):
+        self.ip = "127.0.0.%d" % (11 + host)
+        super().__init__(args=["--bind", "127.0.0.1", self.ip, "--bind-source-addr", self.ip, "--protected-mode", "no",
+                               "--cluster-announce-ip", self.ip, *args])
+
+    @property
+    def address(self):
+        return "%s:%d" % (self.ip, self.port)
+
+
+def start_on(cluster, *hosts, args=()):
+    nodes = [HostNode(host, args) for host in hosts]
+    cluster.nodes += nodes
+    return [node.start() for node in nodes]
 
 
 def form(cluster, replicas, *options):

@@ -6,28 +6,11 @@ import signal
 
 import pytest
 
-from cluster import Cluster, Node, key_slot
+from cluster import Cluster, key_slot
 from harness import wait_until
-from slots_tool import TOOL, check, fill, form, roll, slots, slots_json
+from slots_tool import TOOL, check, fill, form, roll, slots, slots_json, start_on
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
-
-
-class HostNode(Node):
-    def __init__(self, host, args):
-        self.ip = "127.0.0.%d" % (11 + host)
-        super().__init__(args=["--bind", "127.0.0.1", self.ip, "--bind-source-addr", self.ip, "--protected-mode", "no",
-                               "--cluster-announce-ip", self.ip, *args])
-
-    @property
-    def address(self):
-        return "%s:%d" % (self.ip, self.port)
-
-
-def start_on(cluster, *hosts, args=()):
-    nodes = [HostNode(host, args) for host in hosts]
-    cluster.nodes += nodes
-    return [node.start() for node in nodes]
 
 
 def kill(*nodes):

@@ -84,7 +84,7 @@ static const char help_demo[] =
     "Use -p to choose another first port. The demo uses ports up to that port + 35.\n"
     "\n"
     "Options:\n"
-    "      --strong              Use strong mode: no failover loses an acknowledged write, and no read is stale.\n"
+    "      --strong              Use strong mode: automatic failovers lose no writes, and no read is stale.\n"
     "      --wait SECONDS        Time limit for the servers to start (default: 60).\n"
     DRY_RUN_HELP;
 
@@ -95,7 +95,7 @@ static const char help_serve[] =
     "and the same command starts them again with their data. They log to standard error.\n"
     "\n"
     "Options:\n"
-    "      --config FILE         Directives for every node, such as bind, requirepass, masterauth and maxmemory.\n"
+    "      --config FILE         Directives for every node, such as bind, requirepass and maxmemory.\n"
     "                            Put those for one node, such as http-port, in DIR/nodes/PORT/local.conf.\n"
     "      --shards N            Number of masters (default for a new cluster: the number of CPUs, at most 64).\n"
     "                            An existing cluster is resized before it accepts clients.\n"
@@ -111,7 +111,7 @@ static const char help_create[] =
     "\n"
     "Options:\n"
     "      --replicas N          Replicas per master (default: 1, but 0 for three nodes without strong mode).\n"
-    "      --wait SECONDS        Time limit for all nodes to be reachable, and to agree (default: 60).\n"
+    "      --wait SECONDS        Time limit for each step, such as the first sync of the replicas (default: 60).\n"
     DRY_RUN_HELP;
 
 static const char help_status[] =
@@ -192,6 +192,7 @@ static const char help_fix[] =
     "\n"
     "Options:\n"
     "      --prefer owner|stray  Which value to keep if a stray key differs from the owner's (default: stop).\n"
+    "      --await-ok            Also wait for restarting nodes, and succeed only when 'status' reports CLUSTER OK.\n"
     KEEP_ROLES_HELP
     MOVE_HELP
     WAIT_HELP

@@ -128,6 +128,8 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return cli_error(cli, "--takeover, --empty and --from are options of 'replace'");
     if ((o->drain || o->cache || o->node) && o->which != COMMAND_ENSURE)
         return cli_error(cli, "--drain, --cache and --node are options of 'ensure'");
+    if (o->await_ok && o->which != COMMAND_FIX)
+        return cli_error(cli, "--await-ok is an option of 'fix'");
     if (o->drain && o->node)
         return cli_error(cli, "--node moves no slots, so it cannot be used with --drain");
     if (o->server.db)
@@ -202,6 +204,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "allow-downtime", 0, CLI_FLAG, &o->allow_downtime },
         { "settle", 0, CLI_REAL, &o->settle_s, 0, 3600 },
         { "prefer", 0, CLI_CUSTOM, &o->prefer, .parse = parse_prefer },
+        { "await-ok", 0, CLI_FLAG, &o->await_ok },
         { "shards", 0, CLI_INT, &o->shards, 1, SERVE_SHARDS_MAX },
         { "node-port", 0, CLI_INT, &o->node_port, 1, 65535 },
         { "config", 0, CLI_TEXT, &o->config },

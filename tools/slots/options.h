@@ -58,6 +58,7 @@ struct options {
     double settle_s;
     uint64_t since; /* Unix time; 0 if not given */
     enum prefer prefer;
+    bool await_ok;
     enum settings_action action;
     bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels, force;
     bool takeover, empty;

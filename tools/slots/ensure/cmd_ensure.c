@@ -155,6 +155,8 @@ int cmd_ensure(const struct options *o)
         f = fleet_new(o);
         outcome = fleet_continues(f) ? pass(f, &t) : OUTCOME_REFUSED;
     }
+    if (t.changed && !o->node)
+        fleet_await_doctor(f);
     if (t.unlisted)
         progress_warn("%d unlisted node%s in the cluster; add --drain to remove such nodes", t.unlisted,
                       t.unlisted == 1 ? " stays" : "s stay");

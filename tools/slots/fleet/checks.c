@@ -6,7 +6,7 @@
 
 #define LOCK_PREFIX "ouro-slots-lock:"
 
-enum { PATIENCE_S = 10, LOCK_ATTEMPTS = 3, STALL_S = 2 };
+enum { PATIENCE_S = 10, LOCK_ATTEMPTS = 3, STALL_S = 2, DOCTOR_WAIT_S = 3 };
 
 static bool may_proceed(struct fleet *);
 static bool retake_lock(struct fleet *);
@@ -118,6 +118,27 @@ bool fleet_is_quiet(struct fleet *f, void *context)
     }
     f->advancing |= !quiet;
     return quiet;
+}
+
+static bool has_doctor_error(struct member *m)
+{
+    struct reply *r = m->reachable && !m->outside ? member_ask(m, "DOCTOR LIST") : NULL;
+    bool found = false;
+    for (size_t i = 0; r && i < r->elements; i++)
+        found |= strcmp(reply_text(r->element[i], "severity"), "error") == 0 &&
+                 strcmp(reply_text(r->element[i], "state"), "ended") != 0;
+    reply_free(r);
+    return found;
+}
+
+void fleet_await_doctor(struct fleet *f)
+{
+    double end = progress_now() + DOCTOR_WAIT_S;
+    if (f->o->dry_run || fleet_error(f))
+        return;
+    EACH_MEMBER(f, m)
+        while (!progress_interrupted() && progress_now() < end && has_doctor_error(m))
+            progress_sleep(0.1);
 }
 
 /* ---- The lock ----

@@ -189,6 +189,9 @@ fleet_condition fleet_serves;   /* They agree, and every slot has a working mast
 fleet_condition fleet_is_quiet; /* No atomic migration is running. */
 /* A cluster that is unhealthy before a command starts is reported after this time, not after --wait. */
 double fleet_patience(const struct fleet *);
+/* DOCTOR checks once per second, so `status` would still report a problem that a command has just solved. This gives
+ * the errors a few seconds to end. It never fails, because an error may have another cause. */
+void fleet_await_doctor(struct fleet *);
 
 /* Fails if another ouro-slots is changing the cluster. The lock ends with the process. A dry run takes none. */
 bool fleet_lock(struct fleet *);

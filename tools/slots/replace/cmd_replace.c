@@ -301,6 +301,7 @@ int cmd_replace(const struct options *o)
     int nodes = 0;
     if (fleet_open_any(f) && (f->group ? replicas_replace(f) : replace_in_cluster(r)) && !o->dry_run)
         drift_warn(f);
+    fleet_await_doctor(f);
     EACH_MEMBER(f, m)
         nodes += m->reachable;
     char restored[64] = "";

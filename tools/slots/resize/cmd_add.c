@@ -145,6 +145,7 @@ int cmd_add(const struct options *o)
     struct mover *v = mover_new(f);
     if (fleet_open(f) && add_listed(v))
         drift_warn(f);
+    fleet_await_doctor(f);
     int code = progress_finish(fleet_error(f), "Done. The cluster has %d node%s. Moved %d slot%s with %.0f key%s.",
                                PLURAL(f->n), PLURAL(v->done), PLURAL(v->keys));
     mem_free(v);

@@ -118,6 +118,29 @@ static bool have_map(struct fleet *f, void *context)
     return true;
 }
 
+static bool replicas_are_synced(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m)
+        if (m->named && m->master && m->master->reachable && !info_is(m->info, "master_link_status", "up"))
+            return fleet_pending(f, "%s has not synced with %s", m->address, m->master->address);
+    return true;
+}
+
+/* A replica cannot be elected before its first sync. A cluster with keys is already in use, and a script that runs this
+ * command at every start must not fail because a full sync takes long. */
+static bool await_replicas(struct fleet *f)
+{
+    bool in_use = false;
+    EACH_MEMBER(f, m)
+        in_use |= m->reachable && info_keys(m->info) > 0;
+    if (!in_use)
+        return fleet_wait(f, f->o->wait_s, replicas_are_synced, NULL);
+    if (fleet_wait_at_most(f, f->o->wait_s, replicas_are_synced, NULL) && !replicas_are_synced(f, NULL))
+        progress_warn("%s yet, so it cannot take over", f->pending);
+    return fleet_continues(f);
+}
+
 /* In strong mode, a new shard serves clients only after a replica has joined it. */
 static bool await_strong_shards(struct fleet *f)
 {
@@ -173,8 +196,8 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
         progress_bar(1, 3, "introducing the nodes");
         ok = join_meet(f, via);
         progress_bar(2, 3, "attaching the replicas");
-        ok = ok && join_replicate(f, seats, n) && await_strong_shards(f) && fleet_await_witnesses(f) &&
-             fleet_wait(f, f->o->wait_s, have_map, NULL);
+        ok = ok && join_replicate(f, seats, n) && await_strong_shards(f) && await_replicas(f) &&
+             fleet_await_witnesses(f) && fleet_wait(f, f->o->wait_s, have_map, NULL);
     }
     mem_free(seats);
     return ok;
@@ -215,6 +238,8 @@ int cmd_create(const struct options *o)
     struct fleet *f = fleet_new(o);
     struct member *nodes[NODES_MAX];
     bool changed = false, ok = create_cluster(f, false, nodes, &changed);
+    if (changed)
+        fleet_await_doctor(f);
     int code = 0, masters = 0;
     EACH_MEMBER(f, m)
         masters += m->named && !m->replica;

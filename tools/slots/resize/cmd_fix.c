@@ -99,13 +99,12 @@ static void fix_placement(struct fleet *f, int *changes)
                          m->address);
 }
 
-int cmd_fix(const struct options *o)
+static bool fix(struct fleet *f, bool *changed)
 {
-    progress_start(o, true);
-    struct fleet *f = fleet_new(o);
+    const struct options *o = f->o;
     struct mover *v = mover_new(f);
     int assigned = 0, marks = 0, roles = 0;
-    bool ok = fleet_open(f) && fleet_lock(f) && fleet_wait(f, o->wait_s, fleet_is_quiet, NULL) &&
+    bool ok = fleet_lock(f) && fleet_wait(f, o->wait_s, fleet_is_quiet, NULL) &&
               fleet_wait(f, fleet_patience(f), masters_are_reachable, NULL) && assign_missing(f, &assigned);
     if (ok && !(assigned && o->dry_run)) {
         ok = fleet_wait(f, o->wait_s, fleet_agrees, NULL);
@@ -113,9 +112,71 @@ int cmd_fix(const struct options *o)
         if (ok && repair_all(v))
             fix_placement(f, &roles);
     }
-    int code = progress_finish(fleet_error(f), "%s Every slot has one owner, and no migration is open.",
-                               assigned || marks || roles ? "Fixed." : "There was nothing to fix.");
+    *changed |= assigned || marks || roles;
     mem_free(v);
+    return !fleet_error(f);
+}
+
+/* ---- --await-ok ---- */
+
+/* The node that the command names may be one of those that are restarting. */
+static struct fleet *open_patiently(const struct options *o)
+{
+    double end = progress_now() + o->wait_s;
+    for (;; progress_sleep(0.2)) {
+        struct fleet *f = fleet_new(o);
+        if (fleet_open(f) || f->failure == FAILURE_LOGIN || progress_interrupted() || progress_now() >= end)
+            return f;
+        progress_waiting(f->error);
+        fleet_free(f);
+    }
+}
+
+static bool all_are_up(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m) {
+        if (!m->reachable)
+            return member_needs_login(m) ? member_failed(m) : fleet_pending(f, "%s", m->error);
+        if (info_is(m->info, "loading", "1"))
+            return fleet_pending(f, "%s is loading its data", m->address);
+    }
+    return true;
+}
+
+/* A restarted master may yet be replaced, and become the replica that a safe placement needs. */
+static bool is_ok_or_fixable(struct fleet *f, void *ret_ok)
+{
+    bool needs_handover;
+    *(bool *)ret_ok = status_is_ok(f, &needs_handover);
+    return *(bool *)ret_ok || (needs_handover && !f->o->keep_roles);
+}
+
+static void fix_until_ok(struct fleet *f, bool *changed)
+{
+    enum { ROUNDS_MAX = 3 };
+    bool ok = false;
+    for (int round = 0; !ok && round < ROUNDS_MAX; round++)
+        if (!fleet_wait(f, f->o->wait_s, all_are_up, NULL) || !fix(f, changed) ||
+            !fleet_wait(f, f->o->wait_s, is_ok_or_fixable, &ok))
+            return;
+    if (!ok)
+        (void)fleet_fail(f, "the cluster is still not OK: %s", f->pending);
+}
+
+int cmd_fix(const struct options *o)
+{
+    progress_start(o, true);
+    bool changed = false, awaits = o->await_ok && !o->dry_run;
+    struct fleet *f = awaits ? open_patiently(o) : fleet_new(o);
+    if (awaits)
+        fix_until_ok(f, &changed);
+    else if (fleet_open(f))
+        (void)fix(f, &changed);
+    if (changed)
+        fleet_await_doctor(f);
+    int code = progress_finish(fleet_error(f), "%s Every slot has one owner, and no migration is open.%s",
+                               changed ? "Fixed." : "There was nothing to fix.", awaits ? " The cluster is OK." : "");
     fleet_free(f);
     return code;
 }

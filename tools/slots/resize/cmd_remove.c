@@ -236,6 +236,7 @@ int cmd_remove(const struct options *o)
     struct fleet *f = fleet_new(o);
     struct mover *v = mover_new(f);
     (void)(fleet_open(f) && remove_listed(v));
+    fleet_await_doctor(f);
     int remaining = 0;
     EACH_MEMBER(f, m)
         remaining += !m->named && !m->outside;
