@@ -81,6 +81,7 @@ def test_a_rolling_upgrade_and_adding_and_removing_a_shard_keep_all_keys(shell):
     wait_until(lambda: not answers(added) and not answers(added + 1), 20)
     assert b"cluster_known_nodes:6\r" in ask(shell.ports[0], "CLUSTER", "INFO")
 
+    assert "Every listed node is in place" in shell.paste(*blocks("docs/manage.md", "Managing a cluster from a list"))
     assert "nothing to fix" in shell.paste(*blocks("docs/manage.md", "Repairing a cluster"))
     assert "3 shards, 6 nodes" in shell.paste(blocks("docs/manage.md", "Cluster status")[0].strip() + " || [ $? = 3 ]\n")
     wait_until(lambda: all(b"cluster_state:ok" in ask(p, "CLUSTER", "INFO") for p in shell.ports), 20)

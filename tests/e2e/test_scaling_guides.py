@@ -148,12 +148,12 @@ def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
             assert c.cmd("AUTH", "ADMIN-PASSWORD") == b"OK"
             return c.cmd(*command)
     shell.paste(*blocks(name, "4. Create the cluster"))
-    wait_until(lambda: sum(b"link_status:up" in admin(node, "INFO", "replication") for node in nodes) == 3, 30)
+    assert "; safe to lose any one host" in shell("REDISCLI_AUTH=ADMIN-PASSWORD ouro-slots status 10.0.0.1:7000")
     roles = {node: admin(node, "ROLE") for node in nodes}
     assert len({host for (host, _), role in roles.items() if role[0] == b"master"}) == 3
     assert all(role[1].decode() != host for (host, _), role in roles.items() if role[0] == b"slave")
     assert admin(nodes[0], "CLUSTER", "BALANCE", "RUN") == b"OK", "the user copy has the permissions for balancing"
-    assert shell.paste(*blocks(name, "5. Connect and test")) == "OK\n"
+    assert shell.paste(*blocks(name, "6. Connect and test")) == "OK\n"
     with RedisCluster(*nodes[0], username="app", password="APP-PASSWORD") as client:
         assert client.get("greeting") == b"hello"
 
@@ -194,7 +194,7 @@ def test_the_production_cluster_with_tls(shell_on, tmp_path):
         shell("mkdir %s; ouro-server - --dir %s <<END &\n%sEND" % (host, host, own.replace("10.0.0.1", "10.0.0." + host)))
     shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
     shell("ouro-slots create 10.0.0.{1,2,3}:7000 " + options)
-    write = blocks(name, "5. Connect and test")[0].replace("redis-cli", "redis-cli " + options)
+    write = blocks(name, "6. Connect and test")[0].replace("redis-cli", "redis-cli " + options)
     wait_until(lambda: shell(write) == "OK\n", 30, 0.1)
 
 
