@@ -176,32 +176,6 @@ static bool name_is_fine(struct bytes name)
     return true;
 }
 
-/* Words from one with "(" to one with ")" are one rule. Returns how many there are, or -1 and the first of an open one.
- */
-static int join_selectors(int n, const struct bytes *words, struct arena *arena, struct bytes *ret_rules, int *ret_open)
-{
-    int rules = 0;
-    for (int i = 0; i < n; i++) {
-        if (!words[i].n || words[i].p[0] != '(' || words[i].p[words[i].n - 1] == ')') {
-            ret_rules[rules++] = words[i];
-            continue;
-        }
-        struct buf b = BUF_INIT(BUF_UNLIMITED);
-        *ret_open = i;
-        (void)buf_append(&b, words[i]);
-        while (b.p[b.n - 1] != ')' && ++i < n) {
-            (void)buf_append_char(&b, ' ');
-            (void)buf_append(&b, words[i]);
-        }
-        bool closed = b.p[b.n - 1] == ')';
-        ret_rules[rules++] = arena_copy(arena, buf_bytes(&b));
-        buf_done(&b);
-        if (!closed)
-            return -1;
-    }
-    return rules;
-}
-
 struct wrong {
     const char *why; /* NULL: nothing; "": a parenthesis is open */
     char rule[256];  /* its beginning */
@@ -214,29 +188,61 @@ static void note_wrong(struct wrong *w, struct bytes rule, const char *why)
                    rule.p);
 }
 
+/* Edits a user one word at a time. */
+struct editor {
+    struct acl_user *user;
+    bool all_channels;
+    const struct bytes *opener; /* the word that began the current selector, or NULL outside of one */
+    struct buf selector;        /* its text so far; a quoted rule can span words, and errors quote all of it */
+    struct wrong *wrong;
+};
+
+/* After an error the words are still read, because an unmatched parenthesis is reported in its place. */
+static void edit_apply(struct editor *e, struct bytes rule)
+{
+    const char *why = e->wrong->why ? NULL : acl_user_apply(e->user, rule, e->all_channels);
+    if (why)
+        note_wrong(e->wrong, rule, why);
+}
+
+static void edit_word(struct editor *e, const struct bytes *word)
+{
+    if (e->opener) {
+        (void)buf_append_char(&e->selector, ' ');
+    } else if (word->n && word->p[0] == '(') {
+        e->opener = word;
+        buf_clear(&e->selector);
+    } else {
+        edit_apply(e, *word);
+        return;
+    }
+    (void)buf_append(&e->selector, *word);
+    if (word->n && word->p[word->n - 1] == ')') {
+        e->opener = NULL;
+        edit_apply(e, buf_bytes(&e->selector));
+    }
+}
+
 /* A user changed by rules, not yet in use. NULL and what is wrong. */
 static struct acl_user *make_user(struct acl *a, struct bytes name, int n, const struct bytes *words,
                                   struct wrong *ret_wrong)
 {
     const struct acl_user *old = acl_find(a, name);
-    struct acl_user *u = old ? acl_user_copy(old) : acl_user_new(name, all_channels_by_default(a));
-    struct arena arena;
-    int open = 0;
-    arena_init(&arena);
-    struct bytes *rules = arena_array(&arena, (size_t)n + 1, sizeof(*rules));
-    int count = join_selectors(n, words, &arena, rules, &open);
+    struct editor e = {
+        .user = old ? acl_user_copy(old) : acl_user_new(name, all_channels_by_default(a)),
+        .all_channels = all_channels_by_default(a),
+        .selector = BUF_INIT(BUF_UNLIMITED),
+        .wrong = ret_wrong,
+    };
     ret_wrong->why = NULL;
-    if (count < 0)
-        note_wrong(ret_wrong, words[open], "");
-    for (int i = 0; i < count && !ret_wrong->why; i++) {
-        const char *why = acl_user_apply(u, rules[i], all_channels_by_default(a));
-        if (why)
-            note_wrong(ret_wrong, rules[i], why);
-    }
-    arena_done(&arena);
+    for (int i = 0; i < n; i++)
+        edit_word(&e, &words[i]);
+    if (e.opener)
+        note_wrong(ret_wrong, *e.opener, "");
+    buf_done(&e.selector);
     if (!ret_wrong->why)
-        return u;
-    acl_user_free(u);
+        return e.user;
+    acl_user_free(e.user);
     return NULL;
 }
 

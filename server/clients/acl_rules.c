@@ -5,11 +5,8 @@
 
 #include "common/memory/alloc.h"
 #include "common/glob_index.h"
-#include "server/base/command_docs.h"
-#include "server/clients/acl_foreign_names.h"
 
 static const char syntax_error[] = "Syntax error";
-static const char unknown_command[] = "Unknown command or category name in ACL";
 
 /* ---- patterns ---- */
 
@@ -94,161 +91,6 @@ static bool has_blanks(struct bytes b)
     return false;
 }
 
-/* ---- commands ---- */
-
-static size_t bitmap_bytes(void)
-{
-    return ((size_t)command_ids() + 63) / 64 * sizeof(uint64_t);
-}
-
-static bool bit(const struct acl_rights *r, int id)
-{
-    return r->commands[id / 64] >> (id % 64) & 1;
-}
-
-static void set_bit(struct acl_rights *r, const struct command_entry *cmd, bool on)
-{
-    uint64_t mask = 1ull << (cmd->id % 64);
-    r->commands[cmd->id / 64] = on ? r->commands[cmd->id / 64] | mask : r->commands[cmd->id / 64] & ~mask;
-}
-
-static void forget_first_args(struct acl_rights *r, int id /* -1: of all */)
-{
-    size_t kept = 0;
-    for (size_t i = 0; i < r->first_args_n; i++) {
-        if (id < 0 || r->first_args[i].id == id)
-            mem_free(r->first_args[i].text);
-        else
-            r->first_args[kept++] = r->first_args[i];
-    }
-    r->first_args_n = kept;
-}
-
-/* With its subcommands. */
-static void set_command(struct acl_rights *r, const struct command_entry *cmd, bool on)
-{
-    set_bit(r, cmd, on);
-    forget_first_args(r, cmd->id);
-    for (int i = 0; i < cmd->subs_n; i++)
-        set_bit(r, &cmd->subs[i], on);
-}
-
-static void set_all(struct acl_rights *r, bool on)
-{
-    memset(r->commands, on ? 0xff : 0, bitmap_bytes());
-    forget_first_args(r, -1);
-    r->all_commands = on;
-    buf_clear(&r->text);
-    (void)buf_append_str(&r->text, on ? "+@all" : "-@all");
-}
-
-static void set_category(struct acl_rights *r, int category, bool on)
-{
-    for (int id = 0; id < command_ids(); id++) {
-        const struct command_entry *cmd = command_by_id(id);
-        const struct command_docs *d = command_docs(cmd);
-        if (!d || !(d->acl & 1u << category))
-            continue;
-        set_bit(r, cmd, on);
-        forget_first_args(r, id);
-    }
-}
-
-/* "config|get" is about "config" too. */
-static bool is_about(struct bytes rule, struct bytes name)
-{
-    return rule.n >= name.n && !strncasecmp(rule.p, name.p, name.n) && (rule.n == name.n || rule.p[name.n] == '|');
-}
-
-/* What was said of the same commands before counts no longer. */
-static void note_rule(struct acl_rights *r, char sign, struct bytes name)
-{
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    struct bytes old = buf_bytes(&r->text);
-    while (old.n) {
-        const char *end = memchr(old.p, ' ', old.n);
-        struct bytes rule = bytes_of(old.p, end ? (size_t)(end - old.p) : old.n);
-        old = bytes_of(rule.p + rule.n + (end != NULL), old.n - rule.n - (end != NULL));
-        if (is_about(bytes_of(rule.p + 1, rule.n - 1), name))
-            continue;
-        (void)buf_append(&b, rule);
-        (void)buf_append_char(&b, ' ');
-    }
-    (void)buf_append_char(&b, sign);
-    for (size_t i = 0; i < name.n; i++)
-        (void)buf_append_char(&b, (char)tolower((unsigned char)name.p[i]));
-    buf_done(&r->text);
-    r->text = b;
-}
-
-/* Rules name commands as they are called without rename-command. The new name works too: files that older versions
- * saved have it. */
-static const struct command_entry *find_command(struct bytes name)
-{
-    const struct command_entry *cmd = command_find_original(name);
-    return cmd ? cmd : command_find(name);
-}
-
-/* "+select|0" */
-static const char *apply_first_arg(struct acl_rights *r, struct bytes name, bool on)
-{
-    const char *bar = memrchr(name.p, '|', name.n);
-    const struct command_entry *cmd = bar && on ? find_command(bytes_of(name.p, (size_t)(bar - name.p))) : NULL;
-    if (!cmd)
-        return unknown_command;
-    if (cmd->parent)
-        return "Allowing first-arg of a subcommand is not supported";
-    struct bytes arg = bytes_of(bar + 1, name.n - (size_t)(bar + 1 - name.p));
-    if (arg.n == 0 || has_blanks(arg))
-        return syntax_error;
-    if (cmd->row->flags & CMD_CONTAINER)
-        return unknown_command;
-    if (!bit(r, cmd->id)) {
-        r->first_args = mem_realloc(r->first_args, (r->first_args_n + 1) * sizeof(*r->first_args));
-        r->first_args[r->first_args_n++] = (struct acl_first_arg){ cmd->id, mem_text(arg.p, arg.n) };
-    }
-    struct buf rule = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_append_str(&rule, cmd->full_name);
-    (void)buf_append(&rule, bytes_of(bar, arg.n + 1));
-    note_rule(r, '+', buf_bytes(&rule));
-    buf_done(&rule);
-    return NULL;
-}
-
-static const char *keep_as_text(struct acl_rights *r, struct bytes name, bool on)
-{
-    note_rule(r, on ? '+' : '-', name);
-    return NULL;
-}
-
-static const char *apply_command(struct acl_rights *r, struct bytes name, bool on)
-{
-    const struct command_entry *cmd = find_command(name);
-    if (!cmd)
-        return acl_is_newer_name(name) ? keep_as_text(r, name, on) : apply_first_arg(r, name, on);
-    set_command(r, cmd, on);
-    r->all_commands = r->all_commands && on;
-    note_rule(r, on ? '+' : '-', bytes_of_str(cmd->full_name));
-    return NULL;
-}
-
-static const char *apply_commands(struct acl_rights *r, struct bytes name, bool on)
-{
-    if (bytes_is(name, "@all")) {
-        set_all(r, on);
-        return NULL;
-    }
-    if (name.n == 0 || name.p[0] != '@')
-        return apply_command(r, name, on);
-    int category = acl_category_find(bytes_of(name.p + 1, name.n - 1));
-    if (category < 0)
-        return acl_is_newer_name(name) ? keep_as_text(r, name, on) : unknown_command;
-    set_category(r, category, on);
-    r->all_commands = r->all_commands && on;
-    note_rule(r, on ? '+' : '-', name);
-    return NULL;
-}
-
 /* ---- rules ---- */
 
 static const char *allow_all(struct acl_patterns *p)
@@ -306,7 +148,7 @@ static const char *apply_signed(struct acl_rights *r, struct bytes rule)
                    "any effect. Try 'resetchannels' to start with an empty list of channels";
         return apply_channel(r, rest);
     case '+':
-    case '-': return apply_commands(r, rest, rule.p[0] == '+');
+    case '-': return acl_commands_add(&r->commands, rule.p[0] == '+', rest);
     default: return syntax_error;
     }
 }
@@ -326,7 +168,7 @@ const char *acl_rights_apply(struct acl_rights *r, struct bytes rule)
     else if (bytes_is(rule, "resetchannels"))
         patterns_clear(&r->channels);
     else if (bytes_is(rule, "allcommands") || bytes_is(rule, "nocommands"))
-        set_all(r, bytes_is(rule, "allcommands"));
+        return acl_commands_add(&r->commands, bytes_is(rule, "allcommands"), BYTES("@all"));
     else
         return apply_signed(r, rule);
     return NULL;
@@ -336,34 +178,22 @@ const char *acl_rights_apply(struct acl_rights *r, struct bytes rule)
 
 void acl_rights_init(struct acl_rights *r, bool all_channels)
 {
-    *r = (struct acl_rights){ .text = BUF_INIT(BUF_UNLIMITED), .channels = { .all = all_channels } };
-    r->commands = mem_zalloc(bitmap_bytes());
-    set_all(r, false);
+    *r = (struct acl_rights){ .channels = { .all = all_channels } };
+    acl_commands_init(&r->commands);
 }
 
 void acl_rights_done(struct acl_rights *r)
 {
-    forget_first_args(r, -1);
-    mem_free(r->first_args);
-    mem_free(r->commands);
+    acl_commands_done(&r->commands);
     patterns_clear(&r->keys);
     patterns_clear(&r->channels);
     acl_databases_done(&r->databases);
-    buf_done(&r->text);
 }
 
 void acl_rights_copy(struct acl_rights *to, const struct acl_rights *from)
 {
-    acl_rights_init(to, false);
-    memcpy(to->commands, from->commands, bitmap_bytes());
-    to->all_commands = from->all_commands;
-    for (size_t i = 0; i < from->first_args_n; i++) {
-        to->first_args = mem_realloc(to->first_args, (i + 1) * sizeof(*to->first_args));
-        to->first_args[i] = (struct acl_first_arg){ from->first_args[i].id, mem_strdup(from->first_args[i].text) };
-        to->first_args_n = i + 1;
-    }
-    buf_clear(&to->text);
-    (void)buf_append(&to->text, buf_bytes(&from->text));
+    *to = (struct acl_rights){ 0 };
+    acl_commands_copy(&to->commands, &from->commands);
     patterns_copy(&to->keys, &from->keys);
     patterns_copy(&to->channels, &from->channels);
     acl_databases_copy(&to->databases, &from->databases);
@@ -373,17 +203,7 @@ void acl_rights_copy(struct acl_rights *to, const struct acl_rights *from)
 
 bool acl_rights_are_full(const struct acl_rights *r)
 {
-    return r->all_commands && r->keys.all && r->channels.all && !r->databases.restricted;
-}
-
-static bool may_run(const struct acl_rights *r, const struct command_entry *cmd, int argc, const struct bytes *argv)
-{
-    if (r->all_commands || bit(r, cmd->id) || (cmd->row->flags & CMD_NO_AUTH))
-        return true;
-    for (size_t i = 0; i < r->first_args_n && argc > 1; i++)
-        if (r->first_args[i].id == cmd->id && bytes_is(argv[1], r->first_args[i].text))
-            return true;
-    return false;
+    return r->keys.all && r->channels.all && !r->databases.restricted && acl_commands_are_all(&r->commands);
 }
 
 /* access 0: that it is there, which anybody may know who may do anything with it. */
@@ -450,7 +270,7 @@ enum acl_verdict acl_rights_check(const struct acl_rights *r, int db, const stru
                                   const struct bytes *argv, int *ret_at)
 {
     *ret_at = 0;
-    if (!may_run(r, cmd, argc, argv))
+    if (!acl_commands_allow(&r->commands, cmd, argc, argv))
         return ACL_NO_COMMAND;
     if (!acl_databases_allow(&r->databases, db, cmd, argc, argv, ret_at))
         return ACL_NO_DATABASE;
@@ -504,5 +324,5 @@ void acl_rights_text(const struct acl_rights *r, struct buf *b)
         acl_databases_text(&r->databases, b);
         (void)buf_append_char(b, ' ');
     }
-    (void)buf_append(b, buf_bytes(&r->text));
+    acl_commands_text(&r->commands, b);
 }

@@ -5,6 +5,7 @@
 #include "common/buf.h"
 #include "common/glob.h"
 #include "server/base/command.h"
+#include "server/clients/acl_commands.h"
 #include "server/clients/acl_databases.h"
 
 enum acl_verdict { ACL_ALLOWED, ACL_NO_COMMAND, ACL_NO_DATABASE, ACL_NO_KEY, ACL_NO_CHANNEL };
@@ -22,17 +23,9 @@ struct acl_patterns {
     struct glob_index *index; /* of v; NULL while there are only a few patterns */
     bool all;
 };
-struct acl_first_arg { /* "+select|0": of the command's first argument only this */
-    int id;
-    char *text;
-};
 
 struct acl_rights {
-    uint64_t *commands; /* a bit for each command_entry.id */
-    bool all_commands;  /* those that come later too */
-    struct acl_first_arg *first_args;
-    size_t first_args_n;
-    struct buf text; /* of the rules about commands, in their order, without those that say nothing any more */
+    struct acl_commands commands;
     struct acl_patterns keys, channels;
     struct acl_databases databases;
 };

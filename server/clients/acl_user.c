@@ -289,7 +289,9 @@ static void reply_rights(const struct acl_rights *r, struct writer *w)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     resp_bulk_str(w, "commands");
-    resp_bulk(w, buf_bytes(&r->text));
+    acl_commands_text(&r->commands, &b);
+    resp_bulk(w, buf_bytes(&b));
+    buf_clear(&b);
     resp_bulk_str(w, "keys");
     acl_rights_keys_text(r, &b);
     resp_bulk(w, buf_bytes(&b));

@@ -28,6 +28,7 @@ server_tests = [
   ['base/relation', [], server_dep],
   ['script/engine', [], script_dep],
   ['script/standard_libs', [], script_dep],
+  ['clients/acl_commands', [], server_dep],
   ['clients/slowlog', [], server_dep],
   ['base/stats', [], server_dep],
   ['base/title', [], server_dep],
