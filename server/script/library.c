@@ -4,8 +4,8 @@
 #include <errno.h>
 
 #include "common/clock.h"
-#include "server/script/flags.h"
 #include "server/script/inner.h"
+#include "server/script/library_arguments.h"
 
 #define LOADING_MAX_US ((usec_t)500000) /* for which nobody is served */
 /* Memory that loading may add. It is not configurable, so that replicas and restarts accept the same libraries. */
@@ -28,101 +28,12 @@ static int refuse(lua_State *L, const char *text)
     return lua_error(L);
 }
 
-static struct bytes text_at(lua_State *L, int index)
-{
-    struct bytes b;
-    b.p = lua_tolstring(L, index, &b.n);
-    return b;
-}
-
-/* An array of names. */
-static void read_flags(lua_State *L, int index, struct script_function *f)
-{
-    if (!lua_istable(L, index))
-        refuse(L, "flags argument to redis.register_function must be a table representing function flags");
-    for (int i = 1;; i++) {
-        lua_rawgeti(L, index, i);
-        if (lua_isnil(L, -1))
-            break;
-        unsigned flag = lua_type(L, -1) == LUA_TSTRING ? script_flag_of(text_at(L, -1)) : 0;
-        if (!flag)
-            refuse(L, "unknown flag given");
-        f->flags |= flag;
-        lua_pop(L, 1);
-    }
-    lua_pop(L, 1);
-}
-
-static struct bytes read_text(lua_State *L, int index, const char *what)
-{
-    if (!lua_isstring(L, index)) {
-        lua_pushfstring(L, "%s argument given to redis.register_function must be a string", what);
-        lua_error(L);
-    }
-    return text_at(L, index);
-}
-
-/* The arguments by name, in a table. What is read stays on the stack, so that its text stays where it is. */
-static void read_table(lua_State *L, struct script_function *f)
-{
-    bool has_callback = false;
-    for (lua_pushnil(L); lua_next(L, 1);) {
-        if (!lua_isstring(L, -2))
-            refuse(L, "named argument key given to redis.register_function is not a string");
-        struct bytes key = lua_type(L, -2) == LUA_TSTRING ? text_at(L, -2) : BYTES("");
-        int value = lua_gettop(L);
-        if (bytes_is(key, "function_name")) {
-            f->name = read_text(L, value, "function_name");
-        } else if (bytes_is(key, "description")) {
-            f->description = read_text(L, value, "description");
-        } else if (bytes_is(key, "callback")) {
-            if (!lua_isfunction(L, value))
-                refuse(L, "callback argument given to redis.register_function must be a function");
-            has_callback = true;
-            lua_pushvalue(L, value);
-            lua_replace(L, 2);
-        } else if (bytes_is(key, "flags")) {
-            read_flags(L, value, f);
-        } else {
-            refuse(L, "unknown argument given to redis.register_function");
-        }
-        luaL_checkstack(L, 3, "arguments");
-        lua_pushvalue(L, value - 1); /* the value stays below */
-    }
-    if (!f->name.p)
-        refuse(L, "redis.register_function must get a function name argument");
-    if (!has_callback)
-        refuse(L, "redis.register_function must get a callback argument");
-}
-
-static void read_pair(lua_State *L, struct script_function *f)
-{
-    if (!lua_isstring(L, 1))
-        refuse(L, "first argument to redis.register_function must be a string");
-    if (!lua_isfunction(L, 2))
-        refuse(L, "second argument to redis.register_function must be a function");
-    f->name = text_at(L, 1);
-}
-
 static int register_function(lua_State *L)
 {
     struct registering *r = engine_of(L)->registering;
-    struct script_function f = { 0 };
-    int n = lua_gettop(L);
     if (!r) /* a function that runs has kept it */
         return refuse(L, "redis.register_function can only be called on FUNCTION LOAD command");
-    if (n < 1 || n > 2)
-        return refuse(L, "wrong number of arguments to redis.register_function");
-    if (n == 1 && !lua_istable(L, 1))
-        return refuse(L, "calling redis.register_function with a single argument is only applicable to Lua table "
-                         "(representing named arguments).");
-    if (n == 1) {
-        lua_pushnil(L); /* the place of the callback */
-        read_table(L, &f);
-    } else {
-        read_pair(L, &f);
-    }
-    lua_pushvalue(L, 2);
+    struct script_function f = library_read_arguments(L);
     f.compiled = luaL_ref(L, LUA_REGISTRYINDEX);
     const char *error = r->add(r->ctx, &f);
     if (!error)

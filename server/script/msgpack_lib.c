@@ -70,29 +70,19 @@ static void put_double(struct buf *out, double v)
         put_number(out, 0xcb, bits64, 8);
 }
 
-struct table_shape {
-    size_t n;
-    bool array; /* its keys are 1 to n, all there */
+/* A table whose header has been written. It is on the Lua stack, and above a map lies its current key. */
+struct open_table {
+    bool is_map;
+    bool value_follows; /* map: the key has been taken, and its value lies above it */
+    int taken, length;  /* array */
 };
-
-static struct table_shape shape_of(lua_State *L)
-{
-    struct table_shape s = { 0, true };
-    double max = 0;
-    for (lua_pushnil(L); lua_next(L, -2); s.n++) {
-        lua_pop(L, 1);
-        double key = lua_type(L, -1) == LUA_TNUMBER ? lua_tonumber(L, -1) : 0;
-        s.array = s.array && key >= 1 && key <= INT32_MAX && key == (int)key;
-        max = key > max ? key : max;
-    }
-    s.array = s.array && max == (double)s.n;
-    return s;
-}
 
 struct packer {
     lua_State *L;
     struct engine *engine;
     size_t left; /* bytes until the memory limit, counted as values.h describes */
+    int depth;
+    struct open_table open[NESTING_MAX];
 };
 
 static void charge(struct packer *k, size_t bytes)
@@ -102,72 +92,92 @@ static void charge(struct packer *k, size_t bytes)
     k->left -= bytes;
 }
 
-static void put_top(struct packer *, int depth);
-
-static void put_table(struct packer *k, int depth)
-{
-    lua_State *L = k->L;
-    struct buf *out = &k->engine->scratch;
-    struct table_shape s = shape_of(L);
-    charge(k, SCRIPT_TABLE_BYTES);
-    engine_work(k->engine, L, s.n + 1);
-    put_length(out, s.array ? &of_array : &of_map, s.n);
-    for (size_t i = 1; s.array && i <= s.n; i++) {
-        lua_rawgeti(L, -1, (int)i);
-        put_top(k, depth + 1);
-    }
-    if (s.array)
-        return;
-    for (lua_pushnil(L); lua_next(L, -2);) {
-        lua_pushvalue(L, -2);
-        put_top(k, depth + 1);
-        put_top(k, depth + 1);
-    }
-}
-
-/* Takes the value on top. */
-static void put_top(struct packer *k, int depth)
+/* Writes and pops the value on top. MessagePack has no form for functions and the like, so they become nil. */
+static void put_scalar(struct packer *k, int type)
 {
     enum { NIL = 0xc0, FALSE = 0xc2 };
-    lua_State *L = k->L;
     struct buf *out = &k->engine->scratch;
-    charge(k, SCRIPT_VALUE_BYTES);
-    luaL_checkstack(L, 5, "in function mp_encode_lua_type");
-    int type = lua_type(L, -1);
     if (type == LUA_TSTRING) {
-        size_t n;
-        const char *p = lua_tolstring(L, -1, &n);
-        charge(k, n);
-        put_length(out, &of_text, n);
-        (void)buf_append(out, bytes_of(p, n));
-    } else if (type == LUA_TBOOLEAN) {
-        put_number(out, FALSE + lua_toboolean(L, -1), 0, 0);
+        struct bytes text;
+        text.p = lua_tolstring(k->L, -1, &text.n);
+        charge(k, text.n);
+        put_length(out, &of_text, text.n);
+        (void)buf_append(out, text);
     } else if (type == LUA_TNUMBER) {
-        double v = lua_tonumber(L, -1);
+        double v = lua_tonumber(k->L, -1);
         if (v >= -0x1p63 && v < 0x1p63 && v == (double)(int64_t)v)
             put_integer(out, (int64_t)v);
         else
             put_double(out, v);
-    } else if (type == LUA_TTABLE && depth < NESTING_MAX) {
-        put_table(k, depth);
     } else {
-        put_number(out, NIL, 0, 0);
+        put_number(out, type == LUA_TBOOLEAN ? FALSE + lua_toboolean(k->L, -1) : NIL, 0, 0);
     }
-    lua_pop(L, 1);
+    lua_pop(k->L, 1);
 }
 
+/* Writes the header of the table on top. A table with n entries is an array if it has a value at each of 1 to n. */
+static void open_table(struct packer *k)
+{
+    lua_State *L = k->L;
+    int entries = 0;
+    for (lua_pushnil(L); lua_next(L, -2); lua_pop(L, 1))
+        entries++;
+    bool has_gap = false;
+    for (int i = entries; i > 0 && !has_gap; i--) {
+        lua_rawgeti(L, -1, i);
+        has_gap = lua_isnil(L, -1);
+        lua_pop(L, 1);
+    }
+    charge(k, SCRIPT_TABLE_BYTES);
+    engine_work(k->engine, L, (size_t)entries + 1);
+    put_length(&k->engine->scratch, has_gap ? &of_map : &of_array, (size_t)entries);
+    k->open[k->depth++] = (struct open_table){ .is_map = has_gap, .length = entries };
+    if (has_gap)
+        lua_pushnil(L);
+}
+
+/* Brings the table's next element, key or value to the top. At the end, it pops the table and returns false. */
+static bool take_next(lua_State *L, struct open_table *t)
+{
+    if (t->value_follows) {
+        t->value_follows = false;
+        return true;
+    }
+    if (t->is_map ? !lua_next(L, -2) : t->taken == t->length) {
+        lua_pop(L, 1);
+        return false;
+    }
+    t->value_follows = t->is_map;
+    if (t->is_map)
+        lua_pushvalue(L, -2);
+    else
+        lua_rawgeti(L, -1, ++t->taken);
+    return true;
+}
+
+/* The texts of the two stack overflow errors are part of released replies. */
 static int pack(lua_State *L)
 {
-    int n = lua_gettop(L);
-    if (n == 0)
+    const int arguments = lua_gettop(L);
+    if (arguments == 0)
         return luaL_argerror(L, 0, "MessagePack pack needs input.");
-    struct engine *e = engine_of(L);
-    struct packer k = { L, e, e->limit };
-    buf_clear(&e->scratch);
-    for (int i = 1; i <= n; i++) {
-        luaL_checkstack(L, 1, "in function mp_pack");
-        lua_pushvalue(L, i);
-        put_top(&k, 0);
+    luaL_checkstack(L, 1, "in function mp_pack");
+    struct packer k = { .L = L, .engine = engine_of(L), .left = engine_of(L)->limit };
+    buf_clear(&k.engine->scratch);
+    for (int taken = 0; k.depth > 0 || taken < arguments;) {
+        if (k.depth == 0) {
+            lua_pushvalue(L, ++taken);
+        } else if (!take_next(L, &k.open[k.depth - 1])) {
+            k.depth--;
+            continue;
+        }
+        charge(&k, SCRIPT_VALUE_BYTES);
+        luaL_checkstack(L, 5, "in function mp_encode_lua_type");
+        int type = lua_type(L, -1);
+        if (type == LUA_TTABLE && k.depth < NESTING_MAX)
+            open_table(&k);
+        else
+            put_scalar(&k, type);
     }
     engine_push_scratch(L);
     return 1;
@@ -288,44 +298,66 @@ static void get_value(struct input *in)
     in->depth--;
 }
 
-/* At most `limit` values (0: all) from `offset` on. Unless all are asked for, the first result is where the next
- * begins, -1: no more. */
-static int unpack_from(lua_State *L, int64_t limit, int64_t offset)
+/* A position in the string that is argument 1. */
+struct cursor {
+    struct input in;
+    const unsigned char *start;
+};
+
+/* Drops the other arguments. `limit` is only validated; the error for it shows the length, as it does in Redis. */
+static struct cursor cursor_at(lua_State *L, int64_t offset, int64_t limit)
 {
-    bool tell = limit || offset;
     size_t n;
-    const unsigned char *p = (const unsigned char *)luaL_checklstring(L, 1, &n);
+    const unsigned char *start = (const unsigned char *)luaL_checklstring(L, 1, &n);
     if (offset < 0 || limit < 0)
-        return luaL_error(L, "Invalid request to unpack with offset of %d and limit of %d.", (int)offset, (int)n);
+        luaL_error(L, "Invalid request to unpack with offset of %d and limit of %d.", (int)offset, (int)n);
     if ((size_t)offset > n)
-        return luaL_error(L, "Start offset %d greater than input length %d.", (int)offset, (int)n);
-    struct input in = { L, p + offset, p + n };
+        luaL_error(L, "Start offset %d greater than input length %d.", (int)offset, (int)n);
     lua_settop(L, 1);
-    if (tell)
-        lua_pushnil(L);
-    int values = 0;
-    for (; in.p < in.end && (limit == 0 || values < limit); values++)
-        get_value(&in);
-    if (tell) {
-        lua_pushinteger(L, in.p == in.end ? -1 : in.p - p);
-        lua_replace(L, 2);
-    }
-    return values + tell;
+    return (struct cursor){ .in = { .L = L, .p = start + offset, .end = start + n }, .start = start };
+}
+
+/* Pushes the next value, or returns false at the end of the string. */
+static bool cursor_next(struct cursor *c)
+{
+    if (c->in.p == c->in.end)
+        return false;
+    get_value(&c->in);
+    return true;
 }
 
 static int unpack_all(lua_State *L)
 {
-    return unpack_from(L, 0, 0);
+    struct cursor c = cursor_at(L, 0, 0);
+    while (cursor_next(&c))
+        continue;
+    return lua_gettop(L) - 1;
+}
+
+/* Returns the offset at which to continue, or -1 at the end, followed by up to `limit` values. 0 means no limit. */
+static int unpack_page(lua_State *L, int64_t offset, int64_t limit)
+{
+    struct cursor c = cursor_at(L, offset, limit);
+    lua_pushinteger(L, -1);
+    while ((limit == 0 || lua_gettop(L) - 2 < limit) && cursor_next(&c))
+        continue;
+    if (c.in.p < c.in.end) {
+        lua_pushinteger(L, c.in.p - c.start);
+        lua_replace(L, 2);
+    }
+    return lua_gettop(L) - 1;
 }
 
 static int unpack_one(lua_State *L)
 {
-    return unpack_from(L, 1, luaL_optinteger(L, 2, 0));
+    return unpack_page(L, luaL_optinteger(L, 2, 0), 1);
 }
 
 static int unpack_limit(lua_State *L)
 {
-    return unpack_from(L, luaL_checkinteger(L, 2), luaL_optinteger(L, 3, 0));
+    int64_t offset = luaL_optinteger(L, 3, 0);
+    int64_t limit = luaL_checkinteger(L, 2);
+    return offset || limit ? unpack_page(L, offset, limit) : unpack_all(L);
 }
 
 int luaopen_cmsgpack(lua_State *L)
