@@ -2,6 +2,7 @@
  * is collected in lines and sent when it stops. The texts are Redis 7.2's. */
 #include "server/script/debugger.h"
 
+#include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -9,14 +10,12 @@
 #include "common/buf.h"
 #include "server/script/debugger_inner.h"
 
-#define CHUNK "@user_script"
-
 struct debugger *debugger_new(const struct debug_host *host, struct bytes source, usec_t time_limit)
 {
     enum { MAXLEN = 256 };
     struct debugger *d = mem_zalloc(sizeof(*d));
     d->host = *host;
-    d->source = source;
+    debug_source_init(&d->source, source);
     d->time_limit = time_limit;
     d->maxlen = MAXLEN;
     d->step = true;
@@ -28,6 +27,8 @@ void debugger_free(struct debugger *d)
 {
     if (!d)
         return;
+    debug_source_done(&d->source);
+    debug_scope_clear(&d->scope);
     buf_done(&d->lines);
     mem_free(d);
 }
@@ -55,20 +56,27 @@ void debug_say_text(struct debugger *d, const char *line)
     debug_say(d, bytes_of_str(line));
 }
 
-void debug_say_trimmed(struct debugger *d, struct bytes line)
+void debug_say_format(struct debugger *d, const char *format, ...)
 {
-    if (d->maxlen == 0 || line.n <= d->maxlen) {
-        debug_say(d, line);
-        return;
+    char line[128];
+    va_list arguments;
+    va_start(arguments, format);
+    (void)vsnprintf(line, sizeof(line), format, arguments);
+    va_end(arguments);
+    debug_say_text(d, line);
+}
+
+void debug_say_value(struct debugger *d, struct buf *line)
+{
+    bool is_cut = line->n > d->maxlen;
+    if (is_cut) {
+        line->n = d->maxlen;
+        buf_append_str(line, " ...");
     }
-    struct buf cut = BUF_INIT(BUF_UNLIMITED);
-    buf_append(&cut, bytes_of(line.p, d->maxlen));
-    buf_append_str(&cut, " ...");
-    debug_say(d, buf_bytes(&cut));
-    buf_done(&cut);
-    if (!d->hinted)
+    debug_say(d, buf_bytes(line));
+    if (is_cut && !d->knows_maxlen)
         debug_say_text(d, "<hint> To see long values in full, enter 'maxlen 0'.");
-    d->hinted = true;
+    d->knows_maxlen |= is_cut;
 }
 
 static void flush(struct debugger *d)
@@ -134,7 +142,7 @@ void debugger_answered(struct debugger *d, struct bytes reply, bool refused)
     if (!refused) {
         buf_append_str(&line, "<reply> ");
         debug_append_reply(&line, reply);
-        debug_say_trimmed(d, buf_bytes(&line));
+        debug_say_value(d, &line);
     }
     buf_done(&line);
 }
@@ -152,44 +160,14 @@ void debugger_failed(lua_State *L, const char *text)
 
 /* ---- stopping ---- */
 
-static bool has_breakpoint(const struct debugger *d, int line)
-{
-    for (int i = 0; i < d->breakpoints_n; i++)
-        if (d->breakpoints[i] == line)
-            return true;
-    return false;
-}
-
-/* The line of the source, or .p NULL. What is behind the last line break counts if it is not empty. */
-static struct bytes source_line(const struct debugger *d, int line)
-{
-    struct bytes rest = d->source;
-    if (rest.n > 1 && rest.p[rest.n - 1] == '\n')
-        rest.n--;
-    for (int i = 1; line > 0; i++) {
-        const char *end = rest.n ? memchr(rest.p, '\n', rest.n) : NULL;
-        size_t n = end ? (size_t)(end - rest.p) : rest.n;
-        if (i == line)
-            return bytes_of(rest.p, n);
-        if (!end)
-            break;
-        rest = bytes_of(end + 1, rest.n - n - 1);
-    }
-    return bytes_of(NULL, 0);
-}
-
-bool debug_has_line(const struct debugger *d, int line)
-{
-    return source_line(d, line).p != NULL;
-}
-
 void debug_say_line(struct debugger *d, int line)
 {
-    struct bytes text = source_line(d, line);
+    struct bytes text = debug_source_line(&d->source, line);
     if (!text.p)
         return;
     struct buf b = BUF_INIT(BUF_UNLIMITED);
-    buf_printf(&b, "%s%s%-3d ", line == d->line ? "->" : "  ", has_breakpoint(d, line) ? "#" : " ", line);
+    bool is_marked = debug_source_is_marked(&d->source, line);
+    buf_printf(&b, "%s%s%-3d ", line == d->line ? "->" : "  ", is_marked ? "#" : " ", line);
     buf_append(&b, text);
     debug_say(d, buf_bytes(&b));
     buf_done(&b);
@@ -204,7 +182,7 @@ static const char *reason(struct debugger *d, const lua_Debug *at)
     }
     if (d->breakpoint_called)
         return "redis.breakpoint() called";
-    if (has_breakpoint(d, d->line))
+    if (debug_source_is_marked(&d->source, d->line))
         return "break point";
     return d->step ? "step over" : NULL;
 }
@@ -215,6 +193,7 @@ static void stop(lua_State *L, struct debugger *d, const char *why)
     int argc;
     struct bytes *argv;
     engine_cover_frame(L);
+    debug_scope_clear(&d->scope);
     snprintf(text, sizeof(text), "* Stopped at %d, stop reason = %s", d->line, why);
     debug_say_text(d, text);
     debug_say_line(d, d->line);
@@ -237,7 +216,7 @@ static void on_event(lua_State *L, lua_Debug *at)
 {
     struct debugger *d = engine_of(L)->debugger;
     lua_getinfo(L, "Sl", at);
-    if (!d || d->gone || strcmp(at->source, CHUNK) != 0)
+    if (!d || d->gone || strcmp(at->source, DEBUG_CHUNK) != 0)
         return;
     d->line = at->currentline;
     const char *why = d->aborting ? NULL : reason(d, at);

@@ -53,7 +53,7 @@ static int number(const struct command *c, int i, int otherwise)
 static void show_lines(struct debugger *d, int around, int context)
 {
     int from = around > context ? around - context : 1;
-    for (int line = from; line <= around + context && debug_has_line(d, line); line++)
+    for (int line = from; line <= around + context && line <= d->source.lines_n; line++)
         debug_say_line(d, line);
 }
 
@@ -70,66 +70,52 @@ static void whole(struct command *c)
 
 /* ---- breakpoints ---- */
 
-static int *find_breakpoint(struct debugger *d, int line)
+static void list_breakpoints(struct debugger *d)
 {
-    for (int i = 0; i < d->breakpoints_n; i++)
-        if (d->breakpoints[i] == line)
-            return &d->breakpoints[i];
-    return NULL;
-}
-
-static void show_breakpoints(struct debugger *d)
-{
-    if (d->breakpoints_n == 0) {
+    int lines[BREAKPOINTS_MAX];
+    debug_source_marked(&d->source, lines);
+    if (d->source.breakpoints_n == 0)
         debug_say_text(d, "No breakpoints set. 'break 5' would set one at line 5.");
-        return;
-    }
-    char text[64];
-    snprintf(text, sizeof(text), "%d breakpoints set:", d->breakpoints_n);
-    debug_say_text(d, text);
-    for (int i = 0; i < d->breakpoints_n; i++)
-        debug_say_line(d, d->breakpoints[i]);
+    else
+        debug_say_format(d, "%d breakpoints set:", d->source.breakpoints_n);
+    for (int i = 0; i < d->source.breakpoints_n; i++)
+        debug_say_line(d, lines[i]);
 }
 
-static void change_breakpoint(struct debugger *d, int64_t line)
+/* Applies one argument of `break`. Returns the message about it, which is empty if it has shown a new one. */
+static const char *edit_breakpoints(struct debugger *d, int64_t n)
 {
-    if (line == 0) {
-        d->breakpoints_n = 0;
-        debug_say_text(d, "All breakpoints removed.");
-    } else if (line > 0) {
-        if (line > 1000000 || !debug_has_line(d, (int)line) || find_breakpoint(d, (int)line) ||
-            d->breakpoints_n == BREAKPOINTS_MAX) {
-            debug_say_text(d, "Wrong line number.");
-            return;
-        }
-        d->breakpoints[d->breakpoints_n++] = (int)line;
-        show_lines(d, (int)line, 1);
-    } else {
-        int *at = line < -1000000 ? NULL : find_breakpoint(d, (int)-line);
-        if (at)
-            memmove(at, at + 1, (size_t)(d->breakpoints + --d->breakpoints_n - at) * sizeof(*at));
-        debug_say_text(d, at ? "Breakpoint removed." : "No breakpoint in the specified line.");
+    if (n < 0)
+        return n != INT64_MIN && debug_source_mark(&d->source, -n, false) ? "Breakpoint removed."
+                                                                          : "No breakpoint in the specified line.";
+    if (n == 0) {
+        debug_source_unmark_all(&d->source);
+        return "All breakpoints removed.";
     }
+    if (!debug_source_mark(&d->source, n, true))
+        return "Wrong line number.";
+    show_lines(d, (int)n, 1);
+    return "";
 }
 
 static void breakpoints(struct command *c)
 {
     if (c->argc == 1)
-        show_breakpoints(c->d);
-    for (int i = 1; i < c->argc; i++) {
-        int64_t line;
-        if (num_parse_i64(c->argv[i], &line)) {
-            change_breakpoint(c->d, line);
-            continue;
-        }
-        struct buf b = BUF_INIT(BUF_UNLIMITED);
-        buf_printf(&b, "Invalid argument:'%.*s'", (int)c->argv[i].n, c->argv[i].p);
-        debug_say(c->d, buf_bytes(&b));
-        buf_done(&b);
+        list_breakpoints(c->d);
+    for (const struct bytes *word = c->argv + 1; word < c->argv + c->argc; word++) {
+        int64_t n;
+        struct buf message = BUF_INIT(BUF_UNLIMITED);
+        if (num_parse_i64(*word, &n))
+            buf_append_str(&message, edit_breakpoints(c->d, n));
+        else
+            buf_printf(&message, "Invalid argument:'%.*s'", (int)word->n, word->p);
+        if (message.n)
+            debug_say(c->d, buf_bytes(&message));
+        buf_done(&message);
     }
 }
 
-/* ---- variables ---- */
+/* ---- frames and variables ---- */
 
 /* Says the value on top, and pops it. */
 static void say_value(struct command *c, const char *before, const char *name)
@@ -138,98 +124,82 @@ static void say_value(struct command *c, const char *before, const char *name)
     buf_printf(&b, "%s%s%s", before, name ? name : "", name ? " = " : "");
     debug_append_value(&b, c->L, lua_gettop(c->L), 0);
     lua_pop(c->L, 1);
-    debug_say_trimmed(c->d, buf_bytes(&b));
+    debug_say_value(c->d, &b);
     buf_done(&b);
 }
 
-static void show_locals(struct command *c)
+typedef bool scope_filter(const struct command *, const struct scope_entry *);
+
+static bool is_frame(const struct command *c, const struct scope_entry *e)
 {
-    lua_Debug at;
-    const char *name;
-    int shown = 0;
-    if (lua_getstack(c->L, 0, &at)) {
-        for (int i = 1; (name = lua_getlocal(c->L, &at, i)); i++) {
-            if (name[0] == '(') { /* Lua's own */
-                lua_pop(c->L, 1);
-                continue;
-            }
-            say_value(c, "<value> ", name);
-            shown++;
-        }
-    }
-    if (!shown)
-        debug_say_text(c->d, "No local variables in the current context.");
+    (void)c;
+    return e->kind == SCOPE_FRAME;
 }
 
-static void show_variable(struct command *c, struct bytes wanted)
+/* The names of Lua's internal variables begin with a parenthesis. */
+static bool is_own_local(const struct command *c, const struct scope_entry *e)
 {
-    lua_Debug at;
-    const char *name;
-    for (int level = 0; lua_getstack(c->L, level, &at); level++) {
-        for (int i = 1; (name = lua_getlocal(c->L, &at, i)); i++) {
-            if (bytes_eq(bytes_of_str(name), wanted)) {
-                say_value(c, "<value> ", NULL);
-                return;
-            }
-            lua_pop(c->L, 1);
-        }
-    }
-    if (bytes_eq(wanted, BYTES("KEYS")) || bytes_eq(wanted, BYTES("ARGV"))) {
-        lua_getglobal(c->L, wanted.p[0] == 'K' ? "KEYS" : "ARGV");
-        say_value(c, "<value> ", NULL);
-        return;
-    }
-    debug_say_text(c->d, "No such variable.");
+    (void)c;
+    return e->kind == SCOPE_LOCAL && e->level == 0 && e->name[0] != '(';
+}
+
+static bool is_named_variable(const struct command *c, const struct scope_entry *e)
+{
+    return e->kind != SCOPE_FRAME && bytes_eq(bytes_of_str(e->name), c->argv[1]);
+}
+
+/* Returns the next entry that passes the filter, or NULL. `after` is NULL at first. */
+static const struct scope_entry *next_entry(struct command *c, scope_filter *passes, const struct scope_entry *after)
+{
+    struct debug_scope *scope = &c->d->scope;
+    debug_scope_collect(scope, c->L, DEBUG_CHUNK);
+    for (const struct scope_entry *e = after ? after + 1 : scope->entries; e < scope->entries + scope->n; e++)
+        if (passes(c, e))
+            return e;
+    return NULL;
 }
 
 static void print(struct command *c)
 {
-    if (c->argc == 2)
-        show_variable(c, c->argv[1]);
-    else
-        show_locals(c);
+    bool by_name = c->argc == 2;
+    const struct scope_entry *e = next_entry(c, by_name ? is_named_variable : is_own_local, NULL);
+    if (!e)
+        debug_say_text(c->d, by_name ? "No such variable." : "No local variables in the current context.");
+    for (; e; e = by_name ? NULL : next_entry(c, is_own_local, e)) {
+        debug_scope_push_value(c->L, e);
+        say_value(c, "<value> ", by_name ? NULL : e->name);
+    }
 }
 
 static void trace(struct command *c)
 {
-    lua_Debug at;
-    for (int level = 0; lua_getstack(c->L, level, &at); level++) {
-        lua_getinfo(c->L, "Snl", &at);
-        if (strcmp(at.source, "@user_script") != 0)
-            continue;
-        char text[128];
-        snprintf(text, sizeof(text), "%s %s:", level == 0 ? "In" : "From", at.name ? at.name : "top level");
-        debug_say_text(c->d, text);
-        debug_say_line(c->d, at.currentline);
+    for (const struct scope_entry *e = NULL; (e = next_entry(c, is_frame, e));) {
+        debug_say_format(c->d, "%s %s:", e->level == 0 ? "In" : "From", e->name ? e->name : "top level");
+        debug_say_line(c->d, e->number);
     }
 }
 
 /* ---- running something else ---- */
 
-static struct buf joined(const struct command *c, const char *before)
+/* Pushes the arguments as a function, or else the syntax error. An expression is a statement only with the prefix, so
+ * the same text is tried with and without it. */
+static bool load_arguments(struct command *c)
 {
-    struct buf b = BUF_INIT(BUF_UNLIMITED);
-    buf_append_str(&b, before);
+    static const char prefix[] = "return ";
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    buf_append_str(&text, prefix);
     for (int i = 1; i < c->argc; i++) {
-        if (i > 1)
-            buf_append_char(&b, ' ');
-        buf_append(&b, c->argv[i]);
+        buf_append_str(&text, i > 1 ? " " : "");
+        buf_append(&text, c->argv[i]);
     }
-    return b;
-}
-
-/* Pushes the code as a function, as an expression if it is one; else the error. */
-static bool compile(struct command *c)
-{
-    struct buf expression = joined(c, "return "), code = joined(c, "");
-    bool fine = guards_load(c->L, buf_bytes(&expression), "@ldb_eval") == 0;
-    if (!fine) {
-        lua_pop(c->L, 1);
-        fine = guards_load(c->L, bytes_of(code.p ? code.p : "", code.n), "@ldb_eval") == 0;
+    const int top = lua_gettop(c->L);
+    bool loaded = false;
+    for (size_t skip = 0; !loaded && skip <= strlen(prefix); skip += strlen(prefix)) {
+        lua_settop(c->L, top);
+        loaded = guards_load(c->L, bytes_of(text.p + skip, text.n - skip), "@ldb_eval") == 0;
     }
-    buf_done(&expression);
-    buf_done(&code);
-    return fine;
+    buf_done(&text);
+    return loaded;
 }
 
 /* Calls the function on top, and replaces it with its result or error. The debugger runs inside a hook, where Lua calls
@@ -251,7 +221,7 @@ static bool call_stoppably(lua_State *L)
 static void evaluate(struct command *c)
 {
     lua_State *L = c->L;
-    if (compile(c) && call_stoppably(L)) {
+    if (load_arguments(c) && call_stoppably(L)) {
         say_value(c, "<retval> ", NULL);
         return;
     }
@@ -276,18 +246,22 @@ static void run_command(struct command *c)
     c->d->asked = false;
 }
 
+static size_t length_limit(int requested)
+{
+    enum { SHORTEST = 60 };
+    return requested == 0 ? SIZE_MAX : (size_t)(requested > SHORTEST ? requested : SHORTEST);
+}
+
 static void maxlen(struct command *c)
 {
-    enum { LEAST = 60 };
-    char text[64] = "<value> replies are unlimited.";
-    if (c->argc == 2) {
-        int n = number(c, 1, 0);
-        c->d->maxlen = n != 0 && n < LEAST ? LEAST : (size_t)n;
-        c->d->hinted = true;
-    }
-    if (c->d->maxlen)
-        snprintf(text, sizeof(text), "<value> replies are truncated at %zu bytes.", c->d->maxlen);
-    debug_say_text(c->d, text);
+    struct debugger *d = c->d;
+    d->knows_maxlen |= c->argc == 2;
+    if (c->argc == 2)
+        d->maxlen = length_limit(number(c, 1, 0));
+    if (d->maxlen == SIZE_MAX)
+        debug_say_text(d, "<value> replies are unlimited.");
+    else
+        debug_say_format(d, "<value> replies are truncated at %zu bytes.", d->maxlen);
 }
 
 /* ---- going on ---- */

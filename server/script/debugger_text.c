@@ -1,25 +1,8 @@
 /* Lua's values and replies of commands as the debugger shows them. */
 #include "common/num.h"
 #include "common/resp/read.h"
+#include "common/text.h"
 #include "server/script/debugger_inner.h"
-
-/* In quotes, with what cannot be printed as an escape. */
-static void append_quoted(struct buf *b, struct bytes text)
-{
-    static const char from[] = "\\\"\n\r\t\a\b", to[] = "\\\"nrtab";
-    buf_append_char(b, '"');
-    for (size_t i = 0; i < text.n; i++) {
-        char ch = text.p[i];
-        const char *escaped = ch ? strchr(from, ch) : NULL;
-        if (escaped)
-            buf_printf(b, "\\%c", to[escaped - from]);
-        else if (ch >= ' ' && ch <= '~')
-            buf_append_char(b, ch);
-        else
-            buf_printf(b, "\\x%02x", (unsigned char)ch);
-    }
-    buf_append_char(b, '"');
-}
 
 /* ---- Lua ---- */
 
@@ -76,7 +59,7 @@ void debug_append_value(struct buf *b, lua_State *L, int index, int depth)
     case LUA_TNUMBER: buf_printf(b, "%g", lua_tonumber(L, index)); break;
     case LUA_TSTRING:
         text = lua_tolstring(L, index, &n);
-        append_quoted(b, bytes_of(text, n));
+        text_quote(b, bytes_of(text, n));
         break;
     case LUA_TTABLE: append_table(b, L, index, depth); break;
     default: buf_printf(b, "\"%s@%p\"", lua_typename(L, type), lua_topointer(L, index)); break;
@@ -127,7 +110,7 @@ static struct bytes append_one(struct buf *b, struct bytes in)
     switch (t.kind) {
     case ':': buf_append(b, t.text); break;
     case '+':
-    case '-': append_quoted(b, line); break;
+    case '-': text_quote(b, line); break;
     case ',':
         buf_append_str(b, "(double) ");
         buf_append(b, t.text);
@@ -138,9 +121,9 @@ static struct bytes append_one(struct buf *b, struct bytes in)
     case '~': return append_list(b, rest, t.n, "~(", ")");
     case '%': return append_map(b, rest, t.n);
     case '(': buf_append(b, t.text); break;
-    case '=': append_quoted(b, bytes_of(t.text.p + 4, t.text.n - 4)); break; /* "txt:" */
+    case '=': text_quote(b, bytes_of(t.text.p + 4, t.text.n - 4)); break; /* "txt:" */
     case '|': return append_map(b, rest, t.n);
-    default: append_quoted(b, t.text); break;
+    default: text_quote(b, t.text); break;
     }
     return rest;
 }

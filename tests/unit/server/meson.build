@@ -26,6 +26,7 @@ server_tests = [
   ['base/pacing', [], server_dep],
   ['base/recent', [], server_dep],
   ['base/relation', [], server_dep],
+  ['script/debugger_source', [], script_dep],
   ['script/engine', [], script_dep],
   ['script/standard_libs', [], script_dep],
   ['clients/acl_commands', [], server_dep],
