@@ -71,6 +71,17 @@ struct intset *intset_copy(const struct intset *s)
     return memcpy(block_new(n), s, n);
 }
 
+struct intset *intset_from_sorted(const int64_t *v, uint32_t count)
+{
+    ASSERT(count > 0 && count <= INTSET_MAX);
+    uint32_t width = width_of(v[0]) > width_of(v[count - 1]) ? width_of(v[0]) : width_of(v[count - 1]);
+    struct intset *s = block_new(bytes_for(width, count));
+    *s = (struct intset){ .width = width, .count = count };
+    for (uint32_t i = 0; i < count; i++)
+        set(s, width, i, v[i]);
+    return s;
+}
+
 uint32_t intset_count(const struct intset *s)
 {
     return s->count;

@@ -16,6 +16,7 @@ struct intset; /* the block */
 
 struct intset *intset_new(void);
 void intset_free(struct intset *); /* NULL is fine */
+struct intset *intset_from_sorted(const int64_t *, uint32_t count); /* at least one, strictly ascending */
 struct intset *intset_copy(const struct intset *);
 uint32_t intset_count(const struct intset *);
 size_t intset_bytes(const struct intset *);

@@ -53,6 +53,13 @@ struct value_ref set_new(void)
     return (struct value_ref){ intset_new(), ENC_INTSET };
 }
 
+struct value_ref set_new_in(enum value_encoding enc)
+{
+    if (enc == ENC_INTSET)
+        return set_new();
+    return (struct value_ref){ enc == ENC_LISTPACK ? (void *)lp_new() : members_new(0), enc };
+}
+
 struct value_ref set_new_for(struct bytes first, uint64_t n, const struct types_limits *limits)
 {
     int64_t v;
@@ -542,14 +549,32 @@ void set_gather_batch(struct set_gather *g, const struct set_batch *b, uint32_t 
     }
 }
 
+/* Members that were gathered from an intset are ascending, so they need only one allocation. Returns how many of the
+ * first members it has put into the empty intset. */
+static size_t take_ascending(const struct set_gather *g, struct value_ref *set, const struct types_limits *limits)
+{
+    size_t n = 0;
+    while (n < g->n && n < intset_limit(limits) && !g->v[n].s.p && (n == 0 || g->v[n - 1].i < g->v[n].i))
+        n++;
+    if (n == 0)
+        return 0;
+    int64_t *values = mem_alloc(n * sizeof(*values));
+    for (size_t i = 0; i < n; i++)
+        values[i] = g->v[i].i;
+    set_free(*set);
+    set->object = intset_from_sorted(values, (uint32_t)n);
+    mem_free(values);
+    return n;
+}
+
 struct value_ref set_gather_done(struct set_gather *g, struct value_ref set,
                                  const struct types_limits *limits)
 {
-    if (g->n > intset_limit(limits) && g->n > listpack_limit(limits)) {
+    if (set.enc == ENC_HASHTABLE || (g->n > intset_limit(limits) && g->n > listpack_limit(limits))) {
         set_free(set);
         set = (struct value_ref){ members_new(g->n), ENC_HASHTABLE };
     }
-    for (size_t i = 0; i < g->n; i++) {
+    for (size_t i = set.enc == ENC_INTSET ? take_ascending(g, &set, limits) : 0; i < g->n; i++) {
         struct element e = { .s = g->v[i].s, .i = g->v[i].i };
         char scratch[ELEMENT_SCRATCH];
         struct bytes member = element_text(&e, scratch);

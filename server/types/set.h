@@ -13,6 +13,7 @@
 extern const struct value_ops set_value_ops;
 
 struct value_ref set_new(void); /* empty, an intset */
+struct value_ref set_new_in(enum value_encoding); /* empty */
 /* Empty, in the encoding in which Redis begins when `first` is the first of n members to come. */
 struct value_ref set_new_for(struct bytes first, uint64_t n, const struct types_limits *);
 /* Empty, for a result of which is known that it will have at least n members: a table at once if it
@@ -63,6 +64,16 @@ void set_random(struct value_ref, struct prng *, struct element *ret_member);
 /* k different members, each choice equally likely; k <= count. */
 void set_pick(struct value_ref, uint64_t k, struct prng *,
               void (*visit)(void *ctx, const struct element *member), void *ctx);
+
+struct set_receiver {
+    void (*member)(void *ctx, const struct element *); /* The member's bytes are valid until `done` returns. */
+    void (*done)(void *ctx);
+    void *ctx;
+};
+/* Removes k different members, each choice equally likely; 0 < k <= count. The encoding does not change. */
+void set_pop(struct value_ref *, uint64_t k, struct prng *, const struct set_receiver *);
+/* Rebuilds the set without spare room. A table becomes a listpack if the limits allow that, but never an intset. */
+void set_repack(struct value_ref *, const struct types_limits *);
 
 /* ---- many members at once, for the algebra of sets: their cache misses overlap ---- */
 #define SET_BATCH        32

@@ -217,70 +217,35 @@ static void pop_all(struct call *c, struct value_ref set)
     effect_replace(c, 2, effect);
 }
 
-struct pop_walk {
-    struct call *c;
-    struct bytes *texts; /* of the chosen members, in the arena */
-    size_t n;
-};
-
-static void pop_note(void *ctx, const struct element *member)
+static void receive_member(void *ctx, const struct element *member)
 {
-    struct pop_walk *p = ctx;
+    struct popped *p = ctx;
     char scratch[ELEMENT_SCRATCH];
-    p->texts[p->n++] = arena_copy(p->c->arena, element_text(member, scratch));
+    struct bytes text = element_text(member, scratch);
+    reply_bulk(p->c, text);
+    popped_add(p, member->s.p ? text : arena_copy(p->c->arena, text));
 }
 
-/* Some go: they are chosen, then removed one by one. */
-static void pop_few(struct call *c, struct entry *e, uint64_t k)
+static void receive_end(void *ctx)
+{
+    popped_flush(ctx);
+}
+
+/* Clients can see this rule in OBJECT ENCODING: a set that one SPOP reduces to a sixth or less becomes compact. */
+static void pop_part(struct call *c, struct entry *e, uint64_t k)
 {
     struct value_ref set = ref_of(e);
-    struct pop_walk chosen = { c, arena_array(c->arena, (size_t)k, sizeof(struct bytes)), 0 };
+    uint64_t before = set_count(set);
     struct popped effect;
     popped_begin(&effect, c, k);
-    set_pick(set, k, command_prng(), pop_note, &chosen);
-    for (size_t i = 0; i < chosen.n; i++) {
-        reply_bulk(c, chosen.texts[i]);
-        popped_add(&effect, chosen.texts[i]);
-        set_remove(&set, chosen.texts[i]);
-    }
-    popped_flush(&effect);
+    set_pop(&set, k, command_prng(), &(struct set_receiver){ receive_member, receive_end, &effect });
+    if (set_count(set) <= before / 6)
+        set_repack(&set, c->limits);
     ref_store(e, set);
-}
-
-/* Most go: the others move to a new set. */
-static void pop_most(struct call *c, struct entry *e, uint64_t k)
-{
-    struct value_ref old = ref_of(e), kept;
-    uint64_t n = set_count(old);
-    kept = set_new_large(n - k, c->limits);
-    if (kept.enc != ENC_HASHTABLE && old.enc != ENC_INTSET) {
-        set_free(kept);
-        kept = (struct value_ref){ lp_new(), ENC_LISTPACK };
-    }
-    struct choice choice = { k, n };
-    struct popped effect;
-    struct set_walk w;
-    struct element member;
-    popped_begin(&effect, c, k);
-    set_walk_begin(&w, old);
-    while (set_walk_next(&w, &member)) {
-        char scratch[ELEMENT_SCRATCH];
-        struct bytes text = element_text(&member, scratch);
-        if (choice_next(&choice, command_prng())) {
-            reply_bulk(c, text);
-            popped_add(&effect, member.s.p ? text : arena_copy(c->arena, text));
-        } else {
-            set_add(&kept, text, c->limits);
-        }
-    }
-    popped_flush(&effect);
-    ks_replace_object(c->db, c->argv[1], TYPE_SET, kept.enc, kept.object, KS_KEEP_TTL);
 }
 
 static void cmd_spop(struct call *c)
 {
-    /* Of moving a member to another set, in pops: Redis' figure, which decides the encoding. */
-    enum { MOVE_COST = 5 };
     struct entry *e;
     int64_t count;
     if (c->argc == 2) {
@@ -307,10 +272,7 @@ static void cmd_spop(struct call *c)
         return;
     }
     resp_set(c->w, count);
-    if ((n - k) * MOVE_COST > k)
-        pop_few(c, e, k);
-    else
-        pop_most(c, e, k);
+    pop_part(c, e, k);
     changed_elements(c, c->argv[1], NOTIFY_SET, "spop", k);
 }
 

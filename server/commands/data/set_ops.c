@@ -269,51 +269,58 @@ static void unite(struct result *r, struct operands *o)
         set_add_all(&r->set, o->v[i], r->c->limits);
 }
 
-/* Members of the first that no other set has. */
-static void subtract_by_asking(struct result *r, struct operands *o)
+/* Replaces the operands from `from` on with one pool of their members that the first set has, and returns it. */
+static struct value_ref pool_operands(struct call *c, struct operands *o, size_t from)
 {
-    struct set_walk w;
-    struct set_batch b;
-    qsort(o->v + 1, o->n - 1, sizeof(*o->v), larger_first); /* likely to have it: first */
-    set_walk_begin(&w, o->v[0]);
-    while (next_batch(r, &w, &b)) {
-        uint32_t which = SET_BATCH_ALL(&b);
-        for (size_t i = 1; i < o->n && which; i++)
-            which &= ~probe(r->c, o, i, &b, which);
-        put(r, &b, which);
+    static const struct types_limits quick_lookups = { .set_max_intset_entries = 1024 };
+    struct value_ref pool = set_new();
+    for (size_t i = from; i < o->n && set_count(pool) < set_count(o->v[0]); i++) {
+        struct set_walk w;
+        struct set_batch b;
+        set_walk_begin(&w, o->v[i]);
+        while (set_walk_batch(&w, &b))
+            set_add_batch(&pool, &b, probe(c, o, 0, &b, SET_BATCH_ALL(&b)), &quick_lookups);
     }
-    if (r->store)
-        r->set = set_gather_done(&r->gather, r->set, r->c->limits);
+    o->n = from + 1;
+    return o->v[from] = pool;
 }
 
-/* A copy of the first, from which the others' members are taken away. */
-static void subtract_by_removing(struct result *r, const struct operands *o)
+/* Sorted arrays need no pool. This replaces the first set with a copy that lacks those operands, and returns it. */
+static struct value_ref fold_intsets(struct operands *o, size_t from)
 {
-    struct value_ref rest = set_new_large(set_count(o->v[0]), r->c->limits);
-    set_add_all(&rest, o->v[0], r->c->limits);
-    for (size_t i = 1; i < o->n && set_count(rest) > 0; i++)
-        set_remove_all(&rest, o->v[i]);
-    if (r->store) {
-        begin_with(r, rest);
-        return;
-    }
-    struct set_walk w;
-    struct set_batch b;
-    set_walk_begin(&w, rest);
-    while (set_walk_batch(&w, &b))
-        put(r, &b, SET_BATCH_ALL(&b));
-    set_free(rest);
+    o->v[0].object = set_value_ops.copy(o->v[0].object, ENC_INTSET);
+    while (o->n > from)
+        set_remove_all(&o->v[0], o->v[--o->n]);
+    return o->v[0];
 }
 
-/* Many sets against a large first one make asking expensive. For STORE it is Redis' decision, since
- * the encoding of the result depends on it; a reply needs no set, which makes asking cheaper. */
-static bool should_remove(const struct result *r, const struct operands *o)
+/* An operand costs one lookup for each member of the first set, however small it is, so those that are much smaller
+ * are walked in advance. They must come last. Returns a temporary set for the caller to free, or a null object. */
+static struct value_ref absorb_small_operands(struct call *c, struct operands *o)
 {
-    enum { ASKING_IS_CHEAPER = 4 };
-    uint64_t asking = set_count(o->v[0]) * o->n / 2, removing = 0;
+    enum { LOOKUPS_PER_WALKED_MEMBER = 2, SETS_MIN = 4 };
+    size_t from = o->n;
+    while (from > 1 && set_count(o->v[from - 1]) * LOOKUPS_PER_WALKED_MEMBER < set_count(o->v[0]))
+        from--;
+    if (o->n - from < SETS_MIN)
+        return (struct value_ref){ 0 };
+    return are_intsets(o) ? fold_intsets(o, from) : pool_operands(c, o, from);
+}
+
+/* Clients can see this rule in OBJECT ENCODING. A stored difference normally gets the encoding that its own members
+ * need. If the first set has more than twice the average size of the operands, it gets that of a copy of that set. */
+static enum value_encoding smallest_encoding_of_difference(const struct operands *o, const struct types_limits *limits)
+{
+    uint64_t first = set_count(o->v[0]), total = 0;
     for (size_t i = 0; i < o->n; i++)
-        removing += set_count(o->v[i]);
-    return asking > (r->store ? removing : removing * ASKING_IS_CHEAPER);
+        total += set_count(o->v[i]);
+    if (first * o->n <= 2 * total + 1)
+        return ENC_INTSET;
+    struct value_ref copy = set_new_large(first, limits);
+    if (copy.enc != ENC_HASHTABLE)
+        set_add_all(&copy, o->v[0], limits);
+    set_free(copy);
+    return copy.enc;
 }
 
 static void subtract(struct result *r, struct operands *o)
@@ -324,10 +331,23 @@ static void subtract(struct result *r, struct operands *o)
         if (o->v[i].object == o->v[0].object)
             return; /* from itself: nothing is left */
     }
-    if (should_remove(r, o))
-        subtract_by_removing(r, o);
-    else
-        subtract_by_asking(r, o);
+    if (r->store)
+        begin_with(r, set_new_in(smallest_encoding_of_difference(o, r->c->limits)));
+    qsort(o->v + 1, o->n - 1, sizeof(*o->v), larger_first); /* likely to have it: first */
+    struct value_ref temporary = absorb_small_operands(r->c, o);
+    struct set_walk w;
+    struct set_batch b;
+    set_walk_begin(&w, o->v[0]);
+    while (next_batch(r, &w, &b)) {
+        uint32_t which = SET_BATCH_ALL(&b);
+        for (size_t i = 1; i < o->n && which; i++)
+            which &= ~probe(r->c, o, i, &b, which);
+        put(r, &b, which);
+    }
+    if (r->store)
+        r->set = set_gather_done(&r->gather, r->set, r->c->limits);
+    if (temporary.object)
+        set_free(temporary);
 }
 
 /* ---- the commands ---- */

@@ -432,6 +432,56 @@ Test(set, members_are_chosen_evenly)
     }
 }
 
+struct received {
+    struct value_ref from, members;
+    unsigned ends;
+};
+
+static void receive(void *ctx, const struct element *e)
+{
+    struct received *r = ctx;
+    char scratch[ELEMENT_SCRATCH];
+    cr_assert_eq(r->ends, 0);
+    cr_assert(set_has_element(r->from, e));
+    cr_assert(set_add(&r->members, element_text(e, scratch), &defaults));
+}
+
+static void receive_end(void *ctx)
+{
+    ((struct received *)ctx)->ends++;
+}
+
+Test(set, popping_divides_the_members_evenly_and_keeps_the_encoding)
+{
+    enum { ROUNDS = 400 };
+    static const char *const sets[] = { "1 2 3 70000 -5", "a 1 b 2 c 3 d", "a b c d e f g h i j k 1 2 3" };
+    struct prng rng;
+    prng_init(&rng, 7);
+    for (size_t i = 0; i < sizeof sets / sizeof *sets; i++) {
+        struct value_ref whole = set_of(&small, sets[i]);
+        const uint64_t n = set_count(whole);
+        for (uint64_t k = 1; k <= n; k++) {
+            int ones = 0;
+            for (int round = 0; round < ROUNDS; round++) {
+                struct value_ref set = set_of(&small, sets[i]);
+                struct received got = { whole, set_new(), 0 };
+                set_pop(&set, k, &rng, &(struct set_receiver){ receive, receive_end, &got });
+                cr_assert(got.ends == 1 && set.enc == whole.enc);
+                cr_assert(set_count(got.members) == k && set_count(set) == n - k);
+                ones += set_has(got.members, BYTES("1"));
+                set_repack(&set, &small);
+                cr_assert_eq(set.enc, i == 0 ? ENC_INTSET : n - k <= 10 ? ENC_LISTPACK : ENC_HASHTABLE);
+                set_add_all(&got.members, set, &defaults);
+                cr_assert_eq(set_count(got.members), n);
+                set_free(got.members);
+                set_free(set);
+            }
+            cr_expect_lt(abs(ones - (int)(ROUNDS * k / n)), 50, "%d of set %zu with k = %d", ones, i, (int)k);
+        }
+        set_free(whole);
+    }
+}
+
 Test(set, gathered_members_make_a_set_of_the_encoding_that_adding_makes)
 {
     static const char *const cases[] = {
