@@ -154,16 +154,14 @@ static struct intset *resize(struct intset *s, uint32_t width, uint32_t count)
     return block_resize(s, intset_bytes(s), bytes_for(width, count));
 }
 
-/* Gives all integers a larger width, that of v, which goes to one of the ends. */
-static struct intset *widen(struct intset *s, uint32_t width, int64_t v)
+/* Returns the same members in a new block with a larger width, and frees the old block. */
+static struct intset *with_width(struct intset *take, uint32_t width)
 {
-    uint32_t old = s->width, count = s->count, shift = v < 0;
-    s = resize(s, width, count + 1);
-    for (uint32_t i = count; i-- > 0;)
-        set(s, width, i + shift, get(s->v, old, i));
-    s->width = width;
-    s->count = count + 1;
-    set(s, width, shift ? 0 : count, v);
+    struct intset *s = block_new(bytes_for(width, take->count));
+    *s = (struct intset){ .width = width, .count = take->count };
+    for (uint32_t i = 0; i < s->count; i++)
+        set(s, width, i, get(take->v, take->width, i));
+    intset_free(take);
     return s;
 }
 
@@ -172,10 +170,8 @@ bool intset_add(struct intset **ref, int64_t v)
     struct intset *s = *ref;
     uint32_t width = width_of(v), i;
     ASSERT(s->count < INTSET_MAX);
-    if (width > s->width) {
-        *ref = widen(s, width, v);
-        return true;
-    }
+    if (width > s->width)
+        s = *ref = with_width(s, width);
     if (s->count == 0 || get(s->v, s->width, s->count - 1) < v)
         i = s->count; /* many come in order */
     else if (search(s, v, &i))
