@@ -20,93 +20,6 @@ static uint32_t chunk_find(const struct chunk *c, struct bytes s)
 
 /* ---- inserting ---- */
 
-/* Cuts chunk i in front of its element `within`; both parts have some. */
-static void split_chunk(struct list *l, uint32_t i, uint32_t within)
-{
-    struct chunk *c = list_at(l, i);
-    uint8_t **lp = chunk_lp(c);
-    uint8_t *tail = lp_split(lp, lp_seek(*lp, within));
-    struct chunk rest = { tail, c->n - within, CHUNK_BLOCK };
-    c->n = within;
-    list_insert_chunk(l, i + 1, rest);
-}
-
-/* Joins chunks i and i + 1 if one may hold both. */
-static bool merge_chunks(struct list *l, const struct fill *f, uint32_t i)
-{
-    if (i + 1 >= l->chunks)
-        return false;
-    struct chunk *a = list_at(l, i), *b = list_at(l, i + 1);
-    if (chunk_is_plain(a) || chunk_is_plain(b) ||
-        !fill_fits(f, chunk_bytes(a) + chunk_bytes(b) - LP_EMPTY, a->n + (uint64_t)b->n))
-        return false;
-    const uint8_t *from = chunk_view(b), *first = lp_begin(from);
-    lp_append_entries(chunk_lp(a), first, (size_t)(lp_end(from) - first), b->n);
-    a->n += b->n;
-    list_drop_chunk(l, i + 1);
-    return true;
-}
-
-/* Chunk i came from a split: it and its neighbours may be small. */
-static void merge_around(struct list *l, const struct fill *f, uint32_t i)
-{
-    if (i >= 2 && merge_chunks(l, f, i - 2))
-        i--;
-    if (i + 2 < l->chunks)
-        merge_chunks(l, f, i + 1);
-    if (i >= 1 && merge_chunks(l, f, i - 1))
-        i--;
-    merge_chunks(l, f, i);
-}
-
-static void insert_in_chunk(struct list *l, uint32_t i, uint32_t within, struct bytes s)
-{
-    struct chunk *c = list_at(l, i);
-    uint8_t **lp = chunk_lp(c);
-    lp_insert(lp, within == c->n ? lp_end(*lp) : lp_seek(*lp, within), s);
-    c->n++;
-}
-
-/* Chunks have come or gone near i, or have been opened: all that may have another form now. */
-static void settle_around(struct list *l, uint32_t i)
-{
-    if (l->fixed)
-        return;
-    for (uint32_t k = i > 2 ? i - 2 : 0; k <= i + 2 && k < l->chunks; k++)
-        list_settle(l, k);
-    list_settle_end(l, LIST_HEAD);
-    list_settle_end(l, LIST_TAIL);
-}
-
-/* Inserts in front of element `within` of chunk i (or behind its last). */
-static void insert_at(struct list *l, uint32_t i, uint32_t within, struct bytes s,
-                      struct blob *shared, const struct fill *f)
-{
-    l->count++;
-    struct chunk *c = list_at(l, i);
-    if (l->fixed || fill_takes(f, c, s.n)) {
-        insert_in_chunk(l, i, within, s);
-        list_settle(l, i);
-        return;
-    }
-    if (within == c->n && i + 1 < l->chunks && fill_takes(f, list_at(l, i + 1), s.n)) {
-        insert_in_chunk(l, i + 1, 0, s);
-    } else if (within == 0 && i > 0 && fill_takes(f, list_at(l, i - 1), s.n)) {
-        insert_in_chunk(l, i - 1, list_at(l, i - 1)->n, s);
-    } else if (within == 0 || within == c->n) {
-        list_insert_chunk(l, within == 0 ? i : i + 1, chunk_new(f, s, shared));
-    } else {
-        split_chunk(l, i, within);
-        if (fill_is_large(f, s.n)) {
-            list_insert_chunk(l, i + 1, chunk_new(f, s, shared));
-        } else {
-            insert_in_chunk(l, i, within, s);
-            merge_around(l, f, i);
-        }
-    }
-    settle_around(l, i);
-}
-
 bool list_insert(struct value_ref *list, struct bytes pivot, bool after, struct bytes s,
                  struct blob *shared, const struct types_limits *limits)
 {
@@ -117,7 +30,7 @@ bool list_insert(struct value_ref *list, struct bytes pivot, bool after, struct 
         uint32_t within = chunk_find(list_at(l, i), pivot);
         if (within == list_at(l, i)->n)
             continue;
-        insert_at(l, i, within + after, s, shared, &f);
+        list_insert_at(l, i, within + after, s, shared, &f);
         list_close(list, &o);
         return true;
     }
@@ -140,16 +53,16 @@ static void set_at(struct list *l, uint32_t i, uint32_t within, struct bytes s, 
     }
     if (plain && i + 1 < l->chunks && fill_takes(&f, list_at(l, i + 1), s.n)) {
         list_drop_chunk(l, i); /* what was large is not any more, and goes to its neighbour */
-        insert_in_chunk(l, i, 0, s);
+        list_insert_in_chunk(l, i, 0, s);
     } else if (c->n == 1) {
         struct chunk other = chunk_new(&f, s, shared);
         chunk_free(c);
         *c = other;
     } else {
         list_delete_within(l, i, within, 1);
-        insert_at(l, i, within, s, shared, &f);
+        list_insert_at(l, i, within, s, shared, &f);
     }
-    settle_around(l, i);
+    list_settle_around(l, i);
 }
 
 bool list_set(struct value_ref *list, int64_t at, struct bytes s, struct blob *shared,

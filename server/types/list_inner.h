@@ -114,3 +114,8 @@ void list_settle_end(struct list *, enum list_end);
 uint32_t list_chunk_of(const struct list *, uint64_t index, uint32_t *ret_within);
 bool list_index_of(uint64_t count, int64_t index, uint64_t *ret_index);
 void list_delete_within(struct list *, uint32_t i, uint32_t within, uint32_t n);
+
+/* ---- insertion (list_insert.c); `within` is the number of the chunk's elements before the new one ---- */
+void list_insert_at(struct list *, uint32_t i, uint32_t within, struct bytes, struct blob *shared, const struct fill *);
+void list_insert_in_chunk(struct list *, uint32_t i, uint32_t within, struct bytes); /* without counting or limits */
+void list_settle_around(struct list *, uint32_t i); /* after chunks near i were added, dropped or opened */

@@ -436,6 +436,32 @@ Test(list, of_equal_elements_has_its_memory_estimated_well)
     }
 }
 
+/* Inserts next to random pivots, always after the newest element, and always before it. */
+Test(list, stays_at_least_half_full_under_insertions)
+{
+    enum { ELEMENTS = 3000, PER_CHUNK = 32 };
+    const struct types_limits limits = limits_of(PER_CHUNK);
+    for (int pattern = 0; pattern < 3; pattern++) {
+        struct prng r;
+        char pivot[16], name[16];
+        prng_init(&r, 5);
+        struct value_ref list = filled("e%05u", 2 * PER_CHUNK, &limits), pushed = filled("e%05u", ELEMENTS, &limits);
+        for (unsigned n = 2 * PER_CHUNK; n < ELEMENTS; n++) {
+            unsigned at = pattern == 0 ? (unsigned)prng_below(&r, n) : n == 2 * PER_CHUNK ? 7 : n - 1;
+            bool after = pattern == 0 ? prng_below(&r, 2) : pattern == 1;
+            snprintf(pivot, sizeof pivot, "e%05u", at);
+            snprintf(name, sizeof name, "e%05u", n);
+            cr_assert(list_insert(&list, bytes_of_str(pivot), after, bytes_of_str(name), NULL, &limits));
+        }
+        check_chunks(list);
+        cr_expect_leq(((struct list *)list.object)->chunks, 2 * ELEMENTS / PER_CHUNK, "pattern %d", pattern);
+        cr_expect_leq(list_value_ops.memory(list.object, list.enc, 0),
+                      list_value_ops.memory(pushed.object, pushed.enc, 0) * 3 / 2, "pattern %d", pattern);
+        list_free(list);
+        list_free(pushed);
+    }
+}
+
 Test(list, is_compressed_beyond_its_depth)
 {
     for (int depth = 1; depth <= 3; depth++) {
