@@ -10,6 +10,7 @@
 
 #include "common/assert.h"
 #include "common/work.h"
+#include "server/types/hll_avx2.h"
 
 enum {
     INDEX_BITS = 14,
@@ -476,42 +477,6 @@ static void raise_run(void *ctx, uint32_t index, const struct run *r)
 /* ---- dense registers and bytes: four registers are three bytes ---- */
 
 #if defined(__x86_64__)
-enum { VECTOR = 32, VECTORS_END = HLL_REGISTERS - VECTOR }; /* registers; loads and stores go 4 bytes beyond theirs */
-
-/* Raises max[] to the registers before VECTORS_END. */
-WITH_AVX2 static void merge_vectors(const uint8_t *p, uint8_t *max)
-{
-    const __m256i apart = _mm256_broadcastsi128_si256(
-        _mm_setr_epi8(0, 1, 2, -1, 3, 4, 5, -1, 6, 7, 8, -1, 9, 10, 11, -1));
-    for (uint32_t i = 0; i < VECTORS_END; i += VECTOR, p += VECTOR * 6 / 8) {
-        __m128i low = _mm_loadu_si128((const void *)p), high = _mm_loadu_si128((const void *)(p + 12));
-        __m256i w = _mm256_shuffle_epi8(_mm256_set_m128i(high, low), apart);
-        __m256i a = _mm256_and_si256(w, _mm256_set1_epi32(0x3f));
-        __m256i b = _mm256_and_si256(_mm256_slli_epi32(w, 2), _mm256_set1_epi32(0x3f00));
-        __m256i c = _mm256_and_si256(_mm256_slli_epi32(w, 4), _mm256_set1_epi32(0x3f0000));
-        __m256i d = _mm256_and_si256(_mm256_slli_epi32(w, 6), _mm256_set1_epi32(0x3f000000));
-        __m256i all = _mm256_or_si256(_mm256_or_si256(a, b), _mm256_or_si256(c, d));
-        _mm256_storeu_si256((void *)(max + i), _mm256_max_epu8(all, _mm256_loadu_si256((const void *)(max + i))));
-    }
-}
-
-/* Writes the registers before VECTORS_END. */
-WITH_AVX2 static void fill_vectors(uint8_t *p, const uint8_t *registers)
-{
-    const __m256i together = _mm256_broadcastsi128_si256(
-        _mm_setr_epi8(0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, -1, -1, -1, -1));
-    for (uint32_t i = 0; i < VECTORS_END; i += VECTOR, p += VECTOR * 6 / 8) {
-        __m256i w = _mm256_loadu_si256((const void *)(registers + i));
-        __m256i a = _mm256_and_si256(w, _mm256_set1_epi32(0x3f));
-        __m256i b = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f00)), 2);
-        __m256i c = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f0000)), 4);
-        __m256i d = _mm256_srli_epi32(_mm256_and_si256(w, _mm256_set1_epi32(0x3f000000)), 6);
-        __m256i all = _mm256_shuffle_epi8(_mm256_or_si256(_mm256_or_si256(a, b), _mm256_or_si256(c, d)), together);
-        _mm_storeu_si128((void *)p, _mm256_castsi256_si128(all));
-        _mm_storeu_si128((void *)(p + 12), _mm256_extracti128_si256(all, 1));
-    }
-}
-
 /* With AVX-512 VBMI, 64 registers take 48 bytes, and masks keep every access within the value. */
 #define WITH_VBMI  __attribute__((target("avx512f,avx512bw,avx512vbmi")))
 #define WIDE_BYTES 0xffffffffffffull
@@ -553,8 +518,8 @@ void hll_dense_fill(char *v, const uint8_t registers[static HLL_REGISTERS])
         return;
     }
     if (__builtin_cpu_supports("avx2")) {
-        fill_vectors(bytes, registers);
-        i = VECTORS_END;
+        hll_avx2_pack(bytes, registers);
+        i = HLL_AVX2_REGISTERS;
     }
 #endif
     for (uint8_t *p = bytes + i / 4 * 3; i < HLL_REGISTERS; i += 4, p += 3) {
@@ -574,8 +539,8 @@ static void merge_dense(const uint8_t *bytes, uint8_t *max)
         return;
     }
     if (__builtin_cpu_supports("avx2")) {
-        merge_vectors(bytes, max);
-        i = VECTORS_END;
+        hll_avx2_raise(bytes, max);
+        i = HLL_AVX2_REGISTERS;
     }
 #endif
     for (const uint8_t *p = bytes + i / 4 * 3; i < HLL_REGISTERS; i += 4, p += 3) {

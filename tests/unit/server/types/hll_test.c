@@ -7,6 +7,7 @@
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "model.h"
+#include "server/types/hll_avx2.h"
 
 static struct buf hll_of(const char *const *elements, int n)
 {
@@ -124,6 +125,30 @@ Test(hll, dense_registers_are_set_and_merged_all_at_once)
     mem_free(of_a);
     mem_free(max);
 }
+
+#if defined(__x86_64__)
+/* Called directly, because a CPU with AVX-512 never reaches them. */
+Test(hll, the_avx2_routines_agree_with_the_packing_bit_by_bit)
+{
+    static uint8_t registers[HLL_REGISTERS], before[HLL_REGISTERS], max[HLL_REGISTERS];
+    static uint8_t expected[HLL_REGISTERS * 6 / 8], packed[HLL_REGISTERS * 6 / 8];
+    struct prng r;
+    if (!__builtin_cpu_supports("avx2"))
+        cr_skip_test("no AVX2");
+    prng_init(&r, 3);
+    for (unsigned i = 0; i < HLL_REGISTERS; i++) {
+        registers[i] = (uint8_t)prng_below(&r, 64);
+        max[i] = before[i] = (uint8_t)prng_below(&r, i % 3 ? 1 : 64);
+    }
+    for (unsigned bit = 0; bit < HLL_REGISTERS * 6; bit++)
+        expected[bit / 8] |= (uint8_t)((registers[bit / 6] >> bit % 6 & 1) << bit % 8);
+    hll_avx2_pack(packed, registers);
+    cr_expect_arr_eq(packed, expected, HLL_AVX2_REGISTERS * 6 / 8);
+    hll_avx2_raise(expected, max);
+    for (unsigned i = 0; i < HLL_REGISTERS; i++)
+        cr_assert_eq(max[i], i < HLL_AVX2_REGISTERS && registers[i] > before[i] ? registers[i] : before[i], "%u", i);
+}
+#endif
 
 Test(hll, it_becomes_dense_when_too_large_or_too_high)
 {
