@@ -61,18 +61,30 @@ struct geo_point geo_middle(const struct geo_point *points, size_t n)
 
 /* ---- areas ---- */
 
-/* Returns whether a line from the point to the east crosses an odd number of sides. */
+/* Whether a side that spans the point's latitude passes east of it. The sign of the cross product tells, unless the
+ * point is on the side, such as a member whose position is a vertex. Rounding decides then, and the result must be the
+ * same as in Valkey: it follows the side's interpolated longitude. */
+static bool passes_east(struct geo_point from, struct geo_point to, struct geo_point p)
+{
+    const double on_side_degrees = 1e-9;
+    double east = to.longitude - from.longitude, north = to.latitude - from.latitude;
+    double swept = east * (p.latitude - from.latitude);
+    double cross = swept - (north * (p.longitude - from.longitude));
+    if (fabs(cross) > on_side_degrees * fabs(north))
+        return (cross > 0) == (north > 0);
+    return from.longitude + (swept / north) > p.longitude;
+}
+
+/* A point is inside if an odd number of sides pass east of it. A vertex at its latitude counts as south of it. */
 static bool in_polygon(const struct geo_shape *s, struct geo_point p)
 {
-    bool in = false;
-    for (size_t i = 0, k = s->vertices_n - 1; i < s->vertices_n; k = i++) {
-        struct geo_point a = s->vertices[i], b = s->vertices[k];
-        if ((a.latitude > p.latitude) != (b.latitude > p.latitude) &&
-            p.longitude < (b.longitude - a.longitude) * (p.latitude - a.latitude) / (b.latitude - a.latitude) +
-                              a.longitude)
-            in = !in;
+    unsigned crossings = 0;
+    const struct geo_point *previous = &s->vertices[s->vertices_n - 1];
+    for (const struct geo_point *v = s->vertices; v < s->vertices + s->vertices_n; previous = v++) {
+        int north_of_point = (v->latitude > p.latitude) + (previous->latitude > p.latitude);
+        crossings += north_of_point == 1 && passes_east(*v, *previous, p);
     }
-    return in;
+    return crossings % 2;
 }
 
 static void bound_polygon(struct geo_area *a)
