@@ -16,51 +16,71 @@ static int fold(char c, bool nocase)
     return nocase && c >= 'A' && c <= 'Z' ? c + ('a' - 'A') : (signed char)c;
 }
 
-/* One set, from behind its '['. Returns where the pattern goes on; *ret_match: whether c is meant.
- * */
-static const char *match_set(const char *p, const char *end, char text_c, bool nocase,
-                             bool *ret_match)
+/* A set such as [^a-cx] is a sequence of byte ranges. It ends at a ']' or with the pattern. */
+struct set_reader {
+    const char *p, *end; /* After the last range, p is where the pattern continues. */
+    bool inverted;
+    signed char first, last; /* the current range */
+    bool escaped;            /* It is one byte after a backslash, whose case always matters. */
+};
+
+static inline struct set_reader set_open(const char *bracket, const char *end)
 {
-    bool inverted = p < end && *p == '^';
-    p += inverted;
-    int c = fold(text_c, nocase);
-    bool match = false;
-    while (p < end && *p != ']') {
-        if (*p == '\\' && end - p >= 2) {
-            match |= p[1] == text_c; /* Redis minds the case of escaped bytes */
-            p += 2;
-        } else if (end - p >= 3 && p[1] == '-') {
-            int from = (signed char)p[0], to = (signed char)p[2];
-            if (from > to) {
-                int t = from;
-                from = to;
-                to = t;
-            }
-            if (nocase) {
-                from = fold((char)from, true);
-                to = fold((char)to, true);
-            }
-            match |= c >= from && c <= to;
-            p += 3;
-        } else {
-            match |= fold(*p, nocase) == c;
-            p++;
-        }
+    bool inverted = end - bracket > 1 && bracket[1] == '^';
+    return (struct set_reader){ .p = bracket + 1 + inverted, .end = end, .inverted = inverted };
+}
+
+static inline bool set_next(struct set_reader *s)
+{
+    const char *p = s->p;
+    size_t left = (size_t)(s->end - p);
+    if (left == 0 || *p == ']') {
+        s->p += left > 0;
+        return false;
     }
-    *ret_match = match != inverted;
-    return p < end ? p + 1 : p; /* behind the ']' when there is one */
+    s->escaped = left > 1 && *p == '\\';
+    size_t length = s->escaped ? 2 : left > 2 && p[1] == '-' ? 3 : 1;
+    signed char a = (signed char)p[s->escaped], b = (signed char)p[length - 1];
+    s->first = a < b ? a : b;
+    s->last = a < b ? b : a;
+    s->p += length;
+    return true;
+}
+
+/* Reads the rest of the set. */
+static bool set_has(struct set_reader *s, char c, bool nocase)
+{
+    bool listed = false;
+    while (set_next(s)) {
+        bool folds = nocase && !s->escaped;
+        listed |= fold((char)s->first, folds) <= fold(c, folds) && fold(c, folds) <= fold((char)s->last, folds);
+    }
+    return listed != s->inverted;
+}
+
+/* Returns where the pattern continues, or NULL if the set does not match. */
+static const char *after_matching_set(const char *bracket, const char *end, char c, bool nocase)
+{
+    struct set_reader s = set_open(bracket, end);
+    return set_has(&s, c, nocase) ? s.p : NULL;
+}
+
+static const char *after_set(const char *bracket, const char *end)
+{
+    struct set_reader s = set_open(bracket, end);
+    while (set_next(&s))
+        continue;
+    return s.p;
 }
 
 /* One element that is not a star against one byte. Returns behind it, or NULL where they differ. */
 static inline const char *match_one(const char *p, const char *end, char c, bool nocase)
 {
-    bool match;
     switch (*p) {
     case '?':
         return p + 1;
     case '[':
-        p = match_set(p + 1, end, c, nocase, &match);
-        return match ? p : NULL;
+        return after_matching_set(p, end, c, nocase);
     case '\\':
         if (end - p >= 2)
             p++;
@@ -68,7 +88,7 @@ static inline const char *match_one(const char *p, const char *end, char c, bool
     default:
         break;
     }
-    match = nocase ? fold(*p, true) == fold(c, true) : *p == c;
+    bool match = nocase ? fold(*p, true) == fold(c, true) : *p == c;
     return match ? p + 1 : NULL;
 }
 
@@ -145,10 +165,9 @@ struct glob glob_prepare(struct bytes pattern)
         return g;
     const char *p = pattern.p + g.prefix, *end = pattern.p + pattern.n;
     while (p < end) {
-        bool ignored;
         g.suffix = is_special(*p) ? 0 : g.suffix + 1;
         if (*p == '[')
-            p = match_set(p + 1, end, 0, false, &ignored);
+            p = after_set(p, end);
         else
             p += *p == '\\' && end - p >= 2 ? 2 : 1;
     }
@@ -190,27 +209,15 @@ bool glob_test(const struct glob *g, struct bytes text)
  * Stars divide the elements into segments. The first and the last segment are compared in place, at the ends of the
  * text. Each segment between them is searched for at its earliest position with the shift-and algorithm. */
 
-/* Reads a set as match_set does, from behind its '['. Returns where the pattern continues. */
-static const char *compile_set(struct glob_matcher *m, const char *p, const char *end, uint64_t bit)
+/* Returns where the pattern continues. */
+static const char *compile_set(struct glob_matcher *m, const char *bracket, const char *end, uint64_t bit)
 {
-    if (p < end && *p == '^') {
-        m->inverted |= bit;
-        p++;
-    }
-    while (p < end && *p != ']') {
-        if (*p == '\\' && end - p >= 2) {
-            m->listed[(uint8_t)p[1]] |= bit;
-            p += 2;
-        } else if (end - p >= 3 && p[1] == '-') {
-            int a = fold(p[0], false), b = fold(p[2], false);
-            for (int c = a < b ? a : b; c <= a || c <= b; c++)
-                m->listed[(uint8_t)c] |= bit;
-            p += 3;
-        } else {
-            m->listed[(uint8_t)*p++] |= bit;
-        }
-    }
-    return p < end ? p + 1 : p;
+    struct set_reader s = set_open(bracket, end);
+    m->inverted |= s.inverted ? bit : 0;
+    while (set_next(&s))
+        for (int c = s.first; c <= s.last; c++)
+            m->listed[(uint8_t)c] |= bit;
+    return s.p;
 }
 
 /* Appends the element at p. Returns where the pattern continues. */
@@ -222,7 +229,7 @@ static const char *compile_element(struct glob_matcher *m, const char *p, const 
         memset(m->listed, 0, sizeof(m->listed));
     m->literal[i] = -1;
     if (*p == '[')
-        return compile_set(m, p + 1, end, bit);
+        return compile_set(m, p, end, bit);
     if (*p == '?') {
         m->inverted |= bit;
         return p + 1;

@@ -22,6 +22,21 @@ static int hex_value(char c)
     return -1;
 }
 
+/* The bytes that have a letter of their own after a backslash. Splitting and quoting read the table in opposite
+ * directions. */
+enum { ESCAPE_BYTE, ESCAPE_LETTER };
+static const char escapes[][2] = {
+    { '"', '"' }, { '\\', '\\' }, { '\a', 'a' }, { '\b', 'b' }, { '\t', 't' }, { '\n', 'n' }, { '\r', 'r' },
+};
+
+static const char *find_escape(int column, char c)
+{
+    for (size_t i = 0; i < sizeof escapes / sizeof *escapes; i++)
+        if (escapes[i][column] == c)
+            return escapes[i];
+    return NULL;
+}
+
 /* ---- splitting ---- */
 
 struct scan {
@@ -29,25 +44,14 @@ struct scan {
     char *out; /* where the next byte of the current argument goes */
 };
 
-/* At a backslash with something behind it, inside "...". */
-static void unescape(struct scan *s)
+/* Decodes the escape at the start of `text`, which follows a backslash and is not empty. Returns its length. */
+static size_t read_escape(struct bytes text, char *ret_byte)
 {
-    const char *p = s->p;
-    if (s->end - p >= 4 && p[1] == 'x' && hex_value(p[2]) >= 0 && hex_value(p[3]) >= 0) {
-        *s->out++ = (char)(hex_value(p[2]) << 4 | hex_value(p[3]));
-        s->p += 4;
-        return;
-    }
-    char c = p[1];
-    switch (c) {
-    case 'n': c = '\n'; break;
-    case 'r': c = '\r'; break;
-    case 't': c = '\t'; break;
-    case 'b': c = '\b'; break;
-    case 'a': c = '\a'; break;
-    }
-    *s->out++ = c;
-    s->p += 2;
+    if (text.p[0] == 'x' && text.n > 2 && text_unhex(ret_byte, 1, bytes_of(text.p + 1, 2)))
+        return 3;
+    const char *known = find_escape(ESCAPE_LETTER, text.p[0]);
+    *ret_byte = known ? known[ESCAPE_BYTE] : text.p[0];
+    return 1;
 }
 
 /* Behind an opening quote. False when it is not closed, or something sticks to the closing one. */
@@ -56,7 +60,8 @@ static bool scan_quoted(struct scan *s, char quote)
     while (s->p < s->end) {
         bool escape = *s->p == '\\' && s->end - s->p >= 2;
         if (escape && quote == '"') {
-            unescape(s);
+            s->p++;
+            s->p += read_escape(bytes_of(s->p, (size_t)(s->end - s->p)), s->out++);
         } else if (escape && s->p[1] == '\'') {
             *s->out++ = '\'';
             s->p += 2;
@@ -130,10 +135,9 @@ static bool needs_escape(unsigned char c)
 static int append_escaped(struct buf *b, unsigned char c)
 {
     static const char digits[] = "0123456789abcdef";
-    static const char letters[] = { ['\\'] = '\\', ['"'] = '"', ['\n'] = 'n', ['\r'] = 'r',
-                                    ['\t'] = 't',  ['\a'] = 'a', ['\b'] = 'b' };
-    if (c < sizeof letters && letters[c])
-        return buf_append(b, bytes_of((char[]){ '\\', letters[c] }, 2));
+    const char *known = find_escape(ESCAPE_BYTE, (char)c);
+    if (known)
+        return buf_append(b, bytes_of((char[]){ '\\', known[ESCAPE_LETTER] }, 2));
     return buf_append(b, bytes_of((char[]){ '\\', 'x', digits[c >> 4], digits[c & 15] }, 4));
 }
 
