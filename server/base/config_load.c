@@ -15,6 +15,7 @@
 #include "server/base/config_private.h"
 #include "server/io.h"
 #include "server/base/version.h"
+#include "server/loop/process.h"
 
 enum { FILE_MAX_BYTES = 64 << 20, INCLUDE_DEPTH_MAX = 32, INCLUDE_FILES_MAX = 4096 };
 
@@ -332,28 +333,21 @@ static void append_options(int argc, char **argv, struct buf *text)
     }
 }
 
-static char *absolute_path(const char *path)
+/* Anchors a relative path, since `dir` changes the working directory. Only the leading "." and ".." components are
+ * resolved: INFO shows the rest as it was typed, and CONFIG REWRITE must follow a symbolic link that is replaced. */
+static char *anchored_path(const char *path)
 {
-    if (path[0] == '/')
-        return mem_strdup(path);
+    const char *rest = path;
+    for (size_t dots; (dots = strspn(rest, ".")) >= 1 && dots <= 2 && rest[dots] == '/';)
+        rest += dots + 1;
+    char *directory = rest > path ? mem_text(path, (size_t)(rest - path)) : mem_strdup(".");
     struct buf b = BUF_INIT(BUF_UNLIMITED);
-    if (io_getcwd(&b) < 0)
-        buf_clear(&b);
-    if (b.n && b.p[b.n - 1] != '/')
-        (void)buf_append_char(&b, '/');
-    while (path[0] == '.' && path[1] == '/')
-        path += 2;
-    while (path[0] == '.' && path[1] == '.' && path[2] == '/' && b.n > 1 && b.p[0] == '/') {
-        size_t n = b.n - 1;
-        while (b.p[n - 1] != '/')
-            n--;
-        b.n = n;
-        path += 3;
-    }
-    (void)buf_append_str(&b, path);
-    char *absolute = mem_strdup(buf_cstr(&b));
+    if (path[0] != '/' && process_resolve_directory(directory, &b) == 0)
+        (void)buf_printf(&b, "%s%s", b.n > 1 ? "/" : "", rest);
+    char *anchored = mem_strdup(b.n ? buf_cstr(&b) : path);
     buf_done(&b);
-    return absolute;
+    mem_free(directory);
+    return anchored;
 }
 
 static void note_loaded(struct config *c)
@@ -389,7 +383,7 @@ int config_load(struct config *c, int argc, char **argv)
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     int r = 0;
     if (file) {
-        c->file = absolute_path(file);
+        c->file = anchored_path(file);
         r = read_source(c->file, &text);
     }
     if (r == 0 && from_stdin) {

@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <limits.h>
 #include <sched.h>
 #include <signal.h>
 #include <stdio.h>
@@ -93,59 +94,10 @@ bool process_notify_upstart(void)
     return true;
 }
 
-enum { RESERVED = 32, FOR_NODES = 1000 }; /* log, config, listeners, ring, files of our own; links of the bus */
-
-static int raise_for_clients(int maxclients)
+int process_resolve_directory(const char *path, struct buf *b)
 {
-    rlim_t want = (rlim_t)maxclients + RESERVED;
-    struct rlimit limit;
-    if (getrlimit(RLIMIT_NOFILE, &limit) < 0) {
-        log_warning("Unable to obtain the current NOFILE limit (%s). maxclients is set to fit into 1024 file "
-                    "descriptors.", strerror(errno));
-        return 1024 - RESERVED;
-    }
-    if (limit.rlim_cur >= want)
-        return maxclients;
-    rlim_t before = limit.rlim_cur, best = want;
-    struct rlimit ask = { want, limit.rlim_max > want ? limit.rlim_max : want };
-    if (setrlimit(RLIMIT_NOFILE, &ask) < 0) { /* not allowed, or over the kernel's own: as far as the hard limit */
-        best = limit.rlim_max > before && limit.rlim_max < want ? limit.rlim_max : before;
-        ask = (struct rlimit){ best, limit.rlim_max };
-        if (setrlimit(RLIMIT_NOFILE, &ask) < 0)
-            best = before;
-    }
-    if (best >= want) {
-        log_notice("Increased maximum number of open files to %llu (it was originally set to %llu).",
-                   (unsigned long long)want, (unsigned long long)before);
-        return maxclients;
-    }
-    if (best <= RESERVED) { /* only at start: later the limit is never lowered */
-        log_warning("Your current 'ulimit -n' of %llu is not enough for the server to start. Raise the limit "
-                    "to %llu, for example with LimitNOFILE in systemd.",
-                    (unsigned long long)before, (unsigned long long)want);
-        exit(1);
-    }
-    int fit = (int)(best - RESERVED);
-    log_warning("You requested maxclients of %d requiring at least %llu max file descriptors.", maxclients,
-                (unsigned long long)want);
-    log_warning("Server can't set maximum open files to %llu because of OS error: Operation not permitted.",
-                (unsigned long long)want);
-    log_warning("Current maximum open files is %llu. maxclients has been reduced to %d. To serve more clients, raise "
-                "the limit with LimitNOFILE (systemd), --ulimit nofile (Docker) or ulimit -n.",
-                (unsigned long long)best, fit);
-    return fit;
-}
-
-int process_raise_file_limit(int maxclients, bool cluster)
-{
-    int fit = raise_for_clients(maxclients);
-    rlim_t want = (rlim_t)maxclients + RESERVED + FOR_NODES;
-    struct rlimit limit;
-    if (cluster && getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_cur < want) {
-        limit.rlim_cur = want < limit.rlim_max ? want : limit.rlim_max;
-        (void)setrlimit(RLIMIT_NOFILE, &limit);
-    }
-    return fit;
+    char resolved[PATH_MAX];
+    return realpath(path, resolved) ? buf_append_str(b, resolved) : -errno;
 }
 
 void process_unlimit_core(void)

@@ -20,6 +20,10 @@ bool process_notify_upstart(void);                 /* raises SIGSTOP as upstart 
 /* Raises the limit of open files for `maxclients` clients and 32 of our own. Returns how many clients fit. In a cluster
  * also for nodes that join when there are as many clients as allowed, if the hard limit permits it. */
 int process_raise_file_limit(int maxclients, bool cluster);
+int process_clients_within(uint64_t file_limit, int maxclients); /* how many of them that limit allows */
+struct buf;
+/* Appends the absolute path of a directory, without symbolic links. Returns 0 or -errno. */
+int process_resolve_directory(const char *path, struct buf *);
 void process_unlimit_core(void);
 bool process_disable_thp(void); /* no huge pages but where they are asked for; see common/memory/slab.c */
 /* Takes argv's memory for the title; title_set writes it, cut to what fits. */

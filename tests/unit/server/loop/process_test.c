@@ -6,11 +6,39 @@
 #include <math.h>
 #include <pthread.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include "common/clock.h"
 
 TestSuite(process, .timeout = 30);
+
+Test(process, the_file_limit_leaves_32_files_to_the_server)
+{
+    cr_expect_eq(process_clients_within(0, 100), 0);
+    cr_expect_eq(process_clients_within(32, 100), 0);
+    cr_expect_eq(process_clients_within(33, 100), 1);
+    cr_expect_eq(process_clients_within(132, 100), 100);
+    cr_expect_eq(process_clients_within(UINT64_MAX, 100), 100);
+}
+
+Test(process, the_file_limit_rises_up_to_the_hard_limit_and_never_falls)
+{
+    struct rlimit limit = { 100, 1500 };
+    cr_assert_eq(setrlimit(RLIMIT_NOFILE, &limit), 0);
+    static const struct {
+        int maxclients;
+        bool cluster;
+        rlim_t soft;
+    } steps[] = { { 10, false, 100 }, { 200, false, 232 }, { 200, true, 1232 }, { 900, true, 1500 },
+                  { 1, true, 1500 } };
+    for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
+        cr_expect_eq(process_raise_file_limit(steps[i].maxclients, steps[i].cluster), steps[i].maxclients);
+        cr_assert_eq(getrlimit(RLIMIT_NOFILE, &limit), 0);
+        cr_expect_eq(limit.rlim_cur, steps[i].soft, "step %zu", i);
+    }
+    cr_expect_eq(process_raise_file_limit(INT32_MAX - 1, false), 1500 - 32, "The kernel grants this to nobody.");
+}
 
 struct drain {
     int fd;

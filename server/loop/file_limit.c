@@ -1,0 +1,48 @@
+/* The limit of open files, and the number of clients that it allows (see process.h). */
+#include "server/loop/process.h"
+
+#include <stdlib.h>
+#include <sys/resource.h>
+
+#include "common/log.h"
+
+enum { RESERVED = 32, FOR_NODES = 1000 }; /* log, config, listeners, ring, files of our own; links of the bus */
+
+int process_clients_within(uint64_t file_limit, int maxclients)
+{
+    uint64_t room = file_limit > RESERVED ? file_limit - RESERVED : 0;
+    return room < (uint64_t)maxclients ? (int)room : maxclients;
+}
+
+/* If the limit cannot be read, this assumes the default of Linux. */
+static struct rlimit current_limit(void)
+{
+    struct rlimit limit;
+    return getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit : (struct rlimit){ 1024, 1024 };
+}
+
+static bool request(rlim_t total, rlim_t hard)
+{
+    return setrlimit(RLIMIT_NOFILE, &(struct rlimit){ total < hard ? total : hard, hard }) == 0;
+}
+
+int process_raise_file_limit(int maxclients, bool cluster)
+{
+    const rlim_t needed = (rlim_t)maxclients + RESERVED, total = needed + (cluster ? FOR_NODES : 0);
+    const struct rlimit before = current_limit();
+    bool raised_hard = before.rlim_max < needed && request(total, needed); /* This needs privileges. */
+    if (!raised_hard && before.rlim_cur < total)
+        (void)request(total, before.rlim_max);
+
+    const rlim_t granted = current_limit().rlim_cur;
+    int clients = process_clients_within(granted, maxclients);
+    if (clients < maxclients)
+        log_warning("The open file limit is %llu instead of %llu, so %s %d; raise the limit with LimitNOFILE "
+                    "(systemd), --ulimit nofile (Docker) or ulimit -n.",
+                    (unsigned long long)granted, (unsigned long long)needed,
+                    clients ? "maxclients has been reduced to" : "the server cannot start with maxclients",
+                    clients ? clients : maxclients);
+    if (clients == 0) /* This happens only at startup, because the limit is never lowered. */
+        exit(1);
+    return clients;
+}
