@@ -467,6 +467,7 @@ void cluster_write_redirect(const struct cluster *, enum cluster_route, const st
 bool cluster_holds_back(const struct cluster *);
 /* ... because they have more, or have not answered yet: what it holds is not what its slots hold. */
 bool cluster_awaits_data(const struct cluster *);
+bool cluster_started_below_floor(const struct cluster *); /* This master restarted without its shard's last import. */
 const char *cluster_force_refusal(const struct cluster *); /* why REPLICATION FORCE must not run here, or NULL */
 /* struct cluster_repl's lineage for what repl_lineage says: an id of replication, "" or NULL. */
 uint64_t cluster_lineage(const char *replid);

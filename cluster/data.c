@@ -220,6 +220,7 @@ static bool waited_enough(const struct cluster *c)
 bool data_is_safe(struct cluster *c)
 {
     struct lease *l = &c->lease;
+    l->below_floor |= c->repl.floor_history == cluster_floor_history(c) && !ownership_reaches_floor(c);
     if (c->repl.strong.needs_successor)
         return false;
     enum data_heard heard = data_heard(c);
@@ -231,6 +232,11 @@ bool data_is_safe(struct cluster *c)
               "%lld s for it to take over.", (long long)(wait_for_successor(c) / 1000));
     }
     return waited_enough(c);
+}
+
+bool cluster_started_below_floor(const struct cluster *c)
+{
+    return c->lease.below_floor;
 }
 
 bool cluster_awaits_data(const struct cluster *c)

@@ -531,12 +531,13 @@ void become_master(struct cluster *c)
 {
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         return;
+    bool is_forced = c->ownership.takeover || manual_is_running(c);
     node_set_master(c, c->me, NULL);
     election_stop(c);
     manual_cancel(c);
     c->foreign_data = false;
     c->todo_served = true;
-    act(c, CLUSTER_BECOME_MASTER);
+    act(c, CLUSTER_BECOME_MASTER)->follow.ordered = is_forced;
     save_durable(c);
 }
 

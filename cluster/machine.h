@@ -278,6 +278,7 @@ struct lease {
     bool starting;      /* earning after a start: the replicas must be heard, too */
     msec_t majority_at; /* after a start: when a majority had first answered; 0 = not yet */
     msec_t richer_at;   /* first heard of a replica that has more than we; 0 = none */
+    bool below_floor;   /* it started without an import; this stays set when it lowers the floor */
 };
 
 /* The jobs of atomic slot migration (migration_job.h), and their slots as bitmaps. */

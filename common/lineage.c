@@ -7,7 +7,8 @@
 #include "common/num.h"
 #include "common/text.h"
 
-#define WORD "history:"
+#define WORD      "history:"
+#define TAIL_WORD " tail:"
 
 void lineage_push(struct lineage *l, const char *id, int64_t end, enum lineage_end how, int64_t at)
 {
@@ -52,13 +53,18 @@ static int64_t lesser(int64_t a, int64_t b)
     return a < b ? a : b;
 }
 
+static int64_t last_write(const struct lineage *l)
+{
+    return l->timed ? lesser(l->written, l->changed) : l->changed;
+}
+
 /* Tells whether the data may have changed after `offset` of the segment `from`. */
 static bool wrote_after(const struct lineage *l, const struct lineage_segment *from, int64_t offset)
 {
     for (const struct lineage_segment *s = from; s < l->v + l->n; s++)
         if (s->how == LINEAGE_RENAMED)
             return true;
-    return l->changed > offset;
+    return last_write(l) > offset;
 }
 
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
@@ -75,8 +81,14 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
     bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
     if (r->how == LINEAGE_RESTARTED && (equal_files ? r->at >= m->at : r->end < m->end))
         return LINEAGE_SUPERSEDED;
-    *loss = (struct lineage_loss){ m->at, wrote_after(master, m, m->end) };
-    return LINEAGE_LOST;
+    bool is_tail = replica->timed && replica->tail_from <= shared;
+    *loss = (struct lineage_loss){
+        .at = m->at,
+        .wrote_since = wrote_after(master, m, m->end),
+        .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
+        .bytes = lesser(last_write(replica), replica->v[replica->n - 1].end) - shared,
+    };
+    return is_tail && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
@@ -93,7 +105,7 @@ static enum lineage_verdict judge_unrelated(const struct lineage *master, const 
 {
     if (master->accepted)
         return LINEAGE_SUPERSEDED;
-    *loss = (struct lineage_loss){ master->origin_at, !master->empty };
+    *loss = (struct lineage_loss){ .at = master->origin_at, .wrote_since = !master->empty };
     if (master->empty)
         return LINEAGE_LOST;
     if (master->origin <= LINEAGE_ORIGIN_FOREIGN || replica->origin == LINEAGE_ORIGIN_UNKNOWN ||
@@ -116,14 +128,16 @@ enum lineage_verdict lineage_judge(const struct lineage *master, const struct li
     struct lineage_loss loss = { 0 };
     enum lineage_verdict verdict = find_fork(master, replica, &f) ? judge_fork(master, replica, f, &loss)
                                                                   : judge_unrelated(master, replica, &loss);
-    if (verdict == LINEAGE_LOST && ret_loss)
+    if ((verdict == LINEAGE_LOST || verdict == LINEAGE_OVERTAKEN) && ret_loss)
         *ret_loss = loss;
     return verdict;
 }
 
 int lineage_order(const struct lineage *a, const struct lineage *b)
 {
-    int lost = (lineage_judge(b, a, NULL) == LINEAGE_LOST) - (lineage_judge(a, b, NULL) == LINEAGE_LOST);
+    enum lineage_verdict if_a = lineage_judge(a, b, NULL), if_b = lineage_judge(b, a, NULL);
+    bool a_wins = if_b == LINEAGE_LOST || if_a == LINEAGE_OVERTAKEN;
+    int lost = a_wins - (if_a == LINEAGE_LOST || if_b == LINEAGE_OVERTAKEN);
     struct fork f;
     if (lost || !find_fork(a, b, &f))
         return lost;
@@ -148,9 +162,22 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
         master->accepted = true;
 }
 
-/* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:..." ---- */
+/* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:...
+ *            tail:<written>:<tail_from>:<one digit for each segment>" ---- */
 
 enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
+
+static char *format_tail(const struct lineage *l, char *p)
+{
+    p = mempcpy(p, TAIL_WORD, sizeof(TAIL_WORD) - 1);
+    p += num_format_i64(p, l->written);
+    *p++ = ':';
+    p += num_format_i64(p, l->tail_from);
+    *p++ = ':';
+    for (int i = 0; i < l->n; i++)
+        *p++ = (char)('0' + l->v[i].tail);
+    return p;
+}
 
 size_t lineage_format(const struct lineage *l, char text[LINEAGE_TEXT])
 {
@@ -173,6 +200,8 @@ size_t lineage_format(const struct lineage *l, char text[LINEAGE_TEXT])
         *p++ = (char)l->v[i].how;
         p += num_format_i64(p, l->v[i].at);
     }
+    if (l->timed)
+        p = format_tail(l, p);
     ASSERT(p <= text + LINEAGE_TEXT);
     return (size_t)(p - text);
 }
@@ -223,6 +252,15 @@ static void parse_details(struct bytes rest, struct lineage *l)
     *l = with;
 }
 
+static void parse_tail(struct bytes rest, struct lineage *l)
+{
+    l->timed = take_number(&rest, &l->written) && take_number(&rest, &l->tail_from);
+    struct bytes digits = take(&rest, ':');
+    for (int i = 0; l->timed && digits.n == (size_t)l->n && i < l->n; i++)
+        if (digits.p[i] >= '0' && digits.p[i] <= '0' + LINEAGE_TAIL_GIVEN_UP)
+            l->v[i].tail = (enum lineage_tail)(digits.p[i] - '0');
+}
+
 void lineage_parse(struct bytes text, struct lineage *ret)
 {
     *ret = (struct lineage){ .changed = INT64_MAX };
@@ -232,6 +270,8 @@ void lineage_parse(struct bytes text, struct lineage *ret)
         int64_t end;
         if (bytes_eq(name, bytes_of(WORD, sizeof(WORD) - 2))) {
             parse_details(word, ret);
+        } else if (bytes_eq(name, bytes_of(&TAIL_WORD[1], sizeof(TAIL_WORD) - 3))) {
+            parse_tail(word, ret);
         } else if (parse_id(name, id) && take_number(&word, &end) && end <= INT64_MAX / 4) {
             lineage_push(ret, id, end, LINEAGE_OPEN, 0);
             ret->v[ret->n - 1].how = LINEAGE_PROMOTED; /* until WORD says otherwise: this proves no loss */

@@ -10,6 +10,10 @@
  * A promotion gives up the writes that the promoted replica had not received: that is what a failover means. A restart
  * gives up nothing, so a master that restarted before the end of a replica's data has lost data.
  *
+ * There is one exception, because a recovery must not discard more than it saves. A power failure usually takes the
+ * last second from an append-only file. Once such a master has been open to clients for LINEAGE_RESUME_MS, it wins
+ * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock.
+ *
  * Times are Unix milliseconds. They never prove a loss. They only break ties between two restarts that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
 #pragma once
@@ -19,7 +23,9 @@
 enum {
     LINEAGE_ID_LEN = 40,
     LINEAGE_PAST = 16,                                           /* ended segments that are kept */
-    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 44) + 80, /* the longest result of lineage_format */
+    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 45) + 130, /* the longest result of lineage_format */
+    LINEAGE_TAIL_MS = 5000,
+    LINEAGE_RESUME_MS = 2000,
 };
 
 #define LINEAGE_ORIGIN_UNKNOWN 0
@@ -32,9 +38,17 @@ enum lineage_end {
     LINEAGE_RESTARTED = 'r', /* a master continued from its data files */
 };
 
+/* What happens to a tail that another node has beyond the end of a segment that ended with a restart. */
+enum lineage_tail {
+    LINEAGE_TAIL_GUARDED,  /* It counts as any other loss, as after a restart from a snapshot. */
+    LINEAGE_TAIL_PENDING,  /* The same, but only until the master has served for LINEAGE_RESUME_MS. */
+    LINEAGE_TAIL_GIVEN_UP, /* The master has done so. */
+};
+
 struct lineage_segment {
     char id[LINEAGE_ID_LEN + 1];
     enum lineage_end how;
+    enum lineage_tail tail;
     int64_t end; /* replication offset */
     int64_t at;  /* when it ended */
 };
@@ -42,7 +56,10 @@ struct lineage_segment {
 struct lineage {
     int64_t origin;    /* start time of the process that began without data; also identifies the origin */
     int64_t origin_at; /* when that process became a master */
-    int64_t changed;   /* offset of the last write; INT64_MAX if writes are not counted */
+    int64_t changed;   /* offset of the last write or message; INT64_MAX if they are not counted */
+    int64_t written;   /* the same without messages such as PUBLISH */
+    int64_t tail_from; /* the writes after this offset are a tail */
+    bool timed;        /* those two are known */
     bool complete;     /* the segments reach back to the origin */
     bool accepted;     /* an operator accepted that this data replaces data of an older origin */
     bool empty;        /* the data set has no keys */
@@ -54,16 +71,19 @@ enum lineage_verdict {
     LINEAGE_KEPT,       /* the master has all of the replica's data */
     LINEAGE_SUPERSEDED, /* a failover or an operator gave up what the master lacks */
     LINEAGE_LOST,       /* the master lacks data of the replica, and no failover or operator gave it up */
+    LINEAGE_OVERTAKEN,  /* the master lacks only a tail, and has resumed service without it */
     LINEAGE_UNPROVEN,   /* the lineages do not tell */
 };
 
 struct lineage_loss {
     int64_t at;       /* when the master began to serve without the data */
     bool wrote_since; /* the master may have accepted writes since then */
+    bool may_expire;  /* it is a tail, so the verdict becomes LINEAGE_OVERTAKEN when the master has served */
+    int64_t bytes;    /* of the stream; 0 if the lineages share no segment */
 };
 
-/* Decides what it would mean for `replica` to copy `master`. `ret_loss` may be NULL and is set only for LINEAGE_LOST.
- * The verdict is never LINEAGE_LOST in both directions. */
+/* Decides what it would mean for `replica` to copy `master`. `ret_loss` may be NULL and is set only for LINEAGE_LOST
+ * and LINEAGE_OVERTAKEN. The verdict is never LINEAGE_LOST in both directions. */
 enum lineage_verdict lineage_judge(const struct lineage *master, const struct lineage *replica,
                                    struct lineage_loss *ret_loss);
 

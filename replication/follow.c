@@ -55,8 +55,10 @@ void follow_promote(struct repl *r)
         return;
     bool known = r->link.trusted;
     repl_link_close(r);
-    /* Promoting a replica that restarted from an old snapshot is no ordinary failover: other nodes may have more. */
-    history_new_id(r, known, history_offset(r) < r->caught_up_at ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
+    /* Promoting a replica that has only its files is no ordinary failover, because other nodes may have more. A full
+     * member in strong mode has proved that its append-only file is complete. */
+    bool is_behind = history_offset(r) < r->caught_up_at && !(r->from_aof && strong_is_full(r));
+    history_new_id(r, known, is_behind ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;
     r->promoted_from_files = r->alone && (r->past.n || !r->env.keys);
     r->alone = false;
@@ -240,6 +242,7 @@ void follow_started(struct repl *r, const struct repl_event *e)
     r->no_replicas_since = r->env.now;
     if (known)
         r->id = id;
+    r->from_aof = e->started.from_aof;
     history_restore(r, e, known);
     r->alone = true;
     r->leftover = e->started.leftover;

@@ -5,6 +5,9 @@
  *     handshake --data lost--> GUARDED --LOOK_MS--> handshake --still lost--> GUARDED ... --guard_ms--> full sync
  *                                                       \--not any more--> PSYNC
  *
+ * A tail (common/lineage.h) is checked every TAIL_LOOK_MS instead, because the verdict changes once the master has
+ * resumed service.
+ *
  * While it is GUARDED, the replica tells Sentinel or the cluster whether it should replace the master. The check comes
  * before PSYNC, so the master never forks for a snapshot that would be refused. */
 #include <stdio.h>
@@ -12,8 +15,9 @@
 #include "common/num.h"
 #include "replication/inner.h"
 
-#define LOOK_MS   5000  /* between two checks of a master that is refused */
-#define RECENT_MS 60000 /* a failover to the replica discards the master's writes of at most this long */
+#define LOOK_MS      5000  /* between two checks of a master that is refused */
+#define TAIL_LOOK_MS 250   /* the same if it lacks only a tail */
+#define RECENT_MS    60000 /* a failover to the replica discards the master's writes of at most this long */
 
 /* ---- as master ---- */
 
@@ -182,16 +186,16 @@ static void reconstruct_lineage(struct repl *r)
 
 /* ---- as replica: the decision ---- */
 
-static bool master_lost_data(struct repl *r, struct lineage_loss *ret_loss)
+static enum lineage_verdict judge_master(struct repl *r, struct lineage_loss *ret_loss)
 {
     struct link *l = &r->link;
     if (!guard_watches(r) || (!l->report.has_lineage && !must_reconstruct(r)))
-        return false;
+        return LINEAGE_UNPROVEN;
     if (!l->report.has_lineage)
         reconstruct_lineage(r);
     struct lineage ours;
     history_lineage(r, &ours);
-    return lineage_judge(&l->report.lineage, &ours, ret_loss) == LINEAGE_LOST;
+    return lineage_judge(&l->report.lineage, &ours, ret_loss);
 }
 
 /* A master that loses data again gives the operator the whole time again. */
@@ -204,6 +208,10 @@ static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
     l->loss_is_recent = age <= RECENT_MS;
     snprintf(l->guard_text, sizeof(l->guard_text), "master %s restarted %lld s ago without data that this replica has",
              l->name, (long long)((loss->at ? age : l->master_age) / SECOND_MS));
+    if (loss->may_expire)
+        return repl_trace(r, REPL_WARNING, "Full sync postponed: %s. It lacks only the last writes, so the sync starts "
+                          "when it has served for %d s, unless a failover comes first.", l->guard_text,
+                          LINEAGE_RESUME_MS / SECOND_MS);
     repl_trace(r, REPL_WARNING,
                "Full sync refused, our %llu keys are kept: %s. To copy the master anyway, run %s again. To keep this "
                "data, promote this node. Without a decision, the full sync starts in %lld s.",
@@ -228,7 +236,12 @@ bool guard_refuses(struct repl *r)
 {
     struct link *l = &r->link;
     struct lineage_loss loss;
-    if (!master_lost_data(r, &loss)) {
+    enum lineage_verdict verdict = judge_master(r, &loss);
+    l->tail_checked_at = 0;
+    if (verdict == LINEAGE_OVERTAKEN)
+        repl_trace(r, REPL_WARNING, "Master %s has resumed service without the last %lld bytes of writes that this "
+                   "replica has. The full sync discards them.", l->name, (long long)loss.bytes);
+    if (verdict != LINEAGE_LOST) {
         stop_guarding(l);
         return false;
     }
@@ -249,9 +262,25 @@ bool guard_refuses(struct repl *r)
     l->guard_failover = !l->master_is_replica && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
-    l->retry_at = r->env.now + sooner(left, r->strong.on ? SECOND_MS : LOOK_MS); /* in time to veto a founding */
+    l->tail_checked_at = loss.may_expire ? r->env.now : 0;
+    msec_t pause = r->strong.on ? SECOND_MS : LOOK_MS; /* in time to veto a founding */
+    l->retry_at = r->env.now + sooner(left, loss.may_expire ? TAIL_LOOK_MS : pause);
     l->down_since = r->env.now; /* the master is alive, so a later election must not take our data for outdated */
     return true;
+}
+
+/* A master that cannot be asked any more may have resumed service. If it is dead, the usual failover replaces it. */
+msec_t guard_deadline(const struct repl *r)
+{
+    return r->link.tail_checked_at ? r->link.tail_checked_at + LINEAGE_RESUME_MS : REPL_NEVER;
+}
+
+void guard_tick(struct repl *r)
+{
+    if (r->env.now < guard_deadline(r))
+        return;
+    r->link.tail_checked_at = 0;
+    r->link.guard_failover = false;
 }
 
 bool repl_wants_failover(const struct repl *r)

@@ -127,7 +127,7 @@ static void on_ping(struct repl *r, struct bytes line)
         link_fail(r, "Error reply to PING from master: '%s'", shown(r, line).p);
         return;
     }
-    if (!halt_asks(r) && !r->strong.refuses)
+    if (!halt_asks(r) && !r->strong.refuses && !r->link.tail_checked_at)
         repl_trace(r, REPL_NOTICE, "Master replied to PING, replication can continue...");
     send_introduction(r);
 }

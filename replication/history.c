@@ -5,10 +5,6 @@
  * new id, so that a pair of id and offset never means two things. */
 #include "replication/inner.h"
 
-/* In the files of a replica that has restarted with less data and has not caught up, however complete they are now. */
-#define BEHIND " behind"
-_Static_assert(sizeof(BEHIND) - 1 == REPL_BEHIND_TEXT, "repl_past has room for the word");
-
 int64_t history_offset(const struct repl *r)
 {
     return r->backlog.shown;
@@ -81,12 +77,18 @@ static void forget_second(struct repl *r)
 
 /* ---- the lineage: the IDs that ours continues (common/lineage.h) ---- */
 
+static bool id_names_data(const struct repl *r)
+{
+    return !r->replica || r->link.trusted || r->link.state == REPL_LINK_CONNECTED; /* the last: after SYNC */
+}
+
 void history_lineage(const struct repl *r, struct lineage *ret)
 {
     *ret = r->past;
     ret->changed = r->has_backlog ? r->quiet_from : INT64_MAX;
     ret->empty = r->env.keys == 0;
-    if (!r->replica || r->link.trusted || r->link.state == REPL_LINK_CONNECTED) /* the last: after SYNC */
+    tail_describe(r, ret);
+    if (id_names_data(r))
         lineage_push(ret, r->id.hex, history_offset(r), LINEAGE_OPEN, 0);
 }
 
@@ -121,17 +123,28 @@ struct bytes repl_past(const struct repl *r, char text[REPL_PAST_TEXT])
     history_lineage(r, &ours);
     size_t n = lineage_format(&ours, text);
     n += format_node(r, text + n);
-    if (history_offset(r) < r->caught_up_at)
-        n = (size_t)(stpcpy(text + n, BEHIND) - text);
     size_t omitted = omit_save(r, text + n + 1);
     text[n] = ' ';
     return bytes_of(text, omitted ? n + 1 + omitted : n);
+}
+
+void repl_past_key(const struct repl *r, struct repl_past_key *ret)
+{
+    const struct lineage *past = &r->past;
+    memcpy(ret->id, r->id.hex, REPL_ID_LEN);
+    ret->origin = past->origin;
+    ret->ended_at = past->n ? past->v[past->n - 1].at : 0;
+    ret->end = past->n ? past->v[past->n - 1].end : 0;
+    ret->whole_to = r->replica && r->whole_to < history_offset(r) ? r->whole_to : -1;
+    ret->state = past->n << 5 | r->config.strong << 4 | past->accepted << 3 | r->tail.pending << 2 |
+                 r->has_backlog << 1 | id_names_data(r);
 }
 
 void history_new_origin(struct repl *r)
 {
     int64_t now = r->env.wall > LINEAGE_ORIGIN_FOREIGN ? r->env.wall : LINEAGE_ORIGIN_FOREIGN + 1;
     r->past = (struct lineage){ .origin = now, .complete = true };
+    tail_watch(r);
 }
 
 /* A replica that was configured by REPLICAOF alone restarts as a master, where expiring keys and Sentinel's messages
@@ -162,8 +175,7 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 {
     struct lineage *past = &r->past;
     lineage_parse(e->started.past, past);
-    bool was_behind = e->started.past.n && memmem(e->started.past.p, e->started.past.n, BEHIND, REPL_BEHIND_TEXT);
-    r->caught_up_at = e->follow.host.n && (was_behind || !e->started.current) ? INT64_MAX : 0;
+    r->caught_up_at = e->follow.host.n ? INT64_MAX : 0; /* Files can always lack later writes. */
     if (e->started.unknown && r->env.keys == 0) { /* whatever the files held is gone */
         history_new_origin(r);
     } else if (e->started.unknown) { /* only the origin still holds for all of the data */
@@ -180,12 +192,20 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
         past->n -= last && last->how == LINEAGE_OPEN;
         history_backlog_make(r, e->started.offset);
         r->quiet_from = past->changed < r->quiet_from ? past->changed : r->quiet_from;
-    } else if (last) { /* it had no backlog when it was saved, so no bytes were counted after this segment */
+    } else if (last) { /* The data may have writes after this segment, but no offset counts them. */
         struct lineage_segment ended = *last;
-        past->n--;
-        lineage_push(past, ended.id, ended.end, LINEAGE_RESTARTED, r->env.wall);
+        if (ended.how == LINEAGE_OPEN) {
+            past->n--;
+            lineage_push(past, ended.id, ended.end, LINEAGE_RESTARTED, r->env.wall);
+            tail_note_restart(r);
+        }
         backlog_init(&r->backlog, ended.end, r->config.backlog_size);
     }
+    past->timed &= !e->started.unknown;
+    tail_restart(r, past);
+    if (has_id)
+        r->tail.written = r->tail.seen = past->timed && past->written < r->quiet_from ? past->written : r->quiet_from;
+    tail_watch(r);
 }
 
 /* ---- ids ---- */
@@ -193,8 +213,11 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 void history_new_id(struct repl *r, bool keep_old, enum lineage_end how)
 {
     withdraw_concession(r);
-    if (r->has_backlog || !r->replica || r->link.trusted) /* otherwise the ID never named any data */
+    if (r->has_backlog || !r->replica || r->link.trusted) { /* otherwise the ID never named any data */
         lineage_push(&r->past, r->id.hex, history_offset(r), how, r->env.wall);
+        if (how == LINEAGE_RESTARTED)
+            tail_note_restart(r);
+    }
     if (keep_old) {
         r->id2 = r->id;
         r->second_offset = history_offset(r) + 1;
@@ -214,6 +237,8 @@ void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
     r->caught_up_at = 0;
     forget_second(r);
     history_backlog_make(r, offset);
+    tail_restart(r, &past);
+    tail_watch(r);
 }
 
 void history_continue_as(struct repl *r, const struct repl_id *id)
@@ -229,6 +254,7 @@ void history_continue_as(struct repl *r, const struct repl_id *id)
             lineage_push(&past, r->id.hex, history_offset(r), LINEAGE_PROMOTED, r->env.wall);
     }
     r->past = past;
+    tail_watch(r);
     if (!renamed)
         return;
     r->id2 = r->id;
@@ -257,7 +283,7 @@ static int64_t append(struct repl *r, struct bytes b)
     return r->backlog.shown = r->backlog.end;
 }
 
-int64_t repl_append(struct repl *r, struct bytes b)
+int64_t repl_append_message(struct repl *r, struct bytes b)
 {
     if (!r->has_backlog)
         return r->backlog.shown;
@@ -267,12 +293,17 @@ int64_t repl_append(struct repl *r, struct bytes b)
     return offset;
 }
 
+int64_t repl_append(struct repl *r, struct bytes b)
+{
+    return r->tail.written = repl_append_message(r, b);
+}
+
 int64_t repl_pass(struct repl *r)
 {
     struct backlog *b = &r->backlog;
     if (r->has_backlog || r->replica)
         return 0;
-    return r->quiet_from = b->first = b->end = ++b->shown;
+    return r->tail.written = r->quiet_from = b->first = b->end = ++b->shown;
 }
 
 void history_append_command(struct repl *r, int argc, const struct bytes *argv)

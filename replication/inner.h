@@ -11,6 +11,7 @@
  *               halt.c what can't be executed or read here, omit.c going on without it
  *   follow.c    REPLICAOF: change of role
  *   failover.c  FAILOVER
+ *   tail.c      the age of the last writes, and the time since a restart
  *   lag.c       the lag of our replicas; freshness.c  the age of our own data; marks.c  support for older replicas
  *   wait.c      WAIT;   info.c  views
  *   strong*.c   strong mode; see strong_inner.h */
@@ -232,6 +233,7 @@ struct link {
     int64_t lost_at;             /* while guarding: when the master lost the data, by its clock */
     bool loss_is_recent;         /* ... which was shortly before we found out */
     bool guard_failover;         /* ... and we should replace it */
+    msec_t tail_checked_at;      /* ... and it was only a tail at this time; 0 if it is more */
     bool agreed;                 /* the guard let this attempt go on to PSYNC */
     struct master_report report;
     int64_t master_has;          /* so far it knows our id; -1 = it did not say */
@@ -300,6 +302,22 @@ struct marks {
     bool idle;
 };
 
+/* ---- tail.c ---- */
+enum { TAIL_STEP_MS = 250, TAIL_POINTS = LINEAGE_TAIL_MS / TAIL_STEP_MS + 2 };
+
+struct tail_point {
+    msec_t at;                   /* From this time on, ... */
+    int64_t from;                /* ... the writes after this offset were made. */
+};
+
+struct tail {
+    int64_t written, seen;       /* the end of the last write, now and at the end of the last step */
+    bool pending, was_open;      /* The history has a LINEAGE_TAIL_PENDING. */
+    int n;
+    msec_t open_ms, counted_at;
+    struct tail_point v[TAIL_POINTS];
+};
+
 /* ---- freshness.c ---- */
 struct freshness {
     bool known;                  /* we have every write that the master executed ... */
@@ -351,7 +369,7 @@ struct repl {
     bool replica;                /* role */
     bool started;
     bool alone;                  /* since its start it has had no replica, no link to a master and no promotion */
-    bool leftover;               /* started.leftover */
+    bool leftover, from_aof;     /* as in `started` */
     msec_t hold_until;           /* see repl_is_held; 0 = it is not */
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
     bool promoted_from_files;    /* the same, except that it started as a replica and never reached its master */
@@ -360,7 +378,7 @@ struct repl {
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
     struct lineage past;         /* the IDs that ours continues; history_lineage adds the current one */
-    int64_t caught_up_at;        /* a replica that restarted with less data is outdated below this offset */
+    int64_t caught_up_at;        /* a replica that has restarted is outdated below this offset */
     bool has_backlog;
     bool stream_on;              /* as the driver was told */
     struct backlog backlog;      /* empty at its position when !has_backlog */
@@ -398,6 +416,7 @@ struct repl {
 
     struct lag lag;
     struct marks marks;
+    struct tail tail;
     struct freshness fresh;
     struct waits waits;
     struct failover failover;
@@ -506,7 +525,7 @@ void link_fail(struct repl *, const char *format, ...) __attribute__((format(pri
 void repl_link_close(struct repl *);             /* without a retry; forgets what was under way */
 void link_connected(struct repl *);         /* in the stream */
 void link_stream(struct repl *, struct bytes);
-void link_applied(struct repl *, int64_t offset, uint64_t quiet, struct bytes strong_line);
+void link_applied(struct repl *, const struct repl_event *);
 void link_apply_failed(struct repl *, struct bytes why);
 void link_command(struct repl *, const struct repl_command *);
 void link_ack(struct repl *);
@@ -536,7 +555,17 @@ bool guard_refuses(struct repl *);                   /* before PSYNC */
 bool guard_postpones(struct repl *);                 /* a full sync that is offered */
 /* The past of our data once we follow the master under `id` from `offset`. False: the master did not tell it. */
 bool guard_inherit(const struct repl *, const struct repl_id *id, int64_t offset, struct lineage *ret);
+void guard_tick(struct repl *);
+msec_t guard_deadline(const struct repl *);
 msec_t guard_left(const struct repl *, msec_t now);  /* until the master is copied all the same */
+
+/* ---- tail.c ---- */
+void tail_restart(struct repl *, const struct lineage *of); /* The data was loaded from files or from a master. */
+void tail_describe(const struct repl *, struct lineage *ret);
+void tail_note_restart(struct repl *);               /* The last ended segment ended with this node's restart. */
+void tail_watch(struct repl *);                      /* The history has changed. */
+void tail_settle(struct repl *);                     /* after every event */
+msec_t tail_deadline(const struct repl *);
 
 /* ---- halt.c ---- */
 void halt_command(struct repl *, struct bytes why, unsigned how); /* enum repl_refusal */

@@ -101,6 +101,8 @@ struct repl_env {
     bool paused;         /* writes are paused (CLIENT PAUSE, manual failover): the stream must stand still too */
     bool writes_pending; /* a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
+    bool closed;         /* the cluster rejects data commands */
+    bool below_floor;    /* this master restarted without keys that its shard has imported */
     uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
 };
@@ -218,6 +220,7 @@ struct repl_event {
     uint32_t snapshot;
     int64_t offset;
     uint64_t n;
+    uint64_t unwritten;    /* APPLIED: like n, but SELECT and messages such as PUBLISH count too */
     struct bytes bytes, text;
     struct blob *blob;
     const struct repl_config *config;
@@ -239,7 +242,7 @@ struct repl_event {
         int64_t offset;
         struct bytes past;       /* repl_past, when the file was made */
         bool unknown;            /* the position of the data is not known; `past` is that of its first part */
-        bool current;            /* the files hold all that the node had executed (AOF), unlike a snapshot */
+        bool from_aof;           /* the files are append-only files, which usually lack at most a tail */
         bool leftover;           /* persistence is off, and the file is the snapshot of an earlier full sync */
         uint64_t files_id;       /* of the data files, if they were loaded completely; otherwise 0 */
         struct {
@@ -363,6 +366,7 @@ msec_t repl_deadline(const struct repl *); /* monotonic; REPL_NEVER. Only repl_s
 /* Bytes of whole commands that all replicas shall execute; only as a master, only outside of MULTI. One copy into the
  * backlog, no actions: those come with APPENDED. Without a backlog nothing is counted. Returns the new offset. */
 int64_t repl_append(struct repl *, struct bytes);
+int64_t repl_append_message(struct repl *, struct bytes); /* the same for bytes that change no data, such as PUBLISH */
 /* A write that nobody keeps bytes of: it gets an offset all the same, to tell it from those before. 0: it has one. */
 int64_t repl_pass(struct repl *);
 
@@ -381,6 +385,7 @@ int64_t repl_offset(const struct repl *);     /* of the stream: produced as mast
 /* Our data are whole up to here: no command failed before it. 0: a full sync runs or failed. */
 int64_t repl_data_offset(const struct repl *);
 int64_t repl_last_change(const struct repl *); /* behind this offset only PINGs and GETACKs follow */
+int64_t repl_tail_from(const struct repl *);   /* the writes after this offset are a tail (common/lineage.h) */
 const char *repl_replid(const struct repl *); /* NUL-terminated */
 /* The ID under which repl_offset can be compared with that of others. Replica: ours, until the guard has agreed to copy
  * the master. Master with the data of its start: the last ID of its files, "" if it had none. NULL: not known. */
@@ -390,9 +395,15 @@ int64_t repl_past_end(const struct repl *, int i);    /* the offset at which tha
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
 /* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */
-enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46, REPL_BEHIND_TEXT = 7 };
-enum { REPL_PAST_TEXT = LINEAGE_TEXT + REPL_NODE_TEXT + REPL_BEHIND_TEXT + REPL_OMIT_TEXT + 2 };
+enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46 };
+enum { REPL_PAST_TEXT = LINEAGE_TEXT + REPL_NODE_TEXT + REPL_OMIT_TEXT + 2 };
 struct bytes repl_past(const struct repl *, char text[REPL_PAST_TEXT]);
+/* Changes whenever repl_past changes in more than the offsets of the current ID. Compare it with memcmp. */
+struct repl_past_key {
+    char id[REPL_ID_LEN];
+    int64_t origin, ended_at, end, whole_to, state;
+};
+void repl_past_key(const struct repl *, struct repl_past_key *ret);
 bool repl_past_is_ours(const struct repl *, struct bytes past); /* this cluster node wrote it */
 bool repl_past_omits(struct bytes past); /* who wrote it had omitted commands of its master */
 /* Replicas that have `offset` (fsynced: on disk); online ones. */

@@ -294,9 +294,11 @@ static void tell_progress(struct repl *r)
         link_ack(r);
 }
 
-void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes strong_line)
+void link_applied(struct repl *r, const struct repl_event *e)
 {
     struct link *l = &r->link;
+    int64_t offset = e->offset;
+    uint64_t quiet = e->n, unwritten = e->unwritten > quiet ? e->unwritten : quiet;
     if (l->state != REPL_LINK_CONNECTED)
         return;
     ASSERT(offset >= r->backlog.shown);
@@ -305,6 +307,8 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes s
         r->quiet_from = offset - (int64_t)quiet;
         strong_note_progress(r);
     }
+    if (offset - r->backlog.shown > (int64_t)unwritten)
+        r->tail.written = offset - (int64_t)unwritten;
     if (history_offset(r) == l->acked)
         l->unacked_at = r->env.now;
     if (offset > r->backlog.shown && offset < l->received_to) /* The link is not read while we are catching up. */
@@ -312,8 +316,8 @@ void link_applied(struct repl *r, int64_t offset, uint64_t quiet, struct bytes s
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);
-    if (strong_line.n)
-        member_applied(r, strong_line);
+    if (e->text.n)
+        member_applied(r, e->text);
     fresh_applied(r);
     tell_progress(r);
 }

@@ -213,6 +213,8 @@ static void on_follow(struct repl *r, const struct repl_event *e)
 {
     if (e->follow.other_shard)
         strong_leave_shard(r, "was moved to another shard");
+    if (e->follow.ordered && e->follow.host.n == 0 && r->from_aof)
+        r->caught_up_at = 0; /* A forced failover gives up what other nodes have beyond our files. */
     if (e->follow.handover && e->follow.host.n == 0 && strong_is_full(r))
         follow_promote(r);
     else
@@ -261,6 +263,7 @@ static void on_peer(struct repl *r, const struct repl_event *e)
 
 static void on_tick(struct repl *r)
 {
+    guard_tick(r);
     link_tick(r);
     master_tick(r);
     failover_tick(r);
@@ -290,7 +293,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SNAPSHOT_SENT: snapshot_sent(r, e->peer); break;
     case REPL_LOADED: transfer_loaded(r, e->n); break;
     case REPL_LOAD_FAILED: transfer_failed(r, e->text, (unsigned)e->n); break;
-    case REPL_APPLIED: link_applied(r, e->offset, e->n, e->text); break;
+    case REPL_APPLIED: link_applied(r, e); break;
     case REPL_APPLY_FAILED: link_apply_failed(r, e->text); break;
     case REPL_APPLY_REFUSED: halt_command(r, e->text, (unsigned)e->n); break;
     case REPL_WAIT: wait_add(r, &e->wait); break;
@@ -326,6 +329,7 @@ static void settle(struct repl *r)
         strong_settle(r);
     if (r->hold_until)
         restart_settle(r);
+    tail_settle(r);
     history_getack(r);
     lag_produced(r);
     feed(r);
@@ -360,5 +364,9 @@ msec_t repl_deadline(const struct repl *r)
         t = sooner(t, strong_deadline(r));
     if (r->hold_until)
         t = sooner(t, r->hold_until);
+    if (r->tail.pending)
+        t = sooner(t, tail_deadline(r));
+    if (r->link.tail_checked_at)
+        t = sooner(t, guard_deadline(r));
     return sooner(t, lag_deadline(r));
 }

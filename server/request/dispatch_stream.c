@@ -95,6 +95,12 @@ static bool is_plain_ping(const struct dispatch *d, const struct request *r)
     return !field_skip(&text, RDB_LEDGER_PREFIX) && !field_skip(&text, AOF_MOVE_PREFIX);
 }
 
+/* A message can bring a SELECT with it. */
+static bool is_message(const struct command_entry *cmd)
+{
+    return !(cmd->row->flags & CMD_WRITE) && ((cmd->row->flags & CMD_PUBSUB) || command_is(cmd, "select"));
+}
+
 /* Of a master's stream: obeyed as it comes; what cannot be obeyed is told in the log, not to the master. */
 void dispatch_run_streamed(struct dispatch *d, struct request *received)
 {
@@ -120,7 +126,7 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
         blocked_serve_ready(d->node);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
     bool quiet = r->cmd && (is_plain_ping(d, r) || r->cmd == d->replconf);
-    replication_ran(node_replication(d->node), client, r->bytes, quiet);
+    replication_ran(node_replication(d->node), client, r->bytes, quiet, r->cmd && is_message(r->cmd));
     if (quiet && r->cmd == d->ping && r->argc == 2)
         client->kind->heartbeat(client, r->argv[1]);
     drop_blobs(received);

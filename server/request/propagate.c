@@ -43,6 +43,7 @@ struct propagate {
     int multi_depth;
     uint64_t commands; /* in `pending` */
     bool apart;        /* they are no transaction */
+    bool is_message;   /* see propagate_is_message */
     int64_t offset;    /* of the stream after what was handed out last */
     struct buf pending;
     unsigned audience; /* of what is in `pending` */
@@ -130,6 +131,11 @@ bool propagate_reaches_replicas(const struct propagate *p)
         if (p->hears[i] && !p->sinks[i].data_only)
             return true;
     return false;
+}
+
+bool propagate_is_message(const struct propagate *p)
+{
+    return p->is_message;
 }
 
 bool propagate_is_settled(const struct propagate *p)
@@ -510,12 +516,15 @@ bool effects_end(struct effects *fx, struct call *c)
     bool has_effect = !fx->none && (changed || fx->forced) && may;
     if (__builtin_expect(fx->to->effect_sinks_n || fx->to->replacements, 0))
         end_for_effect_sinks(fx, c, has_effect);
+    if (__builtin_expect(fx->message, 0))
+        fx->to->is_message = fx->to->multi_depth == 1 && propagate_is_settled(fx->to);
     if (has_effect && audience_of(fx, c))
         emit(fx, c, audience_of(fx, c));
     recycle(&fx->to->replaced);
     fx->to->replaced_commands = 0;
     bool brief = copied && copied <= BRIEF && propagate_is_settled(fx->to); /* else a transaction may go out now */
     propagate_multi_end(fx->to);
+    fx->to->is_message = false;
     if (fx->to->offset != fx->offset_before)
         c->client->write_offset = fx->to->offset;
     return brief;

@@ -42,6 +42,7 @@ bool propagate_reaches_replicas(const struct propagate *); /* now or later: ther
  * one of its own. */
 void propagate_settle(struct propagate *);
 bool propagate_is_settled(const struct propagate *);
+bool propagate_is_message(const struct propagate *); /* for a sink: its bytes change no data, as with PUBLISH */
 
 /* Around a command that may write. `fx` lives on the stack of the call. */
 struct effects {

@@ -119,7 +119,7 @@ bool cluster_repl_event(const struct cluster_action *a, struct repl_event *ret)
                                                 .other_shard = a->follow.other_shard } };
         return true;
     case CLUSTER_BECOME_MASTER:
-        *ret = (struct repl_event){ .kind = REPL_FOLLOW };
+        *ret = (struct repl_event){ .kind = REPL_FOLLOW, .follow.ordered = a->follow.ordered };
         return true;
     case CLUSTER_PROMOTE:
         *ret = (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = a->promote.handover };

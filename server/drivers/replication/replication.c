@@ -16,7 +16,6 @@
 #include "cluster/cluster.h"
 #include "server/drivers/replication/master_poll.h"
 #include "server/drivers/observer.h"
-#include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/base/events.h"
 #include "server/base/oom_score.h"
@@ -113,6 +112,8 @@ static struct repl_env environment(struct replication *r)
         .wall = io_now_wall(io) / 1000,
         .keys = ks_keys(ks),
         .writes_pending = drivers_activity(r->node).migrates_keys,
+        .closed = cluster && (cluster_holds_back(cluster) || !cluster_ok(cluster)),
+        .below_floor = cluster && cluster_started_below_floor(cluster),
         .spill_room = r->spill_room,
         .field_times = ks_timed_hashes(ks) > 0,
     };
@@ -159,6 +160,8 @@ static int64_t on_effects(void *ctx, struct bytes resp)
 {
     struct replication *r = ctx;
     r->appended = true;
+    if (__builtin_expect(propagate_is_message(node_propagate(r->node)), 0))
+        return repl_append_message(r->machine, resp);
     return repl_append(r->machine, resp);
 }
 
@@ -697,7 +700,7 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
     e.started.offset = file->repl_offset;
     e.started.unknown = !known;
     bool appends = node_options(r->node)->persist.appendonly;
-    e.started.current = appends && !aof_may_lack_writes(node_aof(r->node));
+    e.started.from_aof = from_aof;
     e.started.past = bytes_of_str(file->repl_past);
     bool persists = appends || saving_has_points(node_saving(r->node));
     e.started.leftover = !persists && file->has_replication && e.started.past.n == 0; /* SAVE adds the history */

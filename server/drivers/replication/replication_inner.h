@@ -62,6 +62,7 @@ struct replication {
     int stream_db;            /* the database the master's stream is in, while no client says it */
     int64_t applied, told_applied; /* offsets of the stream */
     int64_t quiet_from;       /* up to `applied` only PINGs and REPLCONFs follow */
+    int64_t written;          /* the same, except that SELECTs and messages may follow too */
     size_t unapplied;         /* bytes of a transaction whose EXEC has not come */
     uint64_t failed;          /* commands of the stream since the last full sync: the data differ from the master's */
     int64_t failed_at;        /* the last one: its offset, and the link that brought it */

@@ -223,7 +223,7 @@ void upstream_settle(struct replication *r)
     bool lacks_db = node_published(r->node)->stream_lacks_db = r->stream_db >= ks_databases(ks);
     struct db *db = ks_db(ks, lacks_db ? 0 : r->stream_db);
     l->client = clients_add_master(node_clients(r->node), l->conn, db, &master_kind);
-    r->applied = r->told_applied = r->quiet_from = repl_offset(r->machine);
+    r->applied = r->told_applied = r->quiet_from = r->written = repl_offset(r->machine);
     aof_stream_begins(node_aof(r->node), r->applied);
     r->unapplied = 0;
 }
@@ -298,7 +298,7 @@ static void tell_refused(struct replication *r)
                       .kind = REPL_APPLY_REFUSED, .text = bytes_of_str(text), .n = r->failed_how });
 }
 
-void replication_ran(struct replication *r, struct client *client, size_t bytes, bool quiet)
+void replication_ran(struct replication *r, struct client *client, size_t bytes, bool quiet, bool is_message)
 {
     if (__builtin_expect(r->failed_text[0], 0))
         tell_refused(r);
@@ -309,13 +309,18 @@ void replication_ran(struct replication *r, struct client *client, size_t bytes,
     r->unapplied = 0;
     if (!quiet)
         r->quiet_from = r->applied;
+    if (!quiet && !is_message)
+        r->written = r->applied;
 }
 
 static void tell_applied(struct replication *r, struct bytes text)
 {
     r->told_applied = r->applied;
-    uint64_t quiet = (uint64_t)(r->applied - r->quiet_from);
-    repl_heard(r, &(struct repl_event){ .kind = REPL_APPLIED, .offset = r->applied, .n = quiet, .text = text });
+    repl_heard(r, &(struct repl_event){ .kind = REPL_APPLIED,
+                                        .offset = r->applied,
+                                        .n = (uint64_t)(r->applied - r->quiet_from),
+                                        .unwritten = (uint64_t)(r->applied - r->written),
+                                        .text = text });
 }
 
 void upstream_tell_applied(struct replication *r)

@@ -58,6 +58,44 @@ Test(lineage, pings_after_the_last_write_are_not_data)
     cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_KEPT);
 }
 
+Test(lineage, messages_after_the_last_write_are_not_data)
+{
+    struct lineage master = make(OLD, "ar100 bo100"), replica = make(OLD, "ao900");
+    replica.timed = true;
+    replica.written = 100;
+    cr_assert_eq(lineage_judge(&master, &replica, NULL), LINEAGE_KEPT);
+}
+
+Test(lineage, only_a_tail_yields_and_only_to_a_master_that_has_resumed_service)
+{
+    static const struct {
+        enum lineage_tail master;
+        int tail_from;
+        enum lineage_verdict verdict;
+        bool may_expire;
+    } cases[] = {
+        { LINEAGE_TAIL_GIVEN_UP, 50, LINEAGE_OVERTAKEN, false }, { LINEAGE_TAIL_GIVEN_UP, 51, LINEAGE_LOST, false },
+        { LINEAGE_TAIL_PENDING, 50, LINEAGE_LOST, true },        { LINEAGE_TAIL_PENDING, 51, LINEAGE_LOST, false },
+        { LINEAGE_TAIL_GUARDED, 50, LINEAGE_LOST, false },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, "ar50 bo5000"), replica = make(OLD, "ao100");
+        struct lineage_loss loss;
+        char text[LINEAGE_TEXT];
+        master.timed = replica.timed = true;
+        master.written = 5000;
+        master.v[0].tail = cases[i].master;
+        replica.written = 100;
+        replica.tail_from = cases[i].tail_from;
+        lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
+        lineage_parse(bytes_of(text, lineage_format(&replica, text)), &replica);
+        cr_assert_eq(lineage_judge(&master, &replica, &loss), cases[i].verdict, "case %zu", i);
+        cr_assert_eq(loss.may_expire, cases[i].may_expire, "case %zu", i);
+        cr_assert_eq(loss.bytes, 50);
+        cr_assert_eq(lineage_order(&master, &replica) > 0, cases[i].verdict == LINEAGE_OVERTAKEN, "case %zu", i);
+    }
+}
+
 Test(lineage, pings_do_not_make_the_files_of_a_later_restart_newer)
 {
     struct lineage later = make(OLD, "ar114@9 co114"), earlier = make(OLD, "ar100@5 bp100 do500");

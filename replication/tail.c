@@ -1,0 +1,122 @@
+/* The two clocks of the rule about tails (common/lineage.h).
+ *
+ * Every node notes where its last LINEAGE_TAIL_MS of writes begin. A node that restarted from an append-only file also
+ * counts how long it has been open to clients, and after LINEAGE_RESUME_MS it records in its history that a tail can no
+ * longer replace its data. Replicas inherit that record, and files keep it.
+ *
+ * Strong mode has rules of its own, so it uses neither clock. */
+#include "replication/inner.h"
+
+enum { RESUME_STEP_MS = 200 }; /* No event reports that a cluster has begun to serve, so the machine polls. */
+
+/* ---- the last writes ---- */
+
+void tail_restart(struct repl *r, const struct lineage *of)
+{
+    struct tail *t = &r->tail;
+    int64_t offset = history_offset(r);
+    t->written = t->seen = offset;
+    t->v[0] = (struct tail_point){ r->env.now, of->timed ? of->tail_from : offset + (of->changed == INT64_MAX) };
+    t->n = 1;
+}
+
+static void note_writes(struct repl *r)
+{
+    struct tail *t = &r->tail;
+    int64_t before = t->seen;
+    t->seen = t->written;
+    if (t->n && r->env.now - t->v[t->n - 1].at < TAIL_STEP_MS)
+        return;
+    int expired = 0;
+    while (expired < t->n && r->env.now - t->v[expired].at > LINEAGE_TAIL_MS)
+        expired++;
+    t->n -= expired;
+    memmove(t->v, t->v + expired, (size_t)t->n * sizeof(*t->v));
+    ASSERT(t->n < TAIL_POINTS);
+    t->v[t->n++] = (struct tail_point){ r->env.now, before };
+}
+
+/* A master without a backlog or an append-only file does not count its writes, so they may have any age. */
+static void forget_writes(struct repl *r)
+{
+    struct tail *t = &r->tail;
+    t->written = t->seen = history_offset(r) + 1;
+    t->n = 0;
+}
+
+int64_t repl_tail_from(const struct repl *r)
+{
+    return r->tail.n ? r->tail.v[0].from : r->tail.seen;
+}
+
+void tail_describe(const struct repl *r, struct lineage *ret)
+{
+    ret->timed = !r->config.strong;
+    ret->written = r->has_backlog ? r->tail.written : INT64_MAX;
+    ret->tail_from = repl_tail_from(r);
+}
+
+/* ---- the time since a restart ---- */
+
+void tail_note_restart(struct repl *r)
+{
+    if (r->from_aof && !r->config.strong && r->past.n)
+        r->past.v[r->past.n - 1].tail = LINEAGE_TAIL_PENDING;
+    tail_watch(r);
+}
+
+void tail_watch(struct repl *r)
+{
+    struct tail *t = &r->tail;
+    t->pending = false;
+    for (int i = 0; i < r->past.n; i++)
+        t->pending |= r->past.v[i].tail == LINEAGE_TAIL_PENDING;
+    t->open_ms = 0;
+    t->was_open = false;
+}
+
+static void decide(struct repl *r, enum lineage_tail outcome)
+{
+    for (int i = 0; i < r->past.n; i++)
+        if (r->past.v[i].tail == LINEAGE_TAIL_PENDING)
+            r->past.v[i].tail = outcome;
+    r->tail.pending = false;
+}
+
+/* A replica that synced early cannot see a hold on its master, but new writes show that there is none. */
+static bool is_open(const struct repl *r)
+{
+    if (r->replica)
+        return repl_link_up(r) && r->tail.written > r->past.v[r->past.n - 1].end;
+    return !r->hold_until && !r->env.closed;
+}
+
+static void count_service(struct repl *r)
+{
+    struct tail *t = &r->tail;
+    if (r->env.below_floor && !r->replica)
+        return decide(r, LINEAGE_TAIL_GUARDED); /* The tail has keys that another shard has already deleted. */
+    bool open = is_open(r);
+    if (open && t->was_open) /* A process that was suspended has served nobody meanwhile. */
+        t->open_ms += sooner(r->env.now - t->counted_at, (msec_t)2 * RESUME_STEP_MS);
+    t->was_open = open;
+    t->counted_at = r->env.now;
+    if (t->open_ms >= LINEAGE_RESUME_MS)
+        decide(r, LINEAGE_TAIL_GIVEN_UP);
+}
+
+void tail_settle(struct repl *r)
+{
+    if (!r->has_backlog && !r->replica && !r->config.append_fsync_known)
+        forget_writes(r);
+    else if (r->tail.written != r->tail.seen)
+        note_writes(r);
+    if (r->tail.pending)
+        count_service(r);
+}
+
+msec_t tail_deadline(const struct repl *r)
+{
+    const struct tail *t = &r->tail;
+    return t->pending && (!r->replica || t->was_open) ? t->counted_at + RESUME_STEP_MS : REPL_NEVER;
+}
