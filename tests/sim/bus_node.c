@@ -376,6 +376,8 @@ static void tell_replication(struct bus_node *b)
                                  .id = bytes_of(cluster_myid(b->machine), CLUSTER_NAME),
                                  .paused_until = paused(b) ? node_world_time(b->data, b->pause_until) : 0,
                                  .holds_back = cluster_holds_back(b->machine),
+                                 .is_down = !cluster_ok(b->machine),
+                                 .below_floor = cluster_started_below_floor(b->machine),
                              });
 }
 

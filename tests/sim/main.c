@@ -112,6 +112,9 @@ static void run_remaining(const struct options *o)
         if (o->keep_going) /* CPU time, because a run at low priority can wait for long */
             (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
         struct run_result one = o->run(progress->seed);
+        for (int i = 0; i < EXCUSES; i++)
+            progress->sum.excuses[i] += one.excuses[i];
+        progress->sum.takeovers += one.takeovers;
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
         progress->sum.keys += one.keys;
@@ -181,6 +184,25 @@ static uint64_t count_violations(const struct options *o)
     return failures;
 }
 
+static void print_excuses(const struct run_result *sum)
+{
+    static const char *const reasons[EXCUSES] = {
+        [EXCUSE_LAST_COPY] = "a fault destroyed the last copy of replicated data",
+        [EXCUSE_OPERATOR] = "an operator gave up replicated data",
+        [EXCUSE_BACKUP] = "a restored append-only file replaced replicated data",
+        [EXCUSE_OLDER_ORIGIN] = "files from before a total loss took precedence",
+        [EXCUSE_TAIL] = "a replica gave up a replicated tail",
+        [EXCUSE_OLD_LOSS] = "an operator had to decide about a refused master",
+        [EXCUSE_LEFT_TO_OPERATOR] = "only an operator could repair the deployment",
+        [EXCUSE_DEAD_NODE] = "recovery was not required while a node was dead",
+    };
+    if (sum->takeovers)
+        printf("%" PRIu64 " takeovers followed the refusal of a master\n", sum->takeovers);
+    for (int i = 0; i < EXCUSES; i++)
+        if (sum->excuses[i])
+            printf("excused %" PRIu64 " times: %s\n", sum->excuses[i], reasons[i]);
+}
+
 static int random_runs(const struct options *o)
 {
     uint64_t failures = 0;
@@ -193,6 +215,7 @@ static int random_runs(const struct options *o)
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed: %" PRIu64 " states compared, %" PRIu64
            " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
            sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
+    print_excuses(sum);
     if (sum->versions)
         printf("%" PRIu64 " maps checked, of which %" PRIu64 " were founded and %" PRIu64 " forced\n", sum->versions,
                sum->foundings, sum->forced_maps);

@@ -315,8 +315,7 @@ static void check_imports(struct map_checks *k, int node)
     bool is_below = !ownership_reaches_floor(c) && k->may_lack >> node & 1;
     /* Without keys and a position, its files cannot show that clients have deleted the import. */
     bool is_blank = c->repl.lineage && c->repl.floor_offset < 0 && is_below;
-    /* It lowers the floor to its synced position, even if later writes have survived a power failure. */
-    write_id data = is_below ? node_proves(data_of(k, node)) : node_holds(data_of(k, node));
+    write_id data = node_holds(data_of(k, node));
     for (int key = 0; key < k->crew->keys; key++) {
         struct key *x = &k->keys[key];
         if (is_below && owner_in(k, k->newest, key) == line && x->head && has(k, node, x->head) &&

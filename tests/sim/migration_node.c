@@ -302,7 +302,7 @@ void migration_node_act(struct migration_node *m, const struct migration_action 
         }
         buf_clear(&m->text);
         encode(&m->text, a->argc, a->argv);
-        node_propagate(m->data, buf_bytes(&m->text));
+        node_propagate(m->data, buf_bytes(&m->text), false);
         break;
     case MIGRATION_PERSIST:
         later(m, a->job, WORK_PERSIST, a->job ? COPY_MS : 2000);

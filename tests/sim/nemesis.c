@@ -107,6 +107,8 @@ static void note_fault(struct play *p, int member, msec_t until)
     struct member *m = &p->members[member];
     if (until < FOREVER && until > p->faults_until)
         p->faults_until = until;
+    if (until > p->trouble_until)
+        p->trouble_until = until < FOREVER ? until : world_now(p->w) + 20 * p->timeout;
     p->master_hurt |= !is_plain_replica(p, member);
     m->hurt = true;
     if (m->data)
@@ -305,9 +307,25 @@ static void lose_all_but_one(struct nemesis *n)
             crash(&slow, i, NODE_KILLED, i == keeper ? FILES_KEPT : FILES_DELETED, between(n, 0, 300));
 }
 
+/* Every machine loses power, and they boot up to 90 seconds apart. Usually only some replicas are that late. */
+static void boot_staggered(struct nemesis *n)
+{
+    struct play *p = n->p;
+    msec_t spread = world_chance(n->w, 80) ? between(n, 3000, 25000) : 90000, trouble_until = p->trouble_until;
+    bool any_role = world_chance(n->w, 30);
+    for (int i = 0; i < p->n; i++) {
+        bool is_late = (any_role || is_plain_replica(p, i)) && world_chance(n->w, 70);
+        crash(n, i, NODE_POWER_LOST, FILES_KEPT, between(n, 0, is_late ? spread : 1000));
+    }
+    if (!any_role)
+        p->trouble_until = trouble_until > world_now(n->w) ? trouble_until : world_now(n->w);
+}
+
 /* Every server of shard 0, or every process. */
 static void crash_together(struct nemesis *n)
 {
+    if (world_chance(n->w, n->p->config.persistence == NODE_AOF_EVERYSEC ? 60 : 20))
+        return boot_staggered(n);
     if (n->loss_percent && !n->p->topology->shards_change && world_chance(n->w, 50))
         return lose_all_but_one(n);
     enum node_death how = random_death(n);

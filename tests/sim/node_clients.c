@@ -138,7 +138,7 @@ static void publish(struct node *n, uint64_t end, const struct resp_command *cmd
 {
     if (!strong_driver_take_message(n, conn_find(n, end)->from, cmd->argv[2])) {
         clients_deliver(n, cmd->argv[1], cmd->argv[2]);
-        node_propagate(n, array_of(n, 3, cmd->argv));
+        node_propagate(n, array_of(n, 3, cmd->argv), true);
     }
     world_send(n->w, end, BYTES(":1\r\n"));
 }

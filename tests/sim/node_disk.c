@@ -1,9 +1,8 @@
 /* The files of a simulated node, modeled on server/disk/.
  *
  * A snapshot holds the data with its replication ID and offset. An append-only file holds every write after the process
- * is killed, but only the synced ones after a power failure. Its position is kept in a second file that is written at
- * most every 10 ms and is valid for one boot of the machine (server/disk/aof_position.c), so the position is often
- * unknown after a crash. With `everysec`, the position of the last fsync survives a power failure. */
+ * is killed, but only the synced ones after a power failure. Its marks give the position of whatever has survived
+ * (server/disk/aof_marks.c). A mark that follows only messages is not synced, and the last mark can be torn. */
 #include <stdlib.h>
 
 #include "tests/sim/node_inner.h"
@@ -22,7 +21,8 @@ static void after(struct node *n, enum tag tag, msec_t min, msec_t max)
 /* As `identity` in server/drivers/replication/replication.c. */
 static void capture(const struct node *n, struct files *f)
 {
-    *f = (struct files){ .there = true, .data = n->data, .bound = n->disk.bound };
+    *f = (struct files){ .there = true, .data = n->data };
+    repl_past_key(n->repl, &f->key);
     f->past_n = repl_past(n->repl, f->past).n;
     if (!repl_is_replica(n->repl) && !repl_streams(n->repl))
         return;
@@ -38,36 +38,11 @@ static void forget_position(struct files *f)
     f->id[0] = 0;
     f->offset = 0;
     f->unknown = true;
-    f->may_lack_writes = false;
-}
-
-static void use_synced_position(struct disk *d)
-{
-    struct data data = d->files.data;
-    d->files = d->at_sync;
-    d->files.data = data;
-    d->files.may_lack_writes = true;
-    if (data.head == d->at_sync.data.head && data.db == d->at_sync.data.db)
-        return;
-    d->files.id[0] = 0;
-    d->files.offset = 0;
-    if (!d->files.bound.applies)
-        d->files.bound = (struct bound){ true, d->at_sync.data.head };
 }
 
 static bool can_save(const struct node *n)
 {
     return n->repl && !n->loading && !ring_count(&n->events);
-}
-
-/* Only a node that has taken part in replication keeps this position. */
-static void capture_at_sync(struct node *n, struct files *f)
-{
-    if (n->config.persistence == NODE_AOF_EVERYSEC &&
-        (n->disk.at_sync.there || repl_is_replica(n->repl) || repl_streams(n->repl)))
-        capture(n, f);
-    else
-        f->there = false;
 }
 
 /* ---- while the node runs ---- */
@@ -76,7 +51,6 @@ void disk_load(struct node *n)
 {
     struct disk *d = &n->disk;
     n->data = d->files.there ? d->files.data : (struct data){ 0 };
-    d->bound = d->files.bound;
     d->told_offset = 0;
     d->fsync_due = d->rewriting = false;
     if (n->config.persistence == NODE_SNAPSHOTS)
@@ -91,31 +65,41 @@ static void tell_offset(struct node *n, int64_t offset)
     node_event(n, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = offset });
 }
 
-static void make_durable(struct node *n, const struct data *data)
+static void make_durable(struct node *n, const struct files *f)
 {
-    n->disk.synced = *data;
-    ledger_mark(n->ledger, data->head, LEDGER_DISK, n->host);
+    n->disk.synced = *f;
+    ledger_mark(n->ledger, f->data.head, LEDGER_DISK, n->host);
+}
+
+static void sync_all(struct node *n)
+{
+    capture(n, &n->disk.syncing);
+    make_durable(n, &n->disk.syncing);
+}
+
+static bool needs_sync(const struct node *n)
+{
+    const struct files *synced = &n->disk.synced;
+    struct repl_past_key key;
+    repl_past_key(n->repl, &key);
+    return synced->data.head != n->data.head || synced->data.db != n->data.db ||
+           memcmp(&key, &synced->key, sizeof(key)) != 0;
 }
 
 void disk_turn(struct node *n)
 {
     struct disk *d = &n->disk;
     strong_driver_report_durable(n);
-    d->bound.applies &= !repl_streams(n->repl); /* The first replica starts a history that covers everything. */
     if (!has_aof(n) || d->rewriting || d->fsync_due)
         return;
-    bool dirty = d->synced.head != n->data.head || d->synced.db != n->data.db;
+    bool dirty = needs_sync(n);
     if (dirty && n->config.persistence == NODE_AOF_EVERYSEC) {
         d->fsync_due = true;
         after(n, TAG_FSYNC, 1, 1000);
         return;
     }
     if (dirty)
-        make_durable(n, &n->data);
-    if (world_now(n->w) >= d->position_due && can_save(n)) {
-        capture_at_sync(n, &d->at_sync);
-        d->position_due = world_now(n->w) + 1000;
-    }
+        sync_all(n);
     tell_offset(n, repl_offset(n->repl));
 }
 
@@ -148,9 +132,7 @@ void disk_replacing(struct node *n)
         return;
     if (!d->rewriting) {
         capture(n, &d->files);
-        d->files.may_lack_writes = true;
-        capture_at_sync(n, &d->at_sync);
-        make_durable(n, &n->data);
+        make_durable(n, &d->files);
     }
     d->rewriting = true;
     d->fsync_due = false;
@@ -163,7 +145,6 @@ void disk_replacing(struct node *n)
 /* A snapshot that was received into a file becomes the node's own. */
 void disk_replaced(struct node *n)
 {
-    n->disk.bound.applies = false;
     if (n->config.persistence == NODE_SNAPSHOTS && n->load_mode == REPL_LOAD_FILE)
         (void)node_save(n);
 }
@@ -179,25 +160,18 @@ void disk_timer(struct node *n, uint64_t tag)
         after(n, TAG_SNAPSHOT, 500, 10000);
         return;
     case TAG_FSYNC:
-        d->syncing = n->data;
+        capture(n, &d->syncing);
         d->syncing_offset = repl_offset(n->repl);
-        d->at_next_sync.there = false;
-        if (can_save(n))
-            capture_at_sync(n, &d->at_next_sync);
         after(n, TAG_FSYNCED, 1, world_chance(n->w, 10) ? 1500 : 20);
         return;
     case TAG_FSYNCED:
         make_durable(n, &d->syncing);
-        if (d->at_next_sync.there)
-            d->at_sync = d->at_next_sync;
         d->fsync_due = false;
         tell_offset(n, d->syncing_offset);
         break;
     default:
-        make_durable(n, &n->data);
+        sync_all(n);
         d->rewriting = false;
-        d->at_sync.there = false;
-        d->position_due = 0;
         break;
     }
     disk_turn(n);
@@ -225,17 +199,14 @@ bool node_persist(struct node *n)
         return node_save(n);
     if (n->disk.rewriting)
         return false;
-    n->disk.syncing = n->data;
-    n->disk.at_next_sync.there = false;
-    capture_at_sync(n, &n->disk.at_sync);
-    make_durable(n, &n->data);
+    sync_all(n);
     return true;
 }
 
 bool node_would_keep(const struct node *n, write_id write)
 {
     return n->config.persistence == NODE_NO_FILES ||
-           ledger_contains(n->ledger, has_aof(n) ? n->disk.synced.head : n->disk.files.data.head, write);
+           ledger_contains(n->ledger, has_aof(n) ? n->disk.synced.data.head : n->disk.files.data.head, write);
 }
 
 void node_save_commands(struct node *n)
@@ -264,22 +235,19 @@ void node_dying(struct node *n, enum node_death how)
         return;
     if (!d->rewriting)
         capture(n, &d->files);
-    if (how == NODE_POWER_LOST && world_chance(n->w, 70))
-        d->files.data = d->synced;
+    if (how == NODE_POWER_LOST && world_chance(n->w, 70)) {
+        d->files = d->synced;
+    } else if (how == NODE_POWER_LOST && world_chance(n->w, 30)) { /* Commands follow the last whole mark. */
+        d->files.id[0] = 0;
+        d->files.offset = 0;
+    }
     if (how != NODE_KILLED)
-        make_durable(n, &d->files.data);
-    if (how == NODE_STOPPED)
-        d->at_sync.there = false;
-    if (how == NODE_POWER_LOST && d->at_sync.there)
-        use_synced_position(d);
-    else if (how == NODE_POWER_LOST || (how == NODE_KILLED && world_chance(n->w, 30)))
-        forget_position(&d->files);
+        make_durable(n, &d->files);
 }
 
 void node_wipe(struct node *n)
 {
-    n->disk.files = n->disk.at_sync = (struct files){ 0 };
-    n->disk.synced = (struct data){ 0 };
+    n->disk.files = n->disk.synced = (struct files){ 0 };
     n->disk.files_id++;
     strong_driver_files_replaced(n, false);
 }
@@ -290,15 +258,14 @@ void node_back_up(struct node *n)
         return;
     capture(n, &n->disk.backup);
     strong_driver_back_up(n);
-    if (has_aof(n)) /* the record of the position names the inode of the original file */
+    if (has_aof(n)) /* The checks in the marks depend on the inode of the original file. */
         forget_position(&n->disk.backup);
 }
 
 void node_restore(struct node *n)
 {
     n->disk.files = n->disk.backup;
-    n->disk.at_sync.there = false;
-    make_durable(n, &n->disk.files.data);
+    make_durable(n, &n->disk.files);
     n->disk.files_id++;
     strong_driver_files_replaced(n, true);
 }
@@ -306,12 +273,6 @@ void node_restore(struct node *n)
 write_id node_holds(const struct node *n)
 {
     return n->repl ? n->data.head : n->disk.files.data.head;
-}
-
-write_id node_proves(const struct node *n)
-{
-    const struct bound *bound = n->repl ? &n->disk.bound : &n->disk.files.bound;
-    return bound->applies ? bound->last_covered : node_holds(n);
 }
 
 bool node_position_unknown(const struct node *n)

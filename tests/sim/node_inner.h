@@ -52,12 +52,6 @@ struct conn {
 };
 
 /* What a start loads. */
-/* After a power failure, the data can have writes beyond the position of the last fsync. */
-struct bound {
-    bool applies;
-    write_id last_covered;
-};
-
 struct files {
     bool there;
     struct data data;
@@ -65,19 +59,15 @@ struct files {
     int64_t offset;
     char past[REPL_PAST_TEXT];
     size_t past_n;
-    bool unknown; /* an append-only file without a valid record of its position */
-    bool may_lack_writes; /* The position is that of the last fsync. */
-    struct bound bound;
+    struct repl_past_key key; /* of `past` */
+    bool unknown; /* a copy of an append-only file, whose marks fail their check */
 };
 
 struct disk {
     struct files files, backup;
-    struct files at_sync, at_next_sync; /* the position of the last fsync with `everysec`, and of the running one */
-    struct data synced;  /* the part of the append-only file that survives a power failure */
-    struct data syncing; /* what the running fsync covers, up to syncing_offset */
+    struct files synced;  /* the part of the append-only file that survives a power failure */
+    struct files syncing; /* what the running fsync covers, up to syncing_offset */
     int64_t syncing_offset, told_offset;
-    struct bound bound;  /* of the data in memory */
-    msec_t position_due; /* when `at_sync` is next updated without an fsync */
     bool fsync_due, rewriting;
     uint32_t generation; /* timers from before the last rewrite are ignored */
     uint64_t files_id;   /* changes when the files are deleted or replaced */
@@ -151,6 +141,7 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct arena stream_arena, client_arena;
     int64_t stream_at;  /* offset of the next byte to execute */
     int64_t quiet_from; /* PINGs and REPLCONFs only since */
+    int64_t written;    /* the same, except for SELECTs and messages */
     bool in_multi;
     struct data multi_data;
     struct buf load;
@@ -164,12 +155,17 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct client_wait waits[WAITS_MAX];
     uint64_t waits_begun;
     struct buf ages; /* struct age: when it wrote each version as a master */
+
+    struct buf arrivals; /* see node_times.c; it outlasts the process, as the rest does */
+    uint32_t boots;
+    bool was_open, has_resumed;
+    msec_t stepped_at;
 };
 
 /* repl_node.c */
 void node_event(struct node *, struct repl_event *);
 void node_tell(struct node *, enum node_news);
-void node_propagate(struct node *, struct bytes command); /* to the replicas, without changing data */
+void node_propagate(struct node *, struct bytes command, bool is_message); /* to the replicas, without changing data */
 
 /* node_disk.c */
 void disk_load(struct node *);
@@ -179,6 +175,9 @@ void disk_replacing(struct node *); /* a full sync is about to replace the datas
 void disk_replaced(struct node *);  /* it has succeeded */
 void disk_stream_begins(struct node *);
 void disk_check_ack(struct node *, struct bytes sent); /* to its master */
+
+/* node_times.c */
+void times_note(struct node *); /* before and after each step */
 
 /* node_strong.c */
 void strong_driver_act(struct node *, const struct repl_action *);

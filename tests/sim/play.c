@@ -221,8 +221,10 @@ static void decide_old_losses(struct play *p)
         const struct node *data = p->members[i].data;
         if (!data || !node_repl(data) || !node_facts(data)->refused)
             continue;
-        if (repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i)
-                                                 : node_facts(data)->refused_at - p->faults_from > RECENT_MS)
+        bool is_left = repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i)
+                                                            : node_facts(data)->refused_at - p->faults_from > RECENT_MS;
+        p->excuses[EXCUSE_OLD_LOSS] += is_left;
+        if (is_left)
             play_resync(p, i);
     }
 }
@@ -238,6 +240,7 @@ void play_await_agreement(struct play *p, const char *kind)
         p->agreeing = false;
         world_run(p->w, world_now(p->w) + DELIVERY_MS);
         const char *problem = p->topology->disagreement(p, waited);
+        p->excuses[EXCUSE_LEFT_TO_OPERATOR] += problem == PLAY_LEFT_TO_OPERATOR;
         if (problem == PLAY_LEFT_TO_OPERATOR)
             return;
         for (int s = 0; s < p->shards_n && !problem && !p->topology->shards_change; s++)
@@ -323,7 +326,9 @@ void play_through(struct play *p)
     p->idle = false;
     if (p->dead != NO_MEMBER) {
         play_for(p, 500); /* the last words of the dead member arrive */
-        if (p->topology->can_recover(p, p->dead) && (!p->strong || strong_recovery_is_due(p)))
+        bool must_recover = p->topology->can_recover(p, p->dead) && (!p->strong || strong_recovery_is_due(p));
+        p->excuses[EXCUSE_DEAD_NODE] += !must_recover;
+        if (must_recover)
             play_await_agreement(p, "no-recovery-with-dead-node");
         else
             play_for(p, outage(p));
@@ -338,7 +343,8 @@ void play_through(struct play *p)
 struct run_result play_end(struct play *p)
 {
     struct run_result result = { .states = checks_states(p->checks), .virtual_ms = (uint64_t)world_now(p->w),
-                                 .writes = p->writes };
+                                 .writes = p->writes, .takeovers = p->takeovers };
+    memcpy(result.excuses, p->excuses, sizeof(result.excuses));
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
         struct repl_view v;

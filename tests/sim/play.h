@@ -18,8 +18,8 @@ struct member {
     msec_t boot_at;        /* while it is down */
     bool hurt;             /* it was the victim of a fault */
     msec_t hurt_until;     /* the end of its last freeze or downtime */
-    bool position_lost;   /* its data is from an append-only file of unknown position */
-    write_id proved, kept; /* If they differ, the writes in between were not synced but survived a power failure. */
+    bool restored;         /* its data is from a copy of an append-only file, which has no position */
+    write_id replaced;     /* its data before the last full sync */
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
 };
 
@@ -37,7 +37,7 @@ struct shard {
     int writer;            /* the member that acknowledged it */
     msec_t written_at;
     bool lost_writes;      /* an acknowledged write is missing from a later one */
-    bool position_lost;    /* a member has had an append-only file of unknown position */
+    bool restored;         /* a member has started from a copy of an append-only file */
     bool disturbed;
     struct quick_death death;
 };
@@ -90,12 +90,13 @@ struct play {
     msec_t write_gap, next_write;
     bool idle;     /* the clients do not write */
     bool agreeing; /* the run waits for the members to agree, so every shard gets a write in each round */
-    uint64_t writes;
+    uint64_t writes, takeovers, excuses[EXCUSES];
 
     int faults;           /* how many have begun, including commands of the operator */
     msec_t faults_from;   /* when the first one began */
     msec_t faults_until;  /* when the last one ends */
     msec_t noise_until;   /* the same for those that do not only concern a replication link */
+    msec_t trouble_until; /* the same for all faults except the late boots after a power failure */
     msec_t ordered_at;    /* the last failover that an operator ordered, or 0 */
     bool faults_over;     /* no further fault begins */
     bool master_hurt;     /* a fault has hit something other than a replica */

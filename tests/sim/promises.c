@@ -1,7 +1,7 @@
 /* The guarantees about data and availability that hold in clusters and under Sentinel alike.
  *
- * Data that every member of a shard has had is promised. Only two things release it: a fault that destroys its last
- * copy, and an operator who forces a failover. A full sync must never replace the last copy. */
+ * Data that every member of a shard has had is promised. A full sync must never replace the last copy, and every
+ * exception is counted as an excuse (run.h). In turn, a master that has resumed service is not replaced for a tail. */
 #include "common/lineage.h"
 #include "tests/sim/play.h"
 
@@ -13,15 +13,15 @@ static int member_of(const struct play *p, const struct node *data)
     return i;
 }
 
-/* The longest part of the promised data that some member of the shard still has, or can prove that it has. */
-static write_id surviving(const struct play *p, int shard, bool provably)
+/* The longest part of the promised data that some member of the shard still has. */
+static write_id surviving(const struct play *p, int shard)
 {
     write_id best = 0;
     for (int i = 0; i < p->n; i++) {
         if (p->members[i].shard != shard)
             continue;
         const struct node *n = p->members[i].data;
-        write_id part = ledger_common(p->ledger, p->shards[shard].promised, provably ? node_proves(n) : node_holds(n));
+        write_id part = ledger_common(p->ledger, p->shards[shard].promised, node_holds(n));
         if (ledger_count(p->ledger, part) > ledger_count(p->ledger, best))
             best = part;
     }
@@ -39,30 +39,35 @@ void promises_advance(struct play *p, int shard)
         s->promised = common;
 }
 
-void promises_give_up(struct play *p, int shard, write_id kept)
+static void release(struct play *p, int shard, write_id kept, enum excuse why)
 {
-    p->shards[shard].promised = ledger_common(p->ledger, p->shards[shard].promised, kept);
+    struct shard *s = &p->shards[shard];
+    write_id left = ledger_common(p->ledger, s->promised, kept);
+    p->excuses[why] += left != s->promised;
+    s->promised = left;
 }
 
-/* Nothing tells whether an append-only file of unknown position is complete, so its data has to be trusted. And files
- * from before a total loss take precedence over the data that was written since. */
+void promises_give_up(struct play *p, int shard, write_id kept)
+{
+    release(p, shard, kept, EXCUSE_OPERATOR);
+}
+
+/* A copy of an append-only file is an operator's choice, so replicas follow it. And files from before a total loss take
+ * precedence over the data that was written since. */
 void promises_after_crash(struct play *p, int member)
 {
     struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
     write_id files = node_holds(m->data);
-    s->promised = surviving(p, m->shard, true);
+    release(p, m->shard, surviving(p, m->shard), EXCUSE_LAST_COPY);
     if (s->death.member == member && !ledger_contains(p->ledger, files, s->acknowledged))
         s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
-    m->position_lost = node_position_unknown(m->data);
-    s->position_lost |= m->position_lost;
-    if (node_proves(m->data) != files) {
-        m->proved = node_proves(m->data);
-        m->kept = files;
-    }
-    bool older_origin = files < s->promised && !ledger_common(p->ledger, files, s->promised);
-    if (files && (node_position_unknown(m->data) || older_origin))
-        promises_give_up(p, m->shard, files);
+    m->restored = node_position_unknown(m->data);
+    s->restored |= m->restored;
+    if (files && m->restored)
+        release(p, m->shard, files, EXCUSE_BACKUP);
+    else if (files && files < s->promised && !ledger_common(p->ledger, files, s->promised))
+        release(p, m->shard, files, EXCUSE_OLDER_ORIGIN);
 }
 
 static bool share_an_id(const struct repl *a, const struct repl *b)
@@ -77,23 +82,74 @@ static bool share_an_id(const struct repl *a, const struct repl *b)
     return false;
 }
 
-/* A start from an append-only file of unknown position forgets the earlier IDs. Two datasets of the same origin may
+/* A start from a copy of an append-only file forgets the earlier IDs. Two datasets of the same origin may
  * then have no ID in common, and nothing proves which of them is newer. That
  * node does not know its origin either, so it also copies an unrelated master, unless that is empty. */
 static bool is_unprovable(const struct play *p, int member, int master, write_id kept)
 {
     const struct repl *theirs = node_repl(p->members[master].data);
-    bool unknown_origin = p->members[member].position_lost && node_keys(p->members[member].data);
-    return (kept || unknown_origin) && p->shards[p->members[member].shard].position_lost &&
+    bool unknown_origin = p->members[member].restored && node_keys(p->members[member].data);
+    return (kept || unknown_origin) && p->shards[p->members[member].shard].restored &&
            (!theirs || !share_an_id(node_repl(p->members[member].data), theirs));
 }
 
-/* A node of unknown position has had these writes, and has since copied this member, which cannot prove them either. */
-static bool loses_only_unsynced(const struct play *p, const struct member *m, write_id left)
+static int master_of(const struct play *p, int member)
 {
-    const struct shard *s = &p->shards[m->shard];
-    return s->position_lost && ledger_contains(p->ledger, m->kept, s->promised) &&
-           ledger_contains(p->ledger, left, m->proved);
+    int master = 0;
+    while (p->members[master].hosts[0] != node_master(p->members[member].data))
+        master++;
+    return master;
+}
+
+static bool uses_tails(const struct play *p)
+{
+    return p->config.persistence >= NODE_AOF_EVERYSEC && play_mode != PLAY_STRONG;
+}
+
+/* The start of a tail is known to a quarter of a second, and files record it once a second. */
+static bool gives_up_a_tail(const struct play *p, int member)
+{
+    enum { PRECISION_MS = 1500 };
+    const struct member *m = &p->members[member];
+    bool has_resumed = false;
+    for (int i = 0; i < p->n; i++)
+        has_resumed |= p->members[i].shard == m->shard && node_has_resumed(p->members[i].data);
+    return uses_tails(p) && has_resumed &&
+           node_age_beyond(m->data, m->replaced, node_holds(m->data)).in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS;
+}
+
+/* Fails if the member has only a tail more than a master that has been open to clients for longer than `limit_ms`. */
+static void check_tail(const struct play *p, int member, int master, msec_t limit_ms, const char *kind)
+{
+    const struct node *ours = p->members[member].data, *theirs = p->members[master].data;
+    const struct shard *s = &p->shards[p->members[member].shard];
+    msec_t open_ms = node_facts(theirs)->open_ms;
+    if (!uses_tails(p) || !play_is_master(p, master) || open_ms <= limit_ms || node_facts(theirs)->below_floor ||
+        s->restored || !ledger_contains(p->ledger, node_holds(theirs), s->baseline))
+        return;
+    struct node_age age = node_age_beyond(ours, node_holds(ours), node_holds(theirs));
+    if (age.in_total < LINEAGE_TAIL_MS / 2 + LINEAGE_RESUME_MS)
+        world_fail(p->w, kind, "%s has %lld ms of writes that %s lacks, which has been open to clients for %lld ms",
+                   play_name(p, member), (long long)age.in_total, play_name(p, master), (long long)open_ms);
+}
+
+/* The answer on which a replica decides can be a little old, or very old if the network delays it. */
+static void refused(const struct play *p, int member)
+{
+    enum { HANDSHAKE_MS = 600 };
+    int master = master_of(p, member);
+    if (play_in_touch(p, member, master, 0) && world_now(p->w) - node_facts(p->members[member].data)->dialed_at < 200)
+        check_tail(p, member, master, LINEAGE_RESUME_MS + HANDSHAKE_MS, "refused-for-a-tail");
+}
+
+/* The election takes time after the last refusal. Other faults can be a better reason for the failover. */
+static void took_over(struct play *p, int member)
+{
+    enum { ELECTION_MS = 3000 };
+    int master = p->shards[p->members[member].shard].writer;
+    p->takeovers++;
+    if (master != member && !p->ordered_at && world_now(p->w) - p->trouble_until > 4 * p->timeout)
+        check_tail(p, member, master, LINEAGE_RESUME_MS + ELECTION_MS, "takeover-for-a-tail");
 }
 
 /* The kinds tell which defense has failed. */
@@ -115,17 +171,14 @@ static void replaced(struct play *p, int member)
 {
     const struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
-    write_id left = surviving(p, m->shard, false);
+    write_id left = surviving(p, m->shard);
     if (left == s->promised)
         return;
-    int master = 0;
-    while (p->members[master].hosts[0] != node_master(m->data))
-        master++;
-    if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data))) ||
-        loses_only_unsynced(p, m, left)) {
-        s->promised = left;
-        return;
-    }
+    int master = master_of(p, member);
+    if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data))))
+        return release(p, m->shard, left, EXCUSE_BACKUP);
+    if (gives_up_a_tail(p, member))
+        return release(p, m->shard, left, EXCUSE_TAIL);
     world_fail(p->w, kind_of_loss(p, member, master), "%s had the last copy of replicated data and copies %s: "
                "%u of %u writes are left (%u are from before the faults)", play_name(p, member), play_name(p, master),
                ledger_count(p->ledger, left), ledger_count(p->ledger, s->promised),
@@ -150,6 +203,8 @@ static void promoted(struct play *p, int member)
     if (!p->master_hurt && !p->ordered_at)
         world_fail(p->w, "needless-failover", "%s is promoted, although only replicas had faults",
                    play_name(p, member));
+    if (node_facts(m->data)->refused)
+        took_over(p, member);
     p->master_hurt |= m->hurt && member != p->shards[m->shard].writer;
 }
 
@@ -163,10 +218,12 @@ void promises_observe(void *play, struct node *data, enum node_news news)
         replaced(p, member);
     else if (news == NODE_PROMOTED)
         promoted(p, member);
-    if (news == NODE_REPLACED) {
-        p->members[member].position_lost = false;
-        p->members[member].kept = 0;
-    }
+    else if (news == NODE_REPLACING)
+        p->members[member].replaced = node_holds(data);
+    else if (news == NODE_REFUSED)
+        refused(p, member);
+    if (news == NODE_REPLACED)
+        p->members[member].restored = false;
 }
 
 /* Faults of replicas stop no writes. An ordered failover pauses them for 10 s at most, also when it fails. */

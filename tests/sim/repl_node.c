@@ -103,6 +103,8 @@ static struct repl_env env_of(struct node *n)
         .child_busy = n->child,
         .paused = is_paused(n),
         .node_id = n->in_cluster.id,
+        .closed = n->in_cluster.holds_back || n->in_cluster.is_down,
+        .below_floor = n->in_cluster.below_floor,
         .wall = 1700000000000 + world_now(n->w) + n->config.skew_ms,
     };
 }
@@ -166,6 +168,14 @@ static void note_link(struct node *n)
     n->facts.refused_at = world_now(n->w);
 }
 
+static void note_refusal(struct node *n)
+{
+    struct repl_view v;
+    repl_view(n->repl, node_now(n), &v);
+    if (v.link == REPL_LINK_GUARDED)
+        node_tell(n, NODE_REFUSED);
+}
+
 /* Unless it is forced, FAILOVER hands over only to a replica that has every acknowledged write. */
 static void check_handover(struct node *n)
 {
@@ -198,6 +208,8 @@ static void step(struct node *n, struct repl_event *e)
         note_command(n, &e->command);
     ledger_mark(n->ledger, n->data.head, LEDGER_MEMORY, n->host);
     e->env = env_of(n);
+    times_note(n);
+    bool was_dialing = n->link_peer && !repl_link_up(n->repl);
     n->busy = true;
     repl_step(n->repl, e, &n->actions);
     perform(n);
@@ -208,6 +220,9 @@ static void step(struct node *n, struct repl_event *e)
     }
     n->busy = false;
     note_link(n);
+    times_note(n);
+    if (was_dialing && n->facts.refused && !n->link_peer)
+        note_refusal(n);
     check(n, id, offset, e->kind == REPL_LOADED);
     if (was_replica && !repl_is_replica(n->repl)) {
         n->facts.acknowledged = 0;
@@ -309,7 +324,8 @@ static bool execute(struct node *n, const struct resp_command *cmd)
 static void applied_line(struct node *n, struct bytes line)
 {
     struct repl_event e = { .kind = REPL_APPLIED, .offset = n->stream_at, .text = line,
-                            .n = (uint64_t)(n->stream_at - n->quiet_from) };
+                            .n = (uint64_t)(n->stream_at - n->quiet_from),
+                            .unwritten = (uint64_t)(n->stream_at - n->written) };
     if (n->in_multi || repl_offset(n->repl) == n->stream_at)
         return;
     step(n, &e);
@@ -356,6 +372,7 @@ static bool execute_next(struct node *n)
     enum resp_status st = resp_parse(&n->stream_parser, rest, &limits, &n->stream_arena, &cmd);
     if (st == RESP_COMMAND || st == RESP_EMPTY) {
         bool changes = st == RESP_COMMAND && !bytes_is(cmd.argv[0], "ping") && !bytes_is(cmd.argv[0], "replconf");
+        bool writes = changes && !bytes_is(cmd.argv[0], "publish") && !bytes_is(cmd.argv[0], "select");
         n->stream_used += cmd.used;
         if (st == RESP_COMMAND)
             run_one(n, &cmd);
@@ -364,6 +381,8 @@ static bool execute_next(struct node *n)
         n->stream_at += (int64_t)cmd.used;
         if (changes)
             n->quiet_from = n->stream_at;
+        if (writes)
+            n->written = n->stream_at;
         if (st == RESP_COMMAND && is_strong_line(&cmd))
             applied_line(n, arena_copy(&n->stream_arena, cmd.argv[1]));
         else if (repl_link_up(n->repl) && (n->stream.n == 0 || world_chance(n->w, 30)))
@@ -540,6 +559,7 @@ static void do_connect(struct node *n, const struct repl_action *a)
     n->link_is_misrouted = route.reached != to;
     ASSERT(to >= 0);
     strong_driver_connecting(n);
+    n->facts.dialed_at = world_now(n->w);
     n->link_peer = a->peer;
     n->link_host = to;
     n->facts.changed_master |= to != n->first_master;
@@ -619,7 +639,7 @@ static void act_on(struct node *n, const struct repl_action *a)
         break;
     case REPL_APPLY:
         if (n->stream.n == 0 && !n->in_multi)
-            n->stream_at = n->quiet_from = repl_offset(n->repl);
+            n->stream_at = n->quiet_from = n->written = repl_offset(n->repl);
         buf_append(&n->stream, a->bytes);
         break;
     case REPL_APPLY_RESET: stream_reset(n); break;
@@ -811,7 +831,9 @@ void node_start(struct node *n)
     e.started.offset = f->offset;
     e.started.past = bytes_of(f->past, f->past_n);
     e.started.unknown = f->unknown;
-    e.started.current = n->config.persistence >= NODE_AOF_EVERYSEC && !f->may_lack_writes;
+    e.started.from_aof = n->config.persistence >= NODE_AOF_EVERYSEC && f->there;
+    n->boots++;
+    n->was_open = false;
     strong_driver_started(n, &e);
     n->started = true;
     n->first_master = n->boot_master;
@@ -882,7 +904,7 @@ struct node *node_new(struct world *w, struct checks *checks, const char *name, 
     n->config = *config;
     n->clock = (struct sim_clock){ .reading = config->clock_start, .speed = CLOCK_TRUE_SPEED };
     n->config.repl.append_fsync_known = config->persistence >= NODE_AOF_EVERYSEC;
-    n->text = n->ages = BUF_INIT(BUF_UNLIMITED);
+    n->text = n->ages = n->arrivals = BUF_INIT(BUF_UNLIMITED);
     n->strong.disk.file = n->strong.disk.backup = n->strong.disk.next = BUF_INIT(BUF_UNLIMITED);
     n->disk.files_id = 1;
     n->boot_master = -1;
@@ -900,6 +922,7 @@ void node_free(struct node *n)
     arena_done(&n->client_arena);
     buf_done(&n->text);
     buf_done(&n->ages);
+    buf_done(&n->arrivals);
     buf_done(&n->strong.disk.file);
     buf_done(&n->strong.disk.backup);
     buf_done(&n->strong.disk.next);
@@ -938,7 +961,7 @@ static void put(struct buf *b, struct bytes name, uint64_t x, uint64_t y, size_t
 
 /* `b` goes into the stream, behind a SELECT if that was asked for. The database is part of the data here, so that a
  * SELECT that is missing or too much is found. */
-static void append(struct node *n, struct bytes b)
+static void append(struct node *n, struct bytes b, int64_t (*to_stream)(struct repl *, struct bytes))
 {
     if (n->stream_on && n->reselect) {
         char db[24];
@@ -946,17 +969,17 @@ static void append(struct node *n, struct bytes b)
         int k = (int)num_format_u64(db, n->data.db);
         struct buf select = BUF_INIT(100);
         buf_printf(&select, "*2\r\n$6\r\nSELECT\r\n$%d\r\n%.*s\r\n", k, k, db);
-        repl_append(n->repl, buf_bytes(&select));
+        to_stream(n->repl, buf_bytes(&select));
         buf_done(&select);
         n->reselect = false;
     }
     if (n->stream_on)
-        repl_append(n->repl, b);
+        to_stream(n->repl, b);
 }
 
 static void written(struct node *n, const struct buf *b)
 {
-    append(n, buf_bytes(b));
+    append(n, buf_bytes(b), repl_append);
     if (n->config.repl.append_fsync_known)
         (void)repl_pass(n->repl);
     struct age age = { n->data.version, world_now(n->w) };
@@ -976,11 +999,11 @@ static void turn(struct node *n)
     node_event(n, &e);
 }
 
-void node_propagate(struct node *n, struct bytes command)
+void node_propagate(struct node *n, struct bytes command, bool is_message)
 {
     if (!n->stream_on)
         return;
-    append(n, command);
+    append(n, command, is_message ? repl_append_message : repl_append);
     turn(n);
 }
 

@@ -67,8 +67,7 @@ bool node_would_keep(const struct node *, write_id); /* through a power failure;
 enum node_persistence node_persistence(const struct node *);
 void node_back_up(struct node *);
 void node_restore(struct node *);                /* replaces the files with the last backup, if there is one */
-bool node_position_unknown(const struct node *); /* of the files of a node that is down */
-write_id node_proves(const struct node *);       /* node_holds without the writes that its history does not cover */
+bool node_position_unknown(const struct node *); /* The files of a node that is down are a copy without a position. */
 
 /* ---- for the cluster half of the node (bus_node.h) ---- */
 
@@ -76,6 +75,7 @@ struct node_cluster_state {
     struct bytes id;
     msec_t paused_until; /* world time */
     bool holds_back;     /* PSYNC is answered with LOADING */
+    bool is_down, below_floor;
 };
 void node_start(struct node *);
 /* In a cluster, an address may lead to another host than the master. */
@@ -106,6 +106,7 @@ enum node_news {
     NODE_WROTE,    /* it has acknowledged a write */
     NODE_REPLACED, /* a full sync has replaced its dataset */
     NODE_PROMOTED,
+    NODE_REFUSED,        /* it has checked its master and refused it, for the first time or again */
     NODE_TURN_ENDS,      /* only for the cluster half, and in strong mode runs */
     NODE_STARTED,        /* it has loaded its files; only for the cluster half */
     NODE_REPLACING,      /* a full sync is about to replace its dataset */
@@ -127,6 +128,9 @@ struct node_facts {
     msec_t unlinked_at;    /* when that link went down */
     bool refused;          /* since then it has refused a master in order to keep its data */
     msec_t refused_at;     /* when it first did so */
+    msec_t dialed_at;      /* when it last began to connect to its master */
+    msec_t open_ms;        /* how long it has been a master that accepts data commands */
+    bool below_floor;      /* it has started without its shard's last import */
     bool changed_master;   /* it was told to follow another master than at its start */
     bool force;            /* the last FAILOVER command had the option FORCE */
     uint64_t question[2];  /* its own and the other incarnation ID in its last question to a witness */
@@ -135,6 +139,13 @@ const struct node_facts *node_facts(const struct node *);
 int node_master(const struct node *); /* the host that it follows, or -1 */
 
 write_id node_holds(const struct node *); /* its dataset, or that of its files while it is down */
+/* Over what time the node got the writes that `data` has and `other` lacks. */
+struct node_age {
+    msec_t in_total;   /* INT64_MAX if a full sync brought some of them */
+    msec_t in_one_run; /* the longest part without a restart or a full sync */
+};
+struct node_age node_age_beyond(const struct node *, write_id data, write_id other);
+bool node_has_resumed(const struct node *); /* After some restart, it has been open for LINEAGE_RESUME_MS. */
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
 msec_t node_world_time(const struct node *, msec_t reading); /* when that clock reaches `reading` */
 struct sim_clock *node_clock(struct node *);

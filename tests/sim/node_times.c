@@ -1,0 +1,65 @@
+/* When a node got its writes, and how long it has been open to clients. promises.c checks the rule about tails with
+ * these times, independently of the clocks in replication/tail.c. */
+#include "tests/sim/node_inner.h"
+
+struct arrival {
+    write_id head;
+    uint32_t run; /* It changes with each restart and each full sync. */
+    bool by_sync; /* The node did not get these writes one by one. */
+    msec_t at;
+};
+
+static const struct arrival *arrivals(const struct node *n, size_t *ret_count)
+{
+    *ret_count = n->arrivals.n / sizeof(struct arrival);
+    return (const void *)n->arrivals.p;
+}
+
+static void note_arrival(struct node *n)
+{
+    size_t count;
+    const struct arrival *v = arrivals(n, &count);
+    struct arrival now = { .head = n->data.head, .run = n->boots << 16 | n->loads, .at = world_now(n->w) };
+    if (count && v[count - 1].head == now.head)
+        return;
+    now.by_sync = !repl_link_up(n->repl) && repl_is_replica(n->repl);
+    (void)buf_append(&n->arrivals, bytes_of(&now, sizeof(now)));
+}
+
+void times_note(struct node *n)
+{
+    enum { STEP_MAX_MS = 400 }; /* A node that counts this time itself steps more often, unless it is frozen. */
+    msec_t now = world_now(n->w), step = now - n->stepped_at;
+    bool is_open = n->started && !repl_is_replica(n->repl) && !repl_is_held(n->repl) && !n->in_cluster.holds_back &&
+                   !n->in_cluster.is_down;
+    if (is_open && n->was_open)
+        n->facts.open_ms += step < STEP_MAX_MS ? step : STEP_MAX_MS;
+    if (repl_is_replica(n->repl))
+        n->facts.open_ms = 0;
+    n->facts.below_floor |= n->in_cluster.below_floor;
+    n->has_resumed |= n->boots > 1 && n->facts.open_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS;
+    n->was_open = is_open;
+    n->stepped_at = now;
+    note_arrival(n);
+}
+
+struct node_age node_age_beyond(const struct node *n, write_id data, write_id other)
+{
+    size_t count;
+    const struct arrival *v = arrivals(n, &count), *first = NULL, *first_of_run = NULL;
+    struct node_age age = { 0 };
+    for (const struct arrival *a = v; a < v + count; a++) {
+        if (!ledger_contains(n->ledger, data, a->head) || ledger_contains(n->ledger, other, a->head))
+            continue;
+        first = first ? first : a;
+        first_of_run = first_of_run && first_of_run->run == a->run && !a->by_sync ? first_of_run : a;
+        age.in_total = a->by_sync || age.in_total == INT64_MAX ? INT64_MAX : a->at - first->at;
+        age.in_one_run = a->at - first_of_run->at > age.in_one_run ? a->at - first_of_run->at : age.in_one_run;
+    }
+    return age;
+}
+
+bool node_has_resumed(const struct node *n)
+{
+    return n->has_resumed;
+}
