@@ -200,6 +200,7 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
             tail_note_restart(r);
         }
         backlog_init(&r->backlog, ended.end, r->config.backlog_size);
+        r->quiet_from = ended.end;
     }
     past->timed &= !e->started.unknown;
     tail_restart(r, past);

@@ -369,17 +369,16 @@ void io_scratch_close(struct io_scratch *);                                 /* N
 struct io_tail;
 int io_tail_open(const char *path, struct io_tail **ret_tail); /* made when it is not there; 0 or -errno */
 uint64_t io_tail_size(const struct io_tail *);                 /* bytes */
-/* Writes the parts in order. Returns the bytes written, which are fewer if the disk is full, or -errno. */
+uint64_t io_tail_owed(const struct io_tail *);                 /* the size after the last write that needs a sync */
+/* Writes the parts in order. Returns the bytes written, which are fewer if the disk is full, or -errno. Bytes that need
+ * no sync count as synced when everything before them is. */
 enum { IO_TAIL_PARTS = 3 };
-ssize_t io_tail_write(struct io_tail *, const struct bytes parts[IO_TAIL_PARTS]);
+ssize_t io_tail_write(struct io_tail *, const struct bytes parts[IO_TAIL_PARTS], bool needs_sync);
 int io_tail_cut(struct io_tail *, uint64_t size); /* what is behind goes; 0 or -errno */
 /* All that is written is on the disk: 0, or -errno. Once it has failed the file is spoilt: every later call fails. */
 int io_tail_sync(struct io_tail *);
 /* The same in a background job, which then wakes the loop (may be NULL). False: the previous one is still running. */
 bool io_tail_sync_aside(struct io_tail *, struct io *);
-/* Takes the text, which the next sync writes to the start of another file and makes durable before it counts as
- * finished. If that fails, it deletes that file and logs the cause. */
-void io_tail_give_receipt(struct io_tail *, const char *path, struct buf *text);
 /* Bytes on the disk; whether a thread is at it; the -errno that spoilt the file, or 0. */
 uint64_t io_tail_synced(struct io_tail *, bool *ret_busy, int *ret_error);
 usec_t io_tail_unsynced_since(struct io_tail *); /* monotonic, of the oldest such write; 0: there is none */

@@ -26,7 +26,7 @@ static void be_ready(struct node *n)
     struct node_state *s = state_of(n);
     /* What the base of an append-only file says of replication is not true of the whole. */
     struct rdb_load_report position = { .repl_stream_db = -1 };
-    bool known = !s->aof_load || aof_position_read(n->aof, &position);
+    bool known = !s->aof_load || aof_position_read(n->aof, aof_load_scan(s->aof_load), &position);
     if (!known) /* the base still tells the origin of the data */
         memcpy(position.repl_past, loading_last_report(n->loading)->repl_past, sizeof(position.repl_past));
     if (n->cluster)

@@ -112,13 +112,11 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
     }
     end_tail(a);
     a->tail = next;
-    aof_position_forget(a);
+    aof_marks_new_file(a, early ? aof_files_early_name(&a->files) : aof_files_incr_name(&a->files, seq));
     aof_checkpoint_request(a);
     a->told_second = 0;
     a->sync.size = a->always_synced = 0;
     listen_to_effects(a, true);
-    if (aof_position_wants_sync(a)) /* The synced position names the old file, and the next fsync may be far away. */
-        (void)aof_sync(a);
     return 0;
 }
 
@@ -174,6 +172,7 @@ static int open_files(struct aof *a)
         return r;
     }
     a->state = AOF_ON;
+    aof_record_retire(a);
     aof_files_drop_unfinished(&a->files);
     aof_files_clean(&a->files);
     a->size_after_rewrite = aof_files_size(&a->files) + io_tail_size(a->tail);
@@ -209,9 +208,7 @@ static void stop(struct aof *a)
     if (a->rewrite.scheduled)
         log_notice("AOF was disabled but there is a scheduled AOF background, cancel it.");
     a->rewrite.scheduled = false;
-    bool is_synced = aof_sync(a) == 0 && !a->recovery.needed;
-    if (a->state == AOF_ON || a->recovery.needed)
-        aof_position_stop(a, is_synced);
+    (void)aof_sync(a);
     if (a->tail)
         aof_close_tail(a);
     a->state = AOF_OFF;
@@ -257,8 +254,6 @@ static int sync_for_the_last_time(struct aof *a)
 {
     log_notice("Calling fsync() on the AOF file.");
     int r = aof_sync(a);
-    if (r == 0 && !a->recovery.needed)
-        aof_position_finish(a);
     if (!a->recovery.needed)
         return r;
     aof_leave_spoilt_file(a); /* the new manifest does not list it, and the event loop may still run */
@@ -294,6 +289,21 @@ static void on_turn(void *aof)
     aof_cron(aof);
 }
 
+static void read_boot_id(struct aof *a)
+{
+    struct buf text;
+    if (io_read_file("/proc/sys/kernel/random/boot_id", sizeof(a->boot) - 1, &text) < 0)
+        return;
+    for (size_t i = 0; i < text.n && text.p[i] > ' '; i++)
+        a->boot[i] = text.p[i];
+    buf_done(&text);
+}
+
+const char *aof_boot_id(const struct aof *a)
+{
+    return a->boot;
+}
+
 struct aof *aof_new(struct node *node)
 {
     struct aof *a = mem_zalloc(sizeof(*a));
@@ -305,7 +315,7 @@ struct aof *aof_new(struct node *node)
     a->rewrite.last_s = -1;
     a->rewrite.last_ok = true;
     aof_files_init(&a->files, a->config);
-    a->position = aof_position_new();
+    read_boot_id(a);
     return a;
 }
 
@@ -316,7 +326,7 @@ void aof_free(struct aof *a)
     io_tail_close(a->tail);
     snapshot_leave_queue(&a->rewrite.ticket);
     aof_files_done(&a->files);
-    aof_position_free(a->position);
+    io_spot_close(a->record.spot);
     buf_done(&a->pending);
     mem_free(a);
 }

@@ -153,10 +153,8 @@ void aof_checkpoint_turn(struct aof *a, usec_t now, bool wrote_records)
 
 usec_t aof_deadline(const struct aof *a)
 {
-    usec_t due = aof_position_deadline(a);
     if (!aof_uses_checkpoints(a) || a->checkpoint.overdue ||
         atomic_load(&a->checkpoint.shared->wanted) <= a->checkpoint.seen_version)
-        return due;
-    usec_t poll = io_now_monotonic(node_io(a->node)) + POLL_US;
-    return poll < due ? poll : due;
+        return INT64_MAX;
+    return io_now_monotonic(node_io(a->node)) + POLL_US;
 }

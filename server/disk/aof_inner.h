@@ -9,6 +9,24 @@
 #include "server/io.h"
 #include "server/snapshot/snapshot.h"
 
+struct aof_marks {
+    bool on;       /* This node takes part in replication, or has done so. */
+    bool unmarked; /* The file has commands after its last mark. */
+    uint64_t crc;  /* of the file and the first `summed` pending bytes */
+    size_t summed, marked; /* The first `marked` pending bytes need no further mark. */
+    uint64_t first_end;    /* the size of the file with this process's first mark; 0 before that */
+    struct repl_past_key key;  /* These three are as last written. */
+    int64_t offset, tail_from;
+    usec_t lazy_at; /* the time of the last AOF_MARKED_LAZILY */
+};
+
+struct aof_record {
+    struct io_spot *spot; /* NULL until the first write */
+    int64_t seq;          /* of the file that it names */
+    uint64_t size;
+    usec_t at;
+};
+
 struct aof {
     struct node *node;
     const struct persist_config *config;
@@ -16,7 +34,9 @@ struct aof {
     struct aof_files files;
     struct io_tail *tail; /* NULL while off */
     struct io_syncs syncs; /* of the tails before */
-    struct aof_position *position;
+    struct aof_marks marks;
+    struct aof_record record;
+    char boot[64];         /* see aof_boot_id */
     int sink;
     struct buf pending; /* not in the file yet */
     usec_t filled_at;   /* when a write last used much of that buffer */
@@ -25,7 +45,7 @@ struct aof {
     int error;           /* of writing, or of the last sync: negative errno */
     bool last_write_failed; /* Only the end of an iteration tries again, and sets `error`. */
     bool writes_promptly;   /* see aof_write_promptly */
-    usec_t synced_at, postponed_at, retry_at;
+    usec_t synced_at, postponed_at, retry_at, mark_retry_at;
     struct { /* under way, or done and not told */
         uint64_t size; /* of the file; 0: none */
         int64_t offset; /* of the stream */
@@ -76,6 +96,19 @@ void aof_checkpoint_withdraw(struct aof *); /* Ensures that the file is never tr
 void aof_checkpoint_forget(struct aof *);   /* Ignores the offsets that have been published so far. */
 bool aof_checkpoint_releases_files_before(struct aof *, int64_t sequence);
 
+/* ---- aof_marks.c ---- */
+enum aof_marked { AOF_MARKED_NOTHING, AOF_MARKED_LAZILY, AOF_MARKED }; /* A lazy mark needs no fsync of its own. */
+/* Appends a mark to the pending bytes if one is due. Call it only between commands. */
+enum aof_marked aof_marks_put(struct aof *, usec_t now, bool may_wait);
+void aof_marks_new_file(struct aof *, const char *name);
+void aof_marks_sum(struct aof *, size_t at, struct bytes more); /* before a write; the arguments of aof_write_with */
+
+/* ---- aof_record.c ---- */
+/* Reports the position that an earlier release has saved, if it is exact or the caller takes a lower bound. */
+bool aof_record_read(struct aof *, bool takes_bound, struct rdb_load_report *ret);
+void aof_record_retire(struct aof *); /* Replaces that position with a mark. */
+void aof_record_size(struct aof *, usec_t now, bool may_wait);
+
 /* ---- aof_rewrite.c ---- */
 void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless a checkpoint needs the old files. */
 void aof_fill_base_request(struct aof *, struct snapshot_request *ret); /* rewrite.seq and .as_commands are set */
@@ -84,9 +117,11 @@ void aof_leave_spoilt_file(struct aof *);
 int aof_rewrite_now(struct aof *); /* 0, or -EBUSY: it is scheduled, or -errno */
 
 /* ---- aof_write.c ---- */
-int aof_write_pending(struct aof *); /* 0, or the -errno that left some of it pending */
-/* The same with more bytes that belong at position `at` of the buffer. They are copied only if the write fails, and
- * the end of the iteration then tries again and reports the error. */
+/* Writes a mark if one is due and nothing is pending. Returns true if the mark needs an fsync. */
+bool aof_write_mark_alone(struct aof *, usec_t now, bool may_wait);
+int aof_write_pending(struct aof *); /* with a mark; 0, or the -errno that left some of it pending */
+/* The same without a mark, and with more bytes that belong at position `at` of the buffer. They are copied only if
+ * the write fails, and the end of the iteration then tries again and reports the error. */
 int aof_write_with(struct aof *, size_t at, struct bytes more);
 /* Returns true if a change of about `n` bytes should go to aof_write_with, either because the buffer would become too
  * large, or because that avoids copying `uncopied` of these bytes. */

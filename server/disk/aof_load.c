@@ -12,6 +12,7 @@
 #include "common/memory/alloc.h"
 #include "common/arena.h"
 #include "common/assert.h"
+#include "common/crc64.h"
 #include "common/durable.h"
 #include "common/log.h"
 #include "common/num.h"
@@ -21,6 +22,7 @@
 #include "server/request/dispatch.h"
 #include "server/base/kept.h"
 #include "server/disk/aof.h"
+#include "server/disk/aof_position.h"
 #include "server/disk/loading.h"
 #include "server/disk/upcalls.h"
 #include "server/clients/multi.h"
@@ -46,6 +48,9 @@ struct aof_load {
     uint64_t written;  /* the size of the file without the zeros at its end */
     uint64_t skipped;  /* commands that failed */
     struct aof_value *value; /* the huge value of the first command in `in`, while it is being stored */
+    struct aof_scan scan;
+    size_t summed;             /* bytes of `in` that its checksum covers */
+    uint64_t crc_before_multi; /* It counts if the file ends inside the transaction. */
     struct arena arena;
     struct client *client;
     int error;
@@ -170,6 +175,7 @@ static void open_next(struct aof_load *l)
         fail(l, r);
         return;
     }
+    l->scan.crc = aof_position_seed(aof_files_path(l->files, name));
     l->state = LOAD_COMMANDS;
     (void)read_more(l);
     if (l->state == LOAD_COMMANDS && l->in.n >= RDB_HEADER_BYTES && rdb_header_version(l->in.p) != RDB_HEADER_NONE)
@@ -314,6 +320,30 @@ static struct bytes written_input(const struct aof_load *l, size_t at)
     return bytes_of(l->in.p + at, l->in.n - at < left ? l->in.n - at : left);
 }
 
+static void sum_to(struct aof_load *l, size_t at)
+{
+    l->scan.crc = crc64(l->scan.crc, bytes_of(l->in.p + l->summed, at - l->summed));
+    l->summed = at;
+}
+
+/* Looks at the command at `at` of the buffer before it is executed. Returns true if it is a mark, which is not. */
+static bool scan_command(struct aof_load *l, size_t at, int argc, const struct bytes *argv)
+{
+    struct bytes text;
+    if (argc > 2 || (l->client->flags & CLIENT_MULTI))
+        return false;
+    if (argc == 1) { /* It may be MULTI. */
+        sum_to(l, at);
+        l->crc_before_multi = l->scan.crc;
+    }
+    enum aof_mark_kind kind = aof_mark_kind(argc, argv, &text);
+    if (kind == AOF_MARK_NONE)
+        return false;
+    sum_to(l, at);
+    aof_scan_mark(&l->scan, kind, text);
+    return true;
+}
+
 /* Executes what is whole in the buffer, for a while. False: there is nothing whole in it. */
 static bool run_some(struct aof_load *l, usec_t until)
 {
@@ -339,15 +369,19 @@ static bool run_some(struct aof_load *l, usec_t until)
         enum aof_value_result stored = huge ? store_huge_value(l, argc, argv, until) : AOF_VALUE_FAILED;
         if (stored == AOF_VALUE_MORE)
             break;
+        bool is_data = argc && !scan_command(l, at, argc, argv);
         at += (size_t)used;
         l->position += (size_t)used;
-        if (argc && stored == AOF_VALUE_FAILED)
+        if (is_data && stored == AOF_VALUE_FAILED)
             execute(l, argc, argv);
+        l->scan.has_more |= is_data && (!(l->client->flags & CLIENT_MULTI) || dispatch_is_busy(node_dispatch(l->node)));
         if (!(l->client->flags & CLIENT_MULTI))
             l->taken = l->position;
         if (dispatch_is_busy(node_dispatch(l->node)) || ((huge || n % 100 == 0) && clock_monotonic_us() >= until))
             break;
     }
+    sum_to(l, at);
+    l->summed = 0;
     buf_consume(&l->in, at);
     arena_reset(&l->arena);
     return any;
@@ -393,8 +427,10 @@ static int cut_short(struct aof_load *l)
 
 static void end_of_commands(struct aof_load *l)
 {
-    if (l->client->flags & CLIENT_MULTI)
+    if (l->client->flags & CLIENT_MULTI) {
         log_warning("Revert incomplete MULTI/EXEC transaction in AOF file %s", name_of(l));
+        l->scan.crc = l->crc_before_multi;
+    }
     int r = l->taken == io_file_size(l->file) ? 0 : cut_short(l);
     if (l->client->flags & CLIENT_MULTI)
         multi_discard(l->client);
@@ -472,6 +508,11 @@ void aof_load_free(struct aof_load *l)
     buf_done(&l->in);
     arena_done(&l->arena);
     mem_free(l);
+}
+
+const struct aof_scan *aof_load_scan(const struct aof_load *l)
+{
+    return &l->scan;
 }
 
 bool aof_load_step(struct aof_load *l)

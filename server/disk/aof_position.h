@@ -1,32 +1,35 @@
-/* The replication id and offset of the data in the append-only file. They are in a file of our own in the working
- * folder, `<appendfilename>.position`, which other servers do not read.
+/* The replication position of the data in the append-only file. There is one rule:
  *
- * It names the file that grows, its birth and its exact size. The position of any other file is not known: one that
- * another server wrote to, a copy, one with a truncated tail.
+ *     A restarted node has what its last mark says, and may lack anything later.
  *
- * `<appendfilename>.position.synced` has the position of the last fsync, which survives a power failure. */
+ * A mark (persist/aof_mark.h) ends the data of each event loop iteration, in the same write, so the fsync that makes
+ * the data durable covers its position. aof_marks.c writes the marks, and this file reads them during a load.
+ *
+ * The check in a mark covers all preceding bytes and the identity of the file. A file that was copied or edited
+ * therefore has no position, and replicas copy it. */
 #pragma once
 
-#include <stdbool.h>
-
-#include "common/clock.h"
+#include "replication/repl.h"
+#include "server/persist/aof_mark.h"
 
 struct aof;
-struct aof_position;
 struct rdb_load_report;
 
-struct aof_position *aof_position_new(void);
-void aof_position_free(struct aof_position *); /* NULL is fine */
-/* Before bytes of the turn leave for replicas: the position on the disk never claims less than they will have. */
-void aof_position_turn(struct aof *, usec_t now);
-void aof_position_sync_begins(struct aof *, usec_t now); /* Call it before an fsync, when nothing is pending. */
-bool aof_position_wants_sync(struct aof *);              /* The position has changed since the last fsync. */
-usec_t aof_position_deadline(const struct aof *); /* when the next turn is wanted; INT64_MAX: no matter */
-void aof_position_forget(struct aof *);           /* another file grows from now on */
-void aof_position_finish(struct aof *);           /* everything is synced, and the process ends */
-void aof_position_stop(struct aof *, bool is_synced); /* The process continues without this file. */
-/* After the files were loaded and before the first turn: fills what a report of an RDB file would say. False: the
- * position is not known. */
-bool aof_position_read(struct aof *, struct rdb_load_report *);
-/* Returns true if that position is from before a failure that may have lost later writes, as with a snapshot. */
-bool aof_may_lack_writes(const struct aof *);
+/* What the incremental files have said so far. Zero it before the first one. */
+struct aof_scan {
+    uint64_t crc;      /* of the current file, up to the command that is being loaded */
+    bool is_valid;     /* The last mark has passed its check. */
+    bool has_more;     /* Commands follow it. */
+    struct aof_mark mark;
+    int64_t written, tail_from; /* as in struct lineage; -1 if `past` is still right */
+    bool has_next;     /* A history has come, but its mark has not. */
+    size_t past_n, next_n;
+    char past[REPL_PAST_TEXT], next[REPL_PAST_TEXT];
+};
+
+uint64_t aof_position_seed(const char *path); /* with which the checksum of that file begins */
+void aof_scan_mark(struct aof_scan *, enum aof_mark_kind, struct bytes text);
+
+/* Call this after the load and before aof_start. It fills in what the report of a snapshot would say, and returns false
+ * if the position is unknown. */
+bool aof_position_read(struct aof *, const struct aof_scan *, struct rdb_load_report *ret);

@@ -39,6 +39,20 @@ static void rewrite_failed(struct aof *a)
     a->rewrite.scheduled = true;
 }
 
+/* The new base replaces the files with the earlier marks, so a power failure must not take the first new one. Its fsync
+ * began with the rewrite, and has usually ended. A failure is noticed at the next fsync. */
+static void secure_first_mark(struct aof *a)
+{
+    bool busy;
+    int error;
+    if (!a->tail || !a->marks.on)
+        return;
+    if (!a->marks.first_end)
+        (void)aof_write_pending(a);
+    if (io_tail_synced(a->tail, &busy, &error) < a->marks.first_end)
+        (void)io_tail_sync(a->tail);
+}
+
 void aof_finish_rewrite(struct aof *a)
 {
     const struct snapshot_result *result = &a->rewrite.result;
@@ -52,6 +66,8 @@ void aof_finish_rewrite(struct aof *a)
     int r = result->error;
     if (r == 0)
         r = aof_files_check_base(&a->files, a->rewrite.seq, a->rewrite.as_commands, result->bytes);
+    if (r == 0)
+        secure_first_mark(a);
     if (r == 0)
         r = aof_files_take_base(&a->files, a->rewrite.seq, a->rewrite.as_commands, a->rewrite.first_incr,
                                 a->rewrite.early);
@@ -73,7 +89,6 @@ void aof_finish_rewrite(struct aof *a)
     a->rewrite.backoff = (struct backoff){ 0 };
     if (a->rewrite.early) {
         a->state = AOF_ON;
-        aof_position_forget(a);
         aof_recovery_done(a);
     }
     a->size_after_rewrite = aof_files_size(&a->files) + (a->tail ? io_tail_size(a->tail) : 0);

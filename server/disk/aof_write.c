@@ -163,9 +163,8 @@ static void sync_aside(struct aof *a, usec_t now, bool is_due)
         return;
     }
     tell_synced(a, synced);
-    if (!a->pending.n && is_due && (synced < io_tail_size(a->tail) || aof_position_wants_sync(a))) {
+    if (!a->pending.n && is_due && synced < io_tail_size(a->tail)) {
         note_sync(a, now);
-        aof_position_sync_begins(a, now);
         (void)io_tail_sync_aside(a->tail, node_io(a->node));
     }
 }
@@ -193,7 +192,7 @@ static void sync_by_policy(struct aof *a, usec_t now)
 {
     if (a->config->appendfsync == AOF_FSYNC_EVERY_SECOND) {
         sync_aside(a, now, now - a->synced_at >= SYNC_EVERY_US && !child_has_disk(a));
-    } else if (a->config->appendfsync == AOF_FSYNC_ALWAYS && io_tail_size(a->tail) != a->always_synced) {
+    } else if (a->config->appendfsync == AOF_FSYNC_ALWAYS && io_tail_owed(a->tail) > a->always_synced) {
         usec_t began = clock_monotonic_us();
         int r = io_tail_sync(a->tail);
         note_cost(a, "aof-fsync-always", NULL, &node_stats(a->node)->worst.aof_fsync, began);
@@ -254,7 +253,7 @@ bool aof_should_write_at_once(struct aof *a, size_t n, size_t uncopied)
     return overflows || !prefers_to_wait;
 }
 
-int aof_write_with(struct aof *a, size_t at, struct bytes more)
+static int write_parts(struct aof *a, size_t at, struct bytes more, bool needs_sync)
 {
     bool busy;
     int error;
@@ -262,7 +261,9 @@ int aof_write_with(struct aof *a, size_t at, struct bytes more)
     usec_t began = clock_monotonic_us();
     const char *p = a->pending.n ? a->pending.p : "";
     struct bytes parts[IO_TAIL_PARTS] = { bytes_of(p, at), more, bytes_of(p + at, a->pending.n - at) };
-    ssize_t n = io_tail_write(a->tail, parts);
+    aof_marks_sum(a, at, more);
+    a->marks.summed = a->marks.marked = 0;
+    ssize_t n = io_tail_write(a->tail, parts, needs_sync);
     (void)io_tail_synced(a->tail, &busy, &error);
     bool child = snapshot_running(node_snapshots(a->node));
     note_cost(a, "aof-write", busy ? "aof-write-pending-fsync" : child ? "aof-write-active-child" : "aof-write-alone",
@@ -280,12 +281,56 @@ int aof_write_with(struct aof *a, size_t at, struct bytes more)
     (void)buf_insert(&a->pending, at, more);
     if (n > 0 && io_tail_cut(a->tail, before) < 0) /* half a command must not be followed by another */
         buf_consume(&a->pending, (size_t)n);
+    a->marks.summed = a->marks.marked = a->pending.n;
     return r;
+}
+
+int aof_write_with(struct aof *a, size_t at, struct bytes more)
+{
+    return write_parts(a, at, more, true);
+}
+
+/* Nothing was promised to a client, so a full disk only postpones the mark. */
+bool aof_write_mark_alone(struct aof *a, usec_t now, bool may_wait)
+{
+    if (a->pending.n || a->error || (may_wait && now < a->mark_retry_at))
+        return false;
+    struct aof_marks before = a->marks;
+    uint64_t size = io_tail_size(a->tail);
+    enum aof_marked marked = aof_marks_put(a, now, may_wait);
+    if (marked == AOF_MARKED_NOTHING)
+        return false;
+    if (write_parts(a, a->pending.n, BYTES(""), marked == AOF_MARKED) == 0)
+        return marked == AOF_MARKED;
+    if (io_tail_size(a->tail) == size) {
+        buf_clear(&a->pending);
+        a->marks = before;
+        a->last_write_failed = false;
+        a->mark_retry_at = now + RETRY_EVERY_US;
+    }
+    return false;
+}
+
+static int write_marked(struct aof *a, usec_t now, bool may_wait)
+{
+    (void)aof_marks_put(a, now, may_wait);
+    return write_parts(a, a->pending.n, BYTES(""), true);
 }
 
 int aof_write_pending(struct aof *a)
 {
-    return aof_write_with(a, 0, BYTES(""));
+    (void)aof_write_mark_alone(a, 0, false);
+    return a->pending.n ? write_marked(a, 0, false) : 0;
+}
+
+/* A write could block during an fsync, whose end wakes the event loop again. */
+static void mark_if_idle(struct aof *a, usec_t now)
+{
+    bool busy;
+    int error;
+    (void)io_tail_synced(a->tail, &busy, &error);
+    if (!busy)
+        (void)aof_write_mark_alone(a, now, true);
 }
 
 /* Growing the buffer again for each write would cost more than the write, so it stays while large writes continue. */
@@ -306,8 +351,11 @@ static void write_and_sync(struct aof *a)
     usec_t now = io_now_monotonic(node_io(a->node));
     if (a->pending.n >= LARGE_WRITE)
         io_prefer_large_batches(node_io(a->node));
-    if (a->pending.n && !(a->error && now < a->retry_at) && !postpone(a, now)) {
-        int r = aof_write_pending(a);
+    bool is_new_file = io_tail_size(a->tail) == 0;
+    if (!a->pending.n) {
+        mark_if_idle(a, now);
+    } else if (!(a->error && now < a->retry_at) && !postpone(a, now)) {
+        int r = write_marked(a, now, true);
         if (r < 0 && a->config->appendfsync == AOF_FSYNC_ALWAYS)
             aof_give_up(a, r, "writing");
         if (r < 0)
@@ -316,10 +364,12 @@ static void write_and_sync(struct aof *a)
     }
     a->writes_promptly = false;
     trim_pending(a, now);
+    if (is_new_file && a->marks.first_end) /* See secure_first_mark in aof_rewrite.c. */
+        aof_start_sync(a);
     if (!a->error)
         sync_by_policy(a, now);
     tell_idle(a);
-    aof_position_turn(a, now);
+    aof_record_size(a, now, true);
 }
 
 void aof_end_of_turn(struct aof *a)
@@ -337,7 +387,7 @@ enum aof_safety aof_safety(const struct aof *a, int64_t *ret_sequence)
     if (a->state != AOF_ON || a->pending.n || a->error || a->recovery.needed || a->files.unsure)
         return AOF_INCOMPLETE;
     *ret_sequence = aof_files_last(&a->files)->seq;
-    bool synced = a->config->appendfsync == AOF_FSYNC_ALWAYS && a->always_synced == io_tail_size(a->tail);
+    bool synced = a->config->appendfsync == AOF_FSYNC_ALWAYS && a->always_synced >= io_tail_owed(a->tail);
     return synced ? AOF_SYNCED : AOF_WRITTEN;
 }
 
@@ -348,12 +398,12 @@ int aof_sync(struct aof *a)
     int r = aof_write_pending(a);
     if (r < 0)
         return r;
-    aof_position_sync_begins(a, clock_monotonic_us());
     r = io_tail_sync(a->tail);
     if (r < 0)
         aof_spoil(a, r);
     if (r == 0) {
         aof_checkpoint_withdraw(a);
+        aof_record_size(a, 0, false);
         note_sync(a, clock_monotonic_us());
         tell_synced(a, io_tail_size(a->tail));
     }

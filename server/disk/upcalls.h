@@ -19,6 +19,6 @@ void tx_ledger_replace(struct node *, struct bytes records);
  * returns it, so that the write can be told from earlier ones. Otherwise it returns 0. */
 int64_t replication_pass(struct replication *);
 void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */
-/* Returns the data set's replication position: the ID, the offset after its last change, and the earlier IDs. The
- * result is valid until the next call. */
-void replication_position(struct replication *, struct rdb_replication *ret);
+/* Returns the data set's replication position: the offset after its last change, the ID if a partial sync could
+ * continue from there, and the history if it is wanted. The result is valid until the next call. */
+void replication_position(struct replication *, bool with_history, struct rdb_replication *ret);

@@ -10,22 +10,14 @@
 
 #include "common/memory/alloc.h"
 #include "common/durable.h"
-#include "common/log.h"
 #include "server/io.h"
 #include "server/loop/jobs.h"
 
-struct receipt {
-    char *path; /* NULL if there is none */
-    struct buf text;
-};
-
 struct io_tail {
     int fd;
-    uint64_t size;
+    uint64_t size, owed;
     pthread_mutex_t disk; /* held while it is synced: of two calls at once only one would hear of a failure */
-    bool receipt_failed;
     pthread_mutex_t lock; /* of what follows */
-    struct receipt receipt;
     int refs;
     bool syncing;
     uint64_t to_sync, synced;
@@ -51,15 +43,9 @@ int io_tail_open(const char *path, struct io_tail **ret_tail)
     (void)pthread_mutex_init(&t->lock, NULL);
     t->fd = fd;
     t->refs = 1;
-    t->size = (uint64_t)st.st_size; /* perhaps not synced: the process that wrote it may have been killed */
+    t->size = t->owed = (uint64_t)st.st_size; /* perhaps not synced: the process that wrote it may have been killed */
     *ret_tail = t;
     return 0;
-}
-
-static void receipt_done(struct receipt *r)
-{
-    mem_free(r->path);
-    buf_done(&r->text);
 }
 
 static void let_go(struct io_tail *t)
@@ -70,7 +56,6 @@ static void let_go(struct io_tail *t)
     if (left)
         return;
     (void)close(t->fd);
-    receipt_done(&t->receipt);
     (void)pthread_mutex_destroy(&t->disk);
     (void)pthread_mutex_destroy(&t->lock);
     mem_free(t);
@@ -79,6 +64,11 @@ static void let_go(struct io_tail *t)
 uint64_t io_tail_size(const struct io_tail *t)
 {
     return t->size;
+}
+
+uint64_t io_tail_owed(const struct io_tail *t)
+{
+    return t->owed;
 }
 
 /* Describes what follows the first `done` bytes of the parts. Returns the number of vectors. */
@@ -94,7 +84,7 @@ static int remaining(const struct bytes parts[IO_TAIL_PARTS], size_t done, struc
     return n;
 }
 
-ssize_t io_tail_write(struct io_tail *t, const struct bytes parts[IO_TAIL_PARTS])
+ssize_t io_tail_write(struct io_tail *t, const struct bytes parts[IO_TAIL_PARTS], bool needs_sync)
 {
     size_t done = 0;
     struct iovec iov[IO_TAIL_PARTS];
@@ -109,8 +99,10 @@ ssize_t io_tail_write(struct io_tail *t, const struct bytes parts[IO_TAIL_PARTS]
         done += (size_t)k;
         t->size += (size_t)k;
     }
-    if (done && !t->new_since)
-        t->new_since = clock_monotonic_us();
+    if (done && needs_sync) {
+        t->owed = t->size;
+        t->new_since = t->new_since ? t->new_since : clock_monotonic_us();
+    }
     return (ssize_t)done;
 }
 
@@ -119,6 +111,7 @@ int io_tail_cut(struct io_tail *t, uint64_t size)
     if (ftruncate(t->fd, (off_t)size) < 0)
         return -errno;
     t->size = size;
+    t->owed = t->owed < size ? t->owed : size;
     return 0;
 }
 
@@ -156,46 +149,13 @@ static int last_error(struct io_tail *t)
     return r;
 }
 
-static struct receipt exchange_receipt(struct io_tail *t, struct receipt next)
-{
-    (void)pthread_mutex_lock(&t->lock);
-    struct receipt previous = t->receipt;
-    t->receipt = next;
-    (void)pthread_mutex_unlock(&t->lock);
-    return previous;
-}
-
-void io_tail_give_receipt(struct io_tail *t, const char *path, struct buf *text)
-{
-    struct receipt unsaved = exchange_receipt(t, (struct receipt){ mem_strdup(path), *text });
-    receipt_done(&unsaved);
-}
-
-static void save_receipt(struct io_tail *t, const struct receipt *receipt)
-{
-    struct io_spot *spot = NULL;
-    int r = io_spot_open(receipt->path, &spot);
-    r = r < 0 ? r : io_spot_write(spot, buf_bytes(&receipt->text));
-    r = r < 0 ? r : io_spot_sync(spot);
-    io_spot_close(spot);
-    if (r < 0)
-        (void)unlink(receipt->path);
-    if (r < 0 && !t->receipt_failed)
-        log_warning("Can't save %s: %s", receipt->path, strerror(-r));
-    t->receipt_failed = r < 0;
-}
-
 static int sync_now(struct io_tail *t, uint64_t size)
 {
     (void)pthread_mutex_lock(&t->disk);
     usec_t began = clock_monotonic_us();
-    struct receipt receipt = exchange_receipt(t, (struct receipt){ 0 });
     int r = last_error(t);
     if (r == 0)
         r = durable_sync_data(t->fd);
-    if (r == 0 && receipt.path)
-        save_receipt(t, &receipt);
-    receipt_done(&receipt);
     note_synced(t, size, r, clock_monotonic_us() - began);
     (void)pthread_mutex_unlock(&t->disk);
     return r;
@@ -244,7 +204,7 @@ bool io_tail_sync_aside(struct io_tail *t, struct io *io)
 uint64_t io_tail_synced(struct io_tail *t, bool *ret_busy, int *ret_error)
 {
     (void)pthread_mutex_lock(&t->lock);
-    uint64_t n = t->synced;
+    uint64_t n = t->synced >= t->owed ? t->size : t->synced;
     *ret_busy = t->syncing;
     *ret_error = t->error;
     (void)pthread_mutex_unlock(&t->lock);

@@ -1,6 +1,7 @@
 persist_lib = static_library('persist',
     'aof_commands.c',
     'aof_manifest.c',
+    'aof_mark.c',
     'aof_read.c',
     'aof_value.c',
     'rdb_check.c',

@@ -21,6 +21,8 @@ static struct board {
     _Atomic int holds_fsync;
     _Atomic int write_waits;
     _Atomic int fsync_waits;
+    _Atomic int synced_size; /* of the append-only file when its last fsync began */
+    _Atomic int fsyncs;      /* of any file */
 } *board;
 
 __attribute__((constructor)) static void map_board(void)
@@ -80,5 +82,14 @@ int fdatasync(int fd)
         board->fsync_waits = true;
         usleep(POLL_US);
     }
+    if (is_aof(fd))
+        board->synced_size = (int)lseek(fd, 0, SEEK_END);
+    board->fsyncs++;
     return REAL(fdatasync)(fd);
+}
+
+int fsync(int fd)
+{
+    board->fsyncs++;
+    return REAL(fsync)(fd);
 }

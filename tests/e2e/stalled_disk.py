@@ -8,7 +8,8 @@ from harness import preload
 
 
 class Board(ctypes.Structure):
-    _fields_ = [(name, ctypes.c_int) for name in ("bytes_left", "holds_fsync", "write_waits", "fsync_waits")]
+    _fields_ = [(name, ctypes.c_int)
+                for name in ("bytes_left", "holds_fsync", "write_waits", "fsync_waits", "synced_size", "fsyncs")]
 
 
 def stalled_disk(directory: Path) -> tuple[Board, dict[str, str]]:

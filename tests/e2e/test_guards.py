@@ -3,12 +3,12 @@ ever; whatever is whole goes on."""
 
 import contextlib
 import os
-import pathlib
 import signal
 
 import pytest
 
 import harness
+from aof_harness import marked_offset
 from harness import wait_until
 from replication_harness import FAST, REDIS, Redis, caught_up, linked, of_master
 from strong_harness import stopped
@@ -41,16 +41,6 @@ def restart(server, number):
     server.may_die = False
 
 
-def wait_for_position(server):
-    """Waits until the position file of an Ouro server with an AOF describes the AOF's current size."""
-    def recorded(path):
-        lines = path.read_text(errors="replace").split("\n")
-        return lines[0].startswith("ouro-aof-position") and any(
-            str(aof.stat().st_size) in lines[2:] for aof in path.parent.rglob(lines[1]))
-    if not isinstance(server, Redis) and server.config("appendonly") == "yes":
-        wait_until(lambda: any(map(recorded, pathlib.Path(server.dir).rglob("*.position"))), what="the position is recorded")
-
-
 def guard_of(replica):
     return replica.info("replication").get("repl_guard")
 
@@ -80,7 +70,7 @@ def pairs(master_of, replica_of, signals=SIGNALS):
         for _, _, master, replica in found:
             caught_up(master, replica)
         for _, number, master, _ in found:
-            wait_for_position(master)
+            wait_until(lambda: master.info("persistence").get("aof_buffer_length", "0") == "0")
             restart(master, number)
         yield found
     finally:
@@ -169,9 +159,11 @@ def test_after_a_rewrite_a_restart_still_goes_on_by_a_partial_sync(start):
     master.redis().bgrewriteaof()
     wait_until(lambda: master.info("persistence")["aof_rewrite_in_progress"] == "0", 15)
     write(master, 10, 100)
+    wait_until(lambda: master.info("persistence")["aof_buffer_length"] == "0")
+    written = marked_offset(master)
     master.redis().publish("c", "no data")
     caught_up(master, replica)
-    wait_for_position(master)
+    wait_until(lambda: marked_offset(master) > written)
     restart(master, signal.SIGKILL)
     linked(replica)
     assert syncs(master) == (0, 1)
@@ -189,7 +181,7 @@ def test_a_replica_with_an_append_only_file_goes_on_by_a_partial_sync(start):
     wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0", 15)
     write(master, 10, 100)
     caught_up(master, replica)
-    wait_for_position(replica)
+    wait_until(lambda: replica.info("persistence")["aof_buffer_length"] == "0")
     before = syncs(master)
     restart(replica, signal.SIGKILL)
     linked(replica)
@@ -201,7 +193,7 @@ def test_a_replica_with_an_append_only_file_goes_on_by_a_partial_sync(start):
 
 def cut(path):
     with open(path, "r+b") as f:
-        f.truncate(os.path.getsize(path) - 5)
+        f.truncate(f.read().upper().rindex(b"\r\nSET\r\n") + 10)        # inside the last write, which marks follow
 
 
 def append(path):

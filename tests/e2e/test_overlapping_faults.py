@@ -8,6 +8,7 @@ import signal
 import pytest
 
 import harness
+from aof_harness import replace_with_copies
 from cluster import REDIS_CLI, Cluster, key_slot
 from harness import wait_until
 from replication_harness import FAST, REDIS, Redis, caught_up, linked, of_master
@@ -92,16 +93,17 @@ def test_a_frozen_replica_keeps_its_data_when_the_master_restarts_empty(start):
     assert has(replica)
 
 
-@pytest.mark.parametrize("files, number, lost", [(RDB, signal.SIGTERM, []), (AOF, signal.SIGKILL, []),
-                                                 (AOF, signal.SIGKILL, ["*.position*"])], ids=["rdb", "aof", "power"])
-def test_a_replica_that_restarts_with_its_files_keeps_its_data(start, files, number, lost):
+@pytest.mark.parametrize("files, number, copied", [(RDB, signal.SIGTERM, False), (AOF, signal.SIGKILL, False),
+                                                   (AOF, signal.SIGKILL, True)], ids=["rdb", "aof", "copy"])
+def test_a_replica_that_restarts_with_its_files_keeps_its_data(start, files, number, copied):
     master = start([*FAST, *files])
     replica = start([*of_master(master.port), *files])
     write(master)
     caught_up(master, replica)
     wait_until(lambda: has_written_its_aof(replica))
     stop(replica, number)
-    remove(replica, *lost)
+    if copied:
+        replace_with_copies(replica)
     wipe(master)
     master.start()
     write(master, "new")
@@ -118,7 +120,7 @@ def test_a_replica_without_its_position_copies_a_master_that_lost_nothing(start)
     wait_until(lambda: has_written_its_aof(replica))
     for server in (replica, master):
         stop(server)
-        remove(server, "*.position*")
+        replace_with_copies(server)
     master.start()
     write(master, "new")
     replica.start()

@@ -1,40 +1,21 @@
-"""Replicas keep the writes that their master's append-only file has lost."""
+"""Replicas keep the writes that their master's append-only file has lost, until that master has resumed service."""
 
-import os
 import signal
 from pathlib import Path
 
 import pytest
 
+from aof_harness import incremental_file, lose_power, marked_offset, wait_marked
 from cluster import Cluster
-from harness import encode, wait_until
+from harness import encode, pass_time, wait_until
 from migration_harness import Tap, ended, form, start as start_job
 from replication_harness import FAST, caught_up, linked, of_master
 from stalled_disk import stalled_disk
 from strong_harness import kill
-from test_newer_files import crc64
 
 pytestmark = pytest.mark.ouro_only
 
 AOF = [*FAST, "--save", "", "--appendonly", "yes"]
-
-
-def incremental_file(server):
-    return max(Path(server.dir, "appendonlydir").glob("*.incr.aof"), key=lambda path: int(path.name.split(".")[2]))
-
-
-def synced_position(server):
-    return Path(server.dir, "appendonly.aof.position.synced")
-
-
-def wait_synced(server):
-    """Returns the size of the append-only file, once its position would survive a power failure."""
-    def is_recorded():
-        path = incremental_file(server)
-        lines = synced_position(server).read_text().split("\n") if synced_position(server).exists() else []
-        return lines[1:2] == [path.name] and lines[3] == str(path.stat().st_size)
-    wait_until(lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0" and is_recorded())
-    return incremental_file(server).stat().st_size
 
 
 def write(master, *keys):
@@ -44,26 +25,24 @@ def write(master, *keys):
         assert c.cmd("WAIT", 1, 0) >= 1
 
 
-def lose_power(server, size):
-    """Leaves the files as they are after a reboot in which the append-only file kept `size` bytes."""
-    if server.alive():
-        kill(server)
-    os.truncate(incremental_file(server), size)
-    for path in Path(server.dir).glob("*.position*"):
-        lines = path.read_bytes().split(b"\n")[:9]
-        lines[4] = b"an-earlier-boot"
-        text = b"".join(line + b"\n" for line in lines)
-        path.write_bytes(text + b"%016x\n" % crc64(b"o" + text[1:]))     # The first byte can mark the record as outdated.
-
-
-def guards(replica):
-    return "repl_guard" in replica.info("replication")
+def write_synced(master, key, replicas=0):
+    """Returns the size of the master's file. `replicas` of its replicas have synced the write too."""
+    with master.raw() as c:
+        assert c.cmd("SET", key, 1) == b"OK" and c.cmd("WAIT", 1, 0) >= 1
+        assert c.cmd("WAITAOF", 1, replicas, 0)[0] == 1
+    return wait_marked(master)
 
 
 def keys_of(server):
     with server.raw() as c:
         keys = c.cmd("KEYS", "*")
     return sorted(keys) if isinstance(keys, list) else keys     # an error during a full sync
+
+
+def assert_keeps(replica, keys):
+    """The replica notices the loss. On a slow machine, the master may already have resumed service by then."""
+    replica.wait_log("Full sync postponed|Full sync refused|has resumed service without")
+    assert keys_of(replica) == keys or "has resumed service without" in replica.log()
 
 
 @pytest.fixture
@@ -89,7 +68,7 @@ def test_a_replica_keeps_what_a_power_failure_took_from_its_master(start, disk, 
     if rewrites:
         master.redis().bgrewriteaof()
         wait_until(lambda: ".2." in incremental_file(master).name)
-    size = wait_synced(master)
+    size = write_synced(master, "synced")
     write_without_fsync(master, board, *kept or ["lost"])
     size = incremental_file(master).stat().st_size if kept else size
     write(master, "lost")
@@ -99,11 +78,10 @@ def test_a_replica_keeps_what_a_power_failure_took_from_its_master(start, disk, 
     for _ in range(2):      # The power fails again before the replica returns.
         master.start()
         assert keys_of(master) == [*kept, b"synced"]
-        lose_power(master, wait_synced(master))
+        lose_power(master, wait_marked(master))
     master.start()
     replica.send_signal(signal.SIGCONT)
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [*kept, b"lost", b"synced"]
+    assert_keeps(replica, [*kept, b"lost", b"synced"])
 
 
 def test_a_replica_keeps_what_its_killed_master_had_not_written(start, disk):
@@ -111,37 +89,28 @@ def test_a_replica_keeps_what_its_killed_master_had_not_written(start, disk):
     master = start([*AOF, "--maxmemory", "16mb"], env=env)
     replica = start(of_master(master.port))
     linked(replica)
-    write(master, "synced")
-    wait_synced(master)
+    write_synced(master, "synced")
     write_without_fsync(master, board, "written")
-    with master.raw() as c:     # The large value is written at once, so the file has a size that no record names.
+    with master.raw() as c:     # The large value is written at once, so the file does not end with a mark.
         c.send(encode(["SETRANGE", "large", 0, "x" * 300000]) + encode(["SET", "lost", 1]) + encode(["WAIT", 1, 0]))
         assert [c.read(), c.read(), c.read()] == [300000, b"OK", 1]
     kill(master)
     board.holds_fsync = 0
     master.start()
-    wait_until(lambda: guards(replica) or replica.info("replication")["master_link_status"] == "up")
-    assert replica.redis().exists("lost")
+    assert_keeps(replica, [b"large", b"lost", b"synced", b"written"])
 
 
-@pytest.mark.parametrize("newer_record", [False, True], ids=["old position", "new position"])
-def test_a_replica_keeps_what_the_kernel_had_not_written_back(start, newer_record):
+@pytest.mark.parametrize("torn", [0, 20], ids=["whole mark", "torn mark"])
+def test_a_replica_keeps_what_the_kernel_had_not_written_back(start, torn):
     master = start([*AOF, "--appendfsync", "no"])
     replica = start(of_master(master.port))
     linked(replica)
-    position, states = Path(master.dir, "appendonly.aof.position"), []
-    for key in ("kept", "recorded"):
-        write(master, key)
-        size = incremental_file(master).stat().st_size
-        wait_until(lambda: b"\n%d\n" % size in position.read_bytes())
-        states.append((size, position.read_bytes()))
+    write(master, "kept")
+    size = wait_marked(master)
     write(master, "lost")
-    kill(master)
-    position.write_bytes(states[newer_record][1])
-    lose_power(master, states[0][0])
+    lose_power(master, size - torn)
     master.start()
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [b"kept", b"lost", b"recorded"]
+    assert_keeps(replica, [b"kept", b"lost"])
 
 
 def test_servers_that_lost_nothing_in_a_power_failure_continue_with_a_partial_sync(start):
@@ -149,7 +118,7 @@ def test_servers_that_lost_nothing_in_a_power_failure_continue_with_a_partial_sy
     replica = start([*AOF, *of_master(master.port)])
     linked(replica)
     write(master, "a", "b")
-    for server, size in [(server, wait_synced(server)) for server in (replica, master)]:
+    for server, size in [(server, wait_marked(server)) for server in (replica, master)]:
         lose_power(server, size)
     replica.start()
     master.start()
@@ -163,9 +132,8 @@ def test_a_replica_copies_a_master_whose_unsynced_writes_it_never_received(start
     master = start(AOF, env=env)
     replica = start([*AOF, *of_master(master.port)])
     linked(replica)
-    write(master, "synced")
-    wait_synced(master)
-    lose_power(replica, wait_synced(replica))
+    write_synced(master, "synced")
+    lose_power(replica, wait_marked(replica))
     board.holds_fsync = 1
     master.redis().incr("n")
     lose_power(master, incremental_file(master).stat().st_size)
@@ -178,14 +146,46 @@ def test_a_replica_copies_a_master_whose_unsynced_writes_it_never_received(start
 
 
 @pytest.mark.parametrize("policy", ["always", "no"])
-def test_another_fsync_policy_deletes_the_position(start, policy):
-    """It would soon be so old that a replica with less data could take over."""
+def test_the_position_stays_exact_under_another_fsync_policy(start, policy):
     master = start(AOF)
-    linked(start(of_master(master.port)))
-    write(master, "a")
-    wait_synced(master)
+    replica = start(of_master(master.port))
+    linked(replica)
+    write_synced(master, "a")
     master.config_set("appendfsync", policy)
-    wait_until(lambda: not synced_position(master).exists())
+    write(master, "b")
+    kill(master)
+    master.start()
+    write(master, "c")
+    assert master.info("stats")["sync_full"] == "0" and keys_of(replica) == [b"a", b"b", b"c"]
+
+
+def test_a_replica_that_nobody_promotes_gives_up_its_tail(start):
+    master = start([*AOF, "--min-replicas-to-write", 1])
+    replica = start(of_master(master.port))
+    wait_until(lambda: master.info("replication")["min_slaves_good_slaves"] == "1")
+    size = write_synced(master, "synced")
+    write(master, "lost")
+    lose_power(master, size)
+    master.start()
+    wait_until(lambda: keys_of(replica) == [b"synced"], 30)
+    assert "has resumed service without the last 30 bytes" in replica.log()
+
+
+def test_a_replica_that_boots_late_does_not_erase_what_was_written_since():
+    with Cluster(4, None, [*AOF, "--cluster-node-timeout", "60000"]) as c:
+        form(c, 3)
+        master, replica = c.nodes[0], c.nodes[3]
+        size = write_synced(master, "{b}synced", replicas=1)
+        write(master, "{b}lost")
+        wait_marked(replica)
+        kill(replica)
+        lose_power(master, size)
+        master.start()
+        wait_until(lambda: master.cmd("SET", "{b}new", 1) == b"OK", 30)
+        pass_time(2.5)      # The master is open to clients for longer than the 2 seconds of the rule.
+        replica.start()
+        wait_until(lambda: replica.is_master() or replica.in_sync(), 30)
+        assert master.is_master() and keys_of(replica) == [b"{b}new", b"{b}synced"]
 
 
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):
@@ -197,8 +197,7 @@ def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writ
         master.env = {**(master.env or {}), **env}
         master.start()
         wait_until(lambda: master.cmd("SET", "{b}synced", 1) == b"OK")
-        write(master, "{b}synced")
-        size = wait_synced(master)
+        size = write_synced(master, "{b}synced")
         write_without_fsync(master, board, "{b}lost")
         replica.send_signal(signal.SIGSTOP)     # It must not see the failure, as when a host loses power.
         lose_power(master, size)
@@ -213,35 +212,30 @@ def test_a_replica_keeps_what_its_master_lost_during_a_rewrite(start):
     master = start([*AOF, "--no-appendfsync-on-rewrite", "yes"])
     replica = start(of_master(master.port))
     linked(replica)
-    write(master, "synced")
-    wait_synced(master)
+    write_synced(master, "synced")
     master.config_set("rdb-key-save-delay", 60_000_000)
     master.redis().bgrewriteaof()
     write(master, "lost")
-    lose_power(master, 0)
+    lose_power(master, 0)       # The marks in the previous file still count.
     master.start()
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [b"lost", b"synced"]
+    assert_keeps(replica, [b"lost", b"synced"])
 
 
-def test_a_replica_keeps_writes_of_which_the_kernel_saved_only_the_position(start):
+def test_a_replica_keeps_what_its_master_lost_under_a_policy_that_the_next_start_does_not_have(start):
     master = start(AOF)
-    master.config_set("appendfsync", "no")      # The next start has another policy.
+    master.config_set("appendfsync", "no")
     replica = start(of_master(master.port))
     linked(replica)
     write(master, "kept")
-    size = incremental_file(master).stat().st_size
+    size = wait_marked(master)
     write(master, "lost")
-    position = Path(master.dir, "appendonly.aof.position")
-    wait_until(lambda: b"\n%d\n" % incremental_file(master).stat().st_size in position.read_bytes())
     lose_power(master, size)
     master.start()
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [b"kept", b"lost"]
+    assert_keeps(replica, [b"kept", b"lost"])
 
 
 def kill_under_load(server):
-    """Leaves a write in the append-only file that is too recent for the position file."""
+    """Leaves a write in the append-only file whose mark is missing."""
     kill(server)
     with incremental_file(server).open("ab") as f:
         f.write(encode(["SET", "recent", 1]))
@@ -252,8 +246,7 @@ def test_a_replica_keeps_the_writes_if_the_master_is_killed_after_the_power_fail
     master = start(AOF, env=env)
     replica = start(of_master(master.port))
     linked(replica)
-    write(master, "synced")
-    size = wait_synced(master)
+    size = write_synced(master, "synced")
     write_without_fsync(master, board, "lost")
     replica.send_signal(signal.SIGSTOP)
     lose_power(master, size)
@@ -261,33 +254,25 @@ def test_a_replica_keeps_the_writes_if_the_master_is_killed_after_the_power_fail
     for _ in range(2):
         master.start()
         master.redis().incr("n")
-        wait_synced(master)
+        wait_marked(master)
         kill_under_load(master)
     master.start()
     replica.send_signal(signal.SIGCONT)
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [b"lost", b"synced"]
+    assert_keeps(replica, [b"lost", b"synced"])
 
 
-def test_a_replica_copies_a_killed_master_that_it_had_accepted_after_a_power_failure(start):
+def test_a_replica_follows_a_killed_master_that_it_had_accepted_after_a_power_failure(start):
     master = start(AOF)
     replica = start(of_master(master.port))
     linked(replica)
     write(master, "synced")
-    lose_power(master, wait_synced(master))
+    lose_power(master, wait_marked(master))
     master.start()
-    write(master, "accepted")
-    wait_synced(master)
-    position = Path(master.dir, "appendonly.aof.position")
-    recorded = {path: path.read_bytes() for path in (position, synced_position(master))}
-    write(master, "recent")
-    wait_synced(master)
+    write(master, "accepted", "recent")
     kill(master)
-    for path, text in recorded.items():     # as if the kill had come directly after the write
-        path.write_bytes(text)
     master.start()
-    wait_until(lambda: guards(replica) or master.info("stats")["sync_full"] == "1")
-    assert not guards(replica)
+    write(master, "new")
+    assert "Full sync postponed" not in replica.log() and master.info("stats")["sync_full"] == "0"
 
 
 def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(start, disk):
@@ -295,21 +280,19 @@ def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(
     master = start(AOF, env=env)
     replica = start([*AOF, *of_master(master.port)])
     linked(replica)
-    write(master, "synced")
-    size = wait_synced(master)
+    size = write_synced(master, "synced", replicas=1)
     write_without_fsync(master, board, "lost")
-    wait_synced(replica)
+    wait_until(lambda: b"lost" in incremental_file(replica).read_bytes())
     kill_under_load(replica)
     lose_power(replica, incremental_file(replica).stat().st_size)
     lose_power(master, size)
     board.holds_fsync = 0
     replica.start()
-    wait_synced(replica)
+    wait_marked(replica)
     replica.stop()
     master.start()
     replica.start()
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert keys_of(replica) == [b"lost", b"recent", b"synced"]
+    assert_keeps(replica, [b"lost", b"recent", b"synced"])
 
 
 def restart_and_promote(replica, master, sibling):
@@ -318,7 +301,7 @@ def restart_and_promote(replica, master, sibling):
     replica.redis().replicaof("NO", "ONE")
     replica.config_set("port", master.port)
     replica.port = master.port
-    wait_until(lambda: guards(sibling) or keys_of(sibling) == keys_of(replica))
+    assert_keeps(sibling, [b"lost", b"synced"])
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
@@ -327,19 +310,17 @@ def test_a_replica_remembers_across_another_restart_that_it_has_lost_writes(star
     master = start(AOF)
     replica, sibling = start([*AOF, *of_master(master.port)], env=env), start(of_master(master.port))
     linked(replica), linked(sibling)
-    write(master, "synced")
-    caught_up(master, replica)
-    size = wait_synced(replica)
+    write_synced(master, "synced", replicas=1)
+    size = wait_marked(replica)
     write_without_fsync(master, board, "lost")
     caught_up(master, sibling)
     kill(master)
     lose_power(replica, size)
     board.holds_fsync = 0
     replica.start()
-    wait_until(lambda: "an-earlier-boot" not in synced_position(replica).read_text())
+    wait_until(lambda: incremental_file(replica).stat().st_size > size)
     replica.stop() if end == "stop" else kill(replica)
     restart_and_promote(replica, master, sibling)
-    assert keys_of(sibling) == [b"lost", b"synced"]
 
 
 @pytest.mark.parametrize("policy", ["everysec", "always"])
@@ -348,9 +329,7 @@ def test_a_replica_knows_after_a_restart_that_its_file_had_stopped_growing(start
     master = start(AOF)
     replica, sibling = start([*AOF, "--appendfsync", policy, *of_master(master.port)]), start(of_master(master.port))
     linked(replica), linked(sibling)
-    write(master, "synced")
-    caught_up(master, replica)
-    wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0")
+    write_synced(master, "synced", replicas=1)
     if cause == "full sync":
         replica.config_set("rdb-key-save-delay", 60_000_000)
         master.redis().execute_command("DEBUG", "CHANGE-REPL-ID")
@@ -362,26 +341,32 @@ def test_a_replica_knows_after_a_restart_that_its_file_had_stopped_growing(start
     wait_until(lambda: keys_of(replica) == keys_of(sibling) == [b"lost", b"synced"])
     kill(master), kill(replica)
     restart_and_promote(replica, master, sibling)
-    assert (keys_of(replica), keys_of(sibling)) == ([b"synced"], [b"lost", b"synced"])
+    assert keys_of(replica) == [b"synced"]
 
 
-def test_a_failed_shutdown_keeps_the_synced_position(start):
+def test_a_failed_shutdown_keeps_the_position(start):
     master = start(AOF)
     linked(start(of_master(master.port)))
     write(master, "a")
-    wait_synced(master)
+    wait_marked(master)
     Path(master.dir, "dump.rdb").mkdir()
     with master.raw() as c:
         assert c.cmd("SHUTDOWN", "SAVE", "NOW") != b"OK"
-    assert synced_position(master).exists()
+    before = marked_offset(master)
+    write(master, "b")
+    wait_until(lambda: marked_offset(master) > before)
 
 
 @pytest.mark.parametrize("saves", [False, True], ids=["idle", "during a save"])
-def test_a_synced_write_survives_a_move_of_its_slot_and_a_power_failure(saves):
+def test_a_synced_write_survives_a_move_of_its_slot_and_a_power_failure(disk, saves):
+    board, env = disk
     args = [*AOF, "--no-appendfsync-on-rewrite", "yes", "--cluster-replica-no-failover", "yes"]
     with Cluster(4, None, args) as c, Tap(c.nodes[1]) as tap:
-        form(c, 2)
         source, target = c.nodes[:2]
+        target.stop()
+        target.env = {**(target.env or {}), **env}
+        target.start()
+        form(c, 2)
         tap.announce(c)
         tap.stop_at("REQUEST-PAUSE")
         start_job(source, target)
@@ -394,8 +379,7 @@ def test_a_synced_write_survives_a_move_of_its_slot_and_a_power_failure(saves):
             assert client.cmd("SET", "b", "synced") == b"OK" and client.cmd("WAITAOF", 1, 0, 0) == [1, 0]
         tap.release()
         assert ended(source)["state"] == "success"
-        kill(target)
-        lose_power(target, int(synced_position(target).read_text().split("\n")[3]))
+        lose_power(target, board.synced_size)
         target.start()
         wait_until(lambda: target.cmd("SET", "a", 1) == b"OK")
         assert target.cmd("GET", "b") == b"synced"
@@ -432,14 +416,13 @@ def test_a_replica_keeps_what_its_master_wrote_after_a_transaction_had_stopped_t
     replica = start(of_master(master.port))
     linked(replica)
     write(master, "a")
-    wait_synced(master)
+    wait_marked(master)
     with master.raw() as c:
-        for key in "b", "c":    # The second write follows too soon to get a record of its position.
+        for key in "b", "c":
             assert c.cmd("SET", key, 1) == b"OK"
         c.cmd("MULTI"), c.cmd("SET", "d", 1), c.cmd("CONFIG", "SET", "appendonly", "no")
         assert c.cmd("EXEC") == [b"OK", b"OK"]
     write(master, "lost")
     kill(master)
     master.start()
-    wait_until(lambda: guards(replica) or keys_of(replica) == keys_of(master))
-    assert b"lost" in keys_of(replica)
+    assert_keeps(replica, [b"a", b"b", b"c", b"d", b"lost"])

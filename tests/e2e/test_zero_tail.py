@@ -148,8 +148,9 @@ def test_a_master_that_lost_writes_does_not_continue_its_stream(start):
     master.stop()
     path = incremental_file(master)
     with path.open("r+b") as f:
-        f.seek(-5, os.SEEK_END)
-        f.write(bytes(5))
+        text = f.read()
+        at = f.seek(text.rindex(b"\r\nSET\r\n") + 10)       # inside the last write, which marks follow
+        f.write(bytes(len(text) - at))
     master.start()
     assert data(master) == {b"a": b"1"}
     wait_until(lambda: master.info("stats")["sync_full"] == "1" or "repl_guard" in replica.info("replication"))

@@ -18,6 +18,7 @@
 #include "common/json.h"
 #include "common/num.h"
 #include "server/persist/aof_manifest.h"
+#include "server/persist/aof_mark.h"
 #include "server/persist/aof_read.h"
 #include "tools/repair/options.h"
 
@@ -55,7 +56,7 @@ struct text {
     char reason[512]; /* "": whole */
     bool image_bad;   /* the damage is in the image: nothing can be cut */
     bool too_young;   /* it was cut in mind at --truncate-to-timestamp */
-    bool has_timestamps;
+    bool has_timestamps, has_marks;
     int64_t created_s; /* of the RDB preamble; 0 if there is none */
 };
 
@@ -160,11 +161,16 @@ static void check_commands(struct text *t, int64_t until)
             t->has_timestamps = true;
             t->too_young = until && seconds > until;
         }
-        if (t->too_young)
+        if (t->too_young) {
+            t->has_marks |= memmem(in.p, in.n, "\nouro-at:", strlen("\nouro-at:")) != NULL;
             break;
+        }
         used += (size_t)n;
         at += (uint64_t)n;
-        t->commands += argc > 0;
+        struct bytes mark;
+        bool is_mark = aof_mark_kind(argc, argv, &mark) != AOF_MARK_NONE;
+        t->has_marks |= is_mark;
+        t->commands += argc > 0 && !is_mark;
         if (argc && is_word(argv[0], "multi"))
             in_multi = true;
         else if (argc && is_word(argv[0], "exec"))
@@ -219,6 +225,15 @@ static int copy_rest(int from, int to, uint64_t at)
     return n < 0 ? -errno : durable_sync(to);
 }
 
+/* After an ordinary repair, replicas may restore what was cut. After a return to an earlier time, they must not. */
+static int truncate_file(int fd, const struct text *t)
+{
+    if (ftruncate(fd, (off_t)t->good) < 0 || lseek(fd, 0, SEEK_END) < 0)
+        return -errno;
+    int r = t->too_young && t->has_marks ? file_write_all(fd, BYTES(AOF_MARK_FAILING)) : 0;
+    return r < 0 ? r : durable_sync(fd);
+}
+
 static bool cut(const struct repair_options *o, const struct text *t, struct listing l)
 {
     char kept[4200], question[9000];
@@ -235,7 +250,7 @@ static bool cut(const struct repair_options *o, const struct text *t, struct lis
     if (r == 0 && l.manifest)
         r = aof_renew_later_files(l.manifest, l.directory, l.index);
     if (r == 0)
-        r = ftruncate(fd, (off_t)t->good) < 0 ? -errno : durable_sync(fd);
+        r = truncate_file(fd, t);
     if (fd >= 0)
         (void)close(fd);
     if (copy >= 0)

@@ -607,13 +607,14 @@ static void identity(void *ctx, struct rdb_replication *ret)
     ret->offset = r->sync_offset >= 0 ? r->sync_offset : v.offset;
 }
 
-void replication_position(struct replication *r, struct rdb_replication *ret)
+void replication_position(struct replication *r, bool with_history, struct rdb_replication *ret)
 {
-    struct repl_view v;
-    identity(r, ret);
-    repl_view(r->machine, replication_now(r), &v);
-    if (ret->id.n) /* Without a backlog, the last change is not known. Too low a value would disarm the guard. */
-        ret->offset = v.backlog ? repl_last_change(r->machine) : v.offset;
+    settle(r);
+    *ret = (struct rdb_replication){ .offset = repl_last_change(r->machine), .stream_db = repl_stream_db(r) };
+    if (r->replica || repl_streams(r->machine))
+        ret->id = bytes_of(repl_replid(r->machine), REPL_ID_LEN);
+    if (with_history)
+        ret->past = repl_past(r->machine, r->past);
 }
 
 static void on_idle(void *ctx)
