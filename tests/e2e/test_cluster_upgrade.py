@@ -1,20 +1,20 @@
-"""Upgrades of a cluster from release 0.2.0, which has no ownership map, and rollbacks to it."""
+"""Upgrades of a cluster from earlier releases, and rollbacks to them. Release 0.2.0 has no ownership map."""
 
-import os
 import pathlib
 import signal
 
 import pytest
 
+import releases
 from harness import wait_until
 from migration_harness import SLOT, Tap, count, ended, move, run_all, start
 from strong_harness import kill
 from test_cluster_ownership import version, wait_for_map
 from test_strong_cluster import STRONG, Writer, cluster_of, restart, wait_shard
 
-OLD = os.environ.get("OURO_GATEWAY_V1")
+OLD = releases.program("b74254da")
 AOF = ["--appendonly", "yes", "--cluster-allow-replica-migration", "no"]
-pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not OLD, reason="no OURO_GATEWAY_V1")]
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 modes = pytest.mark.parametrize("mode", [[], STRONG], ids=["async", "strong"])
 
 
@@ -45,8 +45,9 @@ def roll(c, mode, program, masters, replicas):
 
 
 @modes
-def test_a_rolling_upgrade_and_a_rollback_lose_no_write(mode):
-    with cluster_of([(OLD, mode + AOF)] * 6) as c:
+@pytest.mark.parametrize("old", releases.servers_since("b74254da"))
+def test_a_rolling_upgrade_and_a_rollback_lose_no_write(old, mode):
+    with cluster_of([(old, mode + AOF)] * 6) as c:
         first, second = c.nodes[:3], c.nodes[3:]
         settle(c, mode, first, second)
         with Writer(c.nodes) as writer:
@@ -56,10 +57,11 @@ def test_a_rolling_upgrade_and_a_rollback_lose_no_write(mode):
             move(second[0], second[1])
             assert version(second[1]) > before
             writer.wait_progress()
-            roll(c, mode, OLD, second, first)
+            roll(c, mode, old, second, first)
             move(first[1], first[2])
 
 
+@releases.needs("b74254da")
 @pytest.mark.parametrize("owner", [0, 1], ids=["granted", "claimed"])
 def test_nodes_that_were_stopped_during_a_handoff_keep_their_keys(owner):
     with cluster_of([(OLD, AOF)] * 3) as c, Tap(c.nodes[1]) as tap:
