@@ -90,7 +90,7 @@ uint64_t data_lineage(const struct cluster *c)
 
 bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
 {
-    bool comparable = !sibling->lineage || lineage_of(sibling) == c->repl.id;
+    bool comparable = !sibling->lineage || lineage_of(sibling) == c->repl.id || lineage_of(sibling) == c->repl.lineage;
     if (comparable)
         return sibling->offset > c->repl.offset;
     /* The offsets count in different histories. The master's own history is the one that clients wrote to. */

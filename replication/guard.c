@@ -85,8 +85,10 @@ int64_t repl_past_end(const struct repl *r, int i)
 
 const char *repl_lineage(const struct repl *r)
 {
+    if (r->replica && r->link.agreed)
+        return NULL;
     if (r->replica)
-        return r->link.agreed ? NULL : r->id.hex;
+        return history_is_lower_bound(r) ? r->past.v[r->past.n - 1].id : r->id.hex;
     if (!r->started || !(r->files_known || r->promoted_from_files))
         return NULL;
     return r->past.n ? r->past.v[r->past.n - 1].id : "";

@@ -92,6 +92,11 @@ void history_lineage(const struct repl *r, struct lineage *ret)
         lineage_push(ret, r->id.hex, history_offset(r), LINEAGE_OPEN, 0);
 }
 
+bool history_is_lower_bound(const struct repl *r)
+{
+    return r->started_beyond && r->alone && !r->has_backlog && !r->link.trusted;
+}
+
 bool history_knows(const struct repl *r, struct bytes id, int64_t offset)
 {
     const struct lineage_segment *s = lineage_find(&r->past, id);
@@ -201,6 +206,8 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
         }
         backlog_init(&r->backlog, ended.end, r->config.backlog_size);
         r->quiet_from = ended.end;
+        r->started_beyond = ended.how == LINEAGE_OPEN || ended.how == LINEAGE_RESTARTED;
+        r->started_beyond &= !repl_past_omits(e->started.past);
     }
     past->timed &= !e->started.unknown;
     tail_restart(r, past);

@@ -33,7 +33,7 @@ int64_t repl_offset(const struct repl *r)
 
 int64_t repl_data_offset(const struct repl *r)
 {
-    if (r->replica && (in_full_sync(&r->link) || !r->link.trusted))
+    if (r->replica && (in_full_sync(&r->link) || !(r->link.trusted || history_is_lower_bound(r))))
         return 0;
     return r->whole_to >= 0 ? r->whole_to : history_offset(r);
 }

@@ -370,6 +370,7 @@ struct repl {
     bool started;
     bool alone;                  /* since its start it has had no replica, no link to a master and no promotion */
     bool leftover, from_aof;     /* as in `started` */
+    bool started_beyond;         /* Its files had all of their history, and perhaps writes that no offset counts. */
     msec_t hold_until;           /* see repl_is_held; 0 = it is not */
     bool files_known;            /* a master since its start, and it is known where the data of its files end */
     bool promoted_from_files;    /* the same, except that it started as a replica and never reached its master */
@@ -458,6 +459,7 @@ void history_rewind(struct repl *, int64_t to);     /* not before quiet_from */
 void history_new_id(struct repl *, bool keep_old, enum lineage_end); /* keep_old: as replid2, up to our offset */
 void history_lineage(const struct repl *, struct lineage *ret);
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
+bool history_is_lower_bound(const struct repl *);   /* A replica has at least the last segment of its past. */
 void history_new_origin(struct repl *);             /* the data set is empty: a new origin */
 void history_concede_restart(struct repl *);
 void history_restore(struct repl *, const struct repl_event *started, bool has_id);

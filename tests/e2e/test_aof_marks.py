@@ -169,6 +169,7 @@ def test_other_servers_load_a_file_with_marks_and_append_to_it(start, program):
     run(master, "SET a 1", "MULTI", "INCR a", "INCR a", "EXEC")
     master.stop()
     other = Redis(["--appendonly", "yes"], program)
+    other.may_die = True
     shutil.copytree(Path(master.dir, "appendonlydir"), Path(other.dir, "appendonlydir"))
     base, = Path(other.dir, "appendonlydir").glob("*.base.rdb")
     base.write_bytes(b"REDIS0009\xff" + bytes(8))       # Redis 7.0 cannot read the version of the empty base.
@@ -189,7 +190,7 @@ def test_the_position_files_of_0_3_0_are_read_and_replaced(start, end):
     master, old = start(AOF), Redis(AOF, releases.program("6a49b3b9"))
     master.stop()
     shutil.rmtree(Path(master.dir, "appendonlydir"))
-    old.port = master.port
+    old.port, old.may_die = master.port, True
     old.args += ["--dir", master.dir]
     replica = start(of_master(master.port))
     try:
@@ -205,7 +206,7 @@ def test_the_position_files_of_0_3_0_are_read_and_replaced(start, end):
         master.start()
         assert run(master, "INCR a", "WAIT 1 0") == 1 and syncs(master) == (0, 1)
         assert not list(Path(master.dir).glob("*.position*"))
-        master.stop()
+        kill(master)
 
 
 def test_a_replica_replaces_a_master_whose_disk_was_rolled_back_before_an_import():

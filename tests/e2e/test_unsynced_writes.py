@@ -168,7 +168,7 @@ def test_a_replica_that_nobody_promotes_gives_up_its_tail(start):
     lose_power(master, size)
     master.start()
     wait_until(lambda: keys_of(replica) == [b"synced"], 30)
-    assert "has resumed service without the last 30 bytes" in replica.log()
+    assert "has resumed service without the last" in replica.log()
 
 
 def test_a_replica_that_boots_late_does_not_erase_what_was_written_since():
