@@ -647,5 +647,5 @@ void fresh_applied(struct repl *);          /* our offset advanced */
 void fresh_polled(struct repl *, const struct repl_event *);
 
 /* ---- restart.c ---- */
-void restart_hold(struct repl *);
+void restart_hold(struct repl *, bool awaits_sentinel);
 void restart_settle(struct repl *); /* after every event during a hold */

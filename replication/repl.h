@@ -153,7 +153,8 @@ enum repl_event_kind {
     REPL_MASTER_POSITION,  /* peer (link), text (replid), offset: reported by the master itself, not by a replica, in
                             * reply to a request that was sent at the time n. See repl_poll_interval */
     REPL_NEW_ID,           /* the history gets a new id and forgets the one before: DEBUG CHANGE-REPL-ID */
-    REPL_HOLD,             /* a Sentinel has sent RESTART_HOLD (common/restart.h); it may come before STARTED */
+    REPL_HOLD,             /* a Sentinel has sent RESTART_HOLD (common/restart.h); it may come before STARTED.
+                            * n = 1: none has yet, but one monitored the previous process */
 
     /* Strong mode (strong.h). A "files ID" is a nonzero number that identifies the data files on this disk. It differs
      * for a copy and for files that were deleted and created again. */

@@ -32,11 +32,14 @@ static bool may_hold(const struct repl *r)
     return !r->config.strong && (!r->started || r->files_known || r->files_unknown);
 }
 
-void restart_hold(struct repl *r)
+void restart_hold(struct repl *r, bool awaits_sentinel)
 {
     if (!may_hold(r))
         return;
-    if (!r->hold_until)
+    if (awaits_sentinel)
+        repl_trace(r, REPL_NOTICE, "This master has restarted without data. Rejecting data commands for a second, so "
+                   "that Sentinel can check its replicas.");
+    else if (!r->hold_until)
         repl_trace(r, REPL_WARNING, "Rejecting data commands, because Sentinel reports that another server may have "
                    "newer data than this restarted master.");
     r->hold_until = r->env.now + RESTART_HOLD_MS;

@@ -307,7 +307,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_SPILL_FAILED: feed_spill_failed(r, e->text); break;
     case REPL_MASTER_POSITION: fresh_polled(r, e); break;
     case REPL_NEW_ID: history_new_id(r, false, LINEAGE_RENAMED); break;
-    case REPL_HOLD: restart_hold(r); break;
+    case REPL_HOLD: restart_hold(r, e->n); break;
     case REPL_STRONG_EXISTS:
     case REPL_STRONG_SAVED:
     case REPL_STRONG_DURABLE:

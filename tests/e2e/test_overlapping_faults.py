@@ -1,5 +1,6 @@
 """Two faults at once, on real processes: no node is emptied while another one has the data, and outages end."""
 
+import contextlib
 import glob
 import os
 import shutil
@@ -377,6 +378,28 @@ def test_sentinel_returns_to_a_former_master_when_its_successor_restarts_empty(s
     wait_until(lambda: has(replica), 60)
     assert has(master)
     wait_until(lambda: sentinel.state()["port"] == str(master.port), 30)
+
+
+def test_a_master_that_restarts_empty_accepts_no_write_before_sentinel_has_checked_its_loading_replica(start, watch):
+    master = start(FAST)
+    replica = start([*RDB, *of_master(master.port)])
+    write(master)
+    caught_up(master, replica)
+    watch(master, 1)
+    hellos = published(master)
+    wait_until(lambda: published(master) > hellos + 2)
+    stop(replica, signal.SIGTERM)
+    wipe(master)
+    replica.args += ["--key-load-delay", "40000"]
+    replica.start()
+    master.start()
+
+    def is_replaced():
+        with contextlib.suppress(harness.Closed, OSError):
+            assert cmd(master, "SET", "new", 1) != b"OK"
+        return master.info("replication")["role"] == "slave"
+    wait_until(is_replaced, 30)
+    assert has(replica)
 
 
 @pytest.mark.parametrize("make", [harness.Server, Redis] if REDIS else [harness.Server])

@@ -10,3 +10,5 @@ struct node;
  * been consumed then, and must reach neither subscribers nor replicas. */
 bool hello_channel_take(struct call *);
 void hello_channel_ask(struct node *, const struct repl_action *); /* performs REPL_WITNESS_ASK */
+/* Call this once, at startup. Returns true if an Ouro Sentinel monitored the previous process on this port. */
+bool hello_channel_was_watched(struct node *);

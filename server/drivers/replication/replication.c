@@ -14,6 +14,7 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "cluster/cluster.h"
+#include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/replication/master_poll.h"
 #include "server/drivers/observer.h"
 #include "server/disk/loading.h"
@@ -709,4 +710,7 @@ void replication_started(struct replication *r, const struct rdb_load_report *fi
     strong_driver_starting(node_strong(r->node), from_aof, &e);
     r->started = true;
     repl_heard(r, &e);
+    /* Without files to load, clients arrive before a Sentinel can reconnect. */
+    if (hello_channel_was_watched(r->node) && ks_keys(node_keyspace(r->node)) == 0)
+        repl_heard(r, &(struct repl_event){ .kind = REPL_HOLD, .n = 1 });
 }
