@@ -52,18 +52,24 @@ static int sleep_in_ring(struct io_uring *ring, const struct __kernel_timespec *
  * signal by milliseconds, so `wake_fd` is polled directly. */
 static int sleep_in_poll(const struct uring_waiter *w, const struct __kernel_timespec *timeout)
 {
-    struct pollfd fds[] = { { w->event_fd, POLLIN, 0 }, { w->ring->ring_fd, POLLIN, 0 }, { w->wake_fd, POLLIN, 0 } };
-    struct timespec limit = { timeout ? timeout->tv_sec : 0, timeout ? timeout->tv_nsec : 0 };
-    (void)io_uring_cq_eventfd_toggle(w->ring, true);
-    __atomic_thread_fence(__ATOMIC_SEQ_CST); /* The ring must be polled after the signal has been enabled. */
-    int n = ppoll(fds, sizeof(fds) / sizeof(*fds), timeout ? &limit : NULL, NULL), error = errno;
-    (void)io_uring_cq_eventfd_toggle(w->ring, false);
-    if (n <= 0)
-        return n == 0 ? -ETIME : -error;
-    eventfd_t count;
-    if (fds[0].revents)
-        (void)eventfd_read(w->event_fd, &count);
-    return io_uring_get_events(w->ring);
+    enum { EVENT, RING, WAKE, FDS };
+    struct pollfd fds[FDS] = { { w->event_fd, POLLIN, 0 }, { w->ring->ring_fd, POLLIN, 0 }, { w->wake_fd, POLLIN, 0 } };
+    struct timespec left = { timeout ? timeout->tv_sec : 0, timeout ? timeout->tv_nsec : 0 };
+    for (;;) {
+        (void)io_uring_cq_eventfd_toggle(w->ring, true);
+        __atomic_thread_fence(__ATOMIC_SEQ_CST); /* The ring must be polled after the signal has been enabled. */
+        long n = syscall(SYS_ppoll, fds, FDS, timeout ? &left : NULL, NULL, 0); /* Unlike libc's, it updates `left`. */
+        int error = errno;
+        (void)io_uring_cq_eventfd_toggle(w->ring, false);
+        if (n <= 0)
+            return n == 0 ? -ETIME : -error;
+        eventfd_t count;
+        if (fds[EVENT].revents)
+            (void)eventfd_read(w->event_fd, &count);
+        int r = io_uring_get_events(w->ring);
+        if (r < 0 || io_uring_cq_ready(w->ring) || fds[WAKE].revents) /* Otherwise, it was such a delayed signal. */
+            return r;
+    }
 }
 
 int uring_submit_and_sleep(const struct uring_waiter *w, const struct __kernel_timespec *timeout)
