@@ -147,6 +147,13 @@ def manual_failover_on_slow_disks(w):
     w.fail_over(w.r1)
 
 
+@scenario(Cluster, {"cluster-node-timeout": 15000})
+def manual_failover_on_very_slow_disks(w):
+    """CLUSTER FAILOVER runs while each fsync takes 700 ms."""
+    w.slow_disk(0.7, *w.servers)
+    w.fail_over(w.r1)
+
+
 @scenario(Cluster)
 def rolling_restart(w):
     """Both nodes of a shard are restarted as replicas, with CLUSTER FAILOVER in between."""
@@ -197,8 +204,8 @@ def cli_inspection(w):
 
 @scenario(Cluster, {"cluster-node-timeout": 15000})
 def cli_reshard_on_slow_disks(w):
-    """redis-cli moves three slots while each fsync takes 300 ms."""
-    w.slow_disk(0.3, *w.servers)
+    """redis-cli moves three slots while each fsync takes 600 ms."""
+    w.slow_disk(0.6, *w.servers)
     w.reshard(w.m1, w.m2, 3)
 
 
