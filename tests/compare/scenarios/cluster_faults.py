@@ -88,7 +88,7 @@ def migration_on_very_slow_disks(w):
     w.migrate(w.slot_of(w.m1), w.m1, w.m2)
 
 
-@scenario(Cluster, {"appendfsync": "always", **DEFAULT_TIMEOUT})
+@scenario(Cluster, {"appendfsync": "always", "cluster-node-timeout": 30000})
 def volume_rolled_back(w):
     """A master with appendfsync always boots from an old snapshot of its volume within the node timeout."""
     restore = w.snapshot_volume(w.m1)

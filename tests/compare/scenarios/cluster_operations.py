@@ -247,6 +247,7 @@ def cli_fix_open_slot(w):
     w.order(w.m1, "MIGRATE", *w.m2.address, "", 0, 5000, "KEYS", *w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100))
     w.restart(w.m1)
     w.expect_recovery("after the restart")
+    w.risk(2, [w.m1])   # While redis-cli moves the keys back, a DEL can miss them.
     w.cli("fix", w.m3.endpoint)
     w.cli("check", w.m3.endpoint)
 
