@@ -1,6 +1,7 @@
 """When a command of ouro-slots reports success, its result holds. `status` is never polled here."""
 
 import os
+import pathlib
 import re
 import shlex
 import signal
@@ -151,6 +152,27 @@ def test_status_prints_the_force_command_for_the_best_node_of_each_stopped_shard
         c.wait_ok()
         with c.client() as client:
             wait_until(lambda: [client.cmd("GET", key) for key in "bca"] == [b"2"] * 3, 30)
+
+
+@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+@pytest.mark.parametrize("loser", [0, 1], ids=["master", "replica"])
+def test_status_finds_the_best_node_after_a_power_failure_has_torn_the_files(start, loser):
+    shard = start_shard(start, args=["--appendonly", "yes"])
+    with shard[0].raw() as c:
+        for i in range(20):
+            assert c.cmd("SET", i, "x" * 1000) == b"OK"
+    for node in shard:
+        node.send_signal(signal.SIGSTOP)
+    for node in shard:
+        kill(node)
+        path = max(pathlib.Path(node.dir).glob("appendonlydir/*.incr.aof"))
+        data = path.read_bytes()
+        os.truncate(path, data.rindex(b"x" * 1000) + 1002 - (5000 if node is shard[loser] else 0))
+    for node in shard:
+        node.start()
+        wait_state(node, "void", "outside")
+    assert force_commands("127.0.0.1:%d" % shard[1].port) == [
+        "redis-cli -h 127.0.0.1 -p %d REPLICATION FORCE" % shard[1 - loser].port]
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")

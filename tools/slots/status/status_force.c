@@ -21,24 +21,60 @@ static bool has_no_member(struct member *master)
     return true;
 }
 
-/* Whether the replication history of `a` includes all of `b`. A node that has written nothing since it took a new ID is
- * still at its position under the previous one. */
-static bool has_writes_of(const struct member *a, const struct member *b)
-{
-    double offset = info_number(b->info, "master_repl_offset");
-    if (offset <= 0) /* A node that has keys without an offset does not know its position. */
-        return info_keys(b->info) == 0;
+/* The end of a node's writes in a replication history. */
+struct position {
     char id[NODE_ID_SIZE];
-    bool is_idle = offset < info_number(b->info, "second_repl_offset");
-    info_copy(b->info, is_idle ? "master_replid2" : "master_replid", id, sizeof(id));
-    return (info_is(a->info, "master_replid", id) && info_number(a->info, "master_repl_offset") >= offset) ||
-           (info_is(a->info, "master_replid2", id) && info_number(a->info, "second_repl_offset") > offset);
+    double offset;
+};
+
+static struct position position_of(const struct member *m)
+{
+    struct position p = { .offset = info_number(m->info, "master_repl_offset") };
+    double fork = info_number(m->info, "second_repl_offset");
+    /* A master that has not served since its restart has no later writes, but Sentinel's messages raise its offset. */
+    bool restarted = !m->replica && info_number(m->info, "strong_commit_offset") < 0;
+    bool is_at_fork = fork > 0 && (restarted || p.offset < fork);
+    double first = info_number(m->info, "repl_backlog_first_byte_offset");
+    if (is_at_fork)
+        p.offset = fork - 1;
+    else if (restarted && first > 0)
+        p.offset = first - 1;
+    info_copy(m->info, is_at_fork ? "master_replid2" : "master_replid", p.id, sizeof(p.id));
+    return p;
+}
+
+/* Histories diverge only if a replica was promoted without its master, which drops that master from the membership. */
+static bool offsets_are_comparable(const struct member *a, const struct member *b, const struct member *master)
+{
+    char shard[32];
+    info_copy(a->info, "strong_shard", shard, sizeof(shard));
+    double roster = info_number(a->info, "strong_roster"), other = info_number(b->info, "strong_roster");
+    if (!info_is(b->info, "strong_shard", shard) || roster <= 0)
+        return false;
+    if (a == master)
+        return roster >= other;
+    return roster == other && info_number(a->info, "strong_members") > member_replicas(master);
+}
+
+/* A node whose file ends in the middle of a write knows only a lower bound of its offset, and not its ID. */
+static bool has_writes_of(const struct member *a, const struct member *b, const struct member *master)
+{
+    struct position ours = position_of(a), theirs = position_of(b);
+    if (theirs.offset <= 0) /* A node that has keys without an offset does not know its position. */
+        return info_keys(b->info) == 0;
+    if (strcmp(ours.id, theirs.id) == 0)
+        return ours.offset >= theirs.offset;
+    if (info_is(a->info, "master_replid2", theirs.id))
+        return info_number(a->info, "second_repl_offset") > theirs.offset;
+    if (info_is(b->info, "master_replid2", ours.id) || !offsets_are_comparable(a, b, master))
+        return false;
+    return ours.offset > theirs.offset || (ours.offset == theirs.offset && info_keys(a->info) == info_keys(b->info));
 }
 
 static bool is_best(struct member *master, const struct member *candidate)
 {
     EACH_MEMBER(master->fleet, m)
-        if (member_shard(m) == master && m != candidate && is_strong(m) && !has_writes_of(candidate, m))
+        if (member_shard(m) == master && m != candidate && is_strong(m) && !has_writes_of(candidate, m, master))
             return false;
     return is_strong(candidate);
 }
@@ -62,7 +98,7 @@ bool status_advise_force(struct status_note *note, struct member *master)
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_str(&b, "no node of the shard can prove that it has every write. ");
     if (best) {
-        (void)buf_append_str(&b, "To continue with the node that has the most, run: redis-cli -h");
+        (void)buf_append_str(&b, "To continue from the highest known offset, run: redis-cli -h");
         connection_append_word(&b, best->host);
         (void)buf_printf(&b, " -p %d", best->port);
         connection_append_options(&b, &master->fleet->o->server);
