@@ -1,14 +1,15 @@
 """When a command of ouro-slots reports success, its result holds. `status` is never polled here."""
 
 import os
-import pathlib
 import re
 import shlex
 import signal
 import subprocess
+import uuid
 
 import pytest
 
+from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import REDIS_CLI, Cluster
 from harness import pass_time, wait_until
 from slots_tool import TOOL, background, check, fill, form, roll, slots, slots_json, start_on
@@ -156,18 +157,24 @@ def test_status_prints_the_force_command_for_the_best_node_of_each_stopped_shard
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
 @pytest.mark.parametrize("loser", [0, 1], ids=["master", "replica"])
-def test_status_finds_the_best_node_after_a_power_failure_has_torn_the_files(start, loser):
+def test_status_finds_the_best_node_after_a_power_failure_has_torn_the_files(start, loser, tmp_path):
+    (tmp_path / "boot_id").write_text(f"{uuid.uuid4()}\n")
+    next_boot = ["unshare", "--mount", "--propagation", "private", "sh", "-c",
+                 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', str(tmp_path / "boot_id")]
+    if subprocess.run([*next_boot, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("a mount namespace needs root")
     shard = start_shard(start, args=["--appendonly", "yes"])
+    wait_marked(shard[1])
     with shard[0].raw() as c:
         for i in range(20):
             assert c.cmd("SET", i, "x" * 1000) == b"OK"
+    wait_until(lambda: all(incremental_file(node).read_bytes().count(b"x" * 1000) == 20 for node in shard))
     for node in shard:
         node.send_signal(signal.SIGSTOP)
-    for node in shard:
-        kill(node)
-        path = max(pathlib.Path(node.dir).glob("appendonlydir/*.incr.aof"))
-        data = path.read_bytes()
-        os.truncate(path, data.rindex(b"x" * 1000) + 1002 - (5000 if node is shard[loser] else 0))
+    for node in shard:      # The better file ends after a write, but before its mark.
+        end = incremental_file(node).read_bytes().rindex(b"x" * 1000) + 1002
+        lose_power(node, end - (5000 if node is shard[loser] else 0))
+        node.launcher = next_boot
     for node in shard:
         node.start()
         wait_state(node, "void", "outside")
