@@ -19,6 +19,7 @@
  *
  * Shortcuts. Each is meant to hide no fault; that is argued here, not checked:
  *   - In part 1, an answer counts at once, since it can only enable a step. Only voters answer.
+ *   - A proposer's own answer is a step like any other, so it counts only once it is saved. Votes never expire.
  *   - Part 2 replaces part 1 with its result: a proposal commits only on the newest map, and a commit voids all others.
  *   - A node hears only the newest map. Hearing an older one late is like hearing it early and then pausing.
  *   - A new term is proposed, committed and heard in one step, unless its node restarts in between (GHOSTS).
@@ -160,7 +161,8 @@ active proctype elections()
 #elif defined(FORCED)
 /* ==== Part 3: forced maps compete with each other, and with an ordinary change, for the successor of one version ==== */
 
-/* Nodes 0 to 2 are the voters. A forced map replaces node 0 with node 3, or nodes 0 and 1 with nodes 3 and 4. */
+/* Nodes 0 to 2 are the voters. A forced map replaces node 0 with node 3, or nodes 0 and 1 with nodes 3 and 4.
+ * With CLAIM, node 3 takes slots of the lost nodes 0 and 1, and only the reachable nodes 2 and 3 decide. */
 #ifndef TRIES
 #define TRIES 3
 #endif
@@ -173,7 +175,11 @@ active proctype elections()
 #define FORCER(x)  ((x) >> 2)
 #define COUNT(s)   (((s) & 1) + ((s) >> 1 & 1) + ((s) >> 2 & 1) + ((s) >> 3 & 1) + ((s) >> 4 & 1))
 #define OLD_VOTERS 7
+#ifdef CLAIM
+#define NEW_VOTERS 12
+#else
 #define NEW_VOTERS (WIDE -> 28 : 14)
+#endif
 #ifndef WIDE
 #define WIDE 0
 #endif
