@@ -23,6 +23,7 @@ void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
 {
     bool leaves = slot_owner(c, slot) == own_master(c) && !(to && same_shard(to, c->me));
     bool keeps = c->repl.strong.on || move_get(&c->migrating, slot) || (bit_get(c->imported, slot) && has_lease(c));
+    keeps |= edits_may_explain_claim(c);
     keeps &= !bit_get(c->migrations.withheld, slot);
     if (leaves)
         bit_clear(c->imported, slot);

@@ -263,6 +263,7 @@ struct cluster_event {
         } packet;
         struct {
             bool ok;
+            msec_t took_ms; /* 0 unless the save was durable */
         } saved;
         struct {
             struct bytes channel, message;
@@ -292,6 +293,7 @@ enum cluster_action_kind {
     CLUSTER_NOTE,          /* note.about, .text: short, for people who ask later what happened */
     CLUSTER_MIGRATE,       /* migration: see migration.h */
     CLUSTER_COMMITTED,     /* error: answers all commands whose reply was pending; NULL if they have taken effect */
+    CLUSTER_REFUSE_START,  /* error: what is wrong with nodes.conf; the process must exit without saving */
 
     /* Strong mode. cluster_repl_event (server/drivers/cluster/cluster_repl.h) turns each into an event for
      * replication. */
@@ -351,6 +353,7 @@ struct cluster_action {
         } pause;
         struct {
             const uint8_t *slots; /* 2048 bytes */
+            bool needs_copy;      /* the keys must first be written to a file */
         } drop;
         struct {
             bool ok;

@@ -140,6 +140,7 @@ static void change_slots(struct cluster *c, const struct cluster_command *cmd, b
         return;
     for (size_t r = 0; r < cmd->n_ranges; r++)
         for (int s = cmd->ranges[r].first; s <= cmd->ranges[r].last; s++) {
+            departure_reopen(c, (unsigned)s); /* `redis-cli --cluster fix` sends DELSLOTS before it moves the keys. */
             if (c->ownership.live) {
                 order_slot(c, (unsigned)s, add);
                 continue;
@@ -257,6 +258,12 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     }
     if (!m) {
         reply_error(c, "ERR I'm a replica but my master is unknown to me");
+        return;
+    }
+    if (strong_lacks_witnesses(c)) {
+        reply_error(c, "ERR Strong mode: this replica is a full member, but too few witnesses can confirm that its "
+                       "master has stopped. Witnesses are nodes of other shards. Restart the master, or make sure "
+                       "that it stays down and run REPLICATION FORCE");
         return;
     }
     if (strong_bars_election(c)) {

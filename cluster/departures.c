@@ -2,6 +2,8 @@
  * repair, and a master that has no slots left joins the shard that has got them. */
 #include "cluster/migration/migration_job.h"
 
+#include "common/memory/alloc.h"
+
 /* In strong mode, a master that leaves its shard discards the replies that it holds. This gives redis-cli the time to
  * send SETSLOT NODE and get its replies. */
 enum { REPLIES_MS = 3000 };
@@ -37,9 +39,36 @@ void departure_note(struct cluster *c, unsigned slot, struct cluster_node *owner
                   "keys remain here until `ouro-slots fix` moves them.",
                   slot, owner->name);
         departure_keep(c, slot, owner);
+        bit_set(d->kept, slot);
     }
     memcpy(d->heir, owner->name, sizeof d->heir);
     d->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);
+}
+
+/* The master reports the slots that it keeps like any other import, but those have only just left and have keys. */
+void departure_opened_by_master(struct cluster *c, unsigned slot)
+{
+    bool is_leaving = slot_owner(c, slot) == c->me->master || bit_get(c->departures.stale, slot);
+    (is_leaving && may_have_keys(c, slot) ? bit_set : bit_clear)(c->departures.kept, slot);
+}
+
+void departure_reopen(struct cluster *c, unsigned slot)
+{
+    bit_clear(c->departures.kept, slot);
+}
+
+/* However such a slot is closed, its keys must go, or they would reappear if it returned. */
+static void release_closed_slots(struct cluster *c)
+{
+    struct departures *d = &c->departures;
+    EACH_BIT(d->kept, s)
+    {
+        if (move_get(&c->importing, s))
+            continue;
+        bit_clear(d->kept, s);
+        departure_suspect(c, s);
+        d->needs_copy |= c->repl.strong.on && may_have_keys(c, s);
+    }
 }
 
 static void follow_heir(struct cluster *c)
@@ -67,7 +96,9 @@ static void delete_stale_keys(struct cluster *c)
     EACH_BIT(c->departures.stale, s)
     if (is_foreign(c, s) && !move_get(&c->importing, s) && !bit_get(c->migrations.busy, s))
         bit_set(slots, s);
-    act(c, CLUSTER_DROP_SLOT_KEYS)->drop.slots = slots;
+    struct cluster_action *a = act(c, CLUSTER_DROP_SLOT_KEYS);
+    a->drop.slots = slots;
+    a->drop.needs_copy = c->departures.needs_copy;
 }
 
 /* A master that has just started writes nothing until it is known that no replica has newer data. */
@@ -87,6 +118,9 @@ static bool has_followed(const struct cluster *c)
 void departures_step(struct cluster *c)
 {
     struct departures *d = &c->departures;
+    if (c->importing.n < d->open)
+        release_closed_slots(c);
+    d->open = c->importing.n;
     if (d->heir[0] && c->now >= d->follow_at)
         follow_heir(c);
     if (!d->at || !(may_delete(c) || has_followed(c)))
@@ -96,4 +130,27 @@ void departures_step(struct cluster *c)
     for (size_t i = 0; i < WIRE_SLOTS; i++) /* The slots of a job are checked when it ends. */
         d->stale[i] &= c->migrations.busy[i];
     d->at = 0;
+    d->needs_copy = false;
+}
+
+void departures_write(const struct cluster *c, struct buf *b)
+{
+    if (!c->importing.n || !bits_overlap(c->departures.kept, c->departures.kept))
+        return;
+    (void)buf_append_str(b, "vars keptKeys slots");
+    map_write_slots(c->departures.kept, b);
+    (void)buf_append_char(b, '\n');
+}
+
+bool departures_read(struct cluster *c, struct bytes name, struct bytes value)
+{
+    struct range_list list;
+    if (!bytes_eq(name, BYTES("keptKeys")))
+        return true;
+    (void)text_cut(&value, ',');
+    bool valid = ranges_read(value, &list);
+    memcpy(c->departures.kept, list.slots, WIRE_SLOTS);
+    c->departures.open = SIZE_MAX;
+    mem_free(list.v);
+    return valid;
 }

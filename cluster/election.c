@@ -260,7 +260,7 @@ static bool outdated(const struct cluster *c)
     msec_t asked_for = election_timeout(c) - (e->deadline - c->now);
     bool has_rival = e->rival_epoch >= e->epoch;
     bool is_patient = e->votes || (has_rival && !manual_wants_election(c));
-    return asked_for > (is_patient ? 4 : 1) * ASK_AGAIN_MS &&
+    return asked_for - (save_times_commit_ms(c) / 2) > (is_patient ? 4 : 1) * ASK_AGAIN_MS &&
            (c->current_epoch > e->epoch || e->rival_epoch == e->epoch || epoch_is_taken(c));
 }
 
@@ -271,7 +271,7 @@ void election_won(struct cluster *c, uint64_t epoch)
         e->state = ELECTION_PROMOTING;
         e->epoch = epoch;
         e->step = c->steps;
-        e->deadline = c->now + PROMOTION_MS;
+        e->deadline = c->now + PROMOTION_MS + save_times_commit_ms(c);
         act(c, CLUSTER_PROMOTE)->promote.handover = c->manual.as_replica.state == MANUAL_CAUGHT_UP;
         return;
     }
@@ -312,7 +312,7 @@ static void while_asking(struct cluster *c)
                                          : "Another election has used this epoch or a newer one.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu lost", (unsigned long long)e->epoch);
         e->state = ELECTION_IDLE;
-        e->again_at = c->now + DELAY_MS + (msec_t)prng_below(&c->rng, 4 * DELAY_MS);
+        e->again_at = c->now + DELAY_MS + (msec_t)prng_below(&c->rng, 4 * DELAY_MS + (uint64_t)save_times_commit_ms(c));
     } else if (c->now >= e->again_at) {
         ask_for_votes(c);
     }

@@ -26,6 +26,12 @@ void manual_cancel(struct cluster *c)
     c->manual = (struct manual){ .as_replica.state = MANUAL_IDLE, .as_master.state = MANUAL_SERVING };
 }
 
+/* With a map, the pause lasts until the master has a new term, so both sides can wait for slow saves. */
+msec_t manual_extension_ms(const struct cluster *c)
+{
+    return c->ownership.live ? 2 * save_times_commit_ms(c) : 0;
+}
+
 void manual_time_out(struct cluster *c)
 {
     trace(c, CLUSTER_TRACE_WARNING, "Manual failover timed out.");

@@ -37,7 +37,7 @@ bool cluster_hands_over(const struct cluster *c)
 
 msec_t manual_master_deadline(const struct cluster *c)
 {
-    return cluster_hands_over(c) ? c->manual.as_master.deadline : INT64_MAX;
+    return cluster_hands_over(c) ? c->manual.as_master.deadline + manual_extension_ms(c) : INT64_MAX;
 }
 
 void manual_master_step(struct cluster *c)

@@ -100,7 +100,7 @@ void manual_replica_step(struct cluster *c)
     ASSERT(!cluster_hands_over(c));
     if (r->state == MANUAL_NOMINATED)
         while_nominated(c);
-    else if (c->now >= r->deadline)
+    else if (c->now >= r->deadline + manual_extension_ms(c))
         manual_time_out(c);
     else if (r->state == MANUAL_CATCHING_UP)
         while_catching_up(c);
@@ -113,7 +113,8 @@ msec_t manual_replica_deadline(const struct cluster *c)
     const struct manual_replica *r = &c->manual.as_replica;
     if (r->state == MANUAL_IDLE || r->state == MANUAL_NOMINATED) /* A nomination lapses without any action. */
         return INT64_MAX;
-    return r->state == MANUAL_ASKING ? min_ms(r->ask_at, r->deadline) : r->deadline;
+    msec_t deadline = r->deadline + manual_extension_ms(c);
+    return r->state == MANUAL_ASKING ? min_ms(r->ask_at, deadline) : deadline;
 }
 
 /* ---- queries ---- */

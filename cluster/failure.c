@@ -245,10 +245,16 @@ void failure_heard(struct cluster *c, struct cluster_node *n)
         maybe_back(c, n);
 }
 
+/* If saves counted as failures, each failover would cause the next one. */
+msec_t failure_timeout_ms(const struct cluster *c, const struct cluster_node *n)
+{
+    return max_ms(c->config.node_timeout_ms, 2 * note_save_ms(&n->ownership.said));
+}
+
 /* Silence. Ten times a second for each node. */
 void failure_cron(struct cluster *c, struct cluster_node *n)
 {
-    msec_t timeout = c->config.node_timeout_ms;
+    msec_t timeout = failure_timeout_ms(c, n);
     if (n->fail_told_at) {
         failure_weigh(c, n);
         if (c->now - n->fail_told_at > timeout)

@@ -302,6 +302,9 @@ struct departures {
     msec_t at;                 /* when the last of them was added; 0 if there are none */
     char heir[CLUSTER_NAME + 1]; /* the master that last got slots of this one */
     msec_t follow_at;
+    uint8_t kept[WIRE_SLOTS]; /* these are open only because they left without their keys */
+    size_t open;              /* importing.n at the end of the last step */
+    bool needs_copy;          /* strong mode: `stale` has slots whose keys were kept */
 };
 
 struct forgotten {
@@ -375,7 +378,11 @@ struct cluster {
     msec_t pause_until;
 
     bool todo_save, todo_durable, todo_state, todo_slots, todo_served;
+    bool todo_now, todo_soon;      /* see save_now and save_soon */
     bool save_failed;
+    struct {
+        msec_t own_ms, own_until, heard_ms, heard_until;
+    } save_times;
     msec_t save_at;                /* a save that may wait waits until then */
     uint64_t frames;               /* number of the last frame with gossip */
     struct {
@@ -422,6 +429,7 @@ void cluster_note_node(struct cluster *, const struct cluster_node *, const char
 void save_later(struct cluster *);   /* soon: nothing relies on it */
 void save_durable(struct cluster *); /* before any message of this step leaves */
 void save_now(struct cluster *);     /* in this step, but a machine that loses power may lose it */
+void save_soon(struct cluster *);    /* durable, but after this step's messages, whose receivers save meanwhile */
 void random_name(struct cluster *, char name[CLUSTER_NAME + 1]);
 static inline msec_t max_ms(msec_t a, msec_t b)
 {
@@ -431,6 +439,13 @@ static inline msec_t min_ms(msec_t a, msec_t b)
 {
     return a < b ? a : b;
 }
+
+/* ---- save_times.c ---- */
+
+void save_times_note(struct cluster *, msec_t took_ms);  /* of a durable save on this node */
+void save_times_heard(struct cluster *, msec_t took_ms); /* another node's save_times_own */
+msec_t save_times_own(const struct cluster *);
+msec_t save_times_commit_ms(const struct cluster *); /* what the disks may add to one commit of the ownership map */
 
 /* ---- node_table.c ---- */
 
@@ -559,6 +574,7 @@ void strong_step(struct cluster *, const struct cluster_repl *before); /* before
 void note_foreign_data(struct cluster *); /* this replica has moved to another shard, and a restart must know that */
 void strong_update_flags(struct cluster *);
 bool strong_bars_election(const struct cluster *);
+bool strong_lacks_witnesses(const struct cluster *); /* that is the reason, since this replica is a full member */
 void strong_cron(struct cluster *);
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */
@@ -618,7 +634,11 @@ void claims_cron(struct cluster *);
 void departure_note(struct cluster *, unsigned slot, struct cluster_node *owner, bool keeps);
 void departure_keep(struct cluster *, unsigned slot, struct cluster_node *owner); /* opens it, also on the replicas */
 void departure_suspect(struct cluster *, unsigned slot); /* this node may have outdated keys of the slot */
+void departure_opened_by_master(struct cluster *, unsigned slot);
+void departure_reopen(struct cluster *, unsigned slot);  /* a tool is about to move its keys, so they stay */
 void departures_step(struct cluster *);
+void departures_write(const struct cluster *, struct buf *);                   /* a variable of nodes.conf */
+bool departures_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */
 
 /* ---- failure.c ---- */
 
@@ -632,6 +652,7 @@ void failure_weigh(struct cluster *, struct cluster_node *);                    
 bool failure_over(const struct cluster *, const struct cluster_node *);         /* FAIL still, but it is back */
 bool failure_has_successor(const struct cluster_node *);
 void failure_set(struct cluster *, struct cluster_node *, bool tell);
+msec_t failure_timeout_ms(const struct cluster *, const struct cluster_node *); /* the silence that causes PFAIL */
 void failure_cron(struct cluster *, struct cluster_node *);
 /* It owes an answer and was silent since. While we slept nobody could be heard. */
 static inline msec_t silent_since(const struct cluster *c, const struct cluster_node *n)
@@ -694,6 +715,7 @@ msec_t manual_master_deadline(const struct cluster *);
 /* Both sides. */
 bool manual_is_running(const struct cluster *);
 void manual_cancel(struct cluster *); /* also ends the pause, and the election if a failover was running */
+msec_t manual_extension_ms(const struct cluster *); /* of both sides' deadlines */
 void manual_time_out(struct cluster *);
 
 void epoch_seen(struct cluster *, uint64_t current, struct cluster_node *sender, uint64_t config);

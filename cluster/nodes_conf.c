@@ -176,6 +176,7 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
     (void)buf_append_char(b, '\n');
     ownership_write(c, b);
     cluster_jobs_write(c, b);
+    departures_write(c, b);
 }
 
 /* ---- reading ---- */
@@ -204,13 +205,21 @@ struct bytes text_cut(struct bytes *rest, char at)
     return word;
 }
 
+static bool is_blank(char ch)
+{
+    return ch == ' ' || ch == '\t';
+}
+
 static struct bytes next_word(struct reader *r)
 {
-    struct bytes w;
-    do
-        w = text_cut(&r->rest, ' ');
-    while (w.n == 0 && r->rest.n);
-    return w;
+    size_t first = 0, end;
+    while (first < r->rest.n && is_blank(r->rest.p[first]))
+        first++;
+    for (end = first; end < r->rest.n && !is_blank(r->rest.p[end]);)
+        end++;
+    struct bytes word = bytes_of(r->rest.p + first, end - first);
+    r->rest = bytes_of(r->rest.p + end, r->rest.n - end);
+    return word;
 }
 
 /* A node may be named before its own line. NULL: that is no name. */
@@ -225,6 +234,8 @@ static struct cluster_node *node_named(struct reader *r, struct bytes name)
 static bool number(struct bytes s, uint64_t max, uint64_t *ret)
 {
     uint64_t v;
+    while (s.n > 1 && s.p[0] == '0')
+        s = bytes_of(s.p + 1, s.n - 1);
     if (!num_parse_u64(s, &v) || v > max)
         return false;
     *ret = v;
@@ -372,7 +383,7 @@ static bool read_vars(struct reader *r)
             return broken(r, "invalid shard in strong mode", value);
         if (!ownership_read(r->c, name, value))
             return broken(r, "invalid ownership map", value);
-        if (!cluster_jobs_read(r->c, name, value))
+        if (!cluster_jobs_read(r->c, name, value) || !departures_read(r->c, name, value))
             return broken(r, "invalid slot migration", value);
     }
     return true;
@@ -393,7 +404,9 @@ static bool read_node(struct reader *r, struct bytes name)
     n->told_shard = n == c->me && memmem(address.p, address.n, ",shard-id=", 10); /* Redis 7.0 saves none */
     struct bytes master = next_word(r), ping = next_word(r), pong = next_word(r), epoch = next_word(r);
     uint64_t v;
-    if (!number(ping, INT64_MAX, &v) || !number(pong, INT64_MAX, &v))
+    if (!number(ping, INT64_MAX, &v))
+        return broken(r, "invalid timestamp", ping);
+    if (!number(pong, INT64_MAX, &v))
         return broken(r, "invalid timestamp", pong);
     n->pong_received = v ? c->now : 0;
     n->heard_at = n->answered_at = c->now;
@@ -416,12 +429,26 @@ static bool read_node(struct reader *r, struct bytes name)
     return true;
 }
 
+/* An operator who deletes the line of a dead master may leave those of its replicas. */
+static void forget_deleted_masters(struct reader *r)
+{
+    struct cluster *c = r->c;
+    for (size_t i = c->n_nodes; i-- > 0;) {
+        struct cluster_node *n = c->nodes[i];
+        if (r->defined[i] || n == c->me->master || moves_involve(c, n))
+            continue;
+        r->defined[i] = r->defined[c->n_nodes - 1]; /* The last node fills the gap. */
+        node_remove(c, n);
+    }
+}
+
 static bool check_whole(struct reader *r)
 {
     struct cluster *c = r->c;
     struct bytes none = BYTES("");
     if (!c->me)
         return broken(r, "no node has the flag \"myself\"", none);
+    forget_deleted_masters(r);
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         if (!r->defined[n->index])
@@ -436,20 +463,26 @@ static bool check_whole(struct reader *r)
         n->placeholder = node_is(n, CLUSTER_NODE_NOADDR) && !n->bus_port && !n->config_epoch && !n->n_slots &&
                          moves_involve(c, n);
     }
-    return true;
+    return edits_accept(c);
+}
+
+/* Editors and generators may omit the last newline. Only a server writes shard IDs, and it ends with a vars line. */
+static bool is_truncated(const struct reader *r, struct bytes rest)
+{
+    return !r->vars && !memchr(rest.p, '\n', rest.n) && memmem(rest.p, rest.n, ",shard-id=", 10);
 }
 
 static bool read_lines(struct reader *r, struct bytes text)
 {
     while (text.n) {
-        if (!memchr(text.p, '\n', text.n))
-            return broken(r, "the file is truncated in the next line", text);
+        if (is_truncated(r, text))
+            return broken(r, "the file is truncated in the next line, or lacks its final newline", text);
         r->rest = text_cut(&text, '\n');
         r->line++;
         if (r->rest.n && r->rest.p[r->rest.n - 1] == '\r')
             r->rest.n--;
         struct bytes first = next_word(r);
-        if (!first.n)
+        if (!first.n || first.p[0] == '#')
             continue;
         if (!(bytes_eq(first, BYTES("vars")) ? read_vars(r) : read_node(r, first)))
             return false;
@@ -461,9 +494,11 @@ bool cluster_load(struct cluster *c, struct bytes text, msec_t now, msec_t wall,
 {
     c->now = now;
     c->wall = wall;
+    while (text.n && !text.p[text.n - 1] && memchr(text.p, '\n', text.n)) /* A tool may have padded the file. */
+        text.n--;
     bool blank = true;
     for (size_t i = 0; i < text.n; i++)
-        blank = blank && (text.p[i] == '\n' || text.p[i] == ' ' || text.p[i] == '\r');
+        blank = blank && (text.p[i] == '\n' || is_blank(text.p[i]) || text.p[i] == '\r');
     if (blank)
         return true; /* a new node */
     struct cluster_node *invented = c->me;

@@ -76,6 +76,8 @@ static void finish(struct cluster *c, const struct cluster_command *cmd, struct 
     bool imports = n == c->me && move_get(&c->importing, slot);
     if (cmd->keys_in_slot == 0)
         move_set(&c->migrating, slot, NULL);
+    if (n != c->me && bit_get(c->departures.kept, slot))
+        move_set(&c->importing, slot, NULL);
     claims_transfer(c, slot, n);
     if (imports) {
         cluster_jobs_save_slot(c, slot);
@@ -187,6 +189,7 @@ void command_setslot(struct cluster *c, const struct cluster_command *cmd)
     /* Resharding runs thousands of these commands, so most do not fsync. An import must survive a power failure,
      * because the next start would otherwise delete the imported keys (moves_loaded). */
     if (cmd->kind == CLUSTER_SETSLOT_IMPORTING) {
+        (replica ? departure_opened_by_master : departure_reopen)(c, (unsigned)cmd->slot);
         bit_clear(c->departures.stale, (unsigned)cmd->slot);
         save_durable(c);
     }

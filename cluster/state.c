@@ -111,6 +111,7 @@ static void earn(struct cluster *c, bool quiet)
 {
     struct lease *l = &c->lease;
     l->earning = true;
+    l->due = false;
     l->quiet = quiet;
     l->since = c->now;
     l->suspect = false;
@@ -156,10 +157,12 @@ static bool earned(struct cluster *c)
     return data_heard(c) != DATA_HEARD_SOME || c->now - l->since >= enough;
 }
 
+/* The saves of a round can stall this node, which restarts the wait. It still wants its term meanwhile. */
 void lease_heard(struct cluster *c)
 {
-    c->lease.due = c->lease.earning && earned(c);
-    if (!c->lease.due || (c->ownership.live && !ownership_in_term(c)))
+    bool is_earned = c->lease.earning && earned(c);
+    c->lease.due = is_earned || (c->lease.earning && c->lease.due && c->lease.majority_at < c->lease.since);
+    if (!is_earned || (c->ownership.live && !ownership_in_term(c)))
         return;
     if (c->lease.quiet)
         trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",

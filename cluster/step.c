@@ -67,8 +67,15 @@ void save_later(struct cluster *c)
 
 void save_now(struct cluster *c)
 {
-    c->todo_save = true;
-    c->save_at = c->now;
+    c->todo_save = c->todo_now = true;
+}
+
+void save_soon(struct cluster *c)
+{
+    enum { NEXT_TURN_MS = 2 };
+    if (!c->todo_soon)
+        c->save_at = c->now + NEXT_TURN_MS;
+    c->todo_save = c->todo_soon = true;
 }
 
 void save_durable(struct cluster *c)
@@ -243,7 +250,7 @@ static msec_t soonest(const struct cluster *c)
             continue;
         if (n->late_at != n->ping_sent)
             at = min_ms(at, n->ping_sent + patience(c, n));
-        at = min_ms(at, silent_since(c, n) + c->config.node_timeout_ms + 1);
+        at = min_ms(at, silent_since(c, n) + failure_timeout_ms(c, n) + 1);
     }
     return max_ms(at, c->now + CRON_MS / 10);
 }
@@ -354,6 +361,8 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     struct cluster_link *l;
     switch (ev->kind) {
     case CLUSTER_TICK:
+        c->ownership.round.held = false;
+        break;
     case CLUSTER_REPL:
         break;
     case CLUSTER_CONFIGURED:
@@ -384,6 +393,8 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         } else {
             cluster_jobs_saved(c);
         }
+        if (ev->saved.took_ms)
+            save_times_note(c, ev->saved.took_ms);
         c->save_step = 0;
         break;
     case CLUSTER_MEASURED:
@@ -418,18 +429,18 @@ static bool says_something(const struct cluster *c)
 
 static void save_if_due(struct cluster *c)
 {
-    bool due = c->todo_durable || c->now >= c->save_at || (c->save_failed && says_something(c));
+    bool due = c->todo_durable || c->todo_now || c->now >= c->save_at || (c->save_failed && says_something(c));
     if (!c->todo_save || !due)
         return;
     buf_clear(&c->text);
     nodes_conf_write(c, &c->text);
     struct cluster_action save = { .kind = CLUSTER_SAVE };
     save.save.bytes = arena_copy(&c->out->arena, buf_bytes(&c->text));
-    save.save.durable = c->todo_durable || c->save_failed;
+    save.save.durable = c->todo_durable || c->todo_soon || c->save_failed;
     act(c, CLUSTER_SAVE);
     memmove(c->out->v + 1, c->out->v, (c->out->n - 1) * sizeof *c->out->v);
     c->out->v[0] = save;
-    c->todo_save = c->todo_durable = c->save_failed = false;
+    c->todo_save = c->todo_durable = c->todo_now = c->todo_soon = c->save_failed = false;
     if (!c->save_step)
         c->save_step = c->steps;
 }
@@ -446,6 +457,8 @@ static void finish(struct cluster *c)
     election_step(c);
     ownership_step(c);
     cluster_jobs_step(c);
+    if (c->ownership.live && handoff_needs_votes(c))
+        round_step(c);
     departures_step(c);
     witnesses_step(c);
     ownership_tell_members(c);
@@ -458,12 +471,15 @@ static void finish(struct cluster *c)
     c->todo_slots = false;
     pause_update(c);
     save_if_due(c);
+    if (WITH_CHECKS)
+        ownership_check(c);
 }
 
 static void first_step(struct cluster *c)
 {
     c->first_step_done = true;
     c->next_cron = c->now;
+    edits_log(c);
     if (c->me->master)
         follow_master(c, false);
 }

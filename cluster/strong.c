@@ -22,6 +22,13 @@ bool strong_bars_election(const struct cluster *c)
     return c->repl.strong.barred || has_foreign_master(c);
 }
 
+bool strong_lacks_witnesses(const struct cluster *c)
+{
+    const struct cluster_strong *s = &c->repl.strong;
+    return s->barred && s->on && c->repl.incarnation && !s->joining && c->repl.needs_votes && !has_foreign_master(c) &&
+           (!c->repl.witnesses_n || witnesses_are_missing(c));
+}
+
 void strong_update_flags(struct cluster *c)
 {
     bool barred = c->config.replica_no_failover || (c->me->master && strong_bars_election(c));

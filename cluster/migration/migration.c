@@ -244,7 +244,7 @@ void job_enter(struct cluster *c, struct job *j, enum migration_state state)
     j->state = state;
     j->since = c->now;
     j->updated_wall = c->wall;
-    j->waiting = j->overdue = false;
+    j->waiting = j->overdue = j->needs_votes = false;
     mark_slots(c, j, held, withheld);
 }
 
@@ -438,6 +438,20 @@ static void record_again(struct cluster *c)
     }
 }
 
+/* The append-only file may be on a slower disk than nodes.conf, and the source has to allow for its next fsync. */
+static void take_persisted(struct cluster *c, struct job *j)
+{
+    if (!j || !j->persisting)
+        return;
+    j->persisting = false;
+    msec_t took = c->now - j->since;
+    if (c->config.persistence < CLUSTER_PERSISTENCE_AOF || job_ended(j) || took <= max_ms(save_times_own(c), LATE_MS))
+        return;
+    save_times_note(c, took);
+    if (node_find(c, j->peer))
+        probe(c, node_find(c, j->peer));
+}
+
 void cluster_jobs_event(struct cluster *c, const struct migration_event *e)
 {
     switch (e->kind) {
@@ -454,9 +468,7 @@ void cluster_jobs_event(struct cluster *c, const struct migration_event *e)
     case MIGRATION_REPLICA_ONLINE:
         return record_again(c);
     case MIGRATION_PERSISTED:
-        if (job_by_id(c, e->job))
-            job_by_id(c, e->job)->persisting = false;
-        return;
+        return take_persisted(c, job_by_id(c, e->job));
     case MIGRATION_SYNCED:
         EACH_JOB(c, j)
         if (j->ticket <= e->ticket)
@@ -513,6 +525,7 @@ static bool has_other_servers(const struct cluster *c)
 static const char *reason_to_give_up(struct cluster *c, struct job *j, const struct cluster_node *peer)
 {
     msec_t timeout = c->config.repl_timeout_ms ? c->config.repl_timeout_ms : REPL_TIMEOUT_MS;
+    msec_t saves_ms = save_times_commit_ms(c), handoff_ms = JOB_HANDOFF_MS + saves_ms;
     if (!peer)
         return j->exports ? "The target node was forgotten" : "The source node was forgotten";
     if (node_is(peer, CLUSTER_NODE_FAIL) && peer->fail_at >= j->heard_at)
@@ -521,7 +534,7 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return "The target node is not known as the master of its shard";
     if (c->repl.strong.on && protection_is_strong(peer) && cluster_map_is_blocked(c) && !has_other_servers(c))
         return "Slots move between shards in strong mode only with an ownership map; see DOCTOR";
-    if (j->waiting && c->now - j->since > election_timeout(c) + MAP_MS && handoff_awaits_map(c, j))
+    if (j->waiting && c->now - j->since > election_timeout(c) + MAP_MS + saves_ms && handoff_awaits_map(c, j))
         return "Timed out waiting for the ownership map; see cluster_ownership_map_status in CLUSTER INFO";
     if (cluster_hands_over(c))
         return "A manual failover is in progress";
@@ -531,15 +544,15 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return protection_refusal(c, peer) + strlen("ERR ");
     if (c->now - j->heard_at > timeout)
         return "Timed out after too long with no interaction";
-    if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? JOB_HANDOFF_MS : timeout))
+    if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? handoff_ms : timeout))
         return "Timed out waiting for the replicas to acknowledge";
     /* This limit is lower than that of the source, so that the operator learns the cause. */
-    if (j->persisting && j->state == MIGRATION_STATE_REQUESTED && c->now - j->since > JOB_HANDOFF_MS * 2 / 3)
+    if (j->persisting && j->state == MIGRATION_STATE_REQUESTED && c->now - j->since > handoff_ms * 2 / 3)
         return "Timed out waiting for the target's disk";
     /* That transaction may need a slot whose recovery waits until this node and the target have no jobs. */
     if (j->still_locked_at - j->locked_at > timeout)
         return "Timed out waiting for a transaction across shards, which may need a shard that is down";
-    if (j->handoff_at && c->now - j->handoff_at > JOB_HANDOFF_MS)
+    if (j->handoff_at && c->now - j->handoff_at > handoff_ms)
         return j->exports ? "Unpaused before failover completed"
                           : "Timed out waiting for the source to grant the slots";
     if (j->slots_version == c->slots_version)
@@ -552,7 +565,8 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
 
 static void note_overdue(struct cluster *c, struct job *j)
 {
-    if (j->overdue || c->now - j->since < max_ms(2 * c->config.node_timeout_ms, OVERDUE_MIN_MS))
+    msec_t limit = max_ms(2 * c->config.node_timeout_ms, OVERDUE_MIN_MS) + save_times_commit_ms(c);
+    if (j->overdue || c->now - j->since < limit)
         return;
     j->overdue = c->migrations.holds_changed = true;
     if (!c->ownership.live)

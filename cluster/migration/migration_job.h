@@ -5,7 +5,8 @@
 #include "cluster/migration/migration.h"
 
 #define JOB_MESSAGE_MAX 320
-/* How long the handoff may take before the grant, on either side. Writes to the slots are held meanwhile. */
+/* How long the handoff may take before the grant, on either side, in addition to the time for saves. Writes to the
+ * slots are held meanwhile. */
 #define JOB_HANDOFF_MS 3000
 /* A Valkey source holds writes for at least this long after its grant, and a Valkey target claims well within it. */
 #define JOB_VALKEY_GRANT_MS 2000
@@ -34,6 +35,7 @@ struct job {
     bool requested;   /* source: REQUEST-FAILOVER has arrived */
     bool saving;      /* a durable save has not completed yet */
     bool persisting;  /* target: the copy is not on disk yet */
+    bool needs_votes; /* target: REQUEST-PAUSE waits only for the votes for its move */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
     uint64_t history; /* replica: repl.id when its master last mentioned the job */

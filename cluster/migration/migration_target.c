@@ -161,7 +161,7 @@ static bool knows_source_epoch(const struct cluster *c, const struct job *j)
 void target_step(struct cluster *c, struct job *j)
 {
     bool due = job_is_due(c, j);
-    if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due) {
+    if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && due && !handoff_awaits_votes(c, j)) {
         j->waiting = false;
         job_send(c, j, "REQUEST-PAUSE");
     } else if (j->state == MIGRATION_STATE_REQUESTED && due && knows_source_epoch(c, j)) {

@@ -1,7 +1,7 @@
 /* What a node does with a committed map: its term, its role, its slot table and its keys. */
 #include "cluster/machine.h"
 
-enum { PAUSE_MS = 1000 };
+enum { PAUSE_MS = 1000, FORCED_SERIES_MS = 1000 };
 
 uint64_t cluster_map_version(const struct cluster *c)
 {
@@ -153,10 +153,10 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->map = m;
     o->named = map_naming(m, c->me->name);
     o->accepted_epoch = o->digest = 0;
-    o->unsettled = false;
+    o->unsettled = o->edited = false;
     round_stop(c);
     o->round.start_at = c->now;
-    o->round.backoff_ms = 0;
+    o->round.backoff_ms = o->round.yielded_at = 0;
     c->current_epoch = m->epoch > c->current_epoch ? m->epoch : c->current_epoch;
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);
 
@@ -175,6 +175,16 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->live = true;
 }
 
+/* `redis-cli --cluster fix` forces one map for each slot, so only the first of a series is a notice. */
+static void log_version(struct cluster *c, uint64_t version, bool is_first, bool is_forced)
+{
+    struct ownership *o = &c->ownership;
+    bool is_notable = is_first || (is_forced && (!o->forced_at || c->now - o->forced_at > FORCED_SERIES_MS));
+    o->forced_at = is_forced ? c->now : o->forced_at;
+    trace(c, is_notable ? CLUSTER_TRACE_NOTICE : CLUSTER_TRACE_VERBOSE, "Using version %llu of the ownership map%s.",
+          (unsigned long long)version, is_forced ? ", which was forced without a majority of the masters" : "");
+}
+
 void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
 {
     struct ownership *o = &c->ownership;
@@ -187,9 +197,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     uint8_t had[WIRE_SLOTS], granted[WIRE_SLOTS];
     slots_bitmap(c, c->me->master ? c->me->master : c->me, had);
     memcpy(granted, c->migrations.withheld, WIRE_SLOTS);
-    trace(c, is_forced || is_first ? CLUSTER_TRACE_NOTICE : CLUSTER_TRACE_VERBOSE,
-          "Using version %llu of the ownership map%s.", (unsigned long long)m->version,
-          is_forced ? ", which was forced without a majority of the masters" : "");
+    log_version(c, m->version, is_first, is_forced);
     if (is_first)
         memset(c->unclaimed, 0, WIRE_SLOTS);
     for (size_t i = 0; i < c->n_nodes && is_first; i++)
@@ -201,6 +209,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         o->takeover = o->strong.promoted = false;
     if (old_line && line && strcmp(line->master, c->me->name) != 0)
         lease_note_successor(c);
+    bool ends_import = had_term && handoff_is_running(c) && cluster_jobs_importing(c);
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
@@ -215,7 +224,12 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     if (c->me->n_slots && !had_slots && !had_term && (!is_elected || is_late))
         c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
     /* A vote saves the map that it is cast on, so other changes can wait. */
-    (is_first || has_lost || c->me->config_epoch != old_epoch ? save_durable : save_later)(c);
+    if (is_first || has_lost)
+        save_durable(c);
+    else if (c->me->config_epoch != old_epoch) /* The source of an import holds its clients until it has this map. */
+        (ends_import ? save_soon : save_durable)(c);
+    else
+        save_later(c);
     if (m->ended)
         ownership_leave(c);
 }
@@ -236,6 +250,7 @@ void ownership_leave(struct cluster *c)
     handoff_leave(c);
     if (!o->map->ended) /* A later version may have given those slots to this shard. */
         c->departures = (struct departures){ 0 };
+    o->left_at = c->now;
     memset(c->imported, 0, WIRE_SLOTS);
     o->left = (struct ownership_left){ o->map->id, o->map->version };
     o->live = o->must_end = false;
@@ -270,6 +285,10 @@ void ownership_start(struct cluster *c)
 void ownership_step(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
+    if (o->edited && c->confirmed) {
+        o->edited = false;
+        save_durable(c);
+    }
     if (!o->live)
         return;
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;

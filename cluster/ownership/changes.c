@@ -127,6 +127,56 @@ bool change_may_force(const struct cluster *c)
     return c->ownership.takeover && ownership_can_commit(c);
 }
 
+/* If the master has answered since the order, the operator has not given up on it, and this node may be cut off. */
+static bool was_lost_at_order(const struct cluster *c, const struct map_line *line)
+{
+    const struct cluster_node *n = node_find(c, line->master);
+    return !voter_is_reachable(c, line, VOTERS_ANSWERING) && (!n || n->proved_at < c->ownership.order.since);
+}
+
+/* A claim is forced only for slots that no reachable master has. An unassigned slot does not show that the operator
+ * has given up on any master, so it waits for failure detection. In strong mode, the owner may only be cut off and
+ * have acknowledged writes. */
+bool change_claims(const struct cluster *c, const struct ownership_map *base)
+{
+    const struct ownership *o = &c->ownership;
+    if (!o->order.since || o->order.imports || c->me->master || !c->loaded || voters_include_strong(c))
+        return false;
+    const struct map_line *mine = map_naming(base, c->me->name), *checked = NULL;
+    if (mine != map_shard(base, c->me->shard) && !o->takeover)
+        return false;
+    bool takes_unassigned = false;
+    EACH_BIT(o->order.take, s)
+    {
+        const struct map_line *line = map_owner(base, s);
+        if (line && line != mine && line != checked && !was_lost_at_order(c, line))
+            return false;
+        takes_unassigned |= !line;
+        checked = line ? line : checked;
+    }
+    return checked || (takes_unassigned && !voters_suffice(c, o->map, VOTERS_UNSUSPECTED));
+}
+
+bool change_has_order(const struct cluster *c)
+{
+    return change_may_force(c) || c->ownership.drops.n || change_claims(c, c->ownership.map);
+}
+
+/* Without a majority, this node may not have been able to get a term. */
+static void write_claim(const struct cluster *c, const struct ownership_map *base, uint64_t epoch, struct buf *b)
+{
+    const struct ownership *o = &c->ownership;
+    const struct map_line *old = map_shard(base, c->me->shard);
+    struct map_line line = old ? *old : (struct map_line){ 0 };
+    memcpy(line.shard, c->me->shard, CLUSTER_NAME);
+    memcpy(line.master, c->me->name, CLUSTER_NAME);
+    line.term = ownership_in_term(c) && line.term == o->term ? o->term : o->next_term;
+    line.epoch = epoch;
+    raise_floor(c, &line.floor, change_position(c));
+    map_write_line(&line, b);
+    map_write_slots(o->order.take, b);
+}
+
 bool change_write_forced(const struct cluster *c, const struct ownership_map *base, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
@@ -141,7 +191,10 @@ bool change_write_forced(const struct cluster *c, const struct ownership_map *ba
     }
     if (change_may_force(c))
         write_lead(base, c->me, o->next_term, epoch, b);
-    return change_may_force(c) || o->drops.n;
+    bool claims = change_claims(c, base);
+    if (claims)
+        write_claim(c, base, epoch, b);
+    return change_may_force(c) || o->drops.n || claims;
 }
 
 /* ---- move, assign and floor ---- */
@@ -191,5 +244,5 @@ enum change_need change_write(struct cluster *c, struct buf *b)
         write_own_line(c, b);
     else if (o->named && o->named != ownership_line(c) && !o->named->n_slots)
         write_drop(o->named, b); /* This node has left that shard. */
-    return b->n ? CHANGE_NOW : o->must_end ? CHANGE_SOON : CHANGE_NONE;
+    return b->n || change_claims(c, o->map) ? CHANGE_NOW : o->must_end ? CHANGE_SOON : CHANGE_NONE;
 }

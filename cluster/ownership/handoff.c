@@ -2,7 +2,7 @@
  * replicas read the outcome from the map. A source withdraws its grant by committing a new term. */
 #include "cluster/migration/migration_job.h"
 
-enum { GRANT_MS = 1000 };
+enum { GRANT_MS = 1000 }; /* in addition to the saves of the target's commit, and of one that may precede it */
 
 static unsigned slots_in(const struct cluster *c, const struct job *j, const struct map_line *line)
 {
@@ -21,9 +21,31 @@ bool handoff_may_move(const struct cluster *c, const struct job *j)
 bool handoff_needs_term(const struct cluster *c)
 {
     EACH_JOB(c, j)
-    if (j->state == MIGRATION_STATE_GRANTED && ((!j->linked && !j->decided) || c->now - j->since > GRANT_MS))
-        return true;
+    {
+        bool is_abandoned = !j->linked && !j->decided;
+        bool is_late = c->now - j->since > GRANT_MS + (2 * save_times_commit_ms(c));
+        if (j->state == MIGRATION_STATE_GRANTED && (is_abandoned || is_late))
+            return true;
+    }
     return false;
+}
+
+bool handoff_needs_votes(const struct cluster *c)
+{
+    EACH_JOB(c, j)
+    if (j->needs_votes)
+        return ownership_in_term(c);
+    return false;
+}
+
+/* The target gets the votes for its move before the source pauses, which takes their saves out of the pause and shows
+ * how slow the disks are. If it loses them again, the move needs a whole round. */
+bool handoff_awaits_votes(struct cluster *c, struct job *j)
+{
+    const struct ownership *o = &c->ownership;
+    j->needs_votes = o->live && j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && !o->round.won &&
+                     voters_suffice(c, o->map, VOTERS_UNSUSPECTED);
+    return j->needs_votes;
 }
 
 static void settle_export(struct cluster *c, struct job *j)

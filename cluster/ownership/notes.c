@@ -41,6 +41,7 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     m.id = o->live || (o->map && (o->map->ended || (answers && map.n))) ? o->map->id : 0;
     m.version = m.id ? o->map->version : 0;
     m.flags |= (change_may_force(c) ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
+    m.flags |= (uint64_t)save_times_own(c) << NOTE_SAVE_SHIFT;
     m.accepted_epoch = o->accepted_epoch;
     m.term = ownership_in_term(c) ? o->term : 0;
     m.next_term = o->next_term;
@@ -138,6 +139,8 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     struct ownership_peer *p = &n->ownership;
     struct ownership_note m = { 0 };
     struct wire_ext x;
+    if (l->to && l->node == n)
+        edits_heard(c, n, f);
     if (!ownership_support(c))
         return;
     bool has_note = wire_ext_find(f->ext, WIRE_EXT_OWNERSHIP, &(size_t){ 0 }, &x) && x.text.n >= sizeof m;
@@ -151,6 +154,7 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     if (verified) {
         p->support = f->ownership;
         p->said = has_note ? m : p->said;
+        save_times_heard(c, note_save_ms(&m));
         epoch_seen(c, has_note ? f->current_epoch : 0, n, 0);
         if (map.n && is_ahead(c, f, &m))
             take_map(c, &m, map);
@@ -167,16 +171,16 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
 
 /* ---- nodes.conf ---- */
 
-/* A node that is asking for votes counts as a proposer, so that its proposal needs no save of its own. */
+/* A node that is asking for votes or has won them counts as a proposer, so its proposal needs no save of its own. */
 void ownership_write(const struct cluster *c, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
-    if (!o->live && o->left.id)
+    if (!o->live && !o->edited && o->left.id)
         (void)buf_printf(b, "vars ownershipLeft %" PRIu64 ":%" PRIu64 "\n", o->left.id, o->left.version);
-    if (!o->live && !(o->map && o->map->ended))
+    if (!o->live && !o->edited && !(o->map && o->map->ended))
         return;
     (void)buf_printf(b, "vars ownershipMap %.*s ownershipProposing %d", (int)o->text.n, o->text.p,
-                     o->unsettled || o->round.request);
+                     o->unsettled || o->round.request || o->round.won);
     if (o->accepted.n)
         (void)buf_printf(b, " ownershipAccepted %" PRIu64 ":%.*s", o->accepted_epoch, (int)o->accepted.n,
                          o->accepted.p);

@@ -6,13 +6,13 @@
 
 #include "cluster/forget.h"
 
-/* The round starts after this step, so that the commands of a transaction form one change. */
+/* The round starts with the next TICK, so that the commands of a transaction form one change. */
 static void await_commit(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     o->order.since = c->now;
     o->order.discards = false;
-    o->round.start_at = max_ms(o->round.start_at, c->now + 1);
+    o->round.held = true;
     c->out->reply.pending = true;
 }
 
@@ -52,6 +52,8 @@ void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd
     const struct cluster_node *owner = slot_owner(c, slot);
     if (n == c->me && (owner != n || o->order.since)) {
         bool discards = (!o->order.since || o->order.discards) && !move_get(&c->importing, slot);
+        const struct map_line *from = move_get(&c->importing, slot) ? map_owner(o->map, slot) : NULL;
+        o->order.imports |= from && voter_is_reachable(c, from, VOTERS_ANSWERING);
         cluster_jobs_save_slot(c, slot);
         order_slot(c, slot, true);
         o->order.discards = discards;
@@ -76,6 +78,18 @@ static bool forget(struct cluster *c, struct bytes name)
     return !n;
 }
 
+/* In strong mode, no claim is forced. An immediate error also reaches a tool that sends its commands in MULTI. */
+static bool is_hopeless(struct cluster *c, const struct cluster_command *cmd)
+{
+    const struct ownership *o = &c->ownership;
+    bool takes = cmd->kind == CLUSTER_SETSLOT_NODE && command_node(c, cmd->name) == c->me &&
+                 slot_owner(c, (unsigned)cmd->slot) != c->me;
+    bool assigns = takes || cmd->kind == CLUSTER_ADDSLOTS || cmd->kind == CLUSTER_DELSLOTS;
+    return (assigns || cmd->kind == CLUSTER_BUMPEPOCH) && !c->me->master && !o->takeover && !o->drops.n &&
+           (c->slots_fail || c->slots_pfail) && voters_include_strong(c) &&
+           !voters_suffice(c, o->map, VOTERS_UNSUSPECTED);
+}
+
 bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
 {
     struct ownership *o = &c->ownership;
@@ -85,6 +99,10 @@ bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
         return forget(c, cmd->name);
     if (cmd->kind == CLUSTER_ADDSLOTS && c->me->master) {
         reply_error(c, "ERR Slots can be assigned only to a master");
+    } else if (is_hopeless(c, cmd)) {
+        reply_error(c, "CLUSTERDOWN Strong mode: a majority of the masters is unreachable, and they may have "
+                       "acknowledged writes. Restart them, run 'ouro-slots replace --takeover', or give up their data "
+                       "with CLUSTER FORGET and repeat this command");
     } else if (leaves && o->unsettled && (c->me->master ? command_node(c, cmd->name) != c->me->master : may_gain)) {
         reply_error(c, "TRYAGAIN This node is waiting for the outcome of its election");
     } else if (cmd->kind != CLUSTER_BUMPEPOCH) {
@@ -132,10 +150,12 @@ void order_step(struct cluster *c, const struct ownership_map *old)
         return;
     bool waits = (o->unsettled && !o->takeover) || c->me->config_epoch < o->order.epoch ||
                  bits_overlap(o->order.take, o->order.take) || bits_overlap(o->order.release, o->order.release);
-    if (!error && waits && c->now - o->order.since <= max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS))
+    msec_t limit = max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS) + (2 * save_times_commit_ms(c));
+    if (!error && waits && c->now - o->order.since <= limit)
         return;
     if (!error && waits)
-        error = "CLUSTERDOWN A majority of the masters has not confirmed the change; it may still take effect";
+        error = "CLUSTERDOWN A majority of the masters has not confirmed the change; it may still take effect. If they "
+                "are gone for good, run CLUSTER FORGET for each of them first";
     o->order = (struct ownership_order){ 0 };
     act(c, CLUSTER_COMMITTED)->error = error;
 }

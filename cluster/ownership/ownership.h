@@ -16,6 +16,7 @@ enum {
     NOTE_PROPOSE = 32,
     NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
     NOTE_REFUSED = 128,
+    NOTE_SAVE_SHIFT = 32, /* The upper half has the sender's save_times_own. */
 };
 
 /* The numbers of WIRE_EXT_OWNERSHIP, in their order on the wire. */
@@ -27,6 +28,11 @@ struct ownership_note {
     uint64_t renews; /* the term that any proposer may replace with next_term, or 0 */
     uint64_t digest; /* without a map: of the sender's slot table, or 0 if it is not ready for one */
 };
+
+static inline msec_t note_save_ms(const struct ownership_note *m)
+{
+    return (msec_t)(m->flags >> NOTE_SAVE_SHIFT);
+}
 
 struct ownership_peer {
     uint8_t support; /* the WIRE_MAP_ flags of its last frame */
@@ -47,8 +53,11 @@ struct ownership_round {
     uint64_t text_epoch;   /* in which that was accepted */
     bool refused, waiting; /* waiting: a change is wanted, and start_at includes its delay */
     bool won;              /* the votes of `epoch` still count for the next version */
+    bool held;             /* no round starts before the next TICK */
+    bool has_own_answer;   /* `answers` includes this node, whose save may still be pending */
     bool lacks_voters;     /* at the last attempt, too few were reachable even for a forced map */
     msec_t start_at, again_at, entered_at;
+    msec_t yielded_at; /* when this node last agreed with another proposer in this version, or 0 */
     msec_t backoff_ms; /* 0 unless a slow round has been lost in this version */
 };
 
@@ -68,6 +77,8 @@ struct ownership_strong {
 
 struct ownership {
     struct ownership_left left;
+    msec_t left_at, forced_at; /* when this process last left a map, and took a forced one; or 0 */
+    bool edited;               /* `map` is the one that the node lines of nodes.conf contradict; see edits.c */
     struct ownership_map *map; /* NULL if this node has never had one */
     bool live;                 /* the map applies: it has not ended, and this node has not left it */
     struct buf text, change;   /* of the whole map; from the previous version to this one, if that is known */
@@ -75,6 +86,7 @@ struct ownership {
     uint64_t accepted_epoch;
     bool unsettled;    /* this node's own proposal may still be committed */
     msec_t pending_at; /* when it last made or accepted a proposal */
+    uint64_t voted_step; /* in which it last agreed with another proposer */
     struct ownership_round round;
     bool announcing, was_asked; /* the next PING carries `change`; the next PONG carries the following */
     struct ownership_note answer;
@@ -91,6 +103,7 @@ struct ownership {
         uint8_t take[WIRE_SLOTS], release[WIRE_SLOTS];
         uint64_t epoch; /* BUMPEPOCH: the lowest config epoch that satisfies it, or 0 */
         bool discards;  /* it has only SETSLOT NODE for slots that were not open; see is_discarded */
+        bool imports;   /* it ends an import from a master that was reachable, and so is never forced */
         msec_t since;   /* 0: there is no order */
     } order;
 
@@ -116,13 +129,32 @@ void round_stop(struct cluster *);
 void round_step(struct cluster *);
 msec_t ownership_deadline(const struct cluster *);
 
+/* ---- voters.c ---- */
+enum voter_test { VOTERS_UNSUSPECTED, VOTERS_ANSWERING /* which also excludes those that are briefly silent */ };
+enum voter_test voters_test_for_orders(const struct cluster *);
+bool voter_is_reachable(const struct cluster *, const struct map_line *, enum voter_test);
+bool voters_are_majority(const struct ownership_map *, unsigned n);
+bool voters_suffice(const struct cluster *, const struct ownership_map *, enum voter_test); /* a majority passes it */
+bool voters_include_strong(const struct cluster *); /* some node of the cluster is in strong mode */
+void voters_probe(struct cluster *);
+void voters_omit_unreachable(const struct cluster *, struct ownership_map *); /* It then only names a round's voters. */
+
+/* ---- edits.c, invariants.c ---- */
+bool edits_accept(struct cluster *); /* once nodes.conf is read; false: c->text says why the node must not start */
+void edits_log(struct cluster *);
+void edits_heard(struct cluster *, const struct cluster_node *, const struct frame *); /* on this node's own link */
+bool edits_may_explain_claim(const struct cluster *);
+void ownership_check(const struct cluster *); /* at the end of a step */
+
 /* ---- changes.c ---- */
 enum change_need { CHANGE_NONE, CHANGE_SOON, CHANGE_NOW };
 enum change_need change_write(struct cluster *, struct buf *);    /* the lines that this node wants to change */
 void change_write_renewals(const struct cluster *, struct buf *); /* the terms that other masters have asked for */
 bool change_write_forced(const struct cluster *, const struct ownership_map *base, struct buf *); /* false: no order */
 uint64_t change_epoch(const struct cluster *, const struct ownership_map *); /* a config epoch above all others */
-bool change_may_force(const struct cluster *);
+bool change_may_force(const struct cluster *); /* this node has a takeover that it may force */
+bool change_claims(const struct cluster *, const struct ownership_map *); /* the same for the slots of lost masters */
+bool change_has_order(const struct cluster *);                            /* either of those, or a line to drop */
 bool change_wants_term(struct cluster *);
 struct map_position change_position(const struct cluster *); /* the end of this node's data */
 bool ownership_reaches_floor(const struct cluster *);
@@ -157,6 +189,8 @@ bool ownership_command(struct cluster *, const struct cluster_command *); /* fal
 void order_step(struct cluster *, const struct ownership_map *old);       /* `old` is NULL unless the map is new */
 bool handoff_may_move(const struct cluster *, const struct job *);
 bool handoff_needs_term(const struct cluster *); /* a grant has to be withdrawn */
+bool handoff_needs_votes(const struct cluster *); /* an import is about to pause its source */
+bool handoff_awaits_votes(struct cluster *, struct job *);
 void handoff_settle(struct cluster *);           /* ends the jobs that the map has decided */
 void handoff_leave(struct cluster *);            /* ends the jobs that depend on the map */
 bool handoff_awaits_map(const struct cluster *, const struct job *); /* the two sides follow different rules */

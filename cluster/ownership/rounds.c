@@ -1,13 +1,16 @@
 /* Commits a change of the map: Paxos, once for each version (parts 1 and 3 of tests/model/ownership.pml).
  *
  *     idle --a change is wanted--> ASK --a majority has voted--> PROPOSE --a majority has accepted--> commit
- *       ^___ refused, too slow, or another version has arrived ___|
+ *       ^___ refused, obsolete, or another version has arrived ___|
  *
- * Each answer follows the save that it depends on, because a step's SAVE precedes its frames. */
+ * No round ends because of its age, since the next one would need the same saves again. Each answer follows the save
+ * that it depends on, because a step's SAVE precedes its frames. The proposer saves its own answer while the other
+ * voters save theirs. */
 #include "cluster/machine.h"
 
-#include "cluster/forget.h"
+#include "common/assert.h"
 
+/* The last three grow with the time that saves take. */
 enum {
     ASK_AGAIN_MS = 150,
     RIVAL_MS = 200,    /* for a node that has got this node's vote to commit */
@@ -21,43 +24,41 @@ static void set_text(struct buf *b, struct bytes text)
     (void)buf_append(b, text);
 }
 
-/* A forced map without voters ends the map, and needs nobody. */
-static bool is_majority(const struct ownership_map *m, unsigned n)
-{
-    return 2 * n > m->voters || !m->voters;
-}
-
-static bool has_majority(const struct cluster *c, const struct ownership_map *m)
-{
-    unsigned reachable = 0;
-    for (size_t i = 0; i < m->n; i++) {
-        const struct cluster_node *n = m->lines[i].n_slots ? node_find(c, m->lines[i].master) : NULL;
-        reachable += n && (!node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || cluster_node_is_alive(c, n, 0));
-    }
-    return is_majority(m, reachable);
-}
-
-/* With slow disks or links, a round outlasts the fixed delays, and rivals would interrupt each other forever. So after
- * a slow round has been lost, they grow with its duration until the next version. */
+/* With slow links, a round outlasts the delays above, and rivals would interrupt each other forever. So after a slow
+ * round has been lost, they grow with its duration until the next version. */
 static void note_lost_round(struct cluster *c)
 {
     struct ownership_round *r = &c->ownership.round;
-    msec_t took = c->now - r->entered_at;
+    msec_t took = c->now - r->entered_at - save_times_commit_ms(c);
     if (r->request && took > RIVAL_MS)
         r->backoff_ms = max_ms(r->backoff_ms, min_ms(took * 8, c->config.node_timeout_ms));
 }
 
 /* ---- the voter ---- */
 
-/* Votes, or with NOTE_PROPOSE accepts. Returns whether this node has agreed, now or earlier. */
+static void yield(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    note_lost_round(c);
+    o->round.collisions += o->round.request != 0;
+    round_stop(c);
+    o->round.yielded_at = c->now;
+    o->voted_step = c->steps;
+}
+
+/* Votes, or with NOTE_PROPOSE accepts. Returns whether this node has agreed, now or earlier. Every PING repeats its
+ * request, so a repetition must not cost another save. */
 static bool agree(struct cluster *c, const struct cluster_node *n, uint64_t flags, uint64_t epoch, struct bytes text)
 {
     struct ownership *o = &c->ownership;
-    if (epoch < c->last_vote_epoch || (flags & NOTE_PROPOSE && !map_is_change(o->map, text)))
+    bool proposes = flags & NOTE_PROPOSE;
+    if (epoch < c->last_vote_epoch || (proposes && !map_is_change(o->map, text)))
         return false;
-    if (epoch == c->last_vote_epoch && !(flags & NOTE_PROPOSE))
+    if (epoch == c->last_vote_epoch && !proposes)
         return memcmp(c->last_vote_for, n->name, CLUSTER_NAME) == 0;
-    if (flags & NOTE_PROPOSE) {
+    if (proposes && epoch == o->accepted_epoch && bytes_eq(text, buf_bytes(&o->accepted)))
+        return true;
+    if (proposes) {
         set_text(&o->accepted, text);
         o->accepted_epoch = epoch;
         o->pending_at = c->now;
@@ -65,14 +66,23 @@ static bool agree(struct cluster *c, const struct cluster_node *n, uint64_t flag
     c->last_vote_epoch = epoch;
     c->current_epoch = epoch > c->current_epoch ? epoch : c->current_epoch;
     memcpy(c->last_vote_for, n->name, CLUSTER_NAME);
-    save_durable(c);
-    if (n != c->me) {
-        note_lost_round(c);
-        o->round.collisions += o->round.request != 0;
-        round_stop(c);
-        o->round.start_at = c->now + max_ms(RIVAL_MS, o->round.backoff_ms / 2);
+    if (n == c->me) {
+        save_soon(c);
+    } else {
+        save_durable(c);
+        yield(c);
     }
     return true;
+}
+
+/* Replicas do not hear each other's requests, and with slow disks each would interrupt the other's saves forever. So a
+ * voter leaves new requests unanswered while the proposer that has its vote can be expected to commit. */
+static bool is_committed_to_rival(const struct cluster *c, const struct cluster_node *asker, uint64_t epoch)
+{
+    const struct ownership_round *r = &c->ownership.round;
+    msec_t since = r->request ? r->entered_at : r->yielded_at, commit_ms = save_times_commit_ms(c);
+    return commit_ms > ASK_AGAIN_MS && since && c->now - since < commit_ms && epoch > c->last_vote_epoch &&
+           memcmp(c->last_vote_for, asker->name, CLUSTER_NAME) != 0;
 }
 
 void round_answer(struct cluster *c, struct cluster_node *n, const struct frame *f, struct bytes proposal)
@@ -82,16 +92,24 @@ void round_answer(struct cluster *c, struct cluster_node *n, const struct frame 
     const struct cluster_node *master = flags & NOTE_IF_FAILED && f->master ? node_find(c, f->master) : NULL;
     if (master)
         n->vote_asked_at = c->now; /* keeps the FAIL flag of that master (failure.c) */
-    if (!request || (flags & NOTE_IF_LOST && has_majority(c, o->map)) ||
-        (flags & NOTE_IF_FAILED && (!master || !node_is(master, CLUSTER_NODE_FAIL) || failure_over(c, master))))
+    if (flags & (NOTE_IF_LOST | NOTE_TAKEOVER))
+        voters_probe(c);
+    bool master_has_failed = master && node_is(master, CLUSTER_NODE_FAIL) && !failure_over(c, master);
+    bool doubts_failure = flags & NOTE_IF_FAILED && !master_has_failed;
+    bool doubts_loss = flags & NOTE_IF_LOST && voters_suffice(c, o->map, voters_test_for_orders(c));
+    bool defers = request == NOTE_ASK && is_committed_to_rival(c, n, o->answer.epoch);
+    if (!request || doubts_failure || doubts_loss || defers)
         return;
-    o->answer.flags = request | (agree(c, n, flags, o->answer.epoch, proposal) ? NOTE_AGREED : NOTE_REFUSED);
-    if (o->answer.flags == (NOTE_ASK | NOTE_AGREED) && f->master && !map_naming(o->map, n->name))
+    bool agrees = agree(c, n, flags, o->answer.epoch, proposal);
+    o->answer.flags = request | (agrees ? NOTE_AGREED : NOTE_REFUSED);
+    bool elects_replica = o->voted_step == c->steps && request == NOTE_ASK && f->master && !map_naming(o->map, n->name);
+    bool accepts_successor = agrees && request == NOTE_PROPOSE && n->master == c->me &&
+                             memmem(proposal.p, proposal.n, c->me->shard, CLUSTER_NAME);
+    if (elects_replica)
         trace(c, CLUSTER_TRACE_NOTICE, "Failover auth granted to %.40s for epoch %llu", n->name,
               (unsigned long long)o->answer.epoch);
-    if (o->answer.flags == (NOTE_PROPOSE | NOTE_AGREED) && n->master == c->me &&
-        memmem(proposal.p, proposal.n, c->me->shard, CLUSTER_NAME))
-        c->manual.paused_until = max_ms(c->manual.paused_until, c->now + OWN_VOTE_MS);
+    if (accepts_successor)
+        c->manual.paused_until = max_ms(c->manual.paused_until, c->now + OWN_VOTE_MS + save_times_commit_ms(c));
 }
 
 /* ---- the proposer ---- */
@@ -153,23 +171,28 @@ static void ask_voters(struct cluster *c)
         bool is_first = n->ownership.asked_in != r->serial;
         n->ownership.asked_in = r->serial;
         n->ownership.line = (uint16_t)i;
-        if (n != c->me && (is_first || !n->n_probes))
+        if (n != c->me && (is_first || !n->n_probes)) {
             probe(c, n);
-        else if (n == c->me && agree(c, n, r->request, r->epoch, buf_bytes(&r->text)))
+        } else if (n == c->me && agree(c, n, r->request, r->epoch, buf_bytes(&r->text))) {
             count_answer(r, (uint16_t)i, o->accepted_epoch, buf_bytes(&o->accepted));
+            r->has_own_answer = true;
+        }
     }
 }
 
+/* A proposal leaves only after its epoch is saved, so that a restart cannot use that epoch for another one. */
 static void enter(struct cluster *c, uint64_t request)
 {
     struct ownership_round *r = &c->ownership.round;
-    if (!r->request)
+    if (request & NOTE_ASK)
+        save_soon(c);
+    else if (c->todo_soon)
         save_durable(c);
     r->request = request;
     r->entered_at = c->now;
     r->serial++;
     r->answers = 0;
-    r->refused = false;
+    r->refused = r->has_own_answer = false;
     memset(r->answered, 0, sizeof r->answered);
     ask_voters(c);
 }
@@ -180,7 +203,8 @@ static enum change_need need_of(struct cluster *c)
     const struct ownership *o = &c->ownership;
     buf_clear(&c->text);
     enum change_need need = change_write(c, &c->text);
-    bool is_overdue = (o->unsettled || o->accepted.n) && c->now - o->pending_at >= OUTCOME_MS && c->loaded;
+    bool is_overdue =
+        (o->unsettled || o->accepted.n) && c->now - o->pending_at >= OUTCOME_MS + save_times_commit_ms(c) && c->loaded;
     return need == CHANGE_NONE && is_overdue ? CHANGE_SOON : need;
 }
 
@@ -189,22 +213,43 @@ static uint64_t conditions_of(const struct cluster *c)
     return c->election.state == ELECTION_STANDING && !c->election.forced ? NOTE_IF_FAILED : 0;
 }
 
-/* Adds this node's orders to the round's text, which may be empty. Returns whether a forced map could be decided. */
-static bool choose_forced(struct cluster *c)
+static bool has_majority(const struct cluster *c, const struct ownership_map *m)
+{
+    return voters_suffice(c, m, change_has_order(c) ? voters_test_for_orders(c) : VOTERS_UNSUSPECTED);
+}
+
+/* Adds this node's orders to `accepted`, which may be empty, and leaves the proposal in c->text. Returns the map whose
+ * voters decide it, or NULL if there is no order or too few of them are reachable. A claim leaves the lost masters
+ * their other slots, so only the reachable voters can decide it. */
+static struct ownership_map *force(struct cluster *c, struct bytes accepted)
 {
     const struct ownership_map *m = c->ownership.map;
-    struct ownership_round *r = &c->ownership.round;
-    set_forced(r, map_apply(m, buf_bytes(&r->text)));
-    const struct ownership_map *base = r->forced ? r->forced : m;
-    if (base->version > m->version + 1 && has_majority(c, base))
-        return true; /* Another node may have committed that one. */
+    struct ownership_map *pending = map_apply(m, accepted);
+    const struct ownership_map *base = pending ? pending : m;
     buf_clear(&c->text);
+    if (pending && pending->version > m->version + 1 && has_majority(c, pending)) {
+        (void)buf_append(&c->text, accepted); /* Another node may have committed that one. */
+        return pending;
+    }
     map_write_header(m->id, base->version + MAP_FORCED_STEP + prng_below(&c->rng, MAP_FORCED_STEP / 2), m->version,
                      base->ended, &c->text);
-    (void)buf_append(&c->text, map_text_lines(buf_bytes(&r->text)));
-    set_forced(r, change_write_forced(c, base, &c->text) ? map_apply(m, buf_bytes(&c->text)) : NULL);
+    (void)buf_append(&c->text, map_text_lines(accepted));
+    struct ownership_map *next = change_write_forced(c, base, &c->text) ? map_apply(m, buf_bytes(&c->text)) : NULL;
+    if (next && change_claims(c, base))
+        voters_omit_unreachable(c, next);
+    map_free(pending);
+    if (next && has_majority(c, next))
+        return next;
+    map_free(next);
+    return NULL;
+}
+
+static bool choose_forced(struct cluster *c)
+{
+    struct ownership_round *r = &c->ownership.round;
+    set_forced(r, force(c, buf_bytes(&r->text)));
     set_text(&r->text, buf_bytes(&c->text));
-    return r->forced && has_majority(c, r->forced);
+    return r->forced != NULL;
 }
 
 /* A replica that did not stand when it asked has not shown the voters that its master has failed. */
@@ -222,12 +267,17 @@ static bool choose_own(struct cluster *c)
     return buf_append(&o->round.text, buf_bytes(&c->text)) == 0;
 }
 
+/* A master keeps votes that it cannot use yet: an import is still being paused, or a slow save has ended its lease. */
 static void propose(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     bool is_chosen = o->round.forced ? choose_forced(c) : o->round.text.n || choose_own(c);
-    if (!is_chosen || !map_is_change(o->map, buf_bytes(&o->round.text)))
-        return round_stop(c);
+    if (!is_chosen || !map_is_change(o->map, buf_bytes(&o->round.text))) {
+        bool keeps_votes = !is_chosen && o->round.request == NOTE_ASK && !c->me->master;
+        round_stop(c);
+        o->round.won = keeps_votes;
+        return;
+    }
     o->unsettled = true;
     o->pending_at = c->now;
     enter(c, NOTE_PROPOSE);
@@ -240,6 +290,7 @@ static void commit(struct cluster *c)
     struct ownership_round *r = &o->round;
     struct bytes text = arena_copy(&c->out->arena, buf_bytes(&r->text));
     struct ownership_map *next = map_apply(o->map, text);
+    ASSERT(next && next->version > o->map->version);
     bool repeats = !r->forced && !r->text_epoch && o->named && o->named->n_slots && next->voters == o->map->voters;
     ownership_adopt(c, next, text);
     r->collisions = 0;
@@ -253,13 +304,19 @@ static void while_idle(struct cluster *c)
     struct ownership *o = &c->ownership;
     struct ownership_round *r = &o->round;
     enum change_need need = need_of(c);
-    if (!r->waiting && need != CHANGE_NONE && (need == CHANGE_SOON || r->collisions)) {
+    if (need == CHANGE_NONE && !r->won && handoff_needs_votes(c))
+        need = CHANGE_NOW;
+    if (r->yielded_at && c->now - r->yielded_at < max_ms(RIVAL_MS, r->backoff_ms / 2) + save_times_commit_ms(c)) {
+        r->waiting = false;
+        return;
+    }
+    if (!r->waiting && need != CHANGE_NONE && !r->won && (need == CHANGE_SOON || r->collisions)) {
         msec_t limit = min_ms((((msec_t)o->map->voters * 2) + 4) << min_ms(r->collisions, 8), OUTCOME_MS);
         r->start_at = max_ms(r->start_at, c->now) + (msec_t)prng_below(&c->rng, (uint64_t)max_ms(limit, r->backoff_ms));
     }
     r->waiting = need != CHANGE_NONE;
     r->collisions = r->waiting ? r->collisions : 0;
-    if (!r->waiting || c->now < r->start_at)
+    if (!r->waiting || r->held || c->now < r->start_at)
         return;
     buf_clear(&r->text);
     r->lacks_voters = !has_majority(c, o->map) && !choose_forced(c);
@@ -271,6 +328,7 @@ static void while_idle(struct cluster *c)
     } else if (r->won && !r->forced) {
         propose(c);
     } else {
+        r->won = false;
         r->epoch = ++c->current_epoch;
         if (c->election.state == ELECTION_STANDING)
             election_log_start(c, r->epoch);
@@ -278,27 +336,64 @@ static void while_idle(struct cluster *c)
     }
 }
 
-/* The answer of another voter proves that this node's frames have left, and so that its own answer is saved. Voters
- * ignore a request whose conditions they do not share, so a round also ends after a time. */
+/* Whether the round is no longer wanted, or another kind of round could succeed in its place. One that merely lacks
+ * voters continues, because they may be saving their answers. */
+static bool is_obsolete(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    struct ownership_round *r = &o->round;
+    if (r->request & NOTE_ASK) {
+        bool is_wanted = need_of(c) != CHANGE_NONE || handoff_needs_votes(c) || c->lease.earning;
+        if (!is_wanted || (!r->forced && (r->request & NOTE_IF_FAILED) != conditions_of(c)))
+            return true;
+    }
+    bool can_commit = has_majority(c, o->map), can_finish = r->forced ? has_majority(c, r->forced) : can_commit;
+    if (r->forced && can_commit && (r->request & NOTE_ASK || !can_finish))
+        return true;
+    struct ownership_map *other = can_finish ? NULL : force(c, BYTES(""));
+    bool can_force = other != NULL;
+    map_free(other);
+    r->lacks_voters = !can_finish && !can_force;
+    return can_force;
+}
+
+/* This node's own answer counts once it is saved. If only that is missing, the save need not wait any longer. */
+static void advance(struct cluster *c)
+{
+    struct ownership *o = &c->ownership;
+    struct ownership_round *r = &o->round;
+    if (r->request & NOTE_ASK && voters_are_majority(deciders(o), r->answers))
+        propose(c);
+    if (!(r->request & NOTE_PROPOSE) || !voters_are_majority(deciders(o), r->answers))
+        return;
+    bool is_saved = !c->todo_durable && !c->todo_soon && !c->save_step && !c->save_failed;
+    if (is_saved || (r->answers > 1 && voters_are_majority(deciders(o), r->answers - r->has_own_answer)))
+        commit(c);
+    else if (c->todo_soon)
+        save_durable(c);
+}
+
 void round_step(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     struct ownership_round *r = &o->round;
-    bool is_saved = deciders(o)->voters > 1 || (!c->todo_durable && !c->save_step && !c->save_failed);
-    if (r->request && is_saved && is_majority(deciders(o), r->answers))
-        (r->request & NOTE_ASK ? propose : commit)(c);
+    advance(c);
     bool is_due = r->request && c->now >= r->again_at;
-    bool is_late = is_due && c->now - r->entered_at > OUTCOME_MS << min_ms(r->collisions, 2);
-    if (is_late || (r->request && r->refused && (is_due || c->current_epoch > r->epoch))) {
-        if (r->refused)
-            note_lost_round(c);
+    if (r->request && r->refused && (is_due || c->current_epoch > r->epoch)) {
+        note_lost_round(c);
         r->collisions++;
+        round_stop(c);
+        r->start_at = c->now + (save_times_commit_ms(c) / 2);
+    } else if (is_due && is_obsolete(c)) {
         round_stop(c);
     } else if (is_due) {
         ask_voters(c);
     }
-    if (!r->request && o->live)
-        while_idle(c);
+    if (r->request || !o->live)
+        return;
+    while_idle(c);
+    if (r->request && r->answers == deciders(o)->voters) /* No other voter's answer will cause the next step. */
+        advance(c);
 }
 
 msec_t ownership_deadline(const struct cluster *c)

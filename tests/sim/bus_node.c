@@ -46,6 +46,7 @@ struct bus_node {
     struct buf durable; /* the version of it that survives a power failure */
     struct buf saving;  /* the version that is being written */
     bool saving_durable;
+    msec_t save_took_ms; /* on a slow disk */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct buf questions; /* struct cluster_event: for the witnesses */
     struct witness_disk witness;
@@ -244,12 +245,20 @@ static void write_file(struct bus_node *b, struct bytes text, bool durable)
     buf_append(&b->durable, text);
 }
 
-/* A save takes time, so that a fault can strike between a decision and its save. */
+/* A save takes time, so that a fault can strike between a decision and its save. On a slow disk, it stalls the whole
+ * process, as it does in the server. */
 static void save(struct bus_node *b, const struct cluster_action *a)
 {
-    msec_t slow_ms = b->crew->save_ms;
-    if (!b->saving.n)
-        world_timer(b->w, b->host, world_now(b->w) + (msec_t)world_between(b->w, 0, 4 + (uint64_t)slow_ms), TAG_SAVED);
+    msec_t slow_ms = a->save.durable && !b->saving_durable ? b->crew->slow_disk_ms[b->i] : 0;
+    if (slow_ms) {
+        b->save_took_ms = (msec_t)world_between(b->w, (uint64_t)slow_ms / 2, (uint64_t)slow_ms);
+        world_stall(b->w, node_host(b->data), b->save_took_ms);
+        world_stall(b->w, b->host, b->save_took_ms);
+    }
+    if (!b->saving.n) {
+        msec_t ms = (msec_t)world_between(b->w, 0, 4 + (uint64_t)b->crew->save_ms);
+        world_timer(b->w, b->host, world_now(b->w) + ms, TAG_SAVED);
+    }
     buf_clear(&b->saving);
     buf_append(&b->saving, a->save.bytes);
     b->saving_durable |= a->save.durable;
@@ -272,6 +281,7 @@ static void saved(struct bus_node *b)
 {
     write_file(b, buf_bytes(&b->saving), b->saving_durable);
     buf_clear(&b->saving);
+    msec_t took_ms = b->saving_durable ? b->save_took_ms : 0;
     b->saving_durable = false;
     struct held h;
     for (size_t at = 0; at < b->unsent.n; at += sizeof(h) + h.size) {
@@ -279,7 +289,7 @@ static void saved(struct bus_node *b)
         send_frame(b, h.id, bytes_of(b->unsent.p + at + sizeof(h), h.size));
     }
     buf_clear(&b->unsent);
-    step(b, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved.ok = true });
+    step(b, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved = { true, took_ms } });
 }
 
 static void drop_keys(struct bus_node *b, const uint8_t *slots)
@@ -342,6 +352,8 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
     case CLUSTER_DROP_SLOT_KEYS:
         drop_keys(b, a->drop.slots);
         break;
+    case CLUSTER_REFUSE_START:
+        world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, a->error);
     case CLUSTER_TRACE:
         trace(b, a->trace.text);
         break;

@@ -22,6 +22,7 @@ struct crew {
 
     struct map_checks *map;
     bool supports_map[CREW_MAX];
+    msec_t slow_disk_ms[CREW_MAX]; /* a durable save stalls the node for at least half of this, and at most all */
     bool takes_over; /* the operator's next failover is a TAKEOVER */
 
     /* Only with --places (places_play.c). */

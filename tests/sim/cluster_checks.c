@@ -114,7 +114,8 @@ static void check_own_epoch(struct cluster_checks *k, int node, const struct clu
                    c->me->config_epoch, k->own_epoch[node]);
     if (k->own_epoch[node] && c->me->config_epoch > k->own_epoch[node])
         world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
-    k->own_epoch[node] = c->me->config_epoch;
+    if (!c->todo_soon) /* Until the target of a move has saved its new epoch, only the voters remember it. */
+        k->own_epoch[node] = c->me->config_epoch;
 }
 
 static void trace_owners(const struct cluster_checks *k, int node, const struct cluster *c, struct bytes packet,
@@ -151,6 +152,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
                          struct cluster_actions *out)
 {
     const struct cluster_node *master = c->me->master;
+    if (c->ownership.edited)
+        world_fail(k->crew->w, "bad-config-file", "node %d takes its own nodes.conf for an edited one", node);
     bool had_map = c->ownership.live, manual = manual_wants_election(c);
     bool was_asking = c->election.state == ELECTION_ASKING;
     bool had_votes = c->election.state == ELECTION_PROMOTING && c->election.epoch;

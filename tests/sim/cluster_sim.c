@@ -125,6 +125,18 @@ static void fault(struct cworld *w)
     }
 }
 
+/* They stay slow, which may delay the recovery but must not prevent it. */
+static void slow_down_disks(struct cworld *w)
+{
+    usec_t save_us = 1000 * (usec_t)(100 + pick(w, 2900));
+    bool all = pick(w, 2);
+    for (int i = 0; i < w->n; i++)
+        if (all || !pick(w, 3)) {
+            say(w, "slow disk at", i);
+            w->nodes[i].save_us = save_us;
+        }
+}
+
 static void support_everywhere(struct cworld *w)
 {
     for (int i = 0; i < w->n && with_map; i++)
@@ -187,6 +199,8 @@ static bool run(uint64_t seed)
     if (!cworld_run_until(&w, seed % 4 ? is_settled : cworld_converged, 10000))
         what = "it did not come up";
     cworld_write_back(&w); /* ADDSLOTS and gossip do not fsync */
+    if (seed % 8 == 1)
+        slow_down_disks(&w);
     for (unsigned k = 4 + pick(&w, 12); k > 0 && !what && !w.broken; k--) {
         fault(&w);
         cworld_run_for(&w, 20 + pick(&w, pick(&w, 3) ? 300 : 2500));

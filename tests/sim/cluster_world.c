@@ -278,6 +278,7 @@ static bool do_save(struct cworld_node *p, const struct cluster_action *a)
 static void perform(struct cworld *w, struct cworld_node *p, const struct cluster_actions *list)
 {
     bool saves = false, saved = true;
+    msec_t took_ms = 0;
     for (size_t i = 0; i < list->n; i++) {
         const struct cluster_action *a = &list->v[i];
         switch (a->kind) {
@@ -294,8 +295,10 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
         case CLUSTER_SAVE:
             saves = true;
             saved = do_save(p, a);
-            if (a->save.durable && w->save_us)
-                p->busy_until = w->now + w->save_us;
+            if (a->save.durable && (w->save_us || p->save_us)) {
+                p->busy_until = (p->busy_until > w->now ? p->busy_until : w->now) + w->save_us + p->save_us;
+                took_ms = (w->save_us + p->save_us) / 1000;
+            }
             break;
         case CLUSTER_BECOME_MASTER:
             p->follows = CWORLD_NOWHERE;
@@ -323,7 +326,7 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
         }
     }
     if (saves) {
-        struct cluster_event ev = { .kind = CLUSTER_SAVED, .saved.ok = saved };
+        struct cluster_event ev = { .kind = CLUSTER_SAVED, .saved = { saved, took_ms } };
         ev.now = ms(w) + 1000000;
         ev.wall = WALL_START + ms(w) + p->wall_skew;
         ev.repl = p->repl;

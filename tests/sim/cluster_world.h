@@ -25,6 +25,7 @@ struct cworld_node {
     bool supports_map;      /* cluster-ownership-map */
     uint64_t last_map;      /* for map_history_note */
     usec_t next_tick, last_step;
+    usec_t save_us;         /* what its disk adds to cworld.save_us */
     usec_t busy_until;      /* it is blocked in a durable save */
     msec_t wall_skew;
     struct cluster_repl repl;

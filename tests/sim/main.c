@@ -21,7 +21,8 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off] [--mixed | --no-map] [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks]\n"
+    "                [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -34,6 +35,7 @@ static const char usage[] =
     "  --strong-off  run the clients and checks of --strong against servers with `strong no`, which must fail\n"
     "  --map         use the ownership map (the default); a tenth of the runs are mixed\n"
     "  --mixed       let nodes withdraw and restore their support, so that maps end and are founded again\n"
+    "  --slow-disks  let saves of nodes.conf take up to 3 s in every run of a cluster, instead of one in ten\n"
     "  --no-map      run clusters without the map, and check only what Valkey guarantees\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
@@ -251,6 +253,8 @@ static int parse_option(struct options *o, char **argv)
         play_with_map = true;
     else if (strcmp(*argv, "--no-map") == 0)
         play_with_map = false;
+    else if (strcmp(*argv, "--slow-disks") == 0)
+        play_slow_disks = true;
     else if (strcmp(*argv, "--mixed") == 0)
         play_mixed = true;
     else if (strcmp(*argv, "--cluster") == 0)

@@ -409,6 +409,11 @@ static void set_support(struct map_checks *k, int node, bool supports)
         bus_node_reconfigure(k->crew->nodes[node]);
 }
 
+bool map_checks_keeps_map(const struct map_checks *k)
+{
+    return play_with_map && !k->is_mixed;
+}
+
 void map_checks_mix(struct map_checks *k)
 {
     if (!k->is_mixed || !k->p->faults_from || k->p->faults_over)

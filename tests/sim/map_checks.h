@@ -15,6 +15,7 @@ void map_checks_end(struct map_checks *, struct run_result *); /* adds its count
 void map_checks_step(struct map_checks *, int node);   /* after each step of its machine */
 void map_checks_forced(struct map_checks *, int node); /* it has run REPLICATION FORCE */
 void map_checks_crashed(struct map_checks *, int node);
+bool map_checks_keeps_map(const struct map_checks *); /* no node of this run ever withdraws its support */
 void map_checks_mix(struct map_checks *);              /* in a mixed run, a node may change its support */
 void map_checks_operate(struct map_checks *);          /* in some runs, the operator orders takeovers */
 const char *map_checks_problem(struct map_checks *);   /* NULL if all nodes use one version, or need not yet */

@@ -499,10 +499,32 @@ void nemesis_bring_back(struct play *p, uint32_t members)
     }
 }
 
+/* Some or all disks of a cluster become slow and stay so, which may delay its recovery but must not prevent it. */
+static void slow_down_disks(struct nemesis *n)
+{
+    enum { SAVE_MAX_MS = 3000 };
+    struct play *p = n->p;
+    /* Under the rules of Redis, the saves of a candidate and of its voters have to fit into twice the timeout. */
+    msec_t ms = between(n, 100, map_checks_keeps_map(p->crew->map) ? SAVE_MAX_MS : p->timeout * 3 / 4);
+    unsigned percent = world_chance(n->w, 50) ? 100 : 30;
+    for (int i = 0; i < p->n; i++) {
+        if (!world_chance(n->w, percent))
+            continue;
+        before_fault(n);
+        world_trace(n->w, -1, "FAULT: each save of %s takes up to %lld ms", play_name(p, i), (long long)ms);
+        p->crew->slow_disk_ms[i] = ms;
+        note_fault(p, i, FOREVER);
+        note_noise(p, FOREVER);
+        p->master_hurt = true;
+    }
+}
+
 void nemesis_run(struct play *p)
 {
     struct nemesis n = { .p = p, .w = p->w };
     choose_kinds(&n);
+    if (p->crew && (world_chance(p->w, 10) || play_slow_disks))
+        slow_down_disks(&n);
     bool one_stays_dead = world_chance(p->w, 35);
     int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
     if (p->strong)

@@ -38,6 +38,7 @@ enum play_mode { PLAY_PLAIN, PLAY_STRONG, PLAY_STRONG_OFF };
 extern enum play_mode play_mode;
 extern bool play_with_map; /* clusters use the ownership map */
 extern bool play_mixed;    /* in every run, nodes withdraw and restore their support for it */
+extern bool play_slow_disks; /* in every run of a cluster, some disks are slow */
 
 struct run_result run_random(uint64_t seed); /* masters, replicas and chains, with an operator (random.c) */
 struct run_result run_whole(uint64_t seed);  /* a cluster (whole.c) */

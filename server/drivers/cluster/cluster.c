@@ -7,6 +7,7 @@
 
 #include <errno.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "common/memory/alloc.h"
@@ -20,6 +21,7 @@
 #include "server/disk/witness_file.h"
 #include "server/drivers/cluster/cluster_clients.h"
 #include "server/drivers/cluster/cluster_repl.h"
+#include "server/drivers/cluster/loaded_keys.h"
 #include "server/loop/lookup.h"
 #include "server/request/dispatch.h"
 #include "server/clients/listeners.h"
@@ -61,6 +63,8 @@ struct cluster_driver {
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
     bool slots_cached;
     struct list committing; /* the waits of commands that change the ownership map */
+    bool ordered;           /* such a command has run in this turn */
+    struct loaded_keys loaded;
     struct buf withheld;    /* the IDs of clients that have sent such commands in a transaction or script */
 };
 
@@ -261,8 +265,18 @@ static void do_committed(struct cluster_driver *d, const char *error)
     }
 }
 
+/* The node has served nothing, and its files must stay as they are. */
+static void refuse_start(const struct cluster_driver *d, const char *why)
+{
+    log_warning("Unrecoverable error: the cluster config file \"%s\" contradicts another node's: %s",
+                d->settings->config_file, why);
+    exit(1);
+}
+
 static void perform(struct cluster_driver *d, const struct cluster_action *a)
 {
+    if (a->kind == CLUSTER_DROP_SLOT_KEYS && !loaded_keys_copy(&d->loaded, d->node, a->drop.slots, a->drop.needs_copy))
+        return;
     DRIVERS_NOTIFY(d->node, cluster_action, a);
     switch (a->kind) {
     case CLUSTER_CONNECT: do_connect(d, a); break;
@@ -294,6 +308,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
     case CLUSTER_COMMITTED: do_committed(d, a->error); break;
+    case CLUSTER_REFUSE_START: refuse_start(d, a->error); break;
     case CLUSTER_DROP_SLOT_KEYS:
     case CLUSTER_MIGRATE: break; /* the migration driver performs these */
     }
@@ -324,6 +339,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     cluster_step(d->machine, e, &d->actions);
     for (size_t i = 0; i < d->actions.n; i++)
         perform(d, &d->actions.v[i]);
+    loaded_keys_update(&d->loaded, d->machine);
     DRIVERS_NOTIFY(d->node, cluster_stepped);
     dispatch_retarget(node_dispatch(d->node)); /* others may have been written to while a command runs */
     d->performing = false;
@@ -390,9 +406,12 @@ static void look_for_hole(struct cluster_driver *d)
 /* Replies and frames of the turn leave after this. */
 static int save(struct cluster_driver *d)
 {
+    bool durable = nodes_file_is_durable(d->nodes_conf);
+    usec_t began = clock_monotonic_us();
     int r = nodes_file_write(d->nodes_conf);
+    msec_t took_ms = durable ? ((clock_monotonic_us() - began) / 1000) + 1 : 0;
     bus_release(d->bus, r == 0);
-    struct cluster_event e = { .kind = CLUSTER_SAVED, .saved.ok = r == 0 };
+    struct cluster_event e = { .kind = CLUSTER_SAVED, .saved = { r == 0, took_ms } };
     give(d, &e);
     return r;
 }
@@ -449,6 +468,9 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
 {
     witness_file_flush(d->witness_file);
     look_for_hole(d);
+    if (d->ordered) /* The transactions of this turn are complete, so their round can start. */
+        give(d, &(struct cluster_event){ .kind = CLUSTER_TICK });
+    d->ordered = false;
     strong_driver_send_messages(node_strong(d->node), send_message, d);
     if (d->configured)
         configure_bus(d);
@@ -470,21 +492,6 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     return next >= jobs / 1000 ? jobs : next * 1000;
 }
 
-/* A master deletes the loaded keys of other nodes' slots. Returns false if it has such keys and cannot save them. */
-static bool save_stray_keys(struct cluster_driver *d, const uint8_t *with_keys)
-{
-    uint8_t stray[KEY_SLOTS / 8] = { 0 };
-    bool any = false;
-    for (unsigned slot = 0; slot < KEY_SLOTS; slot++) {
-        const struct cluster_node *owner = cluster_serves(with_keys, slot) ? cluster_owner(d->machine, slot) : NULL;
-        if (!owner || owner == cluster_myself(d->machine) || cluster_importing_from(d->machine, slot))
-            continue;
-        stray[slot / 8] |= (uint8_t)(1U << slot % 8);
-        any = true;
-    }
-    return !any || stray_keys_save_slots(d->node, stray);
-}
-
 void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
 {
     uint8_t with_keys[KEY_SLOTS / 8] = { 0 };
@@ -493,8 +500,10 @@ void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
         if (ks_slot_size(ks, slot))
             with_keys[slot / 8] |= (uint8_t)(1u << slot % 8);
     bool foreign = !repl_past_is_ours(replication_machine(node_replication(d->node)), past);
-    if (!foreign && !replication_is_replica(node_replication(d->node)))
-        foreign = !save_stray_keys(d, with_keys); /* Foreign keys stay in memory. */
+    if (!replication_is_replica(node_replication(d->node))) {
+        loaded_keys_init(&d->loaded, d->machine, with_keys);
+        foreign = foreign || !loaded_keys_copy_strays(&d->loaded, d->node, d->machine); /* Those stay in memory. */
+    }
     struct cluster_event e = { .kind = CLUSTER_LOADED, .loaded = { with_keys, foreign } };
     give(d, &e);
 }
@@ -549,6 +558,7 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
     step(d, &e);
     struct bytes text = arena_copy(c->arena, d->actions.reply.text);
     bool error = d->actions.reply.error, pending = d->actions.reply.pending;
+    d->ordered |= pending;
     if (!error)
         DRIVERS_NOTIFY(d->node, cluster_command, command);
     if (!pending) /* Another step could report the outcome before the client waits for it. */

@@ -108,6 +108,11 @@ bool nodes_file_waits(const struct nodes_file *f)
     return f->waits;
 }
 
+bool nodes_file_is_durable(const struct nodes_file *f)
+{
+    return f->durable;
+}
+
 int nodes_file_write(struct nodes_file *f)
 {
     int r = io_lock_replace(f->lock, buf_bytes(&f->text), f->durable || f->old_path.n);

@@ -13,4 +13,5 @@ int nodes_file_load(struct nodes_file *, struct cluster *, msec_t now, msec_t wa
 /* Keeps the contents for the next write. */
 void nodes_file_put(struct nodes_file *, struct bytes text, bool durable);
 bool nodes_file_waits(const struct nodes_file *);                    /* something was put */
+bool nodes_file_is_durable(const struct nodes_file *); /* the next write includes an fsync */
 int nodes_file_write(struct nodes_file *);                           /* 0, or -errno, logged */

@@ -40,7 +40,7 @@ Test(nodes_conf, broken_files_are_refused_with_the_place)
           "node has slots but is not a master" },
         { ME B " 1.1.1.1:1@2 myself,master - 0 0 1 connected\n", "more than one node is \"myself\"" },
         { ME "vars currentEpoch x lastVoteEpoch 0\n", "invalid epoch" },
-        { A " 127.0.0.1:7000@17000 myself,master - 0 0 1 connected 0-54", "truncated" },
+        { A " 127.0.0.1:7000@17000,,shard-id=" B " myself,master - 0 0 1 connected 0-54", "truncated" },
     };
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++)
         check_broken(cases[i].text, cases[i].what);

@@ -1,0 +1,62 @@
+/* Which voters can be reached, and so whether an operator's order has to be forced. */
+#include "cluster/machine.h"
+
+#include "cluster/forget.h"
+
+enum { PROBE_MS = 500 }; /* for an answer, before an operator's order overrules a voter */
+
+bool voters_include_strong(const struct cluster *c)
+{
+    bool found = c->repl.strong.on || c->strong_shard.id;
+    for (size_t i = 0; i < c->n_nodes && !found; i++)
+        found = protection_is_strong(c->nodes[i]);
+    return found;
+}
+
+/* A forced map can undo a move, so in strong mode a short silence is not enough. */
+enum voter_test voters_test_for_orders(const struct cluster *c)
+{
+    return voters_include_strong(c) ? VOTERS_UNSUSPECTED : VOTERS_ANSWERING;
+}
+
+bool voter_is_reachable(const struct cluster *c, const struct map_line *line, enum voter_test test)
+{
+    const struct cluster_node *n = node_find(c, line->master);
+    if (!n || (node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !cluster_node_is_alive(c, n, 0)))
+        return false;
+    return test == VOTERS_UNSUSPECTED || !n->ping_sent ||
+           c->now - silent_since(c, n) <= PROBE_MS + (2 * note_save_ms(&n->ownership.said));
+}
+
+/* A forced map without voters ends the map, and needs nobody. */
+bool voters_are_majority(const struct ownership_map *m, unsigned n)
+{
+    return 2 * n > m->voters || !m->voters;
+}
+
+bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum voter_test test)
+{
+    unsigned reachable = 0;
+    for (size_t i = 0; i < m->n; i++)
+        reachable += m->lines[i].n_slots && voter_is_reachable(c, &m->lines[i], test);
+    return voters_are_majority(m, reachable);
+}
+
+void voters_probe(struct cluster *c)
+{
+    const struct ownership_map *m = c->ownership.map;
+    for (size_t i = 0; i < m->n; i++) {
+        struct cluster_node *n = m->lines[i].n_slots ? node_find(c, m->lines[i].master) : NULL;
+        if (n && n != c->me && !n->ping_sent && c->now - n->proved_at > CRON_MS)
+            probe(c, n);
+    }
+}
+
+void voters_omit_unreachable(const struct cluster *c, struct ownership_map *m)
+{
+    for (size_t i = 0; i < m->n; i++)
+        if (m->lines[i].n_slots && !voter_is_reachable(c, &m->lines[i], VOTERS_ANSWERING)) {
+            m->lines[i].n_slots = 0;
+            m->voters--;
+        }
+}

@@ -1,0 +1,41 @@
+/* How long saves take on this node and on the others.
+ *
+ * A node that is saving is as silent as one that is frozen. Each node therefore reports the duration of its recent
+ * saves, and every wait that spans a save grows with the slowest report. With fast disks, the waits stay short. */
+#include "cluster/machine.h"
+
+enum {
+    OWN_VALID_MS = 60000,
+    HEARD_VALID_MS = 30000,
+    SAVES_PER_COMMIT = 4, /* the vote, the proposal and the new map, and one save that was already running */
+};
+
+msec_t save_times_own(const struct cluster *c)
+{
+    return c->now < c->save_times.own_until ? c->save_times.own_ms : 0;
+}
+
+/* One fast save does not show that the disk has recovered. */
+void save_times_note(struct cluster *c, msec_t took_ms)
+{
+    c->save_times.own_ms = min_ms(max_ms(took_ms, save_times_own(c) / 2), INT32_MAX);
+    c->save_times.own_until = c->now + OWN_VALID_MS;
+}
+
+static msec_t slowest_heard(const struct cluster *c)
+{
+    return c->now < c->save_times.heard_until ? c->save_times.heard_ms : 0;
+}
+
+void save_times_heard(struct cluster *c, msec_t took_ms)
+{
+    if (took_ms < slowest_heard(c))
+        return;
+    c->save_times.heard_ms = took_ms;
+    c->save_times.heard_until = c->now + HEARD_VALID_MS;
+}
+
+msec_t save_times_commit_ms(const struct cluster *c)
+{
+    return SAVES_PER_COMMIT * max_ms(save_times_own(c), slowest_heard(c));
+}
