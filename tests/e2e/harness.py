@@ -248,7 +248,7 @@ def run_once(*args, timeout=30, stdin=b"", env=None, cwd=None):
 def preload(name, folder):
     """The environment of a server whose calls of libc go through tests/e2e/<name>.c; it is built in `folder`."""
     source = os.path.join(os.path.dirname(os.path.abspath(__file__)), name + ".c")
-    library = os.path.join(str(folder), name + ".so")
+    library = os.path.join(str(folder), os.path.basename(name) + ".so")
     subprocess.run([*os.environ.get("CC", "cc").split(), "-shared", "-fPIC", "-D_GNU_SOURCE", source, "-o", library],
                    check=True)
     asan = os.environ.get("ASAN_OPTIONS", "")

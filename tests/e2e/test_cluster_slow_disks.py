@@ -1,0 +1,75 @@
+"""A slow disk delays failovers, restarts and migrations, but does not prevent them."""
+
+import itertools
+import time
+
+import pytest
+
+from cluster import Cluster
+from harness import wait_until
+from migration_harness import SLOT, count, form, jobs, start
+from slow_disks import SlowDisks
+from strong_harness import kill
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+ARGS = ["--cluster-node-timeout", "15000", "--appendonly", "yes"]
+
+
+@pytest.fixture
+def make(tmp_path):
+    disks, clusters = SlowDisks(tmp_path), []
+
+    def make_cluster(nodes, args=ARGS):
+        clusters.append(Cluster(nodes, args=args))
+        for node in clusters[-1].nodes:
+            disks.attach(node)
+        return form(clusters[-1], 3), disks
+    yield make_cluster
+    for cluster in clusters:
+        disks.set(cluster.nodes, 0)
+        cluster.finish()
+
+
+def test_a_voter_with_a_slow_disk_does_not_block_a_failover(make):
+    c, disks = make(4)
+    master, slow, _, replica = c.nodes
+    disks.set([slow], 2200)
+    kill(master)
+    wait_until(lambda: replica.me()["slots"], 40, what="the replica takes over")
+
+
+def test_a_cluster_with_slow_disks_serves_after_a_restart(make):
+    c, disks = make(3, ["--cluster-node-timeout", "15000"])
+    for node in c.nodes:
+        kill(node)
+    disks.set(c.nodes, 1200)
+    for node in c.nodes:
+        node.start()
+    wait_until(lambda: all(n.cluster_info()["cluster_state"] == "ok" for n in c.nodes), 40, what="all masters serve")
+
+
+def test_a_planned_failover_outlasts_slow_saves(make):
+    c, disks = make(4, ["--cluster-node-timeout", "15000"])
+    disks.set(c.nodes, 1400)
+    assert c.nodes[3].cmd("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: c.nodes[3].me()["slots"], 40, what="the replica takes over")
+    assert "Manual failover timed out" not in c.nodes[0].log()
+
+
+@pytest.mark.parametrize("fsync_ms", [300, 600])
+def test_a_slot_that_receives_writes_moves(make, fsync_ms):
+    c, disks = make(3)
+    source, target, _ = c.nodes
+    disks.set(c.nodes, fsync_ms)
+    longest, deadline = 0, time.monotonic() + 40
+    with c.client() as client:
+        for written in itertools.count(1):
+            began = time.monotonic()
+            assert client.cmd("INCR", "b", tries=10 ** 6) == written
+            longest = max(longest, time.monotonic() - began)
+            if written == 10:
+                start(source, target)
+            if client.slots.get(SLOT) == target.port or began > deadline:
+                break
+    print("the longest write took %.2f s" % longest)
+    assert jobs(source)[0]["state"] == "success" and count(target) == 1
