@@ -312,7 +312,8 @@ static void while_asking(struct cluster *c)
                                          : "Another election has used this epoch or a newer one.");
         cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu lost", (unsigned long long)e->epoch);
         e->state = ELECTION_IDLE;
-        e->again_at = c->now + DELAY_MS + (msec_t)prng_below(&c->rng, 4 * DELAY_MS + (uint64_t)save_times_commit_ms(c));
+        msec_t spread = save_times_commit_ms(c) + ((msec_t)4 * DELAY_MS);
+        e->again_at = c->now + DELAY_MS + (msec_t)prng_below(&c->rng, (uint64_t)spread);
     } else if (c->now >= e->again_at) {
         ask_for_votes(c);
     }

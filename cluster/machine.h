@@ -4,6 +4,7 @@
 #include "cluster/cluster.h"
 #include "cluster/migration/migration.h"
 #include "cluster/ownership/ownership.h"
+#include "cluster/save_times.h"
 #include "cluster/slot_bits.h"
 #include "cluster/wire.h"
 #include "common/list.h"
@@ -445,7 +446,6 @@ static inline msec_t min_ms(msec_t a, msec_t b)
 void save_times_note(struct cluster *, msec_t took_ms);  /* of a durable save on this node */
 void save_times_heard(struct cluster *, msec_t took_ms); /* another node's save_times_own */
 msec_t save_times_own(const struct cluster *);
-msec_t save_times_commit_ms(const struct cluster *); /* what the disks may add to one commit of the ownership map */
 
 /* ---- node_table.c ---- */
 

@@ -1,6 +1,7 @@
 /* CLUSTER: arguments to commands of the machine, and the shorter queries. READONLY READWRITE ASKING. */
 #include "server/commands/admin/cluster_cmd.h"
 
+#include "cluster/save_times.h"
 #include "common/arena.h"
 #include "common/keyslot.h"
 #include "common/num.h"
@@ -141,7 +142,7 @@ static void cmd_setslot(struct call *c)
     }
     if (!knows_its_data(c) || !arg_slot(c, 2, &command.slot))
         return;
-    msec_t timeout_ms = 2000;
+    msec_t timeout_ms = 2000 + save_times_commit_ms(cluster_of(c)); /* A replica saves before it acknowledges. */
     int argc = parse_setslot_timeout(c, &timeout_ms);
     if (argc < 0)
         return;

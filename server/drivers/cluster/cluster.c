@@ -14,6 +14,7 @@
 #include "cluster/forget.h"
 #include "cluster/migration/migration.h"
 #include "cluster/reached.h"
+#include "cluster/save_times.h"
 #include "common/assert.h"
 #include "common/keyslot.h"
 #include "common/log.h"
@@ -531,7 +532,8 @@ static bool waits_for_proof(struct cluster_driver *d, struct call *c, struct byt
     const struct cluster_node *n = cluster_find(d->machine, name);
     struct forget_wait *k = wait_of(c->client, &for_proof);
     msec_t since = k ? k->since : d->stepped_at;
-    if (!n || !call_may_block(c) || !cluster_forget_awaits_proof(d->machine, n) || d->stepped_at - since >= TIMEOUT_MS)
+    bool is_late = d->stepped_at - since >= TIMEOUT_MS + save_times_commit_ms(d->machine);
+    if (!n || !call_may_block(c) || !cluster_forget_awaits_proof(d->machine, n) || is_late)
         return false;
     k = wait_in_call(c, &for_proof);
     k->since = since;

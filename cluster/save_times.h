@@ -1,0 +1,6 @@
+/* For drivers whose waits span the saves of other nodes. */
+#pragma once
+
+#include "cluster/cluster.h"
+
+msec_t save_times_commit_ms(const struct cluster *); /* what the disks may add to one commit of the ownership map */
