@@ -74,6 +74,8 @@ static void release_closed_slots(struct cluster *c)
 static void follow_heir(struct cluster *c)
 {
     struct cluster_node *heir = node_find(c, c->departures.heir);
+    const struct map_line *line = heir && c->ownership.live ? map_shard(c->ownership.map, heir->shard) : NULL;
+    heir = line ? node_find(c, line->master) : heir; /* It may have been replaced since. */
     bool is_idle = !c->me->master && !c->me->n_slots && !c->importing.n && !cluster_jobs_importing(c);
     if (is_idle && c->config.allow_replica_migration && heir && !heir->master && !claims_shard_owner(c, c->me))
         follow_successor(c, heir);
