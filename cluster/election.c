@@ -86,7 +86,8 @@ static bool data_too_old(struct cluster *c)
 {
     if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
         return false;
-    msec_t age = c->now - max_ms(c->repl.heard, c->synced_at);
+    enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
+    msec_t age = c->now - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
     return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;
 }
