@@ -132,6 +132,8 @@ bool command_is_for_masters(struct bytes name);
 /* As command_resolve, but NULL for an unknown subcommand as well. */
 const struct command_entry *command_resolve_whole(const struct bytes *argv, int argc);
 int command_rename(struct bytes old_name, struct bytes new_name); /* rename-command; "" removes; 0 or -errno */
+/* Returns the next name that rename-command has given, and its command, or NULL. `*cursor` begins at 0. */
+const char *command_next_renamed(int *cursor, const struct command_entry **ret_command);
 /* A name as it was typed, in upper case, for "Try X HELP.": the name that the client can use. Cut to fit. */
 void command_upper(struct bytes typed, char ret_name[static 64]);
 int command_count(void);                                          /* top level */

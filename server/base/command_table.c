@@ -342,6 +342,18 @@ int command_rename(struct bytes old_name, struct bytes new_name)
     return 0;
 }
 
+const char *command_next_renamed(int *cursor, const struct command_entry **ret_command)
+{
+    while (*cursor < SLOTS) {
+        const struct slot *s = &T.slots[(*cursor)++];
+        if (s->entry && s->entry != s->original) {
+            *ret_command = s->entry;
+            return s->name;
+        }
+    }
+    return NULL;
+}
+
 int command_count(void)
 {
     return T.count;

@@ -14,6 +14,8 @@ struct stats_backup {
     uint64_t flushes;                  /* that deleted keys */
     int64_t flush_offset;              /* in the replication stream, at or before the last of them */
     int64_t oldest_s, newest_s, gap_s; /* of the last report; 0 without one */
+    char replid[41];                   /* the history that the last report covers; empty if it named none */
+    int64_t offset;                    /* up to which it covers that history */
     msec_t current_at;                 /* `newest_s`, or the time of the report if that is earlier */
 };
 

@@ -289,6 +289,10 @@ void info_persistence(struct node *n, struct stat_out *out)
           stats_backup_age(stats, node_start_ms(n), io_now_wall(node_io(n)) / 1000));
     GAUGE("backup_gap_seconds", SEC, MAX, "ouro_*", "Seconds of the last 24 hours that the archive cannot restore",
           stats->backup.gap_s);
+    FIELD("backup_replid", TEXT, ONE, "Replication ID that the last backup covers; empty if unknown",
+          stats->backup.replid);
+    FIELD("backup_offset", NUM, ONE, "Replication offset up to which the last backup covers that ID",
+          stats->backup.offset);
 }
 
 void info_cpu(struct node *n, struct stat_out *out)

@@ -48,3 +48,16 @@ def test_an_old_backup_is_an_error(make):
     wait_until(lambda: backup_check(node) in (b"pending", b"found"))
     assert node.cmd("REPLICATION", "BACKED-UP", now, now + 10 ** 6, 0) == b"OK"
     wait_until(lambda: 0 < int(node.info("persistence")["backup_age_seconds"]) < 300)
+
+
+def test_a_report_counts_only_for_the_history_that_it_names(make):
+    node, now = make().nodes[0], int(time.time())
+    assert node.cmd("REPLCONF", "observer", 1) == node.cmd("SET", "a", 1) == b"OK"
+    replid, offset = position(node)["replid"], position(node)["offset"]
+    for history in ("f" * 40, offset), (replid, offset + 1):
+        assert node.cmd("REPLICATION", "BACKED-UP", now - 9, now, 0, *history) == b"IGNORED"
+    assert isinstance(node.cmd("REPLICATION", "BACKED-UP", now - 9, now, 0, replid), Error)
+    assert node.info("persistence")["backup_newest_time"] == "0"
+    assert node.cmd("REPLICATION", "BACKED-UP", now - 9, now, 0, replid, offset) == b"OK"
+    info = node.info("persistence")
+    assert (info["backup_replid"], int(info["backup_offset"]), int(info["backup_newest_time"])) == (replid.decode(), offset, now)

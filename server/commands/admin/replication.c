@@ -8,6 +8,7 @@
 #include "server/disk/aof.h"
 #include "server/disk/notes.h"
 #include "server/base/call.h"
+#include "server/clients/acl_user.h"
 #include "server/clients/client.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
@@ -280,6 +281,22 @@ static bool is_exact_copy(struct call *c, const struct repl_view *v)
                            repl_data_offset(replication_machine(node_replication(c->node))) == v->offset);
 }
 
+/* The stream has commands under the names that clients typed. Such a name can be a secret, so only a user who may read
+ * the stream gets it. */
+static void put_renamed(struct call *c)
+{
+    const struct bytes psync[] = { BYTES("psync"), BYTES("?"), BYTES("-1") };
+    const struct command_entry *command;
+    int cursor = 0, words = 0, at;
+    bool may_see = !c->client->user ||
+                   acl_check(c->client->user, 0, command_find_original(psync[0]), 3, psync, &at) == ACL_ALLOWED;
+    resp_bulk_str(c->w, "renamed");
+    struct writer_mark mark = resp_later(c->w);
+    for (const char *name; may_see && (name = command_next_renamed(&cursor, &command)); words += 2)
+        put_text(c, name, command->row->name);
+    resp_later_array(c->w, mark, words);
+}
+
 static void cmd_replication_position(struct call *c)
 {
     struct replication *rep = node_replication(c->node);
@@ -298,14 +315,14 @@ static void cmd_replication_position(struct call *c)
     memset(holdings, serves ? CLUSTER_HOLDS_ALL : CLUSTER_HOLDS_NOTHING, sizeof(holdings));
     for (unsigned slot = 0; cluster && serves && slot < CLUSTER_SLOTS; slot++)
         holdings[slot] = (uint8_t)cluster_holding(cluster, slot);
-    resp_map(c->w, 18);
+    resp_map(c->w, 19);
     put_text(c, "role", v.replica ? "slave" : "master");
     put_text(c, "replid", v.replid);
     put_number(c, "offset", commits ? fence.commit : v.offset);
     put_number(c, "last_change", repl_last_change(machine));
     put_text(c, "previous_replid", v.second_offset < 0 ? "" : v.replid2);
     put_number(c, "previous_end", v.second_offset < 0 ? -1 : v.second_offset - 1);
-    put_number(c, "backlog_first", v.backlog ? v.backlog_first : -1);
+    put_number(c, "backlog_first", v.backlog ? v.backlog_first - (int64_t)v.spilled : -1);
     put_number(c, "exact", is_exact_copy(c, &v));
     put_text(c, "node_id", me.name);
     put_number(c, "known_nodes", cluster ? (int64_t)cluster_size(cluster) : 0);
@@ -317,15 +334,42 @@ static void cmd_replication_position(struct call *c)
     put_number(c, "flushes", (int64_t)counters->flushes);
     put_number(c, "flush_offset", counters->flushes ? counters->flush_offset : -1);
     put_number(c, "time_ms", c->now);
+    put_renamed(c);
+}
+
+/* A report is about this node only if it names its current history. An earlier ID is not enough, because another master
+ * can still be continuing it. A replica may lag behind the offset.
+ *
+ * The archiver of Ouro 0.3.0 names no history and reports to every node that it knows, on a connection that has sent
+ * REPLCONF. A master without an observer is not the one that it records. */
+static bool covers_own_history(struct call *c, int64_t offset, bool is_period)
+{
+    struct replication *rep = node_replication(c->node);
+    struct repl_view v;
+    repl_view(replication_machine(rep), replication_now(rep), &v);
+    if (c->argc == 5)
+        return v.replica || v.observers || !is_period || !(c->client->flags & CLIENT_REPLICATION);
+    return bytes_is(c->argv[5], v.replid) && (v.replica || offset <= v.offset);
 }
 
 static void cmd_replication_backed_up(struct call *c)
 {
-    int64_t oldest, newest, gap;
-    if (!arg_i64_range(c, 3, 0, INT64_MAX / 1000, &newest) || !arg_i64_range(c, 2, 0, newest, &oldest) ||
-        !arg_i64_range(c, 4, 0, INT32_MAX, &gap))
+    int64_t oldest, newest, gap, offset = 0;
+    if (c->argc != 5 && c->argc != 7) {
+        reply_error(c, "ERR wrong number of arguments for 'replication|backed-up' command");
         return;
+    }
+    if (!arg_i64_range(c, 3, 0, INT64_MAX / 1000, &newest) || !arg_i64_range(c, 2, 0, newest, &oldest) ||
+        !arg_i64_range(c, 4, 0, INT32_MAX, &gap) || (c->argc == 7 && !arg_i64_range(c, 6, 0, INT64_MAX, &offset)))
+        return;
+    if (!covers_own_history(c, offset, oldest < newest)) {
+        resp_simple(c->w, BYTES("IGNORED")); /* An archiver takes an error for a failure of the node. */
+        return;
+    }
     struct stats_backup *b = &node_stats(c->node)->backup;
+    struct bytes id = c->argc == 7 ? c->argv[5] : BYTES("");
+    (void)snprintf(b->replid, sizeof(b->replid), "%.*s", (int)id.n, id.p);
+    b->offset = offset;
     b->oldest_s = oldest;
     b->newest_s = newest;
     b->gap_s = gap;
@@ -349,7 +393,7 @@ static void cmd_replication_note(struct call *c)
 }
 
 static const struct command replication_subs[] = {
-    { "backed-up", cmd_replication_backed_up, 5, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "backed-up", cmd_replication_backed_up, -5, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "force", cmd_replication_force, 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "lag", cmd_replication_lag, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "note", cmd_replication_note, -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
