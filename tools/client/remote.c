@@ -8,10 +8,12 @@
 #include <poll.h>
 #include <stdio.h>
 #include <sys/socket.h>
+#include <sys/stat.h>
 #include <sys/un.h>
 
 #include "common/assert.h"
 #include "common/clock.h"
+#include "common/crc64.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 
@@ -100,6 +102,38 @@ static void dial(struct remote *c, const char *host)
         try_next_address(c, EHOSTUNREACH);
 }
 
+static uint64_t files_version(const struct connection_options *o)
+{
+    const char *const paths[] = { o->cert, o->key, o->cacert, o->cacertdir };
+    uint64_t version = 0;
+    for (size_t i = 0; i < sizeof(paths) / sizeof(*paths); i++) {
+        struct stat st = { 0 };
+        if (paths[i])
+            (void)stat(paths[i], &st);
+        const int64_t facts[] = { (int64_t)st.st_ino, st.st_size, st.st_ctim.tv_sec, st.st_ctim.tv_nsec };
+        version = crc64(version, bytes_of(facts, sizeof(facts)));
+    }
+    return version | 1;
+}
+
+/* A tool can run for longer than a certificate is valid. During a renewal, the certificate and the key can be from
+ * different pairs, so the old ones stay in use until the new ones load. */
+static bool load_tls(struct dialer *d, struct buf *ret_why)
+{
+    if (!d->options || !d->options->tls || (d->side && !d->files_version))
+        return true;
+    uint64_t version = files_version(d->options);
+    struct tls_side *side;
+    if (d->side && version == d->files_version)
+        return true;
+    if (connection_load_tls(d->options, &side, ret_why) < 0)
+        return d->side != NULL;
+    tls_side_free(d->side);
+    d->side = side;
+    d->files_version = version;
+    return true;
+}
+
 struct remote *remote_open(struct dialer *d, const char *host, int port, double timeout)
 {
     struct remote *c = mem_zalloc(sizeof(*c));
@@ -109,12 +143,13 @@ struct remote *remote_open(struct dialer *d, const char *host, int port, double 
     c->out = c->in = BUF_INIT(BUF_UNLIMITED);
     (void)snprintf(c->address, sizeof(c->address), port ? "%s:%d" : "%s", host, port);
     struct buf why = BUF_INIT(BUF_UNLIMITED);
-    if (d->options && !d->side && connection_load_tls(d->options, &d->side, &why) < 0)
+    if (!load_tls(d, &why))
         fail(c, FAULT_DENIED, "%s", buf_cstr(&why));
     else
         dial(c, host);
     buf_done(&why);
     c->dialer = *d;
+    c->dialer.side = d->side ? tls_side_ref(d->side) : NULL;
     return c;
 }
 
@@ -123,6 +158,7 @@ void remote_close(struct remote *c)
     if (!c)
         return;
     wire_close(&c->wire);
+    tls_side_free(c->dialer.side);
     if (c->addresses)
         freeaddrinfo(c->addresses);
     buf_done(&c->out);

@@ -12,8 +12,9 @@
 /* How to connect and log in. */
 struct dialer {
     const struct connection_options *options; /* NULL for neither TLS nor a login; the address in it is not used */
-    struct tls_side *side;                    /* loaded on first use; free it with tls_side_free */
+    struct tls_side *side;                    /* loaded when needed; free it with tls_side_free */
     bool allows_anonymous; /* A failed login is no error on a server that needs none, such as one without users yet. */
+    uint64_t files_version; /* of the TLS files that `side` was loaded from; 0 if the caller has provided it */
 };
 
 enum remote_state { REMOTE_CONNECTING, REMOTE_SECURING, REMOTE_LOGGING_IN, REMOTE_READY };
