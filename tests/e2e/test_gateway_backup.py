@@ -8,11 +8,11 @@ import time
 
 import pytest
 
+from archive_harness import Archiver, listing
 from cluster import key_slot
 from gateway_harness import gateway_cluster, key_on
 from harness import BINARY, die_with_parent, encode, wait_until
 from slots_tool import TOOL, slots
-from test_slots_archive import Archiver, listing
 
 BENCH = os.environ.get("OURO_BENCH") or os.path.join(os.path.dirname(BINARY), "ouro-bench")
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,

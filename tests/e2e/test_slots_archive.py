@@ -1,6 +1,5 @@
 """The continuous backup: ouro-slots archive, and restoring from its directory."""
 
-import calendar
 import contextlib
 import itertools
 import json
@@ -17,69 +16,15 @@ import time
 
 import pytest
 
+from archive_harness import Archiver, files, listing, restore, seconds, time_used
 from cluster import Cluster, key_slot
 from gateway_harness import gateway_cluster, key_on
 from guide import section
-from harness import ROOT, Error, Raw, die_with_parent, preload, wait_until
+from harness import ROOT, Error, Raw, preload, wait_until
 from slots_tool import TOOL, slots, slots_json
 from transfer_harness import address, contents, make_fixture, masters, repeating, sample, write  # noqa: F401
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
-
-
-class Archiver:
-    def __init__(self, source, path, *options, env=None):
-        self.argv, self.path, self.env = [TOOL, "archive", source, str(path), *map(str, options)], path, env
-        self.log, self.process = path.with_suffix(".log"), None
-
-    def __enter__(self):
-        with open(self.log, "a") as log:
-            self.process = subprocess.Popen(self.argv, stdout=log, stderr=log, env=self.env, preexec_fn=die_with_parent)
-        return self
-
-    def __exit__(self, *_):
-        self.stop(signal.SIGKILL)
-
-    def stop(self, number=signal.SIGTERM):
-        self.process.send_signal(number)
-        code = self.process.wait(60)
-        assert code == 0 or number == signal.SIGKILL, self.log.read_text()
-
-    def restart(self, number):
-        self.stop(number)
-        self.__enter__()
-
-    def mark(self, ahead=0):
-        """Waits for a restorable second that has all earlier writes, and returns it. The next point may have been taken
-        already, so the end of the archive must advance twice."""
-        first, ends = int(time.time() + ahead) + 2, set()
-
-        def reached():
-            assert self.process.poll() is None, self.log.read_text()
-            ranges = listing(self.path)["ranges"] if (self.path / "points").exists() else []
-            ends.add(end := ranges[-1]["to"] if ranges else 0)
-            return len(ends) > 2 and first <= end < first + 600 and end
-        return wait_until(reached, 60, 0.1, "a restorable second")
-
-
-def listing(path, *options, code=0):
-    return slots_json("archive", "--list", path, *options, code=code)[-1]
-
-
-def seconds(path):
-    return [t for r in listing(path)["ranges"] for t in range(r["from"], r["to"] + 1)]
-
-
-def restore(path, target, *options, **keywords):
-    return slots("restore", path, address(target), "--flush", "--allow-mismatch", "--no-undo", *options, **keywords)
-
-
-def time_used(output):
-    return calendar.timegm(time.strptime(re.search(r"as of (\S+)Z", output)[1], "%Y-%m-%dT%H:%M:%S"))
-
-
-def files(path):
-    return sorted(p for p in path.rglob("*") if p.is_file())
 
 
 class Application:

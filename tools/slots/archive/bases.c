@@ -13,8 +13,8 @@ static bool is_old(const struct recorder *r, const struct stream *s)
 {
     uint64_t log = (uint64_t)(s->end - s->base.offset);
     int64_t period = r->o->transfer.keep_s < DAY_S ? r->o->transfer.keep_s : DAY_S;
-    return s->end > s->base.offset &&
-           (progress_now() - s->base.time > (double)period || (log > LOG_MIN && log > LOG_PER_BASE * s->base.size));
+    bool is_long = log > LOG_MIN && log > LOG_PER_BASE * s->base.size;
+    return s->base.is_due || (s->end > s->base.offset && (progress_now() - s->base.time > (double)period || is_long));
 }
 
 /* A replica spares the master the snapshot. After a failure, the master and the replicas take turns. */
@@ -34,7 +34,10 @@ static bool has_room(struct recorder *r, const struct stream *s)
     struct statvfs disk;
     if (statvfs(r->path, &disk) < 0 || (uint64_t)disk.f_bavail * disk.f_frsize >= s->base.size + ROOM_MIN)
         return true;
-    recorder_warn(r, "%s has no room for a base snapshot; free some space or lower --keep", r->path);
+    recorder_warn(r,
+                  "%s has no room for a base snapshot; enlarge the disk or delete other files. A lower --keep frees "
+                  "only what is older than the last base",
+                  r->path);
     return false;
 }
 
@@ -78,6 +81,7 @@ static const char *take_line(struct stream *s, const char *line)
     if (l->state != LINK_STARTED || line[0] != '$')
         return line + (line[0] == '-');
     s->mark[0] = '\0';
+    rdb_check_init(&s->download_check);
     if (sscanf(line, "$EOF:%40s", s->mark) != 1)
         s->left = strtoull(line + 1, NULL, 10);
     l->state = LINK_RECEIVING;
@@ -86,15 +90,23 @@ static const char *take_line(struct stream *s, const char *line)
 
 static void finish(struct recorder *r, struct stream *s)
 {
+    s->download.file.length = s->download.file.size;
+    s->download.file.checksum = base_checksum(&s->download_check);
     struct stored file = s->download.file;
     char size[TEXT_MEMORY_MAX];
-    if (!growing_seal(r, &s->download, s->id)) {
+    const char *flaw = rdb_check_end(&s->download_check, true);
+    flaw = s->download_check.newer ? NULL : flaw;
+    if (flaw)
+        recorder_warn(r, "cannot get a base snapshot from %s: %s", s->base_link.c->address, flaw);
+    if (flaw || !growing_seal(r, &s->download, s->id)) {
         base_cancel(r, s);
         return;
     }
     s->base.offset = file.first;
     s->base.size = file.size;
     s->base.time = progress_now();
+    s->base.is_checked = true;
+    s->base.is_due = false;
     s->parent = NULL;
     text_format_memory(size, file.size);
     progress_step("Saved a base snapshot from %s (%s)", s->base_link.c->address, size);
@@ -110,6 +122,7 @@ static void store(struct recorder *r, struct stream *s)
     size_t n = sync_snapshot_part(in, s->mark, &s->left, &ended);
     bool ok = growing_append(r, g, s->id, bytes_of(in->p, n)) &&
               (g->file.size - g->synced < SYNC_BYTES || growing_sync(r, g, s->id));
+    rdb_check_add(&s->download_check, bytes_of(in->p, n));
     buf_consume(in, n);
     if (!ok)
         base_cancel(r, s);

@@ -10,10 +10,9 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "common/crc64.h"
 #include "common/memory/alloc.h"
 
-enum { CHUNK = 256 << 10, ATTEMPTS = 5, FORKS_MAX = 100000 };
+enum { ATTEMPTS = 5, FORKS_MAX = 100000 };
 
 bool catalog_fail(struct catalog *c, const char *format, ...)
 {
@@ -32,6 +31,7 @@ struct history *catalog_history(struct catalog *c, const char *id)
         return c->histories[item->number - 1];
     struct history *h = arena_zalloc(&c->arena, sizeof(*h));
     (void)snprintf(h->id, sizeof(h->id), "%s", id);
+    h->index = c->n;
     c->histories = (struct history **)mem_realloc((void *)c->histories, (c->n + 1) * sizeof(*c->histories));
     c->histories[c->n++] = h;
     item->number = (int64_t)c->n;
@@ -40,20 +40,46 @@ struct history *catalog_history(struct catalog *c, const char *id)
 
 /* ---- Single files ---- */
 
+/* Backup tools such as restic store the listing of each directory that has changed, so no directory may grow for long.
+ * The first hour stays at the top, where Ouro 0.3.0 has all of its files. */
+static const char *hour_path(const char *archive, int64_t hour, char ret_path[static PATH_MAX])
+{
+    (void)snprintf(ret_path, PATH_MAX, hour ? "%s/hour-%06" PRId64 : "%s", archive, hour);
+    return ret_path;
+}
+
 const char *stored_name(const char *archive, const char *id, const struct stored *s, bool partial,
                         char ret_path[static PATH_MAX])
 {
     char tail[64] = PARTIAL_SUFFIX;
-    if (!partial && s->kind == STORED_LOG)
-        (void)snprintf(tail, sizeof(tail), "-%" PRId64 "-%016" PRIx64 ".resp", s->end, s->checksum);
+    if (!partial && (s->kind == STORED_LOG || s->length))
+        (void)snprintf(tail, sizeof(tail), "-%" PRId64 "-%016" PRIx64 "%s", s->length ? (int64_t)s->length : s->end,
+                       s->checksum, s->length ? ".rdb" : ".resp");
     else if (!partial)
         (void)snprintf(tail, sizeof(tail), "-%016" PRIx64 "%s", s->checksum, s->kind == STORED_BASE ? ".rdb" : "");
+    const char *mark = s->is_set_aside ? DAMAGED_SUFFIX : "";
+    size_t n = strlen(hour_path(archive, s->kind == STORED_BASE ? 0 : s->hour, ret_path));
     if (s->kind == STORED_LOG)
-        (void)snprintf(ret_path, PATH_MAX, "%s/log/%s/%" PRId64 "%s", archive, id, s->first, tail);
+        (void)snprintf(ret_path + n, PATH_MAX - n, "/log/%s/%" PRId64 "%s%s", id, s->first, tail, mark);
     else if (s->kind == STORED_BASE)
-        (void)snprintf(ret_path, PATH_MAX, "%s/base/%s-%" PRId64 "%s", archive, id, s->first, tail);
+        (void)snprintf(ret_path + n, PATH_MAX - n, "/base/%s-%" PRId64 "%s%s", id, s->first, tail, mark);
     else
-        (void)snprintf(ret_path, PATH_MAX, "%s/points/%09" PRId64 "-%" PRId64 "%s", archive, s->first, s->end, tail);
+        (void)snprintf(ret_path + n, PATH_MAX - n, "/points/%09" PRId64 "-%" PRId64 "%s", s->first, s->end, tail);
+    return ret_path;
+}
+
+void stored_format_line(const char *id, const struct stored *s, struct buf *ret_text)
+{
+    static const char *const kinds[] = { [STORED_LOG] = "log", [STORED_BASE] = "base", [STORED_POINTS] = "points" };
+    (void)buf_printf(ret_text, "sealed %s %s %" PRId64 " %" PRId64 " %" PRId64 " %016" PRIx64 "\n", kinds[s->kind],
+                     id ? id : "-", s->hour, s->first, s->kind == STORED_BASE ? (int64_t)s->length : s->end,
+                     s->checksum);
+}
+
+const char *expired_path(const struct catalog *c, const struct stored *before, const struct stored *after,
+                         char ret_path[static PATH_MAX])
+{
+    (void)snprintf(ret_path, PATH_MAX, "%s/expired-%" PRId64 "-%" PRId64, c->path, before->first + 1, after->first - 1);
     return ret_path;
 }
 
@@ -81,29 +107,18 @@ static void link_logs(struct history *h)
     }
 }
 
-bool stored_verify(struct catalog *c, struct stored *s)
+void stored_mark_damaged(struct stored *s)
 {
-    if (s->verified || s->damaged)
-        return !s->damaged;
-    char path[PATH_MAX], *chunk = mem_alloc(CHUNK);
-    uint64_t checksum = 0, at = 0;
-    int fd = stored_open(c, s);
-    ssize_t n = fd < 0 ? -1 : 1;
-    while (n > 0 && at < s->size &&
-           (n = pread(fd, chunk, s->size - at < CHUNK ? s->size - at : CHUNK, (off_t)at)) > 0) {
-        checksum = crc64(checksum, bytes_of(chunk, (size_t)n));
-        at += (uint64_t)n;
-    }
-    if (n < 0 && errno != EIO)
-        (void)catalog_fail(c, "%s: %s", stored_path(c, s, path), strerror(errno));
-    if (fd >= 0)
-        (void)close(fd);
-    mem_free(chunk);
-    s->verified = true;
-    s->damaged = at != s->size || checksum != s->checksum;
-    if (s->damaged && s->kind == STORED_LOG)
+    s->damaged = true;
+    if (s->kind == STORED_LOG)
         link_logs(s->history);
-    return !s->damaged;
+}
+
+void stored_list_add(struct stored_list *list, const struct stored *s)
+{
+    if ((list->n & (list->n - 1)) == 0)
+        list->v = mem_realloc(list->v, (2 * list->n + 1) * sizeof(*list->v));
+    list->v[list->n++] = *s;
 }
 
 /* ---- Listing ---- */
@@ -127,9 +142,12 @@ static bool parse_name(struct catalog *c, const char *name, struct stored *s)
     s->first = s->end = strtoll(name, &rest, 10);
     if (s->kind != STORED_BASE && *rest == '-')
         s->end = strtoll(rest + 1, &rest, 10);
+    else if (*rest == '-' && strchr(rest + 1, '-'))
+        s->length = strtoull(rest + 1, &rest, 10);
     if (*rest == '-')
         s->checksum = strtoull(rest + 1, NULL, 16);
-    return s->first >= 0 && s->end >= 0;
+    s->is_set_aside = strstr(name, DAMAGED_SUFFIX);
+    return s->first >= 0 && s->end >= 0 && (s->kind != STORED_POINTS || s->first != VERSION_FILE_NUMBER);
 }
 
 /* Other files are ignored, so they are never deleted either. It returns false if the file has just been renamed. */
@@ -151,32 +169,59 @@ static bool add_file(struct catalog *c, const char *name, struct stored s)
         s.checksum = s.end > s.first ? s.history->synced_checksum : 0;
         s.size = (uint64_t)(s.end - s.first) < s.size ? (uint64_t)(s.end - s.first) : s.size;
     }
-    s.damaged = s.kind == STORED_LOG && s.size != (uint64_t)(s.end - s.first);
-    struct stored_list *list = !s.history ? &c->points : s.kind == STORED_LOG ? &s.history->logs : &s.history->bases;
-    if ((list->n & (list->n - 1)) == 0)
-        list->v = mem_realloc(list->v, (2 * list->n + 1) * sizeof(*list->v));
-    list->v[list->n++] = s;
+    uint64_t length = s.kind == STORED_LOG ? (uint64_t)(s.end - s.first) : s.length ? s.length : s.size;
+    s.damaged = s.is_set_aside || s.size != length || (s.kind == STORED_BASE && !s.size);
+    stored_list_add(!s.history ? &c->points : s.kind == STORED_LOG ? &s.history->logs : &s.history->bases, &s);
     return true;
 }
 
-/* A rename during the listing can hide a file, so it returns false if the directory has changed. */
-static bool list_files(struct catalog *c, const char *folder, enum stored_kind kind, struct history *h)
+enum folder { FOLDER_OF_FILES, FOLDER_OF_HISTORIES, FOLDER_OF_HOURS };
+
+static bool list_folder(struct catalog *, const char *path, enum folder, struct stored like);
+
+static bool list_hour(struct catalog *c, struct stored like)
 {
-    const char *path = arena_printf(&c->arena, "%s/%s/%s", c->path, folder, h ? h->id : "").p;
+    char hour[PATH_MAX];
+    bool is_log = like.kind == STORED_LOG;
+    const char *path = arena_printf(&c->arena, "%s/%s", hour_path(c->path, like.hour, hour), is_log ? "log" : "points").p;
+    return list_folder(c, path, is_log ? FOLDER_OF_HISTORIES : FOLDER_OF_FILES, like);
+}
+
+static bool list_entry(struct catalog *c, const char *path, enum folder folder, const char *name, struct stored like)
+{
+    char hour[PATH_MAX];
+    if (folder == FOLDER_OF_FILES)
+        return add_file(c, name, like);
+    if (folder == FOLDER_OF_HISTORIES) {
+        if (!is_replid(name) || name[REPLID_SIZE - 1])
+            return true;
+        like.history = catalog_history(c, name);
+        return list_folder(c, arena_printf(&c->arena, "%s/%s", path, name).p, FOLDER_OF_FILES, like);
+    }
+    like.hour = strtoll(name + strcspn(name, "0123456789"), NULL, 10);
+    return !like.hour || strcmp(hour_path("", like.hour, hour) + 1, name) != 0 || list_hour(c, like);
+}
+
+/* A rename during the listing can hide a file, so it returns false if the directory has changed. */
+static bool list_folder(struct catalog *c, const char *path, enum folder folder, struct stored like)
+{
     struct stat before = { 0 }, after = { 0 };
     DIR *d = opendir(path);
     if (!d)
         return errno == ENOENT || errno == ENOTDIR || catalog_fail(c, "%s: %s", path, strerror(errno));
     bool ok = fstat(dirfd(d), &before) == 0;
-    for (const struct dirent *e; ok && (e = readdir(d));) {
-        if (kind != STORED_LOG || h)
-            ok = add_file(c, e->d_name, (struct stored){ .kind = kind, .history = h });
-        else if (is_replid(e->d_name) && !e->d_name[REPLID_SIZE - 1])
-            (void)catalog_history(c, e->d_name);
-    }
+    for (const struct dirent *e; ok && (e = readdir(d));)
+        ok = list_entry(c, path, folder, e->d_name, like);
     (void)fstat(dirfd(d), &after);
     (void)closedir(d);
-    return ok && memcmp(&before.st_mtim, &after.st_mtim, sizeof(after.st_mtim)) == 0;
+    /* Other programs can write to the top directory, and nothing is renamed in it. */
+    return ok && (folder == FOLDER_OF_HOURS || memcmp(&before.st_mtim, &after.st_mtim, sizeof(after.st_mtim)) == 0);
+}
+
+static bool list_all_hours(struct catalog *c, enum stored_kind kind)
+{
+    const struct stored like = { .kind = kind };
+    return list_hour(c, like) && list_folder(c, c->path, FOLDER_OF_HOURS, like);
 }
 
 static int by_first(const void *a, const void *b)
@@ -208,15 +253,16 @@ static void drop_stale_points(struct stored_list *list)
  * after the points that refer to them. */
 static bool list_all(struct catalog *c)
 {
-    bool ok = list_files(c, "base", STORED_BASE, NULL) && list_files(c, "points", STORED_POINTS, NULL);
+    const char *bases = arena_printf(&c->arena, "%s/base", c->path).p;
+    bool ok = list_folder(c, bases, FOLDER_OF_FILES, (struct stored){ .kind = STORED_BASE }) &&
+              list_all_hours(c, STORED_POINTS);
     sort(&c->points);
     drop_stale_points(&c->points);
     if (ok && c->points.n && c->points.v[c->points.n - 1].fd >= 0)
         ok = points_read(c, c->points.n - 1, NULL, NULL); /* This finds the sizes of the partial logs. */
-    ok = ok && list_files(c, "log", STORED_LOG, NULL);
+    ok = ok && list_all_hours(c, STORED_LOG);
     for (size_t i = 0; ok && i < c->n; i++) {
         struct history *h = c->histories[i];
-        ok = list_files(c, "log", STORED_LOG, h);
         sort(&h->bases);
         sort(&h->logs);
         link_logs(h);
@@ -274,6 +320,7 @@ void catalog_free(struct catalog *c)
     for (size_t i = 0; i < c->n; i++) {
         free_list(&c->histories[i]->logs);
         free_list(&c->histories[i]->bases);
+        keyset_clear(&c->histories[i]->renames);
     }
     free_list(&c->points);
     if (c->lock >= 0)
@@ -325,6 +372,20 @@ struct stored *history_base(struct history *h, int64_t limit, int64_t at)
         h = h->parent;
     }
     return NULL;
+}
+
+struct history *history_at(struct history *h, const struct history *root, int64_t offset, int64_t *end)
+{
+    for (; h != root && offset < h->fork; h = h->parent)
+        *end = h->fork < *end ? h->fork : *end;
+    return h;
+}
+
+bool history_descends(const struct history *h, const struct history *ancestor)
+{
+    for (int forks = 0; h && h != ancestor && forks < FORKS_MAX; forks++)
+        h = h->parent;
+    return h == ancestor;
 }
 
 int64_t history_end(const struct history *h)

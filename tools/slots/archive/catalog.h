@@ -9,9 +9,11 @@
 #include "tools/slots/transfer/archive.h"
 
 #define PARTIAL_SUFFIX ".partial"
+#define DAMAGED_SUFFIX ".damaged"
 #define FLAW_NO_BASE   "the base snapshot was not taken yet"
 
-enum { REPLID_SIZE = 41, POINT_LASTS_MS = 2000 };
+enum { REPLID_SIZE = 41, POINT_LASTS_MS = 2000, FILES_PER_HOUR = 60 };
+enum { VERSION_FILE_NUMBER = 999999999 }; /* of a file of points that only makes Ouro 0.3.0 refuse the archive */
 
 enum stored_kind { STORED_LOG, STORED_BASE, STORED_POINTS };
 
@@ -19,10 +21,15 @@ struct stored {
     enum stored_kind kind;
     struct history *history; /* NULL for points */
     int64_t first, end;      /* The offsets of a log; both are that of a base. For points: the number and the time. */
+    int64_t hour;            /* the directory of a log or of points; 0 is the top of the archive */
     uint64_t checksum, size;
+    uint64_t length;  /* the size in the name of a base; 0 in the names of Ouro 0.3.0 */
     int64_t modified; /* Unix time */
     int fd;           /* of a partial file, which the archiver may rename; otherwise -1 */
     bool damaged, verified, has_points;
+    bool is_set_aside; /* The archiver has found it damaged, and has added DAMAGED_SUFFIX. */
+    bool is_unreadable; /* It counts as damaged, but its contents may be intact. */
+    int64_t kept_for;   /* for retention.c: the oldest base whose replay needs it, or INT64_MAX */
     int64_t from, to; /* For a log: it and the logs before it have all bytes between these offsets. */
 };
 
@@ -34,12 +41,14 @@ struct stored_list {
 /* What the archive has of one replication ID. */
 struct history {
     char id[REPLID_SIZE];
+    size_t index;           /* in the catalog */
     struct history *parent; /* It has the same data up to the offset `fork`. The files of points tell this. */
     int64_t fork;
     struct stored_list logs, bases;
     int64_t synced; /* the size and checksum of the partial log, as of the last point */
     uint64_t synced_checksum;
-    int64_t keep_from; /* for retention.c */
+    struct keyset renames; /* An item's key is a name from rename-command, and its text is the original name. */
+    int64_t keep_from;     /* for retention.c */
 };
 
 struct catalog {
@@ -49,6 +58,10 @@ struct catalog {
     size_t n;
     struct keyset by_id;
     struct stored_list points;
+    struct stored_list *named; /* If it is set, it receives the files that the points say were sealed. */
+    /* If it is set, it sees the bytes that stored_verify reads. Returning false ends that with an error. */
+    bool (*on_read)(void *context, const struct stored *, uint64_t position, struct bytes);
+    void *context;
     const uint8_t *selected; /* the slots that must be restorable; NULL means all */
     int lock;                /* It is shared, and retention needs it exclusively. */
     char error[PATH_MAX + 256];
@@ -62,7 +75,19 @@ struct shard {
     int64_t flush;     /* an offset before a flush since the previous point, or -1 */
     bool needed;       /* It has a selected slot. */
     int64_t base;      /* the offset of the base that the archiver had for it, or -1 */
+    int64_t origin;    /* repl_history_origin, or 0 if it is unknown */
+    bool was_recorded; /* The archiver had a base and the log for it. */
     const char *flaw;  /* why it cannot be restored, or NULL */
+};
+
+enum { LISTED_SERVER, LISTED_SENTINEL };
+enum { RANK_REPLICA = -1 };
+
+/* How the archiver has reached the deployment. */
+struct contacts {
+    int64_t generation; /* It changes when all nodes have been replaced by new ones. */
+    char seed[300], master_name[256];
+    struct keyset addresses; /* An item's `db` is LISTED_*, and its number is the rank (see leader.c). */
 };
 
 struct point {
@@ -72,6 +97,8 @@ struct point {
     size_t n;
     uint64_t layout; /* changes when the shards or their slots may have changed */
     struct keyset users;
+    struct contacts contacts;
+    bool has_all_owners; /* Every slot has a shard, whether it is selected or not. */
     const char *flaw; /* why some selected slot cannot be restored, or NULL */
     bool lacks_files; /* The flaw may be that of this copy of the archive. */
 };
@@ -88,13 +115,44 @@ const char *stored_name(const char *archive, const char *id, const struct stored
                         char ret_path[static PATH_MAX]);
 const char *stored_path(const struct catalog *, const struct stored *, char ret_path[static PATH_MAX]);
 int stored_open(const struct catalog *, const struct stored *); /* a descriptor, or -1 with errno */
-/* Compares the file with its checksum, once. A damaged file then counts as missing. */
-bool stored_verify(struct catalog *, struct stored *);
+void stored_mark_damaged(struct stored *);                      /* It then counts as missing. */
+void stored_list_add(struct stored_list *, const struct stored *);
+/* Appends the line with which a file of points records a sealed file. */
+void stored_format_line(const char *id, const struct stored *, struct buf *ret_text);
+/* The empty file which says that retention has deleted the files of points between these two. */
+const char *expired_path(const struct catalog *, const struct stored *before, const struct stored *after,
+                         char ret_path[static PATH_MAX]);
 
 /* Returns the newest base up to `limit` from which the logs lead to `at`, or NULL. It may belong to an ancestor. */
 struct stored *history_base(struct history *, int64_t limit, int64_t at);
 struct stored *history_log(struct history *, int64_t offset); /* that has the byte after this offset, or NULL */
 int64_t history_end(const struct history *);                  /* the last offset that it has anything of, or -1 */
+
+/* Returns the history whose logs have the byte after `offset` on the way from a base of `root` to `h`, and lowers `*end`
+ * to where its part ends. */
+struct history *history_at(struct history *h, const struct history *root, int64_t offset, int64_t *end);
+bool history_descends(const struct history *, const struct history *ancestor); /* also true for the same one */
+
+/* ---- verify.c ---- */
+
+/* Compares a base or a log with its name, once, and parses a base. It marks the file if it is damaged. */
+bool stored_verify(struct catalog *, struct stored *);
+struct rdb_check;
+uint64_t base_checksum(const struct rdb_check *); /* for the name of a base that the check has seen in full */
+
+/* ---- losses.c ---- */
+
+/* A file that is missing or damaged. */
+struct loss {
+    const char *path; /* It ends in '*' if the archive does not record the rest of the name. */
+    bool is_missing;
+    enum stored_kind kind;
+    int64_t from, to; /* the seconds that need it */
+};
+
+/* Reads all points, and lists the files that they need but lack. It knows only of the damage that has been marked. The
+ * catalog owns the list. */
+size_t losses_find(struct catalog *, const struct loss **ret_losses);
 
 /* ---- points.c ---- */
 
@@ -105,11 +163,58 @@ bool catalog_selects_any(const struct catalog *, const char *ranges); /* of thes
 void point_missing_slots(const struct catalog *, const struct point *, struct buf *ret_text);
 /* Whether points after the last one of this file are lost. The next file must have been read. */
 bool points_are_lost_after(const struct catalog *, size_t file);
+bool points_are_missing_after(const struct catalog *, size_t file); /* whole files that have not expired */
 /* The value of --until that selects a point of this time. */
 static inline int64_t point_second(int64_t time_ms)
 {
     return time_ms / 1000 + 1;
 }
+
+/* ---- choice.c ---- */
+
+enum { CANDIDATES = 31 };
+
+struct place {
+    size_t file, number;
+    int64_t time_ms;
+};
+
+/* The search for the point that restores a time. The caller sets the first fields, and zeroes the rest. */
+struct choice {
+    struct catalog *c;
+    int64_t until_ms;                                   /* 0 selects the newest point. */
+    bool (*skips)(void *context, const struct point *); /* may be NULL */
+    void *context;
+
+    struct place found[CANDIDATES]; /* the last restorable points, in a ring */
+    size_t found_n;
+    bool is_last_good, is_final; /* The last point was restorable; the point for --until is known. */
+    bool lacks_files;            /* for the points after the last restorable one */
+};
+
+bool choice_search(struct choice *); /* false if the time is not restorable, or after an error */
+/* The chosen point, or one of those before it. `back` must be below both `found_n` and CANDIDATES. */
+const struct place *choice_found(const struct choice *, size_t back);
+
+/* ---- restarts.c ---- */
+
+/* A shard whose slots have passed to a server that started without their data. */
+struct restart {
+    struct shard shard; /* as of its last point; the catalog owns the strings */
+    int64_t second;     /* the last in which it and all other shards were restorable, or 0 */
+    const struct history *successor;
+};
+
+struct restarts {
+    struct holder *holders; /* by the index of a history */
+    size_t holders_n;
+    uint64_t layout;
+    struct restart *found; /* by the last call of restarts_note */
+    size_t n;
+};
+
+void restarts_note(struct restarts *, struct catalog *, const struct point *); /* Pass all points, in their order. */
+void restarts_done(struct restarts *);
 
 /* ---- timeline.c ---- */
 
@@ -122,6 +227,8 @@ struct period {
 struct flush_event {
     int64_t second;
     const char *address, *slots;
+    bool is_restart;
+    int64_t before; /* for a restart: the last restorable second with the data, or 0 */
 };
 
 /* Periods and flushes are in the order in which they were recorded, even if the clock was set back. */

@@ -16,33 +16,26 @@
 
 enum { RECENT_FILES = 5 };
 
-/* What the last points say about the deployment. */
-struct memory {
-    struct keyset names, addresses; /* The names are node IDs and replication IDs. */
-};
-
+/* Ouro 0.3.0 has recorded only the addresses of the masters. */
 static void remember(void *context, const struct point *p)
 {
     struct memory *m = context;
+    struct keyset *addresses = &m->contacts.addresses, kept = *addresses;
+    bool has_contacts = p->contacts.addresses.n > 0;
+    if (p->contacts.generation != m->contacts.generation)
+        keyset_clear(&m->names);
+    m->contacts = p->contacts;
+    *addresses = kept;
+    if (has_contacts)
+        keyset_clear(addresses);
+    for (const struct keyset_item *at = p->contacts.addresses.items; has_contacts && addresses->n < p->contacts.addresses.n; at++)
+        keyset_add(addresses, at->db, at->key)->number = at->number;
     for (const struct shard *s = p->shards; s < p->shards + p->n; s++) {
         (void)keyset_add(&m->names, 0, bytes_of_str(s->node));
         (void)keyset_add(&m->names, 0, bytes_of_str(s->history->id));
-        (void)keyset_add(&m->addresses, 0, bytes_of_str(s->address));
+        if (!has_contacts)
+            keyset_add(addresses, LISTED_SERVER, bytes_of_str(s->address))->number = p->time_ms / 1000;
     }
-}
-
-/* Outside a cluster, a member's ID stands for its address. */
-static bool is_remembered(const struct memory *m, struct fleet *f)
-{
-    char id[REPLID_SIZE], previous[REPLID_SIZE];
-    EACH_MEMBER(f, member) {
-        info_copy(member->info, "master_replid", id, sizeof(id));
-        info_copy(member->info, "master_replid2", previous, sizeof(previous));
-        if (keyset_find(&m->names, 0, bytes_of_str(member->id)) || keyset_find(&m->names, 0, bytes_of_str(id)) ||
-            keyset_find(&m->names, 0, bytes_of_str(previous)))
-            return true;
-    }
-    return !m->names.n;
 }
 
 /* The directory stays open, and therefore locked, until the process ends. */
@@ -64,26 +57,6 @@ static bool claim_directory(struct fleet *f, const char *path)
     (void)durable_sync(dirfd(d));
     (void)durable_sync_folder_of(path); /* The parent need not be readable. */
     return true;
-}
-
-/* A service names one node. If that one is down, the masters of a cluster that the archive knows are tried. */
-static bool connect_to_deployment(struct fleet *f, const struct memory *m)
-{
-    char first_error[sizeof(f->error)], address[300];
-    if (fleet_open_any(f) || f->group)
-        return !fleet_error(f);
-    memcpy(first_error, f->error, sizeof(first_error));
-    for (size_t i = m->addresses.n; i-- > 0 && !f->n && !progress_interrupted();) {
-        (void)snprintf(address, sizeof(address), "%.*s", (int)m->addresses.items[i].key.n, m->addresses.items[i].key.p);
-        f->error[0] = '\0';
-        if (fleet_dial(f, address, 0))
-            fleet_refresh(f);
-    }
-    if (f->n && !fleet_error(f))
-        progress_warn("%s; using %s instead", first_error, f->members[0]->address);
-    else
-        memcpy(f->error, first_error, sizeof(first_error));
-    return !fleet_error(f);
 }
 
 /* During a rolling upgrade, the older masters only cause gaps. */
@@ -113,19 +86,26 @@ static void read_recent(struct catalog *c, struct memory *m)
     }
 }
 
-static bool prepare(struct recorder *r, struct fleet *f)
+/* The roster's fleet has any error. */
+static bool prepare(struct recorder *r)
 {
-    struct memory m = { 0 };
+    struct memory *m = &r->roster.memory;
     struct catalog *c = catalog_open(r->path);
-    read_recent(c, &m);
-    if (!c->error[0] && connect_to_deployment(f, &m) && can_be_archived(f) && !is_remembered(&m, f))
-        (void)fleet_fail(f, "%s is the archive of another deployment; use a new directory", r->path);
-    if (!c->error[0] && !fleet_error(f) && growing_recover(c)) {
+    read_recent(c, m);
+    r->generation = m->contacts.generation;
+    if (!c->error[0])
+        fleet_free(r->roster.fleet);
+    if (!c->error[0] && roster_open(&r->roster, r->path) && can_be_archived(r->roster.fleet) && growing_recover(r, c)) {
+        struct memory again = { 0 };
         catalog_free(c);
         c = catalog_open(r->path);
-        read_recent(c, &m);
+        read_recent(c, &again); /* This finds the forks. */
         streams_load(r, c);
+        keyset_clear(&again.names);
+        keyset_clear(&again.contacts.addresses);
     }
+    if (!r->sealed.n && c->points.n && !c->error[0])
+        stored_format_line(NULL, &c->points.v[c->points.n - 1], &r->sealed);
     unsigned char random[16] = { 0 };
     (void)!getrandom(random, sizeof(random), 0);
     text_hex(r->id, random, sizeof(random));
@@ -134,11 +114,9 @@ static bool prepare(struct recorder *r, struct fleet *f)
     r->points.file =
         (struct stored){ STORED_POINTS, .first = c->points.n ? c->points.v[c->points.n - 1].first + 1 : 1, .fd = -1 };
     if (c->error[0])
-        (void)fleet_fail(f, "%s", c->error);
+        (void)fleet_fail(r->roster.fleet, "%s", c->error);
     catalog_free(c);
-    keyset_clear(&m.names);
-    keyset_clear(&m.addresses);
-    return !fleet_error(f);
+    return !fleet_error(r->roster.fleet);
 }
 
 int cmd_archive(const struct options *o)
@@ -149,12 +127,15 @@ int cmd_archive(const struct options *o)
         return cmd_archive_list(o);
     options = *o;
     progress_start(o, true);
-    struct fleet *f = fleet_new(&options);
-    r = (struct recorder){ &options, o->what, .dialer = { &options.server }, .roster.fleet = f };
-    if (!claim_directory(f, r.path) || !prepare(&r, f))
-        return progress_finish(fleet_error(f), "Nothing was archived.");
+    r.o = r.roster.o = &options;
+    r.path = o->what;
+    r.dialer.options = &options.server;
+    r.sealed = BUF_INIT(BUF_UNLIMITED);
+    r.roster.fleet = fleet_new(&options);
+    if (!claim_directory(r.roster.fleet, r.path) || !prepare(&r))
+        return progress_finish(fleet_error(r.roster.fleet), "Nothing was archived.");
     progress_step("Archiving to %s; stop with Ctrl-C or SIGTERM", r.path);
-    roster_start(&r.roster, f);
+    roster_start(&r.roster);
     recorder_run(&r);
     progress_count("points", (double)r.recorded);
     int code = progress_finish(NULL, "The archiver has stopped. Points recorded: %" PRIu64 ".", r.recorded);

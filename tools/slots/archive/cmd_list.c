@@ -13,7 +13,9 @@ struct listing {
     struct timeline timeline;
     struct buf files; /* of struct stored pointers */
     uint64_t bytes, log_bytes, bytes_per_day;
-    size_t damaged;
+    size_t damaged; /* without those that the archiver has replaced */
+    const struct loss *losses;
+    size_t losses_n;
 };
 
 #define EACH_FILE(l, s)                                                                                                \
@@ -50,7 +52,8 @@ static bool examine(struct listing *l, bool verify)
     if (c->error[0] || !timeline_read(c, &l->timeline))
         return false;
     EACH_FILE(l, s)
-        l->damaged += s->damaged;
+        l->damaged += s->damaged && !s->is_set_aside;
+    l->losses_n = losses_find(c, &l->losses);
     l->bytes_per_day = l->timeline.seconds ? (uint64_t)((double)l->log_bytes * DAY_S / (double)l->timeline.seconds) : 0;
     return true;
 }
@@ -78,7 +81,12 @@ static void print_text(const struct listing *l)
             print_line("restorable  %s to %s", time_text(p->from, from), time_text(p->to, to));
     }
     for (const struct flush_event *f = t->flushes; f < t->flushes + t->flushes_n; f++)
-        print_line("flush       %s on %s, slots %.200s", time_text(f->second, from), f->address, f->slots);
+        print_line("flush       %s on %s, slots %.200s%s%s%s", time_text(f->second, from), f->address, f->slots,
+                   f->is_restart ? ": it restarted without its data" : "", f->before ? ", which it had at " : "",
+                   f->before ? time_text(f->before, to) : "");
+    for (const struct loss *loss = l->losses; loss < l->losses + l->losses_n; loss++)
+        if (loss->is_missing)
+            print_line("missing     %s", loss->path);
     EACH_FILE(l, s)
         if (s->damaged)
             print_line("damaged     %s", stored_path(l->c, s, path));
@@ -120,6 +128,9 @@ static void print_json(const struct listing *l, const char *problem)
         json_int(&j, "time", f->second);
         json_str(&j, "node", f->address);
         json_str(&j, "slots", f->slots);
+        json_str(&j, "kind", f->is_restart ? "restart" : "flush");
+        if (f->before)
+            json_int(&j, "before", f->before);
         json_end_object(&j);
     }
     json_end_array(&j);
@@ -127,6 +138,11 @@ static void print_json(const struct listing *l, const char *problem)
     EACH_FILE(l, s)
         if (s->damaged)
             json_str(&j, NULL, stored_path(l->c, s, path));
+    json_end_array(&j);
+    json_array(&j, "missing");
+    for (const struct loss *loss = l->losses; loss < l->losses + l->losses_n; loss++)
+        if (loss->is_missing)
+            json_str(&j, NULL, loss->path);
     json_end_array(&j);
     json_uint(&j, "bytes", l->bytes);
     json_uint(&j, "bytes_per_day", l->bytes_per_day);
@@ -139,9 +155,9 @@ static const char *find_problem(const struct listing *l)
 {
     if (l->damaged)
         return "the archive has damaged files";
-    if (!l->timeline.seconds)
-        return "the archive has no restorable time";
-    return l->timeline.lacks_files ? "files of the archive are missing" : NULL;
+    if (l->timeline.lacks_files || l->losses_n)
+        return "files of the archive are missing or damaged";
+    return l->timeline.seconds ? NULL : "the archive has no restorable time";
 }
 
 int cmd_archive_list(const struct options *o)

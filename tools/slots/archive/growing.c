@@ -2,7 +2,6 @@
 #include <dirent.h>
 #include <errno.h>
 #include <fcntl.h>
-#include <libgen.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -18,12 +17,34 @@ static bool fail(struct recorder *r, struct growing *g, int error)
     return false;
 }
 
+/* Ouro 0.3.0 would overlook the directories of later hours, and its archiver would then delete bases that they need. */
+static int bar_older_programs(const char *archive)
+{
+    char path[PATH_MAX];
+    (void)stored_name(archive, NULL, &(struct stored){ STORED_POINTS, .first = VERSION_FILE_NUMBER }, false, path);
+    int result = access(path, F_OK) == 0 ? 0 : durable_replace(path, BYTES("ouro-archive 2\n"), 0600);
+    return result < 0 ? result : 0;
+}
+
+/* Creates the directories of a path that come after its first `known` bytes. */
+static int make_folders(char *path, size_t known)
+{
+    int error = 0;
+    for (char *slash = path + known; !error && (slash = strchr(slash + 1, '/'));) {
+        *slash = '\0';
+        error = mkdir(path, 0700) == 0 ? durable_sync_folder_of(path) : 0;
+        *slash = '/';
+    }
+    return error;
+}
+
 static int create(struct recorder *r, struct growing *g, const char *id)
 {
-    char path[PATH_MAX], folder[PATH_MAX];
-    memcpy(folder, stored_name(r->path, id, &g->file, true, path), sizeof(folder));
-    const char *parent = dirname(folder);
-    int error = mkdir(parent, 0700) == 0 ? durable_sync_folder_of(parent) : 0;
+    char path[PATH_MAX];
+    g->file.hour = g->file.kind == STORED_BASE ? 0 : r->points.file.first / FILES_PER_HOUR;
+    (void)stored_name(r->path, id, &g->file, true, path);
+    int error = g->file.hour ? bar_older_programs(r->path) : 0;
+    error = error ? error : make_folders(path, strlen(r->path));
     int fd = error ? -1 : open(path, O_WRONLY | O_CREAT | O_TRUNC | O_NOFOLLOW | O_CLOEXEC, 0600);
     if (fd < 0)
         return error ? error : -errno;
@@ -62,15 +83,17 @@ bool growing_sync(struct recorder *r, struct growing *g, const char *id)
     return true;
 }
 
-static int seal(const char *archive, const char *id, const struct stored *s, int fd)
+static int seal(struct recorder *r, const char *id, const struct stored *s, int fd)
 {
     char from[PATH_MAX], to[PATH_MAX];
-    (void)stored_name(archive, id, s, true, from);
+    (void)stored_name(r->path, id, s, true, from);
     if (!s->size)
         return unlink(from) < 0 && errno != ENOENT ? -errno : 0;
     if (ftruncate(fd, (off_t)s->size) < 0)
         return -errno;
-    int result = durable_rename(AT_FDCWD, fd, from, stored_name(archive, id, s, false, to));
+    int result = durable_rename(AT_FDCWD, fd, from, stored_name(r->path, id, s, false, to));
+    if (result >= 0)
+        stored_format_line(id, s, &r->sealed);
     return result < 0 ? result : 0;
 }
 
@@ -87,7 +110,7 @@ bool growing_seal(struct recorder *r, struct growing *g, const char *id)
         return false;
     if (g->file.kind == STORED_LOG)
         g->file.end = g->file.first + (int64_t)g->file.size;
-    int error = g->file.fd < 0 ? 0 : seal(r->path, id, &g->file, g->file.fd);
+    int error = g->file.fd < 0 ? 0 : seal(r, id, &g->file, g->file.fd);
     if (error)
         return fail(r, g, error);
     g->file.first = g->file.kind == STORED_LOG ? g->file.end : g->file.first + (g->file.size > 0);
@@ -105,7 +128,7 @@ void growing_delete(struct recorder *r, struct growing *g, const char *id)
 
 /* ---- After a crash ---- */
 
-static void recover_list(struct catalog *c, const struct stored_list *list)
+static void recover_list(struct recorder *r, struct catalog *c, const struct stored_list *list)
 {
     for (struct stored *s = list->v; s < list->v + list->n && !c->error[0]; s++) {
         char path[PATH_MAX];
@@ -114,7 +137,7 @@ static void recover_list(struct catalog *c, const struct stored_list *list)
         if (s->kind == STORED_LOG && !stored_verify(c, s))
             s->size = 0;
         int fd = c->error[0] ? -1 : open(stored_path(c, s, path), O_WRONLY | O_CLOEXEC);
-        int error = fd < 0 ? -errno : seal(c->path, s->history ? s->history->id : NULL, s, fd);
+        int error = fd < 0 ? -errno : seal(r, s->history ? s->history->id : NULL, s, fd);
         if (error)
             (void)catalog_fail(c, "%s: %s", stored_path(c, s, path), strerror(-error));
         if (fd >= 0)
@@ -123,7 +146,7 @@ static void recover_list(struct catalog *c, const struct stored_list *list)
 }
 
 /* The logs come first, because only a partial file of points tells how much of a partial log is valid. */
-bool growing_recover(struct catalog *c)
+bool growing_recover(struct recorder *r, struct catalog *c)
 {
     DIR *bases = opendir(arena_printf(&c->arena, "%s/base", c->path).p);
     for (const struct dirent *e; bases && (e = readdir(bases));)
@@ -132,7 +155,7 @@ bool growing_recover(struct catalog *c)
     if (bases)
         (void)closedir(bases);
     for (size_t i = 0; i < c->n; i++)
-        recover_list(c, &c->histories[i]->logs);
-    recover_list(c, &c->points);
+        recover_list(r, c, &c->histories[i]->logs);
+    recover_list(r, c, &c->points);
     return !c->error[0];
 }

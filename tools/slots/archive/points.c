@@ -46,7 +46,7 @@ bool catalog_selects_any(const struct catalog *c, const char *ranges)
     return false;
 }
 
-static void read_shard(struct reader *r, const struct bytes *words)
+static void read_shard(struct reader *r, const struct bytes *words, size_t n)
 {
     struct point *p = &r->point;
     p->shards = mem_realloc(p->shards, (p->n + 1) * sizeof(*p->shards));
@@ -58,7 +58,36 @@ static void read_shard(struct reader *r, const struct bytes *words)
                          .importing = string_of(r, words[7]),
                          .flush = -1 };
     (void)num_parse_i64(words[9], &s->base);
+    if (n >= SHARD_WORDS + 2)
+        (void)num_parse_i64(words[SHARD_WORDS + 1], &s->origin);
     s->needed = catalog_selects_any(r->c, s->slots) || catalog_selects_any(r->c, s->importing);
+}
+
+static void read_sealed(struct reader *r, const struct bytes *words)
+{
+    struct stored s = { .fd = -1, .checksum = strtoull(string_of(r, words[6]), NULL, 16) };
+    s.kind = bytes_is(words[1], "log") ? STORED_LOG : bytes_is(words[1], "base") ? STORED_BASE : STORED_POINTS;
+    s.history = s.kind == STORED_POINTS ? NULL : catalog_history(r->c, string_of(r, words[2]));
+    if (!num_parse_i64(words[3], &s.hour) || !num_parse_i64(words[4], &s.first) || !num_parse_i64(words[5], &s.end))
+        return;
+    s.length = s.kind == STORED_BASE ? (uint64_t)s.end : 0;
+    stored_list_add(r->c->named, &s);
+}
+
+static void read_contact(struct reader *r, const struct bytes *words, size_t n)
+{
+    struct contacts *k = &r->point.contacts;
+    if (bytes_is(words[0], "contacts")) {
+        keyset_clear(&k->addresses);
+    } else if (bytes_is(words[0], "deployment") && n >= 4) {
+        (void)num_parse_i64(words[1], &k->generation);
+        (void)snprintf(k->seed, sizeof(k->seed), "%s", string_of(r, words[2]));
+        (void)snprintf(k->master_name, sizeof(k->master_name), "%s", string_of(r, words[3]));
+    } else if (bytes_is(words[0], "server") && n >= 3) {
+        (void)num_parse_i64(words[2], &keyset_add(&k->addresses, LISTED_SERVER, words[1])->number);
+    } else if (bytes_is(words[0], "sentinel") && n >= 2) {
+        (void)keyset_add(&k->addresses, LISTED_SENTINEL, words[1]);
+    }
 }
 
 /* Unknown lines are skipped. */
@@ -86,7 +115,7 @@ static void read_line(struct reader *r, const struct bytes *words, size_t n)
         h->parent = catalog_history(c, string_of(r, words[2]));
         h->fork = offset;
     } else if (bytes_is(words[0], "shard") && n >= SHARD_WORDS) {
-        read_shard(r, words);
+        read_shard(r, words, n);
     } else if (bytes_is(words[0], "gap") && n >= 2) {
         r->gap = string_of(r, words[1]);
     } else if (bytes_is(words[0], "users")) {
@@ -95,6 +124,15 @@ static void read_line(struct reader *r, const struct bytes *words, size_t n)
         keyset_add(&p->users, 0, words[1])->text = arena_copy(&r->arena, words[2]);
     } else if (bytes_is(words[0], "flush") && n >= 3 && num_parse_i64(words[1], &number) && (size_t)number < p->n) {
         (void)num_parse_i64(words[2], &p->shards[number].flush);
+    } else if (bytes_is(words[0], "rename") && n >= 4) {
+        struct keyset *renames = &catalog_history(c, string_of(r, words[1]))->renames;
+        if (!keyset_find(renames, 0, words[2]))
+            keyset_add(renames, 0, words[2])->text = arena_copy(&c->arena, words[3]);
+    } else if (bytes_is(words[0], "sealed") && n >= 7) {
+        if (c->named)
+            read_sealed(r, words);
+    } else {
+        read_contact(r, words, n);
     }
 }
 
@@ -125,14 +163,15 @@ static char *read_offsets(struct point *p, struct shard *s, char *text)
     s->at = strtoll(text + (*text == ':'), &text, 10);
     h->synced = strtoll(text + (*text == ':'), &text, 10);
     h->synced_checksum = strtoull(text + (*text == ':'), &text, 16);
+    bool had_base = s->base >= 0 && s->base <= s->limit, had_log = s->at <= h->synced;
+    s->was_recorded = had_base && had_log;
     s->flaw = NULL;
     if (history_base(h, s->limit, s->at))
         return text;
-    bool had_base = s->base >= 0 && s->base <= s->limit, had_log = s->at <= h->synced;
     s->flaw = !had_base  ? FLAW_NO_BASE
               : !had_log ? "the archiver did not receive the last writes"
                          : "a base or log file is missing or damaged";
-    p->lacks_files |= s->needed && had_base && had_log;
+    p->lacks_files |= s->needed && s->was_recorded;
     return text;
 }
 
@@ -145,6 +184,7 @@ static void read_point(struct reader *r, char *text)
         r->new_layout = r->has_gap = false;
         for (int slot = 0; slot < SLOTS; slot++)
             r->has_gap |= !slots[slot] && is_selected(r->c, slot);
+        p->has_all_owners = !memchr(slots, 0, SLOTS);
         p->layout++;
     }
     p->time_ms = strtoll(text, &text, 10);
@@ -198,7 +238,7 @@ bool points_read(struct catalog *c, size_t file, void (*visit)(void *, const str
     size_t size = s->size < FILE_MAX ? s->size : FILE_MAX, at = 0;
     char path[PATH_MAX], *text = mem_zalloc(size + 1);
     int fd = stored_open(c, s);
-    if (fd < 0 || pread(fd, text, size, 0) < 0)
+    if ((fd < 0 || pread(fd, text, size, 0) < 0) && errno != EIO)
         (void)catalog_fail(c, "%s: %s", stored_path(c, s, path), strerror(errno));
     uint64_t checksum = 0;
     for (size_t n; !c->error[0] && (n = read_entry(&r, text + at, size - at, &checksum));)
@@ -221,14 +261,22 @@ bool points_read(struct catalog *c, size_t file, void (*visit)(void *, const str
     mem_free(text);
     mem_free(r.point.shards);
     keyset_clear(&r.point.users);
+    keyset_clear(&r.point.contacts.addresses);
     arena_done(&r.arena);
     return !c->error[0];
+}
+
+bool points_are_missing_after(const struct catalog *c, size_t file)
+{
+    const struct stored *s = &c->points.v[file];
+    char path[PATH_MAX];
+    return file + 1 < c->points.n && s[1].first != s->first + 1 && access(expired_path(c, s, s + 1, path), F_OK) < 0;
 }
 
 bool points_are_lost_after(const struct catalog *c, size_t file)
 {
     const struct stored *s = &c->points.v[file];
-    return s->damaged || (file + 1 < c->points.n && (s[1].first != s->first + 1 || (s[1].damaged && !s[1].has_points)));
+    return s->damaged || points_are_missing_after(c, file) || (file + 1 < c->points.n && s[1].damaged && !s[1].has_points);
 }
 
 bool points_read_from(struct catalog *c, size_t file, void (*visit)(void *, const struct point *), void *context)

@@ -12,7 +12,8 @@
 #include "common/text.h"
 #include "tools/slots/transfer/records.h"
 
-enum { TICK_AT_MS = 800, TRIES = 20, TRIES_FOR_CALM = 4, SEAL_S = 60, WARN_AGAIN_S = 600, WARNINGS_MAX = 1000 };
+enum { TICK_AT_MS = 800, TRIES = 20, TRIES_FOR_CALM = 4, STOP_PATIENCE_S = 20, WARN_AGAIN_S = 600, WARNINGS_MAX = 1000 };
+enum { RIVAL_S = 2 }; /* A promoted replica is a rival until the roster is refreshed. */
 #define STALE_S 1.5
 enum holding { HOLDS_NOTHING, HOLDS_ALL, HOLDS_MIGRATING, HOLDS_IMPORTING };
 
@@ -139,10 +140,14 @@ static void take_census(struct recorder *r, struct census *c, double deadline)
         s->stream = NULL;
         if (s->listed && s->at.may_lead && !s->is_replica && s->error[0] && !s->is_replaced && !c->silence)
             c->silence = s->error;
+        s->rival_from = s->at.may_lead || !has_answered_as_master(s) || !s->rival_from ? progress_now() : s->rival_from;
         if (!has_answered_as_master(s))
             continue;
         known_nodes += position_number(s->answers[1], "known_nodes");
         has_rival |= !s->at.may_lead;
+        if (!s->at.may_lead && progress_now() - s->rival_from > RIVAL_S)
+            recorder_warn(r, "%s is a second master, and its writes are not archived. Make it a replica or stop it, or "
+                             "restart the archiver with its address", s->at.name);
         if (!s->at.may_lead)
             continue;
         if (llabs(position_number(s->answers[1], "time_ms") - c->time_ms) > tolerance_ms)
@@ -173,8 +178,11 @@ static bool has_slots(const struct source *s)
 static void format_shard(const struct census *c, const struct source *s, struct buf *text)
 {
     uint8_t holdings[SLOTS];
-    for (const struct stream *child = s->stream; child->parent; child = child->parent)
-        (void)buf_printf(text, "fork %s %s %" PRId64 "\n", child->id, child->parent->id, child->fork);
+    for (const struct stream *child = s->stream; child; child = child->parent) {
+        if (child->parent)
+            (void)buf_printf(text, "fork %s %s %" PRId64 "\n", child->id, child->parent->id, child->fork);
+        (void)buf_append(text, buf_bytes(&child->renames));
+    }
     read_holdings(s->answers[1], holdings);
     for (int slot = 0; slot < SLOTS; slot++)
         if (c->unsure[slot] || holdings[slot] != HOLDS_IMPORTING)
@@ -183,7 +191,7 @@ static void format_shard(const struct census *c, const struct source *s, struct 
     slot_ranges_format(text, holdings, HOLDS_ALL);
     (void)buf_append_str(text, "\" importing \"");
     slot_ranges_format(text, holdings, HOLDS_IMPORTING);
-    (void)buf_printf(text, "\" base %" PRId64 "\n", s->stream->base.offset);
+    (void)buf_printf(text, "\" base %" PRId64 " origin %" PRId64 "\n", s->stream->base.offset, s->origin);
 }
 
 static const char *gap_cause(const struct census *c)
@@ -214,7 +222,20 @@ static void state_section(struct buf *text, const char *name, struct buf *stated
     (void)buf_append(text, now);
 }
 
-static void format_offsets(const struct recorder *r, const struct census *c, struct buf *text)
+/* Appends the names of newly sealed files and the line of the last point, and writes all of `text`. */
+static bool write_entry(struct recorder *r, struct buf *text)
+{
+    (void)buf_append(text, buf_bytes(&r->sealed));
+    (void)buf_append(text, buf_bytes(&r->last_point));
+    (void)buf_printf(text, "%016" PRIx64 "\n", crc64(r->points.file.checksum, buf_bytes(text)));
+    r->lost_point = !growing_append(r, &r->points, NULL, buf_bytes(text)) || !growing_sync(r, &r->points, NULL);
+    if (!r->lost_point)
+        buf_clear(&r->sealed);
+    buf_done(text);
+    return !r->lost_point;
+}
+
+static void format_offsets(struct recorder *r, const struct census *c, struct buf *text)
 {
     int index = 0;
     for (const struct source *s = r->sources; s; index += s->stream != NULL, s = s->next) {
@@ -222,13 +243,14 @@ static void format_offsets(const struct recorder *r, const struct census *c, str
         if (flush >= 0 && flush >= s->stream->pointed && flush < s->offset)
             (void)buf_printf(text, "flush %d %" PRId64 "\n", index, flush);
     }
-    (void)buf_printf(text, "point %" PRId64, c->time_ms);
+    struct buf *line = &r->last_point;
+    buf_clear(line);
+    (void)buf_printf(line, "point %" PRId64, c->time_ms);
     for (const struct source *s = r->sources; s; s = s->next)
         if (s->stream)
-            (void)buf_printf(text, " %" PRId64 ":%" PRId64 ":%" PRId64 ":%" PRIx64, s->limit, s->offset, s->stream->end,
+            (void)buf_printf(line, " %" PRId64 ":%" PRId64 ":%" PRId64 ":%" PRIx64, s->limit, s->offset, s->stream->end,
                              s->stream->log.synced_checksum);
-    (void)buf_append_char(text, ' ');
-    (void)buf_printf(text, "%016" PRIx64 "\n", crc64(r->points.file.checksum, buf_bytes(text)));
+    (void)buf_append_char(line, ' ');
 }
 
 static bool write_point(struct recorder *r, const struct census *c)
@@ -242,13 +264,12 @@ static bool write_point(struct recorder *r, const struct census *c)
     (void)pthread_mutex_lock(&r->roster.mutex);
     state_section(&text, "users", &r->users, buf_bytes(&r->roster.users), is_first || r->lost_point);
     (void)pthread_mutex_unlock(&r->roster.mutex);
+    state_section(&text, "contacts", &r->contacts, buf_bytes(&r->new_contacts), is_first || r->lost_point);
     format_layout(r, c, &layout);
     state_section(&text, "layout", &r->layout, buf_bytes(&layout), is_first || r->lost_point);
     format_offsets(r, c, &text);
-    r->lost_point = !growing_append(r, &r->points, NULL, buf_bytes(&text)) || !growing_sync(r, &r->points, NULL);
-    buf_done(&text);
     buf_done(&layout);
-    return !r->lost_point;
+    return write_entry(r, &text);
 }
 
 static bool awaits_log(const struct recorder *r)
@@ -304,27 +325,44 @@ static bool record(struct recorder *r, const struct census *c)
         is_restorable &=
             !has_slots(s) || (stream->base.offset >= 0 && stream->base.offset <= s->limit && stream->end >= s->offset);
     }
+    for (struct source *s = r->sources; s && is_restorable; s = s->next)
+        if (s->stream)
+            s->stream->covered[STAGE_RECORDED] = (struct coverage){ c->time_ms / 1000, s->offset };
+    audit_start_due(r);
     return is_restorable;
 }
 
 /* ---- The loop ---- */
 
-/* With a short --keep, files are sealed more often, because retention deletes only whole files. */
+/* The last point is repeated, so that a file of points names the logs that were sealed with it. */
 static void seal(struct recorder *r)
 {
     bool ok = true;
     for (struct stream *s = r->streams; s; s = s->next)
         ok &= stream_seal(r, s);
+    if (r->sealed.n && r->points.file.size && !r->lost_point)
+        (void)write_entry(r, &BUF_INIT(BUF_UNLIMITED));
     if (ok && growing_seal(r, &r->points, NULL))
-        r->sealed_newest = r->newest;
-    double period = (double)r->o->transfer.keep_s / 4;
-    r->seal_at = progress_now() + (period < SEAL_S ? period : SEAL_S) - 0.5;
+        streams_advance(r, STAGE_SEALED);
+    r->seal_at = progress_now() + seal_period(r) - 0.5;
     r->upkeep.is_due = true;
+}
+
+/* Nothing is claimed while files of an earlier run are still unchecked. */
+static void announce(struct recorder *r)
+{
+    char text[TIME_TEXT_SIZE];
+    if (!audit_has_passed(r))
+        return;
+    if (r->news)
+        progress_step("Every second from %s on can be restored", time_text(r->news, text));
+    r->news = 0;
+    sources_report(r);
 }
 
 static void tick(struct recorder *r, struct census *c)
 {
-    char text[TIME_TEXT_SIZE];
+    audit_collect(r);
     double deadline = progress_now() + 0.7;
     sources_update(r);
     for (int try = 1;; try++) {
@@ -337,26 +375,26 @@ static void tick(struct recorder *r, struct census *c)
     if (!c->is_complete || c->is_disputed)
         atomic_store(&r->roster.is_doubted, true);
     bool is_restorable = record(r, c), is_first = is_restorable && !r->newest;
-    if (is_restorable && (is_first || r->has_gap))
-        progress_step("Every second from %s on can be restored", time_text(point_second(c->time_ms), text));
+    if (is_first || r->has_gap || !is_restorable)
+        r->news = is_restorable ? point_second(c->time_ms) : 0;
     r->has_gap = !is_restorable;
     r->newest = is_restorable ? c->time_ms / 1000 : r->newest;
     r->oldest = r->oldest || !is_restorable ? r->oldest : point_second(c->time_ms);
     bases_start_due(r);
-    if (is_first || progress_now() >= r->seal_at)
+    upkeep_collect(r);
+    r->seal_at = is_first ? 0 : r->seal_at;
+    if (progress_now() >= r->seal_at && !upkeep_is_copying(r)) /* The command must see one fixed set of files. */
         seal(r);
-    upkeep_step(r);
-    int64_t newest = r->o->exec ? r->copied_newest : r->newest;
-    if (newest)
-        sources_report(r, newest);
+    upkeep_start_due(r);
+    announce(r);
 }
 
 void recorder_run(struct recorder *r)
 {
     struct census *c = mem_alloc(sizeof(*c));
-    r->layout = r->users = BUF_INIT(BUF_UNLIMITED);
+    r->layout = r->users = r->contacts = r->new_contacts = r->last_point = BUF_INIT(BUF_UNLIMITED);
     seal(r);
-    upkeep_step(r);
+    upkeep_start_due(r);
     while (!progress_interrupted()) {
         tick(r, c);
         /* A point late in a second leaves few writes between it and the time that --until names. A second that is
@@ -367,7 +405,10 @@ void recorder_run(struct recorder *r)
     report_gap(r);
     for (struct stream *s = r->streams; s; s = s->next)
         base_cancel(r, s);
+    double end = progress_now() + STOP_PATIENCE_S;
+    upkeep_await(r, end - STOP_PATIENCE_S / 4.0);
     seal(r);
-    upkeep_finish(r);
+    upkeep_start_due(r);
+    upkeep_await(r, end);
     mem_free(c);
 }

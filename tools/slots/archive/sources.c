@@ -1,85 +1,8 @@
-/* Finds the nodes of the deployment, and asks them for their positions (see recorder.h). */
-#include <unistd.h>
-
+/* Asks the nodes of the deployment for their positions, and reports the backup to them (see recorder.h). */
 #include "common/memory/alloc.h"
 #include "recorder.h"
-#include "tools/slots/transfer/users.h"
 
-enum { REFRESH_S = 10, SILENCE_S = 10 };
-
-/* ---- The discovering thread ---- */
-
-/* A removed node can join another cluster and get slots there. A node therefore belongs to the deployment only while
- * one of its masters with slots knows it. Members that do not belong are `outside`. */
-static void mark_outsiders(struct fleet *f, int known_before)
-{
-    struct member *witnesses[FLEET_MAX];
-    int n = 0;
-    for (int i = 0; i < known_before; i++)
-        if (!f->members[i]->outside && f->members[i]->reachable && f->members[i]->claimed)
-            witnesses[n++] = f->members[i];
-    for (int i = n ? 0 : known_before; i < f->n; i++) {
-        f->members[i]->outside = true;
-        for (int k = 0; k < n && f->members[i]->outside; k++)
-            f->members[i]->outside = !member_knows(witnesses[k], f->members[i]);
-    }
-}
-
-static void publish(struct roster *roster)
-{
-    struct fleet *f = roster->fleet;
-    struct buf addresses = BUF_INIT(BUF_UNLIMITED);
-    struct keyset users = { 0 };
-    bool has_users = false;
-    EACH_MEMBER(f, m) {
-        struct address at = { .port = m->c ? m->c->port : m->port, .may_lead = !f->group || m == f->owner[0] };
-        memcpy(at.id, m->id, sizeof(at.id));
-        (void)snprintf(at.name, sizeof(at.name), "%s", m->address);
-        (void)snprintf(at.host, sizeof(at.host), "%s", m->ip);
-        if (!m->outside && at.host[0])
-            (void)buf_append(&addresses, bytes_of(&at, sizeof(at)));
-        if (!has_users && !m->outside && m->reachable && m->slots)
-            has_users = users_read(m, &users);
-    }
-    (void)pthread_mutex_lock(&roster->mutex);
-    buf_done(&roster->addresses);
-    roster->addresses = addresses;
-    if (has_users)
-        buf_clear(&roster->users);
-    for (size_t i = 0; has_users && i < users.n; i++)
-        keyset_format_item(&users.items[i], "user", &roster->users);
-    (void)pthread_mutex_unlock(&roster->mutex);
-    keyset_clear(&users);
-}
-
-static void *discover(void *context)
-{
-    struct roster *roster = context;
-    for (;;) {
-        for (int i = 0; i < REFRESH_S * 10 && !atomic_exchange(&roster->is_doubted, false); i++)
-            (void)usleep(100000);
-        int known_before = roster->fleet->n;
-        fleet_refresh(roster->fleet);
-        if (!roster->fleet->group)
-            mark_outsiders(roster->fleet, known_before);
-        publish(roster);
-    }
-    return NULL;
-}
-
-void roster_start(struct roster *roster, struct fleet *f)
-{
-    roster->fleet = f;
-    roster->addresses = roster->users = BUF_INIT(BUF_UNLIMITED);
-    (void)pthread_mutex_init(&roster->mutex, NULL);
-    publish(roster);
-    if (!roster->users.n)
-        progress_warn("the ACL users are not archived, because ACL LIST has failed");
-    if (pthread_create(&roster->thread, NULL, discover, roster) != 0)
-        progress_warn("cannot start a thread, so nodes that are added will not be archived");
-}
-
-/* ---- The loop's side ---- */
+enum { SILENCE_S = 10 };
 
 static void disconnect(struct recorder *r, struct source *s)
 {
@@ -113,6 +36,12 @@ void sources_update(struct recorder *r)
     (void)pthread_mutex_lock(&r->roster.mutex);
     for (size_t i = 0; i < r->roster.addresses.n / sizeof(struct address); i++)
         list_source(r, (const struct address *)(void *)r->roster.addresses.p + i);
+    if (r->generation != r->roster.generation)
+        progress_warn("all nodes are new, so they lack the earlier data. It stays restorable for the time of --keep; "
+                      "see 'ouro-slots archive --list'");
+    r->generation = r->roster.generation;
+    buf_clear(&r->new_contacts);
+    (void)buf_append(&r->new_contacts, buf_bytes(&r->roster.contacts));
     (void)pthread_mutex_unlock(&r->roster.mutex);
     for (struct source *s = r->sources; s; s = s->next) {
         if (s->c && !s->listed)
@@ -121,7 +50,9 @@ void sources_update(struct recorder *r)
             continue;
         s->c = remote_open(&r->dialer, s->at.host, s->at.port, SILENCE_S);
         remote_send(s->c, "REPLCONF observer 1"); /* Offsets mean nothing until this has created the backlog. */
-        s->pending = 1;
+        remote_send(s->c, "INFO replication");
+        s->pending = 2;
+        s->replid[0] = '\0';
     }
 }
 
@@ -142,6 +73,11 @@ static void take_position(struct recorder *r, struct source *s, struct reply *po
         reply_free(position);
         return;
     }
+    if (s->replid[0] && strcmp(s->replid, id) != 0) { /* A full sync can have changed the origin. */
+        remote_send(s->c, "INFO replication");
+        s->pending++;
+    }
+    memcpy(s->replid, id, sizeof(s->replid));
     if (!s->is_replica && position_number(position, "backlog_first") < 0) {
         remote_send(s->c, "REPLCONF observer 1");
         s->pending++;
@@ -164,6 +100,8 @@ void sources_receive(struct recorder *r)
                 if (fault.kind == FAULT_DENIED)
                     recorder_warn(r, "%s", fault.text);
             }
+            if (reply->type == REPLY_STRING && info_find(reply->str, "repl_history_origin"))
+                s->origin = (int64_t)info_number(reply->str, "repl_history_origin");
             if (is_awaited && reply->type == REPLY_ARRAY)
                 take_position(r, s, reply);
             else
@@ -208,14 +146,20 @@ void sources_ask(struct recorder *r, int round, double deadline)
             (void)snprintf(s->error, sizeof(s->error), "%.200s did not answer in time", s->c->address);
 }
 
-/* Replicas get it too, so that they have it when they are promoted. */
-void sources_report(struct recorder *r, int64_t newest)
+/* Each node hears only about its own history, so a master that is not being recorded never seems to be backed up.
+ * Replicas get it too, so that they have it when they are promoted. Ouro 0.3.0 does not accept the last two arguments. */
+void sources_report(struct recorder *r)
 {
     for (struct source *s = r->sources; s; s = s->next) {
-        if (!s->c || s->pending || s->error[0])
+        const struct stream *stream = s->c && !s->pending && !s->error[0] && s->answers[0] ? stream_find(r, s->replid) : NULL;
+        const struct coverage *c = stream ? &stream->covered[r->o->exec ? STAGE_COPIED : STAGE_RECORDED] : NULL;
+        if (!c || !(c->second || r->has_withdrawn))
             continue;
-        remote_send(s->c, "REPLICATION BACKED-UP %lld %lld %lld", (long long)(r->oldest < newest ? r->oldest : newest),
-                    (long long)newest, (long long)r->gap_seconds);
+        remote_send(s->c,
+                    reply_field(s->answers[0], "renamed") ? "REPLICATION BACKED-UP %lld %lld %lld %s %lld"
+                                                          : "REPLICATION BACKED-UP %lld %lld %lld",
+                    (long long)(r->oldest && r->oldest < c->second ? r->oldest : c->second), (long long)c->second,
+                    (long long)r->gap_seconds, stream->id, (long long)c->offset);
         s->pending++;
     }
 }

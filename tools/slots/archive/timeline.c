@@ -1,6 +1,6 @@
 /* Turns the points into periods that are restorable or not (see catalog.h).
  *
- * A point stands for the times from its own up to the next point, but for at most POINT_LASTS_MS. select.c chooses by
+ * A point stands for the times from its own up to the next point, but for at most POINT_LASTS_MS. choice.c chooses by
  * the same rule. */
 #include "catalog.h"
 #include "common/memory/alloc.h"
@@ -12,6 +12,7 @@ struct builder {
     int64_t last_ms;
     size_t last_file;
     uint64_t signature; /* of the layout and the flaws that `last` describes */
+    struct restarts restarts;
 };
 
 /* Grows an array in the catalog's arena. */
@@ -61,10 +62,19 @@ static void end_last_point(struct builder *b, const struct point *next)
     b->t->lacks_files |= lacks_file;
     if (!next || next->time_ms <= end_ms)
         return;
-    add_period(b, (struct period){ b->last.to + 1, next->time_ms / 1000,
-                                   lacks_file ? "a file of points is missing or damaged"
-                                              : "the archiver was not running or could not write, or its clock was set",
-                                   "0-16383" });
+    const char *cause = "the archiver was not running or could not write, or its clock was set";
+    if (lacks_file)
+        cause = "a file of points is missing or damaged";
+    else if (b->c->points.v[next->file].first > b->c->points.v[b->last_file].first + 1)
+        cause = "that time has expired";
+    add_period(b, (struct period){ b->last.to + 1, next->time_ms / 1000, cause, "0-16383" });
+}
+
+static void add_flush(struct builder *b, struct flush_event event)
+{
+    struct timeline *t = b->t;
+    t->flushes = grow(b->c, t->flushes, t->flushes_n, sizeof(*t->flushes));
+    t->flushes[t->flushes_n++] = event;
 }
 
 static void add_point(void *context, const struct point *p)
@@ -75,14 +85,16 @@ static void add_point(void *context, const struct point *p)
     b->last_ms = p->time_ms;
     b->last_file = p->file;
     t->lacks_files |= p->lacks_files;
+    restarts_note(&b->restarts, b->c, p);
+    for (size_t i = 0; i < b->restarts.n; i++) {
+        const struct restart *r = &b->restarts.found[i];
+        add_flush(b, (struct flush_event){ p->time_ms / 1000, r->shard.address, r->shard.slots, true, r->second });
+    }
     uint64_t signature = p->layout;
     for (const struct shard *s = p->shards; s < p->shards + p->n; s++) {
         signature = signature * 1000003 + (uintptr_t)s->flaw;
-        if (s->flush < 0)
-            continue;
-        t->flushes = grow(b->c, t->flushes, t->flushes_n, sizeof(*t->flushes));
-        t->flushes[t->flushes_n++] =
-            (struct flush_event){ p->time_ms / 1000, keep(b->c, s->address), keep(b->c, s->slots) };
+        if (s->flush >= 0)
+            add_flush(b, (struct flush_event){ p->time_ms / 1000, keep(b->c, s->address), keep(b->c, s->slots) });
     }
     if (!p->flaw) {
         b->last = (struct period){ .slots = "" };
@@ -101,6 +113,7 @@ bool timeline_read(struct catalog *c, struct timeline *ret_timeline)
     *ret_timeline = (struct timeline){ 0 };
     bool ok = points_read_from(c, 0, add_point, &b);
     end_last_point(&b, NULL);
+    restarts_done(&b.restarts);
     /* Waiting for the first bases is no gap. The archive only begins later. */
     for (struct timeline *t = ret_timeline;
          t->seconds && t->periods->cause && !strcmp(t->periods->cause, FLAW_NO_BASE);) {

@@ -8,7 +8,15 @@
 
 #include "recorder.h"
 
-enum { DAY_S = 86400, STOP_PATIENCE_S = 20, SURVEY_SHARE = 50 };
+enum { DAY_S = 86400, SEAL_S = 60, SURVEY_SHARE = 50, KILL_AFTER_S = 5 };
+enum { SLOW_PERIODS = 5, LIMIT_PERIODS = 30 }; /* of the command, in the periods between two sealings */
+
+/* With a short --keep, files are sealed more often, because retention deletes only whole files. */
+double seal_period(const struct recorder *r)
+{
+    double period = (double)r->o->transfer.keep_s / 4;
+    return period < 1 ? 1 : period < SEAL_S ? period : SEAL_S;
+}
 
 /* Its output goes to stderr, so that --json stays valid. It gets a process group, so that all of it can be stopped. */
 static int run_command(struct upkeep *u, const char *command)
@@ -58,70 +66,106 @@ static void *run(void *context)
     struct recorder *r = context;
     struct upkeep *u = &r->upkeep;
     u->status = r->o->exec && u->has_new_files ? run_command(u, r->o->exec) : 0;
+    u->command_s = progress_now() - u->started_at;
     if (progress_now() >= u->survey_at && !progress_interrupted())
         survey(r);
     atomic_store(&u->is_done, true);
     return NULL;
 }
 
-/* A base is taken again if someone has deleted a file that the current log needs. */
-static void review(struct recorder *r, struct catalog *c)
+void upkeep_take_timeline(struct recorder *r, const struct timeline *t)
 {
-    const struct timeline *t = &r->upkeep.timeline;
-    r->oldest = t->oldest ? t->oldest : r->oldest;
     int64_t now = point_second(wall_ms());
+    r->oldest = t->oldest ? t->oldest : r->oldest;
     r->gap_seconds = timeline_gap_seconds(t, now - DAY_S, now);
-    for (struct stream *s = r->streams; s; s = s->next) {
-        if (!s->source || s->base.offset < 0 || s->base.offset > s->surveyed || s->base.time > r->upkeep.started_at ||
-            history_base(catalog_history(c, s->id), s->surveyed, s->surveyed))
-            continue;
-        recorder_warn(r, "files of %s are missing or damaged; a new base is needed", r->path);
-        s->base.offset = -1;
-    }
 }
 
+static double time_limit(const struct recorder *r)
+{
+    double least = LIMIT_PERIODS * seal_period(r);
+    return r->upkeep.limit_s > least ? r->upkeep.limit_s : least;
+}
+
+/* A command that was stopped gets more time, so that even the slowest copy finishes in the end. */
 static void take_results(struct recorder *r)
 {
     struct upkeep *u = &r->upkeep;
     (void)pthread_join(u->thread, NULL);
     u->is_running = false;
-    if (u->status)
+    if (u->is_stopped) {
+        u->limit_s = 2 * time_limit(r);
+    } else if (u->status) {
         recorder_warn(r, "the command of --exec has failed with status %d; it runs again with the next files",
                       u->status);
-    else if (u->has_new_files)
-        r->copied_newest = u->newest;
+    } else if (u->has_new_files) {
+        streams_advance(r, STAGE_COPIED);
+        u->limit_s = 4 * u->command_s;
+    }
     if (u->catalog && u->catalog->error[0])
         recorder_warn(r, "old files are not deleted: %s", u->catalog->error);
-    else if (u->catalog)
-        review(r, u->catalog);
+    else if (u->catalog && !u->must_survey)
+        upkeep_take_timeline(r, &u->timeline);
     catalog_free(u->catalog);
     u->catalog = NULL;
 }
 
-void upkeep_step(struct recorder *r)
+static void watch_command(struct recorder *r, pid_t child)
 {
     struct upkeep *u = &r->upkeep;
+    double elapsed = progress_now() - u->started_at, limit = time_limit(r);
+    if (elapsed > SLOW_PERIODS * seal_period(r) && !u->is_reported)
+        progress_warn("the command of --exec has been running for %.0f s. Until it ends, no file is sealed or deleted",
+                      elapsed);
+    u->is_reported |= elapsed > SLOW_PERIODS * seal_period(r);
+    if (elapsed > limit && !u->is_stopped)
+        progress_warn("the command of --exec was stopped at its time limit of %.0f s; the next run gets twice as long",
+                      limit);
+    if (elapsed > limit && (!u->is_stopped || elapsed > limit + KILL_AFTER_S))
+        (void)kill(-child, u->is_stopped ? SIGKILL : SIGTERM);
+    u->is_stopped |= elapsed > limit;
+}
+
+void upkeep_collect(struct recorder *r)
+{
+    struct upkeep *u = &r->upkeep;
+    pid_t child = atomic_load(&u->child);
     if (u->is_running && atomic_load(&u->is_done))
         take_results(r);
-    if (u->is_running || !u->is_due)
+    else if (child)
+        watch_command(r, child);
+}
+
+bool upkeep_is_copying(const struct recorder *r)
+{
+    return r->o->exec && r->upkeep.is_running && r->upkeep.has_new_files;
+}
+
+void upkeep_start_due(struct recorder *r)
+{
+    struct upkeep *u = &r->upkeep;
+    if (u->is_running || !(u->is_due || u->must_survey))
         return;
-    u->newest = r->sealed_newest;
-    u->has_new_files = r->recorded > 0;
+    u->has_new_files = r->recorded > 0 && u->is_due;
+    if (u->has_new_files)
+        streams_advance(r, STAGE_COPYING);
     u->started_at = progress_now();
-    for (struct stream *s = r->streams; s; s = s->next)
-        s->surveyed = s->log.file.first;
+    u->survey_at = u->must_survey ? 0 : u->survey_at;
+    u->must_survey = u->is_stopped = u->is_reported = false;
     atomic_store(&u->is_done, false);
     u->is_running = pthread_create(&u->thread, NULL, run, r) == 0;
     u->is_due = !u->is_running;
 }
 
-void upkeep_finish(struct recorder *r)
+void upkeep_await(struct recorder *r, double deadline)
 {
     struct upkeep *u = &r->upkeep;
-    double end = progress_now() + STOP_PATIENCE_S;
-    for (upkeep_step(r); r->o->exec && u->is_running && progress_now() < end; upkeep_step(r))
+    for (upkeep_collect(r); r->o->exec && u->is_running && progress_now() < deadline; upkeep_collect(r))
         (void)usleep(10000);
     pid_t child = atomic_load(&u->child);
-    if (child && kill(-child, SIGTERM) == 0)
-        progress_warn("the command of --exec was stopped, so its copy lacks the last files");
+    if (!child || kill(-child, SIGTERM) < 0)
+        return;
+    u->is_stopped = true;
+    progress_warn("the command of --exec was stopped, so its copy lacks the last files");
+    for (deadline += 1; u->is_running && progress_now() < deadline; upkeep_collect(r))
+        (void)usleep(10000);
 }

@@ -17,11 +17,13 @@
 #include "archive.h"
 #include "common/durable.h"
 #include "common/memory/alloc.h"
+#include "common/text.h"
 #include "server/persist/aof_manifest.h"
 #include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 
 enum { CHUNK = 1 << 20, ALL_DATABASES = -1, SAME_ACCIDENT_S = 600, RECENT_RECORDS = 4096 };
+enum { COMMAND_NAME_MAX = 256, COMMAND_NAMES_MAX = 2000 };
 
 struct flush {
     uint64_t offset, writes_before;
@@ -48,12 +50,53 @@ struct replay {
     int first_db;              /* that a stream has selected after its base */
     size_t first_record, thin_at;
     struct logged_command command;
+    uint64_t commands_from; /* the end of the RDB data */
+    bool has_renames;       /* Some command has a name from rename-command. */
+    int skip_flushes;
 };
 
 static bool copy_failed(struct replay *r, int error)
 {
     return fleet_fail(r->a->f, "cannot write to %s: %s; set TMPDIR to use another directory", r->a->scratch.path,
                       strerror(error));
+}
+
+/* ---- Renamed commands ---- */
+
+/* Append-only files and the archives of Ouro 0.3.0 do not record rename-command, but the target usually has the same
+ * configuration as the source. */
+static struct bytes ask_target(struct archive *a, struct bytes name)
+{
+    struct keyset_item *item = keyset_find(&a->names, 0, name);
+    if (item || a->names.n == COMMAND_NAMES_MAX)
+        return item && item->text.n ? item->text : name;
+    item = keyset_add(&a->names, 0, name);
+    struct member *m = NULL;
+    EACH_MEMBER(a->f, other)
+        m = !m && other->c && other->fault != FAULT_DENIED ? other : m;
+    struct reply *r = m ? member_ask(m, "COMMAND INFO %b", name.p, name.n) : NULL;
+    const struct reply *found = r && r->elements && r->element[0]->elements ? r->element[0]->element[0] : NULL;
+    if (found && found->str && !bytes_is(name, found->str)) {
+        item->text = arena_copy(&a->arena, bytes_of(found->str, found->len));
+        progress_step("Replay a renamed command as %s, which is what it means on %s", found->str, m->address);
+    }
+    reply_free(r);
+    return item->text.n ? item->text : name;
+}
+
+/* A file has each command under the name that its client typed. */
+static struct bytes original_name(struct replay *r, struct bytes typed, uint64_t position)
+{
+    char lower[COMMAND_NAME_MAX];
+    if (typed.n > sizeof(lower))
+        return typed;
+    memcpy(lower, typed.p, typed.n);
+    text_lower(lower, typed.n);
+    struct bytes name = bytes_of(lower, typed.n);
+    struct bytes original = r->stream.original_name ? r->stream.original_name(r->stream.context, name, position) : name;
+    original = original.p == lower ? ask_target(r->a, name) : original;
+    r->has_renames |= original.p != lower;
+    return original.p == lower ? typed : original;
 }
 
 /* ---- Finding the point ---- */
@@ -136,10 +179,10 @@ static bool scan_preamble(struct replay *r, const char *path)
     r->block.writes = true;
     if (r->stream.read) {
         r->db = r->first_db = report.repl_stream_db > 0 ? report.repl_stream_db : 0;
-        end_block(r, r->stream.base_size);
+        end_block(r, r->commands_from = r->stream.base_size);
         return !fleet_error(r->a->f);
     }
-    end_block(r, report.bytes);
+    end_block(r, r->commands_from = report.bytes);
     r->a->first_time = MAX(r->a->first_time, report.ctime_s);
     if (report.foreign)
         progress_warn("%s: keys of unsupported types that are omitted: %" PRIu64, path, report.foreign);
@@ -213,10 +256,12 @@ static bool scan_commands(struct replay *r)
         size_t used = 0;
         struct bytes *argv;
         for (int argc; (n = aof_read_command(bytes_of(in.p + used, in.n - used), &arena, &argc, &argv)) > 0;) {
-            if (argc)
+            if (argc) {
+                argv[0] = original_name(r, argv[0], at + used);
                 scan_command(r, argc, argv);
-            else
+            } else {
                 scan_annotation(r, bytes_of(in.p + used, (size_t)n));
+            }
             used += (size_t)n;
             if (!r->in_transaction)
                 end_block(r, at + used);
@@ -318,7 +363,7 @@ static const bool *choose_flush(struct replay *r)
     for (size_t i = r->flushes_n; i-- > 0;) {
         const struct flush *flush = &r->flushes[i];
         count += i + 1 == r->flushes_n || flush->writes_before != flush[1].writes_before;
-        if (count != r->o->skip_flushes + 1)
+        if (count != r->skip_flushes + 1)
             continue;
         chosen = flush;
         for (int db = 0; db < DATABASES_MAX; db++)
@@ -332,7 +377,7 @@ static const bool *choose_flush(struct replay *r)
     progress_step("Replay %s up to the %s at %s (later writes: %" PRIu64 ")", r->name,
                   chosen->db == ALL_DATABASES ? "FLUSHALL" : "FLUSHDB",
                   chosen->time ? time_text(chosen->time, text) : "an unknown time", r->writes - chosen->writes_before);
-    if (count > r->o->skip_flushes + 1)
+    if (count > r->skip_flushes + 1)
         progress_warn("%s also contains an earlier flush, which --skip-flushes %d would undo", r->name,
                       r->o->skip_flushes + 1);
     if (chosen->time && r->a->flush_time && llabs(chosen->time - r->a->flush_time) > SAME_ACCIDENT_S)
@@ -362,7 +407,8 @@ static bool server_failed(struct replay *r)
         (void)fclose(log);
     return fleet_fail(r->a->f, "a temporary server could not replay %s: %s%s", r->name, reason,
                       strstr(reason, "Unknown command") && !r->o->skip_unsupported
-                          ? "; use --skip-unsupported to omit module commands"
+                          ? ". If rename-command has given that name, restore to a server with the same directive. "
+                            "If it is a module's command, use --skip-unsupported to omit it"
                           : "");
 }
 
@@ -394,6 +440,10 @@ static bool try_to_save(struct replay *r, const char *socket)
         !fault.kind || (fault.code[0] && strcmp(fault.code, "LOADING") != 0 && strcmp(fault.code, "BUSY") != 0);
     if (answered && fault.kind)
         (void)server_failed(r);
+    struct reply *info = fault.kind ? NULL : remote_ask(c, NULL, "INFO memory");
+    if (info && info->str)
+        r->a->replay_memory = MAX(r->a->replay_memory, (uint64_t)info_number(info->str, "used_memory_peak"));
+    reply_free(info);
     remote_close(c);
     return answered;
 }
@@ -452,8 +502,9 @@ static void choose_point(struct replay *r)
         return;
     }
     r->a->cut_at_time |= r->reached_time;
-    const bool *databases = r->o->before_flush ? choose_flush(r) : NULL;
-    r->cut.skipped = r->o->before_flush && !databases;
+    bool seeks_flush = r->o->before_flush && !r->stream.is_whole;
+    const bool *databases = seeks_flush ? choose_flush(r) : NULL;
+    r->cut.skipped = seeks_flush && !databases;
     if (r->cut.skipped)
         return;
     char text[TIME_TEXT_SIZE];
@@ -477,6 +528,7 @@ static struct replay *replay_begin(struct archive *a, const char *name)
 {
     struct replay *r = arena_zalloc(&a->arena, sizeof(*r));
     *r = (struct replay){ .a = a, .o = &a->f->o->transfer, .name = name, .index = a->cuts_n };
+    r->skip_flushes = r->o->skip_flushes;
     r->cut = (struct cut_file){ .name = name, .steps = BUF_INIT(BUF_UNLIMITED) };
     int error = a->scratch.janitor ? 0 : -scratch_create(&a->scratch, "restore");
     r->directory = arena_printf(&a->arena, "%s/%d", a->scratch.path, a->replays_n).p;
@@ -517,13 +569,14 @@ bool aof_add_stream(struct archive *a, const struct stream_file *stream)
     if (!r)
         return false;
     r->stream = *stream;
-    r->cut.is_point = !r->o->before_flush;
+    r->skip_flushes = stream->skip_flushes;
+    r->cut.is_point = !r->o->before_flush || stream->is_whole;
     r->size = stream->size;
     r->first_record = a->cut.n;
     bool ok = scan_preamble(r, r->name) && r->whole;
     if (ok)
         (void)scan_commands(r); /* What follows the point may end anywhere. */
-    if (r->cut.at != stream->at)
+    if (!ok || r->cut.at != stream->at)
         ok = fleet_fail(a->f, "%s cannot be read, or has no end of a command at the offset of the point", r->name);
     return replay_end(r, ok);
 }
@@ -594,6 +647,51 @@ static bool apply_cut(struct replay *r, const struct cut_file *cut)
     return ok && (!error || copy_failed(r, -error));
 }
 
+/* Appends the whole commands of `in` under their original names, and returns how many bytes they had, or -1. */
+static ssize_t put_original_names(struct replay *r, struct bytes in, uint64_t position, struct buf *out)
+{
+    struct arena arena = { 0 };
+    struct bytes *argv;
+    size_t used = 0;
+    ssize_t n;
+    for (int argc; (n = aof_read_command(bytes_of(in.p + used, in.n - used), &arena, &argc, &argv)) > 0; used += (size_t)n) {
+        if (argc)
+            remote_encode_count(out, (size_t)argc);
+        for (int i = 0; i < argc; i++)
+            (void)remote_encode_word(out, i ? argv[i] : original_name(r, argv[0], position + used));
+    }
+    arena_done(&arena);
+    return n < 0 ? -1 : (ssize_t)used;
+}
+
+/* Replaces the copy by one without renamed commands. The temporary server could not be given the directives instead,
+ * because they can differ between the parts of a stream. */
+static bool undo_renames(struct replay *r)
+{
+    struct buf in = BUF_INIT(BUF_UNLIMITED), out = BUF_INIT(BUF_UNLIMITED);
+    int from = r->fd, error = unlink(archive_path(r->a, r->directory, "appendonly.aof")) < 0 ? errno : 0;
+    put_select(&out, r->first_db);
+    size_t inserted = r->stream.read ? out.n : 0; /* by copy_stream */
+    ssize_t n = !error && open_copy(r);
+    for (uint64_t at = 0; n > 0 && !error && fleet_continues(r->a->f);) {
+        bool is_rdb = at < r->commands_from;
+        (void)buf_reserve(&in, CHUNK);
+        n = pread(from, in.p + in.n, is_rdb ? MIN(CHUNK, r->commands_from - at) : CHUNK, (off_t)(at + in.n));
+        error = n < 0 ? errno : 0;
+        in.n += n > 0 ? (size_t)n : 0;
+        buf_clear(&out);
+        ssize_t used = is_rdb ? (ssize_t)in.n : put_original_names(r, buf_bytes(&in), at - inserted, &out);
+        error = error ? error : used < 0 ? EINVAL : -file_write_all(r->fd, buf_bytes(is_rdb ? &in : &out));
+        buf_consume(&in, error ? 0 : (size_t)used);
+        at += (uint64_t)used;
+    }
+    if (from != r->fd)
+        (void)close(from);
+    buf_done(&in);
+    buf_done(&out);
+    return error ? copy_failed(r, error) : !fleet_error(r->a->f);
+}
+
 static void convert(struct replay *r, const struct cut_file *cut)
 {
     if (cut->at < r->cut.at && !r->stream.read)
@@ -601,7 +699,7 @@ static void convert(struct replay *r, const struct cut_file *cut)
                       r->cut.at - cut->at);
     if (!open_copy(r))
         return;
-    if (!cut->skipped && apply_cut(r, cut) && run_server(r))
+    if (!cut->skipped && apply_cut(r, cut) && (!r->has_renames || undo_renames(r)) && run_server(r))
         report_skipped_commands(r);
     if (ftruncate(r->fd, 0) < 0) /* The next shard needs the space. */
         (void)copy_failed(r, errno);

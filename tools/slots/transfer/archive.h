@@ -23,6 +23,7 @@ struct archive {
     struct archive_file *files[FLEET_MAX];
     int n;
     bool is_backup; /* It has a manifest. */
+    bool has_damage;         /* The archive has lost files, although the restore can do without them. */
     bool is_continuous;      /* It comes from the archive of a continuous backup. */
     const uint8_t *selected; /* the slots that will be restored; NULL means all */
     bool is_partial; /* Some shards were not serving, so they are missing or may be outdated. */
@@ -36,6 +37,9 @@ struct archive {
     int64_t flush_time; /* of a flush that is being undone, in seconds; 0 if unknown */
     int64_t first_flush_time; /* the earliest of those */
     int64_t first_time;       /* from which all append-only files can be restored */
+    int64_t before_restart;   /* the last second before a source of the newest point lost its data, or 0 */
+    uint64_t replay_memory;   /* the most that a temporary server has needed */
+    struct keyset names;      /* of the commands that were seen; `text` is the original name, if the target knows one */
     bool has_moving_slot;     /* A walk has failed because two files share a slot. */
     /* For moving_keys.c: the marks of migrations, and what each file does with each slot around --until. */
     struct buf moves;
@@ -58,7 +62,11 @@ struct stream_file {
     ssize_t (*read)(void *context, void *to, size_t size, uint64_t position); /* returns the bytes, or -errno */
     void (*close)(void *context);                         /* releases what `read` has opened, until the next one */
     int64_t (*time_at)(void *context, uint64_t position); /* the Unix time of a flush; may be NULL */
+    /* Undoes rename-command for a name in lower case, or returns that name. It may be NULL. */
+    struct bytes (*original_name)(void *context, struct bytes name, uint64_t position);
     void *context;
+    int skip_flushes; /* for --before-flush */
+    bool is_whole;    /* It is replayed up to `at` even with --before-flush. */
 };
 
 /* ---- archive.c ---- */

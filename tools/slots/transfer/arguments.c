@@ -4,14 +4,11 @@
 #include <ctype.h>
 #include <stdlib.h>
 #include <sys/stat.h>
-#include <time.h>
 
 #include "common/clock.h"
 #include "common/local_time.h"
 #include "common/num.h"
 #include "tools/slots/options.h"
-
-enum { CLOCK_AHEAD_MAX_S = 300 };
 
 bool slot_ranges_parse(const char *text, uint8_t *slots, uint8_t value)
 {
@@ -56,6 +53,14 @@ static int take_database(const char **text)
     return db < DATABASES_MAX ? (int)db : -1;
 }
 
+int database_map_find(const struct database_map *map, int from)
+{
+    for (int i = 0; i < map->n; i++)
+        if (map->from[i] == from)
+            return map->to[i];
+    return map->n ? -1 : from;
+}
+
 bool database_map_parse(void *to, const char *text)
 {
     struct database_map *map = to;
@@ -76,38 +81,12 @@ bool database_map_parse(void *to, const char *text)
     return text[-1] == '\0';
 }
 
-bool time_parse(void *to, const char *text)
+enum cli_result transfer_check_command(struct options *o, const struct cli *cli)
 {
-    /* The source's clock can be ahead, so a time of day that is about to come does not mean yesterday. */
-    int64_t *seconds = to, now = clock_wall_us() / 1000000 + (strchr(text, ':') ? CLOCK_AHEAD_MAX_S : 0);
-    /* Milliseconds are not rounded, because the rest of that second can contain the accident. */
-    if (num_parse_i64(bytes_of_str(text), seconds) || local_time_parse(bytes_of_str(text), now, INT64_MIN, seconds))
-        return *seconds > 0;
-    struct tm t = { .tm_isdst = -1 }, zone = { 0 };
-    const char *rest = strptime(text, "%Y-%m-%d", &t);
-    rest = rest && (*rest == 'T' || *rest == ' ') ? strptime(rest + 1, "%H:%M", &t) : NULL;
-    rest = rest && *rest == ':' ? strptime(rest + 1, "%S", &t) : rest;
-    bool local = rest && !*rest;
-    if (rest && !local)
-        rest = strptime(rest, " %z", &zone);
-    if (!rest || *rest)
-        return false;
-    int day = t.tm_mday;
-    *seconds = local ? mktime(&t) : timegm(&t) - zone.tm_gmtoff;
-    return *seconds > 0 && t.tm_mday == day;
-}
-
-const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE])
-{
-    struct tm t = { 0 };
-    (void)gmtime_r(&(time_t){ seconds }, &t);
-    (void)strftime(text, TIME_TEXT_SIZE, "%Y-%m-%dT%H:%M:%SZ", &t);
-    return text;
-}
-
-enum cli_result transfer_check_command(const struct options *o, const struct cli *cli)
-{
-    const struct transfer_options *t = &o->transfer;
+    struct transfer_options *t = &o->transfer;
+    char why[TIME_ERROR_SIZE];
+    if (t->until_text && !time_parse(t->until_text, clock_wall_us() / 1000000, &t->until, why))
+        return cli_error(cli, "invalid value '%s' for --until: %s", t->until_text, why);
     if (o->which != COMMAND_BACKUP && o->which != COMMAND_IMPORT && o->which != COMMAND_ARCHIVE && t->verify)
         return cli_error(
             cli, "--verify is an option of 'backup' and 'import'; use --dry-run to check without changing anything");
@@ -119,8 +98,10 @@ enum cli_result transfer_check_command(const struct options *o, const struct cli
         return cli_error(cli, "the time of --until is in the future; a Unix time must be in seconds");
     if (o->which != COMMAND_ARCHIVE && (t->keep_s || t->list))
         return cli_error(cli, "--keep and --list are options of 'archive'");
-    if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan || t->databases.n))
-        return cli_error(cli, "--follow, --cutover, --scan and --db are options of 'import'");
+    if (o->which != COMMAND_IMPORT && (t->follow || t->cutover || t->scan))
+        return cli_error(cli, "--follow, --cutover and --scan are options of 'import'");
+    if (o->which != COMMAND_RESTORE && o->which != COMMAND_IMPORT && t->databases.n)
+        return cli_error(cli, "--db is an option of 'restore' and 'import'");
     if (o->which != COMMAND_RESTORE && o->which != COMMAND_IMPORT && (t->keep || t->replace || t->flush))
         return cli_error(cli, "--keep-existing, --replace and --flush are options of 'restore' and 'import'");
     return CLI_RUN;
@@ -134,8 +115,8 @@ static enum cli_result check_options(struct options *o, const struct cli *cli)
         return cli_error(cli, "--slot, --since and --keys-per-second are not options of '%s'", o->command);
     if (t->keep + t->replace + t->flush > 1)
         return cli_error(cli, "use only one of --keep-existing, --replace and --flush");
-    if (o->which != COMMAND_IMPORT && t->flush && (t->match || t->slots || t->before_flush))
-        return cli_error(cli, "--flush deletes all keys, but --match, --slots and --before-flush restore only some");
+    if (o->which != COMMAND_IMPORT && t->flush && t->before_flush)
+        return cli_error(cli, "--flush deletes all keys, but --before-flush restores only some");
     t->follow |= t->cutover;
     if (t->follow && (t->scan || t->keep || t->replace))
         return cli_error(cli, "--follow cannot be combined with --scan, --keep-existing or --replace");
@@ -196,6 +177,9 @@ enum cli_result transfer_take_operands(struct options *o, const struct cli *cli)
     if (backup && n == 2 && !o->transfer.verify && !is_swapped && stat(operands[0], &st) == 0 && S_ISDIR(st.st_mode)) {
         o->transfer.archive = *operands++;
         n--;
+    } else if (ok && o->which == COMMAND_RESTORE && o->dry_run && !o->server.address_given &&
+               !set_address(&(struct connection_options){ 0 }, operands[n - 1])) {
+        o->transfer.is_rehearsal = true;
     } else if (ok && !o->server.address_given && !(backup && o->transfer.verify)) {
         n--;
         ok = set_address(&o->server, backup ? *operands++ : operands[n]);

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "common/buf.h"
+#include "times.h"
 #include "tools/cli/cli.h"
 
 /* What happens to the keys that the target already has. */
@@ -20,7 +21,9 @@ struct transfer_options {
     enum existing existing;
     const char *match, *slots;
     struct database_map databases;
-    int64_t until; /* Unix time; 0 if not given */
+    const char *until_text;
+    int64_t until;     /* Unix time; 0 if not given */
+    bool is_rehearsal; /* a dry run of `restore` without a target */
     int skip_flushes;
     bool list;
     int64_t keep_s;      /* of `archive`; 0 for other commands */
@@ -35,7 +38,7 @@ struct transfer_options {
         { "skip-unsupported", 0, CLI_FLAG, &(t)->skip_unsupported }, { "keep-existing", 0, CLI_FLAG, &(t)->keep },     \
         { "replace", 0, CLI_FLAG, &(t)->replace }, { "flush", 0, CLI_FLAG, &(t)->flush },                              \
         { "match", 0, CLI_TEXT, &(t)->match }, { "db", 0, CLI_CUSTOM, &(t)->databases, .parse = database_map_parse },  \
-        { "slots", 0, CLI_TEXT, &(t)->slots }, { "until", 0, CLI_CUSTOM, &(t)->until, .parse = time_parse },           \
+        { "slots", 0, CLI_TEXT, &(t)->slots }, { "until", 0, CLI_TEXT, &(t)->until_text },                             \
         { "keep", 0, CLI_CUSTOM, &(t)->keep_s, .parse = duration_parse }, { "list", 0, CLI_FLAG, &(t)->list },         \
         { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                           \
         { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                    \
@@ -52,8 +55,8 @@ struct transfer_options {
     }
 
 struct options;
-/* Rejects options that would select or protect data, if the command would ignore them. */
-enum cli_result transfer_check_command(const struct options *, const struct cli *);
+/* Reads --until, and rejects options that would select or protect data, if the command would ignore them. */
+enum cli_result transfer_check_command(struct options *, const struct cli *);
 /* Checks the options, and puts the paths into `nodes`. */
 enum cli_result transfer_take_operands(struct options *, const struct cli *);
 enum cli_result transfer_take_archive(struct options *, const struct cli *); /* puts the directory into `what` */
@@ -65,8 +68,6 @@ void slot_ranges_format(struct buf *, const uint8_t *slots, uint8_t value); /* a
 /* Adds a list such as "0,3:1" to a database_map. No database may appear twice on the same side. */
 bool database_map_parse(void *to, const char *text);
 
-enum { TIME_TEXT_SIZE = 40 };
+int database_map_find(const struct database_map *, int from); /* its number in the target, or -1 if it is not selected */
+
 bool duration_parse(void *to, const char *text); /* 90s, 10m, 3h or 7d, into an int64_t of seconds */
-/* Reads a time of HISTORY, or a date and time with a zone, into an int64_t of seconds. */
-bool time_parse(void *to, const char *text);
-const char *time_text(int64_t seconds, char text[static TIME_TEXT_SIZE]); /* in UTC, as time_parse reads it */

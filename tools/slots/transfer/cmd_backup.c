@@ -188,13 +188,28 @@ static bool wait_for_sources(struct backup *b)
     return false;
 }
 
-/* Older servers reject this, and the user may lack the permission. Replicas get it too, in case of a failover. */
+/* Older servers reject this, and the user may lack the permission. Replicas get it too, in case of a failover. A
+ * second master outside a cluster belongs to no shard. Ouro 0.3.0 does not accept the last two arguments. */
 static void report_success(struct backup *b)
 {
     long long time = b->archive->time / 1000;
-    members_send(b->f->members, b->f->n, "REPLICATION BACKED-UP %lld %lld 0", time, time);
-    EACH_MEMBER(b->f, m)
-        reply_free(member_reply(m));
+    struct member *told[FLEET_MAX];
+    int n = 0;
+    EACH_MEMBER(b->f, m) {
+        int i = 0;
+        while (i < b->moment.n && b->moment.shards[i].master != member_shard(m))
+            i++;
+        if (i == b->moment.n || !m->c)
+            continue;
+        remote_send(m->c,
+                    info_find(m->info, "backup_offset") ? "REPLICATION BACKED-UP %lld %lld 0 %s %lld"
+                                                        : "REPLICATION BACKED-UP %lld %lld 0",
+                    time, time, b->moment.links[i].replid, (long long)b->moment.links[i].offset);
+        remote_flush(m->c);
+        told[n++] = m;
+    }
+    for (int i = 0; i < n; i++)
+        reply_free(member_reply(told[i]));
 }
 
 static void take_backup(struct backup *b)

@@ -8,8 +8,11 @@
 #include "archive.h"
 #include "common/crc64.h"
 #include "common/glob.h"
+#include "common/keyslot.h"
 #include "common/memory/alloc.h"
+#include "common/text.h"
 #include "function_libraries.h"
+#include "key_reader.h"
 #include "loader.h"
 #include "restore.h"
 #include "tools/slots/commands.h"
@@ -30,23 +33,54 @@ struct restore {
     uint8_t slots[SLOTS];
     bool selective;
     uint64_t keys;
+    uint64_t doomed, doomed_slots[SLOTS]; /* the target's keys that a selective --flush deletes */
     struct demand demand; /* It excludes the keys that already exist and are not overwritten. */
     char fingerprint[24]; /* of the files */
     struct buf note;      /* for the mark of an unfinished restore: the fingerprint and the command that undoes it */
     bool resumes;         /* The target has that mark from an earlier run. */
+    bool has_other_mark;  /* It is from a restore of other data. */
     struct loader loader;
     uint64_t present, different, not_compared, problems, requested_bytes;
     char example[KEY_TEXT_SIZE]; /* the first key with a problem */
 };
 
-static bool is_selected(const struct restore *r, const struct record *k)
+struct filter {
+    struct restore *r;
+    bool (*visit)(void *restore, const struct record *);
+};
+
+static bool filter_key(void *context, const struct record *k)
 {
-    return r->slots[k->slot] && (!r->match || glob_match(bytes_of_str(r->match), k->key));
+    const struct filter *filter = context;
+    struct restore *r = filter->r;
+    struct record mapped = *k;
+    mapped.db = database_map_find(&r->f->o->transfer.databases, k->db);
+    return mapped.db < 0 || !r->slots[k->slot] || (r->match && !glob_match(bytes_of_str(r->match), k->key)) ||
+           filter->visit(r, &mapped);
 }
 
-static bool is_wanted(const struct restore *r, const struct record *k)
+/* Visits the selected keys of the source, with the database numbers of the target. */
+static bool walk(struct restore *r, const char *activity, bool (*visit)(void *restore, const struct record *))
 {
-    return is_selected(r, k) && (k->expire == NO_EXPIRE || k->expire > wall_ms());
+    return archive_walk(r->archive, activity, filter_key, &(struct filter){ r, visit });
+}
+
+static bool is_live(const struct record *k)
+{
+    return k->expire == NO_EXPIRE || k->expire > wall_ms();
+}
+
+/* Visits the target's keys that the options select, but of all slots. */
+static bool scan_selection(struct restore *r, page_visitor *visit)
+{
+    const struct database_map *map = &r->f->o->transfer.databases;
+    int databases = map->n ? map->n : masters_last_db(r->f) + 1;
+    EACH_MASTER(r->f, m) {
+        for (int i = 0; i < databases && m->slots; i++)
+            if (!keys_scan(m, map->n ? map->to[i] : i, r->match, visit, r))
+                return false;
+    }
+    return true;
 }
 
 static void note_problem(struct restore *r, int db, struct bytes key)
@@ -68,7 +102,7 @@ static bool key_exists(const struct request *q, const struct resp_token *reply)
 static bool survey_key(void *context, const struct record *k)
 {
     struct restore *r = context;
-    if (!is_wanted(r, k))
+    if (!is_live(k))
         return true;
     r->keys++;
     demand_add(&r->demand, r->f, k);
@@ -122,7 +156,7 @@ static bool compare_key(void *context, const struct record *k)
 {
     struct restore *r = context;
     struct sender *s = r->loader.sender;
-    if (!is_wanted(r, k))
+    if (!is_live(k))
         return true;
     struct request value = { k->db, k->slot, on_compared, r, .number = (int64_t)k->memory };
     const struct request expiry = { k->db, k->slot, on_expiry_compared, r, .number = k->expire };
@@ -144,7 +178,7 @@ static bool compare_key(void *context, const struct record *k)
 static bool compare(struct restore *r)
 {
     loader_init(&r->loader, r->f, false);
-    bool ok = archive_walk(r->archive, "comparing", compare_key, r) && sender_drain(r->loader.sender);
+    bool ok = walk(r, "comparing", compare_key) && sender_drain(r->loader.sender);
     loader_done(&r->loader);
     if (r->problems)
         return fleet_fail(r->f, "the target already has keys with other values or TTLs, such as %s. Nothing was "
@@ -186,12 +220,15 @@ static void look_for_earlier_run(struct restore *r)
     for (int i = 0; i < r->archive->n; i++) /* Replaying an append-only file gives another checksum each time. */
         crc = crc64(crc, bytes_of(r->archive->files[i]->name, strlen(r->archive->files[i]->name)));
     crc = crc64(crc, bytes_of(&r->archive->keys, sizeof(r->archive->keys)));
+    if (r->selective)
+        crc = crc64(crc64(crc, bytes_of(r->slots, SLOTS)), bytes_of(&r->keys, sizeof(r->keys)));
     (void)snprintf(r->fingerprint, sizeof(r->fingerprint), "%016" PRIx64 " ", crc ^ (uint64_t)r->archive->time);
-    if (r->selective || !flush_read_mark(r->f, &r->note))
+    if ((r->selective && r->existing != EXISTING_FLUSH) || !flush_read_mark(r->f, &r->note))
         return;
     const char *note = printable((char *)buf_cstr(&r->note));
     const char *undo = strchr(note, ' ');
     r->resumes = strncmp(note, r->fingerprint, strlen(r->fingerprint)) == 0;
+    r->has_other_mark = !r->resumes;
     if (undo && undo[1])
         progress_step("An earlier restore is unfinished. To return to the data from before it, run:%s", undo);
 }
@@ -201,7 +238,7 @@ static uint64_t count_equal(void *context)
     struct restore *r = context;
     uint64_t unequal = compare(r) ? r->different + r->not_compared : r->present;
     uint64_t equal = r->present > unequal ? r->present - unequal : 0;
-    r->present = r->different = 0;
+    r->present = r->different = r->not_compared = 0;
     return equal;
 }
 
@@ -215,7 +252,7 @@ static bool probe_key(void *context, const struct record *k)
 {
     struct restore *r = context;
     const struct request q = { k->db, k->slot, on_probed, r };
-    return !is_wanted(r, k) || sender_add(r->loader.sender, &q, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
+    return !is_live(k) || sender_add(r->loader.sender, &q, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
 }
 
 /* Each key is tried only if the user is limited to some patterns. */
@@ -229,23 +266,71 @@ static bool may_use_all_keys(struct restore *r)
     if (!limited)
         return true;
     loader_init(&r->loader, r->f, false);
-    bool ok = archive_walk(r->archive, "checking permissions", probe_key, r) && sender_drain(r->loader.sender);
+    bool ok = walk(r, "checking permissions", probe_key) && sender_drain(r->loader.sender);
     loader_done(&r->loader);
+    return ok;
+}
+
+static bool count_page(void *context, const struct keyset *page)
+{
+    struct restore *r = context;
+    for (size_t i = 0; i < page->n; i++) {
+        unsigned slot = key_slot(page->items[i].key);
+        r->doomed_slots[slot] += r->slots[slot];
+        r->doomed += r->slots[slot];
+    }
+    progress_waiting("counting the selected keys");
+    return true;
+}
+
+/* The undo selects the same keys, but it has them in the target's databases. */
+static void format_selection(const struct transfer_options *o, struct buf *text)
+{
+    const char *const options[][2] = { { " --match", o->match }, { " --slots", o->slots } };
+    for (size_t i = 0; i < sizeof(options) / sizeof(*options); i++)
+        if (options[i][1] && buf_append_str(text, options[i][0]) == 0)
+            connection_append_word(text, options[i][1]);
+    for (int i = 0; i < o->databases.n; i++)
+        (void)buf_printf(text, "%s%d", i ? "," : " --db ", o->databases.to[i]);
+}
+
+/* The keys that are replaced free their memory, but the other keys of the target stay. */
+static bool selection_fits(struct restore *r)
+{
+    struct demand *whole = memcpy(mem_alloc(sizeof(*whole)), &r->demand, sizeof(*whole));
+    r->existing = EXISTING_REPLACE;
+    bool ok = scan_selection(r, count_page) && (!r->doomed || compare(r)) && target_fits(r->f, &r->demand, false);
+    r->existing = EXISTING_FLUSH;
+    r->present = 0;
+    r->demand = *whole;
+    mem_free(whole);
     return ok;
 }
 
 static bool prepare_flush(struct restore *r)
 {
+    const struct archive *a = r->archive;
+    if (!may_use_all_keys(r) || (r->selective && !selection_fits(r)))
+        return false;
+    struct buf selection = BUF_INIT(BUF_UNLIMITED);
+    format_selection(&r->f->o->transfer, &selection);
     const struct replacement_data data = { .keys = r->keys,
+                                           .time = a->is_backup ? a->time / 1000 : r->f->o->transfer.until,
+                                           .selected_keys = r->doomed,
+                                           .selected_slots = r->selective ? r->doomed_slots : NULL,
+                                           .selection = r->selective ? buf_cstr(&selection) : NULL,
                                            .demand = &r->demand,
                                            .counts_slots = true,
-                                           .is_partial = r->archive->is_partial,
-                                           .may_lack_shards = !r->archive->is_backup,
-                                           .identity = &r->archive->identity,
+                                           .is_partial = a->is_partial,
+                                           .may_lack_shards = !a->is_backup,
+                                           .identity = &a->identity,
                                            .count_equal = count_equal,
                                            .context = r,
+                                           .distrusts_archive = a->has_damage,
                                            .was_accepted = r->resumes };
-    if (!may_use_all_keys(r) || !flush_prepare(r->f, &data))
+    bool ok = flush_prepare(r->f, &data);
+    buf_done(&selection);
+    if (!ok)
         return false;
     if (!r->resumes) {
         buf_clear(&r->note);
@@ -274,7 +359,32 @@ static bool check_target(struct restore *r)
 static bool write_key(void *context, const struct record *k)
 {
     struct restore *r = context;
-    return !is_selected(r, k) || loader_put(&r->loader, k);
+    return loader_put(&r->loader, k);
+}
+
+static bool delete_page(void *context, const struct keyset *page)
+{
+    struct restore *r = context;
+    for (const struct keyset_item *k = page->items; k < page->items + page->n; k++)
+        if (r->slots[key_slot(k->key)] && !loader_delete(&r->loader, k->db, k->key))
+            return false;
+    progress_waiting("deleting the selected keys");
+    return sender_drain(r->loader.sender);
+}
+
+/* A selection leaves the mark of another unfinished restore alone, because it does not finish that one. */
+static bool owns_mark(const struct restore *r)
+{
+    return r->resumes || (r->existing == EXISTING_FLUSH && !(r->selective && r->has_other_mark));
+}
+
+static bool delete_selection(struct restore *r)
+{
+    EACH_MASTER(r->f, m) {
+        if (owns_mark(r))
+            flush_mark_member(m, buf_cstr(&r->note));
+    }
+    return masters_update_info(r->f) && scan_selection(r, delete_page) && masters_update_info(r->f);
 }
 
 static void on_verified(const struct request *q, struct bytes key, const struct resp_token *reply)
@@ -289,7 +399,7 @@ static bool verify_key(void *context, const struct record *k)
     msec_t field = record_field_expiry(k); /* A hash disappears with its last field. */
     const struct request q = { k->db, k->slot, on_verified, r,
                                .number = (uint64_t)field < (uint64_t)k->expire ? field : k->expire };
-    return !is_wanted(r, k) || sender_add(r->loader.sender, &q, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
+    return !is_live(k) || sender_add(r->loader.sender, &q, 2, (struct bytes[]){ BYTES("EXISTS"), k->key }, 1);
 }
 
 static bool verify(struct restore *r, uint64_t keys_before)
@@ -297,7 +407,7 @@ static bool verify(struct restore *r, uint64_t keys_before)
     if (keys_before == 0 && masters_keys(r->f) == r->loader.written)
         return true;
     r->problems = 0;
-    if (!archive_walk(r->archive, "verifying", verify_key, r) || !sender_drain(r->loader.sender) ||
+    if (!walk(r, "verifying", verify_key) || !sender_drain(r->loader.sender) ||
         !loader_check(&r->loader))
         return false;
     if (r->problems && !r->f->o->allow_evictions)
@@ -310,11 +420,11 @@ static bool verify(struct restore *r, uint64_t keys_before)
 
 static bool write_once(struct restore *r)
 {
-    if (r->existing == EXISTING_FLUSH && !flush_and_mark(r->f, buf_cstr(&r->note)))
+    if (r->existing == EXISTING_FLUSH && !(r->selective ? delete_selection(r) : flush_and_mark(r->f, buf_cstr(&r->note))))
         return false;
     uint64_t keys_before = masters_keys(r->f);
     return libraries_load(r->f, &r->archive->libraries, r->loader.replace) &&
-           archive_walk(r->archive, "restoring", write_key, r) && loader_finish(&r->loader) && verify(r, keys_before);
+           walk(r, "restoring", write_key) && loader_finish(&r->loader) && verify(r, keys_before);
 }
 
 /* A failover can lose writes that were acknowledged, so everything is written again after one. */
@@ -326,7 +436,7 @@ static bool write_all(struct restore *r)
         loader_init(&r->loader, f, r->existing == EXISTING_REPLACE || r->existing == EXISTING_FLUSH);
         bool ok = write_once(r), again = !ok && loader_lost_master(&r->loader);
         loader_done(&r->loader);
-        if (ok && (r->resumes || r->existing == EXISTING_FLUSH))
+        if (ok && owns_mark(r))
             flush_clear_mark(f);
         if (ok && !r->selective && (was_empty || r->existing == EXISTING_FLUSH))
             flush_record_origin(f, &r->archive->identity);
@@ -377,7 +487,7 @@ static bool restore_inherited(struct fleet *f, struct member *const heirs[SLOTS]
     for (int s = 0; s < SLOTS; s++)
         r->slots[s] = only ? heirs[s] == only : heirs[s] != NULL;
     bool ok = archive_add(r->archive, f->o->from) && check_until(r->archive, true) &&
-              archive_walk(r->archive, "checking", survey_key, r) &&
+              walk(r, "checking", survey_key) &&
               (!keys ? is_complete(r) : f->o->dry_run || (check_target(r) && write_all(r)));
     char text[TIME_TEXT_SIZE];
     if (ok && keys && r->archive->is_backup)
@@ -471,9 +581,13 @@ static bool read_sources(struct restore *r)
     if (!r->archive->n)
         return fleet_fail(r->f, "found no flush to undo. A rewrite removes it from an append-only file, so try the "
                                 "file of another node of the shard");
-    if (!check_until(r->archive, o->transfer.before_flush) || !archive_walk(r->archive, "checking", survey_key, r))
+    if (!check_until(r->archive, o->transfer.before_flush) || !walk(r, "checking", survey_key))
         return r->archive->has_moving_slot && suggest_earlier_time(r);
-    if (!r->keys && (r->selective || o->transfer.before_flush))
+    char text[TIME_TEXT_SIZE];
+    if (!r->archive->keys && r->archive->before_restart)
+        return fleet_fail(r->f, "the newest second of the archive has no keys. Nothing was changed. Use --until %s",
+                          time_text(r->archive->before_restart, text));
+    if (!r->keys && ((r->selective && r->existing != EXISTING_FLUSH) || o->transfer.before_flush))
         return fleet_fail(r->f, "the source has no %skeys that have not expired", r->selective ? "matching " : "");
     return true;
 }
@@ -481,7 +595,9 @@ static bool read_sources(struct restore *r)
 static void show_plan(struct restore *r)
 {
     char text[TIME_TEXT_SIZE];
-    if (r->existing == EXISTING_FLUSH)
+    if (r->existing == EXISTING_FLUSH && r->selective)
+        progress_step("Delete the selected keys (%" PRIu64 ") of the target", r->doomed);
+    else if (r->existing == EXISTING_FLUSH)
         progress_step("Delete all keys (%" PRIu64 ") and function libraries of the target", masters_keys(r->f));
     progress_step("Restore keys (%" PRIu64 ") and function libraries (%zu)%s%s", r->keys, r->archive->libraries.n,
                   r->archive->is_backup ? " as of " : "",
@@ -489,6 +605,35 @@ static void show_plan(struct restore *r)
     if (r->present)
         progress_step("%s the keys that already exist (%" PRIu64 ")",
                       r->existing == EXISTING_REPLACE ? "Overwrite" : "Keep", r->present);
+    if (r->existing == EXISTING_REPLACE && r->f->o->transfer.until && !r->f->o->transfer.before_flush)
+        progress_warn("--replace keeps the keys that were created after that time, or whose TTL from that time has "
+                      "passed. To return exactly to it, use --flush instead");
+}
+
+/* Does all of a restore that needs no target. */
+static void rehearse(struct restore *r)
+{
+    const struct archive *a = r->archive;
+    double started_at = progress_now();
+    if (!read_sources(r) || !is_complete(r))
+        return;
+    uint64_t memory = 0;
+    for (int s = 0; s < SLOTS; s++)
+        memory += r->demand.memory[s];
+    char time[TIME_TEXT_SIZE], size[TEXT_MEMORY_MAX], replay_size[TEXT_MEMORY_MAX];
+    text_format_memory(size, memory);
+    text_format_memory(replay_size, a->replay_memory);
+    progress_step("The data%s%s can be restored. Keys: %" PRIu64 ", memory: %s, time to load: %.1f s",
+                  a->is_backup ? " as of " : "", a->is_backup ? time_text(a->time / 1000, time) : "", r->keys, size,
+                  progress_now() - started_at);
+    if (a->replay_memory)
+        progress_step("The largest temporary server needed %s", replay_size);
+    int64_t second = a->time / 1000;
+    progress_count("keys", (double)r->keys);
+    progress_count("memory", (double)memory);
+    progress_count("replay_memory", (double)a->replay_memory);
+    progress_count("seconds", progress_now() - started_at);
+    progress_count("time", (double)second);
 }
 
 int cmd_restore(const struct options *o)
@@ -498,10 +643,13 @@ int cmd_restore(const struct options *o)
     struct restore *r = restore_new(f);
     r->existing = o->transfer.existing;
     r->match = o->transfer.match && strcmp(o->transfer.match, "*") != 0 ? o->transfer.match : NULL;
-    r->selective = o->transfer.match || o->transfer.slots;
-    r->archive->is_supplement = r->selective || r->existing == EXISTING_KEEP;
+    r->selective = o->transfer.match || o->transfer.slots || o->transfer.databases.n;
+    r->archive->is_supplement = r->existing == EXISTING_FLUSH ? o->transfer.slots != NULL
+                                                              : r->selective || r->existing == EXISTING_KEEP;
     (void)slot_ranges_parse(o->transfer.slots ? o->transfer.slots : "0-16383", r->slots, 1);
-    if (target_open(f) && read_sources(r) && check_target(r)) {
+    if (o->transfer.is_rehearsal) {
+        rehearse(r);
+    } else if (target_open(f) && read_sources(r) && check_target(r)) {
         show_plan(r);
         if (o->dry_run || write_all(r))
             (void)users_restore(f, &r->archive->users, o->transfer.users);

@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <limits.h>
 #include <stdlib.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "backup.h"
@@ -32,9 +33,10 @@ static bool prevents_restore(const struct member *m)
 }
 
 /* Queuing a command checks that the server would accept it, without running it. */
-static bool may_flush_and_write(struct member *m)
+static bool may_flush_and_write(struct member *m, bool is_selection)
 {
-    static const char *const commands[] = { "FUNCTION FLUSH", "FLUSHALL SYNC", "SET key 0", "RESTORE key 0 0" };
+    const char *const commands[] = { is_selection ? "SCAN 0" : "FUNCTION FLUSH", is_selection ? "UNLINK key" : "FLUSHALL SYNC",
+                                     "SET key 0", "RESTORE key 0 0" };
     if (!member_try(m, "DISCARD") && !strstr(m->error, "without MULTI"))
         return true; /* The transaction could not be ended. */
     if (!member_try(m, "MULTI"))
@@ -45,10 +47,10 @@ static bool may_flush_and_write(struct member *m)
     return member_do(m, "DISCARD") && !fleet_error(m->fleet);
 }
 
-static bool all_may_flush_and_write(struct fleet *f)
+static bool all_may_flush_and_write(struct fleet *f, bool is_selection)
 {
     EACH_MASTER(f, m) {
-        if (!may_flush_and_write(m))
+        if (!may_flush_and_write(m, is_selection))
             return false;
     }
     return true;
@@ -78,7 +80,7 @@ static void count_slots(struct fleet *f, uint64_t counts[SLOTS])
 }
 
 /* The file of a forgotten shard shows as adjacent slots that have keys only in the target. */
-static bool covers_slots(struct fleet *f, const uint64_t source[SLOTS], uint64_t total)
+static bool covers_slots(struct fleet *f, const uint64_t source[SLOTS], const uint64_t *selected, uint64_t total)
 {
     bool has_gap = false;
     for (int s = 0; s < SLOTS; s++)
@@ -86,7 +88,10 @@ static bool covers_slots(struct fleet *f, const uint64_t source[SLOTS], uint64_t
     if (!has_gap || total < FEW_KEYS)
         return true;
     uint64_t *counts = mem_zalloc(SLOTS * sizeof(*counts));
-    count_slots(f, counts);
+    if (selected)
+        memcpy(counts, selected, SLOTS * sizeof(*counts));
+    else
+        count_slots(f, counts);
     for (int first = 0, end = 0; first < SLOTS && !fleet_error(f); first = ++end) {
         uint64_t keys = 0;
         for (; end < SLOTS && !source[end]; end++)
@@ -157,31 +162,43 @@ static bool is_same_deployment(struct fleet *f, const struct replacement_data *d
 
 static bool matches_target(struct fleet *f, const struct replacement_data *data)
 {
-    uint64_t keys = masters_keys(f);
+    uint64_t keys = data->selection ? data->selected_keys : masters_keys(f);
     if (!keys || data->was_accepted || f->o->transfer.allow_mismatch)
         return true;
-    if (data->keys && !data->may_lack_shards && !data->is_partial && shares_identifier(f, data->identity, true))
+    if ((data->keys || data->selection) && !data->may_lack_shards && !data->is_partial && shares_identifier(f, data->identity, true))
         return true; /* The target has grown since its own complete backup. */
     if (2 * data->keys < keys)
         return fleet_fail(f,
                           "the source has only %" PRIu64 " keys, but the target has %" PRIu64 ". " UNCHANGED OVERRIDE,
                           data->keys, keys);
     const uint64_t *slots = data->counts_slots ? data->demand->keys : NULL;
-    return (!slots || !data->may_lack_shards || covers_masters(f, slots)) && (!slots || covers_slots(f, slots, keys)) &&
-           is_same_deployment(f, data, keys);
+    return (!slots || !data->may_lack_shards || data->selection || covers_masters(f, slots)) &&
+           (!slots || covers_slots(f, slots, data->selected_slots, keys)) && is_same_deployment(f, data, keys);
 }
 
 /* ---- Asking, and saving the target ---- */
 
-static bool is_confirmed(struct fleet *f, uint64_t selected_keys)
+/* The local time shows a user who has meant another zone. */
+static void print_time(int64_t seconds)
+{
+    char text[TIME_TEXT_SIZE], local[TIME_TEXT_SIZE] = "";
+    struct tm t;
+    if (localtime_r(&(time_t){ seconds }, &t) && t.tm_gmtoff)
+        (void)strftime(local, sizeof(local), " (%Y-%m-%d %H:%M:%S %Z)", &t);
+    (void)fprintf(stderr, "The data to restore is as of %s%s.\n", time_text(seconds, text), local);
+}
+
+static bool is_confirmed(struct fleet *f, const struct replacement_data *data)
 {
     if (f->o->transfer.yes || tcgetpgrp(STDIN_FILENO) != getpgrp() || !isatty(STDERR_FILENO))
         return true;
     char line[64] = "";
     progress_clear();
     (void)fflush(stdout);
-    if (selected_keys)
-        (void)fprintf(stderr, "This deletes the selected keys (%" PRIu64 ")", selected_keys);
+    if (data->time)
+        print_time(data->time);
+    if (data->selected_keys || data->selection)
+        (void)fprintf(stderr, "This deletes the selected keys (%" PRIu64 ")", data->selected_keys);
     else
         (void)fprintf(stderr, "This deletes all %" PRIu64 " keys and the function libraries", masters_keys(f));
     (void)fprintf(stderr, " of %s%s. Type yes to continue: ", f->group ? "" : "the cluster of ",
@@ -194,7 +211,7 @@ static bool is_confirmed(struct fleet *f, uint64_t selected_keys)
     return fleet_lock(f);
 }
 
-static void format_undo_command(struct fleet *f, const char *directory, const char *until)
+static void format_undo_command(struct fleet *f, const char *directory, const char *until, const char *selection)
 {
     const struct member *m = f->owner[0];
     bool evicts = info_number(m->info, "maxmemory") > 0 && !info_is(m->info, "maxmemory_policy", "noeviction");
@@ -204,12 +221,13 @@ static void format_undo_command(struct fleet *f, const char *directory, const ch
     connection_append_word(&undo_command, (f->group ? m : f->members[0])->address);
     if (until)
         (void)buf_printf(&undo_command, " --until %s", until);
-    (void)buf_printf(&undo_command, " --flush --allow-mismatch%s", evicts ? " --allow-evictions" : "");
+    (void)buf_printf(&undo_command, "%s --flush --allow-mismatch%s", selection ? selection : "",
+                     evicts ? " --allow-evictions" : "");
     connection_append_options(&undo_command, &f->o->server);
 }
 
 /* A service often runs in a directory that it cannot write to. */
-static bool save_target(struct fleet *f)
+static bool save_target(struct fleet *f, const char *selection)
 {
     char parent[PATH_MAX];
     char directory[PATH_MAX + 64];
@@ -233,7 +251,7 @@ static bool save_target(struct fleet *f)
                           "--no-undo",
                           reason);
     }
-    format_undo_command(f, directory, NULL);
+    format_undo_command(f, directory, NULL, selection);
     progress_step("Saved the target. To undo the flush, run: %s", flush_undo_command());
     return true;
 }
@@ -248,23 +266,54 @@ static int64_t archived_second(struct fleet *f)
     return second;
 }
 
-/* A recent report does not prove that the archiver is still running, and the next point may have been taken already.
- * The one after that has all earlier writes. Its time comes from the archiver's clock, as --until requires. */
-static bool rely_on_archive(struct fleet *f)
+/* `positions` has each master's replication ID with the offset that the archive must reach. */
+static bool archive_covers(struct fleet *f, const struct keyset *positions)
+{
+    char id[NODE_ID_SIZE];
+    EACH_MASTER(f, m) {
+        info_copy(m->info, "backup_replid", id, sizeof(id));
+        const struct keyset_item *position = keyset_find(positions, 0, bytes_of_str(id));
+        if (!position || !info_is(m->info, "master_replid", id) ||
+            (int64_t)info_number(m->info, "backup_offset") < position->number)
+            return false;
+    }
+    return true;
+}
+
+/* Only a report that names a master's own history is evidence. A recent one does not prove that the archiver is still
+ * running and checking its files, so it has to advance. Returns the last second that it covers, or 0. */
+static int64_t await_archive(struct fleet *f, const struct keyset *positions)
 {
     enum { REPORTS = 3, PATIENCE_S = 6 };
-    char time[TIME_TEXT_SIZE];
     int64_t second = 0;
     double end = progress_now() + PATIENCE_S;
-    for (int reports = 0; reports < REPORTS; progress_sleep(0.1)) {
+    for (int reports = 0; reports < REPORTS || !archive_covers(f, positions); progress_sleep(0.1)) {
         if (!fleet_continues(f) || progress_now() > end || !masters_update_info(f) || !masters_are_archived(f))
-            return false;
+            return 0;
         reports += archived_second(f) > second;
         second = archived_second(f);
         progress_waiting("the archive lacks the last writes");
     }
+    return second;
+}
+
+/* The time of the undo comes from the archiver's clock, as --until requires. */
+static bool rely_on_archive(struct fleet *f, const struct replacement_data *data)
+{
+    char time[TIME_TEXT_SIZE], id[NODE_ID_SIZE];
+    struct keyset positions = { 0 };
+    bool has_evidence = masters_update_info(f);
+    EACH_MASTER(f, m) {
+        info_copy(m->info, "master_replid", id, sizeof(id));
+        keyset_add(&positions, 0, bytes_of_str(id))->number = (int64_t)info_number(m->info, "master_repl_offset");
+        has_evidence = has_evidence && info_is(m->info, "backup_replid", id);
+    }
+    int64_t second = has_evidence && !data->distrusts_archive ? await_archive(f, &positions) : 0;
+    keyset_clear(&positions);
+    if (!second)
+        return false;
     progress_sleep(1); /* The flush must come after that second. */
-    format_undo_command(f, "ARCHIVE", time_text(second + 1, time));
+    format_undo_command(f, "ARCHIVE", time_text(second + 1, time), data->selection);
     progress_step("The archive is current. To undo the flush, run this with its directory: %s", flush_undo_command());
     return true;
 }
@@ -285,13 +334,13 @@ static bool is_empty(struct fleet *f)
 
 bool flush_prepare(struct fleet *f, const struct replacement_data *data)
 {
-    if (!all_may_flush_and_write(f) || (data->demand && !target_fits(f, data->demand, true)) ||
-        !matches_target(f, data))
+    if (!all_may_flush_and_write(f, data->selection) ||
+        (data->demand && !data->selection && !target_fits(f, data->demand, true)) || !matches_target(f, data))
         return false;
     if (f->o->dry_run || is_empty(f))
         return true;
-    return is_confirmed(f, data->selected_keys) && (f->o->transfer.no_undo || rely_on_archive(f) || save_target(f)) &&
-           fleet_continues(f);
+    return is_confirmed(f, data) &&
+           (f->o->transfer.no_undo || rely_on_archive(f, data) || save_target(f, data->selection)) && fleet_continues(f);
 }
 
 /* ---- Flushing ---- */
@@ -318,7 +367,7 @@ bool flush_and_mark(struct fleet *f, const char *note)
 {
     struct buf mark = BUF_INIT(BUF_UNLIMITED);
     (void)buf_printf(&mark, MARK_CODE "%s", note ? note : "");
-    bool ok = all_may_flush_and_write(f);
+    bool ok = all_may_flush_and_write(f, false);
     EACH_MASTER(f, m) {
         if (ok && (m->slots || info_keys(m->info) > 0))
             ok = flush_master(m, note ? buf_cstr(&mark) : NULL);

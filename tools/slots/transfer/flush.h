@@ -6,7 +6,12 @@
 /* The data that will replace the target's. */
 struct replacement_data {
     uint64_t keys;
+    int64_t time;                  /* that it is from, in Unix seconds; 0 if unknown */
     uint64_t selected_keys;        /* of the target, if only those are deleted; otherwise 0 */
+    /* If a restore replaces only a selection: the target's selected keys by slot, and the options that select them for
+     * the undo. The caller checks that the keys fit. */
+    const uint64_t *selected_slots;
+    const char *selection;
     const struct demand *demand;   /* NULL if it is unknown */
     bool counts_slots;             /* demand->keys is exact. */
     bool is_partial;               /* The manifest says that shards are missing. */
@@ -15,6 +20,7 @@ struct replacement_data {
     /* Counts the target's keys that the data has with the same values. It may be NULL. */
     uint64_t (*count_equal)(void *context);
     void *context;
+    bool distrusts_archive; /* The source is an archive with damage that its archiver may not have found yet. */
     bool was_accepted; /* The caller or an interrupted run has already compared this data with the target. */
 };
 

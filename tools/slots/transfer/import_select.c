@@ -6,11 +6,7 @@
 
 int import_target_db(const struct import *im, int db)
 {
-    const struct database_map *map = &im->o->databases;
-    for (int i = 0; i < map->n; i++)
-        if (map->from[i] == db)
-            return map->to[i];
-    return map->n ? -1 : db;
+    return database_map_find(&im->o->databases, db);
 }
 
 int import_source_db(const struct import *im, int db)

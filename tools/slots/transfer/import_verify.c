@@ -74,7 +74,7 @@ static void summarize_value(struct bytes dump, struct summary *s)
         return;
     s->type = (int)v.type;
     if (v.type == TYPE_STRING)
-        digest_mix(s->value, v.s);
+        value_digest(&v, s->value);
     else
         value_ops(v.type)->digest(v.ref.object, v.ref.enc, s->value);
     if (v.type == TYPE_STREAM)

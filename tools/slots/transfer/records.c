@@ -10,6 +10,7 @@
 #include "common/text.h"
 #include "function_libraries.h"
 #include "server/types/hash.h"
+#include "server/types/hll.h"
 #include "tools/repair/repair.h"
 
 enum {
@@ -93,6 +94,16 @@ bool records_read(struct fleet *f, struct rdb_reader *reader, const char *name, 
                       failure == RDB_FOREIGN ? "; use --skip-unsupported to omit such data" : "");
 }
 
+enum rdb_failure records_skim(const struct rdb_source *source, struct rdb_load_report *ret_report)
+{
+    const struct rdb_load_options options = { .limits = &image_limits, .onto = true, .skim = true, .skip_foreign = true };
+    struct rdb_reader reader;
+    rdb_reader_init(&reader, source, true);
+    enum rdb_failure failure = rdb_load(&reader, empty_keyspace(), &options, ret_report);
+    rdb_reader_done(&reader);
+    return failure;
+}
+
 static bool decode(struct bytes payload, struct rdb_value *ret_value)
 {
     struct bytes body;
@@ -137,11 +148,23 @@ msec_t record_field_expiry(const struct record *r)
     return timed ? hash_due(entry_collection(r->entry)) : NO_EXPIRE;
 }
 
-static void value_digest(const struct rdb_value *v, unsigned char ret_digest[DIGEST_SIZE])
+/* The bytes of a HyperLogLog also depend on hll-sparse-max-bytes and on whether it has been counted. */
+static void string_digest(struct bytes value, unsigned char digest[DIGEST_SIZE])
+{
+    if (!hll_is(value)) {
+        digest_mix(digest, value);
+        return;
+    }
+    uint8_t registers[HLL_REGISTERS] = { 0 };
+    digest_mix(digest, BYTES("HYLL"));
+    digest_mix(digest, hll_merge(value, registers) ? bytes_of(registers, sizeof(registers)) : value);
+}
+
+void value_digest(const struct rdb_value *v, unsigned char ret_digest[DIGEST_SIZE])
 {
     memset(ret_digest, (int)v->type, DIGEST_SIZE);
     if (v->type == TYPE_STRING)
-        digest_mix(ret_digest, v->s);
+        string_digest(v->s, ret_digest);
     else
         value_ops(v->type)->digest(v->ref.object, v->ref.enc, ret_digest);
 }

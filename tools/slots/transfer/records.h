@@ -28,6 +28,9 @@ struct record_visitor {
 bool records_read(struct fleet *, struct rdb_reader *, const char *name, const struct record_visitor *,
                   struct rdb_load_report *ret_report);
 
+/* Parses RDB data without decoding its values. Only one thread may use the functions of this file. */
+enum rdb_failure records_skim(const struct rdb_source *, struct rdb_load_report *ret_report);
+
 struct types_limits *records_limits(void); /* the encodings into which values are decoded; the caller may change them */
 /* Decodes a DUMP reply into `entry`, `memory` and `encoded_size` of a record that has the other fields. Returns false
  * if Ouro cannot read it. Otherwise, call record_done later. */
@@ -39,6 +42,7 @@ msec_t record_field_expiry(const struct record *); /* when its first hash field 
 
 /* Equal values have equal digests, regardless of their encodings. */
 void record_digest(const struct record *, unsigned char ret_digest[DIGEST_SIZE]);
+void value_digest(const struct rdb_value *, unsigned char ret_digest[DIGEST_SIZE]);
 bool payload_has_digest(struct bytes payload, const unsigned char digest[DIGEST_SIZE]); /* of a DUMP reply */
 
 msec_t wall_ms(void);

@@ -1,0 +1,234 @@
+/* Finds the deployment, and keeps the list of its nodes current in a thread (see recorder.h). */
+#include <inttypes.h>
+#include <unistd.h>
+
+#include "common/memory/alloc.h"
+#include "common/text.h"
+#include "recorder.h"
+#include "tools/slots/transfer/users.h"
+
+enum { REFRESH_S = 10, ADDRESS_SIZE = 300 };
+
+/* ---- Connecting ---- */
+
+static const char *seed_of(const struct roster *roster, char ret_text[static ADDRESS_SIZE])
+{
+    (void)snprintf(ret_text, ADDRESS_SIZE, "%s:%d", roster->o->server.host, roster->o->server.port);
+    return ret_text;
+}
+
+/* An empty address is that of the command line. Check the result with fleet_error. */
+static struct fleet *open_at(const struct roster *roster, struct bytes address)
+{
+    struct options *o = mem_alloc(sizeof(*o));
+    char text[ADDRESS_SIZE];
+    *o = *roster->o;
+    (void)snprintf(text, sizeof(text), "%.*s", (int)address.n, address.p);
+    if (address.n && connection_set_address(&o->server, text) && roster->memory.contacts.master_name[0])
+        o->master_name = roster->memory.contacts.master_name;
+    struct fleet *f = fleet_new(o);
+    (void)fleet_open_any(f);
+    if (f->own_options) /* A gateway port has led to a copy. */
+        mem_free(o);
+    else
+        f->own_options = o;
+    return f;
+}
+
+/* Outside a cluster, a member's ID stands for its address. */
+static bool is_remembered(const struct memory *memory, struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (memory_knows(memory, m))
+            return true;
+    return !memory->names.n;
+}
+
+static bool has_remembered_address(const struct memory *memory, struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (keyset_find(&memory->contacts.addresses, LISTED_SERVER, bytes_of_str(m->address)))
+            return true;
+    return false;
+}
+
+/* A single new node may only be waiting to join the nodes that are down. */
+static bool has_all_slots(const struct fleet *f)
+{
+    for (int slot = 0; slot < SLOTS; slot++)
+        if (!f->owner[slot])
+            return false;
+    return true;
+}
+
+/* Sentinels come first, because the servers do not tell where those are. */
+static struct fleet *open_remembered(const struct roster *roster)
+{
+    const struct keyset *addresses = &roster->memory.contacts.addresses;
+    for (int kind = LISTED_SENTINEL; kind >= LISTED_SERVER; kind--) {
+        for (size_t i = 0; i < addresses->n && !progress_interrupted(); i++) {
+            struct fleet *f = addresses->items[i].db == kind ? open_at(roster, addresses->items[i].key) : NULL;
+            if (f && !fleet_error(f) && is_remembered(&roster->memory, f))
+                return f;
+            fleet_free(f);
+        }
+    }
+    return NULL;
+}
+
+/* A service names one node. If that one is down or has been replaced, the others that the archive knows are tried. */
+bool roster_open(struct roster *roster, const char *archive)
+{
+    char seed[ADDRESS_SIZE];
+    const struct memory *memory = &roster->memory;
+    struct fleet *f = roster->fleet = open_at(roster, BYTES("")), *other = NULL;
+    bool is_same_seed = strcmp(seed_of(roster, seed), memory->contacts.seed) == 0;
+    bool is_new = !fleet_error(f) && !is_remembered(memory, f);
+    if (is_new && !is_same_seed && !has_remembered_address(memory, f))
+        return fleet_fail(f, "%s is the archive of another deployment; use a new directory", archive);
+    if ((is_new || fleet_error(f)) && (other = open_remembered(roster))) {
+        progress_warn("%s%s; using %s instead", is_new ? seed : f->error, is_new ? " is a new node" : "",
+                      (other->sentinels ? other->sentinels : other)->members[0]->address);
+        fleet_free(f);
+        f = roster->fleet = other;
+    } else if (is_new && !has_all_slots(f)) {
+        return fleet_fail(f, "%s is a new node, and no node that %s knows is running. Start those, or finish creating "
+                             "the new cluster", seed, archive);
+    } else if (is_new) {
+        roster->memory.contacts.generation++;
+    }
+    if (f->group && !fleet_error(f))
+        leader_recall(&roster->succession, f, memory, is_same_seed || other);
+    return !fleet_error(f);
+}
+
+/* ---- The thread ---- */
+
+/* A removed node can join another cluster and get slots there. A node therefore belongs to the deployment only while
+ * one of its masters with slots knows it. Members that do not belong are `outside`. */
+static void mark_outsiders(struct fleet *f, int known_before)
+{
+    struct member *witnesses[FLEET_MAX];
+    int n = 0;
+    for (int i = 0; i < known_before; i++)
+        if (!f->members[i]->outside && f->members[i]->reachable && f->members[i]->claimed)
+            witnesses[n++] = f->members[i];
+    for (int i = n ? 0 : known_before; i < f->n; i++) {
+        f->members[i]->outside = true;
+        for (int k = 0; k < n && f->members[i]->outside; k++)
+            f->members[i]->outside = !member_knows(witnesses[k], f->members[i]);
+    }
+}
+
+/* If no node of a cluster answers, all of them may have new addresses, or a new cluster may have taken its place. */
+static void look_for_lost_cluster(struct roster *roster)
+{
+    struct fleet *old = roster->fleet;
+    EACH_MEMBER(old, m)
+        if (m->reachable && !m->outside)
+            return;
+    struct fleet *f = open_at(roster, BYTES(""));
+    bool is_same = false;
+    EACH_MEMBER(f, m) {
+        const struct member *known = fleet_by_id(old, m->id);
+        is_same |= known && !known->outside;
+    }
+    if (fleet_error(f) || f->group || !(is_same || has_all_slots(f))) {
+        fleet_free(f);
+        return;
+    }
+    fleet_free(old);
+    roster->fleet = f;
+    if (!is_same)
+        roster->memory.contacts.generation++;
+}
+
+static void format_contact(struct buf *text, const char *kind, struct bytes address, int64_t rank)
+{
+    (void)buf_printf(text, "%s ", kind);
+    (void)text_quote(text, address);
+    (void)buf_printf(text, " %" PRId64 "\n", rank);
+}
+
+/* Sentinels that were all down at the start stay listed for the next one. */
+static void format_contacts(const struct roster *roster, struct buf *text)
+{
+    const struct contacts *before = &roster->memory.contacts;
+    struct fleet *f = roster->fleet;
+    char seed[ADDRESS_SIZE];
+    (void)buf_printf(text, "deployment %" PRId64 " ", before->generation);
+    (void)text_quote(text, bytes_of_str(seed_of(roster, seed)));
+    (void)buf_append_char(text, ' ');
+    (void)text_quote(text, bytes_of_str(f->sentinels ? f->master_name : before->master_name));
+    (void)buf_append_char(text, '\n');
+    EACH_MEMBER(f, m) {
+        const struct standing *s = &roster->succession.of[member_index(m)];
+        if (!m->outside)
+            format_contact(text, "server", bytes_of_str(m->address),
+                           f->group && m->replica && s->replica_at ? RANK_REPLICA : s->rank);
+    }
+    for (int i = 0; f->sentinels && i < f->sentinels->n; i++)
+        format_contact(text, "sentinel", bytes_of_str(f->sentinels->members[i]->address), 0);
+    for (size_t i = 0; !f->sentinels && i < before->addresses.n; i++)
+        if (before->addresses.items[i].db == LISTED_SENTINEL)
+            format_contact(text, "sentinel", before->addresses.items[i].key, 0);
+}
+
+static void publish(struct roster *roster)
+{
+    struct fleet *f = roster->fleet;
+    const struct member *leader = f->group ? leader_choose(&roster->succession, f) : NULL;
+    struct buf addresses = BUF_INIT(BUF_UNLIMITED);
+    struct keyset users = { 0 };
+    bool has_users = false;
+    EACH_MEMBER(f, m) {
+        struct address at = { .port = m->c ? m->c->port : m->port, .may_lead = !f->group || m == leader };
+        memcpy(at.id, m->id, sizeof(at.id));
+        (void)snprintf(at.name, sizeof(at.name), "%s", m->address);
+        (void)snprintf(at.host, sizeof(at.host), "%s", m->ip);
+        if (!m->outside && at.host[0])
+            (void)buf_append(&addresses, bytes_of(&at, sizeof(at)));
+        if (!has_users && !m->outside && m->reachable && (f->group ? m == leader : m->slots > 0))
+            has_users = users_read(m, &users);
+    }
+    (void)pthread_mutex_lock(&roster->mutex);
+    buf_done(&roster->addresses);
+    roster->addresses = addresses;
+    roster->generation = roster->memory.contacts.generation;
+    buf_clear(&roster->contacts);
+    format_contacts(roster, &roster->contacts);
+    if (has_users)
+        buf_clear(&roster->users);
+    for (size_t i = 0; has_users && i < users.n; i++)
+        keyset_format_item(&users.items[i], "user", &roster->users);
+    (void)pthread_mutex_unlock(&roster->mutex);
+    keyset_clear(&users);
+}
+
+static void *discover(void *context)
+{
+    struct roster *roster = context;
+    for (;;) {
+        for (int i = 0; i < REFRESH_S * 10 && !atomic_exchange(&roster->is_doubted, false); i++)
+            (void)usleep(100000);
+        int known_before = roster->fleet->n;
+        fleet_refresh(roster->fleet);
+        if (!roster->fleet->group) {
+            mark_outsiders(roster->fleet, known_before);
+            look_for_lost_cluster(roster);
+        }
+        publish(roster);
+    }
+    return NULL;
+}
+
+void roster_start(struct roster *roster)
+{
+    roster->addresses = roster->users = roster->contacts = BUF_INIT(BUF_UNLIMITED);
+    (void)pthread_mutex_init(&roster->mutex, NULL);
+    publish(roster);
+    if (!roster->users.n)
+        progress_warn("the ACL users are not archived, because ACL LIST has failed");
+    if (pthread_create(&roster->thread, NULL, discover, roster) != 0)
+        progress_warn("cannot start a thread, so nodes that are added will not be archived");
+}
