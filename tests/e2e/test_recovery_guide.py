@@ -227,7 +227,7 @@ def test_a_server_is_imported_into_a_strong_cluster_whose_shard_then_moves_to_ne
                          "cp -a old{0} {0}".format(port))
     deployment.start(master, strong)
     assert b"strong_serving:0" in ask(master, "INFO", "replication")
-    assert deployment.run("Moving a stopped strong shard") == "OK\n"
+    assert deployment.shell.paste("".join(blocks("docs/strong.md", "Moving a stopped strong shard"))) == "OK\n"
     deployment.start(replica, strong)
     wait_until(lambda: b"strong_members:2" in ask(master, "INFO", "replication"), 60)
     deployment.check(expected)
@@ -257,6 +257,23 @@ def test_a_lost_majority_its_dead_nodes_and_a_lost_shard_are_replaced(deployment
     deployment.check(expected)
     for port in deployment.ports:
         assert ask(port, "CLUSTER", "NODES").count(b"\n") == 6 and ask(port, "CONFIG", "GET", "strong")[1] == strong.encode()
+
+
+def test_a_restore_is_rehearsed_and_then_follows_the_loss_of_the_whole_cluster(deployment):
+    deployment.create()
+    expected = fill(deployment.masters())
+    deployment.shell("ouro-slots archive 127.0.0.1:7001 /var/lib/ouro-archive >archiver.log 2>&1 & echo $! >archiver.pid")
+    wait_until(lambda: "can be restored" in deployment.shell("cat archiver.log || true"), 60, 0.2)
+    rehearsal, = blocks(PAGE, "Rehearsing a restore")
+    assert "Keys: %d," % len(DATA) in deployment.shell(rehearsal.replace("-5m", str(deployment.await_archive())))
+    for pid in [int(deployment.shell("cat archiver.pid")), *map(process_id, deployment.ports)]:
+        os.kill(pid, signal.SIGKILL)
+    deployment.ports, deployment.own_port["7001"] = deployment.spare, deployment.spare[0]
+    for port in deployment.ports:
+        deployment.start(port, "")
+    deployment.shell("ouro-slots create --replicas 0 " + " ".join("127.0.0.1:%d" % port for port in deployment.ports))
+    deployment.run("The loss of the whole cluster")
+    assert contents(deployment.ports[0]) == expected
 
 
 def test_a_torn_file_is_repaired_and_a_snapshot_from_before_a_rebalance_is_restored(deployment):
