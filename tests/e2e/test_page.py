@@ -235,6 +235,18 @@ def status_says(tab, mark, text):
                     % (json.dumps(text), mark), 60)
 
 
+@pytest.mark.parametrize("clustered", ["no", "yes"])
+def test_the_overview_shows_the_restorable_period(listen, tab, clustered):
+    server = listen(["--cluster-enabled", clustered])
+    with server.raw() as c:
+        assert clustered == "no" or c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        now = int(c.cmd("TIME")[0])
+        assert c.cmd("REPLICATION", "BACKED-UP", now - 9000, now - 600, 180) == b"OK"
+    tab.open(server.page)
+    text = tab.wait("[...document.querySelectorAll('.facts')].map(row => row.textContent).find(text => text.includes('Restorable'))", 60)
+    assert re.fullmatch(r"Last backup1\d\smin agoRestorable.+ to .+Gaps in the last day3\smin", text)
+
+
 def test_unassigned_slots_are_an_outage_on_every_view(listen, tab):
     server = listen(["--cluster-enabled", "yes"])
     tab.open(server.page)

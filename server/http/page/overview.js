@@ -72,11 +72,29 @@ function serverFacts(now, data) {
     ]);
 }
 
+const PERSISTENCE = ["INFO", "persistence"];
+
+/** The period that the backups cover on all masters that have answered PERSISTENCE. */
+function backupFacts(replies) {
+    const all = name => answered(replies).map(({ reply }) => Number(reply.match(`backup_${name}:(\\d+)`)?.[1] ?? 0));
+    const oldest = Math.max(...all("oldest_time")), newest = Math.min(...all("newest_time"));
+    const gap = Math.max(...all("gap_seconds"));
+    if (!all("newest_time").some(time => time > 0))
+        return null;
+    if (newest === 0)
+        return facts([["Last backup", "none for some shards", true]]);
+    return facts([["Last backup", duration(Math.max(...all("age_seconds"))) + " ago"], ...oldest < newest ? [
+        ["Restorable", `${clock(oldest * 1000)} to ${clock(newest * 1000)}`],
+        ["Gaps in the last day", gap > 0 ? duration(gap) : "none"]] : []]);
+}
+
 async function serverOverview() {
-    const [now, data, series, lag, findings, health, keys] = await Promise.all([info(900, "replication"),
+    const [now, data, series, lag, findings, health, keys, persistence] = await Promise.all([info(900, "replication"),
         info(1900, "memory", "clients", "keyspace"), askLoadSeries(), tryAsk(900, ["REPLICATION", "LAG"]),
-        askFindings(), askHealth(), tryAsk(2900, KEYS, asReadable)]);
+        askFindings(), askHealth(), tryAsk(2900, KEYS, asReadable),
+        tryAsk(4900, PERSISTENCE, asText, "")]);
     return [serverStatus(now, lag, findings, health), serverFacts(now, data), strongFacts(now),
+        backupFacts([{ reply: persistence }]),
         orMissing("Load", series, () => tiles(series, fullness(data), ["commands", "hits", "cpu", "memory"])),
         keyTables([{ reply: keys }]),
         orMissing("Replicas", lag, () => lag.replicas.length > 0 && replicasTable(lag.replicas))];

@@ -162,12 +162,14 @@ function shardsTable(cluster) {
 
 async function clusterOverview(view) {
     const age = view.every - 100, cluster = await askCluster(age);
-    const [state, migrations, now, lists, keys, trends] = await Promise.all([askClusterState(),
+    const [state, migrations, now, lists, keys, trends, backups] = await Promise.all([askClusterState(),
         askMigrations(cluster, age), info(age, "replication"), askAllFindings(cluster),
-        askEach(cluster, cluster.nodes, 2900, KEYS, asReadable), askTrends(cluster)]);
+        askEach(cluster, cluster.nodes, 2900, KEYS, asReadable), askTrends(cluster),
+        askEach(cluster, slotOwners(cluster), 4900, PERSISTENCE, asText)]);
     const findings = mergeFindings(lists);
     view.every = cluster.nodes.length > 32 ? 5000 : 1000;
     return [clusterStatus(cluster, state, migrations, findings, now), totals(cluster), strongFacts(now),
+        backupFacts(backups),
         el("section", {}, el("h2", {}, "Slots"), slotStrip(cluster, migrations.ranges),
             el("small", {}, stripCaption(cluster, migrations.ranges))),
         el("section", { hidden: migrations.rows.length === 0 }, el("h2", {}, "Migrations"),
