@@ -183,7 +183,8 @@ static bool list_hour(struct catalog *c, struct stored like)
 {
     char hour[PATH_MAX];
     bool is_log = like.kind == STORED_LOG;
-    const char *path = arena_printf(&c->arena, "%s/%s", hour_path(c->path, like.hour, hour), is_log ? "log" : "points").p;
+    const char *path =
+        arena_printf(&c->arena, "%s/%s", hour_path(c->path, like.hour, hour), is_log ? "log" : "points").p;
     return list_folder(c, path, is_log ? FOLDER_OF_HISTORIES : FOLDER_OF_FILES, like);
 }
 

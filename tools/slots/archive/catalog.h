@@ -128,8 +128,8 @@ struct stored *history_base(struct history *, int64_t limit, int64_t at);
 struct stored *history_log(struct history *, int64_t offset); /* that has the byte after this offset, or NULL */
 int64_t history_end(const struct history *);                  /* the last offset that it has anything of, or -1 */
 
-/* Returns the history whose logs have the byte after `offset` on the way from a base of `root` to `h`, and lowers `*end`
- * to where its part ends. */
+/* Returns the history whose logs have the byte after `offset` on the way from a base of `root` to `h`, and lowers
+ * `*end` to where its part ends. */
 struct history *history_at(struct history *h, const struct history *root, int64_t offset, int64_t *end);
 bool history_descends(const struct history *, const struct history *ancestor); /* also true for the same one */
 

@@ -28,7 +28,8 @@ static void remember(void *context, const struct point *p)
     *addresses = kept;
     if (has_contacts)
         keyset_clear(addresses);
-    for (const struct keyset_item *at = p->contacts.addresses.items; has_contacts && addresses->n < p->contacts.addresses.n; at++)
+    for (const struct keyset_item *at = p->contacts.addresses.items;
+         has_contacts && addresses->n < p->contacts.addresses.n; at++)
         keyset_add(addresses, at->db, at->key)->number = at->number;
     for (const struct shard *s = p->shards; s < p->shards + p->n; s++) {
         (void)keyset_add(&m->names, 0, bytes_of_str(s->node));

@@ -45,7 +45,8 @@ static const struct stored *find(const struct stored_list *list, const struct st
     return NULL;
 }
 
-/* Adds the file of `list` that should have served, or else the one that is missing from it. Returns it if it is known. */
+/* Adds the file of `list` that should have served, or else the one that is missing from it. Returns it if it is known.
+ */
 static const struct stored *add_lacking(struct finder *f, const struct stored_list *list, struct stored wanted)
 {
     char path[PATH_MAX];

@@ -276,7 +276,8 @@ bool points_are_missing_after(const struct catalog *c, size_t file)
 bool points_are_lost_after(const struct catalog *c, size_t file)
 {
     const struct stored *s = &c->points.v[file];
-    return s->damaged || points_are_missing_after(c, file) || (file + 1 < c->points.n && s[1].damaged && !s[1].has_points);
+    return s->damaged || points_are_missing_after(c, file) ||
+           (file + 1 < c->points.n && s[1].damaged && !s[1].has_points);
 }
 
 bool points_read_from(struct catalog *c, size_t file, void (*visit)(void *, const struct point *), void *context)

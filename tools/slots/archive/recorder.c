@@ -12,7 +12,14 @@
 #include "common/text.h"
 #include "tools/slots/transfer/records.h"
 
-enum { TICK_AT_MS = 800, TRIES = 20, TRIES_FOR_CALM = 4, STOP_PATIENCE_S = 20, WARN_AGAIN_S = 600, WARNINGS_MAX = 1000 };
+enum {
+    TICK_AT_MS = 800,
+    TRIES = 20,
+    TRIES_FOR_CALM = 4,
+    STOP_PATIENCE_S = 20,
+    WARN_AGAIN_S = 600,
+    WARNINGS_MAX = 1000
+};
 enum { RIVAL_S = 2 }; /* A promoted replica is a rival until the roster is refreshed. */
 #define STALE_S 1.5
 enum holding { HOLDS_NOTHING, HOLDS_ALL, HOLDS_MIGRATING, HOLDS_IMPORTING };

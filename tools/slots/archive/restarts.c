@@ -52,7 +52,8 @@ static bool has_lost_data(const struct holder *old, const struct shard *s, const
 static void find_predecessors(struct restarts *r, const struct point *p, const struct shard *s, bool is_new)
 {
     for (struct holder *old = r->holders; old < r->holders + r->holders_n; old++) {
-        if (!old->has_slots || !old->has_data || shard_of(p, old->last.shard.history) || !has_lost_data(old, s, p, is_new))
+        if (!old->has_slots || !old->has_data || shard_of(p, old->last.shard.history) ||
+            !has_lost_data(old, s, p, is_new))
             continue;
         old->has_slots = false;
         old->last.successor = s->history;

@@ -470,7 +470,8 @@ static size_t list_own_marks(const struct flush_mark *marks, size_t last, bool *
     size_t n = 0;
     for (size_t i = last + 1; i-- > 0;) {
         const struct flush_mark *mark = &marks[i];
-        if (i < last && !(mark->successor ? history_descends(shard->history, mark->successor) : leads_to(&mark->shard, shard)))
+        if (i < last &&
+            !(mark->successor ? history_descends(shard->history, mark->successor) : leads_to(&mark->shard, shard)))
             continue;
         shard = mark->successor ? &mark->shard : shard;
         used[i] = true;
@@ -535,7 +536,8 @@ bool continuous_add(struct archive *a, const char *path)
     struct selection s = { a, catalog_open(path), o->transfer.until * 1000, .flushes = BUF_INIT(BUF_UNLIMITED) };
     s.c->selected = a->selected;
     s.choice = (struct choice){ s.c, s.until_ms, .context = &s };
-    if (o->which == COMMAND_REPLACE && !s.until_ms) /* The slots must be as they were before new nodes took them over. */
+    if (o->which == COMMAND_REPLACE &&
+        !s.until_ms) /* The slots must be as they were before new nodes took them over. */
         s.choice.skips = has_live_node;
     a->is_continuous = a->cut_at_time = true;
     bool ok = false;

@@ -147,11 +147,13 @@ void sources_ask(struct recorder *r, int round, double deadline)
 }
 
 /* Each node hears only about its own history, so a master that is not being recorded never seems to be backed up.
- * Replicas get it too, so that they have it when they are promoted. Ouro 0.3.0 does not accept the last two arguments. */
+ * Replicas get it too, so that they have it when they are promoted. Ouro 0.3.0 does not accept the last two arguments.
+ */
 void sources_report(struct recorder *r)
 {
     for (struct source *s = r->sources; s; s = s->next) {
-        const struct stream *stream = s->c && !s->pending && !s->error[0] && s->answers[0] ? stream_find(r, s->replid) : NULL;
+        const struct stream *stream =
+            s->c && !s->pending && !s->error[0] && s->answers[0] ? stream_find(r, s->replid) : NULL;
         const struct coverage *c = stream ? &stream->covered[r->o->exec ? STAGE_COPIED : STAGE_RECORDED] : NULL;
         if (!c || !(c->second || r->has_withdrawn))
             continue;

@@ -158,7 +158,8 @@ static struct stream *start(struct recorder *r, const struct reply *position)
 /* Ouro 0.3.0, whose position has no `renamed`, does not count its spill file, so only PSYNC shows what it still has. */
 static bool cannot_continue(const struct stream *s, const struct reply *position)
 {
-    return s->end + 1 < position_number(position, "backlog_first") && (s->is_refused || reply_field(position, "renamed"));
+    return s->end + 1 < position_number(position, "backlog_first") &&
+           (s->is_refused || reply_field(position, "renamed"));
 }
 
 struct stream *stream_follow(struct recorder *r, struct source *source, const struct reply *position)

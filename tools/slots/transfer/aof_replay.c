@@ -654,7 +654,8 @@ static ssize_t put_original_names(struct replay *r, struct bytes in, uint64_t po
     struct bytes *argv;
     size_t used = 0;
     ssize_t n;
-    for (int argc; (n = aof_read_command(bytes_of(in.p + used, in.n - used), &arena, &argc, &argv)) > 0; used += (size_t)n) {
+    for (int argc; (n = aof_read_command(bytes_of(in.p + used, in.n - used), &arena, &argc, &argv)) > 0;
+         used += (size_t)n) {
         if (argc)
             remote_encode_count(out, (size_t)argc);
         for (int i = 0; i < argc; i++)

@@ -68,6 +68,7 @@ void slot_ranges_format(struct buf *, const uint8_t *slots, uint8_t value); /* a
 /* Adds a list such as "0,3:1" to a database_map. No database may appear twice on the same side. */
 bool database_map_parse(void *to, const char *text);
 
-int database_map_find(const struct database_map *, int from); /* its number in the target, or -1 if it is not selected */
+int database_map_find(const struct database_map *,
+                      int from); /* its number in the target, or -1 if it is not selected */
 
 bool duration_parse(void *to, const char *text); /* 90s, 10m, 3h or 7d, into an int64_t of seconds */

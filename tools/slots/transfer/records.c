@@ -96,7 +96,9 @@ bool records_read(struct fleet *f, struct rdb_reader *reader, const char *name, 
 
 enum rdb_failure records_skim(const struct rdb_source *source, struct rdb_load_report *ret_report)
 {
-    const struct rdb_load_options options = { .limits = &image_limits, .onto = true, .skim = true, .skip_foreign = true };
+    const struct rdb_load_options options = {
+        .limits = &image_limits, .onto = true, .skim = true, .skip_foreign = true
+    };
     struct rdb_reader reader;
     rdb_reader_init(&reader, source, true);
     enum rdb_failure failure = rdb_load(&reader, empty_keyspace(), &options, ret_report);

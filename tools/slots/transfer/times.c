@@ -61,7 +61,8 @@ static void clean(const char *text, char ret_text[static TEXT_MAX])
 
 static const char *skip_fraction(const char *text)
 {
-    return (*text == '.' || *text == ',') && isdigit((unsigned char)text[1]) ? text + 1 + strspn(text + 1, DIGITS) : text;
+    return (*text == '.' || *text == ',') && isdigit((unsigned char)text[1]) ? text + 1 + strspn(text + 1, DIGITS)
+                                                                             : text;
 }
 
 /* -10m, or 10 minutes ago */
@@ -114,20 +115,23 @@ static bool parse_end(const char *text, struct written *w)
         w->has_offset = true;
         text = parse_offset(text, w);
     }
-    if (*text == ' ' && w->tm.tm_year == UNKNOWN && w->tm.tm_mon != UNKNOWN)
+    if (*text && w->tm.tm_year == UNKNOWN && w->tm.tm_mon != UNKNOWN)
         text = strptime(text, " %Y", &w->tm);
     return text && !*text && strcmp(w->zone, "AM") != 0 && strcmp(w->zone, "PM") != 0;
 }
 
 static bool parse_clock(const char *text, struct written *w)
 {
-    static const char *const forms[] = { "%I:%M:%S %p", "%I:%M %p", "%I %p", "%H:%M:%S", "%H:%M", "%H-%M-%SZ", "%H%M%S" };
+    static const char *const forms[] = {
+        "%I:%M:%S %p", "%I:%M %p", "%I %p", "%H:%M:%S", "%H:%M", "%H-%M-%SZ", "%H%M%S"
+    };
     for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
         struct written tried = *w;
         const char *rest = strptime(text, forms[i], &tried.tm);
         bool is_compact = strcmp(forms[i], "%H%M%S") == 0, has_seconds = strstr(forms[i], "%S");
         tried.has_offset = strchr(forms[i], 'Z'); /* as in the name of an undo directory */
-        if (rest && (!is_compact || strspn(text, DIGITS) == 6) && parse_end(has_seconds ? skip_fraction(rest) : rest, &tried)) {
+        if (rest && (!is_compact || strspn(text, DIGITS) == 6) &&
+            parse_end(has_seconds ? skip_fraction(rest) : rest, &tried)) {
             *w = tried;
             return true;
         }
@@ -138,8 +142,9 @@ static bool parse_clock(const char *text, struct written *w)
 /* strptime takes any number for a year, so 03/04/05 would be a date. */
 static bool parse_written(const char *text, struct written *ret)
 {
-    static const char *const dates[] = { "%Y-%m-%d", "%Y/%m/%d", "%Y%m%dT",   "%d %b %Y", "%d/%b/%Y", "%d-%b-%Y", "%b %d, %Y",
-                                         "%b %d %Y", "%b %d",    "%d %b",     "TODAY",    "YESTERDAY", "" };
+    static const char *const dates[] = { "%Y-%m-%d", "%Y/%m/%d",  "%Y%m%dT",  "%d %b %Y", "%d/%b/%Y",
+                                         "%d-%b-%Y", "%b %d, %Y", "%b %d %Y", "%b %d",    "%d %b",
+                                         "TODAY",    "YESTERDAY", "" };
     const char *after_weekday = strptime(text, "%a", &(struct tm){ 0 });
     text = after_weekday ? after_weekday + strspn(after_weekday, ", ") : text;
     for (size_t i = 0; i < sizeof(dates) / sizeof(*dates); i++) {
@@ -204,7 +209,8 @@ static bool resolve(const struct written *w, int64_t now, int64_t *ret_seconds, 
     }
     char first[TIME_TEXT_SIZE], second[TIME_TEXT_SIZE];
     if (n == 2)
-        (void)snprintf(ret_why, TIME_ERROR_SIZE, "it is ambiguous, because the local clock shows it twice; use %s or %s",
+        (void)snprintf(ret_why, TIME_ERROR_SIZE,
+                       "it is ambiguous, because the local clock shows it twice; use %s or %s",
                        time_text(found[0], first), time_text(found[1], second));
     else if (!n && w->zone[0])
         (void)refuse(ret_why, "the name of that zone is ambiguous, and it is not this host's at that time; use Z or "
