@@ -99,7 +99,7 @@ struct fault fault_of_error(const char *address, struct bytes error)
         { "DENIED", FAULT_DENIED },       { "MOVED", FAULT_REDIRECTED }, { "ASK", FAULT_REDIRECTED },
         { "REDIRECT", FAULT_REDIRECTED },
     };
-    struct fault fault = { .kind = FAULT_REJECTED };
+    struct fault fault = { .kind = FAULT_REJECTED, .cause = cause_of(error.p, error.n) };
     for (size_t i = 0; i < error.n && i + 1 < sizeof(fault.code) && error.p[i] != ' '; i++)
         fault.code[i] = error.p[i];
     for (size_t i = 0; i < sizeof(kinds) / sizeof(*kinds); i++)

@@ -2,6 +2,7 @@
 #pragma once
 
 #include "common/resp/read.h"
+#include "tools/client/causes.h"
 
 enum reply_type { REPLY_NULL, REPLY_STRING, REPLY_INTEGER, REPLY_ARRAY, REPLY_ERROR };
 
@@ -45,6 +46,7 @@ struct fault {
     enum fault_kind kind;
     char code[FAULT_CODE_SIZE]; /* the first word of an error reply, such as "LOADING"; otherwise empty */
     char text[FAULT_TEXT_SIZE]; /* for users; it starts with the server's address */
+    enum cause cause;           /* of an error reply */
 };
 
 struct fault fault_of_error(const char *address, struct bytes error); /* `error` has no leading '-'. */

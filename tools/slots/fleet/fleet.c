@@ -124,7 +124,7 @@ struct member *fleet_dial(struct fleet *f, const char *address, double seconds)
             f->behind_nat |= line.myself && !f->n && line.host[0] && strcmp(line.host, m->ip) != 0;
         return fleet_enroll(f, m);
     }
-    if (strstr(m->error, "cluster support disabled"))
+    if (m->cause == CAUSE_NOT_A_CLUSTER)
         (void)fleet_fail(f, "%s is not a cluster node: it has cluster support disabled, or is a gateway port", address);
     (void)member_failed(m);
     member_free(m);

@@ -46,6 +46,7 @@ struct member {
     char error[FAULT_TEXT_SIZE]; /* of the last request that failed, with its kind and the server's error code */
     enum fault_kind fault;
     char code[FAULT_CODE_SIZE];
+    enum cause cause;
     double retry_at;
 };
 

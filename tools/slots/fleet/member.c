@@ -14,6 +14,7 @@ void member_disconnect(struct member *m)
 void member_set_fault(struct member *m, const struct fault *fault)
 {
     m->fault = fault->kind;
+    m->cause = fault->cause;
     memcpy(m->code, fault->code, sizeof(m->code));
     memcpy(m->error, fault->text, sizeof(m->error));
 }

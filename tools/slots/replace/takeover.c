@@ -141,7 +141,7 @@ static bool promote(struct member *master, struct member *chosen)
     bool accepted = member_try(chosen, "CLUSTER FAILOVER TAKEOVER");
     if (is_strong(chosen))
         return true;
-    if (!accepted && !strstr(chosen->error, "to a replica"))
+    if (!accepted && chosen->cause != CAUSE_NEEDS_REPLICA)
         return member_failed(chosen);
     return fleet_wait(f, casualties_patience(f), has_taken_over, master);
 }

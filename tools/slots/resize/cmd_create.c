@@ -76,7 +76,7 @@ static bool assign_range(struct fleet *f, struct member *m, int first, int last)
         if (s == from)
             continue;
         m->slots += s - from;
-        if (!member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", from, s - 1) && !strstr(m->error, "is already busy"))
+        if (!member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", from, s - 1) && m->cause != CAUSE_SLOT_ASSIGNED)
             return member_failed(m);
     }
     return true;

@@ -155,7 +155,7 @@ static bool forget(struct fleet *f, const struct member *gone)
 {
     EACH_MEMBER(f, m)
         if (!m->named && !m->outside && m->reachable && !member_try(m, "CLUSTER FORGET %s", gone->id) &&
-            !strstr(m->error, "Unknown node"))
+            m->cause != CAUSE_UNKNOWN_NODE)
             return member_failed(m);
     return true;
 }

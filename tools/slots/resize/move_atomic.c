@@ -66,20 +66,14 @@ static bool await_job(struct mover *v, struct member *from, const char *ranges)
                 job = jobs->element[i];
         const char *state = job ? reply_text(job, "state") : "no longer listed";
         bool running = job && migration_is_running(job), succeeded = strcmp(state, "success") == 0;
+        const char *message = job ? reply_text(job, "message") : "";
         (void)member_set_error(from, "%.60s: the migration %s%.20s. %.200s", from->address,
-                               strcmp(state, "failed") == 0 ? "" : "was ", state,
-                               job ? reply_text(job, "message") : "");
+                               strcmp(state, "failed") == 0 ? "" : "was ", state, message);
+        from->cause = cause_of(message, strlen(message));
         reply_free(jobs);
         if (!running)
             return succeeded;
     }
-}
-
-static bool mentions_any(const char *text, const char *const *words)
-{
-    while (*words && !strstr(text, *words))
-        words++;
-    return *words;
 }
 
 /* Valkey and earlier Ouro releases do not know EVICT. The target's configuration then decides whether it evicts. */
@@ -90,7 +84,7 @@ static bool try_start(struct member *from, const struct member *to, const char *
         (void)buf_printf(&evicting, "%s EVICT", command);
         bool started = member_try(from, buf_cstr(&evicting), to->id);
         buf_done(&evicting);
-        if (started || !strstr(from->error, "syntax error"))
+        if (started || from->cause != CAUSE_SYNTAX)
             return started;
     }
     return member_try(from, command, to->id);
@@ -109,9 +103,6 @@ static bool start_job(struct member *from, const struct member *to, const char *
 
 enum atomic_result atomic_move(struct mover *v, struct member *from, struct member *to, const int *slots, int n)
 {
-    /* The source logs in to the target as masteruser, which may not have the permissions for an import. */
-    static const char *const denied[] = { "AUTH", "NOPERM", "WRONGPASS", NULL };
-    static const char *const temporary[] = { "does not agree", "does not know", "already", NULL };
     struct buf command = BUF_INIT(BUF_UNLIMITED), ranges = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_str(&command, "CLUSTER MIGRATESLOTS SLOTSRANGE");
     write_ranges(slots, n, &command, &ranges);
@@ -119,7 +110,7 @@ enum atomic_result atomic_move(struct mover *v, struct member *from, struct memb
     bool moved = false;
     for (int attempt = 1; attempt <= ATTEMPTS && !progress_interrupted(); attempt++) {
         moved = start_job(from, to, buf_cstr(&command)) && await_job(v, from, buf_cstr(&ranges));
-        if (moved || !mentions_any(from->error, temporary))
+        if (moved || from->cause != CAUSE_MIGRATION_NOT_READY)
             break;
         progress_sleep(0.2 * attempt);
     }
@@ -127,7 +118,8 @@ enum atomic_result atomic_move(struct mover *v, struct member *from, struct memb
     buf_done(&ranges);
     if (moved)
         return ATOMIC_MOVED;
-    if (mentions_any(from->error, denied)) {
+    /* The source logs in to the target as masteruser, which may not have the permissions for an import. */
+    if (from->cause == CAUSE_MIGRATION_DENIED || from->cause == CAUSE_COMMAND_FORBIDDEN) {
         progress_warn("moving key by key, because atomic migration is not permitted: %s", from->error);
         return ATOMIC_UNAVAILABLE;
     }

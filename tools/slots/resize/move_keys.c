@@ -140,7 +140,7 @@ static bool assign(int slot, struct member *from, struct member *to)
         return false;
     /* The source may have heard already, and is a replica now if this was its last slot. */
     return !from || member_try(from, "CLUSTER SETSLOT %d NODE %s", slot, to->id) ||
-           strstr(from->error, "only with masters") || member_replied(from, "LOADING") || member_failed(from);
+           from->cause == CAUSE_NEEDS_MASTER || member_replied(from, "LOADING") || member_failed(from);
 }
 
 static bool open_slot(int slot, struct member *from, struct member *to)
@@ -152,7 +152,7 @@ static bool open_slot(int slot, struct member *from, struct member *to)
         return true;
     if (mover_may_weaken(from))
         return member_do(from, "CLUSTER SETSLOT %d MIGRATING %s ALLOWWEAKER", slot, to->id);
-    if (!was_open && strstr(from->error, "would weaken the data"))
+    if (!was_open && from->cause == CAUSE_WOULD_WEAKEN)
         (void)member_try(to, "CLUSTER SETSLOT %d STABLE", slot);
     return member_failed(from);
 }

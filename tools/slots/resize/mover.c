@@ -43,7 +43,7 @@ bool mover_has_room(struct member *to, double bytes)
 
 bool mover_may_weaken(const struct member *from)
 {
-    return from->fleet->o->allow_weaker && strstr(from->error, "would weaken the data");
+    return from->fleet->o->allow_weaker && from->cause == CAUSE_WOULD_WEAKEN;
 }
 
 bool mover_check_memory(struct mover *v, const struct transfer *list, int n)

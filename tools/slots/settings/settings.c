@@ -154,22 +154,15 @@ bool settings_set_users(struct member *m, const struct keyset *wanted, bool exac
     return ok;
 }
 
-/* The server gives the cause only as text, and only for the configuration file. */
-static bool is_read_only(const char *error)
-{
-    return strstr(error, "Read-only file system") || strstr(error, "Permission denied") ||
-           strstr(error, "Operation not permitted");
-}
-
 bool settings_save(struct member *m, enum setting_kind kind)
 {
     const struct options *o = m->fleet->o;
     if (o->dry_run || (kind == SETTING_USER ? users_save(m) : member_try(m, "CONFIG REWRITE")))
         return true;
     const char *what = kind == SETTING_USER ? "users" : "directives";
-    if (strstr(m->error, "without a config file"))
+    if (m->cause == CAUSE_NO_CONFIG_FILE)
         progress_warn("%s has no configuration file, so a restart discards the changes to its %s", m->address, what);
-    else if (is_read_only(m->error) && o->action != ACTION_SAVE)
+    else if (m->cause == CAUSE_READ_ONLY_FILE && o->action != ACTION_SAVE)
         progress_warn("%s has a read-only file, so a restart discards the changes to its %s. Also make them at the "
                       "file's source, such as a ConfigMap or Secret",
                       m->address, what);

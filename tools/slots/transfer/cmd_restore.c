@@ -260,8 +260,8 @@ static bool may_use_all_keys(struct restore *r)
 {
     bool limited = false;
     EACH_MASTER(r->f, m) {
-        limited |=
-            !member_try(m, "EXISTS ouro-slots-probe") && member_replied(m, "NOPERM") && !strstr(m->error, "to run");
+        limited |= !member_try(m, "EXISTS ouro-slots-probe") && member_replied(m, "NOPERM") &&
+                   m->cause != CAUSE_COMMAND_FORBIDDEN;
     }
     if (!limited)
         return true;
@@ -420,7 +420,8 @@ static bool verify(struct restore *r, uint64_t keys_before)
 
 static bool write_once(struct restore *r)
 {
-    if (r->existing == EXISTING_FLUSH && !(r->selective ? delete_selection(r) : flush_and_mark(r->f, buf_cstr(&r->note))))
+    if (r->existing == EXISTING_FLUSH &&
+        !(r->selective ? delete_selection(r) : flush_and_mark(r->f, buf_cstr(&r->note))))
         return false;
     uint64_t keys_before = masters_keys(r->f);
     return libraries_load(r->f, &r->archive->libraries, r->loader.replace) &&

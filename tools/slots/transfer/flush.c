@@ -28,16 +28,16 @@ static struct buf undo_command;
 /* The flush ends an OOM error, and the key of the check can be redirected or forbidden, so those do not count. */
 static bool prevents_restore(const struct member *m)
 {
-    return strstr(m->error, "to run") || strstr(m->error, "unknown command") || member_replied(m, "MISCONF") ||
+    return m->cause == CAUSE_COMMAND_FORBIDDEN || m->cause == CAUSE_UNKNOWN_COMMAND || member_replied(m, "MISCONF") ||
            member_replied(m, "NOREPLICAS");
 }
 
 /* Queuing a command checks that the server would accept it, without running it. */
 static bool may_flush_and_write(struct member *m, bool is_selection)
 {
-    const char *const commands[] = { is_selection ? "SCAN 0" : "FUNCTION FLUSH", is_selection ? "UNLINK key" : "FLUSHALL SYNC",
-                                     "SET key 0", "RESTORE key 0 0" };
-    if (!member_try(m, "DISCARD") && !strstr(m->error, "without MULTI"))
+    const char *const commands[] = { is_selection ? "SCAN 0" : "FUNCTION FLUSH",
+                                     is_selection ? "UNLINK key" : "FLUSHALL SYNC", "SET key 0", "RESTORE key 0 0" };
+    if (!member_try(m, "DISCARD") && m->cause != CAUSE_NO_TRANSACTION)
         return true; /* The transaction could not be ended. */
     if (!member_try(m, "MULTI"))
         return true;
@@ -165,7 +165,8 @@ static bool matches_target(struct fleet *f, const struct replacement_data *data)
     uint64_t keys = data->selection ? data->selected_keys : masters_keys(f);
     if (!keys || data->was_accepted || f->o->transfer.allow_mismatch)
         return true;
-    if ((data->keys || data->selection) && !data->may_lack_shards && !data->is_partial && shares_identifier(f, data->identity, true))
+    if ((data->keys || data->selection) && !data->may_lack_shards && !data->is_partial &&
+        shares_identifier(f, data->identity, true))
         return true; /* The target has grown since its own complete backup. */
     if (2 * data->keys < keys)
         return fleet_fail(f,
@@ -340,7 +341,8 @@ bool flush_prepare(struct fleet *f, const struct replacement_data *data)
     if (f->o->dry_run || is_empty(f))
         return true;
     return is_confirmed(f, data) &&
-           (f->o->transfer.no_undo || rely_on_archive(f, data) || save_target(f, data->selection)) && fleet_continues(f);
+           (f->o->transfer.no_undo || rely_on_archive(f, data) || save_target(f, data->selection)) &&
+           fleet_continues(f);
 }
 
 /* ---- Flushing ---- */
@@ -412,7 +414,7 @@ bool flush_member_has_mark(struct member *m, const char *note)
 
 void flush_unmark_member(struct member *m)
 {
-    if (!member_try(m, "FUNCTION DELETE " MARK) && !strstr(m->error, "not found"))
+    if (!member_try(m, "FUNCTION DELETE " MARK) && m->cause != CAUSE_NO_LIBRARY)
         progress_warn("run FUNCTION DELETE " MARK " to end the report of an unfinished restore: %s", m->error);
 }
 

@@ -28,7 +28,7 @@ bool libraries_read(struct member *m, struct keyset *set)
 {
     struct reply *list = member_ask(m, "FUNCTION LIST WITHCODE");
     if (!list) /* Redis 6 has no functions. */
-        return strstr(m->error, "unknown command");
+        return m->cause == CAUSE_UNKNOWN_COMMAND;
     bool ok = true;
     for (size_t i = 0; ok && i < list->elements; i++) {
         const struct reply *code = reply_field(list->element[i], "library_code");

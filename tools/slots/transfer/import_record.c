@@ -81,7 +81,7 @@ static int ask_number(struct member *m, const char *name, int number)
     bool may_know = m->reachable && info_find(m->info, "ouro_version");
     const char *command = number ? "REPLICATION NOTE %s %d" : "REPLICATION NOTE %s";
     struct reply *r = may_know ? member_ask(m, command, name, number) : NULL;
-    if (may_know && !r && number && !strstr(m->error, "unknown"))
+    if (may_know && !r && number && m->cause != CAUSE_UNKNOWN_COMMAND && m->cause != CAUSE_UNKNOWN_SUBCOMMAND)
         progress_warn("cannot save the record of an import, so a restart erases it: %s", m->error);
     number = r && r->integer < INT32_MAX / 2 ? (int)r->integer : -1;
     reply_free(r);

@@ -95,7 +95,7 @@ static void on_written(const struct request *r, struct bytes key, const struct r
 {
     struct loader *l = r->context;
     char text[KEY_TEXT_SIZE];
-    bool unsupported = reply->kind == '-' && memmem(reply->text.p, reply->text.n, "Bad data format:", 16);
+    bool unsupported = reply->kind == '-' && cause_of(reply->text.p, reply->text.n) == CAUSE_UNSUPPORTED_VALUE;
     l->persistent += reply->kind == '+' && r->number;
     if (reply->null || (reply->kind == '-' && reply->text.n > 7 && memcmp(reply->text.p, "BUSYKEY", 7) == 0))
         l->kept++;
@@ -176,11 +176,6 @@ struct upload {
     int64_t reply; /* the last one, if it was an integer */
 };
 
-static bool contains(struct bytes text, const char *word)
-{
-    return memmem(text.p, text.n, word, strlen(word)) != NULL;
-}
-
 static void on_piece(const struct request *r, struct bytes key, const struct resp_token *reply)
 {
     struct upload *u = r->context;
@@ -188,11 +183,12 @@ static void on_piece(const struct request *r, struct bytes key, const struct res
     u->reply = reply->kind == ':' ? reply->n : 1;
     if (reply->kind != '-' || u->outcome != PIECES_FINE)
         return;
+    struct fault fault = fault_of_error("", reply->text);
     if (sender_is_temporary(reply->text))
         u->outcome = PIECES_INTERRUPTED;
-    else if (contains(reply->text, "NOPERM") || contains(reply->text, "unknown command"))
+    else if (strcmp(fault.code, "NOPERM") == 0 || fault.cause == CAUSE_UNKNOWN_COMMAND)
         u->outcome = PIECES_FORBIDDEN;
-    else if (contains(reply->text, "no such key") || contains(reply->text, "NOGROUP"))
+    else if (fault.cause == CAUSE_NO_KEY)
         u->outcome = PIECES_VANISHED;
     else
         on_written(&(struct request){ r->db, r->slot, .context = u->loader }, u->record->key, reply);

@@ -211,7 +211,7 @@ bool target_fits(struct fleet *f, const struct demand *d, bool flushed)
     if (!target_has_database(f, d->last_db) || !target_accepts(f, d->request))
         return false;
     EACH_MASTER(f, m) {
-        if (d->has_field_ttls && !member_try(m, "HPEXPIRETIME") && strstr(m->error, "unknown command"))
+        if (d->has_field_ttls && !member_try(m, "HPEXPIRETIME") && m->cause == CAUSE_UNKNOWN_COMMAND)
             return fleet_fail(f, "%s does not support the TTLs of hash fields. Nothing was changed", m->address);
         if (!has_room(m, d, flushed))
             return false;

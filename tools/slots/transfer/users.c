@@ -47,7 +47,7 @@ bool users_define(struct member *m, struct bytes line)
 
 bool users_save(struct member *m)
 {
-    return member_try(m, "ACL SAVE") || (strstr(m->error, "not configured") && member_try(m, "CONFIG REWRITE"));
+    return member_try(m, "ACL SAVE") || (m->cause == CAUSE_NO_ACL_FILE && member_try(m, "CONFIG REWRITE"));
 }
 
 static void restore_on(struct member *m, const struct keyset *set, bool create, struct keyset *reported)
