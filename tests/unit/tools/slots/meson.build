@@ -1,4 +1,4 @@
-foreach name : ['model', 'tags', 'plan', 'files', 'options', 'spread', 'nodeline', 'cut']
+foreach name : ['model', 'tags', 'plan', 'files', 'options', 'spread', 'nodeline', 'cut', 'archive', 'times']
   test('tools/slots/' + name,
     executable('slots_' + name + '_test', name + '_test.c', dependencies: [slots_dep, criterion_dep]),
     suite: 'tools',
