@@ -60,7 +60,7 @@ def test_each_file_is_damaged_in_each_way_and_a_restore_is_right_or_names_it(rec
     (original, states, is_current), target, path = recorded, make(), tmp_path / "copy"
     rng = random.Random(seed := int(os.environ.get("OURO_RANDOM_SEED", 1)))
     print("seed", seed)
-    points, outcomes = files(original / "points"), set()
+    points, ranges, outcomes = files(original / "points"), listing(original)["ranges"], set()
     for name, way in itertools.product(files(original), ["delete", "empty", "zeros", "truncate", "flip", "swap", "pad"]):
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(original, path)
@@ -70,7 +70,8 @@ def test_each_file_is_damaged_in_each_way_and_a_restore_is_right_or_names_it(rec
         names = [v.name if whole_name else v.name[:v.name.index("-") + 1] for v in victims]
         report = json.loads(subprocess.run([TOOL, "archive", "--verify", "--json", path], capture_output=True).stdout)
         listed = " ".join(report["damaged"] + report.get("missing", []))
-        assert at_an_end or (report["result"] == "failed" and all(n in listed for n in names)), (name, way, report)
+        is_unneeded = way == "delete" and not is_current and report["ranges"] == ranges     # 0.3.0 does not list its files.
+        assert at_an_end or is_unneeded or (report["result"] == "failed" and all(n in listed for n in names)), (name, way, report)
         second = rng.choice(list(states))
         write(target, [("FLUSHALL",), ("SET", "untouched", 1)])
         done = subprocess.run([TOOL, "restore", path, address(target), "--flush", "--allow-mismatch", "--no-undo", "--until", str(second)],

@@ -57,7 +57,7 @@ def test_the_promoted_master_is_followed_although_the_old_one_returns(make, tmp_
             assert reported(a) == 0 < reported(b)
             assert "Saved the target" in flush_and_undo(new, tmp_path) or not program
             archiver.restart(signal.SIGTERM)
-    assert archiver.bases() == 1
+    assert archiver.bases() == 1, archiver.log.read_text()
 
 
 @pytest.mark.parametrize("tool", [TOOL, pytest.param(releases.program(OLD, "ouro-slots"), marks=releases.needs(OLD))], ids=["current", OLD])
@@ -102,7 +102,7 @@ def test_renamed_commands_are_replayed_even_if_their_names_change(make, tmp_path
         node.stop()
         node.args[node.args.index("INCR")] = "DECR"
         node.start()
-        archiver.said("can be restored", 2)
+        archiver.mark()
         write(source, [("bump", "m"), ("bump", "m")])
         archiver.mark()
     slots("restore", path, address(target), "--before-flush")

@@ -150,6 +150,25 @@ static void add_lost_points(struct finder *f, size_t file)
                           (struct stored){ STORED_POINTS, .first = n, .hour = s[1].hour ? n / FILES_PER_HOUR : 0 });
 }
 
+/* Unless it has left a gap between files of points, retention deletes only what precedes the oldest base of a history.
+ * Any later file must exist, even if no second happens to need it. */
+static void add_unneeded(struct finder *f)
+{
+    const struct stored_list *points = &f->c->points;
+    if (!points->n || points->v[points->n - 1].first - points->v[0].first >= (int64_t)points->n)
+        return;
+    f->second = 0;
+    for (size_t i = 0; i < f->named.n; i++) {
+        const struct stored *s = &f->named.v[i];
+        struct history *h = s->history;
+        if (!h || !h->bases.n || h->bases.v[0].first > s->first || (s->kind == STORED_LOG && history_log(h, s->first)))
+            continue;
+        const struct stored_list *list = s->kind == STORED_LOG ? &h->logs : &h->bases;
+        if (!list->n || !find(list, s))
+            (void)add_lacking(f, list, *s);
+    }
+}
+
 size_t losses_find(struct catalog *c, const struct loss **ret_losses)
 {
     struct finder f = { c, .losses = BUF_INIT(BUF_UNLIMITED) };
@@ -160,6 +179,7 @@ size_t losses_find(struct catalog *c, const struct loss **ret_losses)
     for (size_t i = 0; i < c->points.n && points_read(c, i, visit, &f); i++)
         add_lost_points(&f, i);
     end_lost_points(&f, INT64_MAX);
+    add_unneeded(&f);
     size_t n = f.paths.n;
     struct loss *losses = arena_array(&c->arena, n + 1, sizeof(*losses));
     *ret_losses = n ? memcpy(losses, f.losses.p, f.losses.n) : losses;

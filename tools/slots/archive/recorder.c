@@ -123,9 +123,15 @@ static void count_master(struct census *c, struct source *s)
     }
 }
 
+/* Outside a cluster, a master that has restarted may have been replaced. The roster has to decide that first. */
+static bool has_restarted(const struct source *s)
+{
+    return s->c && s->at.run_id[0] && s->run_id[0] && strcmp(s->at.run_id, s->run_id) != 0;
+}
+
 static bool has_answered_as_master(const struct source *s)
 {
-    return s->c && s->answers[0] && s->answers[1] && !s->is_replica &&
+    return !has_restarted(s) && s->c && s->answers[0] && s->answers[1] && !s->is_replica &&
            strcmp(reply_text(s->answers[0], "role"), "master") == 0 &&
            strcmp(reply_text(s->answers[0], "replid"), reply_text(s->answers[1], "replid")) == 0 &&
            position_number(s->answers[0], "backlog_first") >= 0;
@@ -148,6 +154,7 @@ static void take_census(struct recorder *r, struct census *c, double deadline)
         if (s->listed && s->at.may_lead && !s->is_replica && s->error[0] && !s->is_replaced && !c->silence)
             c->silence = s->error;
         s->rival_from = s->at.may_lead || !has_answered_as_master(s) || !s->rival_from ? progress_now() : s->rival_from;
+        has_rival |= has_restarted(s);
         if (!has_answered_as_master(s))
             continue;
         known_nodes += position_number(s->answers[1], "known_nodes");

@@ -66,6 +66,7 @@ struct address {
     char id[NODE_ID_SIZE], name[280];
     char host[64]; /* an IP address, because looking up a name could block the loop */
     int port;
+    char run_id[NODE_ID_SIZE]; /* outside a cluster: the process about which `may_lead` was decided */
     bool may_lead; /* Outside a cluster, only one of the servers that act as masters is the master. */
 };
 
@@ -84,6 +85,7 @@ struct source {
     int64_t limit, offset;
     double rival_from;        /* when it was last seen as anything but a second master */
     char replid[REPLID_SIZE]; /* of its last position */
+    char run_id[NODE_ID_SIZE]; /* of the process that this connection has reached */
     int64_t origin;           /* of that history; 0 if unknown */
 };
 

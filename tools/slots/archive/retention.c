@@ -19,6 +19,7 @@ struct retention {
     int64_t keep;
     int64_t seconds, counts[SLOTS]; /* all seconds, and the restorable ones, in the files after the current one */
     bool keeps_log;                 /* Some point that stays needs more than a base. */
+    bool has_expired;               /* Some later file goes. */
     int64_t next_second;            /* of the first point after the current file */
     /* the current file */
     int64_t added[SLOTS], added_seconds, first_second, second;
@@ -113,8 +114,8 @@ static void keep_logs(struct history *h, const struct stored *base, int64_t at)
     }
 }
 
-/* A recent history also keeps what follows its points, because the next ones will need that. A recent point that is not
- * restorable keeps its log, because its base may still be on the way. */
+/* The newest files also keep what follows their points, because the next ones will need that. A point of theirs that is
+ * not restorable keeps its log, because its base may still be on the way. */
 static void keep_point(void *context, const struct point *p)
 {
     struct retention *r = context;
@@ -125,7 +126,7 @@ static void keep_point(void *context, const struct point *p)
             keep_logs(s->history, base, s->at);
             r->keeps_log |= s->at > base->first;
         }
-        if (r->seconds >= r->keep)
+        if (r->has_expired)
             continue;
         struct history *h = s->history;
         for (; base && h != base->history; h = h->parent)
@@ -225,16 +226,16 @@ bool retention_apply(struct catalog *c, int64_t keep)
         return false;
     forget_marks(c);
     struct retention *r = mem_zalloc(sizeof(*r));
-    bool *kept = mem_zalloc(c->points.n + 1), any_expired = false;
+    bool *kept = mem_zalloc(c->points.n + 1);
     r->c = c;
     r->keep = keep;
     r->layout = UINT64_MAX;
     for (size_t i = c->points.n; i-- > 0 && !c->error[0];) {
         kept[i] = decide(r, i, kept[i + 1]);
-        any_expired |= !kept[i];
+        r->has_expired |= !kept[i];
     }
     /* Files whose points are missing may be needed again, so they only go together with points that have expired. */
-    if (any_expired && !c->error[0] && flock(c->lock, LOCK_EX | LOCK_NB) == 0) {
+    if (r->has_expired && !c->error[0] && flock(c->lock, LOCK_EX | LOCK_NB) == 0) {
         delete_unneeded(c, kept);
         (void)flock(c->lock, LOCK_UN);
     }

@@ -184,6 +184,8 @@ static void publish(struct roster *roster)
     EACH_MEMBER(f, m) {
         struct address at = { .port = m->c ? m->c->port : m->port, .may_lead = !f->group || m == leader };
         memcpy(at.id, m->id, sizeof(at.id));
+        if (f->group)
+            (void)snprintf(at.run_id, sizeof(at.run_id), "%s", m->reachable ? m->run_id : "none");
         (void)snprintf(at.name, sizeof(at.name), "%s", m->address);
         (void)snprintf(at.host, sizeof(at.host), "%s", m->ip);
         if (!m->outside && at.host[0])

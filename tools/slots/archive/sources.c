@@ -50,9 +50,9 @@ void sources_update(struct recorder *r)
             continue;
         s->c = remote_open(&r->dialer, s->at.host, s->at.port, SILENCE_S);
         remote_send(s->c, "REPLCONF observer 1"); /* Offsets mean nothing until this has created the backlog. */
-        remote_send(s->c, "INFO replication");
+        remote_send(s->c, "INFO server replication");
         s->pending = 2;
-        s->replid[0] = '\0';
+        s->replid[0] = s->run_id[0] = '\0';
     }
 }
 
@@ -102,6 +102,8 @@ void sources_receive(struct recorder *r)
             }
             if (reply->type == REPLY_STRING && info_find(reply->str, "repl_history_origin"))
                 s->origin = (int64_t)info_number(reply->str, "repl_history_origin");
+            if (reply->type == REPLY_STRING && info_find(reply->str, "run_id"))
+                info_copy(reply->str, "run_id", s->run_id, sizeof(s->run_id));
             if (is_awaited && reply->type == REPLY_ARRAY)
                 take_position(r, s, reply);
             else
