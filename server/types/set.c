@@ -567,10 +567,22 @@ static size_t take_ascending(const struct set_gather *g, struct value_ref *set, 
     return n;
 }
 
+static bool needs_table(uint64_t n, enum value_encoding start, const struct types_limits *limits)
+{
+    return start == ENC_HASHTABLE || (n > intset_limit(limits) && n > listpack_limit(limits));
+}
+
+bool set_is_like_gathered(struct value_ref set, enum value_encoding start, const struct types_limits *limits)
+{
+    if (set.enc == ENC_HASHTABLE)
+        return needs_table(set_count(set), start, limits);
+    return set.enc == ENC_INTSET && start == ENC_INTSET && set_count(set) <= intset_limit(limits);
+}
+
 struct value_ref set_gather_done(struct set_gather *g, struct value_ref set,
                                  const struct types_limits *limits)
 {
-    if (set.enc == ENC_HASHTABLE || (g->n > intset_limit(limits) && g->n > listpack_limit(limits))) {
+    if (needs_table(g->n, set.enc, limits)) {
         set_free(set);
         set = (struct value_ref){ members_new(g->n), ENC_HASHTABLE };
     }

@@ -116,6 +116,8 @@ void set_gather_batch(struct set_gather *, const struct set_batch *, uint32_t wh
 /* Adds them to `start`, an empty set of the encoding to begin with, which is taken. */
 struct value_ref set_gather_done(struct set_gather *, struct value_ref start,
                                  const struct types_limits *);
+/* True if gathering the set's members, from the encoding `start`, is certain to give the encoding that it has. */
+bool set_is_like_gathered(struct value_ref, enum value_encoding start, const struct types_limits *);
 
 /* ---- from outside (DUMP payloads): checked whole, then brought to the limits' encoding ---- */
 bool set_load_intset(struct bytes, const struct types_limits *, struct value_ref *ret_set);

@@ -269,42 +269,22 @@ static void unite(struct result *r, struct operands *o)
         set_add_all(&r->set, o->v[i], r->c->limits);
 }
 
-/* Replaces the operands from `from` on with one pool of their members that the first set has, and returns it. */
-static struct value_ref pool_operands(struct call *c, struct operands *o, size_t from)
+/* An operand costs one lookup for each member of the first set, however small it is. Those that are much smaller, which
+ * must come last, are therefore applied to a copy of the first set. The copy pays off if it saves several lookups for
+ * each member, or if it can become the stored result. Returns true if o->v[0] is now such a copy. */
+static bool absorb_small_operands(const struct result *r, struct operands *o)
 {
-    static const struct types_limits quick_lookups = { .set_max_intset_entries = 1024 };
-    struct value_ref pool = set_new();
-    for (size_t i = from; i < o->n && set_count(pool) < set_count(o->v[0]); i++) {
-        struct set_walk w;
-        struct set_batch b;
-        set_walk_begin(&w, o->v[i]);
-        while (set_walk_batch(&w, &b))
-            set_add_batch(&pool, &b, probe(c, o, 0, &b, SET_BATCH_ALL(&b)), &quick_lookups);
-    }
-    o->n = from + 1;
-    return o->v[from] = pool;
-}
-
-/* Sorted arrays need no pool. This replaces the first set with a copy that lacks those operands, and returns it. */
-static struct value_ref fold_intsets(struct operands *o, size_t from)
-{
-    o->v[0].object = set_value_ops.copy(o->v[0].object, ENC_INTSET);
-    while (o->n > from)
+    enum { LOOKUPS_PER_REMOVAL = 2, LOOKUPS_PER_COPY = 3 };
+    size_t large = o->n;
+    while (large > 1 && set_count(o->v[large - 1]) * LOOKUPS_PER_REMOVAL < set_count(o->v[0]))
+        large--;
+    bool becomes_result = r->store && large == 1 && o->v[0].enc != ENC_LISTPACK;
+    if (o->n - large <= LOOKUPS_PER_COPY && !becomes_result)
+        return false;
+    o->v[0].object = set_value_ops.copy(o->v[0].object, o->v[0].enc);
+    while (o->n > large)
         set_remove_all(&o->v[0], o->v[--o->n]);
-    return o->v[0];
-}
-
-/* An operand costs one lookup for each member of the first set, however small it is, so those that are much smaller
- * are walked in advance. They must come last. Returns a temporary set for the caller to free, or a null object. */
-static struct value_ref absorb_small_operands(struct call *c, struct operands *o)
-{
-    enum { LOOKUPS_PER_WALKED_MEMBER = 2, SETS_MIN = 4 };
-    size_t from = o->n;
-    while (from > 1 && set_count(o->v[from - 1]) * LOOKUPS_PER_WALKED_MEMBER < set_count(o->v[0]))
-        from--;
-    if (o->n - from < SETS_MIN)
-        return (struct value_ref){ 0 };
-    return are_intsets(o) ? fold_intsets(o, from) : pool_operands(c, o, from);
+    return true;
 }
 
 /* Clients can see this rule in OBJECT ENCODING. A stored difference normally gets the encoding that its own members
@@ -334,7 +314,11 @@ static void subtract(struct result *r, struct operands *o)
     if (r->store)
         begin_with(r, set_new_in(smallest_encoding_of_difference(o, r->c->limits)));
     qsort(o->v + 1, o->n - 1, sizeof(*o->v), larger_first); /* likely to have it: first */
-    struct value_ref temporary = absorb_small_operands(r->c, o);
+    bool is_copy = absorb_small_operands(r, o);
+    if (is_copy && r->store && o->n == 1 && set_is_like_gathered(o->v[0], r->set.enc, r->c->limits)) {
+        begin_with(r, o->v[0]);
+        return;
+    }
     struct set_walk w;
     struct set_batch b;
     set_walk_begin(&w, o->v[0]);
@@ -346,8 +330,8 @@ static void subtract(struct result *r, struct operands *o)
     }
     if (r->store)
         r->set = set_gather_done(&r->gather, r->set, r->c->limits);
-    if (temporary.object)
-        set_free(temporary);
+    if (is_copy)
+        set_free(o->v[0]);
 }
 
 /* ---- the commands ---- */
