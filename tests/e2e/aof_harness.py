@@ -15,6 +15,10 @@ def incremental_file(server):
     return max(Path(server.dir, "appendonlydir").glob("*.incr.aof"), key=lambda path: int(path.name.split(".")[2]))
 
 
+def without_marks(text):
+    return re.sub(rb"\*2\r\n\$4\r\nPING\r\n\$\d+\r\nouro-(at|past):[^\r]*\r\n", b"", text)
+
+
 def marked_offset(server):
     """Returns the offset in the mark that ends the file, or -1 if it ends with something else."""
     match = LAST_MARK.search(incremental_file(server).read_bytes()[-200:])

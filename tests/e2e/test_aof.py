@@ -11,6 +11,7 @@ import time
 
 import pytest
 
+from aof_harness import without_marks
 from harness import Error, encode, pass_time, preload, wait_until
 from replication_harness import FAST, REDIS, Redis, linked, of_master
 
@@ -466,7 +467,7 @@ def test_large_values_are_appended_in_order(start, with_replica):
         before = content(c)
     expected = b"".join(map(encode, unchanged + [["SET", "f", big, "PXAT", 4102444800000]]))
     with open(os.path.join(folder(s), "appendonly.aof.1.incr.aof"), "rb") as f:
-        assert hashlib.sha1(f.read()).digest() == hashlib.sha1(expected).digest()
+        assert hashlib.sha1(without_marks(f.read())).digest() == hashlib.sha1(expected).digest()
     if with_replica:
         with replica.raw() as c:
             wait_until(lambda: content(c) == before)
