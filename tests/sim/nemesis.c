@@ -529,7 +529,12 @@ void nemesis_run(struct play *p)
     int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
     if (p->strong)
         count += 2;
-    if (world_chance(p->w, 35)) {
+    if (p->config.persistence == NODE_AOF_EVERYSEC && world_chance(p->w, 25)) {
+        before_fault(&n);
+        boot_staggered(&n);
+        play_for(p, p->faults_until - world_now(p->w));
+        count /= 3;
+    } else if (world_chance(p->w, 35)) {
         overlap(&n);
         count /= 3;
     }

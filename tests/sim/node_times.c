@@ -20,8 +20,9 @@ static void note_arrival(struct node *n)
     size_t count;
     const struct arrival *v = arrivals(n, &count);
     struct arrival now = { .head = n->data.head, .run = n->boots << 16 | n->loads, .at = world_now(n->w) };
-    if (count && v[count - 1].head == now.head)
-        return;
+    write_id last = count ? v[count - 1].head : 0;
+    if (last == now.head || (!repl_link_up(n->repl) && ledger_contains(n->ledger, last, now.head)))
+        return; /* A restart brings no writes. */
     now.by_sync = !repl_link_up(n->repl) && repl_is_replica(n->repl);
     (void)buf_append(&n->arrivals, bytes_of(&now, sizeof(now)));
 }
@@ -40,7 +41,8 @@ void times_note(struct node *n)
     n->has_resumed |= n->boots > 1 && n->facts.open_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS;
     n->was_open = is_open;
     n->stepped_at = now;
-    note_arrival(n);
+    if (n->started)
+        note_arrival(n);
 }
 
 struct node_age node_age_beyond(const struct node *n, write_id data, write_id other)

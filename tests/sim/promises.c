@@ -125,7 +125,7 @@ static void check_tail(const struct play *p, int member, int master, msec_t limi
     const struct shard *s = &p->shards[p->members[member].shard];
     msec_t open_ms = node_facts(theirs)->open_ms;
     if (!uses_tails(p) || !play_is_master(p, master) || open_ms <= limit_ms || node_facts(theirs)->below_floor ||
-        s->restored || !ledger_contains(p->ledger, node_holds(theirs), s->baseline))
+        s->restored || !ledger_common(p->ledger, node_holds(theirs), node_holds(ours)))
         return;
     struct node_age age = node_age_beyond(ours, node_holds(ours), node_holds(theirs));
     if (age.in_total < LINEAGE_TAIL_MS / 2 + LINEAGE_RESUME_MS)
@@ -138,7 +138,7 @@ static void refused(const struct play *p, int member)
 {
     enum { HANDSHAKE_MS = 600 };
     int master = master_of(p, member);
-    if (play_in_touch(p, member, master, 0) && world_now(p->w) - node_facts(p->members[member].data)->dialed_at < 200)
+    if (world_now(p->w) - node_facts(p->members[member].data)->dialed_at < HANDSHAKE_MS / 3)
         check_tail(p, member, master, LINEAGE_RESUME_MS + HANDSHAKE_MS, "refused-for-a-tail");
 }
 
