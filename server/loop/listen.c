@@ -63,10 +63,11 @@ static int listener_new(struct io *io, int fd, char *path, int backlog,
  * and much later on a busy host. A server that is restarted at once waits for that; a running server does not. */
 static int bind_patiently(const struct io *io, int fd, const struct sockaddr *a, socklen_t n)
 {
-    for (usec_t waited = 0;; waited += BIND_RETRY_US) {
+    const usec_t deadline = clock_monotonic_us() + BIND_PATIENCE_US;
+    for (;;) {
         if (bind(fd, a, n) == 0)
             return 0;
-        if (errno != EADDRINUSE || io->stats.turns > 0 || waited >= BIND_PATIENCE_US)
+        if (errno != EADDRINUSE || io->stats.turns > 0 || clock_monotonic_us() >= deadline)
             return -errno;
         (void)usleep(BIND_RETRY_US);
     }
