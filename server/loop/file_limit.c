@@ -8,6 +8,8 @@
 
 enum { RESERVED = 32, FOR_NODES = 1000 }; /* log, config, listeners, ring, files of our own; links of the bus */
 
+static const char advice[] = "raise it with LimitNOFILE (systemd), --ulimit nofile (Docker) or ulimit -n.";
+
 int process_clients_within(uint64_t file_limit, int maxclients)
 {
     uint64_t room = file_limit > RESERVED ? file_limit - RESERVED : 0;
@@ -36,13 +38,13 @@ int process_raise_file_limit(int maxclients, bool cluster)
 
     const rlim_t granted = current_limit().rlim_cur;
     int clients = process_clients_within(granted, maxclients);
-    if (clients < maxclients)
-        log_warning("The open file limit is %llu instead of %llu, so %s %d; raise the limit with LimitNOFILE "
-                    "(systemd), --ulimit nofile (Docker) or ulimit -n.",
-                    (unsigned long long)granted, (unsigned long long)needed,
-                    clients ? "maxclients has been reduced to" : "the server cannot start with maxclients",
-                    clients ? clients : maxclients);
-    if (clients == 0) /* This happens only at startup, because the limit is never lowered. */
+    if (clients == 0) { /* This happens only at startup, because the limit is never lowered. */
+        log_warning("The server cannot start because the open file limit is %llu instead of %llu; %s",
+                    (unsigned long long)granted, (unsigned long long)needed, advice);
         exit(1);
+    }
+    if (clients < maxclients)
+        log_warning("maxclients has been reduced to %d because the open file limit is %llu instead of %llu; %s",
+                    clients, (unsigned long long)granted, (unsigned long long)needed, advice);
     return clients;
 }
