@@ -362,6 +362,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     switch (ev->kind) {
     case CLUSTER_TICK:
         c->ownership.round.held = false;
+        c->todo_durable |= c->todo_soon && c->now >= c->save_at; /* Another event may be in the same turn. */
         break;
     case CLUSTER_REPL:
         break;
@@ -429,7 +430,8 @@ static bool says_something(const struct cluster *c)
 
 static void save_if_due(struct cluster *c)
 {
-    bool due = c->todo_durable || c->todo_now || c->now >= c->save_at || (c->save_failed && says_something(c));
+    bool is_time = c->todo_now || (!c->todo_soon && c->now >= c->save_at);
+    bool due = c->todo_durable || is_time || (c->save_failed && says_something(c));
     if (!c->todo_save || !due)
         return;
     buf_clear(&c->text);

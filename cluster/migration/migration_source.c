@@ -301,7 +301,9 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
 
 void source_step(struct cluster *c, struct job *j)
 {
-    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && has_lease(c) && job_is_due(c, j)) {
+    /* Clients that have waited for a slow save of this node's vote get their turn before they are held again. */
+    bool has_just_stalled = c->ownership.live && c->awake_since && c->now - c->awake_since < LATE_MS;
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && has_lease(c) && !has_just_stalled && job_is_due(c, j)) {
         j->waiting = false;
         job_act(c, j, MIGRATION_DRAIN);
     }

@@ -58,8 +58,8 @@ def test_a_planned_failover_outlasts_slow_saves(make):
 
 @pytest.mark.parametrize("fsync_ms", [300, 600])
 def test_a_slot_that_receives_writes_moves(make, fsync_ms):
-    c, disks = make(3)
-    source, target, _ = c.nodes
+    c, disks = make(5)
+    source, target, *_ = c.nodes
     disks.set(c.nodes, fsync_ms)
     longest, deadline = 0, time.monotonic() + 40
     with c.client() as client:
