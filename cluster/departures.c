@@ -67,7 +67,7 @@ static void release_closed_slots(struct cluster *c)
             continue;
         bit_clear(d->kept, s);
         departure_suspect(c, s);
-        d->needs_copy |= c->repl.strong.on && may_have_keys(c, s);
+        d->needs_copy |= (c->repl.strong.on || d->closing_until) && may_have_keys(c, s);
     }
 }
 
@@ -110,6 +110,25 @@ static bool may_delete(const struct cluster *c)
            !c->repl.loading && !cluster_holds_back(c) && ownership_can_commit(c);
 }
 
+/* `redis-cli --cluster fix` sends STABLE to the node with the most keys just before it makes that node the owner, so
+ * the keys stay a little longer. They go at once if the slot begins to return without them. */
+void departure_before_setslot(struct cluster *c, const struct cluster_command *cmd)
+{
+    enum { CLOSING_MS = 5000 };
+    unsigned slot = (unsigned)cmd->slot;
+    if (!bit_get(c->departures.kept, slot))
+        return;
+    if (cmd->kind == CLUSTER_SETSLOT_STABLE)
+        c->departures.closing_until = c->now + CLOSING_MS + save_times_commit_ms(c);
+    if (cmd->kind != CLUSTER_SETSLOT_IMPORTING || move_get(&c->importing, slot) || !may_delete(c))
+        return;
+    uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);
+    bit_set(slots, slot);
+    struct cluster_action *a = act(c, CLUSTER_DROP_SLOT_KEYS);
+    a->drop.slots = slots;
+    a->drop.needs_copy = true;
+}
+
 /* A replica that is in sync well after the departure has applied its master's deletions. */
 static bool has_followed(const struct cluster *c)
 {
@@ -120,8 +139,10 @@ static bool has_followed(const struct cluster *c)
 void departures_step(struct cluster *c)
 {
     struct departures *d = &c->departures;
-    if (c->importing.n < d->open)
+    if ((c->importing.n < d->open || d->closing_until) && c->now >= d->closing_until) {
         release_closed_slots(c);
+        d->closing_until = 0;
+    }
     d->open = c->importing.n;
     if (d->heir[0] && c->now >= d->follow_at)
         follow_heir(c);

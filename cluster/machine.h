@@ -305,7 +305,8 @@ struct departures {
     msec_t follow_at;
     uint8_t kept[WIRE_SLOTS]; /* these are open only because they left without their keys */
     size_t open;              /* importing.n at the end of the last step */
-    bool needs_copy;          /* strong mode: `stale` has slots whose keys were kept */
+    msec_t closing_until;     /* after SETSLOT STABLE for one of them, their keys stay until then; or 0 */
+    bool needs_copy;          /* `stale` has kept keys that may be the only copy */
 };
 
 struct forgotten {
@@ -634,6 +635,7 @@ void claims_cron(struct cluster *);
 void departure_note(struct cluster *, unsigned slot, struct cluster_node *owner, bool keeps);
 void departure_keep(struct cluster *, unsigned slot, struct cluster_node *owner); /* opens it, also on the replicas */
 void departure_suspect(struct cluster *, unsigned slot); /* this node may have outdated keys of the slot */
+void departure_before_setslot(struct cluster *, const struct cluster_command *); /* on a master */
 void departure_opened_by_master(struct cluster *, unsigned slot);
 void departure_reopen(struct cluster *, unsigned slot);  /* a tool is about to move its keys, so they stay */
 void departures_step(struct cluster *);

@@ -154,6 +154,7 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
 static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
+    departure_before_setslot(c, cmd);
     switch (cmd->kind) {
     case CLUSTER_SETSLOT_MIGRATING:
         open_for_export(c, slot, n);

@@ -261,6 +261,20 @@ def test_a_deleted_key_does_not_return_with_its_slot(closing):
         assert first.cmd("GET", "b") is None
 
 
+@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+@pytest.mark.parametrize("has_map", ["yes", "no"])
+def test_redis_cli_fix_returns_a_slot_to_the_master_that_kept_its_keys(has_map):
+    with Cluster(3, args=["--cluster-ownership-map", has_map]) as c:
+        first, second, _ = form(c, 3).nodes
+        assert first.cmd("MSET", "b", 1, "{b}2", 2) == b"OK"
+        move_without_keys(first, second, confirms=False)
+        assert second.cmd("SET", "{b}3", 3) == b"OK"
+        c.cli("fix", first.address)
+        c.wait_ok()
+        with c.client() as client:
+            assert client.cmd("MGET", "b", "{b}2", "{b}3") == [b"1", b"2", b"3"]
+
+
 @releases.needs("6a49b3b9")
 def test_release_0_3_0_reads_the_file_and_shares_the_map():
     with Cluster(4, [None, None, releases.program("6a49b3b9"), None]) as c:
