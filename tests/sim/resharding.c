@@ -320,6 +320,9 @@ static bool lacks_successor(const struct resharding *r)
 static void repair_key(struct resharding *r, int key)
 {
     struct bus_node *owner = NULL, *any = NULL;
+    for (int i = 0; i < r->crew.n; i++) /* The operator waits for the answer of a node that is saving. */
+        if (bus_node_machine(r->crew.nodes[i]) && !bus_node_runs(r->crew.nodes[i]))
+            return;
     for (int i = 0; i < r->crew.n; i++) {
         struct bus_node *b = r->crew.nodes[i];
         if (!is_master(b))
