@@ -78,7 +78,7 @@ def test_a_second_master_that_is_not_recorded_is_saved_before_a_flush(make, tmp_
 
 @pytest.mark.parametrize("program", SERVERS)
 def test_a_restart_under_load_needs_no_base(make, tmp_path, program):
-    source, target, path = make(program=program), make(), tmp_path / "archive"
+    source, target, path = make(0, "--repl-backlog-size", "1mb", program=program), make(), tmp_path / "archive"
     with Archiver(address(source), path) as archiver:
         archiver.mark()
         archiver.stop()
