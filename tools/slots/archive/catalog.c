@@ -164,7 +164,7 @@ static bool add_file(struct catalog *c, const char *name, struct stored s)
         return errno != ENOENT && catalog_fail(c, "%s: %s", path, strerror(errno));
     s.size = (uint64_t)st.st_size;
     s.modified = st.st_mtime;
-    if (partial && s.kind == STORED_LOG) {
+    if (partial && s.history) { /* a log */
         s.end = s.history->synced > s.first ? s.history->synced : s.first;
         s.checksum = s.end > s.first ? s.history->synced_checksum : 0;
         s.size = (uint64_t)(s.end - s.first) < s.size ? (uint64_t)(s.end - s.first) : s.size;
