@@ -3,6 +3,7 @@
  * Sentinels say so if there are any. Otherwise, several servers can act as masters at once. The leader then keeps its
  * place until it follows another server, or until it fails and one of its replicas is promoted. A former leader that
  * comes back has a lower rank, and outdated data. */
+#include "common/assert.h"
 #include "recorder.h"
 
 enum { PROMOTION_S = 60 }; /* A server that has been a second master for longer is a copy for some other purpose. */
@@ -23,6 +24,7 @@ bool memory_knows(const struct memory *memory, const struct member *m)
 
 static void promote(struct succession *s, struct member *m)
 {
+    ASSERT(m); /* An open group has a master, even if that is unreachable. */
     if (m != s->leader)
         *standing(s, m) = (struct standing){ .rank = (s->leader ? standing(s, s->leader)->rank : 0) + 1 };
     s->leader = m;
