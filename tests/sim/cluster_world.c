@@ -296,7 +296,7 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
             saves = true;
             saved = do_save(p, a);
             if (a->save.durable && (w->save_us || p->save_us)) {
-                p->busy_until = (p->busy_until > w->now ? p->busy_until : w->now) + w->save_us + p->save_us;
+                p->busy_until = w->now + w->save_us + p->save_us;
                 took_ms = (w->save_us + p->save_us) / 1000;
             }
             break;
@@ -745,7 +745,7 @@ void cworld_kill(struct cworld *w, int i)
         }
     }
     p->repl.link_up = false;
-    p->next_tick = 0;
+    p->next_tick = p->busy_until = 0;
     for (int k = 0; k < w->n; k++)
         w->nodes[k].in_sync &= w->nodes[k].follows != i;
 }
