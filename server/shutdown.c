@@ -31,10 +31,7 @@ static int keep_data(struct node *n, unsigned flags)
     int r = aof_at_shutdown(n->aof, flags & SHUTDOWN_FORCE);
     if (r)
         return r;
-    r = saving_at_shutdown(n->saving, flags);
-    if (r < 0 && !(flags & SHUTDOWN_FORCE)) /* The server keeps running, so it needs the synced position again. */
-        (void)aof_sync(n->aof);
-    return r;
+    return saving_at_shutdown(n->saving, flags);
 }
 
 /* SHUTDOWN would fail now. Who sends a signal hears of no failure, and kills what does not end. */

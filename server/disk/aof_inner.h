@@ -24,6 +24,7 @@ struct aof_record {
     struct io_spot *spot; /* NULL until the first write */
     int64_t seq;          /* of the file that it names */
     uint64_t size;
+    bool has_history;
     usec_t at;
 };
 
@@ -104,10 +105,10 @@ void aof_marks_new_file(struct aof *, const char *name);
 void aof_marks_sum(struct aof *, size_t at, struct bytes more); /* before a write; the arguments of aof_write_with */
 
 /* ---- aof_record.c ---- */
-/* Reports the position that an earlier release has saved, if it is exact or the caller takes a lower bound. */
+/* Reports the position in the record, if it is exact or the caller takes a lower bound. */
 bool aof_record_read(struct aof *, bool takes_bound, struct rdb_load_report *ret);
 void aof_record_retire(struct aof *); /* Replaces that position with a mark. */
-void aof_record_size(struct aof *, usec_t now, bool may_wait);
+void aof_record_update(struct aof *, usec_t now, bool may_wait);
 
 /* ---- aof_rewrite.c ---- */
 void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless a checkpoint needs the old files. */

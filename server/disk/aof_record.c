@@ -1,9 +1,13 @@
-/* `<appendfilename>.position`, a record about the last incremental file. It has two uses:
+/* `<appendfilename>.position`, a record about the last incremental file. It has three uses:
  *
  *  - Releases up to 0.3.0 kept the replication position there and in a `.synced` copy. The first start reads both and
  *    replaces them with marks.
- *  - Strong mode keeps only the size of the file there. No mark can show that later bytes are missing, as they are when
- *    an older copy has overwritten the file. Those releases read such a record in the same way. */
+ *  - A server that has never replicated writes no marks, so it keeps its history there. Otherwise, a restart would make
+ *    its keys look like replicated data, which the guard protects.
+ *  - Strong mode keeps the size of the file there. No mark can show that later bytes are missing, as they are when
+ *    an older copy has overwritten the file.
+ *
+ * Earlier releases read both kinds of record in the same way. */
 #include "server/disk/aof_inner.h"
 
 #include <inttypes.h>
@@ -12,7 +16,10 @@
 #include "common/crc64.h"
 #include "common/num.h"
 #include "server/base/parts.h"
+#include "server/disk/upcalls.h"
 #include "server/persist/rdb_load.h"
+#include "server/persist/rdb_save.h"
+#include "server/request/propagate.h"
 
 #define MAGIC       "ouro-aof-position 1"
 #define NO_POSITION '-' /* replaces the first byte, but not for the checksum */
@@ -138,30 +145,57 @@ void aof_record_retire(struct aof *a)
         (void)io_unlink(last);
 }
 
-/* A failure leaves a smaller size or none, which only weakens the check. */
-void aof_record_size(struct aof *a, usec_t now, bool may_wait)
+/* Returns the history of the file's data, or nothing if marks record it or the file lacks some of the data. */
+static struct bytes unmarked_history(struct aof *a)
+{
+    struct rdb_replication position;
+    if (a->marks.on || a->pending.n || !propagate_is_settled(node_propagate(a->node)))
+        return BYTES("");
+    replication_position(node_replication(a->node), true, &position);
+    return position.id.n ? BYTES("") : position.past;
+}
+
+static void delete_record(struct aof *a)
+{
+    char path[PATH_SIZE];
+    if (!a->record.spot)
+        return;
+    io_spot_close(a->record.spot);
+    a->record = (struct aof_record){ 0 };
+    (void)io_unlink(path_of(a, "", path));
+}
+
+/* A failure leaves a smaller size or none, which only weakens the check and makes the history unknown. A history has no
+ * replication ID and allows no partial sync, so it is valid in any boot. */
+void aof_record_update(struct aof *a, usec_t now, bool may_wait)
 {
     struct aof_record *r = &a->record;
     char path[PATH_SIZE];
     struct io_birth birth;
-    if (a->state != AOF_ON || !node_options(a->node)->replication.strong)
+    if (a->state != AOF_ON)
         return;
+    if (a->marks.on && !node_options(a->node)->replication.strong)
+        return delete_record(a);
     const struct aof_file *last = aof_files_last(&a->files);
     uint64_t size = io_tail_owed(a->tail); /* A power failure can take later marks even with appendfsync always. */
-    if ((size == r->size && last->seq == r->seq) || (may_wait && now - r->at < PAUSE_US))
+    bool is_current = size == r->size && last->seq == r->seq && (r->has_history || a->marks.on);
+    if (is_current || (may_wait && now - r->at < PAUSE_US))
         return;
     r->at = now;
     if ((!r->spot && io_spot_open(path_of(a, "", path), &r->spot) < 0) ||
         io_file_birth(aof_files_path(&a->files, last->name), &birth) < 0)
         return;
+    struct bytes history = unmarked_history(a);
     struct buf text = BUF_INIT(TEXT_MAX);
-    (void)buf_printf(&text, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\nnone\n0\n\n0\n\n", last->name,
-                     birth.inode, birth.at_ns, size);
+    (void)buf_printf(&text, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n0\n\n0\n%.*s\n", last->name,
+                     birth.inode, birth.at_ns, size, history.n ? "any" : "none", (int)history.n, history.p);
     (void)buf_printf(&text, "%016" PRIx64 "\n", crc64(0, buf_bytes(&text)));
-    text.p[0] = NO_POSITION;
+    if (!history.n)
+        text.p[0] = NO_POSITION;
     if (io_spot_write(r->spot, buf_bytes(&text)) == 0) {
         r->size = size;
         r->seq = last->seq;
+        r->has_history = history.n > 0;
     }
     buf_done(&text);
 }

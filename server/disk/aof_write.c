@@ -369,7 +369,7 @@ static void write_and_sync(struct aof *a)
     if (!a->error)
         sync_by_policy(a, now);
     tell_idle(a);
-    aof_record_size(a, now, true);
+    aof_record_update(a, now, true);
 }
 
 void aof_end_of_turn(struct aof *a)
@@ -403,7 +403,7 @@ int aof_sync(struct aof *a)
         aof_spoil(a, r);
     if (r == 0) {
         aof_checkpoint_withdraw(a);
-        aof_record_size(a, 0, false);
+        aof_record_update(a, 0, false);
         note_sync(a, clock_monotonic_us());
         tell_synced(a, io_tail_size(a->tail));
     }

@@ -239,3 +239,30 @@ def test_a_killed_replica_that_has_an_import_is_elected():
         replica.start()
         wait_until(lambda: replica.cmd("GET", "b") == b"3", 30)
         assert count(replica, SLOT) == 1
+
+
+@pytest.mark.parametrize("older, end", [("master", "stop"), ("newcomer", "stop"), ("newcomer", "kill")])
+def test_a_server_that_has_never_replicated_can_restart_as_a_replica(start, older, end):
+    master, newcomer = [start(AOF), start(AOF)][::1 if older == "master" else -1]
+    record = Path(newcomer.dir, "appendonly.aof.position")
+    run(master, "SET a 1")
+    run(newcomer, "SET unwanted 1", "WAITAOF 1 0 0")
+    if older == "newcomer":     # Otherwise, nothing shows that the master has not lost the newcomer's data.
+        linked(start(of_master(master.port)))
+    for args in [], of_master(master.port):
+        if end == "kill":
+            wait_until(lambda: record.exists() and f"\n{incremental_file(newcomer).stat().st_size}\n" in record.read_text())
+        newcomer.stop() if end == "stop" else kill(newcomer)
+        newcomer.args += args
+        newcomer.start()
+    wait_until(lambda: run(newcomer, "KEYS *") == [b"a"] or "Full sync refused" in newcomer.log())
+    assert "Full sync refused" not in newcomer.log()
+
+
+def test_marks_replace_the_record_of_a_server_that_had_never_replicated(start):
+    master = start(ALWAYS)
+    record = Path(master.dir, "appendonly.aof.position")
+    wait_until(record.exists)
+    linked(start(of_master(master.port)))
+    wait_marked(master)
+    wait_until(lambda: not record.exists())

@@ -290,7 +290,8 @@ def test_a_replica_of_the_first_release_copies_a_master_of_unknown_position(star
     master = start(["--appendonly", "yes", *FAST])
     with master.raw() as c:
         assert c.cmd("SET", "k", 1) == b"OK"
-    master.stop()       # It has never replicated, so its file has no marks.
+    master.stop()
+    os.remove(os.path.join(master.dir, "appendonly.aof.position"))
     master.start()
     with master.raw() as c:
         assert c.cmd("REPLCONF", "capa", "eof", "capa", "psync2", "capa", "ouro").startswith(b"OK ouro")
