@@ -75,8 +75,8 @@ int uring_setup(struct io_uring *ret_ring, unsigned n_sq, unsigned n_cq, unsigne
         struct io_uring_params p = { .flags = choices[i] | IORING_SETUP_CQSIZE |
                                               IORING_SETUP_SUBMIT_ALL | IORING_SETUP_CLAMP,
                                      .cq_entries = n_cq };
-        r = io_uring_queue_init_params(n_sq, ret_ring, &p);
-        *ret_setup_flags = choices[i];
+        r = uring_init_for_sleep(n_sq, ret_ring, &p);
+        *ret_setup_flags = p.flags;
     }
     return r;
 }
@@ -85,7 +85,6 @@ int uring_setup(struct io_uring *ret_ring, unsigned n_sq, unsigned n_cq, unsigne
 
 struct trial {
     struct io_uring ring;
-    struct uring_waiter waiter;
     struct buf_ring bufs;
     int pair[2];
     const char *step; /* under way; what the reason names */
@@ -122,7 +121,7 @@ static int check_operations(struct trial *t)
 static int one_completion(struct trial *t, struct io_uring_cqe *ret_cqe)
 {
     struct __kernel_timespec ts = { .tv_sec = 1 };
-    int r = uring_submit_and_sleep(&t->waiter, &ts);
+    int r = uring_submit_and_sleep(&t->ring, &ts);
     if (r < 0)
         return r;
     struct io_uring_cqe *cqe;
@@ -137,12 +136,8 @@ static int one_completion(struct trial *t, struct io_uring_cqe *ret_cqe)
 /* The receive must survive its first completion, and hand out one of our buffers. */
 static int check_multishot_receive(struct trial *t)
 {
-    t->step = "eventfd";
-    int r = uring_waiter_init(&t->waiter, &t->ring, -1);
-    if (r < 0)
-        return r;
     t->step = "provided buffers";
-    r = buf_ring_init(&t->bufs, &t->ring, 2, 4096, 2);
+    int r = buf_ring_init(&t->bufs, &t->ring, 2, 4096, 2);
     if (r < 0)
         return r;
     t->step = "multishot receive";
@@ -221,7 +216,6 @@ static int run_trial(struct trial *t, struct uring_probe *ret_probe)
         (void)close(t->pair[1]);
     }
     io_uring_queue_exit(&t->ring);
-    uring_waiter_done(&t->waiter);
     buf_ring_done(&t->bufs);
     return r;
 }
@@ -239,7 +233,7 @@ void uring_explain(const char *step, int r, char *ret_reason, size_t n)
 
 int probe_uring(struct uring_probe *ret_probe, char *ret_reason, size_t n)
 {
-    struct trial t = { .waiter.event_fd = -1, .pair = { -1, -1 } };
+    struct trial t = { .pair = { -1, -1 } };
     int r = run_trial(&t, ret_probe);
     if (r < 0)
         uring_explain(t.step, r, ret_reason, n);

@@ -58,7 +58,6 @@ enum recv_kind { RECV_NONE, RECV_MULTI, RECV_ONE, RECV_INTO };
 
 struct uring {
     struct io_uring ring;
-    struct uring_waiter waiter;
     struct buf_ring bufs;
     uint16_t *lent; /* buffers to give back after execute */
     unsigned n_lent;
@@ -107,7 +106,7 @@ static struct conn *conn_of_tag(struct io *io, uint64_t tag)
 static void enter(struct io *io, unsigned n_wait, struct __kernel_timespec *timeout)
 {
     struct uring *u = io->backend;
-    int r = n_wait ? uring_submit_and_sleep(&u->waiter, timeout) : io_uring_submit_and_get_events(&u->ring);
+    int r = n_wait ? uring_submit_and_sleep(&u->ring, timeout) : io_uring_submit_and_get_events(&u->ring);
     io->stats.syscalls++;
     /* EBUSY, EAGAIN: the kernel is short of memory for now; what it did not take stays in the
      * queue. */
@@ -748,15 +747,9 @@ static int uring_start(struct io *io)
         mem_free(u);
         return r;
     }
-    const char *step = "io_uring eventfd";
-    r = uring_waiter_init(&u->waiter, &u->ring, io->wake_fd);
-    if (r == 0) {
-        step = "io_uring provided buffers";
-        r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_LONG_BUF_BYTES, URING_BUFS_MIN);
-    }
+    r = buf_ring_init(&u->bufs, &u->ring, URING_BUFS, LOOP_LONG_BUF_BYTES, URING_BUFS_MIN);
     if (r < 0) {
-        uring_explain(step, r, io->reason, sizeof io->reason);
-        uring_waiter_done(&u->waiter);
+        uring_explain("io_uring provided buffers", r, io->reason, sizeof io->reason);
         io_uring_queue_exit(&u->ring);
         mem_free(u);
         return r;
@@ -804,7 +797,6 @@ static void uring_stop(struct io *io)
     struct uring *u = io->backend;
     uring_take_back(io);
     io_uring_queue_exit(&u->ring);
-    uring_waiter_done(&u->waiter);
     buf_ring_done(&u->bufs);
     mem_free(u->direct);
     mem_free(u->lent);
@@ -817,7 +809,6 @@ static void uring_forked(struct io *io)
 {
     struct uring *u = io->backend;
     (void)close(u->ring.ring_fd);
-    uring_waiter_done(&u->waiter);
 }
 
 const struct backend_ops uring_backend = {

@@ -3,7 +3,6 @@
 
 #include <errno.h>
 #include <poll.h>
-#include <sys/eventfd.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -12,27 +11,17 @@
 #define IORING_ENTER_NO_IOWAIT (1U << 7)
 #endif
 
-int uring_waiter_init(struct uring_waiter *w, struct io_uring *ring, int wake_fd)
+int uring_init_for_sleep(unsigned entries, struct io_uring *ret_ring, struct io_uring_params *params)
 {
-    *w = (struct uring_waiter){ .ring = ring, .event_fd = -1, .wake_fd = wake_fd };
-    if (ring->features & IORING_FEAT_NO_IOWAIT)
-        return 0;
-    w->event_fd = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK);
-    if (w->event_fd < 0)
-        return -errno;
-    int r = io_uring_register_eventfd(ring, w->event_fd);
-    if (r == 0)
-        r = io_uring_cq_eventfd_toggle(ring, false);
-    if (r < 0)
-        uring_waiter_done(w);
-    return r;
-}
-
-void uring_waiter_done(struct uring_waiter *w)
-{
-    if (w->event_fd >= 0)
-        (void)close(w->event_fd);
-    w->event_fd = -1;
+    const struct io_uring_params wanted = *params;
+    int r = io_uring_queue_init_params(entries, ret_ring, params);
+    if (r < 0 || (ret_ring->features & IORING_FEAT_NO_IOWAIT) || !(wanted.flags & IORING_SETUP_DEFER_TASKRUN))
+        return r;
+    io_uring_queue_exit(ret_ring);
+    *params = wanted;
+    params->flags &= ~IORING_SETUP_DEFER_TASKRUN;
+    params->flags |= IORING_SETUP_COOP_TASKRUN | IORING_SETUP_TASKRUN_FLAG;
+    return io_uring_queue_init_params(entries, ret_ring, params);
 }
 
 /* liburing 2.3 cannot add a flag to its own calls, so this function publishes the tail of the submission queue itself.
@@ -47,35 +36,21 @@ static int sleep_in_ring(struct io_uring *ring, const struct __kernel_timespec *
     return r < 0 ? -errno : (int)r;
 }
 
-/* Each descriptor covers a gap of the others. The ring is readable if work is already pending, but deferred work that
- * arrives later signals only `event_fd`. If a write to another eventfd has caused that work, the kernel delays the
- * signal by milliseconds, so `wake_fd` is polled directly. */
-static int sleep_in_poll(const struct uring_waiter *w, const struct __kernel_timespec *timeout)
+/* New work interrupts ppoll. The kernel runs that work and restarts the call, which then finds the completion. */
+static int sleep_in_poll(struct io_uring *ring, const struct __kernel_timespec *timeout)
 {
-    enum { EVENT, RING, WAKE, FDS };
-    struct pollfd fds[FDS] = { { w->event_fd, POLLIN, 0 }, { w->ring->ring_fd, POLLIN, 0 }, { w->wake_fd, POLLIN, 0 } };
-    struct timespec left = { timeout ? timeout->tv_sec : 0, timeout ? timeout->tv_nsec : 0 };
-    for (;;) {
-        (void)io_uring_cq_eventfd_toggle(w->ring, true);
-        __atomic_thread_fence(__ATOMIC_SEQ_CST); /* The ring must be polled after the signal has been enabled. */
-        long n = syscall(SYS_ppoll, fds, FDS, timeout ? &left : NULL, NULL, 0); /* Unlike libc's, it updates `left`. */
-        int error = errno;
-        (void)io_uring_cq_eventfd_toggle(w->ring, false);
-        if (n <= 0)
-            return n == 0 ? -ETIME : -error;
-        eventfd_t count;
-        if (fds[EVENT].revents)
-            (void)eventfd_read(w->event_fd, &count);
-        int r = io_uring_get_events(w->ring);
-        if (r < 0 || io_uring_cq_ready(w->ring) || fds[WAKE].revents) /* Otherwise, it was such a delayed signal. */
-            return r;
-    }
+    struct pollfd fd = { .fd = ring->ring_fd, .events = POLLIN };
+    struct timespec duration = { timeout ? timeout->tv_sec : 0, timeout ? timeout->tv_nsec : 0 };
+    int n = ppoll(&fd, 1, timeout ? &duration : NULL, NULL);
+    if (n <= 0)
+        return n == 0 ? -ETIME : -errno;
+    return io_uring_cq_ready(ring) ? 0 : io_uring_get_events(ring); /* The completions may be in the overflow list. */
 }
 
-int uring_submit_and_sleep(const struct uring_waiter *w, const struct __kernel_timespec *timeout)
+int uring_submit_and_sleep(struct io_uring *ring, const struct __kernel_timespec *timeout)
 {
-    if (w->event_fd < 0)
-        return sleep_in_ring(w->ring, timeout);
-    int r = io_uring_sq_ready(w->ring) ? io_uring_submit_and_get_events(w->ring) : 0;
-    return r < 0 || io_uring_cq_ready(w->ring) || io_uring_sq_ready(w->ring) ? r : sleep_in_poll(w, timeout);
+    if (ring->features & IORING_FEAT_NO_IOWAIT)
+        return sleep_in_ring(ring, timeout);
+    int r = io_uring_sq_ready(ring) ? io_uring_submit_and_get_events(ring) : 0;
+    return r < 0 || io_uring_cq_ready(ring) || io_uring_sq_ready(ring) ? r : sleep_in_poll(ring, timeout);
 }

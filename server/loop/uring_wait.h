@@ -8,16 +8,11 @@
 
 #include <liburing.h>
 
-struct uring_waiter {
-    struct io_uring *ring;
-    int event_fd; /* signaled by the ring during a sleep; -1 if the kernel has the flag */
-    int wake_fd;
-};
-
-/* `wake_fd` is an eventfd that the ring reads, or -1. Returns 0 or -errno. */
-int uring_waiter_init(struct uring_waiter *, struct io_uring *, int wake_fd);
-void uring_waiter_done(struct uring_waiter *);
+/* Like io_uring_queue_init_params. If the kernel lacks the flag, it replaces deferred task runs with cooperative ones in
+ * `params`, because deferred work does not end a sleep in ppoll. An eventfd is no alternative: some kernels signal it
+ * only after an RCU grace period. */
+int uring_init_for_sleep(unsigned entries, struct io_uring *ret_ring, struct io_uring_params *params);
 
 /* Submits the new entries and waits for a completion. `timeout` may be NULL. Returns -errno on failure, including
  * -ETIME and -EINTR. It can return early without a completion. */
-int uring_submit_and_sleep(const struct uring_waiter *, const struct __kernel_timespec *timeout);
+int uring_submit_and_sleep(struct io_uring *, const struct __kernel_timespec *timeout);

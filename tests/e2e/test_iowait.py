@@ -75,6 +75,13 @@ def test_a_waiting_load_generator_causes_no_io_pressure(server, kernel, cgroup):
             process.kill()
 
 
+def test_the_sleep_without_the_flag_does_not_depend_on_an_eventfd(server):
+    """Some kernels signal a ring's eventfd only after an RCU grace period, which would add 10 ms to each request. The one
+    eventfd of the server is for its threads."""
+    links = [os.readlink(fd) for fd in Path(f"/proc/{server.pid}/fd").iterdir() if fd.is_symlink() and fd.exists()]
+    assert links.count("anon_inode:[eventfd]") == 1
+
+
 def test_requests_threads_and_timers_end_the_sleep(server):
     """With `hz 1`, a server that misses its wakeups takes minutes for this."""
     server.config_set("hz", 1, "dynamic-hz", "no", "snapshot-method", "walk")

@@ -22,7 +22,6 @@
 struct engine {
     struct engine_config config;
     struct io_uring ring;
-    struct uring_waiter waiter;
     struct io_uring_buf_ring *buffers;
     char *memory; /* of the buffers */
     size_t buffer_bytes;
@@ -110,7 +109,6 @@ static int buffers_open(struct engine *e)
 static void uring_close(struct engine *e)
 {
     io_uring_queue_exit(&e->ring);
-    uring_waiter_done(&e->waiter);
     if (e->buffers)
         munmap(e->buffers, e->mapped);
     if (e->memory)
@@ -128,14 +126,12 @@ static int uring_open(const struct engine_config *config, struct engine **ret_en
                  IORING_SETUP_CLAMP,
         .cq_entries = entries * 4,
     };
-    int r = io_uring_queue_init_params(entries, &e->ring, &p);
+    int r = uring_init_for_sleep(entries, &e->ring, &p);
     if (r < 0) {
         mem_free(e);
         return r;
     }
-    r = uring_waiter_init(&e->waiter, &e->ring, -1);
-    if (r == 0)
-        r = buffers_open(e);
+    r = buffers_open(e);
     if (r < 0) {
         uring_close(e);
         return r;
@@ -160,7 +156,7 @@ static int uring_wait(struct engine *e, nsec_t timeout)
     int r;
     if (timeout > 0) {
         struct __kernel_timespec t = { timeout / NSEC_PER_SEC, timeout % NSEC_PER_SEC };
-        r = uring_submit_and_sleep(&e->waiter, &t);
+        r = uring_submit_and_sleep(&e->ring, &t);
     } else {
         r = io_uring_submit_and_get_events(&e->ring);
     }
