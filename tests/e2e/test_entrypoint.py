@@ -58,6 +58,9 @@ CASES = {
         "/conf/a.inc": ("0:0 644", '\ufeffACLFILE  "/my secrets/users.acl"\r\n# aclfile /none\r\n')}, "1000:1000"),
     "a secret of one owner and a file of another group": (
         SERVER, {**conf("0:50 640", "aclfile '/my secrets/users.acl'\n"), **secret("1000:1000 400")}, "1000:50"),
+    "a last line without a newline": (
+        SERVER, {**conf("0:0 644", "aclfile '/my secrets/users.acl'"), **secret("1000:1000 400")}, "1000:1000"),
+    "the entry point as an argument of sh": (["sh", "/usr/local/bin/entrypoint", "redis-server"], {}, "6379:6379"),
     "an unused secret and an unwritable pidfile": (
         SERVER, {**conf("0:0 644", "pidfile /conf/pid\n"), **secret("0:0 400")}, "6379:6379"),
     "a data directory elsewhere": (["--dir", "/srv/db"], {"/srv/db/": "1000:1000 755 rw"}, "1000:1000"),
