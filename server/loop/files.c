@@ -10,6 +10,7 @@
 #include "common/memory/alloc.h"
 #include "common/durable.h"
 #include "server/loop/jobs.h"
+#include "server/loop/keep_create.h"
 
 static int read_all(int fd, size_t max, struct buf *b)
 {
@@ -162,7 +163,7 @@ struct io_keep {
     int refs;
     int result; /* -EINPROGRESS: nobody has renamed or removed it */
     struct io_file *file;
-    int folder; /* the working one, which may change */
+    int folder; /* the working one, which may change; -errno if it could not be opened */
     char *from, *to;
 };
 
@@ -213,10 +214,19 @@ struct io_keep *io_keep_new(struct io_file *take, const char *from, const char *
     k->refs = 1;
     k->result = -EINPROGRESS;
     k->file = take;
-    k->folder = open(".", O_RDONLY | O_DIRECTORY | O_CLOEXEC);
+    k->folder = io_cwd_hold();
     k->from = mem_strdup(from);
     k->to = mem_strdup(to);
     return k;
+}
+
+int io_keep_create(struct io_keep *k, unsigned mode, struct io_file **ret_file)
+{
+    if (k->folder < 0)
+        return k->folder;
+    int r = file_new(openat(k->folder, k->from, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, (mode_t)mode), &k->file);
+    *ret_file = k->file;
+    return r;
 }
 
 struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to)

@@ -7,6 +7,7 @@
 #include "common/durable.h"
 #include "common/memory/alloc.h"
 #include "server/loop/jobs.h"
+#include "server/loop/keep_create.h"
 #include "server/loop/process.h"
 #include "server/snapshot/method.h"
 #include "server/snapshot/spool.h"
@@ -17,9 +18,7 @@ static void create_file(void *arg)
 {
     struct walk_file *f = arg;
     f->what = "opening the temp file";
-    f->error = io_file_create(f->temp, 0644, &f->file);
-    if (f->error == 0)
-        f->keep = io_keep_new(f->file, f->temp, f->path);
+    f->error = io_keep_create(f->keep, 0644, &f->file);
 }
 
 static void on_created(void *arg)
@@ -37,11 +36,11 @@ struct walk_file *walk_file_new(const struct snapshot_request *req, struct io *i
     struct walk_file *f = mem_zalloc(sizeof(*f));
     list_init(&f->blocks);
     f->incremental_fsync = req->incremental_fsync;
-    f->path = mem_strdup(req->path);
     /* SAVE may run during an AOF rewrite, and it uses temp-<pid>.rdb. */
     (void)snprintf(f->temp, sizeof(f->temp), "temp-walk-%d.rdb", process_id());
+    f->keep = io_keep_new(NULL, f->temp, req->path);
     /* A frozen or overloaded file system must not stop the event loop. On any other, the file exists before the next
-     * command can change `dir`. */
+     * command runs, so that a shutdown removes it. */
     f->job = job_start(io, &queue, create_file, on_created, f);
     (void)job_wait(f->job, CREATE_WAIT_MS);
     return f;
@@ -85,7 +84,6 @@ static void free_file(void *arg)
     struct walk_file *f = arg;
     io_keep_drop(f->keep);
     spool_free_blocks(&f->blocks);
-    mem_free(f->path);
     mem_free(f);
 }
 

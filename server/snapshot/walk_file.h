@@ -4,8 +4,8 @@
 #include "server/snapshot/snapshot.h"
 
 struct walk_file {
-    char temp[48], *path;
-    bool is_open;    /* `keep` is set, and the event loop may use it at any time. */
+    char temp[48];
+    bool is_open;    /* The file exists, and the event loop may use `keep` at any time. */
     struct job *job; /* While this is not NULL, the remaining fields belong to the thread. */
     struct io_file *file;
     struct io_keep *keep;
