@@ -106,6 +106,38 @@ void ks_huge_search(struct keyspace *ks)
     }
 }
 
+struct sample {
+    size_t min;
+    uint64_t keys, large_bytes;
+};
+
+static void add_to_sample(void *ctx, struct entry *e)
+{
+    enum { ELEMENTS = 2 };
+    struct sample *s = ctx;
+    size_t bytes = entry_has_pointer(e) ? entry_memory(e, ELEMENTS) : 0;
+    s->keys++;
+    if (bytes < s->min)
+        return;
+    s->large_bytes += bytes < HUGE_BYTES ? bytes : HUGE_BYTES; /* One outlier must not stand for thousands of keys. */
+}
+
+uint64_t ks_estimate_bytes_over(struct keyspace *ks, size_t min)
+{
+    uint64_t sum = 0;
+    for (struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db)) {
+        if (db_size(db) == 0)
+            continue;
+        struct sample s = { .min = min };
+        uint64_t cursor = 0, steps = 0, share = SEARCH_STEPS * db_size(db) / ks_keys(ks);
+        do
+            cursor = db_scan(db, cursor, add_to_sample, &s);
+        while (cursor && s.keys + ++steps <= share);
+        sum += s.keys ? s.large_bytes / s.keys * db_size(db) : 0;
+    }
+    return sum;
+}
+
 void huge_forget(struct keyspace *ks)
 {
     for (struct huge_key *k = ks->huge; k < ks->huge + HUGE_KEYS; k++) {

@@ -10,5 +10,7 @@
 void ks_huge_note(struct db *, const struct entry *); /* Does nothing unless the value is huge. */
 void ks_huge_note_key(struct db *, struct bytes key);
 void ks_huge_search(struct keyspace *); /* Visits a few thousand keys, which are all the keys of a small data set. */
+/* Estimates the memory of all keys that take `min` bytes or more, from a few thousand keys of all databases. */
+uint64_t ks_estimate_bytes_over(struct keyspace *, size_t min);
 /* Returns the present size of the remembered values. It is a lower bound for that of all huge values. */
 uint64_t ks_huge_bytes(struct keyspace *);

@@ -18,6 +18,8 @@
 #include "server/request/propagate.h"
 #include "server/snapshot/pace.h"
 
+enum { COSTLY_BYTES = 32 * 1024 }; /* Saving a larger value costs more than the page faults of a write. */
+
 struct snapshots {
     struct node *node;
     struct list queue;                    /* of struct snapshot_ticket */
@@ -28,6 +30,7 @@ struct snapshots {
     struct pace pace;
     uint64_t memory_limit;  /* of the container or the host, as of the last snapshot */
     uint64_t memory_unused; /* the part of it that no process was using then */
+    uint64_t costly_bytes;  /* an estimate for all values of COSTLY_BYTES or more, as of the last snapshot */
     bool falls_back;        /* With snapshot-method auto, the next snapshot forks if a copy fits. */
 
     struct snapshot_run *run; /* NULL if no snapshot is running */
@@ -175,21 +178,29 @@ static bool copy_fits(const struct snapshots *s)
     return 2 * used <= s->memory_limit && copy + growth <= s->memory_unused;
 }
 
+static void measure_values(struct snapshots *s)
+{
+    struct keyspace *ks = node_keyspace(s->node);
+    ks_huge_search(ks);
+    s->costly_bytes = node_options(s->node)->keyspace.maxmemory ? 0 : ks_estimate_bytes_over(ks, COSTLY_BYTES);
+}
+
 /* A walk saves a whole value before its first change, and large values one at a time, so a writer can wait for all of
  * them. A fork copies only the pages that change. With maxmemory, a longer wait is accepted to save memory. */
 static bool would_delay_writers(const struct snapshots *s)
 {
     enum {
-        HUGE_MIN = 2 << 20,     /* Saving this much takes a few milliseconds, */
-        HUGE_MAX = 16 << 20,    /* and this much takes some tens. */
-        HUGE_SHARE = 1024,      /* The delay of a fork grows with the data, too. */
-        MEAN_BYTES = 32 * 1024, /* Saving a larger value costs more than the page faults of a write. */
+        HUGE_MIN = 2 << 20,  /* Saving this much takes a few milliseconds, */
+        HUGE_MAX = 16 << 20, /* and this much takes some tens. */
+        HUGE_SHARE = 1024,   /* The delay of a fork grows with the data, too. */
+        COSTLY_SHARE = 4,
     };
     struct keyspace *ks = node_keyspace(s->node);
     uint64_t huge = ks_huge_bytes(ks), used = mem_used();
     if (huge >= HUGE_MAX || node_options(s->node)->keyspace.maxmemory)
         return huge >= HUGE_MAX;
-    return (huge >= HUGE_MIN && huge >= used / HUGE_SHARE) || used / MEAN_BYTES >= ks_keys(ks);
+    return (huge >= HUGE_MIN && huge >= used / HUGE_SHARE) || s->costly_bytes >= used / COSTLY_SHARE ||
+           used / COSTLY_BYTES >= ks_keys(ks);
 }
 
 /* Tools for Redis find, signal and measure the child process. They get one if a directive about that child is set, and
@@ -272,7 +283,7 @@ int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
     bool prefers_walk = node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO && !s->falls_back;
     bool can_walk = !req->slots && !req->rdb.as_commands; /* A walk produces only RDB data. */
     if (prefers_walk && !req->urgent)
-        ks_huge_search(node_keyspace(s->node));
+        measure_values(s);
     bool walks = can_walk && should_walk(s, req->purpose, req->urgent);
     s->falls_back = false;
     int r = walks ? 0 : fork_start(s->node, &s->req, &s->run);

@@ -123,6 +123,20 @@ def test_without_maxmemory_the_default_forks_for_a_reason(start, args, keys, siz
     assert takes(server) == "walk"
 
 
+@pytest.mark.parametrize("db", [0, 15])
+def test_the_default_forks_if_values_of_medium_size_hold_much_of_the_data(server, db):
+    """A walk would have to encode all of them inside one command that deletes or overwrites them."""
+    cmd(server, "DEBUG", "POPULATE", 20000, "small", 500)
+    with server.raw() as c:
+        c.cmd("SELECT", db)
+        c.cmd("DEBUG", "POPULATE", 3, "medium", 60000)
+        assert takes(server) == "walk"
+        c.cmd("DEBUG", "POPULATE", 500, "medium", 60000)
+        assert takes(server) == field(server, "snapshot_method") == "fork"
+        c.cmd("DEL", *[f"medium:{i}" for i in range(500)])
+        assert takes(server) == "walk"
+
+
 def test_the_default_notices_a_new_large_value_among_many_keys(server):
     """The search before a snapshot does not reach the last database, and a few requests are not sampled as hot."""
     cmd(server, "DEBUG", "POPULATE", 20000, "key", 500)
@@ -451,6 +465,25 @@ def test_clients_are_served_while_the_file_cannot_be_created(server):
     os.close(reader)
     begin(server, delay=0)
     assert b"key" in finish(server)
+
+
+def test_a_file_that_is_created_late_belongs_to_the_directory_of_the_start(start, tmp_path):
+    """The thread is still opening the file of a canceled walk, which is a pipe, when `dir` changes."""
+    server = start(["--enable-protected-configs", "yes"])
+    pipe, other = Path(server.dir, f"temp-walk-{server.pid}.rdb"), tmp_path / "other"
+    other.mkdir()
+    os.mkfifo(pipe)
+    cmd(server, "SET", "key", 1)
+    begin(server, delay=0)
+    cmd(server, "BGSAVE", "CANCEL")
+    wait_idle(server)
+    begin(server, delay=0)
+    server.config_set("dir", str(other))
+    reader = os.open(pipe, os.O_RDONLY | os.O_NONBLOCK)
+    wait_idle(server)
+    os.close(reader)
+    assert (temp_files(server), os.listdir(other)) == ([], [])
+    assert b"key" in Path(server.dir, "dump.rdb").read_bytes()
 
 
 # ---- interruptions ----
