@@ -332,6 +332,8 @@ struct io_keep;
 struct io_keep *io_keep_begin(struct io_file *take, const char *from, const char *to);
 /* Starts no thread: the caller may still write the file, and then calls io_keep_finish from any thread. */
 struct io_keep *io_keep_new(struct io_file *take, const char *from, const char *to);
+/* If `take` was NULL, creates the keep's file in the working directory of that time. Returns 0 or -errno. */
+int io_keep_create(struct io_keep *, unsigned mode, struct io_file **ret_file);
 void io_keep_cancel(struct io_keep *); /* removes the file unless it has been renamed */
 int io_keep_result(struct io_keep *); /* -EINPROGRESS, 0, DURABLE_UNSURE or -errno */
 void io_keep_finish(struct io_keep *); /* now, blocking */

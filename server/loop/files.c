@@ -10,7 +10,6 @@
 #include "common/memory/alloc.h"
 #include "common/durable.h"
 #include "server/loop/jobs.h"
-#include "server/loop/keep_create.h"
 
 static int read_all(int fd, size_t max, struct buf *b)
 {

@@ -8,9 +8,9 @@
 
 #include <liburing.h>
 
-/* Like io_uring_queue_init_params. If the kernel lacks the flag, it replaces deferred task runs with cooperative ones in
- * `params`, because deferred work does not end a sleep in ppoll. An eventfd is no alternative: some kernels signal it
- * only after an RCU grace period. */
+/* Like io_uring_queue_init_params. If the kernel lacks the flag, it replaces deferred task runs with cooperative ones
+ * in `params`, because deferred work does not end a sleep in ppoll. An eventfd is no alternative: some kernels signal
+ * it only after an RCU grace period. */
 int uring_init_for_sleep(unsigned entries, struct io_uring *ret_ring, struct io_uring_params *params);
 
 /* Submits the new entries and waits for a completion. `timeout` may be NULL. Returns -errno on failure, including

@@ -7,7 +7,6 @@
 #include "common/durable.h"
 #include "common/memory/alloc.h"
 #include "server/loop/jobs.h"
-#include "server/loop/keep_create.h"
 #include "server/loop/process.h"
 #include "server/snapshot/method.h"
 #include "server/snapshot/spool.h"
