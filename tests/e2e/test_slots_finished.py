@@ -12,6 +12,7 @@ import pytest
 from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import REDIS_CLI, Cluster
 from harness import pass_time, wait_until
+from replication_harness import FAST, of_master
 from slots_tool import TOOL, background, check, fill, form, roll, slots, slots_json, start_on
 from strong_harness import STRONG, kill, start_shard, wait_serving, wait_state
 
@@ -180,6 +181,22 @@ def test_status_finds_the_best_node_after_a_power_failure_has_torn_the_files(sta
         wait_state(node, "void", "outside")
     assert force_commands("127.0.0.1:%d" % shard[1].port) == [
         "redis-cli -h 127.0.0.1 -p %d REPLICATION FORCE" % shard[1 - loser].port]
+
+
+def test_status_does_not_advise_discarding_the_writes_of_a_replica_outside_strong_mode(start):
+    shard = start_shard(start, args=["--save", ""])
+    plain = start([*FAST, *of_master(shard[0].port)])
+    with shard[0].raw() as c:
+        assert c.cmd("SET", "key", "only copy") == b"OK"
+    wait_until(lambda: plain.info("keyspace"), 20, what="the replica has the key")
+    for node in shard:
+        kill(node)
+    for node in shard:
+        node.start()
+        wait_state(node, "void", "outside")
+    text = slots("status", "127.0.0.1:%d" % plain.port, code=1)
+    assert "run: redis-cli" not in text
+    assert "127.0.0.1:%d is not in strong mode but may have later writes" % plain.port in text
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")

@@ -90,14 +90,28 @@ static const struct member *best_node(struct member *master)
     return NULL;
 }
 
+/* Such a replica cannot be forced as it is, but forcing another node would replace its data. */
+static const struct member *richer_plain_replica(struct member *master, const struct member *best)
+{
+    EACH_MEMBER(master->fleet, m)
+        if (best && m->master == master && !is_strong(m) && !has_writes_of(best, m, master))
+            return m;
+    return NULL;
+}
+
 bool status_advise_force(struct status_note *note, struct member *master)
 {
     if (!master->reachable || !is_strong(master) || !has_no_member(master))
         return false;
-    const struct member *best = best_node(master);
+    const struct member *best = best_node(master), *plain = richer_plain_replica(master, best);
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_str(&b, "no node of the shard can prove that it has every write. ");
-    if (best) {
+    if (plain) {
+        (void)buf_printf(&b,
+                         "%s is not in strong mode but may have later writes, so back it up, find the node with the "
+                         "latest data, as docs/strong.md describes, and run REPLICATION FORCE on it",
+                         plain->address);
+    } else if (best) {
         (void)buf_append_str(&b, "To continue from the highest known offset, run: redis-cli -h");
         connection_append_word(&b, best->host);
         (void)buf_printf(&b, " -p %d", best->port);
