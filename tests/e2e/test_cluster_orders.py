@@ -12,7 +12,7 @@ from cluster import REDIS_CLI, Cluster, Node, key_slot
 from gateway_harness import frozen
 from harness import Error, wait_until
 from migration_harness import SLOT, count, form, move
-from strong_harness import kill, wait_serving
+from strong_harness import force, kill, wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 PATIENT = ["--cluster-node-timeout", "60000"]     # No wait in these tests outlasts it.
@@ -166,6 +166,25 @@ def test_a_survivor_can_be_given_all_slots():
         survivor.start()
         wait_serves(survivor, "a")
         assert survivor.cmd("GET", "b") == b"kept"
+
+
+@pytest.mark.parametrize("strong", [False, True], ids=["plain", "strong"])
+def test_the_lines_of_dead_masters_can_be_deleted(strong):
+    with Cluster(2, args=["--cluster-require-full-coverage", "no", *STRONG * strong]) as c:
+        survivor, lost = form(c, 2).nodes
+        if strong:
+            force(survivor)
+            wait_until(lambda: "strongShard" in Path(survivor.dir, "nodes.conf").read_text())
+        name = lost.id()
+        survivor.stop()
+        kill(lost)
+        edit(survivor, lambda line: line if "myself" in line else None)
+        survivor.start()
+        if strong:
+            wait_until(lambda: "run CLUSTER FORGET " + name in survivor.log(), what="the log has the remedy")
+            assert survivor.cmd("CLUSTER", "FORGET", name) == b"OK"
+            force(survivor)
+        wait_serves(survivor, "b")
 
 
 def test_an_edit_that_another_master_contradicts_is_refused_and_can_be_undone():
