@@ -35,9 +35,13 @@ bool cluster_hands_over(const struct cluster *c)
     return c->manual.as_master.state == MANUAL_YIELDING;
 }
 
+/* Writes are paused, so the master waits for slow saves only while the heir can still take over. */
 msec_t manual_master_deadline(const struct cluster *c)
 {
-    return cluster_hands_over(c) ? c->manual.as_master.deadline + manual_extension_ms(c) : INT64_MAX;
+    const struct manual_master *m = &c->manual.as_master;
+    if (!cluster_hands_over(c))
+        return INT64_MAX;
+    return m->deadline + (node_is(m->heir, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) ? 0 : manual_extension_ms(c));
 }
 
 void manual_master_step(struct cluster *c)

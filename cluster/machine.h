@@ -383,7 +383,7 @@ struct cluster {
     bool todo_now, todo_soon;      /* see save_now and save_soon */
     bool save_failed;
     struct {
-        msec_t own_ms, own_until, heard_ms, heard_until;
+        msec_t last_ms, own_ms, own_until, heard_ms, heard_until;
     } save_times;
     msec_t save_at;                /* a save that may wait waits until then */
     uint64_t frames;               /* number of the last frame with gossip */

@@ -15,10 +15,13 @@ msec_t save_times_own(const struct cluster *c)
     return c->now < c->save_times.own_until ? c->save_times.own_ms : 0;
 }
 
-/* One fast save does not show that the disk has recovered. */
+/* One fast save does not show that the disk has recovered. One very slow save may be a hang that is over, so it counts
+ * only as far as it cannot delay failure detection. */
 void save_times_note(struct cluster *c, msec_t took_ms)
 {
-    c->save_times.own_ms = min_ms(max_ms(took_ms, save_times_own(c) / 2), INT32_MAX);
+    msec_t expected = min_ms(took_ms, max_ms(c->save_times.last_ms, c->config.node_timeout_ms / 2));
+    c->save_times.last_ms = took_ms;
+    c->save_times.own_ms = min_ms(max_ms(expected, save_times_own(c) / 2), INT32_MAX);
     c->save_times.own_until = c->now + OWN_VALID_MS;
 }
 

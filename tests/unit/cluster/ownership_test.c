@@ -568,3 +568,36 @@ Test(ownership, a_new_master_without_a_map_closes_the_slots_that_have_already_mo
     end_map();
     expect_promotion_to_close_finished_moves();
 }
+
+/* ---- reports of slow saves ---- */
+
+static void report_save(int i, msec_t took_ms)
+{
+    cworld_step(&w, i, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved = { true, took_ms } });
+    cworld_run_for(&w, TIMEOUT);
+}
+
+Test(ownership, one_hang_of_a_disk_does_not_delay_a_later_failover)
+{
+    found(6, 3);
+    report_save(0, 300000);
+    cworld_freeze(&w, 0);
+    cworld_run_for(&w, (msec_t)2 * TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    done();
+}
+
+Test(ownership, a_master_does_not_wait_for_the_saves_of_a_failed_heir)
+{
+    found(6, 3);
+    report_save(4, 3000);
+    report_save(4, 3000);
+    cr_assert_eq(save_times_own(w.nodes[4].m), 3000, "a disk that stays slow counts in full");
+    fail_over(3, CLUSTER_FAILOVER_DEFAULT);
+    cworld_freeze(&w, 3);
+    cworld_run_for(&w, 100);
+    cr_assert(cluster_hands_over(w.nodes[0].m));
+    cworld_run_for(&w, MANUAL_FAILOVER_MS + TIMEOUT);
+    cr_assert_eq(cworld_write(&w, 0, 0, &(uint32_t){ 0 }), CWORLD_OK);
+    done();
+}
