@@ -152,6 +152,7 @@ struct cluster_command {
     bool dataset_empty;    /* no database has a key (facts of the keyspace that the answer depends on) */
     size_t keys_in_slot;   /* of all databases */
     bool allow_weaker;     /* SETSLOT MIGRATING: the target may protect the data less than this node does */
+    bool from_tool;        /* SETSLOT: sent by ouro-slots, which repairs an open slot before it moves it */
     bool from_master;        /* SETSLOT: in the stream of ours */
 };
 

@@ -111,7 +111,8 @@ static bool may_delete(const struct cluster *c)
 }
 
 /* `redis-cli --cluster fix` sends STABLE to the node with the most keys just before it makes that node the owner, so
- * the keys stay a little longer. They go at once if the slot begins to return without them. */
+ * the keys stay a little longer. They go at once if the slot begins to return without them, which is what IMPORTING
+ * means unless a repair sends it. In strong mode, an open slot keeps its acknowledged writes in either case. */
 void departure_before_setslot(struct cluster *c, const struct cluster_command *cmd)
 {
     enum { CLOSING_MS = 5000 };
@@ -120,7 +121,8 @@ void departure_before_setslot(struct cluster *c, const struct cluster_command *c
         return;
     if (cmd->kind == CLUSTER_SETSLOT_STABLE)
         c->departures.closing_until = c->now + CLOSING_MS + save_times_commit_ms(c);
-    if (cmd->kind != CLUSTER_SETSLOT_IMPORTING || move_get(&c->importing, slot) || !may_delete(c))
+    bool keeps = move_get(&c->importing, slot) && (cmd->from_tool || c->repl.strong.on);
+    if (cmd->kind != CLUSTER_SETSLOT_IMPORTING || keeps || !may_delete(c))
         return;
     uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);
     bit_set(slots, slot);

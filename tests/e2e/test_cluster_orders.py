@@ -3,6 +3,7 @@ TAKEOVER, an edited nodes.conf, and moves of slots without their keys."""
 
 import contextlib
 import re
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -12,6 +13,7 @@ from cluster import REDIS_CLI, Cluster, Node, key_slot
 from gateway_harness import frozen
 from harness import Error, wait_until
 from migration_harness import SLOT, count, form, move
+from slots_tool import TOOL
 from strong_harness import force, kill, wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -278,6 +280,36 @@ def test_a_deleted_key_does_not_return_with_its_slot(closing):
         assert second.cmd("SET", "b", "new") == b"OK" and second.cmd("DEL", "b") == 1
         move_without_keys(second, first)
         assert first.cmd("GET", "b") is None
+
+
+@pytest.mark.parametrize("has_map", ["yes", "no"])
+def test_a_deleted_key_does_not_return_if_only_the_new_owner_was_told(has_map):
+    with Cluster(3, args=["--cluster-ownership-map", has_map]) as c:
+        first, second, _ = form(c, 3).nodes
+        assert first.cmd("SET", "b", "deleted") == b"OK"
+        move_without_keys(first, second, confirms=False)
+        assert second.cmd("SET", "b", "new") == b"OK" and second.cmd("DEL", "b") == 1
+        move_without_keys(second, first)
+        assert first.cmd("GET", "b") is None
+        assert [b"deleted" in f.read_bytes() for f in Path(first.dir).glob("stray-keys-*")] == [True]
+
+
+@pytest.mark.parametrize("tool", [
+    pytest.param("redis-cli", marks=pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")), "ouro-slots",
+    pytest.param("6a49b3b9", marks=releases.needs("6a49b3b9"))])
+def test_fix_moves_kept_keys_to_the_new_owner(tool):
+    with Cluster(3) as c:
+        first, second, _ = form(c, 3).nodes
+        assert first.cmd("SET", "b", 1) == b"OK"
+        move_without_keys(first, second, confirms=False)
+        assert second.cmd("MSET", "{b}2", 2, "{b}3", 3) == b"OK"
+        if tool == "redis-cli":
+            c.cli("fix", first.address)
+        else:
+            program = TOOL if tool == "ouro-slots" else releases.program(tool, "ouro-slots")
+            subprocess.run([program, "fix", first.address], capture_output=True, timeout=60, check=True)
+        with c.client() as client:
+            assert client.cmd("MGET", "b", "{b}2", "{b}3") == [b"1", b"2", b"3"]
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")

@@ -1,6 +1,8 @@
 /* CLUSTER: arguments to commands of the machine, and the shorter queries. READONLY READWRITE ASKING. */
 #include "server/commands/admin/cluster_cmd.h"
 
+#include <string.h>
+
 #include "cluster/save_times.h"
 #include "common/arena.h"
 #include "common/keyslot.h"
@@ -148,6 +150,8 @@ static void cmd_setslot(struct call *c)
         return;
     command.allow_weaker = argc == 6 && arg_is(c, 3, "migrating") && arg_is(c, 5, "allowweaker");
     argc -= command.allow_weaker;
+    static const char lock[] = "ouro-slots-lock:";
+    command.from_tool = c->client->name && strncmp(c->client->name, lock, sizeof(lock) - 1) == 0;
     for (size_t i = 0; i < sizeof(forms) / sizeof(*forms); i++) {
         if (!arg_is(c, 3, forms[i].word) || argc != forms[i].argc)
             continue;

@@ -100,7 +100,8 @@ static bool clear_stray(struct mover *v, int slot, struct member *m, struct memb
     if (o->dry_run)
         return true;
     bool replace = o->prefer == PREFER_STRAY;
-    if (keys && (!member_do(m, "CLUSTER SETSLOT %d IMPORTING %s", slot, owner->id) ||
+    bool is_open = mark_at(m, slot) && mark_at(m, slot)->importing; /* Opening it again could start a new import. */
+    if (keys && ((!is_open && !member_do(m, "CLUSTER SETSLOT %d IMPORTING %s", slot, owner->id)) ||
                  (!replace && !resolve_copies(slot, m, owner, keys)) || !keys_drain(v, slot, m, owner, replace)))
         return false;
     return member_do(m, "CLUSTER SETSLOT %d STABLE", slot);
