@@ -16,7 +16,7 @@ static int to_upper(char c)
 }
 
 /* Returns the position after the keyword, or -1 if the next arguments do not spell it. */
-static int match_keyword(const struct option_reader *r, const char *keyword)
+static inline int match_keyword(const struct option_reader *r, const char *keyword)
 {
     int at = r->at;
     for (; *keyword; at++) {
@@ -25,7 +25,7 @@ static int match_keyword(const struct option_reader *r, const char *keyword)
         struct bytes word = r->argv[at];
         size_t n = 0;
         for (; keyword[n] > ' '; n++)
-            if (n == word.n || to_upper(word.p[n]) != keyword[n])
+            if (n == word.n || (word.p[n] != keyword[n] && to_upper(word.p[n]) != keyword[n]))
                 return -1;
         if (n != word.n)
             return -1;
@@ -35,7 +35,7 @@ static int match_keyword(const struct option_reader *r, const char *keyword)
 }
 
 /* Finds the first row that fits, and moves the reader past that option. */
-static const struct option_row *take_row(struct option_reader *r, const struct option_row *row)
+static inline const struct option_row *take_row(struct option_reader *r, const struct option_row *row)
 {
     struct bytes word = r->argv[r->at];
     int initial = word.n ? to_upper(word.p[0]) : 0; /* It rules out most rows. */
@@ -92,7 +92,7 @@ static bool apply_row(struct option_reader *r, const struct option_row *row, int
 {
     if (r->seen & row->rejected.after)
         return option_fail(r, row->rejected.error);
-    for (int i = 0, n = count_values(row); i < n; i++)
+    for (int i = 0; i < OPTION_VALUES_MAX && row->values[i].type != OPTION_IS_ABSENT; i++)
         if (!store_value(r, &row->values[i], r->argv[r->values_at + i]))
             return false;
     if (row->span)
@@ -104,7 +104,7 @@ static bool apply_row(struct option_reader *r, const struct option_row *row, int
 
 bool option_read_rows(struct option_reader *r, const struct option_syntax *syntax)
 {
-    while (r->at < r->argc) {
+    while (!option_at_end(r, syntax)) {
         int start = r->at;
         const struct option_row *row = take_row(r, syntax->rows);
         if (!row && !syntax->unknown)

@@ -111,14 +111,17 @@ static inline bool option_fail(struct option_reader *r, const char *error)
 
 bool option_read_rows(struct option_reader *, const struct option_syntax *);
 
-/* Reads options from `at` on, and leaves `at` after the last one. A request without options does not touch the table.
- * A syntax without an `unknown` error must have only keywords that begin with a letter. */
+/* Tells without reading the table that no option follows. A syntax without an `unknown` error must therefore have only
+ * keywords that begin with a letter. */
+static inline bool option_at_end(const struct option_reader *r, const struct option_syntax *syntax)
+{
+    return r->at >= r->argc || (!syntax->unknown && r->argv[r->at].n && r->argv[r->at].p[0] < 'A');
+}
+
+/* Reads options from `at` on, and leaves `at` after the last one. */
 static inline bool option_read(struct option_reader *r, const struct option_syntax *syntax)
 {
-    if (r->at >= r->argc)
-        return true;
-    struct bytes word = r->argv[r->at];
-    return (!syntax->unknown && word.n && word.p[0] < 'A') || option_read_rows(r, syntax);
+    return option_at_end(r, syntax) || option_read_rows(r, syntax);
 }
 
 /* Fails with the error of the first conflict that exists. */
