@@ -65,8 +65,8 @@ def test_each_file_is_damaged_in_each_way_and_a_restore_is_right_or_names_it(rec
         shutil.rmtree(path, ignore_errors=True)
         shutil.copytree(original, path)
         victims = damage(path / name.relative_to(original), way, rng)
-        at_an_end = way == "delete" and name in (points[0], points[-1])     # No other file says that it should exist.
-        whole_name = way != "delete" or (is_current and not at_an_end)
+        at_an_end = way == "delete" and not is_current and name in (points[0], points[-1])     # 0.3.0 does not record those.
+        whole_name = way != "delete" or is_current
         names = [v.name if whole_name else v.name[:v.name.index("-") + 1] for v in victims]
         report = json.loads(subprocess.run([TOOL, "archive", "--verify", "--json", path], capture_output=True).stdout)
         listed = " ".join(report["damaged"] + report.get("missing", []))
@@ -82,6 +82,28 @@ def test_each_file_is_damaged_in_each_way_and_a_restore_is_right_or_names_it(rec
         else:
             assert any(n in done.stderr for n in names) and (0, b"untouched") in contents(target), (name, way, done.stderr)
     assert outcomes == {0, 1}
+
+
+def test_the_first_and_last_files_of_points_are_missed_after_retention_and_a_restart(make, tmp_path):
+    source, target, path, copy = make(), make(), tmp_path / "archive", tmp_path / "copy"
+    with Archiver(address(source), path, "--keep", "3s") as archiver:
+        archiver.said("can be restored")
+        wait_until(lambda: int(min(os.listdir(path / "points"))[:9]) > 2, 60, 0.1)
+        archiver.stop()
+    listing(path, "--verify")
+    first, *_, last = files(path / "points")
+    for victim in first, last:
+        shutil.rmtree(copy, ignore_errors=True)
+        shutil.copytree(path, copy)
+        (lost := copy / "points" / victim.name).unlink()
+        assert listing(copy, "--verify", code=1)["missing"] == [str(lost)]
+    assert last.name in restore(copy, target, code=1)
+    with Archiver(address(source), copy) as archiver:
+        archiver.said("can be restored")
+        archiver.stop()
+    assert listing(copy, "--verify", code=1)["missing"] == [str(lost)]
+    shutil.copy(last, lost)
+    listing(copy, "--verify")
 
 
 def test_an_older_base_replaces_an_empty_one(recorded, make, tmp_path):

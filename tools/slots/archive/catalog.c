@@ -255,6 +255,7 @@ static void drop_stale_points(struct stored_list *list)
 static bool list_all(struct catalog *c)
 {
     const char *bases = arena_printf(&c->arena, "%s/base", c->path).p;
+    ends_read(c);
     bool ok = list_folder(c, bases, FOLDER_OF_FILES, (struct stored){ .kind = STORED_BASE }) &&
               list_all_hours(c, STORED_POINTS);
     sort(&c->points);

@@ -51,6 +51,8 @@ struct history {
     int64_t keep_from;     /* for retention.c */
 };
 
+enum points_end { POINTS_FIRST, POINTS_LAST, POINTS_ENDS };
+
 struct catalog {
     const char *path;
     char id[REPLID_SIZE]; /* of the archive; empty until a point has been read */
@@ -58,6 +60,8 @@ struct catalog {
     size_t n;
     struct keyset by_id;
     struct stored_list points;
+    /* The first and the last sealed file of points that should exist. The number is 0 if no marker names one. */
+    struct stored ends[POINTS_ENDS];
     struct stored_list *named; /* If it is set, it receives the files that the points say were sealed. */
     /* If it is set, it sees the bytes that stored_verify reads. Returning false ends that with an error. */
     bool (*on_read)(void *context, const struct stored *, uint64_t position, struct bytes);
@@ -132,6 +136,11 @@ int64_t history_end(const struct history *);                  /* the last offset
  * `*end` to where its part ends. */
 struct history *history_at(struct history *h, const struct history *root, int64_t offset, int64_t *end);
 bool history_descends(const struct history *, const struct history *ancestor); /* also true for the same one */
+
+/* ---- ends.c ---- */
+
+void ends_read(struct catalog *); /* Call it before listing the points, because a marker follows its file. */
+void ends_mark(const char *archive, enum points_end, const struct stored *points); /* It ignores failures. */
 
 /* ---- verify.c ---- */
 

@@ -55,7 +55,7 @@ static bool search(struct choice *s, bool everywhere)
         bool is_candidate = everywhere || may_have_time(s, i);
         if ((is_candidate || i == 0) && !points_read(s->c, i, is_candidate ? consider : NULL, s))
             return false;
-        s->lacks_files |= s->c->points.v[i].damaged;
+        s->lacks_files |= s->c->points.v[i].damaged || (i + 1 == s->c->points.n && points_are_missing_after(s->c, i));
     }
     return s->found_n && (!s->until_ms || s->is_final || last_point_fits(s, NULL));
 }

@@ -105,15 +105,16 @@ static bool prepare(struct recorder *r)
         keyset_clear(&again.names);
         keyset_clear(&again.contacts.addresses);
     }
-    if (!r->sealed.n && c->points.n && !c->error[0])
-        stored_format_line(NULL, &c->points.v[c->points.n - 1], &r->sealed);
+    const struct stored *last = &c->ends[POINTS_LAST]; /* A lost file keeps its number, so it can be copied back. */
+    last = c->points.n && c->points.v[c->points.n - 1].first >= last->first ? &c->points.v[c->points.n - 1] : last;
+    if (!r->sealed.n && last->first && !c->error[0])
+        stored_format_line(NULL, last, &r->sealed);
     unsigned char random[16] = { 0 };
     (void)!getrandom(random, sizeof(random), 0);
     text_hex(r->id, random, sizeof(random));
     if (c->id[0])
         memcpy(r->id, c->id, sizeof(r->id));
-    r->points.file =
-        (struct stored){ STORED_POINTS, .first = c->points.n ? c->points.v[c->points.n - 1].first + 1 : 1, .fd = -1 };
+    r->points.file = (struct stored){ STORED_POINTS, .first = last->first + 1, .fd = -1 };
     if (c->error[0])
         (void)fleet_fail(r->roster.fleet, "%s", c->error);
     catalog_free(c);

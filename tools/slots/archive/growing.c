@@ -92,9 +92,14 @@ static int seal(struct recorder *r, const char *id, const struct stored *s, int 
     if (ftruncate(fd, (off_t)s->size) < 0)
         return -errno;
     int result = durable_rename(AT_FDCWD, fd, from, stored_name(r->path, id, s, false, to));
-    if (result >= 0)
-        stored_format_line(id, s, &r->sealed);
-    return result < 0 ? result : 0;
+    if (result < 0)
+        return result;
+    stored_format_line(id, s, &r->sealed);
+    if (s->kind == STORED_POINTS && s->first == 1)
+        ends_mark(r->path, POINTS_FIRST, s);
+    if (s->kind == STORED_POINTS)
+        ends_mark(r->path, POINTS_LAST, s);
+    return 0;
 }
 
 static void reset(struct growing *g)

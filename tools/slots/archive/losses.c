@@ -136,18 +136,41 @@ static void visit(void *context, const struct point *p)
     }
 }
 
-static void add_lost_points(struct finder *f, size_t file)
+/* Adds the files of points from the number `first` up to the file `next`. */
+static void add_points_before(struct finder *f, int64_t first, const struct stored *next)
 {
     enum { NAMED_MAX = 1000 };
-    const struct stored *s = &f->c->points.v[file];
+    for (int64_t n = first; n < next->first && n < first + NAMED_MAX; n++)
+        (void)add_lacking(f, &(struct stored_list){ 0 },
+                          (struct stored){ STORED_POINTS, .first = n, .hour = next->hour ? n / FILES_PER_HOUR : 0 });
+}
+
+static void add_lost_points(struct finder *f, size_t file)
+{
+    const struct stored *s = &f->c->points.v[file], *last = &f->c->ends[POINTS_LAST];
     char path[PATH_MAX];
+    bool is_last = file + 1 == f->c->points.n;
     if (s->damaged)
         add(f, stored_path(f->c, s, path), STORED_POINTS, false);
     if (!points_are_missing_after(f->c, file))
         return;
-    for (int64_t n = s->first + 1; n < s[1].first && n <= s->first + NAMED_MAX; n++)
-        (void)add_lacking(f, &(struct stored_list){ 0 },
-                          (struct stored){ STORED_POINTS, .first = n, .hour = s[1].hour ? n / FILES_PER_HOUR : 0 });
+    add_points_before(f, s->first + 1, is_last ? last : s + 1);
+    if (is_last)
+        add(f, stored_path(f->c, last, path), STORED_POINTS, true);
+}
+
+static void add_lost_start(struct finder *f)
+{
+    const struct catalog *c = f->c;
+    const struct stored *first = &c->ends[POINTS_FIRST], *last = &c->ends[POINTS_LAST];
+    char path[PATH_MAX];
+    if (!first->first || (c->points.n && c->points.v[0].first <= first->first))
+        return;
+    const struct stored *sealed = f->named.n ? find(&f->named, first) : NULL; /* It may have been marked as partial. */
+    add(f, stored_path(c, sealed ? sealed : first, path), STORED_POINTS, true);
+    add_points_before(f, first->first + 1, c->points.n ? c->points.v : last);
+    if (!c->points.n && last->first)
+        add(f, stored_path(c, last, path), STORED_POINTS, true);
 }
 
 /* Unless it has left a gap between files of points, retention deletes only what precedes the oldest base of a history.
@@ -176,6 +199,7 @@ size_t losses_find(struct catalog *c, const struct loss **ret_losses)
     (void)points_read_from(c, 0, NULL, NULL);
     c->named = NULL;
     f.progress = mem_zalloc((c->n + 1) * sizeof(*f.progress));
+    add_lost_start(&f);
     for (size_t i = 0; i < c->points.n && points_read(c, i, visit, &f); i++)
         add_lost_points(&f, i);
     end_lost_points(&f, INT64_MAX);

@@ -270,7 +270,9 @@ bool points_are_missing_after(const struct catalog *c, size_t file)
 {
     const struct stored *s = &c->points.v[file];
     char path[PATH_MAX];
-    return file + 1 < c->points.n && s[1].first != s->first + 1 && access(expired_path(c, s, s + 1, path), F_OK) < 0;
+    if (file + 1 == c->points.n)
+        return c->ends[POINTS_LAST].first > s->first;
+    return s[1].first != s->first + 1 && access(expired_path(c, s, s + 1, path), F_OK) < 0;
 }
 
 bool points_are_lost_after(const struct catalog *c, size_t file)

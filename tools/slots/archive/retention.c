@@ -192,6 +192,11 @@ static void delete_unneeded(struct catalog *c, const bool *kept)
     const struct stored *v = c->points.v;
     ASSERT(kept[c->points.n - 1]);
     mark_expired(c, kept);
+    const struct stored *first = v;
+    while (!kept[first - v])
+        first++;
+    if (first != v)
+        ends_mark(c->path, POINTS_FIRST, first);
     for (size_t i = 0; i + 1 < c->points.n; i++) {
         if (!kept[i])
             delete_file(c, &v[i]);

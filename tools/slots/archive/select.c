@@ -193,7 +193,7 @@ static const char *name_losses(struct selection *s, int64_t from, int64_t to, bo
     return text;
 }
 
-/* Nothing records which files should come before the first one and after the last one. */
+/* Ouro 0.3.0 has not marked its first and last files, and a copy can lack the markers. */
 static const char *name_neighbor(struct selection *s, bool is_later)
 {
     const struct stored_list *points = &s->c->points;
