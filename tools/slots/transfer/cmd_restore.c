@@ -34,6 +34,7 @@ struct restore {
     bool selective;
     uint64_t keys;
     uint64_t doomed, doomed_slots[SLOTS]; /* the target's keys that a selective --flush deletes */
+    uint64_t doomed_memory[SLOTS];
     struct demand demand; /* It excludes the keys that already exist and are not overwritten. */
     char fingerprint[24]; /* of the files */
     struct buf note;      /* for the mark of an unfinished restore: the fingerprint and the command that undoes it */
@@ -271,16 +272,29 @@ static bool may_use_all_keys(struct restore *r)
     return ok;
 }
 
+/* The key may have expired, or the user may lack the permission. */
+static void on_doomed_measured(const struct request *q, struct bytes key, const struct resp_token *reply)
+{
+    struct restore *r = q->context;
+    (void)key;
+    r->doomed_memory[q->slot] += reply->kind == ':' ? (uint64_t)reply->n : 0;
+}
+
 static bool count_page(void *context, const struct keyset *page)
 {
     struct restore *r = context;
-    for (size_t i = 0; i < page->n; i++) {
-        unsigned slot = key_slot(page->items[i].key);
-        r->doomed_slots[slot] += r->slots[slot];
-        r->doomed += r->slots[slot];
+    for (const struct keyset_item *k = page->items; k < page->items + page->n; k++) {
+        const struct request q = { k->db, (int)key_slot(k->key), on_doomed_measured, r };
+        if (!r->slots[q.slot])
+            continue;
+        r->doomed_slots[q.slot]++;
+        r->doomed++;
+        if (info_number(r->f->owner[q.slot]->info, "maxmemory") > 0 &&
+            !sender_add(r->loader.sender, &q, 3, (struct bytes[]){ BYTES("MEMORY"), BYTES("USAGE"), k->key }, 2))
+            return false;
     }
     progress_waiting("counting the selected keys");
-    return true;
+    return sender_drain(r->loader.sender);
 }
 
 /* The undo selects the same keys, but it has them in the target's databases. */
@@ -294,17 +308,14 @@ static void format_selection(const struct transfer_options *o, struct buf *text)
         (void)buf_printf(text, "%s%d", i ? "," : " --db ", o->databases.to[i]);
 }
 
-/* The keys that are replaced free their memory, but the other keys of the target stay. */
+/* The selected keys free their memory, but the other keys of the target stay. */
 static bool selection_fits(struct restore *r)
 {
-    struct demand *whole = memcpy(mem_alloc(sizeof(*whole)), &r->demand, sizeof(*whole));
-    r->existing = EXISTING_REPLACE;
-    bool ok = scan_selection(r, count_page) && (!r->doomed || compare(r)) && target_fits(r->f, &r->demand, false);
-    r->existing = EXISTING_FLUSH;
-    r->present = 0;
-    r->demand = *whole;
-    mem_free(whole);
-    return ok;
+    loader_init(&r->loader, r->f, false);
+    bool ok = scan_selection(r, count_page);
+    loader_done(&r->loader);
+    r->demand.freed = r->doomed_memory;
+    return ok && target_fits(r->f, &r->demand, false);
 }
 
 static bool prepare_flush(struct restore *r)
@@ -378,13 +389,31 @@ static bool owns_mark(const struct restore *r)
     return r->resumes || (r->existing == EXISTING_FLUSH && !(r->selective && r->has_other_mark));
 }
 
+/* Servers free large values in the background, and those count toward maxmemory until then. */
+static bool await_freed_memory(struct fleet *f)
+{
+    for (double end = progress_now() + f->o->wait_s; masters_update_info(f) && fleet_continues(f);) {
+        bool is_freeing = false;
+        EACH_MASTER(f, m) {
+            is_freeing |= info_number(m->info, "maxmemory") > 0 && info_number(m->info, "lazyfree_pending_objects") > 0;
+        }
+        if (!is_freeing || progress_now() > end)
+            return true;
+        progress_waiting("freeing the memory of the deleted keys");
+        progress_sleep(0.05);
+    }
+    return false;
+}
+
 static bool delete_selection(struct restore *r)
 {
     EACH_MASTER(r->f, m) {
         if (owns_mark(r))
             flush_mark_member(m, buf_cstr(&r->note));
     }
-    return masters_update_info(r->f) && scan_selection(r, delete_page) && masters_update_info(r->f);
+    bool ok = masters_update_info(r->f) && scan_selection(r, delete_page);
+    r->loader.written = 0; /* It has counted the deletions. */
+    return ok && await_freed_memory(r->f);
 }
 
 static void on_verified(const struct request *q, struct bytes key, const struct resp_token *reply)

@@ -180,6 +180,14 @@ static double memory_in_use(const struct member *m, bool flushed)
     return used;
 }
 
+static double freed_memory(const struct member *m, const struct demand *d)
+{
+    double memory = 0;
+    for (int s = 0; d->freed && s < SLOTS; s++)
+        memory += m->fleet->owner[s] == m ? (double)d->freed[s] : 0;
+    return memory;
+}
+
 /* If nothing is deleted, running out of memory does no harm, and so needs no margin. */
 static bool has_room(struct member *m, const struct demand *d, bool flushed)
 {
@@ -189,11 +197,15 @@ static bool has_room(struct member *m, const struct demand *d, bool flushed)
     bool evicts = !info_is(m->info, "maxmemory_policy", "noeviction");
     if (limit <= 0 || needed <= 0 || (evicts && f->o->allow_evictions))
         return true;
-    double used = memory_in_use(m, flushed) + backlog_growth(m, needed, flushed);
+    double used = memory_in_use(m, flushed) - freed_memory(m, d);
+    if (!d->freed || info_number(m->info, "connected_slaves") > 0) /* A backlog for observers alone does not count. */
+        used += backlog_growth(m, needed, flushed);
     if (f->o->transfer.replace) /* The old value exists until the new one is complete. */
         needed += (double)d->largest;
     if (flushed || evicts)
         needed += MARGIN * (needed + used);
+    else if (d->freed)
+        needed += MARGIN * needed;
     if (used + needed <= limit)
         return true;
     char need[TEXT_MEMORY_MAX];

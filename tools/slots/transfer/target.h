@@ -10,6 +10,7 @@ struct demand {
     struct request_size {
         uint64_t string, whole; /* the longest argument or string value, and the longest request */
     } request;
+    const uint64_t *freed; /* by slot, the memory of the selected keys that are deleted first; otherwise NULL */
     int last_db;
     bool has_field_ttls;
 };
