@@ -4,6 +4,7 @@ import os
 import pty
 import re
 import shlex
+import shutil
 import subprocess
 
 import pytest
@@ -15,6 +16,7 @@ from slots_tool import TOOL, slots
 from transfer_harness import LIBRARY, address, contents, make_fixture, write  # noqa: F401
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
+REDIS = shutil.which("redis-server")
 
 
 def undo(said, archive=""):
@@ -55,6 +57,56 @@ def test_a_flush_deletes_only_the_selection(make, tmp_path, options, expected):
     assert contents(server)["libraries"] == []
     undo(said)
     assert contents(server) == before
+
+
+def test_deleted_keys_are_not_counted_as_written(make, tmp_path):
+    server = make()
+    write(server, [("SET", "cart:1", "good")])
+    slots("backup", address(server), tmp_path / "backup")
+    write(server, [("SET", "cart:%d" % i, "bad") for i in range(5)])
+    assert "Keys: 1 written" in slots("restore", tmp_path / "backup", address(server), "--match", "cart:*", "--flush", "--no-undo")
+
+
+def limit_memory(node, spare):
+    assert node.cmd("CONFIG", "SET", "maxmemory", int(node.info("memory")["used_memory"]) + spare) == b"OK"
+
+
+def test_a_selection_is_not_deleted_if_the_backlog_would_leave_no_room_for_it(make, tmp_path):
+    source, target = make(), make(0, "--repl-backlog-size", "10mb")
+    for servers, value in (source, "a"), (target, "b"):
+        write(servers, [("SET", "cart:%d" % i, value * 10000) for i in range(500)])
+    slots("backup", address(source), tmp_path / "backup")
+    replica = make().nodes[0]
+    assert replica.cmd("REPLICAOF", "127.0.0.1", target.nodes[0].port) == b"OK"
+    wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 60)
+    before, command = contents(target), ["restore", tmp_path / "backup", address(target), "--match", "cart:*", "--flush", "--allow-mismatch"]
+    limit_memory(target.nodes[0], 2 << 20)
+    said = slots(*command, cwd=tmp_path, code=1)
+    assert contents(target) == before and "Nothing was changed" in said, said
+    limit_memory(target.nodes[0], 14 << 20)
+    slots(*command, cwd=tmp_path)
+    assert contents(target) == contents(source)
+
+
+@pytest.mark.parametrize("program", [None, pytest.param(REDIS, marks=pytest.mark.skipif(not REDIS, reason="no redis-server"))],
+                         ids=["ouro", "redis"])
+def test_a_full_server_has_room_once_the_selected_keys_are_freed(make, tmp_path, program):
+    source, target = make(), make(program=program)
+    write(source, [("SET", "cart:1", "a" * 100)])
+    slots("backup", address(source), tmp_path / "backup")
+    write(target, [("EVAL", "for i = 1, 300000 do redis.call('HSET', KEYS[1], i, ARGV[1]) end", 1, "cart:2", "b" * 70)])
+    limit_memory(target.nodes[0], -(20 << 20))
+    slots("restore", tmp_path / "backup", address(target), "--match", "cart:*", "--flush", "--allow-mismatch", "--no-undo")
+    assert contents(target) == contents(source)
+
+
+@pytest.mark.parametrize("until,expected", [("1001", b"bad"), ("1001.000", b"bad"), ("1001.25", b"good"),
+                                            ("1970-01-01 00:16:41,250 UTC", b"good")])
+def test_an_append_only_file_is_not_replayed_beyond_a_fraction_of_a_second(make, tmp_path, until, expected):
+    server, record = make(), b"#TS:%d\r\n*3\r\n$3\r\nSET\r\n$1\r\na\r\n$%d\r\n%s\r\n"
+    (tmp_path / "1.aof").write_bytes(b"".join(record % (1000 + i, len(v), v) for i, v in enumerate([b"good", b"bad", b"late"])))
+    slots("restore", tmp_path / "1.aof", address(server), "--until", until)
+    assert server.nodes[0].cmd("GET", "a") == expected
 
 
 def test_the_time_is_shown_before_the_question(make, tmp_path):

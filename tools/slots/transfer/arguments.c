@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "archive.h"
 #include "common/clock.h"
 #include "common/local_time.h"
 #include "common/num.h"
@@ -81,12 +82,23 @@ bool database_map_parse(void *to, const char *text)
     return text[-1] == '\0';
 }
 
+/* Append-only files are replayed through the whole second of --until, which can contain the accident after a fraction.
+ * An archive ends before that second anyway, and with --before-flush, the time only selects a flush. */
+static int64_t until_second(const struct options *o, struct parsed_time time)
+{
+    const char *source = o->which == COMMAND_RESTORE ? o->nodes[0] : o->from;
+    bool ends_earlier = time.has_fraction && !o->transfer.before_flush && source && !continuous_is_archive(source);
+    return time.seconds - (ends_earlier && time.seconds > 1);
+}
+
 enum cli_result transfer_check_command(struct options *o, const struct cli *cli)
 {
     struct transfer_options *t = &o->transfer;
     char why[TIME_ERROR_SIZE];
-    if (t->until_text && !time_parse(t->until_text, clock_wall_us() / 1000000, &t->until, why))
+    struct parsed_time until = { 0 };
+    if (t->until_text && !time_parse(t->until_text, clock_wall_us() / 1000000, &until, why))
         return cli_error(cli, "invalid value '%s' for --until: %s", t->until_text, why);
+    t->until = until_second(o, until);
     if (o->which != COMMAND_BACKUP && o->which != COMMAND_IMPORT && o->which != COMMAND_ARCHIVE && t->verify)
         return cli_error(
             cli, "--verify is an option of 'backup' and 'import'; use --dry-run to check without changing anything");

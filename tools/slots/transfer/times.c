@@ -15,12 +15,14 @@
 
 /* The source's clock can be ahead, so a time of day that is about to come does not mean yesterday. */
 enum { CLOCK_AHEAD_MAX_S = 300, HOUR_S = 3600, DAY_S = 86400, TEXT_MAX = 100, UNKNOWN = -10000 };
+enum { FIRST_WEEKDAY = 4 }; /* January 1, 1970 was a Thursday. */
 
 /* What the text says. Fields of `tm` that it lacks are UNKNOWN. */
 struct written {
     struct tm tm;
     int days_ago; /* of "today" or "yesterday", or UNKNOWN */
-    bool has_offset;
+    int weekday;  /* 0 for Sunday, or UNKNOWN */
+    bool has_offset, has_fraction;
     long offset;
     char zone[8]; /* an abbreviation such as CET, or empty */
 };
@@ -63,6 +65,11 @@ static const char *skip_fraction(const char *text)
 {
     return (*text == '.' || *text == ',') && isdigit((unsigned char)text[1]) ? text + 1 + strspn(text + 1, DIGITS)
                                                                              : text;
+}
+
+static bool has_fraction(const char *text)
+{
+    return skip_fraction(text) > text + 1 + (*text ? strspn(text + 1, "0") : 0);
 }
 
 /* -10m, or 10 minutes ago */
@@ -133,6 +140,7 @@ static bool parse_clock(const char *text, struct written *w)
         if (rest && (!is_compact || strspn(text, DIGITS) == 6) &&
             parse_end(has_seconds ? skip_fraction(rest) : rest, &tried)) {
             *w = tried;
+            w->has_fraction = has_fraction(rest);
             return true;
         }
     }
@@ -145,10 +153,11 @@ static bool parse_written(const char *text, struct written *ret)
     static const char *const dates[] = { "%Y-%m-%d", "%Y/%m/%d",  "%Y%m%dT",  "%d %b %Y", "%d/%b/%Y",
                                          "%d-%b-%Y", "%b %d, %Y", "%b %d %Y", "%b %d",    "%d %b",
                                          "TODAY",    "YESTERDAY", "" };
-    const char *after_weekday = strptime(text, "%a", &(struct tm){ 0 });
+    struct tm named = { .tm_wday = UNKNOWN };
+    const char *after_weekday = strptime(text, "%a", &named);
     text = after_weekday ? after_weekday + strspn(after_weekday, ", ") : text;
     for (size_t i = 0; i < sizeof(dates) / sizeof(*dates); i++) {
-        *ret = (struct written){ .tm = { .tm_year = UNKNOWN, .tm_mon = UNKNOWN } };
+        *ret = (struct written){ .tm = { .tm_year = UNKNOWN, .tm_mon = UNKNOWN }, .weekday = named.tm_wday };
         ret->days_ago = dates[i][0] == 'T' ? 0 : dates[i][0] == 'Y' ? 1 : UNKNOWN;
         const char *rest = dates[i][0] == '%' ? strptime(text, dates[i], &ret->tm)
                            : strncmp(text, dates[i], strlen(dates[i])) == 0 ? text + strlen(dates[i])
@@ -201,6 +210,8 @@ static bool resolve(const struct written *w, int64_t now, int64_t *ret_seconds, 
     int n = 0;
     if (reading <= 0)
         return refuse(ret_why, "that day does not exist");
+    if (w->weekday != UNKNOWN && w->weekday != (reading / DAY_S + FIRST_WEEKDAY) % 7)
+        return refuse(ret_why, "the day of the week does not match the date");
     for (int side = -1; side <= 1; side += 2) {
         bool has_name;
         int64_t instant = reading - offset_at(w, reading + (int64_t)side * DAY_S, &has_name);
@@ -222,7 +233,7 @@ static bool resolve(const struct written *w, int64_t now, int64_t *ret_seconds, 
     return n == 1;
 }
 
-bool time_parse(const char *text, int64_t now, int64_t *ret_seconds, char ret_why[static TIME_ERROR_SIZE])
+bool time_parse(const char *text, int64_t now, struct parsed_time *ret_time, char ret_why[static TIME_ERROR_SIZE])
 {
     char t[TEXT_MAX];
     struct written w;
@@ -233,11 +244,13 @@ bool time_parse(const char *text, int64_t now, int64_t *ret_seconds, char ret_wh
     const char *digits = t + (t[0] == '@'), *after = digits + strspn(digits, DIGITS);
     bool is_ago = strcmp(t, "NOW") == 0 || parse_ago(t, &number);
     if (is_ago || (!*skip_fraction(after) && num_parse_i64(bytes_of(digits, (size_t)(after - digits)), &number))) {
-        *ret_seconds = is_ago ? now - number : number;
-        return *ret_seconds > 0 || refuse(ret_why, "it is before 1970");
+        *ret_time = (struct parsed_time){ is_ago ? now - number : number, has_fraction(after) };
+        return ret_time->seconds > 0 || refuse(ret_why, "it is before 1970");
     }
-    if (parse_written(t, &w))
-        return resolve(&w, now, ret_seconds, ret_why);
+    if (parse_written(t, &w)) {
+        ret_time->has_fraction = w.has_fraction;
+        return resolve(&w, now, &ret_time->seconds, ret_why);
+    }
     (void)sscanf(t, "%*2[0-9]%*1[./-]%*2[0-9]%*1[./-]%n", &end);
     return refuse(ret_why, end ? "the order of the day and the month is ambiguous; write a date like 2026-03-14 09:26"
                                : "expected a time such as -10m, 9:26, 2026-03-14 09:26:30, 2026-03-14T09:26:30Z or a "

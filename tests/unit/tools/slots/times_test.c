@@ -14,9 +14,9 @@ enum { NOW = 1773482400 }; /* 2026-03-14T10:00:00Z, a Saturday */
 static const char *parse(const char *zone, const char *text)
 {
     static char result[TIME_ERROR_SIZE];
-    int64_t seconds;
+    struct parsed_time time;
     cr_assert_eq(setenv("TZ", zone, 1), 0);
-    return time_parse(text, NOW, &seconds, result) ? time_text(seconds, result) : result;
+    return time_parse(text, NOW, &time, result) ? time_text(time.seconds, result) : result;
 }
 
 Test(slots_times, are_read_as_logs_and_people_write_them)
@@ -58,6 +58,7 @@ Test(slots_times, an_ambiguous_or_impossible_time_is_an_error)
         { BERLIN, "03/04/2026 09:26", "ambiguous" },
         { BERLIN, "03-04-05 09:26", "ambiguous" },
         { BERLIN, "2026-02-30 09:26", "does not exist" },
+        { BERLIN, "Fri 14 Mar 2026 09:26", "day of the week" },
         { BERLIN, "25:00", "such as" },
         { BERLIN, "13:00 pm", "such as" },
         { BERLIN, "10m", "such as" },
