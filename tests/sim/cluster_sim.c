@@ -128,7 +128,8 @@ static void fault(struct cworld *w)
 /* They stay slow, which may delay the recovery but must not prevent it. */
 static void slow_down_disks(struct cworld *w)
 {
-    usec_t save_us = 1000 * (usec_t)(100 + pick(w, 2900));
+    /* Without a map, nodes do not report their save times, so a save that outlasts the node timeout is a failure. */
+    usec_t save_us = 1000 * (usec_t)(100 + pick(w, with_map ? 2900 : (unsigned)(w->node_timeout * 3 / 4) - 100));
     bool all = pick(w, 2);
     for (int i = 0; i < w->n; i++)
         if (all || !pick(w, 3)) {
