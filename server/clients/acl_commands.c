@@ -141,6 +141,8 @@ static void append(struct acl_commands *list, struct acl_command_rule *take)
     list->n = kept + 1;
     list->rules = mem_realloc(list->rules, list->n * sizeof(*list->rules));
     list->rules[kept] = take;
+    if (take->target.kind == TARGET_ALL || (!take->allows && take->target.kind != TARGET_FOREIGN))
+        list->has_denied = !take->allows;
     memset(list->cache, 0, cache_bytes());
 }
 
@@ -170,6 +172,7 @@ void acl_commands_done(struct acl_commands *list)
 void acl_commands_copy(struct acl_commands *to, const struct acl_commands *from)
 {
     to->n = from->n;
+    to->has_denied = from->has_denied;
     to->rules = mem_alloc(from->n * sizeof(*to->rules));
     to->cache = mem_zalloc(cache_bytes());
     for (size_t i = 0; i < from->n; i++)
@@ -190,10 +193,7 @@ void acl_commands_text(const struct acl_commands *list, struct buf *b)
 
 bool acl_commands_are_all(const struct acl_commands *list)
 {
-    for (size_t i = 0; i < list->n; i++)
-        if (!list->rules[i]->allows && list->rules[i]->target.kind != TARGET_FOREIGN)
-            return false;
-    return true;
+    return !list->has_denied;
 }
 
 static bool covers(const struct target *t, const struct command_entry *cmd)

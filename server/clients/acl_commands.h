@@ -15,6 +15,7 @@ struct acl_decisions {
 struct acl_commands {
     struct acl_command_rule **rules; /* The first one is always +@all or -@all. */
     size_t n;
+    bool has_denied;             /* A rule has denied something since the last +@all, even if it is now hidden. */
     struct acl_decisions *cache; /* Checks fill it, and every change empties it. */
 };
 
@@ -25,7 +26,7 @@ void acl_commands_copy(struct acl_commands *to /* uninitialized */, const struct
 /* Appends the rule +target or -target. Returns NULL, or a static description of what is wrong with the target. */
 const char *acl_commands_add(struct acl_commands *, bool allows, struct bytes target);
 void acl_commands_text(const struct acl_commands *, struct buf *); /* as in ACL LIST */
-bool acl_commands_are_all(const struct acl_commands *);            /* true if no rule can deny anything */
+bool acl_commands_are_all(const struct acl_commands *);            /* true if nothing was denied after +@all */
 
 bool acl_commands_decide(const struct acl_commands *, const struct command_entry *, int argc, const struct bytes *argv);
 

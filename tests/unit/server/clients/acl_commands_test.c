@@ -111,6 +111,21 @@ Test(acl_commands, only_a_list_without_denials_allows_everything)
     cr_expect_not(acl_commands_are_all(&list));
 }
 
+Test(acl_commands, only_all_commands_cancels_a_denial_for_privileged_uses)
+{
+    struct acl_commands copy;
+    add("+@all -get +get");
+    expect_text("+@all +get");
+    cr_expect_not(acl_commands_are_all(&list));
+    acl_commands_copy(&copy, &list);
+    cr_expect_not(acl_commands_are_all(&copy));
+    acl_commands_done(&copy);
+    add("+@all");
+    acl_commands_copy(&copy, &list);
+    cr_expect(acl_commands_are_all(&copy));
+    acl_commands_done(&copy);
+}
+
 Test(acl_commands, a_copy_outlives_its_original)
 {
     struct acl_commands copy;
