@@ -269,21 +269,44 @@ static void unite(struct result *r, struct operands *o)
         set_add_all(&r->set, o->v[i], r->c->limits);
 }
 
+/* Whether removing an operand's members from the first set is cheaper than looking up that set's members in it. Each
+ * removal from a listpack walks it, whereas lookups can use an index. */
+static bool is_small_operand(struct value_ref first, struct value_ref operand)
+{
+    enum { LOOKUPS_PER_REMOVAL = 2 };
+    uint64_t n = set_count(operand);
+    return n * LOOKUPS_PER_REMOVAL < set_count(first) && (first.enc != ENC_LISTPACK || n <= NAME_INDEX_WALK_STEP);
+}
+
+/* The most members of the first set that are read. With a LIMIT, each one either counts or is in another operand. */
+static uint64_t candidates_of_difference(const struct result *r, const struct operands *o)
+{
+    uint64_t first = set_count(o->v[0]), n = r->limit ? r->limit : first;
+    for (size_t i = 1; i < o->n && n < first; i++)
+        n += set_count(o->v[i]);
+    return n < first ? n : first;
+}
+
 /* An operand costs one lookup for each member of the first set, however small it is. Those that are much smaller, which
  * must come last, are therefore applied to a copy of the first set. The copy pays off if it saves several lookups for
  * each member, or if it can become the stored result. Returns true if o->v[0] is now such a copy. */
 static bool absorb_small_operands(const struct result *r, struct operands *o)
 {
-    enum { LOOKUPS_PER_REMOVAL = 2, LOOKUPS_PER_COPY = 3 };
+    enum { LOOKUPS_PER_COPY = 3 };
+    const uint64_t first = set_count(o->v[0]);
     size_t large = o->n;
-    while (large > 1 && set_count(o->v[large - 1]) * LOOKUPS_PER_REMOVAL < set_count(o->v[0]))
+    while (large > 1 && is_small_operand(o->v[0], o->v[large - 1]))
         large--;
     bool becomes_result = r->store && large == 1 && o->v[0].enc != ENC_LISTPACK;
-    if (o->n - large <= LOOKUPS_PER_COPY && !becomes_result)
+    if ((o->n - large) * candidates_of_difference(r, o) <= LOOKUPS_PER_COPY * first && !becomes_result)
         return false;
     o->v[0].object = set_value_ops.copy(o->v[0].object, o->v[0].enc);
-    while (o->n > large)
-        set_remove_all(&o->v[0], o->v[--o->n]);
+    work_count(o->v[0].enc == ENC_HASHTABLE ? first : 1);
+    while (o->n > large) {
+        struct value_ref operand = o->v[--o->n];
+        work_count(o->v[0].enc == ENC_LISTPACK ? first * set_count(operand) / NAME_INDEX_WALK_STEP : 0);
+        set_remove_all(&o->v[0], operand);
+    }
     return true;
 }
 

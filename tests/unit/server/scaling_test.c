@@ -128,6 +128,21 @@ Test(scaling, combining_large_listpacks_is_linear)
     expect_steps(writer, "ZINTER 3 a z b WITHSCORES", "['996' '998' '997' '999' '998' '1000']", MOST);
 }
 
+Test(scaling, sdiff_does_not_search_a_large_listpack_for_each_member)
+{
+    run(writer, "CONFIG SET set-max-listpack-entries 2000");
+    cr_assert_str_eq(ask(writer, repeated("SADD all", "m#", 0, 2000)), ":2000");
+    cr_assert_str_eq(ask(writer, repeated("SADD part", "m#", 1100, 900)), ":900");
+    expect_steps(writer, "SDIFFCARD 5 all part part part part", ":1100", 20000);
+}
+
+Test(scaling, sdiffcard_with_a_limit_does_not_copy_the_first_set)
+{
+    cr_assert_str_eq(ask(writer, repeated("SADD all", "m#", 0, 2000)), ":2000");
+    run(writer, "SADD few m0 m1");
+    expect_steps(writer, "SDIFFCARD 5 all few few few few LIMIT 3", ":3", 100);
+}
+
 Test(scaling, pfmerge_of_sparse_values_takes_one_pass)
 {
     cr_assert_str_eq(ask(writer, repeated("PFADD a", "a#", 0, 700)), ":1");
