@@ -10,8 +10,8 @@ static const struct {
     const char *pattern;
     enum cause cause;
 } causes[] = {
-    { "ERR unknown command *", CAUSE_UNKNOWN_COMMAND },
-    { "ERR [Uu]nknown subcommand *", CAUSE_UNKNOWN_SUBCOMMAND },
+    { "ERR unknown command*", CAUSE_UNKNOWN_COMMAND },
+    { "ERR [Uu]nknown subcommand*", CAUSE_UNKNOWN_SUBCOMMAND },
     { "ERR syntax error*", CAUSE_SYNTAX },
     { "NOPERM *has no permissions to access *", CAUSE_OTHER },
     { "NOPERM *has no permissions to run the *", CAUSE_COMMAND_FORBIDDEN },
