@@ -67,6 +67,11 @@ static bool wrote_after(const struct lineage *l, const struct lineage_segment *f
     return last_write(l) > offset;
 }
 
+static int64_t bytes_after(const struct lineage *l, int64_t offset)
+{
+    return lesser(last_write(l), l->v[l->n - 1].end) - offset;
+}
+
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
                                        struct lineage_loss *loss)
 {
@@ -86,9 +91,11 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         .at = m->at,
         .wrote_since = wrote_after(master, m, m->end),
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
-        .bytes = lesser(last_write(replica), replica->v[replica->n - 1].end) - shared,
+        .bytes = bytes_after(replica, shared),
     };
-    return is_tail && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
+    bool is_counted = !wrote_after(replica, r, INT64_MAX); /* Offsets do not count all writes after a new ID. */
+    bool is_outweighed = m->elected && is_counted && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
+    return (is_tail || is_outweighed) && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
@@ -166,6 +173,7 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
  *            tail:<written>:<tail_from>:<one digit for each segment>" ---- */
 
 enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
+enum { STATE_ELECTED = 4 }; /* is added to the enum lineage_tail in a segment's digit */
 
 static char *format_tail(const struct lineage *l, char *p)
 {
@@ -175,7 +183,7 @@ static char *format_tail(const struct lineage *l, char *p)
     p += num_format_i64(p, l->tail_from);
     *p++ = ':';
     for (int i = 0; i < l->n; i++)
-        *p++ = (char)('0' + l->v[i].tail);
+        *p++ = (char)('0' + l->v[i].tail + (l->v[i].elected ? STATE_ELECTED : 0));
     return p;
 }
 
@@ -256,9 +264,13 @@ static void parse_tail(struct bytes rest, struct lineage *l)
 {
     l->timed = take_number(&rest, &l->written) && take_number(&rest, &l->tail_from);
     struct bytes digits = take(&rest, ':');
-    for (int i = 0; l->timed && digits.n == (size_t)l->n && i < l->n; i++)
-        if (digits.p[i] >= '0' && digits.p[i] <= '0' + LINEAGE_TAIL_GIVEN_UP)
-            l->v[i].tail = (enum lineage_tail)(digits.p[i] - '0');
+    for (int i = 0; l->timed && digits.n == (size_t)l->n && i < l->n; i++) {
+        int state = digits.p[i] - '0';
+        l->v[i].elected = state >= STATE_ELECTED;
+        state -= l->v[i].elected ? STATE_ELECTED : 0;
+        if (state >= 0 && state <= LINEAGE_TAIL_GIVEN_UP)
+            l->v[i].tail = (enum lineage_tail)state;
+    }
 }
 
 void lineage_parse(struct bytes text, struct lineage *ret)

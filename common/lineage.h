@@ -12,7 +12,8 @@
  *
  * There is one exception, because a recovery must not discard more than it saves. A power failure usually takes the
  * last second from an append-only file. Once such a master has been open to clients for LINEAGE_RESUME_MS, it wins
- * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock.
+ * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock. If it
+ * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
  *
  * Times are Unix milliseconds. They never prove a loss. They only break ties between two restarts that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
@@ -47,6 +48,7 @@ enum lineage_tail {
 
 struct lineage_segment {
     char id[LINEAGE_ID_LEN + 1];
+    bool elected; /* The node that restarted was a replica, and was promoted before it had caught up. */
     enum lineage_end how;
     enum lineage_tail tail;
     int64_t end; /* replication offset */
@@ -71,7 +73,7 @@ enum lineage_verdict {
     LINEAGE_KEPT,       /* the master has all of the replica's data */
     LINEAGE_SUPERSEDED, /* a failover or an operator gave up what the master lacks */
     LINEAGE_LOST,       /* the master lacks data of the replica, and no failover or operator gave it up */
-    LINEAGE_OVERTAKEN,  /* the master lacks only a tail, and has resumed service without it */
+    LINEAGE_OVERTAKEN,  /* the master has resumed service, and going back would discard more than it saves */
     LINEAGE_UNPROVEN,   /* the lineages do not tell */
 };
 

@@ -60,8 +60,10 @@ void tail_describe(const struct repl *r, struct lineage *ret)
 
 void tail_note_restart(struct repl *r)
 {
-    if (r->from_aof && !r->config.strong && r->past.n)
+    if (r->from_aof && !r->config.strong && r->past.n) {
         r->past.v[r->past.n - 1].tail = LINEAGE_TAIL_PENDING;
+        r->past.v[r->past.n - 1].elected = r->replica;
+    }
     tail_watch(r);
 }
 

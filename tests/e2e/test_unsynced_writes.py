@@ -426,3 +426,23 @@ def test_a_replica_keeps_what_its_master_wrote_after_a_transaction_had_stopped_t
     kill(master)
     master.start()
     assert_keeps(replica, [b"a", b"b", b"c", b"d", b"lost"])
+
+
+@pytest.mark.parametrize("size, winner", [(100000, "elected"), (1, "old")], ids=["more than it lacks", "less"])
+def test_an_old_master_replaces_an_elected_replica_only_to_save_more_than_it_discards(size, winner):
+    with Cluster(4, None, [*AOF, "--cluster-node-timeout", "1000", "--cluster-replica-validity-factor", "0"]) as c:
+        form(c, 3)
+        old, elected = c.nodes[0], c.nodes[3]
+        write(old, "{b}synced")
+        wait_until(lambda: elected.info("persistence")["aof_rewrite_in_progress"] == "0")
+        elected.stop()
+        for _ in range(12):     # These writes take longer than a tail.
+            assert old.cmd("APPEND", "{b}old", "x" * 100) > 0
+            pass_time(0.5)
+        kill(old)
+        elected.start()
+        wait_until(lambda: elected.cmd("SET", "{b}elected", "x" * size) == b"OK", 30)
+        pass_time(2.5)
+        old.start()
+        wait_until(lambda: old.in_sync() or elected.in_sync(), 30)
+        assert keys_of(old) == keys_of(elected) == [b"{b}" + winner.encode(), b"{b}synced"]

@@ -158,7 +158,8 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
 
     struct buf arrivals; /* see node_times.c; it outlasts the process, as the rest does */
     uint32_t boots;
-    bool was_open, has_resumed;
+    bool was_open;
+    struct node_service service;
     msec_t stepped_at;
 };
 

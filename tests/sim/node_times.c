@@ -38,7 +38,8 @@ void times_note(struct node *n)
     if (repl_is_replica(n->repl))
         n->facts.open_ms = 0;
     n->facts.below_floor |= n->in_cluster.below_floor;
-    n->has_resumed |= n->boots > 1 && n->facts.open_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS;
+    if (n->boots > 1 && n->facts.open_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS)
+        n->service = (struct node_service){ now, n->data.head };
     n->was_open = is_open;
     n->stepped_at = now;
     if (n->started)
@@ -61,7 +62,7 @@ struct node_age node_age_beyond(const struct node *n, write_id data, write_id ot
     return age;
 }
 
-bool node_has_resumed(const struct node *n)
+struct node_service node_resumed_service(const struct node *n)
 {
-    return n->has_resumed;
+    return n->service;
 }

@@ -33,6 +33,7 @@ struct quick_death {
 struct shard {
     write_id baseline;     /* the data at the end of the warm-up */
     write_id promised;     /* data that every member had, and of which the faults have left a copy */
+    msec_t promised_at;    /* when that last grew */
     write_id acknowledged; /* the last write */
     int writer;            /* the member that acknowledged it */
     msec_t written_at;

@@ -35,8 +35,10 @@ void promises_advance(struct play *p, int shard)
     for (int i = 0; i < p->n; i++)
         if (p->members[i].shard == shard)
             common = ledger_common(p->ledger, common, node_holds(p->members[i].data));
-    if (ledger_contains(p->ledger, common, s->promised))
-        s->promised = common;
+    if (common == s->promised || !ledger_contains(p->ledger, common, s->promised))
+        return;
+    s->promised = common;
+    s->promised_at = world_now(p->w);
 }
 
 static void release(struct play *p, int shard, write_id kept, enum excuse why)
@@ -106,16 +108,25 @@ static bool uses_tails(const struct play *p)
     return p->config.persistence >= NODE_AOF_EVERYSEC && play_mode != PLAY_STRONG;
 }
 
-/* The start of a tail is known to a quarter of a second, and files record it once a second. */
+/* Some master must have resumed service without the promised data. The start of a tail is known to a quarter of a
+ * second, and files record it once a second. For a promoted replica, the rule also compares bytes of the stream. The
+ * ledger does not know them, so it only requires that the replica has accepted writes. */
 static bool gives_up_a_tail(const struct play *p, int member)
 {
     enum { PRECISION_MS = 1500 };
     const struct member *m = &p->members[member];
-    bool has_resumed = false;
-    for (int i = 0; i < p->n; i++)
-        has_resumed |= p->members[i].shard == m->shard && node_has_resumed(p->members[i].data);
-    return uses_tails(p) && has_resumed &&
-           node_age_beyond(m->data, m->replaced, node_holds(m->data)).in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS;
+    const struct shard *s = &p->shards[m->shard];
+    struct node_age age = node_age_beyond(m->data, m->replaced, node_holds(m->data));
+    for (int i = 0; i < p->n && uses_tails(p); i++) {
+        if (p->members[i].shard != m->shard)
+            continue;
+        struct node_service service = node_resumed_service(p->members[i].data);
+        bool may_outweigh = p->members[i].promoted_behind && !ledger_contains(p->ledger, m->replaced, service.data);
+        if (service.at > s->promised_at && !ledger_contains(p->ledger, service.data, s->promised) &&
+            (may_outweigh || age.in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS))
+            return true;
+    }
+    return false;
 }
 
 /* Fails if the member has only a tail more than a master that has been open to clients for longer than `limit_ms`. */

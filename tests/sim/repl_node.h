@@ -145,7 +145,14 @@ struct node_age {
     msec_t in_one_run; /* the longest part without a restart or a full sync */
 };
 struct node_age node_age_beyond(const struct node *, write_id data, write_id other);
-bool node_has_resumed(const struct node *); /* After some restart, it has been open for LINEAGE_RESUME_MS. */
+
+/* The last moment at which the node was a master that had been open for LINEAGE_RESUME_MS since a restart. */
+struct node_service {
+    msec_t at;     /* 0 if there was none */
+    write_id data; /* that it had then */
+};
+
+struct node_service node_resumed_service(const struct node *);
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
 msec_t node_world_time(const struct node *, msec_t reading); /* when that clock reaches `reading` */
 struct sim_clock *node_clock(struct node *);

@@ -96,6 +96,34 @@ Test(lineage, only_a_tail_yields_and_only_to_a_master_that_has_resumed_service)
     }
 }
 
+Test(lineage, an_elected_replica_wins_once_it_has_written_as_much_as_it_lacks)
+{
+    static const struct {
+        const char *master, *replica;
+        enum lineage_tail tail;
+        bool elected;
+        enum lineage_verdict verdict;
+    } cases[] = {
+        { "ar50 bo100", "ar100 co100", LINEAGE_TAIL_GIVEN_UP, true, LINEAGE_OVERTAKEN },
+        { "ar50 bo99", "ar100 co100", LINEAGE_TAIL_GIVEN_UP, true, LINEAGE_LOST },
+        { "ar50 bo900", "ar100 co100", LINEAGE_TAIL_GIVEN_UP, false, LINEAGE_LOST },
+        { "ar50 bo900", "ar100 co100", LINEAGE_TAIL_PENDING, true, LINEAGE_LOST },
+        { "ar50 bo900", "ar100 co100", LINEAGE_TAIL_GUARDED, true, LINEAGE_LOST },
+        { "ar50 bo900", "an100 co101", LINEAGE_TAIL_GIVEN_UP, true, LINEAGE_LOST },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, cases[i].master), replica = make(OLD, cases[i].replica);
+        char text[LINEAGE_TEXT];
+        master.timed = true;
+        master.written = master.changed;
+        master.v[0].tail = cases[i].tail;
+        master.v[0].elected = cases[i].elected;
+        lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
+        cr_assert_eq(master.v[0].tail, cases[i].tail, "case %zu", i);
+        cr_assert_eq(lineage_judge(&master, &replica, NULL), cases[i].verdict, "case %zu", i);
+    }
+}
+
 Test(lineage, pings_do_not_make_the_files_of_a_later_restart_newer)
 {
     struct lineage later = make(OLD, "ar114@9 co114"), earlier = make(OLD, "ar100@5 bp100 do500");
