@@ -254,6 +254,8 @@ static int sync_for_the_last_time(struct aof *a)
 {
     log_notice("Calling fsync() on the AOF file.");
     int r = aof_sync(a);
+    if (r == 0 && !a->recovery.needed)
+        aof_record_shutdown(a);
     if (!a->recovery.needed)
         return r;
     aof_leave_spoilt_file(a); /* the new manifest does not list it, and the event loop may still run */

@@ -109,6 +109,8 @@ void aof_marks_sum(struct aof *, size_t at, struct bytes more); /* before a writ
 bool aof_record_read(struct aof *, bool takes_bound, struct rdb_load_report *ret);
 void aof_record_retire(struct aof *); /* Replaces that position with a mark. */
 void aof_record_update(struct aof *, usec_t now, bool may_wait);
+void aof_record_shutdown(struct aof *);   /* Call this only after a successful aof_sync. */
+bool aof_record_shows_edit(struct aof *); /* The last file is shorter than it was at a clean shutdown. */
 
 /* ---- aof_rewrite.c ---- */
 void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless a checkpoint needs the old files. */

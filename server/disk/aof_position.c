@@ -58,6 +58,7 @@ static void report_marks(const struct aof_scan *s, struct rdb_load_report *ret)
         last->end = s->mark.offset;
     if (has_backlog)
         history.changed = s->mark.offset;
+    history.complete &= !s->has_more; /* Another server may have written those commands, under IDs of its own. */
     history.written = s->written < 0 ? history.written : s->written;
     history.tail_from = s->tail_from < 0 ? history.tail_from : s->tail_from;
     char text[LINEAGE_TEXT];
@@ -90,8 +91,9 @@ bool aof_position_read(struct aof *a, const struct aof_scan *s, struct rdb_load_
         a->marks.on = has_had_replicas(ret->repl_past);
         return true;
     }
-    if (has_mark)
-        report_marks(s, ret);
-    a->marks.on = has_mark;
-    return has_mark;
+    a->marks.on = has_mark; /* After an edit, a new mark must replace the old position before the record is deleted. */
+    if (!has_mark || aof_record_shows_edit(a))
+        return false;
+    report_marks(s, ret);
+    return true;
 }

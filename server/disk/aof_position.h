@@ -6,7 +6,8 @@
  * the data durable covers its position. aof_marks.c writes the marks, and this file reads them during a load.
  *
  * The check in a mark covers all preceding bytes and the identity of the file. A file that was copied or edited
- * therefore has no position, and replicas copy it. */
+ * therefore has no position, and replicas copy it. The same holds for a file that has shrunk since a clean shutdown
+ * (aof_record.c). */
 #pragma once
 
 #include "replication/repl.h"

@@ -1,4 +1,4 @@
-/* `<appendfilename>.position`, a record about the last incremental file. It has three uses:
+/* `<appendfilename>.position`, a record about the last incremental file. It has four uses:
  *
  *  - Releases up to 0.3.0 kept the replication position there and in a `.synced` copy. The first start reads both and
  *    replaces them with marks.
@@ -6,8 +6,10 @@
  *    its keys look like replicated data, which the guard protects.
  *  - Strong mode keeps the size of the file there. No mark can show that later bytes are missing, as they are when
  *    an older copy has overwritten the file.
+ *  - Any other server saves that size at a clean shutdown. No failure takes synced bytes, and a rollback of the disk
+ *    includes the record, so a shorter file is the work of an operator.
  *
- * Earlier releases read both kinds of record in the same way. */
+ * Earlier releases read all of these records in the same way. */
 #include "server/disk/aof_inner.h"
 
 #include <inttypes.h>
@@ -104,6 +106,12 @@ bool aof_has_shrunk(struct aof *a)
     return read_record(a, "", &last) && last.growth < 0;
 }
 
+bool aof_record_shows_edit(struct aof *a)
+{
+    struct record last;
+    return read_record(a, "", &last) && last.growth < 0 && bytes_eq(last.line[BOOT], BYTES("any"));
+}
+
 static bool report(const struct record *r, struct rdb_load_report *ret)
 {
     int64_t db, offset;
@@ -165,13 +173,29 @@ static void delete_record(struct aof *a)
     (void)io_unlink(path_of(a, "", path));
 }
 
+static bool write_record(struct aof *a, struct io_spot *spot, const char *boot, struct bytes history)
+{
+    const char *name = aof_files_last(&a->files)->name;
+    struct io_birth birth;
+    if (io_file_birth(aof_files_path(&a->files, name), &birth) < 0)
+        return false;
+    struct buf text = BUF_INIT(TEXT_MAX);
+    (void)buf_printf(&text, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n0\n\n0\n%.*s\n", name, birth.inode,
+                     birth.at_ns, io_tail_owed(a->tail), boot, (int)history.n, history.p);
+    (void)buf_printf(&text, "%016" PRIx64 "\n", crc64(0, buf_bytes(&text)));
+    if (!history.n)
+        text.p[0] = NO_POSITION;
+    int r = io_spot_write(spot, buf_bytes(&text));
+    buf_done(&text);
+    return r == 0;
+}
+
 /* A failure leaves a smaller size or none, which only weakens the check and makes the history unknown. A history has no
  * replication ID and allows no partial sync, so it is valid in any boot. */
 void aof_record_update(struct aof *a, usec_t now, bool may_wait)
 {
     struct aof_record *r = &a->record;
     char path[PATH_SIZE];
-    struct io_birth birth;
     if (a->state != AOF_ON)
         return;
     if (a->marks.on && !node_options(a->node)->replication.strong)
@@ -182,20 +206,25 @@ void aof_record_update(struct aof *a, usec_t now, bool may_wait)
     if (is_current || (may_wait && now - r->at < PAUSE_US))
         return;
     r->at = now;
-    if ((!r->spot && io_spot_open(path_of(a, "", path), &r->spot) < 0) ||
-        io_file_birth(aof_files_path(&a->files, last->name), &birth) < 0)
+    if (!r->spot && io_spot_open(path_of(a, "", path), &r->spot) < 0)
         return;
     struct bytes history = unmarked_history(a);
-    struct buf text = BUF_INIT(TEXT_MAX);
-    (void)buf_printf(&text, MAGIC "\n%s\n%" PRIu64 " %" PRIu64 "\n%" PRIu64 "\n%s\n0\n\n0\n%.*s\n", last->name,
-                     birth.inode, birth.at_ns, size, history.n ? "any" : "none", (int)history.n, history.p);
-    (void)buf_printf(&text, "%016" PRIx64 "\n", crc64(0, buf_bytes(&text)));
-    if (!history.n)
-        text.p[0] = NO_POSITION;
-    if (io_spot_write(r->spot, buf_bytes(&text)) == 0) {
+    if (write_record(a, r->spot, history.n ? "any" : "none", history)) {
         r->size = size;
         r->seq = last->seq;
         r->has_history = history.n > 0;
     }
-    buf_done(&text);
+}
+
+/* The record stays true if the shutdown fails and the file grows again. It is not synced, because without it an edit
+ * only looks like a loss. */
+void aof_record_shutdown(struct aof *a)
+{
+    char path[PATH_SIZE];
+    struct io_spot *spot;
+    if (a->state != AOF_ON || !a->marks.on || node_options(a->node)->replication.strong ||
+        io_spot_open(path_of(a, "", path), &spot) < 0)
+        return;
+    (void)write_record(a, spot, "any", BYTES(""));
+    io_spot_close(spot);
 }

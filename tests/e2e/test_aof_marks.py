@@ -1,6 +1,7 @@
 """The replication position is in the append-only file, and other servers and tools still read that file."""
 
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -112,6 +113,78 @@ def test_replicas_copy_a_file_that_something_else_has_changed(start, change, val
     master.start()
     caught_up(master, replica)
     assert syncs(master) == (1, 0) and run(replica, "GET a") == value and "Full sync refused" not in replica.log()
+
+
+def overwrite_with_backup(master, backup):
+    shutil.copytree(backup, Path(master.dir, "appendonlydir"), dirs_exist_ok=True)
+
+
+def truncate_at_flushall(master, _):
+    path = incremental_file(master)
+    os.truncate(path, path.read_bytes().upper().index(encode(["FLUSHALL"])))
+
+
+def truncate_inside_flushall(master, _):
+    path = incremental_file(master)
+    os.truncate(path, path.read_bytes().upper().index(b"FLUSHALL"))
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["at once", "after a kill"])
+@pytest.mark.parametrize("restore", [overwrite_with_backup, truncate_at_flushall, truncate_inside_flushall])
+def test_replicas_copy_a_file_that_was_shortened_after_a_clean_shutdown(start, tmp_path, restore, restarts):
+    master = start(ALWAYS)
+    replica = start(of_master(master.port))
+    linked(replica)
+    run(master, "SET a 1")
+    backup = shutil.copytree(Path(master.dir, "appendonlydir"), tmp_path / "backup")
+    run(master, "FLUSHALL", "SET mistake 1", "WAIT 1 0")
+    master.stop()
+    restore(master, backup)
+    if restarts:
+        replica.send_signal(signal.SIGSTOP)
+        master.start()
+        run(master, "SET a 2")
+        kill(master)
+        replica.send_signal(signal.SIGCONT)
+    master.start()
+    caught_up(master, replica)
+    assert run(replica, "KEYS *") == [b"a"]
+    assert not re.search("Full sync postponed|Full sync refused|has resumed service without", replica.log())
+
+
+def test_a_power_failure_after_an_earlier_clean_shutdown_is_still_a_loss(start):
+    master, replica = pair(start)
+    run(master, "SET a 1", "WAIT 1 0")
+    master.stop()
+    master.start()
+    size = wait_marked(master)
+    run(master, "SET lost 1", "WAIT 1 0")
+    lose_power(master, size)
+    master.start()
+    replica.wait_log("Full sync postponed|has resumed service without")
+
+
+@pytest.mark.parametrize("end", ["stop", "kill"])
+@pytest.mark.parametrize("program", [*PEERS, *NEWEST_PEERS])
+def test_replicas_that_followed_another_server_on_the_same_files_follow_the_master_back(start, program, end):
+    master = start([*ALWAYS, "--rdb-save-version", "10"])
+    replica = start(of_master(master.port))
+    linked(replica)
+    run(master, "SET a 1", "WAIT 1 0")
+    master.stop() if end == "stop" else kill(master)
+    other = Redis(["--appendonly", "yes", "--dir", master.dir], program)
+    other.port, other.may_die = master.port, True
+    try:
+        other.start()
+        run(other, "SET b 1")
+        wait_until(lambda: run(replica, "GET b") == b"1", 15)
+        other.stop()
+    finally:
+        other.finish()
+    master.start()
+    run(master, "SET c 1")
+    wait_until(lambda: run(replica, "GET c") == b"1" or "Full sync refused" in replica.log(), 15)
+    assert run(replica, "MGET a b c") == [b"1"] * 3
 
 
 def test_a_return_to_an_earlier_time_is_not_undone_by_replicas(start):
