@@ -9,7 +9,7 @@ import functools
 import os
 
 # These files check the source tree or the manual, so the server's build and backend make no difference to them.
-WITHOUT_SERVER = "build_help gauges lint manual_examples manual_log references".split()
+WITHOUT_SERVER = "build_help entrypoint gauges lint manual_examples manual_log package_versions references".split()
 
 # These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
 RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page retries samples".split()

@@ -25,7 +25,7 @@ def test_other_versions_are_kept_for_a_rollback(tmp_path):
         (out / name).write_text("old\n")
     for _ in range(2):
         done = subprocess.run([tree / "tools/package", out], capture_output=True, text=True, check=True,
-                              env=dict(os.environ, PATH=f"{tmp_path}:{os.environ['PATH']}"))
+                              env=dict(os.environ, OURO_PACKAGE_WORK="", PATH=f"{tmp_path}:{os.environ['PATH']}"))
         assert {str(path.relative_to(out)): path.read_text() for path in out.rglob("*.deb")} == {
             "ouro_9.0_all.deb": "new\n", "previous/ouro_8.0_all.deb": "old\n", "other.deb": "old\n"}
         assert done.stdout.splitlines()[-1] == str(out / "ouro_9.0_all.deb")
