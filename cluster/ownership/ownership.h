@@ -103,7 +103,7 @@ struct ownership {
         uint8_t take[WIRE_SLOTS], release[WIRE_SLOTS];
         uint64_t epoch; /* BUMPEPOCH: the lowest config epoch that satisfies it, or 0 */
         bool discards;  /* it has only SETSLOT NODE for slots that were not open; see is_discarded */
-        bool imports;   /* it ends an import from a master that was reachable, and so is never forced */
+        bool imports;   /* it ends an import whose source may be alive, and so is never forced */
         msec_t since;   /* 0: there is no order */
     } order;
 
@@ -133,6 +133,7 @@ msec_t ownership_deadline(const struct cluster *);
 enum voter_test { VOTERS_UNSUSPECTED, VOTERS_ANSWERING /* which also excludes those that are briefly silent */ };
 enum voter_test voters_test_for_orders(const struct cluster *);
 bool voter_is_reachable(const struct cluster *, const struct map_line *, enum voter_test);
+bool voters_may_elect_replica(const struct cluster *); /* in place of this master, which may be cut off */
 bool voters_are_majority(const struct ownership_map *, unsigned n);
 bool voters_suffice(const struct cluster *, const struct ownership_map *, enum voter_test); /* a majority passes it */
 bool voters_include_strong(const struct cluster *); /* some node of the cluster is in strong mode */

@@ -19,13 +19,28 @@ enum voter_test voters_test_for_orders(const struct cluster *c)
     return voters_include_strong(c) ? VOTERS_UNSUSPECTED : VOTERS_ANSWERING;
 }
 
-bool voter_is_reachable(const struct cluster *c, const struct map_line *line, enum voter_test test)
+static bool is_reachable(const struct cluster *c, const struct cluster_node *n, enum voter_test test)
 {
-    const struct cluster_node *n = node_find(c, line->master);
     if (!n || (node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !cluster_node_is_alive(c, n, 0)))
         return false;
     return test == VOTERS_UNSUSPECTED || !n->ping_sent ||
            c->now - silent_since(c, n) <= PROBE_MS + (2 * note_save_ms(&n->ownership.said));
+}
+
+bool voter_is_reachable(const struct cluster *c, const struct map_line *line, enum voter_test test)
+{
+    return is_reachable(c, node_find(c, line->master), test);
+}
+
+/* A replica that does not answer, and that no majority has marked as failed, may be with the other voters. */
+bool voters_may_elect_replica(const struct cluster *c)
+{
+    LIST_EACH(&c->me->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (!node_is(n, CLUSTER_NODE_FAIL) && !is_reachable(c, n, VOTERS_ANSWERING))
+            return true;
+    }
+    return false;
 }
 
 /* A forced map without voters ends the map, and needs nobody. */

@@ -251,6 +251,45 @@ Test(ownership, the_last_master_recovers_by_forgetting_the_others)
     done();
 }
 
+static void import_last_slot(int i, int source)
+{
+    char name[CLUSTER_NAME + 1] = "";
+    struct cluster_command cmd = { .kind = CLUSTER_SETSLOT_IMPORTING, .slot = 16383 };
+    cmd.name = bytes_of(name, CLUSTER_NAME);
+    cworld_name(source, name);
+    cr_assert_not(cworld_command(&w, i, cmd).error);
+    cmd.kind = CLUSTER_SETSLOT_NODE;
+    cworld_name(i, name);
+    cr_assert(cworld_command(&w, i, cmd).pending);
+}
+
+Test(ownership, an_import_on_an_isolated_master_does_not_undo_its_failover)
+{
+    found(6, 3);
+    cworld_side(&w, 0, 1);
+    cworld_run_for(&w, TIMEOUT);
+    import_last_slot(0, 2);
+    cworld_run_for(&w, 4 * TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    cworld_heal(&w);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 1, 0), 3);
+    done();
+}
+
+Test(ownership, an_import_from_a_lost_majority_is_forced)
+{
+    found(6, 3);
+    for (int i = 0; i < 6; i++)
+        if (i % 3)
+            cworld_kill(&w, i);
+    cworld_run_for(&w, TIMEOUT);
+    import_last_slot(0, 2);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 3, 16383), 0);
+    done();
+}
+
 static bool has_ended(struct cworld *x)
 {
     return !cluster_map_version(x->nodes[0].m);
