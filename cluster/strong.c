@@ -133,6 +133,8 @@ static void remember_shard(struct cluster *c, const struct cluster_repl *before)
         act(c, CLUSTER_SHARD_EXISTS)->strong_shard = c->strong_shard;
         return;
     }
+    if (c->repl.strong.replica && !now.id && !before->strong_shard.id && !c->foreign_data)
+        return; /* A replica without strong.conf has not left its shard, and the map may yet make it the master. */
     c->strong_shard = now;
     save_durable(c);
 }

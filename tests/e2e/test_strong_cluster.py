@@ -222,6 +222,38 @@ def test_force_does_not_override_a_serving_master():
         force(replica)
 
 
+def test_force_right_after_a_demotion_takes_the_slots():
+    with Cluster(2, args=[*STRONG, "--shutdown-on-sigterm", "now"]) as c:
+        master, spare = c.nodes
+        force(master)
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        assert master.cmd("CLUSTER", "MEET", "127.0.0.1", spare.port, spare.bus_port) == b"OK"
+        name = master.id()
+        wait_until(lambda: spare.nodes().get(name, {}).get("slots"), what="the spare knows the master")
+        kill(master)
+        wait_until(lambda: "disconnected" in str(spare.cmd("CLUSTER", "NODES")), what="the link has ended")
+        with spare.raw() as conn:
+            conn.send(encode(["CLUSTER", "REPLICATE", name]) + encode(["REPLICATION", "FORCE"]))
+            assert [conn.read(), conn.read()] == [b"OK", b"OK"]
+        wait_until(lambda: spare.me()["slots"], what="the forced node owns the slots")
+
+
+def test_a_replica_without_strong_conf_remembers_its_shard():
+    with Cluster(2, args=[*STRONG, "--shutdown-on-sigterm", "now"]) as c:
+        master, replica = c.nodes
+        force(master)
+        form(c, 1)
+        wait_serving(master, replica)
+        nodes_conf = pathlib.Path(replica.dir, "nodes.conf")
+        wait_until(lambda: "strongShard" in nodes_conf.read_text(), what="the shard is saved")
+        kill(replica)
+        kill(master)
+        pathlib.Path(replica.dir, "strong.conf").unlink()
+        replica.start()
+        assert replica.cmd("CLUSTER", "SAVECONFIG") == b"OK"
+        assert "strongShard" in nodes_conf.read_text()
+
+
 def test_slots_move_only_when_the_members_know_it(cluster):
     source, target, replica = cluster.nodes[0], cluster.nodes[1], cluster.nodes[3]
     with Writer([source, target]):

@@ -280,13 +280,15 @@ static void force(struct play *p, int shard)
     const struct cluster *cluster = p->crew ? bus_node_machine(p->crew->nodes[best]) : NULL;
     if (cluster && cluster_force_refusal(cluster))
         return;
+    if (cluster)
+        bus_node_replication_changed(p->crew->nodes[best]); /* as the command does, before and after */
     r->forcing = true;
     bool accepted = node_force(p->members[best].data);
     r->forcing = false;
     if (!accepted)
         return;
     if (cluster) {
-        bus_node_replication_changed(p->crew->nodes[best]); /* as the command does */
+        bus_node_replication_changed(p->crew->nodes[best]);
         map_checks_forced(p->crew->map, best);
     }
     if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))

@@ -247,6 +247,8 @@ static void cmd_replication_force(struct call *c)
 {
     struct cluster_driver *cluster = node_cluster(c->node);
     const char *refusal = cluster ? cluster_force_refusal(cluster_driver_machine(cluster)) : NULL;
+    if (!refusal && cluster) /* The machine has to see a demotion in this iteration, or it misses the promotion. */
+        cluster_driver_replication_changed(cluster);
     if (!refusal)
         refusal = strong_driver_force(node_strong(c->node));
     if (refusal)
