@@ -91,13 +91,25 @@ static void resync(struct play *p, int member, int master)
     node_command(p->members[member].data, 2, (const char *[]){ "REPLICAOF", play_name(p, master) });
 }
 
+/* Clients may still write to a former master, so the last writer counts only if it is not `server` itself. */
+static int master_besides(const struct group *g, int server)
+{
+    int master = g->play.shards[0].writer;
+    for (int i = 0; i < SENTINELS && master == server; i++)
+        if (named_by(g, i) != NO_MEMBER)
+            master = named_by(g, i);
+    return master;
+}
+
 /* Sentinels leave a server to an operator if they know nothing of its history. That happens if it restarted empty and
  * accepted writes before they noticed, or if the master has lost that history and all of them have restarted. */
 static bool is_forgotten(const struct group *g, int server)
 {
     const struct play *p = &g->play;
     write_id data = node_holds(p->members[server].data);
-    write_id shared = ledger_common(p->ledger, p->shards[0].acknowledged, data);
+    const struct shard *s = &p->shards[0];
+    write_id current = s->writer == server ? node_holds(p->members[master_besides(g, server)].data) : s->acknowledged;
+    write_id shared = ledger_common(p->ledger, current, data);
     for (int i = 0; i < SENTINELS; i++) {
         if (named_by(g, i) == NO_MEMBER)
             continue;
@@ -113,8 +125,10 @@ static const char *disagreement(struct play *p, msec_t waited)
     if (g->council.split_by_force)
         return PLAY_LEFT_TO_OPERATOR;
     for (int server = 0; server < g->servers && waited > PATIENCE_MS; server++)
-        if (is_forgotten(g, server))
+        if (is_forgotten(g, server)) {
+            p->shards[0].writer = master_besides(g, server);
             play_resync(p, server);
+        }
     for (int i = 0; i < SENTINELS; i++) {
         if (named_by(g, i) == NO_MEMBER)
             continue;
