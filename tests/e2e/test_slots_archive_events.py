@@ -8,7 +8,7 @@ import signal
 import pytest
 
 import releases
-from archive_harness import Archiver, listing, reported, restore
+from archive_harness import Archiver, files, listing, reported, restore
 from harness import wait_until
 from slots_tool import TOOL, form, slots
 from tls_harness import at, start_tls
@@ -200,3 +200,17 @@ def test_renewed_certificates_are_loaded(start, tmp_path):
             assert c.cmd("CONFIG", "SET", "tls-ca-cert-file", at("other-ca.crt")) == b"OK"
             assert c.cmd("CLIENT", "KILL", "TYPE", "normal") > 0
         archiver.mark()
+
+
+def test_a_restarted_archiver_does_not_change_a_second_that_was_listed(make, tmp_path):
+    source, path, before = make(), tmp_path / "archive", []
+
+    def seconds():
+        return [int(ms) // 1000 for file in files(path / "points") for ms in re.findall(rb"^point (\d+)", file.read_bytes(), re.M)]
+
+    for run in range(1, 6):
+        with Archiver(address(source), path) as archiver:
+            archiver.said("can be restored", run)
+            archiver.stop()
+        assert not before or seconds()[len(before)] > before[-1]
+        before = seconds()

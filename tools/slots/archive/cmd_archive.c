@@ -25,6 +25,7 @@ static void remember(void *context, const struct point *p)
     if (p->contacts.generation != m->contacts.generation)
         keyset_clear(&m->names);
     m->contacts = p->contacts;
+    m->last_ms = p->time_ms;
     *addresses = kept;
     if (has_contacts)
         keyset_clear(addresses);
@@ -137,8 +138,9 @@ int cmd_archive(const struct options *o)
     if (!claim_directory(r.roster.fleet, r.path) || !prepare(&r))
         return progress_finish(fleet_error(r.roster.fleet), "Nothing was archived.");
     progress_step("Archiving to %s; stop with Ctrl-C or SIGTERM", r.path);
+    int64_t last_ms = r.roster.memory.last_ms; /* The roster's thread owns it from here on. */
     roster_start(&r.roster);
-    recorder_run(&r);
+    recorder_run(&r, last_ms);
     progress_count("points", (double)r.recorded);
     int code = progress_finish(NULL, "The archiver has stopped. Points recorded: %" PRIu64 ".", r.recorded);
     (void)fflush(stdout);

@@ -403,12 +403,15 @@ static void tick(struct recorder *r, struct census *c)
     announce(r);
 }
 
-void recorder_run(struct recorder *r)
+void recorder_run(struct recorder *r, int64_t last_point_ms)
 {
     struct census *c = mem_alloc(sizeof(*c));
     r->layout = r->users = r->contacts = r->new_contacts = r->last_point = BUF_INIT(BUF_UNLIMITED);
     seal(r);
     upkeep_start_due(r);
+    /* The previous archiver may have made this second restorable already. */
+    while (wall_ms() / 1000 == last_point_ms / 1000 && !progress_interrupted())
+        recorder_pump(r, 10);
     while (!progress_interrupted()) {
         tick(r, c);
         /* A point late in a second leaves few writes between it and the time that --until names. A second that is

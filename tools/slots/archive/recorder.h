@@ -93,6 +93,7 @@ struct source {
 struct memory {
     struct keyset names; /* node IDs and replication IDs */
     struct contacts contacts;
+    int64_t last_ms; /* the time of the last point */
 };
 
 /* Outside a cluster, what decides which server is the master. */
@@ -186,7 +187,7 @@ struct recorder {
 
 /* ---- recorder.c ---- */
 
-void recorder_run(struct recorder *);                                          /* until it is interrupted */
+void recorder_run(struct recorder *, int64_t last_point_ms);                   /* until it is interrupted */
 void recorder_pump(struct recorder *, int ms);                                 /* waits for input, and handles it */
 void recorder_warn(struct recorder *, const char *format, ...) PRINTF_LIKE(2); /* It repeats a text only rarely. */
 
