@@ -13,7 +13,7 @@
 #include "tests/sim/node_strong.h"
 #include "tests/sim/witness_disk.h"
 
-enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 512, MEASURE_MS = 1000, SILENCE_MS = 50 };
+enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 2048, MEASURE_MS = 1000, SILENCE_MS = 50 };
 #define WALL_START INT64_C(1700000000000)
 
 enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED, TAG_QUESTIONS };
