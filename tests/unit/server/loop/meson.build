@@ -1,14 +1,14 @@
 loop_harness = static_library('loop_harness', 'harness.c', dependencies: [loop_dep, criterion_headers])
-old_uring = shared_module('old_uring', meson.project_source_root() / 'tests/e2e/old_uring.c')
+old_uring = sanitized ? [] : shared_module('old_uring', meson.project_source_root() / 'tests/e2e/old_uring.c')
 # One executable a file, so that a crash names its module.
 foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'large', 'loop', 'out', 'pause', 'probe',
                 'process', 'symbols', 'system']
     program = executable('server_loop_' + name + '_test', name + '_test.c', link_whole: loop_harness,
-        dependencies: [loop_dep, criterion_dep, dependency('threads')])
+        dependencies: [loop_dep, criterion_dep, dependency('threads')], link_depends: old_uring)
     test('server/loop/' + name, program, suite: 'loop', args: ['--short-filename', '-j1'], timeout: 120)
     # Before Linux 6.15, the loop sleeps in another way. The sanitizer's library would have to be preloaded first.
-    if name in ['conn', 'loop'] and get_option('b_sanitize') == 'none'
-        test('server/loop/' + name + '_old_uring', program, suite: 'loop', depends: old_uring, timeout: 120,
+    if name in ['conn', 'loop'] and not sanitized
+        test('server/loop/' + name + '_old_uring', program, suite: 'loop', timeout: 120,
             args: ['--short-filename', '-j1', '--filter', '*/*_uring'], env: {'LD_PRELOAD': old_uring.full_path()})
     endif
 endforeach
