@@ -305,6 +305,7 @@ int main(int argc, char **argv)
     if (sentinel)
         be_sentinel(o, config);
     int status = run(o, config, argc, argv);
+    crash_watchdog(0, 1); /* Nothing resets the timer any more, and its handler must not interrupt the exit. */
     config_free(config);
     options_done(o);
     mem_free(o);
