@@ -463,6 +463,10 @@ static bool check_whole(struct reader *r)
         n->placeholder = node_is(n, CLUSTER_NODE_NOADDR) && !n->bus_port && !n->config_epoch && !n->n_slots &&
                          moves_involve(c, n);
     }
+    /* An edit may have lowered the epochs, but an accepted proposal proves a vote in its epoch. */
+    uint64_t accepted = c->ownership.accepted.n ? c->ownership.accepted_epoch : 0;
+    c->last_vote_epoch = accepted > c->last_vote_epoch ? accepted : c->last_vote_epoch;
+    c->current_epoch = accepted > c->current_epoch ? accepted : c->current_epoch;
     return edits_accept(c);
 }
 

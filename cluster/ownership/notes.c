@@ -198,7 +198,7 @@ bool ownership_read(struct cluster *c, struct bytes name, struct bytes value)
     }
     if (bytes_eq(name, BYTES("ownershipAccepted")))
         return !o->accepted.n && num_parse_u64(text_cut(&value, ':'), &o->accepted_epoch) &&
-               map_is_change(o->map, value) && buf_append(&o->accepted, value) == 0;
+               o->accepted_epoch <= EPOCH_MAX && map_is_change(o->map, value) && buf_append(&o->accepted, value) == 0;
     if (bytes_eq(name, BYTES("ownershipLeft")))
         return num_parse_u64(text_cut(&value, ':'), &o->left.id) && num_parse_u64(value, &o->left.version);
     o->unsettled |= bytes_eq(name, BYTES("ownershipProposing")) && !bytes_eq(value, BYTES("0"));
