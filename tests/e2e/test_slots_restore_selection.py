@@ -133,3 +133,20 @@ def test_hyperloglogs_are_compared_by_their_registers(make, tmp_path):
     assert "1 already present" in slots("restore", tmp_path / "backup", address(target))
     write(target, [("PFADD", "visitors", "another")])
     assert "has another value" in slots("import", address(source), address(target), "--verify", code=1)
+
+
+def test_a_selection_is_not_flushed_while_a_slot_is_on_two_masters(make, tmp_path):
+    cluster, slot = make(2), key_slot("b")
+    owner, other = cluster.nodes[:2]
+    write(cluster, [("SET", "cart:{b}1", "old")])
+    slots("backup", address(cluster), tmp_path / "backup")
+    assert other.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", owner.id()) == b"OK"
+    assert owner.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", other.id()) == b"OK"
+    with other.raw() as c:
+        assert c.cmd("ASKING") == c.cmd("SET", "cart:{b}2", "bad") == b"OK"
+    restore = ("restore", tmp_path / "backup", address(cluster), "--match", "cart:*", "--flush", "--no-undo")
+    assert "ouro-slots fix" in slots(*restore, code=1)
+    assert owner.cmd("GET", "cart:{b}1") == b"old"
+    slots("fix", address(cluster))
+    slots(*restore)
+    assert contents(cluster) == {"libraries": [], (0, b"cart:{b}1"): (b"string", b"old", -1)}

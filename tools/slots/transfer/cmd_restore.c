@@ -321,6 +321,9 @@ static bool selection_fits(struct restore *r)
 static bool prepare_flush(struct restore *r)
 {
     const struct archive *a = r->archive;
+    if (r->selective && r->f->marks_n) /* The scan would miss the keys that the importing master has. */
+        return fleet_fail(r->f, "slot %d is being migrated; wait for that to finish, or run 'ouro-slots fix'",
+                          r->f->marks[0].slot);
     if (!may_use_all_keys(r) || (r->selective && !selection_fits(r)))
         return false;
     struct buf selection = BUF_INIT(BUF_UNLIMITED);
