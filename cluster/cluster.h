@@ -42,6 +42,9 @@ struct stat_out;
 
 enum cluster_endpoint { CLUSTER_ENDPOINT_IP, CLUSTER_ENDPOINT_HOSTNAME, CLUSTER_ENDPOINT_UNKNOWN };
 
+/* Whether a node without slots may vote. With ONLY, it also never holds data. */
+enum cluster_voter { CLUSTER_VOTER_NO, CLUSTER_VOTER_YES, CLUSTER_VOTER_ONLY };
+
 /* In ascending order of durability. The values are sent on the cluster bus. */
 enum cluster_persistence {
     CLUSTER_PERSISTENCE_UNKNOWN,
@@ -75,6 +78,7 @@ struct cluster_config {
     bool allow_reads_when_down;
     bool allow_pubsubshard_when_down;
     bool ownership_map;           /* cluster-ownership-map */
+    enum cluster_voter voter;
     enum cluster_endpoint endpoint;
     enum cluster_persistence persistence;
 };
@@ -523,6 +527,9 @@ struct cluster_node_view {
     uint64_t messages_sent, messages_received; /* of PUBLISH, on the current links to and from it */
     bool connected;
     bool needs_successor;              /* a master in strong mode that is alive but cannot serve */
+    bool seat;                         /* it votes although it has no slots */
+    bool knows_seats;                  /* false for Ouro 0.3.0 and earlier, for other servers, and until it answers */
+    enum cluster_voter voter;          /* its cluster-voter, as last announced */
 };
 void cluster_view(const struct cluster *, const struct cluster_node *, struct cluster_node_view *ret);
 

@@ -187,6 +187,7 @@ struct cluster_settings {
     bool auto_balance;
     bool auto_placement;
     bool ownership_map;
+    int voter;                            /* enum cluster_voter */
     int auto_balance_by;                  /* enum balance_metric */
     int auto_balance_threshold;           /* percent */
     int auto_balance_cooldown;            /* seconds */
