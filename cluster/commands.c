@@ -136,6 +136,8 @@ static bool slots_can_change(struct cluster *c, const struct cluster_command *cm
 
 static void change_slots(struct cluster *c, const struct cluster_command *cmd, bool add)
 {
+    if (add && seats_refuse_data(c, c->me))
+        return reply_error(c, "%s", seats_refuse_data(c, c->me));
     if (!slots_can_change(c, cmd, add))
         return;
     for (size_t r = 0; r < cmd->n_ranges; r++)
@@ -223,6 +225,7 @@ static void forget(struct cluster *c, const struct cluster_command *cmd)
 static void replicate(struct cluster *c, const struct cluster_command *cmd)
 {
     struct cluster_node *n = command_node(c, cmd->name);
+    const char *refusal = seats_refuse_data(c, n && !seats_refuse_data(c, c->me) ? n : c->me);
     if (!n)
         unknown_node(c, cmd->name);
     else if (n == c->me)
@@ -231,6 +234,8 @@ static void replicate(struct cluster *c, const struct cluster_command *cmd)
         reply_error(c, "ERR I can only replicate a master, not a replica.");
     else if (node_is(c->me, CLUSTER_NODE_MASTER) && (c->me->n_slots || !cmd->dataset_empty))
         reply_error(c, "ERR To set a master the node must be empty and without assigned slots.");
+    else if (refusal)
+        reply_error(c, "%s", refusal);
     else {
         if (c->me->master == n)
             follow_master(c, true); /* replication may wait for a decision */
@@ -245,7 +250,7 @@ static bool reaches_majority(const struct cluster *c)
 {
     unsigned voters = 0;
     for (size_t i = 0; i < c->n_nodes; i++)
-        voters += c->nodes[i]->n_slots && !node_is(c->nodes[i], CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+        voters += node_votes(c->nodes[i]) && !node_is(c->nodes[i], CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     return voters >= quorum(c);
 }
 
@@ -262,8 +267,8 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     }
     if (strong_lacks_witnesses(c)) {
         reply_error(c, "ERR Strong mode: this replica is a full member, but too few witnesses can confirm that its "
-                       "master has stopped. Witnesses are nodes of other shards. Restart the master, or make sure "
-                       "that it stays down and run REPLICATION FORCE");
+                       "master has stopped. Witnesses are nodes of other shards, or those with 'cluster-voter yes'. "
+                       "Restart the master, or make sure that it stays down and run REPLICATION FORCE");
         return;
     }
     if (strong_bars_election(c)) {

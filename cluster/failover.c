@@ -61,7 +61,7 @@ const char *cluster_handover_obstacle(const struct cluster *c)
 {
     unsigned voters = 0;
     for (size_t i = 0; i < c->n_nodes; i++)
-        voters += c->nodes[i]->n_slots && (c->nodes[i] == c->me || is_reachable(c->nodes[i]));
+        voters += node_votes(c->nodes[i]) && (c->nodes[i] == c->me || is_reachable(c->nodes[i]));
     if (voters < quorum(c) || c->lease.minority)
         return "a majority of masters is unreachable";
     if (cluster_hands_over(c))

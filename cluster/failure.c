@@ -12,7 +12,7 @@ enum { COLLECTORS = 8 }; /* the masters of a large cluster that collect the repo
 
 unsigned quorum(const struct cluster *c)
 {
-    return c->size / 2 + 1;
+    return c->voters / 2 + 1;
 }
 
 void failure_clear(struct cluster *c, struct cluster_node *n, unsigned flag)
@@ -52,7 +52,7 @@ static void tell_suspicion(struct cluster *c, struct cluster_node *n)
     struct cluster_node *next[COLLECTORS] = { 0 };
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *to = c->nodes[i];
-        if (to == c->me || to == n || !to->n_slots || node_is(to, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+        if (to == c->me || to == n || !node_votes(to) || node_is(to, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
             continue;
         /* Insertion into the sorted few that follow n's name, around the end. */
         for (int k = 0; k < COLLECTORS; k++) {
@@ -79,7 +79,7 @@ void failure_suspect(struct cluster *c, struct cluster_node *n, const char *why)
     c->todo_state = true;
     trace(c, CLUSTER_TRACE_DEBUG, "*** NODE %.40s possibly failing: %s", n->name, why);
     failure_weigh(c, n);
-    if (node_is(n, CLUSTER_NODE_PFAIL) && c->me->n_slots)
+    if (node_is(n, CLUSTER_NODE_PFAIL) && node_votes(c->me))
         tell_suspicion(c, n);
 }
 
@@ -128,10 +128,10 @@ static bool may_announce(const struct cluster *c, const struct cluster_node *n)
 {
     if (c->n_nodes <= SMALL_CLUSTER || c->me->master == n || c->now - n->suspected_at >= c->config.node_timeout_ms)
         return true;
-    unsigned ahead = c->me->n_slots ? 0 : COLLECTORS;
+    unsigned ahead = node_votes(c->me) ? 0 : COLLECTORS;
     for (size_t i = 0; i < c->n_nodes && ahead < COLLECTORS; i++) {
         const struct cluster_node *other = c->nodes[i];
-        ahead += other->n_slots && !node_is(other, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) &&
+        ahead += node_votes(other) && !node_is(other, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) &&
                  follows_sooner(n, other, c->me);
     }
     return ahead < COLLECTORS;
@@ -144,7 +144,7 @@ void failure_weigh(struct cluster *c, struct cluster_node *n)
     bool told = n->fail_told_at != 0;
     if (!node_is(n, CLUSTER_NODE_PFAIL) && !told)
         return; /* it is fine as we see it, and nobody has said that the majority thinks otherwise */
-    unsigned votes = node_reports(c, n) + (node_is(n, CLUSTER_NODE_PFAIL) && node_is(c->me, CLUSTER_NODE_MASTER));
+    unsigned votes = node_reports(c, n) + (node_is(n, CLUSTER_NODE_PFAIL) && node_may_report(c->me));
     if (votes >= quorum(c) && (told || may_announce(c, n)))
         failure_set(c, n, !told);
     else if (told && !answers_us(c, n))
@@ -201,7 +201,7 @@ void failure_told(struct cluster *c, struct cluster_node *n, struct cluster_node
     if (node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE) || n == c->me)
         return;
     n->fail_told_at = c->now;
-    if (trusted && node_is(by, CLUSTER_NODE_MASTER))
+    if (trusted && node_may_report(by))
         node_report_add(n, by, c->now);
     failure_weigh(c, n);
     if (!node_is(n, CLUSTER_NODE_FAIL))

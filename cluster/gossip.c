@@ -28,7 +28,7 @@ static msec_t ping_interval(const struct cluster *c, const struct cluster_node *
     msec_t half = max_ms(c->config.node_timeout_ms / 2, 4);
     if (c->config.node_timeout_ms < 1000)
         return half / 2; /* no time else for the rounds that follow a late answer */
-    if (!c->me->n_slots && !n->n_slots)
+    if (!node_votes(c->me) && !node_votes(n))
         return 2 * half; /* two replicas: nothing depends on what they think of each other */
     return half;
 }
@@ -183,7 +183,7 @@ static void gossip_add(struct cluster *c, struct frame *f, char *room, struct cl
 static bool worth_telling(const struct cluster *c, const struct cluster_node *n, const struct cluster_node *to)
 {
     return n != c->me && n != to && n->picked != c->frames && !n->hearsay &&
-           !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_HANDSHAKE) && (n->n_slots || (n->to && n->to->up));
+           !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_HANDSHAKE) && (node_votes(n) || (n->to && n->to->up));
 }
 
 /* What a frame shall tell: `wanted` nodes by chance, one in particular (or NULL), and always all suspects. */
@@ -361,7 +361,8 @@ void send_report(struct cluster *c, struct cluster_node *n)
  * If there are only three, an isolated one of an earlier release would still accept writes when it is replaced. */
 bool shares_late_answers(const struct cluster *c, const struct cluster_node *n)
 {
-    return c->n_nodes <= SMALL_CLUSTER || (c->size > 3 && c->size <= SMALL_CLUSTER && c->me->n_slots && n->n_slots);
+    return c->n_nodes <= SMALL_CLUSTER ||
+           (c->voters > 3 && c->voters <= SMALL_CLUSTER && node_votes(c->me) && node_votes(n));
 }
 
 /* `late` has not answered in time. Those who can make a verdict of it shall know, and look at it themselves. */
@@ -370,7 +371,7 @@ void late_answer(struct cluster *c, struct cluster_node *late)
     late->late_at = late->ping_sent;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (n != c->me && n != late && n->n_slots && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+        if (n != c->me && n != late && node_votes(n) && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
             ping_with(c, n, WIRE_PING, (struct news){ .about = late });
     }
 }
@@ -465,7 +466,7 @@ void gossip_take(struct cluster *c, struct cluster_node *sender, const struct fr
             continue;
         }
         bool failing = e.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-        if (counts && node_is(sender, CLUSTER_NODE_MASTER) && n != sender)
+        if (counts && node_may_report(sender) && n != sender)
             failure_report(c, n, sender, failing);
         else if (!counts && failing)
             ask = true;

@@ -79,6 +79,7 @@ struct cluster_node {
     bool synced;             /* we were in sync with it as our master */
     bool serves;             /* said so when we last heard it: its cluster_state is ok */
     bool probe_again;        /* what it tells must be asked for once more */
+    bool seat;               /* the ownership map gives it a vote although it has no slots */
     uint8_t n_probes;
     unsigned n_slots;
     uint16_t first_word, last_word; /* while it has slots, they all lie in these words of a bitmap */
@@ -360,6 +361,7 @@ struct cluster {
     uint64_t current_epoch, last_vote_epoch;
     char last_vote_for[CLUSTER_NAME]; /* since our start */
     unsigned size;                 /* masters with slots */
+    unsigned voters;               /* those, and the seats */
     uint64_t size_version;
     bool ok;
     bool confirmed;                /* like `ok`, but without cluster-require-full-coverage */
@@ -457,6 +459,7 @@ void node_remove(struct cluster *, struct cluster_node *);
 void node_rename(struct cluster *, struct cluster_node *, const char *name);
 const char *node_hostname(const struct cluster *, const struct cluster_node *);  /* or "" */
 const char *node_human(const struct cluster *, const struct cluster_node *); /* its name for people, or "" */
+const char *node_zone(const struct cluster *, const struct cluster_node *);  /* or "" */
 void node_set_text(char **field, struct bytes value); /* hostname, human: "" = none */
 bool node_set_text_if_new(char **field, struct bytes value); /* true when it changed */
 void node_set_master(struct cluster *, struct cluster_node *, struct cluster_node *master); /* NULL: it is a master */
@@ -467,6 +470,15 @@ unsigned node_reports(const struct cluster *, const struct cluster_node *); /* t
 static inline bool node_is(const struct cluster_node *n, unsigned flags)
 {
     return n->flags & flags;
+}
+static inline bool node_votes(const struct cluster_node *n)
+{
+    return n->seat || (n->n_slots && node_is(n, CLUSTER_NODE_MASTER));
+}
+/* As in Redis, the failure reports of a master count even if it has no slots. */
+static inline bool node_may_report(const struct cluster_node *n)
+{
+    return n->seat || node_is(n, CLUSTER_NODE_MASTER);
 }
 static inline void node_prefetch(const struct cluster_node *n)
 {

@@ -146,6 +146,11 @@ const char *node_hostname(const struct cluster *c, const struct cluster_node *n)
     return n == c->me ? c->hostname : n->hostname ? n->hostname : "";
 }
 
+const char *node_zone(const struct cluster *c, const struct cluster_node *n)
+{
+    return n == c->me ? c->zone : n->zone ? n->zone : "";
+}
+
 const char *node_human(const struct cluster *c, const struct cluster_node *n)
 {
     return n == c->me ? c->human : n->human ? n->human : "";

@@ -66,7 +66,7 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .ip = address_host(n),
         .hostname = node_hostname(c, n),
         .human_nodename = node_human(c, n),
-        .zone = me ? c->zone : n->zone ? n->zone : "",
+        .zone = node_zone(c, n),
         .port = lost ? 0 : n->port,
         .tls_port = lost ? 0 : n->tls_port,
         .bus_port = lost ? 0 : n->bus_port,
@@ -81,6 +81,9 @@ void cluster_view(const struct cluster *c, const struct cluster_node *n, struct 
         .messages_received = n->from ? n->from->messages : 0,
         .connected = me || (n->to && n->to->up),
         .needs_successor = me ? c->repl.strong.needs_successor : n->needs_successor && !n->master,
+        .seat = n->seat,
+        .knows_seats = me || n->ownership.support & WIRE_MAP_SEATS,
+        .voter = seats_setting_of(c, n),
     };
 }
 
@@ -158,6 +161,21 @@ static void info_messages(const uint64_t *counts, const char *way, struct stat_o
                              counts[t]);
 }
 
+static void info_voters(const struct cluster *c, struct stat_out *out)
+{
+    static const char *const settings[] = { "no", "yes", "only" };
+    const struct ownership_map *m = c->ownership.map;
+    char seats[MAP_SEATS_MAX * (CLUSTER_NAME + 1)] = "", *end = seats;
+    for (unsigned i = 0; c->ownership.live && i < m->n_seats; i++)
+        end = stpcpy(stpcpy(end, i ? "," : ""), m->seats[i]);
+    FIELD("cluster_voters", NUM, ONE, "Nodes that vote on failovers", c->voters);
+    FIELD("cluster_is_voter", NUM, ONE, "1 if this node is one of the voters", node_votes(c->me));
+    FIELD("cluster_voter", TEXT, ONE, "The value of `cluster-voter` that is in effect",
+          settings[seats_setting_of(c, c->me)]);
+    if (seats[0])
+        FIELD("cluster_seats", TEXT, ONE, "IDs of the voters without slots, if there are any", seats);
+}
+
 void cluster_info(const struct cluster *c, struct stat_out *out)
 {
     const struct cluster_node *of = c->me->master ? c->me->master : c->me;
@@ -190,6 +208,7 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
               cluster_map_version(c));
         FIELD("cluster_ownership_map_status", TEXT, ONE, "`active`, or the reason why there is no ownership map",
               c->ownership.live ? "active" : why_none ? why_none : "waiting");
+        info_voters(c, out);
     }
     if (node_replaced_by(c, c->me))
         FIELD("cluster_takeover_of", TEXT, ONE, "ID of the master that this node replaces, until that is committed",

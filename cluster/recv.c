@@ -192,7 +192,7 @@ static void note_answer(struct cluster *c, struct cluster_node *n)
         n->hearsay = false;
         c->n_hearsay--;
     }
-    if (n->n_slots)
+    if (node_votes(n))
         c->lease.answers++;
     failure_heard(c, n);
     if (n->probe_again) {
@@ -217,6 +217,7 @@ static void take_proved(struct cluster *c, struct cluster_link *l, struct cluste
     if (f->type == WIRE_PONG)
         note_answer(c, n);
     address_proved(c, l, f);
+    founding_heard_claim(c, n, f);
     if (c->ownership.live || ownership_fixes_role(c, n)) {
         epoch_seen(c, f->current_epoch, n, ownership_fixes_role(c, n) ? 0 : f->config_epoch);
         take_role(c, n, f);

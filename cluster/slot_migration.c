@@ -41,6 +41,9 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
                       (int)(cmd->name.n < 200 ? cmd->name.n : 200), cmd->name.p);
     if (node_is(n, CLUSTER_NODE_REPLICA))
         return refuse(error, "ERR Target node is not a master");
+    const char *refusal = seats_refuse_data(c, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? c->me : n);
+    if (refusal)
+        return refuse(error, "%s", refusal);
     bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING && move_get(&c->migrating, slot) != n && n != c->me;
     if (opens && !cmd->allow_weaker && protection_refusal(c, n))
         return refuse(error, "%s", protection_refusal(c, n));

@@ -1,7 +1,7 @@
 /* Is the cluster fit to serve, and am I still the one to serve my slots?
  *
  * Redis asks how many masters are PFAIL in its own view, which takes up to one and a half timeouts to notice. Here a
- * master with slots holds a lease: a majority of the masters answered a PING that it sent not long ago.
+ * master with slots holds a lease: a majority of the voters answered a PING that it sent not long ago.
  *
  *      holds --(no answers of a majority)----> suspect: writes wait --(most of the timeout)--> minority: fail
  *        ^__________ the majority answers _______|                                                  |
@@ -24,12 +24,12 @@ bool has_lease(const struct cluster *c)
 
 bool lease_applies(const struct cluster *c)
 {
-    return node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0 && c->size > 1;
+    return node_is(c->me, CLUSTER_NODE_MASTER) && c->me->n_slots > 0 && c->voters > 1;
 }
 
 static bool is_voter(const struct cluster *c, const struct cluster_node *n)
 {
-    return n != c->me && n->n_slots > 0 && node_is(n, CLUSTER_NODE_MASTER);
+    return n != c->me && node_votes(n);
 }
 
 /* Has a majority (we count) answered PINGs that were sent at `since` or later? A voter that is outside this
@@ -87,7 +87,7 @@ static bool silence(const struct cluster *c)
             heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]);
         return heard < quorum(c);
     }
-    bool are_many = l->overdue >= 3 || l->overdue + quorum(c) > c->size;
+    bool are_many = l->overdue >= 3 || l->overdue + quorum(c) > c->voters;
     return are_many && l->overdue >= l->answers + l->answers_before;
 }
 
@@ -141,13 +141,13 @@ static bool has_just_rejoined(const struct cluster *c)
 static bool earned(struct cluster *c)
 {
     struct lease *l = &c->lease;
-    if (c->size > 1 && !majority_since(c, l->since))
+    if (c->voters > 1 && !majority_since(c, l->since))
         return false;
     l->majority_at = l->majority_at < l->since ? c->now : l->majority_at;
     if (!c->loaded)
         return false;
     /* The waits below can outlast the answers, and a master that is cut off again may have been replaced by then. */
-    if (c->size > 1 && silence(c) && !majority_answers(c, c->now - (c->config.node_timeout_ms / 2)))
+    if (c->voters > 1 && silence(c) && !majority_answers(c, c->now - (c->config.node_timeout_ms / 2)))
         return false;
     if (l->starting)
         return data_is_safe(c) && !may_be_replaced(c) && !has_just_rejoined(c);
@@ -304,7 +304,7 @@ void lease_cron(struct cluster *c)
             l->quiet = false;
             c->todo_state = true;
         }
-    } else if (c->size > 1) {
+    } else if (c->voters > 1) {
         hold(c);
     } else {
         c->todo_state |= l->minority;
@@ -316,13 +316,15 @@ void lease_cron(struct cluster *c)
 
 /* ---- cluster_state ---- */
 
-/* Returns how many masters with slots are fine, as we see it. */
+/* Counts slots and voters, and marks the seats. Returns the number of voters that this node does not suspect. */
 unsigned state_count(struct cluster *c)
 {
-    unsigned reachable = 0;
+    unsigned reachable = 0, seats = c->ownership.live ? c->ownership.map->n_seats : 0;
     c->size = c->slots_pfail = c->slots_fail = c->slots_ok = 0;
     for (size_t i = 0; i < c->n_nodes; i++) {
-        const struct cluster_node *n = c->nodes[i];
+        struct cluster_node *n = c->nodes[i];
+        n->seat = seats && map_has_seat(c->ownership.map, n->name);
+        reachable += node_votes(n) && !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL);
         if (!n->n_slots)
             continue;
         if (node_is(n, CLUSTER_NODE_FAIL))
@@ -331,11 +333,9 @@ unsigned state_count(struct cluster *c)
             c->slots_pfail += n->n_slots;
         else
             c->slots_ok += n->n_slots;
-        if (node_is(n, CLUSTER_NODE_MASTER)) {
-            c->size++;
-            reachable += !node_is(n, CLUSTER_NODE_FAIL | CLUSTER_NODE_PFAIL);
-        }
+        c->size += node_is(n, CLUSTER_NODE_MASTER);
     }
+    c->voters = c->size + seats;
     return reachable;
 }
 

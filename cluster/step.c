@@ -129,7 +129,7 @@ static void reconfigure(struct cluster *c, const struct cluster_config *config)
     bool moved = me->port != config->port || me->tls_port != config->tls_port || me->bus_port != config->bus_port;
     moved |= config->announce_ip && strcmp(config->announce_ip, c->announce_ip) != 0;
     bool persists_differently = c->config.persistence != config->persistence;
-    bool toggles_map = c->config.ownership_map != config->ownership_map;
+    bool toggles_map = c->config.ownership_map != config->ownership_map || c->config.voter != config->voter;
     configure(c, config);
     ownership_start(c);
     save_later(c);
@@ -168,7 +168,7 @@ void start_from_file(struct cluster *c)
     configure(c, &config);
     c->todo_save = c->todo_durable = false;
     (void)state_count(c);
-    if (c->me->n_slots && (c->n_nodes > 1))
+    if (c->me->n_slots && (c->n_nodes > 1 || c->voters > 1))
         c->lease = (struct lease){ .earning = true, .starting = true, .since = c->now, .epoch = c->current_epoch };
 }
 
@@ -226,7 +226,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
         late_answer(c, n);
     address_cron(c, n);
     failure_cron(c, n);
-    if (n->n_slots && n->ping_sent && c->now - n->ping_sent > max_ms(timeout / 8, 500))
+    if (node_votes(n) && n->ping_sent && c->now - n->ping_sent > max_ms(timeout / 8, 500))
         c->lease.overdue++;
 }
 

@@ -50,7 +50,14 @@ enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD 
 #define WIRE_EXT_WITNESS 0x4f90    /* for Ouro nodes only: a message from or to a witness (witnesses.c) */
 #define WIRE_EXT_OWNERSHIP 0x4fb0  /* for nodes with WIRE_MAP_SPEAKS only (ownership/notes.c) */
 /* The sender understands that extension, has cluster-ownership-map set, and is using a map. */
-enum { WIRE_MAP_SPEAKS = 1, WIRE_MAP_WANTED = 2, WIRE_MAP_LIVE = 4 };
+enum {
+    WIRE_MAP_SPEAKS = 1,
+    WIRE_MAP_WANTED = 2,
+    WIRE_MAP_LIVE = 4,
+    WIRE_MAP_SEATS = 8,    /* The sender can read a map with seats. */
+    WIRE_MAP_WILLING = 16, /* It may hold one. */
+    WIRE_MAP_NO_DATA = 32, /* It takes neither slots nor a master. */
+};
 
 /* Decoded: texts and bitmaps point into the frame; on encoding from anywhere. Names are 40 bytes without NUL. */
 struct frame {

@@ -161,7 +161,7 @@ static bool is_eligible(const struct cluster *c, const struct cluster_node *n)
 static uint64_t rank(const struct cluster *c, const struct cluster_node *n)
 {
     uint64_t hash = crc64(crc64(0, bytes_of_str(c->me->shard)), bytes_of_str(n->name));
-    return is_eligible(c, n) ? (uint64_t)!n->n_slots << 62 | prng_split(&hash) >> 2 : PLACEMENT_INELIGIBLE;
+    return is_eligible(c, n) ? (uint64_t)!node_votes(n) << 62 | prng_split(&hash) >> 2 : PLACEMENT_INELIGIBLE;
 }
 
 static struct placement_node describe(const struct cluster *c, const struct cluster_node *n)
@@ -175,6 +175,22 @@ static struct placement_node describe(const struct cluster *c, const struct clus
         .master = n->master ? (int)n->master->index : role,
         .barred = n != c->me && (!n->is_strong || node_is(n, CLUSTER_NODE_FAIL)),
     };
+}
+
+static uint64_t id_of(const struct cluster *c, const struct cluster_node *n)
+{
+    return n == c->me ? witness_here(&c->witnesses.own).witness : n->witness_id;
+}
+
+/* One or two shards have too few nodes outside a shard. They need a majority of their three voters in any case, so
+ * those are the witnesses, even if they are members or have failed. */
+static struct placement_witnesses select_voters(const struct cluster *c)
+{
+    struct placement_witnesses list = { 0 };
+    for (size_t i = 0; i < c->n_nodes && list.n < PLACEMENT_WITNESSES; i++)
+        if (node_votes(c->nodes[i]) && id_of(c, c->nodes[i]))
+            list.nodes[list.n++] = (int)i;
+    return list;
 }
 
 static struct placement_witnesses select_best(const struct cluster *c)
@@ -200,7 +216,7 @@ static struct placement_witnesses select_best(const struct cluster *c)
 static void report(struct cluster *c, enum cluster_action_kind kind, const struct cluster_node *n)
 {
     struct cluster_action *a = act(c, kind);
-    a->witness.line = (struct witness_line){ .kind = WITNESS_HERE, .witness = n->witness_id };
+    a->witness.line = (struct witness_line){ .kind = WITNESS_HERE, .witness = id_of(c, n) };
     a->witness.name = arena_copy(&c->out->arena, bytes_of(n->name, CLUSTER_NAME));
     a->witness.ip = arena_copy(&c->out->arena, bytes_of_str(address_ip(n)));
     a->witness.local = strcmp(n->ip, c->me->ip) == 0;
@@ -223,7 +239,7 @@ void witnesses_step(struct cluster *c)
     if (!c->repl.strong.on || c->now < c->witnesses.report_at)
         return;
     c->witnesses.report_at = c->now + REPORT_MS;
-    struct placement_witnesses best = select_best(c);
+    struct placement_witnesses best = c->voters > c->size && c->size < 3 ? select_voters(c) : select_best(c);
     for (int i = 0; i < best.n; i++) {
         struct cluster_node *n = c->nodes[best.nodes[i]];
         n->is_witness = true;

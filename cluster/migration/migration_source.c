@@ -65,6 +65,8 @@ static struct cluster_node *take_group(struct cluster *c, struct words *w, const
         reply_error(c, "ERR Target node can not be this node.");
     else if (node_is(target, CLUSTER_NODE_MASTER) && same_shard(target, c->me))
         reply_error(c, "ERR Target node is in the same shard as this node");
+    else if (seats_refuse_data(c, target))
+        reply_error(c, "%s", seats_refuse_data(c, target));
     else if (!*ret_may_weaken && protection_refusal(c, target))
         reply_error(c, "%s", protection_refusal(c, target));
     else

@@ -33,7 +33,7 @@ static const char *check_request(const struct cluster *c, const struct parts *p)
         return "ERR Slot is already being imported on the target by a different migration";
     if (p->ranges.owner != source)
         return "ERR Target node does not agree about current slot ownership";
-    return NULL;
+    return seats_refuse_data(c, c->me);
 }
 
 void target_establish(struct cluster *c, struct words w, const uint8_t *slots_with_keys)

@@ -185,6 +185,13 @@ static void log_version(struct cluster *c, uint64_t version, bool is_first, bool
           (unsigned long long)version, is_forced ? ", which was forced without a majority of the masters" : "");
 }
 
+/* The rest of the step may depend on the seats. */
+static void recount_voters(struct cluster *c)
+{
+    (void)state_count(c);
+    witnesses_reconsider(c);
+}
+
 void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
 {
     struct ownership *o = &c->ownership;
@@ -198,6 +205,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     slots_bitmap(c, c->me->master ? c->me->master : c->me, had);
     memcpy(granted, c->migrations.withheld, WIRE_SLOTS);
     log_version(c, m->version, is_first, is_forced);
+    seats_log_change(c, is_first ? NULL : old, m);
     if (is_first)
         memset(c->unclaimed, 0, WIRE_SLOTS);
     for (size_t i = 0; i < c->n_nodes && is_first; i++)
@@ -213,6 +221,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
+    if (m->n_seats || c->voters > c->size)
+        recount_voters(c);
     bool keeps = (had_term && o->term) || is_forced;
     bool has_lost = note_moved_slots(c, had, granted, keeps, is_first || is_forced ? NULL : old);
     if (!had_term && ownership_in_term(c))
@@ -263,6 +273,8 @@ void ownership_leave(struct cluster *c)
             probe(c, c->nodes[i]);
         c->nodes[i]->ownership.stray_since = 0;
     }
+    if (o->map->n_seats)
+        recount_voters(c);
     c->lease.since = c->now + 1; /* The claims in earlier answers were ignored. */
     order_step(c, NULL);
     c->todo_state = true;
@@ -292,6 +304,7 @@ void ownership_step(struct cluster *c)
     if (!o->live)
         return;
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
+    o->forgets_seats = seats_are_forgotten(c);
     if (c->loaded)
         take_own_role(c);
     round_step(c);

@@ -157,9 +157,26 @@ bool change_claims(const struct cluster *c, const struct ownership_map *base)
     return checked || (takes_unassigned && !voters_suffice(c, o->map, VOTERS_UNSUSPECTED));
 }
 
+/* In strong mode, a master that cannot commit may have been replaced, and needs REPLICATION FORCE. */
+static bool gives_up_seats(const struct cluster *c)
+{
+    return seats_are_forgotten(c) && c->loaded && ownership_can_commit(c);
+}
+
+/* A forced map has no seats, so an isolated master must not force one merely to remove a line without slots. */
+static bool may_force_drops(const struct ownership *o, const struct ownership_map *base)
+{
+    for (size_t at = 0; at < o->drops.n; at += CLUSTER_NAME) {
+        const struct map_line *line = map_naming(o->map, o->drops.p + at), *next = map_naming(base, o->drops.p + at);
+        if (!o->map->n_seats || (line && line->n_slots) || (next && next->n_slots))
+            return true;
+    }
+    return false;
+}
+
 bool change_has_order(const struct cluster *c)
 {
-    return change_may_force(c) || c->ownership.drops.n || change_claims(c, c->ownership.map);
+    return change_may_force(c) || c->ownership.drops.n || gives_up_seats(c) || change_claims(c, c->ownership.map);
 }
 
 /* Without a majority, this node may not have been able to get a term. */
@@ -189,12 +206,12 @@ bool change_write_forced(const struct cluster *c, const struct ownership_map *ba
             !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !map_naming(base, n->name))
             write_lead(base, n, said->next_term, epoch++, b);
     }
-    if (change_may_force(c))
+    if (change_may_force(c) || (gives_up_seats(c) && !map_naming(base, c->me->name)))
         write_lead(base, c->me, o->next_term, epoch, b);
     bool claims = change_claims(c, base);
     if (claims)
         write_claim(c, base, epoch, b);
-    return change_may_force(c) || o->drops.n || claims;
+    return change_may_force(c) || may_force_drops(o, base) || gives_up_seats(c) || claims;
 }
 
 /* ---- move, assign and floor ---- */
@@ -244,5 +261,9 @@ enum change_need change_write(struct cluster *c, struct buf *b)
         write_own_line(c, b);
     else if (o->named && o->named != ownership_line(c) && !o->named->n_slots)
         write_drop(o->named, b); /* This node has left that shard. */
-    return b->n || change_claims(c, o->map) ? CHANGE_NOW : o->must_end ? CHANGE_SOON : CHANGE_NONE;
+    if (b->n || gives_up_seats(c) || change_claims(c, o->map))
+        return CHANGE_NOW;
+    if (in_term && !o->must_end)
+        seats_write_change(c, b);
+    return b->n || o->must_end ? CHANGE_SOON : CHANGE_NONE;
 }

@@ -15,13 +15,13 @@ static bool is_edited(const struct cluster *c, unsigned slot)
     return owner ? !line || strcmp(line->master, owner->name) != 0 : line && strcmp(line->master, c->me->name) == 0;
 }
 
-/* Returns true if the lines of so many masters were deleted that this one could never get a term. */
+/* Returns true if the lines of so many voters were deleted that this one could never get a term. */
 static bool lacks_voters(const struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
     unsigned known = 0;
-    for (size_t i = 0; i < m->n; i++)
-        known += m->lines[i].n_slots && node_find(c, m->lines[i].master);
+    for (size_t i = 0; i < map_places(m); i++)
+        known += voter_at(c, m, i) != NULL;
     return c->me->n_slots && !voters_are_majority(m, known);
 }
 
@@ -71,12 +71,12 @@ void edits_log(struct cluster *c)
               "The slots in nodes.conf were edited and differ from its line \"vars ownershipMap\". Using the edited "
               "slots; a new ownership map begins when all nodes agree.");
     const struct ownership_map *m = c->ownership.live && lacks_voters(c) ? c->ownership.map : NULL;
-    for (size_t i = 0; m && i < m->n; i++)
-        if (m->lines[i].n_slots && !node_find(c, m->lines[i].master))
+    for (size_t i = 0; m && i < map_places(m); i++)
+        if (map_voter(m, i) && !voter_at(c, m, i))
             trace(c, CLUSTER_TRACE_WARNING,
-                  "This node needs the vote of a master that has no line in nodes.conf. If that master is gone for "
+                  "This node needs the vote of a node that has no line in nodes.conf. If that node is gone for "
                   "good, run CLUSTER FORGET %.40s",
-                  m->lines[i].master);
+                  map_voter(m, i));
 }
 
 void edits_heard(struct cluster *c, const struct cluster_node *n, const struct frame *f)

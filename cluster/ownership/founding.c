@@ -45,7 +45,9 @@ bool founding_admits(struct cluster *c, const struct ownership_map *m)
 {
     const struct map_line *named = map_naming(m, c->me->name);
     bool is_older = m->id == c->ownership.left.id && m->version < c->ownership.left.version;
-    if (m->ended || is_older || !c->loaded || (named && named->n_slots && named->term != c->ownership.next_term))
+    bool may_have_voted =
+        (named && named->n_slots && named->term != c->ownership.next_term) || map_has_seat(m, c->me->name);
+    if (m->ended || is_older || !c->loaded || may_have_voted)
         return false;
     return is_idle(c) && !knows_better(c, m) && !(named && c->me->n_slots && c->me->config_epoch > named->epoch);
 }
@@ -72,7 +74,7 @@ static void write_table(const struct cluster *c, bool with_terms, struct buf *b)
     }
 }
 
-static bool counts(const struct cluster *c, const struct cluster_node *n)
+bool founding_counts(const struct cluster *c, const struct cluster_node *n)
 {
     return n != c->me && !node_is(n, CLUSTER_NODE_HANDSHAKE) && (n->n_slots || !node_is(n, CLUSTER_NODE_FAIL));
 }
@@ -82,7 +84,7 @@ bool cluster_map_is_blocked(const struct cluster *c)
     bool blocked = !c->config.ownership_map;
     for (size_t i = 0; i < c->n_nodes && !blocked && !c->ownership.live; i++) {
         const struct cluster_node *n = c->nodes[i];
-        blocked = counts(c, n) && n->proved_at && !(n->ownership.support & WIRE_MAP_WANTED);
+        blocked = founding_counts(c, n) && n->proved_at && !(n->ownership.support & WIRE_MAP_WANTED);
     }
     return blocked && !c->ownership.live;
 }
@@ -93,7 +95,7 @@ const char *founding_obstacle(const struct cluster *c)
         return "unsupported-node";
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (counts(c, n) && !(n->ownership.support & WIRE_MAP_WANTED))
+        if (founding_counts(c, n) && !(n->ownership.support & WIRE_MAP_WANTED))
             return "unreachable-node";
         if (n != c->me && n->n_slots && c->me->n_slots && same_shard(n, c->me))
             return "busy";
@@ -116,7 +118,7 @@ static bool all_agree(struct cluster *c)
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         bool differs = n->ownership.said.digest != o->digest, is_old = n->proved_at < due;
-        if (!counts(c, n))
+        if (!founding_counts(c, n))
             continue;
         same &= !differs;
         recent &= !is_old;
@@ -160,22 +162,59 @@ static bool is_stray(const struct cluster_node *n)
     return p->stray_since && (!(p->support & WIRE_MAP_WANTED) || n->proved_at - p->stray_since >= STRAY_MS);
 }
 
+static bool is_suspected(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+}
+
+static bool cannot_commit(const struct cluster *c)
+{
+    const struct ownership_map *m = c->ownership.map;
+    unsigned lost_voters = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        lost_voters += node_votes(c->nodes[i]) && (is_stray(c->nodes[i]) || is_suspected(c->nodes[i]));
+    for (size_t i = m->n; i < map_places(m); i++)
+        lost_voters += !voter_at(c, m, i);
+    return 2 * lost_voters >= m->voters;
+}
+
+/* Seats do not vote outside the map, so a master that left it could become its own majority. It stays while any node
+ * is silent that could have replaced it or voted for that. */
+static bool is_held_by_seats(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes && c->me->n_slots && c->ownership.map->n_seats; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && (node_votes(n) || same_shard(n, c->me)) && !cluster_node_is_alive(c, n, 0))
+            return true;
+    }
+    return c->me->n_slots && c->ownership.map->n_seats && c->lease.contested > c->me->config_epoch;
+}
+
+/* Such a master leaves when it hears its successor, whose claim it then accepts in the same step. */
+void founding_heard_claim(struct cluster *c, const struct cluster_node *n, const struct frame *f)
+{
+    if (c->ownership.live && c->ownership.map->n_seats && is_stray(n) && !f->master &&
+        f->config_epoch > c->me->config_epoch && slots_any_of(c, c->me, f->slots) && cannot_commit(c))
+        ownership_leave(c);
+}
+
 /* If half of the voters are outside the map or unreachable, no commit can end it, so each node leaves on its own. That
- * is also how a node that has missed the end of one map gets to the next. */
+ * is also how a node that has missed the end of one map gets to the next. A seat ends the map only for a master that is
+ * outside it, because a failed master could no longer be replaced afterward. */
 static void watch_strays(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
-    unsigned lost_voters = 0;
-    bool any = false;
+    bool any = false, any_master = false;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
             probe(c, n);
-        any |= is_stray(n) && (!node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || cluster_node_is_alive(c, n, 0));
-        lost_voters += n->n_slots && (is_stray(n) || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL));
+        bool strays = is_stray(n) && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
+        any |= strays;
+        any_master |= strays && n->n_slots;
     }
-    o->must_end = (any && c->me->n_slots) || !c->config.ownership_map;
-    if (any && 2 * lost_voters >= o->map->voters)
+    o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
+    if (any && cannot_commit(c) && !is_held_by_seats(c))
         ownership_leave(c);
 }
 

@@ -30,6 +30,54 @@ const struct map_line *map_naming(const struct ownership_map *m, const char *mas
     return NULL;
 }
 
+/* ---- voters ---- */
+
+const char *map_voter(const struct ownership_map *m, size_t place)
+{
+    return place >= m->n ? m->seats[place - m->n] : m->lines[place].n_slots ? m->lines[place].master : NULL;
+}
+
+bool map_has_seat(const struct ownership_map *m, const char *node)
+{
+    for (unsigned i = 0; i < m->n_seats; i++)
+        if (memcmp(m->seats[i], node, CLUSTER_NAME) == 0)
+            return true;
+    return false;
+}
+
+static bool has_voter(const struct ownership_map *m, const char *node)
+{
+    const struct map_line *line = map_naming(m, node);
+    return (line && line->n_slots) || map_has_seat(m, node);
+}
+
+/* Most voters keep their place, which saves the search. */
+bool map_has_same_voters(const struct ownership_map *a, const struct ownership_map *b)
+{
+    for (size_t i = 0; i < map_places(a); i++) {
+        const char *voter = map_voter(a, i), *other = i < map_places(b) ? map_voter(b, i) : NULL;
+        if (voter && !(other && strcmp(voter, other) == 0) && !has_voter(b, voter))
+            return false;
+    }
+    return a->voters == b->voters;
+}
+
+static bool add_seat(struct ownership_map *m, const char *node)
+{
+    if (!node || m->n_seats == map_seats_for(m->masters) || has_voter(m, node))
+        return false;
+    memcpy(m->seats[m->n_seats++], node, CLUSTER_NAME);
+    m->voters++;
+    return true;
+}
+
+/* The old seats come first, and then the masters that have lost their slots. */
+static void carry_seats(struct ownership_map *m, const struct ownership_map *base)
+{
+    for (size_t i = 0; base->n_seats && i < map_places(base); i++)
+        (void)add_seat(m, map_voter(base, (base->n + i) % map_places(base)));
+}
+
 /* ---- reading ---- */
 
 static bool take_number(struct bytes *rest, uint64_t max, uint64_t *ret)
@@ -100,11 +148,42 @@ static void count(struct ownership_map *m)
         last = owners_run_end(m->owner, first);
         if (m->owner[first] == MAP_NO_LINE)
             continue;
-        m->voters += !m->lines[m->owner[first]].n_slots;
+        m->masters += !m->lines[m->owner[first]].n_slots;
         m->lines[m->owner[first]].n_slots += last - first + 1;
         m->assigned += last - first + 1;
     }
+    m->voters = m->masters;
     m->ended |= !m->voters;
+}
+
+static bool read_seats(struct ownership_map *m, struct bytes rest)
+{
+    char node[CLUSTER_NAME + 1];
+    if (!bytes_eq(text_cut(&rest, ','), BYTES("+")))
+        return false;
+    while (rest.n)
+        if (!name_copy(text_cut(&rest, ','), node) || !add_seat(m, node))
+            return false;
+    return !m->n_seats || m->n_seats == map_seats_for(m->masters);
+}
+
+/* `base` is NULL for a whole map. A map that is forced or has ended has no seats, whatever its text says. */
+static bool apply_lines(struct ownership_map *m, const struct ownership_map *base, struct bytes text)
+{
+    struct bytes seats = BYTES("");
+    while (text.n) {
+        struct bytes line = text_cut(&text, ';');
+        if (line.n && line.p[0] == '+')
+            seats = line;
+        else if (!apply_line(m, line))
+            return false;
+    }
+    count(m);
+    if (m->ended || (base && m->version - base->version >= MAP_FORCED_STEP))
+        return true;
+    if (base && !seats.n)
+        carry_seats(m, base);
+    return !seats.n || read_seats(m, seats);
 }
 
 struct ownership_map *map_apply(const struct ownership_map *base, struct bytes text)
@@ -126,13 +205,10 @@ struct ownership_map *map_apply(const struct ownership_map *base, struct bytes t
     } else {
         memset(m->owner, 0xff, sizeof m->owner);
     }
-    while (text.n)
-        if (!apply_line(m, text_cut(&text, ';'))) {
-            map_free(m);
-            return NULL;
-        }
-    count(m);
-    return m;
+    if (apply_lines(m, from ? base : NULL, text))
+        return m;
+    map_free(m);
+    return NULL;
 }
 
 bool map_is_change(const struct ownership_map *base, struct bytes text)
@@ -181,6 +257,8 @@ void map_write(const struct ownership_map *m, struct buf *b)
             if (m->owner[starts[r]] == i)
                 (void)buf_printf(b, ",%u-%u", starts[r], starts[r + 1] - 1U);
     }
+    for (unsigned i = 0; i < m->n_seats; i++)
+        (void)buf_printf(b, "%s,%s", i ? "" : ";+", m->seats[i]);
 }
 
 struct bytes map_text_lines(struct bytes text)

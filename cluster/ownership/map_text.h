@@ -8,6 +8,8 @@
 #define MAP_LINES_MAX   CLUSTER_SLOTS
 #define MAP_FORCED_STEP (UINT64_C(1) << 32) /* a forced map raises the version by at least this much */
 
+enum { MAP_SEATS_MAX = 2, MAP_SEATED_VOTERS_MAX = 5 };
+
 /* A place in a shard's replication stream. */
 struct map_position {
     uint64_t history; /* as in cluster_repl.id; 0: none */
@@ -25,10 +27,12 @@ struct map_line {
 struct ownership_map {
     uint64_t id, version;
     bool ended;                /* also if no shard has slots */
-    unsigned voters, assigned; /* the numbers of shards with slots, and of slots with a shard */
+    unsigned masters, n_seats; /* the numbers of shards with slots, and of other voters */
+    unsigned voters, assigned; /* the sum of those; the number of slots with a shard */
     uint64_t epoch;            /* the highest config epoch */
     struct map_line *lines;
     size_t n;
+    char seats[MAP_SEATS_MAX][CLUSTER_NAME + 1];
     uint16_t owner[CLUSTER_SLOTS]; /* the index of a line, or MAP_NO_LINE */
 };
 
@@ -43,6 +47,20 @@ static inline const struct map_line *map_owner(const struct ownership_map *m, un
 {
     return m->owner[slot] == MAP_NO_LINE ? NULL : &m->lines[m->owner[slot]];
 }
+
+/* A map has this many seats or none. They make three voters, or five out of four. */
+static inline unsigned map_seats_for(unsigned masters)
+{
+    return masters == 1 ? 2 : masters == 2 || masters == 4;
+}
+/* The places of a map are its lines, followed by its seats. */
+static inline size_t map_places(const struct ownership_map *m)
+{
+    return m->n + m->n_seats;
+}
+const char *map_voter(const struct ownership_map *, size_t place); /* its ID, or NULL for a line without slots */
+bool map_has_seat(const struct ownership_map *, const char *node);
+bool map_has_same_voters(const struct ownership_map *, const struct ownership_map *);
 
 void map_write(const struct ownership_map *, struct buf *); /* the whole map */
 void map_write_header(uint64_t id, uint64_t version, uint64_t base, bool ended, struct buf *);

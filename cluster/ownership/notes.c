@@ -10,7 +10,9 @@
 uint8_t ownership_support(const struct cluster *c)
 {
     int speaks = c->config.ownership_map ? WIRE_MAP_SPEAKS | WIRE_MAP_WANTED : c->ownership.map ? WIRE_MAP_SPEAKS : 0;
-    return (uint8_t)(speaks | (c->ownership.live ? WIRE_MAP_LIVE : 0));
+    enum cluster_voter voter = seats_setting_of(c, c->me);
+    int seats = WIRE_MAP_SEATS | (voter ? WIRE_MAP_WILLING : 0) | (voter == CLUSTER_VOTER_ONLY ? WIRE_MAP_NO_DATA : 0);
+    return (uint8_t)(speaks | (speaks ? seats : 0) | (c->ownership.live ? WIRE_MAP_LIVE : 0));
 }
 
 /* Converts a note between host and network byte order. */

@@ -71,6 +71,12 @@ static bool forget(struct cluster *c, struct bytes name)
     const struct map_line *line = name.n == CLUSTER_NAME ? map_naming(c->ownership.map, name.p) : NULL;
     bool is_refused = n && (n == c->me || n == c->me->master || node_is_needed_by_replica(c, n));
     bool is_repeated = line && !n && nodes_blacklisted(c, name.p) && !c->ownership.takeover;
+    bool is_seat = name.n == CLUSTER_NAME && !is_refused && map_has_seat(c->ownership.map, name.p);
+    c->ownership.forgets_seats |= is_seat;
+    if (is_seat && !n && !line) {
+        reply_ok(c);
+        return true;
+    }
     if (!line || is_refused || is_repeated || (n && line->n_slots && cluster_node_is_alive(c, n, 0)))
         return false;
     (void)buf_append(&c->ownership.drops, name);

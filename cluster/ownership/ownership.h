@@ -40,14 +40,14 @@ struct ownership_peer {
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
     uint64_t asked_in;  /* the serial number of the round that awaits its answer */
-    uint16_t line;      /* in the map that decides that round */
+    uint16_t place;     /* in the map that decides that round */
 };
 
 struct ownership_round {
     uint64_t request; /* the flags of its PINGs; 0 while no round is running */
     uint64_t serial, epoch;
     struct ownership_map *forced; /* its voters decide instead of the current ones; or NULL */
-    uint8_t answered[MAP_LINES_MAX / 8];
+    uint8_t answered[(MAP_LINES_MAX + MAP_SEATS_MAX + 7) / 8];
     unsigned answers, collisions;
     struct buf text;       /* the proposal; while asking, the latest one that came with a vote */
     uint64_t text_epoch;   /* in which that was accepted */
@@ -97,6 +97,7 @@ struct ownership {
     uint64_t term, next_term;     /* the one that this process holds, or 0; the one that it would commit */
     uint64_t paused_term;         /* in which this master has paused for CLUSTER FAILOVER */
     bool takeover, must_end;
+    bool forgets_seats;          /* an operator has sent FORGET for a seat; see seats_are_forgotten */
     struct map_position skipped; /* a failed replica has no more than this of an import by MIGRATE */
     struct buf drops;            /* the IDs of forgotten masters whose lines are to be removed */
     struct ownership_order {     /* what operators' commands are waiting for */
@@ -132,6 +133,7 @@ msec_t ownership_deadline(const struct cluster *);
 /* ---- voters.c ---- */
 enum voter_test { VOTERS_UNSUSPECTED, VOTERS_ANSWERING /* which also excludes those that are briefly silent */ };
 enum voter_test voters_test_for_orders(const struct cluster *);
+struct cluster_node *voter_at(const struct cluster *, const struct ownership_map *, size_t place); /* or NULL */
 bool voter_is_reachable(const struct cluster *, const struct map_line *, enum voter_test);
 bool voters_may_elect_replica(const struct cluster *); /* in place of this master, which may be cut off */
 bool voters_are_majority(const struct ownership_map *, unsigned n);
@@ -139,6 +141,13 @@ bool voters_suffice(const struct cluster *, const struct ownership_map *, enum v
 bool voters_include_strong(const struct cluster *); /* some node of the cluster is in strong mode */
 void voters_probe(struct cluster *);
 void voters_omit_unreachable(const struct cluster *, struct ownership_map *); /* It then only names a round's voters. */
+
+/* ---- seats.c ---- */
+enum cluster_voter seats_setting_of(const struct cluster *, const struct cluster_node *);
+const char *seats_refuse_data(const struct cluster *, const struct cluster_node *); /* an error reply, or NULL */
+void seats_write_change(const struct cluster *, struct buf *); /* on a master in its term; usually writes nothing */
+bool seats_are_forgotten(const struct cluster *);              /* all of them, so this master is to continue alone */
+void seats_log_change(struct cluster *, const struct ownership_map *old, const struct ownership_map *);
 
 /* ---- edits.c, invariants.c ---- */
 bool edits_accept(struct cluster *); /* once nodes.conf is read; false: c->text says why the node must not start */
@@ -155,7 +164,7 @@ bool change_write_forced(const struct cluster *, const struct ownership_map *bas
 uint64_t change_epoch(const struct cluster *, const struct ownership_map *); /* a config epoch above all others */
 bool change_may_force(const struct cluster *); /* this node has a takeover that it may force */
 bool change_claims(const struct cluster *, const struct ownership_map *); /* the same for the slots of lost masters */
-bool change_has_order(const struct cluster *);                            /* either of those, or a line to drop */
+bool change_has_order(const struct cluster *);                            /* either of those, or a FORGET */
 bool change_wants_term(struct cluster *);
 struct map_position change_position(const struct cluster *); /* the end of this node's data */
 bool ownership_reaches_floor(const struct cluster *);
@@ -181,6 +190,8 @@ bool ownership_member_may_read(const struct cluster *, unsigned slot);
 /* ---- founding.c, orders.c, handoff.c ---- */
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
 const char *founding_obstacle(const struct cluster *); /* what keeps this node from announcing its table, or NULL */
+bool founding_counts(const struct cluster *, const struct cluster_node *); /* its support is needed */
+void founding_heard_claim(struct cluster *, const struct cluster_node *, const struct frame *); /* may leave the map */
 void ownership_cron(struct cluster *);
 void order_slot(struct cluster *, unsigned slot, bool take);
 void order_takeover(struct cluster *);

@@ -135,10 +135,10 @@ void round_stop(struct cluster *c)
     r->won = r->waiting = false;
 }
 
-static void count_answer(struct ownership_round *r, uint16_t line, uint64_t accepted_epoch, struct bytes accepted)
+static void count_answer(struct ownership_round *r, uint16_t place, uint64_t accepted_epoch, struct bytes accepted)
 {
-    r->answers += !bit_get(r->answered, line);
-    bit_set(r->answered, line);
+    r->answers += !bit_get(r->answered, place);
+    bit_set(r->answered, place);
     if (r->request & NOTE_ASK && accepted.n && accepted_epoch > r->text_epoch) {
         r->text_epoch = accepted_epoch;
         set_text(&r->text, accepted);
@@ -154,7 +154,7 @@ void round_heard(struct cluster *c, struct cluster_node *n, struct bytes accepte
     r->refused |= !(m->flags & NOTE_AGREED);
     if (m->flags & NOTE_AGREED && (!accepted.n || map_is_change(c->ownership.map, accepted))) {
         n->ownership.asked_in = 0;
-        count_answer(r, n->ownership.line, m->accepted_epoch, accepted);
+        count_answer(r, n->ownership.place, m->accepted_epoch, accepted);
     }
 }
 
@@ -164,13 +164,13 @@ static void ask_voters(struct cluster *c)
     struct ownership_round *r = &o->round;
     const struct ownership_map *m = deciders(o);
     r->again_at = c->now + ASK_AGAIN_MS;
-    for (size_t i = 0; i < m->n; i++) {
-        struct cluster_node *n = m->lines[i].n_slots ? node_find(c, m->lines[i].master) : NULL;
+    for (size_t i = 0; i < map_places(m); i++) {
+        struct cluster_node *n = voter_at(c, m, i);
         if (!n || bit_get(r->answered, (unsigned)i))
             continue;
         bool is_first = n->ownership.asked_in != r->serial;
         n->ownership.asked_in = r->serial;
-        n->ownership.line = (uint16_t)i;
+        n->ownership.place = (uint16_t)i;
         if (n != c->me && (is_first || !n->n_probes)) {
             probe(c, n);
         } else if (n == c->me && agree(c, n, r->request, r->epoch, buf_bytes(&r->text))) {
@@ -283,7 +283,6 @@ static void propose(struct cluster *c)
     enter(c, NOTE_PROPOSE);
 }
 
-/* A voter's own change adds no voter, so the same number of them means the same voters. */
 static void commit(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
@@ -291,7 +290,7 @@ static void commit(struct cluster *c)
     struct bytes text = arena_copy(&c->out->arena, buf_bytes(&r->text));
     struct ownership_map *next = map_apply(o->map, text);
     ASSERT(next && next->version > o->map->version);
-    bool repeats = !r->forced && !r->text_epoch && o->named && o->named->n_slots && next->voters == o->map->voters;
+    bool repeats = !r->forced && !r->text_epoch && o->named && o->named->n_slots && map_has_same_voters(o->map, next);
     ownership_adopt(c, next, text);
     r->collisions = 0;
     r->won = repeats && o->live;

@@ -27,6 +27,12 @@ static bool is_reachable(const struct cluster *c, const struct cluster_node *n, 
            c->now - silent_since(c, n) <= PROBE_MS + (2 * note_save_ms(&n->ownership.said));
 }
 
+struct cluster_node *voter_at(const struct cluster *c, const struct ownership_map *m, size_t place)
+{
+    const char *name = map_voter(m, place);
+    return name ? node_find(c, name) : NULL;
+}
+
 bool voter_is_reachable(const struct cluster *c, const struct map_line *line, enum voter_test test)
 {
     return is_reachable(c, node_find(c, line->master), test);
@@ -52,16 +58,16 @@ bool voters_are_majority(const struct ownership_map *m, unsigned n)
 bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum voter_test test)
 {
     unsigned reachable = 0;
-    for (size_t i = 0; i < m->n; i++)
-        reachable += m->lines[i].n_slots && voter_is_reachable(c, &m->lines[i], test);
+    for (size_t i = 0; i < map_places(m); i++)
+        reachable += is_reachable(c, voter_at(c, m, i), test);
     return voters_are_majority(m, reachable);
 }
 
 void voters_probe(struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
-    for (size_t i = 0; i < m->n; i++) {
-        struct cluster_node *n = m->lines[i].n_slots ? node_find(c, m->lines[i].master) : NULL;
+    for (size_t i = 0; i < map_places(m); i++) {
+        struct cluster_node *n = voter_at(c, m, i);
         if (n && n != c->me && !n->ping_sent && c->now - n->proved_at > CRON_MS)
             probe(c, n);
     }

@@ -72,6 +72,10 @@ static const struct config_word endpoint_words[] = {
     { NULL },
 };
 
+static const struct config_word voter_words[] = {
+    { "no", CLUSTER_VOTER_NO }, { "yes", CLUSTER_VOTER_YES }, { "only", CLUSTER_VOTER_ONLY }, { NULL },
+};
+
 const struct config_row cluster_rows[] = {
     BOOL("cluster-enabled", enabled, "no", IMMUTABLE),
     INT("cluster-databases", databases, "1", 1, INT_MAX, IMMUTABLE),
@@ -89,6 +93,7 @@ const struct config_row cluster_rows[] = {
     ENUM("cluster-preferred-endpoint-type", preferred_endpoint_type, "ip", endpoint_words, TELLS),
     BOOL("cluster-auto-placement", auto_placement, "no"),
     BOOL("cluster-ownership-map", ownership_map, "yes", .apply = APPLY_CLUSTER),
+    ENUM("cluster-voter", voter, "no", voter_words, TELLS),
     BOOL("cluster-auto-balance", auto_balance, "no"),
     ENUM("cluster-auto-balance-by", auto_balance_by, "memory", balance_words),
     INT("cluster-auto-balance-threshold", auto_balance_threshold, "10", 1, 1000),

@@ -677,6 +677,8 @@ static struct cluster_config config_of(const struct cworld *w, int i)
         .require_full_coverage = true,
         .allow_pubsubshard_when_down = true,
         .ownership_map = w->nodes[i].supports_map,
+        .voter = w->nodes[i].voter,
+        .zone = w->nodes[i].zone,
     };
 }
 

@@ -126,6 +126,7 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
         .allow_reads_when_down = s->allow_reads_when_down,
         .allow_pubsubshard_when_down = s->allow_pubsubshard_when_down,
         .ownership_map = s->ownership_map,
+        .voter = s->voter,
         .endpoint = (enum cluster_endpoint)s->preferred_endpoint_type,
         .persistence = persistence_of(d),
     };
@@ -295,8 +296,11 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
     case CLUSTER_TELL_MEMBERS:
     case CLUSTER_SHARD_EXISTS:
     case CLUSTER_WITNESS_HEARD:
-    case CLUSTER_WITNESS_GONE:
-    case CLUSTER_WITNESS_ANSWER: tell_replication(d, a); break;
+    case CLUSTER_WITNESS_GONE: tell_replication(d, a); break;
+    case CLUSTER_WITNESS_ANSWER:
+        witness_file_flush(d->witness_file); /* It may be this node's own vote, which counts only once it is saved. */
+        tell_replication(d, a);
+        break;
     case CLUSTER_PAUSE: do_pause(d, a); break;
     case CLUSTER_FLUSH: do_flush(d); break;
     case CLUSTER_STATE:

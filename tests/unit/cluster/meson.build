@@ -21,6 +21,7 @@ foreach name : [
     'restart',
     'route',
     'scenario',
+    'seats',
     'strong',
     'succession',
     'trust',
