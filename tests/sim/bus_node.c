@@ -517,6 +517,7 @@ static struct cluster_config config_of(const struct bus_node *b)
     };
     return (struct cluster_config){
         .zone = b->crew->zones[b->i],
+        .voter = b->crew->is_willing[b->i] ? CLUSTER_VOTER_YES : CLUSTER_VOTER_NO,
         .announce_ip = addresses_announced(b->crew->addresses, b->i),
         .hostname = addresses_hostname(b->crew->addresses, b->i),
         .port = (uint16_t)(PORT + b->i),

@@ -21,7 +21,7 @@ struct crew {
     struct cluster_range key_slots[NODE_KEYS]; /* each key is in the last slot of its range */
 
     struct map_checks *map;
-    bool supports_map[CREW_MAX];
+    bool supports_map[CREW_MAX], is_willing[CREW_MAX]; /* cluster-ownership-map and cluster-voter */
     msec_t slow_disk_ms[CREW_MAX]; /* a durable save stalls the node for at least half of this, and at most all */
     bool takes_over; /* the operator's next failover is a TAKEOVER */
 

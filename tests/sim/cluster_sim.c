@@ -6,6 +6,7 @@
  *   ouro-cluster-sim --figures SIZE...       gossip, time to detect and to elect, of a cluster of that many nodes
  *   ouro-cluster-sim --quick --figures 1000  without the part that waits for a silent node
  *                    --no-map                without the ownership map; --map is the default
+ *                    --seats                 one, two or four shards with cluster-voter
  *                    --outages               with --figures: only the mean times to recover, over --runs seeds
  *                    --settle MS             how long to wait before gossip is counted
  */
@@ -26,7 +27,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 /* ---- random runs ---- */
 
-static bool verbose, quick, with_map = true, outages;
+static bool verbose, quick, with_map = true, outages, seats;
 static msec_t settle_ms = -1;
 
 static unsigned pick(struct cworld *w, unsigned n)
@@ -188,9 +189,15 @@ static bool run(uint64_t seed)
     struct prng r;
     prng_init(&r, seed);
     int masters = 1 + (int)prng_below(&r, 5), n = masters * (1 + (int)prng_below(&r, 3));
+    if (seats) {
+        masters = masters % 2 ? 1 : masters;
+        n = masters + 2 + (int)prng_below(&r, 2 * (uint64_t)masters);
+    }
     cworld_init(&w, n, seed, 500 + 250 * (msec_t)prng_below(&r, 5));
     w.verbose = verbose;
     w.writes = true;
+    for (int i = 0; i < n && seats; i++)
+        w.nodes[i].voter = prng_below(&r, 10) ? CLUSTER_VOTER_YES : CLUSTER_VOTER_NO;
     support_everywhere(&w);
     if (prng_below(&r, 8) == 0)
         meet_all(&w, masters);
@@ -342,6 +349,8 @@ int main(int argc, char **argv)
             with_map = true;
         else if (!strcmp(argv[i], "--no-map"))
             with_map = false;
+        else if (!strcmp(argv[i], "--seats"))
+            seats = true;
         else if (!strcmp(argv[i], "--outages"))
             outages = true;
         else if (!strcmp(argv[i], "--quick"))
@@ -350,7 +359,7 @@ int main(int argc, char **argv)
             sizes = i + 1;
             break;
         } else {
-            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--no-map] [--trace] |\n"
+            fprintf(stderr, "usage: %s [--runs N] [--seed S] [--masters M] [--no-map | --seats] [--trace] |\n"
                             "       [--no-map] [--outages] [--quick] [--timeout MS] [--settle MS] --figures N...\n",
                     argv[0]);
             return 2;
@@ -363,8 +372,8 @@ int main(int argc, char **argv)
         return failed != 0;
     }
     for (uint64_t k = 0; k < runs; k++)
-        failed += masters || (seed + k) % 20 == 0 ? !mass_failure_run(seed + k, masters, with_map, verbose)
-                                                  : !run(seed + k);
+        failed += masters || ((seed + k) % 20 == 0 && !seats) ? !mass_failure_run(seed + k, masters, with_map, verbose)
+                                                              : !run(seed + k);
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed\n", runs, seed, failed);
     return failed != 0;
 }

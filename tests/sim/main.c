@@ -21,7 +21,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks]\n"
+    "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks] [--seats]\n"
     "                [--seed N] [--runs N] [--keep-going] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
@@ -36,6 +36,7 @@ static const char usage[] =
     "  --map         use the ownership map (the default); a tenth of the runs are mixed\n"
     "  --mixed       let nodes withdraw and restore their support, so that maps end and are founded again\n"
     "  --slow-disks  let saves of nodes.conf take up to 3 s in every run of a cluster, instead of one in ten\n"
+    "  --seats       give clusters one, two or four shards, and let nodes without slots vote\n"
     "  --no-map      run clusters without the map, and check only what Valkey guarantees\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
@@ -255,6 +256,8 @@ static int parse_option(struct options *o, char **argv)
         play_with_map = false;
     else if (strcmp(*argv, "--slow-disks") == 0)
         play_slow_disks = true;
+    else if (strcmp(*argv, "--seats") == 0)
+        play_seats = true;
     else if (strcmp(*argv, "--mixed") == 0)
         play_mixed = true;
     else if (strcmp(*argv, "--cluster") == 0)

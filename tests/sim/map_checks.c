@@ -7,6 +7,7 @@
 #include "cluster/migration/migration_job.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/map_history.h"
+#include "tests/sim/seat_checks.h"
 #include "tests/sim/strong_play.h"
 
 struct key {
@@ -22,6 +23,7 @@ struct map_checks {
     struct play *p;
     struct crew *crew;
     struct map_history history;
+    struct seat_checks seats;
     uint64_t last[CREW_MAX];
     struct ownership_map *newest;
     bool is_mixed, takes_over, may_need_repair;
@@ -59,6 +61,7 @@ struct map_checks *map_checks_new(struct play *p, struct crew *crew)
         crew->supports_map[i] = play_with_map && (!k->is_mixed || world_chance(p->w, 90));
         forget_jobs(k, i);
     }
+    seat_checks_init(&k->seats, p);
     return k;
 }
 
@@ -282,6 +285,8 @@ static void committed(struct map_checks *k, const struct cluster *c)
     k->counts.versions++;
     k->counts.foundings += is_founded;
     k->counts.forced_maps += is_same && m->version >= k->newest->version + MAP_FORCED_STEP;
+    if (is_same)
+        seat_checks_committed(&k->seats, k->newest, m);
     if (is_same && m->version != k->newest->version + 1)
         compare_branches(k, m);
     if (!is_founded && (!is_same || m->version < k->newest->version))
@@ -346,6 +351,7 @@ void map_checks_step(struct map_checks *k, int node)
         committed(k, c);
     if (news == MAP_NEW && (c->ownership.map->version == 1 || c->ownership.map->ended))
         world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);
+    seat_checks_step(&k->seats, node);
     bool is_inside = c->ownership.live && c->ownership.map->id == k->newest->id;
     if (!is_inside && play_with_map && !k->is_mixed && k->p->faults_from)
         world_fail(k->crew->w, "map-ends", "node %d has no map, although all nodes support it", node);
@@ -375,6 +381,7 @@ void map_checks_forced(struct map_checks *k, int node)
 void map_checks_crashed(struct map_checks *k, int node)
 {
     k->may_lack |= 1U << node;
+    k->seats.seen[node] = (struct seat_view){ 0 };
     forget_jobs(k, node);
 }
 
@@ -409,6 +416,11 @@ static void set_support(struct map_checks *k, int node, bool supports)
         bus_node_reconfigure(k->crew->nodes[node]);
 }
 
+bool map_checks_has_seats(const struct map_checks *k)
+{
+    return k->newest && k->newest->n_seats && !k->outside && !k->seats.disagrees && map_checks_keeps_map(k);
+}
+
 bool map_checks_keeps_map(const struct map_checks *k)
 {
     return play_with_map && !k->is_mixed;
@@ -427,6 +439,7 @@ void map_checks_operate(struct map_checks *k)
 {
     if (world_chance(k->crew->w, 10))
         map_checks_mix(k);
+    seat_checks_operate(&k->seats);
     for (int i = 0; i < k->crew->n && k->takes_over && k->p->faults && !k->p->faults_over; i++) {
         const struct cluster *c = machine_of(k, i);
         if (!c || !c->me->master || c->confirmed || !node_is(c->me->master, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) ||
@@ -491,5 +504,5 @@ const char *map_checks_problem(struct map_checks *k)
     for (int i = 0; i < k->crew->n; i++)
         if (!machine_of(k, i) || !machine_of(k, i)->ownership.live || k->last[i] != k->last[0])
             return "the nodes do not use one version of the ownership map";
-    return NULL;
+    return seat_checks_problem(&k->seats, k->newest);
 }

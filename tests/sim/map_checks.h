@@ -32,3 +32,4 @@ bool map_checks_is_settled(const struct map_checks *, int node);       /* a serv
  * time without a map. */
 bool map_checks_repair(struct map_checks *, int key);
 bool map_checks_has_left(const struct map_checks *, int key, int node); /* The newest map gives it to another shard. */
+bool map_checks_has_seats(const struct map_checks *); /* now, and no operator will take them away */

@@ -7,7 +7,7 @@ sim_repl = static_library('sim_repl', 'repl_node.c', 'node_clients.c', 'node_dis
   dependencies: [sim_world_dep, replication_dep])
 sim_repl_dep = declare_dependency(link_with: sim_repl, dependencies: [sim_world_dep, replication_dep])
 sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'whole.c', 'places_play.c', 'crew_play.c', 'cluster_checks.c',
-  'addresses.c', 'map_checks.c', 'map_history.c', 'resharding.c', 'migration_node.c',
+  'addresses.c', 'map_checks.c', 'map_history.c', 'seat_checks.c', 'resharding.c', 'migration_node.c',
   'strong_play.c', 'strong_clients.c', 'strong_checks.c', 'strong_faults.c', 'strong_recovery.c',
   'strong_invariants.c', 'strong_standing.c', 'strong_standalone.c', 'strong_cluster.c',
   'tx_play.c', 'tx_node.c', 'tx_programs.c', 'tx_history.c', 'forward_play.c',

@@ -9,7 +9,7 @@
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
 
 enum play_mode play_mode;
-bool play_with_map = true, play_mixed, play_slow_disks;
+bool play_with_map = true, play_mixed, play_seats, play_slow_disks;
 
 static struct node_config random_config(struct world *w)
 {

@@ -300,7 +300,7 @@ static bool lacks_majority(const struct resharding *r)
             int owner = bus_node_key_owner(r->crew.nodes[i], key);
             owners |= owner >= 0 ? 1U << owner : 0;
         }
-        if (owners >> r->play.dead & 1 && __builtin_popcount(owners) < 3)
+        if (owners >> r->play.dead & 1 && __builtin_popcount(owners) < 3 && !map_checks_has_seats(r->crew.map))
             return true;
     }
     return false;
@@ -493,7 +493,7 @@ static void do_nothing(void *self)
 static void choose_layout(struct crew *crew)
 {
     struct world *w = crew->w;
-    crew->masters = world_chance(w, 70) ? (int)world_between(w, 3, 4) : 2;
+    crew->masters = world_chance(w, play_seats ? 30 : 70) ? (int)world_between(w, 3, 4) : 2;
     crew->n = world_chance(w, 85) ? 2 * crew->masters + any_below(w, 2) : crew->masters + any_below(w, crew->masters);
     crew->keys = KEYS;
     crew->partial_coverage = world_chance(w, 70);

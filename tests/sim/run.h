@@ -37,6 +37,7 @@ struct run_result {
 enum play_mode { PLAY_PLAIN, PLAY_STRONG, PLAY_STRONG_OFF };
 extern enum play_mode play_mode;
 extern bool play_with_map; /* clusters use the ownership map */
+extern bool play_seats;    /* clusters have one, two or four shards and cluster-voter yes */
 extern bool play_mixed;    /* in every run, nodes withdraw and restore their support for it */
 extern bool play_slow_disks; /* in every run of a cluster, some disks are slow */
 

@@ -3,6 +3,8 @@
  * In most runs only shard 0 uses strong mode and has replicas, and the other masters are its witnesses. In the others,
  * every shard has a replica and uses strong mode. */
 #include "tests/sim/crew_play.h"
+#include "tests/sim/map_checks.h"
+#include "tests/sim/seat_checks.h"
 #include "tests/sim/strong_play.h"
 
 struct strong_cluster {
@@ -61,7 +63,7 @@ static void promoted(void *ctx, int node, int master, enum promotion how)
 static bool can_recover(const struct play *p, int dead)
 {
     const struct strong_cluster *c = (const struct strong_cluster *)p;
-    if (c->strayed)
+    if (c->strayed || (c->crew.masters < 3 && !map_checks_has_seats(c->crew.map)))
         return false;
     for (int i = 0; i < p->n; i++)
         for (int shard = 0; shard < c->crew.masters && i != dead; shard++)
@@ -139,6 +141,12 @@ static void build(struct strong_cluster *c)
     crew->one_big_shard = world_chance(p->w, 85);
     crew->masters = crew->keys = crew->one_big_shard && world_chance(p->w, 30) ? 4 : 3;
     crew->n = crew->masters + (crew->one_big_shard ? (int)world_between(p->w, 1, 3) : crew->masters);
+    if (play_seats) {
+        crew->masters = crew->keys = seat_checks_masters(p->w);
+        crew->one_big_shard = crew->masters == 1 || world_chance(p->w, 40);
+        int replicas = crew->one_big_shard ? 1 + world_chance(p->w, 30) : crew->masters;
+        crew->n = crew->masters + replicas + (crew->masters == 1);
+    }
     crew->partial_coverage = world_chance(p->w, 85);
     for (int k = 0; k < crew->keys; k++)
         crew->key_slots[k].first = crew->key_slots[k].last = CLUSTER_SLOTS * (k + 1) / crew->masters - 1;

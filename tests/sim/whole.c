@@ -11,6 +11,7 @@
 #include "tests/sim/crew_play.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/play.h"
+#include "tests/sim/seat_checks.h"
 #include "tests/sim/travel.h"
 
 struct cluster_play {
@@ -200,7 +201,7 @@ static bool can_recover(const struct play *p, int dead)
             if (bus_node_key_owner(crew->nodes[i], k) == dead && bus_node_shard_owner(crew->nodes[i], shard) != dead)
                 return false;
     }
-    return owns ? crew->masters >= 3 && play_has_successor(p, dead) : served;
+    return owns ? (crew->masters >= 3 || map_checks_has_seats(crew->map)) && play_has_successor(p, dead) : served;
 }
 
 /* A master that has lost its shard to a replica, and then its last slot by a move, belongs to no shard. Neither
@@ -300,6 +301,10 @@ static void build(struct cluster_play *c)
     crew->w = p->w;
     crew->masters = world_chance(p->w, 80) ? 3 : 2 * (int)world_between(p->w, 1, 2);
     crew->n = 2 * crew->masters + (int)world_between(p->w, 0, 1); /* shard 0 has one replica or two */
+    if (play_seats) {
+        crew->masters = seat_checks_masters(p->w);
+        crew->n = (2 * crew->masters) + (crew->masters == 1) + world_chance(p->w, 30);
+    }
     crew->keys = crew->masters;
     for (int k = 0; k < crew->keys; k++)
         crew->key_slots[k].first = crew->key_slots[k].last = CLUSTER_SLOTS * (k + 1) / crew->masters - 1;
@@ -307,7 +312,7 @@ static void build(struct cluster_play *c)
     crew->repl_ping_period = p->config.repl.ping_period_ms;
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });
     crew_play_build(p, crew);
-    c->moves = world_chance(p->w, 15);
+    c->moves = world_chance(p->w, 15) && crew->masters > 1;
     c->travel.crew = crew;
     for (int k = 0; k < crew->masters; k++)
         c->travel.keys[k].promised = true;
