@@ -540,7 +540,7 @@ bool balance_requires(const struct balance_session *s, const struct cluster_node
     unsigned unusable = CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_NOADDR;
     if (!(v->flags & CLUSTER_NODE_MASTER))
         return false;
-    return v->slots > 0 || (s->mode != BALANCE_AUTO && !(v->flags & unusable));
+    return v->slots > 0 || (s->mode != BALANCE_AUTO && !(v->flags & unusable) && v->voter != CLUSTER_VOTER_ONLY);
 }
 
 void balance_request_for(const struct balance_session *s, const char *node, msec_t now, struct balance_request *ret)
