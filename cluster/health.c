@@ -32,7 +32,7 @@ static const struct symptom {
       "restart or reconnect the shard's other nodes; DOCTOR on that node gives the reason" },
     { SYMPTOM_NONMEMBER, "nonmember", "is not a member of its shard in strong mode", "run DOCTOR on that node" },
     { SYMPTOM_CLUSTERDOWN, "clusterdown", "answers with CLUSTERDOWN",
-      "check in CLUSTER NODES on that node which masters it cannot reach" },
+      "check in CLUSTER NODES on that node which nodes it cannot reach" },
     { SYMPTOM_SUSPECTED, "suspected", "is flagged as failed by other nodes", "check the network between the nodes" },
     { SYMPTOM_DISK, "disk-error", "rejects writes, because it cannot write to its disk (MISCONF)",
       "free up space in its data directory; its log shows what failed" },
@@ -79,7 +79,7 @@ struct judge {
         int live_replicas, nonmembers;
         unsigned symptoms;
     } * shards; /* by the index of the master */
-    int masters, unreachable_masters;
+    int voters, unreachable_voters, seats;
     unsigned assigned;
     char plan[sizeof((struct health_reason){ 0 }.fix)]; /* empty outside a cluster, and if all nodes are reachable */
 };
@@ -103,8 +103,9 @@ static void count(struct judge *j)
         shard_of(j, i)->nonmembers += node->replica && (node->symptoms & SYMPTOM_NONMEMBER);
         shard_of(j, i)->symptoms |= node->symptoms;
         j->assigned += node->slots;
-        j->masters += node->slots > 0;
-        j->unreachable_masters += node->slots && unreachable;
+        j->seats += node->seat;
+        j->voters += node->slots || node->seat;
+        j->unreachable_voters += (node->slots || node->seat) && unreachable;
         if (node->symptoms & (SERVES_NOTHING | SYMPTOM_CLUSTERDOWN))
             j->verdict->unavailable_slots += node->slots;
         else if (node->symptoms & REJECTS_WRITES)
@@ -128,7 +129,7 @@ static struct health_reason *add_symptom(struct judge *j, enum health_state stat
     const struct health_node *node = &j->in->nodes[i];
     const struct symptom *s = most_serious(set);
     struct health_reason *r = add_reason(j, state, s->name, i);
-    const char *role = node->slots ? "master" : "node";
+    const char *role = node->slots ? "master" : node->seat ? "voter" : "node";
     FORMAT(r->say, "The %s %s %s%s.", node->replica ? "replica" : role, node->address, s->say, consequence);
     FORMAT(r->fix, "%s", j->plan[0] && is_unreachable(node) ? j->plan : s->fix);
     return r;
@@ -138,7 +139,7 @@ static struct health_reason *add_symptom(struct judge *j, enum health_state stat
 
 static bool lacks_majority(const struct judge *j)
 {
-    return j->unreachable_masters && 2 * j->unreachable_masters >= j->masters;
+    return j->unreachable_voters && 2 * j->unreachable_voters >= j->voters;
 }
 
 static bool lacks_witnesses(const struct judge *j, const struct health_node *node)
@@ -179,7 +180,7 @@ static const char *obstacle(const struct judge *j, int master)
 static void make_plan(struct judge *j)
 {
     int dead = 0;
-    bool lost = false, leaderless = false, stuck = false;
+    bool lost = false, leaderless = false, stuck = lacks_majority(j);
     for (int i = 0; i < j->in->n; i++) {
         const struct health_node *node = &j->in->nodes[i];
         bool no_copy = is_unreachable(node) && node->slots && !j->shards[i].live_replicas;
@@ -268,8 +269,9 @@ static void judge_majority(struct judge *j)
     if (!lacks_majority(j))
         return;
     struct health_reason *r = add_reason(j, HEALTH_DOWN, "no-majority", -1);
-    FORMAT(r->say, "No replica can be elected without a majority of the masters (%d of %d unreachable).",
-           j->unreachable_masters, j->masters);
+    FORMAT(r->say, "No %sreplica can be elected without a majority of the %s (%d of %d unreachable).",
+           j->seats ? "master can serve and no " : "", j->seats ? "voters" : "masters", j->unreachable_voters,
+           j->voters);
     FORMAT(r->fix, "%s", j->plan);
 }
 

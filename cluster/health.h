@@ -47,6 +47,8 @@ struct health_node {
     unsigned slots, symptoms;
     int min_replicas;
     struct placement_witnesses witnesses; /* of its shard, as this node knows them */
+    bool seat;
+    enum placement_consent consent; /* ignored if the node is unreachable */
 };
 
 struct health_input {
@@ -77,14 +79,14 @@ struct health_verdict {
     int places_n;
     struct placement_risk risk; /* the worst one; not reported if the cluster has only one such place */
     char risk_text[480], risk_fix[640];
-    int handover;      /* see placement_next_handover */
-    bool lacks_voters; /* see placement_lacks_voters */
+    int handover;         /* see placement_next_handover */
+    char voters_fix[640]; /* empty unless the cluster has replicas, but too few voters to elect one */
 };
 
 void health_judge(const struct health_input *, struct health_verdict *ret);
 /* The risks that are not among the reasons, because the deployment is too small to avoid them or has worse problems.
  * Their `id` is "placement", "few-shards", or empty if the whole cluster is in one place. Returns their number. */
 enum { HEALTH_WARNINGS = 3 };
-int health_warnings(const struct health_verdict *, const char *seed, struct health_reason ret[static HEALTH_WARNINGS]);
+int health_warnings(const struct health_verdict *, struct health_reason ret[static HEALTH_WARNINGS]);
 void health_verdict_done(struct health_verdict *);
 void health_survey_places(const struct health_input *, struct health_verdict *); /* a part of health_judge */

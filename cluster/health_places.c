@@ -23,6 +23,8 @@ static struct placement_node place(const struct health_input *in, const struct h
         .barred = node->no_failover,
         .min_replicas = node->min_replicas,
         .witnesses = node->witnesses,
+        .seat = node->seat,
+        .consent = node->symptoms & SYMPTOM_UNREACHABLE ? PLACEMENT_ABSENT : node->consent,
     };
     if (node->slots)
         p.master = PLACEMENT_MASTER;
@@ -61,7 +63,7 @@ static const char *emptiest_place(const struct health_verdict *v)
 {
     const struct placement_risk *best = &v->risk;
     for (const struct placement_risk *r = v->places; r < v->places + v->places_n; r++)
-        if (r->zone == best->zone && r->masters_here < best->masters_here)
+        if (r->zone == best->zone && r->voters_here < best->voters_here)
             best = r;
     return best->name;
 }
@@ -74,7 +76,58 @@ __attribute__((format(printf, 2, 3))) static void set_fix(struct health_verdict 
     va_end(args);
 }
 
-static void advise(const struct health_input *in, struct health_verdict *v)
+static const char *node_with(const struct health_input *in, const struct placement_node *nodes,
+                             enum placement_consent consent)
+{
+    for (int i = 0; i < in->n; i++)
+        if (nodes[i].consent == consent)
+            return in->nodes[i].address;
+    return NULL;
+}
+
+/* Returns false if seats would not help. */
+static bool advise_seats(const struct health_input *in, const struct placement_node *nodes, char *ret_fix, size_t size)
+{
+    enum placement_remedy remedy = placement_seat_remedy(nodes, in->n);
+    const char *old = node_with(in, nodes, PLACEMENT_UNSUPPORTED), *absent = node_with(in, nodes, PLACEMENT_ABSENT);
+    if (remedy == PLACEMENT_NO_REMEDY)
+        return false;
+    if (remedy == PLACEMENT_ALLOW_SEATS)
+        (void)snprintf(ret_fix, size, "let nodes without slots vote: ouro-slots config %s set cluster-voter yes",
+                       in->seed);
+    else if (remedy == PLACEMENT_UPGRADE_NODE && old)
+        (void)snprintf(ret_fix, size,
+                       "cluster-voter needs Ouro 0.4.0 or later with cluster-ownership-map yes on every node, so "
+                       "upgrade or reconfigure %s, or run: ouro-slots remove %s %s",
+                       old, in->seed, old);
+    else if (absent)
+        (void)snprintf(ret_fix, size, "restart or replace %s", absent);
+    else if (remedy == PLACEMENT_AWAIT_SEATS)
+        (void)snprintf(ret_fix, size, "wait a few seconds for the cluster to choose its voters");
+    else
+        (void)snprintf(ret_fix, size,
+                       "%sstart a third node NEW on another host, and run: ouro-slots add %s NEW --replica-of auto",
+                       node_with(in, nodes, PLACEMENT_UNWILLING) ? "set cluster-voter yes on all nodes, " : "",
+                       in->seed);
+    return true;
+}
+
+static void advise_majority(const struct health_input *in, const struct placement_node *nodes, struct health_verdict *v)
+{
+    const struct placement_risk *r = &v->risk;
+    if (r->voters >= 3 && advise_seats(in, nodes, v->risk_fix, sizeof(v->risk_fix)))
+        return;
+    if (r->voters_absent)
+        set_fix(v, "restart or replace the unreachable voter");
+    else if (r->inherent)
+        set_fix(v, "start or add nodes elsewhere, so that each place has fewer than half of the %s",
+                r->voters > r->masters ? "voters" : "masters");
+    else
+        set_fix(v, "start a node NEW %s %s, and run: ouro-slots add %s NEW --replica-of %s",
+                r->zone ? "in zone" : "on host", emptiest_place(v), in->seed, in->nodes[r->node].address);
+}
+
+static void advise(const struct health_input *in, const struct placement_node *nodes, struct health_verdict *v)
 {
     const struct placement_risk *r = &v->risk;
     const char *kind = r->zone ? "zone" : "host", *node = in->nodes[r->node].address;
@@ -94,23 +147,22 @@ static void advise(const struct health_input *in, struct health_verdict *v)
     else if (r->danger != PLACEMENT_LOSES_MAJORITY)
         set_fix(v, "start a node NEW outside %s %s, and run: ouro-slots add %s NEW --replica-of %s", kind,
                 r->name, in->seed, node);
-    else if (r->inherent)
-        set_fix(v, "start or add nodes elsewhere, so that each place has fewer than half of the masters");
     else
-        set_fix(v, "start a node NEW %s %s %s, and run: ouro-slots add %s NEW --replica-of %s",
-                r->zone ? "in" : "on", kind, emptiest_place(v), in->seed, node);
+        advise_majority(in, nodes, v);
 }
 
 void health_survey_places(const struct health_input *in, struct health_verdict *v)
 {
     struct placement_node *nodes = mem_alloc(((size_t)in->n + 1) * sizeof(*nodes));
-    int masters = 0, replicas = 0;
+    int replicas = 0;
     for (int i = 0; i < in->n; i++) {
         nodes[i] = place(in, &in->nodes[i]);
-        masters += in->nodes[i].slots > 0;
         replicas += in->nodes[i].replica;
     }
-    v->lacks_voters = placement_lacks_voters(masters, replicas);
+    if (replicas && placement_lacks_voters(nodes, in->n) &&
+        !advise_seats(in, nodes, v->voters_fix, sizeof(v->voters_fix)))
+        (void)snprintf(v->voters_fix, sizeof(v->voters_fix),
+                       "add shards until there are three: ouro-slots add %s NEW... --replicas 1", in->seed);
     v->places_n = placement_survey(nodes, in->n, &v->places);
     for (const struct placement_risk *r = v->places; r < v->places + v->places_n; r++)
         if (r->places > 1 && placement_is_worse(r, &v->risk))
@@ -120,7 +172,7 @@ void health_survey_places(const struct health_input *in, struct health_verdict *
         v->risk_text[0] = 'T';
         name_other_places(v);
         v->handover = placement_next_handover(nodes, in->n);
-        advise(in, v);
+        advise(in, nodes, v);
     }
     mem_free(nodes);
 }
@@ -133,7 +185,7 @@ static struct health_reason warning(const char *id, const char *clause, const ch
     return r;
 }
 
-int health_warnings(const struct health_verdict *v, const char *seed, struct health_reason ret[static HEALTH_WARNINGS])
+int health_warnings(const struct health_verdict *v, struct health_reason ret[static HEALTH_WARNINGS])
 {
     int n = 0;
     char text[sizeof(v->risk_text)];
@@ -146,8 +198,7 @@ int health_warnings(const struct health_verdict *v, const char *seed, struct hea
         ret[n++] = warning("", text, "");
         break;
     }
-    (void)snprintf(text, sizeof(text), "add shards until there are three: ouro-slots add %s NEW... --replicas 1", seed);
-    if (v->lacks_voters)
-        ret[n++] = warning("few-shards", "The " PLACEMENT_FEW_SHARDS, text);
+    if (v->voters_fix[0])
+        ret[n++] = warning("few-shards", "The " PLACEMENT_FEW_SHARDS, v->voters_fix);
     return n;
 }

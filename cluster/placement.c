@@ -9,10 +9,11 @@
 #include "cluster/places.h"
 #include "common/memory/alloc.h"
 
-/* The number of masters that one place may have. With fewer than three masters, no placement keeps a majority. */
+/* The number of masters that one place may have. The cluster moves its seats to the places that have room left.
+ * With fewer than three voters, no placement keeps a majority. */
 static int capacity(const struct places *p)
 {
-    return p->all_masters < 3 ? 1 : (p->all_masters - 1) / 2;
+    return p->all_voters < 3 ? 1 : (p->all_voters - 1) / 2;
 }
 
 void placement_promote(struct placement_node *nodes, int n, int replica)
@@ -22,6 +23,8 @@ void placement_promote(struct placement_node *nodes, int n, int replica)
         if (i == master || nodes[i].master == master)
             nodes[i].master = replica;
     nodes[replica].master = PLACEMENT_MASTER;
+    nodes[master].seat = nodes[replica].seat;
+    nodes[replica].seat = false;
 }
 
 static int count_crowded(const struct places *p, int n)

@@ -46,7 +46,7 @@ static void find_zones(const struct placement_node *nodes, int n, struct places 
 
 struct places places_find(const struct placement_node *nodes, int n, bool zone)
 {
-    struct places p = { .of = places_new_ints(n), .masters = places_new_ints(n) };
+    struct places p = { .of = places_new_ints(n), .masters = places_new_ints(n), .voters = places_new_ints(n) };
     p.zone = mem_alloc(((size_t)n + 1) * sizeof(*p.zone));
     for (int i = 0; i < n; i++)
         p.zone[i] = "";
@@ -57,9 +57,14 @@ struct places places_find(const struct placement_node *nodes, int n, bool zone)
     }
     int *used = places_new_ints(n);
     for (int i = 0; i < n; i++) {
-        p.count += nodes[i].master != PLACEMENT_UNUSED && !used[p.of[i]]++;
-        p.masters[p.of[i]] += nodes[i].master == PLACEMENT_MASTER;
-        p.all_masters += nodes[i].master == PLACEMENT_MASTER;
+        bool master = nodes[i].master == PLACEMENT_MASTER, votes = master || nodes[i].seat;
+        bool absent = votes && !master && nodes[i].consent == PLACEMENT_ABSENT;
+        p.count += places_node_is_used(&nodes[i]) && !used[p.of[i]]++;
+        p.masters[p.of[i]] += master;
+        p.voters[p.of[i]] += votes && !absent;
+        p.all_masters += master;
+        p.all_voters += votes;
+        p.absent_voters += absent;
     }
     mem_free(used);
     return p;
@@ -69,5 +74,6 @@ void places_done(struct places *p)
 {
     mem_free(p->of);
     mem_free(p->masters);
+    mem_free(p->voters);
     mem_free((void *)p->zone);
 }

@@ -83,7 +83,8 @@ static void examine_shard(const struct survey *s, int master, struct placement_r
     }
     if (places_spare_majority(p, home))
         return;
-    note(&by_place[home], p->masters[home] > 1 ? PLACEMENT_LOSES_MAJORITY : PLACEMENT_NO_FAILOVER, master);
+    bool crowded = p->all_voters >= 3 || p->voters[home] > 1;
+    note(&by_place[home], crowded ? PLACEMENT_LOSES_MAJORITY : PLACEMENT_NO_FAILOVER, master);
     if (by_place[home].danger == PLACEMENT_LOSES_MAJORITY && (!fewest[home] || size < fewest[home])) {
         by_place[home].node = master;
         fewest[home] = size;
@@ -104,12 +105,12 @@ static int *link_shards(const struct placement_node *nodes, int n)
     return next;
 }
 
-/* With two places, or with four masters in three, one of them always has too many masters. */
+/* With two places, or with four voters in three, one of them always has too many voters. */
 static bool is_avoidable(const struct places *p, const struct placement_risk *risk)
 {
     if (risk->danger == PLACEMENT_LOSES_WITNESSES)
         return true;
-    bool has_room = p->count * ((p->all_masters - 1) / 2) >= p->all_masters;
+    bool has_room = p->count * ((p->all_voters - 1) / 2) >= p->all_voters;
     return risk->danger >= PLACEMENT_LOSES_WRITES && has_room &&
            !(risk->inherent && risk->danger == PLACEMENT_LOSES_MAJORITY);
 }
@@ -120,24 +121,30 @@ static int survey_kind(const struct placement_node *nodes, int n, bool zone, str
     struct survey s = { nodes, places_find(nodes, n, zone), link_shards(nodes, n) };
     const struct places *p = &s.places;
     struct placement_risk *by_place = mem_zalloc(((size_t)n + 1) * sizeof(*by_place));
-    int *fewest = places_new_ints(n), count = 0, without_zone = -1;
+    int *fewest = places_new_ints(n), count = 0, without_zone = -1, any_master = 0;
     for (int i = 0; i < n; i++) {
-        if (nodes[i].master == PLACEMENT_MASTER)
+        if (nodes[i].master == PLACEMENT_MASTER) {
             examine_shard(&s, i, by_place, fewest);
-        if (zone && !p->zone[i][0] && nodes[i].master != PLACEMENT_UNUSED)
+            any_master = i;
+        }
+        if (zone && !p->zone[i][0] && places_node_is_used(&nodes[i]))
             without_zone = i;
     }
     for (int i = 0; i < n; i++) {
         struct placement_risk *risk = &by_place[p->of[i]];
-        if (risk->name || nodes[i].master == PLACEMENT_UNUSED || (zone && !p->zone[i][0]))
+        if (risk->name || !places_node_is_used(&nodes[i]) || (zone && !p->zone[i][0]))
             continue;
+        if (!p->masters[p->of[i]] && !places_spare_majority(p, p->of[i]))
+            note(risk, PLACEMENT_LOSES_MAJORITY, any_master);
         if (without_zone >= 0)
             note(risk, PLACEMENT_UNKNOWN_ZONE, without_zone);
         risk->name = zone ? p->zone[i] : nodes[i].host;
         risk->zone = zone;
         risk->places = p->count;
         risk->masters = p->all_masters;
-        risk->masters_here = p->masters[p->of[i]];
+        risk->voters = p->all_voters;
+        risk->voters_here = p->voters[p->of[i]];
+        risk->voters_absent = p->absent_voters;
         risk->inherent = !is_avoidable(p, risk);
         ret[count++] = *risk;
     }
@@ -201,9 +208,11 @@ void placement_describe(const struct placement_risk *risk, char *ret_text, size_
         [PLACEMENT_LOSES_WITNESSES] = "without which a shard in strong mode has too few witnesses",
         [PLACEMENT_LOSES_SHARD] = "which has a master and all of its replicas that can take over",
     };
-    char majority[96];
-    (void)snprintf(majority, sizeof(majority), "which has %d of the %d masters; a failover needs a majority of them",
-                   risk->masters_here, risk->masters);
+    bool has_seats = risk->voters > risk->masters;
+    char majority[128];
+    (void)snprintf(majority, sizeof(majority), "which has %d of the %d %s%s; %s needs a majority of them",
+                   risk->voters_here, risk->voters, has_seats ? "voters" : "masters",
+                   risk->voters_absent ? " while another is unreachable" : "", has_seats ? "a master" : "a failover");
     (void)snprintf(ret_text, size, "the cluster %s survive the loss of %s %s, %s",
                    risk->danger <= PLACEMENT_UNKNOWN_WITNESSES ? "may not" : "cannot", risk->zone ? "zone" : "host",
                    risk->name, risk->danger == PLACEMENT_LOSES_MAJORITY ? majority : clauses[risk->danger]);

@@ -61,12 +61,24 @@ static unsigned strong_symptoms(const struct replication *r)
     return v.state == STRONG_OUTSIDE || v.state == STRONG_JOINING ? SYMPTOM_NONMEMBER : SYMPTOM_STOPPED;
 }
 
+bool checkup_only_votes(struct node *n)
+{
+    if (!node_cluster(n))
+        return false;
+    const struct cluster *c = cluster_driver_machine(node_cluster(n));
+    struct cluster_node_view v;
+    cluster_view(c, cluster_myself(c), &v);
+    return v.voter == CLUSTER_VOTER_ONLY;
+}
+
 unsigned checkup_symptoms(struct node *n)
 {
     const struct replication *r = node_replication(n);
     struct repl_view v;
     repl_view(replication_machine(r), replication_now(r), &v);
-    unsigned set = strong_symptoms(r) | (v.replica ? replica_symptoms(&v) : master_symptoms(n));
+    unsigned set = 0;
+    if (!checkup_only_votes(n))
+        set = strong_symptoms(r) | (v.replica ? replica_symptoms(&v) : master_symptoms(n));
     if (node_gates(n) & GATE_LOADING)
         set |= SYMPTOM_LOADING;
     if (node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR))
@@ -143,6 +155,13 @@ static void read_needs(const struct checkup *k, const struct cluster *c, int i)
     }
 }
 
+static enum placement_consent consent_of(const struct cluster_node_view *v)
+{
+    if (!v->knows_seats)
+        return PLACEMENT_UNSUPPORTED;
+    return v->voter == CLUSTER_VOTER_NO ? PLACEMENT_UNWILLING : PLACEMENT_WILLING;
+}
+
 static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
 {
     k->views = mem_alloc(cluster_size(c) * sizeof(*k->views));
@@ -164,6 +183,8 @@ static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
             .master = index_of(k, c, v->replaces ? v->replaces : v->master),
             .slots = v->slots,
             .symptoms = peer_symptoms(c, v),
+            .seat = v->seat,
+            .consent = consent_of(v),
         };
         read_needs(k, c, i);
         k->unchecked += i != k->myself && !node->symptoms && !sends_symptoms(c, v);

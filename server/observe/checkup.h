@@ -20,3 +20,5 @@ unsigned checkup_symptoms(struct node *); /* enum health_symptom */
 uint16_t checkup_min_replicas(struct node *); /* min-replicas-to-write, or 0 if it has no effect */
 void checkup_init(struct checkup *, struct node *);
 void checkup_done(struct checkup *);
+/* A node with cluster-voter only is a master without replicas, but it has no data for them to protect. */
+bool checkup_only_votes(struct node *);

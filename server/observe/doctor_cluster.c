@@ -110,10 +110,9 @@ static enum doctor_state placement(const struct doctor_facts *f, struct doctor_w
 
 static enum doctor_state few_shards(const struct doctor_facts *f, struct doctor_words *w)
 {
-    if (!f->cluster || !f->placement.lacks_voters)
+    if (!f->cluster || !f->placement.voters_fix[0])
         return DOCTOR_FINE;
-    doctor_fix(w, "add shards until there are three: ouro-slots add %s%s NEW... --replicas 1",
-               doctor_quote(f->myself, "HOST:PORT").s, doctor_tool_options(f->options).s);
+    doctor_fix(w, "%s", f->placement.voters_fix);
     return doctor_found(w, "The " PLACEMENT_FEW_SHARDS ".");
 }
 
@@ -192,7 +191,7 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
     { "placement", DOCTOR_WARNING, placement,
       "the cluster spans several hosts or zones, but the loss of one of them would stop reads or writes" },
     { "few-shards", DOCTOR_WARNING, few_shards,
-      "the cluster has replicas, but fewer than three shards, so it cannot elect one" },
+      "the cluster has replicas, but fewer than three voters, so it cannot elect one" },
     { "no-map", DOCTOR_WARNING, no_ownership_map, "a node lacks support for the ownership map or has it turned off" },
     { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,

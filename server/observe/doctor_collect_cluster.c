@@ -209,8 +209,9 @@ void collect_health(struct doctor_collector *l, struct doctor_facts *f, usec_t n
         f->health.reason = v->reasons[0];
     snprintf(f->placement.risk, sizeof(f->placement.risk), "%s", v->risk_text);
     snprintf(f->placement.fix, sizeof(f->placement.fix), "%s", v->risk_fix);
+    f->only_votes = checkup_only_votes(l->node);
     f->map_is_blocked = cluster_map_is_blocked(machine_of(l));
-    f->placement.lacks_voters = v->lacks_voters;
+    snprintf(f->placement.voters_fix, sizeof(f->placement.voters_fix), "%s", v->voters_fix);
     f->placement.loses_shard = v->risk.danger == PLACEMENT_LOSES_SHARD;
     f->placement.handover_helps = v->handover >= 0;
     checkup_done(&k);

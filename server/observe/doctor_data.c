@@ -182,7 +182,7 @@ static enum doctor_state master_lost(const struct doctor_facts *f, struct doctor
 static enum doctor_state replicas_few(const struct doctor_facts *f, struct doctor_words *w)
 {
     int least = f->options->replication.min_replicas_to_write;
-    if (f->replica || f->good_replicas >= least)
+    if (f->replica || f->only_votes || f->good_replicas >= least)
         return DOCTOR_FINE;
     doctor_fix(w, "start replicas, or accept the risk with CONFIG SET min-replicas-to-write %d", f->good_replicas);
     return doctor_found(w, "Writes are rejected: min-replicas-to-write is %d, and %d %s up to date.", least,

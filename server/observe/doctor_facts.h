@@ -113,9 +113,11 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     } health;
     struct {
         char risk[480], fix[640]; /* "" if the placement is safe */
-        bool loses_shard, handover_helps, lacks_voters;
+        char voters_fix[640];     /* "" if there are enough voters */
+        bool loses_shard, handover_helps;
     } placement;
     bool map_is_blocked;
+    bool only_votes; /* see checkup_only_votes */
     struct {
         /* spare_host has a replica that another master can spare */
         char name[DOCTOR_NAME], id[41], spare_host[DOCTOR_NAME];

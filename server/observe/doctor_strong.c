@@ -13,7 +13,7 @@ static bool is_waiting_to_join(const struct doctor_facts *f)
 static enum doctor_state stopped(const struct doctor_facts *f, struct doctor_words *w)
 {
     /* A replica that is connected but not a member yet says nothing about the shard. */
-    if (!f->strong.refusal[0] || (is_waiting_to_join(f) && !f->lost.name[0]))
+    if (!f->strong.refusal[0] || f->only_votes || (is_waiting_to_join(f) && !f->lost.name[0]))
         return DOCTOR_FINE;
     if (strstr(f->strong.refusal, "can't save"))
         doctor_fix(w, "free up space in the data directory, or fix its permissions");
@@ -47,7 +47,7 @@ static enum doctor_state few_witnesses(const struct doctor_facts *f, struct doct
     const struct strong_view *v = &f->strong.view;
     if (v->state != STRONG_MASTER || v->members < 2 || v->can_fail_over || !has_automatic_failover(f))
         return DOCTOR_FINE;
-    doctor_fix(w, f->cluster ? "keep Ouro nodes running in at least two other shards"
+    doctor_fix(w, f->cluster ? "keep Ouro nodes running in at least two other shards, or three with cluster-voter yes"
                              : "run three Ouro Sentinels; Redis and Valkey Sentinels cannot be witnesses");
     return doctor_found(w,
                         "If this master fails, the shard stops, because too few witnesses could confirm a failover "

@@ -72,9 +72,9 @@ static enum command find_command(const char *name)
 
 static enum cli_result take_topology(struct options *o, const struct cli *cli)
 {
-    if (!o->what ||
-        (strcmp(o->what, "replicas") != 0 && strcmp(o->what, "sentinel") != 0 && strcmp(o->what, "cluster") != 0))
-        return cli_error(cli, "'demo' needs one of the topologies replicas, sentinel and cluster");
+    if (!o->what || (strcmp(o->what, "replicas") != 0 && strcmp(o->what, "sentinel") != 0 &&
+                     strcmp(o->what, "shard") != 0 && strcmp(o->what, "cluster") != 0))
+        return cli_error(cli, "'demo' needs one of the topologies shard, replicas, sentinel and cluster");
     return strcmp(o->server.host, "127.0.0.1") == 0 ? CLI_RUN : cli_error(cli, "'demo' runs only on 127.0.0.1");
 }
 

@@ -108,15 +108,17 @@ static void cmd_doctor_health(struct call *c)
         resp_bulk_str(c->w, health_symptom_name(rest & -rest));
     put_array(c, "nodes", k.views ? k.n : 0);
     for (int i = 0; k.views && i < k.n; i++) {
-        resp_map(c->w, 4);
+        resp_map(c->w, 6);
         put_node_id(c, "id", &k, i);
         put(c, "host", k.nodes[i].host);
         put(c, "zone", k.nodes[i].zone);
         put(c, "state", health_symptom_name(k.nodes[i].symptoms));
+        put_int(c, "voter", k.nodes[i].slots || k.nodes[i].seat);
+        put_int(c, "voter-only", k.views[i].voter == CLUSTER_VOTER_ONLY);
     }
     put_int(c, "unchecked-nodes", k.unchecked);
     struct health_reason warnings[HEALTH_WARNINGS];
-    int n = health_warnings(&k.verdict, "", warnings);
+    int n = health_warnings(&k.verdict, warnings);
     put_array(c, "warnings", n);
     for (int i = 0; i < n; i++)
         resp_bulk_str(c->w, warnings[i].say);

@@ -31,7 +31,7 @@ function nodeOf(entry, metrics, line) {
     const failed = entry.health.startsWith("fail") && metrics?.state !== "stopped";
     const suspected = /^\S+ \S+ \S*fail\?/.test(line || "");
     return { ...NO_METRICS, ...metrics, ...(failed || suspected) && NO_METRICS, ...entry, failed, suspected,
-        port: entry.port || entry["tls-port"] };
+        port: entry.port || entry["tls-port"], role: metrics?.["voter-only"] ? "voter" : entry.role };
 }
 
 /** After a failover, the shard also contains the old master, which has no slots. */
@@ -43,7 +43,8 @@ function shardOf(entry, nodes) {
 }
 
 /** Returns the shards, which keep their numbers and colors when slots move or a replica takes over, all nodes, and for
- * each slot the index of its shard or -1. `trouble` is the reason if the metrics are missing. */
+ * each slot the index of its shard or -1. `trouble` is the reason if the metrics are missing. `groups` has the shards,
+ * followed by one entry of the same form for each node with cluster-voter only. */
 async function askCluster(age) {
     const here = (how, name, maxAge = age) => how(maxAge, ["CLUSTER", name], asText, "");
     const [entries, me, load, text, health] = await Promise.all([here(ask, "SHARDS"), here(ask, "MYID", 60000),
@@ -51,16 +52,18 @@ async function askCluster(age) {
     const metrics = new Map(load instanceof Trouble ? [] : load.map(node => [node.id, node]));
     health.nodes?.forEach(node => metrics.set(node.id, { ...metrics.get(node.id), ...node }));
     const lines = new Map(text instanceof Trouble ? [] : text.split("\n").map(line => [line.slice(0, 40), line]));
-    const shards = entries.filter(entry => entry.nodes.length > 0)
+    const all = entries.filter(entry => entry.nodes.length > 0)
         .map(entry => shardOf(entry, entry.nodes.map(node => nodeOf(node, metrics.get(node.id), lines.get(node.id)))))
         .sort((a, b) => byAddress(a.first, b.first));
+    const shards = all.filter(shard => shard.master.role !== "voter");
+    const groups = [...shards, ...all.filter(shard => shard.master.role === "voter")];
     const owner = new Int16Array(SLOTS).fill(-1);
     shards.forEach((shard, i) => {
         Object.assign(shard, { number: i + 1, name: `Shard ${i + 1}`, color: "shard" + i % SHARD_COLORS });
         shard.ranges.forEach(([first, last]) => owner.fill(i, first, last + 1));
     });
-    return { shards, owner, me, health, myLine: lines.get(me) || "", trouble: load instanceof Trouble && load,
-        nodes: shards.flatMap(shard => [shard.master, ...shard.others]) };
+    return { shards, groups, owner, me, health, myLine: lines.get(me) || "", trouble: load instanceof Trouble && load,
+        nodes: groups.flatMap(shard => [shard.master, ...shard.others]) };
 }
 
 /** Returns each master's hottest slot with its share of the cluster's load, hottest first. The few requests of an idle

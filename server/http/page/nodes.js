@@ -59,7 +59,7 @@ const keyName = k => [k.key === null ? el("small", {}, "(hidden: this user may n
 
 /** Without a cluster, the reply has no node. Replicas have their own hot keys, but the large keys of their master. */
 function keyTables(replies) {
-    const all = answered(replies), masters = all.filter(({ node }) => node?.role !== "replica");
+    const all = answered(replies), masters = all.filter(({ node }) => !node || node.role === "master");
     const top = (from, list, by) => from.flatMap(({ node, reply }) => reply[list].map(k => ({ ...k, node })))
         .sort((a, b) => b[by] - a[by]).slice(0, 5);
     const show = (caption, keys, none, ...columns) => keys.length === 0 ?
@@ -97,20 +97,25 @@ function trendTiles(cluster, replies) {
 
 /* ---- hosts ---- */
 
+const votersOf = cluster => cluster.nodes.filter(node => node.voter);
+const hasSeats = cluster => votersOf(cluster).length > slotOwners(cluster).length;
+
 function hostsTable(cluster) {
     const hosts = new Map();
-    for (const shard of cluster.shards)
+    for (const shard of cluster.groups)
         for (const node of [shard.master, ...shard.others]) {
             const name = node.host || node.ip;
             hosts.set(name, [...hosts.get(name) || [], { shard, node }]);
         }
-    const chips = isMaster => ([, members]) => members.filter(({ shard, node }) => (node === shard.master) === isMaster)
+    const chips = isMaster => ([, members]) => members
+        .filter(({ shard, node }) => node.role !== "voter" && (node === shard.master) === isMaster)
         .map(({ shard, node }) => [el("span", { class: isUp(node) ? "whole" : "whole bad" },
             el("span", { class: "chip " + (isUp(node) ? shard.color : "lost") }), shard.name), " "]);
     return table("Hosts", [
         ["Host", ([name, [{ node }]]) => [name || "unknown", node.zone && el("small", {}, ` in zone ${node.zone}`)]],
         ["Masters", chips(true)],
         ["Replicas", chips(false)],
+        ...hasSeats(cluster) ? [["Voters", ([, members]) => number(members.filter(m => m.node.voter).length), "number"]] : [],
         ["Nodes up", ([, members]) => `${members.filter(({ node }) => isUp(node)).length} of ${members.length}`, "number"],
     ], [...hosts].sort(([a], [b]) => a.localeCompare(b, "en", { numeric: true })));
 }

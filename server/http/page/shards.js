@@ -64,7 +64,7 @@ function clusterStatus(cluster, state, migrations, findings, now) {
 
 /** Replicas repeat their master's writes and data, so only the masters count toward the load. */
 function totals(cluster) {
-    const masters = mastersOf(cluster.nodes), up = cluster.nodes.filter(isUp);
+    const masters = mastersOf(cluster.nodes), up = cluster.nodes.filter(isUp), voters = votersOf(cluster);
     const served = sum(cluster.shards.filter(shard => isServing(shard.master)).map(shard => shard.slots));
     const isPartial = cluster.shards.some(({ master }) => isUp(master) && master.busy === null);
     const total = (field, write) => masters.length === 0 ? "unknown" :
@@ -72,6 +72,7 @@ function totals(cluster) {
     return facts([
         ["Shards", number(cluster.shards.length)],
         ["Nodes up", `${up.length} of ${cluster.nodes.length}`, up.length < cluster.nodes.length],
+        ...hasSeats(cluster) ? [["Voters up", `${voters.filter(isUp).length} of ${voters.length}`, !voters.every(isUp)]] : [],
         ["Slots with a master", served === SLOTS ? "100%" : `${Math.floor(served / SLOTS * 100)}%`, served < SLOTS],
         ["Clients", total("clients", number)],
         ["Memory", total("memory-bytes", bytes)],
@@ -121,6 +122,8 @@ function replicaState(cluster, shard, node) {
     const lag = lagOf(cluster, shard, node);
     if (stateOf(node))
         return [node.role, ", ", stateOf(node)];
+    if (node.role === "voter")
+        return "voter without data";
     if (node.role === "master")
         return node === shard.master ? "master" : "former master";
     if (isDisconnected(shard) || !isUp(shard.master))
@@ -149,21 +152,23 @@ function shardsTable(cluster) {
         node[field] === null ? isUp(node) ? "unknown" : "" :
             meter(node[field] / topOf(node), write(node[field]), isFull?.(node) ? "lost" : shard.color);
     return table("Shards", [
-        ["Shard", ({ shard, node }) => node === shard.master && [el("span", { class: "chip " + shard.color }),
+        ["Shard", ({ shard, node }) => node === shard.master && node.role !== "voter" && [
+            el("span", { class: "chip " + shard.color }),
             el("b", {}, shard.name), " ", el("small", {}, several(shard.slots, "slot"))]],
         ["Node", ({ node }) => [nodeLink(node, ""), " ", node.id === cluster.me && el("small", {}, "(this node)")]],
         ["Role", ({ shard, node }) => replicaState(cluster, shard, node)],
         ["CPU", gauge("busy", percent, () => 1, node => node.busy > 0.9)],
         ["Memory", gauge("memory-bytes", bytes, node => node["maxmemory-bytes"] || memory, isOverLimit)],
         ["Commands/s", gauge("commands-per-second", number, () => commands)],
-    ], cluster.shards.flatMap(shard => [shard.master, ...shard.others].map(node => ({ shard, node }))),
+    ], cluster.groups.flatMap(shard => [shard.master, ...shard.others].map(node => ({ shard, node }))),
     ({ shard, node }) => node === shard.master ? "shard" : "member");
 }
 
 async function clusterOverview(view) {
     const age = view.every - 100, cluster = await askCluster(age);
+    const onlyVotes = cluster.nodes.some(node => node.id === cluster.me && node.role === "voter");
     const [state, migrations, now, lists, keys, trends, backups] = await Promise.all([askClusterState(),
-        askMigrations(cluster, age), info(age, "replication"), askAllFindings(cluster),
+        askMigrations(cluster, age), onlyVotes ? {} : info(age, "replication"), askAllFindings(cluster),
         askEach(cluster, cluster.nodes, 2900, KEYS, asReadable), askTrends(cluster),
         askEach(cluster, slotOwners(cluster), 4900, PERSISTENCE, asText)]);
     const findings = mergeFindings(lists);

@@ -151,17 +151,24 @@ static int build(const struct layout *l, struct health_node *nodes)
     return n;
 }
 
+static const char *unsafe_places(const struct health_verdict *v)
+{
+    static char text[256];
+    text[0] = '\0';
+    for (const struct placement_risk *r = v->places; r < v->places + v->places_n; r++)
+        if (r->danger != PLACEMENT_SAFE)
+            (void)snprintf(text + strlen(text), sizeof(text) - strlen(text), "%s%s:%s ", r->zone ? "zone " : "",
+                           r->name, placement_danger_name(r->danger));
+    return text;
+}
+
 Test(health, each_place_is_judged_and_an_avoidable_risk_is_degraded)
 {
     for (const struct layout *l = layouts; l < layouts + sizeof(layouts) / sizeof(*layouts); l++) {
         struct health_node nodes[PLACES_NODES];
         struct health_verdict v;
         health_judge(&(struct health_input){ nodes, build(l, nodes), true, "SEED" }, &v);
-        char unsafe[256] = "";
-        for (const struct placement_risk *r = v.places; r < v.places + v.places_n; r++)
-            if (r->danger != PLACEMENT_SAFE)
-                (void)snprintf(unsafe + strlen(unsafe), sizeof(unsafe) - strlen(unsafe), "%s%s:%s ",
-                               r->zone ? "zone " : "", r->name, placement_danger_name(r->danger));
+        const char *unsafe = unsafe_places(&v);
         cr_expect_str_eq(unsafe, l->unsafe, "%s: %s", l->shards, unsafe);
         cr_expect_eq(v.state, l->state, "%s: %s", l->shards, v.risk_text);
         cr_expect(strstr(v.risk_fix, l->fix), "%s: %s", l->shards, v.risk_fix);
@@ -180,6 +187,64 @@ Test(health, nobody_is_told_to_wait_for_a_failover_that_cannot_happen)
         health_judge(&(struct health_input){ nodes, n, true, "SEED" }, &v);
         cr_expect(strstr(v.reasons[0].say, barred ? "may take over" : "witnesses"), "%s", v.reasons[0].say);
         cr_expect(strstr(v.reasons[0].fix, "--takeover") && !strstr(v.reasons[0].fix, "wait"));
+        health_verdict_done(&v);
+    }
+}
+
+/* ---- Seats ---- */
+
+/* Each node has cluster-voter yes (y) or no (n), lacks support (u), has a seat (s), has a seat and no data (o), or is
+ * a dead voter (x). */
+static const struct seating {
+    const char *shards, *votes;
+    enum health_state state;
+    const char *unsafe, *fix;
+} seatings[] = {
+    { "ABC", "yss", HEALTH_OK, "", "" },
+    { "ABC", "yso", HEALTH_OK, "", "" },
+    { "AB BC", "yyys", HEALTH_OK, "", "" },
+    { "AB AB BC CA", "ysyyyyyy", HEALTH_OK, "", "" },
+    { "ABC", "yoo", HEALTH_OK, "A:no-replica ", "" },
+    { "ABB", "yss", HEALTH_OK, "B:majority ", "half of the voters" },
+    { "abc", "yso", HEALTH_OK, "zone a:no-replica ", "outside zone a" },
+    { "ABBC", "yssy", HEALTH_DEGRADED, "B:majority ", "wait" },
+    { "ABBC", "yssn", HEALTH_DEGRADED, "B:majority ", "set cluster-voter yes" },
+    { "AB AC", "yyys", HEALTH_DEGRADED, "A:majority ", "ouro-slots fix" },
+    { "AB AB AC CA", "ysyyyyyy", HEALTH_DEGRADED, "A:majority ", "ouro-slots fix" },
+    { "AB AB BC CA", "nnnnnnnn", HEALTH_OK, "A:majority ", "set cluster-voter yes" },
+    { "ABC", "yyn", HEALTH_OK, "A:few-shards ", "config SEED set cluster-voter yes" },
+    { "AB", "yy", HEALTH_OK, "A:few-shards ", "a third node" },
+    { "ABCD", "yyyu", HEALTH_OK, "A:few-shards ", "ouro-slots remove" },
+    { "ABC", "uuu", HEALTH_OK, "A:few-shards ", "add shards" },
+    { "ABC", "ysx", HEALTH_DEGRADED, "A:majority B:majority ", "replace SEED NEW" },
+    { "ABC", "xss", HEALTH_DOWN, "", "wait for the failover" },
+    { "ABC", "yxx", HEALTH_DOWN, "", "and run: ouro-slots replace SEED --takeover" },
+    { "ABC", "xsx", HEALTH_DOWN, "", "and run: ouro-slots replace SEED --takeover" },
+    { "ABC", "xxo", HEALTH_DOWN, "", "--from BACKUP" },
+};
+
+static void give_vote(struct health_node *node, char vote)
+{
+    node->consent = vote == 'u' ? PLACEMENT_UNSUPPORTED : vote == 'n' ? PLACEMENT_UNWILLING : PLACEMENT_WILLING;
+    node->seat = !node->slots && strchr("sox", vote);
+    node->symptoms = vote == 'x' ? DEAD : 0;
+    node->replica &= vote != 'o';
+    node->master = node->replica ? node->master : -1;
+}
+
+Test(health, seats_count_as_voters_and_the_fix_says_how_to_get_them)
+{
+    for (const struct seating *s = seatings; s < seatings + sizeof(seatings) / sizeof(*seatings); s++) {
+        struct health_node nodes[PLACES_NODES];
+        int n = build(&(struct layout){ .shards = s->shards, .witnesses = "" }, nodes);
+        for (int i = 0; i < n; i++)
+            give_vote(&nodes[i], s->votes[i]);
+        struct health_verdict v;
+        health_judge(&(struct health_input){ nodes, n, true, "SEED" }, &v);
+        const char *fix = v.reasons_n ? v.reasons[0].fix : v.voters_fix[0] ? v.voters_fix : v.risk_fix;
+        cr_expect_str_eq(unsafe_places(&v), s->unsafe, "%s %s: %s", s->shards, s->votes, unsafe_places(&v));
+        cr_expect_eq(v.state, s->state, "%s %s", s->shards, s->votes);
+        cr_expect(s->fix[0] ? strstr(fix, s->fix) != NULL : !fix[0], "%s %s: %s", s->shards, s->votes, fix);
         health_verdict_done(&v);
     }
 }

@@ -18,6 +18,15 @@ static void add_master(struct slot_map *map, struct member *m)
             map->owner[s] = (int16_t)index;
 }
 
+/* The fleet has not read CLUSTER INFO, for which the user may lack permission. */
+static bool refuses_slots(struct member *m)
+{
+    struct reply *r = m->slots || m->fleet->group ? NULL : member_ask(m, "CLUSTER INFO");
+    bool refuses = r && info_is(r->str, "cluster_voter", "only");
+    reply_free(r);
+    return refuses;
+}
+
 struct fleet *survey_open(const struct options *o, struct slot_map *map)
 {
     struct fleet *f = fleet_new(o);
@@ -32,9 +41,9 @@ struct fleet *survey_open(const struct options *o, struct slot_map *map)
         (void)fleet_open(f);
     }
     EACH_MEMBER(f, m) {
-        if (m->reachable && !m->replica)
+        if (m->reachable && !m->replica && !refuses_slots(m))
             add_master(map, m);
-        else if (!m->replica && !member_is_down(m))
+        else if (!m->reachable && !m->replica && !member_is_down(m))
             (void)member_failed(m);
     }
     if (!map->masters_n)

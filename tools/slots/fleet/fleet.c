@@ -282,6 +282,7 @@ void fleet_refresh(struct fleet *f)
     for (int s = 0; s < SLOTS; s++)
         if (f->owner[s])
             f->owner[s]->slots++;
+    fleet_find_seats(f);
     EACH_MEMBER(f, m) {
         struct member *former = m->takeover_of[0] && !m->slots ? fleet_by_id(f, m->takeover_of) : NULL;
         if (former && former->slots && !former->reachable) {

@@ -33,6 +33,11 @@ struct member {
     bool failing;  /* Some node flags it as failed or possibly failed. */
     bool replica, state_ok;
     bool awaits_map;                /* it expects an ownership map soon */
+    bool knows_seats;               /* It reports cluster-voter. */
+    bool may_vote, only_votes;      /* cluster-voter is yes or only; it is only */
+    bool has_seat;                  /* It votes without slots, according to the newest ownership map. */
+    char seat_ids[2 * NODE_ID_SIZE]; /* the seats in its own map */
+    double map_version;
     char takeover_of[NODE_ID_SIZE]; /* It counts as a replica of this dead master until its takeover is committed. */
     struct member *master; /* NULL for a master, or if the master is unknown */
     int slots, claimed;    /* the slots that it owns, and those that it believes it owns */
@@ -120,6 +125,7 @@ void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);
 struct member *member_shard(struct member *); /* its master, or the node itself */
 int member_replicas(const struct member *);
+const char *member_role(const struct member *); /* "master", "replica", or "voter" with cluster-voter only */
 /* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
 bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
 
@@ -219,11 +225,22 @@ bool fleet_settle(struct member *);
 bool fleet_place_safely(struct fleet *, int *changes);
 /* Returns an unreachable node if handovers among the others cannot make the placement safe, or else NULL. */
 const struct member *fleet_placement_needs(struct fleet *);
-/* Gives shards in strong mode a few seconds to adapt their witnesses to new nodes and roles, and warns if the loss of
- * a host or zone would still stop one. */
+/* Calls fleet_await_seats. It then gives shards in strong mode a few seconds to adapt their witnesses to new nodes and
+ * roles, and warns if the loss of a host or zone would still stop one. */
 bool fleet_await_witnesses(struct fleet *);
 struct placement_witnesses member_witnesses(const struct member *); /* as indexes in `members` */
 int member_min_replicas(struct member *);                           /* min-replicas-to-write, if it is in effect */
+
+/* ---- voters.c ---- */
+
+bool member_votes(const struct member *);
+enum placement_consent member_consent(const struct member *);
+struct placement_node member_as_voter(const struct member *); /* A replica is PLACEMENT_UNUSED in the result. */
+void fleet_find_seats(struct fleet *);                        /* a part of fleet_refresh */
+bool fleet_has_majority(struct fleet *);                      /* Most voters are reachable. */
+fleet_condition fleet_has_seats; /* Every node knows the seats that the shards and cluster-voter call for. */
+/* Waits for that, and gives the seats a few seconds to spread. It returns at once if no node may have a seat. */
+bool fleet_await_seats(struct fleet *);
 
 /* ---- group_failover.c ---- */
 

@@ -56,7 +56,7 @@ static bool has_link(const struct member *from, const struct member *to)
     return false;
 }
 
-/* A restarted replica can be in sync before the masters have reconnected to its bus port. Their votes would be lost. */
+/* A restarted replica can be in sync before the voters have reconnected to its bus port. Their votes would be lost. */
 static bool can_be_elected(const struct member *replica)
 {
     int voters = 0, votes = 0;
@@ -64,8 +64,8 @@ static bool can_be_elected(const struct member *replica)
         bool linked = has_link(m, replica) && has_link(replica, m);
         if (m == replica->master && !linked)
             return false;
-        voters += m->slots > 0;
-        votes += m->slots && linked;
+        voters += member_votes(m);
+        votes += member_votes(m) && (linked || m == replica);
     }
     return 2 * votes > voters;
 }
@@ -95,7 +95,7 @@ static bool is_promoted(struct fleet *f, void *context)
         if (p->attempts == FAILOVER_ATTEMPTS)
             return fleet_fail(f, "%s did not take over from its master; see its log", m->address);
         if (!can_be_elected(m))
-            return fleet_pending(f, "%s and the masters are not connected on the cluster bus yet", m->address);
+            return fleet_pending(f, "%s and the voters are not connected on the cluster bus yet", m->address);
         bool next_is_last = ++p->attempts == FAILOVER_ATTEMPTS - 1;
         p->ask_at = progress_now() + FAILOVER_RETRY_S + (next_is_last ? election_backoff_s(m) : 0);
         (void)member_do(m, "CLUSTER FAILOVER");

@@ -195,6 +195,13 @@ int member_replicas(const struct member *master)
     return n;
 }
 
+const char *member_role(const struct member *m)
+{
+    if (m->replica)
+        return "replica";
+    return m->only_votes && !m->slots ? "voter" : "master";
+}
+
 bool member_is_stopped(const struct member *m, char ret_reason[static STOP_REASON_SIZE])
 {
     if (!m->reachable || !info_is(m->info, "strong_serving", "0"))

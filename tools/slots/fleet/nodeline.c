@@ -128,3 +128,15 @@ bool info_has_other_databases(const char *info)
             return true;
     return false;
 }
+
+static double counter(const char *line, const char *name)
+{
+    const char *at = strstr(line, name);
+    return at ? strtod(at + strlen(name), NULL) : 0;
+}
+
+bool info_has_run(const char *info, const char *command)
+{
+    const char *line = info ? strstr(info, command) : NULL;
+    return line && counter(line, ":calls=") > counter(line, ",failed_calls=");
+}

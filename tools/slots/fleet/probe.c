@@ -207,6 +207,15 @@ static bool take_info(struct member *m)
     return false;
 }
 
+static void take_votes(struct member *m, const char *state)
+{
+    m->knows_seats = info_find(state, "cluster_voter") != NULL;
+    m->only_votes = info_is(state, "cluster_voter", "only");
+    m->may_vote = m->only_votes || info_is(state, "cluster_voter", "yes");
+    m->map_version = info_number(state, "cluster_ownership_map_version");
+    info_copy(state, "cluster_seats", m->seat_ids, sizeof(m->seat_ids));
+}
+
 static bool take_state(struct member *m)
 {
     struct reply *r = member_reply(m);
@@ -214,6 +223,8 @@ static bool take_state(struct member *m)
     m->state_ok = received && info_is(r->str, "cluster_state", "ok");
     m->awaits_map = received && info_is(r->str, "cluster_ownership_map_status", "waiting");
     info_copy(received ? r->str : "", "cluster_takeover_of", m->takeover_of, sizeof(m->takeover_of));
+    if (received)
+        take_votes(m, r->str);
     reply_free(r);
     return received;
 }

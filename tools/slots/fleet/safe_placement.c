@@ -44,8 +44,7 @@ static struct placement_node *describe_nodes(struct fleet *f)
     struct placement_node *nodes = mem_zalloc((size_t)f->n * sizeof(*nodes));
     for (int i = 0; i < f->n; i++) {
         struct member *m = f->members[i];
-        nodes[i] = (struct placement_node){ .host = m->host, .zone = m->zone };
-        nodes[i].master = m->slots ? PLACEMENT_MASTER : PLACEMENT_UNUSED;
+        nodes[i] = member_as_voter(m);
         if (!m->reachable || !m->master || !m->master->slots)
             continue;
         nodes[i].master = member_index(m->master);
@@ -138,6 +137,13 @@ static bool spread_masters(struct fleet *f, struct placement_node *nodes, int n,
     return true;
 }
 
+/* The cluster moves its seats after the masters have moved. */
+static void anticipate_seats(struct placement_node *nodes, int n)
+{
+    if (placement_seat_remedy(nodes, n) == PLACEMENT_AWAIT_SEATS)
+        (void)placement_assign_seats(nodes, n);
+}
+
 static bool is_avoidable(struct placement_risk risk)
 {
     return risk.danger >= PLACEMENT_LOSES_MAJORITY && risk.places > 1;
@@ -161,6 +167,7 @@ const struct member *fleet_placement_needs(struct fleet *f)
     struct placement_node *nodes = describe_nodes(f);
     for (int i; (i = placement_next_handover(nodes, f->n)) >= 0;)
         placement_promote(nodes, f->n, i);
+    anticipate_seats(nodes, f->n);
     bool unsafe = is_avoidable(placement_risk(nodes, f->n, false)) || is_avoidable(placement_risk(nodes, f->n, true));
     mem_free(nodes);
     return unsafe ? absent : NULL;
@@ -184,6 +191,8 @@ static bool witnesses_are_spread(struct fleet *f, void *context)
 
 bool fleet_await_witnesses(struct fleet *f)
 {
+    if (!fleet_await_seats(f))
+        return false;
     bool strong = false;
     EACH_MEMBER(f, m)
         strong |= member_witnesses(m).n > 0;
@@ -200,16 +209,21 @@ bool fleet_place_safely(struct fleet *f, int *changes)
         return true;
     int n = f->n;
     struct placement_node *nodes = describe_nodes(f);
+    anticipate_seats(nodes, n);
     bool ok = spread_shards(f, nodes, n, changes) && spread_masters(f, nodes, n, changes);
+    anticipate_seats(nodes, n);
+    const char *advice = "Add a replica elsewhere with 'ouro-slots add --replica-of'";
+    if (unreachable_node(f))
+        advice = "Run 'ouro-slots fix' when all nodes are reachable";
+    else if (placement_seat_remedy(nodes, n) == PLACEMENT_ALLOW_SEATS)
+        advice = "Set cluster-voter yes on all nodes";
     for (int zone = 0; ok && zone < 2; zone++) {
         struct placement_risk risk = placement_risk(nodes, n, zone);
         if (!is_avoidable(risk))
             continue;
         char text[512];
         placement_describe(&risk, text, sizeof(text));
-        progress_warn("%s. %s", text,
-                      unreachable_node(f) ? "Run 'ouro-slots fix' when all nodes are reachable"
-                                          : "Add a replica elsewhere with 'ouro-slots add --replica-of'");
+        progress_warn("%s. %s", text, advice);
     }
     mem_free(nodes);
     return ok && fleet_await_witnesses(f);

@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "cluster/placement.h"
 #include "common/memory/alloc.h"
 
 enum { HOST_COST = 1 << 12, ZONE_COST = 1 };
@@ -108,16 +107,24 @@ void spread_seats(struct seat *seats, int n, int new_masters)
     mem_free(fresh);
 }
 
-bool spread_risk(const struct seat *seats, int n, char *ret_text, int size)
+struct placement_node *spread_outcome(const struct seat *seats, int n)
 {
     struct placement_node *nodes = mem_zalloc((size_t)n * sizeof(*nodes));
     for (int i = 0; i < n; i++) {
         nodes[i] = (struct placement_node){ .host = seats[i].host, .zone = seats[i].zone, .master = PLACEMENT_UNUSED };
+        nodes[i].consent = seats[i].consent;
         if (seats[i].role == SEAT_MASTER)
             nodes[i].master = PLACEMENT_MASTER;
         else if (seats[i].role == SEAT_REPLICA && seats[i].master >= 0)
             nodes[i].master = seats[i].master;
     }
+    (void)placement_assign_seats(nodes, n);
+    return nodes;
+}
+
+bool spread_risk(const struct seat *seats, int n, char *ret_text, int size)
+{
+    struct placement_node *nodes = spread_outcome(seats, n);
     struct placement_risk risk = placement_risk(nodes, n, false);
     if (risk.danger == PLACEMENT_SAFE)
         risk = placement_risk(nodes, n, true);

@@ -58,7 +58,7 @@ static bool find_lost_shards(struct replacement *r)
     if (slots)
         r->lost[r->lost_n++] = NULL;
     EACH_MEMBER(f, m) {
-        new_nodes += m->named;
+        new_nodes += m->named && !m->only_votes;
         can_fix &= m->reachable || m->replica;
         if (!m->reachable && !m->outside && shard_is_lost(member_shard(m)))
             return fleet_fail(f, "%s belongs to a shard that has no live node. Restart it, or list its ID %.8s too",
@@ -212,7 +212,7 @@ static bool assign_lost_slots(struct replacement *r)
 {
     struct fleet *f = r->f;
     EACH_MEMBER(f, m)
-        if (f->o->from && !f->o->dry_run && r->lost_n && !m->replica && !m->slots && has_only_new_nodes(m))
+        if (f->o->from && !f->o->dry_run && r->lost_n && member_is_master(m) && !m->slots && has_only_new_nodes(m))
             flush_mark_member(m, MARK_NOTE);
     EACH_MEMBER(f, m)
         if (!repair_claim(m, r->heir))

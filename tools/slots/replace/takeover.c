@@ -93,14 +93,43 @@ static void describe(const struct member *master, const struct member *chosen)
         progress_warn("%s has not synced since it started, so its data may be old or missing", chosen->address);
 }
 
+/* Returns the only master if it has lost both other voters. Unless they are dead, they have replaced it. */
+static struct member *deserted_master(struct fleet *f)
+{
+    struct member *master = NULL;
+    EACH_MEMBER(f, m) {
+        if (m->slots && !m->reachable)
+            return NULL;
+        master = m->slots ? m : master;
+    }
+    return fleet_has_majority(f) ? NULL : master;
+}
+
+static bool has_majority(struct fleet *f, void *context)
+{
+    (void)context;
+    return fleet_has_majority(f) || fleet_pending(f, "the master still counts the dead nodes as voters");
+}
+
+/* A master that has forgotten all seats forces a map without them. */
+static bool dismiss_voters(struct fleet *f)
+{
+    return casualties_dismiss(f) && fleet_wait(f, casualties_patience(f), has_majority, NULL);
+}
+
+static const char *obstacle(struct fleet *f)
+{
+    if (fleet_has_majority(f))
+        return "a shard has not recovered automatically";
+    EACH_MEMBER(f, m)
+        if (m->has_seat)
+            return "no master can serve and no replica can be elected without a majority of the voters";
+    return "no replica can be elected without a majority of the masters";
+}
+
 bool takeover_offer(struct fleet *f)
 {
-    int masters = 0, alive = 0;
-    EACH_MEMBER(f, m) {
-        masters += m->slots > 0;
-        alive += m->slots && m->reachable;
-    }
-    bool majority = 2 * alive > masters;
+    bool majority = fleet_has_majority(f);
     if (majority && !fleet_wait_at_most(f, casualties_patience(f), shards_have_masters, NULL))
         return false;
     EACH_MEMBER(f, m) {
@@ -110,12 +139,17 @@ bool takeover_offer(struct fleet *f)
         if (chosen)
             describe(m, chosen);
     }
-    return f->o->takeover || shards_have_masters(f, NULL) ||
+    const struct member *deserted = deserted_master(f);
+    EACH_MEMBER(f, m)
+        m->outside |= deserted && m->has_seat;
+    if (deserted)
+        progress_step("Let %s forget the other voters and continue alone. If they have elected another master, its "
+                      "writes are lost.", deserted->address);
+    return f->o->takeover || (!deserted && shards_have_masters(f, NULL)) ||
            fleet_fail(f,
                       "%s. Nothing was changed. Restart the dead nodes if you can. Otherwise, make sure that they "
                       "are down and not just cut off, and add --takeover. Writes that only they have will be lost",
-                      majority ? "a shard has not recovered automatically"
-                               : "no replica can be elected without a majority of the masters");
+                      obstacle(f));
 }
 
 static bool has_taken_over(struct fleet *f, void *context)
@@ -150,6 +184,8 @@ bool takeover_run(struct fleet *f)
 {
     if (!f->o->takeover)
         return true;
+    if (deserted_master(f) && !dismiss_voters(f))
+        return false;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);
         if (chosen && !chosen->takeover_of[0] && !m->reachable && !promote(m, chosen))

@@ -49,8 +49,8 @@ static bool seat_as_replicas(struct fleet *f, struct seat *seats)
 static bool seat_as_shards(struct fleet *f, struct seat *seats)
 {
     const struct options *o = f->o;
-    int missing = o->replicas_given ? o->nodes_n / (1 + o->replicas) : 1;
-    if (missing < 1)
+    int data_nodes = join_data_nodes(f), missing = o->replicas_given ? data_nodes / (1 + o->replicas) : 1;
+    if (data_nodes && missing < 1)
         return fleet_fail(f, "there are not enough nodes for a master with %d replica%s", PLURAL(o->replicas));
     for (int i = 0; i < f->n; i++) {
         const struct member *m = f->members[i];

@@ -19,7 +19,7 @@ static void show_shares(const struct mover *v, const struct transfer *list, int 
         if (m->slots && total > 0)
             progress_step("%s has %.1f%% of the load by %s and will have %.1f%%", m->address, 100 * before / total,
                           metric_names[by], 100 * (before + change) / total);
-        else if (m->reachable && !m->replica && !m->slots)
+        else if (m->reachable && !m->replica && !m->slots && !m->only_votes)
             progress_warn("%s has no slots and gets none; use 'ouro-slots add' to move some to it", m->address);
     }
     if (total <= 0)

@@ -155,17 +155,22 @@ static bool await_strong_shards(struct fleet *f)
     return true;
 }
 
-/* By default, three nodes become three masters and not a single one, unless strong mode needs replicas. */
-static int count_masters(const struct fleet *f, bool quiet)
+/* By default, three nodes become three masters and not a single one, unless they may vote without slots or strong mode
+ * needs replicas. */
+static int count_masters(struct fleet *f, bool quiet)
 {
     const struct options *o = f->o;
-    int masters = o->nodes_n / (1 + o->replicas);
-    if (quiet || o->replicas_given || masters >= 3 || all_assigned(f))
+    int masters = join_data_nodes(f) / (1 + o->replicas);
+    bool wants_seats = false;
+    EACH_MEMBER(f, m)
+        wants_seats |= m->may_vote;
+    if (quiet || o->replicas_given || masters >= 3 || wants_seats || all_assigned(f))
         return masters;
     if (o->nodes_n == 3 && !info_find(f->members[0]->info, "strong_serving"))
         masters = 3;
     progress_warn("the cluster gets %d master%s and %d replica%s; choose another layout with --replicas. Automatic "
-                  "failover needs three masters with a replica each", PLURAL(masters), PLURAL(o->nodes_n - masters));
+                  "failover needs a replica for each master, and three masters or cluster-voter yes on three nodes",
+                  PLURAL(masters), PLURAL(o->nodes_n - masters));
     return masters;
 }
 
@@ -180,7 +185,7 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
     *ret_changed = !assigned;
     for (int i = 0; i < n; i++) {
         const struct member *m = f->members[i];
-        *ret_changed |= m->named && (!member_knows(via, m) || (seats[i].role == SEAT_REPLICA && !m->replica));
+        *ret_changed |= m->named && (!member_knows(via, m) || (seats[i].master >= 0 && !m->replica));
         if (assigned && m->named && seats[i].role == SEAT_MASTER && !m->slots)
             progress_warn("%s gets no slots, because all are assigned; use 'ouro-slots add' to move some to it",
                           m->address);
@@ -210,6 +215,9 @@ bool create_cluster(struct fleet *f, bool quiet, struct member *ret_nodes[], boo
         return fleet_fail(f, "there are not enough nodes for masters with %d replica%s each", PLURAL(o->replicas));
     if (!join_dial(f, o->wait_s, ret_nodes) || !fleet_wait(f, o->wait_s, named_are_reachable, NULL))
         return false;
+    if (join_data_nodes(f) < 1 + o->replicas)
+        return fleet_fail(f, "there are not enough nodes for masters with %d replica%s each, because a node with "
+                             "cluster-voter only holds no data", PLURAL(o->replicas));
     struct member *via = check_nodes(f);
     return via && form(f, via, quiet, ret_changed);
 }
@@ -224,7 +232,7 @@ static void print_json(const struct options *o, struct member *const nodes[], co
         json_str(&j, "id", nodes[i]->id);
         json_str(&j, "address", o->nodes[i]);
         if (!o->dry_run)
-            json_str(&j, "role", nodes[i]->replica ? "replica" : "master");
+            json_str(&j, "role", member_role(nodes[i]));
         json_end_object(&j);
     }
     json_end_array(&j);
@@ -242,7 +250,7 @@ int cmd_create(const struct options *o)
         fleet_await_doctor(f);
     int code = 0, masters = 0;
     EACH_MEMBER(f, m)
-        masters += m->named && !m->replica;
+        masters += m->named && !m->replica && !m->only_votes;
     const char *result = changed ? "created" : "already";
     if (ok && o->json)
         print_json(o, nodes, o->dry_run ? "dry-run" : result);

@@ -23,7 +23,8 @@ static struct member *emptiest_master(struct fleet *f)
 {
     struct member *best = NULL;
     EACH_MEMBER(f, m) /* A master without slots is chosen only if there is no other. */
-        if (m->reachable && !m->replica && (!best || (m->slots && (!best->slots || m->slots < best->slots))))
+        if (m->reachable && !m->replica && !m->only_votes &&
+            (!best || (m->slots && (!best->slots || m->slots < best->slots))))
             best = m;
     return best;
 }

@@ -68,6 +68,18 @@ static int staying_replicas(const struct member *master)
     return n;
 }
 
+static void warn_of_few_voters(struct fleet *f, int masters)
+{
+    int before = 0, willing = 0;
+    EACH_MEMBER(f, m) {
+        before += member_votes(m);
+        willing += !m->named && !m->outside && (m->may_vote || member_votes(m));
+    }
+    if (before > masters && masters < 3 && willing < 3)
+        progress_warn("automatic failover needs three masters, and %d will remain. Three nodes with cluster-voter yes "
+                      "would also be enough", masters);
+}
+
 /* Lists the masters to drain, and checks that the others can hand over. */
 static bool classify(struct fleet *f, struct member **ret_drained)
 {
@@ -87,8 +99,7 @@ static bool classify(struct fleet *f, struct member **ret_drained)
     }
     if (masters == 0)
         return fleet_fail(f, "cannot remove the last master, because its slots would have nowhere to go");
-    if (drained && masters < 3)
-        progress_warn("automatic failover needs three masters, and %d will remain", masters);
+    warn_of_few_voters(f, masters);
     return true;
 }
 
@@ -204,6 +215,39 @@ static bool dismiss(struct fleet *f)
     return true;
 }
 
+/* A dead node loses its seat when it is forgotten. */
+static bool seats_are_vacated(struct fleet *f, void *context)
+{
+    (void)context;
+    EACH_MEMBER(f, m) {
+        if (!m->named || !m->reachable)
+            continue;
+        EACH_MEMBER(f, observer)
+            if (observer->reachable && !observer->named && strstr(observer->seat_ids, m->id))
+                return fleet_pending(f, "%s still counts %s as a voter", observer->address, m->address);
+    }
+    return true;
+}
+
+/* The nodes that leave may be a majority of the voters, so they must commit their own replacement while they are still
+ * members. They keep their votes until this last step, so that the cluster can fail over during a long drain. */
+static bool vacate_and_dismiss(struct fleet *f)
+{
+    const char *settings[FLEET_MAX] = { NULL };
+    for (int i = 0; i < f->n; i++) {
+        struct member *m = f->members[i];
+        if (m->named && m->reachable && m->may_vote && member_do(m, "CONFIG SET cluster-voter no"))
+            settings[i] = m->only_votes ? "only" : "yes";
+    }
+    bool ok = fleet_wait(f, f->o->wait_s, seats_are_vacated, NULL) && dismiss(f);
+    for (int i = 0; i < f->n; i++) {
+        if (settings[i])
+            (void)member_try(f->members[i], "CONFIG SET cluster-voter %s", settings[i]);
+        f->members[i]->outside |= ok && f->members[i]->named;
+    }
+    return ok && fleet_await_seats(f);
+}
+
 bool remove_named(struct mover *v)
 {
     struct fleet *f = v->fleet;
@@ -222,7 +266,7 @@ bool remove_named(struct mover *v)
     EACH_MEMBER(f, m)
         if (ok && m->named)
             progress_step(m->reachable ? "Remove and reset %s" : "Remove %s, which is unreachable", m->address);
-    return ok && (f->o->dry_run || dismiss(f));
+    return ok && (f->o->dry_run || vacate_and_dismiss(f));
 }
 
 bool remove_listed(struct mover *v)

@@ -30,7 +30,7 @@ static void count_differences(const struct survey *s, int counts[])
     }
 }
 
-/* The master that differs least from the others, or the first node if no master is reachable. */
+/* The master that differs least from the others, or the first node with data if no master is reachable. */
 static int most_typical(const struct fleet *f, const struct inheritance *h)
 {
     int counts[FLEET_MAX] = { 0 }, best = -1;
@@ -38,6 +38,9 @@ static int most_typical(const struct fleet *f, const struct inheritance *h)
     count_differences(&h->users, counts);
     for (int i = 0; i < f->n; i++)
         if (f->members[i]->slots && f->members[i]->reachable && (best < 0 || counts[i] < counts[best]))
+            best = i;
+    for (int i = 0; best < 0 && i < f->n; i++)
+        if (f->members[i]->reachable && f->members[i]->replica)
             best = i;
     return best < 0 ? 0 : best;
 }
@@ -101,7 +104,8 @@ static bool inherit(struct member *m, const struct inheritance *h, int source)
     struct keyset wanted = { 0 };
     for (size_t i = 0; i < all->n; i++)
         if (is_inherited(m, &all->items[i]))
-            settings_put(&wanted, all->items[i].key, all->items[i].text);
+            settings_put(&wanted, all->items[i].key, settings_adapt(m, all->items[i].key, all->items[i].text));
+    m->may_vote |= m->knows_seats && settings_value(&wanted, "cluster-voter").n;
     /* An interrupted run may have copied settings without saving them. */
     char unsaved[sizeof("user")];
     info_copy(m->info, "config_unsaved", unsaved, sizeof(unsaved));

@@ -42,6 +42,14 @@ bool join_admit(struct fleet *f, int members)
     return true;
 }
 
+int join_data_nodes(struct fleet *f)
+{
+    int n = 0;
+    EACH_MEMBER(f, m)
+        n += m->named && !m->only_votes;
+    return n;
+}
+
 struct seat *join_seats(const struct fleet *f)
 {
     struct seat *seats = mem_zalloc((size_t)f->n * sizeof(*seats));
@@ -50,7 +58,7 @@ struct seat *join_seats(const struct fleet *f)
         seats[i] = (struct seat){ .host = m->host, .zone = m->zone, .role = SEAT_REPLICA, .master = -1 };
         if (m->slots || m->claimed || (m->named && !m->replica && member_replicas(m)))
             seats[i].role = SEAT_MASTER;
-        else if (m->named && !m->replica)
+        else if (m->named && !m->replica && !m->only_votes)
             seats[i].role = SEAT_UNDECIDED;
         if (m->reachable)
             seats[i].master = member_index(m->master);
@@ -73,20 +81,36 @@ void join_describe(const struct fleet *f, const struct seat *seats)
     for (int i = 0; i < f->n; i++)
         if (becomes_replica(f, seats, i))
             progress_step("Add %s as a replica of %s", f->members[i]->address, f->members[seats[i].master]->address);
+    for (int i = 0; i < f->n; i++)
+        if (f->members[i]->named && f->members[i]->only_votes && !f->members[i]->peers)
+            progress_step("Add %s as a voter without data", f->members[i]->address);
 }
 
 void join_warn_of_risk(const struct fleet *f, const struct seat *seats)
 {
+    static const char *const remedies[] = {
+        [PLACEMENT_NO_REMEDY] = "",
+        [PLACEMENT_AWAIT_SEATS] = "",
+        [PLACEMENT_ALLOW_SEATS] = ". Set cluster-voter yes on all nodes, so that nodes without slots can vote",
+        [PLACEMENT_UPGRADE_NODE] = ". A node does not support cluster-voter; see 'ouro-slots status'",
+        [PLACEMENT_ADD_NODE] = ". It needs three nodes with cluster-voter yes",
+    };
     char risk[512];
-    int masters = 0, replicas = 0;
+    int replicas = 0;
+    struct seat *planned = mem_dup(seats, (size_t)f->n * sizeof(*seats));
     for (int i = 0; i < f->n; i++) {
-        masters += seats[i].role == SEAT_MASTER;
+        planned[i].consent = member_consent(f->members[i]); /* A new node may have inherited it just now. */
         replicas += seats[i].role == SEAT_REPLICA && seats[i].master >= 0;
     }
-    if (placement_lacks_voters(masters, replicas))
-        progress_warn("the " PLACEMENT_FEW_SHARDS);
-    if (spread_risk(seats, f->n, risk, sizeof(risk)))
-        progress_warn("%s", risk);
+    struct placement_node *nodes = spread_outcome(planned, f->n);
+    const char *remedy = remedies[placement_seat_remedy(nodes, f->n)];
+    bool lacks_voters = placement_lacks_voters(nodes, f->n);
+    if (lacks_voters && replicas)
+        progress_warn("the " PLACEMENT_FEW_SHARDS "%s", remedy);
+    if (spread_risk(planned, f->n, risk, sizeof(risk)))
+        progress_warn("%s%s", risk, lacks_voters ? "" : remedy);
+    mem_free(nodes);
+    mem_free(planned);
 }
 
 static bool all_joined(struct fleet *f, void *context)

@@ -12,9 +12,10 @@
 bool join_dial(struct fleet *, double seconds, struct member *ret_nodes[]);
 /* Fails unless each node that is not among the first `members` is empty and alone. It marks them as `outside`. */
 bool join_admit(struct fleet *, int members);
+int join_data_nodes(struct fleet *); /* counts the named nodes that do not have cluster-voter only */
 
-/* One seat per member, at the same index. Named nodes that have no role yet are undecided. Other nodes that neither own
- * slots nor follow a master are replicas of no master. The caller frees the result. */
+/* One seat per member, at the same index. Named nodes that have no role yet and may hold data are undecided. Other
+ * nodes that neither own slots nor follow a master are replicas of no master. The caller frees the result. */
 struct seat *join_seats(const struct fleet *);
 void join_describe(const struct fleet *, const struct seat *); /* prints the roles that named nodes will get */
 void join_warn_of_risk(const struct fleet *, const struct seat *);

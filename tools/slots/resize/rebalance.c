@@ -81,6 +81,19 @@ static bool plan_is_usable(struct fleet *f, const struct planner_plan *plan, str
     return true;
 }
 
+/* The replicas are asked too, because they may have been the master before. */
+static void warn_of_swapdb(struct fleet *f)
+{
+    bool swaps = false;
+    EACH_MEMBER(f, m) {
+        struct reply *r = m->reachable && member_shard(m)->slots == SLOTS ? member_ask(m, "INFO commandstats") : NULL;
+        swaps |= r && info_has_run(r->str, "cmdstat_swapdb:");
+        reply_free(r);
+    }
+    if (swaps)
+        progress_warn("clients have used SWAPDB, which fails with more than one shard");
+}
+
 struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, struct member *const *drained,
                                 int *ret_n)
 {
@@ -88,6 +101,8 @@ struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, s
     if (!fleet_loads(f, v->loads))
         return NULL;
     note_full_cache(f, filled);
+    if (filled && filled[0] && !filled[0]->slots)
+        warn_of_swapdb(f);
     struct member *masters[FLEET_MAX];
     struct planner_node *nodes = mem_zalloc((size_t)f->n * sizeof(*nodes));
     struct planner_slot *slots = mem_zalloc(SLOTS * sizeof(*slots));

@@ -43,7 +43,8 @@ static bool is_healthy(struct fleet *f, void *context)
     if (f->marks_n)
         return fleet_pending(f, "slot %d is being migrated; if that was interrupted, run 'ouro-slots fix'",
                              f->marks[0].slot);
-    return fleet_serves(f, context) && fleet_is_quiet(f, context) && (!f->sentinels || group_is_monitored(f, context));
+    return fleet_serves(f, context) && fleet_has_seats(f, context) && fleet_is_quiet(f, context) &&
+           (!f->sentinels || group_is_monitored(f, context));
 }
 
 static bool can_hand_over(const struct member *master)
@@ -94,7 +95,7 @@ static void become_command(const char *command, long descriptors)
 
 static bool execute(struct fleet *f, const struct member *m)
 {
-    const char *role = m->fleet != f ? "sentinel" : m->replica ? "replica" : "master";
+    const char *role = m->fleet != f ? "sentinel" : member_role(m);
     char port[12];
     (void)snprintf(port, sizeof(port), "%d", m->port);
     if (setenv("OURO_HOST", m->host, 1) < 0 || setenv("OURO_PORT", port, 1) < 0 ||

@@ -9,9 +9,10 @@ enum { SENTINEL_OFFSET = 10, GATEWAY_OFFSET = 10, HTTP_OFFSET = 20, BUS_OFFSET =
 
 static bool lay_out(struct demo *d, const struct options *o)
 {
-    bool cluster = strcmp(o->what, "cluster") == 0, sentinel = strcmp(o->what, "sentinel") == 0;
+    d->one_shard = strcmp(o->what, "shard") == 0;
+    bool cluster = d->one_shard || strcmp(o->what, "cluster") == 0, sentinel = strcmp(o->what, "sentinel") == 0;
     int first = o->server.address_given ? o->server.port : cluster ? 7001 : sentinel ? 7201 : 7101;
-    for (int i = 0; i < (cluster ? 6 : 3); i++)
+    for (int i = 0; i < (cluster && !d->one_shard ? 6 : 3); i++)
         d->servers[d->n++] = (struct demo_server){ .port = first + i,
                                                    .http_port = first + HTTP_OFFSET + i,
                                                    .bus_port = cluster ? first + BUS_OFFSET + i : 0,
@@ -29,7 +30,7 @@ static bool form_cluster(struct demo *d, const struct options *given)
 {
     struct options *o = mem_zalloc(sizeof(*o));
     char addresses[DEMO_SERVERS_MAX][32];
-    o->replicas = 1;
+    o->replicas = d->one_shard ? 2 : 1;
     o->wait_s = given->wait_s;
     for (; o->nodes_n < d->n; o->nodes_n++) {
         (void)snprintf(addresses[o->nodes_n], sizeof(*addresses), "127.0.0.1:%d", d->servers[o->nodes_n].port);

@@ -21,7 +21,7 @@ struct demo {
     struct demo_server servers[DEMO_SERVERS_MAX];
     int n;
     int gateway_port; /* that the nodes of a cluster share, or 0 */
-    bool strong;
+    bool strong, one_shard;
     char error[PATH_MAX + 512];
     struct scratch scratch;
 };

@@ -50,6 +50,8 @@ static bool write_config(struct demo *d, const struct demo_server *s, const char
         (void)fprintf(f, "strong yes\n");
     if (s->bus_port)
         (void)fprintf(f, "cluster-enabled yes\ncluster-port %d\ncluster-node-timeout 5000\n", s->bus_port);
+    if (d->one_shard)
+        (void)fprintf(f, "cluster-voter yes\n");
     if (d->gateway_port)
         (void)fprintf(f, "gateway-port %d\ngateway-reuse-port yes\ncluster-databases 16\n", d->gateway_port);
     if (s->master_port && !s->sentinel)

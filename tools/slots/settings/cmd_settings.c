@@ -85,6 +85,8 @@ static bool may_set_directive(const struct survey *s, const char *name)
 static bool may_change(const struct survey *s)
 {
     struct fleet *f = s->fleet;
+    if (f->o->action == ACTION_SET && bytes_is(change_value(s, "cluster-voter"), "only"))
+        return fleet_fail(f, "a node with cluster-voter only holds no data, so use CONFIG SET on that node alone");
     for (int i = 0; i < f->o->nodes_n && !fleet_error(f); i++) {
         const char *name = f->o->nodes[i];
         if (s->kind == SETTING_DIRECTIVE && i % 2 == 0)
@@ -111,7 +113,8 @@ static bool copy_from(const struct survey *s, int from, struct member *m)
         char name[128];
         (void)snprintf(name, sizeof(name), "%.*s", SHOW(item->key));
         if (change_value(s, name).p)
-            settings_put(&wanted, item->key, item->text);
+            settings_put(&wanted, item->key,
+                         s->fleet->members[from] == m ? item->text : settings_adapt(m, item->key, item->text));
     }
     bool ok = settings_set_directives(m, &wanted, &changes);
     keyset_clear(&wanted);
@@ -125,7 +128,8 @@ static void describe_change(const struct survey *s, struct member *m, int i)
     struct bytes name = bytes_of_str(o->nodes[i]);
     const struct keyset_item *old = keyset_find(&s->of[member_index(m)], 0, name);
     if (s->kind == SETTING_DIRECTIVE) {
-        settings_describe_set(m, old, &(struct keyset_item){ .key = name, .text = bytes_of_str(o->nodes[i + 1]) });
+        struct bytes value = settings_adapt(m, name, bytes_of_str(o->nodes[i + 1]));
+        settings_describe_set(m, old, &(struct keyset_item){ .key = name, .text = value });
         return;
     }
     struct buf text = BUF_INIT(BUF_UNLIMITED);
@@ -167,6 +171,8 @@ static bool send_change(const struct survey *s, struct member *m)
     for (int i = 0; i < o->nodes_n; i++) {
         if (!user || deletes || i == 0 || !is_removed_already(s, m, o->nodes[i]))
             words[n++] = bytes_of_str(o->nodes[i]);
+        if (!user && i % 2)
+            words[n - 1] = settings_adapt(m, words[n - 2], words[n - 1]);
         if (deletes || (user ? i == 0 : i % 2 == 0))
             describe_change(s, m, i);
     }
@@ -271,6 +277,14 @@ static bool all_have_answered(const struct survey *s)
     return true;
 }
 
+/* The next step may be a failover or a rollback, which need the change of the voters to be committed. */
+static void await_voters(struct fleet *f)
+{
+    fleet_refresh(f);
+    if (!f->group && fleet_serves(f, NULL))
+        (void)fleet_await_witnesses(f);
+}
+
 int cmd_settings(const struct options *o)
 {
     progress_start(o, true);
@@ -289,6 +303,8 @@ int cmd_settings(const struct options *o)
     }
     if (ok && !reads && f->sentinels && change_value(&s, "requirepass").p)
         progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
+    if (ok && !reads && change_value(&s, "cluster-voter").p)
+        await_voters(f);
     int code = ok && reads ? show(&s) : progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
     survey_done(&s);
     fleet_free(f);

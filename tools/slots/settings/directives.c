@@ -14,9 +14,11 @@ static const char *const patterns[] = {
                                     "masterauth acl-pubsub-default notify-keyspace-events proto-max-bulk-len "
                                     "client-query-buffer-limit lua-memory-limit announce-redis-version "
                                     "cluster-node-timeout cluster-require-full-coverage cluster-allow-*-when-down "
-                                    "cluster-auto-* cluster-ownership-map gateway-*",
+                                    "cluster-auto-* cluster-ownership-map cluster-voter gateway-*",
     [DIRECTIVE_GUARANTEE] = HEALTH_GUARANTEES,
-    [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth",
+    [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth cluster-voter",
+    [DIRECTIVE_DATA] = "cluster-voter strong append* aof-* save stop-writes-* maxmemory maxmemory-policy "
+                       "min-replicas-* replica-*",
     [DIRECTIVE_LOCAL] = IDENTITIES "*-port bind* *-bind *-announce-* *unixsocket* *file *filename *-file-pass *-dir "
                                    "appenddirname *cpulist replicaof slaveof availability-zone replica-priority "
                                    "replica-announced cluster-replica-no-failover http-hosts syslog-ident daemonize "

@@ -7,6 +7,7 @@ enum directive_trait {
     DIRECTIVE_SHARED,    /* It affects the data or the clients, so new nodes get the cluster's value. */
     DIRECTIVE_GUARANTEE, /* It decides whether data is kept, so masters that differ degrade the cluster. */
     DIRECTIVE_SAFEGUARD, /* Copying never turns it off. */
+    DIRECTIVE_DATA,      /* A node with cluster-voter only may differ in it. */
     DIRECTIVE_LOCAL,     /* It describes one node, so it is expected to differ. */
     DIRECTIVE_IDENTITY,  /* Two nodes must not get the same value. */
     DIRECTIVE_STARTUP,   /* A restart without it does harm that setting it afterward cannot undo. */

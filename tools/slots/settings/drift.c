@@ -46,6 +46,8 @@ bool survey_differs(const struct survey *s, struct bytes name, bool among_master
     for (int i = 0, first = -1; i < s->n; i++) {
         if (!is_comparable(s, name, i) || (among_masters && !s->fleet->members[i]->slots))
             continue;
+        if (s->fleet->members[i]->only_votes && s->kind == SETTING_DIRECTIVE && directive_is(name, DIRECTIVE_DATA))
+            continue;
         first = first < 0 ? i : first;
         if (!survey_agrees(s, name, first, i))
             return true;

@@ -88,6 +88,13 @@ void settings_describe_set(const struct member *m, const struct keyset_item *old
     buf_done(&text);
 }
 
+struct bytes settings_adapt(const struct member *m, struct bytes name, struct bytes value)
+{
+    if (!bytes_is(name, "cluster-voter") || !(bytes_is(value, "yes") || bytes_is(value, "only")))
+        return value;
+    return m->only_votes ? BYTES("only") : BYTES("yes");
+}
+
 bool settings_set_directives(struct member *m, const struct keyset *wanted, int *changes)
 {
     struct keyset present = { 0 };

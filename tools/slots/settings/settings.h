@@ -16,6 +16,9 @@ bool settings_read(struct member *, enum setting_kind, struct keyset *ret_set);
 bool settings_equal(enum setting_kind, struct bytes a, struct bytes b);
 struct bytes settings_value(const struct keyset *, const char *name); /* empty if it is missing */
 void settings_put(struct keyset *, struct bytes name, struct bytes text);
+/* The value that a node gets when a directive is copied or set everywhere. `cluster-voter only` is one node's role, so
+ * it reaches the others as `yes`, and `yes` does not replace it. */
+struct bytes settings_adapt(const struct member *, struct bytes name, struct bytes value);
 /* Cuts the next word from a line of ACL LIST. It skips the defaults that only some servers list. */
 struct bytes settings_next_rule(struct bytes *line);
 /* Appends a setting's value without passwords or their hashes. */

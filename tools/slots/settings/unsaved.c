@@ -1,8 +1,6 @@
 /* See unsaved.h. */
 #include "unsaved.h"
 
-#include <stdlib.h>
-
 static bool is_listed(const char *list, struct bytes name)
 {
     for (size_t n; (n = strcspn(list, ",\r\n")); list += n + (list[n] == ','))
@@ -11,17 +9,9 @@ static bool is_listed(const char *list, struct bytes name)
     return false;
 }
 
-static double counter(const char *line, const char *name)
-{
-    const char *at = strstr(line, name);
-    return at ? strtod(at + strlen(name), NULL) : 0;
-}
-
-/* Whether the command has succeeded at least once. */
 static bool has_run(const struct reply *statistics, const char *command)
 {
-    const char *line = statistics && statistics->str ? strstr(statistics->str, command) : NULL;
-    return line && counter(line, ":calls=") > counter(line, ",failed_calls=");
+    return statistics && info_has_run(statistics->str, command);
 }
 
 bool unsaved_was_reconfigured(struct member *m)

@@ -47,6 +47,15 @@ static void add_shard(struct status *s, struct member *master)
             add_row(s, m);
 }
 
+static void note_lone_master(struct status *s, const struct member *m)
+{
+    struct status_note *n = status_note(s, "warning", m, "The master has no replica.");
+    if (m->reachable && m->may_vote && !m->peers)
+        (void)snprintf(n->fix, sizeof(n->fix),
+                       "start two empty nodes on other hosts, and run: ouro-slots add %s NEW... --replica-of auto",
+                       m->address);
+}
+
 static void collect_rows(struct status *s)
 {
     struct fleet *f = s->fleet;
@@ -58,7 +67,7 @@ static void collect_rows(struct status *s)
         s->strong_shards += m->slots && info_find(m->info, "strong_serving");
         add_shard(s, member_shard(m));
         if (m->slots && !member_replicas(m))
-            status_note(s, "warning", m, "The master has no replica.");
+            note_lone_master(s, m);
     }
 }
 

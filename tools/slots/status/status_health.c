@@ -105,13 +105,13 @@ static int row_of(const struct status *s, const struct member *m)
     return -1;
 }
 
-/* Masters do not vote for the replica of a node that they have forgotten. */
+/* Voters do not vote for the replica of a node that they have forgotten. */
 static bool is_forgotten(const struct member *master)
 {
     if (!master || master->reachable || !master->slots || master->fleet->group)
         return false;
     EACH_MEMBER(master->fleet, m)
-        if (m->reachable && m->slots && !member_knows(m, master))
+        if (m->reachable && member_votes(m) && !member_knows(m, master))
             return true;
     return false;
 }
@@ -129,6 +129,8 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
         .symptoms = examine(row),
         .min_replicas = member_min_replicas(m),
         .witnesses = member_witnesses(m),
+        .seat = m->has_seat,
+        .consent = member_consent(m),
     };
     (void)snprintf(ret->address, sizeof(ret->address), "%s", m->address);
     for (int *w = ret->witnesses.nodes, i = 0; i < ret->witnesses.n; i++)
@@ -166,7 +168,7 @@ static void note_places(struct status *s, const struct health_verdict *v)
         printable(place->name);
     }
     struct health_reason warnings[HEALTH_WARNINGS];
-    for (int i = 0, count = health_warnings(v, s->fleet->members[0]->address, warnings); i < count; i++) {
+    for (int i = 0, count = health_warnings(v, warnings); i < count; i++) {
         struct status_note *n = status_note(s, "warning", NULL, "%s", warnings[i].say);
         (void)snprintf(n->id, sizeof(n->id), "%s", warnings[i].id);
         (void)snprintf(n->fix, sizeof(n->fix), "%s", warnings[i].fix);

@@ -45,6 +45,14 @@ static void print_safety(const struct status *s)
         printf(" and %d more", unsafe - 1);
 }
 
+static int count_voters(const struct status *s)
+{
+    int n = 0;
+    EACH_MEMBER(s->fleet, m)
+        n += !s->fleet->group && member_votes(m);
+    return n;
+}
+
 static void print_headline(const struct status *s)
 {
     static const char *const colors[] = { "1;32", "1;30;43", "1;37;41" };
@@ -58,6 +66,8 @@ static void print_headline(const struct status *s)
     if (s->strong_shards)
         printf(" (%d in strong mode)", s->strong_shards);
     printf(", %d node%s", PLURAL(s->rows_n));
+    if (count_voters(s) > s->shards)
+        printf(", %d voters", count_voters(s));
     if (unreachable)
         printf(", %d unreachable", unreachable);
     if (s->unavailable_slots && !s->fleet->group)
@@ -103,13 +113,15 @@ static void print_table(const struct status *s)
         const struct status_row *row = &s->rows[i];
         const struct member *m = row->node;
         printf("%s%-*s %-8.8s %-7s ", m->replica ? "  " : "", width + 2 * !m->replica, m->address,
-               s->fleet->group ? "-" : m->id, m->replica ? "replica" : "master");
+               s->fleet->group ? "-" : m->id, member_role(m));
         if (strcmp(row->state, "ok") == 0)
             printf("%-12s", row->state);
         else
             print_loud(s, "1;31", row->state, 12);
         if (s->fleet->group)
             printf(" %5s", "-");
+        else if (m->has_seat)
+            printf(" %5s", "votes");
         else
             printf(m->replica ? " %5.0d" : " %5d", m->slots);
         if (m->reachable)
@@ -223,7 +235,8 @@ static void json_row(struct json *j, const struct status_row *row)
     json_str(j, "id", m->id);
     json_str(j, "address", m->address);
     json_str(j, "zone", m->zone);
-    json_str(j, "role", m->replica ? "replica" : "master");
+    json_str(j, "role", member_role(m));
+    json_bool(j, "voter", !m->fleet->group && member_votes(m));
     if (m->master)
         json_str(j, "master", m->master->id);
     json_str(j, "state", row->state);
@@ -274,6 +287,7 @@ void status_print_json(const struct status *s)
     json_object(&j, NULL);
     json_str(&j, "result", health_state_names[s->health]);
     json_int(&j, "shards", s->shards);
+    json_int(&j, "voters", count_voters(s));
     json_int(&j, "unavailable_slots", s->unavailable_slots);
     json_int(&j, "read_only_slots", s->read_only_slots);
     json_str(&j, "topology", topology(s));

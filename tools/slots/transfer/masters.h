@@ -11,7 +11,7 @@
 
 static inline bool member_is_master(const struct member *m)
 {
-    return m->reachable && !m->replica && (m->slots || !m->fleet->group);
+    return m->reachable && !m->replica && (m->slots || !(m->fleet->group || m->only_votes));
 }
 
 /* Every slot has a master that serves it. Unlike fleet_serves, this also holds while slots keep moving. */

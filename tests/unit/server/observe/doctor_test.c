@@ -252,7 +252,7 @@ MAKE(placement)
 }
 MAKE(few_shards)
 {
-    f->placement.lacks_voters = true;
+    strcpy(f->placement.voters_fix, "ouro-slots add 10.0.0.1:6379 NEW --replica-of auto");
 }
 MAKE(no_map)
 {
