@@ -381,7 +381,6 @@ void map_checks_forced(struct map_checks *k, int node)
 void map_checks_crashed(struct map_checks *k, int node)
 {
     k->may_lack |= 1U << node;
-    k->seats.seen[node] = (struct seat_view){ 0 };
     forget_jobs(k, node);
 }
 

@@ -77,10 +77,10 @@ void seat_checks_step(struct seat_checks *k, int node)
     k->was_ordered |= o->takeover || o->order.since;
     check_fenced(k, node, c);
     if (!o->live) {
-        *was = (struct seat_view){ .is_known = true };
+        *was = (struct seat_view){ 0 };
     } else if (was->id != o->map->id || was->version != o->map->version) {
-        struct seat_view now = { true, true, o->map->id, o->map->version, voters_of(k->p->crew, o->map) };
-        if (was->is_known)
+        struct seat_view now = { true, o->map->id, o->map->version, voters_of(k->p->crew, o->map) };
+        if (c->steps > 1) /* A new process has its map and its votes from nodes.conf. */
             check_votes(k, node, c, now);
         *was = now;
     }

@@ -10,7 +10,7 @@ struct seat_checks {
     bool disagrees; /* cluster-voter changes during the faults */
     bool was_forced, was_ordered;
     struct seat_view { /* after a node's last step */
-        bool is_known, live;
+        bool live;
         uint64_t id, version, voters;
     } seen[CREW_MAX];
     struct {
