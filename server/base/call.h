@@ -25,6 +25,7 @@ enum call_flags {
     CALL_SCRIPTED = 1 << 4,     /* a script's */
     CALL_HIDE_FROM_LOG = 1 << 5, /* its effects do not go to the append-only file */
     CALL_HIDE_FROM_REPLICAS = 1 << 6,
+    CALL_ALL_SLOTS = 1 << 7, /* It may use any key even in cluster mode, as with CALL_FROM_MASTER. */
     CALL_UNHEARD = CALL_HIDE_FROM_LOG | CALL_HIDE_FROM_REPLICAS,
 };
 
@@ -74,6 +75,10 @@ void reply_help(struct call *);
 void reply_subcommand_error(struct call *);
 /* False after err_no_memory: so many bytes are not to be had. For work that has no way back from its middle. */
 bool call_could_have(struct call *, size_t n);
+static inline bool call_is_bound_to_slots(const struct call *c)
+{
+    return ks_by_slot(c->ks) && !(c->flags & (CALL_FROM_MASTER | CALL_ALL_SLOTS));
+}
 bool call_reads_all_keys(const struct call *); /* its user may: for names that are made up on the way (SORT BY) */
 size_t call_bulk_max(const struct call *); /* proto-max-bulk-len: the longest string a command may make */
 bool call_compresses(const struct call *); /* rdbcompression, which also applies to DUMP payloads */

@@ -119,6 +119,14 @@ static void look_anew(struct db *db)
     db_note_due(db, DUE_OWN, DUE_UNKNOWN);
 }
 
+/* Database 0 keeps the slot statistics for all databases. */
+static void take_slot_stats(struct slots *to, struct slots *from)
+{
+    slots_copy_stats(to, from);
+    for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
+        slots_reset_stats(from, slot);
+}
+
 void ks_swap(struct keyspace *ks, int a, int b)
 {
     struct db *x = ks_db(ks, a), *y = ks_db(ks, b);
@@ -133,8 +141,8 @@ void ks_swap(struct keyspace *ks, int a, int b)
     table_swap(&x->own, &y->own);
     x->slots = y->slots;
     y->slots = tmp.slots;
-    if (ks->dbs[0].slots)
-        slots_own_heads(ks->dbs[0].slots);
+    if (x->slots && (a == 0 || b == 0))
+        take_slot_stats(ks->dbs[0].slots, ks_db(ks, a + b)->slots);
     x->sums = y->sums;
     y->sums = tmp.sums;
     x->expire_sum = y->expire_sum;

@@ -472,6 +472,7 @@ static struct bytes run_command(struct scripting *s, struct script_call *c)
     struct bytes reply;
     s->has_written |= writes;
     c->flags = s->caller->flags & CALL_UNHEARD;
+    c->flags |= s->caller->flags & CALL_FROM_MASTER ? CALL_ALL_SLOTS : 0;
     c->flags |= s->repl & SCRIPT_REPL_AOF ? 0 : CALL_HIDE_FROM_LOG;
     c->flags |= s->repl & SCRIPT_REPL_REPLICA ? 0 : CALL_HIDE_FROM_REPLICAS;
     if (s->detour && takes_detour(s, c, &reply))

@@ -291,7 +291,7 @@ static bool arg_swap(struct call *c, int i, const char *error, int64_t *ret_id)
 static void cmd_swapdb(struct call *c)
 {
     int64_t a, b, n = ks_databases(c->ks);
-    if (ks_by_slot(c->ks)) {
+    if (call_is_bound_to_slots(c)) {
         reply_error(c, "ERR SWAPDB is not allowed in cluster mode");
         return;
     }

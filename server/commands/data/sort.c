@@ -21,6 +21,7 @@
 struct sort_args {
     bool descending, alpha, unsorted; /* unsorted: BY a pattern without a star */
     bool by_pattern, stores;
+    bool names_patterns; /* including a BY that a later one has replaced */
     bool breaks_ties; /* Elements with equal weights are ordered by their own text. */
     struct bytes by, destination;
     int64_t offset, count; /* LIMIT; count < 0: all */
@@ -44,15 +45,17 @@ enum {
     STORE = 1 << 3,
     BY_PATTERN = 1 << 4,
     UNSORTED = 1 << 5,
+    NAMES_PATTERNS = 1 << 6,
 };
 
 /* A pattern can name any key, so neither slots nor ACL key patterns can be checked in advance. */
 static bool allow_pattern(struct option_reader *r)
 {
     struct call *c = r->context;
-    const char *reason = ks_by_slot(c->ks)        ? "in Cluster mode"
-                         : call_reads_all_keys(c) ? NULL
-                                                  : "due to insufficient ACL permissions";
+    const char *reason = call_is_bound_to_slots(c) ? "in Cluster mode"
+                         : call_reads_all_keys(c)  ? NULL
+                                                   : "due to insufficient ACL permissions";
+    r->seen |= NAMES_PATTERNS;
     if (reason)
         resp_errorf(c->w, "ERR %s option of SORT denied %s.", r->row->keyword, reason);
     return !reason;
@@ -88,6 +91,7 @@ static bool read_options(struct call *c, bool read_only, struct sort_args *a)
     a->alpha = r.seen & ALPHA;
     a->stores = r.seen & STORE;
     a->by_pattern = r.seen & BY_PATTERN;
+    a->names_patterns = r.seen & NAMES_PATTERNS;
     a->unsorted = r.seen & UNSORTED;
     return true;
 }
@@ -380,12 +384,29 @@ static void reply_items(struct call *c, const struct sort_args *a, const struct 
     }
 }
 
+/* In cluster mode, Ouro 0.3.0 and other servers reject patterns even from their master, so they get the result. */
+static void propagate_result(struct call *c, const struct sort_args *a, const struct bytes *elements, size_t n)
+{
+    enum { BATCH = 128 };
+    if (!ks_by_slot(c->ks) || !a->names_patterns)
+        return;
+    struct bytes argv[2 + BATCH] = { BYTES("DEL"), a->destination };
+    effect_replace(c, 2, argv);
+    argv[0] = BYTES("RPUSH");
+    for (size_t at = 0; at < n; at += BATCH) {
+        size_t count = n - at < BATCH ? n - at : BATCH;
+        memcpy(argv + 2, elements + at, count * sizeof(*argv));
+        effect_replace(c, 2 + (int)count, argv);
+    }
+}
+
 static void store_items(struct call *c, const struct sort_args *a, const struct sort_item *items,
                         uint64_t n)
 {
     struct bytes key = a->destination;
     if (n == 0) {
         store_nothing(c, key);
+        propagate_result(c, a, NULL, 0);
         reply_int(c, 0);
         return;
     }
@@ -405,6 +426,7 @@ static void store_items(struct call *c, const struct sort_args *a, const struct 
         list_push(&list, LIST_TAIL, out[i], NULL, c->limits);
     }
     bool was_there = ks_exists(c->db, key); /* Redis wakes nobody for a key that is overwritten */
+    propagate_result(c, a, out, out_n);
     ks_replace_object(c->db, key, TYPE_LIST, list.enc, list.object, 0);
     changed_elements(c, key, NOTIFY_LIST, "sortstore", out_n);
     if (!was_there)

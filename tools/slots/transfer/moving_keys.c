@@ -80,7 +80,7 @@ static void note_job(struct archive *a, const struct logged_command *c, struct b
 
 static bool begins_with_key(struct bytes name)
 {
-    static const char *const others[] = { "select", "flushall", "flushdb", "function", "xgroup", "bitop" };
+    static const char *const others[] = { "select", "flushall", "flushdb", "swapdb", "function", "xgroup", "bitop" };
     for (size_t i = 0; i < sizeof(others) / sizeof(*others); i++)
         if (bytes_is(name, others[i]))
             return false;
