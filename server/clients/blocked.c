@@ -25,6 +25,8 @@ struct block {
     struct wait wait;
     struct block_waiter *waiter; /* If this is set, `wait` only names the client. */
     struct relation_side keys, groups;
+    struct list_node in_direct;
+    uint64_t place; /* Blocks are numbered in the order of their arrival. */
     enum value_type type;
     unsigned flags;  /* enum block_flags */
     msec_t deadline; /* ms since 1970; 0: none */
@@ -49,6 +51,8 @@ struct blocked {
     struct list locked;     /* the same, for ready keys in locked slots */
     struct list passed;     /* the same, for keys whose waiters have passed their turn on */
     struct list paused;     /* of struct wait: their time to run again came while writes were paused */
+    struct list direct;     /* of struct block, whose clients have CLIENT_DIRECT; oldest first */
+    uint64_t last_place;
     const struct block *blocked_again; /* by the command that was run last */
     uint64_t clients, keys_wake_when_gone;
     block_turn_guard *turn_guard;
@@ -65,6 +69,7 @@ struct blocked *blocked_new(struct node *node)
     list_init(&b->locked);
     list_init(&b->passed);
     list_init(&b->paused);
+    list_init(&b->direct);
     return b;
 }
 
@@ -214,6 +219,7 @@ static void on_release(struct wait *w)
 {
     struct blocked *b = node_blocked(w->client->node);
     unlink_keys(b, (struct block *)w);
+    list_remove(&((struct block *)w)->in_direct);
     b->clients--;
 }
 
@@ -230,12 +236,28 @@ static const struct wait_kind for_keys = {
 
 /* ---- blocking ---- */
 
-/* Sets the deadline to the end of the given millisecond since 1970, so that no client is answered early. */
+/* Returns the monotonic time at the end of the given millisecond since 1970, so that no client is answered early. */
+static usec_t end_of(struct node *node, msec_t time)
+{
+    struct io *io = node_io(node);
+    bool never = time >= INT64_MAX / 2000;
+    return never ? INT64_MAX : io_now_monotonic(io) + ((time + 1) * 1000 - io_now_wall(io));
+}
+
 static void wake_after(struct block *k, msec_t time)
 {
-    struct io *io = node_io(k->wait.client->node);
-    bool never = time >= INT64_MAX / 2000;
-    wait_set_deadline(&k->wait, never ? INT64_MAX : io_now_monotonic(io) + ((time + 1) * 1000 - io_now_wall(io)));
+    wait_set_deadline(&k->wait, end_of(k->wait.client->node, time));
+}
+
+bool blocked_any_direct(const struct blocked *b)
+{
+    return !list_empty(&b->direct);
+}
+
+struct direct_block blocked_oldest_direct(const struct blocked *b)
+{
+    struct block *k = LIST_ITEM(list_first(&b->direct), struct block, in_direct);
+    return (struct direct_block){ &k->wait, k->deadline ? end_of(b->node, k->deadline) : INT64_MAX, k->place };
 }
 
 static void link_keys(struct call *c, struct block *k, const struct bytes *keys, int n)
@@ -244,6 +266,7 @@ static void link_keys(struct call *c, struct block *k, const struct bytes *keys,
     relation_side_init(&k->keys);
     relation_side_init(&k->groups);
     b->clients++;
+    k->place = ++b->last_place;
     for (int i = 0; i < n; i++) {
         struct relation_link *l = relation_link(&b->keys, &k->keys, k, db_id(c->db), keys[i]);
         if (!l)
@@ -272,6 +295,8 @@ void block_on_keys(struct call *c, const struct bytes *keys, int n, enum value_t
         k->flags = flags;
         k->deadline = deadline;
         link_keys(c, k, keys, n);
+        if (c->client->flags & CLIENT_DIRECT)
+            list_push_back(&node_blocked(c->node)->direct, &k->in_direct);
     }
     node_blocked(c->node)->blocked_again = k;
     k->runs_again = false;
@@ -306,6 +331,30 @@ void block_in_group(struct call *c, struct bytes group)
         link_group(c, k, group);
 }
 
+static void step_ahead(struct relation_link *l)
+{
+    struct list_node *previous = l->in_name.prev;
+    list_remove(&l->in_name);
+    list_insert_between(previous->prev, &l->in_name, previous);
+}
+
+/* Moves a new waiter ahead of the clients that arrived after `place`. The members of a group stay adjacent. */
+static void return_to_place(struct block *k, uint64_t place)
+{
+    struct relation_link *key = LIST_ITEM(list_first(&k->keys.links), struct relation_link, in_side);
+    struct relation_link *queued =
+        k->groups.links_n ? LIST_ITEM(list_first(&k->groups.links), struct relation_link, in_side) : key;
+    k->place = place;
+    while (list_first(&queued->name->links) != &queued->in_name) {
+        const struct block *ahead = LIST_ITEM(queued->in_name.prev, struct relation_link, in_name)->owner;
+        if (ahead->place < place || (queued == key && ahead->groups.links_n))
+            return;
+        step_ahead(key);
+        if (queued != key)
+            step_ahead(queued);
+    }
+}
+
 void block_waiter_add(struct call *c, struct bytes key, struct block_waiter *w)
 {
     struct block *k = w->block = mem_alloc(sizeof(*k));
@@ -314,6 +363,8 @@ void block_waiter_add(struct call *c, struct bytes key, struct block_waiter *w)
     link_keys(c, k, &key, 1);
     if (w->group.p && !w->claims)
         link_group(c, k, w->group);
+    if (w->place)
+        return_to_place(k, w->place);
 }
 
 uint64_t block_waiters_ahead(struct node *node, struct db *db, const struct entry *e, uint64_t origin, uint64_t limit)

@@ -27,6 +27,15 @@ bool blocked_on_key(const struct blocked *, struct db *, struct bytes key); /* A
 uint64_t blocked_clients(const struct blocked *);
 uint64_t blocked_keys(const struct blocked *), blocked_keys_on_nokey(const struct blocked *);
 
+/* A client that has blocked with CLIENT_DIRECT. */
+struct direct_block {
+    struct wait *wait;
+    usec_t deadline; /* monotonic; INT64_MAX if there is none */
+    uint64_t place;  /* for struct block_waiter */
+};
+bool blocked_any_direct(const struct blocked *);
+struct direct_block blocked_oldest_direct(const struct blocked *);
+
 /* A waiter stands in a key's queue for a client of a gateway. It is told when its turn comes, and consumes nothing. */
 struct block_waiter {
     enum value_type type;
@@ -36,6 +45,7 @@ struct block_waiter {
     bool woken;
     bool overdue;    /* Its client has not used its turn, so no element is left for it. */
     uint64_t origin; /* the ID of its client */
+    uint64_t place;  /* that its client had in the queue, or 0 to join at the end */
     void (*turn)(struct block_waiter *, const struct entry *); /* may set `woken`; the entry may be NULL */
     struct block *block;
 };

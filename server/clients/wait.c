@@ -96,6 +96,20 @@ void wait_change_kind(struct wait *w, const struct wait_kind *kind)
     all->blocked += is_counted(w);
 }
 
+void *wait_replace(struct wait *w, const struct wait_kind *kind)
+{
+    ASSERT(!w->retrying);
+    const struct wait old = *w;
+    w->request = w->shown = NULL;
+    wait_end(old.client);
+    w = begin(old.client, kind);
+    w->cmd = old.cmd;
+    w->request = old.request;
+    w->shown = old.shown;
+    w->client->flags |= CLIENT_BLOCKED;
+    return w;
+}
+
 void wait_wake(struct wait *w)
 {
     wait_set_deadline(w, 0);

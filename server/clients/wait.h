@@ -69,6 +69,8 @@ static inline void *wait_of(const struct client *c, const struct wait_kind *kind
 }
 void wait_set_deadline(struct wait *, usec_t monotonic_us);
 void wait_change_kind(struct wait *, const struct wait_kind *); /* keeps the record, but not the deadline */
+/* Ends a suspended command's wait, and returns a new record of another kind that has the same request. */
+void *wait_replace(struct wait *, const struct wait_kind *);
 /* Makes the deadline due. Unlike wait_retry, this is safe anywhere, for example in the `done` function of a job. */
 void wait_wake(struct wait *);
 /* Whether client_pause_input is allowed. It is not if the command consumes data or could wait forever. */

@@ -52,7 +52,8 @@ struct gateway_channel {
     int64_t committed_offset; /* the client's write_offset when it was last known to be committed */
     uint64_t fence_resets;    /* at that time */
     struct list_node in_gateway, in_committing;
-    struct heap_node timer;
+    struct heap_node timer, in_due;
+    int64_t number; /* in the order of creation */
 };
 
 struct request {
@@ -542,6 +543,22 @@ void channels_init(struct gateway *g)
     list_init(&g->dead_channels);
 }
 
+/* Older channels go first, so that blocked clients register with a new master in the order of their arrival. */
+static void tick_due(struct gateway *g)
+{
+    struct heap by_age = { 0 };
+    while (heap_top_key(&g->timers) <= g->driver.now) {
+        struct gateway_channel *ch = HEAP_ITEM(heap_pop(&g->timers), struct gateway_channel, timer);
+        heap_set(&by_age, &ch->in_due, ch->number);
+    }
+    while (by_age.n) {
+        struct gateway_channel *ch = HEAP_ITEM(heap_pop(&by_age), struct gateway_channel, in_due);
+        forward_tick(&ch->queue);
+        schedule(ch);
+    }
+    heap_done(&by_age);
+}
+
 void channels_tick(struct gateway *g)
 {
     read_clock(g);
@@ -554,11 +571,8 @@ void channels_tick(struct gateway *g)
         forward_wake(&ch->queue);
         schedule(ch);
     }
-    for (size_t n = g->timers.n; n > 0 && heap_top_key(&g->timers) <= g->driver.now; n--) {
-        struct gateway_channel *ch = HEAP_ITEM(heap_pop(&g->timers), struct gateway_channel, timer);
-        forward_tick(&ch->queue);
-        schedule(ch);
-    }
+    if (heap_top_key(&g->timers) <= g->driver.now)
+        tick_due(g);
 }
 
 void channels_wake(struct gateway *g)
@@ -602,6 +616,7 @@ struct gateway_channel *gateway_channel_new(struct client *c, const struct gatew
     struct gateway_channel *ch = mem_alloc(sizeof(*ch));
     *ch = (struct gateway_channel){ .gateway = g, .client = c, .events = events, .ctx = ctx };
     ch->fence_resets = io_stats(node_io(c->node))->fence_resets;
+    ch->number = ++g->channels_created;
     forward_init(&ch->queue, &g->driver);
     update_identity(ch);
     list_push_back(&g->channels, &ch->in_gateway);

@@ -12,6 +12,7 @@
 #include "server/clients/tracking.h"
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/direct.h"
 
 static size_t memory(const struct client *c)
 {
@@ -41,6 +42,8 @@ static void on_input_ended(void *client)
     struct front *f = client_extra(client);
     conn_set_behind(f->conn, true);
     begin_leaving(f);
+    if ((f->client->flags & CLIENT_DIRECT) && f->client->wait && f->client->wait->kind->consumes)
+        client_close_after_reply(f->client);
 }
 
 bool gateway_keeps(const struct client *c)
@@ -321,12 +324,25 @@ static enum gateway_way pipeline(struct client *c, const struct gateway_request 
     return GATEWAY_TAKEN;
 }
 
+static struct gateway_plan plan_direct(struct client *c)
+{
+    struct front *f = client_extra(c);
+    await_replies(c);
+    if (!c->wait)
+        c->flags |= CLIENT_DIRECT;
+    if (!c->wait && f->channel) /* A transaction can change the client's identity. */
+        channel_outdate(f->channel, false);
+    return (struct gateway_plan){ GATEWAY_HERE, NULL };
+}
+
 struct gateway_plan front_intercept(struct client *c, const struct gateway_request *r)
 {
     struct front *f = client_extra(c);
     if (f->watches_in_multi && !(c->flags & CLIENT_MULTI)) /* A gate has refused EXEC. */
         front_unwatch(c);
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
+    if (direct_is_whole(node_gateway(c->node)) && direct_takes_request(c, r))
+        return plan_direct(c);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
     if (f->publisher && r->cmd && r->cmd != f->publisher && (r->cmd->row->flags & (CMD_SCRIPT | CMD_PUBSUB))) {
         await_replies(c); /* Its messages would take another path. */
@@ -334,7 +350,7 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
     }
     if (handler && gateway_awaits_messages(c, r->cmd))
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
-    if (r->cmd && (r->slot < 0 || (c->flags & CLIENT_MULTI)))
+    if (r->cmd && r->slot < 0 && !(c->flags & CLIENT_MULTI))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
     if ((handler == gateway_forward || defers_message(c, r)) && may_pipeline(c, r))
         return (struct gateway_plan){ pipeline(c, r), NULL };

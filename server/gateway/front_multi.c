@@ -161,10 +161,17 @@ static bool may_write(void *unused, const struct command_entry *cmd, int argc, c
     return front_may_write(cmd);
 }
 
+static bool note_writes(void *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    gateway_note_writes(client, cmd, argc, argv);
+    return false;
+}
+
 static void handle_exec(struct call *c)
 {
     static const struct wait_kind kind = { sizeof(struct wait), .relays = true, .release = front_cancel_asks };
     struct front *f = client_extra(c->client);
+    (void)multi_any(c->client, note_writes, c->client);
     int slot = gateway_slots_of(c->client, c->cmd, c->argc, c->argv).first;
     const struct gateway_ask ask = {
         .slot = slot == GATEWAY_ANY_SLOT && f->watches ? (int)f->watches[0].slot : slot,

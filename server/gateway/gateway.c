@@ -7,6 +7,7 @@
 #include "server/drivers/observer.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/direct.h"
 #include "server/request/client_input.h"
 
 /* A node that knows no owner of any slot has not joined a cluster yet, or has been removed. When it is removed, its
@@ -30,6 +31,8 @@ static void check_membership(struct gateway *g)
 static void on_cluster_action(struct node *node, const struct cluster_action *action)
 {
     struct gateway *g = node_gateway(node);
+    if (action->kind == CLUSTER_STATE)
+        direct_refresh(g);
     if (action->kind != CLUSTER_SLOTS_CHANGED)
         return;
     if (node->changes)
@@ -38,6 +41,12 @@ static void on_cluster_action(struct node *node, const struct cluster_action *ac
     peers_forget_slots(g);
     channels_wake(g);
     sessions_check_watches(g);
+    direct_refresh(g);
+}
+
+static void on_cluster_stepped(struct node *node)
+{
+    direct_refresh(node_gateway(node));
 }
 
 static void on_shutdown_drains(struct node *node, bool drains)
@@ -57,6 +66,7 @@ struct gateway *gateway_new(struct node *node)
         .activity = on_activity,
         .shutdown_drains = on_shutdown_drains,
         .cluster_action = on_cluster_action,
+        .cluster_stepped = on_cluster_stepped,
     };
     struct gateway *g = mem_zalloc(sizeof(*g));
     g->node = node;
@@ -69,6 +79,7 @@ struct gateway *gateway_new(struct node *node)
     clock_random(&g->stamp_base, sizeof(g->stamp_base));
     peers_init(g);
     channels_init(g);
+    direct_init(g);
     check_membership(g);
     drivers_observe(node, &observer);
     return g;
@@ -95,6 +106,7 @@ void gateway_shutdown(struct gateway *g)
 
 struct gateway_plan gateway_intercept(struct client *c, const struct gateway_request *r)
 {
+    c->flags &= ~(unsigned)CLIENT_DIRECT;
     return client_is_session(c) ? session_intercept(c, r) : front_intercept(c, r);
 }
 
@@ -121,14 +133,17 @@ static __attribute__((noinline)) void execute(struct gateway *g)
 {
     enum { ROUNDS_MAX = 16 }; /* A reply can cause another local request, and the network must not starve. */
     links_tick(g);
+    direct_update_clients(g);
     classes_execute(g->node->classes);
     channels_tick(g);
     for (int round = 0; round < ROUNDS_MAX; round++) {
         clients_execute(node_clients(g->node));
         sessions_attend(g);
-        if (!links_deliver_local(g))
+        if (!links_deliver_local(g) && !gateway_end_adoption(g->node))
             break;
     }
+    if (gateway_end_adoption(g->node))
+        io_wake(node_io(g->node));
     fronts_close_finished(g);
 }
 

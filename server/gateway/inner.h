@@ -61,6 +61,7 @@ struct inbound_link {
 struct gateway {
     bool used; /* Until then, an event loop iteration does nothing here. */
     bool stopped, is_member;
+    bool serves_all; /* cluster_served has all slots. */
     bool draining; /* The node is shutting down, so the writes of its own clients are not sent. */
     struct node *node;
     const struct cluster *cluster;
@@ -74,6 +75,7 @@ struct gateway {
 
     struct forward_driver driver;
     struct list channels, dead_channels;
+    int64_t channels_created;
     struct list committing; /* channels that wait for the commit of a local write */
     struct heap timers;     /* of channels; a timer may be early */
 
@@ -84,6 +86,7 @@ struct gateway {
     struct inbound_link local;
     struct list inbound_links;
     struct list attended; /* sessions that have pushes, wait for room on their link or are closing */
+    struct list awaiting_whole; /* the waits of direct_holds_session */
     uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
 };
 

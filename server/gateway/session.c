@@ -253,6 +253,17 @@ void gateway_session_take_reply(struct client *c, struct buf *reply)
     buf_init(reply, reply->max);
 }
 
+struct buf gateway_session_retract_reply(struct client *c)
+{
+    struct writer_buf *b = &session_of(c)->reply;
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    if (b->w.muted) /* The reply is too large, so the session will be closed. */
+        return reply;
+    (void)buf_append(&reply, writer_buf_bytes(b));
+    writer_buf_reset(b);
+    return reply;
+}
+
 void gateway_session_progress(struct client *c)
 {
     struct session *s = session_of(c);

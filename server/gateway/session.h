@@ -15,6 +15,7 @@ void gateway_session_refuse(struct client *session);
 void gateway_session_strayed(struct client *session); /* A script has written to a slot that it did not declare. */
 /* Like writing the whole reply to client_writer, but a large one is not copied. It leaves the buffer empty. */
 void gateway_session_take_reply(struct client *session, struct buf *reply);
+struct buf gateway_session_retract_reply(struct client *session); /* Takes back what the request has written. */
 void gateway_session_progress(struct client *session); /* Data for the request is moving, so its timeout restarts. */
 struct bytes gateway_session_note(const struct client *session); /* from gateway_ask, for the current request */
 /* When the current request had its first turn (monotonic). Not for plain data commands with one key. */

@@ -8,6 +8,8 @@
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
 #include "server/clients/watch.h"
+#include "server/gateway/classes/classes.h"
+#include "server/gateway/direct.h"
 #include "server/gateway/program/instruction.h"
 #include "server/request/published.h"
 #include "server/request/route.h"
@@ -112,6 +114,15 @@ static void add_slot(struct slot_search *s, unsigned slot)
     s->found.all_plain &= cluster_serves(node_served(g->node), slot) && !gateway_slot_is_exported(g->node, slot);
 }
 
+static bool has_one_shard(const struct gateway *g)
+{
+    const struct cluster_node *owner = cluster_owner(g->cluster, 0);
+    struct cluster_node_view v = { 0 };
+    if (owner)
+        cluster_view(g->cluster, owner, &v);
+    return v.slots == CLUSTER_SLOTS;
+}
+
 static bool add_keys(void *search, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     struct key_refs keys;
@@ -120,7 +131,8 @@ static bool add_keys(void *search, const struct command_entry *cmd, int argc, co
     for (int i = 0; i < keys.n; i++)
         add_slot(search, key_slot(argv[keys.refs[i].index]));
     key_refs_done(&keys);
-    ((struct slot_search *)search)->found.several_shards |= instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT;
+    struct slot_search *s = search;
+    s->found.several_shards |= instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT && !has_one_shard(s->gateway);
     return false;
 }
 
@@ -290,6 +302,20 @@ static struct gateway_plan plan_read_here(struct session *s, const struct gatewa
     return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
 }
 
+static struct gateway_plan plan_direct(struct session *s, const struct gateway_request *r)
+{
+    struct client *c = s->client;
+    s->spans = false;
+    if (command_is(r->cmd, "watch"))
+        return (struct gateway_plan){ GATEWAY_HERE, handle_watch };
+    if ((r->cmd->row->flags & CMD_SCRIPT) && script_search_holds(c, r->cmd, r->argv))
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
+    if (command_is_exec(r->cmd) && !all_watches_hold(c))
+        watch_fire(c);
+    c->flags |= CLIENT_DIRECT;
+    return (struct gateway_plan){ GATEWAY_HERE, gateway_repeat_handler(c, r->cmd, r->argc, r->argv) };
+}
+
 static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session *s, const struct gateway_request *r)
 {
     if (!s->arrived)
@@ -307,10 +333,12 @@ static __attribute__((noinline)) struct gateway_plan plan_unusual(struct session
         return (struct gateway_plan){ GATEWAY_ELSEWHERE, gateway_serve_read };
     if (s->flags & FRAME_READS_HERE)
         return plan_read_here(s, r);
+    if (!(s->flags & FRAME_NOTED) && direct_is_whole(node_gateway(s->client->node)))
+        return plan_direct(s, r);
     struct gateway_slots slots = gateway_slots_of(s->client, r->cmd, r->argc, r->argv);
     if (refuses(s, r, slots))
         return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
-    if (r->slot >= 0 && !(s->flags & FRAME_NOTED))
+    if (!(s->flags & FRAME_NOTED) && (r->slot >= 0 || direct_holds_session(s->client)))
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     s->spans = (slots.several && !slots.all_plain) || instruction_patterns(r->cmd, r->argc, r->argv);
     return plan_here(s->client, r, s->spans);

@@ -403,6 +403,8 @@ static inline bool pass_planned_gates(struct dispatch *d, struct request *r, str
     if (plan.way == GATEWAY_ELSEWHERE)
         return gates_pass_client(r->client, r->cmd, (int)r->argc, r->argv);
     *slot = plan.handler ? -1 : plain_slot(d, r);
+    if ((r->client->flags & CLIENT_DIRECT) && r->keys_n)
+        *slot = (int)ks_hash_slot(r->hashes ? r->hashes[0] : r->hash);
     return pass_gates(d, r, slot);
 }
 
@@ -585,7 +587,7 @@ static inline bool is_data_command(const struct request *r)
 /* Whether `step` and the end of a request have nothing to do but to run it. */
 static inline bool series_may_begin(const struct dispatch *d, const struct client *client)
 {
-    const unsigned harmless = CLIENT_UNIX | CLIENT_READONLY | CLIENT_NO_EVICT;
+    const unsigned harmless = CLIENT_UNIX | CLIENT_READONLY | CLIENT_NO_EVICT | CLIENT_DIRECT;
     return (client->flags & ~harmless) == CLIENT_AUTHENTICATED && !client->tracking && !requests_may_wait(d) &&
            !client->kind->is_link && !monitors_any(d->monitors);
 }

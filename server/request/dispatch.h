@@ -107,3 +107,7 @@ void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those 
 enum pause_kind dispatch_paused(const struct dispatch *);
 bool dispatch_holds_writes(const struct dispatch *); /* a pause, or the handover of migrating slots */
 usec_t dispatch_deadline(const struct dispatch *); /* monotonic us of the end of the pause, INT64_MAX none */
+
+/* This runs in place of the handler for clients with CLIENT_DIRECT, also inside their transactions and scripts. Plain
+ * data commands with one key may bypass it. */
+void dispatch_set_direct_handler(struct dispatch *, void (*handler)(struct call *));

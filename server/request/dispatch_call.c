@@ -398,7 +398,12 @@ static inline __attribute__((always_inline)) void run_handler_as(struct dispatch
 
 static void run_handler(struct dispatch *d, struct call *c)
 {
-    run_handler_as(d, c, false, NULL);
+    run_handler_as(d, c, false, c->client->flags & CLIENT_DIRECT ? d->direct_handler : NULL);
+}
+
+void dispatch_set_direct_handler(struct dispatch *d, void (*handler)(struct call *))
+{
+    d->direct_handler = handler;
 }
 
 void dispatch_run_call_with(struct dispatch *d, struct call *c, void (*handler)(struct call *))

@@ -88,6 +88,7 @@ struct dispatch {
     struct list guarded; /* clients held by a key under way */
     struct list unserved; /* clients that wait until this node can serve in strong mode */
     struct guard *guard;
+    void (*direct_handler)(struct call *);
     struct slot_locks *locks; /* NULL unless this node takes part in a transaction across shards */
     struct budget budget;
     struct {

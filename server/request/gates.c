@@ -404,6 +404,10 @@ static void send_away(struct client *client, struct command_entry *cmd, struct b
 static bool slot_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv,
                         const struct route_hashes *hashes, int *ret_slot)
 {
+    if (client->flags & CLIENT_DIRECT) {
+        *ret_slot = route_first_slot(client, cmd, argc, argv);
+        return true;
+    }
     struct route_reason why;
     enum route_action action = route_pass(client, cmd, argc, argv, hashes, &why);
     *ret_slot = why.keys.slot >= 0 ? why.keys.slot : -1;

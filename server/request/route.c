@@ -93,6 +93,25 @@ int route_transaction_slot(struct client *client)
     return r.slot;
 }
 
+static bool find_first_slot(void *ret_slot, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    struct key_refs keys;
+    if (!(cmd->row->keys.first || (cmd->row->flags & CMD_MOVABLE_KEYS)) || command_keys(cmd, argv, argc, &keys) < 0)
+        return false;
+    bool found = keys.n > 0;
+    if (found)
+        *(int *)ret_slot = (int)key_slot(argv[keys.refs[0].index]);
+    key_refs_done(&keys);
+    return found;
+}
+
+int route_first_slot(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    int slot = ROUTE_NO_KEYS;
+    (void)(command_is_exec(cmd) ? multi_any(client, find_first_slot, &slot) : find_first_slot(&slot, cmd, argc, argv));
+    return slot;
+}
+
 /* Such a command names a key once, and means two. */
 static bool goes_between_databases(const struct db *db, const struct command_entry *cmd, int argc,
                                    const struct bytes *argv)

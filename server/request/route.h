@@ -67,3 +67,5 @@ bool route_still_served(struct client *, const struct command_entry *, int argc,
 
 /* The slot of the first command with keys in the client's open transaction. It is negative if there is none. */
 int route_transaction_slot(struct client *);
+/* The slot of the first key of a request or of the transaction that it executes, or ROUTE_NO_KEYS. */
+int route_first_slot(struct client *, const struct command_entry *, int argc, const struct bytes *argv);

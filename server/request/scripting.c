@@ -449,7 +449,7 @@ static bool passes_gates(struct scripting *s, const struct script_call *c)
         .has_written = s->has_written,
         .no_memory = s->no_memory && !s->has_written,
         .allow_all = s->allow_all,
-        .slot = s->detour ? NULL : &s->slot,
+        .slot = s->detour || (s->caller->flags & CALL_ALL_SLOTS) ? NULL : &s->slot,
     };
     return gate_is_for_scripts(c->inner, c->cmd, c->argc, c->argv, &asks) && !forbidden(s, c->cmd, c->argc, c->argv) &&
            gates_pass_scripted(c->inner, c->cmd, c->argc, c->argv, &asks);
@@ -694,7 +694,7 @@ void scripting_show(const struct call *c)
 
 static void begin(struct scripting *s, struct call *c, const struct program *p)
 {
-    const unsigned inherited = CLIENT_READONLY | CLIENT_ASKING;
+    const unsigned inherited = CLIENT_READONLY | CLIENT_ASKING | CLIENT_DIRECT;
     s->caller = c;
     s->used_blobs = 0;
     s->name = p->name;
@@ -738,7 +738,7 @@ static void run(struct scripting *s, struct call *c, const struct program *p, in
 {
     struct dispatch *d = node_dispatch(c->node);
     ASSERT(!s->caller);
-    unsigned flags = s->detour ? p->flags & ~(unsigned)SCRIPT_NO_CLUSTER : p->flags;
+    unsigned flags = s->detour || (c->flags & CALL_ALL_SLOTS) ? p->flags & ~(unsigned)SCRIPT_NO_CLUSTER : p->flags;
     const char *obstacle = (c->flags & CALL_FROM_MASTER) || is_apart(s) ? NULL : gate_script(c->node, flags);
     if (!obstacle && p->read_only && !(p->flags & (SCRIPT_NO_WRITES | SCRIPT_SAYS_NOTHING)))
         obstacle = "ERR Can not execute a script with write flag using *_ro command.";

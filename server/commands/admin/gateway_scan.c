@@ -59,7 +59,10 @@ void gateway_scan_run(struct call *c, const struct gateway_scan *range)
         more = !has_keys || (key_scan_may_continue(&walk) && (walk.seen < range->count || walk.n < range->matches));
     }
     uint64_t cursor = ((uint64_t)slot * FINGERPRINTS + fingerprint) * POSITIONS + position / POSITION_UNIT;
-    reply_int(c, more ? (int64_t)(o.count - walk.seen) : 0);
+    if (range->for_client)
+        cursor = gateway_cursor_to_client(cursor, range->end_slot);
+    else
+        reply_int(c, more ? (int64_t)(o.count - walk.seen) : 0);
     char text[NUM_I64_MAX];
     key_scan_reply(c, &walk, bytes_of(text, num_format_u64(text, cursor)));
 }

@@ -11,6 +11,7 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
+#include "server/clients/blocked.h"
 #include "server/types/stream_id_text.h"
 
 /* The first try of XREADGROUP has a longer note. It cannot leave entries for other clients, so it waits for them. */
@@ -42,6 +43,7 @@ struct blocking {
     int unregistered, ready; /* numbers of keys */
     bool trying;
     uint64_t tries;
+    uint64_t place;            /* that it had on the direct path, or 0 */
     usec_t deadline, retry_at; /* monotonic; INT64_MAX if there is none */
     struct buf error;          /* of a probe */
 };
@@ -342,17 +344,23 @@ static void advance(struct blocking *b)
     }
 }
 
+static void blocking_init(struct blocking *b)
+{
+    const struct kept *r = b->wait.request;
+    b->shape = shape_of(b->wait.cmd, r->argc, r->argv);
+    b->error = BUF_INIT(BUF_UNLIMITED);
+    b->keys = mem_alloc((size_t)b->shape.keys_n * sizeof(*b->keys));
+    for (int i = 0; i < b->shape.keys_n; i++)
+        b->keys[i] = (struct key){ b, key_slot(r->argv[b->shape.keys_at + i]), .needs_probe = true };
+    list_push_back(&node_classes(b->wait.client->node)->blocked, &b->wait.in_queue);
+}
+
 void blocking_begin(struct call *c)
 {
     struct blocking *b = wait_in_call(c, &for_owners);
-    b->shape = shape_of(c->cmd, c->argc, c->argv);
+    blocking_init(b);
     b->deadline = deadline_of(c, &b->shape);
-    b->error = BUF_INIT(BUF_UNLIMITED);
     b->unregistered = b->shape.keys_n;
-    b->keys = mem_alloc((size_t)b->shape.keys_n * sizeof(*b->keys));
-    for (int i = 0; i < b->shape.keys_n; i++)
-        b->keys[i] = (struct key){ b, key_slot(c->argv[b->shape.keys_at + i]), .needs_probe = true };
-    list_push_back(&node_classes(c->node)->blocked, &b->wait.in_queue);
     try_key(b, 0);
     if (b->shape.type == TYPE_STREAM && !b->shape.group_at) { /* "$" must be resolved before later writes arrive. */
         b->wait.shown = kept_new(c->argc, c->argv, NULL);
@@ -360,6 +368,44 @@ void blocking_begin(struct call *c)
     } else if (b->shape.type != TYPE_STREAM && b->shape.keys_n > 1 && class_state(c->client)->found_first_key_empty) {
         send_probes(b); /* A worker's first queue usually stays empty, so this saves a round trip. */
     }
+}
+
+/* ---- clients of the direct path ---- */
+
+/* The command has already looked at its keys and resolved its IDs. It continues as if its waiters on this node had been
+ * lost, so it can time out or be unblocked even while no node serves the keys. */
+static void adopt(struct direct_block from)
+{
+    struct blocking *b = wait_replace(from.wait, &for_keys);
+    struct client *c = b->wait.client;
+    c->flags &= ~(unsigned)CLIENT_DIRECT;
+    blocking_init(b);
+    b->place = from.place;
+    b->tries = 1;
+    b->retry_at = INT64_MAX;
+    b->deadline = from.deadline;
+    if (b->deadline < INT64_MAX)
+        wait_set_deadline(&b->wait, b->deadline);
+    for (struct key *k = b->keys; k < b->keys + b->shape.keys_n; k++)
+        snprintf(k->node, sizeof(k->node), "%s", cluster_myid(classes_cluster(c->node)));
+    if (client_is_closing(c)) {
+        list_remove(&b->wait.in_queue);
+        return;
+    }
+    gateway_note_writes(c, b->wait.cmd, b->wait.request->argc, b->wait.request->argv);
+    send_probes(b);
+}
+
+void blocking_adopt_all(struct gateway_classes *all)
+{
+    while (blocked_any_direct(node_blocked(all->node)))
+        adopt(blocked_oldest_direct(node_blocked(all->node)));
+}
+
+uint64_t blocking_place(struct node *node, uint64_t origin)
+{
+    const struct client *c = client_by_id(node_clients(node), origin);
+    return c && c->wait && c->wait->kind->release == on_release ? ((const struct blocking *)c->wait)->place : 0;
 }
 
 /* ---- in the session of a try ---- */

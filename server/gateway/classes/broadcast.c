@@ -49,27 +49,29 @@ static bool explain_partial_failure(struct node *node, const struct fanout_part 
     return true;
 }
 
-static void merge_parts(const struct wait *w, const struct fanout_part *parts, size_t n, struct buf *out)
+void broadcast_merge(struct node *node, const struct command_entry *cmd, const struct kept *request,
+                     const struct fanout_part *parts, size_t n, struct buf *out)
 {
-    struct node *node = w->client->node;
+    bool any = merge_rule(cmd, request->argc, request->argv) == MERGE_ANY;
+    if (needs_every_reply(cmd) && !any && explain_partial_failure(node, parts, n, out))
+        return;
     struct bytes *replies = mem_alloc(n * sizeof(*replies));
     size_t used = 0, start = 0;
-    bool any = merge_rule(w->cmd, w->request->argc, w->request->argv) == MERGE_ANY;
-    if (command_is(w->cmd, "randomkey"))
+    if (command_is(cmd, "randomkey"))
         clock_random(&start, sizeof(start));
     for (size_t i = 0; i < n; i++) {
         const struct fanout_part *p = &parts[(start % n + i) % n];
-        bool optional = i > 0 && !needs_every_reply(w->cmd) && !(any && p->replied);
+        bool optional = i > 0 && !needs_every_reply(cmd) && !(any && p->replied);
         if (!(optional && has_failed(p)))
             replies[used++] = buf_bytes(&p->reply);
         if (start && !token_peek(replies[i]).null)
             break;
     }
-    if (command_is(w->cmd, "info") && !has_failed(parts)) {
+    if (command_is(cmd, "info") && !has_failed(parts)) {
         int port = node_options(node)->gateway.port;
         merge_info(&(struct merge_info){ replies, used, !parts[0].has_slots, n - used, port }, out);
     } else {
-        merge_replies(w->cmd, w->request->argc, w->request->argv, replies, used, out);
+        merge_replies(cmd, request->argc, request->argv, replies, used, out);
     }
     mem_free(replies);
 }
@@ -85,9 +87,7 @@ static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
         return;
     }
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
-    bool explains = needs_every_reply(w->cmd) && merge_rule(w->cmd, w->request->argc, w->request->argv) != MERGE_ANY;
-    if (!explains || !explain_partial_failure(c->node, parts, n, &reply))
-        merge_parts(w, parts, n, &reply);
+    broadcast_merge(c->node, w->cmd, w->request, parts, n, &reply);
     classes_reply(w, buf_bytes(&reply));
     buf_done(&reply);
 }
@@ -127,6 +127,14 @@ static void hide_secrets(struct call *c)
         if (acl || (row && (row->flags & CONFIG_SENSITIVE)))
             call_redact(c, i);
     }
+}
+
+void gateway_run_own_part(struct call *c)
+{
+    if (is_named(c->cmd, "config|set") && rejects_directives(c))
+        hide_secrets(c);
+    else
+        c->cmd->row->handler(c);
 }
 
 static struct kept *shown_request(const struct call *c)

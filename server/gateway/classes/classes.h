@@ -6,6 +6,7 @@
 #include "common/clock.h"
 #include "server/clients/client.h"
 #include "server/clients/pubsub.h"
+#include "server/gateway/hooks.h"
 
 struct call;
 struct gateway_classes;
@@ -46,3 +47,17 @@ void gateway_limit_pushes(struct client *session, struct bytes pushes, size_t ba
 bool gateway_holds_reply(struct client *session);
 /* For WAIT: a request may write through a transaction, and so on nodes that its channel never sees. */
 void gateway_note_writes(struct client *, const struct command_entry *, int argc, const struct bytes *argv);
+
+/* ---- for the direct path ---- */
+/* Turns the clients that have blocked with CLIENT_DIRECT into waiters. Writes are held until gateway_end_adoption, so
+ * that nothing overtakes them while their probes are on the way to this node's own sessions. */
+void gateway_adopt_blocked(struct node *);
+bool gateway_end_adoption(struct node *); /* Returns false if there was none. */
+bool gateway_lacks_script(struct node *, const struct command_entry *, const struct bytes *argv); /* of an EVALSHA */
+/* Returns true if the session now waits for the text of a script. */
+bool script_search_holds(struct client *session, const struct command_entry *, const struct bytes *argv);
+/* Whether the command must also reach the nodes without slots. The handler does that, and is NULL if nothing has to. */
+bool gateway_is_repeated(const struct command_entry *, int argc, const struct bytes *argv);
+gateway_handler *gateway_repeat_handler(struct client *session, const struct command_entry *, int argc,
+                                        const struct bytes *argv);
+void gateway_run_own_part(struct call *); /* of a command for all nodes */

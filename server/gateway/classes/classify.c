@@ -22,7 +22,7 @@ static bool writes_all_shards(const struct command_entry *cmd)
 /* A replica or a master without slots would give a different reply. */
 static bool needs_master(const struct command_entry *cmd)
 {
-    return command_is(cmd, "role") || (cmd->parent && command_is(cmd->parent, "function"));
+    return command_is(cmd, "role") || command_is(cmd, "swapdb") || (cmd->parent && command_is(cmd->parent, "function"));
 }
 
 static gateway_handler *for_whole_cluster(const struct command_entry *cmd, int argc, const struct bytes *argv)

@@ -43,3 +43,6 @@ void fanout_wait_release(struct wait *);
 
 void fanouts_tick(struct gateway_classes *);
 gateway_handler fanout_serve_with_slots;
+/* Appends the client's reply to a command that has run on n >= 1 nodes (broadcast.c). */
+void broadcast_merge(struct node *, const struct command_entry *, const struct kept *request,
+                     const struct fanout_part *, size_t n, struct buf *out);

@@ -28,6 +28,7 @@ struct gateway_classes {
     struct relation arrivals; /* of the held requests, by client ID and number; a link's mark has the time */
     struct relation_side arrived;
     bool passes_turns;
+    bool adopts; /* see gateway_adopt_blocked */
 
     /* mirrors.c */
     struct relation interests; /* The space is an enum mirror_op. */
@@ -139,6 +140,8 @@ gateway_handler *blocking_try_handler(struct client *session, const struct comma
                                       const struct bytes *argv);
 /* Whether popping `count` elements would leave too few for the clients that are ahead of the session's client. */
 bool waiters_need(struct client *session, const struct entry *, uint64_t count);
+void blocking_adopt_all(struct gateway_classes *);
+uint64_t blocking_place(struct node *, uint64_t origin); /* for struct block_waiter */
 void blocking_slots_changed(struct gateway_classes *);
 void waiters_tick(struct gateway_classes *);
 void waiters_pass_turns(struct gateway_classes *);
@@ -230,6 +233,3 @@ void invalidations_add(struct client *, struct bytes keys);            /* a RESP
 void invalidations_add_unfiltered(struct client *, struct bytes keys); /* The client may not have read them. */
 void invalidations_add_changes(struct client *, struct bytes changes); /* pairs of a writer's ID and a key */
 gateway_handler invalidation_serve;
-
-/* script_search.c: returns true if the session now waits for the text of a script. */
-bool script_search_holds(struct client *session, const struct command_entry *, const struct bytes *argv);

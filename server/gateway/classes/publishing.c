@@ -132,7 +132,8 @@ uint64_t gateway_publish(struct call *c, bool shard)
     const struct client *actor = dispatch_actor(node_dispatch(c->node));
     uint64_t origin = actor ? gateway_origin(actor) : 0;
     struct outbox *o = origin ? outbox_find(all, origin) : NULL;
-    if (!o && origin && (c->flags & (CALL_IN_EXEC | CALL_SCRIPTED)) && is_unconfirmed(all, origin, !shard) &&
+    const unsigned has_not_waited = CALL_IN_EXEC | CALL_SCRIPTED | CALL_ALL_SLOTS;
+    if (!o && origin && (c->flags & has_not_waited) && is_unconfirmed(all, origin, !shard) &&
         pubsub_remote_receivers(pubsub, m.channel, shard))
         o = outbox_new(all, origin);
     if (!o)

@@ -22,10 +22,15 @@ static void on_done(struct client *session, const struct fanout_part *parts, siz
     wait_end(session);
 }
 
+bool gateway_lacks_script(struct node *node, const struct command_entry *cmd, const struct bytes *argv)
+{
+    return (command_is(cmd, "evalsha") || command_is(cmd, "evalsha_ro")) && argv[1].n == 2 * SHA1_BYTES &&
+           !scripting_find(node_scripting(node), argv[1]);
+}
+
 static bool search(struct client *session, const struct command_entry *cmd, const struct bytes *argv)
 {
-    if (!(command_is(cmd, "evalsha") || command_is(cmd, "evalsha_ro")) || argv[1].n != 2 * SHA1_BYTES ||
-        scripting_find(node_scripting(session->node), argv[1]))
+    if (!gateway_lacks_script(session->node, cmd, argv))
         return false;
     struct fanout_request r = {
         .argc = 3,

@@ -31,6 +31,7 @@ struct gateway_scan {
     unsigned end_slot; /* the first slot that must not be visited */
     /* Once `count` keys have been visited, the scan may continue up to this many, until it has `matches` matches. */
     uint64_t grown_count, matches;
+    bool for_client; /* This node has all slots, so the reply is exactly that of SCAN. */
 };
 
 /* Parses a SCAN request. A pattern with a hash tag narrows the slots. Returns false after an error reply. */

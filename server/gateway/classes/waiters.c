@@ -102,8 +102,11 @@ static bool would_overtake(void *arrival, const struct command_entry *cmd, int a
     const struct arrival *a = arrival;
     struct arena arena = { 0 };
     struct instruction in = instruction_of(&arena, cmd, argc, argv);
-    /* The script of a gateway's client waits for an undeclared slot when it gets there. */
-    bool overtakes = instruction_may_remove(&in) && (in.keys_n || !gateway_origin(a->client)) &&
+    /* The script of a gateway's client waits for an undeclared slot when it gets there, except on the direct path. */
+    bool is_unchecked = (a->client->flags & CLIENT_DIRECT) && (cmd->row->flags & CMD_SCRIPT);
+    if (is_unchecked)
+        in.keys_n = 0;
+    bool overtakes = instruction_may_remove(&in) && (in.keys_n || is_unchecked || !gateway_origin(a->client)) &&
                      has_turn(a->client->node, may_use_slot, &in, a->time);
     arena_done(&arena);
     return overtakes;
@@ -116,7 +119,7 @@ static usec_t age_of(const struct gateway_classes *all, const struct relation_li
 
 static bool has_no_turns(const struct gateway_classes *all)
 {
-    return list_empty(&all->woken) && !blocked_any_passed(node_blocked(all->node));
+    return !all->adopts && list_empty(&all->woken) && !blocked_any_passed(node_blocked(all->node));
 }
 
 /* A request is asked about again whenever a turn ends. */
@@ -127,6 +130,10 @@ static void await_turns(struct client *c, const struct command_entry *cmd, int a
         !command_arity_ok(cmd->row, argc) || command_is_exec(cmd) != ((c->flags & CLIENT_MULTI) != 0) ||
         !gateway_respects_turns(c))
         return;
+    if (all->adopts) {
+        wait_yield(c, &all->held);
+        return;
+    }
     const uint64_t request[] = { c->id, c->commands };
     const struct relation_name *known = relation_find(&all->arrivals, 0, bytes_of(request, sizeof(request)));
     usec_t waited = known ? age_of(all, &known->founder) : 0;
@@ -145,6 +152,23 @@ static void resume_held(struct gateway_classes *all)
     wait_end_queue(&all->held);
     if (all->node->tx)
         tx_turn_ended(tx_driver_machine(all->node));
+}
+
+void gateway_adopt_blocked(struct node *node)
+{
+    node_classes(node)->adopts = true;
+    blocked_set_turn_guard(node_blocked(node), await_turns);
+    blocking_adopt_all(node_classes(node));
+    io_wake(node_io(node));
+}
+
+bool gateway_end_adoption(struct node *node)
+{
+    if (!node_classes(node)->adopts)
+        return false;
+    node_classes(node)->adopts = false;
+    resume_held(node_classes(node));
+    return true;
 }
 
 /* A turn that was passed on is for earlier data. A turn for later data must not delay a request, which could starve. */
@@ -234,6 +258,7 @@ void waiter_serve(struct call *c)
     struct bytes note = note_values(c);
     struct waiter like = { .queued.turn = on_turn, .session = c->client, .min_idle = NEVER };
     like.queued.origin = gateway_origin(c->client);
+    like.queued.place = blocking_place(c->node, like.queued.origin);
     like.registered = classes_now(c->node);
     like.slot = key_slot(c->argv[1]);
     like.number = token_take(&note).n;

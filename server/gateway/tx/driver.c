@@ -10,6 +10,7 @@
 #include "server/drivers/migration/migrations.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
+#include "server/gateway/direct.h"
 #include "server/gateway/messages.h"
 #include "server/keyspace/locks.h"
 #include "server/request/dispatch.h"
@@ -136,7 +137,9 @@ static void step_ends(void *ctx)
 static bool set_locked(void *ctx, const uint16_t *slots, size_t n, bool locked)
 {
     struct tx_driver *d = ctx;
-    return slot_locks_set(d->locks, slots, n, locked);
+    bool resumed = slot_locks_set(d->locks, slots, n, locked);
+    direct_update_clients(node_gateway(d->node));
+    return resumed;
 }
 
 bool tx_driver_has_current_replicas(struct node *node)

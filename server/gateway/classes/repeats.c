@@ -1,0 +1,141 @@
+/* Requests of the direct path that also concern the nodes without slots: changes of functions, and transactions with
+ * commands for all nodes, such as CONFIG SET. The session runs the request atomically on the master. Before it replies,
+ * it repeats those commands on the other nodes, one at a time. */
+#include "server/gateway/classes/fanout.h"
+
+#include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/clients/multi.h"
+#include "server/gateway/merge.h"
+
+struct repeat {
+    const struct command_entry *cmd;
+    struct kept *request; /* NULL unless the command is for all nodes */
+};
+
+struct repeating {
+    struct fanout_wait base;
+    struct repeat *commands;
+    int n, at;
+    bool changes_functions;
+    struct buf reply;  /* of the master */
+    struct bytes rest; /* its elements from `at` on */
+};
+
+static bool changes_functions(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return command_routing(cmd) == ROUTING_ALL_SHARDS && (cmd->row->flags & CMD_WRITE);
+}
+
+static bool is_for_all_nodes(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return command_routing(cmd) == ROUTING_ALL_NODES && merge_rule(cmd, argc, argv) != MERGE_NONE;
+}
+
+bool gateway_is_repeated(const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return changes_functions(NULL, cmd, argc, argv) || is_for_all_nodes(NULL, cmd, argc, argv);
+}
+
+static void on_release(struct wait *w)
+{
+    struct repeating *r = (struct repeating *)w;
+    fanout_wait_release(w);
+    for (int i = 0; i < r->n; i++)
+        kept_free(r->commands[i].request);
+    mem_free(r->commands);
+    buf_done(&r->reply);
+}
+
+static void advance(struct repeating *r);
+
+static void on_repeated(struct client *session, const struct fanout_part *others, size_t n)
+{
+    struct repeating *r = (struct repeating *)session->wait;
+    const struct repeat *command = &r->commands[r->at++];
+    struct fanout_part *parts = mem_alloc((n + 1) * sizeof(*parts));
+    parts[0] = (struct fanout_part){ .has_slots = true, .replied = true, .reply = BUF_INIT(BUF_UNLIMITED) };
+    (void)buf_append(&parts[0].reply, token_take_value(&r->rest));
+    memcpy(parts + 1, others, n * sizeof(*parts));
+    struct buf merged = BUF_INIT(BUF_UNLIMITED);
+    broadcast_merge(session->node, command->cmd, command->request, parts, n + 1, &merged);
+    writer_append(client_writer(session), buf_bytes(&merged));
+    buf_done(&merged);
+    buf_done(&parts[0].reply);
+    mem_free(parts);
+    fanout_free(r->base.fanout);
+    r->base.fanout = NULL;
+    gateway_session_progress(session);
+    advance(r);
+}
+
+static bool is_other_node(struct client *session, const struct cluster_node_view *v)
+{
+    return !(v->flags & CLUSTER_NODE_MYSELF);
+}
+
+static void advance(struct repeating *r)
+{
+    struct client *session = r->base.wait.client;
+    for (; r->at < r->n && r->rest.n; r->at++) {
+        const struct kept *k = r->commands[r->at].request;
+        if (!k || token_is_error(r->rest)) {
+            writer_append(client_writer(session), token_take_value(&r->rest));
+            continue;
+        }
+        struct fanout_request request = {
+            .argc = k->argc,
+            .argv = k->argv,
+            .note = NOTE_RUN,
+            .flags = GATEWAY_UNCHECKED, /* The master has checked the permissions, which may have changed since. */
+            .includes = is_other_node,
+            .timeout_ms = (node_options(session->node)->gateway.timeout_ms / 2) + 1,
+            .done = on_repeated,
+        };
+        r->base.fanout = fanout_start(session, &request);
+        return;
+    }
+    bool failed = token_is_error(buf_bytes(&r->reply));
+    if (!r->changes_functions || failed || !gateway_share_libraries(session))
+        wait_finish(&r->base.wait, failed);
+}
+
+static void on_started(struct wait *w, bool writes_paused)
+{
+    advance((struct repeating *)w);
+}
+
+static void run_and_repeat(struct call *c)
+{
+    static const struct wait_kind kind = {
+        .size = sizeof(struct repeating), .retries = true, .time_out = on_started, .release = on_release
+    };
+    struct repeating plan = { .n = command_is_exec(c->cmd) ? multi_count(c->client) : 0 };
+    plan.changes_functions = !plan.n || multi_any(c->client, changes_functions, NULL);
+    plan.commands = mem_zalloc(((size_t)plan.n + 1) * sizeof(*plan.commands));
+    for (int i = 0; i < plan.n; i++) {
+        struct command_entry *cmd;
+        const struct kept *k = multi_at(c->client, i, &cmd);
+        if (is_for_all_nodes(NULL, cmd, k->argc, k->argv))
+            plan.commands[i] = (struct repeat){ cmd, kept_new(k->argc, k->argv, NULL) };
+    }
+    c->cmd->row->handler(c);
+    wait_end(c->client); /* It is held if one of its scripts was slow. */
+    struct repeating *r = wait_in_call(c, &kind);
+    plan.base = r->base;
+    *r = plan;
+    r->reply = gateway_session_retract_reply(c->client);
+    r->rest = buf_bytes(&r->reply);
+    (void)token_take(&r->rest);
+    writer_append(c->w, bytes_of(r->reply.p, r->reply.n - r->rest.n));
+    wait_wake(&r->base.wait);
+}
+
+gateway_handler *gateway_repeat_handler(struct client *session, const struct command_entry *cmd, int argc,
+                                        const struct bytes *argv)
+{
+    bool repeats = command_is_exec(cmd)
+                       ? multi_any(session, changes_functions, NULL) || multi_any(session, is_for_all_nodes, NULL)
+                       : changes_functions(NULL, cmd, argc, argv);
+    return repeats && cluster_size(classes_cluster(session->node)) > 1 ? run_and_repeat : NULL;
+}
