@@ -211,8 +211,7 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
     }
     past->timed &= !e->started.unknown;
     tail_restart(r, past);
-    if (has_id)
-        r->tail.written = r->tail.seen = past->timed && past->written < r->quiet_from ? past->written : r->quiet_from;
+    r->tail.written = r->tail.seen = past->timed && past->written < r->quiet_from ? past->written : r->quiet_from;
     tail_watch(r);
 }
 

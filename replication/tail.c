@@ -85,12 +85,15 @@ static void decide(struct repl *r, enum lineage_tail outcome)
     r->tail.pending = false;
 }
 
-/* A replica that synced early cannot see a hold on its master, but new writes show that there is none. */
+/* A replica that synced early cannot see a hold on its master, but a write that has just arrived shows that there is
+ * none. A hold can begin after the first writes. */
 static bool is_open(const struct repl *r)
 {
-    if (r->replica)
-        return repl_link_up(r) && r->tail.written > r->past.v[r->past.n - 1].end;
-    return !r->hold_until && !r->env.closed;
+    const struct tail *t = &r->tail;
+    if (!r->replica)
+        return !r->hold_until && !r->env.closed;
+    bool has_recent_write = t->n && r->env.now - t->v[t->n - 1].at <= (msec_t)2 * RESUME_STEP_MS;
+    return repl_link_up(r) && t->written > r->past.v[r->past.n - 1].end && has_recent_write;
 }
 
 static void count_service(struct repl *r)

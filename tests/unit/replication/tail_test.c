@@ -139,3 +139,41 @@ Test(tail, a_replica_that_cannot_ask_again_does_not_take_over_for_a_tail)
     cr_assert_not(repl_wants_failover(b.r));
     bench_done(&b);
 }
+
+static void apply_write(struct bench *b)
+{
+    hears(b, LINK(1), "command");
+    bench_step(b, &(struct repl_event){ .kind = REPL_APPLIED, .offset = repl_offset(b->r) + 7 });
+}
+
+Test(tail, a_replica_counts_its_master_as_open_only_while_writes_arrive)
+{
+    struct bench b = restarted(true, BYTES("m"));
+    cr_assert(syncs_with(&b, 1, RESTARTED("1")));
+    hears(&b, LINK(1), "+CONTINUE " ID_B "\r\n");
+    apply_write(&b);
+    pass(&b, 5000); /* Sentinel may be holding the master. */
+    cr_assert_eq(first_segment(&b).tail, LINEAGE_TAIL_PENDING);
+    for (int i = 0; i < 20; i++) {
+        apply_write(&b);
+        pass(&b, 100);
+    }
+    cr_assert_eq(first_segment(&b).tail, LINEAGE_TAIL_GIVEN_UP);
+    bench_done(&b);
+}
+
+Test(tail, pings_before_a_torn_mark_do_not_move_the_start_of_the_next_tail)
+{
+    struct repl_config c = bench_config();
+    unsigned char seed[REPL_SEED_BYTES] = { 1 };
+    c.append_fsync_known = true;
+    struct bench b = { .r = repl_new(&c, seed), .env = { .now = 1000, .wall = 10000, .keys = 12 } };
+    b.text = b.traces = BUF_INIT(BUF_UNLIMITED);
+    struct bytes files = BYTES(ID_A ":114 history:5000:5000:100:1:o0 tail:100:50:0");
+    bench_step(&b, &(struct repl_event){ .kind = REPL_STARTED, .started = { .past = files, .from_aof = true } });
+    pass(&b, 6000);
+    (void)repl_pass(b.r);
+    pass(&b, 100);
+    cr_assert_eq(repl_tail_from(b.r), 100);
+    bench_done(&b);
+}
