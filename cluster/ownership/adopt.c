@@ -305,6 +305,8 @@ void ownership_step(struct cluster *c)
         return;
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
     o->forgets_seats = seats_are_forgotten(c);
+    if (c->me->master) /* CLUSTER REPLICATE can undo a promotion that the map does not have yet. */
+        o->takeover = o->strong.promoted = false;
     if (c->loaded)
         take_own_role(c);
     round_step(c);

@@ -100,7 +100,8 @@ bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
 {
     struct ownership *o = &c->ownership;
     bool leaves = cmd->kind == CLUSTER_REPLICATE || cmd->kind == CLUSTER_REPLICATE_NO_ONE;
-    bool may_gain = o->takeover || cluster_jobs_importing(c); /* Its undecided proposal could give it slots. */
+    /* Its undecided proposal could give it slots. */
+    bool may_gain = o->takeover || o->strong.promoted || cluster_jobs_importing(c);
     if (cmd->kind == CLUSTER_FORGET)
         return forget(c, cmd->name);
     if (cmd->kind == CLUSTER_ADDSLOTS && c->me->master) {

@@ -558,6 +558,23 @@ static void end_map(void)
     cworld_run_for(&w, TIMEOUT);
 }
 
+Test(ownership, a_promoted_member_that_is_told_to_follow_a_rival_follows_the_map)
+{
+    found(9, 3);
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    fail_over(6, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run(&w, w.now + 100000);
+    w.nodes[3].repl.strong = (struct cluster_strong){ .on = true, .replica = true };
+    cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_REPL });
+    w.nodes[3].repl.strong.replica = false;
+    struct cluster_command follow = { CLUSTER_REPLICATE, bytes_of_str(cluster_myid(w.nodes[6].m)),
+                                      .dataset_empty = true };
+    cr_assert_not(cworld_command(&w, 3, follow).error);
+    cr_assert_not(state_of(3)->strong.promoted);
+    cr_assert_str_eq(w.nodes[3].m->me->master->name, ownership_line(w.nodes[3].m)->master);
+}
+
 Test(ownership, a_named_node_that_strong_mode_cannot_promote_asks_for_a_successor_after_the_end)
 {
     end_map();
