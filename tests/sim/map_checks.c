@@ -26,6 +26,7 @@ struct map_checks {
     struct seat_checks seats;
     uint64_t last[CREW_MAX];
     struct ownership_map *newest;
+    char predecessors[CREW_MAX][CLUSTER_NAME + 1]; /* the master that each node last replaced */
     bool is_mixed, takes_over, may_need_repair;
     uint64_t forced_version; /* the highest one */
     uint32_t repaired;       /* a bit for each key */
@@ -277,6 +278,21 @@ static void compare_branches(struct map_checks *k, const struct ownership_map *m
     }
 }
 
+/* Others can complete the proposal of a replica that has since died or frozen, so its fault becomes a master's. */
+static void note_new_masters(struct map_checks *k, const struct ownership_map *old, const struct ownership_map *m)
+{
+    for (int i = 0; i < k->crew->n; i++) {
+        const struct map_line *line = map_naming(m, bus_node_name(k->crew->nodes[i]));
+        if (!line)
+            continue;
+        const struct cluster *c = machine_of(k, i);
+        k->p->master_hurt |= !c || !c->loaded || k->p->members[i].hurt_until > world_now(k->crew->w);
+        const struct map_line *before = old ? map_shard(old, line->shard) : NULL;
+        if (before && strcmp(before->master, line->master) != 0)
+            memcpy(k->predecessors[i], before->master, CLUSTER_NAME);
+    }
+}
+
 static void committed(struct map_checks *k, const struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
@@ -298,9 +314,7 @@ static void committed(struct map_checks *k, const struct cluster *c)
         if (k->crew->has_jobs && (from && to ? strcmp(from->shard, to->shard) != 0 : from != to))
             moved(k, key, from, to);
     }
-    for (int i = 0; i < k->crew->n; i++) /* A replica can die after its proposal was accepted, and still be loading. */
-        k->p->master_hurt |= (!machine_of(k, i) || !machine_of(k, i)->loaded) &&
-                             map_naming(m, bus_node_name(k->crew->nodes[i]));
+    note_new_masters(k, old, m);
     if (is_founded) {
         k->outside = (1U << k->crew->n) - 1;
         memset(k->keys, 0, sizeof(k->keys));
@@ -458,13 +472,16 @@ void map_checks_restore_support(struct map_checks *k)
 }
 
 /* A proposal that names the dead node can commit after the run has decided that the others must recover. They cannot
- * without a majority, and must not if no replica has any data. */
+ * without a majority, and must not unless a replica has been in sync or has the files of the replaced master. */
 static bool lacks_successor(const struct map_checks *k)
 {
     const struct map_line *line = map_naming(k->newest, bus_node_name(k->crew->nodes[k->p->dead]));
     for (int i = 0; line && k->newest->voters >= 3 && i < k->crew->n; i++) {
         const struct cluster *c = machine_of(k, i);
-        if (c && strcmp(c->me->shard, line->shard) == 0 && (c->repl.lineage || c->repl.heard))
+        if (!c || strcmp(c->me->shard, line->shard) != 0)
+            continue;
+        bool was_replaced = strcmp(c->me->name, k->predecessors[k->p->dead]) == 0;
+        if (c->repl.heard || (c->repl.lineage && (was_replaced || c->synced_at)))
             return false;
     }
     return line && line->n_slots;
