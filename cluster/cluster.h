@@ -134,6 +134,7 @@ enum cluster_command_kind {
     CLUSTER_REPLICATE_NO_ONE,
     CLUSTER_FAILOVER,         /* failover */
     CLUSTER_RESET,            /* hard, dataset_empty */
+    CLUSTER_PROBE_SHARD,      /* sends the PINGs that cluster_force_awaits_answers waits for */
 };
 
 enum cluster_failover { CLUSTER_FAILOVER_DEFAULT, CLUSTER_FAILOVER_FORCE, CLUSTER_FAILOVER_TAKEOVER };
@@ -477,6 +478,8 @@ bool cluster_holds_back(const struct cluster *);
 bool cluster_awaits_data(const struct cluster *);
 bool cluster_started_below_floor(const struct cluster *); /* This master restarted without its shard's last import. */
 const char *cluster_force_refusal(const struct cluster *); /* why REPLICATION FORCE must not run here, or NULL */
+/* Returns true while a node of this shard may still answer a PING that was sent after `since`. */
+bool cluster_force_awaits_answers(const struct cluster *, msec_t since);
 /* struct cluster_repl's lineage for what repl_lineage says: an id of replication, "" or NULL. */
 uint64_t cluster_lineage(const char *replid);
 /* When a pause is over: may the replies to what was executed before it be sent? False: somebody else may have been

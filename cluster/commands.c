@@ -394,5 +394,7 @@ void command_run(struct cluster *c, const struct cluster_command *cmd)
         return failover(c, cmd);
     case CLUSTER_RESET:
         return reset(c, cmd);
+    case CLUSTER_PROBE_SHARD:
+        return strong_probe_shard(c);
     }
 }

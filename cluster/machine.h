@@ -588,6 +588,7 @@ void note_foreign_data(struct cluster *); /* this replica has moved to another s
 void strong_update_flags(struct cluster *);
 bool strong_bars_election(const struct cluster *);
 bool strong_lacks_witnesses(const struct cluster *); /* that is the reason, since this replica is a full member */
+void strong_probe_shard(struct cluster *);
 void strong_cron(struct cluster *);
 
 /* Returns the extension that a PING or PONG to this node carries, stored in `space`, or NULL. */

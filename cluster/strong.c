@@ -9,6 +9,8 @@
  * could not serve. */
 #include "cluster/machine.h"
 
+#include "cluster/forget.h"
+
 #define ANY_INCARNATION UINT64_MAX /* The node has left its shard before it read strong.conf. */
 #define PATIENCE_MS 5000 /* for an ordinary failover, in addition to two node timeouts */
 
@@ -76,13 +78,43 @@ static void watch_shard(struct cluster *c, const struct cluster_repl *before)
     }
 }
 
+void strong_probe_shard(struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n != c->me && same_shard(n, c->me) && !n->ping_sent)
+            probe(c, n);
+    }
+}
+
+/* A successor is silent during the saves of its promotion. After a stall of this node, the answer may be unread. */
+static bool may_answer(const struct cluster *c, const struct cluster_node *n)
+{
+    enum { ANSWER_MS = 500 };
+    if (n->refused_at || node_is(n, CLUSTER_NODE_NOADDR))
+        return false;
+    return !n->ping_sent || c->now - n->ping_sent <= ANSWER_MS + save_times_commit_ms(c) ||
+           c->now - c->awake_since <= ANSWER_MS;
+}
+
+bool cluster_force_awaits_answers(const struct cluster *c, msec_t since)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && n->bus_port && same_shard(n, c->me) && may_answer(c, n) &&
+            !cluster_node_is_alive(c, n, max_ms(since, c->awake_since)))
+            return true;
+    }
+    return false;
+}
+
 /* A master whose process has ended loses its link long before it is marked as failed. */
 const char *cluster_force_refusal(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         if (n->serves_strongly && same_shard(n, c->me) && n->to && n->to->up &&
-            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            (!node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || cluster_node_is_alive(c, n, 0)))
             return "Strong mode: another master is serving this shard, and its writes would be lost. To discard its "
                    "data, stop it first. If it has just failed, retry after cluster-node-timeout";
     }

@@ -271,6 +271,28 @@ static int node_to_force(const struct play *p, int shard)
     return best;
 }
 
+/* As the command does, this waits for the other nodes of the shard. Returns false if the node refuses or crashes. */
+static bool probe_shard(struct play *p, int member)
+{
+    enum { RETRY_MS = 10, LIMIT_MS = 120 * 1000 };
+    struct bus_node *b = p->crew->nodes[member];
+    msec_t since = 0, began = world_now(p->w);
+    for (; bus_node_machine(b); world_run(p->w, world_now(p->w) + RETRY_MS)) {
+        if (world_now(p->w) - began > LIMIT_MS)
+            world_fail(p->w, "no-recovery", "%s does not answer REPLICATION FORCE", play_name(p, member));
+        if (!bus_node_runs(b))
+            continue;
+        if (cluster_force_refusal(bus_node_machine(b)) || node_force_refusal(p->members[member].data))
+            return false;
+        struct cluster_event probe = { .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD };
+        (void)bus_node_step(b, &probe);
+        since = since ? since : probe.now;
+        if (!cluster_force_awaits_answers(bus_node_machine(b), since))
+            return true;
+    }
+    return false;
+}
+
 static void force(struct play *p, int shard)
 {
     struct strong_recovery *r = p->strong->recovery;
@@ -278,7 +300,7 @@ static void force(struct play *p, int shard)
     if (!p->topology->shards_change)
         check_needless_stop(p, shard);
     const struct cluster *cluster = p->crew ? bus_node_machine(p->crew->nodes[best]) : NULL;
-    if (cluster && cluster_force_refusal(cluster))
+    if (cluster && !probe_shard(p, best))
         return;
     if (cluster)
         bus_node_replication_changed(p->crew->nodes[best]); /* as the command does, before and after */

@@ -246,7 +246,12 @@ static void cmd_replication_lag(struct call *c)
 static void cmd_replication_force(struct call *c)
 {
     struct cluster_driver *cluster = node_cluster(c->node);
+    struct replication *rep = node_replication(c->node);
     const char *refusal = cluster ? cluster_force_refusal(cluster_driver_machine(cluster)) : NULL;
+    if (!refusal)
+        refusal = repl_strong_force_refusal(replication_machine(rep), replication_now(rep));
+    if (!refusal && cluster && cluster_driver_awaits_shard(cluster, c))
+        return;
     if (!refusal && cluster) /* The machine has to see a demotion in this iteration, or it misses the promotion. */
         cluster_driver_replication_changed(cluster);
     if (!refusal)

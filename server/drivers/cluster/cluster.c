@@ -513,35 +513,54 @@ void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
     give(d, &e);
 }
 
-/* CLUSTER FORGET waits for a sign of life from a master (cluster/forget.h). */
-struct forget_wait {
+/* CLUSTER FORGET waits for a sign of life from a master (cluster/forget.h), and REPLICATION FORCE from its shard. */
+struct proof_wait {
     struct wait wait;
     msec_t since;
 };
 static const struct wait_kind for_proof = {
-    .size = sizeof(struct forget_wait), .counted = true, .retries = true, .survives_eof = true
+    .size = sizeof(struct proof_wait), .counted = true, .retries = true, .survives_eof = true
 };
 
 /* A transaction cannot wait, so it relies on the answers to earlier PINGs. */
 static bool has_proof(const struct cluster_driver *d, const struct call *c, struct bytes name)
 {
     const struct cluster_node *n = cluster_find(d->machine, name);
-    const struct forget_wait *k = wait_of(c->client, &for_proof);
+    const struct proof_wait *k = wait_of(c->client, &for_proof);
     return n && (k || !call_may_block(c)) && cluster_node_is_alive(d->machine, n, k ? k->since : 0);
+}
+
+static void retry_soon(struct cluster_driver *d, struct call *c, msec_t since)
+{
+    enum { RETRY_US = 10000 };
+    struct proof_wait *k = wait_in_call(c, &for_proof);
+    k->since = since;
+    wait_set_deadline(&k->wait, io_now_monotonic(d->io) + RETRY_US);
 }
 
 static bool waits_for_proof(struct cluster_driver *d, struct call *c, struct bytes name)
 {
-    enum { TIMEOUT_MS = 1000, RETRY_US = 10000 };
+    enum { TIMEOUT_MS = 1000 };
     const struct cluster_node *n = cluster_find(d->machine, name);
-    struct forget_wait *k = wait_of(c->client, &for_proof);
+    struct proof_wait *k = wait_of(c->client, &for_proof);
     msec_t since = k ? k->since : d->stepped_at;
     bool is_late = d->stepped_at - since >= TIMEOUT_MS + save_times_commit_ms(d->machine);
     if (!n || !call_may_block(c) || !cluster_forget_awaits_proof(d->machine, n) || is_late)
         return false;
-    k = wait_in_call(c, &for_proof);
-    k->since = since;
-    wait_set_deadline(&k->wait, io_now_monotonic(d->io) + RETRY_US);
+    retry_soon(d, c, since);
+    return true;
+}
+
+bool cluster_driver_awaits_shard(struct cluster_driver *d, struct call *c)
+{
+    if (!call_may_block(c))
+        return false;
+    give(d, &(struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
+    const struct proof_wait *k = wait_of(c->client, &for_proof);
+    msec_t since = k ? k->since : d->stepped_at;
+    if (!cluster_force_awaits_answers(d->machine, since))
+        return false;
+    retry_soon(d, c, since);
     return true;
 }
 

@@ -45,6 +45,8 @@ struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *, int resp,
 /* ---- commands ---- */
 /* Gives it to the machine and writes its answer. */
 void cluster_driver_command(struct cluster_driver *, struct call *, struct cluster_command *);
+/* For REPLICATION FORCE. Returns true if the command waits for the other nodes of the shard, and will run again. */
+bool cluster_driver_awaits_shard(struct cluster_driver *, struct call *);
 /* Runs CLUSTER SETSLOT STABLE right after the current step of the machine. */
 void cluster_driver_close_slot(struct cluster_driver *, unsigned slot);
 void cluster_driver_fail_over(struct cluster_driver *); /* likewise for CLUSTER FAILOVER */

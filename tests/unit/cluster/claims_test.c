@@ -111,6 +111,28 @@ Test(claims, force_is_refused_only_while_a_connected_successor_serves)
     cr_assert_null(cluster_force_refusal(m));
 }
 
+Test(claims, force_waits_for_a_new_answer_of_its_shard_and_longer_with_slow_disks)
+{
+    begin(WITH_REPLICA);
+    turn_strong();
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    hear(claim_of(D, 9, 0, 5460));
+    msec_t since = m->now;
+    cr_assert(cluster_force_awaits_answers(m, since));
+    tick_after(20);
+    hear(claim_of(D, 9, 0, 5460)); /* answers an earlier PING */
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
+    hear(claim_of(D, 9, 0, 5460));
+    cr_assert_not(cluster_force_awaits_answers(m, since));
+
+    since = m->now;
+    step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
+    pass(600, "");
+    cr_assert_not(cluster_force_awaits_answers(m, since));
+    save_times_heard(m, 1000);
+    cr_assert(cluster_force_awaits_answers(m, since));
+}
+
 Test(claims, a_strong_source_hands_over_only_writes_that_its_shard_has_committed)
 {
     serving(THREE_MASTERS);
