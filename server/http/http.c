@@ -100,7 +100,7 @@ static enum scrape_path path_of(struct bytes path)
     static const struct bytes paths[SCRAPE_PATHS] = {
         [SCRAPE_METRICS] = BYTES("/metrics"), [SCRAPE_HEALTH] = BYTES("/health"),
         [SCRAPE_READS] = BYTES("/r"), [SCRAPE_PAGE] = BYTES("/"), [SCRAPE_CLUSTER] = BYTES("/health/cluster"),
-        [SCRAPE_READY] = BYTES("/health/ready"),
+        [SCRAPE_READY] = BYTES("/health/ready"), [SCRAPE_MASTER] = BYTES("/health/master"),
     };
     for (int i = 0; i < SCRAPE_PATHS; i++)
         if (bytes_eq(path, paths[i]))
@@ -114,6 +114,7 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_METRICS: metrics(c, r, now, busy); return;
     case SCRAPE_HEALTH: http_health(c, now); return;
     case SCRAPE_READY: http_health_ready(c, now); return;
+    case SCRAPE_MASTER: http_health_master(c, now); return;
     case SCRAPE_CLUSTER: http_health_cluster(c, now); return;
     case SCRAPE_PAGE: http_page(c, now); return;
     case SCRAPE_READS:
@@ -124,7 +125,13 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_PATHS: break;
     }
     http_say(c, 404, NULL,
-             "Not found. The available paths are /, /metrics, /health, /health/ready, /health/cluster and /r.\n", now);
+             "Not found. The available paths are /, /metrics, /health, /health/ready, /health/master, "
+             "/health/cluster and /r.\n", now);
+}
+
+static bool is_health_check(enum scrape_path path)
+{
+    return path == SCRAPE_HEALTH || path == SCRAPE_READY || path == SCRAPE_MASTER || path == SCRAPE_CLUSTER;
 }
 
 static void serve(struct http_conn *c, const struct http_request *r, usec_t now, bool busy)
@@ -138,7 +145,7 @@ static void serve(struct http_conn *c, const struct http_request *r, usec_t now,
                  "Protected mode: only local connections are accepted until the default user has a password.\n", now);
     else if (r->origin.n && !http_origin_is_own(r->origin, r->host))
         http_say(c, 403, NULL, "Cross-site requests are not allowed.\n", now);
-    else if (r->options && c->path != SCRAPE_HEALTH && c->path != SCRAPE_CLUSTER) /* HAProxy checks with OPTIONS */
+    else if (r->options && !is_health_check(c->path)) /* HAProxy checks with OPTIONS */
         http_say(c, 405, "Allow: GET, HEAD\r\n", "Only GET and HEAD are allowed.\n", now);
     else
         serve_path(c, r, now, busy);

@@ -109,6 +109,32 @@ void http_health_ready(struct http_conn *c, usec_t now)
     answer(c, !obstacle, obstacle ? obstacle : "ok", now);
 }
 
+/* ---- /health/master ---- */
+
+static const char *master_obstacle(struct node *n)
+{
+    const struct cluster *cluster = machine_of(n);
+    if (view_replication(n).replica || (cluster && cluster_is_replica(cluster)))
+        return "replica";
+    if (cluster) {
+        struct cluster_node_view me;
+        cluster_view(cluster, cluster_myself(cluster), &me);
+        if (!me.slots)
+            return "noslots";
+        if (!cluster_may_coordinate(cluster) || !cluster_may_answer(cluster))
+            return "down";
+    }
+    return node_gates(n) & GATE_STRONG ? "down" : NULL;
+}
+
+void http_health_master(struct http_conn *c, usec_t now)
+{
+    const char *obstacle = lifecycle_obstacle(c->http->node);
+    if (!obstacle)
+        obstacle = master_obstacle(c->http->node);
+    answer(c, !obstacle, obstacle ? obstacle : "ok", now);
+}
+
 /* ---- /health/cluster ---- */
 
 void http_health_cluster(struct http_conn *c, usec_t now)

@@ -80,4 +80,5 @@ void http_page(struct http_conn *, usec_t now);
 /* ---- http_health.c ---- */
 void http_health(struct http_conn *, usec_t now);
 void http_health_ready(struct http_conn *, usec_t now);
+void http_health_master(struct http_conn *, usec_t now);
 void http_health_cluster(struct http_conn *, usec_t now);

@@ -24,6 +24,7 @@ enum scrape_path {
     SCRAPE_PAGE,
     SCRAPE_CLUSTER,
     SCRAPE_READY,
+    SCRAPE_MASTER,
     SCRAPE_PATHS
 };
 void scrape_count(struct scrape *, enum scrape_path, int status);

@@ -187,7 +187,7 @@ void scrape_count(struct scrape *s, enum scrape_path path, int status)
 bool scrape_requests(struct scrape *s)
 {
     static const char *const paths[SCRAPE_PATHS] = {
-        "other", "/metrics", "/health", "/r", "/", "/health/cluster", "/health/ready",
+        "other", "/metrics", "/health", "/r", "/", "/health/cluster", "/health/ready", "/health/master",
     };
     for (int i = 0; i < SCRAPE_STATUSES * SCRAPE_PATHS; i++) {
         int status = s->requests[i / SCRAPE_PATHS].status;

@@ -1,4 +1,4 @@
-"""/health/ready admits only nodes that can serve, and keeps them while other nodes fail."""
+"""/health/ready admits only nodes that can serve, and keeps them while other nodes fail. /health/master does not."""
 import signal
 
 import pytest
@@ -28,6 +28,7 @@ def test_a_node_is_ready_from_joining_until_it_leaves():
 
         new.cmd("CLUSTER", "MEET", "127.0.0.1", masters[0].port, masters[0].bus_port)
         becomes(new, "ok")      # A new shard's master needs no slots.
+        assert [get(node, "/health/master") for node in (masters[2], new)] == [(200, "ok\n"), (503, "noslots\n")]
         masters[0].cmd("ACL", "SETUSER", "default", "-psync", "-sync")
         new.cmd("CLUSTER", "REPLICATE", masters[0].id())
         assert get(new, "/health/ready") == (503, "syncing\n")
@@ -39,6 +40,7 @@ def test_a_node_is_ready_from_joining_until_it_leaves():
             node.stop(signal.SIGKILL)
         wait_until(lambda: all(node.cluster_info()["cluster_state"] == "fail" for node in (masters[2], new)), 60)
         assert get(new, "/health/ready") == get(masters[2], "/health/ready") == (200, "ok\n")
+        assert [get(node, "/health/master") for node in (masters[2], new)] == [(503, "down\n"), (503, "replica\n")]
         new.cmd("CLUSTER", "RESET")
         assert get(new, "/health/ready") == (503, "unjoined\n")
 
@@ -50,10 +52,12 @@ def test_a_replica_with_old_keys_is_not_ready_before_it_has_caught_up(start):
     with replica.raw() as c, master.raw() as m:
         assert [c.cmd("SET", "old", 1), c.cmd("SAVE"), m.cmd("AUTH", "right"), m.cmd("SET", "new", 1)] == [b"OK"] * 4
     becomes(replica, "ok")
+    assert get(replica, "/health/master") == (200, "ok\n")
     replica.stop()
     replica.args = [*replica.args, "--replicaof", "127.0.0.1", str(master.port), "--masterauth", "wrong"]
     replica.start()
     becomes(replica, "syncing")
     assert get(replica, "/health") == (200, "ok\n")
+    assert get(replica, "/health/master") == (503, "replica\n")
     replica.config_set("masterauth", "right")
     becomes(replica, "ok")
