@@ -15,7 +15,8 @@ from slots_tool import form, slots
 
 pytestmark = pytest.mark.ouro_only
 
-THREE, FOUR = "a0,a1 b0,b1 c0,c1", "a0,a1 b0,b1 c0,c1 d0,d1"
+VOTER = ["--cluster-voter", "yes"]
+ONE, THREE, FOUR = "a0,a1,a2", "a0,a1 b0,b1 c0,c1", "a0,a1 b0,b1 c0,c1 d0,d1"
 DATA = {f"key:{n}": b"%d" % n for n in range(300)}
 
 
@@ -168,6 +169,104 @@ def test_a_cache_from_create_recovers_a_shard_that_has_only_an_ip_address():
         assert "has no owner" in ensure(code=1)
         ensure("--cache")
         assert first.cmd("GET", "b") == b"1" and first.cluster_info()["cluster_slots_assigned"] == "16384"
+
+
+def voters(pods, name):
+    return int(pods.cmd(name, "CLUSTER", "INFO").split(b"cluster_voters:")[1].split()[0])
+
+
+def test_a_standalone_server_becomes_one_shard_and_grows_to_four(pods):
+    pods.start("a1", args=["--cluster-enabled", "no", "--port", PORT, "--gateway-port", 0])
+    pods.cmd("a1", "MSET", "other", 9, *[word for pair in DATA.items() for word in pair])
+    assert pods.cmd("a1", "MOVE", "other", 9) == 1
+    pods.stop("a1")
+    pods.start("a0", args=VOTER)
+    pods.args = [*VOTER, "--cluster-databases", 16]
+    pods.start("a1", "a2")
+    assert "b0:7000" in ends(pods.ensure("a1,b0", "--wait", 0), 1)
+    assert "Give all slots" in ends(pods.ensure("a1,a2", "--dry-run")) and layout(pods, "a1")[1] < [16384]
+    assert "cluster-databases" in ends(pods.ensure(ONE), 1)
+    pods.stop("a0")
+    pods.start("a0", "b0", "c0", "d0")
+    for shards, expected in (ONE, 3), (ONE + " b0", 3), (ONE + " b0 c0 d0", 5), (ONE, 3):
+        ends(pods.ensure(shards, "--drain"))
+        assert voters(pods, "a1") == expected and read(pods) == DATA
+        wait_for_layout(pods, shards)
+    assert b"db9:keys=1" in pods.cmd("a0", "INFO", "keyspace")
+
+
+def test_the_remainder_of_a_cluster_is_not_taken_for_a_standalone_server(pods):
+    pods.start("a0", "b0")
+    ends(pods.ensure("a0 b0"))
+    write(pods)
+    gone = pods.cmd("b0", "CLUSTER", "MYID")
+    pods.stop("b0", kill=True)
+    assert pods.cmd("a0", "CLUSTER", "FORGET", gone) == b"OK"
+    assert "has no owner" in ends(pods.ensure("a0"), 1)
+
+
+def test_a_voter_without_data_can_be_listed_anywhere_and_is_replaced(pods):
+    pods.start("a0", "a1", args=VOTER)
+    pods.start("v", args=["--cluster-voter", "only"])
+    assert "cluster-voter only" in ends(pods.ensure("v"), 1)
+    ends(pods.ensure("v,a1,a0"))
+    write(pods)
+    pods.stop("v", wipe=True)
+    pods.start("v", args=["--cluster-voter", "only"])
+    ends(pods.ensure("v a1,a0"))
+    wait_for_layout(pods, "a0,a1 v", [16384, 0])
+    pods.stop("a1", kill=True)
+    assert read(pods) == DATA
+
+
+@pytest.mark.parametrize("shards, waves, sizes", [
+    (THREE, ["b0 c0"], None), ("a0 b0 c0", ["b0 c0"], [5461, 5462, 5461]), (ONE, ["a2", "a1 a2", "a0 a1"], None),
+    ("a0,a1 b0,b1", ["a1 b0 b1"], [8192, 8192])])
+def test_a_cache_heals_after_most_voters_have_returned_empty(pods, shards, waves, sizes):
+    pods.args = VOTER
+    pods.start(*names(shards))
+    ends(pods.ensure(shards))
+    write(pods)
+    ends(pods.ensure(shards))       # This waits for the replicas.
+    for wave in map(str.split, waves):
+        pods.stop(*wave, kill=True, wipe=True)
+        pods.start(*wave)
+        join(pods, shards, *wave, options=["--cache"])
+    wait_for_layout(pods, shards, sizes)
+    assert 0 < len(read(pods)) < len(DATA) if sizes else read(pods) == DATA
+
+
+def test_a_full_cache_shrinks_and_an_older_list_does_not_undo_that(pods):
+    pods.start("a0", "b0", args=["--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru", "--appendonly", "no"])
+    ends(pods.ensure("a0 b0"))
+    for n in range(200):
+        pods.cmd("a0", "SET", n, b"x" * 100_000, port=GATEWAY)
+    pods.cmd("b0", "ACL", "SETUSER", "ouro-slots-leaving")
+    ends(pods.ensure("a0", "--drain", "--cache"))
+    assert "marked for removal" in ends(pods.ensure("a0 b0"), 1)
+    pods.cmd("b0", "CLUSTER", "MEET", pods.addresses["a0"], PORT)
+    wait_for_layout(pods, "a0 b0")
+    ends(pods.ensure("a0 b0"))
+    assert layout(pods)[1] == [16384, 0]
+
+
+def test_an_unfit_replica_is_not_in_place_and_a_dead_one_can_be_skipped(pods):
+    def refusal():
+        return ends(pods.ensure("a0,a1", "--node", f"a1:{PORT}", "--wait", 0), 1)
+
+    pods.start("a0", "a1", "b0")
+    ends(pods.ensure("a0,a1"))
+    pods.cmd("a1", "CONFIG", "SET", "maxmemory", "100kb")
+    assert "could not accept writes" in refusal()
+    pods.cmd("a0", "CONFIG", "SET", "maxmemory", "100kb")
+    join(pods, "a0,a1", "a1")
+    pods.cmd("a1", "CONFIG", "SET", "strong", "yes")
+    assert "strong yes" in refusal()
+
+    pods.cmd("a0", "CONFIG", "SET", "maxmemory", 0)
+    pods.stop("a1")
+    assert "skipped 1 unreachable" in ends(pods.ensure("a0,a1 b0", "--drain", "--skip-unreachable"))
+    wait_for_layout(pods, "a0,a1 b0", [8192, 8192])
 
 
 def test_nodes_of_another_cluster_are_left_alone(pods):

@@ -128,6 +128,7 @@ static enum cli_result take_operands(struct options *o, const struct cli *cli)
         return cli_error(cli, "--takeover, --empty and --from are options of 'replace'");
     if ((o->drain || o->cache || o->node) && o->which != COMMAND_ENSURE)
         return cli_error(cli, "--drain, --cache and --node are options of 'ensure'");
+    o->allow_evictions |= o->cache;
     if (o->await_ok && o->which != COMMAND_FIX)
         return cli_error(cli, "--await-ok is an option of 'fix'");
     if (o->drain && o->node)

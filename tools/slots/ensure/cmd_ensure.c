@@ -9,7 +9,7 @@ enum { RETRY_S = 1 };
 
 struct tally {
     bool changed;
-    int slots, unlisted;
+    int slots, unlisted, skipped;
 };
 
 /* A rebalance that was interrupted leaves no record, so a small share counts as one. The balancer has its own aims. */
@@ -31,6 +31,8 @@ static bool check_grouping(const struct roster *r, struct fleet *f)
     bool seen[FLEET_MAX] = { false };
     int shards = 0;
     EACH_LISTED(r, l) {
+        if (!l->member || l->votes_only || (l->state == LISTED_SILENT && !member_shard(l->member)->slots))
+            continue;
         struct member *master = membership_master(r, l->shard);
         struct member *own = member_shard(l->member)->slots ? member_shard(l->member) : master;
         if (own != master)
@@ -83,7 +85,7 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
         owned += m->slots;
     for (int shard = 0; shard < r->shards && owned == SLOTS; shard++) {
         struct member *master = membership_master(r, shard);
-        if (unlisted ? !master->slots : lacks_share(r, master))
+        if (master->reachable && (unlisted ? !master->slots : lacks_share(r, master)) && !member_is_leaving(master))
             filled[n++] = master;
     }
     t->unlisted = f->o->drain ? 0 : unlisted;
@@ -93,10 +95,11 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
         return !unlisted || !f->o->drain || n || remove_named(v) ? OUTCOME_DONE : OUTCOME_REFUSED;
     }
     if (!n && t->unlisted == unlisted)
-        return fleet_wait(f, fleet_patience(f), fleet_serves, NULL) ? OUTCOME_DONE : OUTCOME_WAIT;
+        return f->o->skip_unreachable || fleet_wait(f, fleet_patience(f), fleet_serves, NULL) ? OUTCOME_DONE
+                                                                                              : OUTCOME_WAIT;
     int members = f->n;
-    if (n)
-        EACH_LISTED(r, l)
+    EACH_LISTED(r, l)
+        if (n && l->member)
             l->member->named = true; /* This lets it repair the slots that an interrupted run has left open. */
     if (!rebalance_prepare(v))
         return OUTCOME_WAIT;
@@ -119,9 +122,16 @@ static enum outcome pass(struct fleet *f, struct tally *t)
     struct mover *v = mover_new(f);
     enum outcome outcome = !roster_parse(&r, f)    ? OUTCOME_REFUSED
                            : !roster_survey(&r, f) ? OUTCOME_WAIT
-                                                   : membership_ensure(&r, f);
+                                                   : conversion_ensure(&r, f);
+    if (outcome == OUTCOME_DONE)
+        outcome = cache_promote(&r, f);
+    if (outcome == OUTCOME_DONE)
+        outcome = membership_ensure(&r, f);
     if (outcome == OUTCOME_DONE && !r.only)
         outcome = ensure_slots(&r, v, t);
+    /* A rollout stops the next node when this one is in place, so the vote of a replaced node must have moved. */
+    if (outcome == OUTCOME_DONE && r.only && !fleet_await_seats(f))
+        outcome = OUTCOME_WAIT;
     t->changed |= outcome == OUTCOME_PROGRESS || t->slots;
     if (outcome == OUTCOME_DONE && !r.only && !f->o->dry_run) {
         struct seat *seats = join_seats(f);
@@ -130,6 +140,9 @@ static enum outcome pass(struct fleet *f, struct tally *t)
         if (t->changed && !fleet_await_witnesses(f))
             outcome = OUTCOME_WAIT;
     }
+    t->skipped = 0;
+    EACH_LISTED(&r, l)
+        t->skipped += outcome == OUTCOME_DONE && !r.only && l->state == LISTED_SILENT;
     roster_done(&r);
     mem_free(v);
     return outcome;
@@ -160,12 +173,16 @@ int cmd_ensure(const struct options *o)
     if (t.unlisted)
         progress_warn("%d unlisted node%s in the cluster; add --drain to remove such nodes", t.unlisted,
                       t.unlisted == 1 ? " stays" : "s stay");
+    if (t.skipped)
+        progress_warn("skipped %d unreachable node%s; see 'ouro-slots status'", PLURAL(t.skipped));
+    progress_count("skipped", t.skipped);
     progress_count("changed", t.changed);
     progress_count("slots", t.slots);
     progress_count("unlisted", t.unlisted);
+    const char *all = t.skipped ? "Every listed shard is in place" : "Every listed node is in place";
     int code =
         progress_finish(fleet_error(f), "%s %s. Moved %d slot%s.", t.changed ? "Done." : "There was nothing to do.",
-                        o->node ? "The node is in its shard" : "Every listed node is in place", PLURAL(t.slots));
+                        o->node ? "The node is in its shard" : all, PLURAL(t.slots));
     fleet_free(f);
     return code;
 }

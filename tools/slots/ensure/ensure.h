@@ -7,6 +7,7 @@
 struct listed {
     struct member probe; /* what answered under this name; it is not part of any fleet's members */
     int shard;
+    bool votes_only; /* It has `cluster-voter only`, so it joins the cluster but not its shard. */
     enum { LISTED_SILENT, LISTED_EMPTY, LISTED_JOINED, LISTED_FOREIGN } state;
     struct member *member; /* in the cluster's fleet, or NULL. For a silent node, it is found by its name. */
 };
@@ -40,6 +41,23 @@ const struct listed *roster_find(const struct roster *, const struct member *); 
 const struct listed *roster_successor(const struct roster *, const struct member *dead);
 /* The cluster drops the address of a node when another one answers there. */
 bool member_is_nameless(const struct member *);
+bool roster_is_replaced(const struct roster *, const struct member *); /* It has a successor or is nameless. */
+/* Whether the node has the ACL user LEAVING_USER. A caller that is about to drain and delete a node creates that user
+ * there, so that runs with an older list neither add the node again nor give it slots. */
+bool member_is_leaving(struct member *);
+#define LEAVING_USER "ouro-slots-leaving"
+
+/* ---- conversion.c and cache.c ---- */
+
+/* These return OUTCOME_DONE if they have nothing to do. */
+enum outcome conversion_ensure(const struct roster *, struct fleet *);
+enum outcome cache_promote(struct roster *, struct fleet *);
+
+/* ---- fitness.c ---- */
+
+/* These set the fleet's error if they return false. */
+bool fitness_has_databases(struct member *, const struct member *master); /* all in which the master has keys */
+bool fitness_could_take_over(struct member *replica);
 
 /* ---- membership.c ---- */
 

@@ -25,18 +25,13 @@ struct member *membership_master(const struct roster *r, int shard)
 {
     struct member *best = NULL;
     EACH_LISTED(r, l) {
-        struct member *m = l->shard == shard ? l->member : NULL;
+        struct member *m = l->shard == shard && !l->votes_only ? l->member : NULL;
         if (m && member_shard(m)->slots)
             return member_shard(m);
         if (m && !m->replica && (!best || (!member_replicas(best) && member_replicas(m))))
             best = m;
     }
     return best;
-}
-
-static bool is_replaced(const struct roster *r, const struct member *m)
-{
-    return roster_successor(r, m) || member_is_nameless(m);
 }
 
 static bool is_taken(const struct work *w, const struct member *dead)
@@ -69,6 +64,9 @@ static bool admit(struct work *w, struct listed *l)
         return REFUSE(w, "%s has keys or belongs to another cluster. " JOIN_NEEDS_EMPTY, l->probe.address);
     if (l->state == LISTED_SILENT)
         return fleet_fail(w->f, "%s", l->probe.error);
+    if (l->state == LISTED_EMPTY && member_is_leaving(&l->probe))
+        return REFUSE(w, "%s is marked for removal. To add it again, run ACL DELUSER " LEAVING_USER " there",
+                      l->probe.address);
     w->in_scope[l - w->r->nodes] = true;
     return l->member || roster_enroll(l, w->f);
 }
@@ -81,11 +79,19 @@ static bool admit_shard(struct work *w, int shard)
     return true;
 }
 
+/* Whether the run must bring this node into place, even if its shard could do without it. */
+static bool is_wanted(const struct work *w, const struct listed *l)
+{
+    if (w->founding)
+        return true;
+    return w->r->only ? l == w->r->only : l->state != LISTED_SILENT || !w->f->o->skip_unreachable;
+}
+
 /* Only a replacement proves that a node is gone. One that is merely silent may return with the data. */
 static bool plan_lost_shard(struct work *w, int shard, struct member *former)
 {
     EACH_MEMBER(w->f, m)
-        if (member_shard(m) == former && !is_replaced(w->r, m))
+        if (member_shard(m) == former && !roster_is_replaced(w->r, m))
             return fleet_fail(w->f, "the master of %s is gone, and that node has not taken over", m->address);
     if (!w->f->o->cache)
         return REFUSE(w,
@@ -109,9 +115,13 @@ static bool plan_shard(struct work *w, int shard)
     EACH_LISTED(r, l) /* A node with a wrong password must not count as working. */
         if (l->shard == shard && l->probe.refuses)
             return fleet_fail(w->f, "%s", l->probe.error);
-    if (!(r->only && !w->founding ? admit(w, r->only) : admit_shard(w, shard)))
-        return false;
     struct member *master = membership_master(r, shard);
+    if (w->f->o->skip_unreachable && !r->only && master && master->slots && !master->reachable)
+        return true;
+    EACH_LISTED(r, l)
+        if (l->shard == shard && is_wanted(w, l) && !admit(w, l))
+            return false;
+    master = membership_master(r, shard);
     struct member *former = master && master->slots ? NULL : former_master(w, shard);
     if (former && !former->reachable)
         return plan_lost_shard(w, shard, former);
@@ -122,19 +132,40 @@ static bool plan_shard(struct work *w, int shard)
     }
     master = w->masters[shard] = former ? former : master;
     if (!master)
-        return REFUSE(w, "no node of shard %d can be its master. Take them out with 'ouro-slots remove'", shard + 1);
+        return REFUSE(w, "no node of shard %d can be its master, because each is a replica or has 'cluster-voter "
+                         "only'. Take them out with 'ouro-slots remove', or list another node", shard + 1);
+    EACH_LISTED(r, l)
+        if (l->shard == shard && l->state == LISTED_EMPTY && !l->votes_only && is_wanted(w, l) &&
+            !fitness_has_databases(l->member, master)) {
+            w->refused = true;
+            return false;
+        }
     return master->reachable || fleet_fail(w->f, "no replica has replaced a master yet: %s", master->error);
 }
 
 /* An interrupted run may have assigned only some slots of a lost shard, so the heir need not be empty. */
-static bool plan_unowned_slots(struct work *w)
+static struct member *poorest_master(const struct work *w, int *ret_slots)
 {
-    struct member *heir = NULL;
+    struct member *poorest = NULL;
     for (int shard = 0; shard < w->r->shards; shard++) {
         struct member *m = w->masters[shard];
-        if (m && !(w->r->only && m->slots) && (!heir || m->slots < heir->slots))
-            heir = m;
+        if (!m || (w->r->only && m->slots))
+            continue;
+        int slots = m->slots;
+        for (int s = 0; s < SLOTS; s++)
+            slots += w->heirs[s] == m;
+        if (!poorest || slots < *ret_slots) {
+            poorest = m;
+            *ret_slots = slots;
+        }
     }
+    return poorest;
+}
+
+static bool plan_unowned_slots(struct work *w)
+{
+    int slots = 0, share = (SLOTS + w->r->shards - 1) / w->r->shards;
+    struct member *heir = poorest_master(w, &slots);
     for (int s = 0; s < SLOTS; s++) {
         if (w->f->owner[s])
             continue;
@@ -145,7 +176,43 @@ static bool plan_unowned_slots(struct work *w)
         else if (!heir || !w->f->o->cache)
             return REFUSE(w, "slot %d has no owner, so its keys may be lost; see 'ouro-slots status'", s);
         w->heirs[s] = heir;
+        if (++slots == share)
+            heir = poorest_master(w, &slots);
     }
+    return true;
+}
+
+static bool has_survivor(const struct work *w, int shard)
+{
+    const struct member *master = membership_master(w->r, shard);
+    return master && master->slots && !shard_is_lost(master);
+}
+
+/* If half of a cache's shards are lost, none can get its slots back before all are forgotten. Slots without an owner
+ * must be divided among the lost shards too. Each of their nodes then acts for all of them. */
+static bool heals_together(const struct work *w)
+{
+    int shards = 0, lost = 0, slots = 0;
+    EACH_MEMBER(w->f, m) {
+        shards += m->slots > 0;
+        lost += shard_is_lost(m);
+        slots += m->slots;
+    }
+    return w->f->o->cache && (2 * lost >= shards || slots < SLOTS);
+}
+
+static bool is_in_scope(const struct work *w, int shard)
+{
+    const struct listed *only = w->r->only;
+    if (w->founding)
+        return true;
+    if (heals_together(w) && !has_survivor(w, only ? only->shard : shard))
+        return !has_survivor(w, shard);
+    if (only)
+        return only->shard == shard;
+    EACH_LISTED(w->r, l) /* Its takeover is committed only after the lost shards are forgotten. */
+        if (l->shard == shard && l->member && l->member->takeover_of[0] && heals_together(w))
+            return false;
     return true;
 }
 
@@ -166,7 +233,7 @@ static bool plan(struct work *w)
     *w = (struct work){ .r = r, .f = w->f };
     w->founding = is_founding(w);
     for (int shard = 0; shard < r->shards; shard++)
-        if ((w->founding || !r->only || r->only->shard == shard) && !plan_shard(w, shard))
+        if (is_in_scope(w, shard) && !plan_shard(w, shard))
             return false;
     EACH_MEMBER(w->f, m) {
         const struct listed *successor = roster_successor(r, m);
@@ -190,7 +257,7 @@ static bool must_meet(const struct member *m)
 static bool must_follow(const struct work *w, const struct listed *l)
 {
     struct member *master = w->masters[l->shard], *now = member_shard(l->member);
-    return now != master && (!now->slots || is_taken(w, now));
+    return !l->votes_only && now != master && (!now->slots || is_taken(w, now));
 }
 
 /* Returns the number of steps, and prints them if asked to. */
@@ -204,7 +271,7 @@ static int describe(const struct work *w, bool print)
         if (print && must_follow(w, l))
             progress_step("Add %s as a replica of %s", l->probe.address, w->masters[l->shard]->address);
         else if (print && l->state == LISTED_EMPTY)
-            progress_step("Add %s as a master", l->probe.address);
+            progress_step("Add %s as a %s", l->probe.address, l->votes_only ? "voter without data" : "master");
     }
     for (int i = 0; print && i < w->forgotten_n; i++)
         progress_step("Forget the replaced node %.8s%s", w->forgotten[i]->id,
@@ -272,6 +339,15 @@ static bool roles_are_known(const struct work *w)
     return true;
 }
 
+/* The fitness is checked twice, because a replica in the wrong mode never syncs, and its size is known only then. */
+static bool is_in_sync(const struct work *w, const struct listed *l)
+{
+    if (l != w->r->only)
+        return (w->f->o->skip_unreachable && member_shard(l->member)->slots) || fleet_wait_for_replica(l->member);
+    return fitness_could_take_over(l->member) && fleet_wait_for_replica(l->member) &&
+           fitness_could_take_over(l->member);
+}
+
 static uint64_t sum_of_views(struct fleet *f)
 {
     uint64_t sum = 0;
@@ -289,7 +365,8 @@ static enum outcome run(struct work *w)
         uint64_t views = sum_of_views(f);
         if (!fleet_lock(f))
             return OUTCOME_WAIT;
-        fleet_refresh(f);
+        if (!f->o->dry_run)
+            fleet_refresh(f);
         if (sum_of_views(f) != views) {
             (void)fleet_fail(f, "the cluster is changing");
             return OUTCOME_WAIT;
@@ -300,7 +377,7 @@ static enum outcome run(struct work *w)
         return !act(w) ? OUTCOME_WAIT : f->o->dry_run ? OUTCOME_DONE : OUTCOME_PROGRESS;
     }
     EACH_LISTED(w->r, l)
-        if (w->in_scope[l - w->r->nodes] && l->member->replica && !fleet_wait_for_replica(l->member))
+        if (w->in_scope[l - w->r->nodes] && l->member->replica && !is_in_sync(w, l))
             return OUTCOME_WAIT;
     return roles_are_known(w) ? OUTCOME_DONE : OUTCOME_WAIT;
 }

@@ -107,7 +107,20 @@ const struct listed *roster_successor(const struct roster *r, const struct membe
     return NULL;
 }
 
+bool roster_is_replaced(const struct roster *r, const struct member *m)
+{
+    return roster_successor(r, m) || member_is_nameless(m);
+}
+
 /* ---- The survey ---- */
+
+bool member_is_leaving(struct member *m)
+{
+    struct reply *user = m->reachable ? member_ask(m, "ACL GETUSER " LEAVING_USER) : NULL;
+    bool exists = user && user->elements > 0;
+    reply_free(user);
+    return exists;
+}
 
 static void classify(struct listed *l)
 {
@@ -128,6 +141,22 @@ static void classify(struct listed *l)
     }
     m->slots = node_line_slots(&own.slots, &word);
     l->state = nodes == 1 && !m->slots && info_keys(m->info) == 0 ? LISTED_EMPTY : LISTED_JOINED;
+    l->votes_only = m->only_votes;
+}
+
+/* An argument that lists only voters is not a shard. Its nodes join together with the first shard. */
+static void drop_shards_of_voters(struct roster *r)
+{
+    for (int shard = r->shards - 1; shard >= 0 && r->shards > 1; shard--) {
+        bool has_data = false;
+        EACH_LISTED(r, l)
+            has_data |= l->shard == shard && !l->votes_only;
+        if (has_data)
+            continue;
+        EACH_LISTED(r, l)
+            l->shard = l->shard == shard ? 0 : l->shard - (l->shard > shard);
+        r->shards--;
+    }
 }
 
 static bool share_a_node(const struct member *a, const struct member *b)
@@ -204,9 +233,11 @@ bool roster_survey(struct roster *r, struct fleet *f)
             if (other->state != LISTED_SILENT && strcmp(other->probe.id, l->probe.id) == 0)
                 return fleet_fail(f, "%s and %s are the same node", other->probe.address, l->probe.address);
     }
+    drop_shards_of_voters(r);
     const struct listed *seed = find_cluster(r, joined);
     if (joined && !seed)
-        return fleet_fail(f, "the listed nodes that are not empty belong to different clusters");
+        return fleet_fail(f, "the listed nodes that are not empty belong to different clusters. When you convert a "
+                             "standalone server, start all other nodes in empty directories");
     EACH_LISTED(r, l) {
         if (l->state == LISTED_JOINED && !share_a_node(&seed->probe, &l->probe))
             l->state = LISTED_FOREIGN;

@@ -205,7 +205,7 @@ bool join_copy_libraries(struct fleet *f, struct member *to)
 {
     struct keyset wanted = { 0 };
     EACH_MEMBER(f, from) {
-        if (!from->slots || from == to || libraries_read(from, &wanted))
+        if (!from->slots || from == to || (f->o->cache && !from->reachable) || libraries_read(from, &wanted))
             continue;
         if (member_replied(from, "NOPERM"))
             progress_warn("no functions are copied from %s", from->error);
