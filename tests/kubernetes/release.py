@@ -2,9 +2,10 @@
 
 import base64
 import contextlib
+import itertools
 import json
 import os
-import pathlib
+import socket
 import subprocess
 import sys
 import threading
@@ -12,12 +13,15 @@ import time
 
 import redis
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
+from charts import ROOT
+
 sys.path.insert(0, str(ROOT / "tests"))
 
 from examples import code_blocks  # noqa: E402
 
-PATIENCE_S = 600
+PATIENCE_S = 300
+DNS_SERVER = "10.77.0.1"
+SHORT_DNS = "--set dnsCacheSeconds=3"   # as in the DNS server of `cluster`
 
 
 def sh(command, fails=False, **variables):
@@ -42,7 +46,7 @@ def wait_until(condition, what):
     end = time.monotonic() + PATIENCE_S
     while not (result := condition()):
         assert time.monotonic() < end, what
-        time.sleep(1)
+        time.sleep(2)
     return result
 
 
@@ -51,17 +55,36 @@ def is_ready(pod):
         c["type"] == "Ready" and c["status"] == "True" for c in pod["status"].get("conditions", []))
 
 
+def resolve(name):
+    """Asks the cluster's DNS server for a pod's address, which ends the reply."""
+    question = b"".join(bytes([len(label)]) + label for label in name.encode().split(b"."))
+    with socket.socket(type=socket.SOCK_DGRAM) as s:
+        s.settimeout(5)
+        s.sendto(bytes.fromhex("0001 0100 0001 0000 0000 0000") + question + bytes.fromhex("00 0001 0001"), (DNS_SERVER, 53))
+        reply = s.recv(4096)
+    if not reply[7]:
+        raise socket.gaierror(f"{name} has no address")
+    return socket.inet_ntoa(reply[-4:])
+
+
+def getaddrinfo(host, *arguments, system=socket.getaddrinfo, **options):
+    return system(resolve(host) if str(host).endswith(".cluster.local") else host, *arguments, **options)
+
+
+socket.getaddrinfo = getaddrinfo    # Cluster clients are redirected to the names of pods.
+
+
 class Release:
     def __init__(self, name):
         self.name, self.secret, self.tls = name, name, {}
-        self.acknowledged, self.next_key = [], 0
+        self.acknowledged, self.keys = [], itertools.count()
         self.selector = f"app.kubernetes.io/instance={name},app.kubernetes.io/component=server"
 
     def install(self, values="", fails=False):
-        return sh(f'helm install {self.name} tools/chart --set image="$IMAGE" {values} --wait --timeout 10m', fails)
+        return sh(f'helm install {self.name} tools/chart --set image="$IMAGE" {SHORT_DNS} --wait {values}', fails)
 
     def upgrade(self, values, fails=False):
-        return sh(f"helm upgrade {self.name} tools/chart --reuse-values --wait --timeout 10m {values}", fails)
+        return sh(f"helm upgrade {self.name} tools/chart --reuse-values --wait {values}", fails)
 
     def delete(self):
         sh(f"""helm uninstall {self.name} --ignore-not-found
@@ -82,6 +105,15 @@ class Release:
         host, port = (pod["status"]["podIP"], 7000) if pod else (self.address, 6379)
         return redis.Redis(host, port, password=self.password, socket_timeout=timeout, socket_connect_timeout=1, **self.tls)
 
+    def connect_to_cluster(self, timeout):
+        nodes = [redis.cluster.ClusterNode(f"{name}.{self.name}-nodes.{pod['metadata']['namespace']}.svc.cluster.local", 7000)
+                 for name, pod in self.pods().items()]
+        return redis.RedisCluster(startup_nodes=nodes, password=self.password, socket_timeout=timeout, socket_connect_timeout=1)
+
+    def info(self, pod):
+        client = self.connect(pod)
+        return client.info() | dict(line.split(":", 1) for line in client.execute_command("CLUSTER", "INFO").decode().splitlines())
+
     def master(self, shard):
         return next(pod for name, pod in self.pods().items()
                     if name.startswith(f"{self.name}-{shard}-") and self.connect(pod).info("replication")["role"] == "master")
@@ -96,30 +128,31 @@ class Release:
                     for info in (self.connect(pod).execute_command("CLUSTER", "INFO") for pod in pods))
         wait_until(settled, f"{n} pods form a healthy cluster")
 
-    def write(self, stop, times):
-        client = self.connect(timeout=3)
+    def write(self, connect, stop, times):
+        client = connect(timeout=3)
         while not stop.wait(0.025):
-            self.next_key += 1
+            key = next(self.keys)
             try:
-                client.set(f"key:{self.next_key}", self.next_key)
-            except redis.RedisError:
-                client.connection_pool.disconnect()
-                client = self.connect(timeout=3)
-                continue
-            self.acknowledged.append(self.next_key)
-            times.append(time.monotonic())
+                client.set(f"key:{key}", key)
+            except (redis.RedisError, redis.exceptions.RedisClusterException, OSError) as error:
+                print(time.strftime("%X"), repr(error))
+                client = connect(timeout=3) if connect == self.connect else client
+            else:
+                self.acknowledged.append(key)
+                times.append(time.monotonic())
 
     def lost(self):
-        client, keys = self.connect(), self.acknowledged
+        client, keys = self.connect(), self.acknowledged.copy()
         values = [v for at in range(0, len(keys), 500) for v in client.mget(f"key:{n}" for n in keys[at:at + 500])]
         return [n for n, value in zip(keys, values) if value != b"%d" % n]
 
     @contextlib.contextmanager
-    def writing(self, record):
+    def writing(self, record, client="plain"):
         """Writes during the block, and then checks every write that this release has ever acknowledged."""
         stop, times = threading.Event(), []
         self.connect()
-        writer = threading.Thread(target=self.write, args=(stop, times))
+        connect = self.connect_to_cluster if client == "cluster" else self.connect
+        writer = threading.Thread(target=self.write, args=(connect, stop, times))
         writer.start()
         try:
             wait_until(lambda: len(times) > 20, "the first writes succeed")
@@ -130,4 +163,4 @@ class Release:
             stop.set()
             writer.join()
         assert not self.lost()
-        record(len(times), max(b - a for a, b in zip(times, times[1:])))
+        record(client, len(times), max(b - a for a, b in zip(times, times[1:])))

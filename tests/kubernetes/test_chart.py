@@ -1,19 +1,24 @@
-"""The chart on a real Kubernetes, with the commands of the manual. Run it with `tools/test kubernetes`."""
+"""The chart on a real Kubernetes, with the commands of the manual. Run it with `tools/test kubernetes`.
 
+The classes run in parallel. The cases of a class run in order, and those that take the fixture `ouro` share its release."""
+
+import collections
+import json
 import os
 import subprocess
 import time
 import urllib.request
 
 import pytest
+import redis
 
-from release import ROOT, Release, is_ready, manual, objects, sh, wait_until
+from charts import ROOT, old_chart, parent_chart
+from release import SHORT_DNS, Release, is_ready, manual, objects, sh, wait_until
 
-PAGE = "docs/kubernetes.md"
+pytestmark = pytest.mark.usefixtures("namespace")
 
-
-def addresses(release):
-    return {pod["status"]["podIP"] for pod in release.pods().values()}
+PAGE, REFERENCE = "docs/kubernetes.md", "docs/reference/chart.md"
+CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro"
 
 
 def pod_ids(release):
@@ -24,6 +29,22 @@ def shards_with_keys(release, n):
     return sum(release.connect(release.master(shard)).dbsize() > 0 for shard in range(n))
 
 
+def slots_of(client):
+    mine, = (line for line in client.execute_command("CLUSTER", "NODES").splitlines() if b"myself" in line)
+    return mine.split()[8:]
+
+
+def add_megabytes(client, n):
+    keys = [f"large:{n}" for n in range(5 * n)]
+    for key in keys:
+        client.set(key, os.urandom(200_000))
+    return keys
+
+
+def await_log(pod, container, text):
+    wait_until(lambda: text in subprocess.getoutput(f"kubectl logs {pod} -c {container}"), f"{pod} logs '{text}'")
+
+
 @pytest.fixture
 def new_release():
     releases = []
@@ -32,103 +53,78 @@ def new_release():
         release.delete()
 
 
-class TestDefaults:
-    """One release goes through these cases in order."""
+class TestOneShard:
+    NAMESPACE = "one-shard"
 
     @pytest.fixture(scope="class")
     def ouro(self):
-        release = Release("ouro")
-        sh(*manual(PAGE, "Install"))
-        yield release
-        release.delete()
+        sh(manual(PAGE, "Install")[0].replace("--wait", "--wait " + SHORT_DNS))
+        return Release("ouro")
 
     def test_connect(self, ouro):
-        ouro.settle(6)
+        ouro.settle(3)
         assert ouro.connect().ping() and sh(*manual(PAGE, "Connect")) == ouro.password.decode() + "OK\n"
         assert sh("kubectl exec ouro-0-0 -- /chart/cli -c -h ouro-nodes -p 7000 GET greeting") == "hello\n"
         status = sh("kubectl exec ouro-0-0 -- sh -c 'cat /proc/1/status; ! ls /var/run/secrets'")
         assert "Uid:\t6379" in status and "CapEff:\t0000000000000000" in status
 
-    def test_a_deleted_master(self, ouro, record):
-        with ouro.writing(record):
-            sh(f"kubectl delete pod {ouro.master(0)['metadata']['name']}")
-            ouro.settle(6)
-
     def test_a_lost_volume(self, ouro, record):
-        name = ouro.master(1)["metadata"]["name"]
+        name = ouro.master(0)["metadata"]["name"]
         with ouro.writing(record):
             sh(f"kubectl delete pvc data-{name} --wait=false; kubectl delete pod {name}")
-            ouro.settle(6)
+            ouro.settle(3)
 
     def test_all_pods_deleted(self, ouro, record):
         with ouro.writing(record):
             sh(f"kubectl delete pod -l {ouro.selector}")
-            ouro.settle(6)
+            ouro.settle(3)
 
-    def test_scaling_out(self, ouro, record):
+    def test_an_evicted_master(self, ouro, record):
+        """This is what kubectl drain does, except that the other cases can still use the node."""
+        name = ouro.master(0)["metadata"]["name"]
+        eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name}})
+        wait_until(lambda: objects("pdb", "ouro-0")["status"]["disruptionsAllowed"], "the budget allows it")
+        with ouro.writing(record), ouro.writing(record, "cluster"):
+            sh(f"kubectl create --raw /api/v1/namespaces/{self.NAMESPACE}/pods/{name}/eviction -f - <<<'{eviction}'")
+            ouro.settle(3)
+
+    def test_harmful_changes_are_refused_or_stop_at_the_first_pod(self, ouro, record):
+        before, keys = pod_ids(ouro), add_megabytes(ouro.connect(), 30)
+        sh("kubectl create secret generic wrong --from-literal password=wrong")
+        for values, advice in [
+                ("resources.limits.memory=48Mi,resources.requests.memory=48Mi", "resources.limits.memory above"),
+                ("auth.secret=wrong", "auth.alsoAccept"), ("auth.password=other", "auth.alsoAccept"),
+                ("fullnameOverride=other", "fullnameOverride=ouro"), ("persistence.size=1Gi", "cannot shrink")]:
+            assert advice in ouro.upgrade("--set " + values, fails=True)
+        assert pod_ids(ouro) == before
+        with ouro.writing(record):
+            sh("helm upgrade ouro tools/chart --reuse-values --set config='maxmemory 20mb'")
+            await_log("ouro-0-2", "join", "could not accept writes")
+            assert not is_ready(ouro.pods()["ouro-0-2"])
+            ouro.upgrade("--set service.labels.unrelated=change --wait=hookOnly")
+            sh("helm rollback ouro 1 --wait")
+            ouro.settle(3)
+        assert [name for name, uid in pod_ids(ouro).items() if uid != before[name]] == ["ouro-0-2"]
+        assert ouro.connect().delete(*keys) == len(keys)
+
+    def test_a_dead_replica_blocks_no_unrelated_upgrade(self, ouro, record):
+        with ouro.writing(record):
+            sh("kubectl set image pod/ouro-0-2 server=sandbox:test")
+            wait_until(lambda: not is_ready(ouro.pods()["ouro-0-2"]), "the server stops")
+            sh("helm upgrade ouro tools/chart --reuse-values; kubectl delete pod ouro-0-2")
+            ouro.settle(3)
+
+    def test_growing_the_volumes(self, ouro, record):
         before = pod_ids(ouro)
         with ouro.writing(record):
-            sh(*manual(PAGE, "Scale"))
-        ouro.settle(8)
-        assert shards_with_keys(ouro, 4) == 4 and before.items() < pod_ids(ouro).items()
-
-    def test_scaling_in_deletes_nothing_if_the_keys_do_not_fit(self, ouro):
-        client = ouro.connect()
-        keys = [f"large:{n}" for n in range(400)]
-        for key in keys:
-            client.set(key, os.urandom(200_000))
-        client.config_set("maxmemory", "28mb")
-        ouro.upgrade("--set shards=3", fails=True)
-        assert "maxmemory" in sh("kubectl logs job/ouro-drain")
-        ouro.settle(8)
-        client.config_set("maxmemory", "50%")
-        assert client.delete(*keys) == len(keys)
-
-    def test_scaling_in_with_an_interrupted_hook(self, ouro, record):
-        def slots_of_last_shard():
-            mine, = (line for line in last.execute_command("CLUSTER", "NODES").splitlines() if b"myself" in line)
-            return mine.split()[8:]
-
-        last = ouro.connect(ouro.master(3))
-        before = slots_of_last_shard()
-        with ouro.writing(record):
-            with subprocess.Popen("helm upgrade ouro tools/chart --reuse-values --set shards=3 --timeout 10m".split(),
-                                  cwd=ROOT) as helm:
-                while slots_of_last_shard() == before and helm.poll() is None:
-                    time.sleep(0.01)
-                for n in (1, 2, 3):
-                    subprocess.run(["docker", "exec", os.environ["NODE_PREFIX"] + str(n), "pkill", "-KILL", "-f",
-                                    "^ouro-slots ensure .*--drain"], check=False)
-            assert helm.returncode == 0     # The Job starts another pod.
-            ouro.settle(6)
-
-    def test_scaling_out_with_old_volumes_and_a_rollback(self, ouro, record):
-        assert objects("pvc", "data-ouro-3-0")
-        with ouro.writing(record):
-            sh(*manual(PAGE, "Scale"))
-            assert shards_with_keys(ouro, 4) == 4
-            sh(manual(PAGE, "Upgrade")[1])
-            ouro.settle(6)
-
-    def test_a_wrong_password_stops_at_the_first_pod_of_each_shard(self, ouro, record):
-        before = pod_ids(ouro)
-        with ouro.writing(record):
-            sh("kubectl create secret generic wrong --from-literal password=wrong")
-            ouro.upgrade("--set auth.secret=wrong --timeout 60s", fails=True)
-            pods = ouro.pods()
-            replaced = {name for name, uid in pod_ids(ouro).items() if uid != before[name]}
-            assert replaced == {"ouro-0-1", "ouro-1-1", "ouro-2-1"} == {name for name in pods if not is_ready(pods[name])}
-            sh(manual(PAGE, "Upgrade")[1])
-            ouro.settle(6)
-
-    def test_a_rollout(self, ouro, record):
-        before = pod_ids(ouro)
-        with ouro.writing(record):
-            sh(manual(PAGE, "Upgrade")[0], IMAGE="docker.io/library/" + os.environ["IMAGE"])
-        assert not before.items() & pod_ids(ouro).items()
+            refusal = ouro.upgrade("--set persistence.size=16Gi", fails=True)
+            sh("\n".join(line for line in refusal.splitlines() if line.startswith("  kubectl")))
+            ouro.upgrade("--set persistence.size=16Gi")
+        assert [claim["spec"]["resources"]["requests"]["storage"] for claim in objects("pvc")] == ["16Gi"] * 3
+        assert pod_ids(ouro) == before
 
     def test_rotating_the_password(self, ouro, record):
-        accept, switch = manual(PAGE, "Rotate the password")
+        accept, switch = manual(REFERENCE, "Rotate the password")
         old = ouro.password
         with ouro.writing(record):
             sh(accept)
@@ -137,80 +133,208 @@ class TestDefaults:
         with pytest.raises(Exception, match="invalid username-password"):
             ouro.connect().execute_command("AUTH", old)
 
-    def test_backup_and_restore(self, ouro):
-        sh(*manual(PAGE, "Back up"))
-        client = ouro.connect()
-        wait_until(lambda: ouro.connect(ouro.master(0)).info("persistence").get("backup_newest_time"), "the first backup")
-        time.sleep(3)
-        moment = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())
-        time.sleep(2)
-        client.flushall()
-        sh(*manual(PAGE, "Restore"), TIME=moment)
+
+class TestFromTheFirstChart:
+    """Two shards get a voter without slots, which release 0.3.0 does not understand."""
+    NAMESPACE = "usual-dns"
+
+    @pytest.fixture(scope="class")
+    def ouro(self, tmp_path_factory):
+        chart = old_chart(tmp_path_factory.mktemp("old"))
+        sh(f'helm install ouro {chart} --set image="$OLD_IMAGE",shards=2,allowNoFailover=true --wait')
+        return Release("ouro")
+
+    def test_the_new_chart_with_the_old_image(self, ouro, record):
+        with ouro.writing(record), ouro.writing(record, "cluster"):
+            sh(*manual(PAGE, "Back up"))
+
+    def test_the_new_image(self, ouro, record):
+        with ouro.writing(record), ouro.writing(record, "cluster"):
+            sh(manual(PAGE, "Upgrade")[0])
+        wait_until(lambda: ouro.info(ouro.master(0))["cluster_voters"] == "3", "a replica votes")
+
+    def test_a_rollout_leaves_no_gap_in_the_backup(self, ouro, record):
+        def gaps():
+            now = time.time()
+            wait_until(lambda: all(ouro.info(ouro.master(shard))["backup_newest_time"] > now for shard in (0, 1)), "a backup")
+            return json.loads(sh("kubectl exec ouro-backup-0 -- /chart/slots archive --list /data/archive --json"))["gaps"]
+
+        before, earlier = pod_ids(ouro), gaps()
+        with ouro.writing(record), ouro.writing(record, "cluster"):
+            ouro.upgrade("--set resources.limits.memory=2Gi")
+        assert not before.items() & pod_ids(ouro).items() and gaps() == earlier
+
+    def test_a_restore(self, ouro):
+        moment = int(time.time()) + 1
+        wait_until(lambda: ouro.info(ouro.master(0))["backup_newest_time"] > moment + 1, "the backup has that time")
+        ouro.connect().flushall()
+        sh(*manual(PAGE, "Restore"), TIME=time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(moment)))
         assert ouro.acknowledged and not ouro.lost()
 
-    def test_a_drain(self, ouro, record):
-        node = ouro.master(0)["spec"]["nodeName"]
-        try:
-            with ouro.writing(record):
-                sh(f"kubectl drain {node} --delete-emptydir-data --timeout 10m")
-                ouro.settle(6)
-        finally:
-            sh(f"kubectl uncordon {node}")
+    def test_a_rollback_to_the_old_chart(self, ouro, record):
+        with ouro.writing(record):
+            sh("helm rollback ouro 1 --wait")
+            ouro.settle(4)
+        assert {ouro.info(pod)["ouro_version"] for pod in ouro.pods().values()} == {"0.3.0"}
 
 
-def test_a_cache_with_tls_survives_a_rollout_beside_a_release_that_takes_its_addresses(new_release, record, tmp_path):
-    sh(f"""cd {tmp_path}
-           openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro
-           kubectl create secret generic tls --from-file tls.key --from-file tls.crt --from-file ca.crt=tls.crt""")
-    cache, other = new_release("cache-ouro"), new_release("other-ouro")
-    cache.tls = {"ssl": True, "ssl_ca_certs": tmp_path / "tls.crt"}
-    cache.install("--set persistence.enabled=false,tls.secret=tls")
-    other.install("--set replicas=0,tls.secret=tls,auth.secret=cache-ouro")
-    other.tls, other.secret = cache.tls, "cache-ouro"
-    other.connect().set("owner", "other")
-    seen = addresses(cache)
-    with cache.writing(record):
-        cache.upgrade("--set config='timeout 1000'")
+class TestOtherInstallations:
+    NAMESPACE = "others"
+
+    def test_a_cache_with_tls_heals_rolls_and_shrinks(self, new_release, record, tmp_path):
+        sh(f"""cd {tmp_path}; {CERTIFICATE}
+               kubectl create secret tls tls --key tls.key --cert tls.crt
+               kubectl create secret generic ca --from-file ca.crt=tls.crt""")
+        cache = new_release("cache-ouro")
+        cache.tls = {"ssl": True, "ssl_ca_certs": tmp_path / "tls.crt"}
+        assert "tls.caSecret" in cache.install("--set tls.secret=tls", fails=True)
+        cache.install("--set persistence.enabled=false,tls.secret=tls,tls.caSecret=ca")
+        with cache.writing(record):
+            cache.upgrade("--set config='maxmemory 16mb'")
+            cache.settle(6)
+
+        masters = [cache.master(shard) for shard in (1, 2)]
+        for pod in masters:     # They stop without a handover, as in a crash.
+            cache.connect(pod).config_set("shutdown-on-sigterm", "default")
+        sh("kubectl delete pod " + " ".join(pod["metadata"]["name"] for pod in masters))
         cache.settle(6)
-        seen |= addresses(cache)
-        for _ in range(8):
-            sh(f"kubectl delete pod -l {other.selector}")
-            other.settle(3)
-            if addresses(other) & seen:
-                break
-    assert addresses(other) & seen
-    cache.settle(6)
-    assert (other.connect().dbsize(), cache.connect().get("owner")) == (1, None)
+        assert not cache.lost()
 
-    sh("kubectl delete pod cache-ouro-1-0 cache-ouro-1-1")
-    cache.settle(6)
-    assert 0 < len(cache.lost()) < len(cache.acknowledged) / 2
+        cache.upgrade("--set replicas=0")
+        sh("kubectl delete pod cache-ouro-1-0 cache-ouro-2-0")
+        cache.settle(3)
+        assert [slots_of(cache.connect(pod)) for pod in cache.pods().values()] == [[b"0-5460"], [b"5461-10922"], [b"10923-16383"]]
+        add_megabytes(cache.connect(), 60)
+        cache.upgrade("--set shards=2")
+        cache.settle(2)
+
+    def test_old_volumes_are_served_whole_or_not_at_all(self, new_release):
+        old = new_release("old-ouro")
+        old.install("--set mode=standalone")
+        old.acknowledged = list(range(300))
+        old.connect().mset({f"key:{n}": n for n in old.acknowledged})
+        sh("helm uninstall old-ouro --cascade foreground --wait")
+        old.install("--set shards=2,replicas=0 --no-hooks")
+        del old.address
+        wait_until(lambda: slots_of(old.connect(old.master(1))) and shards_with_keys(old, 2) == 2, "the pods move the keys")
+        assert not old.lost()
+        sh("helm uninstall old-ouro --cascade foreground --wait")
+        old.install("--set mode=standalone --wait=hookOnly")
+        await_log("old-ouro-0-0", "server", "only a part of its keys")
+
+    def test_a_standalone_server_from_rendered_files(self, new_release):
+        one = new_release("one-ouro")
+        one.secret, password = "odd", "a \"b\" 'c' \\d $(e) #f"
+        sh("""kubectl create secret generic odd --from-literal password="$P" --from-literal username=metrics
+              helm template one-ouro tools/chart --set image="$IMAGE",mode=standalone,auth.secret=odd,metrics.secret=odd |
+                  kubectl apply -f -
+              kubectl rollout status statefulset/one-ouro-0 --timeout 10m
+              kubectl wait job/one-ouro-drain --for condition=Complete --timeout 10m""", P=password)
+        assert one.connect().set("a", 1)
+        url = f"http://{one.pods()['one-ouro-0-0']['status']['podIP']}:9121/metrics"
+        logins = urllib.request.HTTPBasicAuthHandler(urllib.request.HTTPPasswordMgrWithDefaultRealm())
+        logins.add_password(None, url, "metrics", password)
+        assert b"redis_up 1" in urllib.request.build_opener(urllib.request.ProxyHandler({}), logins).open(url).read()
+
+    def test_two_aliases_under_a_quota(self, new_release, tmp_path):
+        common = {"image": os.environ["IMAGE"], "resources": {"limits": {"cpu": 2}}, "toolResources": {"limits": {"cpu": 1}}}
+        (tmp_path / "values").write_text(json.dumps({
+            "cache": {**common, "shards": 1, "replicas": 0, "auth": {"enabled": False}, "fixedUser": False,
+                      "podSecurityContext": {"runAsUser": 1000650000, "fsGroup": 1000650000}},
+            "queue": {**common, "mode": "standalone", "auth": {"password": "given", "usersSecret": "users"},
+                      "tls": {"secret": "acme"}}}))
+        new_release("shop")
+        sh(f"""cd {tmp_path}; {CERTIFICATE}
+               kubectl create secret tls acme --key tls.key --cert tls.crt
+               kubectl create secret generic users --from-literal users.acl='user app on >own ~* +@all'
+               kubectl create quota cpu --hard limits.cpu=100
+               helm install shop {parent_chart(tmp_path, ["cache", "queue"])} -f values --wait""")
+        cache, queue = (objects("service", name)["spec"]["clusterIP"] for name in ("shop-cache", "shop-queue"))
+        wait_until(lambda: "PONG" in subprocess.getoutput("kubectl exec shop-queue-0-0 -- /chart/cli -h shop-queue PING"), "TLS")
+        assert redis.Redis(cache).set("a", 1)
+        for login in {"password": "given"}, {"username": "app", "password": "own"}:
+            assert redis.Redis(queue, ssl=True, ssl_ca_certs=tmp_path / "tls.crt", **login).dbsize() == 0
+        assert "nameOverride=cache" in sh(f"helm upgrade shop {parent_chart(tmp_path, ['cache'])} --reuse-values", fails=True)
 
 
-def test_a_standalone_server_from_rendered_files(new_release):
-    one = new_release("one-ouro")
-    one.secret, password = "odd", "a \"b\" 'c' \\d $(e) #f"
-    sh("""kubectl create secret generic odd --from-literal password="$P" --from-literal username=metrics
-          helm template one-ouro tools/chart --set image="$IMAGE",mode=standalone,auth.secret=odd,metrics.secret=odd |
-              kubectl apply -f -
-          kubectl rollout status statefulset/one-ouro-0 --timeout 10m
-          kubectl wait job/one-ouro-drain --for condition=Complete --timeout 10m""", P=password)
-    assert one.connect().set("a", 1)
-    url = f"http://{one.pods()['one-ouro-0-0']['status']['podIP']}:9121/metrics"
-    logins = urllib.request.HTTPBasicAuthHandler(urllib.request.HTTPPasswordMgrWithDefaultRealm())
-    logins.add_password(None, url, "metrics", password)
-    assert b"redis_up 1" in urllib.request.build_opener(urllib.request.ProxyHandler({}), logins).open(url).read()
+class TestGrowth:
+    """This class comes last, because a node does not return from its last case."""
+    NAMESPACE = "growth"
 
+    @pytest.fixture(scope="class")
+    def ouro(self):
+        release = Release("ouro")
+        release.install("--set mode=standalone")
+        return release
 
-def test_strong_mode_loses_nothing_with_a_kubernetes_node(new_release, record):
-    """This case comes last, because the node does not return."""
-    strong = Release("strong-ouro")
-    strong.install("--set strong=true")
-    strong.settle(6)
-    wait_until(lambda: subprocess.run("kubectl exec strong-ouro-0-0 -- /chart/slots status localhost:7000".split(),
-                                      check=False).returncode == 0, "each node is safe to lose")
-    with strong.writing(record):
-        node = strong.master(0)["spec"]["nodeName"]
-        sh(f"docker kill {node}")
-        wait_until(lambda: sum(map(is_ready, strong.pods().values())) < 6, "Kubernetes notices")
-        time.sleep(5)
+    def test_from_standalone_to_one_shard(self, ouro, record):
+        with ouro.writing(record):
+            assert ouro.connect().set("other", 1) and ouro.connect().move("other", 9)
+            sh(*manual(REFERENCE, "Convert a standalone server"))
+            ouro.settle(3)
+        assert all(ouro.info(pod)["db9"]["keys"] == 1 for pod in ouro.pods().values())
+
+    def test_scaling_out(self, ouro, record):
+        before = pod_ids(ouro)
+        with ouro.writing(record), ouro.writing(record, "cluster"):
+            sh(*manual(PAGE, "Scale"))
+        ouro.settle(12)
+        assert shards_with_keys(ouro, 4) == 4 and before.items() < pod_ids(ouro).items()
+
+    def test_fewer_replicas(self, ouro, record):
+        with ouro.writing(record):
+            ouro.upgrade("--set replicas=1")
+            ouro.settle(8)
+
+    def test_a_rollback_after_a_drain_whose_upgrade_has_failed(self, ouro, record):
+        with ouro.writing(record):
+            ouro.upgrade("--set shards=3,service.nodePort=1", fails=True)   # Kubernetes rejects this after the hook.
+            assert ouro.info(ouro.master(0))["cluster_known_nodes"] == "6" and len(ouro.pods()) == 8
+            sh(manual(PAGE, "Upgrade")[1])
+            ouro.settle(8)
+        assert shards_with_keys(ouro, 4) == 4
+
+    def test_scaling_in_deletes_nothing_if_the_keys_do_not_fit(self, ouro):
+        client = ouro.connect()
+        keys = add_megabytes(client, 80)
+        client.config_set("maxmemory", "28mb")
+        assert "maxmemory" in ouro.upgrade("--set shards=3", fails=True)
+        ouro.settle(8)
+        client.config_set("maxmemory", "50%")
+        assert client.delete(*keys) == len(keys)
+
+    def test_scaling_in_with_an_interrupted_hook(self, ouro, record):
+        last = ouro.connect(ouro.master(3))
+        before = slots_of(last)
+        with ouro.writing(record):
+            with subprocess.Popen("helm upgrade ouro tools/chart --reuse-values --set shards=3".split(), cwd=ROOT) as helm:
+                while slots_of(last) == before and helm.poll() is None:
+                    time.sleep(0.05)
+                sh("kubectl delete pod -l job-name=ouro-drain --grace-period 1 --wait=false")
+            assert helm.returncode == 0     # The Job starts another pod.
+            ouro.settle(6)
+
+    def test_turning_on_strong_mode(self, ouro, record):
+        with ouro.writing(record):
+            ouro.upgrade("--set strong=true")
+        wait_until(lambda: all(ouro.info(ouro.master(shard))["strong_members"] == 2 for shard in range(3)), "all are members")
+
+    def test_scaling_out_with_old_volumes(self, ouro, record):
+        assert objects("pvc", "data-ouro-3-0")
+        with ouro.writing(record):
+            sh(*manual(PAGE, "Scale"))
+        assert shards_with_keys(ouro, 4) == 4
+
+    def test_four_shards_survive_the_loss_of_the_node_with_two_masters(self, ouro, record, namespace):
+        namespace()
+        wait_until(lambda: all(ouro.info(pod)["availability_zone"] == "zone-" + pod["spec"]["nodeName"][-1]
+                               for pod in ouro.pods().values()), "the pods know their zones")
+        wait_until(lambda: subprocess.run("kubectl exec ouro-0-0 -- /chart/slots status localhost:7000".split(),
+                                          check=False).returncode == 0, "each node is safe to lose")
+        (node, masters), = collections.Counter(ouro.master(shard)["spec"]["nodeName"] for shard in range(4)).most_common(1)
+        assert masters == 2
+        with ouro.writing(record):
+            sh(f"docker kill {node}")
+            wait_until(lambda: all(not endpoint["conditions"]["ready"]
+                                   for part in objects("endpointslices", "-l", "kubernetes.io/service-name=ouro")
+                                   for endpoint in part["endpoints"] if endpoint["nodeName"] == node), "Kubernetes notices")

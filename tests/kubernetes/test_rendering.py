@@ -1,26 +1,69 @@
 """Lints and renders the chart, which needs Helm but no cluster. Run it with `tools/test chart`."""
 
+import base64
+import functools
 import os
-import pathlib
+import re
+import shutil
 import subprocess
 
 import pytest
 import yaml
 
-ROOT = pathlib.Path(__file__).resolve().parents[2]
-CHART = ROOT / "tools/chart"
-EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b"
-VARIANTS = ["shards=3", "mode=standalone", "persistence.enabled=false", "shards=1,replicas=0", EVERYTHING]
+from charts import CHART, ROOT, old_chart, parent_chart
+
+EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b,tls.caSecret=c"
+VARIANTS = ["shards=3", "mode=standalone", "persistence.enabled=false", "shards=1,replicas=2", "auth.enabled=false", EVERYTHING]
+PLATFORM = """
+fullnameOverride: store
+global: {imageRegistry: registry.example, imagePullSecrets: [pull], storageClass: fast}
+commonLabels: {team: a, app.kubernetes.io/name: ignored}
+commonAnnotations: {owner: b}
+podLabels: {mesh: "off"}
+podAnnotations: {logs: json}
+auth: {password: "p: 'w", usersSecret: users}
+resources: {limits: {cpu: 1}}
+toolResources: {limits: {cpu: 1}}
+backup: {enabled: true, resources: {limits: {cpu: 1}}}
+fixedUser: false
+podSecurityContext: {supplementalGroups: [5]}
+containerSecurityContext: {readOnlyRootFilesystem: false}
+priorityClassName: high
+affinity:
+  nodeAffinity: {preferredDuringSchedulingIgnoredDuringExecution: []}
+  podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack}]}
+service: {type: NodePort, nodePort: 30001, annotations: {internal: "true"}}
+metrics: {secret: m, labels: {release: prometheus}}
+networkPolicyClients: [{podSelector: {matchLabels: {app: shop}}}]
+"""
 
 
 def helm(*words):
     return subprocess.run(["helm", *words], capture_output=True, text=True, check=False)
 
 
-def render(values):
-    done = helm("template", "ouro", CHART, "--set", values, "--api-versions", "monitoring.coreos.com/v1")
+@functools.cache
+def render(values, *options, chart=CHART, release="ouro"):
+    done = helm("template", release, chart, "--set", values, "--api-versions", "monitoring.coreos.com/v1", *options)
     assert done.returncode == 0, done.stderr
-    return {(item["kind"], item["metadata"]["name"]): item for item in yaml.safe_load_all(done.stdout) if item}
+    items = [item for item in yaml.safe_load_all(done.stdout) if item]
+    found = {(item["kind"], item["metadata"]["name"]): item for item in items}
+    assert len(found) == len(items)
+    return found
+
+
+def run_script(name, root, *arguments, **variables):
+    """Runs a script of the chart below `root`. The programs of the image only print what they are given."""
+    (root / "chart").mkdir(exist_ok=True)
+    files = {path.name: path.read_text() for path in (CHART / "files").iterdir()}
+    files |= {"ouro-slots": '#!/bin/sh\necho "$@" $VERSION', "ouro-server": "#!/bin/sh\ncat", "redis-cli": "#!/bin/sh",
+              "ouro.conf": variables.pop("config", "")}
+    for file, text in files.items():
+        (root / "chart" / file).write_text(re.sub(r"(?<![\w/])/(chart|tmp|data|tls)\b", rf"{root}/\1", text))
+        (root / "chart" / file).chmod(0o755)
+    done = subprocess.run([root / "chart" / name, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
+                          env={"PATH": f"{root}/chart:{os.defpath}", "TMPDIR": root, **variables}, check=False)
+    return done.returncode, done.stdout
 
 
 @pytest.mark.parametrize("values", VARIANTS)
@@ -42,32 +85,106 @@ def test_scaling_restarts_no_pod_but_another_configuration_does():
 
 
 @pytest.mark.parametrize("values, message", [
-    ("shards=2", "fewer than three shards"), ("shards=0", "shards"), ("shard=4", "shard"), ("mode=sentinel", "mode"),
+    ("auth.enabled=false,auth.password=a", "leave auth.password"), ("nameOverride=A", "nameOverride"),
+    ("shards=1", "replicas=2"), ("shards=0", "shards"), ("shard=4", "shard"), ("mode=sentinel", "mode"),
     ("strong=true,persistence.enabled=false", "Strong mode needs"), ("strong=true,mode=standalone", "Strong mode needs")])
 def test_bad_values_are_refused(values, message):
     done = helm("template", "ouro", CHART, "--set", values)
     assert done.returncode != 0 and message in done.stderr
 
 
-@pytest.mark.parametrize("old, new, expected", [
-    (None, "cluster 3 2", ""), (("cluster", 3, 2), "cluster 4 2", ""), (("cluster", 3, 2), "cluster 2 3", "0.0,0.1 1.0,1.1"),
-    (("cluster", 2, 2), "cluster 3 1", "0.0 1.0"), (("standalone", 1, 1), "cluster 3 2", None)])
-def test_the_first_hook_keeps_the_pods_that_both_layouts_have(old, new, expected):
-    script = (CHART / "drain").read_text().replace("/chart/slots", "echo")
-    variables = dict(os.environ)
-    if old:
-        nodes = "".join(",".join(f"{s}.{p}" for p in range(old[2])) + "\n" for s in range(old[1]))
-        variables.update(OLD_FIXED=old[0], OLD_SHARDS=str(old[1]), OLD_PODS=str(old[2]), OLD_NODES=nodes)
-    done = subprocess.run(["sh", "-c", script, "drain", *new.split()], env=variables, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout) == ((1, "") if expected is None else (0, expected and f"ensure {expected} --drain\n"))
+def test_the_values_of_a_platform_reach_every_object(tmp_path):
+    (tmp_path / "values").write_text(PLATFORM)
+    found = render("shards=2", "-f", tmp_path / "values")
+    for (kind, name), item in found.items():
+        assert name.startswith("store") and item["metadata"]["annotations"]["owner"] == "b"
+        assert item["metadata"]["labels"].items() >= {"team": "a", "app.kubernetes.io/name": "ouro"}.items()
+        if kind not in ("StatefulSet", "Job"):
+            continue
+        metadata, pod = item["spec"]["template"]["metadata"], item["spec"]["template"]["spec"]
+        assert (metadata["labels"]["mesh"], metadata["annotations"]["logs"]) == ("off", "json")
+        assert (pod["priorityClassName"], pod["imagePullSecrets"]) == ("high", [{"name": "pull"}])
+        assert set(pod["securityContext"]) == {"runAsNonRoot", "seccompProfile", "fsGroupChangePolicy", "supplementalGroups"}
+        assert "nodeAffinity" in pod["affinity"]
+        assert kind == "Job" or item["spec"]["volumeClaimTemplates"][0]["spec"]["storageClassName"] == "fast"
+        for container in pod["containers"]:
+            assert container["image"].startswith("registry.example/ouro:")
+            assert set(container["resources"]["limits"]) == {"cpu", "memory"}
+            assert container["securityContext"]["readOnlyRootFilesystem"] is False
+    assert len(found["StatefulSet", "store-1"]["spec"]["template"]["spec"]["affinity"]["podAntiAffinity"]) == 2
+    assert base64.b64decode(found["Secret", "store"]["data"]["password"]) == b"p: 'w"
+    service = found["Service", "store"]["spec"]
+    assert (service["type"], service["ports"][0]["nodePort"]) == ("NodePort", 30001)
+    assert found["PodMonitor", "store"]["metadata"]["labels"]["release"] == "prometheus"
+    assert [len(rule["from"]) for rule in found["NetworkPolicy", "store"]["spec"]["ingress"]] == [2, 1]
 
 
-@pytest.mark.parametrize("values", ["mode=standalone", "persistence.enabled=false", "tls.secret=t", "clusterDomain=x"])
-def test_the_first_hook_notices_a_value_that_cannot_change(values):
-    installed = render("shards=3")["ConfigMap", "ouro-layout"]["data"]["fixed"]
-    same, other = (render(v)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"][0]["args"][0]
-                   for v in ("shards=4", values))
-    assert same == installed != other
+@pytest.mark.parametrize("aliases, values, names", [
+    (["cache"], "a=b", ["ouro"]), (["cache", "queue"], "a=b", ["cache", "queue"]),
+    (["cache", "queue"], "cache.nameOverride=ouro", ["ouro", "queue"]),
+    (["cache", "queue"], "queue.nameOverride=jobs", ["jobs", "ouro"])])
+def test_aliases_get_their_own_names_only_if_they_need_them(tmp_path, aliases, values, names):
+    found = render(values, chart=parent_chart(tmp_path, aliases), release="shop")
+    assert [found["Service", f"shop-{name}"]["spec"]["selector"]["app.kubernetes.io/name"] for name in names] == names
+
+
+@pytest.mark.parametrize("values", ["backup.enabled=true,metrics.secret=m,tls.secret=t", "mode=standalone"])
+def test_the_names_and_values_of_0_3_0_still_apply(tmp_path, values):
+    old = old_chart(tmp_path)
+    reused = shutil.copytree(CHART, tmp_path / "reused")
+    shutil.copy(old / "values.yaml", reused)     # --reuse-values replaces the defaults like this.
+    before, after, fresh = (render(values + ",auth.secret=a", chart=chart, release="shop") for chart in (old, reused, CHART))
+    assert after == fresh and before.keys() == after.keys()
+    for key, item in before.items():
+        for field in "selector", "serviceName", "volumeClaimTemplates", "replicas", "ports":
+            assert item.get("spec", {}).get(field) == after[key].get("spec", {}).get(field)
+        assert item.get("data", {}).get("fixed") == after[key].get("data", {}).get("fixed")
+
+
+@pytest.mark.parametrize("old, new, code, expected", [
+    (None, "shards=3", 0, ""), ("shards=3", "shards=4", 0, ""), ("mode=standalone", "shards=1,replicas=0", 0, ""),
+    ("shards=3", "shards=2,replicas=2", 0, "ensure ouro-0-0,ouro-0-1 ouro-1-0,ouro-1-1 --drain\n"),
+    ("shards=2,persistence.enabled=false", "replicas=0,persistence.enabled=false", 0, "ensure ouro-0-0 ouro-1-0 --drain --cache"),
+    ("mode=standalone", "shards=3", 3, "replicas=0"), ("shards=3", "mode=standalone", 3, "replicas=0"),
+    ("shards=3", "shards=2,persistence.size=9Gi", 3, "separate upgrades"), ("shards=3", "auth.enabled=false", 3, "uninstall"),
+    *[("shards=3", new, 3, "cannot change") for new in ("persistence.enabled=false", "tls.secret=t", "clusterDomain=x")]])
+def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
+    layout = render(old)["ConfigMap", "ouro-layout"]["data"] if old else {}
+    hook, = render(new)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
+    variables = {v["name"]: v.get("value", layout.get(v["name"].removeprefix("OLD_").lower(), "")) for v in hook["env"]}
+    status, output = run_script("drain", tmp_path, *hook["args"], **variables)
+    assert status == code and bool(output) == bool(expected) and expected in re.sub(r"\.ouro-nodes.*?:7000", "", output)
+
+
+@pytest.mark.parametrize("values, name, expected", [
+    ("resources.limits.memory=1.5Gi", "MAXMEMORY", str(768 << 20)), ("resources.limits.memory=96M", "MAXMEMORY", "48000000"),
+    ("config=maxmemory 1gb", "MAXMEMORY", None), ("persistence.enabled=false", "MAXMEMORY", None),
+    ("config=strong yes", "STRONG", "yes"), ("config=strong-timeout 500", "STRONG", "no")])
+def test_the_first_hook_knows_the_new_directives(values, name, expected):
+    hook, = render(values)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
+    assert {v["name"]: v.get("value") for v in hook["env"]}.get(name) == expected
+
+
+def test_the_server_adapts_to_its_image_its_secrets_and_its_volume(tmp_path):
+    def start(code=0, **variables):
+        status, output = run_script("server", tmp_path, NODE_NAME="host", **variables)
+        assert status == code, output
+        return output
+
+    pod = {"POD_NAME": "p", "ANNOUNCED_NAME": "p.nodes", "ZONE": "a"}
+    assert "cluster-voter yes" in start(**pod)
+    assert "cluster-voter" not in start(**pod, VERSION="0.3.0") + start(**pod, config="cluster-voter no")
+    assert "user default" not in start() and "is empty" in start(1, REDISCLI_AUTH="")
+    assert "newline" in start(REDISCLI_AUTH="a\n") and "newline" not in start(REDISCLI_AUTH="a b")
+    (tmp_path / "data").mkdir()
+    for zones, place in ("aab", "host"), ("abc", "a"):
+        (tmp_path / "data/nodes.conf").write_text("".join(f"id :1@2,,nodename=p.{zone} master - 0 0 1\n" for zone in zones))
+        assert f"availability-zone {place}\n" in start(**pod) and "only a part" in start(1)
+    for slots, code in ("0-5460", 1), ("0-16383", 0):
+        (tmp_path / "data/nodes.conf").write_text(f"id :1@2 myself,master - 0 0 1 connected {slots}\nvars currentEpoch 1\n")
+        start(code)
+    (tmp_path / "tls").mkdir()
+    assert "tls-auth-clients no" in start() and "tls.caSecret" in start(1, **pod)
 
 
 def test_the_chart_has_the_version_of_the_server():

@@ -2,29 +2,49 @@
 
 # The image that the top-level Dockerfile builds. It defaults to ouro with the chart's appVersion as its tag.
 image: ""
+imagePullPolicy: ""
 imagePullSecrets: []
 
-# "cluster", or "standalone" for one server without replicas. The mode, persistence.enabled, the use of TLS and
+# The chart uses imageRegistry (unless the image names a registry), imagePullSecrets, and storageClass or
+# defaultStorageClass (unless a volume has its own class or exists already).
+global: {}
+
+# Objects are named RELEASE-ouro, or RELEASE-ALIAS if a parent chart has several aliases of this one. These replace the
+# second part or the whole name. Names cannot change later, so set nameOverride=ouro before you add a second alias.
+nameOverride: ""
+fullnameOverride: ""
+
+# "cluster", or "standalone" for one server without replicas. persistence.enabled, auth.enabled, the use of TLS and
 # clusterDomain cannot change after the installation.
 mode: cluster
 # The number of masters. Changing it moves the keys while clients keep working.
 shards: 3
 # The number of replicas of each master.
 replicas: 1
-# A failover needs a majority of three or more masters. Set this to install fewer shards with replicas anyway.
+# A failover needs three pods. Set this to install one shard with one replica anyway.
 allowNoFailover: false
 # Strong mode acknowledges a write only when a failover cannot lose it. It needs replicas and volumes.
 strong: false
 
 auth:
-  # The name of a Secret with the key "password". If it is empty, the chart generates one.
+  # Set this to false to accept clients without a password.
+  enabled: true
+  # The password of the default user. If it is empty, the chart generates one.
+  password: ""
+  # The name of a Secret with the key "password", which is used instead.
   secret: ""
   # The name of another such Secret, whose password is accepted too while you rotate it.
   alsoAccept: ""
+  # The name of a Secret whose key "users.acl" has more users, as lines like "user app on >secret ~app:* +@all".
+  # A pod reads it when it starts.
+  usersSecret: ""
 
 tls:
   # The name of a Secret with tls.crt, tls.key and ca.crt. All ports except the HTTP port then require TLS.
   secret: ""
+  # The name of a Secret with ca.crt, if the first one lacks it. Only a standalone server without a backup needs no CA.
+  # In a cluster, the certificate must allow client authentication, and the bus admits every certificate of this CA.
+  caSecret: ""
 
 persistence:
   # Without volumes, the cluster is a cache: it evicts keys, and a shard that loses all its pods restarts empty.
@@ -38,23 +58,60 @@ backup:
   keep: 7d
   size: 32Gi
   storageClass: ""
+  # The memory limit defaults to that of a server, because a restore needs it.
+  resources: {}
 
 metrics:
   # The name of a Secret with the keys "username" and "password". The chart then creates that user for Prometheus,
   # and a PodMonitor if the Prometheus Operator is installed.
   secret: ""
+  # The labels by which your Prometheus selects the PodMonitor.
+  labels: {}
+
+# The Service for plain clients.
+service:
+  type: ClusterIP
+  nodePort: 0
+  loadBalancerSourceRanges: []
+  labels: {}
+  annotations: {}
 
 # Admits only this release's pods to the cluster bus, which has no password.
 networkPolicy: true
+# Who else may reach the client and HTTP ports, as NetworkPolicy peers. Include Prometheus. An empty list admits everyone.
+networkPolicyClients: []
 
 # The resources of each server. Half of the memory limit is available for data.
 resources:
   requests: {cpu: 100m, memory: 1Gi}
   limits: {memory: 1Gi}
+# The resources of the join containers and the Jobs. They default to requests of 50m and 16Mi, and a limit of 256Mi.
+toolResources: {}
 
 # More directives, in the format of redis.conf. Changing them restarts the pods one after another.
 config: ""
 
+# These go on all objects except volume claims, or on all pods.
+commonLabels: {}
+commonAnnotations: {}
+podLabels: {}
+podAnnotations: {}
+
+# The pods run as user and group 6379. Set this to false if the platform assigns the IDs, as OpenShift does.
+fixedUser: true
+# These override single fields of the defaults, which meet the "restricted" Pod Security Standard.
+podSecurityContext: {}
+containerSecurityContext: {}
+serviceAccountName: ""
+
+# This adds to the rules that keep the pods of a shard apart. The backup and the Jobs use only its nodeAffinity.
+affinity: {}
+# These replace the constraint that spreads the servers over the nodes.
+topologySpreadConstraints: []
+priorityClassName: ""
 nodeSelector: {}
 tolerations: []
+
 clusterDomain: cluster.local
+# How long DNS servers and clients cache a pod's address. A replica is not ready before this time has passed.
+dnsCacheSeconds: 30

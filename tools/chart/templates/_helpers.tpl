@@ -1,25 +1,17 @@
-{{- /* The names of pods append to this, and must stay within 63 characters. */}}
-{{- define "ouro.name" -}}
-{{- $name := ternary .Release.Name (printf "%s-ouro" .Release.Name) (contains "ouro" .Release.Name) }}
-{{- if gt (len $name) 45 }}{{ fail "The release name is too long. Use at most 40 characters." }}{{ end }}
-{{- $name }}
-{{- end }}
+{{- /* "helm upgrade --reuse-values" omits the defaults of values that the installed chart lacks, so every value that is
+newer than 0.3.0 may be missing. */}}
 
 {{- /* "true" in cluster mode, and otherwise empty. */}}
 {{- define "ouro.cluster" }}{{ if eq .Values.mode "cluster" }}true{{ end }}{{ end }}
 {{- define "ouro.shards" }}{{ ternary (int .Values.shards) 1 (eq .Values.mode "cluster") }}{{ end }}
 {{- define "ouro.pods" }}{{ ternary (add1 .Values.replicas) 1 (eq .Values.mode "cluster") }}{{ end }}
 {{- define "ouro.port" }}{{ ternary 7000 6379 (eq .Values.mode "cluster") }}{{ end }}
-{{- define "ouro.secret" }}{{ .Values.auth.secret | default (include "ouro.name" .) }}{{ end }}
+{{- define "ouro.auth" }}{{ if ne (toString .Values.auth.enabled) "false" }}true{{ end }}{{ end }}
 
-{{- /* Old and new pods could not work together, or would lose their data, if one of these changed. */}}
+{{- /* Old and new pods could not work together, or would lose their data, if a rollout changed one of these. */}}
 {{- define "ouro.fixed" -}}
 mode={{ .Values.mode }}, persistence={{ .Values.persistence.enabled }}, tls={{ ne .Values.tls.secret "" -}}
-, clusterDomain={{ .Values.clusterDomain }}
-{{- end }}
-
-{{- define "ouro.domain" -}}
-{{ include "ouro.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+, clusterDomain={{ .Values.clusterDomain }}{{ if not (include "ouro.auth" .) }}, auth=false{{ end }}
 {{- end }}
 
 {{- /* One line for each shard, as ouro-slots ensure takes it. */}}
@@ -34,48 +26,69 @@ mode={{ .Values.mode }}, persistence={{ .Values.persistence.enabled }}, tls={{ n
 {{- /* The options that let ouro-slots ensure restart a shard of a cache empty. */}}
 {{- define "ouro.cache" }}{{ if not .Values.persistence.enabled }}, --cache{{ end }}{{ end }}
 
-{{- define "ouro.labels" -}}
-app.kubernetes.io/name: ouro
-app.kubernetes.io/instance: {{ .Release.Name | quote }}
-{{- end }}
-
-{{- define "ouro.servers" -}}
-{{ include "ouro.labels" . }}
-app.kubernetes.io/component: server
-{{- end }}
-
 {{- define "ouro.pod" -}}
+{{- $security := dict "runAsNonRoot" true "fsGroupChangePolicy" "OnRootMismatch" "seccompProfile" (dict "type" "RuntimeDefault") }}
+{{- $user := ternary dict (dict "runAsUser" 6379 "runAsGroup" 6379 "fsGroup" 6379) (eq (toString .Values.fixedUser) "false") }}
+{{- $secrets := list }}
+{{- range concat (.Values.imagePullSecrets | default list) ((.Values.global).imagePullSecrets | default list) }}
+{{- $secrets = append $secrets (ternary (dict "name" .) . (kindIs "string" .)) }}
+{{- end -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
-securityContext:
-  runAsNonRoot: true
-  runAsUser: 6379
-  runAsGroup: 6379
-  fsGroup: 6379
-  fsGroupChangePolicy: OnRootMismatch
-  seccompProfile: {type: RuntimeDefault}
-imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+securityContext: {{ include "ouro.overlay" (list $security $user .Values.podSecurityContext) }}
+imagePullSecrets: {{ uniq $secrets | toJson }}
 nodeSelector: {{ toJson .Values.nodeSelector }}
 tolerations: {{ toJson .Values.tolerations }}
+{{- range $key := list "priorityClassName" "serviceAccountName" }}
+{{- with get $.Values $key }}
+{{ $key }}: {{ quote . }}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{- /* The volumes that every container mounts. */}}
-{{- define "ouro.volumes" -}}
-- {name: chart, configMap: {name: {{ include "ouro.name" . }}, defaultMode: 0555}}
-- {name: tmp, emptyDir: {}}
-{{- with .Values.tls.secret }}
-- {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+{{- /* The rules about other pods are meant for the servers, and could keep a Job from being scheduled. */}}
+{{- define "ouro.toolPod" -}}
+{{ include "ouro.pod" . }}
+affinity: {{ pick (.Values.affinity | default dict) "nodeAffinity" | toJson }}
 {{- end }}
+
+{{- /* The volumes that every container mounts. It takes "root" and "optional". */}}
+{{- define "ouro.volumes" -}}
+{{- $tls := .root.Values.tls -}}
+- {name: chart, configMap: {name: {{ include "ouro.name" .root }}, defaultMode: 0555, optional: {{ .optional }}}}
+- {name: tmp, emptyDir: {}}
+{{- if and $tls.secret $tls.caSecret }}
+- name: tls
+  projected:
+    defaultMode: 0440
+    sources:
+      - secret:
+          name: {{ quote $tls.secret }}
+          items: [{key: tls.crt, path: tls.crt}, {key: tls.key, path: tls.key}]
+          optional: {{ .optional }}
+      - secret: {name: {{ quote $tls.caSecret }}, items: [{key: ca.crt, path: ca.crt}], optional: {{ .optional }}}
+{{- else if $tls.secret }}
+- {name: tls, secret: {secretName: {{ quote $tls.secret }}, defaultMode: 0440, optional: {{ .optional }}}}
+{{- end }}
+{{- end }}
+
+{{- define "ouro.image" -}}
+{{- $image := .Values.image | default (printf "ouro:%s" .Chart.AppVersion) }}
+{{- if not (regexMatch "^(localhost|[^/]*[.:][^/]*)/" $image) }}
+{{- with (.Values.global).imageRegistry }}{{ trimSuffix "/" . }}/{{ end }}
+{{- end }}
+{{- $image }}
 {{- end }}
 
 {{- /* It ends within volumeMounts, so that a container can add its own. */}}
 {{- define "ouro.container" -}}
-image: {{ .Values.image | default (printf "ouro:%s" .Chart.AppVersion) | quote }}
+{{- $security := dict "allowPrivilegeEscalation" false "readOnlyRootFilesystem" true "capabilities" (dict "drop" (list "ALL")) -}}
+image: {{ include "ouro.image" . | quote }}
+{{- with .Values.imagePullPolicy }}
+imagePullPolicy: {{ . }}
+{{- end }}
 terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
+securityContext: {{ include "ouro.overlay" (list $security .Values.containerSecurityContext) }}
 volumeMounts:
   - {name: chart, mountPath: /chart}
   - {name: tmp, mountPath: /tmp}
@@ -85,23 +98,32 @@ volumeMounts:
 {{- end }}
 
 {{- define "ouro.password" -}}
+{{- if include "ouro.auth" . -}}
 - {name: REDISCLI_AUTH, valueFrom: {secretKeyRef: {name: {{ include "ouro.secret" . | quote }}, key: password}}}
 {{- end }}
-
-{{- define "ouro.toolResources" -}}
-resources: {requests: {cpu: 50m, memory: 16Mi}, limits: {memory: 256Mi}}
 {{- end }}
 
-{{- /* Takes the values of a volume. */}}
-{{- define "ouro.claim" -}}
-volumeClaimTemplates:
-  - metadata: {name: data}
-    spec:
-      accessModes: [ReadWriteOnce]
-      resources: {requests: {storage: {{ .size }}}}
-      {{- with .storageClass }}
-      storageClassName: {{ quote . }}
-      {{- end }}
+{{- /* The variables that tell both containers of a server's pod who and where they are. */}}
+{{- define "ouro.identity" -}}
+- {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+- {name: ZONE, valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}}
+{{- if include "ouro.cluster" . }}
+- {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+- {name: ANNOUNCED_NAME, value: "$(POD_NAME).{{ include "ouro.domain" . }}"}
+{{- end }}
+{{- end }}
+
+{{- /* Takes the user's resources, and the default request and limit of memory. */}}
+{{- define "ouro.resources" -}}
+{{- $defaults := dict "requests" (dict "cpu" "50m" "memory" (index . 1)) "limits" (dict "memory" (index . 2)) -}}
+resources: {{ mergeOverwrite $defaults (first . | default dict) | toJson }}
+{{- end }}
+{{- define "ouro.toolResources" }}{{ include "ouro.resources" (list .Values.toolResources "16Mi" "256Mi") }}{{ end }}
+
+{{- /* Takes a name and the text of a configuration, and prints the last value of that directive. */}}
+{{- define "ouro.directive" -}}
+{{- $line := regexFindAll (printf `(?im)^\s*%s[ \t]+\S+` (first .)) (last .) -1 | last | default "" }}
+{{- regexFind `\S*$` $line | trimAll `"'` | lower }}
 {{- end }}
 
 {{- define "ouro.config" -}}
@@ -122,16 +144,13 @@ maxmemory-policy allkeys-lru
 port 0
 tls-cert-file /tls/tls.crt
 tls-key-file /tls/tls.key
-tls-ca-cert-file /tls/ca.crt
-tls-auth-clients optional
-tls-replication yes
 tls-cluster {{ ternary "yes" "no" (eq $cluster "true") }}
 {{- end }}
 {{ $tls }}port {{ include "ouro.port" . }}
 {{- if $cluster }}
 gateway-{{ $tls }}port 6379
 cluster-enabled yes
-cluster-databases 16
+cluster-databases {{ include "ouro.directive" (list "databases" (toString .Values.config)) | atoi | max 16 }}
 cluster-node-timeout 5000
 cluster-preferred-endpoint-type hostname
 cluster-require-full-coverage no
@@ -139,6 +158,9 @@ cluster-allow-replica-migration no
 cluster-auto-placement yes
 repl-diskless-sync-delay 0
 shutdown-on-sigterm failover
+{{- end }}
+{{- if not (include "ouro.auth" .) }}
+protected-mode no
 {{- end }}
 {{- if .Values.strong }}
 strong yes
@@ -151,9 +173,6 @@ backup-max-age 300
 
 {{- /* The files in /chart. */}}
 {{- define "ouro.files" -}}
-{{- $tls := ternary " --tls --cacert /tls/ca.crt --cert /tls/tls.crt --key /tls/tls.key" "" (ne .Values.tls.secret "") -}}
 {{ (.Files.Glob "files/*").AsConfig }}
 ouro.conf: {{ include "ouro.config" . | toJson }}
-slots: {{ printf "#!/bin/sh\nexec ouro-slots \"$@\"%s\n" $tls | toJson }}
-cli: {{ printf "#!/bin/sh\nexec redis-cli%s \"$@\"\n" $tls | toJson }}
 {{- end }}

@@ -5,7 +5,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}-backup
-  labels: {{- $own | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $ "selector" $own) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
   podManagementPolicy: Parallel
@@ -13,35 +13,22 @@ spec:
     matchLabels: {{- $own | nindent 6 }}
   template:
     metadata:
-      labels: {{- $own | nindent 8 }}
-      annotations:
-        checksum/config: {{ include "ouro.files" . | sha256sum }}
+      {{- include "ouro.metadata" (dict "root" $ "selector" $own "pod" true) | nindent 6 }}
     spec:
-      {{- include "ouro.pod" . | nindent 6 }}
+      {{- include "ouro.toolPod" . | nindent 6 }}
       containers:
         - name: archive
-          # The pod must keep running while the cluster is down or has been lost, because a restore starts here.
-          command:
-            - sh
-            - -c
-            - |
-              trap 'kill $! && wait $!; exit' TERM
-              while true; do
-                  /chart/slots archive "$@" & wait $!
-                  sleep 5 & wait $!
-              done
-            - archive
-          args:
-            - {{ $name }}-0-0.{{ include "ouro.domain" . }}:{{ include "ouro.port" . }}
-            - /data/archive
-            - --keep={{ .Values.backup.keep }}
+          command: [/chart/archive, {{ $name }}-0-0.{{ include "ouro.domain" . }}, --keep={{ .Values.backup.keep }}]
           {{- include "ouro.container" . | nindent 10 }}
             - {name: data, mountPath: /data}
+            - {name: layout, mountPath: /layout}
           {{- /* A restore runs in this pod, and needs the memory of one shard. */}}
-          resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: {{ quote .Values.resources.limits.memory }}}}
+          {{- include "ouro.resources" (list .Values.backup.resources "64Mi" .Values.resources.limits.memory) | nindent 10 }}
           env:
             {{- include "ouro.password" . | nindent 12 }}
             - {name: TMPDIR, value: /data}
-      volumes: {{- include "ouro.volumes" . | nindent 8 }}
-  {{- include "ouro.claim" .Values.backup | nindent 2 }}
+      volumes:
+        {{- include "ouro.volumes" (dict "root" $ "optional" false) | nindent 8 }}
+        - {name: layout, configMap: {name: {{ $name }}-layout}}
+  {{- include "ouro.claim" (dict "root" . "name" (print $name "-backup") "component" "backup" "key" "backup") | nindent 2 }}
 {{- end }}

@@ -1,31 +1,32 @@
 {{- $name := include "ouro.name" . }}
-{{- $pods := include "ouro.pods" . | int }}
-{{- if and (gt $pods 1) (lt (int .Values.shards) 3) (not .Values.allowNoFailover) }}
-{{- fail "With fewer than three shards, no replica can replace a failed master. Set shards=3, or allowNoFailover=true." }}
-{{- end }}
-{{- if and .Values.strong (or (eq $pods 1) (not .Values.persistence.enabled)) }}
-{{- fail "Strong mode needs cluster mode, replicas and persistence." }}
-{{- end }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $) | nindent 2 }}
 data: {{- include "ouro.files" . | nindent 2 }}
 ---
-# The pods read this only when they start, so scaling restarts none of them.
+# This is not part of the pods' checksum, so scaling restarts none of them.
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}-layout
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $) | nindent 2 }}
 data:
   fixed: {{ include "ouro.fixed" . | quote }}
+  volumes: {{ include "ouro.volumeValues" . | quote }}
+  # Only the hook of the chart 0.3.0 reads these two, in a rollback. The script "slots" explains the number of pods.
   shards: {{ include "ouro.shards" . | quote }}
-  pods: {{ quote $pods }}
+  pods: "999"
   nodes: | {{- include "ouro.nodes" . | trim | nindent 4 }}
-{{- if not .Values.auth.secret }}
-{{- $old := lookup "v1" "Secret" .Release.Namespace $name }}
+{{- if and (include "ouro.auth" .) (not .Values.auth.secret) }}
+{{- $old := lookup "v1" "Secret" .Release.Namespace $name | dig "data" "password" "" }}
+{{- $given := .Values.auth.password | default "" | b64enc }}
+{{- if and $old $given (ne $old $given) }}
+{{- fail (printf `auth.password differs from the Secret %s. If the release is not installed, delete that Secret. Otherwise,
+put the new password in a Secret NEW. Upgrade with auth.alsoAccept=NEW, then with auth.secret=NEW,auth.alsoAccept=%s,
+and then with an empty auth.alsoAccept.` $name $name) }}
+{{- end }}
 ---
 # "helm template" cannot read the old password and generates another. The Secret is immutable, so that it never changes
 # under running pods.
@@ -33,9 +34,8 @@ apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
-  labels: {{- include "ouro.labels" . | nindent 4 }}
-  annotations: {helm.sh/resource-policy: keep}
+  {{- include "ouro.metadata" (dict "root" $ "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
 immutable: true
 data:
-  password: {{ dig "data" "password" (randAlphaNum 32 | b64enc) $old }}
+  password: {{ coalesce $old $given (randAlphaNum 32 | b64enc) | quote }}
 {{- end }}

@@ -1,39 +1,50 @@
 {{- $name := include "ouro.name" . }}
 {{- $cluster := include "ouro.cluster" . }}
+{{- $service := .Values.service | default dict }}
 # Plain clients reach any ready pod.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $ "labels" $service.labels "annotations" $service.annotations) | nindent 2 }}
 spec:
   selector: {{- include "ouro.servers" . | nindent 4 }}
-  ports: [{name: redis, port: 6379}]
+  type: {{ $service.type | default "ClusterIP" }}
+  {{- with $service.loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  ports: [{name: redis, port: 6379{{ with $service.nodePort }}, nodePort: {{ . }}{{ end }}}]
 ---
 # Each pod has a name for cluster clients and for the other pods, which need it before the pod is ready.
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}-nodes
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $) | nindent 2 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
   selector: {{- include "ouro.servers" . | nindent 4 }}
   ports: [{name: node, port: {{ include "ouro.port" . }}}, {name: http, port: 9121}]
-{{- if and $cluster .Values.networkPolicy }}
+{{- if and .Values.networkPolicy (or $cluster .Values.networkPolicyClients) }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
   name: {{ $name }}
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $) | nindent 2 }}
 spec:
   podSelector:
     matchLabels: {{- include "ouro.servers" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
     - ports: [{port: 6379}, {port: 7000}, {port: 9121}]
+      {{- with .Values.networkPolicyClients }}
+      from:
+        - podSelector:
+            matchLabels: {{- include "ouro.labels" $ | nindent 14 }}
+        {{- toYaml . | nindent 8 }}
+      {{- end }}
     - ports: [{port: 17000}]
       from:
         - podSelector:
@@ -45,7 +56,7 @@ apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
 metadata:
   name: {{ $name }}
-  labels: {{- include "ouro.labels" . | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $ "labels" .Values.metrics.labels) | nindent 2 }}
 spec:
   selector:
     matchLabels: {{- include "ouro.servers" . | nindent 6 }}

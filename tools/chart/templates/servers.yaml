@@ -1,5 +1,8 @@
 {{- $name := include "ouro.name" . }}
 {{- $cluster := include "ouro.cluster" . }}
+{{- $places := list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+{{- $affinity := .Values.affinity | default dict }}
+{{- $annotations := dict "checksum/config" (include "ouro.files" . | sha256sum) "kubectl.kubernetes.io/default-container" "server" }}
 {{- range $shard := until (include "ouro.shards" . | int) }}
 {{- $own := printf "%s\nouro/shard: \"%d\"" (include "ouro.servers" $) $shard }}
 ---
@@ -8,7 +11,7 @@ apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}-{{ $shard }}
-  labels: {{- $own | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $ "selector" $own "annotations" (dict "ouro/chart" $.Chart.Name)) | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
   replicas: {{ include "ouro.pods" $ }}
@@ -17,29 +20,45 @@ spec:
     matchLabels: {{- $own | nindent 6 }}
   template:
     metadata:
-      labels: {{- $own | nindent 8 }}
-      annotations:
-        checksum/config: {{ include "ouro.files" $ | sha256sum }}
-        kubectl.kubernetes.io/default-container: server
+      {{- include "ouro.metadata" (dict "root" $ "selector" $own "pod" true "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "ouro.pod" $ | nindent 6 }}
       terminationGracePeriodSeconds: 120
       affinity:
+        {{- range $kind, $rules := omit $affinity "podAntiAffinity" }}
+        {{ $kind }}: {{ toJson $rules }}
+        {{- end }}
         podAntiAffinity:
+          {{- with ($affinity.podAntiAffinity).requiredDuringSchedulingIgnoredDuringExecution }}
+          requiredDuringSchedulingIgnoredDuringExecution: {{ toJson . }}
+          {{- end }}
           preferredDuringSchedulingIgnoredDuringExecution:
-            {{- range list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
+            {{- range ($affinity.podAntiAffinity).preferredDuringSchedulingIgnoredDuringExecution }}
+            - {{ toJson . }}
+            {{- end }}
+            {{- range $places }}
             - weight: 100
               podAffinityTerm:
                 topologyKey: {{ . }}
                 labelSelector:
                   matchLabels: {{- $own | nindent 20 }}
             {{- end }}
+            {{- /* A spread constraint for zones would make the scheduler ignore all constraints on nodes without one. */}}
+            - weight: 20
+              podAffinityTerm:
+                topologyKey: topology.kubernetes.io/zone
+                labelSelector:
+                  matchLabels: {{- include "ouro.servers" $ | nindent 20 }}
       topologySpreadConstraints:
+        {{- range $.Values.topologySpreadConstraints }}
+        - {{ toJson . }}
+        {{- else }}
         - topologyKey: kubernetes.io/hostname
           maxSkew: 1
           whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: {{- include "ouro.servers" $ | nindent 14 }}
+        {{- end }}
       containers:
         - name: server
           command: [/chart/server]
@@ -58,14 +77,16 @@ spec:
             - {name: METRICS_USER, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: username}}}
             - {name: METRICS_PASSWORD, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}}
             {{- end }}
-            - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
+            {{- with $.Values.auth.usersSecret }}
+            - {name: USERS, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: users.acl}}}
+            {{- end }}
+            {{- include "ouro.identity" $ | nindent 12 }}
         {{- if $cluster }}
-            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: ANNOUNCED_NAME, value: "$(POD_NAME).{{ include "ouro.domain" $ }}"}
         - name: join
           command: [/chart/join{{ include "ouro.cache" $ }}]
           {{- include "ouro.container" $ | nindent 10 }}
             - {name: layout, mountPath: /layout}
+            - {name: data, mountPath: /data}
           {{- include "ouro.toolResources" $ | nindent 10 }}
           startupProbe:
             exec: {command: [test, -e, /tmp/joined]}
@@ -74,14 +95,18 @@ spec:
             failureThreshold: 100000
           env:
             {{- include "ouro.password" $ | nindent 12 }}
-            - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
-            - {name: ANNOUNCED_NAME, value: "$(POD_NAME).{{ include "ouro.domain" $ }}"}
+            {{- include "ouro.identity" $ | nindent 12 }}
+            - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
+            - {name: DNS_CACHE_S, value: {{ ternary $.Values.dnsCacheSeconds 30 (hasKey $.Values "dnsCacheSeconds") | quote }}}
+            {{- if $.Values.backup.enabled }}
+            - {name: ARCHIVED, value: "true"}
+            {{- end }}
         {{- end }}
       volumes:
-        {{- include "ouro.volumes" $ | nindent 8 }}
+        {{- include "ouro.volumes" (dict "root" $ "optional" false) | nindent 8 }}
         - {name: layout, configMap: {name: {{ $name }}-layout}}
   {{- if $.Values.persistence.enabled }}
-  {{- include "ouro.claim" $.Values.persistence | nindent 2 }}
+  {{- include "ouro.claim" (dict "root" $ "name" (printf "%s-%d" $name $shard) "component" "server" "key" "persistence") | nindent 2 }}
   {{- else }}
         - {name: data, emptyDir: {}}
   {{- end }}
@@ -91,7 +116,7 @@ apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: {{ $name }}-{{ $shard }}
-  labels: {{- $own | nindent 4 }}
+  {{- include "ouro.metadata" (dict "root" $ "selector" $own) | nindent 2 }}
 spec:
   maxUnavailable: 1
   selector:

@@ -1,0 +1,123 @@
+"""The Helm chart's scripts, with network namespaces as pods. tests/kubernetes runs them on a real Kubernetes."""
+
+import contextlib
+import os
+import pathlib
+import re
+import signal
+import subprocess
+
+import pytest
+
+import releases
+from harness import die_with_parent, wait_until
+from network import private_network
+from pods import GATEWAY, PORT, Pods
+from slots_tool import TOOL
+
+pytestmark = pytest.mark.ouro_only
+
+SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "tools/chart/files"
+FIXED, OLD_RELEASE = "mode=cluster, tls=false", "6a49b3b9"
+
+
+class Chart:
+    def __init__(self, pods, stack):
+        self.pods, self.stack, self.nodes = pods, stack, ""
+
+    def install(self, shards, size):
+        listed = [[f"o-{shard}-{pod}" for pod in range(size)] for shard in range(shards)]
+        self.nodes = "".join(",".join(f"{name}:{PORT}" for name in shard) + "\n" for shard in listed)
+        new = [name for shard in listed for name in shard if name not in self.pods.processes]
+        self.pods.start(*new)
+        return new
+
+    def form(self):
+        with self.pods.ensure(self.nodes.replace(f":{PORT}", "")) as tool:
+            assert tool.wait(120) == 0, tool.stdout.read()
+
+    def container(self, name):
+        """Copies the scripts, with their absolute paths moved into a directory."""
+        root = self.pods.folder / f"{name}.root"
+        for folder in "chart", "layout", "tmp", "data":
+            (root / folder).mkdir(parents=True, exist_ok=True)
+        for script in SCRIPTS.iterdir():
+            text = re.sub(r"(?<![\w/])/(chart|layout|tmp|data|tls)\b", rf"{root}/\1", script.read_text())
+            (root / "chart" / script.name).write_text(re.sub(r"run sleep \d+", "run sleep 0.3", text))
+            (root / "chart" / script.name).chmod(0o755)
+        (root / "chart/ouro.conf").write_text("cluster-auto-placement yes\n")
+        (root / "layout/nodes").write_text(self.nodes)
+        return root
+
+    def join(self, name):
+        root = self.container(name)
+        process = self.stack.enter_context(subprocess.Popen(
+            ["nsenter", "--net", "--target", str(self.pods.processes[name].pid), *self.pods.with_hosts, root / "chart/join"],
+            env=environment(POD_NAME=name, ANNOUNCED_NAME=name), start_new_session=True, preexec_fn=die_with_parent))
+        self.stack.callback(os.killpg, process.pid, signal.SIGKILL)
+        return root
+
+    def run(self, script, *arguments, code=0, **variables):
+        root = self.container("hook")
+        done = subprocess.run([*self.pods.with_hosts, root / "chart" / script, *map(str, arguments)], text=True, check=False,
+                              env=environment(OLD_FIXED=FIXED, OLD_NODES=self.nodes, TMPDIR=root / "tmp", **variables),
+                              stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=170)
+        assert done.returncode == code, done.stdout
+        return done.stdout
+
+    def reports(self, name, text):
+        return text.encode() in self.pods.cmd(name, "INFO") + self.pods.cmd(name, "CLUSTER", "INFO")
+
+
+def environment(tool=TOOL, **variables):
+    return {**os.environ, "PATH": f"{os.path.dirname(tool)}:{os.environ['PATH']}", **variables}
+
+
+@pytest.fixture
+def chart(tmp_path):
+    with private_network(), contextlib.ExitStack() as stack:
+        pods = Pods(tmp_path, "--cluster-voter", "yes", "--maxmemory", "100mb")
+        stack.callback(pods.close)
+        yield Chart(pods, stack)
+
+
+def test_a_new_shard_fills_itself_stays_out_after_a_drain_and_returns_in_a_rollback(chart):
+    for shards in 1, 2:
+        root = chart.join(*chart.install(shards, 1))
+        wait_until((root / "data/had-slots").exists, 120)
+        assert (root / "tmp/joined").exists() and chart.reports("o-0-0", f"cluster_size:{shards}")
+    chart.pods.publish(**{"o-1-0": chart.pods.addresses["o-0-0"]})      # The hook must not mark the wrong pod.
+    chart.run("drain", FIXED, 1, 1)
+    chart.pods.publish(**chart.pods.addresses)
+    assert [len(chart.pods.cmd(name, "ACL", "USERS")) for name in ("o-0-0", "o-1-0")] == [1, 2]
+    chart.pods.cmd("o-1-0", "CONFIG", "RESETSTAT")
+    wait_until(lambda: re.search(rb"acl\|users:calls=([4-9]|\d\d)", chart.pods.cmd("o-1-0", "INFO", "commandstats")), 60)
+    assert chart.reports("o-1-0", "cluster_known_nodes:1")
+    chart.run("drain", FIXED, 2, 1)
+    wait_until(lambda: chart.reports("o-1-0", "cluster_state:ok"), 60)
+
+
+def test_the_hook_switches_strong_mode_and_refuses_what_would_do_harm(chart):
+    names = chart.install(1, 3)
+    chart.form()
+    assert "resources.limits.memory above" in chart.run("drain", FIXED, 1, 3, MAXMEMORY="100000", code=3)
+    chart.run("drain", FIXED, 1, 3, MAXMEMORY="50000000", STRONG="yes")
+    wait_until(lambda: chart.reports("o-0-0", "strong_members:3"), 60)
+    chart.run("drain", FIXED, 1, 3, STRONG="no")
+    assert not any(chart.reports(name, "strong_serving") for name in names)
+    chart.pods.stop(names.pop())
+    chart.run("drain", FIXED, 1, 3, STRONG="no")
+    assert "o-0-2 does not answer" in chart.run("drain", FIXED, 1, 3, STRONG="yes", code=3)
+    for name in names:
+        chart.pods.cmd(name, "CONFIG", "SET", "requirepass", "old")
+    assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 3, REDISCLI_AUTH="new", code=3)
+
+
+@releases.needs(OLD_RELEASE)
+def test_the_hook_of_the_old_chart_removes_the_seats_before_a_rollback(chart):
+    names = chart.install(1, 3)
+    chart.form()
+    assert chart.reports("o-0-0", "cluster_seats")
+    chart.run("slots", "ensure", *chart.nodes.split(), "--drain", OLD_PODS="999", tool=releases.program(OLD_RELEASE))
+    assert all(chart.reports(name, "cluster_voters:1") for name in names)
+    assert chart.pods.cmd("o-0-2", "SET", "a", 1, port=GATEWAY) == b"OK"
