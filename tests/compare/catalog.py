@@ -31,6 +31,6 @@ def scenario(topology, settings=None, sample=False, since=None, **options):
 
 
 def load():
-    for module in "server", "pair", "sentinel", "cluster_faults", "cluster_operations":
+    for module in "server", "pair", "sentinel", "shard", "cluster_faults", "cluster_operations":
         importlib.import_module("scenarios." + module)
     return SCENARIOS

@@ -32,9 +32,10 @@ class Program:
 
 
 class Runner:
-    def __init__(self, jobs, directory, slow_disk):
+    def __init__(self, jobs, directory, slow_disk, is_lazy):
         self.pool = concurrent.futures.ThreadPoolExecutor(jobs)
         self.directory, self.slow_disk, self.starting = directory, slow_disk, threading.Lock()
+        self.is_lazy = is_lazy
 
     def play(self, scenario, program, attempt):
         """Returns the result of one run. It is saved with its logs, under a name that depends on the program and the scenario."""
@@ -63,6 +64,11 @@ class Runner:
     def compare(self, scenario, subjects, programs, is_known):
         """Compares each subject with the other programs. A known failure is not repeated."""
         runs = {program: [] for program in programs}
+        if self.is_lazy:
+            first = [program for program in programs if program in subjects or program == programs[-1]]
+            self.play_all(scenario, runs, first, 1)
+            if all(verdict.is_flawless(runs[ours][0]) for ours in subjects) and "error" not in runs[programs[-1]][0]:
+                programs, runs = first, {program: runs[program] for program in first}
         self.play_all(scenario, runs, programs, 1)
         pairs = [(ours, theirs) for ours in subjects for theirs in programs if ours != theirs]
         if all("error" in runs[theirs][0] for _, theirs in pairs):     # A run that ended with an error is played again.

@@ -1,4 +1,4 @@
-"""The four deployments, and the operator's procedures for each."""
+"""The deployments that all servers have, and the operator's procedures for each."""
 
 import itertools
 import re

@@ -40,6 +40,15 @@ def differences(ours, theirs):
     return found
 
 
+def is_flawless(run):
+    """Whether no other server could do clearly better, because this run is no worse than one without any damage."""
+    if "keys" not in run:
+        return False
+    ideal = {"keys": dict.fromkeys(run["keys"], 0), "margin": 0, "served_after": 0, "replicated_after": 0, "rescued": False,
+             "steps": dict.fromkeys(run["steps"], {"ok": True, "seconds": 0})}
+    return not differences(run, ideal)
+
+
 def is_confirmed(our_runs, their_runs):
     """Whether each of our runs is worse than each of theirs."""
     return all(differences(ours, theirs) for ours in our_runs for theirs in their_runs)

@@ -24,14 +24,14 @@ def tag_of(slot):
 class Client:
     """Follows redirects and failovers as a client library does, but never repeats a request that may have run."""
 
-    def __init__(self, locate):
+    def __init__(self, locate, timeout=TIMEOUT_SECONDS):
         self.locate = locate    # Takes the address that worked last, if any, and returns the one to use.
-        self.address, self.connections = None, {}
+        self.address, self.connections, self.timeout = None, {}, timeout
 
     def send(self, address, commands):
         try:
             if address not in self.connections:
-                self.connections[address] = Connection(address, None, TIMEOUT_SECONDS, tls=False)
+                self.connections[address] = Connection(address, None, self.timeout, tls=False)
         except OSError as error:
             return [Error("UNREACHABLE %s" % error)] * len(commands)
         try:
@@ -75,7 +75,7 @@ class Writer:
     """Writes new keys in one slot. One key in five is deleted again about two seconds later."""
 
     def __init__(self, load, tag):
-        self.load, self.tag, self.client = load, tag, Client(load.locate)
+        self.load, self.tag, self.client = load, tag, Client(load.locate, load.writer_timeout)
         self.acknowledged, self.longest_gap = 0, 0
         self.last_sent = self.last_reply = now()    # of the last acknowledged write
         self.thread = spawn(self.run)
@@ -107,7 +107,8 @@ class Writer:
 
 
 class Load:
-    def __init__(self, locate):
+    def __init__(self, locate, writer_timeout):
+        self.writer_timeout = writer_timeout
         self.locate, self.ledger, self.writers, self.stopping = locate, {}, [], threading.Event()
 
     def start(self, tags):

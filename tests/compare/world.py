@@ -11,7 +11,7 @@ from member import Member
 from mishaps import Mishaps, names
 from resp import Error
 from verdict import PATIENCE_SECONDS, PROMPT_SECONDS
-from workload import Load
+from workload import TIMEOUT_SECONDS, Load
 
 SETTINGS = {"appendonly": "yes", "appendfsync": "everysec", "save": '""', "repl-diskless-sync-delay": 0}
 SETTLED_KEYS, DELETED_KEYS = 600, 60
@@ -20,11 +20,13 @@ SETTLED_KEYS, DELETED_KEYS = 600, 60
 class World(Mishaps):
     """The base of the topologies. Members are attributes that are named after their first role, such as m1 and r1."""
 
-    def __init__(self, program, settings, spares=0):
+    last_release_without = None     # This release and all earlier ones cannot deploy the topology.
+
+    def __init__(self, program, settings, spares=0, writer_timeout=TIMEOUT_SECONDS):
         self.program, self.settings = program, {**SETTINGS, **settings}
         self.members, self.masters, self.replicas, self.tags = [], [], [], ["{0}"]
         self.spares = self.add_members("n", spares)
-        self.load, self.steps, self.margin, self.rescue = Load(self.locate), {}, 0, None
+        self.load, self.steps, self.margin, self.rescue = Load(self.locate, writer_timeout), {}, 0, None
 
     def add_members(self, letter, count):
         for number in range(1, count + 1):

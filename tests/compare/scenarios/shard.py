@@ -1,0 +1,194 @@
+"""Scenarios for one shard on three hosts, which Ouro runs with seats and Valkey with Sentinel."""
+
+from catalog import scenario
+from one_shard import Shard
+
+
+def expect_promotion(w):
+    w.expect("a replica is promoted", lambda: any(replica.role() == "master" for replica in w.replicas))
+
+
+@scenario(Shard, sample=True)
+def master_killed(w):
+    """The master crashes, and returns after the failover."""
+    w.crash(w.m1)
+    w.expect_writes("without m1")
+    w.start(w.m1)
+
+
+@scenario(Shard)
+def master_frozen(w):
+    """The master is frozen until it has been replaced."""
+    thaw = w.freeze(w.m1)
+    w.expect_writes("without m1")
+    thaw()
+
+
+@scenario(Shard)
+def master_cut_off(w):
+    """The master's host is cut off from the others, but not from the clients, until a replica has been promoted."""
+    reconnect = w.partition(*w.h1)
+    expect_promotion(w)
+    w.wait(2)
+    reconnect()
+
+
+@scenario(Shard)
+def host_lost(w):
+    """The master's host loses power and does not come back."""
+    w.power_failure(*w.h1)
+
+
+@scenario(Shard, replicas=1)
+def host_lost_with_two_copies(w):
+    """The master's host is lost, and the third host has no data."""
+    w.power_failure(*w.h1)
+
+
+@scenario(Shard)
+def replica_host_lost(w):
+    """A replica's host is lost, and then the other replica restarts."""
+    w.power_failure(*w.h3)
+    w.wait(5)
+    w.restart(w.r1)
+
+
+@scenario(Shard)
+def master_reboots_without_a_replica(w):
+    """A replica's host is lost, and then the master's host reboots without its last writes."""
+    w.power_failure(*w.h3)
+    w.wait(5)
+    w.power_failure(*w.h1, behind=[w.m1])
+    w.start(*w.h1)
+
+
+@scenario(Shard)
+def two_hosts_lost(w):
+    """Only a replica's host survives, and the operator promotes it."""
+    w.power_failure(*w.h1, *w.h3)
+    w.wait(6)
+    w.take_over(w.r1)
+
+
+@scenario(Shard)
+def majority_returns_late(w):
+    """Two hosts lose power, and only the replica's comes back, after more than ten timeouts."""
+    w.power_failure(*w.h1, *w.h3)
+    w.wait(45)
+    w.start(*w.h3)
+
+
+@scenario(Shard)
+def master_boots_first(w):
+    """All hosts lose power. The replicas have a little more than the master, and boot 5 and 20 seconds after it."""
+    w.power_failure(*w.members, behind=[w.m1])
+    w.boot(**{member.name: delay for host, delay in ((w.h1, 0), (w.h2, 5), (w.h3, 20)) for member in host})
+
+
+@scenario(Shard)
+def master_boots_last(w):
+    """All hosts lose power. The master has a little more than the replicas, and boots 20 seconds after them."""
+    w.power_failure(*w.members, behind=w.replicas)
+    w.start(*w.h2, *w.h3)
+    w.wait(20)
+    w.start(*w.h1)
+
+
+@scenario(Shard)
+def master_never_boots(w):
+    """All hosts lose power, and the master's host does not come back."""
+    w.power_failure(*w.members)
+    w.start(*w.h2, *w.h3)
+
+
+@scenario(Shard, replicas=1)
+def replica_never_boots(w):
+    """All hosts lose power, and the only replica's host does not come back."""
+    w.power_failure(*w.members)
+    w.start(*w.h1, *w.h3)
+
+
+@scenario(Shard, timeout_ms=5000, writer_timeout=5)
+def failover_on_slow_disks(w):
+    """The master crashes while each fsync takes 600 ms on all hosts."""
+    w.slow_disk(0.6, *w.members)
+    w.crash(w.m1)
+
+
+@scenario(Shard)
+def failover_with_one_full_disk(w):
+    """The master crashes while the disk of a replica is full for 10 seconds."""
+    make_room = w.fill_disk(w.r2)
+    w.crash(w.m1)
+    w.wait(10)
+    make_room()
+
+
+@scenario(Shard)
+def master_wiped(w):
+    """The master restarts at once without any files."""
+    w.crash(w.m1)
+    w.erase(w.m1)
+    w.start(w.m1)
+    w.rejoin(w.m1)
+
+
+@scenario(Shard)
+def replica_wiped(w):
+    """A replica restarts without any files, and the master's host is lost as soon as it is in sync again."""
+    w.crash(w.r1)
+    w.erase(w.r1)
+    w.start(w.r1)
+    w.rejoin(w.r1)
+    w.expect_recovery("with r1")
+    w.power_failure(*w.h1)
+
+
+@scenario(Shard)
+def former_master_restored(w):
+    """After a switchover, the former master boots from a snapshot of its volume in which it is still the master."""
+    restore = w.snapshot_volume(w.m1)
+    w.switch_over()
+    w.expect_recovery("after the switchover")
+    w.write(w.new_keys("later", 300), b"later")
+    restore()
+    w.start(w.m1)
+
+
+@scenario(Shard)
+def replica_restored_as_master_fails(w):
+    """A replica boots from an old snapshot of its volume just after the master has crashed."""
+    restore = w.snapshot_volume(w.r1)
+    w.write(w.new_keys("later", 300), b"later")
+    restore()
+    w.crash(w.m1)
+    w.start(w.r1)
+
+
+@scenario(Shard)
+def lagging_replica(w):
+    """One replica cannot reach the master for 6 seconds, and then the master's host is lost."""
+    w.lose_packets(100, w.r1, [w.m1])
+    w.margin = 0    # The other replica has every write.
+    w.wait(6)
+    w.power_failure(*w.h1, risk=0.5)
+
+
+@scenario(Shard)
+def second_failure(w):
+    """The new master crashes as soon as the old one has become its replica."""
+    w.crash(w.m1)
+    w.expect_writes("without m1")
+    w.start(w.m1)
+    w.expect_recovery("with m1")
+    w.crash(*(server for server in w.servers if server.role() == "master"))
+
+
+@scenario(Shard)
+def rolling_reboot(w):
+    """Each host is shut down in turn, without a switchover, and boots when writes have resumed."""
+    for number, host in enumerate([w.h1, w.h2, w.h3], 1):
+        w.stop(*host)
+        w.expect_writes("without host %d" % number)
+        w.start(*host)
+        w.expect_recovery("with host %d" % number)
