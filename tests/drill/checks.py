@@ -38,11 +38,15 @@ def unserved(deployment, absent=()):
 
 
 def unrecovered(deployment):
-    """Returns why the cluster is not complete, or None. Every node must be a master with slots or a replica in sync."""
+    """Returns why the cluster is not complete, or None. Every node with data must be a master with slots or a replica in sync."""
     if problem := unserved(deployment):
         return problem
     masters = [r[:3] for r in deployment.ranges()]
     for node in deployment.nodes:
+        if [r[:3] for r in deployment.ranges(node)] != masters:
+            return "%s and %s disagree about the slots" % (node.name, deployment.nodes[0].name)
+        if node.only_votes:
+            continue
         info = node.fields("INFO", "replication")
         if info.get("role") == "slave" and info["master_link_status"] != "up":
             return "%s has no link to its master" % node.name
@@ -50,8 +54,14 @@ def unrecovered(deployment):
             return "%s is unreachable, or a master without slots or replicas" % node.name
         if deployment.layout.mode == "strong" and (info.get("strong_serving") != "1" or info.get("strong_members") == "1"):
             return "%s does not serve in a complete shard: %s" % (node.name, info.get("strong_reason", info.get("strong_state")))
-        if [r[:3] for r in deployment.ranges(node)] != masters:
-            return "%s and %s disagree about the slots" % (node.name, deployment.nodes[0].name)
+    return missing_seats(deployment, len({r[2] for r in masters}))
+
+
+def missing_seats(deployment, shards):
+    wanted = {1: 3, 2: 3, 4: 5}.get(shards, shards)
+    for node in deployment.nodes if deployment.layout.voter != "no" and len(deployment.nodes) >= wanted else ():
+        if (voters := node.fields("CLUSTER", "INFO").get("cluster_voters")) != str(wanted):
+            return "%s counts %s voters for %d shards" % (node.name, voters, shards)
     return None
 
 
@@ -109,6 +119,24 @@ def settle(drill):
 
     if problem := wait_until_none(complaint, RECOVERY_SECONDS, 1):
         raise Failure("verdict", "All nodes serve, but after %d s status still says: %s" % (RECOVERY_SECONDS, problem))
+    return report
+
+
+def await_safety(drill, report):
+    """With seats, every size must come to survive the loss of any of three hosts. Returns the report of status that says so."""
+    deployment = drill.deployment
+
+    def unsafe_places():
+        return ["%(name)s: %(loss)s" % place for place in report["places"] if place["loss"] != "safe"]
+
+    def still_unsafe():
+        nonlocal report
+        report = settle(drill)
+        return unsafe_places()
+
+    if {node.host for node in deployment.nodes} == set(deployment.hosts) and unsafe_places():
+        if places := wait_until_none(still_unsafe, RECOVERY_SECONDS, 2):
+            raise Failure("placement", "After %d s, status still calls places unsafe: %s" % (RECOVERY_SECONDS, ", ".join(places)))
     return report
 
 

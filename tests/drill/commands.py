@@ -85,16 +85,56 @@ def add_shard(drill, event):
     operate(drill, event, "add", seed(drill), *map(deployment.endpoint, new), "--by", drill.dice.choice(["memory", "keys"]))
 
 
+def members(shard):
+    return [shard.master, *shard.replicas]
+
+
+def choose_leaving_nodes(drill):
+    """Returns the shard with the least data, which fits on the others. Its nodes no longer serve as the seed."""
+    gone = members(min(drill.shards, key=lambda shard: int(shard.master.fields("INFO", "memory")["used_memory"])))
+    drill.deployment.nodes = sorted(drill.deployment.nodes, key=lambda node: node in gone)
+    return gone
+
+
 def remove_shard(drill, event):
-    """Removes the shard with the least data, which fits on the others."""
-    deployment = drill.deployment
-    shard = min(drill.shards, key=lambda shard: int(shard.master.fields("INFO", "memory")["used_memory"]))
-    gone = [shard.master, *shard.replicas]
-    deployment.nodes = sorted(deployment.nodes, key=lambda node: node in gone)
+    deployment, gone = drill.deployment, choose_leaving_nodes(drill)
     # With --shard, the operator must name the current master, and a fault can change that.
-    names = map(deployment.endpoint, gone) if event.overlaps else [deployment.endpoint(shard.master), "--shard"]
+    names = map(deployment.endpoint, gone) if event.overlaps else [deployment.endpoint(gone[0]), "--shard"]
     operate(drill, event, "remove", seed(drill), *names, "--settle", "0.5")
     deployment.retire(gone)
+
+
+def roster(drill, new=(), gone=()):
+    """Returns the list of shards for ensure. A node that only votes is listed with the first one."""
+    shards = [group for group in [*map(members, drill.shards), new] if group and group != gone]
+    shards[0] += [node for node in drill.deployment.nodes if node.only_votes]
+    return [",".join(sorted(map(drill.deployment.endpoint, group))) for group in shards]
+
+
+def ensure_more(drill, event):
+    deployment = drill.deployment
+    new = deployment.start_nodes(emptiest_hosts(deployment, 1 + drill.layout.replicas), settings=deployment.changed_settings)
+    operate(drill, event, "ensure", *roster(drill, new=new))
+
+
+def ensure_fewer(drill, event):
+    gone = choose_leaving_nodes(drill)
+    operate(drill, event, "ensure", *roster(drill, gone=gone), "--drain", "--settle", "0.5")
+    drill.deployment.retire(gone)
+
+
+def resign(drill, event):
+    """Some nodes have cluster-voter no for a few seconds, so that the seats must move or end, and then return."""
+    willing = [node for node in drill.deployment.nodes if not node.only_votes]
+    chosen = drill.dice.sample(willing, drill.dice.randint(1, len(willing)))
+    drill.command_started.set()
+    for node in chosen:
+        node.ask("CONFIG", "SET", "cluster-voter", "no")    # It may have met the round's fault.
+    time.sleep(drill.dice.uniform(0, 3))
+    drill.await_other_events()
+    for node in chosen:
+        if (reply := node.ask("CONFIG", "SET", "cluster-voter", "yes")) != b"OK":
+            raise Failure("command", "%s refuses cluster-voter yes: %s" % (node.name, reply))
 
 
 def move_node(drill, event):
@@ -113,7 +153,7 @@ def balance(drill, event):
 
 
 def plan_and_run(drill, event):
-    """Moves slots busy slots key by key, slowly enough to be interrupted."""
+    """Moves busy slots key by key, slowly enough to be interrupted."""
     plan = WORK / ("plan-%d" % next(NUMBERS))
     require(drill, "analyze", seed(drill), "--sample", 100)
     require(drill, "plan", seed(drill), "--by", "ops", "--over", 1, "--out", plan)
@@ -161,6 +201,7 @@ def settings(drill, event):
     number = next(NUMBERS)
     operate(drill, event, "config", seed(drill), "set", "slowlog-max-len", 200 + number)
     operate(drill, event, "acl", seed(drill), "setuser", "reports%d" % number, "on", ">reports-password", "~*", "+@read")
+    drill.deployment.changed_settings += "slowlog-max-len %d\nuser reports%d on >reports-password ~* +@read\n" % (200 + number, number)
     for node in drill.deployment.nodes:
         saved = node.config.read_text()
         if "slowlog-max-len %d" % (200 + number) not in saved or "user reports%d " % number not in saved:

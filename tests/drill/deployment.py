@@ -25,20 +25,22 @@ class Layout:
     replicas: int
     names: str          # the directive that announces the host names
     appendfsync: str
+    voter: str = "no"   # cluster-voter. With "only", the nodes with data have "yes", and one more node has "only".
     hosts: int = 0      # The first size decides, because later shards are added to the same hosts.
 
     def __post_init__(self):
-        self.hosts = self.hosts or (3 if self.nodes < 12 else 6)
+        self.hosts = self.hosts or (3 if self.nodes < 12 or self.voter != "no" else 6)
 
     @property
     def nodes(self):
         return self.shards * (1 + self.replicas)
 
     @classmethod
-    def choose(cls, dice, mode, shards=None):
-        drawn = dice.randint(3, 12)
+    def choose(cls, dice, mode, shards, voter):
+        drawn = dice.randint(3, 12) if voter == "no" else dice.choice([1, 1, 2, 4] if voter == "yes" else [1])
         shards = shards or drawn
-        return cls(mode, shards, replicas=0 if mode == "serve" else 2 if dice.random() < 0.3 and shards <= 6 else 1,
+        replicas = 0 if mode == "serve" else 2 if dice.random() < 0.3 and shards <= 6 else 1
+        return cls(mode, shards, replicas=1 if voter == "only" else 2 if (shards, voter) == (1, "yes") else replicas, voter=voter,
                    names=dice.choice(["cluster-announce-hostname", "cluster-announce-ip"]),
                    appendfsync="always" if dice.random() < 0.2 else "everysec")
 
@@ -51,7 +53,9 @@ def guide_files():
 
 def shared_config(layout):
     """The guide's cluster.conf, with the changes of docs/tls.md and docs/gateway.md, and smaller sizes and timeouts."""
-    return re.sub(r"(?m)^(user copy on \S+) .*", r"\1 ~* &* +@all", guide_files()[0]) + f"""
+    text = re.sub(r"(?m)^(user copy on \S+) .*", r"\1 ~* &* +@all", guide_files()[0])
+    return re.sub(r"(?m)^cluster-voter .*", "", text) + f"""
+{"" if layout.voter == "no" else "cluster-voter yes"}
 tls-cert-file {CERTIFICATE}
 tls-key-file {KEY}
 tls-ca-cert-file {CERTIFICATE}
@@ -73,6 +77,7 @@ def own_config(layout, node):
 gateway-tls-port {node.gateway[1]}
 availability-zone z{host.zone}
 {layout.names} {host.hostname}
+{"cluster-voter only" if node.only_votes else ""}
 """
 
 
@@ -87,6 +92,7 @@ class Deployment:
         self.hosts = [Host("h%d" % (i + 1), network.ZONES[i % 3], i // 3 + 1) for i in range(layout.hosts)]
         self.operator_host = Host("operator", 9, 1)
         self.nodes, self.former_nodes = [], []
+        self.changed_settings = ""      # Unlike add, ensure leaves it to the operator to give these to new nodes.
         network.build(self.hosts + [self.operator_host])
         self.dns = network.NameServer(self.hosts)
         make_certificate()
@@ -95,12 +101,13 @@ class Deployment:
             host.boot()
             (host.etc / "cluster.conf").write_text(shared_config(layout))
 
-    def start_nodes(self, hosts):
+    def start_nodes(self, hosts, only_votes=False, settings=""):
         """Starts an empty node on each of the hosts."""
         new = []
         for host in hosts:
             new.append(nodes.Node(self.build / "ouro-server", host, host.next_port))
-            new[-1].config.write_text(own_config(self.layout, new[-1]))
+            new[-1].only_votes = only_votes
+            new[-1].config.write_text(own_config(self.layout, new[-1]) + settings)
             host.next_port += 1
         self.nodes = self.nodes + new
         nodes.start(new)

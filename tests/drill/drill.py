@@ -57,6 +57,8 @@ class Drill:
     def set_up(self):
         self.deployment = deployment = Deployment(self.layout, self.build)
         nodes = deployment.start_nodes([deployment.hosts[i % self.layout.hosts] for i in range(self.layout.nodes)])
+        if self.layout.voter == "only":
+            nodes += deployment.start_nodes(deployment.hosts[-1:], only_votes=True)
         if (result := tool.slots(deployment, "create", *map(deployment.endpoint, nodes), "--replicas", self.layout.replicas)).code:
             raise Failure("command", str(result))
         checks.await_recovery(deployment)
@@ -87,6 +89,8 @@ class Drill:
 
     def settle(self):
         self.report = checks.settle(self)
+        if self.layout.voter != "no":
+            self.report = checks.await_safety(self, self.report)
         self.note_stalls()
         self.shards = self.deployment.shards()
         for outage in self.outages:

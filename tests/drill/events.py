@@ -18,6 +18,11 @@ class Kind:
     overlaps: bool = True       # whether random schedules combine it with other events
     lines: int = 0              # A command is interrupted after up to this many lines of output.
     possible: Callable = lambda layout: True
+    shards: int = 0             # how many it adds
+
+
+def can_shrink(layout):
+    return layout.shards > (4 if layout.voter == "no" else 1) and (layout.shards, layout.replicas, layout.voter) != (2, 1, "yes")
 
 
 EVENTS = {
@@ -31,10 +36,15 @@ EVENTS = {
     "full-disk": Kind(faults.full_disk, 2, 8, ("host",)),
     "dns-outage": Kind(faults.dns_outage, 2, 10, ("node", "host"), overlaps=False),
     "destroy": Kind(faults.destroy, 3, 15, ("node", "host"), overlaps=False),
-    "lose-majority": Kind(faults.lose_majority, 2, 25, ("zone",), overlaps=False),
+    "wipe": Kind(faults.wipe, 3, 12, ("node", "host"), overlaps=False),
+    "lose-majority": Kind(faults.lose_majority, 2, 25, ("zone",), overlaps=False,
+                          possible=lambda layout: layout.voter == "no" or layout.mode == "async" or layout.replicas == 2),
     "create": Kind(commands.create, 1, 2, overlaps=False),
-    "add-shard": Kind(commands.add_shard, 3, 12, lines=8),
-    "remove-shard": Kind(commands.remove_shard, 3, 9, lines=6, possible=lambda layout: layout.shards > 4),
+    "add-shard": Kind(commands.add_shard, 3, 12, lines=8, shards=1),
+    "remove-shard": Kind(commands.remove_shard, 3, 9, lines=6, possible=can_shrink, shards=-1),
+    "ensure-more": Kind(commands.ensure_more, 2, 12, lines=6, shards=1),
+    "ensure-fewer": Kind(commands.ensure_fewer, 2, 9, lines=6, possible=can_shrink, shards=-1),
+    "resign": Kind(commands.resign, 3, 5, possible=lambda layout: layout.voter != "no"),
     "move-node": Kind(commands.move_node, 2, 12, lines=4),
     "balance": Kind(commands.balance, 2, 6, lines=12),
     "plan-run": Kind(commands.plan_and_run, 2, 6, lines=1),

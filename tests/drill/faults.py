@@ -3,6 +3,7 @@
 import dataclasses
 import math
 import re
+import shutil
 import signal
 import time
 
@@ -11,7 +12,7 @@ import network
 import nodes
 from base import WORK, Failure, now, wait_until_none
 from clients import LISTS, owner
-from commands import require
+from commands import require, roster
 from deployment import NODE_TIMEOUT_SECONDS
 from resp import Error, slot_tags
 
@@ -177,7 +178,7 @@ def await_plan(drill, outage, state):
 
 def replace_nodes(drill, outage, plan):
     drill.deployment.retire(outage.nodes)
-    new = drill.deployment.start_nodes([node.host for node in outage.nodes])
+    new = [drill.deployment.start_nodes([node.host], node.only_votes)[0] for node in outage.nodes]
     checks.run_printed(drill, re.sub(r"NEW(\.\.\.)?", " ".join(map(drill.deployment.endpoint, new)), plan))
 
 
@@ -191,13 +192,25 @@ def destroy(drill, event):
     replace_nodes(drill, outage, await_plan(drill, outage, "degraded")[1])
 
 
+def wipe(drill, event):
+    """The nodes restart without their files, as pods with new volumes do, and ensure brings them back into their shards."""
+    outage = begin_outage(drill, event)
+    nodes.kill(outage.nodes)
+    if outage.nodes and checks.calls_safe(drill, outage):
+        for node in outage.nodes:
+            shutil.rmtree(node.dir)
+    nodes.start(outage.nodes)
+    for node in outage.nodes:
+        require(drill, "ensure", *roster(drill), "--node", drill.deployment.endpoint(node))
+
+
 def lose_majority(drill, event):
     """Only the target survives, and the operator follows the plan of status. In strong mode, which may lose no write, the
-    replicas survive too."""
+    replicas survive too, unless there are seats."""
     deployment, backup = drill.deployment, WORK / ("before-loss-%d" % len(drill.outages))
     require(drill, "backup", deployment.endpoint(deployment.nodes[0]), backup)
     outage = begin_outage(drill, event)
-    spared = [node for shard in drill.shards for node in shard.replicas if drill.layout.mode == "strong"]
+    spared = [node for shard in drill.shards for node in shard.replicas if (drill.layout.mode, drill.layout.voter) == ("strong", "no")]
     outage.nodes = [node for node in deployment.nodes if node not in outage.nodes + spared]
     outage.target, outage.compound, ranges = "all but " + outage.target, True, deployment.ranges()
     lost = [shard.master for shard in drill.shards if {shard.master, *shard.replicas} <= set(outage.nodes)]

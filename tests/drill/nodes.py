@@ -26,6 +26,7 @@ class Node:
         self.log = LOGS / ("%s-%d.log" % (host.name, port))
         self.process, self.connection, self.lock = None, None, threading.Lock()
         self.may_be_down = True
+        self.only_votes = False
         self.peak_bytes = 0
 
     def arguments(self):

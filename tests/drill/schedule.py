@@ -9,6 +9,7 @@ from events import EVENTS
 from faults import BOOT_SPREAD_SECONDS
 
 SIGNALS = {"interrupt": signal.SIGINT, "kill": signal.SIGKILL}
+LOSSES = ["crash", "freeze", "partition", "power"]
 
 
 @dataclasses.dataclass
@@ -68,12 +69,12 @@ def choose_duration(dice, name):
     return ["fsync=%.2f" % fsync] + (duration if fsync > NODE_TIMEOUT_SECONDS / 10 else [])
 
 
-def choose_round(dice, layout, name, seconds_left):
+def choose_round(dice, layout, name, seconds_left, overlap_chance=0.35):
     kind, (zone, other_zone) = EVENTS[name], dice.sample([1, 2, 3], 2)
     if name == "staggered-boot":
         spread = dice.uniform(2, min(BOOT_SPREAD_SECONDS, seconds_left))
         return "%s all for=%.0f" % (name, spread), kind.seconds + spread
-    overlaps, words = kind.overlaps and dice.random() < 0.35, [name]
+    overlaps, words = kind.overlaps and dice.random() < overlap_chance, [name]
     if kind.places:
         # Overlapping faults get places in different zones, so that they never act on the same node.
         words.append(choose_target(dice, layout, [p for p in kind.places if p != "node" or not overlaps], zone))
@@ -102,15 +103,27 @@ def choose_for_serve(dice, layout, seconds):
     return "; ".join(rounds)
 
 
+def choose_growth(dice, layout, seconds):
+    """Adds three shards and removes three, mostly during a fault. A host is lost at the largest size and at the end."""
+    layout, rounds = dataclasses.replace(layout), []
+    for change in 1, -1:
+        for _ in range(3):
+            name = choose_name(dice, [name for name, kind in EVENTS.items() if kind.shards == change])
+            rounds.append(choose_round(dice, layout, name, seconds, overlap_chance=0.85)[0])
+            layout.shards += change
+        rounds.append("%s h%d" % (dice.choice(LOSSES), dice.randint(1, 3)))
+    return "; ".join(rounds)
+
+
 def choose(dice, layout, seconds):
     """Returns a schedule that takes about this long. It starts with the loss of a zone, and no event leads two rounds in a row."""
-    name = dice.choice(["crash", "freeze", "partition", "power"])
+    name = dice.choice(LOSSES)
     rounds, left = ["%s z%d" % (name, dice.randint(1, 3))], seconds - EVENTS[name].seconds
     layout = dataclasses.replace(layout)
     while left > 4:
         name = choose_name(dice, [n for n, kind in EVENTS.items() if n != name and kind.possible(layout) and kind.seconds < left + 5])
         text, cost = choose_round(dice, layout, name, left)
-        layout.shards += (name == "add-shard") - (name == "remove-shard")
+        layout.shards += EVENTS[name].shards
         rounds.append(text)
         left -= cost
     return "; ".join(rounds)
