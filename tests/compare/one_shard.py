@@ -81,4 +81,4 @@ class WithSeats(Cluster):
         self.slots_tool("ensure", ",".join(each.endpoint for each in self.members), "--node", member.endpoint)
 
     def take_over(self, survivor):
-        self.slots_tool("replace", survivor.endpoint, *(member.endpoint for member in self.members if member is not survivor), "--takeover")
+        self.slots_tool("replace", survivor.endpoint, "--takeover")
