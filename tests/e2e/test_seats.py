@@ -113,7 +113,8 @@ def test_the_last_node_serves_on_an_operators_order_and_gets_voters_again(strong
             if strong or role == "replica":
                 restart(node)
                 continue
-            c.remove(node)  # A forgotten ID is banned for a minute.
+            c.nodes.remove(node)  # A forgotten ID is banned for a minute.
+            node.finish()
             new = c.add(None, [*ARGS, "--cluster-voter", "yes"])
             meet(new, [last])
             wait_until(lambda: new.cmd("CLUSTER", "REPLICATE", last.id()) == b"OK", 30, what="the new node replicates")
