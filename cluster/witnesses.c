@@ -173,6 +173,7 @@ static struct placement_node describe(const struct cluster *c, const struct clus
         .host = v.ip,
         .zone = v.zone,
         .master = n->master ? (int)n->master->index : role,
+        .seat = n->seat,
         .barred = n != c->me && (!n->is_strong || node_is(n, CLUSTER_NODE_FAIL)),
     };
 }

@@ -11,7 +11,7 @@ uint8_t ownership_support(const struct cluster *c)
 {
     int speaks = c->config.ownership_map ? WIRE_MAP_SPEAKS | WIRE_MAP_WANTED : c->ownership.map ? WIRE_MAP_SPEAKS : 0;
     enum cluster_voter voter = seats_setting_of(c, c->me);
-    int seats = WIRE_MAP_SEATS | (voter ? WIRE_MAP_WILLING : 0) | (voter == CLUSTER_VOTER_ONLY ? WIRE_MAP_NO_DATA : 0);
+    int seats = (voter ? WIRE_MAP_WILLING : 0) | (voter == CLUSTER_VOTER_ONLY ? WIRE_MAP_NO_DATA : 0);
     return (uint8_t)(speaks | (speaks ? seats : 0) | (c->ownership.live ? WIRE_MAP_LIVE : 0));
 }
 
@@ -31,7 +31,8 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     struct ownership *o = &c->ownership;
     bool answers = f->type == WIRE_PONG && o->was_asked;
     o->was_asked &= !answers;
-    if (!f->ownership || (!answers && (f->type == WIRE_PONG || !to || !(to->ownership.support & WIRE_MAP_SPEAKS))))
+    if (!ownership_support(c) ||
+        (!answers && (f->type == WIRE_PONG || !to || !(to->ownership.support & WIRE_MAP_SPEAKS))))
         return;
     struct ownership_note m = answers ? o->answer : (struct ownership_note){ .epoch = o->round.epoch };
     m.flags |= !answers && to->ownership.asked_in == o->round.serial ? o->round.request : 0;
@@ -141,8 +142,10 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     struct ownership_peer *p = &n->ownership;
     struct ownership_note m = { 0 };
     struct wire_ext x;
-    if (l->to && l->node == n)
+    if (l->to && l->node == n) {
+        p->knows_seats = f->ownership & WIRE_MAP_SEATS;
         edits_heard(c, n, f);
+    }
     if (!ownership_support(c))
         return;
     bool has_note = wire_ext_find(f->ext, WIRE_EXT_OWNERSHIP, &(size_t){ 0 }, &x) && x.text.n >= sizeof m;

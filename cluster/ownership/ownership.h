@@ -36,6 +36,7 @@ static inline msec_t note_save_ms(const struct ownership_note *m)
 
 struct ownership_peer {
     uint8_t support; /* the WIRE_MAP_ flags of its last frame */
+    bool knows_seats; /* WIRE_MAP_SEATS, which is also sent and read with cluster-ownership-map no */
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
