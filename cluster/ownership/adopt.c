@@ -217,6 +217,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         o->takeover = o->strong.promoted = false;
     if (old_line && line && strcmp(line->master, c->me->name) != 0)
         lease_note_successor(c);
+    bool reseats = !is_first && (m->n_seats || old->n_seats) && !map_has_same_voters(old, m);
     bool ends_import = had_term && handoff_is_running(c) && cluster_jobs_importing(c);
     store(c, m, text);
     handoff_settle(c);
@@ -238,8 +239,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         save_durable(c);
     else if (c->me->config_epoch != old_epoch) /* The source of an import holds its clients until it has this map. */
         (ends_import ? save_soon : save_durable)(c);
-    else
-        save_later(c);
+    else /* Seats that had lost this map in a power failure could not replace the only master that has it. */
+        (reseats ? save_soon : save_later)(c);
     if (m->ended)
         ownership_leave(c);
 }

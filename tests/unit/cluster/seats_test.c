@@ -198,3 +198,40 @@ Test(seats, a_master_recovers_after_both_were_reset)
     cr_assert(serves(0) && has_seat(1) && has_seat(2));
     done();
 }
+
+Test(seats, they_survive_a_power_failure_right_after_they_begin)
+{
+    found(3, 1);
+    for (int i = 0; i < 3; i++) {
+        cworld_kill(&w, i);
+        cworld_lose_power(&w, i);
+    }
+    cworld_start(&w, 1);
+    cr_assert(has_seat(1));
+    done();
+}
+
+Test(seats, data_does_not_age_while_the_master_has_no_majority)
+{
+    found(3, 1);
+    cworld_kill(&w, 2);
+    cworld_kill(&w, 0);
+    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_start(&w, 2);
+    wait_a_while();
+    cr_assert(serves(1) || serves(2));
+    done();
+}
+
+Test(seats, data_ages_while_the_master_serves_with_a_voter_that_has_none)
+{
+    found(3, 1);
+    cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+    cworld_side(&w, 1, 1);
+    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_heal(&w);
+    wait_a_while();
+    cr_assert_not(serves(1));
+    done();
+}
