@@ -110,6 +110,8 @@ static void note_fault(struct play *p, int member, msec_t until)
     if (until > p->trouble_until)
         p->trouble_until = until < FOREVER ? until : world_now(p->w) + 20 * p->timeout;
     p->master_hurt |= !is_plain_replica(p, member);
+    for (int i = 0; i < p->n && play_seats && p->shards_n == 1; i++) /* Two replicas can be the master's majority. */
+        p->master_hurt |= i != member && p->members[i].hurt;
     m->hurt = true;
     if (m->data)
         p->shards[m->shard].disturbed = true;
