@@ -103,6 +103,7 @@ static void count(struct judge *j)
         shard_of(j, i)->nonmembers += node->replica && (node->symptoms & SYMPTOM_NONMEMBER);
         shard_of(j, i)->symptoms |= node->symptoms;
         j->assigned += node->slots;
+        j->verdict->has_data |= (node->slots || node->replica) && !unreachable;
         j->seats += node->seat;
         j->voters += node->slots || node->seat;
         j->unreachable_voters += (node->slots || node->seat) && unreachable;
@@ -196,9 +197,10 @@ static void make_plan(struct judge *j)
     FORMAT(start, "start %d empty node%s", dead, dead == 1 ? "" : "s");
     if (lost)
         FORMAT(j->plan,
-               "%s; if lost for good, save the survivors (backup --allow-partial), %s, and run this with an earlier, "
-               "complete backup (or --empty): ouro-slots replace %s NEW... --from BACKUP%s",
-               restart, start, j->in->seed, leaderless ? " --takeover" : "");
+               "%s; if lost for good, %s%s, and run this with an earlier, complete backup (or --empty): ouro-slots "
+               "replace %s NEW... --from BACKUP%s",
+               restart, j->verdict->has_data ? "save the survivors (backup --allow-partial), " : "", start, j->in->seed,
+               leaderless ? " --takeover" : "");
     else if (stuck)
         FORMAT(j->plan,
                "%s; if lost for good, save the survivors (backup --allow-partial), and run: ouro-slots replace %s "

@@ -73,6 +73,7 @@ struct health_verdict {
     struct health_reason *reasons; /* outages first */
     int reasons_n;
     bool needs_repair; /* The cluster stays down until unreachable nodes return or an operator intervenes. */
+    bool has_data;     /* A master with slots or a replica is reachable. */
 
     /* The rest is set only for a cluster that is not down. */
     struct placement_risk *places; /* see placement_survey */

@@ -2,10 +2,12 @@
 
 import pytest
 
+from cluster import Cluster
 from harness import wait_until
 from strong_harness import STRONG
 from test_health import kill_at_once, masters, on_three_hosts
 from test_page import browser, status_says, tab  # noqa: F401
+from test_slots_voters import create
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 NO_FAILOVER = ["--cluster-node-timeout", 30000]
@@ -49,3 +51,12 @@ def test_a_shard_that_strong_mode_has_stopped(tab):  # noqa: F811
         said = status_says(tab, "bad", "%s:%d has stopped in strong mode" % (master.host, master.port))
         assert "slots are unavailable" in said and "majority" not in said
         tab.wait("document.title.startsWith('Cluster down')", 60)
+
+
+def test_a_voter_without_data_is_not_a_shard(tab):  # noqa: F811
+    with Cluster(0) as cluster:
+        *_, voter = create(cluster, "yes yes only", *STRONG)
+        open_page(tab, voter)
+        status_says(tab, "good", "The cluster is up")
+        tab.wait("/Voters up\\s+3 of 3[^]*voter without data/i.test(document.body.innerText)", 60)
+        tab.wait("!document.body.innerText.includes('Shard 2')", 60)

@@ -88,14 +88,17 @@ def test_min_replicas_to_write_counts_and_its_fix_works():
 
 
 @pytest.mark.parametrize("shards", [1, 2])
-def test_one_or_two_shards_cannot_fail_over(shards):
+def test_one_or_two_shards_are_told_how_to_get_a_failover(shards):
     with Cluster(0) as cluster:
         nodes = [add(cluster, host) for host in range(2 * shards)]
-        assert "cannot fail over automatically" in slots("create", *[node.announced for node in nodes], "--replicas", 1)
+        said = slots("create", *[node.announced for node in nodes], "--replicas", 1)
+        assert "cannot fail over automatically" in said and "cluster-voter yes" in said
         agree(nodes[0], "ok")
         assert "cannot fail over automatically" in slots("status", nodes[0].address)
         assert list(losses(nodes[0]).values()).count("few-shards") == shards
         fix = advice(nodes[0], "few-shards")
-        if shards == 2:
-            slots(*fix.split("ouro-slots ")[1].replace("NEW...", " ".join(add(cluster, h).announced for h in (4, 5))).split())
-            assert set(losses(nodes[0]).values()) == {"safe"}
+        assert "cluster-voter yes" in fix
+        if shards == 1:
+            slots("config", nodes[0].address, "set", "cluster-voter", "yes")
+        run_as_printed(fix, add(cluster, 4) if shards == 1 else None)
+        assert set(losses(nodes[0]).values()) == {"safe"}

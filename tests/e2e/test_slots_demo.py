@@ -24,6 +24,7 @@ def listens(port):
 @pytest.mark.parametrize("topology, roles, number", [
     ("replicas", ["master", "replica", "replica"], signal.SIGKILL),
     pytest.param("sentinel", ["master", "replica", "replica"] + ["sentinel"] * 3, signal.SIGHUP, marks=pytest.mark.slow),
+    ("shard", ["master", "replica", "replica"], signal.SIGTERM),
     ("cluster", ["master"] * 3 + ["replica"] * 3, signal.SIGINT)])
 def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles, number):
     first = free_ports(36)
@@ -39,6 +40,10 @@ def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles,
             opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
             with opener.open("http://127.0.0.1:%d/" % servers[0]["http_port"]) as page:
                 assert b"<html" in page.read()
+            if topology == "shard":
+                os.kill(servers[0]["pid"], signal.SIGKILL)
+                wait_until(lambda: any(ask(s["port"], "ROLE")[0] == b"master" for s in servers[1:]), 60)
+                assert ask(ready["gateway_port"], "MSET", "a", 1, "b", 2) == b"OK"
             demo.send_signal(number)
             assert demo.wait(30) == (-number if number == signal.SIGKILL else 0)
         finally:
@@ -47,7 +52,7 @@ def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles,
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("topology", ["replicas", "sentinel", "cluster"])
+@pytest.mark.parametrize("topology", ["replicas", "sentinel", "shard", "cluster"])
 def test_a_strong_demo_is_ready_when_all_nodes_are_members(tmp_path, topology):
     with background("demo", topology, "--strong", "-p", free_ports(36), "--json",
                     env=dict(os.environ, TMPDIR=str(tmp_path))) as demo:

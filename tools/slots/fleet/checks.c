@@ -89,6 +89,9 @@ bool fleet_serves(struct fleet *f, void *context)
         if (m->slots && !m->reachable)
             return fleet_pending(f, "a master is unreachable: %s%s", m->error, f->group ? "" : FLEET_DEAD_ADVICE);
     EACH_MEMBER(f, m)
+        if (m->has_seat && !m->reachable && !fleet_has_majority(f))
+            return fleet_pending(f, "the master needs a voter that is unreachable: %s" FLEET_DEAD_ADVICE, m->error);
+    EACH_MEMBER(f, m)
         if (m->reachable && !m->outside && !m->state_ok)
             return fleet_pending(f, "%s does not report cluster_state:ok yet", m->address);
     return fleet_agrees(f, context);

@@ -111,10 +111,12 @@ static bool has_majority(struct fleet *f, void *context)
     return fleet_has_majority(f) || fleet_pending(f, "the master still counts the dead nodes as voters");
 }
 
-/* A master that has forgotten all seats forces a map without them. */
-static bool dismiss_voters(struct fleet *f)
+/* In strong mode, such a master needs REPLICATION FORCE, which is for a shard that has stopped. */
+static bool can_be_forced(struct fleet *f, void *context)
 {
-    return casualties_dismiss(f) && fleet_wait(f, casualties_patience(f), has_majority, NULL);
+    (void)context;
+    const struct member *m = deserted_master(f);
+    return !m || !is_strong(m) || is_stopped(m) || fleet_pending(f, "%s has not stopped its shard yet", m->address);
 }
 
 static const char *obstacle(struct fleet *f)
@@ -184,14 +186,15 @@ bool takeover_run(struct fleet *f)
 {
     if (!f->o->takeover)
         return true;
-    if (deserted_master(f) && !dismiss_voters(f))
+    bool deserted = deserted_master(f) != NULL;
+    if (deserted && !fleet_wait(f, f->o->wait_s, can_be_forced, NULL))
         return false;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);
         if (chosen && !chosen->takeover_of[0] && !m->reachable && !promote(m, chosen))
             return false;
     }
-    if (!fleet_wait_at_most(f, PROOF_S, shards_have_masters, NULL))
+    if (!deserted && !fleet_wait_at_most(f, PROOF_S, shards_have_masters, NULL))
         return false;
     EACH_MEMBER(f, m) {
         struct member *chosen = takeover_candidate(m);
@@ -203,5 +206,9 @@ bool takeover_run(struct fleet *f)
         if (!member_try(chosen, "REPLICATION FORCE")) /* The shard may have resumed just now. */
             progress_warn("%s", chosen->error);
     }
+    /* A master that forgets all seats forces a map without them. This comes last, because a repeated run could not tell
+     * what a master without peers is waiting for. */
+    if (deserted && !(casualties_dismiss(f) && fleet_wait(f, casualties_patience(f), has_majority, NULL)))
+        return false;
     return fleet_wait(f, casualties_patience(f), shards_have_masters, NULL);
 }

@@ -190,7 +190,7 @@ void status_judge(struct status *s)
     bool needs_repair = v.needs_repair;
     for (int i = 0; i < v.reasons_n; i++)
         needs_repair |= note_reason(s, &v.reasons[i]);
-    if (needs_repair) {
+    if (needs_repair && v.has_data) {
         struct status_note *n = status_note(s, "note", NULL, "Before any repair, you can save the surviving shards.");
         (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots backup %s survivors --allow-partial",
                        s->fleet->members[0]->address);
