@@ -157,7 +157,7 @@ bool casualties_select(struct fleet *f)
         return fleet_fail(f, "an argument is neither a dead node of this cluster nor a new node: %s", unknown);
     if (unknown[0])
         progress_warn("skipping a node that may have been replaced already: %s", unknown);
-    if (selected && !new_nodes && !f->o->empty)
+    if (selected && !new_nodes && !f->o->empty && !(f->o->takeover && !fleet_has_majority(f)))
         return fleet_fail(f, "no new node is running at these addresses. To only forget dead nodes, use 'ouro-slots "
                              "remove'");
     return check_reused_addresses(f) && join_admit(f, members) && (f->n == members || check_first_run(f)) &&
