@@ -111,7 +111,7 @@ def test_two_of_three_nodes_are_lost(cluster, role, mode, tmp_path):
     kill_at_once(nodes)
     fix = agree(survivor, "down", "no-majority")["no-majority"]["do"]
     assert fix == plan(survivor, "majority of the voters")
-    assert "%d keys" % len(data) in follow(plan(survivor, "Before any repair").replace("survivors", str(tmp_path / "saved")))
+    assert "keys: %d" % len(data) in follow(plan(survivor, "Before any repair").replace("survivors", str(tmp_path / "saved")))
     assert "Nothing was changed" in follow(fix.replace("--takeover", ""), code=1)
     follow(fix)
     check(cluster, data)
@@ -130,7 +130,7 @@ def test_a_strong_master_loses_its_replica_and_later_the_voter(cluster):
     wait_until(lambda: master.info("replication")["strong_members"] == "1", 30)
     data = fill(cluster)
     kill_at_once([voter])
-    follow(plan(master, "majority of the voters") + " --wait 20")
+    follow(plan(master, "majority of the voters") + " %s %s --wait 20" % (replica.address, voter.address))
     check(cluster, data)
 
 

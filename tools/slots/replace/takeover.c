@@ -111,12 +111,13 @@ static bool has_majority(struct fleet *f, void *context)
     return fleet_has_majority(f) || fleet_pending(f, "the master still counts the dead nodes as voters");
 }
 
-/* In strong mode, such a master needs REPLICATION FORCE, which is for a shard that has stopped. */
+/* In strong mode, such a master needs REPLICATION FORCE unless it is the only member, so it has to stop first. */
 static bool can_be_forced(struct fleet *f, void *context)
 {
     (void)context;
     const struct member *m = deserted_master(f);
-    return !m || !is_strong(m) || is_stopped(m) || fleet_pending(f, "%s has not stopped its shard yet", m->address);
+    return !m || info_number(m->info, "strong_members") <= 1 || is_stopped(m) ||
+           fleet_pending(f, "%s has not stopped its shard yet", m->address);
 }
 
 static const char *obstacle(struct fleet *f)
