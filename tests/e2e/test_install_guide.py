@@ -61,23 +61,18 @@ def serves_the_page(port):
 
 
 @pytest.mark.slow
-def test_the_demo_cluster(shell, checkout):
-    first = free_ports(36)
-    start, write, status, across = [line.replace(" 7011", " %d" % (first + 10)) if "7011" in line else
-                                    line.replace("7001", str(first)) for line in page("README.md", "Starting a cluster")]
-    shell("TMPDIR=. %s -p %d >demo.log &" % (start, first))
-    wait_until(lambda: "Ctrl-C" in shell("cat demo.log || true"), 60)
-    shell.port_of = ("$^", "")      # These lines name their own ports.
-    assert shell(write) == shell(across) == "OK\n"
-    wait_until(lambda: shell(status + " || true").startswith("CLUSTER OK: 3 shards, 6 nodes"), 30, 0.2)
-    assert "http://127.0.0.1:7021/" in section("README.md", "Starting a cluster") and serves_the_page(first + 20)
+def test_from_one_server_to_many_shards(shell):
+    base = -(-free_ports(26) // 10)
+    shell.port_of = (r"\b(700|638)(?=[1-5]\b|\{)", lambda match: str(base + (match[0] == "638")))
+    said = shell.paste(*blocks("README.md", "From one server to many shards"))
+    assert "The cluster has 5 nodes" in said and said.endswith("hello\n") and "cannot fail over" not in said
 
 
 def test_the_web_page(shell, checkout):
-    http = free_port()
-    line = re.search(r"`(\./tools/run .*?)`", section("README.md", "The web page")).group(1)
-    shell("%s --port 6379 &" % line.replace("9121", str(http)))
-    wait_until(lambda: serves_the_page(http), 20)
+    first, text = free_ports(36), section("README.md", "The web page")
+    shell("TMPDIR=. %s -p %d >demo.log &" % (re.search(r"`(\./tools/run .*?)`", text)[1], first))
+    wait_until(lambda: "Ctrl-C" in shell("cat demo.log || true"), 60)
+    assert "http://127.0.0.1:7021/" in text and serves_the_page(first + 20)
 
 
 def test_the_first_screen(shell, checkout):

@@ -2,6 +2,7 @@
 benchmark example of docs/performance.md, exactly as the pages print them except for ports and addresses."""
 
 import os
+import pathlib
 import re
 import shutil
 import select
@@ -12,10 +13,11 @@ import pytest
 from redis.cluster import RedisCluster
 
 from guide import Shell, answers, ask, blocks, own_ports, page, section
-from harness import Raw, free_ports, wait_until
+from harness import ROOT, Raw, free_ports, wait_until
 from loads import go_build
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
+HAPROXY = shutil.which("haproxy") or shutil.which("/usr/sbin/haproxy")
 
 
 @pytest.fixture
@@ -110,6 +112,50 @@ def test_hash_tags_can_be_checked_on_a_standalone_server(shell_on):
     assert ask(port, "MSET", *[word for i in range(100) for word in ("{cart}:%d" % i, "x")]) == b"OK"
     assert "{cart}" in shell(*page("docs/scaling.md", "Designing hash tags"))
     wait_until(lambda: "load" in shell(*page("docs/scaling.md", "When to scale")).lower(), 30, 0.2)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(not HAPROXY, reason="no haproxy")
+def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on, tmp_path):
+    """Each host is a loopback address and a directory with the package's configuration. A function stands in for systemd."""
+    first = free_ports(3)
+    local = {"10.0.0.": "127.0.1.", "6379": str(first), "7000": str(first + 1), "9121": str(first + 2),
+             "/etc/ouro": ".", "/var/lib/ouro": ".", "sudo ": ""}
+    shell = shell_on((r"10\.0\.0\.|\b(6379|7000|9121)\b|/(etc|var/lib)/ouro|sudo ", lambda match: local[match[0]]))
+    configure, join = blocks("docs/scaling.md", "Three nodes")
+    (http,), (proxy,) = (blocks("docs/reference/voters.md", "HAProxy", language) for language in ("conf", "haproxy"))
+    packaged = re.sub(*shell.port_of, pathlib.Path(ROOT, "tools/install/ouro.conf").read_text())
+    systemd = """systemctl() {
+        [ ! -f pid ] || kill "$(cat pid)"
+        flock . ouro-server ouro.conf --pidfile pid --bind 10.0.0.1 --bind-source-addr 10.0.0.1 --repl-diskless-sync-delay 0 &
+    }\n"""
+
+    def on_host(host, script):
+        shell("cd %d; %s" % (host, (systemd + script).replace("10.0.0.1", "10.0.0.%d" % host)))
+
+    for host in range(1, 6):
+        (tmp_path / str(host)).mkdir()
+        (tmp_path / str(host) / "ouro.conf").write_text(packaged)
+        on_host(host, "echo '%s' >>ouro.conf" % http)
+    on_host(1, "systemctl start")
+    wait_until(lambda: shell("redis-cli -h 10.0.0.1 -p 6379 -n 9 SET greeting hello || true") == "OK\n", 20, 0.1)
+    for host in range(5, 0, -1):
+        on_host(host, configure)
+    assert "; safe to lose any one host" in shell.paste(join)
+
+    shell.env["REDISCLI_AUTH"] = "PASSWORD"
+    (tmp_path / "haproxy.cfg").write_text(re.sub(*shell.port_of, proxy))
+    shell(HAPROXY + " -db -f haproxy.cfg >haproxy.log 2>&1 &")
+    wait_until(lambda: all("node%d is DOWN" % i in shell("cat haproxy.log || true") for i in (2, 3)), 30, 0.1)
+    with Raw(("127.0.1.1", first)) as client:
+        assert client.cmd("AUTH", "PASSWORD") == client.cmd("SELECT", 9) == b"OK"
+        for block, nodes in zip(blocks("docs/scaling.md", "More shards"), (5, 3)):
+            assert "The cluster has %d nodes" % nodes in shell.paste(block)
+            assert client.cmd("GET", "greeting") == b"hello"
+    write = "redis-cli -p 6379 -n 9 SET greeting hello GET || true"
+    wait_until(lambda: shell(write) == "hello\n", 30, 0.1)
+    on_host(1, 'kill -9 "$(cat pid)"')
+    wait_until(lambda: shell(write) == "hello\n", 60, 0.1)
 
 
 def test_the_users_of_the_security_page_have_only_their_permissions(shell_on):
