@@ -171,7 +171,9 @@ static void ask_voters(struct cluster *c)
         bool is_first = n->ownership.asked_in != r->serial;
         n->ownership.asked_in = r->serial;
         n->ownership.place = (uint16_t)i;
-        if (n != c->me && (is_first || !n->n_probes)) {
+        if (n != c->me && is_first && n->n_probes < PROBES) {
+            send_report(c, n); /* A PING that probe() defers would leave only after this node's save. */
+        } else if (n != c->me && (is_first || !n->n_probes)) {
             probe(c, n);
         } else if (n == c->me && agree(c, n, r->request, r->epoch, buf_bytes(&r->text))) {
             count_answer(r, (uint16_t)i, o->accepted_epoch, buf_bytes(&o->accepted));
@@ -356,12 +358,34 @@ static bool is_obsolete(struct cluster *c)
     return can_force;
 }
 
+/* After a restart of several masters, one proposal can give all of them a term. A master that has just saved its vote
+ * needs a moment to ask for one, and with slow disks that is much cheaper than another commit. */
+static bool awaits_renewals(struct cluster *c)
+{
+    const struct ownership_round *r = &c->ownership.round;
+    msec_t commit_ms = save_times_commit_ms(c);
+    if (!c->lease.starting || r->forced || r->refused || r->text.n || commit_ms <= ASK_AGAIN_MS ||
+        c->now - r->entered_at > (commit_ms / 2) + RIVAL_MS)
+        return false;
+    bool awaits = false;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        bool may_be_up = (n->to && n->to->up) || c->now - c->awake_since < RIVAL_MS; /* It may have just started. */
+        if (n == c->me || !n->n_slots || !may_be_up || n->ownership.said.term || n->ownership.said.renews)
+            continue;
+        awaits = true;
+        if (c->now >= r->again_at)
+            probe(c, n);
+    }
+    return awaits;
+}
+
 /* This node's own answer counts once it is saved. If only that is missing, the save need not wait any longer. */
 static void advance(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
     struct ownership_round *r = &o->round;
-    if (r->request & NOTE_ASK && voters_are_majority(deciders(o), r->answers))
+    if (r->request & NOTE_ASK && voters_are_majority(deciders(o), r->answers) && !awaits_renewals(c))
         propose(c);
     if (!(r->request & NOTE_PROPOSE) || !voters_are_majority(deciders(o), r->answers))
         return;

@@ -234,6 +234,27 @@ Test(ownership, rivals_with_slow_disks_do_not_interrupt_each_other_forever)
     done();
 }
 
+Test(ownership, masters_that_restart_on_slow_disks_get_their_terms_in_one_commit)
+{
+    make_world(3, 3, 1, 15000);
+    for (int i = 0; i < 3; i++)
+        cworld_set_support(&w, i, true);
+    settle();
+    uint64_t version = cluster_map_version(w.nodes[0].m);
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    w.save_us = 2400000;
+    for (int i = 0; i < 3; i++) {
+        cworld_start(&w, i);
+        cworld_run_for(&w, 400);
+    }
+    cworld_run_for(&w, 40000);
+    for (int i = 0; i < 3; i++)
+        cr_assert(ownership_in_term(w.nodes[i].m));
+    cr_assert_eq(cluster_map_version(w.nodes[0].m), version + 1);
+    done();
+}
+
 Test(ownership, the_last_master_recovers_by_forgetting_the_others)
 {
     found(3, 3);
