@@ -42,3 +42,8 @@ msec_t save_times_commit_ms(const struct cluster *c)
 {
     return SAVES_PER_COMMIT * max_ms(save_times_own(c), slowest_heard(c));
 }
+
+msec_t save_times_handover_ms(const struct cluster *c)
+{
+    return cluster_hands_over(c) ? manual_extension_ms(c) : 0;
+}

@@ -76,6 +76,13 @@ static bool is_late(const struct repl *r, const struct follower *f)
     return f->owed && r->env.now - f->owed_since >= strong_timeout(r);
 }
 
+/* The successor in a handover stops acknowledging several saves before the cluster replaces this master. A vote against
+ * it would undo the handover. */
+static msec_t vote_due(const struct repl *r, const struct follower *f)
+{
+    return f->owed_since + strong_timeout(r) + r->env.handover_ms;
+}
+
 static bool is_present(const struct repl *r, const struct follower *f)
 {
     return !is_late(r, f) && !strong_is_released(r, f->id) && connection_of(r, f->id);
@@ -399,7 +406,8 @@ static void watch_followers(struct repl *r)
         if (!is_late(r, f) || strong_is_released(r, f->id))
             continue;
         f->blocked = membership_is_full(&s->membership, f->id) && count_copies(r, false) < strong_copies_required(r);
-        if (!deposed && !f->admitted && (!f->blocked || may_read) && !is_kept_waiting(r, f))
+        if (!deposed && !f->admitted && (!f->blocked || may_read) && !is_kept_waiting(r, f) &&
+            r->env.now >= vote_due(r, f))
             votes_request(r, f->id, &f->votes);
     }
     bool read_only = may_read && t->followers[0].blocked && votes_are_majority(r, t->followers[0].votes.won);
@@ -840,6 +848,8 @@ msec_t term_deadline(const struct repl *r)
         msec_t at = is_late(r, f) ? s->drop_after : f->owed_since + strong_timeout(r);
         if (f->owed && at > r->env.now)
             t = sooner(t, at);
+        if (f->owed && vote_due(r, f) > r->env.now)
+            t = sooner(t, vote_due(r, f));
     }
     return t;
 }

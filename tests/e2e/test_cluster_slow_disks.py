@@ -9,7 +9,7 @@ from cluster import Cluster
 from harness import wait_until
 from migration_harness import SLOT, count, form, jobs, start
 from slow_disks import SlowDisks
-from strong_harness import kill
+from strong_harness import kill, wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 ARGS = ["--cluster-node-timeout", "15000", "--appendonly", "yes"]
@@ -54,6 +54,20 @@ def test_a_planned_failover_outlasts_slow_saves(make):
     assert c.nodes[3].cmd("CLUSTER", "FAILOVER") == b"OK"
     wait_until(lambda: c.nodes[3].me()["slots"], 40, what="the replica takes over")
     assert "Manual failover timed out" not in c.nodes[0].log()
+
+
+def test_a_master_in_strong_mode_does_not_drop_its_slow_successor(make):
+    c, disks = make(6, ["--cluster-node-timeout", "15000", "--strong", "yes", "--shutdown-on-sigterm", "now"])
+    master, replica = c.nodes[0], c.nodes[3]
+    wait_serving(master, replica)
+    wait_until(lambda: replica.info("replication")["strong_witnesses"] == "3/3", 30, what="the witnesses are listed")
+    disks.set(c.nodes, 700)
+    logged = len(master.log())
+    assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: "Reconfiguring myself as a replica" in master.log()[logged:], 60, what="the master is replaced")
+    assert "continuing without member" not in master.log()[logged:]
+    disks.set(c.nodes, 0)
+    wait_serving(replica, master)
 
 
 @pytest.mark.parametrize("fsync_ms", [300, 600])

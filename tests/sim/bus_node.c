@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cluster/save_times.h"
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/drivers/cluster/cluster_repl.h"
@@ -390,6 +391,7 @@ static void tell_replication(struct bus_node *b)
                                  .holds_back = cluster_holds_back(b->machine),
                                  .is_down = !cluster_ok(b->machine),
                                  .below_floor = cluster_started_below_floor(b->machine),
+                                 .handover_ms = save_times_handover_ms(b->machine),
                              });
 }
 

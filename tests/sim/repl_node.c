@@ -105,6 +105,7 @@ static struct repl_env env_of(struct node *n)
         .node_id = n->in_cluster.id,
         .closed = n->in_cluster.holds_back || n->in_cluster.is_down,
         .below_floor = n->in_cluster.below_floor,
+        .handover_ms = n->in_cluster.handover_ms,
         .wall = 1700000000000 + world_now(n->w) + n->config.skew_ms,
     };
 }

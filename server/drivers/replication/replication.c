@@ -6,6 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "cluster/save_times.h"
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/histogram.h"
@@ -115,6 +116,7 @@ static struct repl_env environment(struct replication *r)
         .writes_pending = drivers_activity(r->node).migrates_keys,
         .closed = cluster && (cluster_holds_back(cluster) || !cluster_ok(cluster)),
         .below_floor = cluster && cluster_started_below_floor(cluster),
+        .handover_ms = cluster ? save_times_handover_ms(cluster) : 0,
         .spill_room = r->spill_room,
         .field_times = ks_timed_hashes(ks) > 0,
     };
