@@ -39,8 +39,8 @@ class Chart:
     def container(self, name):
         """Copies the scripts, with their absolute paths moved into a directory."""
         root = self.pods.folder / f"{name}.root"
-        for folder in "chart", "layout", "tmp", "data":
-            (root / folder).mkdir(parents=True, exist_ok=True)
+        for directory in "chart", "layout", "tmp", "data":
+            (root / directory).mkdir(parents=True, exist_ok=True)
         for script in SCRIPTS.iterdir():
             text = re.sub(r"(?<![\w/])/(chart|layout|tmp|data|tls)\b", rf"{root}/\1", script.read_text())
             (root / "chart" / script.name).write_text(re.sub(r"run sleep \d+", "run sleep 0.3", text))

@@ -197,6 +197,7 @@ def test_a_standalone_server_becomes_one_shard_and_grows_to_four(pods):
 
 def test_the_remainder_of_a_cluster_is_not_taken_for_a_standalone_server(pods):
     pods.start("a0", "b0")
+    pods.cmd("a0", "CLUSTER", "ADDSLOTSRANGE", 0, 16383)    # Like a converted server, it starts without an epoch.
     ends(pods.ensure("a0 b0"))
     write(pods)
     gone = pods.cmd("b0", "CLUSTER", "MYID")

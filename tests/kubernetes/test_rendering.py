@@ -181,7 +181,7 @@ def test_the_server_adapts_to_its_image_its_secrets_and_its_volume(tmp_path):
         (tmp_path / "data/nodes.conf").write_text("".join(f"id :1@2,,nodename=p.{zone} master - 0 0 1\n" for zone in zones))
         assert f"availability-zone {place}\n" in start(**pod) and "only a part" in start(1)
     for slots, code in ("0-5460", 1), ("0-16383", 0):
-        (tmp_path / "data/nodes.conf").write_text(f"id :1@2 myself,master - 0 0 1 connected {slots}\nvars currentEpoch 1\n")
+        (tmp_path / "data/nodes.conf").write_text(f"id :1@2 myself,master - 0 0 0 connected {slots}\nvars currentEpoch 1\n")
         start(code)
     (tmp_path / "tls").mkdir()
     assert "tls-auth-clients no" in start() and "tls.caSecret" in start(1, **pod)

@@ -18,7 +18,8 @@ spec:
       {{- include "ouro.toolPod" . | nindent 6 }}
       containers:
         - name: archive
-          command: [/chart/archive, {{ $name }}-0-0.{{ include "ouro.domain" . }}, --keep={{ .Values.backup.keep }}]
+          command: [/chart/archive]
+          args: [{{ $name }}-0-0.{{ include "ouro.domain" . }}, {{ include "ouro.port" . | quote }}, --keep={{ .Values.backup.keep }}]
           {{- include "ouro.container" . | nindent 10 }}
             - {name: data, mountPath: /data}
             - {name: layout, mountPath: /layout}

@@ -5,12 +5,15 @@
 #include "common/memory/alloc.h"
 #include "ensure.h"
 
-/* A node that has been in a cluster has an epoch, and its keys may be only a part of that cluster's data. */
-static bool is_former_standalone(const struct member *m)
+/* A node that has been in a cluster has seen an epoch, and its keys may be only a part of that cluster's data. */
+static bool is_former_standalone(struct member *m)
 {
-    struct node_line line;
-    const char *at = m->own_line;
-    return m->reachable && m->slots < SLOTS && info_keys(m->info) > 0 && node_line_next(&at, &line) && !line.epoch;
+    if (!m->reachable || m->slots == SLOTS || info_keys(m->info) == 0)
+        return false;
+    struct reply *state = member_ask(m, "CLUSTER INFO");
+    bool is_new = state && info_is(state->str, "cluster_current_epoch", "0");
+    reply_free(state);
+    return is_new;
 }
 
 static bool claim_other_slots(struct member *m)
