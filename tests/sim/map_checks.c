@@ -520,5 +520,5 @@ const char *map_checks_problem(struct map_checks *k)
     for (int i = 0; i < k->crew->n; i++)
         if (!machine_of(k, i) || !machine_of(k, i)->ownership.live || k->last[i] != k->last[0])
             return "the nodes do not use one version of the ownership map";
-    return seat_checks_problem(&k->seats, k->newest);
+    return seat_checks_problem(&k->seats, machine_of(k, 0)->ownership.map);
 }

@@ -24,4 +24,4 @@ void seat_checks_init(struct seat_checks *, struct play *);
 void seat_checks_committed(struct seat_checks *, const struct ownership_map *old, const struct ownership_map *);
 void seat_checks_step(struct seat_checks *, int node);
 void seat_checks_operate(struct seat_checks *);
-const char *seat_checks_problem(struct seat_checks *, const struct ownership_map *newest); /* while all nodes are up */
+const char *seat_checks_problem(struct seat_checks *, const struct ownership_map *); /* which all nodes use */
