@@ -88,13 +88,40 @@ uint64_t data_lineage(const struct cluster *c)
 
 /* ---- as replica ---- */
 
+static bool shares_history(const struct cluster *c, const struct cluster_node *sibling)
+{
+    return lineage_of(sibling) == c->repl.id || lineage_of(sibling) == c->repl.lineage;
+}
+
 bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
 {
-    bool comparable = !sibling->lineage || lineage_of(sibling) == c->repl.id || lineage_of(sibling) == c->repl.lineage;
-    if (comparable)
+    if (!sibling->lineage || shares_history(c, sibling))
         return sibling->offset > c->repl.offset;
     /* The offsets count in different histories. The master's own history is the one that clients wrote to. */
     return (sibling->lineage & IN_SYNC) && !c->me->master->synced;
+}
+
+/* A replica that has restarted vouches for its master's writes only with files that are about as recent. */
+static bool has_kept_writes(const struct cluster *c, uint64_t lineage, unsigned protection)
+{
+    unsigned own = protection & CLUSTER_PROTECTION_PERSISTENCE;
+    unsigned masters = c->me->master->protection & CLUSTER_PROTECTION_PERSISTENCE;
+    bool has_files = lineage && (own >= CLUSTER_PERSISTENCE_AOF || (masters && own >= masters));
+    return lineage & IN_SYNC || has_files || masters == CLUSTER_PERSISTENCE_NONE;
+}
+
+/* The only master serves only while one of its seats answers, so the better of two such replicas is up to date. */
+bool data_covers_seats(const struct cluster *c)
+{
+    if (!c->me->seat || !c->loaded || !has_kept_writes(c, data_lineage(c), cluster_protection(c)))
+        return false;
+    LIST_EACH(&c->me->master->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (n != c->me && n->seat)
+            return n->proved_at && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !data_is_ahead(c, n) &&
+                   (!n->lineage || shares_history(c, n)) && has_kept_writes(c, n->lineage, n->protection);
+    }
+    return false;
 }
 
 /* The replication link ended together with the master's process, so we have all that it sent. A link that is still up

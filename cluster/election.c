@@ -82,25 +82,12 @@ static void why_not(struct cluster *c, const char *text)
     trace(c, CLUSTER_TRACE_NOTICE, "Currently unable to failover: %s", text);
 }
 
-/* The only master serves only while one of its seats answers. If they are all its replicas, and none has more data than
- * this one, it cannot have written much since this replica last heard it. */
-static bool has_newest_data_of_voters(const struct cluster *c)
-{
-    unsigned covered = 0;
-    LIST_EACH(&c->me->master->replicas, r) {
-        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        bool has_answered = n->proved_at && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !data_is_loading(n);
-        covered += n->seat && (n == c->me || (has_answered && !data_is_ahead(c, n)));
-    }
-    return covered == MAP_SEATS_MAX && (c->repl.lineage || c->repl.heard);
-}
-
 static bool data_too_old(struct cluster *c)
 {
     if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
         return false;
     enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
-    msec_t until = has_newest_data_of_voters(c) ? c->me->master->proved_at : c->now;
+    msec_t until = data_covers_seats(c) ? c->me->master->proved_at : c->now;
     msec_t age = until - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
     age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
     return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;

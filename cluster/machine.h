@@ -421,6 +421,7 @@ int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
 bool data_is_loading(const struct cluster_node *); /* a replica that cannot name its data yet */
 bool data_is_ahead(const struct cluster *, const struct cluster_node *sibling); /* it should be elected before us */
+bool data_covers_seats(const struct cluster *);    /* this replica has whatever its master wrote with their support */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
 bool data_is_safe(struct cluster *);                /* after a start: nobody is to take our place because of it */
 

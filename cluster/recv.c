@@ -272,6 +272,8 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         sender->extensions = understands_extensions(f);
     if (sender)
         ownership_heard(c, l, sender, f);
+    else
+        ownership_heard_stranger(c, f);
     if (f->type != WIRE_PONG) {
         if (!sender && f->type == WIRE_MEET && !l->to)
             stranger_meets(c, l, f);

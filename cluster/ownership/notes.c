@@ -174,6 +174,21 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
         heard_peer(c, n, f, rest);
 }
 
+/* Two forgotten seats are a majority of their old map. They get the current one, or they would elect a master. */
+void ownership_heard_stranger(struct cluster *c, const struct frame *f)
+{
+    struct ownership *o = &c->ownership;
+    struct ownership_note m;
+    struct wire_ext x;
+    if (f->type != WIRE_PING || !(f->ownership & WIRE_MAP_WILLING) || !(f->ownership & WIRE_MAP_LIVE) ||
+        !wire_ext_find(f->ext, WIRE_EXT_OWNERSHIP, &(size_t){ 0 }, &x) || x.text.n < sizeof m)
+        return;
+    copy_swapped(&m, x.text.p);
+    o->was_asked = true;
+    o->answer = (struct ownership_note){ .epoch = m.epoch };
+    o->answer_map = map_for(o, f, &m);
+}
+
 /* ---- nodes.conf ---- */
 
 /* A node that is asking for votes or has won them counts as a proposer, so its proposal needs no save of its own. */

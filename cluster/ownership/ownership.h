@@ -120,6 +120,7 @@ void ownership_extend(struct cluster *, struct frame *, const struct cluster_nod
 void ownership_announce(struct cluster *); /* sends the last change to all nodes */
 /* Handles a PING or PONG of a known node, before it is answered or anything else is taken from it. */
 void ownership_heard(struct cluster *, const struct cluster_link *, struct cluster_node *, const struct frame *);
+void ownership_heard_stranger(struct cluster *, const struct frame *); /* the same for an unknown node */
 void ownership_write(const struct cluster *, struct buf *);
 bool ownership_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */
 void ownership_clear(struct ownership *); /* frees everything; also initializes a zeroed struct */

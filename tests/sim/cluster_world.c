@@ -679,6 +679,7 @@ static struct cluster_config config_of(const struct cworld *w, int i)
         .ownership_map = w->nodes[i].supports_map,
         .voter = w->nodes[i].voter,
         .zone = w->nodes[i].zone,
+        .persistence = w->nodes[i].persistence,
     };
 }
 

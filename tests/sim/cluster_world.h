@@ -23,8 +23,9 @@ struct cworld_node {
     struct buf durable;     /* the version of it that survives a power failure */
     bool disk_fails;
     bool supports_map;      /* cluster-ownership-map */
-    enum cluster_voter voter; /* This and the zone take effect with a start or with cworld_set_support. */
+    enum cluster_voter voter; /* These three take effect with a start or with cworld_set_support. */
     const char *zone;
+    enum cluster_persistence persistence;
     uint64_t last_map;      /* for map_history_note */
     usec_t next_tick, last_step;
     usec_t save_us;         /* what its disk adds to cworld.save_us */

@@ -52,6 +52,7 @@ static void wait_a_while(void)
 static void set_voter(int i, enum cluster_voter voter)
 {
     w.nodes[i].voter = voter;
+    w.nodes[i].persistence = CLUSTER_PERSISTENCE_AOF_EVERYSEC;
     cworld_set_support(&w, i, true);
 }
 
@@ -214,6 +215,8 @@ Test(seats, they_survive_a_power_failure_right_after_they_begin)
 Test(seats, data_does_not_age_while_the_master_has_no_majority)
 {
     found(3, 1);
+    cr_assert(serves(0));
+    wait_a_while();
     cworld_kill(&w, 2);
     cworld_kill(&w, 0);
     cworld_run_for(&w, 30 * TIMEOUT);
@@ -233,5 +236,38 @@ Test(seats, data_ages_while_the_master_serves_with_a_voter_that_has_none)
     cworld_heal(&w);
     wait_a_while();
     cr_assert_not(serves(1));
+    done();
+}
+
+Test(seats, data_ages_if_the_other_seat_has_lost_what_it_replicated)
+{
+    found(3, 1);
+    cr_assert(serves(0));
+    wait_a_while();
+    cworld_side(&w, 1, 1);
+    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_kill(&w, 2);
+    cworld_lose_data(&w, 2);
+    w.nodes[2].repl.heard = 0;
+    cworld_start(&w, 2);
+    cworld_heal(&w);
+    wait_a_while();
+    cr_assert(!serves(1) && !serves(2));
+    done();
+}
+
+Test(seats, forgotten_ones_that_return_learn_that_they_have_no_vote)
+{
+    found(3, 1);
+    for (int i = 1; i < 3; i++)
+        cworld_kill(&w, i);
+    for (int i = 1; i < 3; i++)
+        forget(0, i);
+    cworld_run_for(&w, BLACKLIST_MS);
+    for (int i = 1; i < 3; i++)
+        cworld_start(&w, i);
+    wait_a_while();
+    cr_assert(!has_seat(1) && !has_seat(2));
     done();
 }
