@@ -40,6 +40,7 @@ struct ownership_peer {
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
+    uint64_t refused_in; /* the serial number of the last round that it has refused */
     uint64_t asked_in;  /* the serial number of the round that awaits its answer */
     uint16_t place;     /* in the map that decides that round */
 };
@@ -49,10 +50,10 @@ struct ownership_round {
     uint64_t serial, epoch;
     struct ownership_map *forced; /* its voters decide instead of the current ones; or NULL */
     uint8_t answered[(MAP_LINES_MAX + MAP_SEATS_MAX + 7) / 8];
-    unsigned answers, collisions;
+    unsigned answers, refusals, collisions;
     struct buf text;       /* the proposal; while asking, the latest one that came with a vote */
     uint64_t text_epoch;   /* in which that was accepted */
-    bool refused, waiting; /* waiting: a change is wanted, and start_at includes its delay */
+    bool waiting;          /* a change is wanted, and start_at includes its delay */
     bool won;              /* the votes of `epoch` still count for the next version */
     bool held;             /* no round starts before the next TICK */
     bool has_own_answer;   /* `answers` includes this node, whose save may still be pending */

@@ -151,7 +151,10 @@ void round_heard(struct cluster *c, struct cluster_node *n, struct bytes accepte
     const struct ownership_note *m = &n->ownership.said;
     if (n->ownership.asked_in != r->serial || m->epoch != r->epoch || !(m->flags & r->request))
         return;
-    r->refused |= !(m->flags & NOTE_AGREED);
+    if (!(m->flags & NOTE_AGREED) && n->ownership.refused_in != r->serial) {
+        n->ownership.refused_in = r->serial;
+        r->refusals++;
+    }
     if (m->flags & NOTE_AGREED && (!accepted.n || map_is_change(c->ownership.map, accepted))) {
         n->ownership.asked_in = 0;
         count_answer(r, n->ownership.place, m->accepted_epoch, accepted);
@@ -193,8 +196,8 @@ static void enter(struct cluster *c, uint64_t request)
     r->request = request;
     r->entered_at = c->now;
     r->serial++;
-    r->answers = 0;
-    r->refused = r->has_own_answer = false;
+    r->answers = r->refusals = 0;
+    r->has_own_answer = false;
     memset(r->answered, 0, sizeof r->answered);
     ask_voters(c);
 }
@@ -358,13 +361,25 @@ static bool is_obsolete(struct cluster *c)
     return can_force;
 }
 
+/* Masters that restart together often ask in the same epoch and refuse each other. A voter that is still saving can
+ * decide between them. */
+static bool is_refused(const struct cluster *c)
+{
+    const struct ownership_round *r = &c->ownership.round;
+    const struct ownership_map *m = deciders(&c->ownership);
+    bool may_win = c->lease.starting && c->current_epoch == r->epoch &&
+                   voters_are_majority(m, m->voters - r->refusals) &&
+                   c->now - r->entered_at < save_times_commit_ms(c) * 3 / 4;
+    return r->refusals && !may_win;
+}
+
 /* After a restart of several masters, one proposal can give all of them a term. A master that has just saved its vote
  * needs a moment to ask for one, and with slow disks that is much cheaper than another commit. */
 static bool awaits_renewals(struct cluster *c)
 {
     const struct ownership_round *r = &c->ownership.round;
     msec_t commit_ms = save_times_commit_ms(c);
-    if (!c->lease.starting || r->forced || r->refused || r->text.n || commit_ms <= ASK_AGAIN_MS ||
+    if (!c->lease.starting || r->forced || is_refused(c) || r->text.n || commit_ms <= ASK_AGAIN_MS ||
         c->now - r->entered_at > (commit_ms / 2) + RIVAL_MS)
         return false;
     bool awaits = false;
@@ -402,7 +417,7 @@ void round_step(struct cluster *c)
     struct ownership_round *r = &o->round;
     advance(c);
     bool is_due = r->request && c->now >= r->again_at;
-    if (r->request && r->refused && (is_due || c->current_epoch > r->epoch)) {
+    if (r->request && is_refused(c) && (is_due || c->current_epoch > r->epoch)) {
         note_lost_round(c);
         r->collisions++;
         round_stop(c);

@@ -255,6 +255,30 @@ Test(ownership, masters_that_restart_on_slow_disks_get_their_terms_in_one_commit
     done();
 }
 
+Test(ownership, a_late_master_decides_between_two_restarted_ones_that_ask_in_the_same_epoch)
+{
+    make_world(3, 3, 1, 15000);
+    for (int i = 0; i < 3; i++)
+        cworld_set_support(&w, i, true);
+    settle();
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    w.save_us = 2400000;
+    w.delay_min = w.delay_max = 100000;
+    cworld_start(&w, 0);
+    cworld_start(&w, 1);
+    cworld_run_for(&w, 1500);
+    uint64_t epoch = state_of(0)->round.epoch;
+    cr_assert(epoch && state_of(1)->round.epoch == epoch);
+    w.delay_min = w.delay_max = 100;
+    cworld_start(&w, 2);
+    cworld_run_for(&w, 40000);
+    for (int i = 0; i < 3; i++)
+        cr_assert(ownership_in_term(w.nodes[i].m));
+    cr_assert_eq(w.nodes[0].m->current_epoch, epoch);
+    done();
+}
+
 Test(ownership, the_last_master_recovers_by_forgetting_the_others)
 {
     found(3, 3);
