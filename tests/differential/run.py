@@ -29,6 +29,7 @@ from servers import Server, ServerDied  # noqa: E402
 from verdict import FINDING, Judge  # noqa: E402
 
 PLAYS = 5       # of a sequence that shows differences while the machine stalls; the last one counts
+NORMAL_PORT_ONLY = {"FAILOVER", "MIGRATE", "PSYNC", "REPLCONF", "REPLICAOF", "SHUTDOWN", "SLAVEOF", "SYNC"}
 
 
 def arguments():
@@ -38,6 +39,7 @@ def arguments():
     p.add_argument("--ouro-arg", action="append", default=[],
                    help="argument for it; may be repeated")
     p.add_argument("--tls", action="store_true", help="speak TLS with it")
+    p.add_argument("--gateway", action="store_true", help="use the gateway port of a cluster with one node")
     p.add_argument("--oracles", default=os.environ.get("OURO_ORACLES", "/tmp/ouro-oracles"),
                    help="folder of get-oracles")
     p.add_argument("--oracles-only", action="store_true",
@@ -74,6 +76,12 @@ def known_commands(server):
     return {entry[1][0][1].upper().decode("latin-1") for entry in frame[1]}
 
 
+def differs_on_gateway(args):
+    """The gateway refuses to set a port. Its invalidations can follow the replies to later requests of a pipeline."""
+    words = [word.upper() for word in args if isinstance(word, bytes)]
+    return words[:3] == [b"CLIENT", b"TRACKING", b"ON"] or (words[:2] == [b"CONFIG", b"SET"] and b"PORT" in words)
+
+
 class Run:
     """All seeds on one set of servers; restarts them when one dies."""
 
@@ -97,7 +105,8 @@ class Run:
     def start(self):
         self.started = []
         for name, path, extra in self.servers():
-            server = Server(name, path, extra, tls=self.options.tls and name == "ouro")
+            server = Server(name, path, extra, tls=self.options.tls and name == "ouro",
+                            gateway=self.options.gateway and name == "ouro")
             self.started.append(server)
             server.start()
         self.player = Player(self.started, self.options.resp == 3)
@@ -118,6 +127,8 @@ class Run:
             every |= known_commands(server) or set()
 
         def allowed(name):
+            if self.options.gateway and name in NORMAL_PORT_ONLY:
+                return False
             if have is None or name not in every:
                 return True
             if name not in have:
@@ -135,6 +146,8 @@ class Run:
 
     def one_seed(self, generator, seed):
         steps = generator.steps(seed, self.options.commands)
+        if self.options.gateway:
+            steps = [step for step in steps if not differs_on_gateway(step[1])]
         names = [s.name for s in self.started]
         try:
             for _ in range(PLAYS):

@@ -43,12 +43,15 @@ class ServerDied(Exception):
 
 
 class Server:
-    """One running server. name: for reports; path: program; args: appended to the common ones; tls: connect() uses it."""
+    """One running server. name: for reports; path: program; args: appended to the common ones; tls: connect() uses it.
+
+    With `gateway`, it is the only node of a cluster, and `port` is its gateway port.
+    """
 
     COMMON = ("--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--logfile", "",
               "--proto-max-bulk-len", "1mb", "--enable-debug-command", "yes")
 
-    def __init__(self, name, path, args=(), tls=False):
+    def __init__(self, name, path, args=(), tls=False, gateway=False):
         self.name = name
         self.path = path
         self.args = list(args)
@@ -56,6 +59,7 @@ class Server:
         self.process = None
         self.port = None
         self.tls = tls
+        self.gateway = gateway
         self.tls_port = self.context = None
 
     def _prepare_tls(self):
@@ -76,23 +80,33 @@ class Server:
             self.port = free_port()
             argv = [self.path, "--port", str(self.port), "--dir", self.dir, *self.COMMON,
                     *secure, *self.args]
+            if self.gateway:
+                gateway_port = free_port()
+                argv += ["--cluster-enabled", "yes", "--cluster-port", str(free_port()), "--cluster-databases", "16",
+                         "--gateway-port", str(gateway_port)]
             with open(os.path.join(self.dir, "log"), "ab") as log:
                 self.process = subprocess.Popen(argv, stdin=subprocess.DEVNULL, stdout=log,
                                                 stderr=log,
                                                 cwd=self.dir, preexec_fn=die_with_parent)
-            if self._wait_ready():
+            if self._wait_ready() and (not self.gateway or self._open_gateway(gateway_port)):
                 return self
         raise ServerDied("%s did not start:\n%s" % (self.name, self.log_tail()))
 
-    def _wait_ready(self):
+    def _open_gateway(self, port):
+        if not self._wait_ready(b"CLUSTER ADDSLOTSRANGE 0 16383", b"+OK"):
+            return False
+        self.port = port
+        return self._wait_ready(b"DEL key", b":0")
+
+    def _wait_ready(self, request=b"PING", reply=b"+PONG"):
         end = time.monotonic() + 20
         while time.monotonic() < end:
             if self.process.poll() is not None:
                 return False
             try:
                 with socket.create_connection(("127.0.0.1", self.port), 1) as s:
-                    s.sendall(b"PING\r\n")
-                    if s.recv(64).startswith(b"+PONG"):
+                    s.sendall(request + b"\r\n")
+                    if s.recv(64).startswith(reply):
                         return True
             except OSError:
                 pass

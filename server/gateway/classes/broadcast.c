@@ -9,6 +9,7 @@
 #include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/gateway/merge.h"
+#include "server/request/gates.h"
 
 static bool is_named(const struct command_entry *cmd, const char *full_name)
 {
@@ -109,6 +110,11 @@ static bool rejects_directives(struct call *c)
         const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
         if (!row || (row->flags & CONFIG_IMMUTABLE) || !identifies_node(row->name))
             continue;
+        if ((row->flags & CONFIG_PROTECTED) &&
+            !gate_protected_ok(c->client, node_options(c->node)->process.enable_protected_configs)) {
+            c->cmd->row->handler(c); /* It fails, as it would on the normal port. */
+            return true;
+        }
         resp_errorf(c->w,
                     "ERR CONFIG SET failed (possibly related to argument '%s') - it identifies one node, so set "
                     "it on that node's normal port",
