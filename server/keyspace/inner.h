@@ -335,9 +335,10 @@ static inline bool walk_is_unsaved(const struct keyspace *ks, const struct walk_
            (e->head & HEAD_MARK) == ks->walk.unsaved_mark;
 }
 
-/* These three take an unsaved key. */
+/* These four take an unsaved key. */
 bool walk_is_large(const struct keyspace *, const struct entry *);
 __attribute__((noinline)) void walk_save(struct keyspace *, struct walk_origin, struct entry *);
+__attribute__((noinline)) void walk_save_for_write(struct db *, struct entry *); /* It must still be in its table. */
 bool walk_save_some(struct keyspace *, struct walk_origin, struct entry *); /* bounded work; true if it is now saved */
 
 __attribute__((noinline)) void walk_save_if_written(struct db *, struct entry *);
@@ -357,7 +358,7 @@ static inline void walk_found(struct db *db, struct entry *e)
 static inline void walk_before_change(struct db *db, struct entry *e)
 {
     if (walk_is_unsaved(db->ks, &db->origin, e))
-        walk_save(db->ks, db->origin, e);
+        walk_save_for_write(db, e);
 }
 
 /* ---- hidden.c ---- */

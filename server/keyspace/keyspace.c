@@ -506,6 +506,8 @@ static bool remove_found(struct db *db, struct entry *e, const struct key_at *at
 {
     if (!e)
         return false;
+    if (walk_is_unsaved(db->ks, &db->origin, e) && !walk_is_large(db->ks, e))
+        walk_save_for_write(db, e);
     db_take_out(db, e, at);
     if (!lazyfree_takes_unsaved(db->ks, &db->origin, e))
         entry_free_all(db->ks, e, how);

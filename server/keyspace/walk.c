@@ -101,11 +101,19 @@ bool walk_save_some(struct keyspace *ks, struct walk_origin from, struct entry *
     return !walk_is_unsaved(ks, &from, e);
 }
 
+void walk_save_for_write(struct db *db, struct entry *e)
+{
+    struct keyspace *ks = db->ks;
+    if (walk_is_saving(ks) && entry_has_pointer(e))
+        ks->walk.saver.before_forced_save(ks->walk.saver.ctx, e);
+    walk_save(ks, db->origin, e);
+}
+
 void walk_save_if_written(struct db *db, struct entry *e)
 {
     struct keyspace *ks = db->ks;
     if (walk_is_unsaved(ks, &db->origin, e) && (!walk_is_saving(ks) || ks->walk.saver.may_write(ks->walk.saver.ctx)))
-        walk_save(ks, db->origin, e);
+        walk_save_for_write(db, e);
 }
 
 struct entry *walk_find_unsaved(struct db *db, struct bytes key)

@@ -12,6 +12,9 @@ struct ks_saver {
      * other key, and the value neither changes nor moves. `save` may be called in between. */
     bool (*save_part)(void *ctx, int db, const struct entry *);
     bool (*may_write)(void *ctx); /* whether a command is running that may modify the values that it looks up */
+    /* A write is about to save this key at once. The tables are consistent, so the function may fork a child that
+     * continues with ks_walk_step, and it may call ks_walk_cancel. */
+    void (*before_forced_save)(void *ctx, const struct entry *);
     void *ctx;
 };
 

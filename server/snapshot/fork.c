@@ -215,24 +215,30 @@ static int take(struct work *w, struct keyspace *ks, int pid)
     return r;
 }
 
-static int run_child(void *ctx, struct io_child *self)
+static const struct {
+    const char *title, *in_log;
+} names[] = {
+    [SNAPSHOT_SAVE] = { "ouro-rdb-bgsave", "RDB" },
+    [SNAPSHOT_SYNC] = { "ouro-rdb-to-slaves", "RDB" },
+    [SNAPSHOT_AOF] = { "ouro-aof-rewrite", "AOF rewrite" },
+    [SNAPSHOT_MIGRATION] = { "ouro-slot-migration", "slot migration" },
+};
+
+void fork_prepare_child(struct node *node, enum snapshot_purpose purpose)
 {
-    static const struct {
-        const char *title, *in_log;
-    } names[] = {
-        [SNAPSHOT_SAVE] = { "ouro-rdb-bgsave", "RDB" },
-        [SNAPSHOT_SYNC] = { "ouro-rdb-to-slaves", "RDB" },
-        [SNAPSHOT_AOF] = { "ouro-aof-rewrite", "AOF rewrite" },
-        [SNAPSHOT_MIGRATION] = { "ouro-slot-migration", "slot migration" },
-    };
-    const struct fork *f = ctx;
-    struct options *o = node_options(f->node);
-    enum snapshot_purpose purpose = f->req->purpose;
-    struct work w = { .req = f->req, .board = io_child_page(self), .child = self, .memory = mem_used() };
-    w.stride = f->req->key_delay_us ? 1 : FIRST_STRIDE_BYTES;
+    struct options *o = node_options(node);
     title_set_child(o, names[purpose].title);
     (void)oom_score_set(&o->process, OOM_CHILD, NULL);
     (void)process_pin(purpose == SNAPSHOT_AOF ? o->process.aof_rewrite_cpulist : o->process.bgsave_cpulist);
+}
+
+static int run_child(void *ctx, struct io_child *self)
+{
+    const struct fork *f = ctx;
+    enum snapshot_purpose purpose = f->req->purpose;
+    struct work w = { .req = f->req, .board = io_child_page(self), .child = self, .memory = mem_used() };
+    w.stride = f->req->key_delay_us ? 1 : FIRST_STRIDE_BYTES;
+    fork_prepare_child(f->node, purpose);
     report_cow(w.board);
     int r = take(&w, node_keyspace(f->node), io_child_pid(self));
     report_cow(w.board);

@@ -22,11 +22,15 @@ struct snapshot_method {
 
 /* The request stays valid until snapshot_ended. Returns 0 or -errno. */
 int fork_start(struct node *, const struct snapshot_request *, struct snapshot_run **ret_run);
-/* The walk buffers at least `spare_memory` bytes before it uses a scratch file. */
+void fork_prepare_child(struct node *, enum snapshot_purpose); /* sets its title, OOM score and CPUs */
+/* The walk buffers at least `spare_memory` bytes before it uses a scratch file. Unless that is 0, it continues in a
+ * child process rather than delay a command. */
 struct snapshot_run *walk_start(struct node *, const struct snapshot_request *, size_t spare_memory);
 
 /* A walk is failing for a reason that a fork would avoid. Returns true if the next snapshot will fork. */
 bool snapshot_fall_back(struct snapshots *);
+bool snapshot_may_fork(struct snapshots *); /* The method is `auto`, and the copy fits now. */
+void snapshot_count_fork(struct snapshots *, usec_t took);
 
 /* Both methods log the same lines about their file. */
 void snapshot_log_open_error(int error, const char *temp);

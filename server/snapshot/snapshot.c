@@ -239,16 +239,21 @@ bool snapshot_walks(const struct snapshots *s)
     return s->run ? s->run->method->turn != NULL : should_walk(s, SNAPSHOT_SAVE, false);
 }
 
-bool snapshot_fall_back(struct snapshots *s)
+bool snapshot_may_fork(struct snapshots *s)
 {
     measure_memory(s);
-    s->falls_back = node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO && copy_fits(s);
+    return node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO && copy_fits(s);
+}
+
+bool snapshot_fall_back(struct snapshots *s)
+{
+    s->falls_back = snapshot_may_fork(s);
     return s->falls_back;
 }
 
 /* ---- the running snapshot ---- */
 
-static void count_fork(struct snapshots *s, usec_t took)
+void snapshot_count_fork(struct snapshots *s, usec_t took)
 {
     s->figures.forks++;
     s->figures.fork_us = took;
@@ -296,7 +301,7 @@ int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
         mem_free(s->path);
         return r;
     }
-    count_fork(s, s->run->fork_us);
+    snapshot_count_fork(s, s->run->fork_us);
     return 0;
 }
 

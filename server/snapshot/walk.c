@@ -12,10 +12,12 @@
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/clients/client.h"
 #include "server/keyspace/walk.h"
 #include "server/request/dispatch.h"
 #include "server/snapshot/encoder.h"
 #include "server/snapshot/pace.h"
+#include "server/snapshot/walk_child.h"
 #include "server/snapshot/walk_file.h"
 
 enum {
@@ -32,9 +34,16 @@ struct walk_run {
     const struct snapshot_request *req;
     struct spool spool;
     size_t batch_bytes; /* This much leaves the spool in one loop iteration. */
-    struct encoder *encoder;
+    struct encoder *encoder; /* NULL once the child has taken over */
+    struct walk_child child;
+    bool may_fork;
+    struct forcing {
+        uint64_t client, request;
+        msec_t time; /* This separates the requests of a master, which are not numbered. */
+    } forcing;
+    size_t forced_bytes; /* that this request has had to save */
     struct walk_file *file; /* NULL for a stream */
-    enum { ENCODING, DRAINING, CHECKSUM_ADDED } stage;
+    enum { ENCODING, IN_CHILD, DRAINING, CHECKSUM_ADDED } stage;
     bool paused;
     uint64_t crc;
     usec_t rest_until;
@@ -150,6 +159,57 @@ static void protect_membership(struct walk_run *w)
     fail(w, -ETIME, "holding replication in strong mode to save a large value");
 }
 
+/* ---- continuing in a child ---- */
+
+static void hand_over(struct walk_run *w)
+{
+    w->may_fork = false;
+    w->child = (struct walk_child){ w->node, w->req->purpose, w->encoder, &w->spool };
+    if (w->result.error || w->spool.spilled_bytes || !snapshot_may_fork(node_snapshots(w->node)) ||
+        walk_child_start(&w->child) < 0) {
+        dispatch_set_walking(node_dispatch(w->node), true);
+        return;
+    }
+    log_notice("The snapshot continues in child process %d, because a command changes many or large unsaved values",
+               io_child_pid(w->child.process));
+    encoder_free(w->encoder);
+    w->encoder = NULL;
+    ks_walk_cancel(node_keyspace(w->node));
+    end_encoding(w);
+    w->stage = IN_CHILD;
+}
+
+/* Saving a value of less than a page takes no longer than the page fault after a fork. For the other values, a command
+ * may spend about as long as the fork would take, which grows with the data. */
+static void before_forced_save(void *ctx, const struct entry *e)
+{
+    enum { PAGE_BYTES = 4096, SAMPLES = 2, SHARE = 1024 };
+    struct walk_run *w = ctx;
+    size_t bytes = w->may_fork ? entry_memory(e, SAMPLES) : 0;
+    if (bytes < PAGE_BYTES)
+        return;
+    const struct client *c = dispatch_actor(node_dispatch(w->node));
+    const struct forcing now = { c ? c->id : 0, c ? c->commands : 0, ks_now(node_keyspace(w->node)) };
+    w->forced_bytes = (memcmp(&now, &w->forcing, sizeof(now)) == 0 ? w->forced_bytes : 0) + bytes;
+    w->forcing = now;
+    if (w->forced_bytes > MB && w->forced_bytes > mem_used() / SHARE)
+        hand_over(w);
+}
+
+static void follow_child(struct walk_run *w)
+{
+    if (!w->result.error)
+        w->result.signo = w->child.signo;
+    fail(w, w->child.error, "saving in a child process");
+    if (!w->child.process)
+        w->stage = DRAINING;
+}
+
+static uint64_t saved_keys(const struct walk_run *w)
+{
+    return w->encoder ? encoder_keys(w->encoder) : walk_child_keys(&w->child);
+}
+
 /* ---- output ---- */
 
 static bool has_output(const struct walk_run *w)
@@ -207,8 +267,14 @@ static void write_file(struct walk_run *w)
 static void walk_end(struct snapshot_run *run)
 {
     struct walk_run *w = (struct walk_run *)run;
-    w->result.keys = encoder_keys(w->encoder);
-    encoder_free(w->encoder);
+    if (w->child.process) {
+        io_child_kill(w->child.process);
+        io_child_wait(w->child.process);
+    }
+    w->result.keys = saved_keys(w);
+    w->result.cow_bytes = w->child.cow_bytes;
+    if (w->encoder)
+        encoder_free(w->encoder);
     if (w->stage == ENCODING) {
         ks_walk_cancel(node_keyspace(w->node));
         end_encoding(w);
@@ -230,17 +296,25 @@ static usec_t walk_turn(struct snapshot_run *run)
     struct walk_run *w = (struct walk_run *)run;
     const struct keyspace *ks = node_keyspace(w->node);
     struct pace *pace = snapshots_pace(node_snapshots(w->node));
-    if (ks_walk_is_awaited(ks))
+    if (w->stage == IN_CHILD)
+        follow_child(w);
+    else if (ks_walk_is_awaited(ks))
         encode_awaited(w);
-    else
+    else if (w->encoder)
         encode_slice(w, pace);
     if (!ks_walk_is_awaited(ks))
         dispatch_walk_advanced(node_dispatch(w->node));
     protect_membership(w);
-    check_scratch(w, encoder_error(w->encoder));
+    check_scratch(w, w->encoder ? encoder_error(w->encoder) : 0);
     usec_t began = clock_monotonic_us();
     (w->file ? write_file : write_stream)(w);
     w->output_us += clock_monotonic_us() - began;
+    if (w->child.process && w->result.error) { /* Waiting for its exit here would block the clients. */
+        io_child_kill(w->child.process);
+        return INT64_MAX;
+    }
+    if (w->child.process)
+        io_child_pause(w->child.process, w->spool.ready_bytes >= BATCHES_AHEAD * w->batch_bytes);
     if (w->result.error || (w->stage == CHECKSUM_ADDED && !(w->file && w->file->job))) {
         walk_end(run);
         return 0;
@@ -270,8 +344,8 @@ static void walk_cancel(struct snapshot_run *run)
 static void walk_progress(const struct snapshot_run *run, struct snapshot_progress *p)
 {
     const struct walk_run *w = (const struct walk_run *)run;
-    p->keys = encoder_keys(w->encoder);
-    p->buffer_bytes = w->spool.memory + encoder_memory(w->encoder);
+    p->keys = saved_keys(w);
+    p->buffer_bytes = w->spool.memory + (w->encoder ? encoder_memory(w->encoder) : 0);
     p->spilled_bytes = w->spool.spilled_bytes;
 }
 
@@ -299,9 +373,10 @@ struct snapshot_run *walk_start(struct node *node, const struct snapshot_request
     w->encoder = encoder_new(ks, &req->rdb, &w->spool);
     w->file = req->path ? walk_file_new(req, node_io(node)) : NULL;
     if (!req->rdb.no_keys)
-        ks_walk_begin(ks, &(struct ks_saver){ save, save_part, may_write, w });
+        ks_walk_begin(ks, &(struct ks_saver){ save, save_part, may_write, before_forced_save, w });
     snapshots_pace(node_snapshots(node))->copies++;
-    dispatch_set_walking(node_dispatch(node), true);
+    w->may_fork = spare_memory > 0;
+    dispatch_set_walking(node_dispatch(node), !w->may_fork);
     io_wake(node_io(node));
     /* The caller logs a process ID, which an operator could take for that of a child. */
     log_notice("The server takes this snapshot itself, without a child process");

@@ -4,6 +4,7 @@ test_walk_random.py compares the content with that of a fork."""
 import mmap
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -13,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from harness import encode, preload, wait_until
-from migration_harness import VALKEY91
+from migration_harness import VALKEY91, run_all
 from replication_harness import FAST, REDIS, Load, Proxy, Redis, caught_up, contents, fill, linked, of_master
 from strong_harness import kill, start_shard, stopped, wait_serving
 from walk_harness import FROZEN, WALK, begin, cmd, field, finish, wait_idle
@@ -125,7 +126,7 @@ def test_without_maxmemory_the_default_forks_for_a_reason(start, args, keys, siz
 
 @pytest.mark.parametrize("db", [0, 15])
 def test_the_default_forks_if_values_of_medium_size_hold_much_of_the_data(server, db):
-    """A walk would have to encode all of them inside one command that deletes or overwrites them."""
+    """A walk would have to encode each of them before its first change."""
     cmd(server, "DEBUG", "POPULATE", 20000, "small", 500)
     with server.raw() as c:
         c.cmd("SELECT", db)
@@ -158,6 +159,38 @@ def test_the_default_notices_a_new_large_value_among_many_keys(server):
         c.cmd("MSET", *[part for key in range(16) for part in (key, bytes(300000))])
         expect_fork_until_deleted(*range(16))
     assert takes(server) == "walk"
+
+
+MANY = [f"key:{i}" for i in range(500)]
+COSTLY_WRITES = {
+    "overwrite": ["MSET", *[word for key in MANY for word in (key, 1)]],
+    "delete": ["DEL", *MANY],
+    "modify": ["EVAL", "for _, key in ipairs(ARGV) do redis.call('SETBIT', key, 0, 1) end", 0, *MANY],
+}
+
+
+@pytest.mark.parametrize("write, ending", [*((write, None) for write in COSTLY_WRITES), ("delete", "cancel")])
+def test_the_default_continues_in_a_child_rather_than_stall_a_command(start, write, ending):
+    """At the fork, the walk is in the middle of the value in database 0, and the flushed keys are still unsaved."""
+    server = start(PLAIN)
+    add_large_zset(server, 10000)
+    with server.raw() as c:
+        c.atomically(["SELECT", 1], ["DEBUG", "POPULATE", 2000, "key", 10000], ["SELECT", 2], ["DEBUG", "POPULATE", 100])
+        before = digest(server)
+        c.send(encode(["BGSAVE"]) + encode(["CONFIG", "SET", "rdb-key-save-delay", FROZEN]))
+        assert (c.read(), c.read()) == (b"Background saving started", b"OK")
+        replies = c.atomically(["FLUSHDB"], ["SELECT", 1], COSTLY_WRITES[write], ["BGSAVE", "CANCEL"] if ending else ["FLUSHDB"])
+        assert not any(isinstance(reply, str) for reply in replies), replies
+    assert forks(server) == 1
+    child, = re.findall(r"continues in child process (\d+)", server.log())
+    if ending:
+        wait_idle(server)
+        wait_until(lambda: not temp_files(server))
+        assert not Path("/proc", child).exists()
+        return
+    finish(server)
+    restart(server)
+    assert digest(server) == before
 
 
 def test_a_save_right_after_a_canceled_walk_is_complete(server):
@@ -437,9 +470,10 @@ def test_the_default_needs_no_disk_for_a_diskless_sync(start, disk, ending):
     try:
         replica = start(of_master(proxy.port))
         wait_until(lambda: int(field(master, "snapshot_buffer_bytes")) > MB, what="the walk is ahead of the replica")
-        modify_all(master, 72)
-        assert int(field(master, "snapshot_buffer_bytes")) > 32 * MB and field(master, "snapshot_spilled_bytes") == "0"
+        run_all(master, [["SETBIT", f"key:{i}", 0, 1] for i in range(6000)])
+        assert int(field(master, "snapshot_buffer_bytes")) > 24 * MB and field(master, "snapshot_spilled_bytes") == "0"
         if ending == "synced":
+            modify_all(master, 72)      # A child takes over.
             proxy.rate = 0
             linked(replica, 60)
             caught_up(master, replica)
@@ -448,7 +482,7 @@ def test_the_default_needs_no_disk_for_a_diskless_sync(start, disk, ending):
     finally:
         proxy.close()
     wait_until(lambda: int(master.info("memory")["used_memory"]) < used + 24 * MB, what="the buffer is freed")
-    assert (forks(master), field(master, "snapshot_last_error")) == (0, "none")
+    assert (forks(master), field(master, "snapshot_last_error")) == (int(ending == "synced"), "none")
     fail_after(-1)
 
 
