@@ -57,7 +57,8 @@ bool direct_takes_request(struct client *c, const struct gateway_request *r)
     const struct front *f = client_extra(c);
     if (!cmd || c->tracking || gateway_is_rejected(cmd))
         return false;
-    if ((c->flags & CLIENT_MULTI) && command_is_queued(cmd))
+    bool is_plain = r->slot >= 0 && (cmd->row->flags & (CMD_READ | CMD_WRITE));
+    if (is_plain || ((c->flags & CLIENT_MULTI) && command_is_queued(cmd)))
         return true;
     if (cmd->row->flags & CMD_SCRIPT) {
         return command_is_exec(cmd) ? !f->watches && !watch_has_fired(c) && !multi_any(c, needs_session, c->node)

@@ -234,7 +234,7 @@ static void queue_request(struct dispatch *d, struct request *r, int slot)
     resp_simple_str(client_writer(client), "QUEUED");
     if (d->options->replication.strong)
         (void)client_exempt_output(client, mark);
-    if (slot >= 0)
+    if (slot >= 0 && !(client->flags & CLIENT_DIRECT)) /* A direct transaction counts only for its first slot. */
         ks_slot_count(d->ks, (unsigned)slot, 0, 0, r->bytes, sizeof("+QUEUED\r\n") - 1);
     d->ticks = 0;
 }

@@ -435,6 +435,13 @@ def test_the_gateway_does_not_copy_a_long_queue():
     assert [0 < row["value"] < 20000 for row in json.loads(out.stdout)] == [True, True], out.stderr
 
 
+def test_commands_in_order_form_transactions(server):
+    commands = [word for command in ("MULTI", "INCR n", "EXEC") for word in ("--command", command)]
+    subprocess.run([program("OURO_BENCH", ROOT / "build/ouro-bench"), "-p", str(server.port), "--in-order", *commands,
+                    "-c", "3", "-P", "2", "-n", "300"], capture_output=True, timeout=60, check=True)
+    assert subprocess.check_output(["redis-cli", "-p", str(server.port), "GET", "n"]) == b"100\n"
+
+
 def test_fairness_reports_every_workload():
     server = str(program("OURO_SERVER", ROOT / "build/ouro-server"))
     out = subprocess.run([ROOT / "tools/bench/fairness", "--rounds", "1", "--scale", "0.01", "--json", server],

@@ -22,6 +22,7 @@ static const char help_head[] =
     "      --mix LIST            Commands and their weights, such as get:90,set:10 (default: get).\n"
     "      --command TEXT        A custom command, quoted as in redis-cli. May be repeated. It can use the\n"
     "                            placeholders __key__, __field__, __value__ and __score__.\n"
+    "      --in-order            Send the --command options in order, as for MULTI. --pipeline counts the sequences.\n"
     "      --load                Write every key once, in order, and stop. Uses SET, --mix or --command.\n"
     "      --idle                Only hold the connections open, to measure memory per connection.\n"
     "  -r, --keyspace N          Number of keys (default: 100000).\n"
@@ -155,6 +156,8 @@ static const char *complete(struct options *o)
         return "--load cannot be combined with --idle or --rate";
     if (o->wait_replicas && (o->load || o->rate > 0))
         return "--wait cannot be combined with --load or --rate";
+    if (o->in_order && (!o->commands_n || o->mix || o->load || o->rate > 0 || o->wait_replicas))
+        return "--in-order needs --command, and cannot be combined with --mix, --load, --rate or --wait";
     if (o->server.user && !o->server.password)
         return "--user needs a password";
     if (o->server.tls && o->socket)
@@ -164,6 +167,7 @@ static const char *complete(struct options *o)
     if (!o->pipeline)
         o->pipeline = o->load ? DEFAULT_LOAD_PIPELINE : 1;
     o->pipeline += o->wait_replicas > 0;
+    o->pipeline *= o->in_order ? o->commands_n : 1;
     if (!o->fields)
         o->fields = o->keyspace;
     if (o->duration < 0)
@@ -209,6 +213,7 @@ int options_parse(struct options *o, int argc, char **argv)
         { "ttl", 0, CLI_U64, &o->ttl_seconds, 1, 0x1p40 },
         { "wait", 0, CLI_U32, &o->wait_replicas, 1, 1000 },
         { "rate", 0, CLI_REAL, &o->rate, 0.1, 1e8 },
+        { "in-order", 0, CLI_FLAG, &o->in_order },
         { "poisson", 0, CLI_FLAG, &o->poisson },
         { "spin", 0, CLI_FLAG, &o->spin },
         { "warmup", 0, CLI_REAL, &o->warmup, 0, 3600 },

@@ -34,6 +34,7 @@ struct options {
     const char *commands[OPTIONS_COMMANDS_MAX]; /* from --command */
     uint32_t commands_n;
     bool load, idle;
+    bool in_order; /* `pipeline` is then a multiple of `commands_n`. */
     enum distribution dist;
     double zipf_exponent;
     uint64_t keyspace, fields;

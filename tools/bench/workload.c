@@ -270,7 +270,7 @@ static void fill_picks(struct workload *w)
 
 bool workload_init(struct workload *w, const struct options *o, struct buf *ret_error)
 {
-    *w = (struct workload){ 0 };
+    *w = (struct workload){ .in_order = o->in_order };
     keys_init(&w->keys, o->dist, o->keyspace, o->zipf_exponent, o->seed);
     keys_init(&w->fields, o->dist, o->fields, o->zipf_exponent, o->seed + 1);
     prng_init(&w->random, o->seed + 2);
@@ -353,6 +353,8 @@ static inline void patch_form(struct workload *w, const struct form *f, char *ds
 size_t workload_render(struct workload *w, char *dst, uint8_t *ret_command)
 {
     uint8_t pick = w->commands_n > 1 ? w->picks[prng_u64(&w->random) & (PICKS - 1)] : 0;
+    if (w->in_order)
+        pick = (uint8_t)(w->rendered++ % w->commands_n);
     const struct workload_command *c = &w->commands[pick];
     const struct form *f = &c->forms[c->forms_n > 1 ? prng_below(&w->random, c->forms_n) : 0];
     memcpy(dst, f->bytes, f->n);

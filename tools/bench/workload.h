@@ -53,6 +53,8 @@ struct workload {
     uint32_t commands_n;
     size_t request_max; /* bytes of the longest request */
     bool fixed;         /* one command, one form: every request has the same layout */
+    bool in_order;
+    uint64_t rendered; /* requests, with `in_order` */
     struct keys keys, fields;
     struct prng random;
     uint64_t scores_n;
