@@ -170,6 +170,17 @@ def test_a_flush_is_undone_after_a_rewrite_and_each_lost_shard_is_rebuilt_with_i
         assert contents(cluster) == expected
 
 
+def test_swapdb_on_one_shard_is_restored_into_two(make, tmp_path):
+    target, path = make(2), tmp_path / "archive"
+    with gateway_cluster(1, args=["--cluster-databases", 16]) as cluster, cluster.nodes[0].gateway() as c:
+        assert c.cmd("MSET", "a", 1, "b", 2) == b"OK"
+        with Archiver(address(cluster), path) as archiver:
+            archiver.mark()
+            assert c.atomically(["RENAME", "a", "c"], ["SWAPDB", 0, 3], ["SET", "b", 3]) == [b"OK"] * 3
+            restore(path, target, "--until", archiver.mark())
+        assert contents(target) == contents(cluster)
+
+
 def test_a_flush_is_undone_for_a_slot_that_moved_before_the_next_point(make, tmp_path):
     cluster, path, slot = make(2), tmp_path / "archive", key_slot("b")
     first, second = cluster.nodes
