@@ -146,6 +146,21 @@ bool repair_all(struct mover *v)
                       f->marks[0].at->address);
 }
 
+/* Each SETSLOT saves nodes.conf, so a whole shard takes minutes. The range is therefore tried again at first, in case
+ * it has failed only because the ownership map was changing. */
+static bool claim_range(struct member *m, int first, int last)
+{
+    enum { RANGE_ATTEMPTS = 4 };
+    for (int s = first; s <= last; s++) {
+        if (s < first + RANGE_ATTEMPTS && member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", s, last))
+            break;
+        if (!member_do(m, "CLUSTER SETSLOT %d NODE %s", s, m->id))
+            return false;
+        progress_bar(s - first, last - first + 1, "assigning the slots one by one");
+    }
+    return true;
+}
+
 /* Other nodes may still list a former owner, and they accept a new one only under a higher epoch. */
 bool repair_claim(struct member *m, struct member *const chosen[SLOTS])
 {
@@ -162,11 +177,8 @@ bool repair_claim(struct member *m, struct member *const chosen[SLOTS])
         int first = s;
         while (s + 1 < SLOTS && chosen[s + 1] == m)
             s++;
-        if (member_try(m, "CLUSTER ADDSLOTSRANGE %d %d", first, s))
-            continue;
-        for (int busy = first; busy <= s; busy++)
-            if (!member_do(m, "CLUSTER SETSLOT %d NODE %s", busy, m->id))
-                return false;
+        if (!claim_range(m, first, s))
+            return false;
     }
     return member_do(m, "CLUSTER BUMPEPOCH");
 }
