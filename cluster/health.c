@@ -181,20 +181,22 @@ static const char *obstacle(const struct judge *j, int master)
 static void make_plan(struct judge *j)
 {
     int dead = 0;
-    bool lost = false, leaderless = false, stuck = lacks_majority(j);
+    bool bare_voter = false, lost = false, leaderless = false, stuck = lacks_majority(j);
     for (int i = 0; i < j->in->n; i++) {
         const struct health_node *node = &j->in->nodes[i];
         bool no_copy = is_unreachable(node) && node->slots && !j->shards[i].live_replicas;
         dead += is_unreachable(node);
+        bare_voter |= is_unreachable(node) && node->seat && !node->replica;
         lost |= no_copy || (is_unreachable(node) && !node->replica && j->assigned < KEY_SLOTS);
         leaderless |= node->slots && !no_copy && (node->symptoms & (SYMPTOM_UNREACHABLE | SYMPTOM_STOPPED));
         stuck |= node->slots && obstacle(j, i);
     }
     if (!dead)
         return;
-    char start[48], restart[48];
+    char start[112], restart[48];
     FORMAT(restart, "restart the %s", dead == 1 ? "unreachable node" : "unreachable nodes");
-    FORMAT(start, "start %d empty node%s", dead, dead == 1 ? "" : "s");
+    FORMAT(start, "start %d empty node%s%s", dead, dead == 1 ? "" : "s",
+           bare_voter ? " (with cluster-voter only, if the lost voter had that)" : "");
     if (lost)
         FORMAT(j->plan,
                "%s; if lost for good, %s%s, and run this with an earlier, complete backup (or --empty): ouro-slots "

@@ -162,6 +162,16 @@ static enum placement_consent consent_of(const struct cluster_node_view *v)
     return v->voter == CLUSTER_VOTER_NO ? PLACEMENT_UNWILLING : PLACEMENT_WILLING;
 }
 
+/* Seats need the ownership map, and the views do not show which node has turned it off. */
+static void rule_out_seats(struct checkup *k)
+{
+    for (int i = 0; i < k->n; i++)
+        if (!k->views[i].knows_seats)
+            return;
+    for (int i = 0; i < k->n; i++)
+        k->nodes[i].consent = PLACEMENT_UNSUPPORTED;
+}
+
 static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
 {
     k->views = mem_alloc(cluster_size(c) * sizeof(*k->views));
@@ -191,6 +201,8 @@ static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
         int port = v->tls_port && (tls || !v->port) ? v->tls_port : v->port;
         (void)snprintf(node->address, sizeof(node->address), "%s:%d", node->host, port);
     }
+    if (cluster_map_is_blocked(c))
+        rule_out_seats(k);
 }
 
 static void list_standalone(struct checkup *k, struct node *n)

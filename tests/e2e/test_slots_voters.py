@@ -1,5 +1,6 @@
 """ouro-slots and the health verdict in clusters whose nodes vote without slots. Every plan is run as it is printed."""
 import os
+import re
 from collections.abc import Iterator
 
 import pytest
@@ -64,7 +65,7 @@ def await_writes(cluster: Cluster) -> None:
 
 
 @pytest.mark.parametrize("voters, shards, mode", [
-    ("yes yes yes", 1, STRONG), ("yes yes only", 1, STRONG), ("yes " * 4, 2, []), ("yes " * 8, 4, [])],
+    ("yes yes yes", 1, STRONG), ("yes yes only", 1, STRONG), ("yes " * 4, 2, STRONG), ("yes " * 8, 4, [])],
     ids=["one", "two-and-a-voter", "two", "four"])
 def test_a_host_can_fail_as_soon_as_create_returns(cluster, voters, shards, mode):
     nodes = create(cluster, voters, *mode)
@@ -72,6 +73,13 @@ def test_a_host_can_fail_as_soon_as_create_returns(cluster, voters, shards, mode
     assert cluster.warnings == []
     await_writes(cluster)
     assert status(nodes[1])["shards"] == shards
+
+
+def test_a_strong_shard_on_one_host_has_its_witnesses_when_create_returns(cluster):
+    nodes = [start(cluster, 0, "yes", *STRONG) for _ in range(3)]
+    slots("create", *[node.address for node in nodes])
+    kill_at_once(nodes[:1])
+    await_writes(cluster)
 
 
 def test_nodes_that_disagree(cluster):
@@ -96,7 +104,9 @@ def test_a_voter_loses_its_disk(cluster, voter, mode):
     for name in os.listdir(victim.dir):
         os.unlink(os.path.join(victim.dir, name))
     victim.start()
-    follow(plan(master, "is unreachable"), victim)
+    fix = plan(master, "is unreachable")
+    assert ("cluster-voter only" in fix) == (voter == "only")
+    follow(fix, victim)
     kill_at_once([master])
     await_writes(cluster)
 
@@ -134,6 +144,16 @@ def test_a_strong_master_loses_its_replica_and_later_the_voter(cluster):
     check(cluster, data)
 
 
+def test_a_strong_master_has_forgotten_its_dead_voters(cluster):
+    master, *lost = create(cluster, "yes yes yes", *STRONG)
+    data, names = fill(cluster), [node.id() for node in lost]
+    kill_at_once(lost)
+    wait_until(lambda: master.info("replication")["strong_serving"] == "0", 30)
+    assert [master.cmd("CLUSTER", "FORGET", name) for name in names] == [b"OK"] * 2
+    follow(plan(master, "majority of the voters"))
+    check(cluster, data)
+
+
 @both_modes
 def test_only_the_voter_without_data_survives(cluster, mode, tmp_path):
     *lost, voter = create(cluster, "yes yes only", *mode)
@@ -144,6 +164,7 @@ def test_only_the_voter_without_data_survives(cluster, mode, tmp_path):
     assert "--allow-partial" not in slots("status", voter.address, code=1)
     follow(fix, start(cluster, 0, "no"), start(cluster, 1, "no"))
     check(cluster, data)
+    assert not re.search(rb"setslot:calls=\d\d", cluster.owner(0).cmd("INFO", "commandstats"))
     await_safety(voter)
 
 
@@ -183,16 +204,20 @@ def test_one_shard_grows_and_shrinks_to_one_node(cluster, mode):
 
 @both_modes
 def test_the_other_commands_give_no_data_to_a_voter(cluster, mode, tmp_path):
-    voter, master, _ = create(cluster, "only yes yes", *mode, "--min-replicas-to-write", 1)
+    voter, master, _ = create(cluster, "only yes yes", *mode, "--min-replicas-to-write", 1, "--cluster-databases", 2)
     data = fill(cluster)
     assert voter.cmd("DEBUG", "DOCTOR-PACE", 100) == b"OK"
     assert voter.address not in slots("balance", master.address, "--by", "keys")
     assert voter.id() not in slots("plan", master.address, "--by", "keys", "--json")
     shown = str(master.cmd("CLUSTER", "BALANCE", "PLAN", "BY", "keys"))
     assert master.id() in shown and voter.id() not in shown
+    assert ask(voter.gateway, "SWAPDB", 0, 1) == b"OK"
     with background("archive", voter.address, tmp_path / "archive") as archiver:
         try:
             wait_until(lambda: status(voter)["backup"]["newest"], 60, 0.2)
+            assert ask(master.gateway, "SWAPDB", 0, 1) == b"OK"
+            swapped = int(master.cmd("TIME")[0])
+            wait_until(lambda: status(voter)["backup"]["newest"] > swapped + 1, 60, 0.2)
         finally:
             archiver.terminate()
     assert master.cmd("FLUSHALL") == b"OK"

@@ -93,6 +93,17 @@ struct member *fleet_enroll(struct fleet *f, struct member *m)
     return f->members[f->n++] = m;
 }
 
+struct member *fleet_enroll_id(struct fleet *f, const char *id)
+{
+    struct member *m = fleet_by_id(f, id);
+    if (m)
+        return m;
+    m = member_new(f);
+    (void)snprintf(m->id, sizeof(m->id), "%s", id);
+    (void)snprintf(m->address, sizeof(m->address), "%s", id);
+    return fleet_enroll(f, m);
+}
+
 static void set_address(struct member *m, const char *host, int port)
 {
     (void)snprintf(m->host, sizeof(m->host), "%s", host);
@@ -185,14 +196,9 @@ static void discover(struct fleet *f, struct member *from)
     const struct member *twin = twin_of(from);
     from->peers = twin ? twin->peers : 0;
     for (const char *at = twin ? from->own_line : from->nodes; node_line_next(&at, &line);) {
-        struct member *m = fleet_by_id(f, line.id);
-        if (!m) {
-            m = member_new(f);
-            memcpy(m->id, line.id, sizeof(m->id));
-            (void)snprintf(m->address, sizeof(m->address), "%s", line.id);
-            if (!(m = fleet_enroll(f, m)))
-                return;
-        }
+        struct member *m = fleet_enroll_id(f, line.id);
+        if (!m)
+            return;
         from->peers += m != from;
         if (m != from && m->reachable)
             continue;

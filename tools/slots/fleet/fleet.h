@@ -125,7 +125,7 @@ void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);
 struct member *member_shard(struct member *); /* its master, or the node itself */
 int member_replicas(const struct member *);
-const char *member_role(const struct member *); /* "master", "replica", or "voter" with cluster-voter only */
+const char *member_role(const struct member *); /* "master", "replica", or "voter" for one without data */
 /* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
 bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
 
@@ -151,6 +151,7 @@ struct member *fleet_dial(struct fleet *, const char *address, double seconds);
 void fleet_refresh(struct fleet *);
 /* Takes the member. It returns the one that the fleet has for this ID, or NULL if the fleet is full. */
 struct member *fleet_enroll(struct fleet *, struct member *);
+struct member *fleet_enroll_id(struct fleet *, const char *id); /* the same, for a node without a known address */
 struct member *fleet_by_id(const struct fleet *, const char *id);
 /* Finds a node by address, ID or unique ID prefix. An address that no member announces is dialed, which can add a
  * member. It returns NULL without recording an error. */
@@ -237,6 +238,8 @@ bool member_votes(const struct member *);
 enum placement_consent member_consent(const struct member *);
 struct placement_node member_as_voter(const struct member *); /* A replica is PLACEMENT_UNUSED in the result. */
 void fleet_find_seats(struct fleet *);                        /* a part of fleet_refresh */
+/* Adds a dead member for each seat that a master without a majority has forgotten, but cannot remove from its map. */
+void fleet_add_forgotten_seats(struct fleet *);
 bool fleet_has_majority(struct fleet *);                      /* Most voters are reachable. */
 fleet_condition fleet_has_seats; /* Every node knows the seats that the shards and cluster-voter call for. */
 /* Waits for that, and gives the seats a few seconds to spread. It returns at once if no node may have a seat. */

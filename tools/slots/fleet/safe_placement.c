@@ -173,9 +173,19 @@ const struct member *fleet_placement_needs(struct fleet *f)
     return unsafe ? absent : NULL;
 }
 
+/* The voters become witnesses only after the seats are committed. */
+static bool awaits_voters(const struct member *m)
+{
+    return m->reachable && m->seat_ids[0] && info_number(m->info, "strong_members") > 1 && member_witnesses(m).n < 3 &&
+           !unreachable_node(m->fleet);
+}
+
 static bool witnesses_are_spread(struct fleet *f, void *context)
 {
     (void)context;
+    EACH_MEMBER(f, m)
+        if (awaits_voters(m))
+            return fleet_pending(f, "%s does not have the witnesses for an automatic failover yet", m->address);
     struct placement_node *nodes = describe_nodes(f);
     for (int i = 0; i < f->n; i++)
         nodes[i].witnesses = member_witnesses(f->members[i]);
@@ -195,7 +205,7 @@ bool fleet_await_witnesses(struct fleet *f)
         return false;
     bool strong = false;
     EACH_MEMBER(f, m)
-        strong |= member_witnesses(m).n > 0;
+        strong |= member_witnesses(m).n > 0 || awaits_voters(m);
     if (!strong || f->o->dry_run || fleet_error(f))
         return !fleet_error(f);
     if (fleet_wait_at_most(f, WITNESS_WAIT_S, witnesses_are_spread, NULL) && !witnesses_are_spread(f, NULL))

@@ -26,6 +26,20 @@ void fleet_find_seats(struct fleet *f)
         m->has_seat = newest && !m->slots && strstr(newest->seat_ids, m->id);
 }
 
+void fleet_add_forgotten_seats(struct fleet *f)
+{
+    int known = f->n;
+    EACH_MEMBER(f, m) {
+        if (!m->reachable || !m->slots || m->state_ok)
+            continue;
+        char ids[2][NODE_ID_SIZE];
+        for (int i = sscanf(m->seat_ids, "%40[0-9a-f],%40[0-9a-f]", ids[0], ids[1]); i > 0; i--)
+            (void)fleet_enroll_id(f, ids[i - 1]);
+    }
+    if (f->n > known)
+        fleet_refresh(f);
+}
+
 bool fleet_has_majority(struct fleet *f)
 {
     int voters = 0, alive = 0;
@@ -93,13 +107,13 @@ static bool seats_are_spread(struct fleet *f, void *context)
            (!will_move || fleet_pending(f, "the voters are not spread over the hosts and zones yet"));
 }
 
-/* An unreachable node may keep the seats from beginning, which must not fail a command that has done its work. */
-static bool has_seats_or_lacks_node(struct fleet *f, void *context)
+/* An unreachable node or an open slot may delay the seats, which must not fail a command that has done its work. */
+static bool has_seats_or_obstacle(struct fleet *f, void *context)
 {
     EACH_MEMBER(f, m)
         if (!m->reachable && !m->outside)
             return true;
-    return fleet_has_seats(f, context);
+    return f->marks_n || fleet_has_seats(f, context);
 }
 
 bool fleet_await_seats(struct fleet *f)
@@ -109,7 +123,7 @@ bool fleet_await_seats(struct fleet *f)
         in_use |= m->may_vote || m->has_seat;
     if (!in_use || f->o->dry_run)
         return !fleet_error(f);
-    if (fleet_wait(f, f->o->wait_s, has_seats_or_lacks_node, NULL) &&
+    if (fleet_wait(f, f->o->wait_s, has_seats_or_obstacle, NULL) &&
         fleet_wait_at_most(f, fleet_patience(f), seats_are_spread, NULL) && !seats_are_spread(f, NULL))
         progress_warn("%s. See 'ouro-slots status'", f->pending);
     return fleet_continues(f);

@@ -168,8 +168,11 @@ bool casualties_select(struct fleet *f)
 
 static bool has_forgotten(struct member *m, const struct member *dead)
 {
-    if (!member_knows(m, dead))
+    if (!member_knows(m, dead)) {
+        if (dead->has_seat && m->reachable && m->slots) /* A restart undoes the effect of FORGET on the map. */
+            (void)member_try(m, "CLUSTER FORGET %s", dead->id);
         return true;
+    }
     return member_try(m, "CLUSTER FORGET %s", dead->id)
                ? fleet_pending(m->fleet, "%s still lists %s", m->address, dead->address)
                : fleet_pending(m->fleet, "%s", m->error);

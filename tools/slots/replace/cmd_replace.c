@@ -280,7 +280,8 @@ static bool replace_in_cluster(struct replacement *r)
     struct fleet *f = r->f;
     const struct options *o = f->o;
     int handovers = 0;
-    if (!f->members[0]->peers)
+    fleet_add_forgotten_seats(f);
+    if (f->n == 1)
         return fleet_fail(f, "%s knows no other node. A live node of the cluster must come first",
                           f->members[0]->address);
     /* The first wait can be long, and it is also what makes a command that waits for these nodes release the lock. */

@@ -207,8 +207,7 @@ bool takeover_run(struct fleet *f)
         if (!member_try(chosen, "REPLICATION FORCE")) /* The shard may have resumed just now. */
             progress_warn("%s", chosen->error);
     }
-    /* A master that forgets all seats forces a map without them. This comes last, because a repeated run could not tell
-     * what a master without peers is waiting for. */
+    /* A master that forgets all seats forces a map without them. In strong mode, only FORCE does. */
     if (deserted && !(casualties_dismiss(f) && fleet_wait(f, casualties_patience(f), has_majority, NULL)))
         return false;
     return fleet_wait(f, casualties_patience(f), shards_have_masters, NULL);

@@ -274,6 +274,7 @@ int cmd_status(const struct options *o)
     s->fleet = fleet_new(o);
     int code = EXIT_DOWN;
     if (fleet_open_any(s->fleet)) {
+        fleet_add_forgotten_seats(s->fleet);
         collect(s);
         collect_keys(s);
         for (int i = 0; i < 3 && s->scanning; i++) {
