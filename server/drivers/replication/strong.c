@@ -3,6 +3,7 @@
 
 #include <errno.h>
 
+#include "cluster/cluster.h"
 #include "common/memory/alloc.h"
 #include "common/log.h"
 #include "server/base/config.h"
@@ -49,6 +50,17 @@ static struct replication *replication_of(const struct strong_driver *s)
 static const struct repl *machine_of(const struct strong_driver *s)
 {
     return replication_of(s)->machine;
+}
+
+/* A node with `cluster-voter only` never founds a shard. It has no data to protect, and its gateway must answer. */
+static bool only_votes(const struct strong_driver *s)
+{
+    if (!node_cluster(s->node) || repl_strong_state(machine_of(s)) != STRONG_FOUNDING)
+        return false;
+    const struct cluster *cluster = node_published(s->node)->cluster;
+    struct cluster_node_view me;
+    cluster_view(cluster, cluster_myself(cluster), &me);
+    return me.voter == CLUSTER_VOTER_ONLY && me.slots == 0;
 }
 
 /* ---- the fence ---- */
@@ -158,7 +170,7 @@ bool strong_delays(struct strong_driver *s, bool writes)
 static void refresh_gate(struct strong_driver *s)
 {
     enum strong_state state = repl_strong_state(machine_of(s));
-    bool refuses = repl_strong_refusal(machine_of(s)) || repl_is_held(machine_of(s));
+    bool refuses = (repl_strong_refusal(machine_of(s)) && !only_votes(s)) || repl_is_held(machine_of(s));
     if (state == s->state && refuses == !!(node_gates(s->node) & GATE_STRONG))
         return;
     /* Invalidations may stop now. The fence closes these connections, which makes their clients drop their caches. */
@@ -242,7 +254,7 @@ void strong_driver_perform(struct strong_driver *s, const struct repl_action *a)
 
 bool strong_driver_after_step(struct strong_driver *s)
 {
-    if (repl_strong_fence(machine_of(s)).on != s->fenced)
+    if ((repl_strong_fence(machine_of(s)).on && !only_votes(s)) != s->fenced)
         set_fenced(s, !s->fenced);
     refresh_gate(s);
     return s->enabled || s->fenced || s->state != STRONG_OFF || repl_is_held(machine_of(s));
@@ -322,6 +334,8 @@ usec_t strong_driver_before_wait(struct strong_driver *s)
     struct replication *r = replication_of(s);
     if (WITH_CHECKS)
         ASSERT(node_published(s->node)->founding == (s->state == STRONG_FOUNDING));
+    if (s->state == STRONG_FOUNDING) /* cluster-voter may have changed. */
+        (void)strong_driver_after_step(s);
     if (r->started)
         report_safety(s);
     if (s->rewrite_due && s->state != STRONG_CANDIDATE)
