@@ -338,8 +338,8 @@ static bool strong_passes(struct client *client, struct command_entry *cmd, int 
 
 bool gate_role_allows(struct client *client, const struct command_entry *cmd)
 {
-    bool asked = node_options(client->node)->replication.strong && (cmd->row->flags & CMD_WRITE) &&
-                 client_has_peer(client);
+    bool asked = (node_options(client->node)->replication.strong || node_cluster(client->node)) &&
+                 (cmd->row->flags & CMD_WRITE) && client_has_peer(client);
     const char *obstacle = asked ? read_only_obstacle(client->node) : NULL;
     if (obstacle)
         resp_error_str(client_writer(client), obstacle);

@@ -20,8 +20,8 @@ bool gates_pass_again(struct client *, struct command_entry *cmd, int argc, cons
 /* Strong mode: whether the request may read or change data. Other requests are never refused, and their replies are
  * exempt from the fence. */
 bool gate_touches_data(const struct client *, const struct command_entry *, int argc, const struct bytes *argv);
-/* For each command that EXEC runs. In strong mode, a write must fail if an earlier command has made this node a
- * replica, because no other member would get it. Returns false after replying with the error. */
+/* For each command that EXEC runs. In strong mode or a cluster, a write must fail if this node has become a replica
+ * since EXEC began, because no other node would get it. Returns false after replying with the error. */
 bool gate_role_allows(struct client *, const struct command_entry *);
 /* Strong mode would refuse the request now, but probably not in a moment, so it should wait. `cmd` may be NULL. */
 bool gate_awaits_shard(struct client *, const struct command_entry *cmd, int argc, const struct bytes *argv);

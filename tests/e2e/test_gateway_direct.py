@@ -2,6 +2,7 @@
 
 import contextlib
 import shutil
+import signal
 
 import pytest
 
@@ -194,3 +195,41 @@ def test_clients_follow_a_failover(stack, strong):
     wait_until(lambda: replica.info("clients")["total_blocking_keys"] == "2")
     for client in blocked:
         assert c.cmd("RPUSH", "list", "x") == 1 and client.read() == [b"list", b"x"]
+
+
+def start_endless_script(master, c, *requests):
+    master.config_set("busy-reply-threshold", 10)
+    c.send(b"".join(map(encode, requests)))
+    wait_until(lambda: str(master.cmd("GET", "k")).startswith("BUSY "))
+
+
+def test_an_unfinished_script_is_not_replicated(stack):
+    master, replica = stack.enter_context(gateway_cluster(1, replicas=True, args=["--repl-ping-replica-period", 1])).nodes
+    master.may_die = True
+    stack.callback(master.stop, signal.SIGKILL)
+    start_endless_script(master, stack.enter_context(master.gateway()), ["EVAL", "redis.call('INCR', 'k') while true do end", 0])
+    offsets = set()
+    wait_until(lambda: offsets.add(replica.info("replication")["master_repl_offset"]) or len(offsets) == 3, 30,
+               what="two heartbeats have arrived, with an acknowledgment between them")
+    assert replica.cmd("DBSIZE") == 0
+
+
+def test_a_master_that_is_replaced_during_a_transaction_keeps_none_of_its_writes(stack):
+    master, replica = stack.enter_context(gateway_cluster(1, replicas=True, args=ARGS)).nodes
+    until_demoted = "while not redis.pcall('SET', 'k', 1).err do for i = 1, 1e5 do end end"
+    c = stack.enter_context(master.gateway())
+    start_endless_script(master, c, ["MULTI"], ["EVAL", until_demoted, 0], ["SET", "late", 1], ["EXEC"])
+    assert replica.cmd("CLUSTER", "FAILOVER", "TAKEOVER") == b"OK"
+    assert str([c.read() for _ in range(4)][-1][1]).startswith("READONLY")
+    wait_until(lambda: master.cmd("DBSIZE") == replica.cmd("DBSIZE") == 0, 30)
+
+
+def test_the_gateway_of_a_voter_without_data_serves_in_strong_mode(stack):
+    cluster = stack.enter_context(gateway_cluster(1, strong=True))
+    master, voter = cluster.nodes[0], cluster.add(args=["--cluster-voter", "only"])
+    assert voter.cmd("CLUSTER", "MEET", "127.0.0.1", master.port, master.bus_port) == b"OK"
+    cluster.wait_ok()
+    c, subscriber = (stack.enter_context(voter.gateway()) for _ in range(2))
+    assert subscriber.cmd("SUBSCRIBE", "news")[2] == 1
+    assert pipeline(c, ["PUBLISH", "news", "x"], ["SET", "k", 1], ["DBSIZE"], ["WAIT", 1, 0]) == [1, b"OK", 1, 1]
+    assert subscriber.read()[2] == b"x"

@@ -344,7 +344,7 @@ void repl_heard(struct replication *r, struct repl_event *e)
 }
 
 /* The stream has all that was executed: for who ends it, gives it away, or names a state of the data by it. */
-static void settle(struct replication *r)
+static void settle_even_if_busy(struct replication *r)
 {
     if (r->performing || r->ended)
         return; /* it was before the step */
@@ -352,13 +352,19 @@ static void settle(struct replication *r)
     upstream_tell_applied(r);
 }
 
+/* The writes of a suspended script must reach the replicas and the append-only file together with its later ones. */
+static void settle(struct replication *r)
+{
+    if (!dispatch_is_busy(node_dispatch(r->node)))
+        settle_even_if_busy(r);
+}
+
 void replication_tell(struct replication *r, struct repl_event *e)
 {
     ASSERT(!r->performing);
     if (!r->started && e->kind != REPL_HOLD)
         return;
-    if (!dispatch_is_busy(node_dispatch(r->node)))
-        settle(r);
+    settle(r);
     repl_heard(r, e);
 }
 
@@ -487,7 +493,7 @@ void replication_follow(struct replication *r, struct repl_event *e)
     struct bytes host = e->follow.host;
     ASSERT(!r->performing);
     if (r->started) {
-        settle(r);
+        settle_even_if_busy(r); /* A script's writes must count in the offset, so that a full sync undoes them. */
         repl_heard(r, e);
         return;
     }
