@@ -271,3 +271,19 @@ Test(seats, forgotten_ones_that_return_learn_that_they_have_no_vote)
     cr_assert(!has_seat(1) && !has_seat(2));
     done();
 }
+
+/* The clock counts from the host's boot, and this timeout makes the allowed age longer than the simulated uptime. */
+Test(seats, an_empty_replica_on_a_host_that_has_just_booted_is_not_elected)
+{
+    found(3, 1);
+    w.node_timeout = 150000;
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    for (int i = 1; i < 3; i++) {
+        w.nodes[i].repl = (struct cluster_repl){ 0 };
+        cworld_start(&w, i);
+    }
+    cworld_run_for(&w, 3 * w.node_timeout);
+    cr_assert(!serves(1) && !serves(2));
+    done();
+}
