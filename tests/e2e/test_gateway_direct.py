@@ -176,6 +176,7 @@ def test_a_blocked_client_keeps_its_deadline_and_stream_position_while_the_clust
     reader, timed = block(stack, node, "XREAD", "BLOCK", 0, "STREAMS", "log", "$"), stack.enter_context(node.gateway())
     timed.send(encode(["PING"]) + encode(["BLPOP", "list", 0.5]))
     assert timed.read() == b"PONG" and node.cmd("CLUSTER", "DELSLOTS", 0) == b"OK"
+    wait_until(lambda: node.cluster_info()["cluster_state"] == "fail")
     assert timed.read() is None
     with node.raw() as c:
         added = pipeline(c, ["CLUSTER", "ADDSLOTS", 0], ["XADD", "log", "1-1", "f", "v"])[1]

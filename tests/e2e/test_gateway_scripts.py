@@ -205,6 +205,7 @@ def test_a_command_from_an_argument_makes_a_script_open_only_if_it_has_more_keys
 def test_a_script_that_is_stopped_for_its_replies_still_publishes_its_events():
     with gateway_cluster(1, args=["--notify-keyspace-events", "E$", "--cluster-require-full-coverage", "no"]) as cluster:
         assert cluster.nodes[0].cmd("CLUSTER", "DELSLOTS", 16383) == b"OK"      # This rules out the direct path.
+        wait_until(lambda: int(cluster.nodes[0].cluster_info()["cluster_slots_assigned"]) == 16383)
         with cluster.nodes[0].gateway(timeout=60) as c, cluster.nodes[0].raw() as subscriber:
             subscriber.cmd("SUBSCRIBE", "__keyevent@0__:setrange")
             reply = c.cmd(*script("redis.call('SETRANGE', b, 4e6, 1) while true do redis.call('GET', b) end", 1))
