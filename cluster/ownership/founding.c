@@ -179,23 +179,31 @@ static bool cannot_commit(const struct cluster *c)
 }
 
 /* Seats do not vote outside the map, so a master that left it could become its own majority. It stays while any node
- * is silent that could have replaced it or voted for that. */
+ * that could have replaced it or voted for that is silent, or reports a successor. */
 static bool is_held_by_seats(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes && c->me->n_slots && c->ownership.map->n_seats; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (n != c->me && (node_votes(n) || same_shard(n, c->me)) && !cluster_node_is_alive(c, n, 0))
+        bool vouches = cluster_node_is_alive(c, n, 0) && !n->ownership.contests;
+        if (n != c->me && (node_votes(n) || same_shard(n, c->me)) && !vouches)
             return true;
     }
-    return c->me->n_slots && c->ownership.map->n_seats && c->lease.contested > c->me->config_epoch;
+    return false;
 }
 
-/* Such a master leaves when it hears its successor, whose claim it then accepts in the same step. */
-void founding_heard_claim(struct cluster *c, const struct cluster_node *n, const struct frame *f)
+/* Such a master leaves when it hears a newer claim, which it accepts in the same step. A successor takes the whole
+ * shard, even if it has since passed some slots on. */
+void founding_heard_claim(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
-    if (c->ownership.live && c->ownership.map->n_seats && is_stray(n) && !f->master &&
-        f->config_epoch > c->me->config_epoch && slots_any_of(c, c->me, f->slots) && cannot_commit(c))
-        ownership_leave(c);
+    n->ownership.contests = c->ownership.live && c->ownership.map->n_seats && n->ownership.stray_since &&
+                            f->config_epoch > c->me->config_epoch && slots_any_of(c, c->me, f->slots);
+    if (!n->ownership.contests || f->master || !is_stray(n) || !cannot_commit(c))
+        return;
+    ownership_leave(c);
+    if (!same_shard(n, c->me))
+        return;
+    node_set_master(c, n, NULL);
+    follow_successor(c, n);
 }
 
 /* If half of the voters are outside the map or unreachable, no commit can end it, so each node leaves on its own. That

@@ -37,6 +37,7 @@ static inline msec_t note_save_ms(const struct ownership_note *m)
 struct ownership_peer {
     uint8_t support; /* the WIRE_MAP_ flags of its last frame */
     bool knows_seats; /* WIRE_MAP_SEATS, which is also sent and read with cluster-ownership-map no */
+    bool contests;    /* from outside a map with seats, it has last reported a newer claim to this node's slots */
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
@@ -194,7 +195,7 @@ bool ownership_member_may_read(const struct cluster *, unsigned slot);
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
 const char *founding_obstacle(const struct cluster *); /* what keeps this node from announcing its table, or NULL */
 bool founding_counts(const struct cluster *, const struct cluster_node *); /* its support is needed */
-void founding_heard_claim(struct cluster *, const struct cluster_node *, const struct frame *); /* may leave the map */
+void founding_heard_claim(struct cluster *, struct cluster_node *, const struct frame *); /* may leave the map */
 void ownership_cron(struct cluster *);
 void order_slot(struct cluster *, unsigned slot, bool take);
 void order_takeover(struct cluster *);
