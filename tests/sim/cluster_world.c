@@ -476,7 +476,7 @@ static bool handle(struct cworld *w, struct event *e)
         retry(w, e);
         return true;
     }
-    if (p->frozen && e->kind != EV_CONNECT) {
+    if (p->frozen && (e->kind != EV_CONNECT || e->n)) { /* Only the kernel accepts for a frozen process. */
         set_aside(p, e);
         return true;
     }
