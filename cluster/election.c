@@ -152,6 +152,19 @@ static bool yields_to_sibling(const struct cluster *c)
     return false;
 }
 
+/* A member that a sibling has dropped can win the votes again and again, but never serve. With slow disks, its rounds
+ * would leave no time for the sibling's. */
+static bool has_lost_to_sibling(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes && c->election.was_deposed && c->ownership.live; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me->master && n->serves_strongly && !n->master && same_shard(n, c->me) &&
+            !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            return true;
+    }
+    return false;
+}
+
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
@@ -169,6 +182,8 @@ static const char *obstacle(struct cluster *c)
                "data, or raise cluster-replica-validity-factor.";
     if (!manual_wants_election(c) && yields_to_sibling(c))
         return "The votes may be split. Letting another replica go first.";
+    if (!manual_wants_election(c) && has_lost_to_sibling(c))
+        return "Strong mode has promoted another replica. Waiting for the voters to confirm it.";
     if (master_may_return(c))
         return "This replica was not in sync when its master failed. Waiting for the node timeout.";
     return NULL;

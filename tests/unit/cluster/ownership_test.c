@@ -620,6 +620,23 @@ Test(ownership, a_promoted_member_that_is_told_to_follow_a_rival_follows_the_map
     cr_assert_str_eq(w.nodes[3].m->me->master->name, ownership_line(w.nodes[3].m)->master);
 }
 
+Test(ownership, a_deposed_member_does_not_stand_against_a_sibling_that_can_serve)
+{
+    found(9, 3);
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    fail_over(6, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run_for(&w, 100);
+    struct cluster *m = w.nodes[3].m;
+    w.nodes[3].repl.strong = (struct cluster_strong){ .on = true, .replica = true };
+    m->election.was_deposed = m->me->master->needs_successor = true;
+    for (int serves = 1; serves >= 0; serves--) {
+        node_find(m, cluster_myid(w.nodes[6].m))->serves_strongly = serves;
+        cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_REPL });
+        cr_assert_eq(m->election.state, serves ? ELECTION_IDLE : ELECTION_WAITING);
+    }
+}
+
 Test(ownership, a_named_node_that_strong_mode_cannot_promote_asks_for_a_successor_after_the_end)
 {
     end_map();
