@@ -213,6 +213,7 @@ def test_a_voter_without_data_can_be_listed_anywhere_and_is_replaced(pods):
     ends(pods.ensure("v,a1,a0"))
     write(pods)
     pods.stop("v", wipe=True)
+    assert "skipped 1" in ends(pods.ensure("a1,a0 v", "--skip-unreachable"))
     pods.start("v", args=["--cluster-voter", "only"])
     ends(pods.ensure("v a1,a0"))
     wait_for_layout(pods, "a0,a1 v", [16384, 0])
@@ -268,6 +269,23 @@ def test_an_unfit_replica_is_not_in_place_and_a_dead_one_can_be_skipped(pods):
     pods.stop("a1")
     assert "skipped 1 unreachable" in ends(pods.ensure("a0,a1 b0", "--drain", "--skip-unreachable"))
     wait_for_layout(pods, "a0,a1 b0", [8192, 8192])
+
+
+def test_a_new_master_avoids_the_zone_of_another(pods):
+    pods.start("a0", "b0", args=["--availability-zone", "x"])
+    pods.start("b1", args=["--availability-zone", "y"])
+    ends(pods.ensure("a0"))
+    assert "Add b1:7000 as a master" in ends(pods.ensure("a0 b0,b1", "--dry-run"))
+
+
+def test_a_strong_master_that_has_lost_its_witnesses_is_named(pods):
+    pods.args = [*VOTER, "--strong", "yes"]
+    pods.start(*names(ONE))
+    ends(pods.ensure(ONE))
+    wait_until(lambda: b"strong_witnesses:3" in pods.cmd("a0", "INFO"), 60)
+    pods.stop("a1", "a2", kill=True, wipe=True)
+    pods.start("a1", "a2")
+    wait_until(lambda: "REPLICATION FORCE" in ends(pods.ensure(ONE, "--wait", 2), 1), 120)
 
 
 def test_nodes_of_another_cluster_are_left_alone(pods):

@@ -21,6 +21,21 @@ struct work {
 
 #define REFUSE(w, ...) ((w)->refused = true, fleet_fail((w)->f, __VA_ARGS__))
 
+static int masters_nearby(const struct member *m)
+{
+    int n = 0;
+    EACH_MEMBER(m->fleet, other)
+        if (other->slots)
+            n += (strcmp(other->host, m->host) == 0) + (m->zone[0] && strcmp(other->zone, m->zone) == 0);
+    return n;
+}
+
+/* A node with replicas has been chosen already. */
+static bool is_better_master(const struct member *m, const struct member *best)
+{
+    return !member_replicas(best) && (member_replicas(m) || masters_nearby(m) < masters_nearby(best));
+}
+
 struct member *membership_master(const struct roster *r, int shard)
 {
     struct member *best = NULL;
@@ -28,7 +43,7 @@ struct member *membership_master(const struct roster *r, int shard)
         struct member *m = l->shard == shard && !l->votes_only ? l->member : NULL;
         if (m && member_shard(m)->slots)
             return member_shard(m);
-        if (m && !m->replica && (!best || (!member_replicas(best) && member_replicas(m))))
+        if (m && !m->replica && (!best || is_better_master(m, best)))
             best = m;
     }
     return best;
@@ -342,8 +357,15 @@ static bool roles_are_known(const struct work *w)
 /* The fitness is checked twice, because a replica in the wrong mode never syncs, and its size is known only then. */
 static bool is_in_sync(const struct work *w, const struct listed *l)
 {
+    const struct member *master = member_shard(l->member);
+    char reason[STOP_REASON_SIZE];
+    if (l != w->r->only && w->f->o->skip_unreachable && master->slots)
+        return true;
+    if (master->slots && member_is_stopped(master, reason))
+        return fleet_fail(w->f, "the master %s has stopped: %s. If that lasts, 'ouro-slots status' tells whether it "
+                                "needs REPLICATION FORCE", master->address, reason);
     if (l != w->r->only)
-        return (w->f->o->skip_unreachable && member_shard(l->member)->slots) || fleet_wait_for_replica(l->member);
+        return fleet_wait_for_replica(l->member);
     return fitness_could_take_over(l->member) && fleet_wait_for_replica(l->member) &&
            fitness_could_take_over(l->member);
 }

@@ -144,13 +144,20 @@ static void classify(struct listed *l)
     l->votes_only = m->only_votes;
 }
 
+/* A silent node cannot tell its cluster-voter, but one that has a seat and no shard is most likely only a voter. */
+static bool is_skipped_voter(const struct listed *l)
+{
+    const struct member *m = l->member;
+    return l->state == LISTED_SILENT && m && m->fleet->o->skip_unreachable && m->has_seat && !m->replica;
+}
+
 /* An argument that lists only voters is not a shard. Its nodes join together with the first shard. */
 static void drop_shards_of_voters(struct roster *r)
 {
     for (int shard = r->shards - 1; shard >= 0 && r->shards > 1; shard--) {
         bool has_data = false;
         EACH_LISTED(r, l)
-            has_data |= l->shard == shard && !l->votes_only;
+            has_data |= l->shard == shard && !l->votes_only && !is_skipped_voter(l);
         if (has_data)
             continue;
         EACH_LISTED(r, l)
@@ -233,7 +240,6 @@ bool roster_survey(struct roster *r, struct fleet *f)
             if (other->state != LISTED_SILENT && strcmp(other->probe.id, l->probe.id) == 0)
                 return fleet_fail(f, "%s and %s are the same node", other->probe.address, l->probe.address);
     }
-    drop_shards_of_voters(r);
     const struct listed *seed = find_cluster(r, joined);
     if (joined && !seed)
         return fleet_fail(f, "the listed nodes that are not empty belong to different clusters. When you convert a "
@@ -248,6 +254,7 @@ bool roster_survey(struct roster *r, struct fleet *f)
         skip_replaced(r, f, seed);
     fleet_refresh(f);
     find_members(r, f);
+    drop_shards_of_voters(r);
     EACH_MEMBER(f, m)
         if (roster_successor(r, m))
             m->retry_at = INFINITY;
