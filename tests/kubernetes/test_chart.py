@@ -161,7 +161,7 @@ class TestFromTheFirstChart:
 
         before, earlier = pod_ids(ouro), gaps()
         with ouro.writing(record), ouro.writing(record, "cluster"):
-            ouro.upgrade("--set resources.limits.memory=2Gi")
+            ouro.upgrade("--set resources.limits.memory=900Mi,resources.requests.memory=900Mi")
         assert not before.items() & pod_ids(ouro).items() and gaps() == earlier
 
     def test_a_restore(self, ouro):
