@@ -2,16 +2,19 @@
 
 import base64
 import contextlib
+import http.client
 import itertools
 import json
 import os
 import socket
+import ssl
 import subprocess
 import sys
 import threading
 import time
 
 import redis
+import yaml
 
 from charts import ROOT
 
@@ -42,11 +45,23 @@ def objects(*query):
     return found.get("items", found)
 
 
+def list_pods(selector):
+    """Asks the API server directly, because kubectl needs too much CPU time for polling."""
+    with open(os.environ["KUBECONFIG"]) as file:
+        config = yaml.safe_load(file)
+    cluster, user, context = (config[part + "s"][0][part] for part in ("cluster", "user", "context"))
+    trust = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
+    with contextlib.closing(http.client.HTTPSConnection(cluster["server"].removeprefix("https://"), context=trust)) as api:
+        api.request("GET", f"/api/v1/namespaces/{context['namespace']}/pods?labelSelector={selector}",
+                    headers={"Authorization": "Bearer " + user["token"]})
+        return json.load(api.getresponse())["items"]
+
+
 def wait_until(condition, what):
     end = time.monotonic() + PATIENCE_S
     while not (result := condition()):
         assert time.monotonic() < end, what
-        time.sleep(2)
+        time.sleep(1)
     return result
 
 
@@ -91,7 +106,7 @@ class Release:
                kubectl delete statefulset,job,pod,pvc,secret -l app.kubernetes.io/instance={self.name} --grace-period 1""")
 
     def pods(self):
-        return {pod["metadata"]["name"]: pod for pod in objects("pods", "-l", self.selector)}
+        return {pod["metadata"]["name"]: pod for pod in list_pods(self.selector)}
 
     def use_secret(self, name):
         self.secret = name

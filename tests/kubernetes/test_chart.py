@@ -144,13 +144,9 @@ class TestFromTheFirstChart:
         sh(f'helm install ouro {chart} --set image="$OLD_IMAGE",shards=2,allowNoFailover=true --wait')
         return Release("ouro")
 
-    def test_the_new_chart_with_the_old_image(self, ouro, record):
+    def test_the_upgrade(self, ouro, record):
         with ouro.writing(record), ouro.writing(record, "cluster"):
-            sh(*manual(PAGE, "Back up"))
-
-    def test_the_new_image(self, ouro, record):
-        with ouro.writing(record), ouro.writing(record, "cluster"):
-            sh(manual(PAGE, "Upgrade")[0])
+            sh(manual(PAGE, "Upgrade")[0].replace("--wait", "--wait --set backup.enabled=true"))
         wait_until(lambda: ouro.info(ouro.master(0))["cluster_voters"] == "3", "a replica votes")
 
     def test_a_rollout_leaves_no_gap_in_the_backup(self, ouro, record):
@@ -161,7 +157,8 @@ class TestFromTheFirstChart:
 
         before, earlier = pod_ids(ouro), gaps()
         with ouro.writing(record), ouro.writing(record, "cluster"):
-            ouro.upgrade("--set resources.limits.memory=900Mi,resources.requests.memory=900Mi")
+            sh(manual(PAGE, "Back up")[0].replace("--wait", "--wait --set resources.limits.memory=900Mi,"
+                                                            "resources.requests.memory=900Mi"))
         assert not before.items() & pod_ids(ouro).items() and gaps() == earlier
 
     def test_a_restore(self, ouro):
@@ -277,14 +274,10 @@ class TestGrowth:
     def test_scaling_out(self, ouro, record):
         before = pod_ids(ouro)
         with ouro.writing(record), ouro.writing(record, "cluster"):
-            sh(*manual(PAGE, "Scale"))
-        ouro.settle(12)
+            ouro.upgrade("--set shards=4,replicas=1")
+        ouro.settle(8)
+        del before["ouro-0-2"]
         assert shards_with_keys(ouro, 4) == 4 and before.items() < pod_ids(ouro).items()
-
-    def test_fewer_replicas(self, ouro, record):
-        with ouro.writing(record):
-            ouro.upgrade("--set replicas=1")
-            ouro.settle(8)
 
     def test_a_rollback_after_a_drain_whose_upgrade_has_failed(self, ouro, record):
         with ouro.writing(record):

@@ -57,7 +57,7 @@ def run_script(name, root, *arguments, **variables):
     (root / "chart").mkdir(exist_ok=True)
     files = {path.name: path.read_text() for path in (CHART / "files").iterdir()}
     files |= {"ouro-slots": '#!/bin/sh\necho "$@" $VERSION', "ouro-server": "#!/bin/sh\ncat", "redis-cli": "#!/bin/sh",
-              "ouro.conf": variables.pop("config", "")}
+              "getent": "#!/bin/sh", "ouro.conf": variables.pop("config", "")}
     for file, text in files.items():
         (root / "chart" / file).write_text(re.sub(r"(?<![\w/])/(chart|tmp|data|tls)\b", rf"{root}/\1", text))
         (root / "chart" / file).chmod(0o755)
