@@ -67,6 +67,15 @@ static void check_votes(const struct seat_checks *k, int node, const struct clus
         world_fail(k->p->w, "forgetful-voter", "node %d returns to a map in which it may have voted", node);
 }
 
+/* FENCED depends on this rule in the same way. */
+static void check_departure(const struct seat_checks *k, int node, const struct cluster *c)
+{
+    const struct ownership_map *m = c->ownership.map;
+    for (size_t place = m->n; place < map_places(m) && c->me->n_slots && c->size == 1; place++)
+        if (node_is(voter_at(c, m, place), CLUSTER_NODE_PFAIL))
+            world_fail(k->p->w, "master-leaves-alone", "node %d becomes its own majority while a seat is silent", node);
+}
+
 void seat_checks_step(struct seat_checks *k, int node)
 {
     const struct cluster *c = bus_node_machine(k->p->crew->nodes[node]);
@@ -76,6 +85,8 @@ void seat_checks_step(struct seat_checks *k, int node)
         return;
     k->was_ordered |= o->takeover || o->order.since;
     check_fenced(k, node, c);
+    if (!o->live && was->live && c->steps > 1)
+        check_departure(k, node, c);
     if (!o->live) {
         *was = (struct seat_view){ 0 };
     } else if (was->id != o->map->id || was->version != o->map->version) {
