@@ -102,6 +102,28 @@ def master_never_boots(w):
 
 
 @scenario(Shard, replicas=1)
+def master_never_boots_with_two_copies(w):
+    """All hosts lose power, and the master's does not come back. Unlike Sentinel, a voter without data leaves the failover to the operator."""
+    master_never_boots(w)
+    w.wait(20)
+    if w.r1.role() != "master":     # The master may have served with the voter alone, so the replica's data may be old.
+        w.order(w.r1, "CLUSTER", "FAILOVER", "FORCE")
+
+
+@scenario(Shard)
+def stale_replica_boots_first(w):
+    """One replica has been down for a while when the other hosts lose power. It boots before the other replica, which loads slowly."""
+    w.power_failure(*w.h2)
+    w.wait(5)
+    w.write(w.new_keys("later", 300), b"later")
+    w.power_failure(*w.h1, *w.h3)
+    w.start(*w.h2)
+    w.wait(5)
+    w.r2.options = ("--key-load-delay", "8000")
+    w.start(*w.h3)
+
+
+@scenario(Shard, replicas=1)
 def replica_never_boots(w):
     """All hosts lose power, and the only replica's host does not come back."""
     w.power_failure(*w.members)
