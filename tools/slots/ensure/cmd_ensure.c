@@ -22,7 +22,7 @@ static bool lacks_share(const struct roster *r, struct member *master)
 
 static bool is_unlisted(const struct roster *r, const struct member *m)
 {
-    return !roster_find(r, m) && !roster_successor(r, m) && !member_is_nameless(m);
+    return !roster_find(r, m) && !roster_successor(r, m) && !roster_is_nameless(r, m);
 }
 
 /* Existing nodes keep their shards, because moving one would discard a copy of the data. */

@@ -39,8 +39,9 @@ bool roster_enroll(struct listed *, struct fleet *);
 const struct listed *roster_find(const struct roster *, const struct member *); /* NULL if it is not listed */
 /* Returns the listed node that now answers under a dead member's name, or NULL. */
 const struct listed *roster_successor(const struct roster *, const struct member *dead);
-/* The cluster drops the address of a node when another one answers there. */
-bool member_is_nameless(const struct member *);
+/* The cluster drops the address of a node when another one answers there. Its host name then identifies it, unless
+ * the list has only IP addresses. */
+bool roster_is_nameless(const struct roster *, const struct member *);
 bool roster_is_replaced(const struct roster *, const struct member *); /* It has a successor or is nameless. */
 /* Whether the node has the ACL user LEAVING_USER. A caller that is about to drain and delete a node creates that user
  * there, so that runs with an older list neither add the node again nor give it slots. */

@@ -65,7 +65,7 @@ static struct member *former_master(const struct work *w, int shard)
         const struct listed *successor = roster_successor(w->r, m);
         if (successor && successor->shard == shard && member_shard(m)->slots)
             return member_shard(m);
-        if (member_is_nameless(m) && shard_is_lost(m) && !is_taken(w, m))
+        if (roster_is_nameless(w->r, m) && shard_is_lost(m) && !is_taken(w, m))
             nameless = m;
     }
     return nameless;
@@ -252,7 +252,7 @@ static bool plan(struct work *w)
             return false;
     EACH_MEMBER(w->f, m) {
         const struct listed *successor = roster_successor(r, m);
-        bool is_ours = successor ? w->masters[successor->shard] != NULL : member_is_nameless(m);
+        bool is_ours = successor ? w->masters[successor->shard] != NULL : roster_is_nameless(r, m);
         if (is_ours && !m->slots && !shard_is_lost(member_shard(m)) && !is_taken(w, m))
             w->forgotten[w->forgotten_n++] = m;
     }

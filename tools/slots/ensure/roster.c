@@ -85,9 +85,12 @@ static bool answers_to(const struct listed *l, const char *host, const char *hos
     return port && (same_name(given, host) || same_name(l->probe.ip, host));
 }
 
-bool member_is_nameless(const struct member *m)
+bool roster_is_nameless(const struct roster *r, const struct member *m)
 {
-    return !m->reachable && !m->host[0] && !is_name(m->hostname);
+    EACH_LISTED(r, l)
+        if (is_name(m->hostname) && is_name(l->probe.given_host))
+            return false;
+    return !m->reachable && !m->host[0];
 }
 
 const struct listed *roster_find(const struct roster *r, const struct member *m)
@@ -109,7 +112,7 @@ const struct listed *roster_successor(const struct roster *r, const struct membe
 
 bool roster_is_replaced(const struct roster *r, const struct member *m)
 {
-    return roster_successor(r, m) || member_is_nameless(m);
+    return roster_successor(r, m) || roster_is_nameless(r, m);
 }
 
 /* ---- The survey ---- */
