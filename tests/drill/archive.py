@@ -36,6 +36,8 @@ class Archiver:
         with open(LOGS / "archiver.log", "a") as log:
             self.process = subprocess.Popen([*deployment.operator_host.enter, *command, *tool.TLS_OPTIONS.split()], stdout=log,
                                             stderr=log, stdin=subprocess.DEVNULL, env=dict(os.environ, REDISCLI_AUTH=nodes.ADMIN[1]))
+        # The archiver exits if it cannot resolve its first node, and writing the initial data can starve the drill's name server.
+        wait_until_none(lambda: not (LOGS / "archiver.log").stat().st_size, nodes.START_SECONDS, 0.1)
 
     def finish(self, drill):
         """Returns the restorable seconds. The archive must have caught up with the recovered cluster."""

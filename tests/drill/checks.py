@@ -37,24 +37,31 @@ def unserved(deployment, absent=()):
     return None
 
 
+def slots_by_owner(node):
+    """After a few migrations, CLUSTER SLOTS can have a thousand rows, which take too long to parse for every node."""
+    reply = node.ask("CLUSTER", "NODES")
+    rows = [] if isinstance(reply, Error) else [line.partition(b" [")[0].split() for line in reply.splitlines()]
+    return {row[0]: row[8:] for row in rows if row[8:]}
+
+
 def unrecovered(deployment):
     """Returns why the cluster is not complete, or None. Every node with data must be a master with slots or a replica in sync."""
     if problem := unserved(deployment):
         return problem
-    masters = [r[:3] for r in deployment.ranges()]
+    masters, owners = {r.master for r in deployment.ranges()}, slots_by_owner(deployment.nodes[0])
     for node in deployment.nodes:
-        if [r[:3] for r in deployment.ranges(node)] != masters:
+        if slots_by_owner(node) != owners:
             return "%s and %s disagree about the slots" % (node.name, deployment.nodes[0].name)
         if node.only_votes:
             continue
         info = node.fields("INFO", "replication")
         if info.get("role") == "slave" and info["master_link_status"] != "up":
             return "%s has no link to its master" % node.name
-        if info.get("role") != "slave" and (node not in [r[2] for r in masters] or info.get("connected_slaves", "0") == "0"):
+        if info.get("role") != "slave" and (node not in masters or info.get("connected_slaves", "0") == "0"):
             return "%s is unreachable, or a master without slots or replicas" % node.name
         if deployment.layout.mode == "strong" and (info.get("strong_serving") != "1" or info.get("strong_members") == "1"):
             return "%s does not serve in a complete shard: %s" % (node.name, info.get("strong_reason", info.get("strong_state")))
-    return missing_seats(deployment, len({r[2] for r in masters}))
+    return missing_seats(deployment, len(masters))
 
 
 def missing_seats(deployment, shards):

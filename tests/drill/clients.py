@@ -25,11 +25,14 @@ def owner(ranges, key):
     return next((r for r in ranges if r.first <= slot <= r.last), None)
 
 
-def choose_fixed_data(ranges, dice):
-    """Returns keys that no event may lose, with their values. They fill some shards to 75% of maxmemory."""
+def choose_fixed_data(layout, ranges, dice):
+    """Returns keys that no event may lose, with their values. They fill some shards to 75% of maxmemory.
+
+    With seats, they fill only half, because one shard may also have to hold all that the clients write."""
+    filled = MAXMEMORY * (3 if layout.voter == "no" else 2) // 4
     data = {"fixed:%d" % i: dice.randbytes(int(2 ** dice.uniform(0, 12))) for i in range(2000)}
     for r in dice.sample(ranges, 1 if len(ranges) < 10 else 2):
-        large, *medium = dice.sample(range(r.first, r.last + 1), 1 + ((MAXMEMORY * 3 // 4 - BACKLOG - LARGEST_VALUE) >> 18))
+        large, *medium = dice.sample(range(r.first, r.last + 1), 1 + ((filled - BACKLOG - LARGEST_VALUE) >> 18))
         data["large:" + slot_tags()[large]] = dice.randbytes(LARGEST_VALUE)
         data.update(("medium:" + slot_tags()[slot], dice.randbytes(1024) * 256) for slot in medium)
     return data

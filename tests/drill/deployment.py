@@ -2,6 +2,7 @@
 
 import collections
 import dataclasses
+import functools
 import re
 
 import network
@@ -131,7 +132,8 @@ class Deployment:
     def parse_slots(self, reply):
         if isinstance(reply, Error):
             return []
-        places = [[self.find((place[0] or b"").decode(), place[1]) for place in row[2:]] for row in reply]
+        find = functools.cache(self.find)
+        places = [[find((place[0] or b"").decode(), place[1]) for place in row[2:]] for row in reply]
         return sorted((Range(row[0], row[1], found[0], found[1:]) for row, found in zip(reply, places)), key=lambda r: r.first)
 
     def ranges(self, witness=None):

@@ -63,7 +63,7 @@ class Drill:
             raise Failure("command", str(result))
         checks.await_recovery(deployment)
         self.archiver = archive.Archiver(deployment)
-        self.fixed_data = clients.choose_fixed_data(deployment.ranges(), random.Random("%d data" % self.seed))
+        self.fixed_data = clients.choose_fixed_data(self.layout, deployment.ranges(), random.Random("%d data" % self.seed))
         # On an overloaded machine, this burst can stall a node and cause a failover.
         if problem := wait_until_none(lambda: clients.write_missing(deployment, self.fixed_data), checks.RECOVERY_SECONDS, 1):
             raise Failure("data", "The initial data cannot be written: " + problem)
