@@ -78,7 +78,7 @@ static const char help_demo[] =
     "\n"
     "  replicas                  A master and two replicas, on ports 7101 to 7103.\n"
     "  sentinel                  The same on ports 7201 to 7203, with Sentinels on ports 7211 to 7213.\n"
-    "  shard                     A master and two replicas that fail over by themselves, on ports 7001 to 7003. On\n"
+    "  shard                     A master and two replicas that fail over automatically, on ports 7001 to 7003. On\n"
     "                            their shared gateway port 7011, they look like one standalone server.\n"
     "  cluster                   Three masters with one replica each, on ports 7001 to 7006, with that gateway port.\n"
     "\n"
