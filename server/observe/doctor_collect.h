@@ -67,6 +67,7 @@ struct cluster_tracking {
         char ip[48];
         int port, bus_port;
         usec_t first, last; /* when the handshake was first and last seen; 0 if none */
+        uintptr_t record;   /* A node keeps it when the handshake completes, even if it announces another address. */
     } met;
     usec_t calm_since; /* since when one machine would have been enough, or 0 */
 };

@@ -139,9 +139,10 @@ static void judge_bus(struct doctor_collector *l, struct doctor_facts *f, usec_t
         cluster_view(c, cluster_at(c, i), &v);
         if (v.flags & CLUSTER_NODE_HANDSHAKE) {
             note_handshake(past, &v, now);
+            past->met.record = is_tracked(past, &v) ? (uintptr_t)cluster_at(c, i) : past->met.record;
             continue;
         }
-        joined |= is_tracked(past, &v);
+        joined |= is_tracked(past, &v) || past->met.record == (uintptr_t)cluster_at(c, i);
         v.ip = cluster_reached_ip(cluster_at(c, i)); /* A node that announces a name may have been met by address. */
         joined |= is_tracked(past, &v);
     }

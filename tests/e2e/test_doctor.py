@@ -474,11 +474,12 @@ def test_a_cluster(start):
 
 
 @pytest.mark.slow
-def test_a_slow_handshake_is_not_reported_once_the_node_has_joined_with_tls_and_a_host_name():
+@pytest.mark.parametrize("announced", ["localhost", "127.0.0.2"])
+def test_a_slow_handshake_is_not_reported_once_the_node_has_joined_with_tls_and_another_address(announced):
     with Cluster(0) as c:
         ports = free_port(), free_port()
         first, second = (c.add(None, [*map(str, tls_args(port, cluster="yes")), "--cluster-node-timeout", "60000",
-                                      "--cluster-announce-ip", "localhost"]) for port in ports)
+                                      "--bind", "127.0.0.1", "127.0.0.2", "--cluster-announce-ip", announced]) for port in ports)
 
         def is_suspected():
             return any(m["id"] == "bus-closed" and m["state"] in ("pending", "found")
