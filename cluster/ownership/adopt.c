@@ -157,6 +157,7 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     round_stop(c);
     o->round.start_at = c->now;
     o->round.backoff_ms = o->round.yielded_at = 0;
+    o->round.yields = 0;
     c->current_epoch = m->epoch > c->current_epoch ? m->epoch : c->current_epoch;
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);
 

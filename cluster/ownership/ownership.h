@@ -61,6 +61,7 @@ struct ownership_round {
     bool lacks_voters;     /* at the last attempt, too few were reachable even for a forced map */
     msec_t start_at, again_at, entered_at;
     msec_t yielded_at; /* when this node last agreed with another proposer in this version, or 0 */
+    unsigned yields;   /* how often it has done so */
     msec_t backoff_ms; /* 0 unless a slow round has been lost in this version */
 };
 

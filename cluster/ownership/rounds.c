@@ -43,6 +43,7 @@ static void yield(struct cluster *c)
     o->round.collisions += o->round.request != 0;
     round_stop(c);
     o->round.yielded_at = c->now;
+    o->round.yields++;
     o->voted_step = c->steps;
 }
 
@@ -76,10 +77,14 @@ static bool agree(struct cluster *c, const struct cluster_node *n, uint64_t flag
 }
 
 /* Replicas do not hear each other's requests, and with slow disks each would interrupt the other's saves forever. So a
- * voter leaves new requests unanswered while the proposer that has its vote can be expected to commit. */
+ * voter leaves new requests unanswered while the proposer that has its vote can be expected to commit. Two
+ * halves of the voters can keep waiting for different proposers, so after repeated votes the lower ID goes first. */
 static bool is_committed_to_rival(const struct cluster *c, const struct cluster_node *asker, uint64_t epoch)
 {
     const struct ownership_round *r = &c->ownership.round;
+    if (r->yields > 1 && c->ownership.accepted_epoch != c->last_vote_epoch &&
+        memcmp(asker->name, c->last_vote_for, CLUSTER_NAME) < 0)
+        return false;
     msec_t since = r->request ? r->entered_at : r->yielded_at, commit_ms = save_times_commit_ms(c);
     return commit_ms > ASK_AGAIN_MS && since && c->now - since < commit_ms && epoch > c->last_vote_epoch &&
            memcmp(c->last_vote_for, asker->name, CLUSTER_NAME) != 0;
