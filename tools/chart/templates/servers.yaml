@@ -82,6 +82,8 @@ spec:
             {{- end }}
             {{- include "ouro.identity" $ | nindent 12 }}
         {{- if $cluster }}
+          # The Service must drop the pod first, or a client that reconnects at once is sent to it again.
+          lifecycle: {preStop: {exec: {command: [sleep, "3"]}}}
         - name: join
           command: [/chart/join{{ include "ouro.cache" $ }}]
           {{- include "ouro.container" $ | nindent 10 }}
