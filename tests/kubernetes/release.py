@@ -101,6 +101,10 @@ class Release:
     def upgrade(self, values, fails=False):
         return sh(f"helm upgrade {self.name} tools/chart --reuse-values --wait {values}", fails)
 
+    def uninstall(self):
+        sh(f"helm uninstall {self.name}")
+        wait_until(lambda: not self.pods(), "the pods are gone")
+
     def delete(self):
         sh(f"""helm uninstall {self.name} --ignore-not-found
                kubectl delete statefulset,job,pod,pvc,secret -l app.kubernetes.io/instance={self.name} --grace-period 1""")

@@ -210,12 +210,12 @@ class TestOtherInstallations:
         old.install("--set mode=standalone")
         old.acknowledged = list(range(300))
         old.connect().mset({f"key:{n}": n for n in old.acknowledged})
-        sh("helm uninstall old-ouro --cascade foreground --wait")
+        old.uninstall()
         old.install("--set shards=2,replicas=0 --no-hooks")
         del old.address
         wait_until(lambda: slots_of(old.connect(old.master(1))) and shards_with_keys(old, 2) == 2, "the pods move the keys")
         assert not old.lost()
-        sh("helm uninstall old-ouro --cascade foreground --wait")
+        old.uninstall()
         old.install("--set mode=standalone --wait=hookOnly")
         await_log("old-ouro-0-0", "server", "only a part of its keys")
 

@@ -143,8 +143,8 @@ def test_the_names_and_values_of_0_3_0_still_apply(tmp_path, values):
 
 @pytest.mark.parametrize("old, new, code, expected", [
     (None, "shards=3", 0, ""), ("shards=3", "shards=4", 0, ""), ("mode=standalone", "shards=1,replicas=0", 0, ""),
-    ("shards=3", "shards=2,replicas=2", 0, "ensure ouro-0-0,ouro-0-1 ouro-1-0,ouro-1-1 --drain\n"),
-    ("shards=2,persistence.enabled=false", "replicas=0,persistence.enabled=false", 0, "ensure ouro-0-0 ouro-1-0 --drain --cache"),
+    ("shards=3", "shards=2,replicas=2", 0, "ensure ouro-0-0,ouro-0-1 ouro-1-0,ouro-1-1 --wait=1200 --drain\n"),
+    ("shards=2,persistence.enabled=false", "replicas=0,persistence.enabled=false", 0, "ouro-1-0 --wait=1200 --drain --cache"),
     ("mode=standalone", "shards=3", 3, "replicas=0"), ("shards=3", "mode=standalone", 3, "replicas=0"),
     ("shards=3", "shards=2,persistence.size=9Gi", 3, "separate upgrades"), ("shards=3", "auth.enabled=false", 3, "uninstall"),
     *[("shards=3", new, 3, "cannot change") for new in ("persistence.enabled=false", "tls.secret=t", "clusterDomain=x")]])
@@ -158,7 +158,7 @@ def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
 
 @pytest.mark.parametrize("values, name, expected", [
     ("resources.limits.memory=1.5Gi", "MAXMEMORY", str(768 << 20)), ("resources.limits.memory=96M", "MAXMEMORY", "48000000"),
-    ("config=maxmemory 1gb", "MAXMEMORY", None), ("persistence.enabled=false", "MAXMEMORY", None),
+    ("config=maxmemory 1gb", "MAXMEMORY", str(1 << 30)), ("persistence.enabled=false", "MAXMEMORY", None),
     ("config=strong yes", "STRONG", "yes"), ("config=strong-timeout 500", "STRONG", "no")])
 def test_the_first_hook_knows_the_new_directives(values, name, expected):
     hook, = render(values)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
@@ -176,6 +176,9 @@ def test_the_server_adapts_to_its_image_its_secrets_and_its_volume(tmp_path):
     assert "cluster-voter" not in start(**pod, VERSION="0.3.0") + start(**pod, config="cluster-voter no")
     assert "user default" not in start() and "is empty" in start(1, REDISCLI_AUTH="")
     assert "newline" in start(REDISCLI_AUTH="a\n") and "newline" not in start(REDISCLI_AUTH="a b")
+    assert 'user "\\x61" "\\x3e\\x27" "\\x2a"\n' in start(USERS="user a >' *\n")
+    assert "hidden" not in start(1, USERS="user default on >hidden")
+    assert "auto-placement" in start(**pod) and "auto-placement" not in start(**pod, config='rename-command CONFIG ""')
     (tmp_path / "data").mkdir()
     for zones, place in ("aab", "host"), ("abc", "a"):
         (tmp_path / "data/nodes.conf").write_text("".join(f"id :1@2,,nodename=p.{zone} master - 0 0 1\n" for zone in zones))
@@ -185,6 +188,11 @@ def test_the_server_adapts_to_its_image_its_secrets_and_its_volume(tmp_path):
         start(code)
     (tmp_path / "tls").mkdir()
     assert "tls-auth-clients no" in start() and "tls.caSecret" in start(1, **pod)
+
+
+def test_two_instances_with_the_same_selector_are_refused(tmp_path):
+    done = helm("template", "shop", parent_chart(tmp_path, ["a", "b"]), "--set", "a.nameOverride=x,b.nameOverride=x")
+    assert "its own nameOverride" in done.stderr
 
 
 def test_the_chart_has_the_version_of_the_server():

@@ -29,7 +29,7 @@ strong: false
 auth:
   # Set this to false to accept clients without a password.
   enabled: true
-  # The password of the default user. If it is empty, the chart generates one.
+  # The password of the default user. If it is empty, the chart generates one. A number needs quotes or --set-string.
   password: ""
   # The name of a Secret with the key "password", which is used instead.
   secret: ""

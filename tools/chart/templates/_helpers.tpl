@@ -126,6 +126,14 @@ resources: {{ mergeOverwrite $defaults (first . | default dict) | toJson }}
 {{- regexFind `\S*$` $line | trimAll `"'` | lower }}
 {{- end }}
 
+{{- /* The servers' maxmemory in bytes. */}}
+{{- define "ouro.maxmemory" -}}
+{{- $value := include "ouro.directive" (list "maxmemory" (include "ouro.config" .)) }}
+{{- $percent := divf (include "ouro.bytes" .Values.resources.limits.memory) 100 }}
+{{- $units := dict "" 1 "b" 1 "k" 1e3 "m" 1e6 "g" 1e9 "kb" 1024 "mb" 1048576 "gb" 1073741824 "%" $percent }}
+{{- mulf (regexFind "^[0-9]*" $value | float64) (regexFind "[^0-9]*$" $value | get $units) | int64 }}
+{{- end }}
+
 {{- define "ouro.config" -}}
 {{- $cluster := include "ouro.cluster" . -}}
 {{- $tls := ternary "tls-" "" (ne .Values.tls.secret "") -}}

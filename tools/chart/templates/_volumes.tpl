@@ -19,7 +19,7 @@ rejects any change of this part, but only after the hooks have run. A global cla
 {{- $release := .root.Release }}
 {{- range lookup "apps/v1" "StatefulSet" $release.Namespace .name | dig "spec" "volumeClaimTemplates" list }}
 {{- $old := .spec.resources.requests.storage }}
-{{- $oldClass := .spec.storageClassName | default "" }}
+{{- $oldClass := .spec.storageClassName | default (ternary "-" "" (hasKey .spec "storageClassName")) }}
 {{- if not $values.storageClass }}{{ $class = $oldClass }}{{ end }}
 {{- $own := printf "-n %s -l app.kubernetes.io/instance=%s,app.kubernetes.io/name=%s,app.kubernetes.io/component=%s"
     $release.Namespace $release.Name (include "ouro.app" $.root) $.component }}
@@ -40,6 +40,6 @@ volumeClaimTemplates:
       accessModes: [ReadWriteOnce]
       resources: {requests: {storage: {{ $values.size }}}}
       {{- with $class }}
-      storageClassName: {{ quote . }}
+      storageClassName: {{ trimPrefix "-" . | quote }}
       {{- end }}
 {{- end }}

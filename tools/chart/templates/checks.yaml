@@ -12,6 +12,10 @@
 {{- if and (not (include "ouro.auth" .)) (or $auth.password $auth.secret $auth.alsoAccept) }}
 {{- fail "With auth.enabled=false, leave auth.password, auth.secret and auth.alsoAccept empty." }}
 {{- end }}
+{{- if has $app (.Release.ouroApps | default list) }}
+{{- fail (printf "Two instances of this chart are called %s, and would share their clients. Give each its own nameOverride." $app) }}
+{{- end }}
+{{- $_ := set .Release "ouroApps" (append (.Release.ouroApps | default list) $app) }}
 
 {{- if and .Values.tls.secret (not .Values.tls.caSecret) (or (include "ouro.cluster" .) .Values.backup.enabled) }}
 {{- $tls := lookup "v1" "Secret" .Release.Namespace .Values.tls.secret }}

@@ -41,8 +41,8 @@ spec:
             - {name: STRONG, value: {{ include "ouro.directive" (list "strong" $config) | default "no" | quote }}}
             - {name: CACHE, value: {{ ternary "" "true" $.Values.persistence.enabled | quote }}}
             {{- $evicts := include "ouro.directive" (list "maxmemory-policy" $config) | hasPrefix "allkeys" }}
-            {{- if and (not $evicts) (eq (include "ouro.directive" (list "maxmemory" $config)) "50%") }}
-            - {name: MAXMEMORY, value: {{ div (include "ouro.bytes" $.Values.resources.limits.memory) 2 | quote }}}
+            {{- if and (not $evicts) (ne (include "ouro.maxmemory" $) "0") }}
+            - {name: MAXMEMORY, value: {{ include "ouro.maxmemory" $ | quote }}}
             {{- end }}
           command: [sh, -c, {{ $.Files.Get "files/drain" | toJson }}, drain]
           args:
@@ -50,7 +50,7 @@ spec:
             - {{ include . $ | quote }}
             {{- end }}
           {{- else }}
-          command: [/chart/slots, ensure, --drain, --skip-unreachable{{ include "ouro.cache" $ }}]
+          command: [/chart/slots, ensure, --drain, --wait=1200, --skip-unreachable{{ include "ouro.cache" $ }}]
           args: {{ include "ouro.nodes" $ | trim | splitList "\n" | toJson }}
           {{- end }}
       volumes: {{- include "ouro.volumes" (dict "root" $ "optional" true) | nindent 8 }}

@@ -9,7 +9,9 @@ metadata:
   {{- include "ouro.metadata" (dict "root" $ "labels" $service.labels "annotations" $service.annotations) | nindent 2 }}
 spec:
   selector: {{- include "ouro.servers" . | nindent 4 }}
-  type: {{ $service.type | default "ClusterIP" }}
+  {{- if ne ($service.type | default "ClusterIP") "ClusterIP" }}
+  type: {{ $service.type }}
+  {{- end }}
   {{- with $service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
