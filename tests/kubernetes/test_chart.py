@@ -98,7 +98,7 @@ class TestOneShard:
             assert advice in ouro.upgrade("--set " + values, fails=True)
         assert pod_ids(ouro) == before
         with ouro.writing(record):
-            sh("helm upgrade ouro tools/chart --reuse-values --set config='maxmemory 20mb'")
+            sh("helm upgrade ouro tools/chart --reuse-values --set config='maxmemory 20mb' --no-hooks")   # The hook would refuse.
             await_log("ouro-0-2", "join", "could not accept writes")
             assert not is_ready(ouro.pods()["ouro-0-2"])
             ouro.upgrade("--set service.labels.unrelated=change --wait=hookOnly")
