@@ -101,7 +101,6 @@ class TestOneShard:
             sh("helm upgrade ouro tools/chart --reuse-values --set config='maxmemory 20mb' --no-hooks")   # The hook would refuse.
             await_log("ouro-0-2", "join", "could not accept writes")
             assert not is_ready(ouro.pods()["ouro-0-2"])
-            ouro.upgrade("--set service.labels.unrelated=change --wait=hookOnly")
             sh("helm rollback ouro 1 --wait")
             ouro.settle(3)
         assert [name for name, uid in pod_ids(ouro).items() if uid != before[name]] == ["ouro-0-2"]
