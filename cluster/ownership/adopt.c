@@ -240,6 +240,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         save_durable(c);
     else if (c->me->config_epoch != old_epoch) /* The source of an import holds its clients until it has this map. */
         (ends_import ? save_soon : save_durable)(c);
+    else if (reseats && !m->n_seats) /* An older release may be started on the file as soon as they are gone. */
+        save_durable(c);
     else /* Seats that had lost this map in a power failure could not replace the only master that has it. */
         (reseats ? save_soon : save_later)(c);
     if (m->ended)
