@@ -21,7 +21,7 @@ class Pods:
         self.processes, self.addresses, self.dns, self.numbers = {}, {}, {}, itertools.count(2)
         self.with_hosts = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
         self.publish()
-        ip("link add pods type bridge", "address add 10.9.0.1/24 dev pods", "link set pods up")
+        ip("link add pods address 02:00:00:00:00:01 type bridge", "address add 10.9.0.1/24 dev pods", "link set pods up")
 
     def publish(self, **changes):
         """An address of None removes the name."""
