@@ -216,6 +216,18 @@ bool change_write_forced(const struct cluster *c, const struct ownership_map *ba
 
 /* ---- move, assign and floor ---- */
 
+/* A target that has not taken the map claims its slot with an epoch, and a newer epoch of the source would take the
+ * slot back without its keys. Such a target soon takes the map or ends it. */
+static bool exports_outside_map(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->migrating.n; i++) {
+        const struct cluster_node *n = c->migrating.v[i].node;
+        if (!(n->ownership.support & WIRE_MAP_LIVE) && cluster_node_is_alive(c, n, 0))
+            return true;
+    }
+    return false;
+}
+
 static void write_own_line(struct cluster *c, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
@@ -233,6 +245,8 @@ static void write_own_line(struct cluster *c, struct buf *b)
     }
     if (gains || o->order.epoch > line.epoch)
         line.epoch = change_epoch(c, o->map);
+    if (line.epoch != o->named->epoch && exports_outside_map(c))
+        return;
     if (takes || line.epoch != o->named->epoch || memcmp(&line.floor, &o->named->floor, sizeof line.floor) != 0)
         map_write_line(&line, b);
     if (takes)

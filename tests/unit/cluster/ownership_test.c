@@ -296,16 +296,18 @@ Test(ownership, the_last_master_recovers_by_forgetting_the_others)
     done();
 }
 
-static void import_last_slot(int i, int source)
+static struct cluster_reply set_last_slot(int i, enum cluster_command_kind kind, int peer)
 {
     char name[CLUSTER_NAME + 1] = "";
-    struct cluster_command cmd = { .kind = CLUSTER_SETSLOT_IMPORTING, .slot = 16383 };
-    cmd.name = bytes_of(name, CLUSTER_NAME);
-    cworld_name(source, name);
-    cr_assert_not(cworld_command(&w, i, cmd).error);
-    cmd.kind = CLUSTER_SETSLOT_NODE;
-    cworld_name(i, name);
-    cr_assert(cworld_command(&w, i, cmd).pending);
+    cworld_name(peer, name);
+    struct cluster_command cmd = { .kind = kind, .slot = 16383, .name = bytes_of(name, CLUSTER_NAME) };
+    return cworld_command(&w, i, cmd);
+}
+
+static void import_last_slot(int i, int source)
+{
+    cr_assert_not(set_last_slot(i, CLUSTER_SETSLOT_IMPORTING, source).error);
+    cr_assert(set_last_slot(i, CLUSTER_SETSLOT_NODE, i).pending);
 }
 
 Test(ownership, an_import_on_an_isolated_master_does_not_undo_its_failover)
@@ -489,6 +491,25 @@ Test(ownership, a_first_map_does_not_undo_a_new_epoch)
     uint64_t epoch = w.nodes[1].m->me->config_epoch;
     settle();
     cr_assert_eq(w.nodes[1].m->me->config_epoch, epoch);
+    done();
+}
+
+Test(ownership, a_first_map_does_not_undo_an_import)
+{
+    found_again();
+    cworld_freeze(&w, 1);
+    cworld_run_for(&w, 20);
+    cworld_thaw(&w, 1);
+    cr_assert_not(set_last_slot(1, CLUSTER_SETSLOT_IMPORTING, 2).error);
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_MIGRATING, 1).error);
+    cr_assert_not(set_last_slot(1, CLUSTER_SETSLOT_NODE, 1).error);
+    cworld_run_for(&w, 100);
+    cr_assert(state_of(2)->live && !state_of(1)->live);
+    (void)change_slot(2, CLUSTER_DELSLOTS, 0);
+    cr_assert(change_slot(2, CLUSTER_ADDSLOTS, 0).pending);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    settle();
+    cr_assert_eq(cworld_owner(&w, 0, 16383), 1);
     done();
 }
 
