@@ -10,7 +10,7 @@ import migration_harness
 import releases
 from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, shared_fixtures
-from harness import Error, encode, wait_until
+from harness import Error, encode, pass_time, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
@@ -198,6 +198,24 @@ def test_clients_follow_a_failover(stack, strong):
         assert c.cmd("RPUSH", "list", "x") == 1 and client.read() == [b"list", b"x"]
 
 
+@pytest.mark.parametrize("change", ["failover", "new shard"])
+def test_a_cached_key_is_invalidated_when_it_gets_another_master(stack, change):
+    cluster = stack.enter_context(gateway_cluster(1, replicas=change == "failover", args=ARGS))
+    first = cluster.nodes[0]
+    if change == "new shard":
+        assert cluster.add().cmd("CLUSTER", "MEET", "127.0.0.1", first.port, first.bus_port) == b"OK"
+        cluster.wait_ok()
+        cluster.wait_map()
+    second, cache = cluster.nodes[1], stack.enter_context(first.gateway())
+    assert pipeline(cache, ["HELLO", 3], ["CLIENT", "TRACKING", "ON"], ["GET", "k"])[1:] == [b"OK", None]
+    if change == "failover":
+        assert second.cmd("CLUSTER", "FAILOVER") == b"OK"
+    else:
+        migration_harness.move(first, second, key_slot("k"))
+    wait_until(lambda: second.cmd("SET", "k", 1) == b"OK", 30)
+    assert cache.read() in ([b"invalidate", None], [b"invalidate", [b"k"]])
+
+
 def start_endless_script(master, c, *requests):
     master.config_set("busy-reply-threshold", 10)
     c.send(b"".join(map(encode, requests)))
@@ -213,6 +231,25 @@ def test_an_unfinished_script_is_not_replicated(stack):
     wait_until(lambda: offsets.add(replica.info("replication")["master_repl_offset"]) or len(offsets) == 3, 30,
                what="two heartbeats have arrived, with an acknowledgment between them")
     assert replica.cmd("DBSIZE") == 0
+
+
+@pytest.mark.parametrize("first", ["INCR", "GET"])
+def test_a_planned_failover_waits_for_a_busy_script(stack, first):
+    """A busy server answers HELLO, so its error tells the script to finish."""
+    master, replica = stack.enter_context(gateway_cluster(1, replicas=True, args=ARGS)).nodes
+    script = """redis.call(ARGV[1], 'k')
+        while not redis.call('INFO', 'errorstats'):find('NOPROTO') do end
+        return redis.call('INCR', 'k')"""
+    c = stack.enter_context(master.gateway())
+    start_endless_script(master, c, ["EVAL", script, 0, first])
+    assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+    master.wait_log("Manual failover requested", 30)
+    pass_time(1)
+    promoted = replica.is_master()
+    assert master.cmd("HELLO", 9).startswith("NOPROTO") and not promoted
+    count = c.read()
+    wait_until(lambda: replica.is_master() and master.in_sync(), 30)
+    assert int(c.cmd("GET", "k")) == count and replica.info("stats")["sync_full"] == "0"
 
 
 def test_a_master_that_is_replaced_during_a_transaction_keeps_none_of_its_writes(stack):

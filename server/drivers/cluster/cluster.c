@@ -336,8 +336,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
                                   ks_keys(node_keyspace(d->node)), e->now);
     struct driver_activity activity = drivers_activity(d->node);
     e->repl.writes_pending = activity.migrates_keys || activity.drops_keys || activity.runs_transactions;
-    e->repl.writes_pending |=
-        dispatch_is_busy(node_dispatch(d->node)) && !propagate_is_settled(node_propagate(d->node));
+    e->repl.writes_pending |= dispatch_is_busy(node_dispatch(d->node)); /* A pause does not stop a running script. */
     e->repl.leaving = activity.shuts_down;
     e->repl.has_keys = has_keys;
     e->repl.dataset = node_keyspace(d->node);
