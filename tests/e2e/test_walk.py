@@ -193,6 +193,56 @@ def test_the_default_continues_in_a_child_rather_than_stall_a_command(start, wri
     assert digest(server) == before
 
 
+def kill_the_child_of_a_walk(server, megabytes):
+    """The walk's output must be blocked, so that the child cannot finish first."""
+    modify_all(server, megabytes)
+    child, = re.findall(r"continues in child process (\d+)", server.log())
+    os.kill(int(child), signal.SIGKILL)
+
+
+@pytest.mark.parametrize("command, status", [("BGSAVE", "rdb_last_bgsave_status"), ("BGREWRITEAOF", "aof_last_bgrewrite_status")])
+def test_the_death_of_the_child_fails_the_snapshot_and_keeps_the_old_files(start, command, status):
+    """The temporary file is a pipe without a reader."""
+    server = start([*PLAIN, "--appendonly", "no" if command == "BGSAVE" else "yes"])
+    wait_idle(server)
+    assert cmd(server, "SAVE") == b"OK"
+
+    def snapshots():
+        return {path: path.read_bytes() for path in Path(server.dir).rglob("*.rdb")}
+    before, pipe = snapshots(), Path(server.dir, f"temp-walk-{server.pid}.rdb")
+    populate(server, 40)
+    os.mkfifo(pipe)
+    assert b"started" in cmd(server, command)
+    kill_the_child_of_a_walk(server, 40)
+    wait_idle(server)
+    assert (field(server, status), field(server, "snapshot_last_error")) == ("err", "killed by signal 9")
+    os.close(os.open(pipe, os.O_RDONLY | os.O_NONBLOCK))
+    wait_until(lambda: not temp_files(server))
+    assert snapshots() == before
+
+    expected = digest(server)
+    assert b"started" in cmd(server, command)
+    finish(server)
+    restart(server)
+    assert digest(server) == expected
+
+
+def test_a_replica_syncs_again_after_the_death_of_the_child(start):
+    master = start(PLAIN)
+    populate(master, 72)
+    proxy = Proxy(master.port, MB // 4)
+    try:
+        replica = start(of_master(proxy.port))
+        wait_until(lambda: int(field(master, "snapshot_buffer_bytes")) > MB, 60, what="the walk is ahead of the replica")
+        kill_the_child_of_a_walk(master, 72)
+        proxy.rate = 0
+        linked(replica, 60)
+        caught_up(master, replica)
+        assert digest(replica) == digest(master) and master.info("stats")["sync_full"] == "2"
+    finally:
+        proxy.close()
+
+
 def test_a_save_right_after_a_canceled_walk_is_complete(server):
     """It forks if the first walk is still marking keys."""
     cmd(server, "DEBUG", "POPULATE", 300000)
