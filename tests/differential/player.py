@@ -20,6 +20,7 @@ BATCH = 64
 WAIT_S = 10.0           # for a batch; a server that needs longer hangs
 _TOKENS = itertools.count(1)
 CLOSED = b"-(connection closed)\r\n"
+TRACKING_ON = [b"CLIENT", b"TRACKING", b"ON"]
 HANGS = b"-(no reply in time)\r\n"
 
 
@@ -32,6 +33,7 @@ class Link:
         self.buf = bytearray()
         self.closed = False
         self.id = None
+        self.lags = False       # It has used tracking on a gateway, where invalidations can follow later replies.
         self.pending = 0        # blocking commands sent whose replies were not collected yet
         if resp3:
             self.talk([b"HELLO", b"3"])
@@ -96,6 +98,10 @@ class Link:
             if time.monotonic() > end:
                 return self._take(len(self.buf)) + HANGS
             self.read(min(1.0, end - time.monotonic()))
+
+    def take_arrived(self):
+        self.read(0)
+        return self._take(len(self.buf) - len(resp.split(self.buf)[1]))
 
     def _take(self, n):
         out = bytes(self.buf[:n])
@@ -202,7 +208,8 @@ class Player:
             elif kind == BLOCK:
                 self._send_blocking(conn, args)
             else:
-                while (end < len(steps) and end - at < BATCH and steps[end][0] == conn and
+                limit = self._batch_limit(conn, steps[at:at + BATCH])
+                while (end < len(steps) and end - at < limit and steps[end][0] == conn and
                        steps[end][2] == kind and
                        not (_alone(steps[end][1]) or _alone(steps[end - 1][1]))):
                     end += 1
@@ -220,6 +227,19 @@ class Player:
             links = self.conns[conn] = [Link(s, self.resp3) for s in self.servers]
             self.history[conn] = []
         return links
+
+    def _batch_limit(self, conn, steps):
+        """In a pipeline, a later command could end the tracking before a gateway has delivered an invalidation."""
+        links = self._links(conn)
+        for link in links:
+            link.lags |= link.server.gateway and any(step[0] == conn and step[1][:3] == TRACKING_ON for step in steps)
+        return 1 if any(link.lags for link in links) else BATCH
+
+    def _await_invalidations(self):
+        """An invalidation passes through a session and a barrier, which takes several iterations of the event loop."""
+        for link in self.control * 4:
+            if link.server.gateway:
+                link.talk([b"PING"])
 
     def _send_blocking(self, conn, args):
         for link in self._links(conn):
@@ -250,10 +270,16 @@ class Player:
         links = self._links(conn)
         if any(link.pending for link in links):
             self._unblock(links)
+        lags = any(link.lags for link in links)
+        if lags:
+            self._await_invalidations()
         for i, link in enumerate(links):
             link.send(b"".join(resp.encode(self._with_ids(c, i)) for c in commands) +
                       resp.encode([b"PING", token]))
         answers = [link.finish_batch(len(commands), token) for link in links]
+        if lags:
+            self._await_invalidations()
+            answers = [answer + link.take_arrived() for answer, link in zip(answers, links)]
         self.commands += len(commands)
         stop = False
         if any(a != answers[0] for a in answers):

@@ -77,9 +77,9 @@ def known_commands(server):
 
 
 def differs_on_gateway(args):
-    """The gateway refuses to set a port. Its invalidations can follow the replies to later requests of a pipeline."""
+    """The gateway refuses to set a port."""
     words = [word.upper() for word in args if isinstance(word, bytes)]
-    return words[:3] == [b"CLIENT", b"TRACKING", b"ON"] or (words[:2] == [b"CONFIG", b"SET"] and b"PORT" in words)
+    return words[:2] == [b"CONFIG", b"SET"] and b"PORT" in words
 
 
 class Run:
