@@ -236,7 +236,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     if (c->me->n_slots && !had_slots && !had_term && (!is_elected || is_late))
         c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
     /* A vote saves the map that it is cast on, so other changes can wait. */
-    bool ends_seats = reseats && !m->n_seats; /* An older release may be started on the file as soon as they are gone. */
+    bool ends_seats = reseats && !m->n_seats; /* An older release may then be started on the file. */
     if (is_first || has_lost || ends_seats)
         save_durable(c);
     else if (c->me->config_epoch != old_epoch) /* The source of an import holds its clients until it has this map. */
