@@ -1,5 +1,6 @@
 /* The work of an event loop iteration that belongs to no single part: expiration, freeing memory and the cron. Exact
  * deadlines say when the next iteration begins, and statistics and housekeeping are done `hz` times a second. */
+#include "server/drivers/replication/position.h"
 #include "server/node_inner.h"
 
 #include "common/memory/alloc.h"
@@ -95,6 +96,7 @@ void turn_cron(struct node *n, usec_t now, usec_t budget_us)
             load_meter_cron(&s->load, n, now);
             auto_placement_cron(&s->placement, n, now / 1000);
         }
+        position_cron(n);
         io_reap_orphans();
     }
     note_peak_memory(n);

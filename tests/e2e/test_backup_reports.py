@@ -6,8 +6,8 @@ from harness import Error, wait_until
 from transfer_harness import make_fixture  # noqa: F401
 
 
-def position(node):
-    reply = node.cmd("REPLICATION", "POSITION")
+def position(node, *history_ms):
+    reply = node.cmd("REPLICATION", "POSITION", *history_ms)
     return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
 
 
@@ -31,6 +31,20 @@ def test_a_position_has_the_offset_and_the_slots(make):
     after = position(source)
     assert after["flushes"] == 1 and before["offset"] <= after["flush_offset"] < after["offset"]
     assert source.cmd("CLIENT", "UNPAUSE") == b"OK"
+
+
+def test_a_master_samples_its_offset_until_its_replication_id_changes(make):
+    node = make().nodes[0]
+    assert node.cmd("REPLCONF", "observer", 1) == b"OK"
+    for value in 1, 2:
+        assert node.cmd("SET", "a", value) == b"OK"
+        offset = position(node)["offset"]
+        wait_until(lambda: position(node, 60000)["history"][1:2] >= [offset])
+    history = position(node, 60000)["history"]
+    assert history[0] < history[-2] and history[-1] < offset and position(node)["history"] == []
+    assert node.cmd("DEBUG", "CHANGE-REPL-ID") == b"OK"
+    assert history[-1] not in position(node, 60000)["history"][1::2]
+    assert all(isinstance(node.cmd("REPLICATION", "POSITION", *bad), Error) for bad in ([-1], ["x"], [1, 1]))
 
 
 def test_a_strong_master_without_a_lease_lists_no_slots(make):

@@ -11,6 +11,7 @@
 #include "server/clients/acl_user.h"
 #include "server/clients/client.h"
 #include "server/drivers/cluster/cluster.h"
+#include "server/drivers/replication/position.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/drivers/replication/strong.h"
@@ -304,28 +305,41 @@ static void put_renamed(struct call *c)
     resp_later_array(c->w, mark, words);
 }
 
+static void put_history(struct call *c, msec_t period_ms)
+{
+    msec_t now = clock_monotonic_us() / 1000;
+    size_t n = 0;
+    resp_bulk_str(c->w, "history");
+    struct writer_mark mark = resp_later(c->w);
+    for (const struct position_sample *s; (s = position_sample(c->node, n)) && now - s->at < period_ms; n++) {
+        reply_int(c, now - s->at);
+        reply_int(c, s->offset);
+    }
+    resp_later_array(c->w, mark, 2 * (int64_t)n);
+}
+
 static void cmd_replication_position(struct call *c)
 {
+    msec_t history_ms = 0;
+    if (c->argc > 3)
+        reply_error(c, "ERR syntax error");
+    if (c->argc > 3 || (c->argc == 3 && !arg_i64_range(c, 2, 0, INT64_MAX, &history_ms)))
+        return;
     struct replication *rep = node_replication(c->node);
     const struct repl *machine = replication_machine(rep);
     const struct cluster *cluster = node_cluster(c->node) ? cluster_driver_machine(node_cluster(c->node)) : NULL;
     const struct stats_backup *counters = &node_stats(c->node)->backup;
-    struct strong_fence fence = repl_strong_fence(machine);
     struct cluster_node_view me = { .name = "" };
     struct repl_view v;
     repl_view(machine, replication_now(rep), &v);
     if (cluster)
         cluster_view(cluster, cluster_myself(cluster), &me);
-    bool commits = fence.on && fence.serving && fence.commit >= 0 && !v.replica;
-    bool serves = fence.on ? commits && fence.lease_until > replication_now(rep) : !v.replica && !repl_is_held(machine);
-    uint8_t holdings[CLUSTER_SLOTS];
-    memset(holdings, serves ? CLUSTER_HOLDS_ALL : CLUSTER_HOLDS_NOTHING, sizeof(holdings));
-    for (unsigned slot = 0; cluster && serves && slot < CLUSTER_SLOTS; slot++)
-        holdings[slot] = (uint8_t)cluster_holding(cluster, slot);
-    resp_map(c->w, 19);
+    struct position p;
+    position_read(c->node, &p);
+    resp_map(c->w, 20);
     put_text(c, "role", v.replica ? "slave" : "master");
     put_text(c, "replid", v.replid);
-    put_number(c, "offset", commits ? fence.commit : v.offset);
+    put_number(c, "offset", p.offset);
     put_number(c, "last_change", repl_last_change(machine));
     put_text(c, "previous_replid", v.second_offset < 0 ? "" : v.replid2);
     put_number(c, "previous_end", v.second_offset < 0 ? -1 : v.second_offset - 1);
@@ -334,13 +348,14 @@ static void cmd_replication_position(struct call *c)
     put_text(c, "node_id", me.name);
     put_number(c, "known_nodes", cluster ? (int64_t)cluster_size(cluster) : 0);
     put_number(c, "config_epoch", (int64_t)me.config_epoch);
-    put_slots(c, "slots", holdings, CLUSTER_HOLDS_ALL);
-    put_slots(c, "migrating", holdings, CLUSTER_HOLDS_MIGRATING);
-    put_slots(c, "importing", holdings, CLUSTER_HOLDS_IMPORTING);
+    put_slots(c, "slots", p.holdings, CLUSTER_HOLDS_ALL);
+    put_slots(c, "migrating", p.holdings, CLUSTER_HOLDS_MIGRATING);
+    put_slots(c, "importing", p.holdings, CLUSTER_HOLDS_IMPORTING);
     put_number(c, "slot_changes", (int64_t)counters->slot_changes);
     put_number(c, "flushes", (int64_t)counters->flushes);
     put_number(c, "flush_offset", counters->flushes ? counters->flush_offset : -1);
     put_number(c, "time_ms", c->now);
+    put_history(c, p.is_serving ? history_ms : 0);
     put_renamed(c);
 }
 
@@ -404,7 +419,7 @@ static const struct command replication_subs[] = {
     { "force", cmd_replication_force, 2, CMD_ADMIN | CMD_NOSCRIPT | CMD_STALE | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "lag", cmd_replication_lag, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     { "note", cmd_replication_note, -3, CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
-    { "position", cmd_replication_position, 2, CMD_NOSCRIPT | CMD_STALE | CMD_NO_MULTI, NO_KEYS, NULL },
+    { "position", cmd_replication_position, -2, CMD_NOSCRIPT | CMD_STALE | CMD_NO_MULTI, NO_KEYS, NULL },
     { "help", reply_help, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
     COMMANDS_END,
 };

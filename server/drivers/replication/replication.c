@@ -670,6 +670,7 @@ void replication_free(struct replication *r)
     repl_actions_done(&r->actions);
     repl_free(r->machine);
     histogram_free(r->probe_stats.latency);
+    mem_free(r->positions);
     mem_free(r->later);
     mem_free(r->first_host);
     mem_free(r->first_node_id);

@@ -3,6 +3,7 @@
  *     replication.c   life, configuration, steps, role; queries of the rest of the server
  *     upstream.c      the connection to our master, and its stream
  *     downstream.c    attached replicas: output, images, the spill file
+ *     position.c      the offset and the slots, for backup tools
  *     loader.c        what the master sends becomes the data set */
 #pragma once
 
@@ -41,6 +42,7 @@ struct replication {
     bool appended; /* since the last step with APPENDED */
 
     char past[REPL_PAST_TEXT]; /* for the file that is saved */
+    struct position_history *positions; /* NULL until a tool has read the position */
 
     struct list attached; /* of struct attached: replicas, in the order in which they came */
     struct list images;   /* of struct image */
