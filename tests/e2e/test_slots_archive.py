@@ -92,6 +92,49 @@ def test_each_second_matches_the_clients_through_resharding_and_kills(make, tmp_
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL, signal.SIGSTOP])
+def test_the_seconds_without_the_archiver_are_restorable(make, tmp_path, number):
+    target, path = make(), tmp_path / "archive"
+    with gateway_cluster() as cluster, Archiver(address(cluster), path) as archiver:
+        application = Application(cluster.nodes[0].gateway_port)
+        with repeating(application.step, 0.01):
+            first = archiver.mark()
+            archiver.process.send_signal(number)
+            time.sleep(6)
+            if number == signal.SIGSTOP:
+                archiver.process.send_signal(signal.SIGCONT)
+            else:
+                archiver.restart(number)
+            archiver.mark()
+    assert set(range(first, first + 7)) <= set(seconds(path)), listing(path)["gaps"]
+    for moment in first + 3, first + 5:
+        assert time_used(restore(path, target, "--until", moment)) == moment
+        application.check(moment, contents(target))
+
+
+@pytest.mark.slow
+def test_missed_seconds_keep_a_flush_in_its_place_and_never_get_the_later_owner_of_a_slot(make, tmp_path):
+    target, path, key = make(), tmp_path / "archive", key_on(0, "moves")
+    with gateway_cluster() as cluster, Archiver(address(cluster), path) as archiver:
+        write(cluster, [("SET", key, 1)])
+        archiver.mark()
+        archiver.stop()
+        time.sleep(4)
+        before_move = int(time.time())
+        move_key_by_key(*cluster.nodes[:2], key)()
+        time.sleep(5)
+        before_flush = int(time.time())
+        assert cluster.nodes[1].cmd("FLUSHALL") == b"OK"
+        time.sleep(3)
+        after_flush = int(time.time())
+        archiver.__enter__().mark()
+    assert before_move not in seconds(path) and len(listing(path)["flushes"]) == 1
+    for moment, value in (before_flush, b"1"), (after_flush, None):
+        restore(path, target, "--until", moment)
+        assert target.nodes[0].cmd("GET", key) == value
+
+
+@pytest.mark.slow
 def test_a_sentinel_failover_that_loses_writes_forks_the_history(make, start, tmp_path):
     old, new, target, path = make(), make(), make(), tmp_path / "archive"
     master, replica = old.nodes[0], new.nodes[0]

@@ -138,9 +138,9 @@ int cmd_archive(const struct options *o)
     if (!claim_directory(r.roster.fleet, r.path) || !prepare(&r))
         return progress_finish(fleet_error(r.roster.fleet), "Nothing was archived.");
     progress_step("Archiving to %s; stop with Ctrl-C or SIGTERM", r.path);
-    int64_t last_ms = r.roster.memory.last_ms; /* The roster's thread owns it from here on. */
+    r.last_ms = r.roster.memory.last_ms; /* The roster's thread owns it from here on. */
     roster_start(&r.roster);
-    recorder_run(&r, last_ms);
+    recorder_run(&r);
     progress_count("points", (double)r.recorded);
     int code = progress_finish(NULL, "The archiver has stopped. Points recorded: %" PRIu64 ".", r.recorded);
     (void)fflush(stdout);

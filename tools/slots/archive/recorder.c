@@ -1,7 +1,9 @@
 /* Records one point each second (see recorder.h).
  *
  * All masters are asked for their positions, and then asked again. A slot whose claims are the same in both rounds had
- * that owner in between, and some instant lies between the two offsets of every shard. No server's clock matters. */
+ * that owner in between, and some instant lies between the two offsets of every shard. No server's clock matters.
+ *
+ * The points of seconds that were missed, as in a restart, come from the offsets that the masters have sampled. */
 #include "recorder.h"
 
 #include <inttypes.h>
@@ -16,7 +18,9 @@ enum {
     TICK_AT_MS = 800,
     TRIES = 20,
     TRIES_FOR_CALM = 4,
+    START_PATIENCE_S = 5,
     STOP_PATIENCE_S = 20,
+    MISSED_MS_MAX = 300000,
     WARN_AGAIN_S = 600,
     WARNINGS_MAX = 1000
 };
@@ -32,6 +36,8 @@ struct census {
     bool is_stale;       /* This process has stalled, so the answers are much older than `time_ms`. */
     const char *silence; /* why a node that may be a master has not answered, or NULL */
     int64_t time_ms;
+    double asked_at;  /* when the second round began */
+    int64_t round_ms; /* The answers of the second round are at most this much older than `time_ms`. */
 };
 
 void recorder_warn(struct recorder *r, const char *format, ...)
@@ -137,17 +143,28 @@ static bool has_answered_as_master(const struct source *s)
            position_number(s->answers[0], "backlog_first") >= 0;
 }
 
+/* Returns how long there has been no point. Setting the clock forward does not make the archiver miss anything. */
+static int64_t missed_ms(const struct recorder *r, int64_t now_ms)
+{
+    int64_t missed = r->last_ms && now_ms > r->last_ms ? now_ms - r->last_ms : 0;
+    int64_t elapsed = r->last_at ? (int64_t)((progress_now() - r->last_at) * 1000) : missed;
+    missed = elapsed < missed ? elapsed : missed;
+    return missed < MISSED_MS_MAX ? missed : MISSED_MS_MAX;
+}
+
 static void take_census(struct recorder *r, struct census *c, double deadline)
 {
     memset(c, 0, sizeof(*c));
     double started_at = progress_now();
-    sources_ask(r, 0, deadline);
+    sources_ask(r, 0, 0, deadline);
     double asked_at = progress_now();
-    sources_ask(r, 1, asked_at + 0.5);
+    sources_ask(r, 1, missed_ms(r, wall_ms()) + POINT_LASTS_MS, asked_at + 0.5);
     c->time_ms = wall_ms();
+    c->asked_at = asked_at;
+    c->round_ms = (int64_t)((progress_now() - asked_at) * 1000) + 2; /* The ages of samples are rounded too. */
     c->is_stale = progress_now() - started_at > STALE_S;
     c->is_calm = c->is_complete = true;
-    int64_t tolerance_ms = 1000 + (int64_t)((progress_now() - asked_at) * 1000), known_nodes = 0;
+    int64_t tolerance_ms = 1000 + c->round_ms, known_nodes = 0;
     bool has_rival = false;
     for (struct source *s = r->sources; s; s = s->next) {
         s->stream = NULL;
@@ -249,7 +266,7 @@ static bool write_entry(struct recorder *r, struct buf *text)
     return !r->lost_point;
 }
 
-static void format_offsets(struct recorder *r, const struct census *c, struct buf *text)
+static void format_offsets(struct recorder *r, int64_t time_ms, struct buf *text)
 {
     int index = 0;
     for (const struct source *s = r->sources; s; index += s->stream != NULL, s = s->next) {
@@ -259,7 +276,7 @@ static void format_offsets(struct recorder *r, const struct census *c, struct bu
     }
     struct buf *line = &r->last_point;
     buf_clear(line);
-    (void)buf_printf(line, "point %" PRId64, c->time_ms);
+    (void)buf_printf(line, "point %" PRId64, time_ms);
     for (const struct source *s = r->sources; s; s = s->next)
         if (s->stream)
             (void)buf_printf(line, " %" PRId64 ":%" PRId64 ":%" PRId64 ":%" PRIx64, s->limit, s->offset, s->stream->end,
@@ -267,12 +284,12 @@ static void format_offsets(struct recorder *r, const struct census *c, struct bu
     (void)buf_append_char(line, ' ');
 }
 
-static bool write_point(struct recorder *r, const struct census *c)
+static bool write_point(struct recorder *r, const struct census *c, int64_t time_ms)
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED), layout = BUF_INIT(BUF_UNLIMITED);
     bool is_first = r->points.file.size == 0;
     if (r->points.file.fd < 0)
-        r->points.file.end = c->time_ms / 1000;
+        r->points.file.end = time_ms / 1000;
     if (is_first)
         (void)buf_printf(&text, "ouro-archive 1 %s\n", r->id);
     (void)pthread_mutex_lock(&r->roster.mutex);
@@ -281,9 +298,62 @@ static bool write_point(struct recorder *r, const struct census *c)
     state_section(&text, "contacts", &r->contacts, buf_bytes(&r->new_contacts), is_first || r->lost_point);
     format_layout(r, c, &layout);
     state_section(&text, "layout", &r->layout, buf_bytes(&layout), is_first || r->lost_point);
-    format_offsets(r, c, &text);
+    format_offsets(r, time_ms, &text);
     buf_done(&layout);
-    return write_entry(r, &text);
+    if (!write_entry(r, &text))
+        return false;
+    for (const struct source *s = r->sources; s; s = s->next)
+        if (s->stream && has_slots(s)) /* A flush is recorded with its slots. */
+            s->stream->pointed = s->offset;
+    r->recorded++;
+    r->last_ms = time_ms;
+    r->last_at = c->asked_at - (double)(c->time_ms - time_ms) / 1000;
+    return true;
+}
+
+/* Sets the offsets of the masters to those of `age_ms` before the census. Every limit was sampled before any of the
+ * offsets, so some instant lies between the two on all shards. */
+static bool rewind_offsets(struct recorder *r, const struct census *c, int64_t age_ms)
+{
+    int64_t oldest_ms = 0;
+    for (struct source *s = r->sources; s; s = s->next) {
+        if (!s->stream)
+            continue;
+        struct sample sample = source_sample(s, age_ms);
+        if (sample.offset < s->stream->pointed)
+            return false;
+        s->offset = sample.offset;
+        oldest_ms = sample.age_ms > oldest_ms ? sample.age_ms : oldest_ms;
+    }
+    for (struct source *s = r->sources; s; s = s->next) {
+        s->limit = s->stream ? source_sample(s, oldest_ms + c->round_ms).offset : 0;
+        if (s->limit < 0)
+            return false;
+    }
+    return oldest_ms && (double)(oldest_ms + c->round_ms - age_ms) <= STALE_S * 1000;
+}
+
+/* A master keeps its samples only while its slots stay the same, so the owners in the census apply to them too. */
+static bool write_missed_points(struct recorder *r, const struct census *c)
+{
+    int64_t missed = missed_ms(r, c->time_ms);
+    if (missed <= POINT_LASTS_MS || c->is_disputed)
+        return true;
+    for (struct source *s = r->sources; s; s = s->next) {
+        s->current = (struct source_part){ s->stream, s->limit, s->offset };
+        s->stream = s->stream && has_slots(s) ? s->stream : NULL; /* A new, empty master has no samples. */
+    }
+    bool ok = true;
+    for (int64_t second = point_second(c->time_ms - missed); ok && second < c->time_ms / 1000; second++) {
+        int64_t time_ms = second * 1000 + TICK_AT_MS;
+        ok = !rewind_offsets(r, c, c->time_ms - time_ms) || write_point(r, c, time_ms);
+    }
+    for (struct source *s = r->sources; s; s = s->next) {
+        s->stream = s->current.stream;
+        s->limit = s->current.limit;
+        s->offset = s->current.offset;
+    }
+    return ok;
 }
 
 static bool awaits_log(const struct recorder *r)
@@ -324,16 +394,16 @@ static bool record(struct recorder *r, const struct census *c)
     for (struct source *s = r->sources; s; s = s->next)
         if (s->stream)
             stream_sync(r, s->stream);
-    if (c->is_stale || !write_point(r, c))
+    /* Points are written in order, so a master that is slow to connect would lose all the seconds of a restart. */
+    bool is_early = !c->is_complete && r->last_ms && !r->recorded && progress_now() < r->started_at + START_PATIENCE_S;
+    if (c->is_stale || is_early || !write_missed_points(r, c) || !write_point(r, c, c->time_ms))
         return false;
     bool is_restorable = c->is_complete;
-    r->recorded++;
     track_gap(r, c);
     for (struct source *s = r->sources; s; s = s->next) {
         struct stream *stream = s->stream;
         if (!stream)
             continue;
-        stream->pointed = has_slots(s) ? s->offset : stream->pointed; /* A flush is recorded with its slots. */
         if (stream->link.c && stream->link.state == LINK_RECEIVING)
             remote_send(stream->link.c, "REPLCONF ACK %lld", (long long)stream->end);
         is_restorable &=
@@ -403,15 +473,16 @@ static void tick(struct recorder *r, struct census *c)
     announce(r);
 }
 
-void recorder_run(struct recorder *r, int64_t last_point_ms)
+void recorder_run(struct recorder *r)
 {
     struct census *c = mem_alloc(sizeof(*c));
     r->layout = r->users = r->contacts = r->new_contacts = r->last_point = BUF_INIT(BUF_UNLIMITED);
     seal(r);
     upkeep_start_due(r);
     /* The previous archiver may have made this second restorable already. */
-    while (wall_ms() / 1000 == last_point_ms / 1000 && !progress_interrupted())
+    while (wall_ms() / 1000 == r->last_ms / 1000 && !progress_interrupted())
         recorder_pump(r, 10);
+    r->started_at = progress_now();
     while (!progress_interrupted()) {
         tick(r, c);
         /* A point late in a second leaves few writes between it and the time that --until names. A second that is

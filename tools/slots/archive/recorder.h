@@ -83,6 +83,10 @@ struct source {
     char error[FAULT_TEXT_SIZE]; /* why it has not answered */
     struct stream *stream;       /* if it has a part in the current point */
     int64_t limit, offset;
+    struct source_part {
+        struct stream *stream;
+        int64_t limit, offset;
+    } current;                /* saves those three fields while missed points are written */
     double rival_from;        /* when it was last seen as anything but a second master */
     char replid[REPLID_SIZE]; /* of its last position */
     char run_id[NODE_ID_SIZE]; /* of the process that this connection has reached */
@@ -174,6 +178,8 @@ struct recorder {
     bool has_withdrawn;                  /* Damage has made earlier reports wrong. */
     int64_t known_nodes;
     uint64_t recorded;
+    int64_t last_ms;            /* the time of the last point, which can be from an earlier run; 0 if there is none */
+    double started_at, last_at; /* monotonic; `last_at` is 0 until this run has written a point */
     bool has_gap, lost_point;
     struct {
         int64_t second; /* the first in which slots have lacked an owner; 0 if they have one now */
@@ -187,7 +193,7 @@ struct recorder {
 
 /* ---- recorder.c ---- */
 
-void recorder_run(struct recorder *, int64_t last_point_ms);                   /* until it is interrupted */
+void recorder_run(struct recorder *);                                          /* until it is interrupted */
 void recorder_pump(struct recorder *, int ms);                                 /* waits for input, and handles it */
 void recorder_warn(struct recorder *, const char *format, ...) PRINTF_LIKE(2); /* It repeats a text only rarely. */
 
@@ -215,9 +221,18 @@ bool memory_knows(const struct memory *, const struct member *);   /* its node I
 
 void sources_update(struct recorder *);
 void sources_receive(struct recorder *);
-void sources_ask(struct recorder *, int round, double deadline); /* fills `answers[round]` */
+/* Fills `answers[round]`. The second round also asks for the samples of the last `history_ms`. */
+void sources_ask(struct recorder *, int round, int64_t history_ms, double deadline);
 void sources_report(struct recorder *);
 int64_t position_number(const struct reply *, const char *name);
+
+/* An offset that a master had some time before it answered. */
+struct sample {
+    int64_t age_ms, offset;
+};
+
+/* Returns the newest sample of at least that age. Its offset is -1 if there is none. */
+struct sample source_sample(const struct source *, int64_t age_ms);
 
 /* ---- streams.c ---- */
 

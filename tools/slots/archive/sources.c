@@ -62,6 +62,15 @@ int64_t position_number(const struct reply *position, const char *name)
     return value ? value->integer : -1;
 }
 
+struct sample source_sample(const struct source *s, int64_t age_ms)
+{
+    const struct reply *history = reply_field(s->answers[1], "history");
+    for (size_t i = 0; history && i + 1 < history->elements; i += 2)
+        if (history->element[i]->integer >= age_ms)
+            return (struct sample){ history->element[i]->integer, history->element[i + 1]->integer };
+    return (struct sample){ .offset = -1 };
+}
+
 static void take_position(struct recorder *r, struct source *s, struct reply *position)
 {
     const char *node = reply_text(position, "node_id"), *id = reply_text(position, "replid");
@@ -126,7 +135,7 @@ static bool is_awaiting_master(const struct recorder *r)
 }
 
 /* Nothing waits for a replica, or for a node that has failed to answer the last time. */
-void sources_ask(struct recorder *r, int round, double deadline)
+void sources_ask(struct recorder *r, int round, int64_t history_ms, double deadline)
 {
     for (struct source *s = r->sources; s; s = s->next) {
         bool is_asked = s->c && !s->awaited && (round == 0 || (s->answers[0] && !s->is_replica));
@@ -136,7 +145,8 @@ void sources_ask(struct recorder *r, int round, double deadline)
         }
         if (!is_asked)
             continue;
-        remote_send(s->c, "REPLICATION POSITION");
+        bool has_history = round == 1 && reply_field(s->answers[0], "history"); /* Ouro 0.3.0 has none. */
+        remote_send(s->c, has_history ? "REPLICATION POSITION %lld" : "REPLICATION POSITION", (long long)history_ms);
         s->pending++;
         s->awaited = &s->answers[round];
     }
