@@ -16,8 +16,8 @@ START = """until ip link show eth0 >/dev/null 2>&1; do sleep 0.01; done
 class Pods:
     """Create it inside private_network(). Names are resolved through a private /etc/hosts."""
 
-    def __init__(self, folder, *args):
-        self.folder, self.args, self.hosts = folder, args, folder / "hosts"
+    def __init__(self, directory, *args):
+        self.directory, self.args, self.hosts = directory, args, directory / "hosts"
         self.processes, self.addresses, self.dns, self.numbers = {}, {}, {}, itertools.count(2)
         self.with_hosts = ["unshare", "--mount", "sh", "-c", 'mount --bind "$0" /etc/hosts && exec "$@"', str(self.hosts)]
         self.publish()
@@ -34,16 +34,16 @@ class Pods:
         for name in names:
             number = next(self.numbers)
             address = self.addresses[name] = f"10.9.0.{number}"
-            (self.folder / name).mkdir(exist_ok=True)
+            (self.directory / name).mkdir(exist_ok=True)
             server = [BINARY, "--port", PORT, "--gateway-port", GATEWAY, "--protected-mode", "no", "--save", "",
                       "--appendonly", "yes", "--cluster-enabled", "yes", "--cluster-node-timeout", 2000,
                       "--cluster-announce-hostname", name, "--cluster-require-full-coverage", "no",
                       "--cluster-allow-replica-migration", "no", "--shutdown-on-sigterm", "failover",
                       "--repl-diskless-sync-delay", 0, *self.args, *args]
-            with open(self.folder / "log", "ab") as log:
+            with open(self.directory / "log", "ab") as log:
                 self.processes[name] = process = subprocess.Popen(
                     ["unshare", "--net", "sh", "-c", START, address, *self.with_hosts, *map(str, server)],
-                    cwd=self.folder / name, stdout=log, stderr=log, preexec_fn=die_with_parent)
+                    cwd=self.directory / name, stdout=log, stderr=log, preexec_fn=die_with_parent)
             wait_until(lambda: b"pods" not in open(f"/proc/{process.pid}/net/dev", "rb").read(), 60)
             ip(f"link add pod{number} master pods up type veth peer eth0 netns {process.pid}")
             self.publish(**{name: address})
@@ -63,7 +63,7 @@ class Pods:
             self.processes.pop(name).wait(60)
             self.publish(**{name: None})
             if wipe:
-                shutil.rmtree(self.folder / name)
+                shutil.rmtree(self.directory / name)
 
     def cmd(self, name, *words, port=PORT):
         with Raw((self.addresses[name], port)) as c:
@@ -77,4 +77,4 @@ class Pods:
 
     def close(self):
         self.stop(*self.processes, kill=True)
-        assert not BAD_OUTPUT.search((self.folder / "log").read_bytes())
+        assert not BAD_OUTPUT.search((self.directory / "log").read_bytes())

@@ -6,6 +6,7 @@ import pathlib
 import re
 import signal
 import subprocess
+import time
 
 import pytest
 
@@ -38,7 +39,7 @@ class Chart:
 
     def container(self, name):
         """Copies the scripts, with their absolute paths moved into a directory."""
-        root = self.pods.folder / f"{name}.root"
+        root = self.pods.directory / f"{name}.root"
         for directory in "chart", "layout", "tmp", "data":
             (root / directory).mkdir(parents=True, exist_ok=True)
         for script in SCRIPTS.iterdir():
@@ -49,11 +50,16 @@ class Chart:
         (root / "layout/nodes").write_text(self.nodes)
         return root
 
-    def join(self, name):
+    def start(self, name, script, *arguments):
         root = self.container(name)
         process = self.stack.enter_context(subprocess.Popen(
-            ["nsenter", "--net", "--target", str(self.pods.processes[name].pid), *self.pods.with_hosts, root / "chart/join"],
+            ["nsenter", "--net", "--target", str(self.pods.processes[name].pid), *self.pods.with_hosts,
+             root / "chart" / script, *arguments],
             env=environment(POD_NAME=name, ANNOUNCED_NAME=name), start_new_session=True, preexec_fn=die_with_parent))
+        return root, process
+
+    def join(self, name):
+        root, process = self.start(name, "join")
         self.stack.callback(os.killpg, process.pid, signal.SIGKILL)
         return root
 
@@ -111,6 +117,32 @@ def test_the_hook_switches_strong_mode_and_refuses_what_would_do_harm(chart):
     for name in names:
         chart.pods.cmd(name, "CONFIG", "SET", "requirepass", "old")
     assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 3, REDISCLI_AUTH="new", code=3)
+
+
+def test_the_archiver_starts_while_the_first_pod_is_down(chart):
+    first, second = chart.install(2, 1)
+    chart.form()
+    chart.pods.stop(first)
+    root, process = chart.start(second, "archive", first, str(PORT))
+    chart.stack.callback(os.killpg, process.pid, signal.SIGKILL)
+    wait_until(lambda: any(path.is_file() for path in (root / "data/archive/base").rglob("*")), 90)
+
+
+def test_only_a_master_waits_for_a_restarting_archiver(chart):
+    def report(age):
+        second = int(time.time()) - age
+        assert chart.pods.cmd(master, "REPLICATION", "BACKED-UP", second, second, 0) == b"OK"
+
+    master, replica = chart.install(1, 2)
+    chart.form()
+    report(age=600)
+    assert [chart.start(name, "await-backup")[1].wait(30) for name in (master, replica)] == [0, 0]
+    report(age=5)
+    _, waiting = chart.start(master, "await-backup")
+    with pytest.raises(subprocess.TimeoutExpired):
+        waiting.wait(3)
+    report(age=0)
+    assert waiting.wait(30) == 0
 
 
 @releases.needs(OLD_RELEASE)

@@ -100,7 +100,7 @@ def test_a_shard_without_its_data_restarts_empty_only_in_a_cache(pods):
     pods.stop("b1", kill=True, wipe=True)
     pods.start("b1")
     ends(pods.ensure(THREE, "--node", f"b1:{PORT}", "--cache", "--wait", 0), 1)
-    (pods.folder / "b0").rename(pods.folder / "lost")
+    (pods.directory / "b0").rename(pods.directory / "lost")
     pods.start("b0")
     assert "--from BACKUP" in ends(pods.ensure(THREE), 1)
     assert layout(pods, "b0") == ("b0", [0])

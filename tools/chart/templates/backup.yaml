@@ -1,13 +1,6 @@
 {{- if .Values.backup.enabled }}
 {{- $name := include "ouro.name" . }}
 {{- $own := printf "%s\napp.kubernetes.io/component: backup" (include "ouro.labels" .) }}
-{{- /* A restore runs in this pod, and needs the memory of one shard. A larger limit stays, because a restart of the
-archiver leaves a gap. */}}
-{{- $memory := .Values.resources.limits.memory }}
-{{- range lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-backup") | dig "spec" "template" "spec" "containers" list }}
-{{- $old := dig "resources" "limits" "memory" 0 . }}
-{{- if gt (include "ouro.bytes" $old | int64) (include "ouro.bytes" $memory | int64) }}{{ $memory = $old }}{{ end }}
-{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -30,7 +23,8 @@ spec:
           {{- include "ouro.container" . | nindent 10 }}
             - {name: data, mountPath: /data}
             - {name: layout, mountPath: /layout}
-          {{- include "ouro.resources" (list .Values.backup.resources "64Mi" $memory) | nindent 10 }}
+          {{- /* A restore runs in this pod, and needs the memory of one shard. */}}
+          {{- include "ouro.resources" (list .Values.backup.resources "64Mi" .Values.resources.limits.memory) | nindent 10 }}
           env:
             {{- include "ouro.password" . | nindent 12 }}
             - {name: TMPDIR, value: /data}

@@ -23,7 +23,7 @@ spec:
       {{- include "ouro.metadata" (dict "root" $ "selector" $own "pod" true "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "ouro.pod" $ | nindent 6 }}
-      terminationGracePeriodSeconds: 120
+      terminationGracePeriodSeconds: {{ if $.Values.backup.enabled }}180{{ else }}120{{ end }}
       affinity:
         {{- range $kind, $rules := omit $affinity "podAntiAffinity" }}
         {{ $kind }}: {{ toJson $rules }}
@@ -83,7 +83,7 @@ spec:
             {{- include "ouro.identity" $ | nindent 12 }}
         {{- if $cluster }}
           # The Service must drop the pod first, or a client that reconnects at once is sent to it again.
-          lifecycle: {preStop: {exec: {command: [sleep, "3"]}}}
+          lifecycle: {preStop: {exec: {command: [sh, -c, "sleep 3{{ if $.Values.backup.enabled }}; /chart/await-backup{{ end }}"]}}}
         - name: join
           command: [/chart/join{{ include "ouro.cache" $ }}]
           {{- include "ouro.container" $ | nindent 10 }}
