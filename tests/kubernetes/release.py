@@ -50,7 +50,7 @@ def list_pods(selector):
     with open(os.environ["KUBECONFIG"]) as file:
         config = yaml.safe_load(file)
     cluster, user, context = (config[part + "s"][0][part] for part in ("cluster", "user", "context"))
-    trust = ssl.create_default_context(cadata=base64.b64decode(cluster["certificate-authority-data"]).decode())
+    trust = ssl.create_default_context(cafile=os.environ["CLUSTER_FILES"] + "/crt")
     with contextlib.closing(http.client.HTTPSConnection(cluster["server"].removeprefix("https://"), context=trust)) as api:
         api.request("GET", f"/api/v1/namespaces/{context['namespace']}/pods?labelSelector={selector}",
                     headers={"Authorization": "Bearer " + user["token"]})

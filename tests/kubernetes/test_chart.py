@@ -21,6 +21,10 @@ PAGE, REFERENCE = "docs/kubernetes.md", "docs/reference/chart.md"
 CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro"
 
 
+def addresses(release):
+    return {pod["status"]["podIP"] for pod in release.pods().values()}
+
+
 def pod_ids(release):
     return {name: pod["metadata"]["uid"] for name, pod in release.pods().items()}
 
@@ -154,11 +158,18 @@ class TestFromTheFirstChart:
             wait_until(lambda: all(ouro.info(ouro.master(shard))["backup_newest_time"] > now for shard in (0, 1)), "a backup")
             return json.loads(sh("kubectl exec ouro-backup-0 -- /chart/slots archive --list /data/archive --json"))["gaps"]
 
-        before, earlier = pod_ids(ouro), gaps()
+        last = ouro.pods()["ouro-0-1"]      # It stops at the same time as the archiver, which is hardest if it is a master.
+        if ouro.info(last)["role"] != "master":
+            for pod in ouro.pods().values():
+                ouro.connect(pod).config_set("cluster-auto-placement", "no")
+            ouro.connect(last).execute_command("CLUSTER", "FAILOVER")
+            wait_until(lambda: ouro.info(last)["role"] == "master", "the handover")
+        before, earlier, archiver = pod_ids(ouro), gaps(), objects("pod", "ouro-backup-0")["metadata"]["uid"]
         with ouro.writing(record), ouro.writing(record, "cluster"):
             sh(manual(PAGE, "Back up")[0].replace("--wait", "--wait --set resources.limits.memory=900Mi,"
                                                             "resources.requests.memory=900Mi"))
-        assert not before.items() & pod_ids(ouro).items() and gaps() == earlier
+        assert not before.items() & pod_ids(ouro).items() and objects("pod", "ouro-backup-0")["metadata"]["uid"] != archiver
+        assert gaps() == earlier
 
     def test_a_restore(self, ouro):
         moment = int(time.time()) + 1
@@ -177,7 +188,7 @@ class TestFromTheFirstChart:
 class TestOtherInstallations:
     NAMESPACE = "others"
 
-    def test_a_cache_with_tls_heals_rolls_and_shrinks(self, new_release, record, tmp_path):
+    def test_a_cache_with_tls_rolls_loses_its_addresses_to_another_release_heals_and_shrinks(self, new_release, record, tmp_path):
         sh(f"""cd {tmp_path}; {CERTIFICATE}
                kubectl create secret tls tls --key tls.key --cert tls.crt
                kubectl create secret generic ca --from-file ca.crt=tls.crt""")
@@ -185,9 +196,23 @@ class TestOtherInstallations:
         cache.tls = {"ssl": True, "ssl_ca_certs": tmp_path / "tls.crt"}
         assert "tls.caSecret" in cache.install("--set tls.secret=tls", fails=True)
         cache.install("--set persistence.enabled=false,tls.secret=tls,tls.caSecret=ca")
+        other = new_release("other-ouro")
+        other.install("--set replicas=0,tls.secret=tls,tls.caSecret=ca,auth.secret=cache-ouro")
+        other.tls, other.secret = cache.tls, "cache-ouro"
+        other.connect().set("owner", "other")
+        seen = addresses(cache)
         with cache.writing(record):
             cache.upgrade("--set config='maxmemory 16mb'")
             cache.settle(6)
+            for _ in range(12):
+                sh(f"kubectl delete pod -l {other.selector}")
+                other.settle(3)
+                if addresses(other) & seen:
+                    break
+        assert addresses(other) & seen
+        cache.settle(6)
+        assert (other.connect().dbsize(), cache.connect().get("owner")) == (1, None)
+        other.delete()
 
         masters = [cache.master(shard) for shard in (1, 2)]
         for pod in masters:     # They stop without a handover, as in a crash.
@@ -195,6 +220,10 @@ class TestOtherInstallations:
         sh("kubectl delete pod " + " ".join(pod["metadata"]["name"] for pod in masters))
         cache.settle(6)
         assert not cache.lost()
+
+        sh("kubectl delete pod cache-ouro-1-0 cache-ouro-1-1")
+        cache.settle(6)
+        assert 0 < len(cache.lost()) < len(cache.acknowledged) / 2
 
         cache.upgrade("--set replicas=0")
         sh("kubectl delete pod cache-ouro-1-0 cache-ouro-2-0")
