@@ -1,5 +1,6 @@
 /* The changes that this node wants. Each is derived again from the map that it would change, so its conditions are
  * checked on that map, and a change that another node has completed is simply no longer wanted. */
+#include "cluster/forget.h"
 #include "cluster/migration/migration_job.h"
 
 uint64_t change_epoch(const struct cluster *c, const struct ownership_map *m)
