@@ -299,6 +299,11 @@ def test_nodes_of_another_cluster_are_left_alone(pods):
     assert layout(pods, "x") == ("x", [16384])
 
 
+def test_a_gateway_port_in_the_list_is_explained(pods):
+    pods.start("a0")
+    assert "List the normal port" in slots("ensure", f"{pods.addresses['a0']}:{GATEWAY}", "--wait", 0, code=1)
+
+
 def test_mistakes_on_the_command_line():
     assert "HOST:PORT" in slots("ensure", code=2)
     assert "is not HOST:PORT" in slots("ensure", "127.0.0.1:1,", code=1)

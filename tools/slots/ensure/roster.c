@@ -133,6 +133,9 @@ static void classify(struct listed *l)
     int nodes = 0;
     for (const char *at = m->nodes; m->reachable && node_line_next(&at, &line); nodes++)
         own = line.myself ? line : own;
+    if (m->cause == CAUSE_NOT_A_CLUSTER)
+        (void)member_set_error(m, "%s has cluster support disabled, or is a gateway port. List the normal port of a "
+                                  "node with 'cluster-enabled yes'", m->address);
     if (!own.myself)
         return;
     m->port = own.port;
