@@ -87,14 +87,16 @@ void strong_probe_shard(struct cluster *c)
     }
 }
 
-/* A successor is silent during the saves of its promotion. After a stall of this node, the answer may be unread. */
+/* A successor is silent during the saves of its promotion. After a stall of this node, the answer may be unread.
+ * Stalls also reset links, so a node whose own PINGs arrive gets more time, but not forever. */
 static bool may_answer(const struct cluster *c, const struct cluster_node *n)
 {
-    enum { ANSWER_MS = 500 };
+    enum { ANSWER_MS = 500, ATTEMPTS = 3 };
     if (n->refused_at || node_is(n, CLUSTER_NODE_NOADDR))
         return false;
-    return !n->ping_sent || c->now - n->ping_sent <= ANSWER_MS + save_times_commit_ms(c) ||
-           c->now - c->awake_since <= ANSWER_MS;
+    msec_t limit = ANSWER_MS + save_times_commit_ms(c);
+    limit *= c->now - n->heard_at <= limit ? ATTEMPTS : 1;
+    return !n->ping_sent || c->now - n->ping_sent <= limit || c->now - c->awake_since <= ANSWER_MS;
 }
 
 bool cluster_force_awaits_answers(const struct cluster *c, msec_t since)

@@ -129,6 +129,11 @@ Test(claims, force_waits_for_a_new_answer_of_its_shard_and_longer_with_slow_disk
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
     pass(600, "");
     cr_assert_not(cluster_force_awaits_answers(m, since));
+    node_find(m, D)->heard_at = m->now;
+    cr_assert(cluster_force_awaits_answers(m, since), "its own PINGs still arrive");
+    pass(1000, "");
+    node_find(m, D)->heard_at = m->now;
+    cr_assert_not(cluster_force_awaits_answers(m, since));
     save_times_heard(m, 1000);
     cr_assert(cluster_force_awaits_answers(m, since));
 }
