@@ -6,6 +6,7 @@ import pathlib
 import re
 import signal
 import subprocess
+import threading
 import time
 
 import pytest
@@ -117,6 +118,14 @@ def test_the_hook_switches_strong_mode_and_refuses_what_would_do_harm(chart):
     for name in names:
         chart.pods.cmd(name, "CONFIG", "SET", "requirepass", "old")
     assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 3, REDISCLI_AUTH="new", code=3)
+
+
+def test_the_hook_checks_the_password_even_if_all_pods_are_slow(chart):
+    for name in chart.install(1, 2):
+        chart.pods.cmd(name, "CONFIG", "SET", "requirepass", "old")
+        chart.pods.processes[name].send_signal(signal.SIGSTOP)
+        threading.Timer(8, chart.pods.processes[name].send_signal, [signal.SIGCONT]).start()
+    assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 2, REDISCLI_AUTH="new", code=3)
 
 
 def test_the_archiver_starts_while_the_first_pod_is_down(chart):
