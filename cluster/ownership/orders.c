@@ -53,7 +53,8 @@ void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd
     if (n == c->me && (owner != n || o->order.since)) {
         bool discards = (!o->order.since || o->order.discards) && !move_get(&c->importing, slot);
         const struct map_line *from = move_get(&c->importing, slot) ? map_owner(o->map, slot) : NULL;
-        o->order.imports |= from && (voter_is_reachable(c, from, VOTERS_ANSWERING) || voters_may_elect_replica(c));
+        o->order.imports |=
+            from && (voter_is_reachable(c, from, VOTERS_ANSWERING) || voters_may_elect_replica(c, from));
         cluster_jobs_save_slot(c, slot);
         order_slot(c, slot, true);
         o->order.discards = discards;

@@ -38,12 +38,15 @@ bool voter_is_reachable(const struct cluster *c, const struct map_line *line, en
     return is_reachable(c, node_find(c, line->master), test);
 }
 
-/* A replica that does not answer, and that no majority has marked as failed, may be with the other voters. */
-bool voters_may_elect_replica(const struct cluster *c)
+/* A replica that has not answered since the master of `lost` fell silent, and that no majority has marked as failed,
+ * may be with the other voters. */
+bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lost)
 {
+    const struct cluster_node *silent = node_find(c, lost->master);
     LIST_EACH(&c->me->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        if (!node_is(n, CLUSTER_NODE_FAIL) && !is_reachable(c, n, VOTERS_ANSWERING))
+        bool answers = is_reachable(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
+        if (!node_is(n, CLUSTER_NODE_FAIL) && !answers)
             return true;
     }
     return false;

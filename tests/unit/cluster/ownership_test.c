@@ -324,6 +324,19 @@ Test(ownership, an_import_on_an_isolated_master_does_not_undo_its_failover)
     done();
 }
 
+Test(ownership, an_import_is_not_forced_at_any_moment_of_an_isolation)
+{
+    for (int ms = 400; ms < TIMEOUT; ms += 100) {
+        found(6, 3);
+        cworld_side(&w, 0, 1);
+        cworld_run_for(&w, ms);
+        import_last_slot(0, 2);
+        cworld_run_for(&w, TIMEOUT);
+        cr_assert_eq(cluster_map_version(w.nodes[0].m), 1, "after %d ms", ms);
+        done();
+    }
+}
+
 Test(ownership, an_import_from_a_lost_majority_is_forced)
 {
     found(6, 3);
