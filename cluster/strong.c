@@ -87,11 +87,12 @@ void strong_probe_shard(struct cluster *c)
     }
 }
 
+enum { ANSWER_MS = 500, ATTEMPTS = 3 };
+
 /* A successor is silent during the saves of its promotion. After a stall of this node, the answer may be unread.
  * Stalls also reset links, so a node whose own PINGs arrive gets more time, but not forever. */
 static bool may_answer(const struct cluster *c, const struct cluster_node *n)
 {
-    enum { ANSWER_MS = 500, ATTEMPTS = 3 };
     if (n->refused_at || node_is(n, CLUSTER_NODE_NOADDR))
         return false;
     msec_t limit = ANSWER_MS + save_times_commit_ms(c);
@@ -99,12 +100,14 @@ static bool may_answer(const struct cluster *c, const struct cluster_node *n)
     return !n->ping_sent || c->now - n->ping_sent <= limit || c->now - c->awake_since <= ANSWER_MS;
 }
 
+/* An undecided proposal may name a successor, which would depose this node right after the command. */
 bool cluster_force_awaits_answers(const struct cluster *c, msec_t since)
 {
+    bool is_undecided = c->ownership.accepted.n && c->now - since <= ANSWER_MS + save_times_commit_ms(c);
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         if (n != c->me && n->bus_port && same_shard(n, c->me) && may_answer(c, n) &&
-            !cluster_node_is_alive(c, n, max_ms(since, c->awake_since)))
+            (is_undecided || !cluster_node_is_alive(c, n, max_ms(since, c->awake_since))))
             return true;
     }
     return false;

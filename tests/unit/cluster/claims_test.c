@@ -124,6 +124,9 @@ Test(claims, force_waits_for_a_new_answer_of_its_shard_and_longer_with_slow_disk
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
     hear(claim_of(D, 9, 0, 5460));
     cr_assert_not(cluster_force_awaits_answers(m, since));
+    (void)buf_append_str(&m->ownership.accepted, "7,2,1");
+    cr_assert(cluster_force_awaits_answers(m, since), "a proposal is undecided");
+    buf_clear(&m->ownership.accepted);
 
     since = m->now;
     step((struct cluster_event){ .kind = CLUSTER_COMMAND, .command.kind = CLUSTER_PROBE_SHARD });
