@@ -14,7 +14,8 @@ enum {
 
 /* ---- founding ---- */
 
-/* Under the rules of Redis, a slot belongs to the claim with the highest config epoch. */
+/* Under the rules of Redis, a slot belongs to the claim with the highest config epoch. A slot that this node has
+ * given away must not return either, because its keys have left. */
 static bool knows_better(const struct cluster *c, const struct ownership_map *m)
 {
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
@@ -22,6 +23,8 @@ static bool knows_better(const struct cluster *c, const struct ownership_map *m)
         const struct map_line *line = map_owner(m, s);
         unsigned end = owners_run_end(c->owner, s), map_end = owners_run_end(m->owner, s);
         s = end < map_end ? end : map_end;
+        if (line && owner != c->me && strcmp(c->me->name, line->master) == 0)
+            return true;
         if (!line ? owner == c->me
                   : owner && owner->config_epoch >= line->epoch && strcmp(owner->name, line->master) != 0)
             return true;

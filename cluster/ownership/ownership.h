@@ -140,7 +140,7 @@ enum voter_test { VOTERS_UNSUSPECTED, VOTERS_ANSWERING /* which also excludes th
 enum voter_test voters_test_for_orders(const struct cluster *);
 struct cluster_node *voter_at(const struct cluster *, const struct ownership_map *, size_t place); /* or NULL */
 bool voter_is_reachable(const struct cluster *, const struct map_line *, enum voter_test);
-/* in place of this master, which may be cut off */
+/* Whether they may replace this master, which may be cut off. */
 bool voters_may_elect_replica(const struct cluster *, const struct map_line *lost);
 bool voters_are_majority(const struct ownership_map *, unsigned n);
 bool voters_suffice(const struct cluster *, const struct ownership_map *, enum voter_test); /* a majority passes it */

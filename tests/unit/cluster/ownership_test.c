@@ -507,6 +507,15 @@ Test(ownership, a_first_map_does_not_undo_a_new_epoch)
     done();
 }
 
+Test(ownership, a_first_map_does_not_return_a_slot_that_was_given_away)
+{
+    found_again();
+    cr_assert_not(set_last_slot(2, CLUSTER_SETSLOT_NODE, 1).error);
+    cworld_run_for(&w, 100);
+    cr_assert_neq(cworld_owner(&w, 2, 16383), 2);
+    done();
+}
+
 Test(ownership, a_first_map_does_not_undo_an_import)
 {
     found_again();
