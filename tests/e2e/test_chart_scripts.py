@@ -120,6 +120,13 @@ def test_the_hook_switches_strong_mode_and_refuses_what_would_do_harm(chart):
     assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 3, REDISCLI_AUTH="new", code=3)
 
 
+def test_the_hook_checks_the_memory_even_if_the_master_is_down(chart):
+    master, _ = chart.install(1, 2)
+    chart.form()
+    chart.pods.processes[master].kill()
+    assert "resources.limits.memory above" in chart.run("drain", FIXED, 1, 2, MAXMEMORY="100000", code=3)
+
+
 def test_the_hook_checks_the_password_even_if_all_pods_are_slow(chart):
     for name in chart.install(1, 2):
         chart.pods.cmd(name, "CONFIG", "SET", "requirepass", "old")
