@@ -44,7 +44,7 @@ void seat_checks_committed(struct seat_checks *k, const struct ownership_map *ol
 }
 
 /* FENCED. A voter that has accepted the successor may not know the outcome, and reveals it only after a round.
- * That round may need the old master's vote, so the time in which it was frozen does not count. */
+ * That round may need the old master's vote, so the time counts from when it last asked for a new lease. */
 static void check_fenced(const struct seat_checks *k, int node, const struct cluster *c)
 {
     msec_t limit = (2 * k->p->timeout) + 2000, at = k->replaced[node].at;
@@ -53,7 +53,7 @@ static void check_fenced(const struct seat_checks *k, int node, const struct clu
         return;
     for (int i = 0; i < k->p->crew->n; i++)
         limit += 8 * k->p->crew->slow_disk_ms[i];
-    if (!c->ownership.live || min_ms(world_now(k->p->w) - at, c->now - c->awake_since) > limit)
+    if (!c->ownership.live || min_ms(world_now(k->p->w) - at, c->now - c->lease.since) > limit)
         world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
                    (long long)(world_now(k->p->w) - at));
 }
