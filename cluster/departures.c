@@ -39,7 +39,8 @@ void departure_note(struct cluster *c, unsigned slot, struct cluster_node *owner
                   "keys remain here until `ouro-slots fix` moves them.",
                   slot, owner->name);
         departure_keep(c, slot, owner);
-        bit_set(d->kept, slot);
+        if (!bit_get(c->ownership.order.release, slot)) /* DELSLOTS has overtaken the map; see departure_reopen. */
+            bit_set(d->kept, slot);
     }
     memcpy(d->heir, owner->name, sizeof d->heir);
     d->follow_at = c->now + (c->repl.incarnation ? REPLIES_MS : 0);

@@ -310,6 +310,22 @@ static void import_last_slot(int i, int source)
     cr_assert(set_last_slot(i, CLUSTER_SETSLOT_NODE, i).pending);
 }
 
+/* `redis-cli --cluster fix` sends SETSLOT IMPORTING next, which would delete the keys of a slot that is merely kept. */
+Test(ownership, delslots_reopens_a_slot_even_if_it_arrives_before_the_new_map)
+{
+    found(6, 3);
+    cworld_freeze(&w, 2);
+    (void)change_slot(0, CLUSTER_DELSLOTS, 16383);
+    (void)change_slot(0, CLUSTER_ADDSLOTS, 16383);
+    cworld_run_for(&w, 150);
+    cworld_thaw(&w, 2);
+    cr_assert(change_slot(2, CLUSTER_DELSLOTS, 16383).pending);
+    cworld_run_for(&w, 500);
+    cr_assert_not_null(cluster_importing_from(w.nodes[2].m, 16383));
+    cr_assert_not(bit_get(w.nodes[2].m->departures.kept, 16383));
+    done();
+}
+
 Test(ownership, an_import_on_an_isolated_master_does_not_undo_its_failover)
 {
     found(6, 3);
