@@ -100,6 +100,8 @@ def test_a_new_shard_fills_itself_stays_out_after_a_drain_and_returns_in_a_rollb
     chart.pods.cmd("o-1-0", "CONFIG", "RESETSTAT")
     wait_until(lambda: re.search(rb"acl\|users:calls=([4-9]|\d\d)", chart.pods.cmd("o-1-0", "INFO", "commandstats")), 60)
     assert chart.reports("o-1-0", "cluster_known_nodes:1")
+    chart.pods.processes["o-1-0"].send_signal(signal.SIGSTOP)      # A slow pod must lose its mark too.
+    threading.Timer(14, chart.pods.processes["o-1-0"].send_signal, [signal.SIGCONT]).start()
     chart.run("drain", FIXED, 2, 1)
     wait_until(lambda: chart.reports("o-1-0", "cluster_state:ok"), 60)
 
