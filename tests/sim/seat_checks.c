@@ -39,6 +39,8 @@ void seat_checks_committed(struct seat_checks *k, const struct ownership_map *ol
         if (m->voters < 3)
             world_fail(k->p->w, "failover-loses-voter", "%u voters remain after node %d is replaced", m->voters, i);
         k->replaced[i].at = old->masters == 1 ? world_now(k->p->w) : 0;
+        const struct cluster *c = bus_node_machine(k->p->crew->nodes[i]);
+        k->replaced[i].own_at = c ? c->now : 0;
         k->replaced[i].epoch = now->epoch;
     }
 }
@@ -53,7 +55,8 @@ static void check_fenced(const struct seat_checks *k, int node, const struct clu
         return;
     for (int i = 0; i < k->p->crew->n; i++)
         limit += 8 * k->p->crew->slow_disk_ms[i];
-    if (!c->ownership.live || min_ms(world_now(k->p->w) - at, c->now - c->lease.since) > limit)
+    msec_t own_time = c->now - max_ms(c->lease.since, k->replaced[node].own_at);
+    if (!c->ownership.live || min_ms(world_now(k->p->w) - at, own_time) > limit)
         world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
                    (long long)(world_now(k->p->w) - at));
 }

@@ -14,7 +14,7 @@ struct seat_checks {
         uint64_t id, version, voters;
     } seen[CREW_MAX];
     struct {
-        msec_t at;
+        msec_t at, own_at; /* by the clock of the world, and by that of the node, which can stop */
         uint64_t epoch; /* of the successor */
     } replaced[CREW_MAX];
 };
