@@ -146,6 +146,27 @@ def test_the_archiver_starts_while_the_first_pod_is_down(chart):
     wait_until(lambda: any(path.is_file() for path in (root / "data/archive/base").rglob("*")), 90)
 
 
+def test_the_archiver_follows_a_pod_whose_old_address_another_pod_has_taken(chart):
+    def is_asked(name):
+        return b"replication|position" in chart.pods.cmd(name, "INFO", "commandstats")
+
+    master, replica = chart.install(1, 2)
+    chart.form()
+    _, process = chart.start(master, "archive", master, str(PORT))
+    chart.stack.callback(os.killpg, process.pid, signal.SIGKILL)
+    wait_until(lambda: is_asked(replica), 90)
+    address = chart.pods.addresses[replica]
+    chart.pods.stop(replica)
+    chart.pods.start("other")
+    subprocess.run(["nsenter", "--net", "--target", str(chart.pods.processes["other"].pid),
+                    "ip", "address", "add", address, "dev", "lo"], check=True)
+    subprocess.run(["nsenter", "--net", "--target", str(chart.pods.processes[master].pid),
+                    "ip", "neighbor", "flush", "to", address], check=True)
+    wait_until(lambda: is_asked("other"), 90)
+    chart.pods.start(replica)
+    wait_until(lambda: is_asked(replica), 60)
+
+
 def test_only_a_master_waits_for_a_restarting_archiver(chart):
     def report(age):
         second = int(time.time()) - age

@@ -80,6 +80,7 @@ static void take_position(struct recorder *r, struct source *s, struct reply *po
         id[REPLID_SIZE - 1]) {
         (void)snprintf(s->error, sizeof(s->error), "%.200s: another node has this address now", s->c->address);
         reply_free(position);
+        disconnect(r, s); /* The next connection goes to the address that the roster has by then. */
         return;
     }
     if (s->replid[0] && strcmp(s->replid, id) != 0) { /* A full sync can have changed the origin. */
