@@ -249,8 +249,12 @@ def test_all_masters_hand_over_at_once_and_without_a_majority_none_does(six):
     assert stopped_cleanly(*six.nodes[:3]) and all(node.is_master() for node in six.nodes[3:])
     six.nodes[0].start()
     wait_until(six.nodes[0].in_sync, 30)
+    wait_until(lambda: six.nodes[3].nodes()[six.nodes[0].id()]["flags"] == ["slave"])
     terminate(*six.nodes[4:])
     assert stopped_cleanly(*six.nodes[4:])
+    # The master must have noticed both changes, or it gives up for another reason.
+    wait_until(lambda: sum(peer["link"] == "connected" for peer in six.nodes[3].nodes().values()) == 2
+               and "state=online" in six.nodes[3].cmd("INFO", "replication").decode())
     terminate(six.nodes[3])
     assert stopped_cleanly(six.nodes[3]) and GAVE_UP + "a majority of masters is unreachable" in six.nodes[3].log()
 
