@@ -38,6 +38,15 @@ bool voter_is_reachable(const struct cluster *c, const struct map_line *line, en
     return is_reachable(c, node_find(c, line->master), test);
 }
 
+/* An isolated node can reach a verdict with reports that the other voters have since withdrawn. */
+static bool has_surely_failed(const struct cluster *c, const struct cluster_node *n)
+{
+    for (size_t i = 0; node_is(n, CLUSTER_NODE_FAIL) && i < c->n_nodes; i++)
+        if (c->nodes[i] != c->me && node_votes(c->nodes[i]) && c->nodes[i]->heard_at >= n->fail_at)
+            return true;
+    return false;
+}
+
 /* A replica that has not answered since the master of `lost` fell silent, and that no majority has marked as failed,
  * may be with the other voters. */
 bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lost)
@@ -46,7 +55,7 @@ bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lo
     LIST_EACH(&c->me->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
         bool answers = is_reachable(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
-        if (!node_is(n, CLUSTER_NODE_FAIL) && !answers)
+        if (!answers && !has_surely_failed(c, n))
             return true;
     }
     return false;

@@ -353,6 +353,37 @@ Test(ownership, an_import_is_not_forced_at_any_moment_of_an_isolation)
     }
 }
 
+Test(ownership, an_import_is_not_forced_because_of_an_old_report_about_the_replica)
+{
+    found(6, 3);
+    cworld_side(&w, 0, 1);
+    cworld_run_for(&w, 100);
+    struct cluster *c = w.nodes[0].m;
+    struct cluster_node *replica = node_find(c, cluster_myid(w.nodes[3].m));
+    (void)node_report_add(replica, node_find(c, cluster_myid(w.nodes[1].m)), c->now);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert(node_is(replica, CLUSTER_NODE_FAIL));
+    import_last_slot(0, 2);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_eq(cluster_map_version(c), 1);
+    done();
+}
+
+Test(ownership, an_import_is_forced_if_the_replica_failed_before_the_majority)
+{
+    found(6, 3);
+    cworld_kill(&w, 3);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    for (int i = 0; i < 6; i++)
+        if (i % 3)
+            cworld_kill(&w, i);
+    cworld_run_for(&w, TIMEOUT);
+    import_last_slot(0, 2);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 0, 16383), 0);
+    done();
+}
+
 Test(ownership, an_import_from_a_lost_majority_is_forced)
 {
     found(6, 3);
