@@ -44,6 +44,11 @@ bool data_is_loading(const struct cluster_node *n)
     return n->lineage == LOADING;
 }
 
+bool data_has_synced(const struct cluster_node *n)
+{
+    return n->lineage & IN_SYNC;
+}
+
 /* Its history is not among those that our files continue, so they may be older than its data. */
 static bool has_later_history(const struct cluster *c, const struct cluster_node *n)
 {
@@ -98,7 +103,7 @@ bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
     if (!sibling->lineage || shares_history(c, sibling))
         return sibling->offset > c->repl.offset;
     /* The offsets count in different histories. The master's own history is the one that clients wrote to. */
-    return (sibling->lineage & IN_SYNC) && !c->me->master->synced;
+    return data_has_synced(sibling) && !c->me->master->synced;
 }
 
 /* A replica that has restarted vouches for its master's writes only with files that are about as recent. */
@@ -110,18 +115,18 @@ static bool has_kept_writes(const struct cluster *c, uint64_t lineage, unsigned 
     return lineage & IN_SYNC || has_files || masters == CLUSTER_PERSISTENCE_NONE;
 }
 
-/* The only master serves only while one of its seats answers, so the better of two such replicas is up to date. */
+/* The only master serves only while one of its seats answers, so the better of two such replicas is up to date. A seat
+ * without data can only vouch for the other one. */
 bool data_covers_seats(const struct cluster *c)
 {
-    if (!c->me->seat || !c->loaded || !has_kept_writes(c, data_lineage(c), cluster_protection(c)))
+    const struct cluster_node *n = seat_partner(c);
+    if (!n || !n->proved_at || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || !c->loaded ||
+        !has_kept_writes(c, data_lineage(c), cluster_protection(c)))
         return false;
-    LIST_EACH(&c->me->master->replicas, r) {
-        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        if (n != c->me && n->seat)
-            return n->proved_at && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !data_is_ahead(c, n) &&
-                   (!n->lineage || shares_history(c, n)) && has_kept_writes(c, n->lineage, n->protection);
-    }
-    return false;
+    if (n->master != c->me->master)
+        return n->ownership.support & WIRE_MAP_VOUCHES;
+    return !data_is_ahead(c, n) && (!n->lineage || shares_history(c, n)) &&
+           has_kept_writes(c, n->lineage, n->protection);
 }
 
 /* The replication link ended together with the master's process, so we have all that it sent. A link that is still up

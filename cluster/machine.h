@@ -371,6 +371,11 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
+    struct seat_watch {
+        char current[CLUSTER_NAME + 1]; /* the replica that keeps up, or empty */
+        int64_t offset;                 /* a sample of its master's offset */
+        msec_t sampled_at;              /* 0: there is no sample */
+    } seat_watch;
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     msec_t synced_at;              /* replica: when its data was last current, if repl.heard does not show that */
@@ -420,10 +425,19 @@ enum data_heard { DATA_HEARD_SOME, DATA_HEARD_ALL, DATA_HEARD_MORE }; /* MORE: a
 int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
 bool data_is_loading(const struct cluster_node *); /* a replica that cannot name its data yet */
+bool data_has_synced(const struct cluster_node *); /* a replica that has followed its master since it started */
 bool data_is_ahead(const struct cluster *, const struct cluster_node *sibling); /* it should be elected before us */
 bool data_covers_seats(const struct cluster *);    /* this replica has whatever its master wrote with their support */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
 bool data_is_safe(struct cluster *);                /* after a start: nobody is to take our place because of it */
+
+/* ---- seat_watch.c ---- */
+
+const struct cluster_node *seat_partner(const struct cluster *); /* NULL unless this node has one of two seats */
+void seat_watch_cron(struct cluster *);
+bool seat_watch_vouches(const struct cluster *);
+void seat_watch_write(const struct cluster *, struct buf *);
+void seat_watch_read(struct cluster *, struct bytes name, struct bytes value);
 
 /* ---- small things (step.c) ---- */
 

@@ -103,11 +103,29 @@ def master_never_boots(w):
 
 @scenario(Shard, replicas=1)
 def master_never_boots_with_two_copies(w):
-    """All hosts lose power, and the master's does not come back. Unlike Sentinel, a voter without data leaves the failover to the operator."""
+    """All hosts lose power, and the master's does not come back. The third host has no data."""
+    w.wait(5)
     master_never_boots(w)
+
+
+@scenario(Shard, replicas=1)
+def master_boots_last_with_two_copies(w):
+    """All hosts lose power. The master has a little more than its only replica, and boots 20 seconds after the others."""
+    w.wait(5)
+    master_boots_last(w)
+
+
+@scenario(Shard, replicas=1)
+def stale_copy_boots_first(w):
+    """The only replica has been down for a while when the other hosts lose power. The master boots 20 seconds after the others."""
+    w.wait(5)
+    w.power_failure(*w.h2)
+    w.wait(15)
+    w.write(w.new_keys("later", 300), b"later")
+    w.power_failure(*w.h1, *w.h3)
+    w.start(*w.h2, *w.h3)
     w.wait(20)
-    if w.r1.role() != "master":     # The master may have served with the voter alone, so the replica's data may be old.
-        w.order(w.r1, "CLUSTER", "FAILOVER", "FORCE")
+    w.start(*w.h1)
 
 
 @scenario(Shard)

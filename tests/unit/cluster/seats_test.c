@@ -226,17 +226,38 @@ Test(seats, data_does_not_age_while_the_master_has_no_majority)
     done();
 }
 
-Test(seats, data_ages_while_the_master_serves_with_a_voter_that_has_none)
+/* Node 2 has no data. The replica is cut off for a while, and the other hosts lose power some time after that. */
+static bool is_elected_after(msec_t away, msec_t back)
 {
     found(3, 1);
     cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
-    cworld_side(&w, 1, 1);
-    cworld_run_for(&w, 30 * TIMEOUT);
-    cworld_kill(&w, 0);
-    cworld_heal(&w);
+    w.writes = true;
     wait_a_while();
-    cr_assert_not(serves(1));
+    cworld_side(&w, 1, 1);
+    cworld_run_for(&w, away);
+    cworld_heal(&w);
+    cworld_run_for(&w, back);
+    for (int i = 0; i < 3; i += 2) {
+        cworld_kill(&w, i);
+        cworld_lose_power(&w, i);
+    }
+    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_start(&w, 2);
+    wait_a_while();
+    bool is_elected = serves(1);
     done();
+    return is_elected;
+}
+
+Test(seats, data_ages_while_the_master_serves_with_a_voter_that_has_none)
+{
+    cr_assert_not(is_elected_after(30 * TIMEOUT, 0));
+}
+
+Test(seats, a_voter_without_data_remembers_that_the_replica_kept_up)
+{
+    cr_assert(is_elected_after(0, 0));
+    cr_assert(is_elected_after(30 * TIMEOUT, 4 * TIMEOUT));
 }
 
 Test(seats, data_ages_if_the_other_seat_has_lost_what_it_replicated)
