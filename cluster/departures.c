@@ -112,9 +112,17 @@ static bool may_delete(const struct cluster *c)
            !c->repl.loading && !cluster_holds_back(c) && ownership_can_commit(c);
 }
 
+/* Kept keys may be acknowledged writes or outdated copies. In strong mode, the operator must say which. */
+bool departure_bars_import(const struct cluster *c, const struct cluster_command *cmd)
+{
+    unsigned slot = (unsigned)cmd->slot;
+    return c->repl.strong.on && cmd->kind == CLUSTER_SETSLOT_IMPORTING && !cmd->from_tool &&
+           bit_get(c->departures.kept, slot) && move_get(&c->importing, slot) && may_have_keys(c, slot);
+}
+
 /* `redis-cli --cluster fix` sends STABLE to the node with the most keys just before it makes that node the owner, so
  * the keys stay a little longer. They go at once if the slot begins to return without them, which is what IMPORTING
- * means unless a repair sends it. In strong mode, an open slot keeps its acknowledged writes in either case. */
+ * means unless a repair sends it. */
 void departure_before_setslot(struct cluster *c, const struct cluster_command *cmd)
 {
     enum { CLOSING_MS = 5000 };
@@ -123,7 +131,7 @@ void departure_before_setslot(struct cluster *c, const struct cluster_command *c
         return;
     if (cmd->kind == CLUSTER_SETSLOT_STABLE)
         c->departures.closing_until = c->now + CLOSING_MS + save_times_commit_ms(c);
-    bool keeps = move_get(&c->importing, slot) && (cmd->from_tool || c->repl.strong.on);
+    bool keeps = move_get(&c->importing, slot) && cmd->from_tool;
     if (cmd->kind != CLUSTER_SETSLOT_IMPORTING || keeps || !may_delete(c))
         return;
     uint8_t *slots = arena_zalloc(&c->out->arena, WIRE_SLOTS);

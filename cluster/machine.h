@@ -663,6 +663,7 @@ void claims_cron(struct cluster *);
 void departure_note(struct cluster *, unsigned slot, struct cluster_node *owner, bool keeps);
 void departure_keep(struct cluster *, unsigned slot, struct cluster_node *owner); /* opens it, also on the replicas */
 void departure_suspect(struct cluster *, unsigned slot); /* this node may have outdated keys of the slot */
+bool departure_bars_import(const struct cluster *, const struct cluster_command *);
 void departure_before_setslot(struct cluster *, const struct cluster_command *); /* on a master */
 void departure_opened_by_master(struct cluster *, unsigned slot);
 void departure_reopen(struct cluster *, unsigned slot);  /* a tool is about to move its keys, so they stay */

@@ -44,6 +44,11 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
     const char *refusal = seats_refuse_data(c, cmd->kind == CLUSTER_SETSLOT_IMPORTING ? c->me : n);
     if (refusal)
         return refuse(error, "%s", refusal);
+    if (departure_bars_import(c, cmd))
+        return refuse(error,
+                      "ERR Hash slot %u was reassigned without its keys, which are still on this node. Move them with "
+                      "'ouro-slots fix', or discard them with 'CLUSTER SETSLOT %u STABLE'",
+                      slot, slot);
     bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING && move_get(&c->migrating, slot) != n && n != c->me;
     if (opens && !cmd->allow_weaker && protection_refusal(c, n))
         return refuse(error, "%s", protection_refusal(c, n));

@@ -294,6 +294,24 @@ def test_a_deleted_key_does_not_return_if_only_the_new_owner_was_told(has_map):
         assert [b"deleted" in f.read_bytes() for f in Path(first.dir).glob("stray-keys-*")] == [True]
 
 
+@pytest.mark.parametrize("confirms", [True, False], ids=["both were told", "only the new owner was told"])
+def test_a_deleted_key_does_not_return_in_strong_mode(confirms):
+    with Cluster(4, args=STRONG) as c:
+        first, second, *members = form(c, 2).nodes
+        for master, member in zip([first, second], members):
+            wait_serving(master, member)
+        assert first.cmd("SET", "b", "deleted") == b"OK"
+        move_without_keys(first, second, confirms)
+        assert second.cmd("SET", "b", "new") == b"OK" and second.cmd("DEL", "b") == 1
+        if not confirms:
+            reply = first.cmd("CLUSTER", "SETSLOT", SLOT, "IMPORTING", second.id())
+            assert isinstance(reply, Error) and "ouro-slots fix" in reply
+            assert first.cmd(*re.search("'(CLUSTER .*?)'", reply)[1].split()) == b"OK"
+        move_without_keys(second, first)
+        assert first.cmd("GET", "b") is None
+        assert [b"deleted" in f.read_bytes() for f in Path(first.dir).glob("stray-keys-*")] == [True]
+
+
 @pytest.mark.parametrize("tool", [
     pytest.param("redis-cli", marks=pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")), "ouro-slots",
     pytest.param("6a49b3b9", marks=releases.needs("6a49b3b9"))])
