@@ -82,12 +82,18 @@ static void why_not(struct cluster *c, const char *text)
     trace(c, CLUSTER_TRACE_NOTICE, "Currently unable to failover: %s", text);
 }
 
+static bool is_doubted_by_voter(const struct cluster *c)
+{
+    const struct cluster_node *n = seat_partner(c);
+    return n && !n->master && !(n->ownership.support & WIRE_MAP_VOUCHES);
+}
+
 static bool data_too_old(struct cluster *c)
 {
     if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
         return false;
-    if (!c->repl.heard && !c->synced_at && !c->repl.lineage)
-        return true; /* It has no data. Its age would be the host's uptime, which is short after a power failure. */
+    if (!c->repl.heard && !c->synced_at && (!c->repl.lineage || is_doubted_by_voter(c)))
+        return true; /* The age would be the host's uptime, which is short after a power failure. */
     enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
     msec_t until = data_covers_seats(c) ? c->me->master->proved_at : c->now;
     msec_t age = until - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));

@@ -308,3 +308,22 @@ Test(seats, an_empty_replica_on_a_host_that_has_just_booted_is_not_elected)
     cr_assert(!serves(1) && !serves(2));
     done();
 }
+
+Test(seats, an_outdated_replica_on_a_host_that_has_just_booted_is_not_elected)
+{
+    found(3, 1);
+    cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+    w.writes = true;
+    wait_a_while();
+    cworld_kill(&w, 1);
+    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_kill(&w, 2);
+    w.node_timeout = 150000;
+    w.nodes[1].repl.heard = 0;
+    for (int i = 1; i < 3; i++)
+        cworld_start(&w, i);
+    cworld_run_for(&w, 3 * w.node_timeout);
+    cr_assert_not(serves(1));
+    done();
+}
