@@ -41,10 +41,10 @@ bool voter_is_reachable(const struct cluster *c, const struct map_line *line, en
 /* An isolated node can reach a verdict with reports that the other voters have since withdrawn. */
 static bool has_surely_failed(const struct cluster *c, const struct cluster_node *n)
 {
-    for (size_t i = 0; node_is(n, CLUSTER_NODE_FAIL) && i < c->n_nodes; i++)
-        if (c->nodes[i] != c->me && node_votes(c->nodes[i]) && c->nodes[i]->heard_at >= n->fail_at)
-            return true;
-    return false;
+    unsigned heard = 0;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        heard += node_votes(c->nodes[i]) && (c->nodes[i] == c->me || c->nodes[i]->heard_at >= n->fail_at);
+    return node_is(n, CLUSTER_NODE_FAIL) && heard >= quorum(c);
 }
 
 /* A replica that has not answered since the master of `lost` fell silent, and that no majority has marked as failed,
