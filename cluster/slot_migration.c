@@ -46,8 +46,8 @@ static bool is_valid(const struct cluster *c, const struct cluster_command *cmd,
         return refuse(error, "%s", refusal);
     if (departure_bars_import(c, cmd))
         return refuse(error,
-                      "ERR Hash slot %u was reassigned without its keys, which are still on this node. Move them with "
-                      "'ouro-slots fix', or discard them with 'CLUSTER SETSLOT %u STABLE'",
+                      "ERR Hash slot %u was reassigned without its keys, which are still on this node. Discard them "
+                      "with 'CLUSTER SETSLOT %u STABLE', or restore them, even if deleted since, with 'ouro-slots fix'",
                       slot, slot);
     bool opens = cmd->kind == CLUSTER_SETSLOT_MIGRATING && move_get(&c->migrating, slot) != n && n != c->me;
     if (opens && !cmd->allow_weaker && protection_refusal(c, n))
