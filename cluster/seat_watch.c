@@ -36,8 +36,13 @@ void seat_watch_cron(struct cluster *c)
         return record(c, "");
     }
     const struct cluster_node *master = replica->master;
+    if (data_is_loading(master)) { /* It has no offset yet. */
+        w->sampled_at = 0;
+        return;
+    }
     bool is_late = w->sampled_at && master->proved_at - w->sampled_at > 2 * c->config.node_timeout_ms;
-    bool has_reached = w->sampled_at && data_has_synced(replica) && replica->offset >= w->offset;
+    bool has_reached = w->sampled_at && replica->proved_at >= w->sampled_at && data_has_synced(replica) &&
+                       replica->offset >= w->offset;
     if (is_late && master->offset != replica->offset)
         record(c, "");
     else if (has_reached)

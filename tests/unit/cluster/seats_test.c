@@ -327,3 +327,19 @@ Test(seats, an_outdated_replica_on_a_host_that_has_just_booted_is_not_elected)
     cr_assert_not(serves(1));
     done();
 }
+
+Test(seats, a_master_that_reports_a_lower_offset_does_not_make_a_dead_replica_current)
+{
+    found(3, 1);
+    cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+    w.writes = true;
+    wait_a_while();
+    cr_assert(seat_watch_vouches(w.nodes[2].m));
+    cworld_kill(&w, 1);
+    cworld_run_for(&w, 30 * TIMEOUT);
+    w.writes = false;
+    w.nodes[0].repl.offset = 0;
+    cworld_run_for(&w, 10 * TIMEOUT);
+    cr_assert_not(seat_watch_vouches(w.nodes[2].m));
+    done();
+}
