@@ -41,7 +41,9 @@ static void write_at(struct cluster_play *c, int i)
         return;
     int s = bus_node_shard(b);
     uint64_t epoch = bus_node_epoch(b);
-    if (epoch < c->epoch[s] && !c->forced[s] && !c->play.members[c->writer[s]].hurt)
+    /* Another shard's TAKEOVER can undo an import, and with it the epoch that this master got for it. */
+    bool continues = i == c->writer[s] && cluster_map_version(bus_node_machine(b)) > UINT32_MAX;
+    if (epoch < c->epoch[s] && !continues && !c->forced[s] && !c->play.members[c->writer[s]].hurt)
         world_fail(c->play.w, "two-masters", "node %d executes a write under epoch %" PRIu64 " after one under %"
                    PRIu64, i, epoch, c->epoch[s]);
     c->epoch[s] = epoch;
