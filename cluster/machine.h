@@ -322,6 +322,7 @@ struct cluster {
     msec_t now, wall;
     msec_t heard_at; /* of anybody, in whatever way */
     msec_t awake_since; /* the end of the last hole in our own time */
+    msec_t stalled_without_lease; /* the same for a long hole while no lease applied; 0 once one does */
     msec_t next_cron;
     uint64_t crons, steps;
     uint64_t save_step; /* in which the SAVE was of whose end we have not heard, the first if there are several; or 0 */

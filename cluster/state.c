@@ -185,8 +185,11 @@ void lease_step(struct cluster *c, msec_t before)
         return;
     c->awake_since = c->now;
     away_for(c, c->now - before);
-    if (!lease_applies(c))
+    if (!lease_applies(c)) {
+        if (c->now - before >= c->config.node_timeout_ms)
+            c->stalled_without_lease = c->now;
         return;
+    }
     if (c->lease.earning) { /* answers to what was asked before tell nothing of the time since */
         c->lease.since = c->now;
         ask_around(c, c->now);
@@ -197,6 +200,16 @@ void lease_step(struct cluster *c, msec_t before)
           "responds.",
           (long long)(c->now - before));
     earn(c, true);
+}
+
+/* Frames that waited during a stall can give a node its first slots, although it has been replaced since. */
+static void earn_first_lease(struct cluster *c)
+{
+    if (!c->stalled_without_lease || !lease_applies(c))
+        return;
+    if (!c->lease.earning && !majority_since(c, c->stalled_without_lease))
+        earn(c, true);
+    c->stalled_without_lease = 0;
 }
 
 /* ---- holding it ---- */
@@ -356,6 +369,7 @@ static void served_update(struct cluster *c)
 void state_update(struct cluster *c)
 {
     unsigned reachable = state_count(c);
+    earn_first_lease(c);
     const char *why = c->loaded ? NULL : "the dataset is loading";
     if (reachable < quorum(c))
         why = "a majority of masters is unreachable";
