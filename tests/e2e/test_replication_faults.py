@@ -16,6 +16,11 @@ from replication_harness import (FAST, FakeMaster, Proxy, RawReplica, caught_up,
 ID = b"a" * 40
 
 
+def own_data(client):
+    """A replica that keeps retrying answers LOADING during each attempt."""
+    return wait_until(lambda: (client.get("mine"), client.dbsize()))
+
+
 def replication(server):
     return server.info("replication")
 
@@ -82,7 +87,7 @@ def test_a_master_that_vanishes_at_any_step_changes_nothing(start, image, load):
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
     for n in range(1, len(steps) + 2):
         wait_until(lambda: master.connections > n, 20, what="attempt %d" % (n + 1))
-        assert c.get("mine") == b"1" and c.dbsize() == 1, "step %d" % n
+        assert own_data(c) == (b"1", 1), "step %d" % n
     master.close()
     assert replica.output().count("Next attempt in") >= len(steps)
     assert not [f for f in os.listdir(replica.dir) if f.startswith("temp-")]
@@ -143,7 +148,7 @@ def test_a_damaged_image_leaves_the_old_data(start, image, how, load):
     wait_until(lambda: replica.output().count("The previous dataset was kept") >= attempts, 20, what="attempts that failed")
     assert ("repl_halt" in replication(replica)) == (how in UNREADABLE)
     master.close()
-    assert c.get("mine") == b"1" and c.dbsize() == 1
+    assert own_data(c) == (b"1", 1)
     assert said in replica.output()
     assert replication(replica)["master_replid"] == before
 
@@ -188,7 +193,7 @@ def test_no_room_for_the_image_that_is_received(start):
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
     replica.wait_log("File too large")
     replica.wait_log("The previous dataset was kept")
-    assert c.get("mine") == b"1" and c.dbsize() == 1
+    assert own_data(c) == (b"1", 1)
     replica.config_set("repl-diskless-load", "swapdb")       # which needs none
     caught_up(master, replica)
     assert c.dbsize() == 100
@@ -208,7 +213,7 @@ def test_no_folder_for_the_image_that_is_received(start):
     c.execute_command("REPLICAOF", "127.0.0.1", master.port)
     replica.wait_log("Can't start receiving the RDB from the master: No such file or directory")
     replica.wait_log("The previous dataset was kept. Next attempt in")
-    assert c.get("mine") == b"1" and c.dbsize() == 1
+    assert own_data(c) == (b"1", 1)
     replica.config_set("dir", replica.dir)
     caught_up(master, replica)
     assert c.dbsize() == 10
