@@ -36,12 +36,22 @@ struct fork {
     const struct lineage_segment *a, *b;
 };
 
+/* Files can record a promotion that a later one replaced before anything was written. The branch of a node that
+ * restarts from them begins with that restart. */
+static const struct lineage_segment *branch_start(const struct lineage *l, const struct lineage_segment *own,
+                                                  const struct lineage_segment *other)
+{
+    const struct lineage_segment *next = own + 1;
+    bool was_replaced = own->how == LINEAGE_PROMOTED && other->how == LINEAGE_PROMOTED && own->at < other->at;
+    return was_replaced && next < l->v + l->n && next->how == LINEAGE_RESTARTED && next->end == own->end ? next : own;
+}
+
 static bool find_fork(const struct lineage *a, const struct lineage *b, struct fork *ret)
 {
     for (int i = a->n; i-- > 0;) {
         const struct lineage_segment *shared = lineage_find(b, bytes_of(a->v[i].id, LINEAGE_ID_LEN));
         if (shared) {
-            *ret = (struct fork){ &a->v[i], shared };
+            *ret = (struct fork){ branch_start(a, &a->v[i], shared), branch_start(b, shared, &a->v[i]) };
             return true;
         }
     }

@@ -15,7 +15,7 @@
  * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock. If it
  * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
  *
- * Times are Unix milliseconds. They never prove a loss. They only break ties between two restarts that look alike, so
+ * Times are Unix milliseconds. They never prove a loss. They only break ties between two branches that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
 #pragma once
 
