@@ -130,7 +130,7 @@ static bool master_is_unfit(const struct cluster *c)
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
-    if (!m || c->repl.leaving)
+    if (!m || c->repl.leaving || c->ownership.edited)
         return false;
     if (manual_wants_election(c))
         return true;

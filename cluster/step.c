@@ -482,7 +482,7 @@ static void first_step(struct cluster *c)
 {
     c->first_step_done = true;
     c->next_cron = c->now;
-    edits_log(c);
+    edits_start(c);
     if (c->me->master)
         follow_master(c, false);
 }

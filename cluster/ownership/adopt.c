@@ -34,7 +34,7 @@ bool ownership_fixes_role(const struct cluster *c, const struct cluster_node *n)
 
 /* ---- roles and slots ---- */
 
-static struct cluster_node *make_master(struct cluster *c, const struct map_line *line)
+struct cluster_node *ownership_make_master(struct cluster *c, const struct map_line *line)
 {
     struct cluster_node *n = node_find(c, line->master);
     if (n && n != c->me && !node_is(n, CLUSTER_NODE_MASTER)) {
@@ -60,9 +60,9 @@ static void take_own_role(struct cluster *c)
             cluster_note(c, CLUSTER_ABOUT_FAILOVER, "election for epoch %llu won", (unsigned long long)line->epoch);
         }
         become_master(c);
-        (void)make_master(c, line);
+        (void)ownership_make_master(c, line);
     } else if (line && !o->takeover && !o->strong.promoted && !(old && strcmp(old->name, line->master) == 0)) {
-        follow_successor(c, make_master(c, line));
+        follow_successor(c, ownership_make_master(c, line));
     } else if (!line && old && old->master) {
         follow_chain(c);
     }
@@ -80,10 +80,12 @@ static void take_own_role(struct cluster *c)
 void ownership_fill_table(struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
+    if (c->ownership.edited)
+        return;
     take_own_role(c); /* first, because the new shard ID of a former master would carry over to its replicas */
     uint16_t *index = arena_array(&c->out->arena, m->n + 1, sizeof *index);
     for (size_t i = 0; i < m->n; i++) {
-        const struct cluster_node *n = m->lines[i].n_slots ? make_master(c, &m->lines[i]) : NULL;
+        const struct cluster_node *n = m->lines[i].n_slots ? ownership_make_master(c, &m->lines[i]) : NULL;
         index[i] = n ? (uint16_t)n->index : NOBODY;
     }
     for (unsigned first = 0, last; first < CLUSTER_SLOTS; first = last + 1) {
@@ -153,7 +155,7 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->map = m;
     o->named = map_naming(m, c->me->name);
     o->accepted_epoch = o->digest = 0;
-    o->unsettled = o->edited = false;
+    o->unsettled = false;
     round_stop(c);
     o->round.start_at = c->now;
     o->round.backoff_ms = o->round.yielded_at = 0;
@@ -196,6 +198,8 @@ static void recount_voters(struct cluster *c)
 void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
 {
     struct ownership *o = &c->ownership;
+    if (o->edited && !edits_rebase(c, m))
+        return map_free(m);
     struct ownership_map *old = o->map;
     const struct map_line *old_line = o->live ? ownership_line(c) : NULL, *line = map_shard(m, c->me->shard);
     bool is_first = !o->live, is_forced = !is_first && m->version - old->version >= MAP_FORCED_STEP;
@@ -266,7 +270,7 @@ void ownership_leave(struct cluster *c)
     o->left_at = c->now;
     memset(c->imported, 0, WIRE_SLOTS);
     o->left = (struct ownership_left){ o->map->id, o->map->version };
-    o->live = o->must_end = false;
+    o->live = o->must_end = o->edited = false;
     o->term = 0;
     o->named = NULL;
     o->next_term = prng_u64(&c->rng) | 1;
@@ -300,17 +304,15 @@ void ownership_start(struct cluster *c)
 void ownership_step(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
-    if (o->edited && c->confirmed) {
-        o->edited = false;
-        save_durable(c);
-    }
+    if (o->edited)
+        edits_step(c);
     if (!o->live)
         return;
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
     o->forgets_seats = seats_are_forgotten(c);
     if (c->me->master) /* CLUSTER REPLICATE can undo a promotion that the map does not have yet. */
         o->takeover = o->strong.promoted = false;
-    if (c->loaded)
+    if (c->loaded && !o->edited)
         take_own_role(c);
     round_step(c);
     if (o->live)

@@ -73,6 +73,8 @@ bool change_wants_term(struct cluster *c)
     const struct map_line *line = ownership_line(c);
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || (line && (line != o->named || c->repl.leaving)) || !c->loaded)
         return false;
+    if (o->edited)
+        return false;
     if (!ownership_in_term(c))
         return !(c->repl.strong.on && c->repl.strong.replica) && (!c->lease.earning || c->lease.due);
     return (o->paused_term == o->term && !cluster_hands_over(c)) || handoff_needs_term(c);
@@ -86,7 +88,7 @@ static bool stands(const struct cluster *c)
     return !ownership_line(c) || strcmp(ownership_line(c)->master, c->me->master->name) == 0;
 }
 
-static void write_drop(const struct map_line *line, struct buf *b)
+void change_write_drop(const struct map_line *line, struct buf *b)
 {
     if (line)
         (void)buf_printf(b, ";%s,-", line->shard);
@@ -97,7 +99,7 @@ static void write_lead(const struct ownership_map *m, const struct cluster_node 
 {
     const struct map_line *old = map_shard(m, n->shard), *named = map_naming(m, n->name);
     struct map_line line = old ? *old : (struct map_line){ 0 };
-    write_drop(named != old ? named : NULL, b);
+    change_write_drop(named != old ? named : NULL, b);
     memcpy(line.shard, n->shard, CLUSTER_NAME);
     memcpy(line.master, n->name, CLUSTER_NAME);
     line.term = term;
@@ -108,7 +110,7 @@ static void write_lead(const struct ownership_map *m, const struct cluster_node 
 static void write_drops(const struct ownership *o, const struct ownership_map *m, struct buf *b)
 {
     for (size_t at = 0; at < o->drops.n; at += CLUSTER_NAME)
-        write_drop(map_naming(m, o->drops.p + at), b);
+        change_write_drop(map_naming(m, o->drops.p + at), b);
 }
 
 /* Terms never repeat, so a request that has been overtaken matches no line. */
@@ -177,6 +179,8 @@ static bool may_force_drops(const struct ownership *o, const struct ownership_ma
 
 bool change_has_order(const struct cluster *c)
 {
+    if (c->ownership.edited)
+        return edits_are_due(c);
     return change_may_force(c) || c->ownership.drops.n || gives_up_seats(c) || change_claims(c, c->ownership.map);
 }
 
@@ -200,6 +204,10 @@ bool change_write_forced(const struct cluster *c, const struct ownership_map *ba
     const struct ownership *o = &c->ownership;
     uint64_t epoch = change_epoch(c, base);
     write_drops(o, base, b);
+    if (o->edited) {
+        edits_write(c, base, b);
+        return edits_are_due(c);
+    }
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
         const struct ownership_note *said = &n->ownership.said;
@@ -268,6 +276,10 @@ enum change_need change_write(struct cluster *c, struct buf *b)
     write_drops(o, o->map, b);
     if (!b->n)
         buf_clear(&o->drops);
+    if (edits_are_due(c))
+        edits_write(c, o->map, b);
+    if (o->edited)
+        return edits_are_due(c) ? CHANGE_SOON : CHANGE_NONE;
     if (replaces || change_wants_term(c)) {
         write_lead(o->map, c->me, o->next_term, change_epoch(c, o->map), b);
         return replaces || in_term ? CHANGE_NOW : CHANGE_SOON;
@@ -275,7 +287,7 @@ enum change_need change_write(struct cluster *c, struct buf *b)
     if (in_term)
         write_own_line(c, b);
     else if (o->named && o->named != ownership_line(c) && !o->named->n_slots)
-        write_drop(o->named, b); /* This node has left that shard. */
+        change_write_drop(o->named, b); /* This node has left that shard. */
     if (b->n || gives_up_seats(c) || change_claims(c, o->map))
         return CHANGE_NOW;
     if (in_term && !o->must_end)

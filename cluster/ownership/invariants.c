@@ -26,6 +26,7 @@ static void check_term(const struct cluster *c)
     static const uint8_t none[WIRE_SLOTS];
     const struct ownership *o = &c->ownership;
     ASSERT(o->next_term && o->next_term != o->term);
+    ASSERT(!o->term || !o->edited);
     ASSERT(!o->term || (o->named && o->named->term == o->term));
     if (ownership_in_term(c))
         return;
@@ -43,7 +44,7 @@ static void check_grants(const struct cluster *c)
 static void check_role(const struct cluster *c)
 {
     const struct map_line *line = ownership_line(c);
-    if (c->loaded && c->me->master && line && node_find(c, line->master))
+    if (c->loaded && !c->ownership.edited && c->me->master && line && node_find(c, line->master))
         ASSERT(strcmp(line->master, c->me->master->name) == 0);
 }
 

@@ -94,7 +94,7 @@ static void take_map(struct cluster *c, const struct ownership_note *m, struct b
 static struct bytes map_for(const struct ownership *o, const struct frame *f, const struct ownership_note *m)
 {
     if (!(f->ownership & WIRE_MAP_LIVE))
-        return o->live && f->ownership & WIRE_MAP_WANTED ? buf_bytes(&o->text) : BYTES("");
+        return o->live && !o->edited && f->ownership & WIRE_MAP_WANTED ? buf_bytes(&o->text) : BYTES("");
     if (!o->map || m->id != o->map->id || m->version >= o->map->version)
         return BYTES("");
     return buf_bytes(o->change.n && m->version + 1 == o->map->version ? &o->change : &o->text);
@@ -195,9 +195,9 @@ void ownership_heard_stranger(struct cluster *c, const struct frame *f)
 void ownership_write(const struct cluster *c, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
-    if (!o->live && !o->edited && o->left.id)
+    if (!o->live && o->left.id)
         (void)buf_printf(b, "vars ownershipLeft %" PRIu64 ":%" PRIu64 "\n", o->left.id, o->left.version);
-    if (!o->live && !o->edited && !(o->map && o->map->ended))
+    if (!o->live && !(o->map && o->map->ended))
         return;
     (void)buf_printf(b, "vars ownershipMap %.*s ownershipProposing %d", (int)o->text.n, o->text.p,
                      o->unsettled || o->round.request || o->round.won);

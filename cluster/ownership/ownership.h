@@ -82,7 +82,7 @@ struct ownership_strong {
 struct ownership {
     struct ownership_left left;
     msec_t left_at, forced_at; /* when this process last left a map, and took a forced one; or 0 */
-    bool edited;               /* `map` is the one that the node lines of nodes.conf contradict; see edits.c */
+    bool edited, refuses_edit; /* the slot table has an operator's edit that `map` lacks; see edits.c */
     struct ownership_map *map; /* NULL if this node has never had one */
     bool live;                 /* the map applies: it has not ended, and this node has not left it */
     struct buf text, change;   /* of the whole map; from the previous version to this one, if that is known */
@@ -157,7 +157,11 @@ void seats_log_change(struct cluster *, const struct ownership_map *old, const s
 
 /* ---- edits.c, invariants.c ---- */
 bool edits_accept(struct cluster *); /* once nodes.conf is read; false: c->text says why the node must not start */
-void edits_log(struct cluster *);
+void edits_start(struct cluster *);
+void edits_step(struct cluster *); /* while `edited` is set */
+bool edits_are_due(const struct cluster *);
+void edits_write(const struct cluster *, const struct ownership_map *base, struct buf *);
+bool edits_rebase(struct cluster *, const struct ownership_map *); /* on the next map; false: it must not be taken */
 void edits_heard(struct cluster *, const struct cluster_node *, const struct frame *); /* on this node's own link */
 bool edits_may_explain_claim(const struct cluster *);
 void ownership_check(const struct cluster *); /* at the end of a step */
@@ -166,11 +170,12 @@ void ownership_check(const struct cluster *); /* at the end of a step */
 enum change_need { CHANGE_NONE, CHANGE_SOON, CHANGE_NOW };
 enum change_need change_write(struct cluster *, struct buf *);    /* the lines that this node wants to change */
 void change_write_renewals(const struct cluster *, struct buf *); /* the terms that other masters have asked for */
+void change_write_drop(const struct map_line *, struct buf *);    /* The line may be NULL. */
 bool change_write_forced(const struct cluster *, const struct ownership_map *base, struct buf *); /* false: no order */
 uint64_t change_epoch(const struct cluster *, const struct ownership_map *); /* a config epoch above all others */
 bool change_may_force(const struct cluster *); /* this node has a takeover that it may force */
 bool change_claims(const struct cluster *, const struct ownership_map *); /* the same for the slots of lost masters */
-bool change_has_order(const struct cluster *);                            /* either of those, or a FORGET */
+bool change_has_order(const struct cluster *);                            /* either of those, a FORGET or an edit */
 bool change_wants_term(struct cluster *);
 struct map_position change_position(const struct cluster *); /* the end of this node's data */
 bool ownership_reaches_floor(const struct cluster *);
@@ -179,6 +184,7 @@ bool ownership_bars_election(const struct cluster *);
 /* ---- adopt.c ---- */
 void ownership_adopt(struct cluster *, struct ownership_map *, struct bytes text); /* takes the map */
 void ownership_leave(struct cluster *);
+struct cluster_node *ownership_make_master(struct cluster *, const struct map_line *); /* NULL: it is unknown */
 void ownership_fill_table(struct cluster *);
 const struct map_line *ownership_line(const struct cluster *); /* of this node's shard, or NULL */
 bool ownership_in_term(const struct cluster *);
