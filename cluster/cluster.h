@@ -33,6 +33,8 @@
 #define CLUSTER_TICK_MS 100 /* the time between two TICKs of an idle node */
 
 struct cluster;
+struct lineage;
+struct repl;
 struct cluster_node;
 struct migration_event;  /* migration.h */
 struct migration_action;
@@ -209,6 +211,8 @@ struct cluster_repl {
     /* Whether the dataset has keys in a slot. If this is NULL, every slot may have some. */
     bool (*has_keys)(const void *dataset, unsigned slot);
     const void *dataset;
+    void (*history)(const struct repl *, struct lineage *ret); /* of the data; NULL if it is not known */
+    const struct repl *machine;
     struct cluster_strong_shard strong_shard; /* as in struct strong_record */
     struct cluster_strong strong;
     bool needs_votes;                      /* likewise */

@@ -2,8 +2,8 @@
  * replaces one that is still loading. The rules are those of common/restart.h.
  *
  * Whether data was lost is decided on the replica, by the replication guard (replication/guard.c), which then asks for
- * an election. This file only makes the master wait for that decision. Ouro nodes put the history and offset of their
- * data into their frames, and the master waits while a replica names data that its own files do not cover:
+ * an election. This file only makes the master wait for that decision. The master applies the same rule to the
+ * replica's history (histories.c), or else waits while a frame's header names data that its own files do not cover:
  *
  *     master: starts, executes nothing  <--- lineage, offset ---  replica
  *       covered, or the replica agreed to copy us (no lineage):   serve
@@ -98,12 +98,15 @@ static bool shares_history(const struct cluster *c, const struct cluster_node *s
     return lineage_of(sibling) == c->repl.id || lineage_of(sibling) == c->repl.lineage;
 }
 
-bool data_is_ahead(const struct cluster *c, const struct cluster_node *sibling)
+int data_order(const struct cluster *c, const struct cluster_node *sibling)
 {
+    int order = histories_order(c, sibling);
+    if (order)
+        return order;
     if (!sibling->lineage || shares_history(c, sibling))
-        return sibling->offset > c->repl.offset;
+        return (sibling->offset > c->repl.offset) - (sibling->offset < c->repl.offset);
     /* The offsets count in different histories. The master's own history is the one that clients wrote to. */
-    return data_has_synced(sibling) && !c->me->master->synced;
+    return data_has_synced(sibling) - c->me->master->synced;
 }
 
 /* A replica that has restarted vouches for its master's writes only with files that are about as recent. */
@@ -125,7 +128,7 @@ bool data_covers_seats(const struct cluster *c)
         return false;
     if (n->master != c->me->master)
         return n->ownership.support & WIRE_MAP_VOUCHES;
-    return !data_is_ahead(c, n) && (!n->lineage || shares_history(c, n)) &&
+    return data_order(c, n) <= 0 && (!n->lineage || shares_history(c, n)) &&
            has_kept_writes(c, n->lineage, n->protection);
 }
 
@@ -191,6 +194,9 @@ static bool has_more(const struct cluster *c, const struct cluster_node *n)
 {
     if (!is_worth_comparing(c, n) || data_is_loading(n))
         return false;
+    enum lineage_verdict verdict = histories_judge(c, n);
+    if (verdict != LINEAGE_UNPROVEN)
+        return verdict == LINEAGE_LOST;
     if (c->repl.lineage == CLUSTER_NO_LINEAGE)
         return true;
     return has_later_history(c, n) || (lineage_of(n) == c->repl.lineage && n->offset - n->quiet > c->repl.offset);

@@ -46,10 +46,11 @@ void election_masters_reset(struct cluster *c)
 }
 
 /* Two replicas that ask at the same time can split the votes, so the ID decides between equal Ouro replicas. */
-static bool goes_first(const struct cluster *c, const struct cluster_node *sibling)
+static bool goes_first(const struct cluster *c, const struct cluster_node *sibling, bool may_win_tie)
 {
+    int order = data_order(c, sibling);
     bool wins_tie = sibling->offset == c->repl.offset && memcmp(sibling->name, c->me->name, CLUSTER_NAME) < 0;
-    return data_is_ahead(c, sibling) || (wins_tie && sibling->echo && sibling->to && sibling->to->up);
+    return order ? order > 0 : may_win_tie && wins_tie;
 }
 
 /* How many replicas of our master should ask before this one. */
@@ -58,7 +59,7 @@ static unsigned my_rank(const struct cluster *c)
     unsigned rank = 0;
     LIST_EACH(&c->me->master->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        rank += n != c->me && goes_first(c, n) &&
+        rank += n != c->me && goes_first(c, n, n->echo && n->to && n->to->up) &&
                 !node_is(n, CLUSTER_NODE_NOFAILOVER | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
     }
     return rank;
@@ -150,9 +151,7 @@ static bool yields_to_sibling(const struct cluster *c)
         return false;
     LIST_EACH(&m->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        bool wins_tie = n->offset == c->repl.offset && memcmp(n->name, c->me->name, CLUSTER_NAME) < 0;
-        if (n != c->me && n->stood_at && c->now - n->stood_at < election_timeout(c) / 2 &&
-            (data_is_ahead(c, n) || wins_tie))
+        if (n != c->me && n->stood_at && c->now - n->stood_at < election_timeout(c) / 2 && goes_first(c, n, true))
             return true;
     }
     return false;

@@ -191,6 +191,7 @@ struct news {
     size_t wanted;
     struct cluster_node *about;
     bool shared; /* the frame also goes to other nodes, which may not be Ouro */
+    bool has_history; /* it is like a shared frame, but goes to one sibling */
 };
 
 static void add_gossip(struct cluster *c, struct frame *f, struct cluster_node *to, struct news news)
@@ -313,6 +314,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         add_extensions(c, &f, NULL, NULL);
     if (to && !news.shared)
         add_zone(c, &f, to);
+    if (to && (!news.shared || news.has_history))
+        histories_extend(c, &f, to);
     if (!news.shared)
         ownership_extend(c, &f, to);
     return frame_end(c, &f);
@@ -408,8 +411,8 @@ void broadcast_pong(struct cluster *c, struct cluster_node *siblings_of)
         if (siblings_of && n->master != siblings_of)
             continue;
         struct bytes *b = n->extensions ? &extended : &plain;
-        if (!b->n)
-            *b = ping_frame(c, n, WIRE_PONG, (struct news){ .shared = true });
+        if (!b->n || siblings_of)
+            *b = ping_frame(c, n, WIRE_PONG, (struct news){ .shared = true, .has_history = siblings_of != NULL });
         node_send(c, n, *b, WIRE_PONG);
     }
 }

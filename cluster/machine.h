@@ -7,6 +7,7 @@
 #include "cluster/save_times.h"
 #include "cluster/slot_bits.h"
 #include "cluster/wire.h"
+#include "common/lineage.h"
 #include "common/list.h"
 #include "common/prng.h"
 
@@ -119,6 +120,7 @@ struct cluster_node {
 
     int64_t offset;
     uint64_t lineage;        /* of the offset, as it last said; 0 = not said */
+    struct lineage *history; /* that ends at the offset, or NULL */
     uint32_t quiet;          /* so many bytes of the offset changed no data */
     msec_t created, fail_at, voted_at, orphaned_at;
     msec_t dropped_at;       /* a link that was up ended; 0 once it is up again */
@@ -427,10 +429,17 @@ int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
 bool data_is_loading(const struct cluster_node *); /* a replica that cannot name its data yet */
 bool data_has_synced(const struct cluster_node *); /* a replica that has followed its master since it started */
-bool data_is_ahead(const struct cluster *, const struct cluster_node *sibling); /* it should be elected before us */
+int data_order(const struct cluster *, const struct cluster_node *sibling); /* positive if its data is better */
 bool data_covers_seats(const struct cluster *);    /* this replica has whatever its master wrote with their support */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
 bool data_is_safe(struct cluster *);                /* after a start: nobody is to take our place because of it */
+
+/* ---- histories.c ---- */
+
+void histories_extend(struct cluster *, struct frame *, const struct cluster_node *to);
+void histories_take(struct cluster_node *, const struct frame *); /* before its offset and lineage are taken */
+enum lineage_verdict histories_judge(const struct cluster *, const struct cluster_node *replica);
+int histories_order(const struct cluster *, const struct cluster_node *sibling); /* like data_order, or 0 if unknown */
 
 /* ---- seat_watch.c ---- */
 

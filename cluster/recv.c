@@ -301,6 +301,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         if (f->type == WIRE_PING)
             ping_later(c, sender, c->now);
         sender->extensions = understands_extensions(f);
+        histories_take(sender, f);
         sender->offset = (int64_t)f->offset;
         if (l->to || f->master || !sender->master) /* a promoted replica counts as one until its new role is proved */
             sender->lineage = f->lineage;

@@ -180,6 +180,7 @@ void cluster_free(struct cluster *c)
         mem_free(c->nodes[i]->hostname);
         mem_free(c->nodes[i]->human);
         mem_free(c->nodes[i]->zone);
+        mem_free(c->nodes[i]->history);
         mem_free(c->nodes[i]->reports);
         mem_free(c->nodes[i]);
     }

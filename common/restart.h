@@ -17,6 +17,7 @@
 enum {
     RESTART_HOLD_MS = 1000,
     RESTART_LOAD_MS = 250, /* A master that loads faster than this keeps its role. */
+    RESTART_RECENT_MS = 60000, /* A failover that undoes a loss discards the master's writes of at most this long. */
 };
 
 /* Returns how long a master waits for a replica with more data to take over. `timeout` is cluster-node-timeout or

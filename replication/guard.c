@@ -13,11 +13,11 @@
 #include <stdio.h>
 
 #include "common/num.h"
+#include "common/restart.h"
 #include "replication/inner.h"
 
 #define LOOK_MS      5000  /* between two checks of a master that is refused */
 #define TAIL_LOOK_MS 250   /* the same if it lacks only a tail */
-#define RECENT_MS    60000 /* a failover to the replica discards the master's writes of at most this long */
 
 /* ---- as master ---- */
 
@@ -40,7 +40,7 @@ struct bytes guard_answer(struct repl *r, const struct replica *p)
         return verdict;
     struct lineage ours;
     char text[LINEAGE_TEXT];
-    history_lineage(r, &ours);
+    repl_history(r, &ours);
     int n = (int)lineage_format(&ours, text);
     return arena_printf(&r->arena, "%s lineage %lld %.*s", verdict.p, (long long)r->env.wall, n, text);
 }
@@ -196,7 +196,7 @@ static enum lineage_verdict judge_master(struct repl *r, struct lineage_loss *re
     if (!l->report.has_lineage)
         reconstruct_lineage(r);
     struct lineage ours;
-    history_lineage(r, &ours);
+    repl_history(r, &ours);
     return lineage_judge(&l->report.lineage, &ours, ret_loss);
 }
 
@@ -207,7 +207,7 @@ static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
     int64_t age = l->report.wall > loss->at ? l->report.wall - loss->at : 0;
     l->guard_since = r->env.now;
     l->lost_at = loss->at;
-    l->loss_is_recent = age <= RECENT_MS;
+    l->loss_is_recent = age <= RESTART_RECENT_MS;
     snprintf(l->guard_text, sizeof(l->guard_text), "master %s restarted %lld s ago without data that this replica has",
              l->name, (long long)((loss->at ? age : l->master_age) / SECOND_MS));
     if (loss->may_expire)
@@ -334,7 +334,7 @@ bool guard_inherit(const struct repl *r, const struct repl_id *id, int64_t offse
     if (!l->report.has_lineage || l->report.lineage.n == 0)
         return false;
     struct lineage ours;
-    history_lineage(r, &ours);
+    repl_history(r, &ours);
     *ret = l->report.lineage;
     ret->accepted |= ours.accepted && ours.origin == ret->origin;
     if (l->guard_off)

@@ -82,7 +82,7 @@ static bool id_names_data(const struct repl *r)
     return !r->replica || r->link.trusted || r->link.state == REPL_LINK_CONNECTED; /* the last: after SYNC */
 }
 
-void history_lineage(const struct repl *r, struct lineage *ret)
+void repl_history(const struct repl *r, struct lineage *ret)
 {
     *ret = r->past;
     ret->changed = r->has_backlog ? r->quiet_from : INT64_MAX;
@@ -125,7 +125,7 @@ bool repl_past_is_ours(const struct repl *r, struct bytes past)
 struct bytes repl_past(const struct repl *r, char text[REPL_PAST_TEXT])
 {
     struct lineage ours;
-    history_lineage(r, &ours);
+    repl_history(r, &ours);
     size_t n = lineage_format(&ours, text);
     n += format_node(r, text + n);
     size_t omitted = omit_save(r, text + n + 1);

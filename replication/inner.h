@@ -378,7 +378,7 @@ struct repl {
     msec_t started_at;
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
-    struct lineage past;         /* the IDs that ours continues; history_lineage adds the current one */
+    struct lineage past;         /* the IDs that ours continues; repl_history adds the current one */
     int64_t caught_up_at;        /* a replica that has restarted is outdated below this offset */
     bool has_backlog;
     bool stream_on;              /* as the driver was told */
@@ -457,7 +457,6 @@ int64_t history_common(const struct repl *);        /* from where a new master m
 void history_note_quiet(struct repl *);              /* the last command changed no data */
 void history_rewind(struct repl *, int64_t to);     /* not before quiet_from */
 void history_new_id(struct repl *, bool keep_old, enum lineage_end); /* keep_old: as replid2, up to our offset */
-void history_lineage(const struct repl *, struct lineage *ret);
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
 bool history_is_lower_bound(const struct repl *);   /* A replica has at least the last segment of its past. */
 void history_new_origin(struct repl *);             /* the data set is empty: a new origin */

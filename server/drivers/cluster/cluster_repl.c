@@ -47,6 +47,8 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     bool has_data = !repl_is_replica(repl) || keys > 0;
     s->lineage = has_data ? cluster_lineage(repl_lineage(repl)) : 0;
     s->id = cluster_lineage(repl_replid(repl));
+    s->history = repl_history;
+    s->machine = repl;
     s->floor_history = cluster_floor_history(cluster);
     s->floor_offset = s->floor_history ? last_offset_in(repl, s->floor_history) : -1;
     s->follows = repl_is_replica(repl);
