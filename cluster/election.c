@@ -28,6 +28,11 @@ msec_t election_timeout(const struct cluster *c)
     return max_ms(2 * c->config.node_timeout_ms, 2000);
 }
 
+msec_t election_max_age(const struct cluster *c)
+{
+    return c->config.repl_ping_period_ms + (c->config.node_timeout_ms * ((msec_t)c->config.replica_validity_factor + 1));
+}
+
 /* ---- the candidate ---- */
 
 void election_stop(struct cluster *c)
@@ -93,13 +98,12 @@ static bool data_too_old(struct cluster *c)
 {
     if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
         return false;
-    if (!c->repl.heard && !c->synced_at && (!c->repl.lineage || is_doubted_by_voter(c)))
+    if (!c->repl.heard && !c->synced_at && (!c->repl.lineage || is_doubted_by_voter(c) || outdated_is_reported(c)))
         return true; /* The age would be the host's uptime, which is short after a power failure. */
     enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
     msec_t until = data_covers_seats(c) ? c->me->master->proved_at : c->now;
     msec_t age = until - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
-    age = age > c->config.node_timeout_ms ? age - c->config.node_timeout_ms : 0;
-    return age > c->config.repl_ping_period_ms + c->config.node_timeout_ms * c->config.replica_validity_factor;
+    return age > election_max_age(c);
 }
 
 /* A crashed process is detected long before the node timeout. That shortcut is safe only for a replica that was in

@@ -122,6 +122,11 @@ struct cluster_node {
     uint64_t lineage;        /* of the offset, as it last said; 0 = not said */
     struct lineage *history; /* that ends at the offset, or NULL */
     uint32_t quiet;          /* so many bytes of the offset changed no data */
+    struct replica_progress { /* see outdated.c */
+        int64_t missed;                 /* it is outdated below this offset; saved in nodes.conf */
+        int64_t offset, master_changed; /* its offset, and that of its master's last change, */
+        msec_t since;                   /* at this time, or 0 */
+    } progress;
     msec_t created, fail_at, voted_at, orphaned_at;
     msec_t dropped_at;       /* a link that was up ended; 0 once it is up again */
     msec_t refused_at;       /* first refusal since then; 0 = none */
@@ -441,6 +446,14 @@ void histories_take(struct cluster_node *, const struct frame *); /* before its 
 enum lineage_verdict histories_judge(const struct cluster *, const struct cluster_node *replica);
 int histories_order(const struct cluster *, const struct cluster_node *sibling); /* like data_order, or 0 if unknown */
 
+/* ---- outdated.c ---- */
+
+void outdated_cron(struct cluster *);
+bool outdated_is_recorded(const struct cluster *, const struct cluster_node *replica);
+bool outdated_is_reported(const struct cluster *); /* by any node, about this one */
+void outdated_write(const struct cluster *, struct buf *);
+void outdated_read(struct cluster *, struct bytes name, struct bytes value);
+
 /* ---- seat_watch.c ---- */
 
 const struct cluster_node *seat_partner(const struct cluster *); /* NULL unless this node has one of two seats */
@@ -721,6 +734,7 @@ bool has_lease(const struct cluster *); /* false while this master may have been
 
 void election_step(struct cluster *);
 void election_log_start(struct cluster *, uint64_t epoch);
+msec_t election_max_age(const struct cluster *); /* of a candidate's data */
 void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 msec_t election_timeout(const struct cluster *); /* how long an attempt lasts */

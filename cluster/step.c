@@ -282,6 +282,8 @@ static void cron(struct cluster *c)
         claims_cron(c);
     ownership_cron(c);
     seat_watch_cron(c);
+    if (c->crons % 10 == 0)
+        outdated_cron(c);
     if (c->crons % 100 == 0 && c->n_forgotten)
         (void)nodes_blacklisted(c, c->me->name); /* lets go of those whose time is over */
     /* Nodes that start together shall not do everything in the same instant for ever. */

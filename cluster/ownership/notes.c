@@ -44,6 +44,7 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     m.id = o->live || (o->map && (o->map->ended || (answers && map.n))) ? o->map->id : 0;
     m.version = m.id ? o->map->version : 0;
     m.flags |= (change_may_force(c) ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
+    m.flags |= to && outdated_is_recorded(c, to) ? NOTE_OUTDATED : 0;
     m.flags |= (uint64_t)save_times_own(c) << NOTE_SAVE_SHIFT;
     m.accepted_epoch = o->accepted_epoch;
     m.term = ownership_in_term(c) ? o->term : 0;

@@ -16,6 +16,7 @@ enum {
     NOTE_PROPOSE = 32,
     NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
     NOTE_REFUSED = 128,
+    NOTE_OUTDATED = 1 << 12, /* the receiver has missed too much to be elected (outdated.c) */
     NOTE_SAVE_SHIFT = 32, /* The upper half has the sender's save_times_own. */
 };
 
