@@ -30,7 +30,8 @@ msec_t election_timeout(const struct cluster *c)
 
 msec_t election_max_age(const struct cluster *c)
 {
-    return c->config.repl_ping_period_ms + (c->config.node_timeout_ms * ((msec_t)c->config.replica_validity_factor + 1));
+    msec_t timeout = c->config.node_timeout_ms;
+    return c->config.repl_ping_period_ms + timeout + (timeout * c->config.replica_validity_factor);
 }
 
 /* ---- the candidate ---- */
@@ -135,7 +136,7 @@ static bool master_is_unfit(const struct cluster *c)
 static bool wanted(struct cluster *c)
 {
     struct cluster_node *m = c->me->master;
-    if (!m || c->repl.leaving || c->ownership.edited)
+    if (!m || c->repl.leaving)
         return false;
     if (manual_wants_election(c))
         return true;
@@ -177,6 +178,8 @@ static bool has_lost_to_sibling(const struct cluster *c)
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
+    if (c->ownership.edited)
+        return "The edit in this node's nodes.conf has not taken effect yet.";
     if (strong_bars_election(c))
         return "The shard is in strong mode, and this replica is not a full member.";
     if (!manual_wants_election(c) && witnesses_are_missing(c))

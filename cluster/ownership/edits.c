@@ -5,9 +5,9 @@
  * keeps both the table and the map, so the order survives a restart, and a refused edit can be undone. */
 #include "cluster/machine.h"
 
-#define STRONG_REFUSAL                                                                                              \
-    "the node lines give slot %u another owner than the line \"vars ownershipMap\", and in strong mode that can "    \
-    "lose acknowledged writes. Undo the edit, or accept the risk by deleting that line from the nodes.conf of every " \
+#define STRONG_REFUSAL                                                                                                 \
+    "the node lines give slot %u another owner than the line \"vars ownershipMap\", and in strong mode that can "      \
+    "lose acknowledged writes. Undo the edit, or accept the risk by deleting that line from the nodes.conf of every "  \
     "node"
 
 static const char *owner_in(const struct ownership_map *m, unsigned slot)
@@ -40,8 +40,8 @@ static bool lacks_voters(const struct cluster *c, const struct ownership_map *m)
     return !voters_are_majority(m, known);
 }
 
-/* Tools that rewrite the node lines may drop their shard IDs. A replica that was given slots replaces its master, unless
- * that master has slots too. */
+/* Tools that rewrite the node lines may drop their shard IDs. A replica that was given slots replaces its master,
+ * unless that master has slots too. */
 static const char *shard_of(const struct cluster *c, const struct ownership_map *m, const struct cluster_node *n)
 {
     const struct map_line *named = map_naming(m, n->name);
@@ -214,7 +214,7 @@ bool edits_rebase(struct cluster *c, const struct ownership_map *m)
 {
     struct ownership *o = &c->ownership;
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!is_overtaken(c, m, s) || (slot_owner(c, s) != c->me && strcmp(owner_in(m, s), c->me->name) != 0))
+        if (!is_overtaken(c, m, s) || (c->owner[s] != c->me->index && strcmp(owner_in(m, s), c->me->name) != 0))
             continue;
         o->edited = c->me->n_slots && changes_own_slots(c);
         if (o->edited)

@@ -225,7 +225,9 @@ static void watch_strays(struct cluster *c)
         any_master |= strays && n->n_slots;
     }
     o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
-    if (any && (o->edited || (cannot_commit(c) && !is_held_by_seats(c))))
+    if (any && o->edited) /* The edit may need the votes of nodes whose files were generated. */
+        return ownership_leave(c);
+    if (any && cannot_commit(c) && !is_held_by_seats(c))
         ownership_leave(c);
 }
 

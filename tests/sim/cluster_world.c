@@ -315,6 +315,10 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
         case CLUSTER_STATE:
             p->ok_at = a->state.ok ? ms(w) : 0;
             break;
+        case CLUSTER_REFUSE_START:
+            snprintf(w->why, sizeof w->why, "n%d: nodes.conf: %s", p->index, a->error);
+            w->broken = w->why;
+            break;
         case CLUSTER_TRACE:
             if (w->verbose)
                 printf("%9.3f n%d %s\n", (double)w->now / 1e6, p->index, a->trace.text);

@@ -33,6 +33,21 @@ def survivor_given_all_slots(w):
     w.start(w.m1)
 
 
+@scenario(Cluster)
+def replica_promoted_in_nodes_conf(w):
+    """A master of a stopped cluster is lost. The operator deletes its line in every nodes.conf, and gives its slots to its replica."""
+    def promote(words):
+        if words[0] == w.r1.id:
+            return [*words[:2], words[2].replace("slave", "master"), "-", *words[4:8], "%d-%d" % w.ranges[w.m1]]
+        return None if words[0] == w.m1.id else words
+
+    survivors = [member for member in w.members if member is not w.m1]
+    w.crash(*w.members)
+    for member in survivors:
+        w.edit_nodes_conf(member, promote)
+    w.start(*survivors)
+
+
 @scenario(Cluster, replicas=0)
 def nodes_conf_without_newline(w):
     """A generated nodes.conf lacks its final newline."""

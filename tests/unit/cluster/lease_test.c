@@ -1,6 +1,8 @@
 /* A master that lost time: what it holds back, and for how long (cluster/state.c). */
 #include "harness.h"
 
+#include "common/lineage.h"
+
 static void begin_with_timeout(msec_t timeout)
 {
     begin(THREE_MASTERS);
@@ -235,6 +237,38 @@ Test(lease, only_offsets_of_one_history_are_compared)
         cr_assert_eq(cluster_ok(m), !cases[i].waits, "case %zu", i);
         end();
     }
+}
+
+static void restarted_twice(const struct repl *machine, struct lineage *ret)
+{
+    (void)machine;
+    lineage_parse(BYTES(A ":100 " B ":100 " C ":100 history:5:5:100:1:r6:r7:o0"), ret);
+}
+
+Test(lease, a_second_restart_does_not_end_the_wait_for_a_replica_with_more_data)
+{
+    static const char history[72] = A ":200 history:5:5:200:1:o0";
+    static const uint64_t past = OTHERS;
+    char extension[8 + sizeof history];
+    begin(WITH_REPLICA);
+    repl.offset = 100;
+    repl.lineage = OURS;
+    repl.past = &past;
+    repl.past_n = 1;
+    repl.history = restarted_twice;
+    connect_to(A);
+    connect_to(C);
+    link_event(CLUSTER_LINK_UP, link_to(D), 0);
+    struct frame f = frame_of(D, WIRE_PONG);
+    struct wire_ext x = { .type = WIRE_EXT_HISTORY, .text = bytes_of(history, sizeof history) };
+    f.offset = 200;
+    f.lineage = OTHERS;
+    f.ext = bytes_of(extension, wire_ext_put(extension, &x));
+    f.extensions = 1;
+    f.mflags[0] |= WIRE_EXT_DATA;
+    receive(link_to(D), &f);
+    cr_assert(cluster_awaits_data(m));
+    end();
 }
 
 Test(lease, nobody_waits_for_a_replica_that_may_not_take_over)

@@ -2,8 +2,10 @@ cluster_vectors = '-DVECTORS="' + meson.project_source_root() / 'tests/vectors/b
 foreach name : [
     'address',
     'balance/balance',
+    'candidates',
     'claims',
     'commands',
+    'edits',
     'failure',
     'health',
     'gateway/tx',

@@ -1,0 +1,128 @@
+/* Which replica has data that is worth electing (cluster/histories.c and cluster/outdated.c). */
+#include "cluster/machine.h"
+#include "tests/unit/cluster/world.h"
+
+#define TIMEOUT ((msec_t)2000)
+#define TEN(x)  x x x x x x x x x x
+#define ID(x)   TEN(#x #x #x #x)
+
+/* Node 0 has the replicas 3 and 6. */
+static void found(int nodes)
+{
+    make_world(nodes, 3, 1, TIMEOUT);
+    for (int i = 0; i < nodes; i++)
+        cworld_set_support(&w, i, true);
+    cr_assert(cworld_run_until(&w, cworld_has_map, 5 * TIMEOUT));
+}
+
+static int winner_within(msec_t time)
+{
+    cworld_run_for(&w, time);
+    int winner = cworld_owner(&w, 1, 0);
+    done();
+    return winner;
+}
+
+/* The simulated nodes have no replication machine, so this is all that one holds. */
+struct repl {
+    struct lineage history;
+};
+
+static void history_of(const struct repl *r, struct lineage *ret)
+{
+    *ret = r->history;
+}
+
+static void restart_with(int node, struct repl *r, const char *id, int64_t offset)
+{
+    struct cluster_repl *state = &w.nodes[node].repl;
+    lineage_push(&r->history, id, offset, LINEAGE_OPEN, 0);
+    state->offset = r->history.changed = offset;
+    state->lineage = cluster_lineage(id);
+    state->history = history_of;
+    state->machine = r;
+    cworld_kill(&w, node);
+    cworld_start(&w, node);
+}
+
+Test(candidates, the_histories_decide_between_replicas_that_have_restarted)
+{
+    static const struct {
+        msec_t ago;
+        enum lineage_end how;
+        bool branch_wins;
+    } cases[] = { { 0, LINEAGE_PROMOTED, true }, { 0, LINEAGE_RESTARTED, false }, { 90000, LINEAGE_RESTARTED, true } };
+    for (size_t i = 0; i < 2 * sizeof cases / sizeof *cases; i++) {
+        struct repl trunk = { 0 }, branch = { 0 };
+        int on_trunk = i % 2 ? 3 : 6, on_branch = i % 2 ? 6 : 3;
+        found(7);
+        cworld_kill(&w, 0);
+        lineage_push(&branch.history, ID(a), 100, cases[i / 2].how, w.nodes[1].m->wall - cases[i / 2].ago);
+        restart_with(on_trunk, &trunk, ID(a), 500);
+        restart_with(on_branch, &branch, ID(b), 200);
+        cr_assert_eq(winner_within(3 * TIMEOUT), cases[i / 2].branch_wins ? on_branch : on_trunk, "case %zu", i);
+    }
+}
+
+/* The clock counts from the host's boot, and the long timeout makes the allowed age exceed the simulated uptime. */
+static bool is_elected_after_power_failure(msec_t absence, bool has_writes, bool returns)
+{
+    found(4);
+    w.writes = true;
+    cworld_run_for(&w, TIMEOUT);
+    w.writes = has_writes;
+    cworld_run_for(&w, TIMEOUT);
+    cworld_kill(&w, 3);
+    cworld_run_for(&w, absence);
+    cworld_kill(&w, 1); /* This voter does not see the replica return. */
+    if (returns) {
+        cworld_start(&w, 3);
+        cworld_run_for(&w, TIMEOUT);
+        cworld_kill(&w, 3);
+    }
+    cworld_kill(&w, 0);
+    cworld_kill(&w, 2);
+    w.writes = false;
+    w.node_timeout = 150000;
+    w.nodes[3].repl.heard = 0;
+    for (int i = 1; i < 4; i++) {
+        cworld_lose_power(&w, i);
+        cworld_start(&w, i);
+    }
+    return winner_within(2 * w.node_timeout) == 3;
+}
+
+Test(candidates, a_power_failure_does_not_make_an_outdated_replica_eligible)
+{
+    cr_assert_not(is_elected_after_power_failure(20 * TIMEOUT, true, false));
+}
+
+Test(candidates, a_replica_that_has_missed_little_or_has_caught_up_stays_eligible)
+{
+    cr_assert(is_elected_after_power_failure(5 * TIMEOUT, true, false));
+    cr_assert(is_elected_after_power_failure(20 * TIMEOUT, false, false));
+    cr_assert(is_elected_after_power_failure(20 * TIMEOUT, true, true));
+}
+
+Test(candidates, a_replica_remembers_that_its_link_was_broken_while_the_voter_was_down)
+{
+    make_world(3, 1, 1, TIMEOUT);
+    cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+    for (int i = 0; i < 3; i++) {
+        w.nodes[i].voter = CLUSTER_VOTER_YES;
+        w.nodes[i].persistence = CLUSTER_PERSISTENCE_AOF_EVERYSEC;
+        cworld_set_support(&w, i, true);
+    }
+    w.writes = true;
+    cworld_run_for(&w, 5 * TIMEOUT);
+    cr_assert(seat_watch_vouches(w.nodes[2].m));
+    cworld_kill(&w, 2);
+    w.nodes[1].follows = CWORLD_NOWHERE;
+    cworld_run_for(&w, 20 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_kill(&w, 1);
+    w.nodes[1].repl.heard = 0;
+    cworld_start(&w, 1);
+    cworld_start(&w, 2);
+    cr_assert_neq(winner_within(5 * TIMEOUT), 1);
+}
