@@ -31,33 +31,6 @@ const struct lineage_segment *lineage_find(const struct lineage *l, struct bytes
 
 /* ---- comparing ---- */
 
-/* The last segment that two lineages share, as each of them recorded it. */
-struct fork {
-    const struct lineage_segment *a, *b;
-};
-
-/* Files can record a promotion that a later one replaced before anything was written. The branch of a node that
- * restarts from them begins with that restart. */
-static const struct lineage_segment *branch_start(const struct lineage *l, const struct lineage_segment *own,
-                                                  const struct lineage_segment *other)
-{
-    const struct lineage_segment *next = own + 1;
-    bool was_replaced = own->how == LINEAGE_PROMOTED && other->how == LINEAGE_PROMOTED && own->at < other->at;
-    return was_replaced && next < l->v + l->n && next->how == LINEAGE_RESTARTED && next->end == own->end ? next : own;
-}
-
-static bool find_fork(const struct lineage *a, const struct lineage *b, struct fork *ret)
-{
-    for (int i = a->n; i-- > 0;) {
-        const struct lineage_segment *shared = lineage_find(b, bytes_of(a->v[i].id, LINEAGE_ID_LEN));
-        if (shared) {
-            *ret = (struct fork){ branch_start(a, &a->v[i], shared), branch_start(b, shared, &a->v[i]) };
-            return true;
-        }
-    }
-    return false;
-}
-
 static int64_t lesser(int64_t a, int64_t b)
 {
     return a < b ? a : b;
@@ -82,6 +55,62 @@ static int64_t bytes_after(const struct lineage *l, int64_t offset)
     return lesser(last_write(l), l->v[l->n - 1].end) - offset;
 }
 
+struct fork {
+    const struct lineage_segment *a, *b;             /* the last shared segment, as each lineage recorded it */
+    const struct lineage_segment *stale_a, *stale_b; /* see find_stale_restart; at most one is set */
+};
+
+static bool was_promoted_between(const struct lineage *l, const struct lineage_segment *from, int64_t after,
+                                 int64_t until)
+{
+    for (const struct lineage_segment *s = from; s < l->v + l->n; s++)
+        if (s->how == LINEAGE_PROMOTED && after < s->at && s->at <= until)
+            return true;
+    return false;
+}
+
+/* Returns the first restart in `l` from the files of a promotion that one in `rival` had replaced, or NULL. `own` and
+ * `other` are their records of the fork. The later promotion can be the abandoned one too, so files with writes of
+ * their own are stale only if the rival has more. Offsets cannot show that after LINEAGE_RENAMED. */
+static const struct lineage_segment *find_stale_restart(const struct lineage *l, const struct lineage_segment *own,
+                                                        const struct lineage *rival,
+                                                        const struct lineage_segment *other)
+{
+    if (own->how != LINEAGE_PROMOTED)
+        return NULL;
+    int64_t promoted_at = own->at;
+    for (const struct lineage_segment *s = own + 1; s < l->v + l->n && s->how != LINEAGE_RENAMED; s++) {
+        if (s->how == LINEAGE_PROMOTED)
+            promoted_at = s->at;
+        if (s->how != LINEAGE_RESTARTED)
+            continue;
+        if (s->end == own->end && other->how == LINEAGE_PROMOTED && promoted_at < other->at)
+            return s;
+        bool has_less = bytes_after(rival, s->end) > 0 && (other->how != LINEAGE_RESTARTED || s->end < other->end);
+        if (has_less && was_promoted_between(rival, other, promoted_at, s->at))
+            return s;
+    }
+    return NULL;
+}
+
+static bool find_fork(const struct lineage *a, const struct lineage *b, struct fork *ret)
+{
+    for (int i = a->n; i-- > 0;) {
+        const struct lineage_segment *in_a = &a->v[i], *in_b = lineage_find(b, bytes_of(in_a->id, LINEAGE_ID_LEN));
+        if (!in_b)
+            continue;
+        const struct lineage_segment *stale_a = find_stale_restart(a, in_a, b, in_b);
+        const struct lineage_segment *stale_b = find_stale_restart(b, in_b, a, in_a);
+        *ret = (struct fork){ in_a, in_b, stale_a, stale_b };
+        if (stale_a && stale_b) { /* Only the first loss counts. */
+            ret->stale_a = stale_a->at < stale_b->at ? stale_a : NULL;
+            ret->stale_b = stale_b->at < stale_a->at ? stale_b : NULL;
+        }
+        return true;
+    }
+    return false;
+}
+
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
                                        struct lineage_loss *loss)
 {
@@ -90,7 +119,8 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
     if ((m->how == LINEAGE_RENAMED && r->end <= m->end && (r->how == LINEAGE_OPEN || r->how == LINEAGE_RENAMED)) ||
         !wrote_after(replica, r, shared))
         return LINEAGE_KEPT;
-    if (m->how != LINEAGE_RESTARTED)
+    m = f.stale_a ? f.stale_a : m;
+    if (m->how != LINEAGE_RESTARTED || f.stale_b)
         return LINEAGE_SUPERSEDED;
     /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
     bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
@@ -173,10 +203,13 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
     had.empty = false; /* its own replicas may still have the keys */
     if (lineage_judge(master, &had, NULL) != LINEAGE_LOST)
         return;
-    if (find_fork(master, &had, &f))
-        master->v[f.a - master->v].how = LINEAGE_PROMOTED;
-    else
+    if (!find_fork(master, &had, &f)) {
         master->accepted = true;
+        return;
+    }
+    do
+        master->v[(f.stale_a ? f.stale_a : f.a) - master->v].how = LINEAGE_PROMOTED;
+    while (find_fork(master, &had, &f) && f.stale_a);
 }
 
 /* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:...

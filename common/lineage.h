@@ -8,7 +8,8 @@
  *
  * Offsets are compared only within a segment that both lineages contain. The last such segment is where they forked.
  * A promotion gives up the writes that the promoted replica had not received: that is what a failover means. A restart
- * gives up nothing, so a master that restarted before the end of a replica's data has lost data.
+ * gives up nothing, so a master that restarted before the end of a replica's data has lost data. So has one that
+ * restarted from the files of a promotion that a later one had replaced, if the later branch has more.
  *
  * There is one exception, because a recovery must not discard more than it saves. A power failure usually takes the
  * last second from an append-only file. Once such a master has been open to clients for LINEAGE_RESUME_MS, it wins

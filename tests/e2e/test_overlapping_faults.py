@@ -113,6 +113,27 @@ def test_a_replica_that_restarts_with_its_files_keeps_its_data(start, files, num
     assert has(replica) and replica.info("replication")["repl_guard_failover"] == "yes"
 
 
+def test_a_replica_keeps_its_data_when_the_master_restarts_from_an_abandoned_promotion(start, tmp_path):
+    first = start(FAST)
+    second = start([*FAST, "--save", ""])
+    assert cmd(second, "REPLICAOF", "127.0.0.1", first.port) == b"OK"
+    caught_up(first, second)
+    assert cmd(second, "REPLICAOF", "NO", "ONE") == b"OK"
+    write(second, "abandoned", 1)
+    assert cmd(second, "SAVE") == b"OK"
+    backup = shutil.copy(os.path.join(second.dir, "dump.rdb"), tmp_path)
+    write(first)
+    assert cmd(second, "REPLICAOF", "127.0.0.1", first.port) == b"OK"
+    caught_up(first, second)
+    assert cmd(second, "REPLICAOF", "NO", "ONE") == cmd(first, "REPLICAOF", "127.0.0.1", second.port) == b"OK"
+    caught_up(second, first)
+    stop(second)
+    shutil.copy(backup, second.dir)
+    second.start()
+    wait_until(lambda: guards(first) or not has(first))
+    assert has(first)
+
+
 def test_a_replica_without_its_position_copies_a_master_that_lost_nothing(start):
     master = start([*FAST, *AOF])
     replica = start([*of_master(master.port), *AOF])

@@ -51,6 +51,39 @@ Test(lineage, a_restart_loses_data_and_a_promotion_gives_it_up)
     }
 }
 
+Test(lineage, a_restart_from_the_files_of_a_replaced_promotion_loses_data)
+{
+    static const struct {
+        const char *master, *replica;
+        bool lost;
+    } cases[] = {
+        { "ap100@1 br100@9 co100", "ap90@2 do95", true },
+        { "ap100@1 br150@9 co150", "ap90@2 do900", true },
+        { "ap100@1 br150@9 cp160@10 eo5000", "ap90@2 do900", true },
+        { "ap100@1 bp120@2 cr150@9 eo150", "ap90@3 do900", true },
+        { "ap100@1 br120@2 cr150@9 eo150", "ap90@3 do900", true },
+        { "ap100@1 br120@5 cr150@9 eo150", "ap90@3 dp500@6 fo900", true },
+        { "ap100@2 br150@9 co150", "ap90@1 dp500@3 eo900", true },
+        { "ap100@1 br150@9 co150", "ar500@2 dp600@3 eo900", true },
+        { "ap100@1 br150@9 co150", "ar50@2 dp600@3 eo900", false }, /* The replica's branch lost data first. */
+        { "ap100@1 br900@9 co900", "ap90@2 do150", false },         /* The files have more than the replica. */
+        { "ap100@1 bn110@3 cr110@9 eo110", "ap90@2 do900", false }, /* They may have, because of uncounted writes. */
+        { "ap100@1 br150@2 co5000", "ap90@3 do900", false },        /* They were current at the restart. */
+        { "ap100@2 br150@9 co150", "ap90@1 do900", false },         /* The master has the last promotion. */
+        { "ap100@1 bp120@3 cr150@9 eo150", "ap90@2 do900", false },
+        { "ap100@1 br150@9 co150", "ao900", false },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, cases[i].master), replica = make(OLD, cases[i].replica);
+        if (cases[i].lost) {
+            cr_expect_eq(lineage_judge(&master, &replica, NULL), LINEAGE_LOST, "case %zu", i);
+            cr_expect(lineage_order(&master, &replica) < 0 && lineage_order(&replica, &master) > 0, "case %zu", i);
+            lineage_accept(&master, &replica);
+        }
+        cr_expect_eq(lineage_judge(&master, &replica, NULL), LINEAGE_SUPERSEDED, "case %zu", i);
+    }
+}
+
 Test(lineage, pings_after_the_last_write_are_not_data)
 {
     struct lineage master = make(OLD, "ar100 bo100"), replica = make(OLD, "ao114");
@@ -215,6 +248,7 @@ Test(lineage, two_nodes_never_both_refuse_to_copy_each_other)
             grow(prng_below(&p, 2) ? &a : &b, &p, &clock);
         int lost = (lineage_judge(&a, &b, NULL) == LINEAGE_LOST) + (lineage_judge(&b, &a, NULL) == LINEAGE_LOST);
         cr_assert_leq(lost, 1, "seed %llu", (unsigned long long)seed);
+        cr_assert_eq(lineage_order(&a, &b), -lineage_order(&b, &a), "seed %llu", (unsigned long long)seed);
         refused += lost;
 
         char text[LINEAGE_TEXT], again[LINEAGE_TEXT];
