@@ -95,12 +95,25 @@ static bool supports_us(const struct sentinel *s, const struct master *m, const 
     return v->epoch == m->failover_epoch && strcmp(v->candidate, s->id) == 0;
 }
 
+static bool is_enough(const struct master *m, int votes)
+{
+    return 2 * votes > instances(&m->peers) + 1 && votes >= m->quorum;
+}
+
+bool election_is_possible(const struct master *m)
+{
+    int voters = 1;
+    EACH_INSTANCE(&m->peers, i)
+        voters += i->link->commands.up && !is_down(i);
+    return is_enough(m, voters);
+}
+
 static bool has_won(const struct sentinel *s, const struct master *m)
 {
-    int votes = supports_us(s, m, &m->ballot.vote), electorate = instances(&m->peers) + 1;
+    int votes = supports_us(s, m, &m->ballot.vote);
     EACH_INSTANCE(&m->peers, i)
         votes += supports_us(s, m, &peer_of(i)->vote);
-    return 2 * votes > electorate && votes >= m->quorum;
+    return is_enough(m, votes);
 }
 
 /* Sentinels often see a failure at the same moment, and simultaneous candidates would split the vote. They therefore

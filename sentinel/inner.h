@@ -391,6 +391,7 @@ int health_usable_sentinels(const struct master *);                    /* includ
 void election_observe_epoch(struct sentinel *, struct master *, uint64_t epoch);
 /* Votes for the candidate, unless the epoch is outdated or has a vote. The master's ballot holds the answer. */
 void election_request_vote(struct sentinel *, struct master *, uint64_t epoch, struct bytes candidate);
+bool election_is_possible(const struct master *); /* Enough Sentinels are connected to elect a leader. */
 void election_poll(struct sentinel *, struct instance *peer);
 void election_record_reply(struct sentinel *, struct peer *, bool down, struct bytes candidate, uint64_t epoch);
 void election_open(struct sentinel *, struct master *, enum cause); /* starts a failover in a new epoch */

@@ -79,6 +79,10 @@ static bool may_have_more(const struct sentinel *s, const struct replica *r)
         bool abandoned = is_down(i) && x->died_at - i->down_since > ABANDONED_MS;
         return x->had_keys && !abandoned && restart_awaits_replica(false, x->empty, waited, timeout);
     }
+    /* Without an election, the replica is of no more use than an unreachable one. An append-only file normally lacks
+     * only a tail, which cannot undo new writes (common/lineage.h). After a snapshot, a late failover would do so. */
+    if (r->guards_since && i->master->i.has_aof && !election_is_possible(i->master))
+        return r->wants_failover && restart_awaits_replica(false, x->empty, waited, timeout);
     if (r->guards_since)
         return r->wants_failover && waited < restart_takeover_ms(timeout);
     bool undecided = i->history.has_keys && (x->empty || i->loading_at >= x->seen_at);

@@ -316,6 +316,27 @@ static struct world *begin_with_data(uint64_t seed)
     return w;
 }
 
+Test(sentinel, a_minority_holds_a_restarted_master_only_briefly_for_a_tail)
+{
+    static const struct {
+        bool has_aof, has_keys, brief;
+    } cases[] = { { true, true, true }, { true, false, false }, { false, true, false } };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct world *w = begin_with_data(18);
+        struct world_node *master = &w->nodes[0];
+        w->sentinel_gone[1] = w->sentinel_gone[2] = true;
+        restart(w, 0);
+        master->is_ouro = true;
+        master->has_aof = cases[i].has_aof;
+        master->has_keys = cases[i].has_keys;
+        w->nodes[1].guards = true;
+        world_run(w, 6000);
+        cr_expect_gt(master->held_at, 0, "case %zu", i);
+        cr_expect_eq(master->held_at - master->started_at < 3500, cases[i].brief, "case %zu", i);
+        end(w);
+    }
+}
+
 Test(sentinel, replicas_that_restarted_empty_are_promoted_only_after_a_wait)
 {
     for (int returns = 0; returns < 2; returns++) {

@@ -5,6 +5,7 @@
 
 #include "common/num.h"
 #include "common/resp/read.h"
+#include "common/restart.h"
 
 enum { ARGS_MAX = 16, STEP_MS = 5, DELAY_MAX = 20 };
 
@@ -23,6 +24,8 @@ static void node_info(struct world *w, int n, struct buf *b)
         (void)buf_printf(b, "strong_state:%s\r\nstrong_serving:%d\r\nstrong_roster:%d\r\n", node->strong,
                          fit && !node->refuses, node->roster);
     (void)buf_printf(b, "master_failover_state:%s\r\n", node->failing_over ? "waiting-for-sync" : "no-failover");
+    if (node->is_ouro)
+        (void)buf_printf(b, "ouro_version:0.4.0\r\naof_enabled:%d\r\n", node->has_aof);
     if (node->origin)
         (void)buf_printf(b, "repl_history_origin:%d\r\n", node->origin);
     if (node->history)
@@ -46,7 +49,7 @@ static void node_info(struct world *w, int n, struct buf *b)
         return;
     }
     for (int i = 0, k = 0; i < w->nodes_n; i++)
-        if (w->nodes[i].master == n)
+        if (w->nodes[i].master == n && !(node->is_ouro && w->nodes[i].guards))
             (void)buf_printf(b, "slave%d:ip=%s,port=%d,state=online,offset=1,lag=0\r\n", k++, host, w->nodes[i].port);
 }
 
@@ -67,6 +70,8 @@ void world_publish(struct world *w, int node, struct bytes payload)
     struct witness_line line;
     if (witness_line_parse(payload, &line) && line.kind != WITNESS_ASK)
         w->nodes[node].heard[line.kind == WITNESS_SAYS] = line;
+    else if (bytes_is(payload, RESTART_HOLD))
+        w->nodes[node].held_at = w->now;
     else
         to_subscribers(w, w->nodes[node].port, payload);
 }
