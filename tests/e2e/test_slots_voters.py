@@ -53,6 +53,10 @@ def plan(node: Node, words: str) -> str:
     return fixes[0]
 
 
+def role_of(node: Node, asked: Node) -> str:
+    return next(n["role"] for n in status(asked)["nodes"] if n["address"] == node.address)
+
+
 def follow(fix: str, *new: Node, code: int = 0) -> str:
     command = fix.split("ouro-slots ")[-1].replace("NEW...", "NEW").replace("NEW", " ".join(node.address for node in new))
     return slots(*command.split(), code=code)
@@ -73,6 +77,7 @@ def test_a_host_can_fail_as_soon_as_create_returns(cluster, voters, shards, mode
     assert cluster.warnings == []
     await_writes(cluster)
     assert status(nodes[1])["shards"] == shards
+    assert role_of(nodes[0], nodes[1]) != "voter"
 
 
 def test_a_strong_shard_on_one_host_has_its_witnesses_when_create_returns(cluster):
@@ -101,6 +106,7 @@ def test_nodes_that_disagree(cluster):
 def test_a_voter_loses_its_disk(cluster, voter, mode):
     master, _, victim = create(cluster, "yes yes " + voter, *mode)
     kill_at_once([victim])
+    assert role_of(victim, master) == ("voter" if voter == "only" else "replica")
     for name in os.listdir(victim.dir):
         os.unlink(os.path.join(victim.dir, name))
     victim.start()

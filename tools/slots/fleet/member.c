@@ -199,7 +199,7 @@ const char *member_role(const struct member *m)
 {
     if (m->replica)
         return "replica";
-    return (m->reachable ? m->only_votes : m->has_seat) && !m->slots ? "voter" : "master";
+    return m->only_votes && !m->slots ? "voter" : "master";
 }
 
 bool member_is_stopped(const struct member *m, char ret_reason[static STOP_REASON_SIZE])

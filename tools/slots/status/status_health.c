@@ -76,6 +76,19 @@ static unsigned symptoms_in_info(const struct member *m)
     return set;
 }
 
+/* An unreachable node cannot report its cluster-voter, but its peers remember it. */
+static void note_absent_voters(struct fleet *f, const struct reply *nodes)
+{
+    for (size_t i = 0; nodes && i < nodes->elements; i++) {
+        const struct reply *id = reply_field(nodes->element[i], "id");
+        const struct reply *only = reply_field(nodes->element[i], "voter-only");
+        if (!id || !id->str || !only || !only->integer)
+            continue;
+        EACH_MEMBER(f, m)
+            m->only_votes |= !m->reachable && strcmp(m->id, id->str) == 0;
+    }
+}
+
 static unsigned own_symptoms(struct member *m)
 {
     struct reply *r = member_ask(m, "DOCTOR HEALTH");
@@ -83,6 +96,7 @@ static unsigned own_symptoms(struct member *m)
     unsigned set = names ? 0 : symptoms_in_info(m);
     for (size_t i = 0; names && i < names->elements; i++)
         set |= names->element[i]->str ? health_symptom_find(names->element[i]->str) : 0;
+    note_absent_voters(m->fleet, r ? reply_field(r, "nodes") : NULL);
     reply_free(r);
     return set;
 }
