@@ -156,7 +156,7 @@ void departures_step(struct cluster *c)
         d->closing_until = 0;
     }
     d->open = c->importing.n;
-    if (d->heir[0] && c->now >= d->follow_at)
+    if (d->heir[0] && c->now >= d->follow_at && c->loaded) /* Loaded keys are copied first. */
         follow_heir(c);
     if (!d->at || !(may_delete(c) || has_followed(c)))
         return;

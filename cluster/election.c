@@ -178,7 +178,7 @@ static bool has_lost_to_sibling(const struct cluster *c)
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
-    if (c->ownership.edited)
+    if (c->ownership.edited && c->ownership.live)
         return "The edit in this node's nodes.conf has not taken effect yet.";
     if (strong_bars_election(c))
         return "The shard is in strong mode, and this replica is not a full member.";

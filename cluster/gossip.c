@@ -306,6 +306,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
     struct frame f = frame_begin(c, type);
     if (to && type != WIRE_PONG)
         trust_stamp(c, to, &f);
+    if (to && !news.shared && outdated_is_recorded(c, to))
+        f.ownership |= WIRE_OUTDATED;
     add_gossip(c, &f, to, news);
     struct wire_ext space;
     if (to && to->extensions && !news.shared)

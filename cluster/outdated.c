@@ -1,7 +1,7 @@
 /* Remembers which replicas have missed their master's writes for longer than cluster-replica-validity-factor allows.
  *
  * A replica that has restarted cannot tell how long its master served without it. The voters can, so they save an
- * offset that it has missed, and tell it in their notes. A replica whose link is broken does the same for itself. */
+ * offset that it has missed, and tell it in their frames. A replica whose link is broken does the same for itself. */
 #include "cluster/machine.h"
 
 #include <inttypes.h>
@@ -27,10 +27,9 @@ static void record(struct cluster *c, struct cluster_node *n, int64_t missed)
     save_durable(c);
 }
 
-static void watch(struct cluster *c, struct cluster_node *n)
+static void watch(struct cluster *c, struct cluster_node *n, const struct cluster_node *m)
 {
     struct replica_progress *p = &n->progress;
-    const struct cluster_node *m = n->master;
     int64_t offset = offset_of(c, n), changed = offset_of(c, m) - (m == c->me ? c->repl.quiet : m->quiet);
     bool has_moved = offset != p->offset, follows = n == c->me ? c->repl.link_up : data_has_synced(n);
     if (offset >= p->missed || (has_moved && p->since && p->offset && follows))
@@ -46,12 +45,19 @@ static void watch(struct cluster *c, struct cluster_node *n)
         record(c, n, changed);
 }
 
+/* A master that was replaced while it was down becomes a replica when it returns. */
+static const struct cluster_node *master_of(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->n_slots || (n->master && n->master->n_slots) ? n->master : claims_shard_owner(c, n);
+}
+
 void outdated_cron(struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes && c->loaded; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (n->master && (n == c->me || node_votes(c->me))) {
-            watch(c, n);
+        const struct cluster_node *master = n == c->me || node_votes(c->me) ? master_of(c, n) : NULL;
+        if (master) {
+            watch(c, n, master);
         } else {
             record(c, n, 0);
             n->progress.since = 0;
@@ -67,7 +73,7 @@ bool outdated_is_recorded(const struct cluster *c, const struct cluster_node *n)
 bool outdated_is_reported(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes; i++)
-        if (c->nodes[i]->ownership.said.flags & NOTE_OUTDATED)
+        if (c->nodes[i]->calls_us_outdated)
             return true;
     return outdated_is_recorded(c, c->me);
 }

@@ -48,6 +48,14 @@ struct cluster_node *ownership_make_master(struct cluster *c, const struct map_l
     return n;
 }
 
+static void give_up_data(struct cluster *c)
+{
+    cluster_jobs_demoted(c, false);
+    c->migrating.n = c->importing.n = 0;
+    note_foreign_data(c);
+    follow_master(c, false);
+}
+
 static void take_own_role(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
@@ -68,12 +76,8 @@ static void take_own_role(struct cluster *c)
     }
     /* A replica's shard ID changes with that of its master, but its data does not. */
     bool has_moved = c->master_changed_shard && c->repl.strong.foreign_master; /* before this node had a map */
-    if ((has_moved || memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0) && c->me->master && !c->foreign_data) {
-        cluster_jobs_demoted(c, false);
-        c->migrating.n = c->importing.n = 0;
-        note_foreign_data(c);
-        follow_master(c, false);
-    }
+    if ((has_moved || memcmp(o->shard, c->me->shard, CLUSTER_NAME) != 0) && c->me->master && !c->foreign_data)
+        give_up_data(c);
     memcpy(o->shard, c->me->shard, CLUSTER_NAME);
 }
 
@@ -198,6 +202,7 @@ static void recount_voters(struct cluster *c)
 void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
 {
     struct ownership *o = &c->ownership;
+    o->edited &= o->live;
     if (o->edited && !edits_rebase(c, m))
         return map_free(m);
     struct ownership_map *old = o->map;
@@ -227,6 +232,8 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
+    if (!is_first && c->me->master && edits_replace_shard(c, old, m))
+        give_up_data(c);
     if (m->n_seats || c->voters > c->size)
         recount_voters(c);
     bool keeps = (had_term && o->term) || is_forced;
@@ -270,7 +277,7 @@ void ownership_leave(struct cluster *c)
     o->left_at = c->now;
     memset(c->imported, 0, WIRE_SLOTS);
     o->left = (struct ownership_left){ o->map->id, o->map->version };
-    o->live = o->must_end = o->edited = false;
+    o->live = o->must_end = false;
     o->term = 0;
     o->named = NULL;
     o->next_term = prng_u64(&c->rng) | 1;
@@ -304,8 +311,10 @@ void ownership_start(struct cluster *c)
 void ownership_step(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
-    if (o->edited)
-        edits_step(c);
+    if (o->edited && !o->live && c->confirmed) {
+        o->edited = false;
+        save_durable(c);
+    }
     if (!o->live)
         return;
     o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;

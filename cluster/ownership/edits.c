@@ -1,14 +1,14 @@
 /* A nodes.conf whose node lines were edited, so that they contradict its ownership map.
  *
  * The edit is an operator's order, which rounds.c commits or forces like any other. Until a map satisfies it, the slot
- * table is the order: no map overwrites the edited slots or this node's role, and the node takes no term. The file
- * keeps both the table and the map, so the order survives a restart, and a refused edit can be undone. */
+ * table is the order: no map overwrites the edited slots or this node's role, and the node takes no term.
+ *
+ * Applying one file's edit against the others would take slots from the nodes that have their keys. So if the nodes do
+ * not confirm it, this one leaves the map, and config epochs decide. The file keeps the old map until the node serves,
+ * so that a refused edit can be undone. */
 #include "cluster/machine.h"
 
-#define STRONG_REFUSAL                                                                                                 \
-    "the node lines give slot %u another owner than the line \"vars ownershipMap\", and in strong mode that can "      \
-    "lose acknowledged writes. Undo the edit, or accept the risk by deleting that line from the nodes.conf of every "  \
-    "node"
+enum { STARTUP_MS = 2000 }; /* for the other edited nodes to start */
 
 static const char *owner_in(const struct ownership_map *m, unsigned slot)
 {
@@ -59,7 +59,11 @@ bool edits_accept(struct cluster *c)
     o->edited = slot < CLUSTER_SLOTS;
     if (o->edited && c->strong_shard.id) {
         buf_clear(&c->text);
-        (void)buf_printf(&c->text, STRONG_REFUSAL, slot);
+        (void)buf_printf(&c->text,
+                         "the node lines give slot %u another owner than the line \"vars ownershipMap\", and in strong "
+                         "mode that can lose acknowledged writes. Undo the edit, or accept the risk by deleting that "
+                         "line from the nodes.conf of every node",
+                         slot);
         return false;
     }
     for (size_t i = 0; i < c->n_nodes; i++)
@@ -68,18 +72,33 @@ bool edits_accept(struct cluster *c)
     return true;
 }
 
-/* Deleting a master's line does not give up its slots, so the map ends, and that master can be met again. */
+static void leave_map(struct cluster *c, const char *why)
+{
+    trace(c, CLUSTER_TRACE_WARNING, "The edit in nodes.conf cannot be committed, because %s.", why);
+    ownership_leave(c);
+}
+
+/* Slots that have no owner in the table, such as those of deleted lines, may be claimed by another file. */
+static bool omits_slots(const struct cluster *c)
+{
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+        if (map_owner(c->ownership.map, s) && !slot_owner(c, s))
+            return true;
+    return false;
+}
+
 void edits_start(struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
+    c->ownership.edited_at = c->now;
     if (c->ownership.edited)
         return trace(c, CLUSTER_TRACE_WARNING,
-                     "The slots in nodes.conf were edited and differ from its line \"vars ownershipMap\". The edit "
-                     "takes effect when a majority of the masters is running.");
+                     "The slots in nodes.conf were edited and differ from its line \"vars ownershipMap\". Using the "
+                     "edited slots.");
     if (!c->ownership.live || !c->me->n_slots || !lacks_voters(c, m))
         return;
     if (!c->strong_shard.id)
-        return ownership_leave(c);
+        return leave_map(c, "it removes too many voters");
     for (size_t i = 0; i < map_places(m); i++)
         if (map_voter(m, i) && !voter_at(c, m, i))
             trace(c, CLUSTER_TRACE_WARNING,
@@ -90,21 +109,7 @@ void edits_start(struct cluster *c)
 
 /* ---- the order ---- */
 
-/* Each master gets the time to contradict the edit. */
-bool edits_are_due(const struct cluster *c)
-{
-    const struct ownership *o = &c->ownership;
-    if (!o->edited || o->refuses_edit)
-        return false;
-    for (size_t i = 0; i < o->map->n; i++) {
-        const struct cluster_node *n = voter_at(c, o->map, i);
-        if (n && n != c->me && !n->proved_at && voter_is_reachable(c, &o->map->lines[i], VOTERS_ANSWERING))
-            return false;
-    }
-    return true;
-}
-
-/* Finds the slots that the edit gives to `n`, or releases if `n` is NULL. */
+/* Finds the slots that the edit gives to `n`. */
 static bool find_gains(const struct cluster *c, const struct cluster_node *n, uint8_t ret[WIRE_SLOTS])
 {
     memset(ret, 0, WIRE_SLOTS);
@@ -117,7 +122,30 @@ static bool find_gains(const struct cluster *c, const struct cluster_node *n, ui
     return bits_overlap(ret, ret);
 }
 
-static void write_gains(const struct cluster *c, const struct ownership_map *base, struct buf *b)
+/* Each node gets the time to contradict the edit, and those that gain slots must confirm it. */
+static bool is_confirmed(const struct cluster *c, bool *ret_is_probing)
+{
+    uint8_t slots[WIRE_SLOTS];
+    bool lacks_owner = false;
+    *ret_is_probing = false;
+    for (size_t i = 0; i < c->n_nodes && !lacks_owner; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n == c->me || n->ownership.confirms_edit || node_is(n, CLUSTER_NODE_HANDSHAKE))
+            continue;
+        if (!node_is(n, CLUSTER_NODE_NOADDR) && voters_reach(c, n, VOTERS_ANSWERING))
+            *ret_is_probing = true;
+        else
+            lacks_owner = n->n_slots && find_gains(c, n, slots);
+    }
+    return !lacks_owner && !*ret_is_probing;
+}
+
+bool edits_are_due(const struct cluster *c)
+{
+    return c->ownership.edited && is_confirmed(c, &(bool){ false }) && !voters_include_strong(c) && !omits_slots(c);
+}
+
+void edits_write(const struct cluster *c, const struct ownership_map *base, struct buf *b)
 {
     uint64_t epoch = change_epoch(c, base);
     uint8_t slots[WIRE_SLOTS];
@@ -129,122 +157,106 @@ static void write_gains(const struct cluster *c, const struct ownership_map *bas
         struct map_line line = { .term = named ? named->term : 0, .epoch = epoch++ };
         memcpy(line.shard, shard_of(c, base, n), CLUSTER_NAME);
         memcpy(line.master, n->name, CLUSTER_NAME);
-        if (named)
-            line.floor = named->floor;
-        else
+        if (!named)
             change_write_drop(map_shard(base, line.shard), b);
         map_write_line(&line, b);
         map_write_slots(slots, b);
     }
-    if (find_gains(c, NULL, slots)) {
-        (void)buf_append_str(b, ";-");
-        map_write_slots(slots, b);
-    }
 }
 
-/* Masters whose lines were deleted count as forgotten if the new map would otherwise need their votes. */
-void edits_write(const struct cluster *c, const struct ownership_map *base, struct buf *b)
+void edits_cron(struct cluster *c)
 {
-    struct buf change = BUF_INIT(BUF_UNLIMITED);
-    map_write_header(base->id, base->version + 1, base->version, false, &change);
-    write_gains(c, base, &change);
-    (void)buf_append(b, map_text_lines(buf_bytes(&change)));
-    struct ownership_map *next = map_apply(base, buf_bytes(&change));
-    if (next && lacks_voters(c, next)) {
-        for (size_t i = 0; i < next->n; i++)
-            if (!node_find(c, next->lines[i].master))
-                change_write_drop(&next->lines[i], b);
-        (void)buf_append_str(b, next->n_seats ? ";+" : "");
-    }
-    map_free(next);
-    buf_done(&change);
+    const struct ownership *o = &c->ownership;
+    bool is_probing;
+    bool is_stuck = is_confirmed(c, &is_probing) ? o->round.lacks_voters : !is_probing;
+    if (voters_include_strong(c))
+        return leave_map(c, "a node is in strong mode");
+    if (omits_slots(c))
+        return leave_map(c, "it leaves slots without an owner");
+    if (is_stuck && c->now - o->edited_at > STARTUP_MS)
+        return leave_map(c, "masters that it needs are unreachable");
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i] != c->me && !c->nodes[i]->ownership.confirms_edit && !c->nodes[i]->n_probes)
+            probe(c, c->nodes[i]);
 }
 
 /* ---- contradictions ---- */
 
-static void refuse(struct cluster *c, struct bytes why)
+static void refuse_if_still_claimed(struct cluster *c, const struct cluster_node *n, const struct frame *f)
 {
-    c->ownership.refuses_edit = true;
-    round_stop(c);
-    act(c, CLUSTER_REFUSE_START)->error = why.p;
-}
-
-/* What the edit says about other nodes yields to what they say themselves. */
-static void withdraw(struct cluster *c, const struct ownership_map *m, unsigned slot)
-{
-    slot_assign(c, slot, map_owner(m, slot) ? ownership_make_master(c, map_owner(m, slot)) : NULL);
-}
-
-void edits_heard(struct cluster *c, const struct cluster_node *n, const struct frame *f)
-{
-    struct ownership *o = &c->ownership;
-    const struct map_line *line = o->edited && !f->master ? map_naming(o->map, n->name) : NULL;
-    if (!line)
-        return;
+    const struct map_line *line = f->master ? NULL : map_naming(c->ownership.map, n->name);
     EACH_BIT(f->slots, s)
     {
-        if (map_owner(o->map, s) != line || !is_edited(c, o->map, s))
+        if (!line || slot_owner(c, s) != c->me || map_owner(c->ownership.map, s) != line)
             continue;
-        if (slot_owner(c, s) == c->me)
-            return refuse(c, arena_printf(&c->out->arena,
-                                          "it was edited to give slot %u to this node, but node %s at %s:%u still has "
-                                          "that slot, as in the line \"vars ownershipMap\". Undo the edit, or stop "
-                                          "that node, make the same edit in its nodes.conf, and start both",
-                                          s, n->name, n->ip, n->port ? n->port : n->tls_port));
-        withdraw(c, o->map, s);
+        struct bytes text = arena_printf(&c->out->arena,
+                                         "it was edited to give slot %u to this node, but node %s at %s:%u still has "
+                                         "that slot, as in the line \"vars ownershipMap\". Undo the edit, or stop that "
+                                         "node, make the same edit in its nodes.conf, and start both",
+                                         s, n->name, n->ip, n->port ? n->port : n->tls_port);
+        act(c, CLUSTER_REFUSE_START)->error = text.p;
+        return;
     }
+}
+
+static bool matches_table(struct cluster *c, const struct cluster_node *n, const struct frame *f)
+{
+    const struct cluster_node *master = f->master ? node_find(c, f->master) : n;
+    uint8_t slots[WIRE_SLOTS];
+    if (!master || (f->master && n->n_slots))
+        return false;
+    slots_bitmap(c, master, slots);
+    return memcmp(slots, f->slots, WIRE_SLOTS) == 0;
+}
+
+/* A node with another version of the map is asked again when one of the two has caught up. */
+void edits_heard(struct cluster *c, struct cluster_node *n, const struct frame *f, uint64_t version)
+{
+    const struct ownership *o = &c->ownership;
+    refuse_if_still_claimed(c, n, f);
+    if (!o->live || (version != o->map->version && !n->ownership.stray_since))
+        return;
+    n->ownership.confirms_edit = !n->ownership.stray_since && matches_table(c, n, f);
+    if (!n->ownership.confirms_edit)
+        leave_map(c, arena_printf(&c->out->arena, "node %s does not have the same edit and map", n->name).p);
 }
 
 /* Whether `m` has made a decision about the slot that the table lacks. */
 static bool is_overtaken(const struct cluster *c, const struct ownership_map *m, unsigned slot)
 {
-    const struct ownership_map *old = c->ownership.map;
-    return strcmp(owner_in(old, slot), owner_in(m, slot)) != 0 && (map_owner(m, slot) || !is_edited(c, old, slot)) &&
+    return strcmp(owner_in(c->ownership.map, slot), owner_in(m, slot)) != 0 &&
            (!slot_owner(c, slot) || is_edited(c, m, slot));
-}
-
-static bool changes_own_slots(const struct cluster *c)
-{
-    const struct ownership *o = &c->ownership;
-    uint8_t gains[WIRE_SLOTS];
-    return find_gains(c, c->me, gains) || (o->named && o->named->n_slots != c->me->n_slots);
 }
 
 bool edits_rebase(struct cluster *c, const struct ownership_map *m)
 {
     struct ownership *o = &c->ownership;
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++) {
-        if (!is_overtaken(c, m, s) || (c->owner[s] != c->me->index && strcmp(owner_in(m, s), c->me->name) != 0))
-            continue;
-        o->edited = c->me->n_slots && changes_own_slots(c);
-        if (o->edited)
-            refuse(c, arena_printf(&c->out->arena,
-                                   "its slots were edited, but the cluster has since given slot %u to %s. Undo the "
-                                   "edit, so that the node lines match the line \"vars ownershipMap\". To repeat it, "
-                                   "first stop all nodes of the affected shards, beginning with the replicas",
-                                   s, map_owner(m, s) ? owner_in(m, s) : "no node"));
-        return !o->edited;
+        bool is_own = strcmp(owner_in(o->map, s), c->me->name) == 0 || strcmp(owner_in(m, s), c->me->name) == 0;
+        if (is_overtaken(c, m, s) && (is_own || is_edited(c, o->map, s))) {
+            leave_map(c, "the owners of its slots have changed since the file was saved");
+            return false;
+        }
     }
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
         if (is_overtaken(c, m, s))
-            withdraw(c, m, s);
+            slot_assign(c, s, map_owner(m, s) ? ownership_make_master(c, map_owner(m, s)) : NULL);
     o->edited = first_edited(c, m) < CLUSTER_SLOTS;
     save_durable(c);
     return true;
 }
 
-void edits_step(struct cluster *c)
+/* Only an edit gives a shard slots without a floor. A replica that kept none has nothing to defend. */
+bool edits_replace_shard(const struct cluster *c, const struct ownership_map *old, const struct ownership_map *m)
 {
-    struct ownership *o = &c->ownership;
-    unsigned slot = first_edited(c, o->map);
-    if (slot == CLUSTER_SLOTS) {
-        trace(c, CLUSTER_TRACE_WARNING, "Ignoring the edit in nodes.conf, because the masters have not changed.");
-        o->edited = false;
-        ownership_fill_table(c);
-        save_durable(c);
-    } else if (voters_include_strong(c)) {
-        refuse(c, arena_printf(&c->out->arena, STRONG_REFUSAL, slot));
-    }
+    const struct map_line *before = map_shard(old, c->me->shard), *line = map_shard(m, c->me->shard);
+    if (!before || !line || !before->n_slots || !line->n_slots || c->repl.link_up || c->repl.strong.on ||
+        line->floor.history)
+        return false;
+    for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
+        if (map_owner(old, s) == before && map_owner(m, s) == line)
+            return false;
+    return true;
 }
 
 /* A claim that follows the end of a map so closely may come from an edit in only the claimant's file. */

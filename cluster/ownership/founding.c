@@ -225,8 +225,6 @@ static void watch_strays(struct cluster *c)
         any_master |= strays && n->n_slots;
     }
     o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
-    if (any && o->edited) /* The edit may need the votes of nodes whose files were generated. */
-        return ownership_leave(c);
     if (any && cannot_commit(c) && !is_held_by_seats(c))
         ownership_leave(c);
 }
@@ -234,7 +232,9 @@ static void watch_strays(struct cluster *c)
 void ownership_cron(struct cluster *c)
 {
     c->ownership.digest = c->config.ownership_map ? c->ownership.digest : 0;
-    if (c->ownership.live)
+    if (c->ownership.live && c->ownership.edited)
+        edits_cron(c);
+    else if (c->ownership.live)
         watch_strays(c);
     else if (c->config.ownership_map)
         try_founding(c);

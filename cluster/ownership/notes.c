@@ -44,7 +44,7 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     m.id = o->live || (o->map && (o->map->ended || (answers && map.n))) ? o->map->id : 0;
     m.version = m.id ? o->map->version : 0;
     m.flags |= (change_may_force(c) ? NOTE_TAKEOVER : 0) | (cluster_jobs_importing(c) ? NOTE_IMPORTS : 0);
-    m.flags |= to && outdated_is_recorded(c, to) ? NOTE_OUTDATED : 0;
+    m.flags |= o->edited ? NOTE_EDITED : 0;
     m.flags |= (uint64_t)save_times_own(c) << NOTE_SAVE_SHIFT;
     m.accepted_epoch = o->accepted_epoch;
     m.term = ownership_in_term(c) ? o->term : 0;
@@ -145,7 +145,7 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     struct wire_ext x;
     if (l->to && l->node == n) {
         p->knows_seats = f->ownership & WIRE_MAP_SEATS;
-        edits_heard(c, n, f);
+        n->calls_us_outdated = f->ownership & WIRE_OUTDATED;
     }
     if (!ownership_support(c))
         return;
@@ -166,6 +166,8 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
             take_map(c, &m, map);
         note_stray(c, l, n, has_note);
     }
+    if (o->edited && verified && l->to)
+        edits_heard(c, n, f, m.version);
     if (is_new || (f->type != WIRE_PONG && is_ahead(c, f, &m)))
         probe(c, n); /* Its answer has the map. */
     o->was_asked = has_note && f->type != WIRE_PONG;
@@ -196,9 +198,9 @@ void ownership_heard_stranger(struct cluster *c, const struct frame *f)
 void ownership_write(const struct cluster *c, struct buf *b)
 {
     const struct ownership *o = &c->ownership;
-    if (!o->live && o->left.id)
+    if (!o->live && !o->edited && o->left.id)
         (void)buf_printf(b, "vars ownershipLeft %" PRIu64 ":%" PRIu64 "\n", o->left.id, o->left.version);
-    if (!o->live && !(o->map && o->map->ended))
+    if (!o->live && !o->edited && !(o->map && o->map->ended))
         return;
     (void)buf_printf(b, "vars ownershipMap %.*s ownershipProposing %d", (int)o->text.n, o->text.p,
                      o->unsettled || o->round.request || o->round.won);

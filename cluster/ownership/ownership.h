@@ -16,7 +16,7 @@ enum {
     NOTE_PROPOSE = 32,
     NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
     NOTE_REFUSED = 128,
-    NOTE_OUTDATED = 1 << 12, /* the receiver has missed too much to be elected (outdated.c) */
+    NOTE_EDITED = 1 << 12, /* the sender's table has an edit that its map lacks */
     NOTE_SAVE_SHIFT = 32, /* The upper half has the sender's save_times_own. */
 };
 
@@ -39,6 +39,7 @@ struct ownership_peer {
     uint8_t support; /* the WIRE_MAP_ flags of its last frame */
     bool knows_seats; /* WIRE_MAP_SEATS, which is also sent and read with cluster-ownership-map no */
     bool contests;    /* from outside a map with seats, it has last reported a newer claim to this node's slots */
+    bool confirms_edit; /* it has reported the slots that this node's edited table gives its shard */
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
@@ -83,7 +84,8 @@ struct ownership_strong {
 struct ownership {
     struct ownership_left left;
     msec_t left_at, forced_at; /* when this process last left a map, and took a forced one; or 0 */
-    bool edited, refuses_edit; /* the slot table has an operator's edit that `map` lacks; see edits.c */
+    msec_t edited_at;          /* when it started with `edited` set */
+    bool edited;               /* the slot table has an operator's edit that `map` lacks; see edits.c */
     struct ownership_map *map; /* NULL if this node has never had one */
     bool live;                 /* the map applies: it has not ended, and this node has not left it */
     struct buf text, change;   /* of the whole map; from the previous version to this one, if that is known */
@@ -140,6 +142,7 @@ msec_t ownership_deadline(const struct cluster *);
 enum voter_test { VOTERS_UNSUSPECTED, VOTERS_ANSWERING /* which also excludes those that are briefly silent */ };
 enum voter_test voters_test_for_orders(const struct cluster *);
 struct cluster_node *voter_at(const struct cluster *, const struct ownership_map *, size_t place); /* or NULL */
+bool voters_reach(const struct cluster *, const struct cluster_node *, enum voter_test); /* any node, or NULL */
 bool voter_is_reachable(const struct cluster *, const struct map_line *, enum voter_test);
 /* Whether they may replace this master, which may be cut off. */
 bool voters_may_elect_replica(const struct cluster *, const struct map_line *lost);
@@ -159,11 +162,12 @@ void seats_log_change(struct cluster *, const struct ownership_map *old, const s
 /* ---- edits.c, invariants.c ---- */
 bool edits_accept(struct cluster *); /* once nodes.conf is read; false: c->text says why the node must not start */
 void edits_start(struct cluster *);
-void edits_step(struct cluster *); /* while `edited` is set */
+void edits_cron(struct cluster *); /* while `edited` and `live` are set */
+bool edits_replace_shard(const struct cluster *, const struct ownership_map *old, const struct ownership_map *);
 bool edits_are_due(const struct cluster *);
 void edits_write(const struct cluster *, const struct ownership_map *base, struct buf *);
 bool edits_rebase(struct cluster *, const struct ownership_map *); /* on the next map; false: it must not be taken */
-void edits_heard(struct cluster *, const struct cluster_node *, const struct frame *); /* on this node's own link */
+void edits_heard(struct cluster *, struct cluster_node *, const struct frame *, uint64_t version); /* in an answer */
 bool edits_may_explain_claim(const struct cluster *);
 void ownership_check(const struct cluster *); /* at the end of a step */
 

@@ -103,6 +103,7 @@ void round_answer(struct cluster *c, struct cluster_node *n, const struct frame 
     bool doubts_failure = flags & NOTE_IF_FAILED && !master_has_failed;
     bool doubts_loss = flags & NOTE_IF_LOST && voters_suffice(c, o->map, voters_test_for_orders(c));
     bool defers = request == NOTE_ASK && is_committed_to_rival(c, n, o->answer.epoch);
+    defers |= o->edited && !(flags & NOTE_EDITED); /* A term in the old map would delete the keys of edited slots. */
     if (!request || doubts_failure || doubts_loss || defers)
         return;
     bool agrees = agree(c, n, flags, o->answer.epoch, proposal);

@@ -19,7 +19,7 @@ enum voter_test voters_test_for_orders(const struct cluster *c)
     return voters_include_strong(c) ? VOTERS_UNSUSPECTED : VOTERS_ANSWERING;
 }
 
-static bool is_reachable(const struct cluster *c, const struct cluster_node *n, enum voter_test test)
+bool voters_reach(const struct cluster *c, const struct cluster_node *n, enum voter_test test)
 {
     if (!n || (node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) && !cluster_node_is_alive(c, n, 0)))
         return false;
@@ -35,7 +35,7 @@ struct cluster_node *voter_at(const struct cluster *c, const struct ownership_ma
 
 bool voter_is_reachable(const struct cluster *c, const struct map_line *line, enum voter_test test)
 {
-    return is_reachable(c, node_find(c, line->master), test);
+    return voters_reach(c, node_find(c, line->master), test);
 }
 
 /* An isolated node can reach a verdict with reports that the other voters have since withdrawn. */
@@ -54,7 +54,7 @@ bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lo
     const struct cluster_node *silent = node_find(c, lost->master);
     LIST_EACH(&c->me->replicas, r) {
         const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-        bool answers = is_reachable(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
+        bool answers = voters_reach(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
         if (!answers && !has_surely_failed(c, n))
             return true;
     }
@@ -71,7 +71,7 @@ bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum
 {
     unsigned reachable = 0;
     for (size_t i = 0; i < map_places(m); i++)
-        reachable += is_reachable(c, voter_at(c, m, i), test);
+        reachable += voters_reach(c, voter_at(c, m, i), test);
     return voters_are_majority(m, reachable);
 }
 

@@ -140,21 +140,40 @@ def swap_ranges(line):
     return re.sub(" (%s|%s)$" % tuple(RANGES[:2]), lambda m: " " + RANGES[m[1] == RANGES[0]], line)
 
 
-def test_swapped_slots_and_snapshots_are_honored():
-    with Cluster(3) as c:
-        first, second, _ = form(c, 3).nodes
+@pytest.mark.parametrize("nodes", [3, 5], ids=["masters", "with unedited replicas"])
+def test_swapped_slots_and_snapshots_are_honored(nodes):
+    with Cluster(nodes) as c:
+        first, second, *_ = form(c, 3).nodes
         write(c)
-        save_and_stop(c.nodes)
+        wait_until(lambda: all(r.cmd("DBSIZE") == m.cmd("DBSIZE") for r, m in zip(c.nodes[3:], c.nodes)))
+        save_and_stop(c.nodes[::-1])
         dumps = [Path(node.dir, "dump.rdb") for node in (first, second)]
         for path, data in zip(dumps, [dump.read_bytes() for dump in reversed(dumps)]):
             path.write_bytes(data)
-        for node in c.nodes:
+        for node in c.nodes[:3]:
             edit(node, swap_ranges)
             node.start()
+        c.wait_ok()
+        for node in c.nodes[3:]:
+            node.start()
+        wait_until(lambda: all(node.in_sync() for node in c.nodes[3:]), 30, what="the replicas have synced")
         c.wait_ok()
         c.wait_map()
         assert first.me()["slots"] == [RANGES[1]]
         assert_all_keys(c)
+
+
+def test_a_master_whose_slots_were_all_taken_copies_its_keys_before_it_becomes_a_replica():
+    with Cluster(3) as c:
+        heir, _, late = form(c, 3).nodes
+        assert late.cmd("SET", "a", "the only copy") == b"OK"
+        save_and_stop([heir, late])
+        edit(heir, lambda line: line + " " + RANGES[2] if "myself" in line else line.replace(" " + RANGES[2], ""))
+        heir.start()
+        wait_serves(heir, "a")
+        late.start()
+        wait_until(lambda: not late.is_master() and late.in_sync(), 30)
+        assert [b"the only copy" in f.read_bytes() for f in Path(late.dir).glob("stray-keys-*.rdb")] == [True]
 
 
 def test_a_survivor_can_be_given_all_slots():

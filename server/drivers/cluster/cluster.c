@@ -279,6 +279,8 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
 {
     if (a->kind == CLUSTER_DROP_SLOT_KEYS && !loaded_keys_copy(&d->loaded, d->node, a->drop.slots, a->drop.needs_copy))
         return;
+    if (a->kind == CLUSTER_FOLLOW && a->follow.other_shard && d->loaded.any)
+        (void)loaded_keys_copy_strays(&d->loaded, d->node, d->machine); /* The full sync overwrites the files. */
     DRIVERS_NOTIFY(d->node, cluster_action, a);
     switch (a->kind) {
     case CLUSTER_CONNECT: do_connect(d, a); break;

@@ -65,6 +65,21 @@ Test(candidates, the_histories_decide_between_replicas_that_have_restarted)
 }
 
 /* The clock counts from the host's boot, and the long timeout makes the allowed age exceed the simulated uptime. */
+static bool is_elected_after_boot(int candidate)
+{
+    for (int i = 0; i < w.n; i++)
+        if (w.nodes[i].m)
+            cworld_kill(&w, i);
+    w.writes = false;
+    w.node_timeout = 150000;
+    w.nodes[candidate].repl.heard = 0;
+    for (int i = 0; i < 3; i++) {
+        cworld_lose_power(&w, i ? i : candidate);
+        cworld_start(&w, i ? i : candidate);
+    }
+    return winner_within(2 * w.node_timeout) == candidate;
+}
+
 static bool is_elected_after_power_failure(msec_t absence, bool has_writes, bool returns)
 {
     found(4);
@@ -78,18 +93,21 @@ static bool is_elected_after_power_failure(msec_t absence, bool has_writes, bool
     if (returns) {
         cworld_start(&w, 3);
         cworld_run_for(&w, TIMEOUT);
-        cworld_kill(&w, 3);
     }
-    cworld_kill(&w, 0);
-    cworld_kill(&w, 2);
-    w.writes = false;
-    w.node_timeout = 150000;
-    w.nodes[3].repl.heard = 0;
-    for (int i = 1; i < 4; i++) {
-        cworld_lose_power(&w, i);
-        cworld_start(&w, i);
+    return is_elected_after_boot(3);
+}
+
+Test(candidates, a_replaced_master_becomes_outdated_with_and_without_a_map)
+{
+    for (int has_map = 0; has_map < 2; has_map++) {
+        found(4);
+        cworld_set_support(&w, 0, has_map);
+        w.writes = true;
+        cworld_run_for(&w, 3 * TIMEOUT);
+        cworld_kill(&w, 0);
+        cworld_run_for(&w, 20 * TIMEOUT);
+        cr_assert_not(is_elected_after_boot(0), "map: %d", has_map);
     }
-    return winner_within(2 * w.node_timeout) == 3;
 }
 
 Test(candidates, a_power_failure_does_not_make_an_outdated_replica_eligible)

@@ -70,6 +70,7 @@ static uint64_t found(uint64_t seed)
     return w.nodes[0].m->ownership.map->id;
 }
 
+/* With an `id` of 0, the map may have ended. */
 static void expect(const struct plan *p, uint64_t id, uint64_t seed)
 {
     cworld_run_for(&w, 8 * TIMEOUT);
@@ -78,19 +79,10 @@ static void expect(const struct plan *p, uint64_t id, uint64_t seed)
         const struct cluster *c = w.nodes[i].m;
         for (int part = 0; c && part < PARTS; part++)
             cr_assert_eq(cworld_owner(&w, i, first_slot(part)), p->owners[part], "seed %d, node %d", (int)seed, i);
-        cr_assert(!c || (c->confirmed && c->ownership.live && c->ownership.map->id == id && !c->ownership.edited),
-                  "seed %d, node %d", (int)seed, i);
+        cr_assert(!c || (c->confirmed && !c->ownership.edited), "seed %d, node %d", (int)seed, i);
+        cr_assert(!c || !id || (c->ownership.live && c->ownership.map->id == id), "seed %d, node %d", (int)seed, i);
     }
     done();
-}
-
-static void expect_refusal(int node, const char *reason)
-{
-    cworld_start(&w, node);
-    cworld_run_for(&w, TIMEOUT);
-    cr_assert(w.broken && strstr(w.broken, reason), "%s", w.broken);
-    w.broken = NULL;
-    cworld_kill(&w, node);
 }
 
 Test(edits, the_same_edit_in_all_files_becomes_a_version_of_the_map)
@@ -115,31 +107,45 @@ Test(edits, the_same_edit_in_all_files_becomes_a_version_of_the_map)
             cworld_start(&w, node);
             cworld_run_for(&w, (msec_t)prng_below(&w.rng, seed % 4 ? 20 : 2 * TIMEOUT));
         }
-        expect(&p, id, seed);
+        expect(&p, seed % 4 ? id : 0, seed);
     }
 }
 
-Test(edits, an_edit_about_other_masters_yields_to_their_claims)
+static void stop_all(void)
 {
-    uint64_t id = found(1);
-    cworld_kill(&w, 5);
-    edit(5, &swapped);
-    cworld_start(&w, 5);
-    expect(&unchanged, id, 1);
+    for (int i = 0; i < NODES; i++)
+        cworld_kill(&w, i);
 }
 
-Test(edits, an_edit_that_a_failover_has_overtaken_is_refused_and_can_be_undone)
+Test(edits, an_edit_about_other_masters_does_not_change_their_slots)
 {
-    uint64_t id = found(1);
-    cworld_kill(&w, 0);
-    cworld_run_for(&w, 3 * TIMEOUT);
-    cworld_kill(&w, 1);
-    cworld_run_for(&w, 3 * TIMEOUT);
-    edit(0, &swapped);
-    expect_refusal(0, "has since given slot");
-    edit(0, &unchanged);
-    cworld_start(&w, 0);
-    expect(&(struct plan){ { 3, 3, 4, 4, 2, 2 } }, id, 1);
+    (void)found(1);
+    stop_all();
+    edit(2, &swapped);
+    for (int i = MASTERS; i-- > 0;) {
+        cworld_start(&w, i);
+        cworld_run_for(&w, TIMEOUT / 2);
+    }
+    cworld_run_for(&w, 5 * TIMEOUT);
+    for (int part = 0; part < PARTS; part++)
+        cr_assert_eq(cworld_owner(&w, unchanged.owners[part], first_slot(part)), unchanged.owners[part]);
+    done();
+}
+
+Test(edits, each_replica_can_be_promoted_in_its_own_file)
+{
+    (void)found(1);
+    stop_all();
+    for (int node = MASTERS; node < NODES; node++) {
+        struct plan p = unchanged;
+        p.deleted = (1 << MASTERS) - 1;
+        for (int part = 0; part < PARTS; part++)
+            p.owners[part] = p.owners[part] == node - MASTERS ? node : p.owners[part];
+        edit(node, &p);
+        cworld_start(&w, node);
+        cworld_run_for(&w, TIMEOUT / 2);
+    }
+    expect(&(struct plan){ { 3, 3, 4, 4, 5, 5 } }, 0, 1);
 }
 
 Test(edits, an_edit_does_not_undo_the_failover_of_another_shard)
