@@ -177,7 +177,8 @@ void node_set_shard(struct cluster *c, struct cluster_node *n, const char *shard
         return;
     /* Our master may have joined another shard and been promoted there while we were not listening. If the link is up,
      * the first ID that it tells only replaces the one that we have made up. */
-    if (c->repl.strong.on && c->me && n == c->me->master && (n->told_shard || !c->repl.link_up))
+    bool is_strong = c->repl.strong.on || c->repl.strong.starting;
+    if (is_strong && c->me && n == c->me->master && (n->told_shard || !c->repl.link_up))
         c->master_changed_shard = true;
     memcpy(n->shard, shard, CLUSTER_NAME);
     save_later(c);

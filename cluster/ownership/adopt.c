@@ -165,7 +165,8 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->round.backoff_ms = o->round.yielded_at = 0;
     o->round.yields = 0;
     c->current_epoch = m->epoch > c->current_epoch ? m->epoch : c->current_epoch;
-    memcpy(o->shard, c->me->shard, CLUSTER_NAME);
+    if (!o->live || c->loaded) /* During the load, take_own_role may not have seen the last change of shards. */
+        memcpy(o->shard, c->me->shard, CLUSTER_NAME);
 
     uint64_t term = o->named ? o->named->term : 0;
     bool is_new = term == o->next_term;
