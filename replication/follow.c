@@ -62,10 +62,7 @@ void follow_promote(struct repl *r)
     r->caught_up_at = 0;
     r->promoted_from_files = r->alone && (r->past.n || !r->env.keys);
     r->alone = false;
-    if (!r->past.origin_at && r->past.origin > LINEAGE_ORIGIN_FOREIGN)
-        r->past.origin = r->env.wall; /* it never had data, so its start must not make it older than data that exists */
-    if (!r->past.origin_at)
-        r->past.origin_at = r->env.wall;
+    history_begin_as_master(r);
     if (known)
         repl_trace(r, REPL_NOTICE,
                    "Setting secondary replication ID to %s, valid up to offset: %lld. New replication ID "
@@ -257,8 +254,7 @@ void follow_started(struct repl *r, const struct repl_event *e)
     } else {
         if (known)
             history_new_id(r, true, LINEAGE_RESTARTED);
-        if (!r->past.origin_at)
-            r->past.origin_at = r->env.wall;
+        history_begin_as_master(r);
     }
     r->started = true;
     r->started_at = r->env.now;

@@ -152,6 +152,16 @@ void history_new_origin(struct repl *r)
     tail_watch(r);
 }
 
+/* A node that has been only an empty replica must not look as old as data that exists. */
+void history_begin_as_master(struct repl *r)
+{
+    if (r->past.origin_at)
+        return;
+    r->past.origin_at = r->env.wall;
+    if (r->past.origin > LINEAGE_ORIGIN_FOREIGN && r->env.wall > LINEAGE_ORIGIN_FOREIGN)
+        r->past.origin = r->env.wall;
+}
+
 /* A replica that was configured by REPLICAOF alone restarts as a master, where expiring keys and Sentinel's messages
  * count as writes. If its real master restarted from equal files, that master has lost nothing. The later restart
  * yields in such a tie (lineage_judge), so ours is dated to now. PINGs at the end of our files do not break it. */

@@ -459,6 +459,7 @@ void history_rewind(struct repl *, int64_t to);     /* not before quiet_from */
 void history_new_id(struct repl *, bool keep_old, enum lineage_end); /* keep_old: as replid2, up to our offset */
 bool history_knows(const struct repl *, struct bytes id, int64_t offset); /* ours goes on from there */
 bool history_is_lower_bound(const struct repl *);   /* A replica has at least the last segment of its past. */
+void history_begin_as_master(struct repl *); /* after a promotion or a start */
 void history_new_origin(struct repl *);             /* the data set is empty: a new origin */
 void history_concede_restart(struct repl *);
 void history_restore(struct repl *, const struct repl_event *started, bool has_id);
