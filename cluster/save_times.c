@@ -23,6 +23,8 @@ void save_times_note(struct cluster *c, msec_t took_ms)
     c->save_times.last_ms = took_ms;
     c->save_times.own_ms = min_ms(max_ms(expected, save_times_own(c) / 2), INT32_MAX);
     c->save_times.own_until = c->now + OWN_VALID_MS;
+    if (c->me->master && manual_relies_on_pause(c)) /* The saves of a promotion leave no time to answer a PING. */
+        send_report(c, c->me->master);
 }
 
 static msec_t slowest_heard(const struct cluster *c)
@@ -45,5 +47,10 @@ msec_t save_times_commit_ms(const struct cluster *c)
 
 msec_t save_times_handover_ms(const struct cluster *c)
 {
-    return cluster_hands_over(c) ? manual_extension_ms(c) : 0;
+    if (c->election.state == ELECTION_PROMOTING && c->me->master)
+        return save_times_commit_ms(c);
+    /* The heir cannot report its first slow save until that has ended, so it gets the whole time of the handover. */
+    bool awaits_heir =
+        cluster_hands_over(c) && !node_is(c->manual.as_master.heir, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    return awaits_heir ? MANUAL_FAILOVER_MS + manual_extension_ms(c) : 0;
 }

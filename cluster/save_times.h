@@ -3,5 +3,5 @@
 
 #include "cluster/cluster.h"
 
-msec_t save_times_handover_ms(const struct cluster *); /* 0 unless this master is paused for CLUSTER FAILOVER */
+msec_t save_times_handover_ms(const struct cluster *); /* 0 unless this node is handing over or being promoted */
 msec_t save_times_commit_ms(const struct cluster *); /* what the disks may add to one commit of the ownership map */

@@ -103,7 +103,7 @@ struct repl_env {
     bool field_times;    /* hashes have fields that expire: no RDB version below 12 holds them */
     bool closed;         /* the cluster rejects data commands */
     bool below_floor;    /* this master restarted without keys that its shard has imported */
-    msec_t handover_ms;  /* what slow disks add to the CLUSTER FAILOVER that is replacing this master, or 0 */
+    msec_t handover_ms;  /* what slow disks add to a cluster failover that replaces or promotes this node, or 0 */
     uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
 };

@@ -356,7 +356,7 @@ void link_ack(struct repl *r)
     if (l->plain_sync || l->state != REPL_LINK_CONNECTED)
         return;
     int64_t offset = history_offset(r);
-    struct bytes argv[11] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
+    struct bytes argv[13] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
     int n = 3;
     if (r->config.append_fsync_known) {
         argv[n++] = BYTES("FACK");

@@ -386,7 +386,7 @@ static void settle_candidate(struct repl *r)
         return;
     }
     s->lost = votes_are_majority(r, s->votes.lost);
-    if (!s->lost && r->env.now < s->candidate_until)
+    if (!s->lost && r->env.now < s->candidate_until + store_allowance_ms(r) + r->env.handover_ms)
         return;
     const char *why = s->lost ? "the witnesses have allowed the master to continue without this replica"
                               : "no majority of the witnesses has answered";

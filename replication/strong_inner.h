@@ -34,7 +34,7 @@ struct follower {
     uint64_t id;
     int64_t acked;      /* to this master since its promotion; -1 = nothing */
     int64_t owed;       /* the end of a heartbeat or membership that it has not acknowledged; 0 = none */
-    msec_t owed_since;  /* or when it last made progress toward that offset */
+    msec_t owed_since;  /* or when it last made progress toward that offset, plus store_allowance_ms */
     bool disowned_us;   /* it has retired, but we were not in its last membership */
     bool admitted;      /* we have added it as a joining member in this term, and have not made it full */
     bool blocked;       /* it is late, but min-replicas-to-write forbids dropping it */
@@ -101,6 +101,10 @@ struct heard_witness {
     bool gone;                  /* it has failed or restarted */
 };
 
+struct save_time {
+    msec_t ms, valid_until;
+};
+
 struct strong_store {
     bool dirty;                 /* the state has changed since the last save began */
     bool saving;
@@ -109,6 +113,8 @@ struct strong_store {
     uint64_t durable;           /* REPL_STRONG_DURABLE */
     struct clean_stop clean;
     msec_t retry_at;
+    msec_t began_at, took_ms;   /* of the last save */
+    struct save_time own, reported; /* the second is the slowest that a replica has reported */
     char failure[160];          /* of the last save; "" = none */
     char damage[200];           /* why the file could not be used at the start; "" = it could */
 };
@@ -244,7 +250,7 @@ void member_heard_answer(struct repl *, struct bytes);
 bool member_refuses(struct repl *);                 /* before PSYNC; closes the link */
 void member_connected(struct repl *);
 void member_applied(struct repl *, struct bytes line);
-int member_ack(struct repl *, struct bytes argv[4]); /* returns the number of arguments that it adds to an ACK */
+int member_ack(struct repl *, struct bytes argv[6]); /* returns the number of arguments that it adds to an ACK */
 bool member_ack_due(const struct repl *);
 void member_withdraw(struct repl *, const char *why); /* strong_retire, also of an incarnation on offer */
 void member_settle(struct repl *);
@@ -267,6 +273,9 @@ void store_restore(struct repl *, const struct repl_event *started);
 void store_changed(struct repl *, bool required);
 /* Returns true if nothing may be acknowledged or committed: a required change is unsaved, or the node has stopped. */
 bool store_blocks(const struct repl *);
+msec_t store_slow_save_ms(const struct repl *); /* how long a save takes on this node, or 0 if the timeout covers it */
+void store_heard_save_time(struct repl *, msec_t ms); /* a replica's store_slow_save_ms */
+msec_t store_allowance_ms(const struct repl *); /* what slow disks add to a wait for another node; never to a lease */
 /* Emits STRONG_SAVE if the state has changed, no save is running, and any retry delay has passed. */
 void store_flush(struct repl *);
 void store_saved(struct repl *, struct bytes failure);

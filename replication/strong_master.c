@@ -71,6 +71,12 @@ static struct replica *syncing(const struct repl *r, uint64_t id)
     return NULL;
 }
 
+/* The allowance is fixed here, so that a later slow save cannot excuse a member that is already late. */
+static void start_wait(const struct repl *r, struct follower *f)
+{
+    f->owed_since = r->env.now + store_allowance_ms(r);
+}
+
 static bool is_late(const struct repl *r, const struct follower *f)
 {
     return f->owed && r->env.now - f->owed_since >= strong_timeout(r);
@@ -342,7 +348,7 @@ static void note_what_is_owed(struct repl *r)
             f->owed = 0;
         if (!f->owed && (f->acked < needed || (f->acked >= 0 && !connection_of(r, f->id)))) {
             f->owed = f->acked < needed ? needed : OWES_CONNECTION;
-            f->owed_since = r->env.now;
+            start_wait(r, f);
         }
     }
 }
@@ -360,7 +366,7 @@ static void excuse_own_pause(struct repl *r)
     for (int i = 0; i < t->followers_n; i++) {
         struct follower *f = &t->followers[i];
         if (r->strong.stepped_at - f->owed_since < strong_timeout(r))
-            f->owed_since = r->env.now;
+            start_wait(r, f);
     }
 }
 
@@ -778,12 +784,12 @@ static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t 
         r->strong.term.eager = LEASE_HEARTBEATS;
     p->strong.acked = true;
     if (f->acked >= 0 && f->acked < r->quiet_from && offset > f->acked && !is_late(r, f))
-        f->owed_since = r->env.now; /* It is still applying writes, and the fence slows the writers to its pace. */
+        start_wait(r, f); /* It is still applying writes, and the fence slows the writers to its pace. */
     f->acked = offset > f->acked ? offset : f->acked;
     advance_commit(r);
 }
 
-/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> | JOIN <incarnation>] */
+/* REPLCONF ACK <offset> ... [RETIRED <text>] [MEMBER <incarnation> | JOIN <incarnation> [SAVETIME <ms>]] */
 void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const struct repl_command *c)
 {
     if (!r->strong.on && !p->strong.enabled)
@@ -792,12 +798,15 @@ void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const str
     for (int i = 3; i + 1 < c->argc; i += 2) {
         struct bytes value = c->argv[i + 1];
         uint64_t id;
+        int64_t ms;
         if (bytes_is(c->argv[i], "member") && field_take_id(&value, &id)) {
             hear_member(r, p, id, offset);
         } else if (bytes_is(c->argv[i], "join") && field_take_id(&value, &id)) {
             p->strong.join = id;
             p->strong.enabled = true;
             p->strong.acked = false;
+        } else if (bytes_is(c->argv[i], "savetime") && field_take_number(&value, 0, INT32_MAX, &ms)) {
+            store_heard_save_time(r, ms);
         } else if (bytes_is(c->argv[i], "retired")) {
             p->strong.enabled = false; /* unless JOIN follows */
             hear_retired(r, value);

@@ -302,12 +302,13 @@ static bool has_all_commands(const struct repl *r)
     return r->whole_to < 0 && !r->link.omit.lacks;
 }
 
-/* A replica that cannot save its state would stall the shard as soon as it joined. */
+/* A replica that cannot save its state would stall the shard as soon as it joined. It finishes its saves first, so that
+ * it can report how long they take. */
 static bool wants_to_join(const struct repl *r)
 {
     const struct strong *s = &r->strong;
     return s->on && !s->id && !s->link.join && follows_master(r) && has_all_commands(r) && !store_blocks(r) &&
-           !s->store.failure[0] && r->env.now >= s->join_after;
+           !s->store.dirty && !s->store.saving && !s->store.failure[0] && r->env.now >= s->join_after;
 }
 
 static bool must_tell_retired(const struct repl *r)
@@ -334,7 +335,7 @@ bool member_ack_due(const struct repl *r)
     return wants_to_join(r) || must_tell_retired(r);
 }
 
-int member_ack(struct repl *r, struct bytes argv[4])
+int member_ack(struct repl *r, struct bytes argv[6])
 {
     struct strong *s = &r->strong;
     int n = 0;
@@ -350,6 +351,10 @@ int member_ack(struct repl *r, struct bytes argv[4])
         return n;
     argv[n++] = s->id ? BYTES("MEMBER") : BYTES("JOIN");
     argv[n++] = arena_printf(&r->arena, "%" PRIx64, s->id ? s->id : s->link.join);
+    if (!s->id && store_slow_save_ms(r)) {
+        argv[n++] = BYTES("SAVETIME");
+        argv[n++] = arena_printf(&r->arena, "%lld", (long long)store_slow_save_ms(r));
+    }
     return n;
 }
 

@@ -9,6 +9,48 @@
 
 #define RETRY_MS 500
 
+/* ---- slow disks ----
+ *
+ * A member is silent while it saves, and joining takes saves. If the master allowed only the timeout for them, it would
+ * drop a member with a slow disk each time that it joined. Waiting longer is always safe. */
+
+enum {
+    SAVE_TIME_VALID_MS = 60000,
+    SAVES_PER_WAIT = 4, /* A former master saves a vote, a proposal, its role and the membership before it answers. */
+};
+
+static msec_t if_slow(const struct repl *r, struct save_time t)
+{
+    return r->env.now < t.valid_until && t.ms * SAVES_PER_WAIT > strong_timeout(r) ? t.ms : 0;
+}
+
+/* One very slow save may be a hang that is over, so it counts as at most two timeouts. */
+static void note_save_time(struct repl *r)
+{
+    struct strong_store *st = &r->strong.store;
+    msec_t limit = st->took_ms > 2 * strong_timeout(r) ? st->took_ms : 2 * strong_timeout(r);
+    st->took_ms = r->env.now - st->began_at;
+    st->own = (struct save_time){ sooner(st->took_ms, limit), r->env.now + SAVE_TIME_VALID_MS };
+}
+
+msec_t store_slow_save_ms(const struct repl *r)
+{
+    return if_slow(r, r->strong.store.own);
+}
+
+void store_heard_save_time(struct repl *r, msec_t ms)
+{
+    struct strong_store *st = &r->strong.store;
+    if (ms >= if_slow(r, st->reported))
+        st->reported = (struct save_time){ ms, r->env.now + SAVE_TIME_VALID_MS };
+}
+
+msec_t store_allowance_ms(const struct repl *r)
+{
+    msec_t own = store_slow_save_ms(r), reported = if_slow(r, r->strong.store.reported);
+    return SAVES_PER_WAIT * (own > reported ? own : reported);
+}
+
 /* ---- saving ---- */
 
 void store_changed(struct repl *r, bool required)
@@ -45,6 +87,7 @@ void store_flush(struct repl *r)
     if (!st->dirty || st->saving || r->env.now < st->retry_at)
         return;
     st->saving = true;
+    st->began_at = r->env.now;
     st->saving_required = st->required;
     st->saving_proposal = r->strong.term.proposed;
     st->dirty = st->required = false;
@@ -56,6 +99,7 @@ void store_saved(struct repl *r, struct bytes failure)
 {
     struct strong_store *st = &r->strong.store;
     ASSERT(st->saving);
+    note_save_time(r);
     if (failure.n) {
         if (!st->failure[0])
             repl_trace(r, REPL_WARNING, STRONG_SAYS "can't save strong.conf: %s. Retrying until it succeeds.",

@@ -33,8 +33,9 @@ bool strong_has_stalled(const struct repl *r)
 {
     const struct strong *s = &r->strong;
     msec_t timeout = strong_timeout(r);
-    return !s->term.exclusive && r->env.now >= s->lease_until + (STALL_TIMEOUTS - 1) * timeout &&
-           r->env.now >= s->waiting_since + STALL_TIMEOUTS * timeout;
+    msec_t limit = (STALL_TIMEOUTS * timeout) + store_allowance_ms(r) + r->env.handover_ms;
+    return !s->term.exclusive && r->env.now >= s->lease_until - timeout + limit &&
+           r->env.now >= s->waiting_since + limit;
 }
 
 static const char *save_failure(struct repl *r)

@@ -61,11 +61,12 @@ def test_a_master_in_strong_mode_does_not_drop_its_slow_successor(make):
     master, replica = c.nodes[0], c.nodes[3]
     wait_serving(master, replica)
     wait_until(lambda: replica.info("replication")["strong_witnesses"] == "3/3", 30, what="the witnesses are listed")
-    disks.set(c.nodes, 700)
+    disks.set([replica], 1000)  # The master cannot infer this from its own saves.
     logged = len(master.log())
     assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
     wait_until(lambda: "Reconfiguring myself as a replica" in master.log()[logged:], 60, what="the master is replaced")
     assert "continuing without member" not in master.log()[logged:]
+    assert "Manual failover timed out" not in master.log()[logged:]
     disks.set(c.nodes, 0)
     wait_serving(replica, master)
 

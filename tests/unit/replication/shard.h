@@ -33,6 +33,7 @@ struct node {
     bool cut;            /* its replication links deliver nothing */
     bool no_witnesses;   /* it cannot reach any witness */
     bool disk_full;
+    msec_t save_ms, saved_at; /* It is paused for this long in each save. */
 };
 
 static struct node nodes[NODES];
@@ -93,6 +94,11 @@ static inline void save(struct node *n, struct bytes text)
     if (!n->disk_full) {
         buf_clear(&n->file);
         buf_append(&n->file, text);
+    }
+    if (n->save_ms) {
+        n->paused = true;
+        n->saved_at = now + n->save_ms;
+        return;
     }
     later(n, (struct repl_event){ .kind = REPL_STRONG_SAVED, .text = bytes_of_str(n->disk_full ? "disk full" : "") });
 }
@@ -225,6 +231,11 @@ static inline void deliver_down(struct node *n)
 /* Does one thing that is due for this node or its link. */
 static inline bool progress(struct node *n)
 {
+    if (n->r && n->saved_at == now) {
+        n->paused = false;
+        n->saved_at = 0;
+        event(n, REPL_STRONG_SAVED, 0);
+    }
     bool open = n->master && !n->cut && !n->master->cut;
     if (open && n->up.n && !n->master->paused && !n->master->later_n) {
         deliver_up(n);

@@ -163,8 +163,12 @@ Test(commit, nobody_shows_a_write_before_all_members_have_it)
 Test(commit, a_master_drops_a_joining_member_that_it_has_added_without_witnesses)
 {
     found(2, 3);
-    a->no_witnesses = c->disk_full = true;
+    c->save_ms = 10;
     start(c, a);
+    while (!c->saves) /* A replica whose first save fails does not offer to join. */
+        run(1);
+    c->save_ms = 0;
+    a->no_witnesses = c->disk_full = true;
     run(TIMEOUT / 2);
     cr_assert_eq(view(a).joining, 1);
     crash(c);
@@ -317,6 +321,56 @@ Test(commit, a_replica_with_a_full_disk_does_not_acknowledge_a_membership)
     contains(repl_strong_refusal(b->r), "disk full");
     cr_assert(answers(a) && answers(c));
     cr_assert_eq(view(a).drops, 1);
+}
+
+/* ---- slow disks ---- */
+
+static void expect_lasting_join(msec_t master_save_ms, msec_t replica_save_ms)
+{
+    found(2, 3);
+    a->save_ms = master_save_ms;
+    c->save_ms = replica_save_ms;
+    start(c, a);
+    run((msec_t)40 * TIMEOUT);
+    cr_assert_eq(view(a).drops, 0);
+    cr_assert(answers(a) && answers(b) && answers(c));
+}
+
+Test(commit, a_replica_joins_although_its_saves_outlast_the_timeout)
+{
+    expect_lasting_join(0, 2400);
+}
+
+Test(commit, a_replica_joins_although_its_master_saves_slowly_too)
+{
+    expect_lasting_join(1400, 1400);
+    cr_assert_eq(a->closes, 0, "the waiting clients stay connected");
+}
+
+Test(commit, one_hang_of_a_disk_delays_a_drop_by_at_most_eight_timeouts)
+{
+    found(2, 3);
+    a->save_ms = (msec_t)30 * TIMEOUT;
+    event(a, REPL_STRONG_DURABLE, FILES_ID);
+    run(a->save_ms + TIMEOUT);
+    a->save_ms = 0;
+    crash(b);
+    run((msec_t)10 * TIMEOUT);
+    cr_assert(answers(a));
+}
+
+Test(failover, a_candidate_with_a_slow_disk_waits_for_the_saves_of_the_witnesses)
+{
+    found(2, 3);
+    crash(a);
+    b->save_ms = 2400;
+    b->no_witnesses = true;
+    command(b, "REPLICAOF NO ONE");
+    run(2 * b->save_ms);
+    b->no_witnesses = false;
+    run(4 * b->save_ms);
+    is_in(b, "master");
+    cr_assert(answers(b));
 }
 
 /* ---- failover ---- */
