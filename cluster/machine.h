@@ -397,6 +397,7 @@ struct cluster {
 
     bool todo_save, todo_durable, todo_state, todo_slots, todo_served;
     bool todo_now, todo_soon;      /* see save_now and save_soon */
+    msec_t sync_at;                /* see save_now_sync_later; 0 if no sync is due */
     bool save_failed;
     struct {
         msec_t last_ms, own_ms, own_until, heard_ms, heard_until;
@@ -472,6 +473,7 @@ void cluster_note_node(struct cluster *, const struct cluster_node *, const char
 void save_later(struct cluster *);   /* soon: nothing relies on it */
 void save_durable(struct cluster *); /* before any message of this step leaves */
 void save_now(struct cluster *);     /* in this step, but a machine that loses power may lose it */
+void save_now_sync_later(struct cluster *); /* like save_now; a durable save follows unless another comes first */
 void save_soon(struct cluster *);    /* durable, but after this step's messages, whose receivers save meanwhile */
 void random_name(struct cluster *, char name[CLUSTER_NAME + 1]);
 static inline msec_t max_ms(msec_t a, msec_t b)

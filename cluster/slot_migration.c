@@ -162,6 +162,8 @@ static void told_by_master(struct cluster *c, const struct cluster_command *cmd,
 static void apply(struct cluster *c, const struct cluster_command *cmd, struct cluster_node *n)
 {
     unsigned slot = (unsigned)cmd->slot;
+    bool repeats_map = c->ownership.live && cmd->kind == CLUSTER_SETSLOT_NODE && slot_owner(c, slot) == n &&
+                       !move_get(&c->migrating, slot) && !move_get(&c->importing, slot);
     departure_before_setslot(c, cmd);
     switch (cmd->kind) {
     case CLUSTER_SETSLOT_MIGRATING:
@@ -178,7 +180,8 @@ static void apply(struct cluster *c, const struct cluster_command *cmd, struct c
         move_set(&c->importing, slot, NULL);
     }
     c->todo_state = c->todo_served = true;
-    save_now(c);
+    if (!repeats_map)
+        save_now(c);
 }
 
 void command_setslot(struct cluster *c, const struct cluster_command *cmd)
@@ -191,16 +194,21 @@ void command_setslot(struct cluster *c, const struct cluster_command *cmd)
         return;
     if (!replica && !is_valid(c, cmd, error))
         return reply_error(c, "%s", error);
+    unsigned slot = (unsigned)cmd->slot;
+    const struct cluster_node *old_source = move_get(&c->importing, slot);
+    bool was_kept = bit_get(c->departures.kept, slot);
     if (replica)
         told_by_master(c, cmd, peer_named_by_master(c, cmd));
     else
         apply(c, cmd, command_node(c, cmd->name));
     /* Resharding runs thousands of these commands, so most do not fsync. An import must survive a power failure,
-     * because the next start would otherwise delete the imported keys (moves_loaded). */
+     * because the next start would otherwise delete the imported keys (moves_loaded). A master repeats its open slots
+     * to its replicas, which have saved them already. */
     if (cmd->kind == CLUSTER_SETSLOT_IMPORTING) {
-        (replica ? departure_opened_by_master : departure_reopen)(c, (unsigned)cmd->slot);
-        bit_clear(c->departures.stale, (unsigned)cmd->slot);
-        save_durable(c);
+        (replica ? departure_opened_by_master : departure_reopen)(c, slot);
+        bit_clear(c->departures.stale, slot);
+        if (!replica || old_source != move_get(&c->importing, slot) || was_kept != bit_get(c->departures.kept, slot))
+            save_durable(c);
     }
     reply_ok(c);
 }

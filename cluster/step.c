@@ -70,6 +70,14 @@ void save_now(struct cluster *c)
     c->todo_save = c->todo_now = true;
 }
 
+void save_now_sync_later(struct cluster *c)
+{
+    enum { SYNC_DELAY_MS = 1000 };
+    save_now(c);
+    if (!c->sync_at)
+        c->sync_at = c->now + SYNC_DELAY_MS + save_times_commit_ms(c);
+}
+
 void save_soon(struct cluster *c)
 {
     enum { NEXT_TURN_MS = 2 };
@@ -434,6 +442,8 @@ static bool says_something(const struct cluster *c)
 
 static void save_if_due(struct cluster *c)
 {
+    if (c->sync_at && c->now >= c->sync_at)
+        save_durable(c);
     bool is_time = c->todo_now || (!c->todo_soon && c->now >= c->save_at);
     bool due = c->todo_durable || is_time || (c->save_failed && says_something(c));
     if (!c->todo_save || !due)
@@ -443,6 +453,8 @@ static void save_if_due(struct cluster *c)
     struct cluster_action save = { .kind = CLUSTER_SAVE };
     save.save.bytes = arena_copy(&c->out->arena, buf_bytes(&c->text));
     save.save.durable = c->todo_durable || c->todo_soon || c->save_failed;
+    if (save.save.durable)
+        c->sync_at = 0;
     act(c, CLUSTER_SAVE);
     memmove(c->out->v + 1, c->out->v, (c->out->n - 1) * sizeof *c->out->v);
     c->out->v[0] = save;

@@ -200,6 +200,24 @@ static void recount_voters(struct cluster *c)
     witnesses_reconsider(c);
 }
 
+/* After a power failure, a master serves only in a new term, and the round for that term first completes the proposal
+ * that it has saved. Clients therefore need not wait for a second fsync of the same change. A map that ends without a
+ * commit would ignore the proposal, which strong mode cannot allow. */
+static bool is_saved_as_proposal(const struct cluster *c, const struct ownership_map *m, struct bytes text)
+{
+    const struct ownership *o = &c->ownership;
+    return o->accepted.n && bytes_eq(text, buf_bytes(&o->accepted)) && !c->todo_soon && !c->repl.strong.on &&
+           map_has_same_voters(o->map, m);
+}
+
+/* The clients that the source has held are about to arrive, and would otherwise wait for one more save in a row. */
+static void save_after_redirects(struct cluster *c)
+{
+    enum { DELAY_MS_MAX = 100 };
+    save_soon(c);
+    c->save_at += min_ms(save_times_own(c) / 8, DELAY_MS_MAX);
+}
+
 void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes text)
 {
     struct ownership *o = &c->ownership;
@@ -230,6 +248,7 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         lease_note_successor(c);
     bool reseats = !is_first && (m->n_seats || old->n_seats) && !map_has_same_voters(old, m);
     bool ends_import = had_term && handoff_is_running(c) && cluster_jobs_importing(c);
+    bool is_on_disk = had_term && !is_forced && is_saved_as_proposal(c, m, text);
     store(c, m, text);
     handoff_settle(c);
     ownership_fill_table(c);
@@ -249,7 +268,12 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         c->lease = (struct lease){ .earning = true, .starting = !is_elected, .since = c->now };
     /* A vote saves the map that it is cast on, so other changes can wait. */
     bool ends_seats = reseats && !m->n_seats; /* An older release may then be started on the file. */
-    if (is_first || has_lost || ends_seats)
+    is_on_disk &= ownership_in_term(c);
+    if (is_on_disk && has_lost && c->me->config_epoch == old_epoch)
+        save_now_sync_later(c);
+    else if (is_on_disk && ends_import && !has_lost && c->me->config_epoch != old_epoch)
+        save_after_redirects(c);
+    else if (is_first || has_lost || ends_seats)
         save_durable(c);
     else if (c->me->config_epoch != old_epoch) /* The source of an import holds its clients until it has this map. */
         (ends_import ? save_soon : save_durable)(c);

@@ -117,6 +117,19 @@ static void establish_import(int i, enum migration_event_kind kind)
     migration_event(i, kind, line);
 }
 
+static void run_import_job(int target)
+{
+    char grant[64];
+    establish_import(target, MIGRATION_REQUEST);
+    static const char *const messages[] = { "CAPA ouro", "ACK", "SNAPSHOT-EOF", "PAUSED" };
+    for (size_t i = 0; i < sizeof messages / sizeof *messages; i++) {
+        migration_event(target, MIGRATION_MESSAGE, messages[i]);
+        migration_event(target, MIGRATION_SYNCED, "");
+    }
+    snprintf(grant, sizeof grant, "FAILOVER-GRANTED TERM %llu", (unsigned long long)state_of(2)->term);
+    migration_event(target, MIGRATION_MESSAGE, grant);
+}
+
 static void run_until_accepted(int i)
 {
     for (usec_t end = w.now + 1000000; !state_of(i)->accepted.n; cworld_run(&w, w.now + 10))
@@ -507,20 +520,12 @@ Test(ownership, a_stale_replica_does_not_take_back_slots_that_have_moved)
 /* CLUSTER REPLICATE would discard the only copy of the slot if the voters then committed the move. */
 Test(ownership, an_importing_master_stays_in_its_shard_while_its_move_is_undecided)
 {
-    char grant[64];
     found(6, 3);
     cr_assert_not(cworld_command(&w, 5, (struct cluster_command){ .kind = CLUSTER_RESET }).error);
     cworld_meet(&w, 5, 0);
     cworld_run_for(&w, 3 * TIMEOUT);
     settle();
-    establish_import(5, MIGRATION_REQUEST);
-    static const char *const messages[] = { "CAPA ouro", "ACK", "SNAPSHOT-EOF", "PAUSED" };
-    for (size_t i = 0; i < sizeof messages / sizeof *messages; i++) {
-        migration_event(5, MIGRATION_MESSAGE, messages[i]);
-        migration_event(5, MIGRATION_SYNCED, "");
-    }
-    snprintf(grant, sizeof grant, "FAILOVER-GRANTED TERM %llu", (unsigned long long)state_of(2)->term);
-    migration_event(5, MIGRATION_MESSAGE, grant);
+    run_import_job(5);
     run_until_accepted(0);
     struct cluster_command leave = { CLUSTER_REPLICATE, bytes_of_str(cluster_myid(w.nodes[0].m)),
                                      .dataset_empty = true };
@@ -807,5 +812,86 @@ Test(ownership, a_master_does_not_wait_for_the_saves_of_a_failed_heir)
     cr_assert(cluster_hands_over(w.nodes[0].m));
     cworld_run_for(&w, MANUAL_FAILOVER_MS + TIMEOUT);
     cr_assert_eq(cworld_write(&w, 0, 0, &(uint32_t){ 0 }), CWORLD_OK);
+    done();
+}
+
+/* ---- the saves of a move ---- */
+
+static bool is_synced(int i)
+{
+    return bytes_eq(buf_bytes(&w.nodes[i].disk), buf_bytes(&w.nodes[i].durable));
+}
+
+static bool is_saving(int i)
+{
+    return w.nodes[i].busy_until > w.now;
+}
+
+static bool source_knows_move(struct cworld *world)
+{
+    char target[CLUSTER_NAME + 1];
+    cworld_name(1, target);
+    const struct cluster_node *owner = slot_owner(world->nodes[2].m, 16383);
+    return owner && strcmp(owner->name, target) == 0;
+}
+
+static bool has_no_keys(const void *dataset, unsigned slot)
+{
+    (void)dataset;
+    (void)slot;
+    return false;
+}
+
+static void move_on_slow_disks(void)
+{
+    found(6, 3);
+    cworld_run_for(&w, TIMEOUT);
+    w.nodes[2].repl.has_keys = has_no_keys;
+    run_import_job(1);
+    w.save_us = 400000;
+    cr_assert(cworld_run_until(&w, source_knows_move, 5000));
+}
+
+Test(ownership, both_ends_of_a_move_serve_the_held_clients_before_they_sync_the_map)
+{
+    move_on_slow_disks();
+    cworld_run_for(&w, 10);
+    cr_assert_not(is_saving(2));
+    struct cluster_command finish = { CLUSTER_SETSLOT_NODE, bytes_of_str(cluster_myid(w.nodes[1].m)), .slot = 16383 };
+    cr_assert_not(cworld_command(&w, 1, finish).error);
+    cr_assert_not(is_saving(1));
+    cworld_run_for(&w, 5000);
+    for (int i = 1; i <= 2; i++)
+        cr_assert(strstr(buf_cstr(&w.nodes[i].durable), buf_cstr(&w.nodes[i].m->ownership.text)));
+    done();
+}
+
+Test(ownership, a_move_survives_a_power_failure_before_any_node_has_synced_the_map)
+{
+    move_on_slow_disks();
+    cr_assert_not(is_synced(2));
+    w.save_us = 0;
+    for (int i = 0; i < w.n; i++) {
+        cworld_kill(&w, i);
+        cworld_lose_power(&w, i);
+    }
+    cworld_start(&w, 0);
+    cworld_start(&w, 2);
+    for (int ms = 0; ms < 2 * TIMEOUT; ms++, cworld_run_for(&w, 1))
+        cr_assert_neq(cworld_write(&w, 2, 16383, &(uint32_t){ 0 }), CWORLD_OK);
+    cr_assert(source_knows_move(&w));
+    done();
+}
+
+Test(ownership, a_replica_syncs_an_importing_slot_only_once)
+{
+    found(6, 3);
+    w.save_us = 1000;
+    struct cluster_command open = { CLUSTER_SETSLOT_IMPORTING, bytes_of_str(cluster_myid(w.nodes[2].m)), .slot = 16383,
+                                    .from_master = true };
+    for (int i = 0; i < 2; i++, cworld_run_for(&w, 10)) {
+        cr_assert_not(cworld_command(&w, 4, open).error);
+        cr_assert_eq(is_saving(4), i == 0);
+    }
     done();
 }
