@@ -398,6 +398,7 @@ struct cluster {
     bool todo_save, todo_durable, todo_state, todo_slots, todo_served;
     bool todo_now, todo_soon;      /* see save_now and save_soon */
     msec_t sync_at;                /* see save_now_sync_later; 0 if no sync is due */
+    size_t saved_size;             /* of the last text of nodes.conf */
     bool save_failed;
     struct {
         msec_t last_ms, own_ms, own_until, heard_ms, heard_until;

@@ -58,10 +58,14 @@ void cluster_note_node(struct cluster *c, const struct cluster_node *n, const ch
     cluster_note(c, CLUSTER_ABOUT_NODE, "%s:%u %s", n->ip, n->port ? n->port : n->tls_port, what);
 }
 
+/* A file of more than one page cannot be overwritten in place. Even an ordinary save then syncs it, and the durable
+ * save of the next round would have to wait for that. */
 void save_later(struct cluster *c)
 {
+    enum { PAGE = 4096 };
+    bool is_costly = c->n_nodes > SMALL_CLUSTER || (c->ownership.live && c->saved_size > PAGE);
     if (!c->todo_save)
-        c->save_at = c->now + (c->n_nodes > SMALL_CLUSTER ? SAVE_DELAY_MS : 0);
+        c->save_at = c->now + (is_costly ? SAVE_DELAY_MS : 0);
     c->todo_save = true;
 }
 
@@ -450,6 +454,7 @@ static void save_if_due(struct cluster *c)
         return;
     buf_clear(&c->text);
     nodes_conf_write(c, &c->text);
+    c->saved_size = c->text.n;
     struct cluster_action save = { .kind = CLUSTER_SAVE };
     save.save.bytes = arena_copy(&c->out->arena, buf_bytes(&c->text));
     save.save.durable = c->todo_durable || c->todo_soon || c->save_failed;

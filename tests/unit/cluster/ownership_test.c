@@ -895,3 +895,19 @@ Test(ownership, a_replica_syncs_an_importing_slot_only_once)
     }
     done();
 }
+
+Test(ownership, a_voter_with_a_long_file_does_not_save_each_map_at_once)
+{
+    found(3, 3);
+    for (int slot = 1000; slot < 2000; slot += 2)
+        cr_assert_not(change_slot(0, CLUSTER_DELSLOTS, slot).error);
+    cworld_run_for(&w, 1000);
+    cr_assert_not(change_slot(0, CLUSTER_ADDSLOTS, 1000).error);
+    cworld_run_for(&w, 50);
+    const char *map = buf_cstr(&w.nodes[1].m->ownership.text);
+    cr_assert(slot_owner(w.nodes[1].m, 1000));
+    cr_assert_null(strstr(buf_cstr(&w.nodes[1].disk), map));
+    cworld_run_for(&w, 1000);
+    cr_assert(strstr(buf_cstr(&w.nodes[1].disk), map));
+    done();
+}
