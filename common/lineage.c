@@ -71,7 +71,7 @@ static bool was_promoted_between(const struct lineage *l, const struct lineage_s
 
 /* Returns the first restart in `l` from the files of a promotion that one in `rival` had replaced, or NULL. `own` and
  * `other` are their records of the fork. The later promotion can be the abandoned one too, so files with writes of
- * their own are stale only if the rival has more. Offsets cannot show that after LINEAGE_RENAMED. */
+ * their own are stale only while the rival has more. Offsets cannot show that after LINEAGE_RENAMED. */
 static const struct lineage_segment *find_stale_restart(const struct lineage *l, const struct lineage_segment *own,
                                                         const struct lineage *rival,
                                                         const struct lineage_segment *other)
@@ -86,7 +86,8 @@ static const struct lineage_segment *find_stale_restart(const struct lineage *l,
             continue;
         if (s->end == own->end && other->how == LINEAGE_PROMOTED && promoted_at < other->at)
             return s;
-        bool has_less = bytes_after(rival, s->end) > 0 && (other->how != LINEAGE_RESTARTED || s->end < other->end);
+        bool has_less = bytes_after(rival, s->end) > 0 && bytes_after(rival, s->end) > bytes_after(l, s->end) &&
+                        (other->how != LINEAGE_RESTARTED || s->end < other->end);
         if (has_less && was_promoted_between(rival, other, promoted_at, s->at))
             return s;
     }

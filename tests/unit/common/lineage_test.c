@@ -59,7 +59,8 @@ Test(lineage, a_restart_from_the_files_of_a_replaced_promotion_loses_data)
     } cases[] = {
         { "ap100@1 br100@9 co100", "ap90@2 do95", true },
         { "ap100@1 br150@9 co150", "ap90@2 do900", true },
-        { "ap100@1 br150@9 cp160@10 eo5000", "ap90@2 do900", true },
+        { "ap100@1 br150@9 cp160@10 eo500", "ap90@2 do900", true },
+        { "ap100@1 br150@9 co5000", "ap90@2 do900", false }, /* The master has written more since. */
         { "ap100@1 bp120@2 cr150@9 eo150", "ap90@3 do900", true },
         { "ap100@1 br120@2 cr150@9 eo150", "ap90@3 do900", true },
         { "ap100@1 br120@5 cr150@9 eo150", "ap90@3 dp500@6 fo900", true },
