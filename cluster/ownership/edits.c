@@ -246,15 +246,16 @@ bool edits_rebase(struct cluster *c, const struct ownership_map *m)
     return true;
 }
 
-/* Only an edit gives a shard slots without a floor. A replica that kept none has nothing to defend. */
+/* Only an edit gives a shard slots without a floor. A replica has nothing to defend if the shard kept none of
+ * its slots, unless its file was replaced too. During the load, check_replica_keys decides instead. */
 bool edits_replace_shard(const struct cluster *c, const struct ownership_map *old, const struct ownership_map *m)
 {
     const struct map_line *before = map_shard(old, c->me->shard), *line = map_shard(m, c->me->shard);
     if (!before || !line || !before->n_slots || !line->n_slots || c->repl.link_up || c->repl.strong.on ||
-        line->floor.history)
+        line->floor.history || !c->loaded || !c->repl.has_keys)
         return false;
     for (unsigned s = 0; s < CLUSTER_SLOTS; s++)
-        if (map_owner(old, s) == before && map_owner(m, s) == line)
+        if (map_owner(m, s) == line && (map_owner(old, s) == before || c->repl.has_keys(c->repl.dataset, s)))
             return false;
     return true;
 }

@@ -163,6 +163,21 @@ def test_swapped_slots_and_snapshots_are_honored(nodes):
         assert_all_keys(c)
 
 
+def test_replicas_keep_snapshots_that_were_swapped_with_the_slots():
+    with Cluster(5) as c:
+        write(form(c, 3))
+        wait_until(lambda: all(r.cmd("DBSIZE") == m.cmd("DBSIZE") for r, m in zip(c.nodes[3:], c.nodes)))
+        save_and_stop(c.nodes[::-1])
+        for master, replica in zip(c.nodes, c.nodes[:2:-1]):
+            Path(master.dir, "dump.rdb").rename(Path(replica.dir, "dump.rdb"))
+        for node in c.nodes[::-1]:
+            edit(node, swap_ranges)
+            node.start()
+        wait_until(lambda: all(node.in_sync() for node in c.nodes[:2]), 30, what="the replicas have taken over")
+        c.wait_ok()
+        assert_all_keys(c)
+
+
 def test_a_master_whose_slots_were_all_taken_copies_its_keys_before_it_becomes_a_replica():
     with Cluster(3) as c:
         heir, _, late = form(c, 3).nodes
