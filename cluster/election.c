@@ -191,7 +191,7 @@ static const char *obstacle(struct cluster *c)
                "FAILOVER FORCE to give up those keys.";
     if (data_too_old(c))
         return "Disconnected from master for longer than allowed. Run CLUSTER FAILOVER FORCE to accept the old "
-               "data, or raise cluster-replica-validity-factor.";
+               "data, or raise cluster-replica-validity-factor with CONFIG SET.";
     if (!manual_wants_election(c) && yields_to_sibling(c))
         return "The votes may be split. Letting another replica go first.";
     if (!manual_wants_election(c) && has_lost_to_sibling(c))

@@ -400,6 +400,7 @@ struct cluster {
     msec_t sync_at;                /* see save_now_sync_later; 0 if no sync is due */
     size_t saved_size;             /* of the last text of nodes.conf */
     bool save_failed;
+    bool validity_was_raised;      /* by CONFIG SET, which overrules the records of outdated.c */
     struct {
         msec_t last_ms, own_ms, own_until, heard_ms, heard_until;
     } save_times;

@@ -34,7 +34,8 @@ static void watch(struct cluster *c, struct cluster_node *n, const struct cluste
     bool has_moved = offset != p->offset, follows = n == c->me ? c->repl.link_up : data_has_synced(n);
     if (offset >= p->missed || (has_moved && p->since && p->offset && follows))
         record(c, n, 0); /* Offsets begin again with a master that has lost its data. */
-    if (has_moved || !p->since || changed < p->master_changed || data_is_loading(m)) {
+    bool has_gap = !p->since || (m != c->me && (!m->to || m->to->created > p->since)); /* It may have been down. */
+    if (has_moved || has_gap || changed < p->master_changed || data_is_loading(m)) {
         *p = (struct replica_progress){ p->missed, offset, changed, data_is_loading(m) ? 0 : known_at(c, m) };
         return;
     }
@@ -72,6 +73,8 @@ bool outdated_is_recorded(const struct cluster *c, const struct cluster_node *n)
 
 bool outdated_is_reported(const struct cluster *c)
 {
+    if (c->validity_was_raised)
+        return false;
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->calls_us_outdated)
             return true;

@@ -383,6 +383,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     case CLUSTER_REPL:
         break;
     case CLUSTER_CONFIGURED:
+        c->validity_was_raised |= ev->config->replica_validity_factor > c->config.replica_validity_factor;
         reconfigure(c, ev->config);
         break;
     case CLUSTER_LOADED:

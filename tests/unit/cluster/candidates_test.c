@@ -110,6 +110,36 @@ Test(candidates, a_replaced_master_becomes_outdated_with_and_without_a_map)
     }
 }
 
+Test(candidates, the_time_in_which_the_master_is_down_does_not_count)
+{
+    found(4);
+    w.writes = true;
+    cworld_run_for(&w, TIMEOUT);
+    cworld_kill(&w, 3);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_run_for(&w, 20 * TIMEOUT);
+    cworld_start(&w, 0);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cr_assert(is_elected_after_boot(3));
+}
+
+Test(candidates, an_operator_accepts_an_outdated_replica_by_raising_the_factor)
+{
+    found(4);
+    w.writes = true;
+    cworld_run_for(&w, TIMEOUT);
+    cworld_kill(&w, 3);
+    cworld_run_for(&w, 20 * TIMEOUT);
+    cworld_kill(&w, 0);
+    w.nodes[3].repl.heard = 0;
+    cworld_start(&w, 3);
+    struct cluster_config config = w.nodes[3].m->config;
+    config.replica_validity_factor = 9999;
+    cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_CONFIGURED, .config = &config });
+    cr_assert_eq(winner_within(5 * TIMEOUT), 3);
+}
+
 Test(candidates, a_power_failure_does_not_make_an_outdated_replica_eligible)
 {
     cr_assert_not(is_elected_after_power_failure(20 * TIMEOUT, true, false));
