@@ -292,6 +292,11 @@ bool repl_wants_failover(const struct repl *r)
     return r->strong.refuses ? r->strong.wants_failover : r->link.guard_since >= 0 && r->link.guard_failover;
 }
 
+bool repl_guards_tail(const struct repl *r)
+{
+    return r->link.guard_since >= 0 && r->link.tail_checked_at;
+}
+
 msec_t guard_left(const struct repl *r, msec_t now)
 {
     const struct link *l = &r->link;

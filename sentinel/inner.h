@@ -141,6 +141,7 @@ struct replica {
     msec_t link_down_ms; /* how long it has been without its master */
     bool link_ok;
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
+    bool guards_tail;    /* while it guards: it gives up once the master has served */
     bool wants_failover; /* while it guards: the loss is recent enough to replace the master */
     bool stranger;       /* another server has its address (membership.c) */
     bool unidentified;   /* it was replaced as the master before we had ever seen its INFO */

@@ -62,6 +62,7 @@ struct report { /* what one INFO says */
     bool guards;
     bool leaving; /* a shutdown is in progress */
     bool loading; /* until it has loaded its files, its IDs and keys are not its own yet */
+    bool guards_tail;
     struct bytes guard_failover; /* empty from servers that do not report it */
 };
 
@@ -169,6 +170,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->guards = true;
     else if (bytes_is(name, "repl_guard_failover"))
         r->guard_failover = value;
+    else if (bytes_is(name, "repl_guard_tail"))
+        r->guards_tail = bytes_is(value, "yes");
     else if (bytes_is(name, "uptime_in_seconds"))
         r->about->started_at = s->env.now - seconds_as_ms(value);
     else if (bytes_is(name, "loading"))
@@ -297,6 +300,7 @@ static void note_guard(const struct sentinel *s, struct replica *r, const struct
     else if (!r->guards_since)
         r->guards_since = s->env.now;
     /* Earlier releases do not say whether the loss is recent. */
+    r->guards_tail = report->guards_tail;
     r->wants_failover = report->guard_failover.n ? bytes_is(report->guard_failover, "yes")
                                                  : r->guards_since - r->i.master->i.started_at <= RECENT_MS;
     /* However long the replica took to load, a master that we have held since its restart has few writes to lose. */

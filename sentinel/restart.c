@@ -79,9 +79,9 @@ static bool may_have_more(const struct sentinel *s, const struct replica *r)
         bool abandoned = is_down(i) && x->died_at - i->down_since > ABANDONED_MS;
         return x->had_keys && !abandoned && restart_awaits_replica(false, x->empty, waited, timeout);
     }
-    /* Without an election, the replica is of no more use than an unreachable one. An append-only file normally lacks
-     * only a tail, which cannot undo new writes (common/lineage.h). After a snapshot, a late failover would do so. */
-    if (r->guards_since && i->master->i.has_aof && !election_is_possible(i->master))
+    /* Without an election, the replica is of no more use than an unreachable one. A tail cannot undo new writes
+     * (common/lineage.h), but a late failover after a larger loss would. */
+    if (r->guards_since && r->guards_tail && !election_is_possible(i->master))
         return r->wants_failover && restart_awaits_replica(false, x->empty, waited, timeout);
     if (r->guards_since)
         return r->wants_failover && waited < restart_takeover_ms(timeout);

@@ -99,8 +99,8 @@ static void info(struct node *n, struct buf *b)
     buf_printf(b, "repl_history_origin:%lld\r\naof_enabled:%d\r\n", (long long)v.origin,
                n->config.persistence >= NODE_AOF_EVERYSEC);
     if (v.guard_text)
-        buf_printf(b, "repl_guard:%s\r\nrepl_guard_failover:%s\r\n", v.guard_text,
-                   repl_wants_failover(n->repl) ? "yes" : "no");
+        buf_printf(b, "repl_guard:%s\r\nrepl_guard_failover:%s\r\nrepl_guard_tail:%s\r\n", v.guard_text,
+                   repl_wants_failover(n->repl) ? "yes" : "no", repl_guards_tail(n->repl) ? "yes" : "no");
     if (n->config.strong_run)
         buf_printf(b, "strong_state:%s\r\nstrong_roster:%llu\r\n", strong_state_name(repl_strong_state(n->repl)),
                    (unsigned long long)node_strong_view(n).membership);

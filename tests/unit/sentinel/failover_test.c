@@ -319,7 +319,7 @@ static struct world *begin_with_data(uint64_t seed)
 Test(sentinel, a_minority_holds_a_restarted_master_only_briefly_for_a_tail)
 {
     static const struct {
-        bool has_aof, has_keys, brief;
+        bool is_tail, has_keys, brief;
     } cases[] = { { true, true, true }, { true, false, false }, { false, true, false } };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         struct world *w = begin_with_data(18);
@@ -327,7 +327,7 @@ Test(sentinel, a_minority_holds_a_restarted_master_only_briefly_for_a_tail)
         w->sentinel_gone[1] = w->sentinel_gone[2] = true;
         restart(w, 0);
         master->is_ouro = true;
-        master->has_aof = cases[i].has_aof;
+        w->nodes[1].guards_tail = cases[i].is_tail;
         master->has_keys = cases[i].has_keys;
         w->nodes[1].guards = true;
         world_run(w, 6000);

@@ -25,7 +25,9 @@ static void node_info(struct world *w, int n, struct buf *b)
                          fit && !node->refuses, node->roster);
     (void)buf_printf(b, "master_failover_state:%s\r\n", node->failing_over ? "waiting-for-sync" : "no-failover");
     if (node->is_ouro)
-        (void)buf_printf(b, "ouro_version:0.4.0\r\naof_enabled:%d\r\n", node->has_aof);
+        (void)buf_append_str(b, "ouro_version:0.4.0\r\naof_enabled:1\r\n");
+    if (node->guards_tail)
+        (void)buf_append_str(b, "repl_guard_tail:yes\r\n");
     if (node->origin)
         (void)buf_printf(b, "repl_history_origin:%d\r\n", node->origin);
     if (node->history)
