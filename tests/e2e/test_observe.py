@@ -718,6 +718,7 @@ def test_a_command_is_not_charged_for_the_time_before_it(server):
     """A blocked client is served by the passing of time; nobody else is busy for long after it."""
     with server.raw() as waits, server.raw() as c:
         c.cmd("CONFIG", "SET", "slowlog-log-slower-than", 200000)
+        c.cmd("SLOWLOG", "RESET")
         c.cmd("XADD", "s", "*", "a", "b")
         c.cmd("XGROUP", "CREATE", "s", "g", "$")
         c.cmd("PEXPIRE", "s", 100)
