@@ -5,5 +5,7 @@ sentinel_lib = static_library('sentinel',
   'script_queue.c', 'step.c', 'strong.c', 'topology.c',
   include_directories: root_inc,
   dependencies: common_dep,
+  # Every server contains this code, and no data command runs it.
+  override_options: get_option('optimization') == '3' ? ['optimization=s'] : [],
 )
 sentinel_dep = declare_dependency(link_with: sentinel_lib, dependencies: common_dep)
