@@ -127,6 +127,7 @@ struct cluster_node {
         int64_t offset, master_changed; /* its offset, and that of its master's last change, */
         msec_t since;                   /* at this time, or 0 */
     } progress;
+    msec_t served_until;     /* strong mode: when it was last known to serve, or 0 */
     bool calls_us_outdated;  /* in its last answer */
     msec_t created, fail_at, voted_at, orphaned_at;
     msec_t dropped_at;       /* a link that was up ended; 0 once it is up again */

@@ -113,12 +113,19 @@ bool cluster_force_awaits_answers(const struct cluster *c, msec_t since)
     return false;
 }
 
+/* With slow disks, the map can name a dropped member, and the master that it demotes needs an election to return. */
+static bool is_about_to_return(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->master == c->me && !node_is(n, CLUSTER_NODE_NOFAILOVER) && n->served_until &&
+           c->now - n->served_until < c->config.node_timeout_ms + save_times_commit_ms(c);
+}
+
 /* A master whose process has ended loses its link long before it is marked as failed. */
 const char *cluster_force_refusal(const struct cluster *c)
 {
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (n->serves_strongly && same_shard(n, c->me) && n->to && n->to->up &&
+        if ((n->serves_strongly || is_about_to_return(c, n)) && same_shard(n, c->me) && n->to && n->to->up &&
             (!node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || cluster_node_is_alive(c, n, 0)))
             return "Strong mode: another master is serving this shard, and its writes would be lost. To discard its "
                    "data, stop it first. If it has just failed, retry after cluster-node-timeout";

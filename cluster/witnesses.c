@@ -82,6 +82,7 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
         bool is_new = x.witness.strong && !sender->is_strong && x.witness.line.kind == WITNESS_HERE;
         sender->is_strong = x.witness.strong;
         sender->needs_successor = x.witness.needs_successor;
+        sender->served_until = sender->serves_strongly ? c->now : sender->served_until;
         sender->serves_strongly = x.witness.serves;
         if (sender->is_strong)
             witness_use(&c->witnesses.own);
