@@ -130,7 +130,6 @@ void link_up(struct cluster *c, const struct cluster_event *ev)
     struct cluster_node *n = l->node;
     n->proves = false; /* it may be another program by now, elsewhere */
     n->serves_strongly = n->needs_successor = false;
-    n->served_until = 0;
     n->figures_at = 0;
     n->from_ip[0] = '\0';
     l->created = c->now;
