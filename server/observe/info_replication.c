@@ -238,6 +238,7 @@ void info_replication_guard(struct node *n, struct stat_out *out)
     if (v.guard_text)
         FIELD("repl_guard_failover", TEXT, ONE, "`yes` if the node asks for a failover",
               repl_wants_failover(machine) ? "yes" : "no");
+    if (v.guard_text)
         FIELD("repl_guard_tail", TEXT, ONE, "`yes` if the refusal ends when the master has served for 2 seconds",
               repl_guards_tail(machine) ? "yes" : "no");
     if (v.observers)
