@@ -396,7 +396,7 @@ const char *repl_past_id(const struct repl *, int i); /* ids that ours goes on f
 int64_t repl_past_end(const struct repl *, int i);    /* the offset at which that ID ended */
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
-bool repl_guards_tail(const struct repl *); /* The refusal ends by itself once the master has served. */
+bool repl_guards_tail(const struct repl *); /* The refusal ends automatically once the master has served. */
 void repl_history(const struct repl *, struct lineage *ret); /* includes the current ID if that names the data */
 /* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */
 enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46 };
