@@ -105,11 +105,17 @@ void failover_lead(struct sentinel *s, struct master *m)
     tell(s, SENTINEL_WARNING, "+failover-state-select-slave", &m->i, NULL);
 }
 
+/* A dead master that has just been replaced is listed as a new replica, which does not count as down yet. */
+static bool may_answer(const struct instance *i)
+{
+    return !is_down(i) && link_ok(i->link) && (i->info_at || i->link->commands.up);
+}
+
 static bool awaits_answers(const struct sentinel *s, struct master *m)
 {
     enum { ANSWER_MS = 1000 };
     EACH_INSTANCE(&m->replicas, i)
-        if (!is_down(i) && link_ok(i->link) && i->info_at < m->state_since)
+        if (may_answer(i) && i->info_at < m->state_since)
             return s->env.now - m->state_since < ANSWER_MS;
     return false;
 }
