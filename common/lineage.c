@@ -112,6 +112,20 @@ static bool find_fork(const struct lineage *a, const struct lineage *b, struct f
     return false;
 }
 
+/* Offsets do not count all writes after a new ID. */
+static bool is_counted(const struct lineage *l, const struct lineage_segment *from)
+{
+    return !wrote_after(l, from, INT64_MAX);
+}
+
+/* The master continued to serve beside a promotion, and its append-only file reaches beyond all writes of that branch.
+ * It never had those writes, so its restart did not lose them. */
+static bool outlasted_promotion(const struct lineage *master, const struct lineage *replica, struct fork f)
+{
+    return f.b->how == LINEAGE_PROMOTED && f.a->tail != LINEAGE_TAIL_GUARDED && !f.a->elected &&
+           is_counted(replica, f.b) && bytes_after(replica, lesser(f.a->end, last_write(master))) < 0;
+}
+
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
                                        struct lineage_loss *loss)
 {
@@ -121,7 +135,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         !wrote_after(replica, r, shared))
         return LINEAGE_KEPT;
     m = f.stale_a ? f.stale_a : m;
-    if (m->how != LINEAGE_RESTARTED || f.stale_b)
+    if (m->how != LINEAGE_RESTARTED || f.stale_b || (!f.stale_a && outlasted_promotion(master, replica, f)))
         return LINEAGE_SUPERSEDED;
     /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
     bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
@@ -134,8 +148,8 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
         .bytes = bytes_after(replica, shared),
     };
-    bool is_counted = !wrote_after(replica, r, INT64_MAX); /* Offsets do not count all writes after a new ID. */
-    bool is_outweighed = m->elected && is_counted && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
+    bool is_outweighed =
+        m->elected && is_counted(replica, r) && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
     return (is_tail || is_outweighed) && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
 }
 

@@ -85,6 +85,33 @@ Test(lineage, a_restart_from_the_files_of_a_replaced_promotion_loses_data)
     }
 }
 
+Test(lineage, a_master_that_outlasted_a_promotion_loses_nothing_by_restarting)
+{
+    static const struct {
+        const char *replica;
+        int written; /* by the master */
+        enum lineage_tail tail;
+        bool elected;
+        enum lineage_verdict verdict;
+    } cases[] = {
+        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_SUPERSEDED },
+        { "ap100 co500", 900, LINEAGE_TAIL_GIVEN_UP, false, LINEAGE_SUPERSEDED },
+        { "ap100 co901", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
+        { "ap100 co500", 400, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
+        { "ap100 cn200 do500", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
+        { "ap100 co500", 900, LINEAGE_TAIL_GUARDED, false, LINEAGE_LOST }, /* The snapshot may precede a full sync. */
+        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, true, LINEAGE_LOST },  /* It had been made a replica. */
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, "ar900 bo900"), replica = make(OLD, cases[i].replica);
+        master.changed = cases[i].written;
+        master.v[0].tail = cases[i].tail;
+        master.v[0].elected = cases[i].elected;
+        cr_expect_eq(lineage_judge(&master, &replica, NULL), cases[i].verdict, "case %zu", i);
+        cr_expect_lt(lineage_order(&master, &replica), 0, "case %zu: an election prefers the promoted branch", i);
+    }
+}
+
 Test(lineage, pings_after_the_last_write_are_not_data)
 {
     struct lineage master = make(OLD, "ar100 bo100"), replica = make(OLD, "ao114");
