@@ -273,7 +273,8 @@ struct manual {
 
 /* How sure a master is that the majority still knows it as such (state.c). */
 struct lease {
-    bool due; /* while earning: only a term of the ownership map is missing */
+    bool due; /* while earning: only a term of the ownership map, or the outcome of a round, is missing */
+    msec_t due_since;
     bool earning;       /* after a start, a hole in time, or a minority: nothing is executed */
     bool quiet;         /* ... as a pause of clients, not as CLUSTERDOWN */
     msec_t since;

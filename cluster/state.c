@@ -161,8 +161,10 @@ static bool earned(struct cluster *c)
 void lease_heard(struct cluster *c)
 {
     bool is_earned = c->lease.earning && earned(c);
+    if (!c->lease.due)
+        c->lease.due_since = c->now;
     c->lease.due = is_earned || (c->lease.earning && c->lease.due && c->lease.majority_at < c->lease.since);
-    if (!is_earned || (c->ownership.live && !ownership_in_term(c)))
+    if (!is_earned || (c->ownership.live && (!ownership_in_term(c) || round_delays_lease(c))))
         return;
     if (c->lease.quiet)
         trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",

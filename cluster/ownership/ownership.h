@@ -132,6 +132,7 @@ bool ownership_read(struct cluster *, struct bytes name, struct bytes value); /*
 void ownership_clear(struct ownership *); /* frees everything; also initializes a zeroed struct */
 
 /* ---- rounds.c ---- */
+bool round_delays_lease(const struct cluster *);
 void round_answer(struct cluster *, struct cluster_node *asker, const struct frame *, struct bytes proposal);
 void round_heard(struct cluster *, struct cluster_node *voter, struct bytes accepted);
 void round_stop(struct cluster *);

@@ -118,6 +118,19 @@ void round_answer(struct cluster *c, struct cluster_node *n, const struct frame 
         c->manual.paused_until = max_ms(c->manual.paused_until, c->now + OWN_VOTE_MS + save_times_commit_ms(c));
 }
 
+/* A master that has accepted its own replacement would lose new writes as soon as that round is completed. The wait
+ * is limited, because voters that answer PINGs may still be unable to save. */
+bool round_delays_lease(const struct cluster *c)
+{
+    const struct ownership *o = &c->ownership;
+    if (!o->accepted.n || c->now - c->lease.due_since >= OUTCOME_MS + save_times_commit_ms(c))
+        return false;
+    struct ownership_map *pending = map_apply(o->map, buf_bytes(&o->accepted));
+    bool is_replaced = pending && !map_naming(pending, c->me->name);
+    map_free(pending);
+    return is_replaced;
+}
+
 /* ---- the proposer ---- */
 
 static const struct ownership_map *deciders(const struct ownership *o)
