@@ -76,6 +76,7 @@ class Teller(ApplicationClient):
         request, accounts = self.new_transfer(period)
         keys, arguments = accounts + request.keys, [request.amount, request.value]
         script = self.dice.choice([(TRANSFER, len(keys), *keys, *arguments), (OPEN_TRANSFER, 0, *arguments, *keys)])
+        request.undeclared_keys = script[0] == OPEN_TRANSFER
         self.perform(request, self.gateway, [("EVAL", *script)], 0)
 
     def read_balances(self, period):

@@ -70,10 +70,11 @@ class Request:
     node: object = None
     by_gateway: bool = False
     confirmed: bool = False     # by all replicas with WAIT, or else with WAITAOF
+    undeclared_keys: bool = False
 
     def __str__(self):
-        return "%s in %s on %s%s at %.2f s" % (self.value, " and ".join(self.keys), "the gateway of " * self.by_gateway,
-                                               self.node.name, self.ended)
+        return "%s in %s%s on %s%s at %.2f s" % (self.value, " and ".join(self.keys), " (undeclared)" * self.undeclared_keys,
+                                                 "the gateway of " * self.by_gateway, self.node.name, self.ended)
 
 
 def unpadded(value):

@@ -70,6 +70,11 @@ class History:
     def may_be_split(self, write):
         return self.drill.layout.mode == "async" and self.may_be_lost(write)
 
+    def may_be_replayed(self, write):
+        """If a fault loses the end of a script and its lock on an undeclared key, recovery takes that lock again and repeats the
+        lost write, possibly after newer ones. Recovery never takes the lock on a declared key again."""
+        return write.undeclared_keys and self.may_be_split(write)
+
 
 def changed_fixed_keys(history):
     return [key for key, value in history.drill.fixed_data.items() if history.data[key] != value]
@@ -97,7 +102,7 @@ def reordered_writes(history):
     for values in history.lists.values():
         latest_start = 0
         for write in filter(None, map(writes.get, values)):
-            if write.outcome == "ok" and write.ended < latest_start:
+            if write.outcome == "ok" and write.ended < latest_start and not history.may_be_replayed(write):
                 yield write
             latest_start = max(latest_start, write.begun)
 
