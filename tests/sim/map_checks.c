@@ -17,6 +17,7 @@ struct key {
     uint64_t grant;  /* the term in which a current master has granted the key, until the next write */
     uint64_t granted_value;
     bool excused;
+    bool claimed; /* It has moved without a map, so the newest map does not show its last move. */
 };
 
 struct map_checks {
@@ -188,6 +189,7 @@ static int node_named(const struct map_checks *k, const char *name)
 static void check_claim(struct map_checks *k, int key, int node, int source)
 {
     k->counts.claims++;
+    k->keys[key].claimed = true;
     if (k->copies[source][key].state == MIGRATION_STATE_GRANTED &&
         node_key(data_of(k, node), key) != node_key(data_of(k, source), key))
         world_fail(k->crew->w, "migration-loses-writes", "node %d claims key %d without its last value", node, key);
@@ -252,6 +254,7 @@ static void moved(struct map_checks *k, int key, const struct map_line *from, co
                    target);
     k->counts.moves += is_whole;
     x->excused &= !is_whole;
+    x->claimed &= !is_whole;
     if (is_whole && k->suspended >> key & 1)
         resume_strong_checks(k, key);
     x->value = x->granted_value;
@@ -273,7 +276,7 @@ static void compare_branches(struct map_checks *k, const struct ownership_map *m
             strong_checks_suspend(k->p->strong->checks, key, "a forced map has undone its move");
             k->suspended |= 1U << key;
         }
-        if (has_moved || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
+        if (has_moved || k->keys[key].claimed || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
             excuse(k, key);
     }
 }
