@@ -82,7 +82,10 @@ void witnesses_take(struct cluster *c, const struct cluster_link *l, struct clus
         bool is_new = x.witness.strong && !sender->is_strong && x.witness.line.kind == WITNESS_HERE;
         sender->is_strong = x.witness.strong;
         sender->needs_successor = x.witness.needs_successor;
-        sender->served_until = sender->serves_strongly ? c->now : sender->served_until;
+        if (sender->needs_successor) /* Deposed members can replace each other forever, and only FORCE ends that. */
+            sender->served_until = 0;
+        else if (sender->serves_strongly)
+            sender->served_until = c->now;
         sender->serves_strongly = x.witness.serves;
         if (sender->is_strong)
             witness_use(&c->witnesses.own);
