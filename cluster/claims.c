@@ -36,7 +36,8 @@ void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
     slot_assign(c, slot, to);
 }
 
-void claims_tell_owner(struct cluster *c, struct cluster_node *to, const struct cluster_node *owner)
+static void send_update(struct cluster *c, struct cluster_node *to, const struct cluster_node *owner,
+                        const uint8_t *withheld)
 {
     uint8_t slots[WIRE_SLOTS];
     struct frame f = frame_begin(c, WIRE_UPDATE);
@@ -44,8 +45,23 @@ void claims_tell_owner(struct cluster *c, struct cluster_node *to, const struct 
     f.update.name = owner->name;
     f.update.slots = slots_bitmap(c, owner, slots);
     for (unsigned i = 0; i < WIRE_SLOTS; i++) /* These may have gone to the very node that is told. */
-        slots[i] &= (uint8_t) ~(c->unclaimed[i] | c->migrations.withheld[i]);
+        slots[i] &= (uint8_t) ~(c->unclaimed[i] | withheld[i]);
     node_send(c, to, frame_end(c, &f), WIRE_UPDATE);
+}
+
+void claims_tell_owner(struct cluster *c, struct cluster_node *to, const struct cluster_node *owner)
+{
+    send_update(c, to, owner, c->migrations.withheld);
+}
+
+/* No other frame lists granted slots, so the candidate could not learn that its shard lost them before the grant. */
+void claims_correct_candidate(struct cluster *c, struct cluster_node *candidate, const struct frame *f)
+{
+    uint8_t withheld[WIRE_SLOTS] = { 0 };
+    EACH_BIT(c->migrations.withheld, s)
+    if (!bit_get(f->slots, s) || cluster_jobs_claim_follows_grant(c, s, f->config_epoch))
+        bit_set(withheld, s);
+    send_update(c, candidate, c->me, withheld);
 }
 
 /* Open slots outlast a failover of their peer. */
@@ -138,6 +154,10 @@ void claims_update(struct cluster *c, const struct frame *f, bool is_trusted)
     struct cluster_node *n = node_find(c, f->update.name);
     if (!n || n == c->me || node_is(n, CLUSTER_NODE_HANDSHAKE) || f->update.epoch < n->config_epoch)
         return;
+    /* A voter's report about itself can list granted slots, which its answer to a PING would omit. */
+    bool is_from_voter = is_trusted && c->election.state == ELECTION_ASKING && n == node_find(c, f->sender);
+    if (is_from_voter && f->update.epoch == n->config_epoch && node_is(n, CLUSTER_NODE_MASTER) && n != c->me->master)
+        return (void)take_claim(c, n, f->update.epoch, f->update.slots);
     /* A master with the highest epoch gains slots without a new one, and its successor must not leave them behind. */
     if (f->update.epoch == n->config_epoch && n != c->me->master)
         return;

@@ -473,7 +473,8 @@ static struct cluster_node *newer_owner(const struct cluster *c, const struct fr
     EACH_BIT(f->slots, s)
     {
         struct cluster_node *owner = slot_owner(c, s);
-        if (owner && owner->config_epoch > f->config_epoch && !bit_get(c->unclaimed, s))
+        if (owner && owner->config_epoch > f->config_epoch && !bit_get(c->unclaimed, s) &&
+            !(owner == c->me && cluster_jobs_claim_follows_grant(c, s, f->config_epoch)))
             return owner;
     }
     return NULL;
@@ -520,7 +521,9 @@ void vote_proved(struct cluster *c, struct cluster_node *n, const struct frame *
         return refuse(c, n, "this node recently voted for another replica of the same master");
     /* The candidate may have missed the last change of its master, who cannot tell it any more. It asks again. */
     struct cluster_node *newer = newer_owner(c, f);
-    if (newer || omits_slots(c, m, f))
+    if (newer == c->me)
+        claims_correct_candidate(c, n, f);
+    else if (newer || omits_slots(c, m, f))
         claims_tell_owner(c, n, newer ? newer : m);
     if (newer)
         return refuse(c, n, "a slot that it claims has a newer config epoch");

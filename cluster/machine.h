@@ -682,6 +682,8 @@ void move_set(struct moves *, unsigned slot, struct cluster_node *); /* NULL: no
 void claims_heard(struct cluster *, struct cluster_node *, const struct frame *, unsigned bonus);
 void claims_update(struct cluster *, const struct frame *, bool is_trusted); /* handles an UPDATE */
 void claims_tell_owner(struct cluster *, struct cluster_node *to, const struct cluster_node *owner); /* sends one */
+/* Sends an UPDATE about this node to a candidate whose frame has an outdated claim to its slots. */
+void claims_correct_candidate(struct cluster *, struct cluster_node *candidate, const struct frame *);
 bool claim_is_known(const struct cluster *, const struct cluster_node *, const struct frame *); /* it changes nothing */
 void claims_transfer(struct cluster *, unsigned slot, struct cluster_node *to); /* slot_assign and its consequences */
 struct cluster_node *claims_shard_owner(const struct cluster *, const struct cluster_node *); /* not itself */
@@ -793,6 +795,8 @@ void cluster_jobs_event(struct cluster *, const struct migration_event *);
 void cluster_jobs_master_answered(struct cluster *, msec_t asked_at); /* the table has its current slots */
 /* Without a map: this master has answered a PING, and claims these slots. */
 void cluster_jobs_claimed(struct cluster *, struct cluster_node *, const uint8_t *slots);
+/* Returns true if this node has granted the slot, and a claim with this config epoch can result from that grant. */
+bool cluster_jobs_claim_follows_grant(const struct cluster *, unsigned slot, uint64_t epoch);
 void cluster_jobs_saved(struct cluster *);
 void cluster_jobs_step(struct cluster *);
 void cluster_jobs_cron(struct cluster *);

@@ -41,7 +41,7 @@ struct job {
     uint64_t history; /* replica: repl.id when its master last mentioned the job */
     uint64_t term;    /* with an ownership map: that of the source, when it granted the slots */
     struct map_position copy_end; /* target: its replicas acknowledge this before it asks for the slots */
-    uint64_t owner_epoch;   /* source: its config epoch when the job began; replica: the epoch at its end */
+    uint64_t owner_epoch;   /* source: its config epoch at the start, then at the grant; replica: the final epoch */
     uint64_t slots_version; /* at which the ownership of its slots was last checked */
 
     msec_t since;      /* when it entered its state */

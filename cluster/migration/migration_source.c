@@ -172,6 +172,12 @@ void cluster_jobs_claimed(struct cluster *c, struct cluster_node *n, const uint8
         source_conclude(c, j, n);
 }
 
+bool cluster_jobs_claim_follows_grant(const struct cluster *c, unsigned slot, uint64_t epoch)
+{
+    const struct job *j = job_of_slot(c, slot);
+    return j && job_withholds(j) && epoch > j->owner_epoch;
+}
+
 /* Silence proves nothing. The target's master has to answer after the time in which a target claims, and the other
  * masters too, because the slots may have moved on. Nodes that still use the map could yet commit the move. */
 static bool target_has_declined(struct cluster *c, const struct job *j)
@@ -266,6 +272,7 @@ static void grant(struct cluster *c, struct job *j)
     struct cluster_node *target = node_find(c, j->peer);
     if (j->ouro || c->me->config_epoch == j->owner_epoch || target->proved_at > j->since) {
         j->term = c->ownership.term;
+        j->owner_epoch = c->me->config_epoch;
         job_enter(c, j, MIGRATION_STATE_GRANTED);
         job_send_grant(c, j);
     } else if (!target->n_probes) {

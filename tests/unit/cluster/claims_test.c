@@ -190,3 +190,38 @@ Test(claims, a_master_whose_promotion_was_refused_stops_following_its_predecesso
     hear(frame_of(C, WIRE_PONG));
     cr_assert_not_null(find_action(CLUSTER_BECOME_MASTER));
 }
+
+/* This node grants slots 5 and 6 in epoch 5 and moves on to epoch 8. Then the target's replica D claims slot 5. */
+static void request_vote_for_granted_slot(uint64_t config_epoch)
+{
+    serving(THREE_MASTERS);
+    export_until_paused(true);
+    m->current_epoch = m->me->config_epoch = 5;
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    m->current_epoch = m->me->config_epoch = 8;
+    struct frame f = frame_of(D, WIRE_AUTH_REQUEST);
+    f.master = C;
+    f.current_epoch = 9;
+    f.config_epoch = config_epoch;
+    f.slots = slots(3, 5, 5);
+    f.mflags[0] = WIRE_FORCEACK;
+    hear(f);
+    f.type = WIRE_PONG;
+    hear(f);
+}
+
+Test(claims, a_source_votes_for_a_claim_that_is_newer_than_its_grant)
+{
+    request_vote_for_granted_slot(6);
+    cr_assert(sent(link_to(D), WIRE_AUTH_ACK));
+}
+
+Test(claims, a_source_corrects_a_candidate_whose_claim_is_older_than_its_grant)
+{
+    struct frame f;
+    request_vote_for_granted_slot(3);
+    cr_assert_not(sent(link_to(D), WIRE_AUTH_ACK));
+    cr_assert_neq(place_of_send(link_to(D), WIRE_UPDATE, &f), SIZE_MAX);
+    cr_assert(cluster_serves(f.update.slots, 5));
+    cr_assert_not(cluster_serves(f.update.slots, 6));
+}
