@@ -276,10 +276,12 @@ enum change_need change_write(struct cluster *c, struct buf *b)
     write_drops(o, o->map, b);
     if (!b->n)
         buf_clear(&o->drops);
-    if (edits_are_due(c))
+    if (edits_are_due(c)) {
         edits_write(c, o->map, b);
+        return CHANGE_SOON;
+    }
     if (o->edited)
-        return edits_are_due(c) ? CHANGE_SOON : CHANGE_NONE;
+        return CHANGE_NONE;
     if (replaces || change_wants_term(c)) {
         write_lead(o->map, c->me, o->next_term, change_epoch(c, o->map), b);
         return replaces || in_term ? CHANGE_NOW : CHANGE_SOON;
