@@ -48,14 +48,17 @@ static bool has_surely_failed(const struct cluster *c, const struct cluster_node
 }
 
 /* A replica that has not answered since the master of `lost` fell silent, and that no majority has marked as failed,
- * may be with the other voters. */
+ * may be with the other voters. So may a former master of this shard that has not reported its new role yet.
+ * A failed node can return to the voters too, so it is ignored only once they are suspected. */
 bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lost)
 {
     const struct cluster_node *silent = node_find(c, lost->master);
-    LIST_EACH(&c->me->replicas, r) {
-        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n == c->me || (n->master != c->me && memcmp(n->shard, c->me->shard, CLUSTER_NAME) != 0))
+            continue;
         bool answers = voters_reach(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
-        if (!answers && !has_surely_failed(c, n))
+        if (!answers && (!has_surely_failed(c, n) || voters_suffice(c, c->ownership.map, VOTERS_UNSUSPECTED)))
             return true;
     }
     return false;

@@ -397,6 +397,25 @@ Test(ownership, an_import_is_forced_if_the_replica_failed_before_the_majority)
     done();
 }
 
+/* The failed node is its replica or its former master. Either can return and be elected. */
+Test(ownership, an_import_is_not_forced_early_in_an_isolation_beside_a_failed_node)
+{
+    for (int target = 0; target <= 3; target += 3) {
+        found(6, 3);
+        cworld_kill(&w, 3 - target);
+        cworld_run_for(&w, 3 * TIMEOUT);
+        const struct cluster *c = w.nodes[target].m;
+        uint64_t version = cluster_map_version(c);
+        cworld_side(&w, target, 1);
+        while (voter_is_reachable(c, map_owner(c->ownership.map, 16383), VOTERS_ANSWERING))
+            cworld_run_for(&w, 10);
+        import_last_slot(target, 2);
+        cworld_run_for(&w, 2 * TIMEOUT);
+        cr_expect_eq(cluster_map_version(c), version, "target %d", target);
+        done();
+    }
+}
+
 Test(ownership, an_import_from_a_lost_majority_is_forced)
 {
     found(6, 3);
