@@ -159,6 +159,7 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct buf arrivals; /* see node_times.c; it outlasts the process, as the rest does */
     uint32_t boots;
     bool was_open;
+    msec_t inherited_ms; /* how long its masters had been open to clients when it last followed one */
     struct node_service service;
     msec_t stepped_at;
 };

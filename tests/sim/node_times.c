@@ -38,12 +38,19 @@ void times_note(struct node *n)
     if (repl_is_replica(n->repl))
         n->facts.open_ms = 0;
     n->facts.below_floor |= n->in_cluster.below_floor;
-    if (n->boots > 1 && n->facts.open_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS)
+    if (n->boots > 1 && n->facts.open_ms && n->facts.open_ms + n->inherited_ms >= LINEAGE_RESUME_MS - STEP_MAX_MS)
         n->service = (struct node_service){ now, n->data.head };
     n->was_open = is_open;
     n->stepped_at = now;
     if (n->started)
         note_arrival(n);
+}
+
+/* A takeover would discard the service of both a promoted replica and the master that it had followed. */
+void node_inherit_service(struct node *n, const struct node *master)
+{
+    if (node_repl(n) && repl_link_up(n->repl) && node_master(n) == master->host)
+        n->inherited_ms = master->inherited_ms + master->facts.open_ms;
 }
 
 struct node_age node_age_beyond(const struct node *n, write_id data, write_id other)

@@ -205,6 +205,8 @@ static void wrote(struct play *p, int member)
     s->writer = member;
     s->written_at = world_now(p->w);
     p->writes++;
+    for (int i = 0; i < p->n; i++)
+        node_inherit_service(p->members[i].data, m->data);
 }
 
 static void promoted(struct play *p, int member)

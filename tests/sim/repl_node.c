@@ -835,6 +835,7 @@ void node_start(struct node *n)
     e.started.from_aof = n->config.persistence >= NODE_AOF_EVERYSEC && f->there;
     n->boots++;
     n->was_open = false;
+    n->inherited_ms = 0;
     strong_driver_started(n, &e);
     n->started = true;
     n->first_master = n->boot_master;

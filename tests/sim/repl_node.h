@@ -154,6 +154,7 @@ struct node_service {
 };
 
 struct node_service node_resumed_service(const struct node *);
+void node_inherit_service(struct node *, const struct node *master); /* has no effect unless it follows that master */
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
 msec_t node_world_time(const struct node *, msec_t reading); /* when that clock reaches `reading` */
 struct sim_clock *node_clock(struct node *);
