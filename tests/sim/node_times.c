@@ -49,7 +49,7 @@ void times_note(struct node *n)
 /* A takeover would discard the service of both a promoted replica and the master that it had followed. */
 void node_inherit_service(struct node *n, const struct node *master)
 {
-    if (node_repl(n) && repl_link_up(n->repl) && node_master(n) == master->host)
+    if (n && node_repl(n) && repl_link_up(n->repl) && node_master(n) == master->host)
         n->inherited_ms = master->inherited_ms + master->facts.open_ms;
 }
 
