@@ -118,8 +118,7 @@ static bool is_counted(const struct lineage *l, const struct lineage_segment *fr
     return !wrote_after(l, from, INT64_MAX);
 }
 
-/* The master continued to serve beside a promotion, and its append-only file reaches beyond all writes of that branch.
- * It never had those writes, so its restart did not lose them. */
+/* The master continued to serve beside a promotion, and its append-only file reaches beyond that branch's writes. */
 static bool outlasted_promotion(const struct lineage *master, const struct lineage *replica, struct fork f)
 {
     return f.b->how == LINEAGE_PROMOTED && f.a->tail != LINEAGE_TAIL_GUARDED && !f.a->elected &&
@@ -135,7 +134,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         !wrote_after(replica, r, shared))
         return LINEAGE_KEPT;
     m = f.stale_a ? f.stale_a : m;
-    if (m->how != LINEAGE_RESTARTED || f.stale_b || (!f.stale_a && outlasted_promotion(master, replica, f)))
+    if (m->how != LINEAGE_RESTARTED || f.stale_b)
         return LINEAGE_SUPERSEDED;
     /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
     bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
@@ -148,9 +147,12 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
         .bytes = bytes_after(replica, shared),
     };
-    bool is_outweighed =
+    bool served_more = is_counted(replica, r) && master->served && master->served > loss->bytes;
+    loss->outweighed = served_more || (!f.stale_a && outlasted_promotion(master, replica, f));
+    bool caught_up =
         m->elected && is_counted(replica, r) && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
-    return (is_tail || is_outweighed) && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
+    bool has_resumed = (is_tail || caught_up) && m->tail == LINEAGE_TAIL_GIVEN_UP;
+    return has_resumed || (is_tail && served_more) ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
@@ -228,7 +230,7 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
 }
 
 /* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:...
- *            tail:<written>:<tail_from>:<one digit for each segment>" ---- */
+ *            tail:<written>:<tail_from>:<one digit for each segment>[:<served>]" ---- */
 
 enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
 enum { STATE_ELECTED = 4 }; /* is added to the enum lineage_tail in a segment's digit */
@@ -242,6 +244,10 @@ static char *format_tail(const struct lineage *l, char *p)
     *p++ = ':';
     for (int i = 0; i < l->n; i++)
         *p++ = (char)('0' + l->v[i].tail + (l->v[i].elected ? STATE_ELECTED : 0));
+    if (l->served) {
+        *p++ = ':';
+        p += num_format_i64(p, l->served);
+    }
     return p;
 }
 
@@ -322,6 +328,8 @@ static void parse_tail(struct bytes rest, struct lineage *l)
 {
     l->timed = take_number(&rest, &l->written) && take_number(&rest, &l->tail_from);
     struct bytes digits = take(&rest, ':');
+    if (!take_number(&rest, &l->served))
+        l->served = 0;
     for (int i = 0; l->timed && digits.n == (size_t)l->n && i < l->n; i++) {
         int state = digits.p[i] - '0';
         l->v[i].elected = state >= STATE_ELECTED;

@@ -16,6 +16,9 @@
  * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock. If it
  * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
  *
+ * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and more bytes of
+ * them than it lacks. It then wins against a tail. A larger loss remains one, but no automatic failover undoes it.
+ *
  * Times are Unix milliseconds. They never prove a loss. They only break ties between two branches that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
 #pragma once
@@ -25,7 +28,7 @@
 enum {
     LINEAGE_ID_LEN = 40,
     LINEAGE_PAST = 16,                                           /* ended segments that are kept */
-    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 45) + 130, /* the longest result of lineage_format */
+    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 45) + 150, /* the longest result of lineage_format */
     LINEAGE_TAIL_MS = 5000,
     LINEAGE_RESUME_MS = 2000,
 };
@@ -62,7 +65,8 @@ struct lineage {
     int64_t changed;   /* offset of the last write or message; INT64_MAX if they are not counted */
     int64_t written;   /* the same without messages such as PUBLISH */
     int64_t tail_from; /* the writes after this offset are a tail */
-    bool timed;        /* those two are known */
+    int64_t served;    /* bytes of writes accepted since the last restart; 0 until they span LINEAGE_TAIL_MS */
+    bool timed;        /* those three are known */
     bool complete;     /* the segments reach back to the origin */
     bool accepted;     /* an operator accepted that this data replaces data of an older origin */
     bool empty;        /* the data set has no keys */
@@ -82,6 +86,7 @@ struct lineage_loss {
     int64_t at;       /* when the master began to serve without the data */
     bool wrote_since; /* the master may have accepted writes since then */
     bool may_expire;  /* it is a tail, so the verdict becomes LINEAGE_OVERTAKEN when the master has served */
+    bool outweighed;  /* a failover would discard more than it saves */
     int64_t bytes;    /* of the stream; 0 if the lineages share no segment */
 };
 

@@ -261,7 +261,7 @@ bool guard_refuses(struct repl *r)
         l->guard_off = true;
         return false;
     }
-    l->guard_failover = !l->master_is_replica && (l->loss_is_recent || !loss.wrote_since);
+    l->guard_failover = !l->master_is_replica && !loss.outweighed && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->tail_checked_at = loss.may_expire ? r->env.now : 0;

@@ -312,6 +312,8 @@ struct tail_point {
 
 struct tail {
     int64_t written, seen;       /* the end of the last write, now and at the end of the last step */
+    int64_t served;              /* bytes of writes accepted as a master since the last restart or sync */
+    msec_t served_since;
     bool pending, was_open;      /* The history has a LINEAGE_TAIL_PENDING. */
     int n;
     msec_t open_ms, counted_at;

@@ -213,7 +213,8 @@ void play_resync(struct play *p, int member)
 }
 
 /* A replica that finds a loss more than a minute after it happened keeps its data, but leaves the decision to an
- * operator, because a failover would discard too many newer writes. So does one that lacks its shard's floor. */
+ * operator, because a failover would discard too many newer writes. So does one that its master outweighs, or that
+ * lacks its shard's floor. */
 static void decide_old_losses(struct play *p)
 {
     enum { RECENT_MS = 60 * 1000 };
@@ -221,8 +222,9 @@ static void decide_old_losses(struct play *p)
         const struct node *data = p->members[i].data;
         if (!data || !node_repl(data) || !node_facts(data)->refused)
             continue;
-        bool is_left = repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i)
-                                                            : node_facts(data)->refused_at - p->faults_from > RECENT_MS;
+        bool may_yield = !p->members[i].yielded_early || node_facts(data)->refused_at - p->faults_from > RECENT_MS;
+        bool is_left =
+            repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i) : may_yield;
         p->excuses[EXCUSE_OLD_LOSS] += is_left;
         if (is_left)
             play_resync(p, i);

@@ -21,6 +21,7 @@ struct member {
     bool restored;         /* its data is from a copy of an append-only file, which has no position */
     write_id replaced;     /* its data before the last full sync */
     bool promoted_behind;  /* this process was promoted without the shard's replicated data */
+    bool yielded_early; /* It asked for no failover, although the master that it refused did not outweigh it. */
 };
 
 /* The process of a master has ended and kept its files, and nothing else was wrong but replication links. */

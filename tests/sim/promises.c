@@ -108,6 +108,14 @@ static bool uses_tails(const struct play *p)
     return p->config.persistence >= NODE_AOF_EVERYSEC && play_mode != PLAY_STRONG;
 }
 
+/* The server compares bytes. The ledger knows only the number of writes, whose sizes differ. */
+static bool outweighs(const struct play *p, write_id master, write_id replica)
+{
+    unsigned shared = ledger_count(p->ledger, ledger_common(p->ledger, master, replica));
+    return play_mode != PLAY_STRONG &&
+           3 * (ledger_count(p->ledger, master) - shared) > 2 * (ledger_count(p->ledger, replica) - shared);
+}
+
 /* Some master must have resumed service without the promised data. The start of a tail is known to a quarter of a
  * second, and files record it once a second. For a promoted replica, the rule also compares bytes of the stream. The
  * ledger does not know them, so it only requires that the replica has accepted writes. */
@@ -117,6 +125,9 @@ static bool gives_up_a_tail(const struct play *p, int member)
     const struct member *m = &p->members[member];
     const struct shard *s = &p->shards[m->shard];
     struct node_age age = node_age_beyond(m->data, m->replaced, node_holds(m->data));
+    if (age.in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS && outweighs(p, node_holds(m->data), m->replaced) &&
+        node_facts(p->members[master_of(p, member)].data)->open_ms >= LINEAGE_RESUME_MS)
+        return true;
     for (int i = 0; i < p->n && uses_tails(p); i++) {
         if (p->members[i].shard != m->shard)
             continue;
@@ -145,10 +156,15 @@ static void check_tail(const struct play *p, int member, int master, msec_t limi
 }
 
 /* The answer on which a replica decides can be a little old, or very old if the network delays it. */
-static void refused(const struct play *p, int member)
+static void refused(struct play *p, int member)
 {
     enum { HANDSHAKE_MS = 600 };
     int master = master_of(p, member);
+    struct member *m = &p->members[member];
+    if (repl_wants_failover(node_repl(m->data)))
+        m->yielded_early = false;
+    else
+        m->yielded_early |= !outweighs(p, node_holds(p->members[master].data), node_holds(m->data));
     if (world_now(p->w) - node_facts(p->members[member].data)->dialed_at < HANDSHAKE_MS / 3)
         check_tail(p, member, master, LINEAGE_RESUME_MS + HANDSHAKE_MS, "refused-for-a-tail");
 }
@@ -236,7 +252,7 @@ void promises_observe(void *play, struct node *data, enum node_news news)
     else if (news == NODE_REFUSED)
         refused(p, member);
     if (news == NODE_REPLACED)
-        p->members[member].restored = false;
+        p->members[member].restored = p->members[member].yielded_early = false;
 }
 
 /* Faults of replicas stop no writes. An ordered failover pauses them for 10 s at most, also when it fails. */

@@ -85,30 +85,59 @@ Test(lineage, a_restart_from_the_files_of_a_replaced_promotion_loses_data)
     }
 }
 
-Test(lineage, a_master_that_outlasted_a_promotion_loses_nothing_by_restarting)
+Test(lineage, a_master_that_outlasted_a_promotion_outweighs_it)
 {
     static const struct {
         const char *replica;
         int written; /* by the master */
         enum lineage_tail tail;
         bool elected;
-        enum lineage_verdict verdict;
+        bool outweighed;
     } cases[] = {
-        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_SUPERSEDED },
-        { "ap100 co500", 900, LINEAGE_TAIL_GIVEN_UP, false, LINEAGE_SUPERSEDED },
-        { "ap100 co901", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
-        { "ap100 co500", 400, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
-        { "ap100 cn200 do500", 900, LINEAGE_TAIL_PENDING, false, LINEAGE_LOST },
-        { "ap100 co500", 900, LINEAGE_TAIL_GUARDED, false, LINEAGE_LOST }, /* The snapshot may precede a full sync. */
-        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, true, LINEAGE_LOST },  /* It had been made a replica. */
+        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, false, true },
+        { "ap100 co500", 900, LINEAGE_TAIL_GIVEN_UP, false, true },
+        { "ap100 co901", 900, LINEAGE_TAIL_PENDING, false, false },
+        { "ap100 co500", 400, LINEAGE_TAIL_PENDING, false, false },
+        { "ap100 cn200 do500", 900, LINEAGE_TAIL_PENDING, false, false },
+        { "ap100 co500", 900, LINEAGE_TAIL_GUARDED, false, false }, /* The snapshot may precede a full sync. */
+        { "ap100 co500", 900, LINEAGE_TAIL_PENDING, true, false },  /* It had been made a replica. */
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         struct lineage master = make(OLD, "ar900 bo900"), replica = make(OLD, cases[i].replica);
         master.changed = cases[i].written;
         master.v[0].tail = cases[i].tail;
         master.v[0].elected = cases[i].elected;
-        cr_expect_eq(lineage_judge(&master, &replica, NULL), cases[i].verdict, "case %zu", i);
-        cr_expect_lt(lineage_order(&master, &replica), 0, "case %zu: an election prefers the promoted branch", i);
+        struct lineage_loss loss;
+        cr_assert_eq(lineage_judge(&master, &replica, &loss), LINEAGE_LOST, "case %zu", i);
+        cr_expect_eq(loss.outweighed, cases[i].outweighed, "case %zu", i);
+    }
+}
+
+Test(lineage, a_master_that_has_served_more_than_it_lacks_outweighs_the_replica)
+{
+    static const struct {
+        const char *replica;
+        int served, tail_from;
+        enum lineage_verdict verdict;
+        bool outweighed;
+    } cases[] = {
+        { "ao100", 51, 50, LINEAGE_OVERTAKEN, true },
+        { "ao100", 51, 51, LINEAGE_LOST, true },
+        { "ao100", 50, 50, LINEAGE_LOST, false },
+        { "an90 co100", 900, 50, LINEAGE_LOST, false },
+    };
+    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
+        struct lineage master = make(OLD, "ar50 bo5000"), replica = make(OLD, cases[i].replica);
+        struct lineage_loss loss;
+        char text[LINEAGE_TEXT];
+        master.timed = replica.timed = true;
+        master.written = 5000;
+        master.served = cases[i].served;
+        replica.written = 100;
+        replica.tail_from = cases[i].tail_from;
+        lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
+        cr_assert_eq(lineage_judge(&master, &replica, &loss), cases[i].verdict, "case %zu", i);
+        cr_expect_eq(loss.outweighed, cases[i].outweighed, "case %zu", i);
     }
 }
 
