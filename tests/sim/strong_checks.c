@@ -19,6 +19,7 @@ struct strong_checks {
     bool clocks_hold;
     uint64_t writes, replies;
     struct key keys[NODE_KEYS];
+    unsigned resets[NODE_KEYS];
     uint64_t incarnations[HOSTS_MAX];
     struct buf retired; /* incarnation IDs */
     struct buf expiry;  /* an msec_t for each value: the world time at which it expires, or 0 */
@@ -84,7 +85,8 @@ void strong_checks_reply(struct strong_checks *k, int host, struct observation o
         world_fail(k->w, "two-histories", "%s %s value %u of key %d, which lacks value %u that %s showed at %lld ms",
                    world_name(k->w, host), verb, o.value, o.key, x->newest, world_name(k->w, x->host),
                    (long long)x->at);
-    if (k->clocks_hold && o.value != o.floor && ledger_contains(k->values, o.floor, o.value))
+    bool has_floor = o.resets == k->resets[o.key]; /* A blocked read can outlast REPLICATION FORCE. */
+    if (k->clocks_hold && has_floor && o.value != o.floor && ledger_contains(k->values, o.floor, o.value))
         world_fail(k->w, "stale-read", "%s shows value %u of key %d, but a client had seen value %u before the read",
                    world_name(k->w, host), o.value, o.key, o.floor);
     if (old)
@@ -125,6 +127,12 @@ void strong_checks_suspend(struct strong_checks *k, int key, const char *why)
 void strong_checks_resume(struct strong_checks *k, int key)
 {
     k->keys[key] = (struct key){ 0 };
+    k->resets[key]++;
+}
+
+unsigned strong_checks_resets(const struct strong_checks *k, int key)
+{
+    return k->resets[key];
 }
 
 bool strong_checks_suspended(const struct strong_checks *k, int key)

@@ -16,6 +16,7 @@ struct observation {
     write_id value; /* that the request has read or written */
     write_id floor; /* the newest value that any client had seen when the request began */
     write_id dataset; /* of the node, right after a write */
+    unsigned resets;  /* strong_checks_resets when the request began */
 };
 
 /* Stale reads are reported only if `clocks_hold`, which means that all clocks run within 10% of each other. */
@@ -37,4 +38,5 @@ void strong_checks_incarnation(struct strong_checks *, int host, uint64_t id);
 /* The key has hit a documented limit, and is not checked until strong_checks_resume starts it over. */
 void strong_checks_suspend(struct strong_checks *, int key, const char *why);
 void strong_checks_resume(struct strong_checks *, int key);
+unsigned strong_checks_resets(const struct strong_checks *, int key); /* how often the key has started over */
 bool strong_checks_suspended(const struct strong_checks *, int key);

@@ -186,6 +186,7 @@ static void request(struct strong_clients *s, int member, enum request kind, int
     if (c->blocked || fence_is_full(&c->output) || c->unsent + 1 >= REPLIES_MAX)
         return;
     struct observation o = { key, false, (write_id)node_key(data, key), strong_checks_newest(s->checks, key) };
+    o.resets = strong_checks_resets(s->checks, key);
     if (kind == PING) {
         c->replies[c->unsent++] = (struct observation){ .key = NO_KEY };
         (void)fence_exempt(&c->output, c->unsent - 1, c->unsent);
