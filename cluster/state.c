@@ -232,16 +232,17 @@ static msec_t majority_proved_at(const struct cluster *c)
 }
 
 /* A winner can die before it serves, and others then complete its proposal. Its predecessor has never synced with it,
- * but its data is current if a majority has just reported no newer map. */
+ * but its data is current if a majority has just reported no newer map. The saves of that round delay the news. */
 void lease_note_successor(struct cluster *c)
 {
     unsigned heard = 1;
     bool may_lack_data = c->lease.starting && !c->lease.due && c->repl.lineage == CLUSTER_NO_LINEAGE;
     if (!lease_applies(c) || !c->loaded || may_lack_data)
         return;
+    msec_t max_age = election_timeout(c) + save_times_commit_ms(c);
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        heard += is_voter(c, n) && n->ownership.agreed_at && c->now - n->ownership.agreed_at < election_timeout(c);
+        heard += is_voter(c, n) && n->ownership.agreed_at && c->now - n->ownership.agreed_at < max_age;
     }
     if (heard >= quorum(c))
         c->synced_at = c->now;
