@@ -108,8 +108,10 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
         round_answer(c, n, f, proposal);
     else if (f->type == WIRE_PONG && c->debug_drop != WIRE_AUTH_ACK)
         round_heard(c, n, proposal);
-    if (f->type == WIRE_PONG && n->n_probes)
+    if (f->type == WIRE_PONG && n->n_probes) {
         n->ownership.agreed_at = n->probes[0].at;
+        n->ownership.has_successor = n->ownership.said.flags & NOTE_REPLACES;
+    }
     if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG && n->n_probes)
         cluster_jobs_master_answered(c, n->probes[0].at);
     if (n == c->me->master && n->ownership.said.term && f->mflags[0] & WIRE_PAUSED)
@@ -175,6 +177,8 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     o->answer_map = map_for(o, f, &m);
     if (verified && o->live && f->ownership & WIRE_MAP_LIVE && m.id == o->map->id && m.version == o->map->version)
         heard_peer(c, n, f, rest);
+    if (o->was_asked && o->live && round_replaces(c, n)) /* An answer on an unverified link also earns a lease. */
+        o->answer.flags |= NOTE_REPLACES;
 }
 
 /* Two forgotten seats are a majority of their old map. They get the current one, or they would elect a master. */

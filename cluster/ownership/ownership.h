@@ -17,6 +17,7 @@ enum {
     NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
     NOTE_REFUSED = 128,
     NOTE_EDITED = 1 << 12, /* the sender's table has an edit that its map lacks */
+    NOTE_REPLACES = 1 << 13, /* in a PONG: the sender has accepted a proposal that replaces the receiver */
     NOTE_SAVE_SHIFT = 32, /* The upper half has the sender's save_times_own. */
 };
 
@@ -43,6 +44,7 @@ struct ownership_peer {
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */
     msec_t agreed_at;   /* it had this node's version in its answer to a PING of that time */
+    bool has_successor; /* that answer had NOTE_REPLACES */
     uint64_t refused_in; /* the serial number of the last round that it has refused */
     uint64_t asked_in;  /* the serial number of the round that awaits its answer */
     uint16_t place;     /* in the map that decides that round */
@@ -132,6 +134,7 @@ bool ownership_read(struct cluster *, struct bytes name, struct bytes value); /*
 void ownership_clear(struct ownership *); /* frees everything; also initializes a zeroed struct */
 
 /* ---- rounds.c ---- */
+bool round_replaces(const struct cluster *, const struct cluster_node *master);
 bool round_delays_lease(const struct cluster *);
 void round_answer(struct cluster *, struct cluster_node *asker, const struct frame *, struct bytes proposal);
 void round_heard(struct cluster *, struct cluster_node *voter, struct bytes accepted);

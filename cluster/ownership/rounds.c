@@ -118,17 +118,30 @@ void round_answer(struct cluster *c, struct cluster_node *n, const struct frame 
         c->manual.paused_until = max_ms(c->manual.paused_until, c->now + OWN_VOTE_MS + save_times_commit_ms(c));
 }
 
-/* A master that has accepted its own replacement would lose new writes as soon as that round is completed. The wait
- * is limited, because voters that answer PINGs may still be unable to save. */
-bool round_delays_lease(const struct cluster *c)
+/* Whether the proposal that this node has accepted replaces `master`. Most proposals do not mention its shard. */
+bool round_replaces(const struct cluster *c, const struct cluster_node *master)
 {
     const struct ownership *o = &c->ownership;
-    if (!o->accepted.n || c->now - c->lease.due_since >= OUTCOME_MS + save_times_commit_ms(c))
+    const struct map_line *line = o->accepted.n ? map_naming(o->map, master->name) : NULL;
+    if (!line || !memmem(o->accepted.p, o->accepted.n, line->shard, CLUSTER_NAME))
         return false;
     struct ownership_map *pending = map_apply(o->map, buf_bytes(&o->accepted));
-    bool is_replaced = pending && !map_naming(pending, c->me->name);
+    bool is_replaced = pending && !map_naming(pending, master->name);
     map_free(pending);
     return is_replaced;
+}
+
+/* If a voter has accepted this master's replacement, new writes would be lost as soon as that round is completed. The
+ * wait is limited, because voters that answer PINGs may still be unable to save. It covers the time until the proposal
+ * is overdue, and as much again for the round that completes it. */
+bool round_delays_lease(const struct cluster *c)
+{
+    if (c->now - c->lease.due_since >= 2 * (OUTCOME_MS + save_times_commit_ms(c)))
+        return false;
+    for (size_t i = 0; i < c->n_nodes; i++)
+        if (c->nodes[i]->ownership.has_successor && c->nodes[i]->ownership.agreed_at >= c->lease.since)
+            return true;
+    return round_replaces(c, c->me);
 }
 
 /* ---- the proposer ---- */
