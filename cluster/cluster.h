@@ -204,6 +204,7 @@ struct cluster_repl {
     bool loading;       /* such a load is running, so no key can be deleted yet */
     bool leaving;       /* the process is shutting down, so it must not become a master */
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
+    msec_t fsync_ms;      /* the duration of the last fsync with appendfsync always, or 0 */
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
     bool leased;          /* strong mode: no other member can have replaced this node yet */
     struct bytes map_line; /* strong mode: what the master has told its members about the map; valid in the step */

@@ -8,6 +8,7 @@ enum {
     OWN_VALID_MS = 60000,
     HEARD_VALID_MS = 30000,
     SAVES_PER_COMMIT = 4, /* the vote, the proposal and the new map, and one save that was already running */
+    FSYNCS_PER_SAVE = 2,  /* the file and its directory */
 };
 
 msec_t save_times_own(const struct cluster *c)
@@ -43,6 +44,13 @@ void save_times_heard(struct cluster *c, msec_t took_ms)
 msec_t save_times_commit_ms(const struct cluster *c)
 {
     return SAVES_PER_COMMIT * max_ms(save_times_own(c), slowest_heard(c));
+}
+
+/* A stable cluster has no recent saves, so a migration also estimates their duration from the append-only file. */
+msec_t save_times_move_ms(const struct cluster *c)
+{
+    msec_t estimate = min_ms(FSYNCS_PER_SAVE * c->repl.fsync_ms, c->config.node_timeout_ms / 2);
+    return max_ms(save_times_commit_ms(c), SAVES_PER_COMMIT * estimate);
 }
 
 msec_t save_times_handover_ms(const struct cluster *c)

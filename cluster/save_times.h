@@ -5,3 +5,4 @@
 
 msec_t save_times_handover_ms(const struct cluster *); /* 0 unless this node is handing over or being promoted */
 msec_t save_times_commit_ms(const struct cluster *); /* what the disks may add to one commit of the ownership map */
+msec_t save_times_move_ms(const struct cluster *);   /* the same for one step of a slot migration */

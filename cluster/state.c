@@ -170,6 +170,7 @@ void lease_heard(struct cluster *c)
         trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",
               (long long)(c->now - c->lease.since));
     c->lease.earning = c->lease.starting = c->lease.minority = false;
+    c->lease.epoch = c->current_epoch; /* On a slow disk, the next stall can precede lease_cron. */
     c->todo_state = true;
     state_update(c);
     broadcast_pong(c, NULL); /* whoever holds us for dead shall not vote for another one now */

@@ -525,7 +525,7 @@ static bool has_other_servers(const struct cluster *c)
 static const char *reason_to_give_up(struct cluster *c, struct job *j, const struct cluster_node *peer)
 {
     msec_t timeout = c->config.repl_timeout_ms ? c->config.repl_timeout_ms : REPL_TIMEOUT_MS;
-    msec_t saves_ms = save_times_commit_ms(c), handoff_ms = JOB_HANDOFF_MS + saves_ms;
+    msec_t saves_ms = save_times_move_ms(c), handoff_ms = JOB_HANDOFF_MS + saves_ms;
     if (!peer)
         return j->exports ? "The target node was forgotten" : "The source node was forgotten";
     if (node_is(peer, CLUSTER_NODE_FAIL) && peer->fail_at >= j->heard_at)

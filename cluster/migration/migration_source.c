@@ -308,11 +308,17 @@ bool source_message(struct cluster *c, struct job *j, struct words w)
     return true;
 }
 
+/* Clients that have waited for a slow save of this node's vote get their turn before they are held again. The job
+ * allows for only one save, because with appendfsync always, every write can cause another stall. */
+static bool yields_to_clients(const struct cluster *c, const struct job *j)
+{
+    bool has_just_stalled = c->ownership.live && c->awake_since && c->now - c->awake_since < LATE_MS;
+    return has_just_stalled && c->now - j->since < save_times_own(c) + (2 * (msec_t)LATE_MS);
+}
+
 void source_step(struct cluster *c, struct job *j)
 {
-    /* Clients that have waited for a slow save of this node's vote get their turn before they are held again. */
-    bool has_just_stalled = c->ownership.live && c->awake_since && c->now - c->awake_since < LATE_MS;
-    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && has_lease(c) && !has_just_stalled && job_is_due(c, j)) {
+    if (j->state == MIGRATION_STATE_WAITING_TO_PAUSE && has_lease(c) && !yields_to_clients(c, j) && job_is_due(c, j)) {
         j->waiting = false;
         job_act(c, j, MIGRATION_DRAIN);
     }

@@ -52,6 +52,7 @@ struct aof {
         int64_t offset; /* of the stream */
     } sync;
     uint64_t always_synced; /* size of the file */
+    msec_t always_took_ms;  /* duration of that fsync */
     uint64_t delayed_syncs, size_after_rewrite;
     struct { /* the base that is made */
         bool running, scheduled;

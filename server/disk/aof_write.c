@@ -195,6 +195,7 @@ static void sync_by_policy(struct aof *a, usec_t now)
     } else if (a->config->appendfsync == AOF_FSYNC_ALWAYS && io_tail_owed(a->tail) > a->always_synced) {
         usec_t began = clock_monotonic_us();
         int r = io_tail_sync(a->tail);
+        a->always_took_ms = (clock_monotonic_us() - began) / 1000;
         note_cost(a, "aof-fsync-always", NULL, &node_stats(a->node)->worst.aof_fsync, began);
         if (r < 0)
             aof_give_up(a, r, "syncing");
@@ -203,6 +204,11 @@ static void sync_by_policy(struct aof *a, usec_t now)
         tell_synced(a, a->always_synced);
         io_prefer_large_batches(node_io(a->node));
     }
+}
+
+msec_t aof_blocking_fsync_ms(const struct aof *a)
+{
+    return a->tail && a->config->appendfsync == AOF_FSYNC_ALWAYS ? a->always_took_ms : 0;
 }
 
 /* A write waits for a sync under way, where the system lets it wait in the middle of our turn: better here. */

@@ -1,6 +1,9 @@
 """A slow disk delays failovers, restarts and migrations, but does not prevent them."""
 
+import contextlib
 import itertools
+import socket
+import threading
 import time
 
 import pytest
@@ -88,3 +91,35 @@ def test_a_slot_that_receives_writes_moves(make, fsync_ms):
                 break
     print("the longest write took %.2f s" % longest)
     assert jobs(source)[0]["state"] == "success" and count(target) == 1
+
+
+@contextlib.contextmanager
+def steady_writes(node, key):
+    """Writes without waiting for replies, so that the node has new writes after every fsync."""
+    done = threading.Event()
+
+    def write():
+        with socket.create_connection(("127.0.0.1", node.port)) as connection:
+            while not done.wait(0.02):
+                connection.sendall(b"INCR %s\r\n" % key)
+    writer = threading.Thread(target=write)
+    writer.start()
+    try:
+        yield
+    finally:
+        done.set()
+        writer.join()
+
+
+def test_slots_move_although_every_fsync_is_a_stall(make):
+    c, disks = make(4, [*ARGS, "--appendfsync", "always"])
+    source, target, _, replica = c.nodes
+    disks.set([source, replica], 600)
+    with steady_writes(source, b"b"):
+        wait_until(lambda: source.log().count("Process stalled") >= 2, 10, what="the fsyncs stall the source")
+        assert source.cmd("SET", "{b}other", "1") == b"OK"
+        assert source.cmd("CLUSTER", "SETSLOT", SLOT, "MIGRATING", target.me()["id"]) == b"OK"
+        assert source.cmd("CLUSTER", "SETSLOT", SLOT, "STABLE") == b"OK"
+        start(source, target)
+        wait_until(lambda: jobs(source)[0]["state"] == "success", 30, what="the slot moves")
+    assert count(target) == 2

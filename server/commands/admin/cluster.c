@@ -144,7 +144,7 @@ static void cmd_setslot(struct call *c)
     }
     if (!knows_its_data(c) || !arg_slot(c, 2, &command.slot))
         return;
-    msec_t timeout_ms = 2000 + save_times_commit_ms(cluster_of(c)); /* A replica saves before it acknowledges. */
+    msec_t timeout_ms = 2000 + save_times_move_ms(cluster_of(c)); /* A replica saves before it acknowledges. */
     int argc = parse_setslot_timeout(c, &timeout_ms);
     if (argc < 0)
         return;

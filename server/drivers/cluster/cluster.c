@@ -18,6 +18,7 @@
 #include "common/assert.h"
 #include "common/keyslot.h"
 #include "common/log.h"
+#include "server/disk/aof.h"
 #include "server/disk/stray_keys.h"
 #include "server/disk/witness_file.h"
 #include "server/drivers/cluster/cluster_clients.h"
@@ -59,6 +60,9 @@ struct cluster_driver {
     size_t heard_n, heard_cap;
     msec_t stepped_at;  /* the last step */
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
+    enum cluster_pause pause; /* the machine's latest order */
+    msec_t pause_until;
+    bool replies_first;       /* commands stay paused until the end of this turn; see do_pause */
     struct cluster_repl_memory repl; /* as the machine was told */
     bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
@@ -182,15 +186,28 @@ static void tell_replication(struct cluster_driver *d, const struct cluster_acti
         replication_tell(node_replication(d->node), &e);
 }
 
-/* A master that was stopped (SIGSTOP, a paused machine) may have been replaced. It must not acknowledge the writes of
- * the interrupted iteration until it knows. */
-static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
+static void pause_commands(struct cluster_driver *d)
 {
     struct dispatch *dispatch = node_dispatch(d->node);
     dispatch_unpause(dispatch, PAUSE_FOR_FAILOVER);
-    if (a->pause.what != CLUSTER_PAUSE_NOTHING)
-        dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, a->pause.what == CLUSTER_PAUSE_ALL ? PAUSE_ALL : PAUSE_WRITE,
-                       a->pause.until);
+    if (d->replies_first)
+        dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, PAUSE_ALL, INT64_MAX);
+    else if (d->pause != CLUSTER_PAUSE_NOTHING)
+        dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, d->pause == CLUSTER_PAUSE_ALL ? PAUSE_ALL : PAUSE_WRITE,
+                       d->pause_until);
+}
+
+/* A master that was stopped (SIGSTOP, a paused machine) may have been replaced. It must not acknowledge the writes of
+ * the interrupted iteration until it knows.
+ *
+ * The held replies then leave one iteration before commands resume. Otherwise, a slow fsync of the next writes would
+ * hold them again, for as long as writes keep arriving. */
+static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
+{
+    d->replies_first |= d->pause == CLUSTER_PAUSE_ALL;
+    d->pause = a->pause.what;
+    d->pause_until = a->pause.until;
+    pause_commands(d);
     if (a->pause.what != CLUSTER_PAUSE_ALL)
         io_fence_resume(node_io(d->node), cluster_may_answer(d->machine));
     else if (!d->turn_begins)
@@ -340,6 +357,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     e->repl.writes_pending = activity.migrates_keys || activity.drops_keys || activity.runs_transactions;
     e->repl.writes_pending |= dispatch_is_busy(node_dispatch(d->node)); /* A pause does not stop a running script. */
     e->repl.leaving = activity.shuts_down;
+    e->repl.fsync_ms = aof_blocking_fsync_ms(node_aof(d->node));
     e->repl.has_keys = has_keys;
     e->repl.dataset = node_keyspace(d->node);
     d->slots_cached = false;
@@ -493,6 +511,11 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     if (nodes_file_waits(d->nodes_conf)) {
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
+    }
+    if (d->replies_first) {
+        d->replies_first = false;
+        pause_commands(d);
+        return 0;
     }
     if (nodes_file_waits(d->nodes_conf) || d->heard_n)
         return 0; /* hearing of it had consequences: they are saved at the end of the next turn */
