@@ -147,12 +147,11 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
         .bytes = bytes_after(replica, shared),
     };
-    bool served_more = is_counted(replica, r) && master->served && master->served > loss->bytes;
-    loss->outweighed = served_more || (!f.stale_a && outlasted_promotion(master, replica, f));
+    loss->outweighed = is_counted(replica, r) && master->served && master->served / 2 >= loss->bytes;
+    loss->outlasted = !f.stale_a && outlasted_promotion(master, replica, f);
     bool caught_up =
         m->elected && is_counted(replica, r) && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
-    bool has_resumed = (is_tail || caught_up) && m->tail == LINEAGE_TAIL_GIVEN_UP;
-    return has_resumed || (is_tail && served_more) ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
+    return (is_tail || caught_up) && m->tail == LINEAGE_TAIL_GIVEN_UP ? LINEAGE_OVERTAKEN : LINEAGE_LOST;
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */

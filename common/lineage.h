@@ -16,8 +16,8 @@
  * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock. If it
  * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
  *
- * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and more bytes of
- * them than it lacks. It then wins against a tail. A larger loss remains one, but no automatic failover undoes it.
+ * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and twice as many
+ * bytes of them as it lacks. That remains a loss, but a replica that arrives only then does not take over.
  *
  * Times are Unix milliseconds. They never prove a loss. They only break ties between two branches that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
@@ -86,7 +86,8 @@ struct lineage_loss {
     int64_t at;       /* when the master began to serve without the data */
     bool wrote_since; /* the master may have accepted writes since then */
     bool may_expire;  /* it is a tail, so the verdict becomes LINEAGE_OVERTAKEN when the master has served */
-    bool outweighed;  /* a failover would discard more than it saves */
+    bool outweighed;  /* the master has since served much more than it lacks */
+    bool outlasted;   /* the replica's writes followed a promotion beside which the master wrote more */
     int64_t bytes;    /* of the stream; 0 if the lineages share no segment */
 };
 

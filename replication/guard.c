@@ -234,12 +234,22 @@ static bool master_is_syncing(const struct link *l)
     return l->master_is_replica && (of->n == 0 || of->v[of->n - 1].how != LINEAGE_OPEN);
 }
 
+/* A failover would discard more than it saves, and a refusal would leave the new writes without a copy. An old loss
+ * causes no failover, and a running guard has promised the operator time, so both are kept. */
+static bool arrives_too_late(const struct link *l, const struct lineage_loss *loss)
+{
+    return loss->outweighed && l->guard_since < 0 && l->report.wall - loss->at <= RESTART_RECENT_MS;
+}
+
 bool guard_refuses(struct repl *r)
 {
     struct link *l = &r->link;
     struct lineage_loss loss;
     enum lineage_verdict verdict = judge_master(r, &loss);
     l->tail_checked_at = 0;
+    l->report.outweighs = verdict == LINEAGE_LOST && arrives_too_late(l, &loss);
+    if (l->report.outweighs)
+        verdict = LINEAGE_OVERTAKEN;
     if (verdict == LINEAGE_OVERTAKEN)
         repl_trace(r, REPL_WARNING, "Master %s has resumed service without the last %lld bytes of writes that this "
                    "replica has. The full sync discards them.", l->name, (long long)loss.bytes);
@@ -261,7 +271,7 @@ bool guard_refuses(struct repl *r)
         l->guard_off = true;
         return false;
     }
-    l->guard_failover = !l->master_is_replica && !loss.outweighed && (l->loss_is_recent || !loss.wrote_since);
+    l->guard_failover = !l->master_is_replica && !loss.outlasted && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->tail_checked_at = loss.may_expire ? r->env.now : 0;
@@ -342,7 +352,7 @@ bool guard_inherit(const struct repl *r, const struct repl_id *id, int64_t offse
     repl_history(r, &ours);
     *ret = l->report.lineage;
     ret->accepted |= ours.accepted && ours.origin == ret->origin;
-    if (l->guard_off)
+    if (l->guard_off || l->report.outweighs)
         lineage_accept(ret, &ours);
     struct lineage_segment last = ret->v[--ret->n];
     if (strcmp(last.id, id->hex) == 0)

@@ -312,7 +312,6 @@ int64_t repl_append_message(struct repl *r, struct bytes b)
 
 int64_t repl_append(struct repl *r, struct bytes b)
 {
-    r->tail.served += (int64_t)b.n;
     return r->tail.written = repl_append_message(r, b);
 }
 

@@ -198,6 +198,7 @@ struct omit {                    /* omit.c */
 };
 
 struct master_report {           /* guard.c: what the master said in this handshake */
+    bool outweighs; /* this replica gives up a loss, so its own replicas must too */
     bool has_lineage;
     bool kept, lost;             /* its own verdict, which is all that earlier releases give */
     int64_t wall;                /* its clock */

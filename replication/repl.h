@@ -369,6 +369,7 @@ msec_t repl_deadline(const struct repl *); /* monotonic; REPL_NEVER. Only repl_s
  * backlog, no actions: those come with APPENDED. Without a backlog nothing is counted. Returns the new offset. */
 int64_t repl_append(struct repl *, struct bytes);
 int64_t repl_append_message(struct repl *, struct bytes); /* the same for bytes that change no data, such as PUBLISH */
+void repl_count_served(struct repl *, size_t bytes); /* They have a client's write, not just expirations or messages. */
 /* A write that nobody keeps bytes of: it gets an offset all the same, to tell it from those before. 0: it has one. */
 int64_t repl_pass(struct repl *);
 

@@ -51,6 +51,11 @@ int64_t repl_tail_from(const struct repl *r)
     return r->tail.n ? r->tail.v[0].from : r->tail.seen;
 }
 
+void repl_count_served(struct repl *r, size_t bytes)
+{
+    r->tail.served += (int64_t)bytes;
+}
+
 /* Below the floor, the replica has keys that another shard has already deleted, and no new writes outweigh those. */
 static int64_t served_since_restart(const struct repl *r)
 {

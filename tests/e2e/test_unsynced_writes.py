@@ -188,7 +188,8 @@ def test_a_replica_that_boots_late_does_not_erase_what_was_written_since():
         assert master.is_master() and keys_of(replica) == [b"{b}new", b"{b}synced"]
 
 
-def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has():
+@pytest.mark.parametrize("command", ["SET", "PUBLISH"])
+def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has(command):
     with Cluster(4, None, [*FAST, "--save", "3600 1", "--cluster-node-timeout", "60000"]) as c:
         form(c, 3)
         master, replica = c.nodes[0], c.nodes[3]
@@ -201,10 +202,10 @@ def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has():
         wait_until(lambda: master.cmd("SET", "{b}new", 0) == b"OK", 30)
         for _ in range(12):     # The writes span more than the 5 seconds of the rule.
             pass_time(0.5)
-            assert master.cmd("SET", "{b}new", "x" * 100) == b"OK"
+            assert master.cmd("EVAL", "redis.call(ARGV[1], KEYS[1], ARGV[2]) return 1", 1, "{b}new", command, "x" * 100) == 1
         replica.start()
         wait_until(lambda: replica.is_master() or replica.in_sync(), 30)
-        assert master.is_master() and keys_of(replica) == [b"{b}new", b"{b}saved"]
+        assert keys_of(replica) == [b"{b}new" if command == "SET" else b"{b}lost", b"{b}saved"]
 
 
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):

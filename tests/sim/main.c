@@ -195,6 +195,7 @@ static void print_excuses(const struct run_result *sum)
         [EXCUSE_BACKUP] = "a restored append-only file replaced replicated data",
         [EXCUSE_OLDER_ORIGIN] = "files from before a total loss took precedence",
         [EXCUSE_TAIL] = "a replica gave up a replicated tail",
+        [EXCUSE_OUTWEIGHED] = "a late replica gave up fewer writes than its master had accepted since",
         [EXCUSE_OLD_LOSS] = "an operator had to decide about a refused master",
         [EXCUSE_LEFT_TO_OPERATOR] = "only an operator could repair the deployment",
         [EXCUSE_DEAD_NODE] = "recovery was not required while a node was dead",

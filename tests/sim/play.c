@@ -213,8 +213,8 @@ void play_resync(struct play *p, int member)
 }
 
 /* A replica that finds a loss more than a minute after it happened keeps its data, but leaves the decision to an
- * operator, because a failover would discard too many newer writes. So does one that its master outweighs, or that
- * lacks its shard's floor. */
+ * operator, because a failover would discard too many newer writes. So does one whose promotion its master has
+ * outlasted, or that lacks its shard's floor. */
 static void decide_old_losses(struct play *p)
 {
     enum { RECENT_MS = 60 * 1000 };

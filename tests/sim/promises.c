@@ -108,12 +108,9 @@ static bool uses_tails(const struct play *p)
     return p->config.persistence >= NODE_AOF_EVERYSEC && play_mode != PLAY_STRONG;
 }
 
-/* The server compares bytes. The ledger knows only the number of writes, whose sizes differ. */
 static bool outweighs(const struct play *p, write_id master, write_id replica)
 {
-    unsigned shared = ledger_count(p->ledger, ledger_common(p->ledger, master, replica));
-    return play_mode != PLAY_STRONG &&
-           3 * (ledger_count(p->ledger, master) - shared) > 2 * (ledger_count(p->ledger, replica) - shared);
+    return play_mode != PLAY_STRONG && ledger_count(p->ledger, master) > ledger_count(p->ledger, replica);
 }
 
 /* Some master must have resumed service without the promised data. The start of a tail is known to a quarter of a
@@ -125,9 +122,6 @@ static bool gives_up_a_tail(const struct play *p, int member)
     const struct member *m = &p->members[member];
     const struct shard *s = &p->shards[m->shard];
     struct node_age age = node_age_beyond(m->data, m->replaced, node_holds(m->data));
-    if (age.in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS && outweighs(p, node_holds(m->data), m->replaced) &&
-        node_facts(p->members[master_of(p, member)].data)->open_ms >= LINEAGE_RESUME_MS)
-        return true;
     for (int i = 0; i < p->n && uses_tails(p); i++) {
         if (p->members[i].shard != m->shard)
             continue;
@@ -136,6 +130,21 @@ static bool gives_up_a_tail(const struct play *p, int member)
         if (service.at > s->promised_at && !ledger_contains(p->ledger, service.data, s->promised) &&
             (may_outweigh || age.in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS))
             return true;
+    }
+    return false;
+}
+
+/* Some master has resumed service without the promised data, and the member has copied more than it gave up. */
+static bool is_outweighed(const struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    const struct shard *s = &p->shards[m->shard];
+    for (int i = 0; i < p->n; i++) {
+        if (p->members[i].shard != m->shard)
+            continue;
+        struct node_service service = node_resumed_service(p->members[i].data);
+        if (service.at > s->promised_at && !ledger_contains(p->ledger, service.data, s->promised))
+            return outweighs(p, node_holds(m->data), m->replaced);
     }
     return false;
 }
@@ -206,6 +215,8 @@ static void replaced(struct play *p, int member)
         return release(p, m->shard, left, EXCUSE_BACKUP);
     if (gives_up_a_tail(p, member))
         return release(p, m->shard, left, EXCUSE_TAIL);
+    if (is_outweighed(p, member))
+        return release(p, m->shard, left, EXCUSE_OUTWEIGHED);
     world_fail(p->w, kind_of_loss(p, member, master), "%s had the last copy of replicated data and copies %s: "
                "%u of %u writes are left (%u are from before the faults)", play_name(p, member), play_name(p, master),
                ledger_count(p->ledger, left), ledger_count(p->ledger, s->promised),

@@ -982,6 +982,7 @@ static void append(struct node *n, struct bytes b, int64_t (*to_stream)(struct r
 static void written(struct node *n, const struct buf *b)
 {
     append(n, buf_bytes(b), repl_append);
+    repl_count_served(n->repl, b->n);
     if (n->config.repl.append_fsync_known)
         (void)repl_pass(n->repl);
     struct age age = { n->data.version, world_now(n->w) };

@@ -165,6 +165,10 @@ static int64_t on_effects(void *ctx, struct bytes resp)
     r->appended = true;
     if (__builtin_expect(propagate_is_message(node_propagate(r->node)), 0))
         return repl_append_message(r->machine, resp);
+    uint64_t dirty = ks_stats(node_keyspace(r->node))->dirty;
+    if (dirty != r->dirty)
+        repl_count_served(r->machine, resp.n);
+    r->dirty = dirty;
     return repl_append(r->machine, resp);
 }
 

@@ -85,14 +85,14 @@ Test(lineage, a_restart_from_the_files_of_a_replaced_promotion_loses_data)
     }
 }
 
-Test(lineage, a_master_that_outlasted_a_promotion_outweighs_it)
+Test(lineage, a_master_outlasts_a_promotion_only_if_its_own_file_has_more)
 {
     static const struct {
         const char *replica;
         int written; /* by the master */
         enum lineage_tail tail;
         bool elected;
-        bool outweighed;
+        bool outlasted;
     } cases[] = {
         { "ap100 co500", 900, LINEAGE_TAIL_PENDING, false, true },
         { "ap100 co500", 900, LINEAGE_TAIL_GIVEN_UP, false, true },
@@ -109,22 +109,20 @@ Test(lineage, a_master_that_outlasted_a_promotion_outweighs_it)
         master.v[0].elected = cases[i].elected;
         struct lineage_loss loss;
         cr_assert_eq(lineage_judge(&master, &replica, &loss), LINEAGE_LOST, "case %zu", i);
-        cr_expect_eq(loss.outweighed, cases[i].outweighed, "case %zu", i);
+        cr_expect_eq(loss.outlasted, cases[i].outlasted, "case %zu", i);
     }
 }
 
-Test(lineage, a_master_that_has_served_more_than_it_lacks_outweighs_the_replica)
+Test(lineage, a_master_that_has_served_twice_what_it_lacks_outweighs_the_replica)
 {
     static const struct {
         const char *replica;
-        int served, tail_from;
-        enum lineage_verdict verdict;
+        int served;
         bool outweighed;
     } cases[] = {
-        { "ao100", 51, 50, LINEAGE_OVERTAKEN, true },
-        { "ao100", 51, 51, LINEAGE_LOST, true },
-        { "ao100", 50, 50, LINEAGE_LOST, false },
-        { "an90 co100", 900, 50, LINEAGE_LOST, false },
+        { "ao100", 100, true },
+        { "ao100", 99, false },
+        { "an90 co100", 900, false },
     };
     for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
         struct lineage master = make(OLD, "ar50 bo5000"), replica = make(OLD, cases[i].replica);
@@ -134,9 +132,8 @@ Test(lineage, a_master_that_has_served_more_than_it_lacks_outweighs_the_replica)
         master.written = 5000;
         master.served = cases[i].served;
         replica.written = 100;
-        replica.tail_from = cases[i].tail_from;
         lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
-        cr_assert_eq(lineage_judge(&master, &replica, &loss), cases[i].verdict, "case %zu", i);
+        cr_assert_eq(lineage_judge(&master, &replica, &loss), LINEAGE_LOST, "case %zu", i);
         cr_expect_eq(loss.outweighed, cases[i].outweighed, "case %zu", i);
     }
 }
