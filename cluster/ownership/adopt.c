@@ -344,7 +344,10 @@ void ownership_step(struct cluster *c)
     }
     if (!o->live)
         return;
-    o->term = c->me->master || (c->repl.strong.on && c->repl.strong.replica) ? 0 : o->term;
+    if (o->term && (c->me->master || (c->repl.strong.on && c->repl.strong.replica))) {
+        o->term = 0;
+        c->todo_state = true;
+    }
     o->forgets_seats = seats_are_forgotten(c);
     if (c->me->master) /* CLUSTER REPLICATE can undo a promotion that the map does not have yet. */
         o->takeover = o->strong.promoted = false;
