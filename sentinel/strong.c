@@ -29,9 +29,21 @@ void strong_take_state(struct instance *i, struct bytes state)
     i->deposed = bytes_is(state, "deposed");
 }
 
+static bool is_unfit_replica(const struct instance *i)
+{
+    return i->strong == STRONG_ROLE_UNFIT && i->role == REPLICA;
+}
+
+static void introduce(struct sentinel *s, struct instance *i, const struct instance *member)
+{
+    if (is_unfit_replica(i) && send_replicaof(s, i, &member->at))
+        note(s, SENTINEL_NOTICE, "No member of '%s' can take over. Pointing %s to the member %s.", i->master->i.name,
+             i->kind == MASTER ? "the former master" : i->name, member->name);
+}
+
 /* A member that has lost a vote can take over once it hears that the winner has retired. Only the winner can say so,
- * and it does when it contacts that member. */
-static void introduce_members(struct sentinel *s, struct master *m)
+ * and it does when it contacts that member. The winner may be the master itself, restarted as a replica. */
+static void introduce_members(struct sentinel *s, struct master *m, bool master_answers)
 {
     struct instance *member = NULL;
     EACH_INSTANCE(&m->replicas, i)
@@ -42,10 +54,10 @@ static void introduce_members(struct sentinel *s, struct master *m)
         return;
     member->failed_at = s->env.now;
     EACH_INSTANCE(&m->replicas, i)
-        if (i->strong == STRONG_ROLE_UNFIT && i->role == REPLICA && !is_down(i) && !replica_of(i)->stranger &&
-            !replica_of(i)->link_ok && send_replicaof(s, i, &member->at))
-            note(s, SENTINEL_NOTICE, "No member of '%s' can take over. Pointing %s to the member %s.", m->i.name,
-                 i->name, member->name);
+        if (!is_down(i) && !replica_of(i)->stranger && !replica_of(i)->link_ok)
+            introduce(s, i, member);
+    if (master_answers)
+        introduce(s, &m->i, member);
 }
 
 /* A master that restarted before it had saved its promotion waits to be promoted again. The witnesses still decide. */
@@ -66,10 +78,11 @@ void strong_revive_shard(struct sentinel *s, struct master *m)
         return;
     m->revived_at = s->env.now;
     /* A host that is switched off does not refuse connections, so there is always one that is being opened. */
-    if (link_ok(m->i.link) && s->env.now - m->i.link->answered_at < m->failover_timeout)
+    bool master_answers = link_ok(m->i.link) && s->env.now - m->i.link->answered_at < m->failover_timeout;
+    if (master_answers && !is_unfit_replica(&m->i))
         repeat_promotion(s, m);
     else
-        introduce_members(s, m);
+        introduce_members(s, m, master_answers);
 }
 
 static void publish(struct sentinel *s, struct instance *i, struct witness_line line)
