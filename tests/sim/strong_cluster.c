@@ -86,6 +86,18 @@ static void assign_orphaned_slots(struct play *p, int member)
                                                                   CLUSTER_SLOTS * (shard + 1) / masters - 1 });
 }
 
+/* A stray node can stand for election in a shard without strong mode, and get `strong yes` before the map names it.
+ * It then refuses the promotion, and its shard has no member to replace it. The setting has to be undone first. */
+static void finish_promotion(struct play *p, int stray)
+{
+    struct node *data = p->members[stray].data;
+    if (play_is_up(p, stray) && !cluster_is_replica(bus_node_machine(bus_of(p, stray))) && !play_is_master(p, stray) &&
+        node_wants_strong(data) && !node_strong_view(data).shard && node_set_strong(data, false)) {
+        play_for(p, p->timeout);
+        (void)node_set_strong(data, true);
+    }
+}
+
 static const char *disagreement(struct play *p, msec_t waited)
 {
     struct strong_cluster *c = cluster_of(p);
@@ -95,6 +107,8 @@ static const char *disagreement(struct play *p, msec_t waited)
         int master = node_master(p->members[i].data);
         if (owner < 0 || owner == i)
             continue;
+        if (!strong_play_uses(p, i) && strong_play_uses(p, owner))
+            finish_promotion(p, owner);
         if (master != p->members[owner].hosts[0])
             resync(p, i, owner);
         else if (p->members[owner].shard != shard) /* a master with slots can't be moved back */
