@@ -188,11 +188,13 @@ def test_a_replica_that_boots_late_does_not_erase_what_was_written_since():
         assert master.is_master() and keys_of(replica) == [b"{b}new", b"{b}synced"]
 
 
-@pytest.mark.parametrize("command", ["SET", "PUBLISH"])
-def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has(command):
+@pytest.mark.parametrize("writes", [True, False], ids=["writes", "only expirations"])
+def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has(writes):
     with Cluster(4, None, [*FAST, "--save", "3600 1", "--cluster-node-timeout", "60000"]) as c:
         form(c, 3)
         master, replica = c.nodes[0], c.nodes[3]
+        for i in range(1, 60):
+            assert master.cmd("SET", "{b}" + "x" * (100 + i), 1, "PX", 250 * i) == b"OK"
         for key, server in ("{b}saved", master), ("{b}lost", replica):
             write(master, key)
             wait_until(lambda: server.cmd("SAVE") == b"OK")
@@ -202,10 +204,10 @@ def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has(co
         wait_until(lambda: master.cmd("SET", "{b}new", 0) == b"OK", 30)
         for _ in range(12):     # The writes span more than the 5 seconds of the rule.
             pass_time(0.5)
-            assert master.cmd("EVAL", "redis.call(ARGV[1], KEYS[1], ARGV[2]) return 1", 1, "{b}new", command, "x" * 100) == 1
+            assert not writes or master.cmd("SET", "{b}new", "x" * 2000) == b"OK"
         replica.start()
         wait_until(lambda: replica.is_master() or replica.in_sync(), 30)
-        assert keys_of(replica) == [b"{b}new" if command == "SET" else b"{b}lost", b"{b}saved"]
+        assert keys_of(replica)[:2] == [b"{b}new" if writes else b"{b}lost", b"{b}saved"]
 
 
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):
