@@ -125,6 +125,14 @@ static bool outlasted_promotion(const struct lineage *master, const struct linea
            is_counted(replica, f.b) && bytes_after(replica, lesser(f.a->end, last_write(master))) < 0;
 }
 
+/* The replica's branch has long served without the master's tail, so a restart from that tail cannot undo it. */
+static bool has_left_tail_behind(const struct lineage *master, const struct lineage *replica, struct fork f)
+{
+    int64_t shared = lesser(f.a->end, f.b->end);
+    return f.b->tail == LINEAGE_TAIL_GIVEN_UP && master->timed && master->tail_from <= shared &&
+           replica->tail_from > shared && bytes_after(replica, shared) > bytes_after(master, shared);
+}
+
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
                                        struct lineage_loss *loss)
 {
@@ -138,7 +146,8 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         return LINEAGE_SUPERSEDED;
     /* Both restarted. The one with the older files lost data; with equal files, the one that restarted later. */
     bool equal_files = r->end == m->end || (r->end < m->end && !wrote_after(master, m, r->end)); /* except for PINGs */
-    if (r->how == LINEAGE_RESTARTED && (equal_files ? r->at >= m->at : r->end < m->end))
+    if (r->how == LINEAGE_RESTARTED && (equal_files ? r->at >= m->at : r->end < m->end) &&
+        !has_left_tail_behind(master, replica, f))
         return LINEAGE_SUPERSEDED;
     bool is_tail = replica->timed && replica->tail_from <= shared;
     *loss = (struct lineage_loss){

@@ -138,6 +138,22 @@ Test(lineage, a_master_that_has_served_twice_what_it_lacks_outweighs_the_replica
     }
 }
 
+Test(lineage, a_restart_from_a_tail_that_was_given_up_loses_the_writes_since)
+{
+    struct lineage master = make(OLD, "ar100@9 co100"), replica = make(OLD, "ar50@1 bo5000");
+    master.timed = replica.timed = true;
+    master.written = 100;
+    replica.written = 5000;
+    replica.tail_from = 4000;
+    replica.v[0].tail = LINEAGE_TAIL_GIVEN_UP;
+    cr_expect_eq(lineage_judge(&master, &replica, NULL), LINEAGE_LOST);
+    replica.tail_from = 50;
+    cr_expect_eq(lineage_judge(&master, &replica, NULL), LINEAGE_SUPERSEDED, "a close takeover is not reversed");
+    replica.tail_from = 4000;
+    master.tail_from = 51;
+    cr_expect_eq(lineage_judge(&master, &replica, NULL), LINEAGE_SUPERSEDED, "the master has more than a tail");
+}
+
 Test(lineage, pings_after_the_last_write_are_not_data)
 {
     struct lineage master = make(OLD, "ar100 bo100"), replica = make(OLD, "ao114");
