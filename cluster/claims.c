@@ -25,6 +25,9 @@ void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
     bool keeps = c->repl.strong.on || move_get(&c->migrating, slot) || (bit_get(c->imported, slot) && has_lease(c));
     keeps |= edits_may_explain_claim(c);
     keeps &= !bit_get(c->migrations.withheld, slot);
+    bool resumes_import = leaves && to && move_get(&c->unreleased, slot) == to;
+    if (slot_owner(c, slot) != to)
+        move_set(&c->unreleased, slot, to == c->me ? move_get(&c->importing, slot) : NULL);
     if (leaves)
         bit_clear(c->imported, slot);
     else if (to == c->me && move_get(&c->importing, slot))
@@ -33,6 +36,8 @@ void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
         move_set(leaves ? &c->migrating : &c->importing, slot, NULL);
     if (leaves && to)
         departure_note(c, slot, to, keeps);
+    if (resumes_import) /* These keys are not outdated copies, so a repeated move must not delete them. */
+        departure_reopen(c, slot);
     slot_assign(c, slot, to);
 }
 
@@ -125,6 +130,14 @@ static void note_unclaimed(struct cluster *c, const struct cluster_node *sender,
     }
 }
 
+static void note_released(struct cluster *c, const struct cluster_node *sender, const uint8_t *slots)
+{
+    struct moves *m = &c->unreleased;
+    for (size_t i = m->n; i-- > 0;)
+        if (m->v[i].node == sender && !bit_get(slots, m->v[i].slot))
+            move_set(m, m->v[i].slot, NULL);
+}
+
 static uint64_t claim_hash(const struct frame *f)
 {
     return hash_bytes(bytes_of(f->slots, WIRE_SLOTS)) ^ f->config_epoch * UINT64_C(0x9e3779b97f4a7c15);
@@ -139,6 +152,7 @@ void claims_heard(struct cluster *c, struct cluster_node *n, const struct frame 
 {
     if (!claim_is_known(c, n, f)) {
         note_unclaimed(c, n, f->slots);
+        note_released(c, n, f->slots);
         n->claim_version = take_claim(c, n, f->config_epoch + bonus, f->slots) ? c->slots_version + 1 : 0;
         n->claim_hash = claim_hash(f);
     }

@@ -358,6 +358,7 @@ struct cluster {
     uint64_t slots_version;        /* moves with each change of owner[], or of an epoch that decides claims */
     uint8_t unclaimed[WIRE_SLOTS]; /* their owners do not say that they are theirs: who says so gets them */
     struct moves migrating, importing;
+    struct moves unreleased;       /* without a map: imported slots whose source has not stopped claiming them yet */
     uint8_t whole[WIRE_SLOTS];     /* migrating slots that were opened while both shards were in strong mode */
     uint8_t imported[WIRE_SLOTS];  /* this shard's master has ended the import of these slots, or is about to */
     struct cluster_jobs migrations;

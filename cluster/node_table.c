@@ -109,6 +109,7 @@ void node_remove(struct cluster *c, struct cluster_node *n)
     slots_drop_all(c, n);
     moves_forget(&c->migrating, n);
     moves_forget(&c->importing, n);
+    moves_forget(&c->unreleased, n);
     forget_reports_by(c, n);
     election_masters_reset(c);
     if (c->manual.as_master.heir == n)

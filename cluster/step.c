@@ -208,6 +208,7 @@ void cluster_free(struct cluster *c)
     mem_free(c->forgotten);
     mem_free(c->migrating.v);
     mem_free(c->importing.v);
+    mem_free(c->unreleased.v);
     mem_free(c->election.voters);
     buf_done(&c->text);
     mem_free(c);

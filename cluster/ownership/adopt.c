@@ -303,6 +303,7 @@ void ownership_leave(struct cluster *c)
         c->departures = (struct departures){ 0 };
     o->left_at = c->now;
     memset(c->imported, 0, WIRE_SLOTS);
+    c->unreleased.n = 0;
     o->left = (struct ownership_left){ o->map->id, o->map->version };
     o->live = o->must_end = false;
     o->term = 0;
