@@ -25,7 +25,7 @@ void claims_transfer(struct cluster *c, unsigned slot, struct cluster_node *to)
     bool keeps = c->repl.strong.on || move_get(&c->migrating, slot) || (bit_get(c->imported, slot) && has_lease(c));
     keeps |= edits_may_explain_claim(c);
     keeps &= !bit_get(c->migrations.withheld, slot);
-    bool resumes_import = leaves && to && move_get(&c->unreleased, slot) == to;
+    bool resumes_import = leaves && to && !c->repl.strong.on && move_get(&c->unreleased, slot) == to;
     if (slot_owner(c, slot) != to)
         move_set(&c->unreleased, slot, to == c->me ? move_get(&c->importing, slot) : NULL);
     if (leaves)
