@@ -247,8 +247,7 @@ bool guard_refuses(struct repl *r)
     struct lineage_loss loss;
     enum lineage_verdict verdict = judge_master(r, &loss);
     l->tail_checked_at = 0;
-    l->report.outweighs = verdict == LINEAGE_LOST && arrives_too_late(l, &loss);
-    if (l->report.outweighs)
+    if (verdict == LINEAGE_LOST && arrives_too_late(l, &loss))
         verdict = LINEAGE_OVERTAKEN;
     if (verdict == LINEAGE_OVERTAKEN)
         repl_trace(r, REPL_WARNING, "Master %s has resumed service without the last %lld bytes of writes that this "
@@ -352,7 +351,7 @@ bool guard_inherit(const struct repl *r, const struct repl_id *id, int64_t offse
     repl_history(r, &ours);
     *ret = l->report.lineage;
     ret->accepted |= ours.accepted && ours.origin == ret->origin;
-    if (l->guard_off || l->report.outweighs)
+    if (l->guard_off)
         lineage_accept(ret, &ours);
     struct lineage_segment last = ret->v[--ret->n];
     if (strcmp(last.id, id->hex) == 0)

@@ -256,6 +256,7 @@ void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
     history_backlog_make(r, offset);
     tail_restart(r, &past);
     tail_watch(r);
+    r->tail.inherited = past.served;
 }
 
 void history_continue_as(struct repl *r, const struct repl_id *id)

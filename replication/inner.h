@@ -198,7 +198,6 @@ struct omit {                    /* omit.c */
 };
 
 struct master_report {           /* guard.c: what the master said in this handshake */
-    bool outweighs; /* this replica gives up a loss, so its own replicas must too */
     bool has_lineage;
     bool kept, lost;             /* its own verdict, which is all that earlier releases give */
     int64_t wall;                /* its clock */
@@ -314,6 +313,7 @@ struct tail_point {
 struct tail {
     int64_t written, seen;       /* the end of the last write, now and at the end of the last step */
     int64_t served;              /* bytes of writes accepted as a master since the last restart or sync */
+    int64_t inherited;           /* what the master had served at the last full sync */
     msec_t served_since;
     bool pending, was_open;      /* The history has a LINEAGE_TAIL_PENDING. */
     int n;

@@ -75,6 +75,8 @@ void tail_describe(const struct repl *r, struct lineage *ret)
     ret->written = r->has_backlog ? r->tail.written : INT64_MAX;
     ret->tail_from = repl_tail_from(r);
     ret->served = served_since_restart(r);
+    if (r->tail.inherited > ret->served)
+        ret->served = r->tail.inherited;
 }
 
 /* ---- the time since a restart ---- */
@@ -95,7 +97,7 @@ void tail_watch(struct repl *r)
     for (int i = 0; i < r->past.n; i++)
         t->pending |= r->past.v[i].tail == LINEAGE_TAIL_PENDING;
     t->open_ms = t->served_since = 0;
-    t->served = 0;
+    t->served = t->inherited = 0;
     t->was_open = false;
 }
 

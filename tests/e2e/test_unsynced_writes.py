@@ -210,6 +210,31 @@ def test_a_late_replica_with_a_newer_snapshot_does_not_erase_more_than_it_has(wr
         assert keys_of(replica)[:2] == [b"{b}new" if writes else b"{b}lost", b"{b}saved"]
 
 
+@pytest.mark.parametrize("size", [1, 100_000])
+def test_each_late_replica_of_a_chain_weighs_its_own_loss(start, size):
+    snapshots = [*FAST, "--save", "3600 1"]
+    master = start(snapshots)
+    first = start([*snapshots, *of_master(master.port)])
+    second = start([*snapshots, *of_master(first.port)])
+    linked(first)
+    linked(second)
+    for key, value, server in ("a", 1, master), ("b", 1, first), ("c", "x" * size, second):
+        master.redis().set(key, value)
+        with server.raw() as c:
+            wait_until(lambda: c.cmd("EXISTS", key) == 1 and c.cmd("SAVE") == b"OK")
+    for server in second, first, master:
+        kill(server)
+    master.start()
+    for _ in range(13):
+        master.redis().set("new", "x" * 100)
+        pass_time(0.5)
+    first.start()
+    linked(first)
+    second.start()
+    second.wait_log("has resumed service without" if size == 1 else "Full sync refused")
+    wait_until(lambda: keys_of(second) == ([b"a", b"new"] if size == 1 else [b"a", b"b", b"c"]))
+
+
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):
     board, env = disk
     with Cluster(6, None, [*AOF, "--cluster-node-timeout", "60000"]) as c:
