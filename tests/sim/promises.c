@@ -134,18 +134,15 @@ static bool gives_up_a_tail(const struct play *p, int member)
     return false;
 }
 
-/* Some master has resumed service without the promised data, and the member has copied more than it gave up. */
+/* The member has copied more writes than it gave up, and they span LINEAGE_TAIL_MS in some process. */
 static bool is_outweighed(const struct play *p, int member)
 {
     const struct member *m = &p->members[member];
-    const struct shard *s = &p->shards[m->shard];
-    for (int i = 0; i < p->n; i++) {
-        if (p->members[i].shard != m->shard)
-            continue;
-        struct node_service service = node_resumed_service(p->members[i].data);
-        if (service.at > s->promised_at && !ledger_contains(p->ledger, service.data, s->promised))
-            return outweighs(p, node_holds(m->data), m->replaced);
-    }
+    write_id copied = node_holds(m->data);
+    for (int i = 0; i < p->n; i++)
+        if (p->members[i].shard == m->shard &&
+            node_age_beyond(p->members[i].data, copied, m->replaced).in_one_run >= LINEAGE_TAIL_MS)
+            return outweighs(p, copied, m->replaced);
     return false;
 }
 
