@@ -162,13 +162,37 @@ static bool may_leave(struct fleet *f, void *context)
     return fleet_serves(f, context);
 }
 
-static bool forget(struct fleet *f, const struct member *gone)
+static bool forget(struct fleet *f, const char *id)
 {
     EACH_MEMBER(f, m)
-        if (!m->named && !m->outside && m->reachable && !member_try(m, "CLUSTER FORGET %s", gone->id) &&
+        if (!m->named && !m->outside && m->reachable && !member_try(m, "CLUSTER FORGET %s", id) &&
             m->cause != CAUSE_UNKNOWN_NODE)
             return member_failed(m);
     return true;
+}
+
+static bool is_in_handshake(struct member *m)
+{
+    struct reply *r = member_ask(m, "CLUSTER NODES");
+    bool found = r && r->str && strstr(r->str, " handshake");
+    reply_free(r);
+    return found;
+}
+
+/* Until it is reset, Valkey sends MEET to the nodes that have forgotten it. They then add it again, under its new ID if
+ * the handshake outlasts the reset. */
+static bool forget_again(struct fleet *f, struct member *gone)
+{
+    if (!info_find(gone->info, "valkey_version"))
+        return true;
+    double deadline = progress_now() + fleet_patience(f);
+    EACH_MEMBER(f, m)
+        while (!m->named && m->reachable && is_in_handshake(m) && progress_now() < deadline && fleet_continues(f))
+            progress_sleep(0.05);
+    struct reply *id = member_ask(gone, "CLUSTER MYID");
+    bool ok = forget(f, gone->id) && (!id || !id->str || forget(f, id->str));
+    reply_free(id);
+    return ok;
 }
 
 static bool settle(struct fleet *f, bool of_remaining_shards)
@@ -200,7 +224,7 @@ static bool dismiss(struct fleet *f)
     if (!fleet_wait(f, f->o->wait_s, may_leave, NULL) || !settle(f, false))
         return false;
     EACH_MEMBER(f, m)
-        if (m->named && !forget(f, m))
+        if (m->named && !forget(f, m->id))
             return false;
     if (!settle(f, true))
         return false;
@@ -212,6 +236,9 @@ static bool dismiss(struct fleet *f)
     EACH_MEMBER(f, m)
         if (m->named && m->reachable)
             retire_snapshot(m);
+    EACH_MEMBER(f, m)
+        if (m->named && m->reachable && !forget_again(f, m))
+            return false;
     return true;
 }
 
