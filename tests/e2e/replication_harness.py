@@ -27,6 +27,17 @@ class Redis(harness.Server):
         return [self.program, "--port", str(self.port), "--dir", self.dir, "--bind", "127.0.0.1", "--save", "",
                 "--enable-debug-command", "yes", "--repl-diskless-sync-delay", "0", *self.args]
 
+    def start(self, wait=True):
+        """The kernel releases the port of a killed io_uring server a moment after its exit, and only Ouro waits for that."""
+        def port_is_free():
+            try:
+                socket.create_server(("127.0.0.1", self.port)).close()
+            except OSError:
+                return False
+            return True
+        wait_until(port_is_free, what="port %d is free" % self.port)
+        return super().start(wait)
+
 
 def of_master(port):
     return ["--replicaof", "127.0.0.1", str(port)]
