@@ -123,3 +123,14 @@ def test_slots_move_although_every_fsync_is_a_stall(make):
         start(source, target)
         wait_until(lambda: jobs(source)[0]["state"] == "success", 30, what="the slot moves")
     assert count(target) == 2
+
+
+def test_setslot_waits_for_the_first_slow_save_of_a_replica(make):
+    c, disks = make(4)
+    target, source, _, replica = c.nodes
+    importing = ("IMPORTING", source.me()["id"])
+    assert target.cmd("SET", "b", "1") == b"OK" and target.cmd("WAIT", 1, 0) == 1
+    disks.set([replica], 1500)
+    assert target.cmd("CLUSTER", "SETSLOT", 6000, *importing) == b"OK"
+    assert "NOREPLICAS" in str(target.cmd("CLUSTER", "SETSLOT", 6001, *importing, "TIMEOUT", 100))
+    assert target.cmd("CLUSTER", "SETSLOT", 6000, "STABLE") == b"OK"  # The replica is still saving slot 6001.

@@ -3,7 +3,6 @@
 
 #include <string.h>
 
-#include "cluster/save_times.h"
 #include "common/arena.h"
 #include "common/keyslot.h"
 #include "common/num.h"
@@ -144,7 +143,7 @@ static void cmd_setslot(struct call *c)
     }
     if (!knows_its_data(c) || !arg_slot(c, 2, &command.slot))
         return;
-    msec_t timeout_ms = 2000 + save_times_move_ms(cluster_of(c)); /* A replica saves before it acknowledges. */
+    msec_t timeout_ms = MOVES_DEFAULT_TIMEOUT;
     int argc = parse_setslot_timeout(c, &timeout_ms);
     if (argc < 0)
         return;

@@ -1,8 +1,10 @@
 /* Slot migrations and replicas (see moves.h). */
 #include "server/drivers/migration/moves.h"
 
+#include "cluster/save_times.h"
 #include "common/num.h"
 #include "replication/strong.h"
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/wait.h"
 #include "server/drivers/cluster/cluster.h"
@@ -181,6 +183,8 @@ struct setslot_wait {
     unsigned slot;
     int64_t offset; /* the replicas must acknowledge this */
     usec_t until;
+    usec_t save_at; /* when the replicas answered the probe, or 0 */
+    bool probing;   /* the change is held back until the replicas have shown that they respond */
     bool sent;      /* the change is in the stream, and nothing after it overrides it */
     bool revokes;   /* it was sent and has not been applied */
 };
@@ -199,15 +203,43 @@ static const struct wait_kind for_replicas = {
     .release = on_release,
 };
 
+/* A replica may be busy with a save, and its report of a slow disk can take a ping interval to arrive. */
+static msec_t default_timeout_ms(const struct slot_moves *m, struct node *node, usec_t now)
+{
+    enum { ANSWER_MS = 2000, SAVES = 4, OBSERVED_VALID_US = 30000000 };
+    msec_t reported = save_times_move_ms(machine_of(node));
+    msec_t observed = now - m->saved_at < OBSERVED_VALID_US ? SAVES * m->save_us / 1000 : 0;
+    return ANSWER_MS + (observed > reported ? observed : reported);
+}
+
 static struct setslot_wait *begin_wait(struct call *c, const struct cluster_command *cmd, msec_t timeout_ms)
 {
     struct setslot_wait *k = wait_in_call(c, &for_replicas);
     usec_t now = io_now_monotonic(node_io(c->node));
     k->all = &slot_jobs_of(c->node)->moves;
     k->slot = (unsigned)cmd->slot;
+    if (timeout_ms == MOVES_DEFAULT_TIMEOUT) {
+        k->probing = cmd->kind == CLUSTER_SETSLOT_IMPORTING;
+        timeout_ms = default_timeout_ms(k->all, c->node, now);
+    }
     k->until = timeout_ms == 0 ? INT64_MAX : now + (clock_duration_ms(timeout_ms) * 1000);
     list_push_back(&k->all->waiting, &k->wait.in_queue);
     return k;
+}
+
+/* A replica syncs an import to disk before it acknowledges, and is as silent as a frozen one meanwhile. Replicas that
+ * have just answered are not frozen, so they get as long as failure detection allows. */
+static void end_probe(struct setslot_wait *k, struct node *node)
+{
+    k->probing = false;
+    k->save_at = io_now_monotonic(node_io(node));
+    k->until += clock_duration_ms(node_options(node)->cluster.node_timeout) * 1000;
+}
+
+static void note_save_time(const struct setslot_wait *k, struct node *node)
+{
+    k->all->saved_at = io_now_monotonic(node_io(node));
+    k->all->save_us = k->all->saved_at - k->save_at;
 }
 
 /* Returns true if the command may take effect now. Otherwise the call is suspended or has failed. */
@@ -217,7 +249,9 @@ static bool replicas_agree(struct call *c, const struct cluster_command *cmd, ms
     bool first = !k;
     if (first)
         k = begin_wait(c, cmd, timeout_ms);
-    bool sends = !k->sent && send_command(c->node, cmd);
+    else if (k->probing && moves_replicated(c->node, k->offset))
+        end_probe(k, c->node);
+    bool sends = !k->probing && !k->sent && send_command(c->node, cmd);
     k->sent |= sends;
     k->revokes |= sends;
     if (first || sends)
@@ -244,6 +278,8 @@ void moves_setslot(struct call *c, struct cluster_command *cmd, msec_t timeout_m
     if (changes && call_may_block(c) && moves_must_wait(c->node) && !replicas_agree(c, cmd, timeout_ms))
         return;
     struct setslot_wait *k = wait_of(c->client, &for_replicas);
+    if (k && k->save_at)
+        note_save_time(k, c->node);
     if (changes && !(k && k->sent))
         (void)send_command(c->node, cmd); /* first, because giving away the last slot makes this node a replica */
     unsigned slot = (unsigned)cmd->slot;

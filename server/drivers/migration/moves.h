@@ -11,11 +11,14 @@
 struct call;
 struct node;
 
+enum { MOVES_DEFAULT_TIMEOUT = -1 };
+
 struct slot_moves {
     struct list waiting;                /* clients in CLUSTER SETSLOT */
     uint8_t revoked[CLUSTER_SLOTS / 8]; /* the replicas were sent a change of these slots that did not happen */
     bool any_revoked;
     int online;                         /* replicas that have been sent all open slots */
+    usec_t save_us, saved_at;           /* how long the replicas took to save the last import, and when they finished */
 };
 
 void moves_init(struct slot_moves *);
@@ -24,7 +27,7 @@ void moves_turn(struct slot_moves *, struct node *);
 void moves_revoke(struct slot_moves *, unsigned slot); /* the next turn sends its actual state to the replicas */
 
 /* Runs CLUSTER SETSLOT and replies, or suspends the call until the replicas have acknowledged the change. It fails with
- * NOREPLICAS after timeout_ms; 0 means no limit. */
+ * NOREPLICAS after timeout_ms; 0 means no limit, and MOVES_DEFAULT_TIMEOUT allows for slow disks. */
 void moves_setslot(struct call *, struct cluster_command *, msec_t timeout_ms);
 
 /* The replicas of this master that could replace it: they are not marked as failed and have reported data. */
