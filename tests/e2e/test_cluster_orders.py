@@ -15,6 +15,7 @@ from harness import Error, wait_until
 from migration_harness import SLOT, count, form, move
 from slots_tool import TOOL
 from strong_harness import force, kill, wait_serving
+from test_cluster_ownership import wait_for_map
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 PATIENT = ["--cluster-node-timeout", "60000"]     # No wait in these tests outlasts it.
@@ -344,6 +345,22 @@ def test_a_deleted_key_does_not_return_in_strong_mode(confirms):
         move_without_keys(second, first)
         assert first.cmd("GET", "b") is None
         assert [b"deleted" in f.read_bytes() for f in Path(first.dir).glob("stray-keys-*")] == [True]
+
+
+@pytest.mark.parametrize("way_back, value", [("ADDSLOTS", b"old"), ("MIGRATESLOTS", None)])
+def test_addslots_undoes_delslots_but_an_atomic_migration_discards_the_old_keys(way_back, value):
+    def reassign(source, target):
+        assert source.cmd("CLUSTER", "DELSLOTS", SLOT) == b"OK"
+        wait_until(lambda: target.cmd("CLUSTER", "ADDSLOTS", SLOT) == b"OK", what="the slot is free")
+        c.wait_ok()
+    with Cluster(3) as c:
+        first, second, _ = form(c, 3).nodes
+        wait_for_map(c)
+        assert first.cmd("SET", "b", "old") == b"OK"
+        reassign(first, second)
+        assert second.cmd("GET", "b") is None
+        (reassign if way_back == "ADDSLOTS" else move)(second, first)
+        assert first.cmd("GET", "b") == value
 
 
 @pytest.mark.parametrize("tool", [
