@@ -8,8 +8,9 @@ import signal
 import pytest
 
 from cluster import Cluster, key_slot
-from harness import Error, encode, pass_time, wait_until
+from harness import Closed, Error, encode, pass_time, wait_until
 from replication_harness import FAST, caught_up, linked, of_master
+from strong_harness import wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -100,6 +101,21 @@ def test_no_step_of_a_migration_happens_without_the_replicas(move):
             assert is_open(target)
         assert c.read() == b"OK"
     wait_until(lambda: move.cluster.owner(SLOT) is target)
+
+
+def test_setslot_stops_waiting_when_a_strong_master_is_demoted():
+    with Cluster(4, args=["--strong", "yes", "--save", "", "--strong-timeout", "60000"]) as cluster:
+        master, other, _, replica = cluster.create_pairs(3).nodes
+        wait_serving(master, replica)
+        command = ["CLUSTER", "SETSLOT", SLOT, "MIGRATING", other.id(), "TIMEOUT", 0]
+        assert replica.cmd("CONFIG", "SET", "masterauth", "wrong") == b"OK"
+        assert replica.cmd("CLIENT", "KILL", "TYPE", "master") == 1
+        with master.raw() as c:
+            c.send(encode(command))
+            wait_until(lambda: master.info("clients")["blocked_clients"] == "1")
+            assert replica.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
+            with contextlib.suppress(Closed):
+                assert "only with masters" in c.read()
 
 
 def test_a_failed_replica_is_not_awaited_and_drops_the_moved_keys_when_it_is_promoted(move):

@@ -203,12 +203,15 @@ static const struct wait_kind for_replicas = {
     .release = on_release,
 };
 
-/* A replica may be busy with a save, and its report of a slow disk can take a ping interval to arrive. */
+/* A replica may be busy with a save, and its report of a slow disk can take a ping interval to arrive. The last
+ * wait may have been a stall instead, so it must not extend the next one until the replica is marked as failed. */
 static msec_t default_timeout_ms(const struct slot_moves *m, struct node *node, usec_t now)
 {
     enum { ANSWER_MS = 2000, SAVES = 4, OBSERVED_VALID_US = 30000000 };
     msec_t reported = save_times_move_ms(machine_of(node));
     msec_t observed = now - m->saved_at < OBSERVED_VALID_US ? SAVES * m->save_us / 1000 : 0;
+    msec_t most = node_options(node)->cluster.node_timeout / 2;
+    observed = observed < most ? observed : most;
     return ANSWER_MS + (observed > reported ? observed : reported);
 }
 
@@ -301,7 +304,7 @@ void moves_turn(struct slot_moves *m, struct node *node)
     {
         struct setslot_wait *k = LIST_ITEM(n, struct setslot_wait, wait.in_queue);
         k->sent &= !overridden;
-        if (overridden || moves_replicated(node, k->offset))
+        if (overridden || cluster_is_replica(machine_of(node)) || moves_replicated(node, k->offset))
             wait_wake(&k->wait);
     }
 }
