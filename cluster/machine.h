@@ -274,7 +274,7 @@ struct manual {
 /* How sure a master is that the majority still knows it as such (state.c). */
 struct lease {
     bool due; /* while earning: only a term of the ownership map, or the outcome of a round, is missing */
-    msec_t due_since;
+    msec_t ready_since; /* when it was first due and had its term, or 0; see round_delays_lease */
     bool earning;       /* after a start, a hole in time, or a minority: nothing is executed */
     bool quiet;         /* ... as a pause of clients, not as CLUSTERDOWN */
     msec_t since;

@@ -162,9 +162,13 @@ void lease_heard(struct cluster *c)
 {
     bool is_earned = c->lease.earning && earned(c);
     if (!c->lease.due)
-        c->lease.due_since = c->now;
+        c->lease.ready_since = 0;
     c->lease.due = is_earned || (c->lease.earning && c->lease.due && c->lease.majority_at < c->lease.since);
-    if (!is_earned || (c->ownership.live && (!ownership_in_term(c) || round_delays_lease(c))))
+    if (!is_earned || (c->ownership.live && !ownership_in_term(c)))
+        return;
+    if (!c->lease.ready_since)
+        c->lease.ready_since = c->now;
+    if (c->ownership.live && round_delays_lease(c))
         return;
     if (c->lease.quiet)
         trace(c, CLUSTER_TRACE_NOTICE, "A majority of masters responded after %lld ms; resuming commands.",

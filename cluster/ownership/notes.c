@@ -177,7 +177,9 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
     o->answer_map = map_for(o, f, &m);
     if (verified && o->live && f->ownership & WIRE_MAP_LIVE && m.id == o->map->id && m.version == o->map->version)
         heard_peer(c, n, f, rest);
-    if (o->was_asked && o->live && round_replaces(c, n)) /* An answer on an unverified link also earns a lease. */
+    /* An answer on an unverified link also earns a lease. If this node has been replaced, it may have missed the
+     * election that replaced `n`. */
+    if (o->was_asked && o->live && (round_replaces(c, n) || round_replaces(c, c->me)))
         o->answer.flags |= NOTE_REPLACES;
 }
 

@@ -17,7 +17,7 @@ enum {
     NOTE_AGREED = 64, /* the answer also repeats ASK or PROPOSE */
     NOTE_REFUSED = 128,
     NOTE_EDITED = 1 << 12, /* the sender's table has an edit that its map lacks */
-    NOTE_REPLACES = 1 << 13, /* in a PONG: the sender has accepted a proposal that replaces the receiver */
+    NOTE_REPLACES = 1 << 13, /* in a PONG: the sender has accepted a proposal that replaces it or the receiver */
     NOTE_SAVE_SHIFT = 32, /* The upper half has the sender's save_times_own. */
 };
 

@@ -131,12 +131,12 @@ bool round_replaces(const struct cluster *c, const struct cluster_node *master)
     return is_replaced;
 }
 
-/* If a voter has accepted this master's replacement, new writes would be lost as soon as that round is completed. The
+/* If a voter has accepted this master's replacement or its own, new writes may be lost when that round completes. The
  * wait is limited, because voters that answer PINGs may still be unable to save. It covers the time until the proposal
  * is overdue, and as much again for the round that completes it. */
 bool round_delays_lease(const struct cluster *c)
 {
-    if (c->now - c->lease.due_since >= 2 * (OUTCOME_MS + save_times_commit_ms(c)))
+    if (c->now - c->lease.ready_since >= 2 * (OUTCOME_MS + save_times_commit_ms(c)))
         return false;
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->ownership.has_successor && c->nodes[i]->ownership.agreed_at >= c->lease.since)
