@@ -12,10 +12,23 @@ static unsigned slots_in(const struct cluster *c, const struct job *j, const str
     return n;
 }
 
-bool handoff_may_move(const struct cluster *c, const struct job *j)
+static bool is_granted(const struct cluster *c, const struct job *j)
 {
     const struct map_line *from = j->state == MIGRATION_STATE_COMMITTING ? map_naming(c->ownership.map, j->peer) : NULL;
     return from && from->term == j->term && slots_in(c, j, from) == j->n_slots;
+}
+
+/* A forced map can lack the term with which the source withdrew its grant and resumed writes. In strong mode, the
+ * source must therefore have named the granted term under such a map. */
+bool handoff_may_move(const struct cluster *c, const struct job *j)
+{
+    if (!is_granted(c, j))
+        return false;
+    if (!c->repl.strong.on || c->ownership.forced_at < j->since)
+        return true;
+    const struct cluster_node *source = node_find(c, j->peer);
+    return source && source->ownership.said.version == c->ownership.map->version &&
+           source->ownership.said.term == j->term;
 }
 
 bool handoff_needs_term(const struct cluster *c)
@@ -67,7 +80,7 @@ void handoff_settle(struct cluster *c)
         if (j->state == MIGRATION_STATE_GRANTED)
             settle_export(c, j);
         else if (is_inherited ? in_term && !cluster_holds_back(c) && !c->repl.follows
-                              : commits && (!in_term || !handoff_may_move(c, j)))
+                              : commits && (!in_term || !is_granted(c, j)))
             target_finished(c, j, slots_in(c, j, ownership_line(c)) > 0);
         else if (!is_inherited && !in_term && ownership_line(c))
             job_end(c, j, MIGRATION_STATE_FAILED, "This node is no longer the master of its shard");
