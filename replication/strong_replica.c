@@ -128,6 +128,16 @@ static const char *objection(const struct repl *r)
     return NULL;
 }
 
+/* A former member may have the last copy of writes that an outdated master lacks. A master has them all if it has
+ * committed since its start, or if it wrote this replica's stream itself and is still a member. */
+static bool master_has_all_commits(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    bool is_author = s->link.id && s->membership.n && s->link.id == s->membership.members[0].id &&
+                     lineage_find(&r->link.report.lineage, bytes_of_str(r->id.hex));
+    return s->link.shard == s->membership.shard && (s->link.number_committed || is_author);
+}
+
 bool member_refuses(struct repl *r)
 {
     struct strong *s = &r->strong;
@@ -148,7 +158,7 @@ bool member_refuses(struct repl *r)
     else if (s->id && s->link.id) /* this outlasts a failover in that shard */
         s->master_of_other_shard = true;
     if (!why) {
-        s->link.trusted = s->on && (s->id || (s->link.number_committed && s->link.shard == s->membership.shard));
+        s->link.trusted = s->on && (s->id || master_has_all_commits(r));
         return false;
     }
     /* A rightful master may need some time to commit a higher number than the one that we have just shown it. */
