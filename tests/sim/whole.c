@@ -139,6 +139,10 @@ static void check_stale_replica(const struct play *p, int node, int master)
     if (s->death.member != master || !(s->death.stale >> node & 1) ||
         !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
         return;
+    const struct node *winner = p->members[node].data;
+    if (node_facts(winner)->refused &&
+        ledger_count(p->ledger, node_holds(winner)) > ledger_count(p->ledger, s->acknowledged))
+        return; /* Its link was down because it has more writes than the master. */
     msec_t soon = s->death.at + p->timeout / 2;
     if ((world_now(p->w) < soon || p->members[master].boot_at < soon) &&
         !ledger_contains(p->ledger, node_holds(p->members[node].data), s->acknowledged))
