@@ -24,7 +24,7 @@ bool handoff_may_move(const struct cluster *c, const struct job *j)
 {
     if (!is_granted(c, j))
         return false;
-    if (!c->repl.strong.on || c->ownership.forced_at < j->since)
+    if (!c->repl.strong.on || c->ownership.forced_at < j->handoff_at)
         return true;
     const struct cluster_node *source = node_find(c, j->peer);
     return source && source->ownership.said.version == c->ownership.map->version &&
