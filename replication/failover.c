@@ -108,7 +108,7 @@ void failover_linked(struct repl *r)
         return;
     repl_trace(r, REPL_NOTICE, "Failover succeeded: %s is now the master.", r->link.name);
     repl_note(r, REPL_ABOUT_FAILOVER, "to %s succeeded", r->link.name);
-    r->link.guard_off = false; /* The order does not cover data that the new master loses during a full sync. */
+    r->link.handed_over = r->link.guard_off;
     end(r);
 }
 

@@ -143,6 +143,7 @@ void follow(struct repl *r, struct bytes host, int port, bool ordered)
         return;
     failover_cancel(r);
     strong_end_candidacy(r);
+    r->link.handed_over &= !ordered;
     if (host.n == 0)
         follow_promote(r);
     else if (!same_master(r, host, port) || (ordered && decides(r)))

@@ -241,10 +241,21 @@ static bool arrives_too_late(const struct link *l, const struct lineage_loss *lo
     return loss->outweighed && l->guard_since < 0 && l->report.wall - loss->at <= RESTART_RECENT_MS;
 }
 
+/* FAILOVER accepts the data that its target had then, but not a loss before the full sync has ended. */
+static void recheck_handover(struct link *l)
+{
+    if (!l->handed_over || !l->report.has_lineage)
+        return;
+    const struct lineage_segment *s = lineage_find(&l->report.lineage, bytes_of_str(l->full_id.hex));
+    if (!s || !l->guard_off)
+        l->handed_over = l->guard_off = false;
+}
+
 bool guard_refuses(struct repl *r)
 {
     struct link *l = &r->link;
     struct lineage_loss loss;
+    recheck_handover(l);
     enum lineage_verdict verdict = judge_master(r, &loss);
     l->tail_checked_at = 0;
     if (verdict == LINEAGE_LOST && arrives_too_late(l, &loss))

@@ -228,6 +228,7 @@ struct link {
     bool synced;                 /* was in sync with this master since FOLLOW ... */
     msec_t synced_at;            /* ... last over a connection that began at this time */
     bool guard_off;              /* the operator named this master: one full sync goes through */
+    bool handed_over;            /* ... by FAILOVER, which has made it the master under full_id */
     char guard_text[512];
     msec_t guard_since;          /* our data are kept against this master since then; -1 = they are not */
     int64_t lost_at;             /* while guarding: when the master lost the data, by its clock */
