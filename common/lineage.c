@@ -112,12 +112,10 @@ static bool find_fork(const struct lineage *a, const struct lineage *b, struct f
     return false;
 }
 
-/* Offsets do not count the bytes that a master writes without a backlog. Its offset or its tail shows that there may be
- * such writes, until its next backlog records LINEAGE_RENAMED. */
+/* Offsets do not count all writes after a new ID. */
 static bool is_counted(const struct lineage *l, const struct lineage_segment *from)
 {
-    bool wrote_alone = l->changed == INT64_MAX && (l->v[l->n - 1].end > from->end || l->tail_from > from->end);
-    return !wrote_alone && !wrote_after(l, from, INT64_MAX);
+    return !wrote_after(l, from, INT64_MAX);
 }
 
 /* The master continued to serve beside a promotion, and its append-only file reaches beyond that branch's writes. */

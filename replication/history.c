@@ -316,12 +316,14 @@ int64_t repl_append(struct repl *r, struct bytes b)
     return r->tail.written = repl_append_message(r, b);
 }
 
-int64_t repl_pass(struct repl *r)
+/* After a start from a torn file, the offset continues a history that other nodes compare in bytes. */
+int64_t repl_pass(struct repl *r, size_t bytes)
 {
     struct backlog *b = &r->backlog;
     if (r->has_backlog || r->replica)
         return 0;
-    return r->tail.written = r->quiet_from = b->first = b->end = ++b->shown;
+    b->shown += r->started_beyond && bytes ? (int64_t)bytes : 1;
+    return r->tail.written = r->quiet_from = b->first = b->end = b->shown;
 }
 
 void history_append_command(struct repl *r, int argc, const struct bytes *argv)

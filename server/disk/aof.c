@@ -34,7 +34,7 @@ static int64_t on_effects(void *ctx, struct bytes resp)
         (void)aof_write_with(a, a->pending.n, resp);
     else
         (void)buf_append(&a->pending, resp);
-    return replication_pass(node_replication(a->node));
+    return replication_pass(node_replication(a->node), resp.n);
 }
 
 static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
@@ -51,7 +51,8 @@ static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
         (void)aof_write_with(a, propagate_encode_without(&a->pending, argc, argv, longest), argv[longest]);
     else
         propagate_encode(&a->pending, argc, argv);
-    return replication_pass(node_replication(a->node));
+    enum { HEADER = 4, PER_ARGUMENT = 6 }; /* the least that RESP adds */
+    return replication_pass(node_replication(a->node), HEADER + size + ((size_t)argc * PER_ARGUMENT));
 }
 
 static void listen_to_effects(struct aof *a, bool on)

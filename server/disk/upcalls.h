@@ -17,7 +17,7 @@ void tx_ledger_replace(struct node *, struct bytes records);
 
 /* Call when a write reaches the append-only file. On a master without a backlog, this advances the offset by one and
  * returns it, so that the write can be told from earlier ones. Otherwise it returns 0. */
-int64_t replication_pass(struct replication *);
+int64_t replication_pass(struct replication *, size_t bytes);
 void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */
 /* Returns the data set's replication position: the offset after its last change, the ID if a partial sync could
  * continue from there, and the history if it is wanted. The result is valid until the next call. */

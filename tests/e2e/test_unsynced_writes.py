@@ -235,6 +235,26 @@ def test_each_late_replica_of_a_chain_weighs_its_own_loss(start, size):
     wait_until(lambda: keys_of(second) == ([b"a", b"new"] if size == 1 else [b"a", b"b", b"c"]))
 
 
+def test_the_writes_of_a_master_with_a_torn_file_outweigh_a_late_replica(start):
+    master = start(AOF)
+    replica = start([*AOF, *of_master(master.port)])
+    linked(replica)
+    size = write_synced(master, "synced")
+    write(master, "torn")
+    pass_time(5.5)      # The loss is more than a tail.
+    write(master, "lost")
+    write(master, "lost")
+    replica.stop()
+    lose_power(master, size + len(encode(["SET", "torn", 1])) + 10)     # The file ends inside the next mark.
+    master.start()
+    assert master.info("replication")["repl_backlog_active"] == "0"
+    for _ in range(14):
+        assert master.redis().set("new", "x" * 100)
+        pass_time(0.5)
+    replica.start()
+    wait_until(lambda: keys_of(replica) == [b"new", b"synced", b"torn"], 20)
+
+
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):
     board, env = disk
     with Cluster(6, None, [*AOF, "--cluster-node-timeout", "60000"]) as c:

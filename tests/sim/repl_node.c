@@ -984,7 +984,7 @@ static void written(struct node *n, const struct buf *b)
     append(n, buf_bytes(b), repl_append);
     repl_count_served(n->repl, b->n);
     if (n->config.repl.append_fsync_known)
-        (void)repl_pass(n->repl);
+        (void)repl_pass(n->repl, b->n);
     struct age age = { n->data.version, world_now(n->w) };
     buf_append(&n->ages, bytes_of(&age, sizeof(age)));
     n->facts.acknowledged = n->data.head;

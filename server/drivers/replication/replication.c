@@ -159,16 +159,21 @@ static void set_role(struct replication *r, bool replica)
     dispatch_retarget(node_dispatch(n));
 }
 
+static void count_served(struct replication *r, size_t bytes)
+{
+    uint64_t dirty = ks_stats(node_keyspace(r->node))->dirty;
+    if (dirty != r->dirty)
+        repl_count_served(r->machine, bytes);
+    r->dirty = dirty;
+}
+
 static int64_t on_effects(void *ctx, struct bytes resp)
 {
     struct replication *r = ctx;
     r->appended = true;
     if (__builtin_expect(propagate_is_message(node_propagate(r->node)), 0))
         return repl_append_message(r->machine, resp);
-    uint64_t dirty = ks_stats(node_keyspace(r->node))->dirty;
-    if (dirty != r->dirty)
-        repl_count_served(r->machine, resp.n);
-    r->dirty = dirty;
+    count_served(r, resp.n);
     return repl_append(r->machine, resp);
 }
 
@@ -572,9 +577,12 @@ void replication_synced(struct replication *r, int64_t offset)
     repl_heard(r, &(struct repl_event){ .kind = REPL_FSYNCED, .offset = offset });
 }
 
-int64_t replication_pass(struct replication *r)
+int64_t replication_pass(struct replication *r, size_t bytes)
 {
-    return repl_pass(r->machine);
+    int64_t offset = repl_pass(r->machine, bytes);
+    if (offset)
+        count_served(r, bytes);
+    return offset;
 }
 
 void replication_ask_acks(struct replication *r)

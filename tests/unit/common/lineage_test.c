@@ -138,29 +138,6 @@ Test(lineage, a_master_that_has_served_twice_what_it_lacks_outweighs_the_replica
     }
 }
 
-Test(lineage, writes_without_a_backlog_are_never_outweighed)
-{
-    static const struct {
-        const char *replica;
-        int tail_from;
-        bool outweighed;
-    } cases[] = {
-        { "ar100", 90, true },         /* It only lacks a backlog because its file was torn. */
-        { "ar100 co100", 90, true },   /* It became a master, but wrote nothing. */
-        { "ar100 co103", 90, false },  /* With an append-only file, each batch of writes counts as one byte. */
-        { "ar100 co100", 101, false }, /* Without one, the offset does not advance. */
-    };
-    for (size_t i = 0; i < sizeof(cases) / sizeof(*cases); i++) {
-        struct lineage master = make(OLD, "ar50 bo5000"), replica = make(OLD, cases[i].replica);
-        struct lineage_loss loss;
-        master.served = 4000;
-        replica.changed = INT64_MAX;
-        replica.tail_from = cases[i].tail_from;
-        cr_assert_eq(lineage_judge(&master, &replica, &loss), LINEAGE_LOST, "case %zu", i);
-        cr_expect_eq(loss.outweighed, cases[i].outweighed, "case %zu", i);
-    }
-}
-
 Test(lineage, a_restart_from_a_tail_that_was_given_up_loses_the_writes_since)
 {
     struct lineage master = make(OLD, "ar100@9 co100"), replica = make(OLD, "ar50@1 bo5000");

@@ -172,7 +172,7 @@ Test(tail, pings_before_a_torn_mark_do_not_move_the_start_of_the_next_tail)
     struct bytes files = BYTES(ID_A ":114 history:5000:5000:100:1:o0 tail:100:50:0");
     bench_step(&b, &(struct repl_event){ .kind = REPL_STARTED, .started = { .past = files, .from_aof = true } });
     pass(&b, 6000);
-    (void)repl_pass(b.r);
+    (void)repl_pass(b.r, 1);
     pass(&b, 100);
     cr_assert_eq(repl_tail_from(b.r), 100);
     bench_done(&b);
