@@ -602,7 +602,7 @@ struct cluster_action *follow_master(struct cluster *c, bool ordered)
 
 void follow_successor(struct cluster *c, struct cluster_node *master)
 {
-    if (!master || c->me->master == master)
+    if (!master || master == c->me || c->me->master == master) /* An heir may have joined this shard since. */
         return;
     trace(c, CLUSTER_TRACE_NOTICE, "Configuration change detected. Reconfiguring myself as a replica of %.40s",
           master->name);
