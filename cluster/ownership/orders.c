@@ -159,6 +159,8 @@ void order_step(struct cluster *c, const struct ownership_map *old)
     bool waits = (o->unsettled && !o->takeover) || c->me->config_epoch < o->order.epoch ||
                  bits_overlap(o->order.take, o->order.take) || bits_overlap(o->order.release, o->order.release);
     msec_t limit = max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS) + (2 * save_times_commit_ms(c));
+    if (!error && waits && c->importing.n && !o->order.imports && voters_may_have_isolated_us(c, o->map))
+        voters_probe(c);
     if (!error && waits && c->now - o->order.since <= limit)
         return;
     if (!error && waits)

@@ -153,6 +153,7 @@ bool voters_may_elect_replica(const struct cluster *, const struct map_line *los
 bool voters_are_majority(const struct ownership_map *, unsigned n);
 bool voters_suffice(const struct cluster *, const struct ownership_map *, enum voter_test); /* a majority passes it */
 bool voters_include_strong(const struct cluster *); /* some node of the cluster is in strong mode */
+bool voters_may_have_isolated_us(const struct cluster *, const struct ownership_map *);
 void voters_probe(struct cluster *);
 void voters_omit_unreachable(const struct cluster *, struct ownership_map *); /* It then only names a round's voters. */
 

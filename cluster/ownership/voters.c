@@ -47,6 +47,11 @@ static bool has_surely_failed(const struct cluster *c, const struct cluster_node
     return node_is(n, CLUSTER_NODE_FAIL) && heard >= quorum(c);
 }
 
+static bool is_shard_mate(const struct cluster *c, const struct cluster_node *n)
+{
+    return n != c->me && (n->master == c->me || memcmp(n->shard, c->me->shard, CLUSTER_NAME) == 0);
+}
+
 /* A replica that has not answered since the master of `lost` fell silent, and that no majority has marked as failed,
  * may be with the other voters. So may a former master of this shard that has not reported its new role yet.
  * A failed node can return to the voters too, so it is ignored only once they are suspected. */
@@ -55,12 +60,22 @@ bool voters_may_elect_replica(const struct cluster *c, const struct map_line *lo
     const struct cluster_node *silent = node_find(c, lost->master);
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (n == c->me || (n->master != c->me && memcmp(n->shard, c->me->shard, CLUSTER_NAME) != 0))
+        if (!is_shard_mate(c, n))
             continue;
         bool answers = voters_reach(c, n, VOTERS_ANSWERING) && (!silent || n->proved_at >= silent->ping_sent);
         if (!answers && (!has_surely_failed(c, n) || voters_suffice(c, c->ownership.map, VOTERS_UNSUSPECTED)))
             return true;
     }
+    return false;
+}
+
+/* The same for every silent master, because an isolation can begin after the order. */
+bool voters_may_have_isolated_us(const struct cluster *c, const struct ownership_map *m)
+{
+    for (size_t i = 0; i < m->n; i++)
+        if (m->lines[i].n_slots && !voter_is_reachable(c, &m->lines[i], VOTERS_ANSWERING) &&
+            voters_may_elect_replica(c, &m->lines[i]))
+            return true;
     return false;
 }
 
@@ -78,14 +93,20 @@ bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum
     return voters_are_majority(m, reachable);
 }
 
+static void refresh(struct cluster *c, struct cluster_node *n)
+{
+    if (n && n != c->me && !n->ping_sent && c->now - n->proved_at > CRON_MS)
+        probe(c, n);
+}
+
 void voters_probe(struct cluster *c)
 {
     const struct ownership_map *m = c->ownership.map;
-    for (size_t i = 0; i < map_places(m); i++) {
-        struct cluster_node *n = voter_at(c, m, i);
-        if (n && n != c->me && !n->ping_sent && c->now - n->proved_at > CRON_MS)
-            probe(c, n);
-    }
+    for (size_t i = 0; i < map_places(m); i++)
+        refresh(c, voter_at(c, m, i));
+    for (size_t i = 0; i < c->n_nodes && c->importing.n; i++)
+        if (is_shard_mate(c, c->nodes[i]))
+            refresh(c, c->nodes[i]);
 }
 
 void voters_omit_unreachable(const struct cluster *c, struct ownership_map *m)
