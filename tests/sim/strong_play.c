@@ -27,6 +27,10 @@ static void check_sync(struct play *p, int member)
     const struct node *master = p->members[member_of_host(p, node_master(m->data))].data;
     if (!node_linked_as_member(m->data) || p->topology->shards_change)
         return;
+    const struct repl *source = node_repl(master);
+    if (source && repl_is_replica(source) &&
+        strong_recovery_was_dropped(p->strong->recovery, repl_strong_fence(source).incarnation))
+        return; /* An operator has named a sibling, and neither knows that their master commits without it. */
     for (int key = 0; key < p->strong->keys; key++)
         strong_checks_sync(p->strong->checks, m->hosts[0], key, p->strong->before_sync[key],
                            (write_id)node_key(m->data, key), (write_id)node_key(master, key));

@@ -47,6 +47,7 @@ struct strong_recovery *strong_recovery_new(void);
 void strong_recovery_free(struct strong_recovery *);
 void strong_recovery_observe(struct play *, int member); /* after each step of a server */
 void strong_recovery_asked(struct strong_recovery *, uint64_t own, uint64_t other);
+bool strong_recovery_was_dropped(const struct strong_recovery *, uint64_t incarnation);
 void strong_recovery_describe(const struct play *, int member);
 bool strong_recovery_is_due(const struct play *);        /* every shard must recover without REPLICATION FORCE */
 /* The operator forces a shard that cannot recover. False if the run has hit a documented limit and must end. */

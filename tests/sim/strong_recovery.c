@@ -127,6 +127,11 @@ void strong_recovery_asked(struct strong_recovery *r, uint64_t own, uint64_t oth
     add_pair(&r->asked, own, other);
 }
 
+bool strong_recovery_was_dropped(const struct strong_recovery *r, uint64_t incarnation)
+{
+    return has_pair(&r->dropped, incarnation, 0);
+}
+
 /* ---- who can continue ---- */
 
 /* Where nodes move between shards, a shard is named by the master at the end of a node's chain of replication. */
@@ -182,10 +187,19 @@ static bool can_continue(const struct play *p, int member)
     return true;
 }
 
+/* A promotion needs the witnesses' vote against the author, which may be split if both have asked. */
+static bool may_have_split_vote(const struct play *p, int member)
+{
+    struct standing s;
+    standing_read(node_repl(p->members[member].data), &s);
+    const struct strong_recovery *r = p->strong->recovery;
+    return has_pair(&r->asked, s.id, s.members[0]) && has_pair(&r->asked, s.members[0], s.id);
+}
+
 static bool can_recover(const struct play *p, int shard)
 {
     for (int i = 0; i < p->n; i++)
-        if (is_live_server(p, i, shard) && can_continue(p, i))
+        if (is_live_server(p, i, shard) && can_continue(p, i) && (p->dead == NO_MEMBER || !may_have_split_vote(p, i)))
             return true;
     return false;
 }
