@@ -148,12 +148,12 @@ bool change_claims(const struct cluster *c, const struct ownership_map *base)
     const struct map_line *mine = map_naming(base, c->me->name), *checked = NULL;
     if (mine != map_shard(base, c->me->shard) && !o->takeover)
         return false;
-    bool takes_unassigned = false, may_be_isolated = c->importing.n && voters_may_have_isolated_us(c, base);
+    if (o->order.ends_import && voters_may_have_isolated_us(c, base))
+        return false;
+    bool takes_unassigned = false;
     EACH_BIT(o->order.take, s)
     {
         const struct map_line *line = map_owner(base, s);
-        if (line && may_be_isolated && move_get(&c->importing, s))
-            return false;
         if (line && line != mine && line != checked && !was_lost_at_order(c, line))
             return false;
         takes_unassigned |= !line;

@@ -53,6 +53,7 @@ void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd
     if (n == c->me && (owner != n || o->order.since)) {
         bool discards = (!o->order.since || o->order.discards) && !move_get(&c->importing, slot);
         const struct map_line *from = move_get(&c->importing, slot) ? map_owner(o->map, slot) : NULL;
+        o->order.ends_import |= from != NULL;
         o->order.imports |=
             from && (voter_is_reachable(c, from, VOTERS_ANSWERING) || voters_may_elect_replica(c, from));
         cluster_jobs_save_slot(c, slot);
@@ -159,7 +160,7 @@ void order_step(struct cluster *c, const struct ownership_map *old)
     bool waits = (o->unsettled && !o->takeover) || c->me->config_epoch < o->order.epoch ||
                  bits_overlap(o->order.take, o->order.take) || bits_overlap(o->order.release, o->order.release);
     msec_t limit = max_ms(c->config.node_timeout_ms, TIMEOUT_MIN_MS) + (2 * save_times_commit_ms(c));
-    if (!error && waits && c->importing.n && !o->order.imports && voters_may_have_isolated_us(c, o->map))
+    if (!error && waits && o->order.ends_import && !o->order.imports && voters_may_have_isolated_us(c, o->map))
         voters_probe(c);
     if (!error && waits && c->now - o->order.since <= limit)
         return;

@@ -114,6 +114,7 @@ struct ownership {
         uint64_t epoch; /* BUMPEPOCH: the lowest config epoch that satisfies it, or 0 */
         bool discards;  /* it has only SETSLOT NODE for slots that were not open; see is_discarded */
         bool imports;   /* it ends an import whose source may be alive, and so is never forced */
+        bool ends_import; /* SETSLOT NODE has asked for a slot that is being imported from its owner */
         msec_t since;   /* 0: there is no order */
     } order;
 

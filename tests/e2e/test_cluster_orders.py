@@ -96,6 +96,14 @@ def test_a_claim_takes_only_the_named_slots_of_a_frozen_master(restarted):
         wait_until(lambda: lost.cmd("GET", "a") == b"kept")
 
 
+def test_addslots_claims_an_open_slot_although_the_replica_is_lost_too():
+    with Cluster(3, args=PATIENT) as c:
+        survivor, lost, replica = form(c, 2).nodes
+        assert survivor.cmd("CLUSTER", "SETSLOT", 8192, "IMPORTING", lost.id()) == b"OK"
+        with frozen(lost), frozen(replica):
+            assert survivor.cmd("CLUSTER", "DELSLOTS", 8192) == b"OK" == survivor.cmd("CLUSTER", "ADDSLOTS", 8192)
+
+
 def test_strong_mode_refuses_a_claim_with_the_remedy():
     with Cluster(4, args=STRONG) as c:
         survivor, lost, member, lost_member = form(c, 2).nodes
