@@ -317,12 +317,17 @@ int64_t repl_append(struct repl *r, struct bytes b)
 }
 
 /* After a start from a torn file, the offset continues a history that other nodes compare in bytes. */
+bool repl_passes_bytes(const struct repl *r)
+{
+    return r->started_beyond;
+}
+
 int64_t repl_pass(struct repl *r, size_t bytes)
 {
     struct backlog *b = &r->backlog;
     if (r->has_backlog || r->replica)
         return 0;
-    b->shown += r->started_beyond && bytes ? (int64_t)bytes : 1;
+    b->shown += repl_passes_bytes(r) && bytes ? (int64_t)bytes : 1;
     return r->tail.written = r->quiet_from = b->first = b->end = b->shown;
 }
 

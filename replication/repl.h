@@ -372,6 +372,7 @@ int64_t repl_append_message(struct repl *, struct bytes); /* the same for bytes 
 void repl_count_served(struct repl *, size_t bytes); /* They have a client's write, not just expirations or messages. */
 /* A write that nobody keeps bytes of: it gets an offset all the same, to tell it from those before. 0: it has one. */
 int64_t repl_pass(struct repl *, size_t bytes);
+bool repl_passes_bytes(const struct repl *); /* repl_pass advances the offset by `bytes` instead of by one */
 
 /* Turns a message of common/restart.h into its event. Returns false for any other text. */
 bool repl_notice_parse(struct bytes, struct repl_event *ret);

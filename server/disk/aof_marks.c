@@ -74,7 +74,8 @@ enum aof_marked aof_marks_put(struct aof *a, usec_t now, bool may_wait)
         return AOF_MARKED_NOTHING;
     repl_past_key(node_published(a->node)->repl, &key);
     bool has_history = memcmp(&key, &m->key, sizeof(key)) != 0, has_data = m->unmarked || a->pending.n > m->marked;
-    bool is_urgent = has_history || (has_data && position.id.n);
+    bool is_compared = position.id.n || repl_passes_bytes(node_published(a->node)->repl);
+    bool is_urgent = has_history || (has_data && is_compared);
     bool waits = may_wait && now - m->lazy_at < (position.id.n ? MESSAGE_PAUSE_US : ALONE_PAUSE_US);
     if (!is_urgent && (waits || (!has_data && position.offset == m->offset)))
         return AOF_MARKED_NOTHING;

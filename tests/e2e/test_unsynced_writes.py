@@ -255,6 +255,22 @@ def test_the_writes_of_a_master_with_a_torn_file_outweigh_a_late_replica(start):
     wait_until(lambda: keys_of(replica) == [b"new", b"synced", b"torn"], 20)
 
 
+def test_writes_after_a_start_from_a_torn_file_keep_their_size_across_a_crash(start):
+    master = start(AOF)
+    replica = start(of_master(master.port))
+    linked(replica)
+    size = write_synced(master, "synced")
+    write(master, "torn")
+    kill(replica)
+    lose_power(master, size + len(encode(["SET", "torn", 1])) + 10)
+    master.start()
+    for _ in range(10):
+        assert master.redis().set("new", "x" * 1000)
+    kill(master)
+    master.start()
+    assert int(master.info("replication")["master_repl_offset"]) > 10000
+
+
 def test_a_cluster_replica_replaces_a_master_that_returns_without_confirmed_writes(disk):
     board, env = disk
     with Cluster(6, None, [*AOF, "--cluster-node-timeout", "60000"]) as c:
