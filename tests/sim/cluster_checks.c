@@ -5,6 +5,7 @@
 
 #include "cluster/machine.h"
 #include "common/memory/alloc.h"
+#include "tests/sim/excuses.h"
 
 struct vote {
     uint64_t epoch;
@@ -174,8 +175,11 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     had_map |= c->ownership.live;
     for (int key = 0; key < tracked && !had_map; key++)
         check_ownership(k, node, c, bus_node_key_slot(k->crew, key), was[key]);
-    if (had_map && (c->ownership.map->version >= MAP_FORCED_STEP || !c->me->n_slots))
-        k->own_epoch[node] = 0; /* A forced map can undo an epoch. */
+    if (had_map && (c->ownership.map->version >= MAP_FORCED_STEP || !c->me->n_slots)) {
+        if (!c->me->master && c->me->config_epoch < k->own_epoch[node])
+            excuse_run(k->crew->w, "a config epoch went back after a forced map or on a node without slots");
+        k->own_epoch[node] = 0;
+    }
     check_own_epoch(k, node, c);
     bool proposes = c->ownership.round.request == NOTE_PROPOSE && !was_proposing;
     if (proposes && !c->migrations.n_running) /* Jobs have their own ambushes. */

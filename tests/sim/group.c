@@ -1,6 +1,7 @@
 /* ouro-sim --sentinel: a master with one or two replicas, or up to three with --strong, monitored by three Sentinels;
  * see play.h. Servers are named 10.0.0.x and Sentinels 10.0.1.x. */
 #include "common/assert.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/sentinel_node.h"
 #include "tests/sim/strong_play.h"
 
@@ -126,6 +127,7 @@ static const char *disagreement(struct play *p, msec_t waited)
         return PLAY_LEFT_TO_OPERATOR;
     for (int server = 0; server < g->servers && waited > PATIENCE_MS; server++)
         if (is_forgotten(g, server)) {
+            excuse_run(p->w, "an operator reattached a server that all Sentinels reported as unrelated");
             p->shards[0].writer = master_besides(g, server);
             play_resync(p, server);
         }

@@ -11,6 +11,7 @@
 
 #include "common/num.h"
 #include "common/panic.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/run.h"
 #include "tests/sim/world.h"
 
@@ -114,9 +115,8 @@ static void run_remaining(const struct options *o)
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
         if (o->keep_going) /* CPU time, because a run at low priority can wait for long */
             (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
+        excuses_begin_run();
         struct run_result one = o->run(progress->seed);
-        for (int i = 0; i < EXCUSES; i++)
-            progress->sum.excuses[i] += one.excuses[i];
         progress->sum.takeovers += one.takeovers;
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
@@ -187,26 +187,6 @@ static uint64_t count_violations(const struct options *o)
     return failures;
 }
 
-static void print_excuses(const struct run_result *sum)
-{
-    static const char *const reasons[EXCUSES] = {
-        [EXCUSE_LAST_COPY] = "a fault destroyed the last copy of replicated data",
-        [EXCUSE_OPERATOR] = "an operator gave up replicated data",
-        [EXCUSE_BACKUP] = "a restored append-only file replaced replicated data",
-        [EXCUSE_OLDER_ORIGIN] = "files from before a total loss took precedence",
-        [EXCUSE_TAIL] = "a replica gave up a replicated tail",
-        [EXCUSE_OUTWEIGHED] = "a late replica gave up fewer writes than its master had accepted since",
-        [EXCUSE_OLD_LOSS] = "an operator had to decide about a refused master",
-        [EXCUSE_LEFT_TO_OPERATOR] = "only an operator could repair the deployment",
-        [EXCUSE_DEAD_NODE] = "recovery was not required while a node was dead",
-    };
-    if (sum->takeovers)
-        printf("%" PRIu64 " takeovers followed the refusal of a master\n", sum->takeovers);
-    for (int i = 0; i < EXCUSES; i++)
-        if (sum->excuses[i])
-            printf("excused %" PRIu64 " times: %s\n", sum->excuses[i], reasons[i]);
-}
-
 static int random_runs(const struct options *o)
 {
     uint64_t failures = 0;
@@ -219,11 +199,13 @@ static int random_runs(const struct options *o)
     printf("%" PRIu64 " runs from seed %" PRIu64 ", %" PRIu64 " failed: %" PRIu64 " states compared, %" PRIu64
            " full and %" PRIu64 " partial syncs, %" PRIu64 " minutes of simulated time\n", o->runs, o->seed, failures,
            sum->states, sum->full, sum->partial, sum->virtual_ms / 60000);
-    print_excuses(sum);
+    if (sum->takeovers)
+        printf("%" PRIu64 " takeovers followed the refusal of a master\n", sum->takeovers);
+    excuses_print();
     if (sum->versions)
         printf("%" PRIu64 " maps checked, of which %" PRIu64 " were founded and %" PRIu64 " forced\n", sum->versions,
                sum->foundings, sum->forced_maps);
-    if (sum->keys)
+    if (sum->keys || sum->repaired)
         printf("%" PRIu64 " moves of %" PRIu64 " keys checked; %" PRIu64 " keys excused by a forced map and %" PRIu64
                " below the floor\nwithout a map: %" PRIu64 " moves and %" PRIu64 " of %" PRIu64 " writes; %" PRIu64
                " keys needed a repair after that or a forced map\n", sum->moves, sum->keys, sum->excused_forced,
@@ -302,7 +284,7 @@ int main(int argc, char **argv)
     if (files)
         return ok ? 0 : 1;
     progress = mmap(NULL, sizeof(*progress), PROT_READ | PROT_WRITE, MAP_SHARED | MAP_ANONYMOUS, -1, 0);
-    if (progress == MAP_FAILED) {
+    if (progress == MAP_FAILED || !excuses_init()) {
         perror("ouro-sim");
         return 2;
     }

@@ -6,6 +6,7 @@
 
 #include "cluster/migration/migration_job.h"
 #include "common/memory/alloc.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_history.h"
 #include "tests/sim/seat_checks.h"
 #include "tests/sim/strong_play.h"
@@ -156,7 +157,8 @@ void map_checks_read(struct map_checks *k, int key, int node)
     const struct key *x = &k->keys[key];
     uint64_t value = node_key(data_of(k, node), key);
     if (is_checked(k, key) && current(k, node) && x->head && value != x->value && has(k, node, x->head) &&
-        !is_late(k, node_last_put(data_of(k, node), key)))
+        !excused(k->crew->w, is_late(k, node_last_put(data_of(k, node), key)),
+                 "a key had a value from a master that was not current"))
         world_fail(k->crew->w, "migration-loses-writes", "key %d is %" PRIu64 " on node %d instead of %" PRIu64, key,
                    value, node, x->value);
 }
@@ -273,7 +275,7 @@ static void compare_branches(struct map_checks *k, const struct ownership_map *m
         const struct map_line *a = owner_in(k, m, key), *b = owner_in(k, k->newest, key);
         bool has_moved = !a || !b || strcmp(a->shard, b->shard) != 0;
         if (has_moved && k->p->strong && !strong_checks_suspended(k->p->strong->checks, key)) {
-            strong_checks_suspend(k->p->strong->checks, key, "a forced map has undone its move");
+            strong_checks_suspend(k->p->strong->checks, key, "a forced map undid the move of a key");
             k->suspended |= 1U << key;
         }
         if (has_moved || k->keys[key].claimed || memcmp(&a->floor, &b->floor, sizeof(a->floor)) != 0)
@@ -468,10 +470,14 @@ void map_checks_operate(struct map_checks *k)
     }
 }
 
-void map_checks_restore_support(struct map_checks *k)
+bool map_checks_restore_support(struct map_checks *k)
 {
-    for (int i = 0; i < k->crew->n && k->p->faults_over; i++)
+    bool was_needed = false;
+    for (int i = 0; i < k->crew->n && k->p->faults_over; i++) {
+        was_needed |= k->crew->supports_map[i] != play_with_map;
         set_support(k, i, play_with_map);
+    }
+    return was_needed;
 }
 
 /* A proposal that names the dead node can commit after the run has decided that the others must recover. They cannot
@@ -516,7 +522,7 @@ const char *map_checks_problem(struct map_checks *k)
     if (!play_with_map || k->p->dead != NO_MEMBER ||
         (k->is_mixed && !k->p->faults_over && world_chance(k->crew->w, 10)))
         return NULL;
-    map_checks_restore_support(k);
+    (void)map_checks_restore_support(k);
     for (int i = 0; i < k->crew->n; i++)
         if (!k->crew->supports_map[i] && !k->p->faults_over)
             return NULL;

@@ -19,7 +19,7 @@ bool map_checks_keeps_map(const struct map_checks *); /* no node of this run eve
 void map_checks_mix(struct map_checks *);              /* in a mixed run, a node may change its support */
 void map_checks_operate(struct map_checks *);          /* in some runs, the operator orders takeovers */
 const char *map_checks_problem(struct map_checks *);   /* NULL if all nodes use one version, or need not yet */
-void map_checks_restore_support(struct map_checks *);  /* once the faults are over */
+bool map_checks_restore_support(struct map_checks *);  /* after the faults; true if a node lacked it */
 bool map_checks_awaits_dead_node(struct map_checks *); /* the others cannot replace it */
 
 /* The rest is for runs with atomic migrations (resharding.c). */

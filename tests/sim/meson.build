@@ -2,7 +2,7 @@
 sim_world = static_library('sim_world', 'world.c', include_directories: root_inc, dependencies: common_dep)
 sim_world_dep = declare_dependency(link_with: sim_world, dependencies: common_dep)
 sim_repl = static_library('sim_repl', 'repl_node.c', 'node_clients.c', 'node_disk.c', 'node_strong.c', 'node_times.c',
-  'checks.c', 'ledger.c',
+  'checks.c', 'excuses.c', 'ledger.c',
   include_directories: root_inc,
   dependencies: [sim_world_dep, replication_dep])
 sim_repl_dep = declare_dependency(link_with: sim_repl, dependencies: [sim_world_dep, replication_dep])

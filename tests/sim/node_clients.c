@@ -4,6 +4,7 @@
 
 #include "common/assert.h"
 #include "common/num.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/node_inner.h"
 
 /* ---- connections ---- */
@@ -343,7 +344,8 @@ void waits_answer(struct node *n, uint64_t id, int replicas)
     int copies = __builtin_popcount(hosts & ~(1u << n->host));
     bool satisfied = replicas >= x->wait.replicas && (!x->wait.local || hosts >> n->host & 1);
     world_trace(n->w, n->host, "%s answers %d", name, replicas);
-    if (replicas > (copies ? copies + stale_connections(n) : 0))
+    if (replicas > copies && !excused(n->w, copies && replicas <= copies + stale_connections(n),
+                                      "WAIT counted a stale connection of a replica"))
         world_fail(n->w, "wait-overcounts", "%s on %s counts %d replicas, but only %d have the write%s", name, host,
                    replicas, copies, x->wait.fsynced ? " on disk" : "");
     if (!satisfied && node_now(n) < x->wait.deadline)

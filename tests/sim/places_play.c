@@ -8,6 +8,7 @@
 
 #include "cluster/health.h"
 #include "tests/sim/crew_play.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/strong_play.h"
 
 enum { SERVERS_MAX = 12, SETTLE_MS = 2500, RECOVERY_MS = 90 * 1000, LOOK_MS = 300 };
@@ -148,7 +149,7 @@ static void lose_a_place(struct play *p)
     play_await_agreement(p, "no-recovery");
     play_for(p, SETTLE_MS);
     uint32_t lost = choose_safe_place(p);
-    if (!lost)
+    if (excused(p->w, !lost, "no host or zone was safe to lose"))
         return;
     p->crew->save_ms = world_chance(p->w, 50) ? (msec_t)world_between(p->w, 1, 50) : 0;
     nemesis_lose_together(p, lost);

@@ -3,6 +3,7 @@
 
 #include "common/assert.h"
 #include "tests/sim/addresses.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/strong_play.h"
 
@@ -225,8 +226,7 @@ static void decide_old_losses(struct play *p)
         bool may_yield = !p->members[i].yielded_early || node_facts(data)->refused_at - p->faults_from > RECENT_MS;
         bool is_left =
             repl_wants_failover(node_repl(data)) ? p->crew && cluster_checks_is_barred(p->crew, i) : may_yield;
-        p->excuses[EXCUSE_OLD_LOSS] += is_left;
-        if (is_left)
+        if (excused(p->w, is_left, "an operator had to decide about a refused master"))
             play_resync(p, i);
     }
 }
@@ -242,8 +242,7 @@ void play_await_agreement(struct play *p, const char *kind)
         p->agreeing = false;
         world_run(p->w, world_now(p->w) + DELIVERY_MS);
         const char *problem = p->topology->disagreement(p, waited);
-        p->excuses[EXCUSE_LEFT_TO_OPERATOR] += problem == PLAY_LEFT_TO_OPERATOR;
-        if (problem == PLAY_LEFT_TO_OPERATOR)
+        if (excused(p->w, problem == PLAY_LEFT_TO_OPERATOR, "only an operator could repair the deployment"))
             return;
         for (int s = 0; s < p->shards_n && !problem && !p->topology->shards_change; s++)
             problem = shard_problem(p, s, since);
@@ -257,11 +256,11 @@ void play_await_agreement(struct play *p, const char *kind)
             return;
         promises_check_service(p);
         if (play_mode == PLAY_STRONG && !strong_recovery_operate(p, waited))
-            return;
+            return excuse_run(p->w, "recovery was not required while a node was dead");
         if (play_mode != PLAY_STRONG && waited > RECOVERY_MS * 2 / 3)
             decide_old_losses(p);
-        if (p->crew && waited > RECOVERY_MS / 3)
-            map_checks_restore_support(p->crew->map);
+        if (p->crew && waited > RECOVERY_MS / 3 && map_checks_restore_support(p->crew->map))
+            excuse_run(p->w, "an operator restored the map in a cluster that had not recovered");
         if (p->crew && waited > RECOVERY_MS && map_checks_awaits_dead_node(p->crew->map))
             return;
         if (waited > RECOVERY_MS) {
@@ -329,8 +328,7 @@ void play_through(struct play *p)
     if (p->dead != NO_MEMBER) {
         play_for(p, 500); /* the last words of the dead member arrive */
         bool must_recover = p->topology->can_recover(p, p->dead) && (!p->strong || strong_recovery_is_due(p));
-        p->excuses[EXCUSE_DEAD_NODE] += !must_recover;
-        if (must_recover)
+        if (!excused(p->w, !must_recover, "recovery was not required while a node was dead"))
             play_await_agreement(p, "no-recovery-with-dead-node");
         else
             play_for(p, outage(p));
@@ -346,7 +344,6 @@ struct run_result play_end(struct play *p)
 {
     struct run_result result = { .states = checks_states(p->checks), .virtual_ms = (uint64_t)world_now(p->w),
                                  .writes = p->writes, .takeovers = p->takeovers };
-    memcpy(result.excuses, p->excuses, sizeof(result.excuses));
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
         struct repl_view v;

@@ -92,7 +92,7 @@ struct play {
     msec_t write_gap, next_write;
     bool idle;     /* the clients do not write */
     bool agreeing; /* the run waits for the members to agree, so every shard gets a write in each round */
-    uint64_t writes, takeovers, excuses[EXCUSES];
+    uint64_t writes, takeovers;
 
     int faults;           /* how many have begun, including commands of the operator */
     msec_t faults_from;   /* when the first one began */

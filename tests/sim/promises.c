@@ -1,8 +1,9 @@
 /* The guarantees about data and availability that hold in clusters and under Sentinel alike.
  *
  * Data that every member of a shard has had is promised. A full sync must never replace the last copy, and every
- * exception is counted as an excuse (run.h). In turn, a master that has resumed service is not replaced for a tail. */
+ * exception is counted as an excuse (excuses.h). In turn, a master that has resumed service is not replaced for a tail. */
 #include "common/lineage.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/play.h"
 
 static int member_of(const struct play *p, const struct node *data)
@@ -41,17 +42,18 @@ void promises_advance(struct play *p, int shard)
     s->promised_at = world_now(p->w);
 }
 
-static void release(struct play *p, int shard, write_id kept, enum excuse why)
+static void release(struct play *p, int shard, write_id kept, const char *why)
 {
     struct shard *s = &p->shards[shard];
     write_id left = ledger_common(p->ledger, s->promised, kept);
-    p->excuses[why] += left != s->promised;
+    if (left != s->promised)
+        excuse_run(p->w, why);
     s->promised = left;
 }
 
 void promises_give_up(struct play *p, int shard, write_id kept)
 {
-    release(p, shard, kept, EXCUSE_OPERATOR);
+    release(p, shard, kept, "an operator gave up replicated data");
 }
 
 /* A copy of an append-only file is an operator's choice, so replicas follow it. And files from before a total loss take
@@ -61,15 +63,15 @@ void promises_after_crash(struct play *p, int member)
     struct member *m = &p->members[member];
     struct shard *s = &p->shards[m->shard];
     write_id files = node_holds(m->data);
-    release(p, m->shard, surviving(p, m->shard), EXCUSE_LAST_COPY);
+    release(p, m->shard, surviving(p, m->shard), "a fault destroyed the last copy of replicated data");
     if (s->death.member == member && !ledger_contains(p->ledger, files, s->acknowledged))
         s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
     m->restored = node_position_unknown(m->data);
     s->restored |= m->restored;
     if (files && m->restored)
-        release(p, m->shard, files, EXCUSE_BACKUP);
+        release(p, m->shard, files, "a restored append-only file replaced replicated data");
     else if (files && files < s->promised && !ledger_common(p->ledger, files, s->promised))
-        release(p, m->shard, files, EXCUSE_OLDER_ORIGIN);
+        release(p, m->shard, files, "files from before a total loss took precedence");
 }
 
 static bool share_an_id(const struct repl *a, const struct repl *b)
@@ -209,11 +211,11 @@ static void replaced(struct play *p, int member)
         return;
     int master = master_of(p, member);
     if (is_unprovable(p, member, master, ledger_common(p->ledger, s->promised, node_holds(m->data))))
-        return release(p, m->shard, left, EXCUSE_BACKUP);
+        return release(p, m->shard, left, "a restored append-only file replaced replicated data");
     if (gives_up_a_tail(p, member))
-        return release(p, m->shard, left, EXCUSE_TAIL);
+        return release(p, m->shard, left, "a replica gave up a replicated tail");
     if (is_outweighed(p, member))
-        return release(p, m->shard, left, EXCUSE_OUTWEIGHED);
+        return release(p, m->shard, left, "a late replica gave up fewer writes than its master had accepted since");
     world_fail(p->w, kind_of_loss(p, member, master), "%s had the last copy of replicated data and copies %s: "
                "%u of %u writes are left (%u are from before the faults)", play_name(p, member), play_name(p, master),
                ledger_count(p->ledger, left), ledger_count(p->ledger, s->promised),
@@ -269,9 +271,9 @@ void promises_check_service(const struct play *p)
     enum { OUTAGE_MS = 18 * 1000 };
     const struct shard *s = &p->shards[0];
     msec_t since = s->written_at > p->ordered_at ? s->written_at : p->ordered_at;
-    if (p->strong && p->ordered_at) /* a forced failover can leave the new master without a majority of witnesses */
-        return;
-    if (!p->master_hurt && !p->idle && p->faults && world_now(p->w) - since > OUTAGE_MS)
+    /* A forced failover can leave the new master without a majority of witnesses. */
+    if (!p->master_hurt && !p->idle && p->faults && world_now(p->w) - since > OUTAGE_MS &&
+        !excused(p->w, p->strong && p->ordered_at, "writes stopped after an ordered failover in strong mode"))
         world_fail(p->w, "healthy-master-stops", "no write was accepted for %d s, although only replicas had faults",
                    OUTAGE_MS / 1000);
 }

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "tests/sim/checks.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/run.h"
 
 enum { NODES_MAX = 5, PEACE_MS = 400 * 1000 };
@@ -240,7 +241,7 @@ static void make_peace(struct game *g)
     }
     while (!equal(g, master) && world_now(g->w) < until) {
         for (int i = 0; i < g->n; i++) /* the operator looks at those who keep their data */
-            if (guarded(g, g->nodes[i]))
+            if (excused(g->w, guarded(g, g->nodes[i]), "an operator released the empty master guard"))
                 replicaof(g, g->nodes[i], master);
         world_run(g->w, world_now(g->w) + 500);
     }

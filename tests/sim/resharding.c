@@ -4,6 +4,7 @@
  * masters without slots or without replicas, sources that give away their last slot, and many jobs at a time. Each run
  * picks one step of the protocol, and its ambushes (nemesis.c) and connection resets strike at that step. */
 #include "tests/sim/crew_play.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/strong_play.h"
@@ -147,6 +148,8 @@ static void close_slots(struct resharding *r)
             const struct cluster *c = bus_node_machine(b);
             if (!is_master(b) || cluster_next_move(c, slot) != slot)
                 continue;
+            if (r->play.faults_over && !migration_of_slot(c, slot))
+                excuse_run(r->crew.w, "an operator closed a slot that stayed open");
             if (continues && cluster_migrating_to(c, slot) && !migration_of_slot(c, slot))
                 migrate_key(r, i, key);
             else if (!continues && (!migration_of_slot(c, slot) || world_chance(r->crew.w, 10)))
@@ -246,7 +249,7 @@ static void job_changed(void *ctx, int node, int key, enum migration_state state
         soon(r, DEED_WRITE, key);
     if (r->play.strong && state == MIGRATION_STATE_PAUSED && play_mode == PLAY_STRONG &&
         !node_is_strong(r->play.members[node].data))
-        strong_checks_suspend(r->play.strong->checks, key, "a master exports it without strong mode");
+        strong_checks_suspend(r->play.strong->checks, key, "a master exported a key without strong mode");
     if (state != r->aim || r->play.faults_over)
         return;
     int other = any_below(w, r->crew.n);
@@ -269,7 +272,7 @@ static void note_stale_claims(struct resharding *r, int node)
     const struct bus_node *b = r->crew.nodes[node];
     for (int key = 0; key < KEYS && !cluster_map_version(bus_node_machine(b)); key++)
         if (bus_node_key_owner(b, key) == node && map_checks_has_left(r->crew.map, key, node))
-            strong_checks_suspend(r->play.strong->checks, key, "a forced node without a map has missed its move");
+            strong_checks_suspend(r->play.strong->checks, key, "a forced node without a map missed a move");
 }
 
 static void promoted(void *ctx, int node, int master, enum promotion how)
@@ -334,15 +337,17 @@ static void repair_key(struct resharding *r, int key)
             map_checks_repair(r->crew.map, key)) /* it lost a conflict */
             (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
         int seen = bus_node_key_owner(b, key);
-        if (seen >= 0 && seen != i && r->abandoned[i][key] && r->abandoned[i][key] == node_key(bus_node_data(b), key))
+        if (seen >= 0 && seen != i && r->abandoned[i][key] && r->abandoned[i][key] == node_key(bus_node_data(b), key)) {
+            excuse_run(r->crew.w, "an operator deleted a copy that was left in a closed slot");
             (void)node_put(bus_node_data(b), key, 0); /* as `ouro-slots fix` does */
+        }
         owner = seen == i || (seen >= 0 && seen == r->play.dead) ? r->crew.nodes[seen] : owner;
         any = !any || bus_node_epoch(b) > bus_node_epoch(any) ? b : any;
     }
     if (owner || !any || !map_checks_repair(r->crew.map, key))
         return;
     if (r->play.strong)
-        strong_checks_suspend(r->play.strong->checks, key, "the operator assigns its slot without moving it");
+        strong_checks_suspend(r->play.strong->checks, key, "an operator assigned a slot without moving its key");
     bus_node_take_slot(any, key);
 }
 
@@ -364,7 +369,7 @@ static bool has_overdue_job(const struct resharding *r, int i)
     for (int key = 0; key < KEYS && migration_running(c); key++) {
         struct migration_view v;
         if (migration_find(c, migration_of_slot(c, bus_node_key_slot(&r->crew, key)), &v) &&
-            (v.exports || !follows_dead_node(r, i)))
+            (v.exports || !excused(r->crew.w, follows_dead_node(r, i), "a replica of a dead master kept an import")))
             return true;
     }
     return false;
@@ -389,8 +394,9 @@ static const char *node_problem(const struct resharding *r, int i)
         /* A dead master without slots is not replaced, so the rest of its shard has nothing to replicate. */
         bool headless = r->play.dead != NO_MEMBER && m != r->play.dead &&
                         node_master(master) == node_host(bus_node_data(crew->nodes[r->play.dead]));
-        if (node_master(data) == node_host(master) && m != r->play.dead && !headless &&
-            (!repl_link_up(node_repl(data)) || node_digest(data) != node_digest(master)))
+        if (node_master(data) == node_host(master) && m != r->play.dead &&
+            (!repl_link_up(node_repl(data)) || node_digest(data) != node_digest(master)) &&
+            !excused(crew->w, headless, "the replicas of a dead master were not in sync with each other"))
             return "a replica lacks writes";
     }
     return NULL;
@@ -463,7 +469,7 @@ static void give_up(struct play *p, uint32_t members)
                     bus_node_key_owner(crew->nodes[i], key) == i &&
                     !migration_of_slot(bus_node_machine(crew->nodes[i]), bus_node_key_slot(crew, key));
         if (!safe)
-            strong_checks_suspend(p->strong->checks, key, "its shard needs REPLICATION FORCE");
+            strong_checks_suspend(p->strong->checks, key, "a shard needed REPLICATION FORCE");
     }
 }
 

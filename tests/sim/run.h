@@ -4,23 +4,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-/* The reasons for which promises.c and play.c waive a check. */
-enum excuse {
-    EXCUSE_LAST_COPY,
-    EXCUSE_OPERATOR,
-    EXCUSE_BACKUP,
-    EXCUSE_OLDER_ORIGIN,
-    EXCUSE_TAIL,
-    EXCUSE_OUTWEIGHED,
-    EXCUSE_OLD_LOSS,
-    EXCUSE_LEFT_TO_OPERATOR,
-    EXCUSE_DEAD_NODE,
-    EXCUSES,
-};
-
 struct run_result {
     uint64_t states, full, partial, virtual_ms, writes;
-    uint64_t excuses[EXCUSES];
     uint64_t takeovers; /* by a replica that had refused its master */
     uint64_t replies, forced;   /* in strong mode: replies that were checked, and uses of REPLICATION FORCE */
     uint64_t suspended;         /* likewise: keys whose replies were no longer checked at the end */

@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/buf.h"
+#include "tests/sim/excuses.h"
 
 struct key {
     write_id newest;
@@ -85,8 +86,9 @@ void strong_checks_reply(struct strong_checks *k, int host, struct observation o
         world_fail(k->w, "two-histories", "%s %s value %u of key %d, which lacks value %u that %s showed at %lld ms",
                    world_name(k->w, host), verb, o.value, o.key, x->newest, world_name(k->w, x->host),
                    (long long)x->at);
-    bool has_floor = o.resets == k->resets[o.key]; /* A blocked read can outlast REPLICATION FORCE. */
-    if (k->clocks_hold && has_floor && o.value != o.floor && ledger_contains(k->values, o.floor, o.value))
+    if (o.value != o.floor && ledger_contains(k->values, o.floor, o.value) &&
+        !excused(k->w, o.resets != k->resets[o.key], "a blocked read outlasted REPLICATION FORCE") &&
+        !excused(k->w, !k->clocks_hold, "a read was stale while the clocks were unreliable"))
         world_fail(k->w, "stale-read", "%s shows value %u of key %d, but a client had seen value %u before the read",
                    world_name(k->w, host), o.value, o.key, o.floor);
     if (old)
@@ -95,12 +97,12 @@ void strong_checks_reply(struct strong_checks *k, int host, struct observation o
     *x = (struct key){ o.value, host, world_now(k->w), false };
 }
 
-void strong_checks_sync(struct strong_checks *k, int host, int key, write_id before, write_id copy, write_id source)
+write_id strong_checks_lost_by_sync(const struct strong_checks *k, int key, write_id before, write_id copy,
+                                    write_id source)
 {
     write_id had = ledger_common(k->values, before, k->keys[key].newest);
-    if (!k->keys[key].suspended && !ledger_contains(k->values, copy, had) && !ledger_contains(k->values, source, had))
-        world_fail(k->w, "member-loses-writes", "%s has the acknowledged value %u of key %d, and copies a master "
-                   "without it", world_name(k->w, host), had, key);
+    bool is_kept = ledger_contains(k->values, copy, had) || ledger_contains(k->values, source, had);
+    return k->keys[key].suspended || is_kept ? 0 : had;
 }
 
 void strong_checks_incarnation(struct strong_checks *k, int host, uint64_t id)
@@ -119,7 +121,7 @@ void strong_checks_incarnation(struct strong_checks *k, int host, uint64_t id)
 
 void strong_checks_suspend(struct strong_checks *k, int key, const char *why)
 {
-    if (!k->keys[key].suspended)
+    if (why && excused(k->w, !k->keys[key].suspended, why))
         world_trace(k->w, -1, "key %d is no longer checked: %s", key, why);
     k->keys[key].suspended = true;
 }

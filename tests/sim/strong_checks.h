@@ -30,12 +30,15 @@ write_id strong_checks_newest(const struct strong_checks *, int key);  /* of the
 void strong_checks_reply(struct strong_checks *, int host, struct observation); /* a reply leaves the host */
 uint64_t strong_checks_replies(const struct strong_checks *);                   /* how many were checked */
 
-/* A full sync has replaced a member's value `before` with `copy`. The master has `source`, which may be newer. */
-void strong_checks_sync(struct strong_checks *, int host, int key, write_id before, write_id copy, write_id source);
+/* A full sync has replaced a member's value `before` with `copy`. The master has `source`, which may be newer.
+ * Returns the acknowledged value that the sync has lost, or 0. */
+write_id strong_checks_lost_by_sync(const struct strong_checks *, int key, write_id before, write_id copy,
+                                    write_id source);
 /* The host's incarnation ID, or 0, after each step. An ID that a host has given up must never return. */
 void strong_checks_incarnation(struct strong_checks *, int host, uint64_t id);
 
-/* The key has hit a documented limit, and is not checked until strong_checks_resume starts it over. */
+/* The key has hit a documented limit, and is not checked until strong_checks_resume starts it over. `why` is an
+ * excuse (excuses.h), or NULL if the key is not supposed to be in strong mode. */
 void strong_checks_suspend(struct strong_checks *, int key, const char *why);
 void strong_checks_resume(struct strong_checks *, int key);
 unsigned strong_checks_resets(const struct strong_checks *, int key); /* how often the key has started over */

@@ -142,8 +142,10 @@ static void write_key(struct strong_clients *s, int member, struct observation *
 {
     struct play *p = s->p;
     struct node *data = p->members[member].data;
+    bool should_be_strong = p->strong->on && strong_play_uses(p, member);
     if (!s->check_all && !node_is_strong(data))
-        strong_checks_suspend(s->checks, o->key, "a master accepts writes without strong mode");
+        strong_checks_suspend(s->checks, o->key,
+                              should_be_strong ? "a master accepted writes without strong mode" : NULL);
     o->wrote = true;
     if (p->topology->write)
         p->topology->write(p, member, o->key, o->value);

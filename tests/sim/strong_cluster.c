@@ -3,6 +3,7 @@
  * In most runs only shard 0 uses strong mode and has replicas, and the other masters are its witnesses. In the others,
  * every shard has a replica and uses strong mode. */
 #include "tests/sim/crew_play.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/seat_checks.h"
 #include "tests/sim/strong_play.h"
@@ -82,6 +83,7 @@ static void assign_orphaned_slots(struct play *p, int member)
     for (int i = 0; i < p->n; i++)
         if (i != p->dead && bus_node_shard_owner(bus_of(p, i), shard) >= 0)
             return;
+    excuse_run(p->w, "an operator assigned slots after REPLICATION FORCE");
     bus_node_add_slots(bus_of(p, member), (struct cluster_range){ CLUSTER_SLOTS * shard / masters,
                                                                   CLUSTER_SLOTS * (shard + 1) / masters - 1 });
 }
@@ -93,6 +95,7 @@ static void finish_promotion(struct play *p, int stray)
     struct node *data = p->members[stray].data;
     if (play_is_up(p, stray) && !cluster_is_replica(bus_node_machine(bus_of(p, stray))) && !play_is_master(p, stray) &&
         node_wants_strong(data) && !node_strong_view(data).shard && node_set_strong(data, false)) {
+        excuse_run(p->w, "an operator turned strong mode off to complete a promotion");
         play_for(p, p->timeout);
         (void)node_set_strong(data, true);
     }
@@ -109,6 +112,8 @@ static const char *disagreement(struct play *p, msec_t waited)
             continue;
         if (!strong_play_uses(p, i) && strong_play_uses(p, owner))
             finish_promotion(p, owner);
+        if (master != p->members[owner].hosts[0] || p->members[owner].shard != shard)
+            excuse_run(p->w, "an operator returned a node to its shard");
         if (master != p->members[owner].hosts[0])
             resync(p, i, owner);
         else if (p->members[owner].shard != shard) /* a master with slots can't be moved back */

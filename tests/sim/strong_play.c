@@ -3,6 +3,7 @@
 
 #include "common/memory/alloc.h"
 #include "tests/sim/bus_node.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/tx_play.h"
 
 static int member_of_host(const struct play *p, int host)
@@ -28,12 +29,16 @@ static void check_sync(struct play *p, int member)
     if (!node_linked_as_member(m->data) || p->topology->shards_change)
         return;
     const struct repl *source = node_repl(master);
-    if (source && repl_is_replica(source) &&
-        strong_recovery_was_dropped(p->strong->recovery, repl_strong_fence(source).incarnation))
-        return; /* An operator has named a sibling, and neither knows that their master commits without it. */
-    for (int key = 0; key < p->strong->keys; key++)
-        strong_checks_sync(p->strong->checks, m->hosts[0], key, p->strong->before_sync[key],
-                           (write_id)node_key(m->data, key), (write_id)node_key(master, key));
+    /* An operator has named a sibling, and neither knows that their master commits without it. */
+    bool is_dropped = source && repl_is_replica(source) &&
+                      strong_recovery_was_dropped(p->strong->recovery, repl_strong_fence(source).incarnation);
+    for (int key = 0; key < p->strong->keys; key++) {
+        write_id lost = strong_checks_lost_by_sync(p->strong->checks, key, p->strong->before_sync[key],
+                                                   (write_id)node_key(m->data, key), (write_id)node_key(master, key));
+        if (lost && !excused(p->w, is_dropped, "a member lost writes by copying a dropped replica"))
+            world_fail(p->w, "member-loses-writes", "%s has the acknowledged value %u of key %d, and copies a master "
+                       "without it", play_name(p, member), lost, key);
+    }
 }
 
 /* Nothing that depends on a new incarnation ID is sent before it is saved, so a crash may still undo the change. */
@@ -112,7 +117,7 @@ void strong_play_build(struct play *p, int keys, uint32_t shards)
             (void)node_set_strong(data, true);
     }
     for (int key = 0; key < keys; key++)
-        strong_checks_suspend(s->checks, key, "the run has not started");
+        strong_checks_suspend(s->checks, key, NULL);
 }
 
 void strong_play_free(struct play *p)

@@ -7,6 +7,7 @@
 #include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "tests/sim/bus_node.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/strong_play.h"
 #include "tests/sim/strong_standing.h"
@@ -89,7 +90,7 @@ static void note_founding(struct play *p, int member)
         world_fail(p->w, "second-founding", "%s founds a shard, although the old one is known", play_name(p, member));
     for (int key = 0; key < s->keys; key++)
         if (p->topology->shards_change || key == p->members[member].shard)
-            strong_checks_suspend(s->checks, key, "no reachable node remembered its shard");
+            strong_checks_suspend(s->checks, key, "no reachable node remembered a shard");
 }
 
 static void note_drop(struct play *p, int member, uint64_t dropped)
@@ -347,7 +348,7 @@ static void release_guards(struct play *p)
         for (int m = 0; m < p->n && !v.incarnation; m++)
             foreign |= p->members[m].hosts[0] == node_master(data) && play_is_master(p, m) &&
                        node_strong_view(p->members[m].data).shard != v.shard;
-        if (!v.shard || foreign)
+        if (excused(p->w, !v.shard || foreign, "an operator released the empty master guard"))
             play_resync(p, i);
     }
 }
@@ -360,8 +361,10 @@ static void point_to_forced_master(struct play *p)
         return;
     r->ordered_at = world_now(p->w);
     for (int i = 0; i < p->n; i++)
-        if (strong_play_uses(p, i) && play_is_up(p, i) && !node_strong_view(p->members[i].data).lease_ms)
+        if (strong_play_uses(p, i) && play_is_up(p, i) && !node_strong_view(p->members[i].data).lease_ms) {
+            excuse_run(p->w, "an operator pointed a node to its master after REPLICATION FORCE");
             play_resync(p, i);
+        }
 }
 
 /* A node that the operator has moved to another shard by mistake says nothing about its own. */
@@ -386,6 +389,7 @@ static void discard_rivals(struct play *p, int shard)
             continue;
         if (node_strong_view(data).shard && node_set_strong(data, false))
             (void)node_set_strong(data, true);
+        excuse_run(p->w, "an operator discarded a rival shard");
         p->topology->resync(p, i, best);
         p->strong->recovery->ordered_at = world_now(p->w);
     }

@@ -3,6 +3,7 @@
 
 #include <inttypes.h>
 
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 
 enum { SETTLE_MS = 1000 }; /* until the replicas have heard of a move that has ended */
@@ -24,7 +25,8 @@ void travel_count(struct travel *t, int key)
         asking = answer == BUS_ASK;
         if (answer != BUS_DONE)
             continue;
-        if (k->promised && value != k->count + 1)
+        if (value != k->count + 1 &&
+            !excused(w, !k->promised, "a key lost writes after a fault or a repair in a run with key-by-key moves"))
             world_fail(w, "move-loses-writes", "key %d is %" PRIu64 " at node %d after %" PRIu64 " was acknowledged",
                        key, value, at, k->count);
         k->count = value;
@@ -128,6 +130,8 @@ void travel_mend(struct travel *t)
             struct bus_node *b = t->crew->nodes[i];
             if (b == owner || !bus_node_runs(b) || cluster_is_replica(bus_node_machine(b)))
                 continue;
+            if (t->keys[key].stage != RESTS || node_key(bus_node_data(b), key))
+                excuse_run(t->crew->w, "an operator repaired an interrupted key-by-key move");
             (void)bus_node_migrate(b, owner, key);
             (void)bus_node_setslot(b, CLUSTER_SETSLOT_STABLE, key, NULL);
         }

@@ -3,6 +3,7 @@
 
 #include "common/buf.h"
 #include "common/memory/alloc.h"
+#include "tests/sim/excuses.h"
 
 struct operation {
     account_value parent, argument;
@@ -132,7 +133,8 @@ static void check_order(const struct tx_history *h, const account_value final[AC
         for (account_value v = final[a]; v; v = last_of(h, v)->parent) {
             const struct operation *o = last_of(h, v);
             results[o->program][o->index] = v;
-            if (o->parent && last_of(h, o->parent)->program != o->program && !may_be_borrowed(h, a, o))
+            if (o->parent && last_of(h, o->parent)->program != o->program &&
+                !excused(h->w, may_be_borrowed(h, a, o), "a script may have seen early writes under a borrowed lock"))
                 after[o->program] |= BIT(last_of(h, o->parent)->program);
         }
     for (int via = 0; via < h->programs_n; via++)

@@ -2,6 +2,7 @@
  *
  * Messages take the path of the client port, so its faults apply to them. As in the model, they are also reordered and
  * lost, and a copy of any message may arrive at any node much later. */
+#include "tests/sim/excuses.h"
 #include "tests/sim/tx_inner.h"
 
 #include "common/memory/alloc.h"
@@ -336,7 +337,7 @@ static void check_end(struct tx_play *t, struct run_result *result)
         if (served && !busy)
             break;
         if (waited > END_MS && !served)
-            return;
+            return excuse_run(t->w, "transactions were not checked because a slot had no owner");
         if (waited > END_MS) {
             tx_each(busy->machine, describe, busy);
             world_fail(t->w, "tx-never-ends", "node %d still has a transaction or a record", busy->member);
@@ -347,6 +348,8 @@ static void check_end(struct tx_play *t, struct run_result *result)
     result->ended_runs = 1;
     if (!t->may_lose_writes)
         result->transactions = tx_history_check(t->history, final);
+    else
+        excuse_run(t->w, "transactions were not checked because the run could lose writes");
 }
 
 void tx_play_finish(struct tx_play *t, struct run_result *result)

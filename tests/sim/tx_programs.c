@@ -1,4 +1,5 @@
 /* The programs and steps of simulated transactions, a model of server/gateway/program/. */
+#include "tests/sim/excuses.h"
 #include "tests/sim/tx_inner.h"
 
 #include "common/memory/alloc.h"
@@ -136,9 +137,11 @@ static void failed(void *ctx, struct tx *tx, enum tx_failure failure, struct byt
         n->t->old_percent && failure == TX_STOPPED && memmem(text.p, text.n, "undeclared", strlen("undeclared"));
     if (failure == TX_STOPPED && !yielded)
         world_fail(n->t->w, "tx-script-stopped", "program %d: %.*s", r.program, (int)text.n, text.p);
-    p->stopped |= yielded;
+    p->stopped |= excused(n->t->w, yielded, "a script was stopped at an undeclared key");
     /* REPLICATION FORCE on a former coordinator can bring back a program that has long ended. It has no client. */
-    bool is_broken = failure == TX_BROKEN && bus_node_key_owner(n->bus, account_key(p->accounts[0])) == n->member;
+    bool is_broken = failure == TX_BROKEN &&
+                     !excused(n->t->w, bus_node_key_owner(n->bus, account_key(p->accounts[0])) != n->member,
+                              "a former coordinator reported a broken transaction");
     if (failure < TX_STOPPED || is_broken)
         answer(n, r.program, is_broken ? OUTCOME_BROKEN : OUTCOME_REJECTED);
     else if (yielded)

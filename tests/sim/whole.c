@@ -9,6 +9,7 @@
 
 #include "cluster/machine.h"
 #include "tests/sim/crew_play.h"
+#include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
 #include "tests/sim/play.h"
 #include "tests/sim/seat_checks.h"
@@ -43,7 +44,9 @@ static void write_at(struct cluster_play *c, int i)
     uint64_t epoch = bus_node_epoch(b);
     /* Another shard's TAKEOVER can undo an import, and with it the epoch that this master got for it. */
     bool continues = i == c->writer[s] && cluster_map_version(bus_node_machine(b)) > UINT32_MAX;
-    if (epoch < c->epoch[s] && !continues && !c->forced[s] && !c->play.members[c->writer[s]].hurt)
+    if (epoch < c->epoch[s] &&
+        !excused(c->play.w, continues || c->forced[s] || c->play.members[c->writer[s]].hurt,
+                 "a master wrote under an older epoch after a forced change or a fault of its successor"))
         world_fail(c->play.w, "two-masters", "node %d executes a write under epoch %" PRIu64 " after one under %"
                    PRIu64, i, epoch, c->epoch[s]);
     c->epoch[s] = epoch;
@@ -118,17 +121,17 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
 {
     const struct play *p = &c->play;
     const struct node *old = p->members[master].data;
-    if (!play_is_master(p, master) || p->members[master].boot_at >= c->asked_at[node])
+    if (ledger_contains(p->ledger, node_holds(p->members[node].data), node_facts(old)->acknowledged))
         return;
     const struct cluster *winner = bus_node_machine(c->crew.nodes[node]);
-    if (winner->ownership.live && !ownership_in_term(winner)) /* An earlier process was elected. */
-        return;
-    if (p->members[node].boot_at >= c->asked_at[node])
-        return;
-    if (c->promoted_at[master] > c->asked_at[node] &&
-        bus_node_epoch(c->crew.nodes[master]) > bus_node_epoch(c->crew.nodes[node]))
-        return; /* The winner hears of its election only after it has been replaced again. */
-    if (!ledger_contains(p->ledger, node_holds(p->members[node].data), node_facts(old)->acknowledged))
+    bool has_restarted = p->members[master].boot_at >= c->asked_at[node] ||
+                         p->members[node].boot_at >= c->asked_at[node] ||
+                         (winner->ownership.live && !ownership_in_term(winner));
+    /* The winner may hear of its election only after it has been replaced again. */
+    bool is_overtaken = !play_is_master(p, master) ||
+                        (c->promoted_at[master] > c->asked_at[node] &&
+                         bus_node_epoch(c->crew.nodes[master]) > bus_node_epoch(c->crew.nodes[node]));
+    if (!excused(p->w, has_restarted || is_overtaken, "CLUSTER FAILOVER lost writes after a crash or another failover"))
         world_fail(p->w, "failover-loses-writes", "CLUSTER FAILOVER promotes node %d without writes that node %d has "
                    "acknowledged", node, master);
 }
@@ -140,12 +143,12 @@ static void check_stale_replica(const struct play *p, int node, int master)
         !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
         return;
     const struct node *winner = p->members[node].data;
-    if (node_facts(winner)->refused &&
-        ledger_count(p->ledger, node_holds(winner)) > ledger_count(p->ledger, s->acknowledged))
-        return; /* Its link was down because it has more writes than the master. */
+    bool has_more = node_facts(winner)->refused &&
+                    ledger_count(p->ledger, node_holds(winner)) > ledger_count(p->ledger, s->acknowledged);
     msec_t soon = s->death.at + p->timeout / 2;
     if ((world_now(p->w) < soon || p->members[master].boot_at < soon) &&
-        !ledger_contains(p->ledger, node_holds(p->members[node].data), s->acknowledged))
+        !ledger_contains(p->ledger, node_holds(p->members[node].data), s->acknowledged) &&
+        !excused(p->w, has_more, "a disconnected replica with more writes replaced its master"))
         world_fail(p->w, "stale-replica-elected", "node %d is elected %lld ms after node %d was killed, whose disk has "
                    "more writes", node, (long long)(world_now(p->w) - s->death.at), master);
 }
@@ -220,6 +223,7 @@ static void reattach(struct cluster_play *c)
             if (b == master || !bus_node_runs(b) || cluster_is_replica(bus_node_machine(b)) || bus_node_epoch(b) ||
                 bus_node_shard(master) != i % c->crew.masters)
                 continue;
+            excuse_run(c->play.w, "an operator returned a master without slots to its shard");
             promises_give_up(&c->play, i % c->crew.masters, node_holds(bus_node_data(master)));
             bus_node_replicate(b, master);
         }
@@ -237,8 +241,10 @@ static void merge_new_shards(struct cluster_play *c)
                     cluster_myshardid(bus_node_machine(c->crew.nodes[successor])), CLUSTER_NAME))
             continue;
         for (int key = 0; key < c->crew.keys; key++)
-            if (bus_node_key_owner(b, key) == i)
+            if (bus_node_key_owner(b, key) == i) {
+                excuse_run(c->play.w, "an operator merged a shard that a failover had split");
                 bus_node_take_slot(c->crew.nodes[successor], key);
+            }
     }
 }
 
