@@ -381,7 +381,8 @@ static void settle_candidate(struct repl *r)
 {
     struct strong *s = &r->strong;
     votes_request(r, author(r), &s->votes);
-    if (votes_are_majority(r, s->votes.won)) {
+    /* A tie also proves that the author has not dropped us. It stays a member and has to follow. */
+    if (votes_are_majority(r, s->votes.won) || votes_are_tied(r, author(r), &s->votes)) {
         follow_promote(r);
         return;
     }

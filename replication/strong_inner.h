@@ -262,6 +262,8 @@ void witnesses_gone(struct repl *, const struct repl_witness *);
 void votes_record(struct repl *, const struct repl_witness *);
 void votes_request(struct repl *, uint64_t other, struct votes *); /* sends what is due */
 bool votes_are_majority(const struct repl *, unsigned votes);
+/* Returns true if all witnesses have voted and neither this node nor `other` can ever win. */
+bool votes_are_tied(const struct repl *, uint64_t other, const struct votes *);
 /* Counts the listed witnesses that could vote for this incarnation; with `recent`, only those that were heard. */
 int witnesses_usable(const struct repl *, uint64_t id, bool recent, msec_t now);
 bool witnesses_suffice(const struct repl *, uint64_t id); /* that count is a majority */

@@ -97,6 +97,17 @@ bool votes_are_majority(const struct repl *r, unsigned votes)
     return 2 * __builtin_popcount(votes) > r->strong.membership.witnesses_n;
 }
 
+bool votes_are_tied(const struct repl *r, uint64_t other, const struct votes *v)
+{
+    const struct membership *m = &r->strong.membership;
+    unsigned abstaining = 0; /* The tie-breaker of a third member votes for neither. */
+    for (int i = 0; i < m->witnesses_n; i++)
+        if (m->witnesses[i] != other && membership_find(m, m->witnesses[i]))
+            abstaining |= 1u << i;
+    return __builtin_popcount(v->won | v->lost | abstaining) == m->witnesses_n && !votes_are_majority(r, v->won) &&
+           votes_are_majority(r, v->won | abstaining);
+}
+
 void votes_request(struct repl *r, uint64_t other, struct votes *v)
 {
     struct strong *s = &r->strong;

@@ -15,7 +15,7 @@ void node_compact(struct node *);
 struct bytes tx_ledger_snapshot(struct node *); /* valid until the ledger changes or the event loop iteration ends */
 void tx_ledger_replace(struct node *, struct bytes records);
 
-/* Call when a write reaches the append-only file. On a master without a backlog, this advances the offset by one and
+/* Call when a write reaches the append-only file. On a master without a backlog, this advances the offset and
  * returns it, so that the write can be told from earlier ones. Otherwise it returns 0. */
 int64_t replication_pass(struct replication *, size_t bytes);
 void replication_synced(struct replication *, int64_t offset); /* the stream is on disk up to this offset */

@@ -152,15 +152,19 @@ static bool is_live_server(const struct play *p, int member, int shard)
     return strong_play_uses(p, member) && play_is_up(p, member) && shard_of(p, member) == shard;
 }
 
+static bool is_live_witness(const struct play *p, uint64_t id)
+{
+    for (int i = 0; i < p->n && p->topology->witness; i++)
+        if (play_is_up(p, i) && p->topology->witness(p, i) == id)
+            return true;
+    return false;
+}
+
 static bool has_witnesses(const struct play *p, const struct standing *s)
 {
     int usable = 0;
-    for (int w = 0; w < s->witnesses_n; w++) {
-        bool alive = s->witnesses[w] == s->id;
-        for (int i = 0; i < p->n && p->topology->witness; i++)
-            alive |= play_is_up(p, i) && p->topology->witness(p, i) == s->witnesses[w];
-        usable += alive;
-    }
+    for (int w = 0; w < s->witnesses_n; w++)
+        usable += s->witnesses[w] == s->id || is_live_witness(p, s->witnesses[w]);
     return 2 * usable > s->witnesses_n;
 }
 
@@ -188,13 +192,18 @@ static bool can_continue(const struct play *p, int member)
     return true;
 }
 
-/* A promotion needs the witnesses' vote against the author, which may be split if both have asked. */
+/* A promotion needs the witnesses' vote against the author, which may be split if both have asked. A witness that is
+ * gone may then have decided for the author. */
 static bool may_have_split_vote(const struct play *p, int member)
 {
     struct standing s;
     standing_read(node_repl(p->members[member].data), &s);
     const struct strong_recovery *r = p->strong->recovery;
-    return has_pair(&r->asked, s.id, s.members[0]) && has_pair(&r->asked, s.members[0], s.id);
+    bool may_lack_vote = s.witnesses_n % 2 == 0;
+    for (int w = 0; w < s.witnesses_n; w++)
+        may_lack_vote |= s.witnesses[w] == s.members[0] ||
+                         (!standing_lists(&s, s.witnesses[w]) && !is_live_witness(p, s.witnesses[w]));
+    return may_lack_vote && has_pair(&r->asked, s.id, s.members[0]) && has_pair(&r->asked, s.members[0], s.id);
 }
 
 static bool can_recover(const struct play *p, int shard)

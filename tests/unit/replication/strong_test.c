@@ -480,11 +480,17 @@ Test(failover, a_member_learns_of_a_retirement_from_a_node_that_follows_it)
     cr_assert(answers(b));
 }
 
+static void vote_for(const struct node *winner, const struct node *loser)
+{
+    struct witness_line answer;
+    struct witness_line question = { WITNESS_ASK, witnesses[0].id, view(winner).incarnation, view(loser).incarnation };
+    cr_assert(witness_answer(&witnesses[0], &question, &answer));
+}
+
 Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
 {
     found(3, 3);
-    struct witness_line answer, question = { WITNESS_ASK, witnesses[0].id, view(c).incarnation, view(a).incarnation };
-    cr_assert(witness_answer(&witnesses[0], &question, &answer));
+    vote_for(c, a);
     witnesses_up = 2;
     crash(c);
     run(4 * TIMEOUT);
@@ -493,6 +499,30 @@ Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
     point(a, b);
     run(2 * TIMEOUT);
     cr_assert(answers(a) && answers(b));
+}
+
+Test(failover, a_vote_that_neither_member_can_win_does_not_prevent_a_promotion)
+{
+    found(3, 2);
+    crash(a); /* It has the tie-breaker. */
+    b->no_witnesses = true;
+    step(b, (struct repl_event){ .kind = REPL_FOLLOW, .follow.handover = true });
+    point(c, b);
+    run(TIMEOUT / 2);
+    vote_for(b, c);
+    command(c, "REPLICAOF NO ONE");
+    is_in(c, "master");
+    point(b, c);
+    run(3 * TIMEOUT);
+    cr_assert(answers(b) && answers(c));
+}
+
+Test(failover, a_split_vote_that_the_master_can_win_promotes_nobody)
+{
+    found(2, 2);
+    vote_for(a, b);
+    command(b, "REPLICAOF NO ONE");
+    is_in(b, "candidate");
 }
 
 Test(failover, a_master_that_stays_stalled_makes_way_for_a_member_that_may_know_more)
