@@ -38,12 +38,15 @@ bool voter_is_reachable(const struct cluster *c, const struct map_line *line, en
     return voters_reach(c, node_find(c, line->master), test);
 }
 
-/* An isolated node can reach a verdict with reports that the other voters have since withdrawn. */
+/* An isolated node can reach a verdict with reports that the other voters have since withdrawn. Nothing is known
+ * about a verdict from nodes.conf until the voters have been heard after the start. */
 static bool has_surely_failed(const struct cluster *c, const struct cluster_node *n)
 {
     unsigned heard = 0;
-    for (size_t i = 0; i < c->n_nodes; i++)
-        heard += node_votes(c->nodes[i]) && (c->nodes[i] == c->me || c->nodes[i]->heard_at >= n->fail_at);
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *v = c->nodes[i];
+        heard += node_votes(v) && (v == c->me || (v->heard_at >= n->fail_at && v->heard_at > v->created));
+    }
     return node_is(n, CLUSTER_NODE_FAIL) && heard >= quorum(c);
 }
 

@@ -416,6 +416,21 @@ Test(ownership, an_import_is_not_forced_early_in_an_isolation_beside_a_failed_no
     }
 }
 
+Test(ownership, an_isolated_target_does_not_trust_the_failures_in_its_file)
+{
+    found(6, 3);
+    cworld_kill(&w, 3);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cworld_side(&w, 0, 1);
+    cworld_kill(&w, 0);
+    cworld_start(&w, 0);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    import_last_slot(0, 2);
+    cworld_run_for(&w, 2 * TIMEOUT);
+    cr_assert_eq(cluster_map_version(w.nodes[0].m), 1);
+    done();
+}
+
 Test(ownership, an_import_from_a_lost_majority_is_forced)
 {
     found(6, 3);
