@@ -154,11 +154,13 @@ static void check_tail(const struct play *p, int member, int master, msec_t limi
     const struct node *ours = p->members[member].data, *theirs = p->members[master].data;
     const struct shard *s = &p->shards[p->members[member].shard];
     msec_t open_ms = node_facts(theirs)->open_ms;
-    if (!uses_tails(p) || !play_is_master(p, master) || open_ms <= limit_ms || node_facts(theirs)->below_floor ||
-        s->restored || !ledger_common(p->ledger, node_holds(theirs), node_holds(ours)))
+    if (!uses_tails(p) || !play_is_master(p, master) || open_ms <= limit_ms ||
+        !ledger_common(p->ledger, node_holds(theirs), node_holds(ours)))
         return;
     struct node_age age = node_age_beyond(ours, node_holds(ours), node_holds(theirs));
-    if (age.in_total < LINEAGE_TAIL_MS / 2 + LINEAGE_RESUME_MS)
+    if (age.in_total < LINEAGE_TAIL_MS / 2 + LINEAGE_RESUME_MS &&
+        !excused(p->w, node_facts(theirs)->below_floor, "a replica kept a tail because its master lacked an import") &&
+        !excused(p->w, s->restored, "a replica kept a tail after an append-only file was restored"))
         world_fail(p->w, kind, "%s has %lld ms of writes that %s lacks, which has been open to clients for %lld ms",
                    play_name(p, member), (long long)age.in_total, play_name(p, master), (long long)open_ms);
 }

@@ -794,7 +794,7 @@ static void on_booted(void *self)
     text_hex(n->run_id, seed, REPL_ID_LEN / 2);
     n->booted_at = world_now(n->w);
     n->ages.n = 0;
-    n->facts = (struct node_facts){ .master = -1 };
+    n->facts = (struct node_facts){ .master = -1, .below_floor = n->facts.below_floor };
     disk_load(n);
     if (n->config.clustered)
         n->boot_master = -1; /* nodes.conf decides */

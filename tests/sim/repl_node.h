@@ -131,7 +131,7 @@ struct node_facts {
     msec_t refused_at;     /* when it first did so */
     msec_t dialed_at;      /* when it last began to connect to its master */
     msec_t open_ms;        /* how long it has been a master that accepts data commands */
-    bool below_floor;      /* it has started without its shard's last import */
+    bool below_floor;      /* it or an earlier process has started without its shard's last import */
     bool changed_master;   /* it was told to follow another master than at its start */
     bool force;            /* the last FAILOVER command had the option FORCE */
     uint64_t question[2];  /* its own and the other incarnation ID in its last question to a witness */
