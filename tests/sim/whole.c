@@ -46,7 +46,9 @@ static void write_at(struct cluster_play *c, int i)
     bool continues = i == c->writer[s] && cluster_map_version(bus_node_machine(b)) > UINT32_MAX;
     if (epoch < c->epoch[s] &&
         !excused(c->play.w, continues || c->forced[s] || c->play.members[c->writer[s]].hurt,
-                 "a master wrote under an older epoch after a forced change or a fault of its successor"))
+                 "a master wrote under an older epoch after a forced change or a fault of its successor") &&
+        !excused(c->play.w, c->crew.masters == 1 && !cluster_map_version(bus_node_machine(b)) && c->play.ordered_at &&
+                 c->play.members[i].hurt, "the only master had no map and missed an ordered failover"))
         world_fail(c->play.w, "two-masters", "node %d executes a write under epoch %" PRIu64 " after one under %"
                    PRIu64, i, epoch, c->epoch[s]);
     c->epoch[s] = epoch;
