@@ -381,8 +381,9 @@ static void settle_candidate(struct repl *r)
 {
     struct strong *s = &r->strong;
     votes_request(r, author(r), &s->votes);
-    /* A tie also proves that the author has not dropped us. It stays a member and has to follow. */
-    if (votes_are_majority(r, s->votes.won) || votes_are_tied(r, author(r), &s->votes)) {
+    /* A tie proves that the author has not dropped us, but it stays a member. It will follow only if it has been
+     * replaced already. */
+    if (votes_are_majority(r, s->votes.won) || (s->left_author && votes_are_tied(r, author(r), &s->votes))) {
         follow_promote(r);
         return;
     }
@@ -437,6 +438,7 @@ void strong_demoted(struct repl *r)
 {
     term_end(r);
     change_role(r);
+    r->strong.left_author = true;
 }
 
 /* ---- REPLICATION FORCE ---- */

@@ -168,6 +168,7 @@ struct strong {
     bool wants_failover;        /* while it refuses */
     bool master_of_other_shard; /* the last master with a shard that we contacted was a member of another one */
     bool author_stalled;        /* the author of the membership is a replica, or has said that it cannot serve */
+    bool left_author;           /* we were given another master, and have not heard from the author since */
     struct strong_link link;
     int times_dropped;          /* recently */
     msec_t joined_at, join_after;

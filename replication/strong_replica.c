@@ -68,6 +68,7 @@ void member_heard_answer(struct repl *r, struct bytes rest)
     }
     s->link.shard = shard;
     s->link.id = id;
+    s->left_author &= id != s->membership.members[0].id;
     s->link.number_committed = (uint64_t)number;
     s->link.offset = offset;
     s->master_is_strong |= shard != 0;
@@ -291,7 +292,7 @@ void member_applied(struct repl *r, struct bytes line)
         s->author_stalled = s->link.stalled = false;
     } else if (bytes_is(kind, "members")) {
         apply_membership(r, line);
-        s->author_stalled = false;
+        s->author_stalled = s->left_author = false;
     } else if (bytes_is(kind, "map")) {
         strong_set_map_line(r, field_take(&line, ':'));
         r->quiet_from = history_offset(r);

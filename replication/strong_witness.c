@@ -104,8 +104,8 @@ bool votes_are_tied(const struct repl *r, uint64_t other, const struct votes *v)
     for (int i = 0; i < m->witnesses_n; i++)
         if (m->witnesses[i] != other && membership_find(m, m->witnesses[i]))
             abstaining |= 1u << i;
-    return __builtin_popcount(v->won | v->lost | abstaining) == m->witnesses_n && !votes_are_majority(r, v->won) &&
-           votes_are_majority(r, v->won | abstaining);
+    return v->won && __builtin_popcount(v->won | v->lost | abstaining) == m->witnesses_n &&
+           !votes_are_majority(r, v->won) && votes_are_majority(r, v->won | abstaining);
 }
 
 void votes_request(struct repl *r, uint64_t other, struct votes *v)

@@ -501,7 +501,7 @@ Test(failover, a_master_with_a_split_vote_makes_way_for_another_member)
     cr_assert(answers(a) && answers(b));
 }
 
-Test(failover, a_vote_that_neither_member_can_win_does_not_prevent_a_promotion)
+static void tie_c_with_master_b(void)
 {
     found(3, 2);
     crash(a); /* It has the tie-breaker. */
@@ -510,6 +510,20 @@ Test(failover, a_vote_that_neither_member_can_win_does_not_prevent_a_promotion)
     point(c, b);
     run(TIMEOUT / 2);
     vote_for(b, c);
+}
+
+Test(failover, a_tie_does_not_depose_the_current_master)
+{
+    tie_c_with_master_b();
+    command(c, "REPLICAOF NO ONE");
+    is_in(c, "candidate");
+}
+
+Test(failover, a_tie_with_a_former_master_does_not_prevent_a_promotion)
+{
+    tie_c_with_master_b();
+    point(b, a);
+    point(c, a);
     command(c, "REPLICAOF NO ONE");
     is_in(c, "master");
     point(b, c);
@@ -521,6 +535,7 @@ Test(failover, a_split_vote_that_the_master_can_win_promotes_nobody)
 {
     found(2, 2);
     vote_for(a, b);
+    point(b, c);
     command(b, "REPLICAOF NO ONE");
     is_in(b, "candidate");
 }
