@@ -796,6 +796,7 @@ static void on_booted(void *self)
     n->ages.n = 0;
     n->facts = (struct node_facts){ .master = -1, .below_floor = n->facts.below_floor };
     disk_load(n);
+    n->facts.below_floor &= node_holds(n) != 0;
     if (n->config.clustered)
         n->boot_master = -1; /* nodes.conf decides */
     else

@@ -339,6 +339,7 @@ static void force(struct play *p, int shard)
     }
     if (!p->topology->shards_change && !strong_checks_suspended(p->strong->checks, shard))
         strong_checks_resume(p->strong->checks, shard);
+    excuse_run(p->w, "a shard needed REPLICATION FORCE");
     r->forced++;
     r->ordered_at = world_now(p->w);
     r->due |= 1U << shard;
