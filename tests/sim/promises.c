@@ -1,7 +1,7 @@
 /* The guarantees about data and availability that hold in clusters and under Sentinel alike.
  *
  * Data that every member of a shard has had is promised. A full sync must never replace the last copy, and every
- * exception is counted as an excuse (excuses.h). In turn, a master that has resumed service is not replaced for a tail. */
+ * exception is counted (excuses.h). In turn, a master that has resumed service is not replaced for a tail. */
 #include "common/lineage.h"
 #include "tests/sim/excuses.h"
 #include "tests/sim/play.h"
