@@ -44,8 +44,8 @@ static void write_at(struct cluster_play *c, int i)
     uint64_t epoch = bus_node_epoch(b);
     /* Another shard's TAKEOVER can undo an import, and with it the epoch that this master got for it. */
     bool continues = i == c->writer[s] && cluster_map_version(bus_node_machine(b)) > UINT32_MAX;
-    bool missed_order = c->crew.masters == 1 && !cluster_map_version(bus_node_machine(b)) && c->play.members[i].hurt &&
-                        c->asked_at[c->writer[s]] > c->promoted_at[i] && c->promoted_at[i];
+    bool missed_order = bus_node_machine(b)->voters == 1 && !map_checks_keeps_map(c->crew.map) &&
+                        c->play.members[i].hurt && c->asked_at[c->writer[s]] > c->promoted_at[i] && c->promoted_at[i];
     if (epoch < c->epoch[s] &&
         !excused(c->play.w, continues || c->forced[s] || c->play.members[c->writer[s]].hurt,
                  "a master wrote under an older epoch after a forced change or a fault of its successor") &&
