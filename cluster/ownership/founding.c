@@ -96,14 +96,16 @@ const char *founding_obstacle(const struct cluster *c)
 {
     if (cluster_map_is_blocked(c))
         return "unsupported-node";
+    bool has_peer = false;
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
+        has_peer |= n != c->me && !node_is(n, CLUSTER_NODE_HANDSHAKE);
         if (founding_counts(c, n) && !(n->ownership.support & WIRE_MAP_WANTED))
             return "unreachable-node";
         if (n != c->me && n->n_slots && c->me->n_slots && same_shard(n, c->me))
             return "busy";
     }
-    if (c->n_nodes < 2 || !c->slots_assigned)
+    if (!has_peer || !c->slots_assigned)
         return "no-cluster";
     bool may_be_replaced = (c->lease.earning && !c->lease.quiet) || c->lease.minority;
     may_be_replaced |= c->me->n_slots && c->strong_shard.id && !ownership_can_commit(c);

@@ -3,6 +3,7 @@ limit of the bus' buffers; clusters that do not fit together, and nodes that com
 
 import re
 import signal
+import socket
 import time
 
 import pytest
@@ -270,6 +271,17 @@ def test_of_two_masters_with_all_slots_one_becomes_the_replica_of_the_other(make
         wait_until(lambda: n.cluster_info()["cluster_state"] == "ok", 30, what="cluster ok")
         assert n.cmd("DBSIZE") == 1
     assert winner.cmd("GET", "foo") == winner.id().encode()
+
+
+def test_a_slow_handshake_does_not_change_which_master_follows(make):
+    winner, loser = sorted((make(1).nodes[0] for _ in range(2)), key=lambda n: n.id())
+    assert loser.cmd("SET", "mine", "1") == b"OK"
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        port = silent.getsockname()[1]
+        assert loser.cmd("CLUSTER", "MEET", "127.0.0.1", port, port) == b"OK"
+        wait_until(lambda: len(loser.nodes()) == 1, what="the handshake expires")
+    assert winner.cmd("CLUSTER", "MEET", "127.0.0.1", loser.port, loser.bus_port) == b"OK"
+    wait_until(loser.in_sync, what="it follows")
 
 
 def test_a_node_that_comes_back_on_another_port_is_found(make):
