@@ -65,8 +65,16 @@ def cluster_on(disk, args):
                 kill(node)
 
 
+def read_saved(path):
+    """On a full disk, a save erases the previous file, which a reader may have just opened."""
+    def attempt():
+        text = path.read_text()
+        return "\0" not in text and text
+    return wait_until(attempt, what="a whole copy of " + path.name)
+
+
 def last_vote(disk, i):
-    return int(re.search(r"lastVoteEpoch (\d+)", (disk.view / str(i) / "nodes.conf").read_text()).group(1))
+    return int(re.search(r"lastVoteEpoch (\d+)", read_saved(disk.view / str(i) / "nodes.conf")).group(1))
 
 
 @pytest.mark.parametrize("strong", ["no", "yes"])
@@ -107,7 +115,7 @@ def test_a_nodes_conf_of_several_pages_can_grow_on_a_full_disk_and_redis_reads_i
         kill(node)
         node.start()
         assert node.cluster_info()["cluster_slots_assigned"] == "1700"
-        text = (disk.view / "0" / "nodes.conf").read_text()
+        text = read_saved(disk.view / "0" / "nodes.conf")
         redis = Node(REDIS_SERVER)
         c.nodes.append(redis)
         pathlib.Path(redis.dir, "nodes.conf").write_text(text)
@@ -140,7 +148,8 @@ def test_a_node_that_starts_on_a_full_disk_saves_nodes_conf(disk, state):
             assert node.cmd("CLUSTER", "ADDSLOTS", 100 + 2 * slot) == b"OK"
             assert node.cmd("CLUSTER", "SAVECONFIG") == b"OK"
             disk.fill()
-        assert "connected 100 102 104" in conf.read_text() and not old.exists()
+        assert "connected 100 102 104" in read_saved(conf)
+        wait_until(lambda: not old.exists())
         kill(node)
 
 
@@ -155,5 +164,5 @@ def test_a_sentinel_saves_its_vote_on_a_full_disk(disk, start):
         for epoch in (7, 8):
             disk.fill()
             assert c.cmd("SENTINEL", "IS-MASTER-DOWN-BY-ADDR", "127.0.0.1", port, epoch, "a" * 40)[2] == epoch
-            assert "sentinel leader-epoch m %d\n" % epoch in conf.read_text()
+            assert "sentinel leader-epoch m %d\n" % epoch in read_saved(conf)
     assert conf.stat().st_mode & 0o777 == 0o640
