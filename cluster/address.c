@@ -87,7 +87,7 @@ static void move(struct cluster *c, struct cluster_node *n, struct node_address 
 {
     if (n->to)
         link_close(c, n->to);
-    n->refused_at = 0; /* those refusals came from the old address */
+    n->refused_at = n->absent_at = 0; /* those refusals came from the old address */
     set(c, n, a);
     node_connect(c, n);
 }

@@ -239,7 +239,7 @@ static void maybe_back(struct cluster *c, struct cluster_node *n)
 /* It answered on our own link. */
 void failure_heard(struct cluster *c, struct cluster_node *n)
 {
-    n->dropped_at = n->refused_at = 0;
+    n->dropped_at = n->refused_at = n->absent_at = 0;
     failure_clear(c, n, CLUSTER_NODE_PFAIL);
     if (node_is(n, CLUSTER_NODE_FAIL))
         maybe_back(c, n);

@@ -145,6 +145,7 @@ void link_up(struct cluster *c, const struct cluster_event *ev)
  * restart that is over in an instant. */
 static void note_refusal(struct cluster *c, struct cluster_node *n)
 {
+    n->absent_at = c->now;
     if (!n->dropped_at)
         return; /* never was there, as far as we know */
     if (!n->refused_at) {

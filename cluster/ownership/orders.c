@@ -52,7 +52,8 @@ void ownership_setslot_node(struct cluster *c, const struct cluster_command *cmd
     const struct cluster_node *owner = slot_owner(c, slot);
     if (n == c->me && (owner != n || o->order.since)) {
         bool discards = (!o->order.since || o->order.discards) && !move_get(&c->importing, slot);
-        const struct map_line *from = move_get(&c->importing, slot) ? map_owner(o->map, slot) : NULL;
+        bool is_claim = o->imports_from_dead && voters_have_exited(c);
+        const struct map_line *from = move_get(&c->importing, slot) && !is_claim ? map_owner(o->map, slot) : NULL;
         o->order.ends_import |= from != NULL;
         o->order.imports |=
             from && (voter_is_reachable(c, from, VOTERS_ANSWERING) || voters_may_elect_replica(c, from));
@@ -104,6 +105,8 @@ bool ownership_command(struct cluster *c, const struct cluster_command *cmd)
     bool leaves = cmd->kind == CLUSTER_REPLICATE || cmd->kind == CLUSTER_REPLICATE_NO_ONE;
     /* Its undecided proposal could give it slots. */
     bool may_gain = o->takeover || o->strong.promoted || cluster_jobs_importing(c);
+    if (cmd->kind == CLUSTER_SETSLOT_IMPORTING)
+        o->imports_from_dead = voters_have_exited(c);
     if (cmd->kind == CLUSTER_FORGET)
         return forget(c, cmd->name);
     if (cmd->kind == CLUSTER_ADDSLOTS && c->me->master) {

@@ -107,6 +107,7 @@ struct ownership {
     uint64_t paused_term;         /* in which this master has paused for CLUSTER FAILOVER */
     bool takeover, must_end;
     bool forgets_seats;          /* an operator has sent FORGET for a seat; see seats_are_forgotten */
+    bool imports_from_dead;      /* The majority had exited at the last SETSLOT IMPORTING, so no keys are moving. */
     struct map_position skipped; /* a failed replica has no more than this of an import by MIGRATE */
     struct buf drops;            /* the IDs of forgotten masters whose lines are to be removed */
     struct ownership_order {     /* what operators' commands are waiting for */
@@ -154,6 +155,7 @@ bool voters_may_elect_replica(const struct cluster *, const struct map_line *los
 bool voters_are_majority(const struct ownership_map *, unsigned n);
 bool voters_suffice(const struct cluster *, const struct ownership_map *, enum voter_test); /* a majority passes it */
 bool voters_include_strong(const struct cluster *); /* some node of the cluster is in strong mode */
+bool voters_have_exited(const struct cluster *);
 bool voters_may_have_isolated_us(const struct cluster *, const struct ownership_map *);
 void voters_probe(struct cluster *);
 void voters_omit_unreachable(const struct cluster *, struct ownership_map *); /* It then only names a round's voters. */

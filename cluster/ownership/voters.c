@@ -96,6 +96,19 @@ bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum
     return voters_are_majority(m, reachable);
 }
 
+/* Their hosts answer, but nothing listens there. The remaining voters cannot elect anybody. */
+bool voters_have_exited(const struct cluster *c)
+{
+    enum { RECENT_MS = 1500 }; /* longer than the pause between two connection attempts */
+    const struct ownership_map *m = c->ownership.map;
+    unsigned left = 0;
+    for (size_t i = 0; i < map_places(m); i++) {
+        const struct cluster_node *n = voter_at(c, m, i);
+        left += map_voter(m, i) && !(n && n->absent_at && c->now - n->absent_at <= RECENT_MS);
+    }
+    return !voters_are_majority(m, left);
+}
+
 static void refresh(struct cluster *c, struct cluster_node *n)
 {
     if (n && n != c->me && !n->ping_sent && c->now - n->proved_at > CRON_MS)

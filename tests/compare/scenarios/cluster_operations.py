@@ -143,6 +143,18 @@ def dead_masters_slots_claimed(w):
         w.order(w.m1, "CLUSTER", verb, *range(w.slot_of(w.m2), 16384))
 
 
+@scenario(Cluster, slots=FEW_SLOTS)
+def dead_masters_slots_imported(w):
+    """All nodes crash, and one master restarts. It takes the other slots with SETSLOT IMPORTING and SETSLOT NODE."""
+    w.crash(*w.members)
+    w.start(w.m1)
+    w.expect_failed(w.m1, w.m2, w.m3)
+    for source in w.m2, w.m3:
+        for slot in range(w.ranges[source][0], w.ranges[source][1] + 1):
+            w.order(w.m1, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.id)
+            w.order(w.m1, "CLUSTER", "SETSLOT", slot, "NODE", w.m1.id)
+
+
 @scenario(Cluster, replicas=0, spares=1)
 def dead_master_replaced(w):
     """A master without a replica is lost. The operator forgets it, and gives its slots to a new node."""

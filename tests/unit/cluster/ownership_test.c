@@ -431,6 +431,22 @@ Test(ownership, an_isolated_target_does_not_trust_the_failures_in_its_file)
     done();
 }
 
+Test(ownership, the_only_survivor_imports_from_masters_that_have_exited)
+{
+    for (int restarts = 0; restarts < 2; restarts++) {
+        found(6, 3);
+        for (int i = !restarts; i < 6; i++)
+            cworld_kill(&w, i);
+        if (restarts)
+            cworld_start(&w, 0);
+        cworld_run_for(&w, 2 * TIMEOUT);
+        import_last_slot(0, 2);
+        cworld_run_for(&w, TIMEOUT);
+        cr_expect_eq(cworld_owner(&w, 0, 16383), 0, "restarts: %d", restarts);
+        done();
+    }
+}
+
 Test(ownership, an_import_from_a_lost_majority_is_forced)
 {
     found(6, 3);
