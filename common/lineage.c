@@ -133,6 +133,15 @@ static bool has_left_tail_behind(const struct lineage *master, const struct line
            replica->tail_from > shared && bytes_after(replica, shared) > bytes_after(master, shared);
 }
 
+/* The master has served twice the lost bytes since `restart`, including what it kept through later restarts. */
+static bool outweighs(const struct lineage *master, const struct lineage_segment *restart, int64_t lost)
+{
+    int64_t served = master->served;
+    for (const struct lineage_segment *s = restart + 1; s < master->v + master->n; s++)
+        served += lesser(s->served, INT64_MAX - served);
+    return served && served / 2 >= lost;
+}
+
 static enum lineage_verdict judge_fork(const struct lineage *master, const struct lineage *replica, struct fork f,
                                        struct lineage_loss *loss)
 {
@@ -156,7 +165,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
         .bytes = bytes_after(replica, shared),
     };
-    loss->outweighed = is_counted(replica, r) && master->served && master->served / 2 >= loss->bytes;
+    loss->outweighed = is_counted(replica, r) && outweighs(master, m, loss->bytes);
     loss->outlasted = !f.stale_a && outlasted_promotion(master, replica, f);
     bool caught_up =
         m->elected && is_counted(replica, r) && loss->wrote_since && bytes_after(master, m->end) >= loss->bytes;
@@ -164,7 +173,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
-static bool was_replicated(const struct lineage *l)
+bool lineage_was_replicated(const struct lineage *l)
 {
     for (int i = 0; i < l->n; i++)
         if (l->v[i].how == LINEAGE_RENAMED)
@@ -186,8 +195,8 @@ static enum lineage_verdict judge_unrelated(const struct lineage *master, const 
     /* Data that passed through another server may share an ID that the master no longer lists. */
     if (replica->origin == LINEAGE_ORIGIN_FOREIGN && !master->complete)
         return LINEAGE_UNPROVEN;
-    if (was_replicated(master) != was_replicated(replica))
-        return was_replicated(replica) ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
+    if (lineage_was_replicated(master) != lineage_was_replicated(replica))
+        return lineage_was_replicated(replica) ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
     return replica->origin < master->origin ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
 }
 
@@ -238,7 +247,7 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
 }
 
 /* ---- text: "<id>:<end> ... history:<origin>:<origin_at>:<changed>:<flags>:<how><at>:...
- *            tail:<written>:<tail_from>:<one digit for each segment>[:<served>]" ---- */
+ *            tail:<written>:<tail_from>:<one digit for each segment>[:<served>[:<served of a segment>...]]" ---- */
 
 enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
 enum { STATE_ELECTED = 4 }; /* is added to the enum lineage_tail in a segment's digit */
@@ -252,9 +261,16 @@ static char *format_tail(const struct lineage *l, char *p)
     *p++ = ':';
     for (int i = 0; i < l->n; i++)
         *p++ = (char)('0' + l->v[i].tail + (l->v[i].elected ? STATE_ELECTED : 0));
-    if (l->served) {
+    int n = l->n;
+    while (n && !l->v[n - 1].served)
+        n--;
+    if (l->served || n) {
         *p++ = ':';
         p += num_format_i64(p, l->served);
+    }
+    for (int i = 0; i < n; i++) {
+        *p++ = ':';
+        p += num_format_i64(p, l->v[i].served);
     }
     return p;
 }
@@ -332,13 +348,19 @@ static void parse_details(struct bytes rest, struct lineage *l)
     *l = with;
 }
 
+static int64_t take_served(struct bytes *rest)
+{
+    int64_t served;
+    return take_number(rest, &served) && served <= INT64_MAX / 4 ? served : 0;
+}
+
 static void parse_tail(struct bytes rest, struct lineage *l)
 {
     l->timed = take_number(&rest, &l->written) && take_number(&rest, &l->tail_from);
     struct bytes digits = take(&rest, ':');
-    if (!take_number(&rest, &l->served))
-        l->served = 0;
+    l->served = take_served(&rest);
     for (int i = 0; l->timed && digits.n == (size_t)l->n && i < l->n; i++) {
+        l->v[i].served = take_served(&rest);
         int state = digits.p[i] - '0';
         l->v[i].elected = state >= STATE_ELECTED;
         state -= l->v[i].elected ? STATE_ELECTED : 0;

@@ -17,7 +17,7 @@
  * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
  *
  * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and twice as many
- * bytes of them as it lacks. That remains a loss, but a replica that arrives only then does not take over.
+ * bytes of them as it lacks. That remains a loss, but from then on the replica does not take over.
  *
  * Times are Unix milliseconds. They never prove a loss. They only break ties between two branches that look alike, so
  * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
@@ -28,7 +28,7 @@
 enum {
     LINEAGE_ID_LEN = 40,
     LINEAGE_PAST = 16,                                           /* ended segments that are kept */
-    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 45) + 150, /* the longest result of lineage_format */
+    LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 65) + 150, /* the longest result of lineage_format */
     LINEAGE_TAIL_MS = 5000,
     LINEAGE_RESUME_MS = 2000,
 };
@@ -55,8 +55,9 @@ struct lineage_segment {
     bool elected; /* The node that restarted was a replica, and was promoted before it had caught up. */
     enum lineage_end how;
     enum lineage_tail tail;
-    int64_t end; /* replication offset */
-    int64_t at;  /* when it ended */
+    int64_t end;    /* replication offset */
+    int64_t at;     /* when it ended */
+    int64_t served; /* the lineage's `served` at the restart that ended it */
 };
 
 struct lineage {
@@ -106,6 +107,7 @@ void lineage_accept(struct lineage *master, const struct lineage *replica);
 /* Appends a segment. An ended segment displaces the oldest one when LINEAGE_PAST are kept already. */
 void lineage_push(struct lineage *, const char *id, int64_t end, enum lineage_end, int64_t at);
 const struct lineage_segment *lineage_find(const struct lineage *, struct bytes id); /* NULL: no such segment */
+bool lineage_was_replicated(const struct lineage *);
 
 /* The text form, for data files and the replication handshake (docs/protocols/replication.md). lineage_parse also
  * reads the list of IDs that earlier releases wrote, and ignores words that it does not know. */

@@ -281,7 +281,9 @@ bool guard_refuses(struct repl *r)
         l->guard_off = true;
         return false;
     }
-    l->guard_failover = !l->master_is_replica && !loss.outlasted && (l->loss_is_recent || !loss.wrote_since);
+    l->outweighed = loss.outweighed;
+    l->guard_failover =
+        !l->master_is_replica && !loss.outlasted && !loss.outweighed && (l->loss_is_recent || !loss.wrote_since);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->tail_checked_at = loss.may_expire ? r->env.now : 0;
@@ -315,6 +317,11 @@ bool repl_wants_failover(const struct repl *r)
 bool repl_guards_tail(const struct repl *r)
 {
     return r->link.guard_since >= 0 && r->link.tail_checked_at;
+}
+
+bool repl_is_outweighed(const struct repl *r)
+{
+    return r->link.guard_since >= 0 && r->link.outweighed;
 }
 
 msec_t guard_left(const struct repl *r, msec_t now)

@@ -87,6 +87,7 @@ void repl_history(const struct repl *r, struct lineage *ret)
     *ret = r->past;
     ret->changed = r->has_backlog ? r->quiet_from : INT64_MAX;
     ret->empty = r->env.keys == 0;
+    ret->served = repl_served(r);
     tail_describe(r, ret);
     if (id_names_data(r))
         lineage_push(ret, r->id.hex, history_offset(r), LINEAGE_OPEN, 0);
@@ -149,6 +150,7 @@ void history_new_origin(struct repl *r)
 {
     int64_t now = r->env.wall > LINEAGE_ORIGIN_FOREIGN ? r->env.wall : LINEAGE_ORIGIN_FOREIGN + 1;
     r->past = (struct lineage){ .origin = now, .complete = true };
+    served_inherit(r, 0, 0);
     tail_watch(r);
 }
 
@@ -202,6 +204,7 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
     } else if (past->origin == LINEAGE_ORIGIN_UNKNOWN) {
         past->origin = LINEAGE_ORIGIN_FOREIGN;
     }
+    served_inherit(r, past->n ? past->served : 0, 0);
     struct lineage_segment *last = past->n ? &past->v[past->n - 1] : NULL;
     if (has_id) {
         past->n -= last && last->how == LINEAGE_OPEN;
@@ -256,7 +259,7 @@ void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
     history_backlog_make(r, offset);
     tail_restart(r, &past);
     tail_watch(r);
-    r->tail.inherited = past.served;
+    served_inherit(r, past.served, 0);
 }
 
 void history_continue_as(struct repl *r, const struct repl_id *id)
@@ -266,7 +269,10 @@ void history_continue_as(struct repl *r, const struct repl_id *id)
     struct lineage past = r->past;
     if (r->caught_up_at == INT64_MAX)
         r->caught_up_at = r->link.report.has_lineage && told->n ? told->v[told->n - 1].end : 0;
-    if (!guard_inherit(r, id, history_offset(r), &past)) {
+    if (guard_inherit(r, id, history_offset(r), &past)) {
+        int64_t missing = told->v[told->n - 1].end - history_offset(r);
+        served_inherit(r, past.served, missing > 0 ? missing : 0);
+    } else {
         past.origin = LINEAGE_ORIGIN_FOREIGN;
         if (renamed)
             lineage_push(&past, r->id.hex, history_offset(r), LINEAGE_PROMOTED, r->env.wall);

@@ -11,6 +11,7 @@
  *               halt.c what can't be executed or read here, omit.c going on without it
  *   follow.c    REPLICAOF: change of role
  *   failover.c  FAILOVER
+ *   served.c    how much clients have written since a restart
  *   tail.c      the age of the last writes, and the time since a restart
  *   lag.c       the lag of our replicas; freshness.c  the age of our own data; marks.c  support for older replicas
  *   wait.c      WAIT;   info.c  views
@@ -234,6 +235,7 @@ struct link {
     int64_t lost_at;             /* while guarding: when the master lost the data, by its clock */
     bool loss_is_recent;         /* ... which was shortly before we found out */
     bool guard_failover;         /* ... and we should replace it */
+    bool outweighed;             /* see struct lineage_loss */
     msec_t tail_checked_at;      /* ... and it was only a tail at this time; 0 if it is more */
     bool agreed;                 /* the guard let this attempt go on to PSYNC */
     struct master_report report;
@@ -313,13 +315,17 @@ struct tail_point {
 
 struct tail {
     int64_t written, seen;       /* the end of the last write, now and at the end of the last step */
-    int64_t served;              /* bytes of writes accepted as a master since the last restart or sync */
-    int64_t inherited;           /* what the master had served at the last full sync */
-    msec_t served_since;
     bool pending, was_open;      /* The history has a LINEAGE_TAIL_PENDING. */
     int n;
     msec_t open_ms, counted_at;
     struct tail_point v[TAIL_POINTS];
+};
+
+/* ---- served.c ---- */
+struct served {
+    int64_t bytes, seen;         /* now and at the end of the last step */
+    msec_t since;
+    bool has_lasted;             /* The writes follow a restart and span LINEAGE_TAIL_MS. */
 };
 
 /* ---- freshness.c ---- */
@@ -421,6 +427,7 @@ struct repl {
 
     struct lag lag;
     struct marks marks;
+    struct served served;
     struct tail tail;
     struct freshness fresh;
     struct waits waits;
@@ -572,6 +579,11 @@ void tail_note_restart(struct repl *);               /* The last ended segment e
 void tail_watch(struct repl *);                      /* The history has changed. */
 void tail_settle(struct repl *);                     /* after every event */
 msec_t tail_deadline(const struct repl *);
+
+/* ---- served.c ---- */
+void served_inherit(struct repl *, int64_t served, int64_t missing); /* `missing` bytes of the stream will follow. */
+void served_note_restart(struct repl *);
+void served_settle(struct repl *);
 
 /* ---- halt.c ---- */
 void halt_command(struct repl *, struct bytes why, unsigned how); /* enum repl_refusal */

@@ -370,6 +370,8 @@ msec_t repl_deadline(const struct repl *); /* monotonic; REPL_NEVER. Only repl_s
 int64_t repl_append(struct repl *, struct bytes);
 int64_t repl_append_message(struct repl *, struct bytes); /* the same for bytes that change no data, such as PUBLISH */
 void repl_count_served(struct repl *, size_t bytes); /* They have a client's write, not just expirations or messages. */
+bool repl_counts_unlogged(const struct repl *); /* It needs that call although there is no stream and no AOF. */
+int64_t repl_served(const struct repl *);       /* see struct lineage */
 /* A write that nobody keeps bytes of: it gets an offset all the same, to tell it from those before. 0: it has one. */
 int64_t repl_pass(struct repl *, size_t bytes);
 bool repl_passes_bytes(const struct repl *); /* repl_pass advances the offset by `bytes` instead of by one */
@@ -399,6 +401,7 @@ int64_t repl_past_end(const struct repl *, int i);    /* the offset at which tha
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
 bool repl_guards_tail(const struct repl *); /* The refusal ends automatically once the master has served. */
+bool repl_is_outweighed(const struct repl *); /* The refused master has since served much more than it lacks. */
 void repl_history(const struct repl *, struct lineage *ret); /* includes the current ID if that names the data */
 /* The replication history (lineage_format) and what omit.c adds. A file keeps it, for `started`. */
 enum { REPL_PAST = LINEAGE_PAST, REPL_OMIT_TEXT = 38, REPL_NODE_TEXT = 46 };

@@ -330,6 +330,7 @@ static void settle(struct repl *r)
     if (r->hold_until)
         restart_settle(r);
     tail_settle(r);
+    served_settle(r);
     history_getack(r);
     lag_produced(r);
     feed(r);

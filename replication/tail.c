@@ -25,8 +25,6 @@ static void note_writes(struct repl *r)
     struct tail *t = &r->tail;
     int64_t before = t->seen;
     t->seen = t->written;
-    if (t->served && !t->served_since)
-        t->served_since = r->env.now;
     if (t->n && r->env.now - t->v[t->n - 1].at < TAIL_STEP_MS)
         return;
     int expired = 0;
@@ -51,32 +49,11 @@ int64_t repl_tail_from(const struct repl *r)
     return r->tail.n ? r->tail.v[0].from : r->tail.seen;
 }
 
-void repl_count_served(struct repl *r, size_t bytes)
-{
-    r->tail.served += (int64_t)bytes;
-}
-
-/* Below the floor, the replica has keys that another shard has already deleted, and no new writes outweigh those. */
-static int64_t served_since_restart(const struct repl *r)
-{
-    const struct tail *t = &r->tail;
-    if (r->config.strong || r->env.below_floor || !t->n || !t->served_since ||
-        t->v[t->n - 1].at - t->served_since < LINEAGE_TAIL_MS)
-        return 0;
-    for (int i = 0; i < r->past.n; i++)
-        if (r->past.v[i].how == LINEAGE_RESTARTED)
-            return t->served;
-    return 0;
-}
-
 void tail_describe(const struct repl *r, struct lineage *ret)
 {
     ret->timed = !r->config.strong;
     ret->written = r->has_backlog ? r->tail.written : INT64_MAX;
     ret->tail_from = repl_tail_from(r);
-    ret->served = served_since_restart(r);
-    if (r->tail.inherited > ret->served)
-        ret->served = r->tail.inherited;
 }
 
 /* ---- the time since a restart ---- */
@@ -87,6 +64,7 @@ void tail_note_restart(struct repl *r)
         r->past.v[r->past.n - 1].tail = LINEAGE_TAIL_PENDING;
         r->past.v[r->past.n - 1].elected = r->replica;
     }
+    served_note_restart(r);
     tail_watch(r);
 }
 
@@ -96,8 +74,7 @@ void tail_watch(struct repl *r)
     t->pending = false;
     for (int i = 0; i < r->past.n; i++)
         t->pending |= r->past.v[i].tail == LINEAGE_TAIL_PENDING;
-    t->open_ms = t->served_since = 0;
-    t->served = t->inherited = 0;
+    t->open_ms = 0;
     t->was_open = false;
 }
 

@@ -147,6 +147,12 @@ static bool has_masters_id(const struct replica *r)
     return strcmp(r->i.history.id, r->i.master->i.history.id) == 0;
 }
 
+/* The other replica may have copied a master that lost data, but then it also has that master's later writes. */
+static bool guards_more(const struct replica *guard, const struct replica *other)
+{
+    return !guard->outweighed || !has_masters_id(other);
+}
+
 static bool is_better(const struct replica *a, const struct replica *b)
 {
     if (a->i.failed_at != b->i.failed_at)
@@ -161,7 +167,7 @@ static bool is_better(const struct replica *a, const struct replica *b)
     if (a->i.membership != b->i.membership)
         return a->i.membership > b->i.membership; /* the other one may have been removed from the shard */
     if (!a->guards_since != !b->guards_since)
-        return a->guards_since; /* the other one may have copied a master that lost data */
+        return a->guards_since ? guards_more(a, b) : !guards_more(b, a);
     int by_data = order(&a->i, &b->i);
     if (has_restarted(a) || has_restarted(b)) { /* a priority must not choose old files over current data */
         if (by_data)

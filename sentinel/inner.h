@@ -142,6 +142,7 @@ struct replica {
     bool link_ok;
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
     bool guards_tail;    /* while it guards: it gives up once the master has served */
+    bool outweighed;     /* while it guards: the master has since served much more than it lacks */
     bool wants_failover; /* while it guards: the loss is recent enough to replace the master */
     bool stranger;       /* another server has its address (membership.c) */
     bool unidentified;   /* it was replaced as the master before we had ever seen its INFO */

@@ -62,7 +62,7 @@ struct report { /* what one INFO says */
     bool guards;
     bool leaving; /* a shutdown is in progress */
     bool loading; /* until it has loaded its files, its IDs and keys are not its own yet */
-    bool guards_tail;
+    bool guards_tail, outweighed;
     struct bytes guard_failover; /* empty from servers that do not report it */
 };
 
@@ -170,6 +170,8 @@ static void read_line(struct sentinel *s, struct report *r, struct bytes line)
         r->guards = true;
     else if (bytes_is(name, "repl_guard_failover"))
         r->guard_failover = value;
+    else if (bytes_is(name, "repl_guard_outweighed"))
+        r->outweighed = bytes_is(value, "yes");
     else if (bytes_is(name, "repl_guard_tail"))
         r->guards_tail = bytes_is(value, "yes");
     else if (bytes_is(name, "uptime_in_seconds"))
@@ -299,13 +301,15 @@ static void note_guard(const struct sentinel *s, struct replica *r, const struct
         r->guards_since = 0;
     else if (!r->guards_since)
         r->guards_since = s->env.now;
-    /* Earlier releases do not say whether the loss is recent. */
     r->guards_tail = report->guards_tail;
+    r->outweighed = report->outweighed;
+    /* Earlier releases do not say whether the loss is recent. */
     r->wants_failover = report->guard_failover.n ? bytes_is(report->guard_failover, "yes")
                                                  : r->guards_since - r->i.master->i.started_at <= RECENT_MS;
-    /* However long the replica took to load, a master that we have held since its restart has few writes to lose. */
+    /* However long the replica took to load, a master that we have held since its restart has few writes to lose,
+     * unless the loss is from an earlier restart. */
     const struct master *m = r->i.master;
-    r->wants_failover |= m->restart.seen_at && s->env.now - m->i.held_at < RESTART_HOLD_MS;
+    r->wants_failover |= !r->outweighed && m->restart.seen_at && s->env.now - m->i.held_at < RESTART_HOLD_MS;
 }
 
 /* Until an Ouro server has loaded its files, it reports the role of a master and an empty history. */

@@ -16,7 +16,7 @@ struct aof_marks {
     size_t summed, marked; /* The first `marked` pending bytes need no further mark. */
     uint64_t first_end;    /* the size of the file with this process's first mark; 0 before that */
     struct repl_past_key key;  /* These three are as last written. */
-    int64_t offset, tail_from;
+    int64_t offset, tail_from, served;
     usec_t lazy_at; /* the time of the last AOF_MARKED_LAZILY */
 };
 

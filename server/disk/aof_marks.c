@@ -46,7 +46,14 @@ static void put_history(struct aof *a, const struct repl_past_key *key)
     replication_position(node_replication(a->node), true, &position);
     aof_mark_put_past(&a->pending, position.past);
     a->marks.key = *key;
+    a->marks.served = repl_served(node_published(a->node)->repl);
     a->marks.tail_from = repl_tail_from(node_published(a->node)->repl);
+}
+
+/* Repeating the history after each quarter of growth keeps the count close and the file small. */
+static bool has_served_more(const struct aof *a)
+{
+    return repl_served(node_published(a->node)->repl) - a->marks.served > a->marks.served / 4;
 }
 
 static void put_mark(struct aof *a, const struct rdb_replication *position)
@@ -79,7 +86,7 @@ enum aof_marked aof_marks_put(struct aof *a, usec_t now, bool may_wait)
     bool waits = may_wait && now - m->lazy_at < (position.id.n ? MESSAGE_PAUSE_US : ALONE_PAUSE_US);
     if (!is_urgent && (waits || (!has_data && position.offset == m->offset)))
         return AOF_MARKED_NOTHING;
-    if (has_history)
+    if (has_history || has_served_more(a))
         put_history(a, &key);
     put_mark(a, &position);
     if (has_history)

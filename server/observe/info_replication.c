@@ -241,6 +241,9 @@ void info_replication_guard(struct node *n, struct stat_out *out)
     if (v.guard_text)
         FIELD("repl_guard_tail", TEXT, ONE, "`yes` if the refusal ends when the master has served for 2 seconds",
               repl_guards_tail(machine) ? "yes" : "no");
+    if (v.guard_text)
+        FIELD("repl_guard_outweighed", TEXT, ONE, "`yes` if the master has since written twice as much as it lacks",
+              repl_is_outweighed(machine) ? "yes" : "no");
     if (v.observers)
         FIELD("connected_observers", NUM, ONE, "Imports and archivers that read the replication stream", v.observers);
     if (v.spill_failure)

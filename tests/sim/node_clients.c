@@ -102,6 +102,8 @@ static void info(struct node *n, struct buf *b)
     if (v.guard_text)
         buf_printf(b, "repl_guard:%s\r\nrepl_guard_failover:%s\r\nrepl_guard_tail:%s\r\n", v.guard_text,
                    repl_wants_failover(n->repl) ? "yes" : "no", repl_guards_tail(n->repl) ? "yes" : "no");
+    if (repl_is_outweighed(n->repl))
+        buf_printf(b, "repl_guard_outweighed:yes\r\n");
     if (n->config.strong_run)
         buf_printf(b, "strong_state:%s\r\nstrong_roster:%llu\r\n", strong_state_name(repl_strong_state(n->repl)),
                    (unsigned long long)node_strong_view(n).membership);

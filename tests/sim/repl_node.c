@@ -382,6 +382,8 @@ static bool execute_next(struct node *n)
         n->stream_at += (int64_t)cmd.used;
         if (changes)
             n->quiet_from = n->stream_at;
+        if (writes && (bytes_is(cmd.argv[0], "add") || bytes_is(cmd.argv[0], "put")))
+            repl_count_served(n->repl, cmd.used);
         if (writes)
             n->written = n->stream_at;
         if (st == RESP_COMMAND && is_strong_line(&cmd))

@@ -189,6 +189,25 @@ static void set_stream(struct replication *r, bool on)
     }
 }
 
+static int64_t on_unlogged(void *ctx, struct bytes resp)
+{
+    struct replication *r = ctx;
+    r->appended = true;
+    count_served(r, resp.n);
+    return 0;
+}
+
+static void count_unlogged(struct replication *r, bool on)
+{
+    struct propagate *p = node_propagate(r->node);
+    if (on && r->counter < 0) {
+        r->counter = propagate_attach(p, &(struct propagate_sink){ r, on_unlogged, true });
+    } else if (!on && r->counter >= 0) {
+        propagate_detach(p, r->counter);
+        r->counter = -1;
+    }
+}
+
 static void trace(const struct repl_action *a)
 {
     switch (a->level) {
@@ -344,6 +363,7 @@ void repl_heard(struct replication *r, struct repl_event *e)
     }
     r->later_n = 0;
     upstream_settle(r);
+    count_unlogged(r, repl_counts_unlogged(r->machine));
     if (r->replica != was_replica || (e->kind != REPL_APPENDED && e->kind != REPL_PEER_SENT)) /* two for each write */
         refresh_gates(r);
     if (e->kind == REPL_COMMAND || e->kind == REPL_FOLLOW || r->replica != was_replica)
@@ -580,8 +600,10 @@ void replication_synced(struct replication *r, int64_t offset)
 int64_t replication_pass(struct replication *r, size_t bytes)
 {
     int64_t offset = repl_pass(r->machine, bytes);
-    if (offset)
-        count_served(r, bytes);
+    if (!offset)
+        return 0;
+    count_served(r, bytes);
+    r->appended |= repl_passes_bytes(r->machine); /* The machine times these writes, and no fsync may wake it. */
     return offset;
 }
 
@@ -648,7 +670,7 @@ struct replication *replication_new(struct node *node)
     struct replication *r = mem_zalloc(sizeof(*r));
     r->node = node;
     r->config = &node_options(node)->replication;
-    r->sink = -1;
+    r->sink = r->counter = -1;
     r->sync_offset = -1;
     r->poll = master_poll_new(r);
     r->held = BUF_INIT(BUF_UNLIMITED);
@@ -675,6 +697,7 @@ void replication_free(struct replication *r)
     if (!r)
         return;
     set_stream(r, false);
+    count_unlogged(r, false);
     upstream_free(r);
     master_poll_free(r->poll);
     loader_abort(r);

@@ -39,6 +39,7 @@ struct replication {
     struct later *later; /* heard while actions were performed */
     size_t later_n, later_cap;
     int sink;      /* slot of propagate, -1: the stream is not wanted */
+    int counter;   /* the same for repl_counts_unlogged */
     uint64_t dirty; /* the keyspace's count of changes at the last append */
     bool appended; /* since the last step with APPENDED */
 

@@ -113,6 +113,19 @@ Test(lineage, a_master_outlasts_a_promotion_only_if_its_own_file_has_more)
     }
 }
 
+Test(lineage, only_what_was_served_after_the_fork_outweighs_a_replica)
+{
+    struct lineage master = make(OLD, "ar50 br1000 co1000");
+    struct lineage early = make(OLD, "ao100"), late = make(OLD, "ar50 bo1010");
+    struct lineage_loss loss;
+    char text[LINEAGE_TEXT];
+    master.timed = true;
+    master.v[1].served = 900;
+    lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
+    cr_assert(lineage_judge(&master, &early, &loss) == LINEAGE_LOST && loss.outweighed);
+    cr_assert(lineage_judge(&master, &late, &loss) == LINEAGE_LOST && !loss.outweighed);
+}
+
 Test(lineage, a_master_that_has_served_twice_what_it_lacks_outweighs_the_replica)
 {
     static const struct {

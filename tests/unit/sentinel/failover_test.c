@@ -337,6 +337,33 @@ Test(sentinel, a_minority_holds_a_restarted_master_only_briefly_for_a_tail)
     }
 }
 
+Test(sentinel, an_outweighed_replica_is_preferred_only_to_one_without_the_masters_data)
+{
+    for (int has_copied = 0; has_copied < 2; has_copied++) {
+        struct world *w = begin_with_data(18);
+        w->nodes[1].guards = w->nodes[1].outweighed = true;
+        w->nodes[0].history = 2;
+        w->nodes[2].history += has_copied;
+        world_run(w, 11000);
+        w->nodes[0].gone = true;
+        (void)world_until(w, moved, 15000, "another master");
+        cr_expect_eq(world_master_seen_by(w, 0), 1 + has_copied);
+        end(w);
+    }
+}
+
+Test(sentinel, a_hold_after_a_second_restart_does_not_promote_an_outweighed_replica)
+{
+    struct world *w = begin_with_data(18);
+    w->nodes[0].is_ouro = w->nodes[1].guards = w->nodes[1].outweighed = true;
+    w->nodes[2].gone = true;
+    restart(w, 0);
+    world_run(w, 15000);
+    cr_expect_gt(w->nodes[0].held_at, 0);
+    cr_expect_eq(world_master_seen_by(w, 0), 0);
+    end(w);
+}
+
 Test(sentinel, replicas_that_restarted_empty_are_promoted_only_after_a_wait)
 {
     for (int returns = 0; returns < 2; returns++) {

@@ -28,6 +28,8 @@ static void node_info(struct world *w, int n, struct buf *b)
         (void)buf_append_str(b, "ouro_version:0.4.0\r\naof_enabled:1\r\n");
     if (node->guards_tail)
         (void)buf_append_str(b, "repl_guard_tail:yes\r\n");
+    if (node->outweighed)
+        (void)buf_append_str(b, "repl_guard_failover:no\r\nrepl_guard_outweighed:yes\r\n");
     if (node->origin)
         (void)buf_printf(b, "repl_history_origin:%d\r\n", node->origin);
     if (node->history)

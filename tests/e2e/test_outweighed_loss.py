@@ -1,0 +1,124 @@
+"""A replica never takes over for a small loss once clients have written much more, whatever happens in between."""
+
+import pytest
+
+from aof_harness import lose_power, wait_marked
+from cluster import Cluster
+from harness import pass_time, wait_until
+from migration_harness import form
+from replication_harness import FAST, caught_up, linked, of_master
+from strong_harness import kill
+
+pytestmark = pytest.mark.ouro_only
+
+SNAPSHOTS = [*FAST, "--save", "3600 1"]
+AOF = [*FAST, "--save", "", "--appendonly", "yes", "--appendfsync", "no"]
+
+
+def run(server, *command):
+    with server.raw() as c:
+        return c.cmd(*command)
+
+
+def keep_writing(master, key, size):
+    """The writes span more than the 5 seconds of the rule."""
+    for _ in range(13):
+        wait_until(lambda: run(master, "SET", key, "x" * size) == b"OK", 30)
+        pass_time(0.5)
+
+
+def save_different_snapshots(master, replica):
+    for key, server in ("{b}saved", master), ("{b}lost", replica):
+        assert run(master, "SET", key, 1) == b"OK"
+        wait_until(lambda: key.encode() in run(server, "KEYS", "*") and run(server, "SAVE") == b"OK")
+
+
+def pair(start, options):
+    master = start(options)
+    replica = start([*options, *of_master(master.port)])
+    linked(replica)
+    return master, replica
+
+
+def assert_syncs(replica):
+    replica.wait_log("has resumed service without|Full sync refused")
+    assert "Full sync refused" not in replica.log()
+    wait_until(lambda: run(replica, "EXISTS", "{b}new") == 1)
+
+
+def test_a_snapshot_keeps_the_weight_through_a_second_restart(start):
+    master, replica = pair(start, SNAPSHOTS)
+    save_different_snapshots(master, replica)
+    kill(replica)
+    kill(master)
+    master.start()
+    keep_writing(master, "{b}new", 1000)
+    assert run(master, "SAVE") == b"OK"
+    kill(master)
+    master.start()
+    replica.start()
+    assert_syncs(replica)
+
+
+@pytest.mark.parametrize(("torn", "event"), [(False, "restart"), (True, "restart"), (True, "appendonly no")])
+def test_a_master_that_lost_more_than_a_tail_of_its_file_keeps_its_weight(start, torn, event):
+    master, replica = pair(start, AOF)
+    for key in "first", "second":
+        assert run(master, "SET", key, 1) == b"OK"
+        size = wait_marked(master)
+    keep_writing(master, "{b}lost", 1)
+    kill(replica)
+    lose_power(master, size - 3 * torn)
+    master.start()
+    if event == "appendonly no":
+        master.config_set("appendonly", "no")
+    keep_writing(master, "{b}new", 1000)
+    if event == "restart":
+        kill(master)
+        master.start()
+    replica.start()
+    assert_syncs(replica)
+
+
+@pytest.mark.parametrize("writes", [True, False], ids=["writes", "only expirations"])
+def test_a_promoted_replica_has_the_weight_of_the_writes_that_it_applied(start, writes):
+    master, replica = pair(start, SNAPSHOTS)
+    for i in range(1, 60):
+        assert run(master, "SET", "x" * (100 + i), 1, "PX", 250 * i) == b"OK"
+    save_different_snapshots(master, replica)
+    kill(replica)
+    kill(master)
+    master.start()
+    heir = start([*SNAPSHOTS, *of_master(master.port)])
+    linked(heir)
+    if writes:
+        keep_writing(master, "{b}new", 5000)
+    else:
+        pass_time(6.5)
+    caught_up(master, heir)
+    assert run(heir, "REPLICAOF", "NO", "ONE") == b"OK"
+    assert run(master, "REPLICAOF", "127.0.0.1", heir.port) == b"OK"
+    linked(master)
+    replica.start()
+    if writes:
+        assert_syncs(replica)
+    else:
+        replica.wait_log("Full sync refused")
+
+
+def test_a_delayed_failover_is_called_off_and_the_operator_can_still_order_it():
+    with Cluster(4, None, [*SNAPSHOTS, "--cluster-node-timeout", "60000", "--cluster-replica-no-failover", "yes"]) as c:
+        form(c, 3)
+        master, replica = c.nodes[0], c.nodes[3]
+        save_different_snapshots(master, replica)
+        kill(master)
+        master.start()
+        wait_until(lambda: replica.info("replication").get("repl_guard_failover") == "yes", 30)
+        keep_writing(master, "{b}new", 1000)
+        wait_until(lambda: replica.info("replication")["repl_guard_failover"] == "no", 30)
+        assert replica.info("replication")["repl_guard_outweighed"] == "yes"
+        replica.config_set("cluster-replica-no-failover", "no")
+        pass_time(2)
+        assert master.cmd("EXISTS", "{b}new") == 1
+        assert replica.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
+        wait_until(lambda: replica.cmd("EXISTS", "{b}lost") == 1, 30)
