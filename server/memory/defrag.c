@@ -85,6 +85,7 @@ struct defrag {
     size_t holes_at_start;
     bool has_heap_holes;
     uint64_t emptied_at_start;
+    size_t claimed; /* bytes of new pages that moved values took, less those that were released in exchange */
 
     usec_t not_before; /* for a round without pressure; 0 until holes are seen */
     size_t stuck;      /* holes that the last round could not reclaim */
@@ -170,6 +171,7 @@ static void begin_round(struct defrag *d, const struct footprint *f, int cpu_per
     d->cpu_percent = cpu_percent;
     d->began = d->next_slice = now;
     d->spent = 0;
+    d->claimed = 0;
     d->holes_at_start = holes_of(f);
     d->has_heap_holes = f->heap_holes > d->holes_at_start / 8;
     d->emptied_at_start = relocate_stats().emptied_bytes;
@@ -201,6 +203,29 @@ static void finish_round(struct defrag *d, usec_t now)
     stop_round(d, now);
 }
 
+static size_t value_heap_resident(void)
+{
+    struct value_heap_stats values = value_heap_stats();
+    return values.active + values.idle;
+}
+
+/* The value heap does not reuse the pages of a zone that is being emptied, so moved values often take new pages. One
+ * time slice can add several percent of a small limit that way. This function releases as many free pages as the values
+ * take, without waiting for the next measurement. It returns true at the end of the round. */
+static bool move_and_release(struct defrag *d, usec_t end)
+{
+    enum { RELEASE_MIN = 128 * 1024 };
+    bool over;
+    do {
+        size_t before = value_heap_resident();
+        over = ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, 0);
+        d->claimed += excess(value_heap_resident(), before);
+        if (d->claimed >= RELEASE_MIN)
+            d->claimed = excess(d->claimed, value_heap_release(d->claimed));
+    } while (!over && clock_monotonic_us() < end);
+    return over;
+}
+
 /* Returns true at the end of the round. */
 static bool continue_round(struct defrag *d, usec_t end)
 {
@@ -215,6 +240,8 @@ static bool continue_round(struct defrag *d, usec_t end)
             return false;
     }
     relocate_set_scope(d->has_heap_holes ? RELOCATE_HEAP_TOO : RELOCATE_SLABS);
+    if (d->limit && d->is_close)
+        return move_and_release(d, end);
     return ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, end - clock_monotonic_us());
 }
 
