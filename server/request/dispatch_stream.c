@@ -126,9 +126,8 @@ void dispatch_run_streamed(struct dispatch *d, struct request *received)
         blocked_serve_ready(d->node);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
     bool quiet = r->cmd && (is_plain_ping(d, r) || r->cmd == d->replconf);
-    if (r->cmd && (r->cmd->row->flags & CMD_DENY_OOM))
-        replication_gained(node_replication(d->node), r->bytes);
-    replication_ran(node_replication(d->node), client, r->bytes, quiet, r->cmd && is_message(r->cmd));
+    bool adds = r->cmd && (r->cmd->row->flags & CMD_DENY_OOM);
+    replication_ran(node_replication(d->node), client, r->bytes, quiet, r->cmd && is_message(r->cmd), adds);
     if (quiet && r->cmd == d->ping && r->argc == 2)
         client->kind->heartbeat(client, r->argv[1]);
     drop_blobs(received);

@@ -26,10 +26,9 @@ void node_evict_for(struct node *, size_t bytes);
 
 /* ---- replication ---- */
 /* Reports an executed request of the master's stream. `quiet` marks PING and REPLCONF, which change no data.
- * `is_message` marks the other commands that change none. */
-void replication_ran(struct replication *, struct client *, size_t bytes, bool quiet, bool is_message);
-/* Reports a request of that stream that adds data. Deletions are left out, because they may be expirations. */
-void replication_gained(struct replication *, size_t bytes);
+ * `is_message` marks the other commands that change none. `adds` marks those that can add data, which no expiration
+ * or eviction does. */
+void replication_ran(struct replication *, struct client *, size_t bytes, bool quiet, bool is_message, bool adds);
 /* Announces that writes are paused until this monotonic time, so that replicas do not count the pause as lag. */
 void replication_pausing(struct replication *, msec_t until);
 /* While GATE_STRONG is set: returns true if a request should wait until dispatch_shard_changed. The first call starts

@@ -298,15 +298,12 @@ static void tell_refused(struct replication *r)
                       .kind = REPL_APPLY_REFUSED, .text = bytes_of_str(text), .n = r->failed_how });
 }
 
-void replication_gained(struct replication *r, size_t bytes)
-{
-    repl_count_served(r->machine, bytes);
-}
-
-void replication_ran(struct replication *r, struct client *client, size_t bytes, bool quiet, bool is_message)
+void replication_ran(struct replication *r, struct client *client, size_t bytes, bool quiet, bool is_message, bool adds)
 {
     if (__builtin_expect(r->failed_text[0], 0))
         tell_refused(r);
+    if (adds)
+        repl_count_served(r->machine, bytes);
     r->unapplied += bytes;
     if (client->flags & (CLIENT_MULTI | CLIENT_CLOSE_ASAP))
         return; /* a link that is cut now goes on from before the MULTI */

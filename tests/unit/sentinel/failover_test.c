@@ -356,7 +356,7 @@ Test(sentinel, a_hold_after_a_second_restart_does_not_promote_an_outweighed_repl
 {
     struct world *w = begin_with_data(18);
     w->nodes[0].is_ouro = w->nodes[1].guards = w->nodes[1].outweighed = true;
-    w->nodes[2].gone = true;
+    w->nodes[2].gone = w->nodes[2].guards = true; /* The master does not list it. */
     restart(w, 0);
     world_run(w, 15000);
     cr_expect_gt(w->nodes[0].held_at, 0);
