@@ -96,7 +96,8 @@ bool voters_suffice(const struct cluster *c, const struct ownership_map *m, enum
     return voters_are_majority(m, reachable);
 }
 
-/* Their hosts answer, but nothing listens there. The remaining voters cannot elect anybody. */
+/* Their hosts answer, but nothing listens there. A firewall can look the same, but a running reshard has failed by the
+ * time they are suspected. */
 bool voters_have_exited(const struct cluster *c)
 {
     enum { RECENT_MS = 1500 }; /* longer than the pause between two connection attempts */
@@ -106,7 +107,7 @@ bool voters_have_exited(const struct cluster *c)
         const struct cluster_node *n = voter_at(c, m, i);
         left += map_voter(m, i) && !(n && n->absent_at && c->now - n->absent_at <= RECENT_MS);
     }
-    return !voters_are_majority(m, left);
+    return !voters_are_majority(m, left) && !voters_suffice(c, m, VOTERS_UNSUSPECTED);
 }
 
 static void refresh(struct cluster *c, struct cluster_node *n)
