@@ -137,8 +137,11 @@ static bool has_left_tail_behind(const struct lineage *master, const struct line
 static bool outweighs(const struct lineage *master, const struct lineage_segment *restart, int64_t lost)
 {
     int64_t served = master->served;
-    for (const struct lineage_segment *s = restart + 1; s < master->v + master->n; s++)
-        served += lesser(s->served, INT64_MAX - served);
+    for (const struct lineage_segment *s = restart; s < master->v + master->n; s++) {
+        if (s->below_floor)
+            return false;
+        served += s == restart ? 0 : lesser(s->served, INT64_MAX - served);
+    }
     return served && served / 2 >= lost;
 }
 
@@ -173,7 +176,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
 }
 
 /* A master takes a new ID for its first replica, so data without such a segment has never left its first node. */
-bool lineage_was_replicated(const struct lineage *l)
+static bool was_replicated(const struct lineage *l)
 {
     for (int i = 0; i < l->n; i++)
         if (l->v[i].how == LINEAGE_RENAMED)
@@ -195,8 +198,8 @@ static enum lineage_verdict judge_unrelated(const struct lineage *master, const 
     /* Data that passed through another server may share an ID that the master no longer lists. */
     if (replica->origin == LINEAGE_ORIGIN_FOREIGN && !master->complete)
         return LINEAGE_UNPROVEN;
-    if (lineage_was_replicated(master) != lineage_was_replicated(replica))
-        return lineage_was_replicated(replica) ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
+    if (was_replicated(master) != was_replicated(replica))
+        return was_replicated(replica) ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
     return replica->origin < master->origin ? LINEAGE_LOST : LINEAGE_SUPERSEDED;
 }
 
@@ -250,7 +253,8 @@ void lineage_accept(struct lineage *master, const struct lineage *replica)
  *            tail:<written>:<tail_from>:<one digit for each segment>[:<served>[:<served of a segment>...]]" ---- */
 
 enum { FLAG_COMPLETE = 1, FLAG_ACCEPTED = 2, FLAG_EMPTY = 4 };
-enum { STATE_ELECTED = 4 }; /* is added to the enum lineage_tail in a segment's digit */
+enum { STATE_BELOW_FLOOR = 3 }; /* replaces LINEAGE_TAIL_GUARDED in a segment's digit */
+enum { STATE_ELECTED = 4 };     /* is added to the enum lineage_tail in a segment's digit */
 
 static char *format_tail(const struct lineage *l, char *p)
 {
@@ -259,8 +263,8 @@ static char *format_tail(const struct lineage *l, char *p)
     *p++ = ':';
     p += num_format_i64(p, l->tail_from);
     *p++ = ':';
-    for (int i = 0; i < l->n; i++)
-        *p++ = (char)('0' + l->v[i].tail + (l->v[i].elected ? STATE_ELECTED : 0));
+    for (const struct lineage_segment *s = l->v; s < l->v + l->n; s++)
+        *p++ = (char)('0' + (s->below_floor ? STATE_BELOW_FLOOR : (int)s->tail) + (s->elected ? STATE_ELECTED : 0));
     int n = l->n;
     while (n && !l->v[n - 1].served)
         n--;
@@ -364,6 +368,7 @@ static void parse_tail(struct bytes rest, struct lineage *l)
         int state = digits.p[i] - '0';
         l->v[i].elected = state >= STATE_ELECTED;
         state -= l->v[i].elected ? STATE_ELECTED : 0;
+        l->v[i].below_floor = state == STATE_BELOW_FLOOR;
         if (state >= 0 && state <= LINEAGE_TAIL_GIVEN_UP)
             l->v[i].tail = (enum lineage_tail)state;
     }

@@ -53,6 +53,7 @@ enum lineage_tail {
 struct lineage_segment {
     char id[LINEAGE_ID_LEN + 1];
     bool elected; /* The node that restarted was a replica, and was promoted before it had caught up. */
+    bool below_floor; /* It restarted without keys that another shard has already deleted. Nothing outweighs those. */
     enum lineage_end how;
     enum lineage_tail tail;
     int64_t end;    /* replication offset */
@@ -107,7 +108,6 @@ void lineage_accept(struct lineage *master, const struct lineage *replica);
 /* Appends a segment. An ended segment displaces the oldest one when LINEAGE_PAST are kept already. */
 void lineage_push(struct lineage *, const char *id, int64_t end, enum lineage_end, int64_t at);
 const struct lineage_segment *lineage_find(const struct lineage *, struct bytes id); /* NULL: no such segment */
-bool lineage_was_replicated(const struct lineage *);
 
 /* The text form, for data files and the replication handshake (docs/protocols/replication.md). lineage_parse also
  * reads the list of IDs that earlier releases wrote, and ignores words that it does not know. */

@@ -287,7 +287,8 @@ bool guard_refuses(struct repl *r)
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->tail_checked_at = loss.may_expire ? r->env.now : 0;
-    msec_t pause = r->strong.on ? SECOND_MS : LOOK_MS; /* in time to veto a founding */
+    /* A second is in time to veto a founding, or to notice that the master has lost its new writes too. */
+    msec_t pause = r->strong.on || loss.outweighed ? SECOND_MS : LOOK_MS;
     l->retry_at = r->env.now + sooner(left, loss.may_expire ? TAIL_LOOK_MS : pause);
     l->down_since = r->env.now; /* the master is alive, so a later election must not take our data for outdated */
     return true;

@@ -27,9 +27,18 @@ void repl_count_served(struct repl *r, size_t bytes)
     r->served.bytes += (int64_t)bytes;
 }
 
+static void note_floor(struct repl *r)
+{
+    const struct lineage_segment *restart = last_restart(r);
+    if (restart && restart->tail == LINEAGE_TAIL_GUARDED)
+        r->past.v[restart - r->past.v].below_floor = true;
+}
+
 void served_settle(struct repl *r)
 {
     struct served *s = &r->served;
+    if (r->env.below_floor && !r->replica)
+        note_floor(r);
     if (s->has_lasted || s->bytes <= s->seen)
         return;
     s->since = s->seen ? s->since : r->env.now;
@@ -37,17 +46,16 @@ void served_settle(struct repl *r)
     s->has_lasted = r->env.now - s->since >= LINEAGE_TAIL_MS && last_restart(r);
 }
 
-/* Below the floor, the replica has keys that another shard has already deleted, and no new writes outweigh those. */
 int64_t repl_served(const struct repl *r)
 {
-    bool counts = r->served.has_lasted && !r->config.strong && (r->replica || !r->env.below_floor);
-    return counts && r->served.bytes > 0 ? r->served.bytes : 0;
+    return r->served.has_lasted && !r->config.strong && r->served.bytes > 0 ? r->served.bytes : 0;
 }
 
-/* Counting takes CPU time, so it ends when no replica can ask for a failover any more. */
+/* A master that started from a torn file has no backlog, and its operator can turn that file off. Counting takes CPU
+ * time, so it ends when no replica can ask for a failover any more. */
 bool repl_counts_unlogged(const struct repl *r)
 {
-    if (r->has_backlog || r->replica || r->config.append_fsync_known || !lineage_was_replicated(&r->past))
+    if (r->has_backlog || r->replica || r->config.append_fsync_known || !r->from_aof)
         return false;
     const struct lineage_segment *restart = last_restart(r);
     return restart && r->env.wall - restart->at - RESTART_RECENT_MS <= r->config.guard_ms;

@@ -147,10 +147,10 @@ static bool has_masters_id(const struct replica *r)
     return strcmp(r->i.history.id, r->i.master->i.history.id) == 0;
 }
 
-/* The other replica may have copied a master that lost data, but then it also has that master's later writes. */
+/* The other replica may have copied a master that lost data, but it may also have that master's later writes. */
 static bool guards_more(const struct replica *guard, const struct replica *other)
 {
-    return !guard->outweighed || !has_masters_id(other);
+    return !guard->outweighed || !has_masters_id(other) || other->offset <= guard->offset;
 }
 
 static bool is_better(const struct replica *a, const struct replica *b)

@@ -51,8 +51,7 @@ static int64_t on_command(void *ctx, int argc, const struct bytes *argv)
         (void)aof_write_with(a, propagate_encode_without(&a->pending, argc, argv, longest), argv[longest]);
     else
         propagate_encode(&a->pending, argc, argv);
-    enum { HEADER = 4, PER_ARGUMENT = 6 }; /* the least that RESP adds */
-    return replication_pass(node_replication(a->node), HEADER + size + ((size_t)argc * PER_ARGUMENT));
+    return replication_pass(node_replication(a->node), propagate_least_size(argc, size));
 }
 
 static void listen_to_effects(struct aof *a, bool on)

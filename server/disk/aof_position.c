@@ -62,6 +62,7 @@ static void report_marks(const struct aof_scan *s, struct rdb_load_report *ret)
     history.written = s->written < 0 ? history.written : s->written;
     history.tail_from = s->tail_from < 0 ? history.tail_from : s->tail_from;
     char text[LINEAGE_TEXT];
+    STATIC_ASSERT(REPL_PAST_TEXT < sizeof(ret->repl_past), "the history must fit");
     int n = (int)lineage_format(&history, text);
     (void)snprintf(ret->repl_past, sizeof(ret->repl_past), "%.*s%.*s", n, text, (int)words.n, words.p);
     if (!is_open || !has_backlog || s->has_more)

@@ -69,3 +69,10 @@ void propagate_to_replicas(struct propagate *, int db, int argc, const struct by
 void propagate_wrapped(struct propagate *, int argc, const struct bytes *argv);
 /* Returns the argument count of the command that a PING's argument wraps, or 0 if it wraps none. */
 int propagate_unwrap(struct bytes argument, struct arena *, struct bytes **ret_argv);
+
+/* Returns a lower bound for the RESP form of a command whose arguments have `size` bytes in total. */
+static inline size_t propagate_least_size(int argc, size_t size)
+{
+    enum { HEADER = 4, PER_ARGUMENT = 6 };
+    return HEADER + size + ((size_t)argc * PER_ARGUMENT);
+}

@@ -189,19 +189,32 @@ static void set_stream(struct replication *r, bool on)
     }
 }
 
+static int64_t note_unlogged(struct replication *r, size_t bytes)
+{
+    r->appended = true;
+    count_served(r, bytes);
+    return 0;
+}
+
 static int64_t on_unlogged(void *ctx, struct bytes resp)
 {
-    struct replication *r = ctx;
-    r->appended = true;
-    count_served(r, resp.n);
-    return 0;
+    return note_unlogged(ctx, resp.n);
+}
+
+/* This spares large values a copy. */
+static int64_t on_unlogged_args(void *ctx, int argc, const struct bytes *argv)
+{
+    size_t size = 0;
+    for (int i = 0; i < argc; i++)
+        size += argv[i].n;
+    return note_unlogged(ctx, propagate_least_size(argc, size));
 }
 
 static void count_unlogged(struct replication *r, bool on)
 {
     struct propagate *p = node_propagate(r->node);
     if (on && r->counter < 0) {
-        r->counter = propagate_attach(p, &(struct propagate_sink){ r, on_unlogged, true });
+        r->counter = propagate_attach(p, &(struct propagate_sink){ r, on_unlogged, true, .command = on_unlogged_args });
     } else if (!on && r->counter >= 0) {
         propagate_detach(p, r->counter);
         r->counter = -1;

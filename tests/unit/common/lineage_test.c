@@ -124,6 +124,8 @@ Test(lineage, only_what_was_served_after_the_fork_outweighs_a_replica)
     lineage_parse(bytes_of(text, lineage_format(&master, text)), &master);
     cr_assert(lineage_judge(&master, &early, &loss) == LINEAGE_LOST && loss.outweighed);
     cr_assert(lineage_judge(&master, &late, &loss) == LINEAGE_LOST && !loss.outweighed);
+    master.v[0].below_floor = true;
+    cr_assert(lineage_judge(&master, &early, &loss) == LINEAGE_LOST && !loss.outweighed);
 }
 
 Test(lineage, a_master_that_has_served_twice_what_it_lacks_outweighs_the_replica)

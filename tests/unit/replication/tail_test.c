@@ -58,6 +58,7 @@ Test(tail, a_master_below_the_floor_or_from_a_snapshot_never_overtakes)
         b.env.below_floor = from_aof;
         pass(&b, 5000);
         cr_assert_eq(first_segment(&b).tail, LINEAGE_TAIL_GUARDED);
+        cr_assert_eq(first_segment(&b).below_floor, b.env.below_floor);
         bench_done(&b);
     }
 }

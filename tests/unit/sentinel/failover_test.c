@@ -339,15 +339,17 @@ Test(sentinel, a_minority_holds_a_restarted_master_only_briefly_for_a_tail)
 
 Test(sentinel, an_outweighed_replica_is_preferred_only_to_one_without_the_masters_data)
 {
-    for (int has_copied = 0; has_copied < 2; has_copied++) {
+    for (int variant = 0; variant < 4; variant++) {
+        bool has_copied = variant & 1, is_ahead = variant & 2;
         struct world *w = begin_with_data(18);
         w->nodes[1].guards = w->nodes[1].outweighed = true;
         w->nodes[0].history = 2;
         w->nodes[2].history += has_copied;
+        w->nodes[2].offset = w->nodes[1].offset + (is_ahead ? 1 : -1);
         world_run(w, 11000);
         w->nodes[0].gone = true;
         (void)world_until(w, moved, 15000, "another master");
-        cr_expect_eq(world_master_seen_by(w, 0), 1 + has_copied);
+        cr_expect_eq(world_master_seen_by(w, 0), has_copied && is_ahead ? 2 : 1);
         end(w);
     }
 }
