@@ -155,6 +155,19 @@ def dead_masters_slots_imported(w):
             w.order(w.m1, "CLUSTER", "SETSLOT", slot, "NODE", w.m1.id)
 
 
+@scenario(Cluster, slots=(16382, 1, 1))
+def isolated_master_imports(w):
+    """A master is cut off and replaced, and then receives SETSLOT IMPORTING and SETSLOT NODE for the other masters' slots."""
+    reconnect = w.partition(w.m1)
+    w.expect("r1 is promoted", lambda: w.r1.role() == "master")
+    w.wait(10)
+    for source in w.m2, w.m3:
+        w.m1.ask("CLUSTER", "SETSLOT", w.ranges[source][0], "IMPORTING", source.id)
+        w.m1.ask("CLUSTER", "SETSLOT", w.ranges[source][0], "NODE", w.m1.id)
+    w.wait(8)
+    reconnect()
+
+
 @scenario(Cluster, replicas=0, spares=1)
 def dead_master_replaced(w):
     """A master without a replica is lost. The operator forgets it, and gives its slots to a new node."""
