@@ -217,7 +217,7 @@ void founding_heard_claim(struct cluster *c, struct cluster_node *n, const struc
 static void watch_strays(struct cluster *c)
 {
     struct ownership *o = &c->ownership;
-    bool any = false, any_master = false;
+    bool any = false, any_master = false, only_replicas = true;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
@@ -225,9 +225,12 @@ static void watch_strays(struct cluster *c)
         bool strays = is_stray(n) && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
         any |= strays;
         any_master |= strays && n->n_slots;
+        only_replicas &= !strays || (n->master && !node_votes(n));
     }
     o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
-    if (any && cannot_commit(c) && !is_held_by_seats(c))
+    /* The silent voters may have elected this replica. Outside the map, it could never take that role. */
+    bool awaits_outcome = o->unsettled && c->me->master && only_replicas;
+    if (any && cannot_commit(c) && !is_held_by_seats(c) && !awaits_outcome)
         ownership_leave(c);
 }
 
