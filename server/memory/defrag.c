@@ -221,7 +221,7 @@ static bool move_and_release(struct defrag *d, usec_t end)
         over = ks_defrag_step(node_keyspace(d->node), clock_monotonic_us, 0);
         d->claimed += excess(value_heap_resident(), before);
         if (d->claimed >= RELEASE_MIN)
-            d->claimed = excess(d->claimed, value_heap_release(d->claimed));
+            d->claimed = excess(d->claimed, value_heap_release(least(d->claimed, MIB)));
     } while (!over && clock_monotonic_us() < end);
     return over;
 }
