@@ -48,7 +48,8 @@ void served_settle(struct repl *r)
 
 int64_t repl_served(const struct repl *r)
 {
-    return r->served.has_lasted && !r->config.strong && r->served.bytes > 0 ? r->served.bytes : 0;
+    bool counts = r->served.has_lasted && !r->config.strong && (r->replica || !r->env.below_floor);
+    return counts && r->served.bytes > 0 ? r->served.bytes : 0;
 }
 
 /* A master that started from a torn file has no backlog, and its operator can turn that file off. Counting takes CPU
