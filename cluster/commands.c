@@ -284,6 +284,7 @@ static void failover(struct cluster *c, const struct cluster_command *cmd)
     cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by CLUSTER FAILOVER");
     if (cmd->failover == CLUSTER_FAILOVER_TAKEOVER) {
         trace(c, CLUSTER_TRACE_NOTICE, "Taking over the master (user request).");
+        founding_before_takeover(c);
         manual_begin(c, MANUAL_TAKEOVER);
         if (!c->ownership.live || c->repl.strong.on)
             return election_won(c, 0);

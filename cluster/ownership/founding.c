@@ -214,7 +214,7 @@ void founding_heard_claim(struct cluster *c, struct cluster_node *n, const struc
 /* If half of the voters are outside the map or unreachable, no commit can end it, so each node leaves on its own. That
  * is also how a node that has missed the end of one map gets to the next. A seat ends the map only for a master that is
  * outside it, because a failed master could no longer be replaced afterward. */
-static void watch_strays(struct cluster *c)
+static void watch_strays(struct cluster *c, bool may_wait)
 {
     struct ownership *o = &c->ownership;
     bool any = false, any_master = false, only_replicas = true;
@@ -229,9 +229,16 @@ static void watch_strays(struct cluster *c)
     }
     o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
     /* The silent voters may have elected this replica. Outside the map, it could never take that role. */
-    bool awaits_outcome = o->unsettled && c->me->master && only_replicas;
+    bool awaits_outcome = may_wait && o->unsettled && c->me->master && only_replicas;
     if (any && cannot_commit(c) && !is_held_by_seats(c) && !awaits_outcome)
         ownership_leave(c);
+}
+
+/* Leaving the map after the takeover would undo it. */
+void founding_before_takeover(struct cluster *c)
+{
+    if (c->ownership.live && !c->ownership.edited)
+        watch_strays(c, false);
 }
 
 void ownership_cron(struct cluster *c)
@@ -240,7 +247,7 @@ void ownership_cron(struct cluster *c)
     if (c->ownership.live && c->ownership.edited)
         edits_cron(c);
     else if (c->ownership.live)
-        watch_strays(c);
+        watch_strays(c, true);
     else if (c->config.ownership_map)
         try_founding(c);
 }

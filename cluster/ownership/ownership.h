@@ -216,6 +216,7 @@ bool ownership_member_may_read(const struct cluster *, unsigned slot);
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */
 const char *founding_obstacle(const struct cluster *); /* what keeps this node from announcing its table, or NULL */
 bool founding_counts(const struct cluster *, const struct cluster_node *); /* its support is needed */
+void founding_before_takeover(struct cluster *); /* may leave the map */
 void founding_heard_claim(struct cluster *, struct cluster_node *, const struct frame *); /* may leave the map */
 void ownership_cron(struct cluster *);
 void order_slot(struct cluster *, unsigned slot, bool take);

@@ -128,12 +128,15 @@ void ownership_watch_replication(struct cluster *c, const struct cluster_repl *b
         return;
     s->needs_successor |= !c->me->master && s->replica && !s->candidate; /* An earlier proposal has named it. */
     leave_predecessor(c);
+    bool is_promoted = before->strong.replica && !s->replica;
+    if (c->me->master && is_promoted && o->unsettled)
+        founding_before_takeover(c);
     if (!o->live)
         return repeat_promotion(c);
     bool is_forced =
         !s->replica && before->strong.on && c->repl.incarnation && c->repl.incarnation != before->incarnation;
     is_forced &= c->repl.strong_shard.number >> 32 || before->strong.refuses;
-    if (c->me->master && before->strong.replica && !s->replica) {
+    if (c->me->master && is_promoted) {
         trace(c, CLUSTER_TRACE_NOTICE, "Strong mode has promoted this node. Asking the masters to confirm it.");
         o->takeover = c->election.state == ELECTION_PROMOTING && !c->election.epoch;
         o->strong.promoted = true;

@@ -460,6 +460,23 @@ Test(ownership, an_import_from_a_lost_majority_is_forced)
     done();
 }
 
+Test(ownership, a_replica_with_an_undecided_election_stays_in_the_map_until_it_is_told_to_take_over)
+{
+    found(6, 3);
+    for (int i = 0; i < 3; i++)
+        cworld_kill(&w, i);
+    struct cluster *c = w.nodes[3].m;
+    c->ownership.unsettled = true;
+    w.nodes[5].m->ownership.map->id++; /* It has another map. */
+    cworld_set_support(&w, 5, false);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cr_assert(c->ownership.live && !w.nodes[4].m->ownership.live);
+    fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cworld_run_for(&w, TIMEOUT);
+    cr_assert_eq(cworld_owner(&w, 3, 0), 3);
+    done();
+}
+
 static bool has_ended(struct cworld *x)
 {
     return !cluster_map_version(x->nodes[0].m);
