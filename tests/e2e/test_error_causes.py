@@ -73,3 +73,10 @@ def test_the_errors_of_an_atomic_migration(make, cause, program):
         job = source.cmd("CLUSTER", "GETSLOTMIGRATIONS")[0]
         return dict(zip(job[::2], job[1::2]))[b"message"]
     assert cause(Error(wait_until(message, 60).decode())) == "MIGRATION_DENIED"
+
+
+def test_a_migration_is_retried_while_a_strong_shard_is_being_founded(start, cause):
+    with start(["--cluster-enabled", "yes", "--strong", "yes"]).raw() as c:
+        assert c.cmd("CLUSTER", "ADDSLOTS", 0) == b"OK"
+        reply = c.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 0, "NODE", "f" * 40)
+        assert cause(reply) == "MIGRATION_NOT_READY", reply

@@ -35,6 +35,7 @@ static const struct {
     { "*Slot is already being imported on the target*", CAUSE_MIGRATION_NOT_READY },
     { "*Target node does not know the source node*", CAUSE_MIGRATION_NOT_READY },
     { "*Target node does not agree about *", CAUSE_MIGRATION_NOT_READY },
+    { "*ERR The node * and is not serving*", CAUSE_MIGRATION_NOT_READY },
     { "ERR *", CAUSE_OTHER },
     { "*AUTH*", CAUSE_MIGRATION_DENIED },
     { "*NOPERM*", CAUSE_MIGRATION_DENIED },

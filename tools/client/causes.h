@@ -22,7 +22,7 @@ enum cause {
     CAUSE_NEEDS_REPLICA,
     CAUSE_SLOT_ASSIGNED,
     CAUSE_WOULD_WEAKEN,
-    CAUSE_MIGRATION_NOT_READY, /* An earlier migration is ending, or the target has not heard of a change yet. */
+    CAUSE_MIGRATION_NOT_READY, /* An earlier migration is ending, or a node has yet to serve or hear of a change. */
     CAUSE_MIGRATION_DENIED,    /* The source cannot log in to the target, or lacks a permission there. */
 };
 
