@@ -243,7 +243,8 @@ static void make_peace(struct game *g)
         for (int i = 0; i < g->n; i++) /* the operator looks at those who keep their data */
             if (excused(g->w, guarded(g, g->nodes[i]), "an operator released the empty master guard"))
                 replicaof(g, g->nodes[i], master);
-        world_run(g->w, world_now(g->w) + 500);
+        /* A fixed step can equal the PING period, and then always find a PING in flight. */
+        world_run(g->w, world_now(g->w) + (msec_t)world_between(g->w, 400, 600));
     }
     if (!equal(g, master)) {
         for (int i = 0; i < g->n; i++) {
