@@ -1,4 +1,4 @@
-"""inside.py SCENARIO PROGRAM LIBRARY DIRECTORY: the first process of one run's namespaces. It saves the logs and the result."""
+"""inside.py SCENARIO CONDITIONS PROGRAM LIBRARY DIRECTORY: the first process of one run's namespaces. It saves the logs and the result."""
 
 import json
 import os
@@ -7,18 +7,20 @@ import shutil
 import sys
 
 sys.dont_write_bytecode = True
-sys.path.append(str(pathlib.Path(__file__).resolve().parents[1] / "drill"))
+TESTS = pathlib.Path(__file__).resolve().parents[1]
+sys.path += [str(TESTS / "drill"), str(TESTS)]
 
 import catalog  # noqa: E402
 import hosts  # noqa: E402
 import seeded  # noqa: E402
 from base import LOGS  # noqa: E402
+from conditions import Conditions  # noqa: E402
 
 
-def main(name, program, slow_disk, directory):
+def main(name, conditions, program, slow_disk, directory):
     scenario = seeded.choose(int(name[5:])) if name.startswith("seed-") else catalog.load()[name]
     hosts.prepare_mounts(slow_disk)
-    result = scenario.topology(program, scenario.settings, **scenario.options).run(scenario.play)
+    result = scenario.topology(program, Conditions(*conditions.split(",")), scenario.settings, **scenario.options).run(scenario.play)
     shutil.copytree(LOGS, directory, dirs_exist_ok=True)
     pathlib.Path(directory, "result.json").write_text(json.dumps(result))
     os._exit(0)

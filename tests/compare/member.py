@@ -1,13 +1,13 @@
-"""A server or Sentinel of any of the compared programs. Each has a host of its own and uses neither TLS nor passwords."""
+"""A server or Sentinel of any of the compared programs. Each has a host of its own."""
 
 import collections
 
+import manual
 import nodes
+from access import ADMIN
 from hosts import Host
 from resp import Connection, Error
 
-PORT = 6379
-ZONE = 9    # The drill's network adds no delay in this zone.
 Line = collections.namedtuple("Line", "id address flags master slots")
 
 
@@ -16,8 +16,9 @@ def text_of(reply):
 
 
 class Member(nodes.Node):
-    def __init__(self, program, name, number):
-        super().__init__(program, Host(name, ZONE, number), PORT)
+    def __init__(self, program, name, number, port, access, uptime):
+        super().__init__(program, Host(name, number, 1, uptime), port)     # Each host is a zone of its own.
+        self.access, self.is_sentinel = access, False
         self.name, self.endpoint = name, "%s:%d" % self.address
         self.options = ()
         self.unreachable = False    # It is frozen or partitioned on purpose.
@@ -25,14 +26,23 @@ class Member(nodes.Node):
         self.reconnect = None       # while its host has no power
 
     def configure(self, settings, *lines):
-        settings = {"port": PORT, "bind": self.host.ip, "protected-mode": "no", "dir": self.dir, **settings}
-        self.config.write_text("".join(line + "\n" for line in [*("%s %s" % pair for pair in settings.items()), *lines]))
+        logins = [] if self.is_sentinel else self.access.server_lines(settings)
+        settings = self.access.listeners({"bind": self.host.ip, "protected-mode": "no", **settings, "port": self.port, "dir": self.dir})
+        own = ["%s %s" % (name, str(value).replace(manual.EXAMPLE_IP, self.host.ip)) for name, value in settings.items()]
+        self.config.write_text("".join(line + "\n" for line in [*own, *logins, *lines]))
 
     def arguments(self):
-        return self.config, *self.options
+        return self.config, *["--sentinel"] * self.is_sentinel, *self.options
 
     def connect(self, timeout):
-        return Connection(self.address, None, 3 * timeout, tls=False)   # One command can wait for several slow syncs.
+        """One command can wait for several slow syncs, so the timeout is longer than in the drill."""
+        return Connection(self.address, None if self.is_sentinel else ADMIN, 3 * timeout, self.access.tls)
+
+    def save(self):
+        """Takes a snapshot at full speed, even if the conditions slow down the server's own."""
+        delay = as_dict(self.ask("CONFIG", "GET", "rdb-key-save-delay")).get("rdb-key-save-delay", "0")
+        for command in ("CONFIG", "SET", "rdb-key-save-delay", 0), ("SAVE",), ("CONFIG", "SET", "rdb-key-save-delay", delay):
+            self.ask(*command)
 
     def is_up(self):
         return bool(self.process) and self.running() and not self.unreachable

@@ -14,6 +14,7 @@ from base import WORK, note, sh, wait_until_none
 from workload import WRITES_PER_SECOND
 
 NUMBERS = itertools.count(1)    # for unique names
+LISTENING_PORTS = "1-32767"     # The kernel gives higher ports to the side that connects.
 
 
 def names(members):
@@ -161,6 +162,16 @@ class Mishaps:
     def partition(self, *members):
         note("partition " + names(members))
         return self.absence(members, network.isolate_hosts([member.host for member in members]))
+
+    def block_ports(self, member, ports=None):
+        """Unlike the other faults, this one also keeps the clients out."""
+        note("a firewall blocks the connections to %s on %s" % (member.name, ports or "all ports"))
+        ports = "{ %s }" % ", ".join(map(str, ports)) if ports else LISTENING_PORTS
+        return self.absence([member], network.block_connections(member.host, True, ports))
+
+    def block_outgoing(self, member):
+        note("a firewall blocks the connections from " + member.name)
+        return self.absence([member], network.block_connections(member.host, False, LISTENING_PORTS))
 
     def lose_packets(self, percent, member, others=None, both_ways=True):
         others = others or [other for other in self.members if other is not member]

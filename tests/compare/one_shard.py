@@ -2,23 +2,32 @@
 
 import pathlib
 
+import manual
+import proxy
 from resp import SLOTS
 from topologies import Cluster, Sentinel
+from world import is_ouro
 
-GATEWAY_PORT = 6380
+FROM_CONDITIONS = {"requirepass", "masterauth", "appendonly"}
 
 
 class Shard:
     """m1, r1 and r2. With one replica, the third host has only a voter or a Sentinel.
 
-    h1 to h3 are the lists of the processes on each host. `timeout_ms` is the node timeout or down-after-milliseconds. The clients
-    give up on a silent server quickly, so that their own timeout does not hide the time of a failover."""
+    h1 to h3 are the lists of the processes on each host. Ouro has the scaling guide's configuration, and Sentinel has its timeout.
+    The writers give up on a silent server quickly, so that their own timeout does not hide the time of a failover."""
 
     last_release_without = "6a49b3b9"
+    default_replicas = 2
 
-    def __new__(cls, program, settings, replicas=2, timeout_ms=3000, writer_timeout=0.5):
-        kind = WithSeats if pathlib.Path(program).name == "ouro-server" else WithSentinels
-        return kind(program, settings, replicas, timeout_ms, writer_timeout=writer_timeout)
+    def __new__(cls, program, conditions, settings, replicas=2, writer_timeout=0.5):
+        guide = manual.three_nodes()
+        if not is_ouro(program):
+            return WithSentinels(program, conditions, {"save": guide["save"], **settings}, replicas, int(guide["cluster-node-timeout"]),
+                                 writer_timeout=writer_timeout)
+        binary = pathlib.Path(program).read_bytes()     # A release lacks the directives that the guide has gained since.
+        guide = {name: value for name, value in guide.items() if name not in FROM_CONDITIONS and name.encode() + b"\0" in binary}
+        return WithSeats(program, conditions, {**guide, **settings}, replicas, writer_timeout=writer_timeout)
 
 
 class WithSentinels(Sentinel):
@@ -29,6 +38,14 @@ class WithSentinels(Sentinel):
     def locate(self, address):
         """Asking before each request keeps the time without writes free of the client's own delay."""
         return self.announced()
+
+    def entrance(self, member):
+        """Returns the address to which an application on the member's host sends its writes."""
+        return self.announced()
+
+    def application_addresses(self):
+        proxy.start(self.servers, checks_role=True, tls=self.access.tls)
+        return [*super().application_addresses(), proxy.ADDRESS]
 
     def rejoin(self, member):
         """Sentinel finds an empty server by its address."""
@@ -42,9 +59,8 @@ class WithSentinels(Sentinel):
 class WithSeats(Cluster):
     """The clients use the gateways, starting with the master's, and try the next node after an error."""
 
-    def __init__(self, program, settings, replicas, timeout_ms, **options):
-        settings = {"cluster-voter": "yes", "gateway-port": GATEWAY_PORT, "cluster-node-timeout": timeout_ms, **settings}
-        super().__init__(program, settings, replicas, slots=(SLOTS,), **options)
+    def __init__(self, program, conditions, settings, replicas, **options):
+        super().__init__(program, conditions, settings, replicas, slots=(SLOTS,), **options)
         self.voters = self.add_members("v", 2 - replicas)
         self.h1, self.h2, self.h3 = ([member] for member in self.members)
         self.is_set_up = False
@@ -70,7 +86,14 @@ class WithSeats(Cluster):
 
     def locate(self, address):
         address = super().locate(address if self.is_set_up else self.m1.address)
-        return address and (address[0], GATEWAY_PORT)
+        return address and (address[0], int(self.settings["gateway-port"]))
+
+    def entrance(self, member):
+        return member.host.ip, int(self.settings["gateway-port"])
+
+    def application_addresses(self):
+        proxy.start(self.members, checks_role=False, tls=self.access.tls)
+        return [*map(self.entrance, self.members), proxy.ADDRESS]
 
     def role_problem(self, infos):
         masters = [member.name for member, info in infos.items() if info["role"] == "master" and member not in self.voters]

@@ -1,18 +1,19 @@
 """Formats the results as a table."""
 
-COLUMNS = ["scenario", "server", "lost", "returned", "resumed", "replicas", "steps", "no writes", "result"]
-NUMERIC = {"lost", "returned", "no writes"}
+COLUMNS = ["scenario", "server", "lost", "returned", "resumed", "replicas", "steps", "no writes", "duplicated", "late", "missed", "result"]
+NUMERIC = {"lost", "returned", "no writes", "duplicated", "late", "missed"}
 
 
 def cells(run):
     if "error" in run:
-        return ["-", "-", "not played", "-", "-", "-"]
+        return ["-", "-", "not played", *"------"]
     keys, steps = run.get("keys"), run["steps"].values()
     otherwise = "by operator" if run["rescued"] else "no"
     return [*(str(keys[kind] + keys[kind + "_settled"]) if keys else "?" for kind in ("lost", "returned")),
             *("yes" if run[name] is not None else otherwise for name in ("served_after", "replicated_after")),
             "%d/%d" % (sum(step["ok"] for step in steps), len(steps)),
-            "%s%.1f s" % (">" * (run["served_after"] is None and not run["rescued"]), run["seconds_without_writes"])]
+            "%s%.1f s" % (">" * (run["served_after"] is None and not run["rescued"]), run["seconds_without_writes"]),
+            *(str(run.get("applications", {}).get(kind, "?")) for kind in ("duplicated", "late", "missed"))]
 
 
 def table(comparisons):
@@ -21,7 +22,7 @@ def table(comparisons):
     for comparison in comparisons:
         outcome = comparison["result"] if comparison["result"] in ("passed", "known failure") else comparison["result"].upper()
         for number, (name, runs) in enumerate(comparison["runs"].items()):
-            rows.append(["" if number else comparison["scenario"], name, *cells(runs[0]), "" if number else outcome])
+            rows.append([[comparison["scenario"], "  " + comparison["conditions"], ""][min(number, 2)], name, *cells(runs[0]), "" if number else outcome])
     widths = [max(map(len, column)) for column in zip(*rows)]
     return ["  ".join(cell.rjust(width) if title in NUMERIC else cell.ljust(width)
                       for title, width, cell in zip(COLUMNS, widths, row)).rstrip() for row in rows]
@@ -38,9 +39,9 @@ def explanation(comparison, replay, with_logs):
     if comparison["result"] == "passed" and comparison["listed_as_known"]:
         lines.append("%s: it is listed in known-failures.txt, but it passed." % name)
     if lines and (comparison["findings"] or comparison["result"] != "passed"):
-        lines += ["    " + comparison["summary"], "    %s %s" % (replay, name)]
+        lines += ["    " + comparison["summary"], "    %s --under %s %s" % (replay, comparison["conditions"], name)]
         for program, (run, *_) in comparison["runs"].items():
             problems = [run["error"].strip()] if "error" in run else [
                 "%s: %s" % (label, step["detail"]) for label, step in run["steps"].items() if not step["ok"]]
-            lines += ["    %s: %s" % (program, text) for text in problems + ["logs in " + run["logs"]] * with_logs]
+            lines += ["    %s: %s" % (program, text) for text in run.get("crashes", []) + problems + ["logs in " + run["logs"]] * with_logs]
     return lines

@@ -3,11 +3,12 @@
 import itertools
 import re
 
+from access import PASSWORD
 from base import now, wait_until_none
 from member import as_dict
 from resp import SLOTS, Error
 from workload import tag_of
-from world import World
+from world import FAILOVER_TIMEOUT_SECONDS, World
 
 GROUP = "main"
 
@@ -15,8 +16,10 @@ GROUP = "main"
 class Server(World):
     """m1. Clients use `master`, which the operator can change."""
 
-    def __init__(self, program, settings, replicas=0, **options):
-        super().__init__(program, settings, **options)
+    default_replicas = 0
+
+    def __init__(self, program, conditions, settings, replicas=0, **options):
+        super().__init__(program, conditions, settings, **options)
         self.masters, self.replicas = self.add_members("m", 1), self.add_members("r", replicas)
         self.master = self.m1
 
@@ -48,8 +51,10 @@ class Server(World):
 class Pair(Server):
     """m1 and its replica r1."""
 
-    def __init__(self, program, settings, replicas=1, **options):
-        super().__init__(program, settings, replicas, **options)
+    default_replicas = 1
+
+    def __init__(self, program, conditions, settings, replicas=1, **options):
+        super().__init__(program, conditions, settings, replicas, **options)
 
     def promote(self, replica):
         """Also points the clients and the other live servers to it."""
@@ -72,18 +77,20 @@ class Pair(Server):
 class Sentinel(Server):
     """m1, its replicas, and the Sentinels s1 to s3."""
 
-    def __init__(self, program, settings, replicas=1, down_after_ms=3000, **options):
-        super().__init__(program, settings, replicas, **options)
-        self.sentinels, self.down_after_ms = self.add_members("s", 3), down_after_ms
+    default_replicas = 1
+
+    def __init__(self, program, conditions, settings, replicas=1, down_after_ms=3000, **options):
+        super().__init__(program, conditions, settings, replicas, timeout_ms=down_after_ms, **options)
+        self.sentinels = self.add_members("s", 3)
         self.found, self.found_at = None, 0
 
     def form(self):
         super().form()
         for sentinel in self.sentinels:
-            sentinel.options = ("--sentinel",)
+            sentinel.is_sentinel = True
             sentinel.configure({}, "sentinel monitor %s %s %d 2" % (GROUP, *self.m1.address),
-                               "sentinel down-after-milliseconds %s %d" % (GROUP, self.down_after_ms),
-                               "sentinel failover-timeout %s 10000" % GROUP)
+                               "sentinel down-after-milliseconds %s %d" % (GROUP, self.timeout_ms),
+                               "sentinel failover-timeout %s %d" % (GROUP, 1000 * FAILOVER_TIMEOUT_SECONDS), *self.access.sentinel_lines(GROUP))
         self.start_or_give_up(self.sentinels)
 
         def unaware():
@@ -120,13 +127,15 @@ class Sentinel(Server):
 class Cluster(World):
     """m1 to m3, and their replicas r1 to r3. The keys of each master are in its first slot."""
 
-    def __init__(self, program, settings, replicas=1, slots=(5461, 5461, 5462), **options):
-        super().__init__(program, {"cluster-enabled": "yes", "cluster-node-timeout": 5000, **settings}, **options)
+    def __init__(self, program, conditions, settings, replicas=1, slots=(5461, 5461, 5462), **options):
+        settings = {"cluster-enabled": "yes", "cluster-node-timeout": 5000, **settings}
+        super().__init__(program, conditions, settings, int(settings["cluster-node-timeout"]), **options)
         assert sum(slots) == SLOTS
         self.masters, self.replicas = self.add_members("m", len(slots)), self.add_members("r", len(slots) * replicas)
         ends = list(itertools.accumulate(slots))
         self.ranges = dict(zip(self.masters, zip([0, *ends], [end - 1 for end in ends])))
         self.tags = [tag_of(first) for first, _ in self.ranges.values()]
+        self.ballast_tags = [tag_of(last) for _, last in self.ranges.values()]
         self.turns = itertools.count()
 
     def start(self, *members):
@@ -200,6 +209,9 @@ class Cluster(World):
     def open_slot(self, slot, source, target):
         self.order(target, "CLUSTER", "SETSLOT", slot, "IMPORTING", source.id)
         self.order(source, "CLUSTER", "SETSLOT", slot, "MIGRATING", target.id)
+
+    def move_keys(self, source, target, keys):
+        self.order(source, "MIGRATE", *target.address, "", 0, 5000, "auth", PASSWORD, "KEYS", *keys)
 
     def forget(self, *gone):
         for member, dead in itertools.product(self.live_servers(), gone):

@@ -4,6 +4,11 @@
 # keeps two servers that need about the same time from falling on different sides of a limit.
 PROMPT_SECONDS, PATIENCE_SECONDS = 40, 60
 LOSS_FACTOR = 1.5
+DOWNTIME_FACTOR, DOWNTIME_MARGIN_SECONDS = 2, 3
+APPLICATION_MARGIN = 10     # Any fault can cost each client the request or message that is on its way.
+KEY_DAMAGE = {"lost": "loses more writes", "returned": "brings back more deleted keys"}
+APPLICATION_DAMAGE = {"duplicated": "duplicates more jobs", "late": "runs more writes after their clients have left",
+                      "missed": "silently drops more messages"}
 
 
 def is_prompt(seconds):
@@ -14,18 +19,35 @@ def excess(ours, theirs):
     """Yields the kinds of damage of which `ours` has clearly more. A run whose keys could not be read has no counts."""
     if "keys" in ours and "keys" in theirs:
         own, other, margin = ours["keys"], theirs["keys"], max(ours["margin"], theirs["margin"])
-        for kind, text in ("lost", "loses more writes"), ("returned", "brings back more deleted keys"):
+        for kind, text in KEY_DAMAGE.items():
             if own[kind + "_settled"] > other[kind + "_settled"] or own[kind] > LOSS_FACTOR * other[kind] + margin:
                 yield text
 
 
-def differences(ours, theirs):
+def application_excess(ours, theirs):
+    if "applications" in ours and "applications" in theirs:
+        for kind, text in APPLICATION_DAMAGE.items():
+            if ours["applications"][kind] > LOSS_FACTOR * theirs["applications"][kind] + APPLICATION_MARGIN:
+                yield text
+
+
+def is_down_longer(ours, theirs):
+    """An outage that saves data is accepted."""
+    limit = DOWNTIME_FACTOR * theirs["seconds_without_writes"] + DOWNTIME_MARGIN_SECONDS
+    return theirs["served_after"] is not None and ours["seconds_without_writes"] > limit and not any(excess(theirs, ours))
+
+
+def differences(ours, theirs, judges_downtime=False):
     """Returns the set of ways in which `ours` is worse."""
+    if ours.get("crashes"):
+        return {"crashes"}
     if "error" in theirs:
         return set()
     if "error" in ours:
         return {"cannot play the scenario"}
-    found = set(excess(ours, theirs))
+    found = {*excess(ours, theirs), *application_excess(ours, theirs)}
+    if judges_downtime and is_down_longer(ours, theirs):
+        found.add("is down much longer")
     saved_data = ours["rescued"] and any(excess(theirs, ours))
     if ours["served_after"] is None and is_prompt(theirs["served_after"]) and not saved_data:
         found.add("stays down")
@@ -45,10 +67,18 @@ def is_flawless(run):
     if "keys" not in run:
         return False
     ideal = {"keys": dict.fromkeys(run["keys"], 0), "margin": 0, "served_after": 0, "replicated_after": 0, "rescued": False,
-             "steps": dict.fromkeys(run["steps"], {"ok": True, "seconds": 0})}
+             "applications": dict.fromkeys(APPLICATION_DAMAGE, 0), "steps": dict.fromkeys(run["steps"], {"ok": True, "seconds": 0})}
     return not differences(run, ideal)
 
 
-def is_confirmed(our_runs, their_runs):
-    """Whether each of our runs is worse than each of theirs."""
-    return all(differences(ours, theirs) for ours in our_runs for theirs in their_runs)
+def damages_settled_keys(run):
+    return any(run["keys"][kind + "_settled"] for kind in KEY_DAMAGE) if "keys" in run else None
+
+
+def is_confirmed(our_runs, their_runs, judges_downtime=False):
+    """Whether each of our runs is worse than each of theirs. One run is enough if it crashes, or if only we ever damage settled keys."""
+    if any(run.get("crashes") for run in our_runs):
+        return True
+    if any(map(damages_settled_keys, our_runs)) and all(damages_settled_keys(run) is False for run in their_runs):
+        return True
+    return all(differences(ours, theirs, judges_downtime) for ours in our_runs for theirs in their_runs)

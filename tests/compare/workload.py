@@ -6,13 +6,13 @@ import threading
 import time
 
 from base import note, now, spawn
-from resp import Connection, Error, key_slot
+from resp import Error, key_slot
 
 WRITES_PER_SECOND = 10      # for each writer
 TIMEOUT_SECONDS = 5
 # A request that gets one of these errors has not run.
 REFUSALS = {"MOVED", "ASK", "TRYAGAIN", "CLUSTERDOWN", "MASTERDOWN", "LOADING", "NOREPLICAS", "OOM", "MISCONF", "READONLY",
-            "UNREACHABLE"}
+            "BUSY", "UNREACHABLE"}
 # The value is None after a DEL. A settled write had reached every disk and replica before the next fault.
 Entry = collections.namedtuple("Entry", "value settled")
 
@@ -24,14 +24,14 @@ def tag_of(slot):
 class Client:
     """Follows redirects and failovers as a client library does, but never repeats a request that may have run."""
 
-    def __init__(self, locate, timeout=TIMEOUT_SECONDS):
+    def __init__(self, locate, connect, timeout=TIMEOUT_SECONDS):
         self.locate = locate    # Takes the address that worked last, if any, and returns the one to use.
-        self.address, self.connections, self.timeout = None, {}, timeout
+        self.address, self.connect, self.connections, self.timeout = None, connect, {}, timeout
 
     def send(self, address, commands):
         try:
             if address not in self.connections:
-                self.connections[address] = Connection(address, None, self.timeout, tls=False)
+                self.connections[address] = self.connect(address, self.timeout)
         except OSError as error:
             return [Error("UNREACHABLE %s" % error)] * len(commands)
         try:
@@ -75,7 +75,7 @@ class Writer:
     """Writes new keys in one slot. One key in five is deleted again about two seconds later."""
 
     def __init__(self, load, tag):
-        self.load, self.tag, self.client = load, tag, Client(load.locate, load.writer_timeout)
+        self.load, self.tag, self.client = load, tag, Client(load.locate, load.connect, load.writer_timeout)
         self.acknowledged, self.longest_gap = 0, 0
         self.last_sent = self.last_reply = now()    # of the last acknowledged write
         self.thread = spawn(self.run)
@@ -107,8 +107,8 @@ class Writer:
 
 
 class Load:
-    def __init__(self, locate, writer_timeout):
-        self.writer_timeout = writer_timeout
+    def __init__(self, locate, connect, writer_timeout):
+        self.connect, self.writer_timeout = connect, writer_timeout
         self.locate, self.ledger, self.writers, self.stopping = locate, {}, [], threading.Event()
 
     def start(self, tags):
@@ -122,21 +122,21 @@ class Load:
             writer.thread.join()
         return gap
 
-    def burst(self, seconds):
+    def burst(self, seconds, size=1):
         """Adds writes that leave the servers no idle moment, and that the ledger ignores."""
         def run(tag, client, end):
             while now() < end and not self.stopping.wait(0.005):
-                if isinstance(client.call("SET", "burst:" + tag, 1), Error):
+                if isinstance(client.call("SET", "burst:" + tag, b"x" * size), Error):
                     time.sleep(0.1)
         for writer in self.writers:
-            spawn(run, writer.tag, Client(self.locate), now() + seconds)
+            spawn(run, writer.tag, Client(self.locate, self.connect), now() + seconds)
 
     def is_served_since(self, moment):
         return all(writer.last_sent > moment for writer in self.writers)
 
     def write(self, keys, value):
         """Sets the keys, or deletes them if the value is None, and enters them as settled."""
-        Client(self.locate).call_all([("SET", key, value) if value else ("DEL", key) for key in keys])
+        Client(self.locate, self.connect).call_all([("SET", key, value) if value else ("DEL", key) for key in keys])
         self.enter(keys, value)
 
     def enter(self, keys, value):
@@ -144,7 +144,7 @@ class Load:
 
     def audit(self):
         """Counts the keys that differ from the ledger. Raises OSError if some cannot be read."""
-        found = Client(self.locate).call_all([("GET", key) for key in self.ledger])
+        found = Client(self.locate, self.connect).call_all([("GET", key) for key in self.ledger])
         counts = dict.fromkeys(["lost", "lost_settled", "returned", "returned_settled"], 0)
         for key, entry in self.ledger.items():
             if found[key] != entry.value:

@@ -1,36 +1,52 @@
 """One run of one scenario on one program: deploy, load, play, wait for the recovery, and measure."""
 
 import os
+import pathlib
 import subprocess
 import time
 import traceback
 
 import network
+import nodes
+from access import PASSWORD, Access
+from applications import Applications
 from base import WORK, Failure, note, now, wait_until_none
 from member import Member
 from mishaps import Mishaps, names
-from resp import Error
+from resp import Error, make_certificate
 from verdict import PATIENCE_SECONDS, PROMPT_SECONDS
-from workload import TIMEOUT_SECONDS, Load
+from workload import TIMEOUT_SECONDS, Client, Load
 
-SETTINGS = {"appendonly": "yes", "appendfsync": "everysec", "save": '""', "repl-diskless-sync-delay": 0}
+SETTINGS = {"appendfsync": "everysec", "save": '""', "repl-diskless-sync-delay": 0}
 SETTLED_KEYS, DELETED_KEYS = 600, 60
+FAILOVER_TIMEOUT_SECONDS = 10   # Sentinel's failover-timeout
+
+
+def is_ouro(program):
+    return pathlib.Path(program).name == "ouro-server"
 
 
 class World(Mishaps):
     """The base of the topologies. Members are attributes that are named after their first role, such as m1 and r1."""
 
     last_release_without = None     # This release and all earlier ones cannot deploy the topology.
+    default_replicas = 1            # for each master
 
-    def __init__(self, program, settings, spares=0, writer_timeout=TIMEOUT_SECONDS):
-        self.program, self.settings = program, {**SETTINGS, **settings}
+    def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS):
+        """`timeout_ms` is the time after which a silent master is replaced."""
+        self.program, self.conditions, self.timeout_ms = program, conditions, timeout_ms
+        self.access, self.saves, self.crashed_tools = Access(conditions.access, is_ouro(program)), 0, []
+        self.settings = {**SETTINGS, **conditions.settings(max(timeout_ms // 1000, FAILOVER_TIMEOUT_SECONDS), SETTLED_KEYS // 3), **settings}
         self.members, self.masters, self.replicas, self.tags = [], [], [], ["{0}"]
+        self.ballast_tags = ["{ballast}"]
         self.spares = self.add_members("n", spares)
-        self.load, self.steps, self.margin, self.rescue = Load(self.locate, writer_timeout), {}, 0, None
+        self.load, self.steps, self.margin, self.rescue = Load(self.locate, self.access.connect, writer_timeout), {}, 0, None
+        self.applications = None
 
     def add_members(self, letter, count):
         for number in range(1, count + 1):
-            self.members.append(Member(self.program, "%s%d" % (letter, number), len(self.members) + 1))
+            self.members.append(Member(self.program, "%s%d" % (letter, number), len(self.members) + 1,
+                                       int(self.settings.get("port", 6379)), self.access, self.conditions.uptime))
             setattr(self, self.members[-1].name, self.members[-1])
         return self.members[len(self.members) - count:]
 
@@ -55,6 +71,9 @@ class World(Mishaps):
         """Returns what is wrong with the roles of the live servers, given their INFO replication, or None."""
         raise NotImplementedError
 
+    def application_addresses(self):
+        return [member.address for member in self.servers]
+
     # ---- The steps of a scenario ----
 
     def record(self, label, succeeded, detail="", seconds=0):
@@ -74,13 +93,15 @@ class World(Mishaps):
 
     def tool(self, label, *words, answer="yes\n"):
         """Runs an operator's program."""
-        note("$ " + " ".join(words := [str(word) for word in words]))
+        note("$ " + " ".join(words := [str(word) for word in (*words, *self.access.tool_options)]))
         try:
             done = subprocess.run(words, input=answer * 9, cwd=WORK, text=True, errors="replace", timeout=2 * PATIENCE_SECONDS,
-                                  stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
+                                  env=dict(os.environ, REDISCLI_AUTH=PASSWORD), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
         except subprocess.TimeoutExpired:
             return self.record(label, False, "It did not end.")
         note(done.stdout[-3000:])
+        if "ouro-" in words[0] and (name := nodes.crash_signal(done.returncode)):
+            self.crashed_tools.append("%s died of %s" % (label, name))
         return self.record(label, done.returncode == 0, " | ".join(done.stdout.splitlines()[-2:]))
 
     def expect(self, label, condition):
@@ -101,7 +122,7 @@ class World(Mishaps):
         time.sleep(seconds)
 
     def write(self, keys, value):
-        """Sets keys, or deletes them if the value is None, and waits until every disk and replica has that. No margin applies to them."""
+        """Sets keys, or deletes them if the value is None, and waits until the disks and replicas have that. No margin applies to them."""
         def obstacle():
             try:
                 return self.load.write(keys, value)
@@ -112,7 +133,18 @@ class World(Mishaps):
             if (info := master.fields("INFO", "replication")).get("role") == "master":
                 master.ask("PUBLISH", "settled", "")    # WAIT waits for what this connection has sent last.
                 master.ask("WAIT", info["connected_slaves"], 10000)
-        time.sleep(2)   # appendfsync everysec
+        if self.conditions.persistence == "aof":
+            time.sleep(2)   # appendfsync everysec
+        else:
+            self.save_snapshots()
+
+    def save_snapshots(self):
+        """With old snapshots, every other replica saves only the first time, and the rest only the first two times."""
+        self.saves += 1
+        for member in self.live_servers():
+            is_behind = member in self.replicas and member.role() != "master" and self.saves > 1 + self.replicas.index(member) % 2
+            if not (is_behind and self.conditions.persistence == "old-snapshots"):
+                member.save()
 
     def new_keys(self, prefix, count):
         return ["%s:%s:%d" % (prefix, self.tags[i % len(self.tags)], i) for i in range(count)]
@@ -170,11 +202,13 @@ class World(Mishaps):
             self.rescue()
             result["rescued"] = self.await_recovery(PATIENCE_SECONDS)[1] is not None
         result["seconds_without_writes"] = self.load.stop()
+        self.applications.stop()
         result["acknowledged"] = len(self.load.ledger)
 
         def unreadable():
             try:
                 result["keys"] = self.load.audit()
+                result["applications"] = self.applications.audit({member.host.ip for member in self.members if not member.is_up()})
             except OSError as error:
                 return error
 
@@ -187,20 +221,34 @@ class World(Mishaps):
         return {name: round(value, 1) if isinstance(value, float) else value for name, value in result.items()}
 
     def set_up(self):
-        network.build([member.host for member in self.members])
+        hosts = [member.host for member in self.members]
+        network.build(hosts, [host.zone for host in hosts] if self.conditions.network == "delay" else [])
+        if self.access.tls:
+            make_certificate()
         for member in self.members:
             member.host.format_disk()
             member.host.boot()
             member.configure(self.settings)
         self.form()
+        self.require(self.add_ballast)
         deleted = self.new_keys("deleted", DELETED_KEYS)
         self.load.start(self.tags)
+        self.applications = Applications(self.load, self.tags[0])
+        self.applications.start(self.application_addresses())
         self.write(self.new_keys("settled", SETTLED_KEYS) + deleted, b"first")
         self.write(deleted, None)
         self.require(self.replication_problem)
         self.steps = {}
         for writer in self.load.writers:
             writer.longest_gap = 0
+
+    def add_ballast(self):
+        client = Client(self.locate, self.access.connect)
+        for tag in self.ballast_tags:
+            for command in self.conditions.ballast(tag):
+                if isinstance(reply := client.call(*command), Error):
+                    return reply
+        return None
 
     def start_or_give_up(self, members):
         self.start(*members)
@@ -223,4 +271,5 @@ class World(Mishaps):
                 if member.running():
                     member.save_state()
                 member.kill()
+        result["crashes"] = [text for member in self.members for text in member.crashes()] + self.crashed_tools
         return {**result, "seconds": round(now()), "cpu_seconds": round(sum(os.times()[:4]), 1)}

@@ -214,8 +214,7 @@ def excessive_memory(deployment):
 
 def crash_reports(deployment):
     for node in deployment.nodes + deployment.former_nodes:
-        if match := re.search(r".*(crashed by signal|ASSERT|[Aa]ssertion|Sanitizer).*", node.log.read_text(errors="replace")):
-            yield "%s logged: %s" % (node.name, match[0])
+        yield from node.crashes()
 
 
 # Each function returns the violations that it finds.

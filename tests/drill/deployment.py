@@ -7,10 +7,10 @@ import re
 
 import network
 import nodes
-from base import HERE, sh
+from base import HERE
 from examples import code_blocks
 from hosts import Host
-from resp import CERTIFICATE, KEY, Error
+from resp import CERTIFICATE, KEY, Error, make_certificate
 
 APPLICATION = ("app", "app-password")
 NODE_TIMEOUT_SECONDS = 3
@@ -82,16 +82,11 @@ availability-zone z{host.zone}
 """
 
 
-def make_certificate():
-    sh("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=drill",
-       "-keyout", KEY, "-out", CERTIFICATE)
-
-
 class Deployment:
     def __init__(self, layout, build):
         self.layout, self.build = layout, build
-        self.hosts = [Host("h%d" % (i + 1), network.ZONES[i % 3], i // 3 + 1) for i in range(layout.hosts)]
-        self.operator_host = Host("operator", 9, 1)
+        self.hosts = [Host("h%d" % (i + 1), network.ZONES[i % 3], i // 3 + 1, 10) for i in range(layout.hosts)]
+        self.operator_host = Host("operator", 9, 1, 10)
         self.nodes, self.former_nodes = [], []
         self.changed_settings = ""      # Unlike add, ensure leaves it to the operator to give these to new nodes.
         network.build(self.hosts + [self.operator_host])

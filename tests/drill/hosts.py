@@ -1,10 +1,11 @@
-"""A host: an address in a zone, a boot ID, and an ext4 file system on a loop device that its nodes share."""
+"""A host: an address in a zone, a boot ID and a monotonic clock, and an ext4 file system on a loop device that its nodes share."""
 
 import errno
 import fcntl
 import os
 import shutil
 import struct
+import time
 import uuid
 
 from base import HERE, LOGS, WORK, sh, wait_until_none
@@ -31,8 +32,9 @@ def prepare_mounts(slow_disk=None):
 
 
 class Host:
-    def __init__(self, name, zone, number):
-        self.name, self.zone = name, zone
+    def __init__(self, name, zone, number, uptime):
+        """After each boot, the monotonic clock shows `uptime` seconds when the first program starts."""
+        self.name, self.zone, self.uptime, self.clock_offset = name, zone, uptime, None
         self.ip, self.hostname = "10.0.%d.%d" % (zone, number), name + ".drill.test"
         self.enter = ["nsenter", "--net=/run/netns/" + name]
         self.etc, self.disk, self.image = WORK / name / "etc", WORK / name / "disk", WORK / name / "image"
@@ -48,11 +50,15 @@ class Host:
 
     def boot(self):
         (self.etc / "boot_id").write_text("%s\n" % uuid.uuid4())
+        self.clock_offset = None
         sh("mount", "-o", "loop,noinit_itable", self.image, self.disk)
 
     def command(self, *words):
         """Returns a command line that runs a program on this host. A server tells a reboot from a crash by the boot ID."""
-        return [*self.enter, "unshare", "--mount", "--propagation", "slave", "sh", "-c",
+        if self.clock_offset is None:
+            self.clock_offset = self.uptime - int(time.monotonic())
+        clock = "--time", "--monotonic=%d" % self.clock_offset, "--boottime=%d" % self.clock_offset
+        return [*self.enter, "unshare", *clock, "--mount", "--propagation", "slave", "sh", "-c",
                 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', self.etc / "boot_id",
                 "env", "LD_PRELOAD=%s" % SLOW_DISK, "SLOW_DISK_FILE=%s" % (self.etc / "fsync_ms"), *words]
 

@@ -23,20 +23,20 @@ def ip(lines, *options):
     sh("ip", *options, "-batch", "-", stdin="\n".join(lines) + "\n")
 
 
-def build(hosts):
-    """Connects the hosts. Packets between zones take a detour through the delay program."""
+def build(hosts, zones=ZONES):
+    """Connects the hosts. Packets between two of the `zones` take a detour through the delay program."""
     for setting, value in ("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0):
         pathlib.Path("/proc/sys/net/ipv4", setting).write_text(str(value))
     lines = ["link set lo up"]
-    if any(host.zone in ZONES for host in hosts):
+    if any(host.zone in zones for host in hosts):
         sh("cc", "-O1", "-D_GNU_SOURCE", "-o", WORK / "delay", HERE / "delay.c")
         subprocess.Popen([WORK / "delay", "delay", str(ROUND_TRIP_US // 2)], stdout=subprocess.PIPE).stdout.read()
         lines += [f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
     for host in hosts:
         lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {host.name}",
                   f"addr add {ROUTER}/32 dev to-{host.name}", f"link set to-{host.name} up", f"route add {host.ip}/32 dev to-{host.name}"]
-        if host.zone in ZONES:
-            lines += [f"rule add iif to-{host.name} to 10.0.{zone}.0/24 lookup 100" for zone in ZONES if zone != host.zone]
+        if host.zone in zones:
+            lines += [f"rule add iif to-{host.name} to 10.0.{zone}.0/24 lookup 100" for zone in zones if zone != host.zone]
     ip(lines)
     for host in hosts:
         ip(["link set lo up", f"addr add {host.ip}/32 dev eth0", "link set eth0 up", f"route add {ROUTER}/32 dev eth0",
@@ -69,7 +69,14 @@ def lose_packets(senders, receivers, percent):
     """Drops this share of the packets from some hosts to others. Returns the function that repairs the links."""
     sources, targets = ("{ %s }" % ", ".join(host.ip for host in hosts) for hosts in (senders, receivers))
     chance = "numgen random mod 100 < %d" % percent if percent < 100 else ""
-    return drop([], "lossy_%d" % next(TABLES), {"forward": f"ip saddr {sources} ip daddr {targets} {chance} drop"})
+    return drop([], "lossy_%d" % next(TABLES), {"forward": f'iifname != "delay" ip saddr {sources} ip daddr {targets} {chance} drop'})
+
+
+def block_connections(host, is_inbound, ports):
+    """Drops the packets that go to the accepting side of the host's connections, as a stateless firewall does. `ports` is a set
+    in the syntax of nftables. Returns the function that removes the rule."""
+    hook, device = ("input", "iifname") if is_inbound else ("output", "oifname")
+    return drop(host.enter, "firewall_%d" % next(TABLES), {hook: f'{device} "eth0" tcp dport {ports} drop'})
 
 
 def isolate_node(node):

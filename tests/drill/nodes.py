@@ -15,6 +15,12 @@ from resp import Connection, Error
 
 ADMIN = ("default", "admin-password")
 START_SECONDS = 60
+CRASH_SIGNALS = {signal.SIGSEGV, signal.SIGBUS, signal.SIGILL, signal.SIGFPE, signal.SIGABRT, signal.SIGTRAP, signal.SIGSYS}
+
+
+def crash_signal(returncode):
+    """Returns the name of the signal with which a process has crashed, or None."""
+    return signal.Signals(-returncode).name if returncode and -returncode in CRASH_SIGNALS else None
 
 
 class Node:
@@ -28,6 +34,7 @@ class Node:
         self.may_be_down = True
         self.only_votes = False
         self.peak_bytes = 0
+        self.processes = []     # including those that have ended
 
     def arguments(self):
         return self.config, "--dir", self.dir
@@ -40,6 +47,14 @@ class Node:
         with open(self.log, "a") as log:
             self.process = subprocess.Popen(self.host.command(self.program, *self.arguments()), group=self.port,
                                             stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True)
+        self.processes.append(self.process)
+
+    def crashes(self):
+        """Describes the crashes of all of the node's processes, even if it was restarted afterward."""
+        log = self.log.read_text(errors="replace") if self.processes else ""
+        reports = ["logged: " + line for line in log.splitlines() if re.search("crashed by signal|ASSERT|[Aa]ssertion|Sanitizer", line)]
+        deaths = ["died of " + name for process in self.processes if (name := crash_signal(process.poll()))]
+        return ["%s %s" % (self.name, text) for text in reports[:1] or deaths]
 
     def await_start(self):
         if wait_until_none(lambda: self.running() and self.ask("PING") != b"PONG", START_SECONDS, 0.1) or not self.running():

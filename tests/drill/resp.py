@@ -5,7 +5,7 @@ import functools
 import socket
 import ssl
 
-from base import WORK
+from base import WORK, sh
 
 SLOTS = 16384
 CERTIFICATE, KEY = WORK / "tls.crt", WORK / "tls.key"
@@ -28,6 +28,11 @@ def key_slot(key):
 def slot_tags():
     """Returns a hash tag for each slot."""
     return {binascii.crc_hqx(b"%d" % i, 0) % SLOTS: "{%d}" % i for i in range(110000)}
+
+
+def make_certificate():
+    sh("openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-subj", "/CN=drill",
+       "-keyout", KEY, "-out", CERTIFICATE)
 
 
 @functools.cache

@@ -13,11 +13,11 @@ import nodes
 from base import Failure, now, wait_until_none
 from checks import RECOVERY_SECONDS
 from clients import LISTS, Load
-from deployment import APPLICATION, make_certificate
+from deployment import APPLICATION
 from drill import GATEWAY_CLIENTS, Drill
 from faults import Outage
 from hosts import Host
-from resp import CERTIFICATE, KEY
+from resp import CERTIFICATE, KEY, make_certificate
 
 GATEWAY_PORT, FIRST_NODE_PORT = 6380, 7401
 
@@ -63,7 +63,7 @@ loglevel notice
 
 class OneHost:
     def __init__(self, layout, build):
-        self.layout, self.host = layout, Host("h1", 1, 1)
+        self.layout, self.host = layout, Host("h1", 1, 1, 10)
         network.build([self.host])
         make_certificate()
         self.host.format_disk()

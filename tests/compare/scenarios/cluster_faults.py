@@ -33,6 +33,14 @@ def late_master(w):
     w.boot(m2=0, m3=0, r1=0, r2=0, r3=0, m1=30)
 
 
+@scenario(Cluster, only="old-snapshots short-uptime")
+def late_master_with_newer_snapshot(w):
+    """All hosts lose power and boot quickly. One master, whose snapshot has more than its replica's, boots 30 seconds later."""
+    w.write(w.new_keys("later", 300), b"later")
+    w.power_failure(*w.servers, risk=0.5)
+    w.boot(m2=0, m3=0, r1=0, r2=0, r3=0, m1=30)
+
+
 @scenario(Cluster)
 def master_never_boots(w):
     """All hosts lose power, and one master's host does not come back, so the operator forces the failover."""
@@ -88,7 +96,7 @@ def migration_on_very_slow_disks(w):
     w.migrate(w.slot_of(w.m1), w.m1, w.m2)
 
 
-@scenario(Cluster, {"appendfsync": "always", "cluster-node-timeout": 30000})
+@scenario(Cluster, {"appendfsync": "always", "cluster-node-timeout": 30000}, only="aof")
 def volume_rolled_back(w):
     """A master with appendfsync always boots from an old snapshot of its volume within the node timeout."""
     restore = w.snapshot_volume(w.m1)

@@ -1,16 +1,16 @@
 """Scenarios in which an operator changes or repairs a cluster."""
 
+from access import PASSWORD
 from base import WORK
 from catalog import scenario
 from topologies import Cluster
 
-SNAPSHOTS = {"appendonly": "no", "save": "3600 1"}
 FEW_SLOTS = (16376, 4, 4)   # redis-cli needs several synced commands for each slot of m2 and m3.
 
 
 # ---- Edited and restored files ----
 
-@scenario(Cluster, SNAPSHOTS, replicas=0, sample=True)
+@scenario(Cluster, replicas=0, only="snapshots", sample=True)
 def slots_swapped_in_nodes_conf(w):
     """Two stopped masters swap their snapshots, and their slots are swapped in every nodes.conf, as in a manual restore."""
     w.stop(*w.masters)
@@ -62,7 +62,7 @@ def moved_to_new_addresses(w):
     """The files of a stopped cluster are copied to new hosts, and the addresses in nodes.conf are replaced."""
     w.stop(*w.masters)
     moves = dict(zip(w.masters, w.spares))
-    addresses = {old.id: (old.endpoint, new.endpoint) for old, new in moves.items()}
+    addresses = {old.id: (old.host.ip, new.host.ip) for old, new in moves.items()}
     for old, new in moves.items():
         w.copy_files(old)(new)
         w.edit_nodes_conf(new, lambda words: [words[0], words[1].replace(*addresses[words[0]]), *words[2:]])
@@ -284,7 +284,7 @@ def cli_rebalance(w):
 def cli_fix_open_slot(w):
     """A reshard is interrupted with half of a slot's keys moved, the source restarts, and redis-cli closes the slot."""
     w.open_slot(0, w.m1, w.m2)
-    w.order(w.m1, "MIGRATE", *w.m2.address, "", 0, 5000, "KEYS", *w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100))
+    w.move_keys(w.m1, w.m2, w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100))
     w.restart(w.m1)
     w.expect_recovery("after the restart")
     w.risk(2, [w.m1])   # While redis-cli moves the keys back, a DEL can miss them.
@@ -316,5 +316,5 @@ def cli_import(w):
     w.spares = []
     keys = w.new_keys("imported", 100)
     w.n1.ask("MSET", *(word for key in keys for word in (key, "imported")))
-    w.cli("import", w.m1.endpoint, "--cluster-from", w.n1.endpoint, "--cluster-copy")
+    w.cli("import", w.m1.endpoint, "--cluster-from", w.n1.endpoint, "--cluster-from-pass", PASSWORD, "--cluster-copy")
     w.load.enter(keys, b"imported")

@@ -80,13 +80,13 @@ def replica_volume_rolled_back(w):
     w.switch_over()
 
 
-@scenario(Pair, NEEDS_REPLICA, sample=True)
+@scenario(Pair, NEEDS_REPLICA, only="aof", sample=True)
 def flushall_undone(w):
     """The operator deletes a FLUSHALL from the master's append-only file, and the replica must get the keys back."""
     w.undo_flushall(w.m1)
 
 
-@scenario(Pair, NEEDS_REPLICA)
+@scenario(Pair, NEEDS_REPLICA, only="aof")
 def torn_file(w):
     """The master's append-only file is cut off in its last commands."""
     w.crash(w.m1)
@@ -95,11 +95,10 @@ def torn_file(w):
     w.start(w.m1)
 
 
-@scenario(Pair, {"appendonly": "no", "save": "1 1", **NEEDS_REPLICA})
+@scenario(Pair, NEEDS_REPLICA, only="snapshots")
 def crash_with_snapshots(w):
-    """A master that saves a snapshot every few seconds crashes. Staying down saves what the replica has received since."""
-    w.order(w.m1, "CONFIG", "SET", "save", "3600 1")
-    w.write(w.new_keys("later", 300), b"later")
+    """A master crashes some time after its last snapshot. Staying down saves what the replica has received since."""
+    w.load.write(w.new_keys("later", 300), b"later")
     w.wait(8)
     w.crash(w.m1)
     w.start(w.m1)
@@ -137,6 +136,18 @@ def full_sync_over_lossy_link(w):
     w.lose_packets(10, w.r1)
     w.slow_disk(1, w.r1)
     w.start(w.r1)
+
+
+@scenario(Pair, {"repl-backlog-size": "64kb"}, only="slow delay")
+def load_outlasts_repl_timeout(w):
+    """An empty replica loads for longer than repl-timeout, while the master takes more writes than its backlog holds."""
+    w.stop(w.r1)
+    w.erase(w.r1)
+    w.order(w.m1, "CONFIG", "SET", "rdb-key-save-delay", 0)
+    w.load.burst(150, size=1000)
+    w.start(w.r1)
+    w.expect_recovery("of the replica")
+    w.record("one full sync is enough", w.m1.fields("INFO", "stats").get("sync_full") == "2")
 
 
 @scenario(Pair)

@@ -3,10 +3,8 @@
 from catalog import scenario
 from topologies import Server
 
-SNAPSHOTS = {"appendonly": "no", "save": "3600 1"}
 
-
-@scenario(Server, {"appendfsync": "always"}, sample=True)
+@scenario(Server, {"appendfsync": "always"}, only="aof", sample=True)
 def power_failure_always(w):
     """The power fails under a slow disk with appendfsync always, which must lose nothing."""
     w.slow_disk(0.05, w.m1)
@@ -15,7 +13,7 @@ def power_failure_always(w):
     w.start(w.m1)
 
 
-@scenario(Server)
+@scenario(Server, only="aof")
 def power_failure_in_rewrite(w):
     """The power fails while the append-only file is rewritten on a slow disk."""
     w.slow_disk(0.5, w.m1)
@@ -25,14 +23,14 @@ def power_failure_in_rewrite(w):
     w.start(w.m1)
 
 
-@scenario(Server)
+@scenario(Server, only="aof")
 def file_ends_in_zeros(w):
     """A power failure leaves zeros at the end of the append-only file."""
     w.power_failure(w.m1, behind=[w.m1], zeros=True)
     w.start(w.m1)
 
 
-@scenario(Server)
+@scenario(Server, only="aof")
 def torn_file(w):
     """The append-only file ends in the middle of a command."""
     w.crash(w.m1)
@@ -40,13 +38,13 @@ def torn_file(w):
     w.start(w.m1)
 
 
-@scenario(Server)
+@scenario(Server, only="aof")
 def flushall_undone(w):
     """The operator deletes a FLUSHALL from the append-only file."""
     w.undo_flushall(w.m1)
 
 
-@scenario(Server)
+@scenario(Server, only="aof")
 def full_disk(w):
     """The disk is full for a while, and the server crashes after it has room again."""
     make_room = w.fill_disk(w.m1)
@@ -58,14 +56,14 @@ def full_disk(w):
     w.start(w.m1)
 
 
-@scenario(Server, SNAPSHOTS)
+@scenario(Server, only="snapshots")
 def restart_on_slow_disk(w):
     """A server with snapshots is restarted while each fsync takes 3 seconds."""
     w.slow_disk(3, w.m1)
     w.restart(w.m1)
 
 
-@scenario(Server, SNAPSHOTS)
+@scenario(Server, only="snapshots")
 def aof_turned_on(w):
     """The operator turns on the append-only file, and the server crashes after the rewrite."""
     w.order(w.m1, "CONFIG", "SET", "appendonly", "yes")

@@ -74,7 +74,7 @@ def two_hosts_lost(w):
 def majority_returns_late(w):
     """Two hosts lose power, and only the replica's comes back, after more than ten timeouts."""
     w.power_failure(*w.h1, *w.h3)
-    w.wait(45)
+    w.wait(11 * w.timeout_ms / 1000)
     w.start(*w.h3)
 
 
@@ -99,6 +99,12 @@ def master_never_boots(w):
     """All hosts lose power, and the master's host does not come back."""
     w.power_failure(*w.members)
     w.start(*w.h2, *w.h3)
+
+
+@scenario(Shard, only="snapshots long-uptime")
+def master_never_boots_with_snapshots(w):
+    """All hosts lose power just after a snapshot. The master's does not come back, and the others take long to boot."""
+    master_never_boots(w)
 
 
 @scenario(Shard, replicas=1)
@@ -128,7 +134,7 @@ def stale_copy_boots_first(w):
     w.start(*w.h1)
 
 
-@scenario(Shard)
+@scenario(Shard, only="small")
 def stale_replica_boots_first(w):
     """One replica has been down for a while when the other hosts lose power. It boots before the other replica, which loads slowly."""
     w.power_failure(*w.h2)
@@ -141,6 +147,17 @@ def stale_replica_boots_first(w):
     w.start(*w.h3)
 
 
+@scenario(Shard, only="small")
+def stale_replica_beside_loading_master(w):
+    """One replica stops long before the other servers. All three start together, and only that replica loads quickly."""
+    w.stop(w.r1)
+    w.write(w.new_keys("later", 1000), b"later")
+    w.stop(w.r2)
+    w.stop(w.m1)
+    w.m1.options = w.r2.options = ("--key-load-delay", "6000")
+    w.start(w.r1, w.r2, w.m1)
+
+
 @scenario(Shard, replicas=1)
 def replica_never_boots(w):
     """All hosts lose power, and the only replica's host does not come back."""
@@ -148,7 +165,7 @@ def replica_never_boots(w):
     w.start(*w.h1, *w.h3)
 
 
-@scenario(Shard, timeout_ms=5000, writer_timeout=5)
+@scenario(Shard, writer_timeout=5)
 def failover_on_slow_disks(w):
     """The master crashes while each fsync takes 600 ms on all hosts."""
     w.slow_disk(0.6, *w.members)
@@ -224,7 +241,7 @@ def second_failure(w):
     w.crash(*(server for server in w.servers if server.role() == "master"))
 
 
-@scenario(Shard)
+@scenario(Shard, {"shutdown-on-sigterm": "default"})
 def rolling_reboot(w):
     """Each host is shut down in turn, without a switchover, and boots when writes have resumed."""
     for number, host in enumerate([w.h1, w.h2, w.h3], 1):

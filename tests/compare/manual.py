@@ -1,0 +1,32 @@
+"""Reads the configurations that the manual recommends, so that the comparison tests what users deploy."""
+
+import re
+
+from examples import ROOT, code_blocks
+
+EXAMPLE_IP = "10.0.0.1"
+
+
+def blocks(page, heading):
+    return [block for block in code_blocks((ROOT / "docs" / page).read_text("utf-8")) if heading in block.headings]
+
+
+def directives(text):
+    return dict(line.split(None, 1) for line in text.splitlines() if line.strip() and not line.startswith("#"))
+
+
+def three_nodes():
+    """Returns the directives of the package, the scaling guide's three nodes, and HAProxy's health checks."""
+    guide = next(found[1] for block in blocks("scaling.md", "Three nodes") if (found := re.search(r"(?s)<<END\n(.*?)\nEND", block.text)))
+    checks = next(block.text for block in blocks("reference/voters.md", "HAProxy") if block.language == "conf")
+    return directives("\n".join([(ROOT / "tools/install/ouro.conf").read_text("utf-8"), guide, checks]))
+
+
+def haproxy():
+    return next(block.text for block in blocks("reference/voters.md", "HAProxy") if block.language == "haproxy")
+
+
+def permissions(role):
+    """Returns the ACL rules in the row of the security guide's table that starts with these words."""
+    row = re.search(r"(?m)^\| %s.*? \| `(.*?)`" % re.escape(role), (ROOT / "docs/security.md").read_text("utf-8"))
+    return row[1].replace("\\|", "|").split()
