@@ -244,7 +244,7 @@ void link_connected(struct repl *r)
     r->alone = false;
     l->synced = true;
     l->synced_at = l->attempt_at;
-    l->stream_at = r->env.now;
+    l->stream_at = l->last_io = r->env.now; /* The link is not read during a load, so that time is not silence. */
     l->guard_off = l->agreed = false;
     l->trusted = !l->plain_sync;
     halt_end(r);

@@ -49,6 +49,20 @@ Test(replica, tests_a_silent_link_before_the_stream_begins)
     bench_done(&b);
 }
 
+Test(replica, a_long_load_is_not_silence_of_the_master)
+{
+    struct bench b = bench_new();
+    asked(&b);
+    hears(&b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
+    at(&b, 600000);
+    simple(&b, REPL_LOADED, 0);
+    at(&b, 59999);
+    cr_assert(repl_link_up(b.r));
+    at(&b, 1);
+    said(&b, "MASTER timeout");
+    bench_done(&b);
+}
+
 Test(replica, names_its_node_in_a_cluster)
 {
     struct bench b = bench_new();
