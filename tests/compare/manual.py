@@ -28,5 +28,6 @@ def haproxy():
 
 def permissions(role):
     """Returns the ACL rules in the row of the security guide's table that starts with these words."""
-    row = re.search(r"(?m)^\| %s.*? \| `(.*?)`" % re.escape(role), (ROOT / "docs/security.md").read_text("utf-8"))
+    table = (ROOT / "docs/security.md").read_text("utf-8").partition("| Role | Permissions |")[2]
+    row = re.search(r"(?m)^\| %s.*? \| `(.*?)`" % re.escape(role), table)
     return row[1].replace("\\|", "|").split()

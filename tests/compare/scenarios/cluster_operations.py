@@ -308,9 +308,9 @@ def cli_fix_lost_master(w):
     w.cli("fix", w.m1.endpoint, "--cluster-fix-with-unreachable-masters")
 
 
-@scenario(Cluster, replicas=0, spares=1)
+@scenario(Cluster, replicas=0, spares=1, only="password users")
 def cli_import(w):
-    """redis-cli imports the keys of a standalone server."""
+    """redis-cli imports the keys of a standalone server, to which it cannot connect with TLS."""
     w.n1.configure({})
     w.start(w.n1)
     w.spares = []
