@@ -59,11 +59,18 @@ static void send_capabilities(struct repl *r)
     send_command(r, n, argv);
 }
 
-static void send_introduction(struct repl *r)
+/* A master that is loading has not read its history yet, so it must not be judged. It says so in reply to PING, but
+ * only after AUTH, so a PING that was denied is repeated. */
+static void send_introduction(struct repl *r, bool ping_was_denied)
 {
     struct link *l = &r->link;
-    if (r->config.master_auth.n)
+    l->expects = REPLY_PORT;
+    if (r->config.master_auth.n) {
         send_auth(r);
+        if (ping_was_denied)
+            send_command(r, 1, (struct bytes[]){ BYTES("PING") });
+        l->expects = ping_was_denied ? REPLY_AUTH_BEFORE_PING : REPLY_AUTH;
+    }
     struct bytes port[] = { BYTES("REPLCONF"), BYTES("listening-port"),
                             arena_printf(&r->arena, "%d", r->config.listening_port) };
     send_command(r, 3, port);
@@ -81,7 +88,6 @@ static void send_introduction(struct repl *r)
     send_command(r, 3, version);
     send_capabilities(r);
     l->clock_asked_at = r->env.now;
-    l->expects = r->config.master_auth.n ? REPLY_AUTH : REPLY_PORT;
 }
 
 static void send_psync(struct repl *r)
@@ -129,7 +135,16 @@ static void on_ping(struct repl *r, struct bytes line)
     }
     if (!halt_asks(r) && !r->strong.refuses && !r->link.tail_checked_at)
         repl_trace(r, REPL_NOTICE, "Master replied to PING, replication can continue...");
-    send_introduction(r);
+    send_introduction(r, line.p[0] == '-');
+}
+
+/* Returns true if the reply says that the master is loading, which ends this attempt. */
+static bool fails_for_loading(struct repl *r, struct bytes line)
+{
+    bool is_loading = starts_with(line, "-LOADING");
+    if (is_loading)
+        link_fail(r, "it is not ready to sync: %s", shown(r, line).p);
+    return is_loading;
 }
 
 static void say_not_critical(struct repl *r, const char *what, struct bytes line)
@@ -197,6 +212,8 @@ static void verify_node(struct repl *r, struct bytes capa_reply)
 {
     if (starts_with(capa_reply, "-WRONGNODE"))
         return wrong_node(r);
+    if (fails_for_loading(r, capa_reply))
+        return;
     on_capa(r, capa_reply);
     if (!r->link.node_id.hex[0] || r->link.master_is_ouro)
         return after_introduction(r);
@@ -347,9 +364,14 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
     switch (l->expects) {
     case REPLY_PING: on_ping(r, line); break;
     case REPLY_AUTH:
+    case REPLY_AUTH_BEFORE_PING:
+        l->expects = l->expects == REPLY_AUTH ? REPLY_PORT : REPLY_SECOND_PING;
         if (line.p[0] == '-')
             link_fail(r, "Unable to AUTH to MASTER: %s", shown(r, line).p);
-        l->expects = REPLY_PORT;
+        break;
+    case REPLY_SECOND_PING:
+        if (!fails_for_loading(r, line))
+            l->expects = REPLY_PORT;
         break;
     case REPLY_PORT:
         say_not_critical(r, "listening-port", line);

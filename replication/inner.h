@@ -164,6 +164,8 @@ struct spill {
 enum link_reply {
     REPLY_PING,
     REPLY_AUTH,
+    REPLY_AUTH_BEFORE_PING,
+    REPLY_SECOND_PING,
     REPLY_PORT,
     REPLY_IP,
     REPLY_NODE_ID,

@@ -336,6 +336,11 @@ static void replconf(struct repl *r, const struct repl_event *e)
         }
         ouro |= bytes_is(c->argv[i], "capa") && bytes_is(c->argv[i + 1], "ouro");
     }
+    if (ouro && !r->started) { /* A replica of 0.4.0 would ignore the error and judge this node by its INFO. */
+        reply_error(r, e->peer, "LOADING Redis is loading the dataset in memory");
+        replica_drop(r, p, true);
+        return;
+    }
     if (p)
         set_name(p);
     if (p && p->observer && r->started && !r->replica) /* so that it can begin with a partial sync */

@@ -85,9 +85,10 @@ Test(replica, names_itself_and_its_password)
     says(&b, 9, "REPLICAOF m 6379");
     simple(&b, REPL_PEER_UP, LINK(1));
     const char *did = hears(&b, LINK(1), "-NOAUTH Authentication required.\r\n");
-    does_begin(did, "SEND L1 \"*3\\r\\n$4\\r\\nAUTH\\r\\n$4\\r\\nrepl\\r\\n$6\\r\\nsecret\\r\\n\"; " PORT);
+    does_begin(did, "SEND L1 \"*3\\r\\n$4\\r\\nAUTH\\r\\n$4\\r\\nrepl\\r\\n$6\\r\\nsecret\\r\\n\"; "
+                    "SEND L1 \"*1\\r\\n$4\\r\\nPING\\r\\n\"; " PORT);
     does_have(did, "ip-address\\r\\n$7\\r\\n1.2.3.4");
-    does(hears(&b, LINK(1), "+OK\r\n+OK\r\n+OK\r\n-ERR no\r\n"), "");
+    does(hears(&b, LINK(1), "+OK\r\n-NOPERM no\r\n+OK\r\n+OK\r\n-ERR no\r\n"), "");
     does_have(hears(&b, LINK(1), "+OK\r\n"), "PSYNC");
     bench_done(&b);
 }
