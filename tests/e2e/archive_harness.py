@@ -1,19 +1,21 @@
 """Runs `ouro-slots archive`, and reads and restores its directory."""
 
 import calendar
+import os
 import re
 import signal
 import subprocess
 import time
 
-from harness import die_with_parent, wait_until
+from harness import CRASH_CODES, die_with_parent, wait_until
 from slots_tool import TOOL, slots, slots_json
 from transfer_harness import address
 
 
 class Archiver:
     def __init__(self, source, path, *options, env=None, tool=TOOL):
-        self.argv, self.path, self.env = [tool, "archive", source, str(path), *map(str, options)], path, env
+        self.argv, self.path = [tool, "archive", source, str(path), *map(str, options)], path
+        self.env = {"MALLOC_CONF": "junk:free", **(env or os.environ)}     # A use of freed memory then crashes.
         self.log, self.process = path.with_suffix(".log"), None
 
     def __enter__(self):
@@ -27,7 +29,7 @@ class Archiver:
     def stop(self, number=signal.SIGTERM):
         self.process.send_signal(number)
         code = self.process.wait(60)
-        assert code == 0 or number == signal.SIGKILL, self.log.read_text()
+        assert code == 0 or (number == signal.SIGKILL and code not in CRASH_CODES), self.log.read_text()
 
     def restart(self, number):
         self.stop(number)

@@ -28,6 +28,7 @@ BINARY = os.path.abspath(os.environ.get("OURO_SERVER") or os.path.join(ROOT, "bu
 BACKEND = os.environ.get("OURO_IO_BACKEND")
 SETPRIV = shutil.which("setpriv")
 BAD_OUTPUT = re.compile(rb"Sanitizer|runtime error|REDIS BUG REPORT START|VALKEY BUG REPORT START")
+CRASH_CODES = {-number for number in (signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT)}
 
 
 class Error(str):

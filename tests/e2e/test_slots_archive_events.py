@@ -9,6 +9,7 @@ import pytest
 
 import releases
 from archive_harness import Archiver, files, listing, reported, restore
+from gateway_harness import gateway_cluster
 from harness import wait_until
 from slots_tool import TOOL, form, slots
 from tls_harness import at, start_tls
@@ -214,3 +215,18 @@ def test_a_restarted_archiver_does_not_change_a_second_that_was_listed(make, tmp
             archiver.stop()
         assert not before or seconds()[len(before)] > before[-1]
         before = seconds()
+
+
+def test_an_archiver_that_was_given_a_gateway_port_reconnects_to_a_node(tmp_path):
+    with gateway_cluster(1, replicas=True) as cluster:
+        master, replica = cluster.nodes
+        with Archiver("127.0.0.1:%d" % master.gateway_port, tmp_path / "archive") as archiver:
+            archiver.said("can be restored")
+            replica.stop()
+            replica.start()
+            wait_until(lambda: archiver.process.poll() is not None or reported(replica), 60)
+            assert cluster.add().cmd("CLUSTER", "MEET", "127.0.0.1", master.port, master.bus_port) == b"OK"
+            wait_until(lambda: archiver.process.poll() is not None or
+                       any(cluster.nodes[2].address.encode() in file.read_bytes()
+                           for file in tmp_path.glob("archive/points/*.partial")), 60, 0.2)
+            archiver.stop()

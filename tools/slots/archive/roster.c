@@ -2,7 +2,6 @@
 #include <inttypes.h>
 #include <unistd.h>
 
-#include "common/memory/alloc.h"
 #include "common/text.h"
 #include "recorder.h"
 #include "tools/slots/transfer/users.h"
@@ -20,18 +19,13 @@ static const char *seed_of(const struct roster *roster, char ret_text[static ADD
 /* An empty address is that of the command line. Check the result with fleet_error. */
 static struct fleet *open_at(const struct roster *roster, struct bytes address)
 {
-    struct options *o = mem_alloc(sizeof(*o));
+    struct fleet *f = fleet_new(roster->o);
+    struct options *o = fleet_edit_options(f);
     char text[ADDRESS_SIZE];
-    *o = *roster->o;
     (void)snprintf(text, sizeof(text), "%.*s", (int)address.n, address.p);
     if (address.n && connection_set_address(&o->server, text) && roster->memory.contacts.master_name[0])
         o->master_name = roster->memory.contacts.master_name;
-    struct fleet *f = fleet_new(o);
     (void)fleet_open_any(f);
-    if (f->own_options) /* A gateway port has led to a copy. */
-        mem_free(o);
-    else
-        f->own_options = o;
     return f;
 }
 

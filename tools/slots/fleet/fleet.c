@@ -18,6 +18,15 @@ struct fleet *fleet_new(const struct options *o)
     return f;
 }
 
+struct options *fleet_edit_options(struct fleet *f)
+{
+    if (!f->own_options)
+        f->own_options = mem_dup(f->o, sizeof(*f->o));
+    f->o = f->own_options;
+    f->dialer.options = &f->own_options->server;
+    return f->own_options;
+}
+
 static void member_free(struct member *m)
 {
     remote_close(m->c);

@@ -92,7 +92,7 @@ struct fleet {
     bool group;              /* It is a master with its replicas, not a cluster. The master owns all slots. */
     struct fleet *sentinels; /* of the group, or NULL. The `master` of each is the member that it considers master. */
     char master_name[256];   /* by which the Sentinels know the group */
-    struct options *own_options;
+    struct options *own_options; /* Only fleet_edit_options sets it. */
 };
 
 #define EACH_MEMBER(f, m) for (struct member **m##_at = (f)->members, *(m) = *m##_at; (m); (m) = *++m##_at)
@@ -137,7 +137,9 @@ void member_probe(struct member *);
 
 /* ---- fleet.c ---- */
 
-struct fleet *fleet_new(const struct options *);
+struct fleet *fleet_new(const struct options *); /* The options must outlive the fleet. */
+/* Returns the fleet's private copy of its options, which the first call makes. The fleet frees it. */
+struct options *fleet_edit_options(struct fleet *);
 void fleet_free(struct fleet *);
 /* These keep the first error, and return false. */
 bool fleet_fail_as(struct fleet *, enum failure_kind, const char *format, ...) PRINTF_LIKE(3);

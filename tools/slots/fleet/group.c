@@ -170,10 +170,7 @@ static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
 {
     const char *listener = strstr(gateway->info, f->o->server.tls ? ":name=tls," : ":name=tcp,");
     const char *port = listener ? strstr(listener, ",port=") : NULL;
-    f->own_options = mem_alloc(sizeof(*f->own_options));
-    *f->own_options = *f->o;
-    f->own_options->server.port = port ? (int)strtol(port + strlen(",port="), NULL, 10) : 0;
-    f->o = f->own_options;
+    fleet_edit_options(f)->server.port = port ? (int)strtol(port + strlen(",port="), NULL, 10) : 0;
     char run_id[NODE_ID_SIZE]; /* An older gateway reports its node's as run_id. */
     info_copy(gateway->info, "gateway_node_run_id", run_id, sizeof(run_id));
     if (port && fleet_open(f) && strcmp(f->members[0]->run_id, run_id[0] ? run_id : gateway->run_id) == 0)
@@ -184,14 +181,12 @@ static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
 
 bool fleet_open_any(struct fleet *f)
 {
-    struct options *login = mem_alloc(sizeof(*login));
-    *login = *f->o;
+    struct fleet *probe = fleet_new(f->o);
+    struct options *login = fleet_edit_options(probe);
     if (login->sentinel_password) {
         login->server.user = login->sentinel_user;
         login->server.password = login->sentinel_password;
     }
-    struct fleet *probe = fleet_new(login);
-    probe->own_options = login;
     probe->group = true;
     struct member *first = group_server(probe, login->server.host, login->server.port);
     if (first && first->refuses && login->server.password) { /* Sentinels often have no password. */
