@@ -4,6 +4,9 @@
  * handler again: the first report is the one that matters. */
 #include "common/assert.h"
 
+#include <errno.h>
+#include <fcntl.h>
+#include <limits.h>
 #include <stdarg.h>
 #include <stdatomic.h>
 #include <stdio.h>
@@ -31,6 +34,26 @@ static void (*_Atomic report)(const struct panic *) = write_report;
 void panic_set_handler(void (*handler)(const struct panic *))
 {
     atomic_store(&report, handler ? handler : write_report);
+}
+
+static char note_path[PATH_MAX], note_program[64];
+
+void panic_prepare_note(void)
+{
+    const char *path = secure_getenv("OURO_CRASH_LOG");
+    (void)snprintf(note_path, sizeof(note_path), "%s", path ? path : "");
+    (void)snprintf(note_program, sizeof(note_program), "%s", program_invocation_short_name);
+}
+
+void panic_write_note(const char *cause)
+{
+    int fd = note_path[0] ? open(note_path, O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0644) : -1;
+    if (fd < 0)
+        return;
+    char line[PANIC_TEXT_MAX];
+    int n = snprintf(line, sizeof(line), "%s (process %d) crashed: %.300s\n", note_program, (int)getpid(), cause);
+    (void)!write(fd, line, (size_t)n);
+    (void)close(fd);
 }
 
 static _Noreturn void fail(const struct panic *p)

@@ -17,3 +17,9 @@ struct panic {
 /* NULL sets the default. The handler must get by with little: memory may be exhausted or corrupt.
  * */
 void panic_set_handler(void (*handler)(const struct panic *));
+
+/* If the environment variable OURO_CRASH_LOG names a file, every program appends one line to it when it crashes. That
+ * reveals a crash even if a supervisor restarts the program and discards its output. Call panic_prepare_note at
+ * startup. panic_write_note is safe in a signal handler. */
+void panic_prepare_note(void);
+void panic_write_note(const char *cause);

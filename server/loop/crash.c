@@ -127,6 +127,7 @@ static void on_signal(int signo, siginfo_t *si, void *context)
         (void)snprintf(origin, sizeof(origin), "fault at address %p", si->si_addr);
     (void)snprintf(cause, sizeof(cause), "crashed by signal: %d, si_code: %d\nCause: SIG%s, %s", signo, si->si_code,
                    sigabbrev_np(signo), origin);
+    panic_write_note(cause);
     write_report(cause, context);
     die_by(signo);
 }
@@ -136,6 +137,7 @@ static void on_bug(const struct panic *p)
     char cause[768];
     (void)snprintf(cause, sizeof(cause), "stopped itself: %s\nCause: %s:%d: %s",
                    p->assertion ? "=== ASSERTION FAILED ===" : "Guru Meditation (panic)", p->file, p->line, p->text);
+    panic_write_note(cause);
     write_report(cause, NULL);
     if (info.exit_on_panic)
         _exit(1);
@@ -150,6 +152,7 @@ void crash_install(const struct crash_info *given)
     void *warm[1];
     backtrace(warm, 1); /* loads the unwinder now, not in a signal handler */
     symbols_load();
+    panic_prepare_note();
     static const int signals[] = { SIGSEGV, SIGBUS, SIGFPE, SIGILL, SIGABRT };
     struct sigaction act = { .sa_sigaction = on_signal, .sa_flags = SA_NODEFER | SA_SIGINFO };
 #if !defined(__SANITIZE_ADDRESS__)

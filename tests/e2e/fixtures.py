@@ -8,6 +8,8 @@ as --io-backend.
 """
 
 import os
+import re
+import tempfile
 
 import pytest
 
@@ -62,6 +64,29 @@ class _Facts:
 
 
 FACTS = _Facts()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def crash_log():
+    """Every Ouro program inherits this file's name, also through shells and supervisors, and notes its crash there. The fixture
+    is a function that fails if there are new notes."""
+    with tempfile.NamedTemporaryFile("r", prefix="ouro-crashes-") as file:
+        os.chmod(file.name, 0o666)      # Some programs run as other users.
+        os.environ["OURO_CRASH_LOG"] = file.name
+
+        def check(expected=False):
+            notes = [line for line, pid in re.findall(r"(?m)^(.* \(process (\d+)\) crashed: .*)", file.read())
+                     if int(pid) not in harness.EXPECTED_CRASHES]
+            harness.EXPECTED_CRASHES.clear()
+            assert expected or not notes, "\n".join(notes)
+        yield check
+        check()
+
+
+@pytest.fixture(autouse=True)
+def fail_after_a_crash(request, crash_log):
+    yield
+    crash_log(expected=request.node.get_closest_marker("crashes"))
 
 
 @pytest.fixture(autouse=True)

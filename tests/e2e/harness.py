@@ -29,6 +29,7 @@ BACKEND = os.environ.get("OURO_IO_BACKEND")
 SETPRIV = shutil.which("setpriv")
 BAD_OUTPUT = re.compile(rb"Sanitizer|runtime error|REDIS BUG REPORT START|VALKEY BUG REPORT START")
 CRASH_CODES = {-number for number in (signal.SIGSEGV, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGABRT)}
+EXPECTED_CRASHES = set()    # the process IDs of servers with `may_report`
 
 
 class Error(str):
@@ -298,7 +299,15 @@ class Server:
         argv += [a.format(port=self.port, dir=self.dir) for a in self.args]
         return argv + (["--io-backend", BACKEND] if BACKEND else [])
 
+    def check_for_crash(self):
+        """Also finds a crash that has left no report, such as a stack overflow."""
+        code = self.process and self.process.poll()
+        if self.may_report and self.process:
+            EXPECTED_CRASHES.add(self.process.pid)
+        assert self.may_report or code not in CRASH_CODES, "the server crashed (%d):\n%s" % (code, self.output()[-4000:])
+
     def start(self, wait=True):
+        self.check_for_crash()
         argv = self.argv()
         self.starts += 1
 
@@ -446,6 +455,7 @@ class Server:
             excerpt = output[max(0, found.start() - 1500):found.start() + 4500] if found else output[-4000:]
             assert lived or self.may_die or self.process is None, "the server died (%r):\n%s" % (code, excerpt)
             assert self.may_report or not found, "the server complained:\n" + excerpt
+            self.check_for_crash()
         finally:
             if self.alive():
                 self.process.kill()

@@ -12,7 +12,7 @@ import os
 WITHOUT_SERVER = "build_help entrypoint gauges lint manual_examples manual_log package_versions references".split()
 
 # These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
-RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides manual_tables monitoring page retries samples".split()
+RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides crash_detection manual_tables monitoring page retries samples".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """

@@ -242,6 +242,7 @@ def test_the_oom_score_follows_its_directives(start):
 @pytest.mark.crashes
 def test_no_report_when_it_is_switched_off(start):
     s = start(["--crash-log-enabled", "no"])
+    s.may_report = True
     s.send_signal(signal.SIGSEGV)
     assert s.wait_exit() == -signal.SIGSEGV
     assert "STACK TRACE" not in s.output()

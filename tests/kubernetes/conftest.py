@@ -7,6 +7,8 @@ import subprocess
 
 import pytest
 
+from crashes import CrashWatch
+
 
 @pytest.fixture(scope="class")
 def namespace(request, tmp_path_factory):
@@ -19,6 +21,18 @@ def namespace(request, tmp_path_factory):
                            kubectl label namespace {name} pod-security.kubernetes.io/enforce=restricted""", shell=True, check=True)
         yield lambda: fcntl.flock(lock, fcntl.LOCK_EX)
         subprocess.run(["kubectl", "delete", "namespace", name, "--wait=false"], check=True)
+
+
+@pytest.fixture(scope="class")
+def crash_watch(namespace):
+    with CrashWatch() as watch:
+        yield watch
+
+
+@pytest.fixture
+def no_crashes(crash_watch):
+    yield
+    crash_watch.check()
 
 
 @pytest.fixture

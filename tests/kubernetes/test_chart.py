@@ -15,7 +15,7 @@ import redis
 from charts import ROOT, old_chart, parent_chart
 from release import SHORT_DNS, Release, is_ready, manual, objects, sh, wait_until
 
-pytestmark = pytest.mark.usefixtures("namespace")
+pytestmark = pytest.mark.usefixtures("namespace", "no_crashes")
 
 PAGE, REFERENCE = "docs/kubernetes.md", "docs/reference/chart.md"
 CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro"
@@ -50,11 +50,14 @@ def await_log(pod, container, text):
 
 
 @pytest.fixture
-def new_release():
+def new_release(crash_watch):
     releases = []
     yield lambda name: releases.append(Release(name)) or releases[-1]
-    for release in releases:
-        release.delete()
+    try:
+        crash_watch.check()     # The logs end with the pods.
+    finally:
+        for release in releases:
+            release.delete()
 
 
 class TestOneShard:

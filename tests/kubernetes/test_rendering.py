@@ -11,6 +11,7 @@ import pytest
 import yaml
 
 from charts import CHART, ROOT, old_chart, parent_chart
+from crashes import crashed_containers
 
 EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b,tls.caSecret=c"
 VARIANTS = ["shards=3", "mode=standalone", "persistence.enabled=false", "shards=1,replicas=2", "auth.enabled=false", EVERYTHING]
@@ -197,3 +198,8 @@ def test_two_instances_with_the_same_selector_are_refused(tmp_path):
 
 def test_the_chart_has_the_version_of_the_server():
     assert f"version: '{yaml.safe_load((CHART / 'Chart.yaml').read_text())['appVersion']}'" in (ROOT / "meson.build").read_text()
+
+
+def test_a_restarted_container_counts_as_a_crash_only_after_a_fatal_signal():
+    lines = ["ouro-0-0:init 0 ;server  137;archive  139;\n", "ouro-0-1:server 134 ;\n", "ouro-0-2:\n", "ouro-0-3:server  1;\n"]
+    assert crashed_containers(lines) == {"ouro-0-0/archive", "ouro-0-1/server"}

@@ -11,6 +11,7 @@
 #include "tools/bench/report.h"
 #include "tools/bench/run.h"
 #include "tools/bench/workload.h"
+#include "tools/cli/crash.h"
 
 static int complain(const char *what, const char *why)
 {
@@ -41,6 +42,7 @@ static int report(const struct options *o, const struct run_result *r)
 
 int main(int argc, char **argv)
 {
+    crash_report_install();
     struct options options;
     int status = options_parse(&options, argc, argv);
     if (status >= 0)

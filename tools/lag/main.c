@@ -4,6 +4,7 @@
 
 #include "lag.h"
 #include "tools/cli/cli.h"
+#include "tools/cli/crash.h"
 #include "tools/client/remote.h"
 
 enum { TIMEOUT_S = 10 };
@@ -107,6 +108,7 @@ static int watch(const struct options *o, struct remote *c)
 
 int main(int argc, char **argv)
 {
+    crash_report_install();
     struct options o;
     enum cli_result result = parse_options(argc, argv, &o);
     if (result == CLI_HELP)

@@ -20,6 +20,7 @@
 #include "server/persist/aof_manifest.h"
 #include "server/persist/aof_mark.h"
 #include "server/persist/aof_read.h"
+#include "tools/cli/crash.h"
 #include "tools/repair/options.h"
 
 static const char usage[] =
@@ -361,6 +362,7 @@ static bool check_manifest(const struct repair_options *o, struct json *j)
 
 int main(int argc, char **argv)
 {
+    crash_report_install();
     struct repair_options o;
     enum cli_result next = repair_options(argc, argv, true, usage, &o);
     if (next != CLI_RUN)

@@ -9,6 +9,7 @@
 
 #include "common/durable.h"
 #include "common/json.h"
+#include "tools/cli/crash.h"
 #include "tools/repair/options.h"
 
 static const char usage[] =
@@ -170,6 +171,7 @@ static bool exchange(const struct repair_options *o, struct image *m)
 
 int main(int argc, char **argv)
 {
+    crash_report_install();
     struct repair_options o;
     enum cli_result next = repair_options(argc, argv, false, usage, &o);
     if (next != CLI_RUN)

@@ -7,6 +7,7 @@
 
 #include "commands.h"
 #include "common/hash.h"
+#include "tools/cli/crash.h"
 
 int complain(const char *format, ...)
 {
@@ -29,6 +30,7 @@ FILE *open_for_writing(const char *path)
 
 int main(int argc, char **argv)
 {
+    crash_report_install();
     struct options o;
     int code = 0;
     if (options_parse(argc, argv, &o, &code) < 0)
