@@ -72,7 +72,7 @@ def time_used(output):
 
 
 def files(path):
-    return sorted(p for p in path.rglob("*") if p.is_file())
+    return sorted(p for p in path.rglob("*") if p.is_file() and p.suffix != ".lock")
 
 
 def reported(node, field="newest_time"):

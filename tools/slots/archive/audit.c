@@ -4,7 +4,6 @@
  * damaged files, so that every reader knows of them without reading them again. The loop then takes a new base, and
  * meanwhile reports the last second that is still restorable. */
 #include <fcntl.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include "common/durable.h"
@@ -189,13 +188,13 @@ static void *run(void *context)
     struct reader r = { a, c, .is_paced = !a->is_urgent };
     c->on_read = on_read;
     c->context = &r;
+    c->bypasses_cache = true;
     bool has_points = false;
     for (size_t file = c->points.n; file-- > 0 && !has_points && points_read(c, file, NULL, NULL);) {
         has_points = c->points.v[file].has_points;
         a->has_damaged_points |= c->points.v[file].damaged;
     }
-    if (c->lock >= 0)
-        (void)flock(c->lock, LOCK_UN);
+    archive_lock_release(&c->lock);
     if (!c->error[0] && !a->has_damaged_points)
         examine(&r);
     c->on_read = NULL;

@@ -6,7 +6,6 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdlib.h>
-#include <sys/file.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -88,10 +87,30 @@ const char *stored_path(const struct catalog *c, const struct stored *s, char re
     return stored_name(c->path, s->history ? s->history->id : NULL, s, s->fd >= 0, ret_path);
 }
 
+/* The kernel drops only clean pages, and a copy that was just made still has dirty ones. */
+static void drop_cached_pages(int fd)
+{
+    (void)sync_file_range(fd, 0, 0, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+    (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+}
+
 int stored_open(const struct catalog *c, const struct stored *s)
 {
     char path[PATH_MAX];
-    return s->fd >= 0 ? fcntl(s->fd, F_DUPFD_CLOEXEC, 0) : open(stored_path(c, s, path), O_RDONLY | O_CLOEXEC);
+    int fd = s->fd >= 0 ? fcntl(s->fd, F_DUPFD_CLOEXEC, 0) : open(stored_path(c, s, path), O_RDONLY | O_CLOEXEC);
+    if (fd >= 0 && c->bypasses_cache)
+        drop_cached_pages(fd);
+    return fd;
+}
+
+/* A check also leaves nothing in the cache, where it would displace the pages of other programs. */
+void stored_close(const struct catalog *c, int fd)
+{
+    if (fd < 0)
+        return;
+    if (c->bypasses_cache)
+        (void)posix_fadvise(fd, 0, 0, POSIX_FADV_DONTNEED);
+    (void)close(fd);
 }
 
 static void link_logs(struct history *h)
@@ -289,13 +308,13 @@ struct catalog *catalog_open(const char *path)
     for (int attempt = 1;; attempt++) {
         struct catalog *c = mem_zalloc(sizeof(*c));
         c->path = path;
-        c->lock = open(arena_printf(&c->arena, "%s/points", path).p, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-        if (c->lock < 0 && errno == ENOENT && access(path, F_OK) == 0)
+        bool is_open = archive_lock_open(&c->lock, path, LOCK_OF_READERS);
+        if (!is_open && errno == ENOENT && access(path, F_OK) == 0)
             (void)catalog_fail(c, "%s is not an archive, or its directory 'points' is missing", path);
-        else if (c->lock < 0)
+        else if (!is_open)
             (void)catalog_fail(c, "%s: %s", path, strerror(errno));
         else
-            (void)flock(c->lock, LOCK_SH); /* A mounted copy may have no locks, and it needs none. */
+            archive_lock_share(&c->lock);
         if (c->error[0] || list_all(c) || c->error[0])
             return c;
         if (attempt == ATTEMPTS) {
@@ -325,8 +344,7 @@ void catalog_free(struct catalog *c)
         keyset_clear(&c->histories[i]->renames);
     }
     free_list(&c->points);
-    if (c->lock >= 0)
-        (void)close(c->lock);
+    archive_lock_close(&c->lock);
     mem_free((void *)c->histories);
     keyset_clear(&c->by_id);
     arena_done(&c->arena);

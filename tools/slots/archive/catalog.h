@@ -6,6 +6,7 @@
 
 #include <limits.h>
 
+#include "locks.h"
 #include "tools/slots/transfer/archive.h"
 
 #define PARTIAL_SUFFIX ".partial"
@@ -67,7 +68,10 @@ struct catalog {
     bool (*on_read)(void *context, const struct stored *, uint64_t position, struct bytes);
     void *context;
     const uint8_t *selected; /* the slots that must be restorable; NULL means all */
-    int lock;                /* It is shared, and retention needs it exclusively. */
+    /* For a check, whose files must come from the disk. A restore leaves it false, because the page cache may have the
+     * only intact copy. */
+    bool bypasses_cache;
+    struct archive_lock lock; /* It is shared, and retention needs it exclusively. */
     char error[PATH_MAX + 256];
     struct arena arena;
 };
@@ -119,6 +123,7 @@ const char *stored_name(const char *archive, const char *id, const struct stored
                         char ret_path[static PATH_MAX]);
 const char *stored_path(const struct catalog *, const struct stored *, char ret_path[static PATH_MAX]);
 int stored_open(const struct catalog *, const struct stored *); /* a descriptor, or -1 with errno */
+void stored_close(const struct catalog *, int fd);              /* of stored_open; it accepts -1 */
 void stored_mark_damaged(struct stored *);                      /* It then counts as missing. */
 void stored_list_add(struct stored_list *, const struct stored *);
 /* Appends the line with which a file of points records a sealed file. */

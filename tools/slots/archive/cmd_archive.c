@@ -3,7 +3,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <inttypes.h>
-#include <sys/file.h>
 #include <sys/random.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -40,23 +39,34 @@ static void remember(void *context, const struct point *p)
     }
 }
 
-/* The directory stays open, and therefore locked, until the process ends. */
+static bool is_empty(DIR *d)
+{
+    for (const struct dirent *e; (e = readdir(d));)
+        if (e->d_name[0] != '.' && strcmp(e->d_name, "lost+found") != 0)
+            return false;
+    return true;
+}
+
+/* The lock stays open, and therefore held, until the process ends. */
 static bool claim_directory(struct fleet *f, const char *path)
 {
     DIR *d = mkdir(path, 0700) == 0 || errno == EEXIST ? opendir(path) : NULL;
     if (!d)
         return fleet_fail(f, "%s: %s", path, strerror(errno));
-    if (flock(dirfd(d), LOCK_EX | LOCK_NB) < 0)
+    bool is_usable = is_empty(d) || continuous_is_archive(path);
+    (void)closedir(d);
+    if (!is_usable)
+        return fleet_fail(f, "%s is neither empty nor an archive", path);
+    struct archive_lock lock;
+    if (!archive_lock_create_files(path) || !archive_lock_open(&lock, path, LOCK_OF_ARCHIVER) ||
+        !archive_lock_try(&lock))
         return fleet_fail(f, "%s: %s", path,
                           errno == EWOULDBLOCK ? "another archiver is writing to it" : strerror(errno));
-    for (const struct dirent *e; !continuous_is_archive(path) && (e = readdir(d));)
-        if (e->d_name[0] != '.' && strcmp(e->d_name, "lost+found") != 0)
-            return fleet_fail(f, "%s is neither empty nor an archive", path);
     static const char *const folders[] = { "points", "base", "log" };
     for (size_t i = 0; i < sizeof(folders) / sizeof(*folders); i++)
-        if (mkdirat(dirfd(d), folders[i], 0700) < 0 && errno != EEXIST)
+        if (mkdirat(lock.folder, folders[i], 0700) < 0 && errno != EEXIST)
             return fleet_fail(f, "%s: %s", path, strerror(errno));
-    (void)durable_sync(dirfd(d));
+    (void)durable_sync(lock.folder);
     (void)durable_sync_folder_of(path); /* The parent need not be readable. */
     return true;
 }

@@ -34,6 +34,7 @@ static void add_files(struct listing *l, const struct stored_list *list)
 static bool examine(struct listing *l, bool verify)
 {
     struct catalog *c = l->c;
+    c->bypasses_cache = verify;
     add_files(l, &c->points);
     for (size_t i = 0; i < c->n; i++) {
         add_files(l, &c->histories[i]->bases);

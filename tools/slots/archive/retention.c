@@ -6,7 +6,6 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <libgen.h>
-#include <sys/file.h>
 #include <unistd.h>
 
 #include "catalog.h"
@@ -240,9 +239,9 @@ bool retention_apply(struct catalog *c, int64_t keep)
         r->has_expired |= !kept[i];
     }
     /* Files whose points are missing may be needed again, so they only go together with points that have expired. */
-    if (r->has_expired && !c->error[0] && flock(c->lock, LOCK_EX | LOCK_NB) == 0) {
+    if (r->has_expired && !c->error[0] && archive_lock_try(&c->lock)) {
         delete_unneeded(c, kept);
-        (void)flock(c->lock, LOCK_UN);
+        archive_lock_release(&c->lock);
     }
     mem_free(r->tallies);
     mem_free(r);

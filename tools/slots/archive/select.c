@@ -535,6 +535,7 @@ bool continuous_add(struct archive *a, const char *path)
     const struct options *o = a->f->o;
     struct selection s = { a, catalog_open(path), o->transfer.until * 1000, .flushes = BUF_INIT(BUF_UNLIMITED) };
     s.c->selected = a->selected;
+    s.c->bypasses_cache = o->transfer.is_rehearsal;
     s.choice = (struct choice){ s.c, s.until_ms, .context = &s };
     if (o->which == COMMAND_REPLACE &&
         !s.until_ms) /* The slots must be as they were before new nodes took them over. */

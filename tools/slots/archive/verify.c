@@ -87,8 +87,7 @@ bool stored_verify(struct catalog *c, struct stored *s)
     while (read_more(&r, chunk, CHUNK) > 0)
         continue;
     mem_free(chunk);
-    if (r.fd >= 0)
-        (void)close(r.fd);
+    stored_close(c, r.fd);
     if (r.error && r.error != EIO && r.error != ENOENT)
         (void)catalog_fail(c, "%s: %s", stored_path(c, s, path), strerror(r.error));
     s->verified = true;
