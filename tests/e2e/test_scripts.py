@@ -150,7 +150,7 @@ def test_no_way_out_of_the_sandbox(raw):
     for name in ("io", "debug", "package", "require", "dofile", "loadfile", "getfenv", "setfenv", "print", "newproxy"):
         assert raw.cmd("EVAL", "return rawget(_G, '%s') == nil" % name, 0) == 1, name
     assert isinstance(raw.cmd("EVAL", b"\x1bLuaQ\x00\x01\x04\x08\x04\x08\x00", 0), Error), "compiled elsewhere"
-    assert isinstance(raw.cmd("EVAL", "return loadstring(string.dump(function() return 1 end))()", 0), (int, Error))
+    assert isinstance(raw.cmd("EVAL", "local twice = function(n) return n * 2 end return loadstring(string.dump(twice))(21)", 0), (int, Error))
 
 
 def test_tables_without_end(raw):
@@ -201,7 +201,7 @@ def test_nothing_breaks_the_process(raw, call, error):
 def test_compiled_code_is_refused(raw):
     error = b"unexpected symbol near 'char(27)'"
     for call, place in [("loadstring('\\27LuaQ')", b'[string "\x1bLuaQ"]:1: '), ("load(pieces)", b"(load):1: "),
-                        ("loadstring(string.dump(function() return 1 end), '@code')", b"code:1: ")]:
+                        ("loadstring(string.dump(function(text) return #text end), '@code')", b"code:1: ")]:
         script = "local n = 0 local function pieces() n = n + 1 return ({'\\27', 'LuaQ'})[n] end local f, e = %s return {f == nil, e}"
         assert raw.cmd("EVAL", script % call, 0) == [1, place + error]
     assert error.decode() in raw.cmd("EVAL", "\x1bLuaQ", 0)
@@ -354,7 +354,7 @@ def test_scripts_that_ran_once_keep_only_their_text(server):
 def test_time_stands_still(raw):
     script = "redis.call('set', 'k', 'v', 'px', 20) for i = 1, 3000000 do local x = i * i end return redis.call('exists', 'k')"
     assert raw.cmd("EVAL", script, 0) == 1
-    sleeper = "redis.call('set', 'k', 'v', 'px', 1) redis.call('debug', 'sleep', 0.01) return redis.call('get', 'k')"
+    sleeper = "redis.call('set', 'k', 'v', 'px', 7) redis.call('debug', 'sleep', 0.035) return redis.call('get', 'k')"
     assert raw.cmd("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 1) == b"OK" and raw.cmd("EVAL", sleeper, 0) == b"v"
     assert raw.cmd("DEBUG", "SET-DISABLE-DENY-SCRIPTS", 0) == b"OK" and "not allowed" in raw.cmd("EVAL", sleeper, 0)
 
