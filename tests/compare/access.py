@@ -12,11 +12,10 @@ class Access:
     def __init__(self, kind, is_ouro):
         self.has_users, self.tls, self.is_ouro = kind == "users", kind == "tls", is_ouro
         self.application = ("app", "app-password") if self.has_users else ADMIN
-        self.tool_options = ["--tls", "--cacert", CERTIFICATE, "--cert", CERTIFICATE, "--key", KEY] if self.tls else []
 
     def connect(self, address, timeout):
         """Connects as the application."""
-        return Connection(address, self.application, timeout, self.tls)
+        return Connection(address, self.application, timeout)
 
     def listeners(self, settings):
         """With TLS, the same ports accept only TLS."""

@@ -36,13 +36,7 @@ class Member(nodes.Node):
 
     def connect(self, timeout):
         """One command can wait for several slow syncs, so the timeout is longer than in the drill."""
-        return Connection(self.address, None if self.is_sentinel else ADMIN, 3 * timeout, self.access.tls)
-
-    def save(self):
-        """Takes a snapshot at full speed, even if the conditions slow down the server's own."""
-        delay = as_dict(self.ask("CONFIG", "GET", "rdb-key-save-delay")).get("rdb-key-save-delay", "0")
-        for command in ("CONFIG", "SET", "rdb-key-save-delay", 0), ("SAVE",), ("CONFIG", "SET", "rdb-key-save-delay", delay):
-            self.ask(*command)
+        return Connection(self.address, None if self.is_sentinel else ADMIN, 3 * timeout)
 
     def is_up(self):
         return bool(self.process) and self.running() and not self.unreachable

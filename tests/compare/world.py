@@ -13,7 +13,7 @@ from applications import Applications
 from base import WORK, Failure, note, now, wait_until_none
 from member import Member
 from mishaps import Mishaps, names
-from resp import Error, make_certificate
+from resp import Error, make_certificate, tls_options
 from verdict import PATIENCE_SECONDS, PROMPT_SECONDS
 from workload import TIMEOUT_SECONDS, Client, Load
 
@@ -93,7 +93,7 @@ class World(Mishaps):
 
     def tool(self, label, *words, answer="yes\n"):
         """Runs an operator's program."""
-        note("$ " + " ".join(words := [str(word) for word in (*words, *self.access.tool_options)]))
+        note("$ " + " ".join(words := [str(word) for word in (*words, *tls_options())]))
         try:
             done = subprocess.run(words, input=answer * 9, cwd=WORK, text=True, errors="replace", timeout=2 * PATIENCE_SECONDS,
                                   env=dict(os.environ, REDISCLI_AUTH=PASSWORD), stdout=subprocess.PIPE, stderr=subprocess.STDOUT)
@@ -144,7 +144,7 @@ class World(Mishaps):
         for member in self.live_servers():
             is_behind = member in self.replicas and member.role() != "master" and self.saves > 1 + self.replicas.index(member) % 2
             if not (is_behind and self.conditions.persistence == "old-snapshots"):
-                member.save()
+                wait_until_none(lambda: not member.save(), PATIENCE_SECONDS)    # A snapshot of its own may be running.
 
     def new_keys(self, prefix, count):
         return ["%s:%s:%d" % (prefix, self.tags[i % len(self.tags)], i) for i in range(count)]

@@ -14,7 +14,7 @@ import tool
 from base import LOGS, WORK, Failure, now, wait_until_none
 from clients import LISTS, unpadded
 from deployment import own_config
-from resp import Connection, Error
+from resp import Connection, Error, tls_options
 
 PATH = WORK / "archive"
 RESTORES, TARGET_SHARDS = 2, 2
@@ -30,11 +30,12 @@ def listing(deployment):
 
 
 class Archiver:
-    def __init__(self, deployment):
+    def __init__(self, deployment, by_gateway):
         self.deployment, self.since = deployment, 0
-        command = [deployment.build / "ouro-slots", "archive", deployment.endpoint(deployment.nodes[0]), PATH]
+        first = "%s:%d" % deployment.nodes[0].gateway if by_gateway else deployment.endpoint(deployment.nodes[0])
+        command = [deployment.build / "ouro-slots", "archive", first, PATH]
         with open(LOGS / "archiver.log", "a") as log:
-            self.process = subprocess.Popen([*deployment.operator_host.enter, *command, *tool.TLS_OPTIONS.split()], stdout=log,
+            self.process = subprocess.Popen([*deployment.operator_host.enter, *command, *tls_options()], stdout=log,
                                             stderr=log, stdin=subprocess.DEVNULL, env=dict(os.environ, REDISCLI_AUTH=nodes.ADMIN[1]))
         # The archiver exits if it cannot resolve its first node, and writing the initial data can starve the drill's name server.
         wait_until_none(lambda: not (LOGS / "archiver.log").stat().st_size, nodes.START_SECONDS, 0.1)
@@ -70,7 +71,7 @@ def start_target(deployment):
     target = []
     for host in deployment.hosts[:TARGET_SHARDS]:
         target.append(nodes.Node(deployment.build / "ouro-server", host, host.next_port))
-        target[-1].config.write_text(own_config(deployment.layout, target[-1]) + "strong no\nappendonly no\nmaxmemory 0\n")
+        target[-1].config.write_text(own_config(deployment.layout, target[-1]) + "strong no\nappendonly no\nmaxmemory 0\nrdb-key-save-delay 0\n")
         host.next_port += 1
     nodes.start(target)
     if (result := tool.slots(deployment, "create", *map(deployment.endpoint, target), "--replicas", 0)).code:
@@ -100,6 +101,7 @@ def restore_random_seconds(history, seconds):
         history.drill.apply(RESTORE_CHECKS, restore(history, target, second))
     for node in target:
         node.kill()
+    history.drill.deployment.crashed_tools += [text for node in target for text in node.crashes()]
 
 
 def copies(restored, write):

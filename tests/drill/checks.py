@@ -6,8 +6,8 @@ import re
 import tool
 from base import Failure, now, wait_until_none
 from clients import LARGEST_VALUE
-from deployment import APPLICATION, MAXMEMORY
-from resp import SLOTS, Connection, Error, slot_tags
+from deployment import MAXMEMORY
+from resp import SLOTS, Connection, Error, slot_tags, tls_options
 
 # A healthy cluster needs a few seconds. These limits only separate a stuck cluster from a slow machine.
 FAILOVER_SECONDS, RECOVERY_SECONDS = 45, 90
@@ -104,8 +104,8 @@ def run_printed(drill, line):
     drill.counts["printed fixes"] += 1
     if result.code:
         drill.fail("fix", "A fix of status fails as printed: %s" % (result,))
-        if "--tls" not in line:     # The drill can find more faults if the cluster is repaired anyway.
-            tool.shell(drill.deployment, line + " " + tool.TLS_OPTIONS)
+        if tls_options() and "--tls" not in line:     # The drill can find more faults if the cluster is repaired anyway.
+            tool.shell(drill.deployment, " ".join([line, *tls_options()]))
 
 
 def settle(drill):
@@ -197,7 +197,7 @@ def check_gateways(drill, outage):
     keys = ["probe:" + slot_tags()[shard.first] for shard in drill.deployment.shards(survivors[0])]
     for node in survivors:
         try:
-            reply = Connection(node.gateway, APPLICATION, FAILOVER_SECONDS).call("EXISTS", *keys)
+            reply = Connection(node.gateway, drill.deployment.application, FAILOVER_SECONDS).call("EXISTS", *keys)
         except OSError as error:
             reply = error
         if not isinstance(reply, int):
@@ -215,6 +215,7 @@ def excessive_memory(deployment):
 def crash_reports(deployment):
     for node in deployment.nodes + deployment.former_nodes:
         yield from node.crashes()
+    yield from deployment.crashed_tools
 
 
 # Each function returns the violations that it finds.

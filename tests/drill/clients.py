@@ -10,7 +10,7 @@ import threading
 import time
 
 from base import now, spawn
-from deployment import APPLICATION, BACKLOG, MAXMEMORY
+from deployment import BACKLOG, MAXMEMORY
 from nodes import ADMIN
 from resp import SLOTS, Connection, Error, key_slot, slot_tags
 
@@ -39,7 +39,9 @@ def choose_fixed_data(layout, ranges, dice):
 
 
 def write_missing(deployment, data):
-    """Writes the keys that do not exist yet, and waits until all copies are on disk. Returns what went wrong, or None."""
+    """Writes the keys that do not exist yet, and waits until all copies have them, in their append-only files if any.
+
+    Returns what went wrong, or None."""
     def fill(r):
         keys = [key for key in data if r.first <= key_slot(key) <= r.last]
         try:
@@ -47,14 +49,17 @@ def write_missing(deployment, data):
             exists = connection.pipeline([("EXISTS", key) for key in keys])
             commands = [("SET", key, data[key]) for key, found in zip(keys, exists) if found != 1]
             commands.append(("SET", "probe:" + slot_tags()[r.first], 1))    # WAITAOF waits for the connection's last write.
-            *replies, synced = connection.pipeline([*commands, ("WAITAOF", 1, deployment.layout.replicas, 30000)])
+            *replies, synced = connection.pipeline([*commands, wait])
         except OSError as error:
             return "%s: %s" % (r.master.name, error)
-        if set(replies) != {b"OK"} or synced != [1, deployment.layout.replicas]:
-            return "%s answers %s, and WAITAOF returns %s" % (r.master.name, list(set(replies))[:3], synced)
+        if set(replies) != {b"OK"} or synced != expected:
+            return "%s answers %s, and %s returns %s" % (r.master.name, list(set(replies))[:3], wait[0], synced)
         return None
 
-    ranges = deployment.ranges()
+    ranges, replicas = deployment.ranges(), deployment.layout.replicas
+    wait, expected = ("WAITAOF", 1, replicas, 30000), [1, replicas]
+    if deployment.layout.conditions.persistence != "aof":
+        wait, expected = ("WAIT", replicas, 30000), replicas
     with concurrent.futures.ThreadPoolExecutor() as pool:
         return next(filter(None, list(pool.map(fill, ranges))), None) if ranges else "no slots are assigned"
 
@@ -116,7 +121,8 @@ class Client:
     def connect(self, node):
         if node not in self.connections:
             # Some clients wait long enough to hear from a node that was frozen.
-            connection = Connection(node.gateway if self.by_gateway else node.address, APPLICATION, 1 + 4 * (self.number % 3))
+            connection = Connection(node.gateway if self.by_gateway else node.address, self.deployment.application,
+                                    1 + 4 * (self.number % 3))
             if not self.by_gateway:
                 connection.call("READONLY")
             self.connections[node] = connection

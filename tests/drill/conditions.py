@@ -13,7 +13,6 @@ VALUES = {
 SUBJECTS = {value: subject for subject, values in VALUES.items() for value in values}
 UPTIME_SECONDS = {"long-uptime": 86400, "short-uptime": 10}
 BALLAST_KEYS = 5000     # for each shard, so that a slow save or load consists of many short steps
-COLLECTION_MEMBERS = 50000
 
 
 def parse(text):
@@ -51,13 +50,13 @@ class Conditions(collections.namedtuple("Conditions", VALUES, defaults=[values[0
                              "repl-timeout": timeout_seconds, "repl-ping-replica-period": 1})
         return {**settings, "strong": "yes"} if self.mode == "strong" else settings
 
-    def ballast(self, tag):
+    def ballast(self, tag, collection_size=50000):
         """Yields the commands that give the shard with this hash tag its size."""
         if self.size == "slow":
             for first in range(0, BALLAST_KEYS, 500):
                 yield ("MSET", *(word for i in range(first, first + 500) for word in ("ballast:%s:%d" % (tag, i), i)))
         if self.size == "collections":
-            for first in range(0, COLLECTION_MEMBERS, 5000):
+            for first in range(0, collection_size, 5000):
                 members = [b"%d" % i for i in range(first, first + 5000)]
                 pairs = [word for member in members for word in (member, member)]
                 yield from [("ZADD", "ballast:%s:zset" % tag, *pairs), ("HSET", "ballast:%s:hash" % tag, *pairs),

@@ -1,4 +1,4 @@
-"""Deploys the cluster of docs/production-cluster.md, with TLS and the gateway, and finds its nodes by role."""
+"""Deploys the cluster of docs/production-cluster.md, with the gateway, and finds its nodes by role."""
 
 import collections
 import dataclasses
@@ -8,12 +8,14 @@ import re
 import network
 import nodes
 from base import HERE
+from conditions import Conditions
 from examples import code_blocks
 from hosts import Host
 from resp import CERTIFICATE, KEY, Error, make_certificate
 
 APPLICATION = ("app", "app-password")
 NODE_TIMEOUT_SECONDS = 3
+SLOW_TIMEOUT_SECONDS = 5    # repl-timeout with slow saves and loads
 MAXMEMORY, BACKLOG = 64 << 20, 4 << 20
 
 Range = collections.namedtuple("Range", "first last master replicas")
@@ -26,6 +28,7 @@ class Layout:
     replicas: int
     names: str          # the directive that announces the host names
     appendfsync: str
+    conditions: Conditions
     voter: str = "no"   # cluster-voter. With "only", the nodes with data have "yes", and one more node has "only".
     hosts: int = 0      # The first size decides, because later shards are added to the same hosts.
 
@@ -37,13 +40,14 @@ class Layout:
         return self.shards * (1 + self.replicas)
 
     @classmethod
-    def choose(cls, dice, mode, shards, voter):
+    def choose(cls, dice, mode, shards, voter, conditions):
         drawn = dice.randint(3, 12) if voter == "no" else dice.choice([1, 1, 2, 4] if voter == "yes" else [1])
         shards = shards or drawn
         replicas = 0 if mode == "serve" else 2 if dice.random() < 0.3 and shards <= 6 else 1
         return cls(mode, shards, replicas=1 if voter == "only" else 2 if (shards, voter) == (1, "yes") else replicas, voter=voter,
+                   conditions=conditions,
                    names=dice.choice(["cluster-announce-hostname", "cluster-announce-ip"]),
-                   appendfsync="always" if dice.random() < 0.2 else "everysec")
+                   appendfsync="always" if dice.random() < 0.2 and conditions.persistence == "aof" else "everysec")
 
 
 def guide_files():
@@ -55,14 +59,13 @@ def guide_files():
 def shared_config(layout):
     """The guide's cluster.conf, with the changes of docs/tls.md and docs/gateway.md, and smaller sizes and timeouts."""
     text = re.sub(r"(?m)^(user copy on \S+) .*", r"\1 ~* &* +@all", guide_files()[0])
+    if layout.conditions.access == "password":
+        text = re.sub(r"(?m)^(user|masteruser) .*", "", text) + "masterauth %s\n" % nodes.ADMIN[1]
+    if layout.conditions.access == "tls":
+        text += f"tls-cert-file {CERTIFICATE}\ntls-key-file {KEY}\ntls-ca-cert-file {CERTIFICATE}\ntls-cluster yes\ntls-replication yes\n"
+    text += "".join("%s %s\n" % pair for pair in layout.conditions.settings(SLOW_TIMEOUT_SECONDS, 0).items())
     return re.sub(r"(?m)^cluster-voter .*", "", text) + f"""
 {"" if layout.voter == "no" else "cluster-voter yes"}
-tls-cert-file {CERTIFICATE}
-tls-key-file {KEY}
-tls-ca-cert-file {CERTIFICATE}
-tls-cluster yes
-tls-replication yes
-strong {"yes" if layout.mode == "strong" else "no"}
 appendfsync {layout.appendfsync}
 cluster-node-timeout {NODE_TIMEOUT_SECONDS * 1000}
 maxmemory {MAXMEMORY}
@@ -74,8 +77,8 @@ repl-diskless-sync-delay 0
 def own_config(layout, node):
     host = node.host
     text = guide_files()[1].replace("/etc/ouro", str(host.etc)).replace("10.0.0.1", host.ip)
-    return text.replace("port 7000", "port 0\ntls-port %d" % node.port) + f"""
-gateway-tls-port {node.gateway[1]}
+    ports = "port 0\ntls-port %d\ngateway-tls-port %d" if layout.conditions.access == "tls" else "port %d\ngateway-port %d"
+    return text.replace("port 7000", ports % (node.port, node.gateway[1])) + f"""
 availability-zone z{host.zone}
 {layout.names} {host.hostname}
 {"cluster-voter only" if node.only_votes else ""}
@@ -85,13 +88,16 @@ availability-zone z{host.zone}
 class Deployment:
     def __init__(self, layout, build):
         self.layout, self.build = layout, build
-        self.hosts = [Host("h%d" % (i + 1), network.ZONES[i % 3], i // 3 + 1, 10) for i in range(layout.hosts)]
-        self.operator_host = Host("operator", 9, 1, 10)
+        self.hosts = [Host("h%d" % (i + 1), network.ZONES[i % 3], i // 3 + 1, layout.conditions.uptime) for i in range(layout.hosts)]
+        self.operator_host = Host("operator", 9, 1, layout.conditions.uptime)
         self.nodes, self.former_nodes = [], []
         self.changed_settings = ""      # Unlike add, ensure leaves it to the operator to give these to new nodes.
-        network.build(self.hosts + [self.operator_host])
+        self.application = nodes.ADMIN if layout.conditions.access == "password" else APPLICATION
+        self.crashed_tools = []
+        network.build(self.hosts + [self.operator_host], network.ZONES if layout.conditions.network == "delay" else ())
         self.dns = network.NameServer(self.hosts)
-        make_certificate()
+        if layout.conditions.access == "tls":
+            make_certificate()
         for host in self.hosts:
             host.format_disk()
             host.boot()

@@ -20,9 +20,12 @@ from base import Failure, note, now, spawn, wait_until_none
 from deployment import Deployment
 from events import EVENTS
 from faults import Outage
+from nodes import ADMIN
+from resp import Connection, Error, slot_tags
 
 CLUSTER_CLIENTS = [(clients.Client, False)] * 4
 GATEWAY_CLIENTS = [(kind, True) for kind in (clients.Client, application.Teller, application.Worker)] * 2
+COLLECTION_SIZE = 10000     # Larger ones would not fit in maxmemory.
 
 
 class Drill:
@@ -35,6 +38,7 @@ class Drill:
         self.round, self.threads, self.command_started = "setup", [], threading.Event()
         self.round_begun, self.stall_offsets = 0, {}
         self.repairs = []       # functions that end the faults that last for the whole round
+        self.saves = []         # the times of the snapshots that all nodes have taken
         self.finished = threading.Event()
 
     def fail(self, check, text):
@@ -62,16 +66,39 @@ class Drill:
         if (result := tool.slots(deployment, "create", *map(deployment.endpoint, nodes), "--replicas", self.layout.replicas)).code:
             raise Failure("command", str(result))
         checks.await_recovery(deployment)
-        self.archiver = archive.Archiver(deployment)
+        self.archiver = archive.Archiver(deployment, by_gateway=self.seed % 2 == 0)
         self.fixed_data = clients.choose_fixed_data(self.layout, deployment.ranges(), random.Random("%d data" % self.seed))
         # On an overloaded machine, this burst can stall a node and cause a failover.
         if problem := wait_until_none(lambda: clients.write_missing(deployment, self.fixed_data), checks.RECOVERY_SECONDS, 1):
             raise Failure("data", "The initial data cannot be written: " + problem)
+        self.add_ballast()
+        self.save_snapshots()
         note("the fixed data is written")
         self.archiver.since = time.time()
         self.load = clients.Load(deployment, self.seed, CLUSTER_CLIENTS + GATEWAY_CLIENTS)
         time.sleep(1)
         self.settle()
+
+    def add_ballast(self):
+        for shard in self.deployment.shards():
+            commands = list(self.layout.conditions.ballast(slot_tags()[shard.last], COLLECTION_SIZE))
+            if errors := [reply for reply in Connection(shard.master.address, ADMIN, 60).pipeline(commands) if isinstance(reply, Error)]:
+                raise Failure("data", "The ballast cannot be written: " + errors[0])
+
+    def save_snapshots(self, replicas_too=True):
+        if self.layout.conditions.persistence == "aof":
+            return
+        begun, masters = now(), [shard.master for shard in self.deployment.shards()]
+        for node in self.deployment.nodes if replicas_too else masters:
+            if wait_until_none(lambda: not node.save(), checks.RECOVERY_SECONDS):
+                raise Failure("data", "%s cannot save a snapshot." % node.name)
+        self.saves += [begun] * replicas_too
+
+    def extend_outages(self):
+        """Without an append-only file, a fault that hits every copy of a shard can lose all writes since the oldest snapshot."""
+        for outage in self.outages:
+            if outage.compound and self.saves:
+                outage.begun = max(saved for saved in self.saves if saved <= outage.begun)
 
     def note_stalls(self):
         """A node that has stalled on an overloaded machine has had a freeze that is not in the schedule. Records those that the
@@ -139,6 +166,7 @@ class Drill:
 
         if error := wait_until_none(unreadable, checks.FAILOVER_SECONDS, 1):
             raise Failure("data", str(error))
+        self.extend_outages()
         history = data_checks.History(self, data)
         self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost), **application.counts(history)})
         self.apply(data_checks.DATA_CHECKS, history)
@@ -151,7 +179,8 @@ class Drill:
 
     def play(self, text):
         self.set_up()
-        for part, events in schedule.parse(text):
+        for number, (part, events) in enumerate(schedule.parse(text), 1):
+            self.save_snapshots(self.layout.conditions.persistence == "snapshots" or number % 3 == 0)
             self.begin(part)
             self.play_round(events)
         self.begin("final checks")

@@ -109,6 +109,14 @@ class Node:
                     if not reused:
                         return Error("UNREACHABLE %s" % error)
 
+    def save(self):
+        """Takes a snapshot at full speed, even if the conditions slow down the server's own. Returns whether that has succeeded."""
+        setting = self.ask("CONFIG", "GET", "rdb-key-save-delay")
+        self.ask("CONFIG", "SET", "rdb-key-save-delay", 0)
+        reply = self.ask("SAVE")
+        self.ask("CONFIG", "SET", "rdb-key-save-delay", setting[1] if setting and isinstance(setting, list) else 0)
+        return reply == b"OK"
+
     def save_state(self):
         """Keeps the node's view next to its log, for the analysis of a failure."""
         self.signal(signal.SIGCONT)

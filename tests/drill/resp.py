@@ -35,6 +35,11 @@ def make_certificate():
        "-keyout", KEY, "-out", CERTIFICATE)
 
 
+def tls_options():
+    """Returns the options of redis-cli and ouro-slots."""
+    return ["--tls", "--cacert", str(CERTIFICATE), "--cert", str(CERTIFICATE), "--key", str(KEY)] if CERTIFICATE.exists() else []
+
+
 @functools.cache
 def tls_context():
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -52,10 +57,11 @@ def encode(command):
 class Connection:
     """Replies are bytes, integers, lists, None or Error. A broken connection raises OSError."""
 
-    def __init__(self, address, login, timeout, tls=True):
+    def __init__(self, address, login, timeout):
+        """A run that has made a certificate uses TLS everywhere."""
         plain = socket.create_connection(address, timeout)
         plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self.socket = tls_context().wrap_socket(plain) if tls else plain
+        self.socket = tls_context().wrap_socket(plain) if CERTIFICATE.exists() else plain
         self.file = self.socket.makefile("rb")
         if login and (reply := self.call("AUTH", *login)) != b"OK":
             raise ConnectionRefusedError(reply)

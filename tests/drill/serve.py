@@ -63,7 +63,8 @@ loglevel notice
 
 class OneHost:
     def __init__(self, layout, build):
-        self.layout, self.host = layout, Host("h1", 1, 1, 10)
+        self.layout, self.host = layout, Host("h1", 1, 1, layout.conditions.uptime)
+        self.application, self.crashed_tools = APPLICATION, []
         network.build([self.host])
         make_certificate()
         self.host.format_disk()

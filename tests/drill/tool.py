@@ -9,17 +9,19 @@ import subprocess
 import threading
 
 from base import WORK, Failure, note
-from nodes import ADMIN
-from resp import CERTIFICATE, KEY
+from nodes import ADMIN, crash_signal
+from resp import tls_options
 
-TLS_OPTIONS = f"--tls --cacert {CERTIFICATE} --cert {CERTIFICATE} --key {KEY}"
 COMMAND_SECONDS = 300
+
+
+def abridged(line):
+    return line.replace(" ".join(tls_options()), "--tls ...") if tls_options() else line
 
 
 class Result(collections.namedtuple("Result", "line code output signaled")):
     def __str__(self):
-        return "'%s' exited with %d: %s" % (self.line.replace(" " + TLS_OPTIONS, " --tls ..."), self.code,
-                                            " | ".join(self.output.splitlines()[-4:]))
+        return "'%s' exited with %d: %s" % (abridged(self.line), self.code, " | ".join(self.output.splitlines()[-4:]))
 
 
 def shell(deployment, line, stop=None, quiet=False):
@@ -27,7 +29,7 @@ def shell(deployment, line, stop=None, quiet=False):
     environment = dict(os.environ, PATH="%s:%s" % (deployment.build, os.environ["PATH"]), REDISCLI_AUTH=ADMIN[1], HOME=str(WORK),
                        TMPDIR=str(WORK), XDG_STATE_HOME=str(WORK))
     if not quiet:
-        note("$ " + line.replace(TLS_OPTIONS, "--tls ..."))
+        note("$ " + abridged(line))
     process = subprocess.Popen([*deployment.operator_host.enter, "sh", "-c", "exec " + line], env=environment, cwd=WORK, text=True,
                                stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True)
     limit = threading.Timer(COMMAND_SECONDS, os.killpg, (process.pid, signal.SIGKILL))
@@ -42,11 +44,13 @@ def shell(deployment, line, stop=None, quiet=False):
             process.send_signal(stop[0])
             signaled = True
     limit.cancel()
-    return Result(line, process.wait(), "".join(lines), signaled)
+    if name := crash_signal(process.wait()):
+        deployment.crashed_tools.append("'%s' died of %s" % (abridged(line), name))
+    return Result(line, process.returncode, "".join(lines), signaled)
 
 
 def slots(deployment, *words, **options):
-    return shell(deployment, "ouro-slots %s %s" % (shlex.join(map(str, words)), TLS_OPTIONS), **options)
+    return shell(deployment, shlex.join(["ouro-slots", *map(str, words), *tls_options()]), **options)
 
 
 def status(deployment, node):
