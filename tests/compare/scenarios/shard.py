@@ -154,7 +154,7 @@ def stale_replica_beside_loading_master(w):
     w.write(w.new_keys("later", 1000), b"later")
     w.stop(w.r2)
     w.stop(w.m1)
-    w.m1.options = w.r2.options = ("--key-load-delay", "6000")
+    w.m1.options = w.r2.options = ("--key-load-delay", "2500", "--loading-process-events-interval-bytes", "1024")
     w.start(w.r1, w.r2, w.m1)
 
 

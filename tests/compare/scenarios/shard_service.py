@@ -13,27 +13,35 @@ def expect_service(w, when):
     w.expect_writes(when)
 
 
+def fill_disks(w, servers):
+    """A snapshot or a write to the append-only file then fails. Returns the operator's repair, which includes a successful snapshot."""
+    repairs = [w.fill_disk(server) for server in servers]
+    w.m1.ask("SET", "large", "x" * 10000)
+    for server in servers:
+        server.ask("BGSAVE")
+
+    def repair():
+        for server, make_room in zip(servers, repairs):
+            make_room()
+            server.ask("BGSAVE", "SCHEDULE")
+    return repair
+
+
 @scenario(Shard)
 def master_disk_full(w):
-    """Only the master's disk fills up, and a snapshot or a write to the append-only file fails."""
-    make_room = w.fill_disk(w.m1)
+    """Only the master's disk fills up."""
+    repair = fill_disks(w, [w.m1])
     w.risk(3, [w.m1])
-    w.m1.ask("SET", "large", "x" * 10000)
-    w.m1.ask("BGSAVE")
     expect_service(w, "with a full disk")
-    make_room()
+    repair()
 
 
 @scenario(Shard)
 def all_disks_full(w):
     """All disks are full for three timeouts, so no failover can help."""
-    repairs = [w.fill_disk(server) for server in w.servers]
-    w.m1.ask("SET", "large", "x" * 10000)
-    for server in w.servers:
-        server.ask("BGSAVE")
+    repair = fill_disks(w, w.servers)
     w.wait(15)
-    for make_room in repairs:
-        make_room()
+    repair()
 
 
 def run_endless_script(w, script):
