@@ -1,0 +1,59 @@
+"""Tests the verdicts and the choice of conditions with results that a run produces only rarely."""
+
+import pathlib
+import sys
+import unittest
+from types import SimpleNamespace
+
+TESTS = pathlib.Path(__file__).resolve().parents[1]
+sys.path += [str(TESTS / "drill"), str(TESTS)]
+
+import applications  # noqa: E402
+import cases  # noqa: E402
+import catalog  # noqa: E402
+import verdict  # noqa: E402
+
+
+def run(down=0.4, crashes=(), **damage):
+    keys = {kind: damage.get(kind, 0) for kind in ("lost", "lost_settled", "returned", "returned_settled")}
+    return {"keys": keys, "applications": {kind: damage.get(kind, 0) for kind in verdict.APPLICATION_DAMAGE}, "margin": 5, "steps": {},
+            "served_after": 1, "replicated_after": 1, "rescued": False, "seconds_without_writes": down, "crashes": crashes}
+
+
+class Verdicts(unittest.TestCase):
+    def test_a_long_outage_counts_unless_it_saves_data(self):
+        self.assertEqual(verdict.differences(run(down=55), run(), True), {"is down much longer"})
+        self.assertFalse(verdict.differences(run(down=3.7), run(), True))
+        self.assertFalse(verdict.differences(run(down=55), run(lost_settled=300), True))
+        self.assertFalse(verdict.differences(run(down=55), run()))
+
+    def test_one_run_is_enough_for_a_crash_or_for_settled_keys(self):
+        for bad in run(lost_settled=1), run(returned_settled=1), run(crashes=["m1 died of SIGSEGV"]):
+            self.assertTrue(verdict.is_confirmed([bad, run(), run()], [run()] * 3), bad)
+        self.assertFalse(verdict.is_confirmed([run(lost=100), run(), run()], [run()] * 3))
+        self.assertFalse(verdict.is_confirmed([run(lost_settled=1), run(), run()], [run(), run(lost_settled=1), run()]))
+
+    def test_damage_to_applications_counts(self):
+        for kind, text in verdict.APPLICATION_DAMAGE.items():
+            self.assertEqual(verdict.differences(run(**{kind: 31}), run()), {text})
+            self.assertFalse(verdict.differences(run(**{kind: 31}), run(**{kind: 20})))
+
+    def test_only_messages_that_an_open_connection_missed_count(self):
+        for sessions, is_listening, missed in ([[1, 2], [7, 8, 9]], True, 0), ([[1, 5]], False, 3), ([[1, 2]], True, 7), ([[1, 2]], False, 0):
+            subscriber = SimpleNamespace(sessions=sessions, is_listening=is_listening)
+            self.assertEqual(applications.Subscriber.missed(subscriber, range(10), True), missed, sessions)
+
+
+class Cases(unittest.TestCase):
+    def test_a_run_covers_every_pair_and_plays_restarts_with_both_kinds_of_persistence(self):
+        for seed in range(5):
+            chosen = cases.cover(list(catalog.load().values()), seed)
+            self.assertEqual(cases.missing_pairs(chosen), [])
+            self.assertEqual([str(case) for case in chosen if not cases.permits(case.scenario, case.conditions)], [])
+            for name in "pair-late-master", "shard-master-never-boots-with-two-copies", "cluster-rolling-restart":
+                kinds = {case.conditions.persistence == "aof" for case in chosen if (case.scenario.name, case.conditions.mode) == (name, "async")}
+                self.assertEqual(kinds, {True, False}, name)
+
+
+if __name__ == "__main__":
+    unittest.main()
