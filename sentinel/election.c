@@ -10,9 +10,8 @@
 #include "sentinel/inner.h"
 
 enum {
-    TURN_MS = 100,       /* This is enough to save a vote and send a request before the next Sentinel has its turn. */
-    RETRY_TURN_MS = 400, /* A failed attempt may mean that those steps are slow. */
-    REPLY_POLLS = 5,     /* A reply is valid for this many polling intervals. */
+    TURN_MS = 100,   /* This is enough to save a vote and send a request before the next Sentinel has its turn. */
+    REPLY_POLLS = 5, /* A reply is valid for this many polling intervals. */
 };
 
 static struct vote vote_of(uint64_t epoch, struct bytes candidate)
@@ -135,6 +134,17 @@ static bool is_premature(const struct sentinel *s, struct master *m)
     return m->i.strong != STRONG_ROLE_OFF && m->i.role == MASTER; /* No member is available yet. */
 }
 
+static msec_t election_duration(const struct sentinel *s, const struct master *m)
+{
+    return earlier(s->periods.election_timeout, m->failover_timeout);
+}
+
+/* A failed attempt may mean that saving a vote is slow, and turns that are shorter than that split every election. */
+static msec_t retry_turn(const struct sentinel *s, const struct master *m)
+{
+    return later(4 * TURN_MS, election_duration(s, m) / 3);
+}
+
 /* A vote, for whichever Sentinel, gives that attempt time to end before this Sentinel makes its own. */
 static void await_candidacy(struct sentinel *s, struct master *m)
 {
@@ -142,7 +152,7 @@ static void await_candidacy(struct sentinel *s, struct master *m)
     if (!m->turns_since)
         m->turns_since = s->env.now;
     msec_t turn = turn_of(s, m), first_try = m->turns_since + turn * TURN_MS;
-    msec_t retry = b->cast_at ? b->cast_at + 2 * clock_duration_ms(m->failover_timeout) + turn * RETRY_TURN_MS : 0;
+    msec_t retry = b->cast_at ? b->cast_at + 2 * clock_duration_ms(m->failover_timeout) + turn * retry_turn(s, m) : 0;
     if (later(first_try, retry) <= s->env.now) {
         election_open(s, m, CAUSE_FAILURE);
     } else if (retry > first_try && !b->wait_logged) {
@@ -164,7 +174,7 @@ void election_advance(struct sentinel *s, struct master *m)
     if (!is_forced(m) && m->failover_epoch < s->epoch && supports_us(s, m, &m->ballot.vote))
         stand_in_current_epoch(s, m);
     bool withdrawn = !supports_us(s, m, &m->ballot.vote);
-    bool expired = s->env.now - m->state_since > earlier(s->periods.election_timeout, m->failover_timeout);
+    bool expired = s->env.now - m->state_since > election_duration(s, m);
     if (is_forced(m) || (!withdrawn && has_won(s, m)))
         failover_lead(s, m);
     else if (withdrawn || expired)

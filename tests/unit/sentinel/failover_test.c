@@ -612,6 +612,17 @@ Test(sentinel, sentinels_that_see_a_failure_at_the_same_moment_do_not_split_the_
     }
 }
 
+Test(sentinel, sentinels_with_slow_disks_do_not_split_the_vote_twice)
+{
+    for (uint64_t seed = 30; seed < 35; seed++) {
+        struct world *w = begin(seed, 3, 3);
+        w->save_ms = 1200;
+        w->nodes[0].gone = true;
+        (void)world_until(w, moved, 40000, "the second election has a winner");
+        end(w);
+    }
+}
+
 /* Sentinel 0 is a candidate, and its requests do not arrive. */
 Test(sentinel, a_candidate_withdraws_after_voting_for_a_rival_in_a_newer_epoch)
 {

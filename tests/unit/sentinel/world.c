@@ -170,6 +170,8 @@ static void perform(struct world *w, int s)
 {
     const struct sentinel_actions *all = &w->actions[s];
     w->saves += all->save;
+    if (all->save)
+        w->saving_until[s] = w->now + w->save_ms;
     for (size_t i = 0; i < all->n; i++) {
         const struct sentinel_action *a = &all->v[i];
         struct world_conn *c = a->conn ? conn_of(w, s, a->conn) : NULL;
@@ -275,7 +277,8 @@ static void conn_turn(struct world *w, struct world_conn *c)
 {
     int from = c->from;
     sentinel_conn_id id = c->id;
-    if (w->sentinel_gone[from] || is_silent(w, c))
+    bool is_peer_saving = c->port >= SENTINEL_PORT && w->now < w->saving_until[c->port - SENTINEL_PORT];
+    if (w->sentinel_gone[from] || is_silent(w, c) || w->now < w->saving_until[from] || is_peer_saving)
         return;
     if (is_gone(w, c->port)) {
         conn_free(c);

@@ -64,6 +64,7 @@ struct world {
     struct buf events[SENTINELS_MAX]; /* "name text\n" */
     int masters[1024]; /* by config epoch: the node, + 1 */
     int saves;
+    msec_t save_ms, saving_until[SENTINELS_MAX]; /* A Sentinel neither sends nor receives while it saves. */
 };
 
 void world_init(struct world *, uint64_t seed, int sentinels, int nodes);
