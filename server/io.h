@@ -186,6 +186,10 @@ bool conn_is_loopback(const struct conn *);  /* peer is 127.0.0.0/8, ::1 or unix
 void conn_keepalive(struct conn *, int seconds); /* 0 = off */
 /* Makes the connection fail if the peer's kernel does not acknowledge sent data for this long; 0 = off. */
 void conn_ack_timeout(struct conn *, int ms);
+/* How many times in a row the kernel has retransmitted data or a connection request without getting an answer, or -1 if
+ * the peer's kernel has acknowledged all output. A peer that is merely slow causes no retransmission. */
+int conn_retransmissions(const struct conn *);
+bool conn_peer_has_closed(const struct conn *); /* A system call, which also works while input is paused. */
 void conn_nodelay(struct conn *, bool);
 
 /* Output. The writer is valid until the next conn_writer call for another connection or the end of the turn; writing
@@ -265,6 +269,7 @@ void conn_recv_into(struct conn *, char *dst, size_t n);
 void conn_recv_bulk(struct conn *, char *dst, size_t n);
 
 void conn_close(struct conn *);             /* now: queued output is dropped */
+void conn_abort(struct conn *);             /* also drops the output that the kernel has yet to deliver */
 void conn_close_after_output(struct conn *); /* reads no more; closes when all output is sent (or after 10 s) */
 bool conn_is_closing(const struct conn *);
 

@@ -148,10 +148,24 @@ void wait_end(struct client *c)
         client_look_later(c);
 }
 
+/* A client that is not being read may have disconnected unnoticed. After a short wait, it has not given up, but has
+ * closed its sending side behind a long pipeline. */
+static bool has_given_up(const struct client *c)
+{
+    enum { SHORT_WAIT_MS = 250 };
+    return c->input_paused && c->conn && c->wait->kind->counted &&
+           (io_now_monotonic(node_io(c->node)) / 1000) - c->last_active >= SHORT_WAIT_MS &&
+           conn_peer_has_closed(c->conn);
+}
+
 void wait_end_queue(struct list *queue)
 {
-    while (!list_empty(queue))
-        wait_end(LIST_ITEM(list_first(queue), struct wait, in_queue)->client);
+    while (!list_empty(queue)) {
+        struct client *c = LIST_ITEM(list_first(queue), struct wait, in_queue)->client;
+        if (has_given_up(c))
+            client_close_after_reply(c);
+        wait_end(c);
+    }
 }
 
 static void end_request(struct wait *w)

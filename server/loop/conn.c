@@ -20,7 +20,10 @@
 
 #include <errno.h>
 #include <limits.h>
+#include <linux/sockios.h>
 #include <netinet/tcp.h>
+#include <poll.h>
+#include <sys/ioctl.h>
 #include <sys/resource.h>
 #include <unistd.h>
 
@@ -198,6 +201,12 @@ void conn_eof(struct conn *c)
 void conn_close(struct conn *c)
 {
     conn_end(c, 0);
+}
+
+void conn_abort(struct conn *c)
+{
+    (void)setsockopt(c->fd, SOL_SOCKET, SO_LINGER, &(struct linger){ .l_onoff = 1 }, sizeof(struct linger));
+    conn_close(c);
 }
 
 void conn_close_after_output(struct conn *c)
@@ -750,6 +759,24 @@ msec_t conn_silence(const struct conn *c)
     /* An answer to keepalive counts as an acknowledgement, too. */
     return waits && info.tcpi_last_ack_recv < info.tcpi_last_data_recv ? info.tcpi_last_ack_recv
                                                                        : info.tcpi_last_data_recv;
+}
+
+/* The kernel counts probes instead of retransmissions if it could not send the data at all, as without a route. */
+int conn_retransmissions(const struct conn *c)
+{
+    struct tcp_info info;
+    int queued = 0;
+    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) < 0)
+        return 0;
+    if (info.tcpi_retransmits || info.tcpi_probes)
+        return info.tcpi_retransmits > info.tcpi_probes ? info.tcpi_retransmits : info.tcpi_probes;
+    return conn_out_bytes(c) || ioctl(c->fd, SIOCOUTQ, &queued) < 0 || queued ? 0 : -1;
+}
+
+bool conn_peer_has_closed(const struct conn *c)
+{
+    struct pollfd p = { .fd = c->fd, .events = POLLRDHUP };
+    return poll(&p, 1, 0) > 0;
 }
 
 void conn_nodelay(struct conn *c, bool on)

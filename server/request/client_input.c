@@ -303,10 +303,13 @@ static bool has_enough_input(const struct client *c)
            (!c->wait || wait_may_pause_input(c->wait));
 }
 
-/* Reading resumes only after the held requests have run. Otherwise each of many short waits would admit more. */
+/* Reading resumes only after the held requests have run. Otherwise each of many short waits would admit more. The held
+ * requests of a diverted connection never run, and its new owner must get its input and notice its end. */
 static void limit_input(struct client *c)
 {
-    client_pause_input(c, has_enough_input(c) || (c->wait && c->wait->kind->survives_eof));
+    bool is_diverted = c->conn && !conn_handler(c->conn)->input_placed;
+    if (!is_diverted)
+        client_pause_input(c, has_enough_input(c) || (c->wait && c->wait->kind->survives_eof));
 }
 
 void client_input(struct client *c, struct bytes in)
@@ -365,6 +368,8 @@ void client_input_placed(struct client *c, size_t n)
 struct conn *client_input_divert(struct client *c, const struct conn_handler *handler)
 {
     wait_hold(c);
+    client_pause_input(c, false);
+    client_set_behind(c, false);
     conn_set_handler(c->conn, handler);
     return c->conn;
 }

@@ -210,3 +210,15 @@ def test_redis_cli(shared, tmp_path, option, end, n):
     assert out.count("* Stopped at 1, ") == 2 and "<value> 5" in out and end in out
     with shared.raw() as c:
         wait_until(lambda: c.cmd("GET", "n") == n)
+
+
+@pytest.mark.ouro_only
+def test_a_session_that_began_while_its_input_was_not_read_ends_with_its_client(start):
+    server = start(["--maxmemory", "1gb"])
+    with server.raw() as other:
+        with server.raw() as c:
+            assert c.cmd("SCRIPT", "DEBUG", "SYNC") == other.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"
+            c.send(encode(["EVAL", "return 1", 0]) + b"PING\r\n" * 12000)
+            c.quiet(0.3)
+            assert other.cmd("CLIENT", "UNPAUSE") == b"OK" and c.read()[0] == (STEP % 1).encode()
+        assert other.cmd("PING") == b"PONG"
