@@ -233,6 +233,8 @@ struct cluster_figures {
     int heaviest_slot;       /* the one that takes most of its time; -1: none does */
     double heaviest_share;   /* of its time */
     uint16_t http_port;      /* 0: none */
+    bool tells_gateway;      /* false for earlier releases, which do not send the next two fields */
+    uint16_t gateway_port, gateway_tls_port; /* 0: none */
     uint32_t own_lag_ms;     /* replica: an upper bound on the age of its data, at least 1; 0: unknown */
     uint16_t migrating;      /* slots in its running exports */
     double migrated;         /* share of their bytes that has been copied */

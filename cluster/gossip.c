@@ -192,6 +192,7 @@ struct news {
     struct cluster_node *about;
     bool shared; /* the frame also goes to other nodes, which may not be Ouro */
     bool has_history; /* it is like a shared frame, but goes to one sibling */
+    bool counts_messages; /* The frame follows them on their link. */
 };
 
 static void add_gossip(struct cluster *c, struct frame *f, struct cluster_node *to, struct news news)
@@ -320,6 +321,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         histories_extend(c, &f, to);
     if (!news.shared)
         ownership_extend(c, &f, to);
+    if (news.counts_messages)
+        contact_extend(c, &f, to);
     return frame_end(c, &f);
 }
 
@@ -349,6 +352,7 @@ static void ping_with(struct cluster *c, struct cluster_node *n, enum wire_type 
     if (!n->to || !n->to->up || n->n_probes == PROBES)
         return;
     note_ping(c, n);
+    news.counts_messages = true;
     node_send(c, n, ping_frame(c, n, type, news), type);
 }
 

@@ -28,6 +28,8 @@ static bool is_significant(const struct cluster_figures *a, const struct cluster
         a->symptoms != b->symptoms || (a->replica_lag_ms < 0) != (b->replica_lag_ms < 0) ||
         memcmp(a->digests, b->digests, sizeof(a->digests)) != 0)
         return true;
+    if (a->gateway_port != b->gateway_port || a->gateway_tls_port != b->gateway_tls_port)
+        return true;
     if (a->min_replicas != b->min_replicas || a->witnesses_n != b->witnesses_n ||
         memcmp(a->witnesses, b->witnesses, sizeof(a->witnesses)) != 0)
         return true;

@@ -152,6 +152,12 @@ struct cluster_node {
     msec_t figures_at;       /* when it told them; 0: unknown */
     uint64_t load_version;   /* of our own metrics, as last sent to it */
 
+    struct {                 /* of PUBLISH; see contact.c */
+        uint64_t offered;    /* by this node for it, even if no link was up */
+        uint64_t taken;      /* from it, since it began to use `secret` */
+        uint64_t secret;
+    } messages;
+
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
     bool is_strong;          /* it has said that it is in strong mode */
     bool is_witness;         /* it has been reported to replication as a witness for this shard */
@@ -333,6 +339,7 @@ struct cluster {
     msec_t now, wall;
     msec_t heard_at; /* of anybody, in whatever way */
     msec_t awake_since; /* the end of the last hole in our own time */
+    uint64_t message_gaps; /* see contact.h */
     msec_t stalled_without_lease; /* the same for a long hole while no lease applied; 0 once one does */
     msec_t next_cron;
     uint64_t crons, steps;
@@ -615,6 +622,11 @@ void ping_in_silence(struct cluster *); /* ten times a second */
 msec_t patience(const struct cluster *, const struct cluster_node *); /* an answer later than that is late */
 bool shares_late_answers(const struct cluster *, const struct cluster_node *); /* of that node, with all masters */
 void late_answer(struct cluster *, struct cluster_node *);
+
+/* ---- contact.c ---- */
+
+void contact_extend(struct cluster *, struct frame *, const struct cluster_node *to); /* a PING on the link `to` */
+void contact_take(struct cluster *, const struct cluster_link *, struct cluster_node *sender, const struct frame *);
 
 /* ---- load_gossip.c ---- */
 

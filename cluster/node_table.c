@@ -102,7 +102,10 @@ void node_remove(struct cluster *c, struct cluster_node *n)
     witnesses_forget(c, n);
     if (n->to)
         link_close(c, n->to);
-    if (n->from)
+    /* A leaving node is forgotten before it is reset, and the clients of its gateway publish until then. */
+    if (n->from && n->from->proved && (n->figures.gateway_port || n->figures.gateway_tls_port))
+        n->from->node = NULL;
+    else if (n->from)
         link_close(c, n->from);
     if (n->search.scout)
         link_close(c, n->search.scout);

@@ -296,6 +296,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     }
     if (!sender)
         return;
+    contact_take(c, l, sender, f);
     counts = trusted(l, sender);
     if (counts) {
         if (f->type == WIRE_PING)
@@ -357,6 +358,7 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
         break;
     case WIRE_PUBLISH:
     case WIRE_PUBLISHSHARD:
+        sender->messages.taken += counts && f->type == WIRE_PUBLISH;
         if (counts)
             recv_publish(c, f);
         break;
@@ -434,4 +436,6 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
     }
     if (sender)
         recv_message(c, l, sender, &f);
+    else if (f.type == WIRE_PUBLISH && l->proved && nodes_blacklisted(c, f.sender)) /* See node_remove. */
+        recv_publish(c, &f);
 }

@@ -342,6 +342,7 @@ static bool may_shorten(const struct cluster_node *n)
 static void publish_to(struct cluster *c, struct cluster_node *n, const struct cluster_event *ev,
                        struct bytes frames[static 2])
 {
+    n->messages.offered += !ev->publish.sharded && !node_is(n, CLUSTER_NODE_HANDSHAKE);
     if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_HANDSHAKE))
         return;
     enum wire_type type = ev->publish.sharded ? WIRE_PUBLISHSHARD : WIRE_PUBLISH;

@@ -260,13 +260,15 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
  *   0 version 1  2 busy  4 commands a second  8 memory  16 maxmemory  24 clients  28 replica's lag in ms
  *   32 hottest slot  34 its share  36 http port  38 flags: 1 = on_change, and the symptoms in the higher bits
  *   40 own lag in ms  44 migrating slots  46 their progress  48 digest of the settings  52 digest of the users
- *   56 min-replicas-to-write  58 number of witnesses  64 the first 8 bytes of each one's node ID
+ *   56 min-replicas-to-write  58 number of witnesses  60 gateway port  62 gateway TLS port
+ *   64 the first 8 bytes of each witness's node ID
  *   (earlier releases send only the first 40 or 56 bytes)
  *
  * Shares are in 1/10000; all bits set: there is none. A later version may be longer; one that changes what is here has
  * another number. */
 enum { FIGURES_SIZE_MIN = 40, FIGURES_DIGESTS_AT = 48, FIGURES_NEEDS_AT = 56, FIGURES_WITNESSES_AT = 64 };
 enum { FIGURES_VERSION = 1, WHOLE = 10000 };
+enum { FIGURES_GATEWAY_AT = 60 }; /* Earlier releases send zeros, so a node without either port sets all bits. */
 
 static double get_share(const char *p)
 {
@@ -311,6 +313,10 @@ static bool get_figures(struct bytes data, struct cluster_figures *f)
         return true;
     f->min_replicas = get16(data.p + FIGURES_NEEDS_AT);
     f->witnesses_n = (uint8_t)witnesses;
+    uint32_t ports = get32(data.p + FIGURES_GATEWAY_AT);
+    f->tells_gateway = ports != 0;
+    f->gateway_port = ports == UINT32_MAX ? 0 : (uint16_t)(ports >> 16);
+    f->gateway_tls_port = ports == UINT32_MAX ? 0 : (uint16_t)ports;
     for (size_t i = 0; i < witnesses; i++)
         f->witnesses[i] = get64(data.p + FIGURES_WITNESSES_AT + 8 * i);
     return true;
@@ -337,6 +343,8 @@ static void put_figures(char *p, const struct cluster_figures *f)
         put32(p + FIGURES_DIGESTS_AT + 4 * i, f->digests[i]);
     put16(p + FIGURES_NEEDS_AT, f->min_replicas);
     put16(p + FIGURES_NEEDS_AT + 2, f->witnesses_n);
+    uint32_t ports = (uint32_t)f->gateway_port << 16 | f->gateway_tls_port;
+    put32(p + FIGURES_GATEWAY_AT, ports || !f->tells_gateway ? ports : UINT32_MAX);
     for (size_t i = 0; i < f->witnesses_n; i++)
         put64(p + FIGURES_WITNESSES_AT + 8 * i, f->witnesses[i]);
 }

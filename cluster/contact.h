@@ -1,0 +1,12 @@
+/* What a gateway needs to know about this node's contact with the others. */
+#pragma once
+
+#include "cluster/cluster.h"
+
+/* Whether this node has loaded its data and reaches a majority of the voters. A master must also hold its lease. */
+bool cluster_has_majority(const struct cluster *);
+bool cluster_is_cut_off(const struct cluster *); /* No majority of the voters has answered for a node timeout. */
+msec_t cluster_answered_at(const struct cluster_node *); /* when it last answered on the bus, or 0 */
+/* How many times this node has found that messages of PUBLISH did not reach it. It grows before a later message of the
+ * same sender is delivered. */
+uint64_t cluster_message_gaps(const struct cluster *);
