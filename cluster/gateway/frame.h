@@ -50,6 +50,10 @@ enum frame_flags {
  * written outside of the replying shard and the slots of its declared keys. */
 enum { FRAME_CONFINED = 1 << 0 };
 
+/* The flag of a FRAME_CREDIT of zero bytes from the gateway, which earlier releases ignore. The client has left, so
+ * the session closes if its request is waiting. */
+enum { FRAME_LEFT = 1 << 0 };
+
 struct link_frame {
     enum frame_kind kind;
     unsigned flags;

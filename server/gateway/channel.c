@@ -44,6 +44,7 @@ struct gateway_channel {
     size_t pipelined;   /* requests */
     size_t reply_bytes; /* in the blobs of its lanes and requests */
     bool outdated;
+    bool deserted;         /* channel_review has found that its client has left. */
     bool may_have_strayed; /* The reply to a write has lacked FRAME_CONFINED. */
     uint64_t identity_version, acl_version;
     struct buf identity;
@@ -162,11 +163,48 @@ static void report_loss(struct gateway_channel *ch, const struct lane *lane)
         ch->events->lost(ch->ctx, lane->link->peer->id);
 }
 
+static bool lane_awaits_write(const struct lane *lane)
+{
+    for (const struct forward_request *r = lane->queue.first; r; r = r->next_in_lane)
+        if (r->flags & FORWARD_WRITES)
+            return true;
+    return false;
+}
+
+bool lanes_await_writes(const struct gateway_link *link)
+{
+    for (uint32_t i = 0; i < link->lanes_n; i++)
+        if (link->lanes[i]->channel && lane_awaits_write(link->lanes[i]))
+            return true;
+    return false;
+}
+
+static void send_empty_credit(struct lane *lane, unsigned flags)
+{
+    lane_send(lane, FRAME_CREDIT, flags, bytes_of(&(uint64_t){ 0 }, sizeof(uint64_t)));
+}
+
+void lanes_probe(struct gateway_link *link)
+{
+    for (uint32_t i = 0; i < link->lanes_n; i++) {
+        if (link->lanes[i]->channel) {
+            send_empty_credit(link->lanes[i], 0);
+            return;
+        }
+    }
+}
+
+static void channel_abandon(struct gateway_channel *);
+
 static void lane_lost(struct lane *lane, bool orderly)
 {
     struct gateway_channel *ch = lane->channel;
     if (!ch)
         return;
+    if (ch->deserted && lane->queue.first) {
+        channel_abandon(ch);
+        return;
+    }
     read_clock(ch->gateway);
     lane_close(lane);
     forward_lost(&ch->queue, &lane->queue, orderly);
@@ -414,6 +452,7 @@ static void on_send(struct forward *f, struct forward_lane *queue, struct forwar
 
 static void on_abandon(struct forward *f, struct forward_lane *queue)
 {
+    link_note_orphans(((struct lane *)queue)->link);
     lane_close((struct lane *)queue);
     report_loss((struct gateway_channel *)f, (struct lane *)queue);
 }
@@ -428,6 +467,9 @@ static void request_free(struct gateway *g, struct request *r)
 
 static void channel_close(struct gateway_channel *ch)
 {
+    for (int i = 0; i < ch->contacts_n; i++)
+        if (ch->contacts[i].lane && lane_awaits_write(ch->contacts[i].lane))
+            link_note_orphans(ch->contacts[i].lane->link);
     for (struct forward_request *r = forward_clear(&ch->queue), *next; r; r = next) {
         next = r->next;
         drop_reply(ch, ((struct request *)r)->reply);
@@ -527,6 +569,69 @@ static void on_finish(struct forward *f, struct forward_request *take, enum forw
     request_free(ch->gateway, r);
 }
 
+/* ---- clients that have left ---- */
+
+enum { REVIEW_MS = 100 };
+enum { PREPARING_MS = 1000 }; /* replaces OVERDUE_MS for a new link, and for the commit of the client's last write */
+
+static void channel_abandon(struct gateway_channel *ch)
+{
+    struct client *c = ch->client;
+    channel_close(ch);
+    front_abandon(c);
+}
+
+static msec_t time_without_progress(const struct gateway_channel *ch)
+{
+    const struct forward *f = &ch->queue;
+    return gateway_now(ch->gateway) - (f->first->arrived > f->replied_at ? f->first->arrived : f->replied_at);
+}
+
+static bool is_preparing(const struct gateway_channel *ch)
+{
+    const struct gateway_peer *p = ((const struct request *)ch->queue.first)->peer;
+    return list_linked(&ch->in_committing) || (p && p->requests.state != LINK_UP && !p->requests.error[0]);
+}
+
+/* Only the owner can tell a request that waits from one that is slow, so the sessions decide about those in flight. */
+void channel_review(struct gateway_channel *ch)
+{
+    if (!ch || !ch->client || !ch->queue.first)
+        return;
+    ch->deserted = true;
+    msec_t waited = time_without_progress(ch);
+    bool is_stuck = !ch->queue.in_flight && waited >= (is_preparing(ch) ? PREPARING_MS : OVERDUE_MS);
+    for (int i = 0; i < ch->contacts_n; i++) {
+        struct lane *lane = ch->contacts[i].lane;
+        if (!lane || !lane->queue.first)
+            continue;
+        is_stuck |= link_is_dead(lane->link);
+        send_empty_credit(lane, FRAME_LEFT);
+    }
+    if (is_stuck)
+        channel_abandon(ch);
+}
+
+/* The end of a connection goes unnoticed while it is not being read. */
+static bool has_left(const struct gateway_channel *ch)
+{
+    const struct client *c = ch->client;
+    if (!client_is_gateway(c) || client_is_session(c))
+        return false;
+    return gateway_input_ended(c) ||
+           (c->input_paused && time_without_progress(ch) >= OVERDUE_MS && conn_peer_has_closed(c->conn));
+}
+
+static void review_all(struct gateway *g)
+{
+    g->review_due = g->driver.now + REVIEW_MS;
+    LIST_EACH(&g->channels, at) {
+        struct gateway_channel *ch = LIST_ITEM(at, struct gateway_channel, in_gateway);
+        if (ch->queue.first && has_left(ch))
+            channel_review(ch);
+    }
+}
+
 /* ---- all channels ---- */
 
 void channels_init(struct gateway *g)
@@ -573,6 +678,8 @@ void channels_tick(struct gateway *g)
     }
     if (heap_top_key(&g->timers) <= g->driver.now)
         tick_due(g);
+    if (g->review_due <= g->driver.now && g->stats.queued_bytes)
+        review_all(g);
 }
 
 void channels_wake(struct gateway *g)

@@ -32,11 +32,28 @@ static const struct client_kind front_kind = {
 
 static void begin_leaving(struct front *f)
 {
-    if (!list_linked(&f->in_leaving))
-        list_push_back(&node_gateway(f->client->node)->leaving, &f->in_leaving);
+    if (list_linked(&f->in_leaving))
+        return;
+    list_push_back(&node_gateway(f->client->node)->leaving, &f->in_leaving);
+    channel_review(f->channel);
 }
 
-/* As on one server, the requests that have arrived still run, even if their replies cannot be sent. */
+void front_abandon(struct client *c)
+{
+    struct front *f = client_extra(c);
+    f->abandoned = true;
+    client_close_after_reply(c);
+    begin_leaving(f);
+    io_wake(node_io(c->node));
+}
+
+static bool awaits_owner(const struct client *c)
+{
+    return (c->flags & CLIENT_FORWARDING) || (c->wait && c->wait->kind->relays);
+}
+
+/* As on one server, the requests that have arrived still run, even if their replies cannot be sent, unless one of them
+ * has to wait. The client may have timed out and sent them again on another connection. */
 static void on_input_ended(void *client)
 {
     struct front *f = client_extra(client);
@@ -48,7 +65,7 @@ static void on_input_ended(void *client)
 
 bool gateway_keeps(const struct client *c)
 {
-    if (c->kind != &front_kind || !(c->flags & CLIENT_FORWARDING) || client_is_closing(c))
+    if (c->kind != &front_kind || !awaits_owner(c) || client_is_closing(c))
         return false;
     begin_leaving(client_extra(c));
     return true;
@@ -57,8 +74,10 @@ bool gateway_keeps(const struct client *c)
 /* A blocking command does not count, because it must not take an element for a client that has gone. */
 static bool has_work(const struct client *c)
 {
+    if (((const struct front *)client_extra(c))->abandoned)
+        return false;
     if (!client_has_peer(c))
-        return c->flags & CLIENT_FORWARDING;
+        return awaits_owner(c);
     if (client_is_closing(c) || (c->wait && (c->wait->kind->counted || c->wait->kind->consumes)))
         return false;
     return (c->flags & CLIENT_FORWARDING) || c->wait || c->stash_first || c->unparsed;
@@ -74,6 +93,8 @@ void fronts_close_finished(struct gateway *g)
         if (works)
             continue;
         list_remove(at);
+        if (f->abandoned)
+            wait_end(f->client);
         if (client_has_peer(f->client))
             conn_close_after_output(f->conn);
         else

@@ -26,6 +26,8 @@ void gateway_reject(struct call *);
 bool gateway_is_rejected(const struct command_entry *); /* Sessions reject these too, unless the request has a note. */
 
 void gateway_link_lost(struct node *, const char *other); /* The link for requests to that node has ended. */
+/* Disconnects the subscribers that may have missed a message of PUBLISH or, with `all`, anything from another node. */
+void gateway_disconnect_subscribers(struct node *, bool all);
 
 /* A pointer for the classes in each client of the gateway port and in each session. It starts as NULL. */
 void **gateway_class_state(struct client *);
@@ -51,4 +53,5 @@ bool gateway_share_libraries(struct client *session);
 void gateway_run_batch(struct call *);
 void gateway_serve_read(struct call *); /* Runs or confirms the step of a read across shards, which is in the note. */
 enum { GATEWAY_NOTE_BATCH = '*', GATEWAY_NOTE_READ = 'R' };  /* the first bytes of those notes */
+bool gateway_program_awaits_start(const struct client *session); /* It waits for a program that has no locks yet. */
 size_t gateway_program_memory(const struct client *session); /* of the program that it waits for, if any */

@@ -52,6 +52,19 @@ void inbound_close_session(struct inbound_link *in, uint32_t number)
 
 /* ---- input ---- */
 
+/* A gateway has one link with sessions. It may have given up the previous one while the network was down, and the
+ * sessions there must neither run their requests nor count as subscribers. */
+static void close_predecessors(const struct inbound_link *in)
+{
+    LIST_EACH(&in->gateway->inbound_links, at) {
+        struct inbound_link *old = LIST_ITEM(at, struct inbound_link, in_gateway);
+        if (old == in)
+            return;
+        if (old->slots_n && strcmp(old->id, in->id) == 0)
+            client_close(old->client);
+    }
+}
+
 static bool receive(struct inbound_link *in, const struct link_frame *f)
 {
     struct gateway *g = in->gateway;
@@ -62,6 +75,8 @@ static bool receive(struct inbound_link *in, const struct link_frame *f)
         return true;
     }
     if (f->kind == FRAME_STATE && f->session == in->slots_n) {
+        if (in->conn && !in->slots_n)
+            close_predecessors(in);
         in->slots = mem_realloc(in->slots, (in->slots_n + 1) * sizeof(*in->slots));
         in->slots[in->slots_n++] = (struct inbound_slot){ 0 };
     }

@@ -16,6 +16,8 @@
 #include "server/request/upcalls.h"
 
 enum { PEER_SELF = 0, GATEWAY_ERROR_MAX = 384 };
+/* A request whose client has left still runs after a shorter wait, such as for another transaction or a handover. */
+enum { OVERDUE_MS = 250 };
 
 /* An outgoing connection. The links of PEER_SELF are always up, and gateway_execute delivers their output. */
 struct gateway_link {
@@ -27,6 +29,10 @@ struct gateway_link {
     int greetings;         /* replies that the handshake still expects */
     bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */
     msec_t until;          /* of the pause after a failure, or of the handshake */
+    bool awaits_ack;       /* The peer's kernel may not have all output yet. */
+    bool has_orphans;      /* That output may contain a write whose client has left. */
+    bool was_cut;          /* It was last ended by this node or by a timeout, so input may have been lost. */
+    int retransmissions;   /* at the last tick */
     uint64_t fence_resets; /* when the oldest message in `out` was written */
     uint64_t sent_once[8]; /* the hashes of the latest messages from gateway_send_once */
     struct lane **lanes;   /* by session number */
@@ -61,11 +67,17 @@ struct inbound_link {
 struct gateway {
     bool used; /* Until then, an event loop iteration does nothing here. */
     bool stopped, is_member;
+    bool dismisses; /* The node has left the cluster, and has yet to disconnect its clients. */
     bool serves_all; /* cluster_served has all slots. */
     bool draining; /* The node is shutting down, so the writes of its own clients are not sent. */
     struct node *node;
     const struct cluster *cluster;
     struct gateway_stats stats;
+    uint64_t message_gaps; /* cluster_message_gaps, when the subscribers were last disconnected for it */
+    struct {
+        msec_t due, reached_at;
+        bool has_joined, lacks_master;
+    } health;
 
     struct gateway_peer **peers;
     int peers_n;
@@ -78,6 +90,7 @@ struct gateway {
     int64_t channels_created;
     struct list committing; /* channels that wait for the commit of a local write */
     struct heap timers;     /* of channels; a timer may be early */
+    msec_t review_due;      /* of the channels whose clients may have left */
 
     struct conn_handler front_handler;
     struct list leaving; /* fronts whose peer has stopped sending */
@@ -109,12 +122,18 @@ struct gateway_peer *peer_by_slot(struct gateway *, int slot); /* NULL if the sl
 void peers_forget_slots(struct gateway *);
 /* Asks for a link that is not up. Returns false if an attempt has just failed, or if the node is known to be down. */
 bool link_request(struct gateway_link *);
+bool link_check(struct gateway_peer *); /* Returns false, and asks for a new link, if the last one failed. */
+bool link_is_dead(const struct gateway_link *); /* Its output does not reach the other host. */
+void link_note_orphans(struct gateway_link *);  /* It was given a write whose client has left. */
 void messages_lost(struct gateway *, const char *peer, const char *refusal); /* tells all listeners */
 void messages_progressed(struct gateway *, const char *peer);
 void links_tick(struct gateway *);
 bool links_deliver_local(struct gateway *); /* Returns false if there was nothing. */
 bool links_flush(struct gateway *);         /* Returns true if links_deliver_local has work. */
 void link_write_frame(struct conn *, const struct link_frame *);
+
+/* ---- health.c ---- */
+void health_update(struct gateway *); /* after each step of the cluster machine */
 
 /* ---- channel.c ---- */
 void channels_init(struct gateway *);
@@ -125,6 +144,10 @@ void channels_sweep(struct gateway *);                                /* frees t
 bool lanes_receive(struct gateway_link *, const struct link_frame *); /* false: a protocol error */
 void lanes_receive_large(struct gateway *, uint32_t session, unsigned flags, struct blob *take); /* a local reply */
 void lanes_end(struct gateway_link *, bool orderly);
+bool lanes_await_writes(const struct gateway_link *);
+void lanes_probe(struct gateway_link *); /* sends a frame without an effect, if the link has a session */
+/* Ends the requests of a front that has left if they are waiting. Otherwise they run. Accepts NULL. */
+void channel_review(struct gateway_channel *);
 /* The client's identity may have changed. With `diverged`, that of its sessions may have changed too. */
 void channel_outdate(struct gateway_channel *, bool diverged);
 bool channel_has_pipeline(const struct gateway_channel *); /* unanswered requests from channel_pipeline */
@@ -147,6 +170,7 @@ struct front {
     uint32_t watches_n;
     const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */
     bool watches_in_multi; /* The previous request found both. */
+    bool abandoned;        /* see front_abandon */
     enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
 };
 
@@ -154,6 +178,7 @@ struct gateway_plan front_intercept(struct client *, const struct gateway_reques
 void front_answered(struct client *, const struct gateway_answer *);
 bool front_exempts(const struct client *, const struct gateway_answer *); /* from the fence of this node */
 void front_leaves(struct client *, bool closed);
+void front_abandon(struct client *); /* It has left while a request was waiting, so no further request may run. */
 void fronts_close_finished(struct gateway *);
 bool front_is_relaxed(const struct client *);
 bool front_may_write(const struct command_entry *);

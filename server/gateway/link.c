@@ -7,6 +7,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "cluster/contact.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
@@ -14,6 +15,8 @@
 #include "server/request/dispatch.h"
 
 enum { TICK_MS = 100, HANDSHAKE_MS = 10000, OUT_KEPT = 128 * 1024, UNSENT_MAX = 64 * 1024 * 1024 };
+/* Numbers of retransmissions. On a local network, the first four follow after 0.2, 0.6, 1.4 and 3 seconds. */
+enum { RETRANSMISSIONS_DEAD = 2, RETRANSMISSIONS_SLOW = 3 };
 
 /* ---- peers ---- */
 
@@ -42,6 +45,8 @@ void peers_init(struct gateway *g)
 static void link_clear(struct gateway_link *l, bool orderly)
 {
     l->state = LINK_DOWN;
+    l->awaits_ack = l->has_orphans = false;
+    l->retransmissions = 0;
     memset(l->sent_once, 0, sizeof(l->sent_once));
     buf_done(&l->out);
     buf_done(&l->partial);
@@ -159,7 +164,8 @@ static void link_end(struct gateway_link *l, bool orderly)
     struct gateway *g = l->peer->gateway;
     if (l->conn) {
         conn_set_handler(l->conn, &ignore);
-        conn_close(l->conn);
+        (orderly ? conn_close : conn_abort)(l->conn); /* The kernel must not deliver its requests later. */
+        l->was_cut = !orderly;
     }
     if (l == &l->peer->requests && l->state == LINK_UP && gateway_is_running(g))
         gateway_link_lost(g->node, l->peer->id);
@@ -223,6 +229,7 @@ static void flush(struct gateway_link *l)
     if (l->out.n == 0)
         return;
     writer_append(conn_writer(l->conn, 2), buf_bytes(&l->out));
+    l->awaits_ack = true;
     empty(&l->out);
 }
 
@@ -362,6 +369,7 @@ static void on_closed(void *owner, int err)
     struct gateway_link *l = owner;
     const char *tls = conn_why(l->conn);
     l->conn = NULL;
+    l->was_cut = err != 0;
     link_fail(l, tls[0] ? tls : peer_link_error(err).p);
 }
 
@@ -417,6 +425,32 @@ bool link_request(struct gateway_link *l)
     return false;
 }
 
+/* A load balancer sends no requests to a gateway that fails its checks, so nothing else would try the link again. */
+bool link_check(struct gateway_peer *p)
+{
+    if (!p->requests.error[0])
+        return true;
+    (void)link_request(&p->requests);
+    return false;
+}
+
+bool link_is_dead(const struct gateway_link *l)
+{
+    return l->retransmissions >= RETRANSMISSIONS_DEAD;
+}
+
+void link_note_orphans(struct gateway_link *l)
+{
+    l->has_orphans = true;
+    if (link_is_dead(l))
+        l->peer->gateway->links_due = gateway_now(l->peer->gateway);
+}
+
+bool gateway_link_was_cut(struct node *node, const char *other)
+{
+    return peer_by_id(node_gateway(node), other)->requests.was_cut;
+}
+
 void gateway_connect(struct node *node, const char *other)
 {
     struct gateway_link *l = &peer_by_id(node_gateway(node), other)->requests;
@@ -440,18 +474,45 @@ bool gateway_reaches_all(const struct gateway *g)
     return cluster_ok(g->cluster);
 }
 
-/* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. */
+static bool answers_on_bus(const struct gateway_link *l, msec_t now)
+{
+    const struct cluster_node *n = cluster_find(l->peer->gateway->cluster, bytes_of_str(l->peer->id));
+    return n && now - cluster_answered_at(n) <= (msec_t)3 * TICK_MS;
+}
+
+/* TCP keeps output through a partition, and doubles the pause between its attempts. It would deliver the writes of
+ * clients that have long since retried elsewhere, and it would resume seconds after the network has. */
+static void check_delivery(struct gateway_link *l, msec_t now)
+{
+    int retransmissions = conn_retransmissions(l->conn);
+    l->awaits_ack = retransmissions >= 0;
+    l->has_orphans &= l->awaits_ack;
+    l->retransmissions = retransmissions;
+    if (l->has_orphans && link_is_dead(l)) {
+        link_fail(l, "it does not acknowledge the requests of clients that have left");
+    } else if (retransmissions >= (l->state == LINK_UP ? RETRANSMISSIONS_SLOW : 1) && answers_on_bus(l, now)) {
+        link_fail(l, "it answers only on the cluster bus");
+        l->wanted = true;
+    }
+}
+
+/* A failed master that still has slots may yet reply. Once it is replaced, the requests should go to its successor. A
+ * node that has left the cluster may still owe replies, such as a job that it has popped. */
 static void link_tick(struct gateway_link *l, msec_t now)
 {
     if (l->state == LINK_DOWN && (!l->wanted || now < l->until))
         return;
     struct cluster_node_view v = view_of(l->peer);
-    if ((v.flags & CLUSTER_NODE_FAIL) && v.slots == 0)
+    if (l->state == LINK_UP && (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)) && !l->awaits_ack)
+        lanes_probe(l); /* On an idle link, only the other side would be retransmitting. */
+    if ((v.flags & CLUSTER_NODE_FAIL) && v.slots == 0 && (v.name || !lanes_await_writes(l)))
         link_fail(l, "it has failed or left the cluster");
     else if (l->state == LINK_DOWN)
         link_connect(l, &v);
     else if (l->state == LINK_CONNECTING && now >= l->until)
         link_fail(l, strerror(ETIMEDOUT));
+    else if (l->state == LINK_CONNECTING || l->awaits_ack)
+        check_delivery(l, now);
 }
 
 void links_tick(struct gateway *g)
@@ -490,6 +551,7 @@ void gateway_send(struct node *node, enum gateway_topic topic, const char *to, s
         return;
     if (l->state == LINK_UP && l->conn) {
         link_write_frame(l->conn, &f);
+        l->awaits_ack = true;
         dispatch_retarget(node_dispatch(node));
         return;
     }

@@ -465,6 +465,7 @@ static bool receive_request(struct session *s, const struct link_frame *f)
         if (!(f->flags & FRAME_FIRST) || c->gathered || c->stash_first || session_is_running(s))
             return false;
         s->refusing = false;
+        c->last_active = gateway_now(s->inbound->gateway);
         if (f->flags != FRAME_FIRST && !apply_flags(s, f->flags, &payload))
             return false;
     }
@@ -512,6 +513,15 @@ static bool receive_credit(struct session *s, struct bytes payload)
     return true;
 }
 
+/* The time counts from the request's arrival here, because a slow node is not a reason to drop it. */
+static bool ends_with_client(const struct client *c)
+{
+    if (!c->wait || !(c->wait->kind->counted || gateway_program_awaits_start(c)))
+        return false;
+    return gateway_now(node_gateway(c->node)) - c->last_active >= OVERDUE_MS ||
+           (c->wait->kind->counted && dispatch_is_paused_by_command(node_dispatch(c->node)));
+}
+
 bool session_receive(struct session *s, const struct link_frame *f)
 {
     if (client_is_closing(s->client))
@@ -522,7 +532,10 @@ bool session_receive(struct session *s, const struct link_frame *f)
     case FRAME_PIECE:
         return receive_piece(s, f);
     case FRAME_CREDIT:
-        return receive_credit(s, f->payload);
+        if (!(f->flags & FRAME_LEFT) || !ends_with_client(s->client))
+            return receive_credit(s, f->payload);
+        client_close(s->client);
+        return true;
     case FRAME_STATE:
         s->invalid = !gateway_identity_apply(s->client, f->payload);
         return true;

@@ -105,6 +105,7 @@ bool dispatch_unpause_for(struct dispatch *, const char *owner);             /* 
 void dispatch_pause_info(const struct dispatch *, struct stat_out *);        /* appends the fields of INFO */
 void dispatch_end_pauses(struct dispatch *, msec_t now); /* monotonic ms: those that are over */
 enum pause_kind dispatch_paused(const struct dispatch *);
+bool dispatch_is_paused_by_command(const struct dispatch *); /* by CLIENT PAUSE, rather than by the node itself */
 bool dispatch_holds_writes(const struct dispatch *); /* a pause, or the handover of migrating slots */
 usec_t dispatch_deadline(const struct dispatch *); /* monotonic us of the end of the pause, INT64_MAX none */
 

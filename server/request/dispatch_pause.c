@@ -200,6 +200,11 @@ enum pause_kind dispatch_paused(const struct dispatch *d)
     return d->pause;
 }
 
+bool dispatch_is_paused_by_command(const struct dispatch *d)
+{
+    return d->pause_of_streams != PAUSE_NONE;
+}
+
 bool dispatch_holds_writes(const struct dispatch *d)
 {
     return d->pause != PAUSE_NONE || guard_holds(d->guard) >= GUARD_HOLDS_FLUSH;

@@ -7,8 +7,8 @@ import socket
 import struct
 
 import pytest
-from gateway_harness import gateway_cluster, key_on
-from harness import Error, encode, wait_until
+from gateway_harness import frozen, gateway_cluster, key_on
+from harness import Error, encode, pass_time, wait_until
 
 pytestmark = pytest.mark.ouro_only
 
@@ -234,16 +234,50 @@ def test_replies_precede_the_end_of_the_connection(c, end, last):
     assert c.read_all() == b":1\r\n+PONG\r\n:1\r\n" + last
 
 
-@pytest.mark.parametrize("reset", [False, True])
-def test_the_requests_of_a_client_that_has_gone_still_run(nodes, c, reset):
-    nodes[1].cmd("CLIENT", "PAUSE", 60000, "WRITE")
-    c.send((encode(["INCR", REMOTE]) + encode(["INCR", THIRD])) * 5)
-    wait_until(lambda: int(nodes[1].info("clients")["blocked_clients"]) == 1)
+def leave(c, reset):
     c.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))
     c.close()
-    nodes[1].cmd("CLIENT", "UNPAUSE")
+
+
+@pytest.mark.parametrize("reset", [False, True])
+def test_the_requests_of_a_client_that_has_gone_still_run_on_a_slow_owner(nodes, c, reset):
+    assert pipeline(c, ["GET", REMOTE], ["GET", THIRD]) == [None, None]
+    with frozen(nodes[1]):
+        c.send((encode(["INCR", REMOTE]) + encode(["INCR", THIRD])) * 5)
+        wait_until(lambda: nodes[0].info("gateway")["gateway_queued_bytes"] != "0")
+        leave(c, reset)
+        pass_time(0.5)
     wait_until(lambda: nodes[2].cmd("GET", THIRD) == b"5")
     wait_until(lambda: not any(sessions(node) for node in nodes), what="its sessions end")
+
+
+INCREMENTS = {
+    "pipeline": (encode(["INCR", REMOTE]) + encode(["INCR", THIRD])) * 5,
+    "transaction": b"MULTI\r\n" + encode(["INCR", REMOTE]) + b"EXEC\r\n",
+    "unread": encode(["INCR", REMOTE]) + b"PING\r\n" * 12000,    # The gateway stops reading this much.
+}
+
+
+@pytest.mark.parametrize("reset", [False, True])
+@pytest.mark.parametrize("name", INCREMENTS)
+def test_a_paused_request_ends_with_its_client(nodes, c, name, reset):
+    nodes[1].cmd("CLIENT", "PAUSE", 60000, "WRITE")
+    c.send(INCREMENTS[name])
+    wait_until(lambda: int(nodes[1].info("clients")["blocked_clients"]) == 1)
+    leave(c, reset)
+    wait_until(lambda: not any(sessions(node) for node in nodes), what="its sessions end")
+    nodes[1].cmd("CLIENT", "UNPAUSE")
+    assert nodes[1].cmd("GET", REMOTE) is None and nodes[2].cmd("GET", THIRD) is None
+
+
+def test_a_paused_request_ends_with_a_client_that_the_normal_port_has_stopped_reading(nodes):
+    nodes[1].config_set("maxmemory", "1gb")
+    nodes[1].cmd("CLIENT", "PAUSE", 60000, "WRITE")
+    with nodes[1].raw() as c:
+        c.send(INCREMENTS["unread"])
+        c.quiet(0.5)
+    nodes[1].cmd("CLIENT", "UNPAUSE")
+    assert nodes[1].cmd("GET", REMOTE) is None
 
 
 def test_a_client_that_never_reads_is_disconnected_alone(nodes, c):

@@ -200,22 +200,21 @@ def test_the_copies_of_one_transaction_have_a_limit(cluster, c):
     assert replies[:5] == [0] * 5 and all("gateway-transfer-limit" in str(reply) for reply in replies[5:])
 
 
-def test_the_requests_of_closed_connections_do_not_pile_up(cluster):
+@pytest.mark.parametrize("killed", [False, True])
+def test_a_request_that_waits_for_its_locks_ends_with_its_client(cluster, killed):
     home = cluster.nodes[0]
     wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
     home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 60000)
     try:
-        for n in range(12):
-            with home.gateway() as client:
-                name = client.cmd("CLIENT", "ID")
-                client.send(encode(["MSET", key_on(0, n), "x" * 2**20, key_on(1, n), 1]))
-                wait_until(lambda: len(home.cmd("CLUSTER", "TRANSACTIONS")) == min(n, 8) + 1)
-                assert home.cmd("CLIENT", "KILL", "ID", name) == 1
-            wait_until(lambda: len(home.cmd("CLUSTER", "TRANSACTIONS")) <= 8)
+        with home.gateway() as client:
+            name = client.cmd("CLIENT", "ID")
+            client.send(encode(["MSET", key_on(0), 1, key_on(1), 1]))
+            wait_until(lambda: home.cmd("CLUSTER", "TRANSACTIONS"))
+            assert not killed or home.cmd("CLIENT", "KILL", "ID", name) == 1
+        wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
     finally:
         home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 0)
-    wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
-    assert [node.cmd("DBSIZE") for node in cluster.nodes] == [8, 8, 0]
+    assert [node.cmd("DBSIZE") for node in cluster.nodes] == [0, 0, 0]
 
 
 def test_requests_for_all_slots_compete_for_locks_one_at_a_time(cluster):

@@ -27,7 +27,6 @@ enum {
     BATCH_PATIENCE_MS = 1000, /* The same for a pipeline, which then pays a round trip for most of its requests. */
     READ_ATTEMPTS = 2,
     READINGS_MAX = 4096, /* Each has a fiber, and the kernel limits the number of mappings. */
-    ORPHAN_BYTES_MAX = 8 << 20,
     STACK_RETRY_US = 10000,
     TURN_RETRY_US = 1000,      /* for a task that has met a woken client */
     TURN_PATIENCE_US = 250000, /* Stuck clients pass their turns on to each other. */
@@ -383,16 +382,11 @@ void scheduler_lacks_stack(struct run *r)
     scheduler_run_ended(r);
 }
 
-/* A request still runs if its client does not wait for the reply. But clients that time out and reconnect must not
- * pile up requests for a shard that is down. */
+/* A request that has not started ends with its client, which may have sent it again. One that has started finishes. */
 void scheduler_orphan(struct task *task)
 {
-    enum { OVERHEAD = 1024 };
     struct run *r = task->run;
-    if (task->programs->orphan_bytes < ORPHAN_BYTES_MAX) {
-        task->orphan_bytes = (task->text.n ? task->text.n : task->size) + OVERHEAD;
-        task->programs->orphan_bytes += task->orphan_bytes;
-    } else if (r && r->is_locking && !is_merged(r)) {
+    if (r && r->is_locking && !is_merged(r)) {
         run_fail(r, RUN_LOST);
         scheduler_run_ended(r);
     } else {

@@ -25,7 +25,6 @@ struct programs {
     usec_t stackless_due;  /* when they try again */
     struct list yielding;  /* tasks that let a woken client go first */
     usec_t yielding_due;
-    size_t orphan_bytes; /* of the tasks whose sessions have closed */
     bool stopping;
     struct step_runner steps;
     struct reads reads;

@@ -39,6 +39,12 @@ static void release(struct wait *w)
 
 static const struct wait_kind waits_for_task = { .size = sizeof(struct task_wait), .release = release };
 
+bool gateway_program_awaits_start(const struct client *session)
+{
+    const struct task_wait *w = wait_of(session, &waits_for_task);
+    return w && w->task && (!w->task->run || w->task->run->is_locking);
+}
+
 size_t gateway_program_memory(const struct client *session)
 {
     const struct task_wait *w = wait_of(session, &waits_for_task);
@@ -239,7 +245,6 @@ struct task *task_new(struct call *c, struct bytes journal)
 
 static void task_free(struct task *task)
 {
-    task->programs->orphan_bytes -= task->orphan_bytes;
     buf_done(&task->text);
     buf_done(&task->slots);
     buf_done(&task->keys);

@@ -40,7 +40,6 @@ struct task {
     int last_db;            /* the highest database that it selects */
     uint64_t script;        /* the fingerprint of its last script, or 0 */
     size_t size;            /* of its text, which moves into the transaction */
-    size_t orphan_bytes;    /* its share of programs.orphan_bytes */
     bool checks_full_slot;  /* see struct open_script */
     struct bytes first_key; /* only while the task is being built */
     uint16_t first_slot;
