@@ -1,6 +1,7 @@
 /* The gateway's lifetime and its work in each event loop iteration (see gateway.h). */
 #include "server/gateway/inner.h"
 
+#include "cluster/contact.h"
 #include "cluster/gateway/changes.h"
 #include "common/memory/alloc.h"
 #include "server/clients/listeners.h"
@@ -10,8 +11,7 @@
 #include "server/gateway/direct.h"
 #include "server/request/client_input.h"
 
-/* A node that knows no owner of any slot has not joined a cluster yet, or has been removed. When it is removed, its
- * clients are disconnected so that they look for another node. */
+/* A node that knows no owner of any slot has not joined a cluster yet, or has been removed. */
 static void check_membership(struct gateway *g)
 {
     struct cluster_range range;
@@ -19,8 +19,16 @@ static void check_membership(struct gateway *g)
     bool was_member = g->is_member;
     g->is_member = cluster_next_range(g->cluster, 0, &range, &owner);
     listeners_suspend_gateway(node_listeners(g->node), !g->is_member);
-    if (!was_member || g->is_member)
+    g->dismisses = !g->is_member && (g->dismisses || (was_member && g->used));
+}
+
+/* The clients of a removed node must look for another one. They first get the replies to their writes, which may be
+ * jobs that have left their queues. */
+static void dismiss_clients(struct gateway *g)
+{
+    if (channels_await_writes(g))
         return;
+    g->dismisses = false;
     LIST_EACH(clients_list(node_clients(g->node)), at) {
         struct client *c = LIST_ITEM(at, struct client, all);
         if (client_is_gateway(c) && !client_is_session(c))
@@ -46,7 +54,13 @@ static void on_cluster_action(struct node *node, const struct cluster_action *ac
 
 static void on_cluster_stepped(struct node *node)
 {
-    direct_refresh(node_gateway(node));
+    struct gateway *g = node_gateway(node);
+    direct_refresh(g);
+    health_update(g);
+    if (g->message_gaps == cluster_message_gaps(g->cluster))
+        return;
+    g->message_gaps = cluster_message_gaps(g->cluster);
+    gateway_disconnect_subscribers(node, false);
 }
 
 static void on_shutdown_drains(struct node *node, bool drains)
@@ -144,6 +158,8 @@ static __attribute__((noinline)) void execute(struct gateway *g)
     }
     if (gateway_end_adoption(g->node))
         io_wake(node_io(g->node));
+    if (g->dismisses)
+        dismiss_clients(g);
     fronts_close_finished(g);
 }
 

@@ -12,7 +12,7 @@
 #include "server/clients/clients.h"
 #include "server/clients/tracking.h"
 
-enum { USES_RESP3 = 1 << 0, NO_TOUCH = 1 << 1, TRACKS = 1 << 2, LOOPBACK = 1 << 3, NO_EVICT = 1 << 4 };
+enum { USES_RESP3 = 1 << 0, NO_TOUCH = 1 << 1, TRACKS = 1 << 2, LOOPBACK = 1 << 3, NO_EVICT = 1 << 4, TLS = 1 << 5 };
 
 static bool tracks_next_read(const struct client *c)
 {
@@ -33,12 +33,19 @@ static void write_rules(const struct acl_user *user, struct buf *out)
     buf_done(&text);
 }
 
+bool gateway_identity_is_secure(const struct client *c)
+{
+    if (c->kind->peer_name == gateway_identity_address)
+        return ((const struct gateway_identity *)client_extra(c))->secure;
+    return client_is_secure(c);
+}
+
 void gateway_identity_write(const struct client *c, struct buf *out)
 {
     const struct gateway_identity *copied = c->kind->peer_name == gateway_identity_address ? client_extra(c) : NULL;
     frame_put_number(out, (c->resp == 3 ? USES_RESP3 : 0) | (c->flags & CLIENT_NO_TOUCH ? NO_TOUCH : 0) |
                               (tracks_next_read(c) ? TRACKS : 0) | (client_is_loopback(c) ? LOOPBACK : 0) |
-                              (c->flags & CLIENT_NO_EVICT ? NO_EVICT : 0));
+                              (c->flags & CLIENT_NO_EVICT ? NO_EVICT : 0) | (gateway_identity_is_secure(c) ? TLS : 0));
     frame_put_number(out, (uint64_t)db_id(c->db));
     frame_put_number(out, copied ? copied->origin : c->id);
     frame_put_prefix(out, bytes_of_str(client_peer_name(c)));
@@ -109,6 +116,7 @@ bool gateway_identity_apply(struct client *c, struct bytes in)
     mem_free(identity->address);
     identity->address = mem_text(address.p, address.n);
     identity->loopback = flags & LOOPBACK;
+    identity->secure = flags & TLS;
     c->db = ks_db(ks, has_db ? (int)db : 0);
     c->resp = flags & USES_RESP3 ? 3 : 2;
     c->flags &= ~(unsigned)(CLIENT_NO_TOUCH | CLIENT_TRACKING | CLIENT_NO_EVICT);

@@ -16,8 +16,9 @@ struct gateway_identity {
     struct acl_user *user;
     char *address;
     uint64_t origin; /* the ID of the real client */
-    bool loopback;
+    bool loopback, secure;
 };
+bool gateway_identity_is_secure(const struct client *); /* The real client uses TLS. For a client of any kind. */
 bool gateway_identity_apply(struct client *, struct bytes); /* Returns false if the bytes are invalid. */
 void gateway_identity_done(struct client *);
 const char *gateway_identity_address(const struct client *);

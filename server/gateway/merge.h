@@ -18,6 +18,8 @@ struct merge_info {
     bool first_has_no_slots; /* It then contributes only the sections about its process and its clients. */
     size_t missing;          /* masters that have not replied */
     int port;                /* for tcp_port; 0 keeps the first node's */
+    size_t others;           /* replies that follow the first `n`; their nodes contribute only their clients */
+    bool lacks_master;       /* The role is then that of a replica without its link. */
 };
 void merge_info(const struct merge_info *, struct buf *out);
 

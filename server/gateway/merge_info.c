@@ -122,7 +122,7 @@ static void put_run_id(struct section *s, struct bytes own)
 static void put_field(struct section *s, size_t node, struct bytes line)
 {
     struct bytes name = cut(&line, ":");
-    if (!line.p)
+    if (!line.p || (s->info->lacks_master && bytes_is(name, "master_link_status")))
         return;
     for (size_t i = 0; i < s->n; i++) {
         s->values[i] = find(s->texts[i], bytes_of(name.p, name.n + 1), "\r\n");
@@ -141,7 +141,7 @@ static void put_field(struct section *s, size_t node, struct bytes line)
     else if (bytes_is(name, "run_id"))
         put_run_id(s, line);
     else if (bytes_is(name, "role"))
-        (void)buf_append_str(s->out, "master");
+        (void)buf_append_str(s->out, s->info->lacks_master ? "slave\r\nmaster_link_status:down" : "master");
     else if (rule == STAT_ZERO)
         (void)buf_append_str(s->out, "0");
     else if (bytes_is(name, "tcp_port") && s->info->port)
@@ -199,7 +199,7 @@ static void put_section(struct section *s, struct bytes title)
     bool of_process = bytes_is(title, "# Server") || bytes_is(title, "# TLS");
     bool of_clients = bytes_is(title, "# Clients") || bytes_is(title, "# Gateway");
     size_t from = m->first_has_no_slots && m->n > 1 && !of_process && !of_clients;
-    s->n = of_process || bytes_is(title, "# Replication") ? 1 : m->n - from;
+    s->n = of_process || bytes_is(title, "# Replication") ? 1 : m->n - from + (of_clients ? m->others : 0);
     if (bytes_is(title, "# Replication"))
         from = choose_replication(m, from);
     for (size_t i = 0; i < s->n; i++)
@@ -217,8 +217,9 @@ static void put_section(struct section *s, struct bytes title)
 void merge_info(const struct merge_info *m, struct buf *out)
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    struct bytes *room = mem_alloc(3 * m->n * sizeof(*room));
-    struct section s = { .info = m, .texts = room, .values = room + m->n, .parts = room + 2 * m->n, .out = &text };
+    const size_t n = m->n + m->others;
+    struct bytes *room = mem_alloc(3 * n * sizeof(*room));
+    struct section s = { .info = m, .texts = room, .values = room + n, .parts = room + 2 * n, .out = &text };
     for (struct bytes lines = merge_text_of(m->replies[0]); lines.n;) {
         struct bytes line = cut(&lines, "\r\n");
         if (line.n && line.p[0] == '#')

@@ -22,6 +22,7 @@ gateway_sources = files(
   'front_multi.c',
   'front_split.c',
   'gateway.c',
+  'health.c',
   'identity.c',
   'inbound_link.c',
   'link.c',
@@ -48,6 +49,7 @@ gateway_sources = files(
   'program/step.c',
   'program/streams.c',
   'program/task.c',
+  'replicas.c',
   'session.c',
   'session_route.c',
 )

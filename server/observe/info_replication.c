@@ -8,6 +8,7 @@
 #include "replication/strong.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
+#include "server/gateway/replicas.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -61,22 +62,41 @@ static void info_replica(const struct repl *machine, const struct repl_view *v, 
     FIELD("replica_announced", NUM, ONE, "Value of replica-announced", c->replica_announced);
 }
 
-static void info_replicas(const struct repl *machine, const struct repl_view *v, msec_t now, struct stat_out *out)
+/* Takes the next replica that the client may see. `*at` begins as 0. */
+static bool next_replica(struct node *n, const struct repl_view *v, int *at, struct repl_replica_view *ret)
+{
+    const struct replication *rep = node_replication(n);
+    while (*at < v->replicas) {
+        repl_replica_at(replication_machine(rep), (*at)++, replication_now(rep), ret);
+        if (gateway_shows_replica(n, ret))
+            return true;
+    }
+    return false;
+}
+
+static int count_replicas(struct node *n, const struct repl_view *v)
+{
+    struct repl_replica_view r;
+    int count = 0;
+    for (int at = 0; next_replica(n, v, &at, &r);)
+        count++;
+    return count;
+}
+
+static void info_replicas(struct node *n, const struct repl_view *v, struct stat_out *out)
 {
     static const char *const states[] = { "wait_bgsave", "send_bulk", "online" };
-    for (int i = 0; i < v->replicas && LINES("slave[0-9]*", "A connected replica", STAT_ONE); i++) {
-        struct repl_replica_view r;
-        repl_replica_at(machine, i, now, &r);
+    struct repl_replica_view r;
+    for (int i = 0, at = 0; next_replica(n, v, &at, &r) && LINES("slave[0-9]*", "A connected replica", STAT_ONE); i++) {
         buf_printf(out->text, "slave%d:ip=%s,port=%d,state=%s,offset=%lld,lag=%lld\r\n", i, r.ip, r.port,
                    states[r.state], (long long)r.ack_offset, (long long)seconds_of(r.ack_age_ms));
     }
 }
 
-static void info_ages(const struct repl *machine, const struct repl_view *v, msec_t now, struct stat_out *out)
+static void info_ages(struct node *n, const struct repl_view *v, struct stat_out *out)
 {
-    for (int i = 0; i < v->replicas; i++) {
-        struct repl_replica_view r;
-        repl_replica_at(machine, i, now, &r);
+    struct repl_replica_view r;
+    for (int i = 0, at = 0; next_replica(n, v, &at, &r); i++) {
         if (LINES("replica[0-9]*_lag_ms", "Age of the writes that the replica has not acknowledged", STAT_ONE))
             buf_printf(out->text, "replica%d_lag_ms:%lld\r\n", i, (long long)r.lag_ms);
         if (LINES("replica[0-9]*_lag_bytes", "Size of those writes", STAT_ONE))
@@ -173,10 +193,10 @@ void info_replication(struct node *n, struct stat_out *out)
     FIELD("role", TEXT, ONE, "master or slave", v.replica ? "slave" : "master");
     if (v.replica)
         info_replica(machine, &v, c, out);
-    GAUGE("connected_slaves", NUM, ONE, "redis_*", "Replicas connected", v.replicas);
+    GAUGE("connected_slaves", NUM, ONE, "redis_*", "Replicas connected", count_replicas(n, &v));
     if (c->min_replicas_to_write)
         FIELD("min_slaves_good_slaves", NUM, ONE, "Replicas within the lag limit", repl_good_replicas(machine, now));
-    info_replicas(machine, &v, now, out);
+    info_replicas(n, &v, out);
     FIELD("master_failover_state", TEXT, ONE, "State of FAILOVER", failover[v.failover]);
     FIELD("master_replid", TEXT, ONE, "Current replication ID", v.replid);
     FIELD("master_replid2", TEXT, ONE, "Previous replication ID", v.replid2);
@@ -191,7 +211,7 @@ void info_replication(struct node *n, struct stat_out *out)
     GAUGE("repl_backlog_histlen", BYTES, ONE, "redis_repl_backlog_history_bytes", "Bytes in the replication backlog",
           v.backlog_histlen);
     FIELD("repl_history_origin", NUM, ONE, "Identifies where the replication history began", v.origin);
-    info_ages(machine, &v, now, out);
+    info_ages(n, &v, out);
     info_gone(n, out);
     if (v.replica)
         FIELD("slave_lag_ms", MSEC, ONE, "Upper bound on the replication lag; -1 if it is unknown", v.staleness_ms);

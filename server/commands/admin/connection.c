@@ -9,6 +9,7 @@
 #include "server/base/parts.h"
 #include "server/base/version.h"
 #include "server/drivers/replication/replication.h"
+#include "server/gateway/health.h"
 
 static const char wrong_pass[] = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -121,7 +122,8 @@ static void cmd_hello(struct call *c)
     resp_bulk_str(c->w, client_is_gateway(c->client) ? "standalone" : node_mode(c->node));
     if (has_role) {
         resp_bulk_str(c->w, "role");
-        bool replica = replication_is_replica(node_replication(c->node)) && !client_is_gateway(c->client);
+        bool replica = client_is_gateway(c->client) ? gateway_lacks_master(c->node)
+                                                    : replication_is_replica(node_replication(c->node));
         resp_bulk_str(c->w, replica ? "replica" : "master");
     }
     resp_bulk_str(c->w, "modules");

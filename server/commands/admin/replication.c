@@ -19,6 +19,7 @@
 #include "server/base/options.h"
 #include "server/base/stats.h"
 #include "server/drivers/replication/waiting.h"
+#include "server/gateway/replicas.h"
 
 /* REPLICAOF SLAVEOF REPLCONF PSYNC SYNC FAILOVER */
 /* In a cluster it is the cluster that says who follows whom, and a master that must hear its replicas first (they may
@@ -60,7 +61,7 @@ static void role_of_master(struct call *c, const struct repl_view *v)
     for (int i = 0; i < v->replicas; i++) {
         struct repl_replica_view replica;
         repl_replica_at(machine, i, now, &replica);
-        if (replica.state != REPL_REPLICA_ONLINE)
+        if (replica.state != REPL_REPLICA_ONLINE || !gateway_shows_replica(c->node, &replica))
             continue;
         online++;
         reply_array(c, 3);

@@ -8,6 +8,7 @@
 #include "common/memory/alloc.h"
 #include "server/base/config.h"
 #include "server/base/options.h"
+#include "server/gateway/health.h"
 #include "server/gateway/merge.h"
 #include "server/request/gates.h"
 
@@ -50,9 +51,33 @@ static bool explain_partial_failure(struct node *node, const struct fanout_part 
     return true;
 }
 
+static void merge_info_parts(struct node *node, const struct fanout_part *parts, size_t n, struct buf *out)
+{
+    struct bytes *replies = mem_alloc(n * sizeof(*replies));
+    struct merge_info m = { .replies = replies,
+                            .first_has_no_slots = !parts[0].has_slots,
+                            .port = node_options(node)->gateway.port,
+                            .lacks_master = gateway_lacks_master(node) };
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0 && has_failed(&parts[i]))
+            m.missing += parts[i].has_slots;
+        else if (i == 0 || parts[i].has_slots)
+            replies[m.n++] = buf_bytes(&parts[i].reply);
+    }
+    for (size_t i = 1; i < n; i++)
+        if (!parts[i].has_slots && !has_failed(&parts[i]))
+            replies[m.n + m.others++] = buf_bytes(&parts[i].reply);
+    merge_info(&m, out);
+    mem_free(replies);
+}
+
 void broadcast_merge(struct node *node, const struct command_entry *cmd, const struct kept *request,
                      const struct fanout_part *parts, size_t n, struct buf *out)
 {
+    if (command_is(cmd, "info") && !has_failed(parts)) {
+        merge_info_parts(node, parts, n, out);
+        return;
+    }
     bool any = merge_rule(cmd, request->argc, request->argv) == MERGE_ANY;
     if (needs_every_reply(cmd) && !any && explain_partial_failure(node, parts, n, out))
         return;
@@ -68,12 +93,7 @@ void broadcast_merge(struct node *node, const struct command_entry *cmd, const s
         if (start && !token_peek(replies[i]).null)
             break;
     }
-    if (command_is(cmd, "info") && !has_failed(parts)) {
-        int port = node_options(node)->gateway.port;
-        merge_info(&(struct merge_info){ replies, used, !parts[0].has_slots, n - used, port }, out);
-    } else {
-        merge_replies(cmd, request->argc, request->argv, replies, used, out);
-    }
+    merge_replies(cmd, request->argc, request->argv, replies, used, out);
     mem_free(replies);
 }
 
@@ -157,6 +177,25 @@ static bool masters_and_this_node(struct client *c, const struct cluster_node_vi
     return v->slots || (v->flags & CLUSTER_NODE_MYSELF);
 }
 
+/* An earlier release does not say whether it has a gateway port. */
+static bool masters_and_gateways(struct client *c, const struct cluster_node_view *v)
+{
+    const struct cluster *cluster = classes_cluster(c->node);
+    struct cluster_figures f;
+    return masters_and_this_node(c, v) ||
+           (classes_is_reachable(v) && cluster_figures(cluster, cluster_find(cluster, bytes_of_str(v->name)), &f) &&
+            (!f.tells_gateway || f.gateway_port || f.gateway_tls_port));
+}
+
+static bool asks_about_clients(const struct call *c)
+{
+    for (int i = 1; i < c->argc; i++)
+        if (bytes_is(c->argv[i], "clients") || bytes_is(c->argv[i], "gateway") || bytes_is(c->argv[i], "default") ||
+            bytes_is(c->argv[i], "all") || bytes_is(c->argv[i], "everything"))
+            return true;
+    return c->argc == 1;
+}
+
 void broadcast_begin(struct call *c)
 {
     static const struct wait_kind for_nodes = {
@@ -176,8 +215,10 @@ void broadcast_begin(struct call *c)
     /* Client libraries send these when they connect, which must work while a shard is frozen. */
     if (command_is(c->cmd, "info") || is_named(c->cmd, "script|load") || is_named(c->cmd, "script|exists"))
         r.timeout_ms = PATIENCE_MS;
-    if (command_is(c->cmd, "info"))
-        r.includes = masters_and_this_node;
+    if (command_is(c->cmd, "info")) {
+        r.includes = asks_about_clients(c) ? masters_and_gateways : masters_and_this_node;
+        r.slotless_timeout_ms = PATIENCE_MS / 4; /* A frozen replica must not make a health check time out. */
+    }
     struct fanout_wait *w = wait_in_call(c, &for_nodes);
     w->wait.shown = c->redacted ? shown_request(c) : NULL;
     w->began = clock_monotonic_us();

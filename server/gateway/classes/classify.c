@@ -2,8 +2,10 @@
 #include "server/gateway/classes/inner.h"
 
 #include "server/gateway/classes/fanout.h"
+#include "server/gateway/health.h"
 #include "server/gateway/merge.h"
 #include "server/request/dispatch.h"
+#include "server/request/gates.h"
 #include "server/request/scripting.h"
 #include "server/request/upcalls.h"
 
@@ -40,8 +42,24 @@ static void reject_busy(struct call *c)
     reply_error(c, scripting_busy_text(node_scripting(c->node)));
 }
 
+/* Health checks use PING and ROLE. A message or a subscription would succeed without reaching the other nodes. */
+static bool fails_in_isolation(struct node *node, const struct command_entry *cmd)
+{
+    if (command_is(cmd, "ping"))
+        return !(node_gates(node) & GATE_LOADING); /* Clients know to wait after LOADING. */
+    return command_is(cmd, "role") || command_is(cmd, "publish") || command_is(cmd, "subscribe") ||
+           command_is(cmd, "psubscribe");
+}
+
+static void reject_isolated(struct call *c)
+{
+    reply_error(c, "CLUSTERDOWN The gateway cannot reach any master");
+}
+
 gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
+    if (gateway_is_isolated(c->node) && fails_in_isolation(c->node, cmd))
+        return reject_isolated;
     gateway_handler *mirrored = subscriptions_handler(cmd);
     if (mirrored)
         return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;

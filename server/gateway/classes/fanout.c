@@ -12,7 +12,7 @@ struct fanout {
     struct client *client;
     struct fanout_request request;
     struct kept *arguments;
-    usec_t deadline;
+    usec_t began, deadline;
     struct fanout_part *parts;
     size_t n, open;
     uint64_t covered[KEY_SLOTS / 64];
@@ -141,6 +141,7 @@ struct fanout *fanout_start(struct client *c, const struct fanout_request *reque
     r->client = c;
     r->request = *request;
     r->arguments = kept_new(request->argc, request->argv, NULL);
+    r->began = classes_now(c->node);
     r->deadline = request->timeout_ms ? classes_now(c->node) + request->timeout_ms * 1000 : INT64_MAX;
     list_push_back(&node_classes(c->node)->fanouts, &r->in_all);
     send_all(r);
@@ -165,11 +166,14 @@ void fanout_wait_release(struct wait *w)
 static void tick(struct fanout *r)
 {
     bool late = classes_now(r->client->node) >= r->deadline;
+    bool late_without_slots = r->request.slotless_timeout_ms &&
+                              classes_now(r->client->node) >= r->began + (r->request.slotless_timeout_ms * 1000);
     for (struct fanout_part *p = r->parts; p < r->parts + r->n; p++) {
         if (!p->channel)
             continue;
         struct cluster_node_view v = classes_view(r->client->node, p->node);
-        if (!(v.flags & CLUSTER_NODE_MYSELF) && (late || !classes_is_reachable(&v))) {
+        bool is_given_up = late || (late_without_slots && !p->has_slots) || !classes_is_reachable(&v);
+        if (!(v.flags & CLUSTER_NODE_MYSELF) && is_given_up) {
             end_part(p, BYTES(""));
             r->inexact = true;
         }

@@ -24,6 +24,7 @@ struct fanout_request {
     bool (*includes)(struct client *, const struct cluster_node_view *); /* NULL: all nodes */
     bool one_is_enough; /* The first reply that is not an error ends the fan-out. */
     msec_t timeout_ms;  /* 0: none. The fan-out never waits for a node that is flagged as failing. */
+    msec_t slotless_timeout_ms; /* if not 0, a shorter timeout for the nodes without slots */
     /* Called once and never inside fanout_start. It must free the fan-out. If this node takes part, it is the first.
      * There are no parts if the slots could not be covered in time. */
     void (*done)(struct client *, const struct fanout_part *, size_t n);

@@ -32,6 +32,7 @@ struct mirror {
     struct buf ops; /* unsent */
     uint64_t mark;  /* the latest MIRROR_PUSH_MARK */
     bool established;
+    uint64_t drained_by; /* The answer to this change follows the last event of the node's slots; 0 if it has come. */
 };
 
 #define EACH_MIRROR(all, m)                                                                                            \
@@ -254,7 +255,8 @@ static void mirror_free(struct mirror *m)
 static void on_lost(void *ctx, const char *node)
 {
     struct mirror *m = ctx;
-    if (m->established && classes_view(m->all->node, m->node).slots) {
+    bool lacks_last_events = m->drained_by && gateway_link_was_cut(m->all->node, m->node);
+    if (m->established && (lacks_last_events || classes_view(m->all->node, m->node).slots)) {
         invalidate_everyone(m->all, ALL_KEYS);
         subscriptions_report_gap(m->all, m->node);
     }
@@ -271,7 +273,10 @@ static void on_answer(void *ctx, const struct gateway_answer *a)
         on_lost(m, m->node);
         return;
     }
+    if (m->drained_by && m->sent.first >= m->drained_by)
+        m->drained_by = 0;
     if (classes_view(m->all->node, m->node).slots) {
+        m->drained_by = UINT64_MAX;
         if (!m->established)
             invalidate_caches(m->all);
         LIST_EACH(&m->all->early, at) { /* The node may have missed the reads of a client that did not wait for it. */
@@ -430,9 +435,27 @@ void mirrors_tick(struct gateway_classes *all)
         invalidate_caches(all);
 }
 
+/* A node that gets slots before it has a mirror reports their events to nobody. One that has lost its slots may have
+ * events under way, until it has answered another change. */
+static void follow_slots(struct gateway_classes *all, const struct cluster_node_view *v)
+{
+    struct mirror *m = find(all, v->name);
+    if (v->slots && m && m->established) {
+        m->drained_by = UINT64_MAX;
+    } else if (v->slots && !(v->flags & CLUSTER_NODE_MYSELF)) {
+        subscriptions_report_gap(all, v->name);
+    } else if (!v->slots && m && m->drained_by == UINT64_MAX) {
+        mirrors_send(all, v->name, mirror_op(MIRROR_CONFIRM_MARK, 0), BYTES(""));
+        m->drained_by = m->unsent.first;
+    }
+}
+
 /* The new owner of a slot does not know which of its keys the clients have read. */
 void mirrors_slots_changed(struct gateway_classes *all)
 {
+    struct cluster_node_view v;
+    for (size_t i = 0; all->interests.links_n && classes_view_at(all->node, i, &v); i++)
+        follow_slots(all, &v);
     all->reachable = 0;
     invalidate_caches(all);
 }

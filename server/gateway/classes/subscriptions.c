@@ -4,6 +4,7 @@
 
 #include "common/glob.h"
 #include "common/keyslot.h"
+#include "common/log.h"
 #include "server/base/options.h"
 #include "server/clients/clients.h"
 #include "server/clients/tracking.h"
@@ -90,6 +91,31 @@ void subscriptions_report_gap(struct gateway_classes *all, const char *master)
     uint64_t cursor = 0;
     do
         cursor = table_scan(&all->interests.names, cursor, disconnect_dependents, (void *)master);
+    while (cursor);
+}
+
+static void disconnect_subscribers(void *all, void *item)
+{
+    struct relation_name *interest = item;
+    if (interest->space > (*(bool *)all ? MIRROR_MONITOR : PUBSUB_PATTERN))
+        return;
+    LIST_EACH(&interest->links, at) {
+        const struct relation_link *l = LIST_ITEM(at, struct relation_link, in_name);
+        if (is_in_effect(l))
+            client_close_after_reply(l->owner);
+    }
+}
+
+void gateway_disconnect_subscribers(struct node *node, bool all)
+{
+    struct gateway_classes *classes = node_classes(node);
+    if (!classes || !classes->interests.links_n)
+        return;
+    if (!all)
+        log_notice("Disconnecting the gateway's subscribers, because messages were lost on the cluster bus");
+    uint64_t cursor = 0;
+    do
+        cursor = table_scan(&classes->interests.names, cursor, disconnect_subscribers, &all);
     while (cursor);
 }
 

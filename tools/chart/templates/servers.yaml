@@ -67,6 +67,7 @@ spec:
           resources: {{ toJson $.Values.resources }}
           ports: [{name: redis, containerPort: 6379}, {name: http, containerPort: 9121}]
           readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 2, timeoutSeconds: 5}
+          {{- /* An isolated pod fails /health and PING, but recovers by itself. A restart could lose its data. */}}
           livenessProbe: {tcpSocket: {port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           env:
             {{- include "ouro.password" $ | nindent 12 }}

@@ -1,0 +1,70 @@
+/* Whether this gateway can serve its clients (see health.h). */
+#include "server/gateway/health.h"
+
+#include "cluster/contact.h"
+#include "common/log.h"
+#include "server/gateway/inner.h"
+
+enum { CHECK_MS = 100 };
+
+static bool has_listener(const struct options *o)
+{
+    return o->gateway.port || o->tls.gateway_port;
+}
+
+static bool reaches_master(struct gateway *g)
+{
+    for (size_t i = 0; cluster_has_majority(g->cluster) && i < cluster_size(g->cluster); i++) {
+        struct cluster_node_view v;
+        cluster_view(g->cluster, cluster_at(g->cluster, i), &v);
+        if (v.slots && !(v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)) && link_check(peer_by_id(g, v.name)))
+            return true;
+    }
+    return false;
+}
+
+/* A silent master is suspected only after a node timeout, so the clock for its failover starts then. A node that is cut
+ * off from the majority cannot see a failover, and has already waited that long. */
+static bool find_lack_of_master(struct gateway *g, msec_t now)
+{
+    if (!g->health.reached_at || reaches_master(g)) {
+        g->health.reached_at = now;
+        return false;
+    }
+    return now - g->health.reached_at >= node_options(g->node)->cluster.node_timeout ||
+           cluster_is_cut_off(g->cluster) || (g->health.has_joined && !g->is_member);
+}
+
+void health_update(struct gateway *g)
+{
+    msec_t now = gateway_now(g);
+    g->health.has_joined |= g->is_member;
+    if (now < g->health.due && g->is_member)
+        return;
+    g->health.due = now + CHECK_MS;
+    bool was_isolated = gateway_is_isolated(g->node);
+    g->health.lacks_master = has_listener(node_options(g->node)) && find_lack_of_master(g, now);
+    if (gateway_is_isolated(g->node) == was_isolated)
+        return;
+    if (was_isolated) {
+        log_notice("The gateway passes its health checks again");
+        return;
+    }
+    log_warning("The gateway cannot reach any master, so it fails its health checks and disconnects its subscribers");
+    gateway_disconnect_subscribers(g->node, true);
+}
+
+bool gateway_lacks_master(struct node *node)
+{
+    return node->gateway && node->gateway->health.lacks_master;
+}
+
+bool gateway_is_isolated(struct node *node)
+{
+    return gateway_lacks_master(node) && node->gateway->health.has_joined;
+}
+
+bool gateway_serves(struct node *node)
+{
+    return node->gateway && has_listener(node_options(node)) && !gateway_lacks_master(node);
+}

@@ -1,0 +1,13 @@
+/* Whether this gateway can serve its clients, for health checks. Without a cluster, all functions return false. */
+#pragma once
+
+#include <stdbool.h>
+
+struct node;
+
+/* The gateway has reached no master for a node timeout, or its node has been removed from the cluster. An ordinary
+ * failover does not last that long. INFO and HELLO then report a replica instead of a master. */
+bool gateway_lacks_master(struct node *);
+/* The same, except on a new node, which must pass its checks so that it can be joined. */
+bool gateway_is_isolated(struct node *);
+bool gateway_serves(struct node *); /* The node has a gateway port, and does not lack a master. */
