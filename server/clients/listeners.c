@@ -61,6 +61,13 @@ static void port_free(struct port *p)
     *p = (struct port){ .number = 0 };
 }
 
+/* The health checks of all load balancers wait in this queue while a slow command runs. */
+static int backlog_of(const struct options *o, enum port_kind kind)
+{
+    enum { HTTP_BACKLOG_MIN = 4096 };
+    return kind == PORT_HTTP && o->net.tcp_backlog < HTTP_BACKLOG_MIN ? HTTP_BACKLOG_MIN : o->net.tcp_backlog;
+}
+
 /* Logs a failure to listen, and returns whether the port may do without this address. */
 static bool may_skip(enum port_kind kind, const char *addr, int number, bool optional, int r)
 {
@@ -102,7 +109,7 @@ static int port_open(const struct listeners *ls, enum port_kind kind, struct por
         if (!word[0])
             continue;
         r = (shared ? io_listen_shared : io_listen_tcp)(node_io(ls->node), word + optional, p->number,
-                                                        o->net.tcp_backlog, &p->v[p->n]);
+                                                        backlog_of(o, kind), &p->v[p->n]);
         if (r == 0)
             configure(ls, kind, p->v[p->n++]);
         else if (may_skip(kind, word + optional, p->number, optional, r))

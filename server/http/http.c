@@ -26,7 +26,10 @@
 #define SEND_US (30 * SECOND) /* timeout for sending a response */
 #define POLL_US (SECOND / 50) /* poll interval while a pipelined request waits for the previous response */
 #define TEXT_US SECOND        /* how long a scrape result is reused */
-enum { CONNS_MAX = 16, INPUT_MAX = 64 * 1024, OUTPUT_MAX = 4 << 20 };
+/* Every load balancer opens its own connections for health checks, which cost little. The other limits keep that many
+ * connections from taking much memory: few may wait for a large response, or hold more input than a check needs. */
+enum { CONNS_MAX = 2048, AWAITING_MAX = 16, OUTPUT_MAX = 4 << 20 };
+enum { INPUT_MAX = 64 * 1024, INPUT_OF_CHECK = 1024, INPUT_OF_ALL_MAX = 4 << 20 };
 
 /* ---- responses ---- */
 
@@ -47,6 +50,7 @@ void http_send(struct http_conn *c, int status, const struct http_body *b, usec_
     if (!c->head_only)
         writer_append(w, b->text);
     c->state = SENDING;
+    c->was_answered = true;
     c->since = now;
     if (!c->keep_alive)
         conn_close_after_output(c->conn);
@@ -64,18 +68,26 @@ static void answer_scrape(struct http_conn *c, usec_t now)
 
 /* ---- paths ---- */
 
-static size_t waiting_output(const struct http *h)
+static bool awaits_response(const struct http_conn *c)
 {
-    size_t n = 0;
-    LIST_EACH(&h->conns, i)
-        n += conn_out_bytes(LIST_ITEM(i, struct http_conn, in_list)->conn);
-    return n;
+    return c->state == SCRAPING || c->state == RELAYING;
 }
 
-/* Responds with 503 and returns true if a script is running or too much output is queued. */
+static bool has_room_for_response(const struct http *h)
+{
+    size_t bytes = 0, awaiting = 0;
+    LIST_EACH(&h->conns, i) {
+        const struct http_conn *c = LIST_ITEM(i, struct http_conn, in_list);
+        bytes += conn_out_bytes(c->conn);
+        awaiting += awaits_response(c);
+    }
+    return bytes <= OUTPUT_MAX && awaiting < AWAITING_MAX;
+}
+
+/* Responds with 503 and returns true if a script is running or too many responses are pending. */
 static bool is_overloaded(struct http_conn *c, usec_t now, bool busy)
 {
-    if (!busy && waiting_output(c->http) <= OUTPUT_MAX)
+    if (!busy && has_room_for_response(c->http))
         return false;
     http_say(c, 503, "Retry-After: 1\r\n",
              busy ? "A script is running.\n" : "Too many responses are waiting to be sent.\n", now);
@@ -114,9 +126,12 @@ static void serve_path(struct http_conn *c, const struct http_request *r, usec_t
     case SCRAPE_METRICS: metrics(c, r, now, busy); return;
     case SCRAPE_HEALTH: http_health(c, now); return;
     case SCRAPE_READY: http_health_ready(c, now); return;
-    case SCRAPE_MASTER: http_health_master(c, now); return;
+    case SCRAPE_MASTER: http_health_master(c, r, now); return;
     case SCRAPE_CLUSTER: http_health_cluster(c, now); return;
-    case SCRAPE_PAGE: http_page(c, now); return;
+    case SCRAPE_PAGE:
+        if (!is_overloaded(c, now, false))
+            http_page(c, now);
+        return;
     case SCRAPE_READS:
         if (!is_overloaded(c, now, busy))
             http_read(c, r, now);
@@ -173,6 +188,11 @@ static void refuse(struct http_conn *c, int status, usec_t now)
     http_say(c, status, status == 405 ? "Allow: GET, HEAD\r\n" : NULL, text, now);
 }
 
+static usec_t idle_limit(const struct http_conn *c)
+{
+    return c->was_answered ? IDLE_US : HEAD_US;
+}
+
 static void read_request(struct http_conn *c, usec_t now, bool busy)
 {
     struct http_request r;
@@ -182,18 +202,16 @@ static void read_request(struct http_conn *c, usec_t now, bool busy)
     } else if (status == 200) {
         serve(c, &r, now, busy);
         buf_consume(&c->in, r.length);
+        c->http->input_bytes -= r.length;
+        if (c->in.n == 0)
+            buf_done(&c->in);
     } else if (status) {
         refuse(c, status, now);
     } else if (c->in.n && now - c->since >= HEAD_US) {
         refuse(c, 408, now);
-    } else if (now - c->since >= IDLE_US) {
+    } else if (now - c->since >= idle_limit(c)) {
         conn_close(c->conn);
     }
-}
-
-static bool awaits_response(const struct http_conn *c)
-{
-    return c->state == SCRAPING || c->state == RELAYING;
 }
 
 static bool has_request(const struct http_conn *c)
@@ -221,7 +239,7 @@ static usec_t attend(struct http_conn *c, usec_t now, bool busy)
         return INT64_MAX;
     if (c->state == SENDING)
         return c->in.n ? now + POLL_US : c->since + SEND_US;
-    return c->since + (c->in.n ? HEAD_US : IDLE_US);
+    return c->since + (c->in.n ? HEAD_US : idle_limit(c));
 }
 
 static void on_input(void *owner, struct bytes in)
@@ -231,7 +249,10 @@ static void on_input(void *owner, struct bytes in)
         return;
     if (c->state == READING && c->in.n == 0)
         c->since = io_now_monotonic(node_io(c->http->node));
-    if (buf_append(&c->in, in) < 0)
+    bool has_room = c->in.n + in.n <= INPUT_OF_CHECK || c->http->input_bytes + in.n <= INPUT_OF_ALL_MAX;
+    if (has_room && buf_append(&c->in, in) == 0)
+        c->http->input_bytes += in.n;
+    else
         conn_close(c->conn);
     c->http->news = true;
 }
@@ -246,6 +267,7 @@ static void free_conn(struct http_conn *c)
 {
     list_remove(&c->in_list);
     c->http->conns_n--;
+    c->http->input_bytes -= c->in.n;
     buf_done(&c->in);
     mem_free(c);
 }
@@ -287,7 +309,7 @@ static bool make_room(struct http *h)
 void *http_accept(struct http *h, struct conn *conn)
 {
     enum { KEEPALIVE_S = 60 };
-    if (!make_room(h)) {
+    if (h->conns_n >= CONNS_MAX && !make_room(h)) {
         buf_clear(&h->out);
         http_write_head(&h->out, &(struct http_answer){ .status = 503, .type = "text/plain", .date_s = date_s(h) });
         writer_append(conn_writer(conn, 2), buf_bytes(&h->out));

@@ -8,6 +8,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/shutdown/ending.h"
+#include "server/gateway/health.h"
 #include "server/http/http_inner.h"
 #include "server/observe/checkup.h"
 #include "server/request/published.h"
@@ -34,6 +35,11 @@ static const char *lifecycle_obstacle(struct node *n)
     return loading_state(node_loading(n)) == LOADING_BLOCKING || (node_gates(n) & GATE_LOADING) ? "loading" : NULL;
 }
 
+static const char *gateway_obstacle(struct node *n)
+{
+    return gateway_is_isolated(n) ? "isolated" : NULL;
+}
+
 /* ---- /health ---- */
 
 /* A replica that is empty and not connected, or in its first full sync, does not have its master's data. */
@@ -56,7 +62,7 @@ void http_health(struct http_conn *c, usec_t now)
     struct node *n = c->http->node;
     const char *obstacle = lifecycle_obstacle(n);
     if (!obstacle)
-        obstacle = lacks_data(n) ? "syncing" : refuses_reads(n) ? "stale" : NULL;
+        obstacle = lacks_data(n) ? "syncing" : refuses_reads(n) ? "stale" : gateway_obstacle(n);
     answer(c, !obstacle, obstacle ? obstacle : "ok", now);
 }
 
@@ -91,7 +97,8 @@ static const char *first_obstacle(struct node *n, unsigned slots)
 }
 
 /* A node stays ready while others fail, because one lost shard would otherwise remove all nodes from a load balancer.
- * It starts over when it leaves its cluster or follows another shard. */
+ * The exception is a gateway that reaches no master. A node starts over when it leaves its cluster or follows another
+ * shard. */
 void http_health_ready(struct http_conn *c, usec_t now)
 {
     struct http *h = c->http;
@@ -106,6 +113,8 @@ void http_health_ready(struct http_conn *c, usec_t now)
         obstacle = "stale";
     if (!obstacle)
         (void)snprintf(h->ready_in_shard, sizeof(h->ready_in_shard), "%s", shard);
+    if (!obstacle)
+        obstacle = gateway_obstacle(h->node);
     answer(c, !obstacle, obstacle ? obstacle : "ok", now);
 }
 
@@ -127,12 +136,22 @@ static const char *master_obstacle(struct node *n)
     return node_gates(n) & GATE_STRONG ? "down" : NULL;
 }
 
-void http_health_master(struct http_conn *c, usec_t now)
+/* With ?drain, a gateway that is not a master but still serves its clients answers 404. HAProxy then sends it no new
+ * connections, but keeps the existing ones, which may be waiting for a popped job. A former master answers 200 a little
+ * longer, so that the load balancer always has a node until it has checked the successor. */
+void http_health_master(struct http_conn *c, const struct http_request *r, usec_t now)
 {
-    const char *obstacle = lifecycle_obstacle(c->http->node);
+    enum { OVERLAP_US = 2 * 1000 * 1000 };
+    struct http *h = c->http;
+    const char *lifecycle = lifecycle_obstacle(h->node), *obstacle = lifecycle ? lifecycle : master_obstacle(h->node);
     if (!obstacle)
-        obstacle = master_obstacle(c->http->node);
-    answer(c, !obstacle, obstacle ? obstacle : "ok", now);
+        h->master_until = now + OVERLAP_US;
+    if (!obstacle || !bytes_eq(r->query, BYTES("drain")) || !gateway_serves(h->node))
+        answer(c, !obstacle, obstacle ? obstacle : "ok", now);
+    else if (!lifecycle && now < h->master_until)
+        answer(c, true, "ok", now);
+    else
+        http_say(c, 404, NULL, "drain\n", now);
 }
 
 /* ---- /health/cluster ---- */

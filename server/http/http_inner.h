@@ -23,6 +23,7 @@ struct http_conn {
     usec_t since;          /* monotonic time of the last state change, or of the request's first byte */
     enum scrape_path path; /* this and the next two describe the current request */
     bool head_only, keep_alive;
+    bool was_answered;
     bool input_ended; /* the client has shut down its sending side */
 };
 
@@ -30,6 +31,7 @@ struct http {
     struct node *node;
     struct list conns;
     int conns_n;
+    size_t input_bytes; /* of all connections */
     struct list relays; /* see http_relay.c */
     int relays_n;
     struct scrape *scrape;
@@ -41,6 +43,7 @@ struct http {
     struct buf page_fields; /* see http_page.c */
     struct http_logins logins;
     char ready_in_shard[41]; /* the shard in which /health/ready last succeeded, or "" */
+    usec_t master_until;     /* see http_health_master */
 };
 
 struct http_body {
@@ -80,5 +83,5 @@ void http_page(struct http_conn *, usec_t now);
 /* ---- http_health.c ---- */
 void http_health(struct http_conn *, usec_t now);
 void http_health_ready(struct http_conn *, usec_t now);
-void http_health_master(struct http_conn *, usec_t now);
+void http_health_master(struct http_conn *, const struct http_request *, usec_t now);
 void http_health_cluster(struct http_conn *, usec_t now);

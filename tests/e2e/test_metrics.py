@@ -7,6 +7,7 @@ import contextlib
 import email.utils
 import os
 import re
+import select
 import shutil
 import signal
 import socket
@@ -366,20 +367,14 @@ def test_connections_are_kept_and_limited(listen):
         assert [read_answer(c)[0] for _ in range(2)] == [200, 200]
         head = c.read_all()
         assert head.startswith(b"HTTP/1.1 200 ") and head.endswith(b"\r\n\r\n")
-    idle = [Raw(("127.0.0.1", server.http)) for _ in range(20)]
-    assert metrics(server.http)
-    assert sum(c.is_closed(0.01) for c in idle) >= 4
-    busy = [Raw(("127.0.0.1", server.http)) for _ in range(16)]
-    for c in busy:
-        c.send(b"GET /metr")
-    for _ in range(2):      # what was sent before has been read when the server answers
-        server.info("server")
-    assert get(server.http, "/health")[0] == 503
-    for c in busy:
-        c.send(b"ics HTTP/1.1\r\nHost: localhost\r\n\r\n")
-    assert [read_answer(c)[0] for c in busy] == [200] * 16
-    for c in busy + idle:
+    large = [Raw(("127.0.0.1", server.http)) for _ in range(150)]
+    for c in large:
+        c.send(b"GET /metrics HTTP/1.1\r\nCookie: " + b"x" * 30000)
+    wait_until(lambda: select.select([c.socket for c in large], [], [], 0)[0], 5, what="their input exceeds 4 MB")
+    assert get(server.http, "/health")[0] == 200
+    for c in large:
         c.close()
+    wait_until(lambda: get(server.http)[0] == 200)
     assert int(server.info("clients")["connected_clients"]) == 1
 
 

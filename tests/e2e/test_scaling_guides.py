@@ -146,7 +146,7 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
     shell.env["REDISCLI_AUTH"] = "PASSWORD"
     (tmp_path / "haproxy.cfg").write_text(re.sub(*shell.port_of, proxy))
     shell(HAPROXY + " -db -f haproxy.cfg >haproxy.log 2>&1 &")
-    wait_until(lambda: all("node%d is DOWN" % i in shell("cat haproxy.log || true") for i in (2, 3)), 30, 0.1)
+    wait_until(lambda: all("node%d is stopping" % i in shell("cat haproxy.log || true") for i in (2, 3)), 30, 0.1)
     with Raw(("127.0.1.1", first)) as client:
         assert client.cmd("AUTH", "PASSWORD") == client.cmd("SELECT", 9) == b"OK"
         for block, nodes in zip(blocks("docs/scaling.md", "More shards"), (5, 3)):

@@ -1,0 +1,201 @@
+"""The three nodes of the scaling guide during partitions: abandoned requests, subscribers and health checks."""
+
+import contextlib
+import itertools
+
+import pytest
+
+from gateway_harness import GatewayCluster, frozen
+from harness import Closed, Error, encode, free_port, pass_time, wait_until
+from network import private_network
+from test_health import get
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+
+NO_FAILOVER = 60000
+
+
+@contextlib.contextmanager
+def three_nodes(timeout=2000, shards=1):
+    """Yields the network and the nodes, of which the first `shards` are masters. Each node has its own address."""
+    args = ["--cluster-voter", "yes", "--cluster-node-timeout", timeout, "--shutdown-timeout", 1,
+            "--notify-keyspace-events", "KA"]
+    with private_network() as network, GatewayCluster(args) as cluster:
+        for i in range(3):
+            ip, http = f"127.0.1.{i + 1}", free_port()
+            node = cluster.add(args=["--bind", "127.0.0.1", ip, "--bind-source-addr", ip, "--cluster-announce-ip", ip,
+                                     "--http-port", http])
+            node.ip, node.http = ip, http
+        nodes = list(cluster.nodes)
+        for i, node in enumerate(nodes[:shards]):
+            assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 16384 * i // shards, 16384 * (i + 1) // shards - 1) == b"OK"
+        for node, other in itertools.combinations(nodes, 2):
+            assert node.cmd("CLUSTER", "MEET", other.ip, other.port, other.bus_port) == b"OK"
+        cluster.wait_ok()
+        for node in nodes[shards:]:
+            assert node.cmd("CLUSTER", "REPLICATE", nodes[0].id()) == b"OK"
+            wait_until(node.in_sync, 30)
+        cluster.wait_ok()
+        cluster.wait_map()
+        wait_until(lambda: all(node.cluster_info()["cluster_voters"] == "3" for node in nodes), 30)
+        try:
+            yield network, nodes
+        finally:
+            network.heal()
+
+
+def isolate(network, node, nodes):
+    network.cut(pair for other in nodes if other is not node for pair in [(node.ip, other.ip), (other.ip, node.ip)])
+
+
+def ask(node, *request):
+    with node.gateway(timeout=60) as c:
+        return c.cmd(*request)
+
+
+def give_up(node, *requests):
+    """Sends requests, and leaves when their reply is late."""
+    with node.gateway() as c:
+        c.send(b"".join(map(encode, requests)))
+        c.quiet(0.4)
+
+
+def wait_for_no_clients(node):
+    wait_until(lambda: node.info("gateway")["gateway_clients"] == "0", what="the clients that left are gone")
+
+
+def subscribe(node, channel):
+    c = node.gateway()
+    assert c.cmd("SUBSCRIBE", channel)[0] == b"subscribe"
+    return c
+
+
+def assert_all_or_disconnected(subscriber, messages):
+    with contextlib.suppress(Closed):
+        for message in messages:
+            assert subscriber.read()[2] == message
+
+
+def test_requests_that_wait_for_a_master_end_with_their_clients():
+    with three_nodes() as (network, nodes):
+        master = nodes[0]
+        isolate(network, master, nodes)
+        wait_until(lambda: master.cluster_info()["cluster_state"] == "fail", 30)
+        give_up(master, ["RPUSH", "jobs", "plain"])
+        give_up(master, ["EVAL", "return redis.call('RPUSH', KEYS[1], 'script')", 1, "jobs"])
+        give_up(master, ["GET", "jobs"], ["RPUSH", "jobs", "behind a read"])
+        wait_for_no_clients(master)
+        with master.gateway(timeout=60) as patient:
+            patient.send(encode(["RPUSH", "jobs", "patient"]))
+            wait_until(lambda: any(node.is_master() for node in nodes[1:]), 30)
+            network.heal()
+            assert patient.read() == 1
+        assert ask(master, "LRANGE", "jobs", 0, -1) == [b"patient"]
+
+
+@pytest.mark.parametrize("request_", [["RPUSH", "jobs", "late"], ["BLPOP", "jobs", 0]], ids=["push", "pop"])
+def test_a_dead_link_does_not_deliver_the_requests_of_clients_that_have_left(request_):
+    with three_nodes(NO_FAILOVER) as (network, nodes):
+        replica = nodes[1]
+        assert ask(replica, "RPUSH", "jobs", "first") == 1
+        isolate(network, replica, nodes)
+        give_up(replica, request_)
+        wait_until(lambda: replica.info("gateway")["gateway_links"] == "0", what="the link is given up")
+        network.heal()
+        assert ask(replica, "LRANGE", "jobs", 0, -1) == [b"first"]
+
+
+@pytest.mark.parametrize("shards", [1, 3])
+def test_a_subscriber_is_told_about_a_partition_that_is_shorter_than_the_node_timeout(shards):
+    with three_nodes(4000, shards) as (network, nodes):
+        publisher, cut_off, bystander = nodes
+        with subscribe(cut_off, "news") as told, subscribe(bystander, "news") as unaffected:
+            links = publisher.cmd("CLUSTER", "LINKS")
+            isolate(network, cut_off, nodes)
+            messages = []
+
+            def publish():
+                messages.append(b"%d" % len(messages))
+                assert ask(publisher, "PUBLISH", "news", messages[-1]) >= 1
+                return len(publisher.cmd("CLUSTER", "LINKS")) < len(links)
+            wait_until(publish, 30, 0.1, what="the bus link is closed")
+            publish()
+            network.heal()
+            assert_all_or_disconnected(told, messages)
+            assert [unaffected.read()[2] for _ in messages] == messages
+
+
+def test_a_subscriber_is_told_about_the_messages_of_a_publisher_that_was_cut_off():
+    with three_nodes(4000) as (network, nodes):
+        with subscribe(nodes[0], "news") as subscriber:
+            network.cut([(nodes[0].ip, nodes[1].ip), (nodes[1].ip, nodes[0].ip)])
+            wait_until(lambda: nodes[1].nodes()[nodes[0].id()]["link"] == "disconnected", 30)
+            assert ask(nodes[1], "PUBLISH", "news", "lost") == 1
+            network.heal()
+            assert_all_or_disconnected(subscriber, [b"lost"])
+
+
+def test_a_subscriber_is_told_about_the_last_events_of_a_master_that_was_replaced():
+    with three_nodes() as (network, nodes):
+        with subscribe(nodes[1], "__keyspace@0__:key") as subscriber:
+            network.cut([(nodes[0].ip, nodes[1].ip)])
+            assert ask(nodes[0], "SET", "key", 1) == b"OK"
+            isolate(network, nodes[0], nodes)
+            assert_all_or_disconnected(subscriber, [b"set"])
+
+
+@pytest.mark.parametrize("index", [0, 1], ids=["master", "replica"])
+def test_an_isolated_gateway_fails_its_health_checks_until_the_bus_recovers(index):
+    with three_nodes() as (network, nodes):
+        node = nodes[index]
+        assert ask(node, "SET", "key", 1) == b"OK" and ask(node, "WAIT", 2, 0) == 2
+        assert get(node, "/health/ready") == (200, "ok\n")
+        with subscribe(node, "news") as subscriber:
+            isolate(network, node, nodes)
+            assert subscriber.is_closed()
+        for request in ["PING"], ["ROLE"], ["PUBLISH", "news", 1], ["SUBSCRIBE", "news"]:
+            assert ask(node, *request) == Error("CLUSTERDOWN The gateway cannot reach any master")
+        assert b"role:slave\r\nmaster_link_status:down" in ask(node, "INFO", "replication")
+        assert ask(node, "HELLO", 3)[b"role"] == b"replica"
+        assert get(node, "/health") == get(node, "/health/ready") == (503, "isolated\n")
+        assert get(node, "/health/master?drain")[0] == 503 and node.cmd("PING") == b"PONG"
+        wait_until(lambda: any(other.is_master() for other in nodes if other is not node), 30)
+        network.heal()
+        wait_until(lambda: ask(node, "PING") == b"PONG", 30)
+        assert b"role:master" in ask(node, "INFO", "replication") and ask(node, "GET", "key") == b"1"
+
+
+def test_a_failover_fails_no_health_check_and_disconnects_no_subscriber():
+    with three_nodes(4000) as (_, nodes):
+        master, *replicas = nodes
+        assert ask(master, "PUBLISH", "news", "before") == 0
+        with subscribe(replicas[0], "news") as subscriber:
+            def has_failed_over():
+                assert [ask(node, "PING") for node in replicas] == [b"PONG"] * 2
+                return any(node.is_master() for node in replicas)
+            with frozen(master):
+                wait_until(has_failed_over, 30)
+            wait_until(master.in_sync, 30)
+            assert ask(master, "PUBLISH", "news", "after") >= 0 and subscriber.read()[2] == b"after"
+
+
+def test_a_gateway_does_not_wait_for_the_next_retransmission_once_the_bus_works():
+    with three_nodes() as (network, nodes):
+        replica = nodes[1]
+        assert ask(replica, "SET", "key", 1) == b"OK"
+        isolate(network, replica, nodes)
+        with replica.gateway() as c:
+            c.send(encode(["GET", "key"]))
+            pass_time(7)    # The kernel's next attempt is then about five seconds away.
+            network.heal()
+            assert c.read() == b"1"
+        assert "it answers only on the cluster bus" in replica.log()
+
+
+def test_a_gateway_whose_login_is_rejected_fails_its_health_checks():
+    with three_nodes() as (_, nodes):
+        nodes[1].config_set("masteruser", "nobody", "masterauth", "wrong")
+        assert "rejected the gateway's link" in ask(nodes[1], "GET", "key")
+        wait_until(lambda: ask(nodes[1], "PING") != b"PONG")
+        nodes[1].config_set("masteruser", "", "masterauth", "")
+        wait_until(lambda: ask(nodes[1], "PING") == b"PONG")
