@@ -44,12 +44,11 @@ void histories_take(struct cluster_node *n, const struct frame *f)
     }
 }
 
-/* A replica does not undo an old, outlasted or outweighed loss, because that would discard all later writes. */
 static bool is_old_loss(const struct cluster *c, const struct lineage *master, const struct lineage *replica)
 {
     struct lineage_loss loss;
     return lineage_judge(master, replica, &loss) == LINEAGE_LOST &&
-           (loss.outlasted || loss.outweighed || (loss.wrote_since && c->wall - loss.at > RESTART_RECENT_MS));
+           !lineage_failover_may_undo(&loss, c->wall - loss.at <= RESTART_RECENT_MS);
 }
 
 enum lineage_verdict histories_judge(const struct cluster *c, const struct cluster_node *replica)

@@ -217,6 +217,11 @@ enum lineage_verdict lineage_judge(const struct lineage *master, const struct li
     return verdict;
 }
 
+bool lineage_failover_may_undo(const struct lineage_loss *loss, bool is_recent)
+{
+    return !loss->outlasted && !loss->outweighed && (is_recent || !loss->wrote_since);
+}
+
 int lineage_order(const struct lineage *a, const struct lineage *b)
 {
     enum lineage_verdict if_a = lineage_judge(a, b, NULL), if_b = lineage_judge(b, a, NULL);

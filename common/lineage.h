@@ -19,8 +19,10 @@
  * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and twice as many
  * bytes of them as it lacks. That remains a loss, but from then on the replica does not take over.
  *
- * Times are Unix milliseconds. They never prove a loss. They only break ties between two branches that look alike, so
- * that two nodes never both refuse to copy each other, and tell the caller how long ago a loss happened. */
+ * Times are Unix milliseconds, each by the clock of the host that recorded it. Comparing the clocks of two hosts
+ * decides which of two promotions came later, and so whether a restart was from a replaced one. It also breaks ties,
+ * so that two nodes never both refuse to copy each other. If the clocks differ by more than the time between those
+ * events, the other branch can win. Within one branch, only offsets prove a loss. */
 #pragma once
 
 #include "common/bytes.h"
@@ -97,6 +99,10 @@ struct lineage_loss {
  * and LINEAGE_OVERTAKEN. The verdict is never LINEAGE_LOST in both directions. */
 enum lineage_verdict lineage_judge(const struct lineage *master, const struct lineage *replica,
                                    struct lineage_loss *ret_loss);
+
+/* Tells whether a failover may undo a loss, which discards all that the master has accepted since. `is_recent` says
+ * that the loss was found within RESTART_RECENT_MS. */
+bool lineage_failover_may_undo(const struct lineage_loss *, bool is_recent);
 
 /* Orders two candidates for promotion: positive if `a` has the better data, negative if `b` has, and 0 if they have the
  * same data or the lineages do not tell. */

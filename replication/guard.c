@@ -282,8 +282,7 @@ bool guard_refuses(struct repl *r)
         return false;
     }
     l->outweighed = loss.outweighed;
-    l->guard_failover =
-        !l->master_is_replica && !loss.outlasted && !loss.outweighed && (l->loss_is_recent || !loss.wrote_since);
+    l->guard_failover = !l->master_is_replica && lineage_failover_may_undo(&loss, l->loss_is_recent);
     repl_link_close(r);
     link_move(r, REPL_LINK_GUARDED);
     l->tail_checked_at = loss.may_expire ? r->env.now : 0;

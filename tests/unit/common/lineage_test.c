@@ -303,6 +303,16 @@ Test(lineage, candidates_are_ordered_within_one_history)
     }
 }
 
+static void describe_restart(struct lineage *l, struct prng *p)
+{
+    struct lineage_segment *s = &l->v[l->n - 1];
+    s->tail = (enum lineage_tail)prng_below(p, 3);
+    s->elected = s->tail != LINEAGE_TAIL_GUARDED && !prng_below(p, 3);
+    s->below_floor = s->tail == LINEAGE_TAIL_GUARDED && !prng_below(p, 8);
+    s->served = l->served;
+    l->served = 0;
+}
+
 /* Extends `l` by some writes and, usually, a new segment. */
 static void grow(struct lineage *l, struct prng *p, int64_t *clock)
 {
@@ -312,15 +322,21 @@ static void grow(struct lineage *l, struct prng *p, int64_t *clock)
     l->changed = last.end;
     if (prng_below(p, 4)) {
         lineage_push(l, last.id, last.end, ends[prng_below(p, 4)], ++*clock);
+        if (l->v[l->n - 1].how == LINEAGE_RESTARTED)
+            describe_restart(l, p);
         (void)snprintf(last.id, sizeof(last.id), "%040llx", (long long)*clock);
     }
     lineage_push(l, last.id, last.end, LINEAGE_OPEN, 0);
+    l->timed = prng_below(p, 8);
+    l->written = l->changed - (l->changed && !prng_below(p, 4));
+    l->tail_from = l->written - (int64_t)prng_below(p, (uint64_t)(l->written < 4 ? l->written : 4) + 1);
+    l->served += prng_below(p, 3) ? 0 : (int64_t)prng_below(p, 5);
 }
 
 /* Otherwise two nodes would replace each other forever. */
 Test(lineage, two_nodes_never_both_refuse_to_copy_each_other)
 {
-    int refused = 0;
+    int refused = 0, overtaken = 0, outweighed = 0;
     for (uint64_t seed = 1; seed <= 5000; seed++) {
         struct prng p;
         prng_init(&p, seed);
@@ -335,6 +351,9 @@ Test(lineage, two_nodes_never_both_refuse_to_copy_each_other)
         cr_assert_leq(lost, 1, "seed %llu", (unsigned long long)seed);
         cr_assert_eq(lineage_order(&a, &b), -lineage_order(&b, &a), "seed %llu", (unsigned long long)seed);
         refused += lost;
+        struct lineage_loss loss = { 0 };
+        overtaken += lineage_judge(&a, &b, &loss) == LINEAGE_OVERTAKEN;
+        outweighed += loss.outweighed;
 
         char text[LINEAGE_TEXT], again[LINEAGE_TEXT];
         size_t n = lineage_format(&a, text);
@@ -342,6 +361,7 @@ Test(lineage, two_nodes_never_both_refuse_to_copy_each_other)
         cr_assert(lineage_format(&b, again) == n && memcmp(text, again, n) == 0, "seed %llu", (unsigned long long)seed);
     }
     cr_assert_gt(refused, 500);
+    cr_assert(overtaken > 20 && outweighed > 20, "%d and %d", overtaken, outweighed);
 }
 
 #define ID_A "aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
