@@ -1,6 +1,8 @@
 """Replicas keep the writes that their master's append-only file has lost, until that master has resumed service."""
 
+import re
 import signal
+from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
@@ -39,10 +41,20 @@ def keys_of(server):
     return sorted(keys) if isinstance(keys, list) else keys     # an error during a full sync
 
 
-def assert_keeps(replica, keys):
-    """The replica notices the loss. On a slow machine, the master may already have resumed service by then."""
+def log_times(server, text):
+    stamps = re.findall(r"^\d+:\w (\d+ \w+ \d+ [\d:.]+) .*" + text, server.log(), re.M)
+    return [datetime.strptime(stamp, "%d %b %Y %H:%M:%S.%f") for stamp in stamps]
+
+
+def assert_keeps(replica, keys, master):
+    """The replica notices the loss. It may give up the keys only to a master that was open for 2 seconds after a restart."""
     replica.wait_log("Full sync postponed|Full sync refused|has resumed service without")
-    assert keys_of(replica) == keys or "has resumed service without" in replica.log()
+    if keys_of(replica) == keys:
+        return
+    given_up = log_times(replica, "has resumed service without")
+    assert given_up, "the replica lost keys without a message"
+    moments = [*log_times(master, "Ready to accept connections")[1:], given_up[0]]
+    assert any(end - start >= timedelta(seconds=1.95) for start, end in zip(moments, moments[1:])), moments
 
 
 @pytest.fixture
@@ -81,7 +93,7 @@ def test_a_replica_keeps_what_a_power_failure_took_from_its_master(start, disk, 
         lose_power(master, wait_marked(master))
     master.start()
     replica.send_signal(signal.SIGCONT)
-    assert_keeps(replica, [*kept, b"lost", b"synced"])
+    assert_keeps(replica, [*kept, b"lost", b"synced"], master)
 
 
 def test_a_replica_keeps_what_its_killed_master_had_not_written(start, disk):
@@ -97,7 +109,7 @@ def test_a_replica_keeps_what_its_killed_master_had_not_written(start, disk):
     kill(master)
     board.holds_fsync = 0
     master.start()
-    assert_keeps(replica, [b"large", b"lost", b"synced", b"written"])
+    assert_keeps(replica, [b"large", b"lost", b"synced", b"written"], master)
 
 
 @pytest.mark.parametrize("torn", [0, 20], ids=["whole mark", "torn mark"])
@@ -110,7 +122,7 @@ def test_a_replica_keeps_what_the_kernel_had_not_written_back(start, torn):
     write(master, "lost")
     lose_power(master, size - torn)
     master.start()
-    assert_keeps(replica, [b"kept", b"lost"])
+    assert_keeps(replica, [b"kept", b"lost"], master)
 
 
 def test_servers_that_lost_nothing_in_a_power_failure_continue_with_a_partial_sync(start):
@@ -301,7 +313,7 @@ def test_a_replica_keeps_what_its_master_lost_during_a_rewrite(start):
     write(master, "lost")
     lose_power(master, 0)       # The marks in the previous file still count.
     master.start()
-    assert_keeps(replica, [b"lost", b"synced"])
+    assert_keeps(replica, [b"lost", b"synced"], master)
 
 
 def test_a_replica_keeps_what_its_master_lost_under_a_policy_that_the_next_start_does_not_have(start):
@@ -314,7 +326,7 @@ def test_a_replica_keeps_what_its_master_lost_under_a_policy_that_the_next_start
     write(master, "lost")
     lose_power(master, size)
     master.start()
-    assert_keeps(replica, [b"kept", b"lost"])
+    assert_keeps(replica, [b"kept", b"lost"], master)
 
 
 def kill_under_load(server):
@@ -341,7 +353,7 @@ def test_a_replica_keeps_the_writes_if_the_master_is_killed_after_the_power_fail
         kill_under_load(master)
     master.start()
     replica.send_signal(signal.SIGCONT)
-    assert_keeps(replica, [b"lost", b"synced"])
+    assert_keeps(replica, [b"lost", b"synced"], master)
 
 
 def test_a_replica_follows_a_killed_master_that_it_had_accepted_after_a_power_failure(start):
@@ -375,7 +387,7 @@ def test_a_replica_that_also_lost_power_keeps_the_writes_across_another_restart(
     replica.stop()
     master.start()
     replica.start()
-    assert_keeps(replica, [b"lost", b"recent", b"synced"])
+    assert_keeps(replica, [b"lost", b"recent", b"synced"], master)
 
 
 def restart_and_promote(replica, master, sibling):
@@ -384,7 +396,7 @@ def restart_and_promote(replica, master, sibling):
     replica.redis().replicaof("NO", "ONE")
     replica.config_set("port", master.port)
     replica.port = master.port
-    assert_keeps(sibling, [b"lost", b"synced"])
+    assert_keeps(sibling, [b"lost", b"synced"], replica)
 
 
 @pytest.mark.parametrize("end", ["stop", "kill"])
@@ -508,7 +520,7 @@ def test_a_replica_keeps_what_its_master_wrote_after_a_transaction_had_stopped_t
     write(master, "lost")
     kill(master)
     master.start()
-    assert_keeps(replica, [b"a", b"b", b"c", b"d", b"lost"])
+    assert_keeps(replica, [b"a", b"b", b"c", b"d", b"lost"], master)
 
 
 @pytest.mark.parametrize("size, winner", [(100000, "elected"), (1, "old")], ids=["more than it lacks", "less"])
