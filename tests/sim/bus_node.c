@@ -15,7 +15,6 @@
 #include "tests/sim/witness_disk.h"
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 2048, MEASURE_MS = 1000, SILENCE_MS = 50 };
-#define WALL_START INT64_C(1700000000000)
 
 enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED, TAG_QUESTIONS };
 
@@ -400,7 +399,7 @@ static void step(struct bus_node *b, struct cluster_event *e)
     ASSERT(!b->stepping);
     b->stepping = true;
     e->now = b->stepped_at = now_of(b);
-    e->wall = WALL_START + world_now(b->w);
+    e->wall = node_wall(b->data);
     e->repl = cluster_repl_update(&b->repl, b->machine, node_repl(b->data), node_keys(b->data), e->now);
     cluster_actions_clear(&b->actions);
     cluster_checks_step(b->crew->checks, b->i, b->machine, e, &b->actions);
@@ -534,7 +533,7 @@ static struct cluster_config config_of(const struct bus_node *b)
         .repl_timeout_ms = 6 * b->crew->repl_ping_period,
         .migration_log_max = 4,
         .ownership_map = b->crew->supports_map[b->i],
-        .persistence = b->migrations ? persistences[node_persistence(b->data)] : CLUSTER_PERSISTENCE_UNKNOWN,
+        .persistence = persistences[node_persistence(b->data)],
     };
 }
 
@@ -550,7 +549,7 @@ static void on_booted(void *self)
     struct cluster_config config = config_of(b);
     const char *error = NULL;
     b->machine = cluster_new(&config, prng_u64(world_prng(b->w)));
-    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), WALL_START + world_now(b->w), &error))
+    if (!cluster_load(b->machine, buf_bytes(&b->disk), now_of(b), node_wall(b->data), &error))
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, error);
     witness_disk_load(&b->witness, b->w, cluster_witness(b->machine));
     b->armed = -1;

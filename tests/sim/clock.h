@@ -23,6 +23,20 @@ static inline msec_t sim_clock_when(const struct sim_clock *c, msec_t reading)
     return c->since + (ahead * CLOCK_TRUE_SPEED + (ahead > 0 ? c->speed - 1 : 0)) / c->speed;
 }
 
+/* Turns a random number into the reading of a clock when its process starts. Half of the hosts have just booted, and
+ * the others have been up for an hour to a year. */
+static inline msec_t sim_clock_uptime(uint64_t random)
+{
+    const msec_t hour = (msec_t)3600 * 1000;
+    return random % 2 ? 1000 + (msec_t)(random / 2 % 20000) : hour + (msec_t)(random / 2 % (uint64_t)(8760 * hour));
+}
+
+/* Turns a random number into the error of a host's wall clock. */
+static inline msec_t sim_clock_skew(uint64_t random)
+{
+    return (msec_t)(random % 2001) - 1000;
+}
+
 /* At the world time `world`, the clock jumps ahead by `jump_ms` and then stops for `stop_ms`. */
 static inline void sim_clock_disturb(struct sim_clock *c, msec_t world, msec_t jump_ms, msec_t stop_ms)
 {

@@ -10,6 +10,7 @@
  *                    --outages               with --figures: only the mean times to recover, over --runs seeds
  *                    --settle MS             how long to wait before gossip is counted
  */
+#include "tests/sim/clock.h"
 #include "tests/sim/cluster_world.h"
 #include "tests/sim/mass_failure.h"
 #include "tests/sim/redis_rules.h"
@@ -54,7 +55,7 @@ static void kill_or_start(struct cworld *w, int i)
         }
     } else {
         say(w, "start", i);
-        cworld_start(w, i);
+        cworld_boot(w, i, sim_clock_uptime(prng_u64(&w->rng)));
     }
 }
 

@@ -131,7 +131,7 @@ void cworld_step(struct cworld *w, int i, struct cluster_event *ev)
 {
     struct cworld_node *p = &w->nodes[i];
     ASSERT(p->m && !p->frozen);
-    ev->now = ms(w) + 1000000;
+    ev->now = ms(w) + p->clock_offset;
     ev->wall = WALL_START + ms(w) + p->wall_skew;
     p->repl.floor_history = cluster_floor_history(p->m);
     p->repl.floor_offset = p->repl.offset;
@@ -145,7 +145,7 @@ void cworld_step(struct cworld *w, int i, struct cluster_event *ev)
         check_claims(w, p);
     if (map_history_note(&w->maps, p->m, &p->last_map) == MAP_DIFFERS)
         w->broken = "two nodes have different texts for one version of the map";
-    usec_t at = (cluster_deadline(p->m) - 1000000) * 1000;
+    usec_t at = (cluster_deadline(p->m) - p->clock_offset) * 1000;
     at = at > w->now ? at : w->now + 1000;
     if (!p->next_tick || at < p->next_tick || p->next_tick <= w->now) {
         p->next_tick = at;
@@ -331,7 +331,7 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
     }
     if (saves) {
         struct cluster_event ev = { .kind = CLUSTER_SAVED, .saved = { saved, took_ms } };
-        ev.now = ms(w) + 1000000;
+        ev.now = ms(w) + p->clock_offset;
         ev.wall = WALL_START + ms(w) + p->wall_skew;
         ev.repl = p->repl;
         struct cluster_actions more;
@@ -621,7 +621,7 @@ static void replicate(struct cworld *w)
         bool up = can_replicate(w, p), was = p->repl.link_up;
         if (up) {
             data_copy(p, &w->nodes[p->follows]);
-            p->repl.heard = ms(w) + 1000000;
+            p->repl.heard = ms(w) + p->clock_offset;
         } else if (p->follows != CWORLD_NOWHERE && (!w->nodes[p->follows].m || !p->m)) {
             p->in_sync = false;
         }
@@ -640,7 +640,7 @@ enum cworld_write cworld_write(struct cworld *w, int i, unsigned slot, uint32_t 
         return CWORLD_DEAD;
     if (w->now - p->last_step >= 50000)
         tick(w, i);
-    if (p->pause != CLUSTER_PAUSE_NOTHING && p->pause_until > ms(w) + 1000000)
+    if (p->pause != CLUSTER_PAUSE_NOTHING && p->pause_until > ms(w) + p->clock_offset)
         return CWORLD_PAUSED;
     struct cluster_query q = { .slot = (int)slot, .write = true };
     struct cluster_redirect to;
@@ -716,7 +716,8 @@ void cworld_start(struct cworld *w, int i)
         copy_file(&p->durable, &p->disk);
     p->m = cluster_new(&config, prng_u64(&w->rng));
     const char *error = NULL;
-    if (!cluster_load(p->m, buf_bytes(&p->disk), ms(w) + 1000000, WALL_START + ms(w) + p->wall_skew, &error)) {
+    msec_t now = ms(w) + p->clock_offset;
+    if (!cluster_load(p->m, buf_bytes(&p->disk), now, WALL_START + ms(w) + p->wall_skew, &error)) {
         w->broken = w->why;
         snprintf(w->why, sizeof w->why, "n%d: nodes.conf: %s", i, error);
         return;
@@ -728,6 +729,13 @@ void cworld_start(struct cworld *w, int i)
     p->repl.id = LINEAGE;
     struct cluster_event ev = { .kind = CLUSTER_LOADED };
     cworld_step(w, i, &ev);
+}
+
+void cworld_boot(struct cworld *w, int i, msec_t uptime)
+{
+    w->nodes[i].clock_offset = uptime - ms(w);
+    w->nodes[i].repl.heard = 0;
+    cworld_start(w, i);
 }
 
 void cworld_kill(struct cworld *w, int i)
@@ -813,6 +821,7 @@ void cworld_init(struct cworld *w, int nodes, uint64_t seed, msec_t node_timeout
         p->follows = CWORLD_NOWHERE;
         buf_init(&p->disk, BUF_UNLIMITED);
         buf_init(&p->durable, BUF_UNLIMITED);
+        p->clock_offset = 1000000;
         p->wall_skew = (msec_t)prng_below(&w->rng, 200) - 100;
     }
     push(w, event_new(w, EV_REPL, w->now, 0, NULL, 0));

@@ -30,7 +30,7 @@ struct cworld_node {
     usec_t next_tick, last_step;
     usec_t save_us;         /* what its disk adds to cworld.save_us */
     usec_t busy_until;      /* it is blocked in a durable save */
-    msec_t wall_skew;
+    msec_t wall_skew, clock_offset;
     struct cluster_repl repl;
     uint32_t *data;         /* numbers of writes */
     size_t n_data, cap_data;
@@ -87,6 +87,7 @@ void cworld_run_for(struct cworld *, msec_t);
 /* Runs until `done`, at most for `most`; false: it was not. Looks every 10 ms. */
 bool cworld_run_until(struct cworld *, bool (*done)(struct cworld *), msec_t most);
 
+void cworld_boot(struct cworld *, int i, msec_t uptime); /* starts it with a new monotonic clock */
 void cworld_kill(struct cworld *, int i);          /* kill -9 */
 void cworld_lose_data(struct cworld *, int i);     /* of a dead node: restarted without its dataset */
 void cworld_lose_power(struct cworld *, int i);    /* of a dead node: saves that were not durable are lost */

@@ -197,7 +197,7 @@ static void build(struct group *g)
                    server_names[0], quorum, (long long)p->timeout, (long long)failover_timeout);
         if (discovered)
             write_known(g, i, &file);
-        g->sentinels[i] = sentinel_node_new(&g->council, sentinel_names[i], buf_bytes(&file));
+        g->sentinels[i] = sentinel_node_new(&g->council, sentinel_names[i], buf_bytes(&file), play_skew(p));
         p->members[p->n++] =
             (struct member){ .hosts = { sentinel_node_host(g->sentinels[i]) }, .hosts_n = 1, .shard = NO_SHARD };
         buf_done(&file);

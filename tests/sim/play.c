@@ -23,7 +23,7 @@ static struct node_config random_config(struct world *w)
             .guard_ms = 300 * 1000,
         },
         .image_pad_max = 100,
-        .clock_start = 1000000, /* the times of the cluster machine are never 0 */
+        .has_own_clock = true,
     };
     c.repl.ping_period_ms = world_chance(w, 50) ? 1000 : 10000;
     c.repl.timeout_ms = 6 * c.repl.ping_period_ms;
@@ -38,6 +38,7 @@ void play_init(struct play *p, uint64_t seed, const struct topology *topology)
 {
     static const char *const modes[] = { "none", "snapshots", "appendfsync everysec", "appendfsync always" };
     *p = (struct play){ .w = world_new(seed), .topology = topology, .dead = NO_MEMBER };
+    prng_init(&p->skews, ~seed);
     p->master_hurt = topology->shards_change;
     p->checks = checks_new(p->w);
     p->ledger = checks_ledger(p->checks);
@@ -49,11 +50,18 @@ void play_init(struct play *p, uint64_t seed, const struct topology *topology)
         strong_play_init(p);
 }
 
+msec_t play_skew(struct play *p)
+{
+    return sim_clock_skew(prng_u64(&p->skews));
+}
+
 struct member *play_add_server(struct play *p, const char *name, int shard)
 {
     ASSERT(p->n < MEMBERS_MAX);
     ASSERT(shard < SHARDS_MAX);
-    struct node *data = node_new(p->w, p->checks, name, &p->config);
+    struct node_config config = p->config;
+    config.skew_ms = play_skew(p);
+    struct node *data = node_new(p->w, p->checks, name, &config);
     if (!p->topology->shards_change)
         node_observe(data, (struct node_observer){ promises_observe, p });
     if (shard == p->shards_n)

@@ -75,6 +75,7 @@ struct topology {
 
 struct play {
     struct world *w;
+    struct prng skews; /* separate from the world's, so that the faults of a seed do not depend on it */
     struct checks *checks;
     struct ledger *ledger;
     const struct topology *topology;
@@ -106,6 +107,7 @@ struct play {
 
 /* play.c */
 void play_init(struct play *, uint64_t seed, const struct topology *);
+msec_t play_skew(struct play *); /* for the wall clock of another host */
 struct member *play_add_server(struct play *, const char *name, int shard);
 void play_boot(struct play *, int member);
 bool play_is_up(const struct play *, int member);

@@ -48,6 +48,7 @@ static struct node_config random_config(struct world *w)
         .work_max_ms = (msec_t)world_between(w, 1, 500),
         .image_pad_max = world_chance(w, 50) ? 100 : 200 * 1000,
         .plain = world_chance(w, 30),
+        .has_own_clock = true,
         .skew_ms = (msec_t)world_between(w, 0, 2000) - 1000,
     };
     c.repl.empty_master_guard &= !c.plain;
@@ -215,7 +216,7 @@ static bool equal(struct game *g, const struct node *master)
 static bool guarded(struct game *g, const struct node *n)
 {
     struct repl_view v;
-    repl_view(node_repl(n), world_now(g->w), &v);
+    repl_view(node_repl(n), node_now(n), &v);
     return v.link == REPL_LINK_GUARDED;
 }
 
@@ -249,7 +250,7 @@ static void make_peace(struct game *g)
     if (!equal(g, master)) {
         for (int i = 0; i < g->n; i++) {
             struct repl_view v;
-            repl_view(node_repl(g->nodes[i]), world_now(g->w), &v);
+            repl_view(node_repl(g->nodes[i]), node_now(g->nodes[i]), &v);
             printf("%s%s: %s:%lld link %d digest %llx\n", names[i], g->nodes[i] == master ? " (master)" : "", v.replid,
                    (long long)v.offset, (int)v.link, (unsigned long long)node_digest(g->nodes[i]));
         }
@@ -261,7 +262,7 @@ static void count(struct game *g)
 {
     for (int i = 0; i < g->n; i++) {
         struct repl_view v;
-        repl_view(node_repl(g->nodes[i]), world_now(g->w), &v);
+        repl_view(node_repl(g->nodes[i]), node_now(g->nodes[i]), &v);
         g->full += v.sync_full;
         g->partial += v.sync_partial_ok;
     }

@@ -98,7 +98,7 @@ static struct repl_env env_of(struct node *n)
 {
     return (struct repl_env){
         .now = node_now(n),
-        .stamp = 1700000000000 + world_now(n->w) + n->config.skew_ms,
+        .stamp = node_wall(n),
         .keys = keys(&n->data),
         .child_busy = n->child,
         .paused = is_paused(n),
@@ -106,7 +106,7 @@ static struct repl_env env_of(struct node *n)
         .closed = n->in_cluster.holds_back || n->in_cluster.is_down,
         .below_floor = n->in_cluster.below_floor,
         .handover_ms = n->in_cluster.handover_ms,
-        .wall = 1700000000000 + world_now(n->w) + n->config.skew_ms,
+        .wall = node_wall(n),
     };
 }
 
@@ -789,6 +789,10 @@ static void on_booted(void *self)
     unsigned char seed[REPL_SEED_BYTES];
     for (int i = 0; i < REPL_SEED_BYTES; i++)
         seed[i] = (unsigned char)prng_u64(world_prng(n->w));
+    uint64_t random;
+    memcpy(&random, seed, sizeof(random));
+    if (n->config.has_own_clock)
+        n->clock = (struct sim_clock){ world_now(n->w), sim_clock_uptime(random), n->clock.speed };
     n->armed = -1;
     n->repl = repl_new(&n->config.repl, seed);
     n->stream = n->link_held = BUF_INIT(BUF_UNLIMITED);
@@ -907,7 +911,7 @@ struct node *node_new(struct world *w, struct checks *checks, const char *name, 
     n->checks = checks;
     n->ledger = checks_ledger(checks);
     n->config = *config;
-    n->clock = (struct sim_clock){ .reading = config->clock_start, .speed = CLOCK_TRUE_SPEED };
+    n->clock = (struct sim_clock){ .speed = CLOCK_TRUE_SPEED };
     n->config.repl.append_fsync_known = config->persistence >= NODE_AOF_EVERYSEC;
     n->text = n->ages = n->arrivals = BUF_INIT(BUF_UNLIMITED);
     n->strong.disk.file = n->strong.disk.backup = n->strong.disk.next = BUF_INIT(BUF_UNLIMITED);
@@ -1188,6 +1192,11 @@ int node_master(const struct node *n)
 msec_t node_now(const struct node *n)
 {
     return sim_clock_read(&n->clock, world_now(n->w));
+}
+
+msec_t node_wall(const struct node *n)
+{
+    return INT64_C(1700000000000) + world_now(n->w) + n->config.skew_ms;
 }
 
 msec_t node_world_time(const struct node *n, msec_t reading)

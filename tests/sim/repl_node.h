@@ -26,8 +26,8 @@ struct node_config {
     bool clustered;        /* replication starts with node_start instead of the boot */
     bool read_only_config; /* CONFIG REWRITE has no effect */
     bool strong_run;       /* the driver does its duties for strong mode, whether that is on or not */
-    msec_t skew_ms;        /* of its stamps */
-    msec_t clock_start;    /* what the monotonic clock shows when the world begins */
+    msec_t skew_ms;        /* of its wall clock */
+    bool has_own_clock;    /* each boot starts a new monotonic clock; otherwise it shows the world time */
 };
 
 struct node *node_new(struct world *, struct checks *, const char *name, const struct node_config *);
@@ -156,6 +156,7 @@ struct node_service {
 struct node_service node_resumed_service(const struct node *);
 void node_inherit_service(struct node *, const struct node *master); /* has no effect unless it follows that master */
 msec_t node_now(const struct node *);     /* the monotonic clock of its machines */
+msec_t node_wall(const struct node *);    /* Unix milliseconds */
 msec_t node_world_time(const struct node *, msec_t reading); /* when that clock reaches `reading` */
 struct sim_clock *node_clock(struct node *);
 uint64_t node_keys(const struct node *);

@@ -55,7 +55,8 @@ static void check_fenced(const struct seat_checks *k, int node, const struct clu
         return;
     for (int i = 0; i < k->p->crew->n; i++)
         limit += 8 * k->p->crew->slow_disk_ms[i];
-    msec_t own_time = c->now - max_ms(c->lease.since, k->replaced[node].own_at);
+    bool has_new_clock = k->p->members[node].boot_at >= at;
+    msec_t own_time = c->now - max_ms(c->lease.since, has_new_clock ? 0 : k->replaced[node].own_at);
     if (!c->ownership.live || min_ms(world_now(k->p->w) - at, own_time) > limit)
         world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
                    (long long)(world_now(k->p->w) - at));

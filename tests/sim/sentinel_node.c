@@ -8,9 +8,10 @@
 #include "common/resp/parse.h"
 #include "common/text.h"
 #include "sentinel/inner.h"
+#include "tests/sim/clock.h"
 #include "tests/sim/witness_disk.h"
 
-enum { SOCKETS_MAX = 64, LINES_MAX = 64, CLOCK_START = 1000000 };
+enum { SOCKETS_MAX = 64, LINES_MAX = 64 };
 #define WALL_START INT64_C(1700000000000)
 
 struct socket {
@@ -30,6 +31,7 @@ struct sentinel_node {
     struct buf file;
     struct witness_disk witness;
     bool saw_shard;
+    msec_t clock_offset, skew_ms; /* of its monotonic and wall clocks, from the world time */
     struct socket sockets[SOCKETS_MAX];
     int sockets_n; /* entries from here on are free */
     struct arena arena;
@@ -158,7 +160,7 @@ static void socket_forget(struct socket *k)
 
 static struct sentinel_env environment(const struct sentinel_node *s)
 {
-    return (struct sentinel_env){ CLOCK_START + world_now(s->w), WALL_START + world_now(s->w) };
+    return (struct sentinel_env){ s->clock_offset + world_now(s->w), WALL_START + world_now(s->w) + s->skew_ms };
 }
 
 static void write_line(void *ctx, struct bytes line)
@@ -294,7 +296,7 @@ static void on_down(void *self, uint64_t end)
 /* Only a tick moves the deadline. */
 static void arm(struct sentinel_node *s)
 {
-    world_timer(s->w, s->host, sentinel_deadline(s->machine) - CLOCK_START, 0);
+    world_timer(s->w, s->host, sentinel_deadline(s->machine) - s->clock_offset, 0);
 }
 
 static void on_timer(void *self, uint64_t tag)
@@ -327,6 +329,9 @@ static void on_booted(void *self)
     unsigned char seed[SENTINEL_SEED_BYTES];
     for (int i = 0; i < SENTINEL_SEED_BYTES; i++)
         seed[i] = (unsigned char)prng_u64(world_prng(s->w));
+    uint64_t random;
+    memcpy(&random, seed, sizeof(random));
+    s->clock_offset = sim_clock_uptime(random) - world_now(s->w);
     s->machine = sentinel_new(&(struct sentinel_config){ .port = s->host + 1 }, seed);
     load(s);
     witness_disk_load(&s->witness, s->w, sentinel_witness(s->machine));
@@ -371,9 +376,10 @@ void council_done(struct council *c)
     buf_done(&c->forced_epochs);
 }
 
-struct sentinel_node *sentinel_node_new(struct council *council, const char *name, struct bytes file)
+struct sentinel_node *sentinel_node_new(struct council *council, const char *name, struct bytes file, msec_t skew_ms)
 {
     struct sentinel_node *s = mem_zalloc(sizeof(*s));
+    s->skew_ms = skew_ms;
     s->council = council;
     s->w = council->w;
     s->host = world_host(s->w, name, &ops, s);

@@ -21,7 +21,7 @@ void council_done(struct council *);
 
 /* `name` is its IP address, and its port is its host number plus 1. `file` holds its first configuration
  * lines, each without the word "sentinel". */
-struct sentinel_node *sentinel_node_new(struct council *, const char *name, struct bytes file);
+struct sentinel_node *sentinel_node_new(struct council *, const char *name, struct bytes file, msec_t skew_ms);
 void sentinel_node_free(struct sentinel_node *);
 int sentinel_node_host(const struct sentinel_node *);
 

@@ -150,7 +150,7 @@ static const struct tx_peer *peer_of(const struct tx_play *t, int member)
 static msec_t wall(void *ctx)
 {
     const struct tx_node *n = ctx;
-    return node_now(n->data);
+    return node_wall(n->data);
 }
 
 static enum tx_location locate(void *ctx, unsigned slot, struct tx_peer *ret_remote)
