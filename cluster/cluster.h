@@ -501,6 +501,8 @@ bool cluster_has_other_master(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
+/* Why this replica will not replace its unreachable master, however long an operator waits; or NULL. */
+const char *cluster_failover_refusal(const struct cluster *);
 /* Whether a node without support, which may be this one, keeps the cluster from having a map. */
 bool cluster_map_is_blocked(const struct cluster *);
 uint64_t cluster_map_version(const struct cluster *);   /* of the ownership map; 0 if none is in use */

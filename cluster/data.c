@@ -109,29 +109,6 @@ int data_order(const struct cluster *c, const struct cluster_node *sibling)
     return data_has_synced(sibling) - c->me->master->synced;
 }
 
-/* A replica that has restarted vouches for its master's writes only with files that are about as recent. */
-static bool has_kept_writes(const struct cluster *c, uint64_t lineage, unsigned protection)
-{
-    unsigned own = protection & CLUSTER_PROTECTION_PERSISTENCE;
-    unsigned masters = c->me->master->protection & CLUSTER_PROTECTION_PERSISTENCE;
-    bool has_files = lineage && (own >= CLUSTER_PERSISTENCE_AOF || (masters && own >= masters));
-    return lineage & IN_SYNC || has_files || masters == CLUSTER_PERSISTENCE_NONE;
-}
-
-/* The only master serves only while one of its seats answers, so the better of two such replicas is up to date. A seat
- * without data can only vouch for the other one. */
-bool data_covers_seats(const struct cluster *c)
-{
-    const struct cluster_node *n = seat_partner(c);
-    if (!n || !n->proved_at || node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) || !c->loaded ||
-        !has_kept_writes(c, data_lineage(c), cluster_protection(c)))
-        return false;
-    if (n->master != c->me->master)
-        return n->ownership.support & WIRE_MAP_VOUCHES;
-    return data_order(c, n) <= 0 && (!n->lineage || shares_history(c, n)) &&
-           has_kept_writes(c, n->lineage, n->protection);
-}
-
 /* The replication link ended together with the master's process, so we have all that it sent. A link that is still up
  * has not delivered its last bytes. */
 static bool unlinked_together(const struct cluster *c, msec_t died_at)

@@ -28,12 +28,6 @@ msec_t election_timeout(const struct cluster *c)
     return max_ms(2 * c->config.node_timeout_ms, 2000);
 }
 
-msec_t election_max_age(const struct cluster *c)
-{
-    msec_t timeout = c->config.node_timeout_ms;
-    return c->config.repl_ping_period_ms + timeout + (timeout * c->config.replica_validity_factor);
-}
-
 /* ---- the candidate ---- */
 
 void election_stop(struct cluster *c)
@@ -87,24 +81,6 @@ static void why_not(struct cluster *c, const char *text)
         return;
     c->election.why_not = text;
     trace(c, CLUSTER_TRACE_NOTICE, "Currently unable to failover: %s", text);
-}
-
-static bool is_doubted_by_voter(const struct cluster *c)
-{
-    const struct cluster_node *n = seat_partner(c);
-    return n && !n->master && !(n->ownership.support & WIRE_MAP_VOUCHES);
-}
-
-static bool data_too_old(struct cluster *c)
-{
-    if (c->config.replica_validity_factor == 0 || manual_wants_election(c) || c->repl.master_lost || c->repl.strong.on)
-        return false;
-    if (!c->repl.heard && !c->synced_at && (!c->repl.lineage || is_doubted_by_voter(c) || outdated_is_reported(c)))
-        return true; /* The age would be the host's uptime, which is short after a power failure. */
-    enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
-    msec_t until = data_covers_seats(c) ? c->me->master->proved_at : c->now;
-    msec_t age = until - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
-    return age > election_max_age(c);
 }
 
 /* A crashed process is detected long before the node timeout. That shortcut is safe only for a replica that was in
@@ -175,6 +151,26 @@ static bool has_lost_to_sibling(const struct cluster *c)
     return false;
 }
 
+/* The obstacles that only an operator or the master can remove. */
+static const char *refusal(const struct cluster *c)
+{
+    if (c->foreign_data && !manual_wants_election(c))
+        return "This replica has not received the data of its master yet.";
+    if (ownership_bars_election(c))
+        return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
+               "FAILOVER FORCE to give up those keys.";
+    return outdated_refusal(c);
+}
+
+const char *cluster_failover_refusal(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (!m || !m->n_slots || !c->loaded)
+        return NULL;
+    bool is_silent = !m->to || !m->to->up || node_is(m, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    return is_silent && !c->repl.link_up ? refusal(c) : NULL;
+}
+
 /* Why this replica must not stand for election now, or NULL. */
 static const char *obstacle(struct cluster *c)
 {
@@ -184,14 +180,11 @@ static const char *obstacle(struct cluster *c)
         return "The shard is in strong mode, and this replica is not a full member.";
     if (!manual_wants_election(c) && witnesses_are_missing(c))
         return "Too few of the shard's witnesses are reachable. Restart them or the master.";
-    if (c->foreign_data && !manual_wants_election(c))
-        return "This replica has not received the data of its master yet.";
-    if (ownership_bars_election(c))
-        return "This replica lacks the keys of slots that its master has imported. Restart the master, or run CLUSTER "
-               "FAILOVER FORCE to give up those keys.";
-    if (data_too_old(c))
-        return "Disconnected from master for longer than allowed. Run CLUSTER FAILOVER FORCE to accept the old "
-               "data, or raise cluster-replica-validity-factor with CONFIG SET.";
+    const char *reason = refusal(c);
+    if (reason)
+        return reason;
+    if (outdated_awaits_sibling(c))
+        return "Another replica is loading its files, which may be newer. Waiting for it.";
     if (!manual_wants_election(c) && yields_to_sibling(c))
         return "The votes may be split. Letting another replica go first.";
     if (!manual_wants_election(c) && has_lost_to_sibling(c))

@@ -138,7 +138,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .lineage = data_lineage(c),
         .quiet = (uint32_t)c->repl.quiet,
         .protection = (uint8_t)cluster_protection(c),
-        .ownership = ownership_support(c) | WIRE_MAP_SEATS | (seat_watch_vouches(c) ? WIRE_MAP_VOUCHES : 0),
+        .ownership = ownership_support(c) | WIRE_MAP_SEATS | (outdated_vouches(c) ? WIRE_MAP_VOUCHES : 0),
         .sender = c->me->name,
         .slots = c->header_slots,
         .master = c->me->master ? c->me->master->name : NULL,

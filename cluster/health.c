@@ -41,6 +41,8 @@ static const struct symptom {
     { SYMPTOM_NOREPLICAS, "noreplicas", "rejects writes, because too few replicas are up to date (NOREPLICAS)",
       "start its replicas, or lower its min-replicas-to-write" },
     { SYMPTOM_LAGGING, "lagging", "is more than 10 seconds behind its master", "run REPLICATION LAG on its master" },
+    { SYMPTOM_INELIGIBLE, "ineligible", "will not replace its master",
+      "restart the master; cluster_failover_refusal in CLUSTER INFO on the replica gives the reason" },
     { SYMPTOM_OPEN_SLOT, "open-slot", "has a slot that is migrating key by key",
       "if the migration was interrupted, run ouro-slots fix" },
     { SYMPTOM_FINDING, "finding", "has a DOCTOR finding with the severity error", "run DOCTOR on that node" },
@@ -132,7 +134,7 @@ static struct health_reason *add_symptom(struct judge *j, enum health_state stat
     struct health_reason *r = add_reason(j, state, s->name, i);
     const char *role = node->slots ? "master" : node->seat ? "voter" : "node";
     FORMAT(r->say, "The %s %s %s%s.", node->replica ? "replica" : role, node->address, s->say, consequence);
-    FORMAT(r->fix, "%s", j->plan[0] && is_unreachable(node) ? j->plan : s->fix);
+    FORMAT(r->fix, "%s", j->plan[0] && (is_unreachable(node) || s->bit == SYMPTOM_INELIGIBLE) ? j->plan : s->fix);
     return r;
 }
 
@@ -167,7 +169,8 @@ static const char *obstacle(const struct judge *j, int master)
         return ". No replica can be elected";
     const char *why = ". None of its replicas may take over";
     for (node = j->in->nodes; node < j->in->nodes + j->in->n; node++) {
-        if (node->master != master || is_unreachable(node) || node->no_failover)
+        if (node->master != master || node->no_failover ||
+            (node->symptoms & (SYMPTOM_UNREACHABLE | SYMPTOM_INELIGIBLE)))
             continue;
         if (!lacks_witnesses(j, node))
             return NULL;
@@ -344,6 +347,8 @@ static void judge_problem(struct judge *j, int i)
         return;
     if (node->master >= 0 && (j->in->nodes[node->master].symptoms & SYMPTOM_UNREACHABLE))
         explained |= SYMPTOM_DISCONNECTED | SYMPTOM_SYNCING | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
+    if (node->master < 0 || !obstacle(j, node->master)) /* Another replica takes over. */
+        explained |= SYMPTOM_INELIGIBLE;
     if (most_serious(shard_of(j, i)->symptoms)->bit != SYMPTOM_FINDING)
         explained |= SYMPTOM_FINDING;
     if (!most_serious(node->symptoms & ~explained)->bit)

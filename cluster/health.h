@@ -25,6 +25,7 @@ enum health_symptom {
     SYMPTOM_FINDING = 1 << 11, /* DOCTOR reports an error. */
     SYMPTOM_SETTINGS = 1 << 12, /* It differs from other masters in HEALTH_GUARANTEES. */
     SYMPTOM_USERS = 1 << 13,
+    SYMPTOM_INELIGIBLE = 1 << 14, /* The replica will not replace its unreachable master. */
 
     /* The observer adds these. */
     SYMPTOM_UNREACHABLE = 1 << 16,

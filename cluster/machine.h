@@ -391,11 +391,7 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
-    struct seat_watch {
-        char current[CLUSTER_NAME + 1]; /* the replica that keeps up, or empty */
-        int64_t offset;                 /* a sample of its master's offset */
-        msec_t sampled_at;              /* 0: there is no sample */
-    } seat_watch;
+    enum cluster_persistence master_persistence; /* as last heard; saved in nodes.conf */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
     msec_t synced_at;              /* replica: when its data was last current, if repl.heard does not show that */
@@ -450,7 +446,6 @@ uint64_t data_lineage(const struct cluster *);
 bool data_is_loading(const struct cluster_node *); /* a replica that cannot name its data yet */
 bool data_has_synced(const struct cluster_node *); /* a replica that has followed its master since it started */
 int data_order(const struct cluster *, const struct cluster_node *sibling); /* positive if its data is better */
-bool data_covers_seats(const struct cluster *);    /* this replica has whatever its master wrote with their support */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
 bool data_is_safe(struct cluster *);                /* after a start: nobody is to take our place because of it */
 
@@ -465,17 +460,11 @@ int histories_order(const struct cluster *, const struct cluster_node *sibling);
 
 void outdated_cron(struct cluster *);
 bool outdated_is_recorded(const struct cluster *, const struct cluster_node *replica);
-bool outdated_is_reported(const struct cluster *); /* by any node, about this one */
+const char *outdated_refusal(const struct cluster *); /* why this replica's data must not be elected, or NULL */
+bool outdated_awaits_sibling(const struct cluster *); /* one that is loading may have newer files */
+bool outdated_vouches(const struct cluster *);        /* see WIRE_MAP_VOUCHES */
 void outdated_write(const struct cluster *, struct buf *);
 void outdated_read(struct cluster *, struct bytes name, struct bytes value);
-
-/* ---- seat_watch.c ---- */
-
-const struct cluster_node *seat_partner(const struct cluster *); /* NULL unless this node has one of two seats */
-void seat_watch_cron(struct cluster *);
-bool seat_watch_vouches(const struct cluster *);
-void seat_watch_write(const struct cluster *, struct buf *);
-void seat_watch_read(struct cluster *, struct bytes name, struct bytes value);
 
 /* ---- small things (step.c) ---- */
 
@@ -757,7 +746,6 @@ bool has_lease(const struct cluster *); /* false while this master may have been
 
 void election_step(struct cluster *);
 void election_log_start(struct cluster *, uint64_t epoch);
-msec_t election_max_age(const struct cluster *); /* of a candidate's data */
 void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 msec_t election_timeout(const struct cluster *); /* how long an attempt lasts */

@@ -177,7 +177,6 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
     ownership_write(c, b);
     cluster_jobs_write(c, b);
     departures_write(c, b);
-    seat_watch_write(c, b);
     outdated_write(c, b);
 }
 
@@ -387,7 +386,6 @@ static bool read_vars(struct reader *r)
             return broken(r, "invalid ownership map", value);
         if (!cluster_jobs_read(r->c, name, value) || !departures_read(r->c, name, value))
             return broken(r, "invalid slot migration", value);
-        seat_watch_read(r->c, name, value);
         outdated_read(r->c, name, value);
     }
     return true;

@@ -1,12 +1,35 @@
-/* Remembers which replicas have missed their master's writes for longer than cluster-replica-validity-factor allows.
+/* Decides whether a replica's data is too old to be elected (docs/protocols/ownership.md, "Outdated replicas").
  *
  * A replica that has restarted cannot tell how long its master served without it. The voters can, so they save an
- * offset that it has missed, and tell it in their frames. A replica whose link is broken does the same for itself. */
+ * offset that it has missed, and tell it in their frames. A replica whose link is broken does the same for itself.
+ * The clock of a restarted replica says nothing about its data, because it counts from the host's boot. */
 #include "cluster/machine.h"
 
 #include <inttypes.h>
 
 #include "common/num.h"
+
+static bool has_seats(const struct cluster *c)
+{
+    return c->ownership.live && c->ownership.map->n_seats;
+}
+
+/* The limit of cluster-replica-validity-factor. */
+static msec_t max_age(const struct cluster *c)
+{
+    msec_t timeout = c->config.node_timeout_ms;
+    return c->config.repl_ping_period_ms + timeout + (timeout * c->config.replica_validity_factor);
+}
+
+/* ---- the record ---- */
+
+/* The master of a small cluster can keep serving without its only replica, and few voters see that. */
+static bool has_missed_too_much(const struct cluster *c, msec_t missed_ms)
+{
+    if (has_seats(c))
+        return missed_ms > 2 * c->config.node_timeout_ms;
+    return c->config.replica_validity_factor && missed_ms > max_age(c);
+}
 
 static int64_t offset_of(const struct cluster *c, const struct cluster_node *n)
 {
@@ -42,7 +65,7 @@ static void watch(struct cluster *c, struct cluster_node *n, const struct cluste
     msec_t until = node_is(n, CLUSTER_NODE_FAIL) ? known_at(c, m) : min_ms(known_at(c, m), known_at(c, n));
     if (changed == p->master_changed) /* Time counts only from the first write that it has missed. */
         p->since = known_at(c, m);
-    else if (changed > offset && c->config.replica_validity_factor && until - p->since > election_max_age(c))
+    else if (changed > offset && has_missed_too_much(c, until - p->since))
         record(c, n, changed);
 }
 
@@ -52,8 +75,21 @@ static const struct cluster_node *master_of(const struct cluster *c, const struc
     return n->n_slots || (n->master && n->master->n_slots) ? n->master : claims_shard_owner(c, n);
 }
 
+/* A master needs no save for this, because it saves nodes.conf when it becomes a replica. */
+static void note_master_persistence(struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    enum cluster_persistence heard = m ? m->protection & CLUSTER_PROTECTION_PERSISTENCE : c->config.persistence;
+    if (heard == CLUSTER_PERSISTENCE_UNKNOWN || heard == c->master_persistence)
+        return;
+    c->master_persistence = heard;
+    if (m)
+        save_durable(c);
+}
+
 void outdated_cron(struct cluster *c)
 {
+    note_master_persistence(c);
     for (size_t i = 0; i < c->n_nodes && c->loaded; i++) {
         struct cluster_node *n = c->nodes[i];
         const struct cluster_node *master = n == c->me || node_votes(c->me) ? master_of(c, n) : NULL;
@@ -71,18 +107,103 @@ bool outdated_is_recorded(const struct cluster *c, const struct cluster_node *n)
     return offset_of(c, n) < n->progress.missed;
 }
 
-bool outdated_is_reported(const struct cluster *c)
+bool outdated_vouches(const struct cluster *c)
 {
-    if (c->validity_was_raised)
-        return false;
+    for (size_t i = 0; c->me->seat && !c->me->master && i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && n->seat)
+            return n->master && n->master->n_slots && !outdated_is_recorded(c, n);
+    }
+    return false;
+}
+
+/* ---- the rule ---- */
+
+static bool is_reported(const struct cluster *c)
+{
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->calls_us_outdated)
             return true;
     return outdated_is_recorded(c, c->me);
 }
 
+/* Redis, Valkey and releases before 0.4.0 keep no record. */
+static bool voters_keep_records(const struct cluster *c)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n != c->me && node_votes(n) && n->proved_at && !n->ownership.knows_seats)
+            return false;
+    }
+    return true;
+}
+
+/* An operator, the replication guard and strong mode have their own reasons to trust the data. */
+static bool rule_applies(const struct cluster *c)
+{
+    return c->config.replica_validity_factor && !manual_wants_election(c) && !c->repl.master_lost && !c->repl.strong.on;
+}
+
+static bool has_synced_since_start(const struct cluster *c)
+{
+    return c->repl.heard || c->synced_at;
+}
+
+#define REMEDY " Restart the master, or run CLUSTER FAILOVER FORCE to accept this data."
+
+static const char *refusal_after_restart(const struct cluster *c)
+{
+    bool has_aof = c->config.persistence >= CLUSTER_PERSISTENCE_AOF;
+    if (!c->loaded)
+        return "This replica is loading its files.";
+    if (!c->repl.lineage)
+        return "This replica has not synced since it started, and has no usable data." REMEDY;
+    if (c->validity_was_raised)
+        return NULL;
+    if (is_reported(c))
+        return "This replica missed its master's writes for longer than allowed." REMEDY;
+    if (!has_aof && c->config.persistence < c->master_persistence)
+        return "This replica has not synced since it started, and its persistence is weaker than its master's." REMEDY;
+    if (!has_aof && c->size > 1)
+        return "This replica has not synced since it started, and has no append-only file." REMEDY;
+    if (!voters_keep_records(c))
+        return "This replica has not synced since it started, and a voter cannot tell what it has missed." REMEDY;
+    return NULL;
+}
+
+const char *outdated_refusal(const struct cluster *c)
+{
+    enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
+    if (!rule_applies(c))
+        return NULL;
+    if (!has_synced_since_start(c))
+        return refusal_after_restart(c);
+    msec_t age = c->now - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
+    if (age <= max_age(c) || (has_seats(c) && !is_reported(c))) /* Then the master has not served without it. */
+        return NULL;
+    return "Disconnected from master for longer than allowed. Run CLUSTER FAILOVER FORCE to accept the old data, or "
+           "raise cluster-replica-validity-factor with CONFIG SET.";
+}
+
+bool outdated_awaits_sibling(const struct cluster *c)
+{
+    if (!rule_applies(c) || has_synced_since_start(c))
+        return false;
+    LIST_EACH(&c->me->master->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        bool may_stand = !node_is(n, CLUSTER_NODE_NOFAILOVER | CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+        if (n != c->me && may_stand && data_is_loading(n))
+            return true;
+    }
+    return false;
+}
+
+/* ---- nodes.conf ---- */
+
 void outdated_write(const struct cluster *c, struct buf *b)
 {
+    if (c->me->master && c->master_persistence)
+        (void)buf_printf(b, "vars masterPersistence %d\n", (int)c->master_persistence);
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->progress.missed)
             (void)buf_printf(b, "vars outdatedReplica %s:%" PRId64 "\n", c->nodes[i]->name,
@@ -91,6 +212,9 @@ void outdated_write(const struct cluster *c, struct buf *b)
 
 void outdated_read(struct cluster *c, struct bytes name, struct bytes value)
 {
+    uint64_t level;
+    if (bytes_is(name, "masterPersistence") && num_parse_u64(value, &level) && level <= CLUSTER_PERSISTENCE_AOF_ALWAYS)
+        c->master_persistence = (enum cluster_persistence)level;
     struct bytes id = text_cut(&value, ':');
     struct cluster_node *n = bytes_is(name, "outdatedReplica") && id.n == CLUSTER_NAME ? node_find(c, id.p) : NULL;
     if (n)

@@ -174,6 +174,10 @@ static void info_voters(const struct cluster *c, struct stat_out *out)
           settings[seats_setting_of(c, c->me)]);
     if (seats[0])
         FIELD("cluster_seats", TEXT, ONE, "IDs of the voters without slots, if there are any", seats);
+    const char *refusal = cluster_failover_refusal(c);
+    if (refusal)
+        FIELD("cluster_failover_refusal", TEXT, ONE, "Why this replica will not replace its unreachable master",
+              refusal);
 }
 
 void cluster_info(const struct cluster *c, struct stat_out *out)

@@ -59,7 +59,7 @@ enum {
     WIRE_MAP_SEATS = 8,    /* The sender can read a map with seats. */
     WIRE_MAP_WILLING = 16, /* It may hold one. */
     WIRE_MAP_NO_DATA = 32, /* It takes neither slots nor a master. */
-    WIRE_MAP_VOUCHES = 64, /* It has seen the other seat keep up with the master (seat_watch.c). */
+    WIRE_MAP_VOUCHES = 64, /* It has no data, and the other seat is not outdated. Only 0.4.0 reads this. */
     WIRE_OUTDATED = 128,   /* The receiver has missed too many writes to be elected (outdated.c). */
 };
 

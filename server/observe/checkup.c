@@ -85,6 +85,8 @@ unsigned checkup_symptoms(struct node *n)
         set |= SYMPTOM_DISK;
     if (node_cluster(n) && !cluster_ok(cluster_driver_machine(node_cluster(n))))
         set |= SYMPTOM_CLUSTERDOWN;
+    if (node_cluster(n) && cluster_failover_refusal(cluster_driver_machine(node_cluster(n))))
+        set |= SYMPTOM_INELIGIBLE;
     if (doctor_has_own_error(node_doctor(n)))
         set |= SYMPTOM_FINDING;
     return set | agreement_symptoms(doctor_agreement(node_doctor(n)));

@@ -25,7 +25,7 @@ BACKEND_INDEPENDENT = """
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
     gateway_differential gateway_direct gateway_mixed gateway_reports planned_* tool_options transactions walk_random
     backup_reports cluster_valkey_tools gateway_program_fuzz gateway_reads gateway_script* health* hot_keys own_text places
-    loading_master scan_cursors strong_expiry strong_reports strong_restarts tracking_memory unsynced_writes zero_tail""".split()
+    loading_master restarted_replicas scan_cursors strong_expiry strong_reports strong_restarts tracking_memory unsynced_writes zero_tail""".split()
 
 # These files take long as a whole, so they start first.
 LONG = """

@@ -149,6 +149,19 @@ void cluster_checks_unsaved(struct cluster_checks *k, int node)
     k->own_epoch[node] = 0;
 }
 
+/* The snapshot may be far older than the master's data, whatever the uptime of the host. A former master can have
+ * current data in memory, and a replica that refuses its master has more. */
+static void check_candidate(const struct cluster_checks *k, int node, const struct cluster *c)
+{
+    const struct node *data = bus_node_data(k->crew->nodes[node]);
+    bool stands = c->election.state == ELECTION_ASKING || c->election.state == ELECTION_STANDING;
+    if (!stands || manual_wants_election(c) || c->repl.strong.on || c->repl.master_lost || c->synced_at)
+        return;
+    if (c->size > 1 && node_persistence(data) == NODE_SNAPSHOTS && node_facts(data)->master < 0)
+        world_fail(k->crew->w, "snapshot-elected", "node %d asks for votes with only the snapshot that it started from",
+                   node);
+}
+
 void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, const struct cluster_event *e,
                          struct cluster_actions *out)
 {
@@ -181,6 +194,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
         k->own_epoch[node] = 0;
     }
     check_own_epoch(k, node, c);
+    check_candidate(k, node, c);
     bool proposes = c->ownership.round.request == NOTE_PROPOSE && !was_proposing;
     if (proposes && !c->migrations.n_running) /* Jobs have their own ambushes. */
         world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), -1);

@@ -2,16 +2,20 @@
 #include "cluster/machine.h"
 #include "tests/unit/cluster/world.h"
 
-#define TIMEOUT ((msec_t)2000)
-#define TEN(x)  x x x x x x x x x x
-#define ID(x)   TEN(#x #x #x #x)
+#define TIMEOUT      ((msec_t)2000)
+#define SHORT_UPTIME ((msec_t)5000)
+#define LONG_UPTIME  ((msec_t)86400 * 1000)
+#define TEN(x)       x x x x x x x x x x
+#define ID(x)        TEN(#x #x #x #x)
 
 /* Node 0 has the replicas 3 and 6. */
 static void found(int nodes)
 {
     make_world(nodes, 3, 1, TIMEOUT);
-    for (int i = 0; i < nodes; i++)
+    for (int i = 0; i < nodes; i++) {
+        w.nodes[i].persistence = CLUSTER_PERSISTENCE_AOF_EVERYSEC;
         cworld_set_support(&w, i, true);
+    }
     cr_assert(cworld_run_until(&w, cworld_has_map, 5 * TIMEOUT));
 }
 
@@ -64,20 +68,17 @@ Test(candidates, the_histories_decide_between_replicas_that_have_restarted)
     }
 }
 
-/* The clock counts from the host's boot, and the long timeout makes the allowed age exceed the simulated uptime. */
 static bool is_elected_after_boot(int candidate)
 {
     for (int i = 0; i < w.n; i++)
         if (w.nodes[i].m)
             cworld_kill(&w, i);
     w.writes = false;
-    w.node_timeout = 150000;
-    w.nodes[candidate].repl.heard = 0;
     for (int i = 0; i < 3; i++) {
         cworld_lose_power(&w, i ? i : candidate);
-        cworld_start(&w, i ? i : candidate);
+        cworld_boot(&w, i ? i : candidate, SHORT_UPTIME);
     }
-    return winner_within(2 * w.node_timeout) == candidate;
+    return winner_within(5 * TIMEOUT) == candidate;
 }
 
 static bool is_elected_after_power_failure(msec_t absence, bool has_writes, bool returns)
@@ -163,7 +164,7 @@ Test(candidates, a_replica_remembers_that_its_link_was_broken_while_the_voter_wa
     }
     w.writes = true;
     cworld_run_for(&w, 5 * TIMEOUT);
-    cr_assert(seat_watch_vouches(w.nodes[2].m));
+    cr_assert(outdated_vouches(w.nodes[2].m));
     cworld_kill(&w, 2);
     w.nodes[1].follows = CWORLD_NOWHERE;
     cworld_run_for(&w, 20 * TIMEOUT);
@@ -173,4 +174,50 @@ Test(candidates, a_replica_remembers_that_its_link_was_broken_while_the_voter_wa
     cworld_start(&w, 1);
     cworld_start(&w, 2);
     cr_assert_neq(winner_within(5 * TIMEOUT), 1);
+}
+
+/* Node 0 stays down after a power failure of all hosts. Its replicas are nodes 1 and 2, or node 3 with three shards. */
+static bool recovers_from_power_failure(int shards, enum cluster_persistence master, enum cluster_persistence replica,
+                                        msec_t uptime)
+{
+    make_world(shards == 1 ? 3 : 4, shards, 1, TIMEOUT);
+    for (int i = 0; i < w.n; i++) {
+        w.nodes[i].voter = CLUSTER_VOTER_YES;
+        w.nodes[i].persistence = i ? replica : master;
+        cworld_set_support(&w, i, true);
+    }
+    w.writes = true;
+    cworld_run_for(&w, 5 * TIMEOUT);
+    for (int i = 0; i < w.n; i++) {
+        cworld_kill(&w, i);
+        cworld_lose_power(&w, i);
+    }
+    for (int i = 1; i < w.n; i++)
+        cworld_boot(&w, i, uptime);
+    cworld_run_for(&w, 5 * TIMEOUT);
+    bool refuses = cluster_failover_refusal(w.nodes[w.n - 1].m), recovers = winner_within(0) > 0;
+    cr_assert_neq(refuses, recovers, "%d shards, persistence %d and %d", shards, master, replica);
+    return recovers;
+}
+
+Test(candidates, the_files_of_a_restarted_replica_decide_and_its_uptime_does_not)
+{
+    static const struct {
+        int shards;
+        enum cluster_persistence master, replica;
+        bool recovers;
+    } cases[] = {
+        { 1, CLUSTER_PERSISTENCE_AOF_ALWAYS, CLUSTER_PERSISTENCE_AOF_EVERYSEC, true },
+        { 3, CLUSTER_PERSISTENCE_AOF_EVERYSEC, CLUSTER_PERSISTENCE_AOF_EVERYSEC, true },
+        { 1, CLUSTER_PERSISTENCE_SNAPSHOTS, CLUSTER_PERSISTENCE_SNAPSHOTS, true },
+        { 3, CLUSTER_PERSISTENCE_SNAPSHOTS, CLUSTER_PERSISTENCE_SNAPSHOTS, false },
+        { 1, CLUSTER_PERSISTENCE_AOF_EVERYSEC, CLUSTER_PERSISTENCE_SNAPSHOTS, false },
+        { 1, CLUSTER_PERSISTENCE_SNAPSHOTS, CLUSTER_PERSISTENCE_NONE, false },
+    };
+    for (size_t i = 0; i < 2 * sizeof cases / sizeof *cases; i++) {
+        msec_t uptime = i % 2 ? LONG_UPTIME : SHORT_UPTIME;
+        size_t k = i / 2;
+        cr_expect_eq(recovers_from_power_failure(cases[k].shards, cases[k].master, cases[k].replica, uptime),
+                     cases[k].recovers, "case %zu, uptime %lld", k, (long long)uptime);
+    }
 }

@@ -17,7 +17,7 @@ static const struct example {
 } examples[] = {
     { "abcbca", { 0 }, HEALTH_OK, 0, 0, "", NULL },
     { "aaaaaa", { 0 }, HEALTH_OK, 0, 0, "", NULL },
-    { "abcbca", { 1 << 14 }, HEALTH_OK, 0, 0, "", NULL }, /* a symptom of a later release */
+    { "abcbca", { 1 << 15 }, HEALTH_OK, 0, 0, "", NULL }, /* a symptom of a later release */
     { "bbcaca", { 0 }, HEALTH_DEGRADED, 0, 0, "placement ", "ouro-slots fix SEED" },
     { "bbcaca", { [3] = SYMPTOM_SYNCING, [5] = DEAD }, HEALTH_DEGRADED, 0, 0, "syncing unreachable ", "wait" },
     { "abcbca", { SYMPTOM_OOM, SYMPTOM_NOREPLICAS }, HEALTH_DEGRADED, 0, 12288, "oom noreplicas ", "maxmemory" },
@@ -28,6 +28,8 @@ static const struct example {
     { "abcbca", { SYMPTOM_STOPPED | REFUSING }, HEALTH_DOWN, 8192, 0, "stopped ", "reconnect" },
     { "abcbca", { SYMPTOM_STOPPED, [3] = SYMPTOM_NONMEMBER }, HEALTH_DOWN, 8192, 0, "stopped nonmember ", "FORCE" },
     { "abcbca", { DEAD, REFUSING, REFUSING, ORPHAN }, HEALTH_DOWN, 16384, 0, "unreachable ", "for the failover" },
+    { "abcbca", { DEAD, [3] = ORPHAN | SYMPTOM_INELIGIBLE }, HEALTH_DOWN, 8192, 0, "unreachable ineligible ",
+      "and run: ouro-slots replace SEED --takeover" },
     { "abcbca", { DEAD, REFUSING, 0, DEAD }, HEALTH_DOWN, 12288, 0, "unreachable unreachable ", "--from BACKUP" },
     { "bbcaca", { DEAD, [3] = ORPHAN }, HEALTH_DOWN, 8192, 0, "unreachable ", "for the failover" },
     { "bbcaca", { [2] = DEAD, [5] = ORPHAN }, HEALTH_DOWN, 4096, 0, "unreachable ", "for the failover" },

@@ -263,7 +263,7 @@ Test(seats, a_voter_without_data_remembers_that_the_replica_kept_up)
 Test(seats, data_ages_if_the_other_seat_has_lost_what_it_replicated)
 {
     found(3, 1);
-    cr_assert(serves(0));
+    w.writes = true;
     wait_a_while();
     cworld_side(&w, 1, 1);
     cworld_run_for(&w, 30 * TIMEOUT);
@@ -271,6 +271,7 @@ Test(seats, data_ages_if_the_other_seat_has_lost_what_it_replicated)
     cworld_kill(&w, 2);
     cworld_lose_data(&w, 2);
     w.nodes[2].repl.heard = 0;
+    w.nodes[2].repl.lineage = 0; /* as in a replica without keys */
     cworld_start(&w, 2);
     cworld_heal(&w);
     wait_a_while();
@@ -293,38 +294,49 @@ Test(seats, forgotten_ones_that_return_learn_that_they_have_no_vote)
     done();
 }
 
-/* The clock counts from the host's boot, and this timeout makes the allowed age longer than the simulated uptime. */
 Test(seats, an_empty_replica_on_a_host_that_has_just_booted_is_not_elected)
 {
     found(3, 1);
-    w.node_timeout = 150000;
     for (int i = 0; i < 3; i++)
         cworld_kill(&w, i);
     for (int i = 1; i < 3; i++) {
         w.nodes[i].repl = (struct cluster_repl){ 0 };
-        cworld_start(&w, i);
+        cworld_boot(&w, i, 5000);
     }
-    cworld_run_for(&w, 3 * w.node_timeout);
+    wait_a_while();
     cr_assert(!serves(1) && !serves(2));
     done();
 }
 
-Test(seats, an_outdated_replica_on_a_host_that_has_just_booted_is_not_elected)
+Test(seats, a_restarted_replica_that_has_missed_two_node_timeouts_is_not_elected)
 {
     found(3, 1);
     cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
     w.writes = true;
     wait_a_while();
     cworld_kill(&w, 1);
-    cworld_run_for(&w, 30 * TIMEOUT);
+    cworld_run_for(&w, 4 * TIMEOUT);
     cworld_kill(&w, 0);
     cworld_kill(&w, 2);
-    w.node_timeout = 150000;
-    w.nodes[1].repl.heard = 0;
     for (int i = 1; i < 3; i++)
-        cworld_start(&w, i);
-    cworld_run_for(&w, 3 * w.node_timeout);
+        cworld_boot(&w, i, 5000);
+    wait_a_while();
     cr_assert_not(serves(1));
+    done();
+}
+
+Test(seats, a_running_replica_may_miss_as_much_as_the_validity_factor_allows)
+{
+    found(3, 1);
+    cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+    w.writes = true;
+    wait_a_while();
+    cworld_side(&w, 1, 1);
+    cworld_run_for(&w, 4 * TIMEOUT);
+    cworld_kill(&w, 0);
+    cworld_heal(&w);
+    wait_a_while();
+    cr_assert(serves(1));
     done();
 }
 
@@ -334,12 +346,12 @@ Test(seats, a_master_that_reports_a_lower_offset_does_not_make_a_dead_replica_cu
     cr_assert_not(cworld_command(&w, 2, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
     w.writes = true;
     wait_a_while();
-    cr_assert(seat_watch_vouches(w.nodes[2].m));
+    cr_assert(outdated_vouches(w.nodes[2].m));
     cworld_kill(&w, 1);
     cworld_run_for(&w, 30 * TIMEOUT);
     w.writes = false;
     w.nodes[0].repl.offset = 0;
     cworld_run_for(&w, 10 * TIMEOUT);
-    cr_assert_not(seat_watch_vouches(w.nodes[2].m));
+    cr_assert_not(outdated_vouches(w.nodes[2].m));
     done();
 }

@@ -153,6 +153,17 @@ static void describe(struct status *s, struct status_row *row, struct health_nod
     row->state = health_symptom_name(ret->symptoms & ~only_in_notes);
 }
 
+static void ask_refusal(struct member *m, char *ret, size_t size)
+{
+    static const char field[] = "cluster_failover_refusal:";
+    struct reply *r = member_ask(m, "CLUSTER INFO");
+    const char *text = r && r->str ? strstr(r->str, field) : NULL;
+    text = text ? text + strlen(field) : "";
+    (void)snprintf(ret, size, "%.*s", (int)strcspn(text, "\r\n"), text);
+    printable(ret);
+    reply_free(r);
+}
+
 /* Returns true if it advises REPLICATION FORCE. */
 static bool note_reason(struct status *s, const struct health_reason *r)
 {
@@ -161,6 +172,8 @@ static bool note_reason(struct status *s, const struct health_reason *r)
     struct member *m = r->node >= 0 ? s->rows[r->node].node : NULL;
     char reason[STOP_REASON_SIZE] = "";
     const char *detail = m && !member_is_stopped(m, reason) && !m->reachable ? m->error : reason;
+    if (m && health_symptom_find(r->id) == SYMPTOM_INELIGIBLE)
+        ask_refusal(m, reason, sizeof(reason));
     if (r->whole_host || is_forgotten(m))
         detail = r->whole_host ? "" : "other masters have forgotten it";
     struct status_note *n = status_note(s, r->state == HEALTH_DOWN ? "outage" : "problem", m, "%s%s%s%s", r->say,
