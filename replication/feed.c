@@ -196,7 +196,7 @@ bool feed_awaits_observer(const struct repl *r)
 
 void feed_forget(struct repl *r)
 {
-    r->spill.kept[REPLICAS].n = r->spill.kept[OBSERVERS].n = 0;
+    r->spill.kept[REPLICAS].n = r->spill.kept[OBSERVERS].n = r->absences.n = 0;
 }
 
 /* ---- what stays in memory ---- */
@@ -222,6 +222,8 @@ static int64_t needed_by(const struct repl *r, const struct replica *p)
 static int64_t lowest_of(const struct repl *r, bool observers, bool urgent)
 {
     int64_t from = r->spill.kept[observers].n ? r->spill.kept[observers].from : INT64_MAX;
+    if (!observers && r->absences.n && absences_first(r) < from)
+        from = absences_first(r);
     LIST_EACH(&r->fed, n) {
         const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         int64_t position = urgent ? p->next : needed_by(r, p);
@@ -247,6 +249,8 @@ static void lose_below(struct repl *r, int64_t position, bool only_observers, co
     struct kept_place *kept = r->spill.kept;
     if (!only_observers && kept[REPLICAS].from < position)
         kept[REPLICAS].n = 0;
+    if (!only_observers)
+        absences_drop_below(r, position, why);
     if (kept[OBSERVERS].n && kept[OBSERVERS].from < position) {
         repl_trace(r, REPL_WARNING, "Discarding the data that was kept for a disconnected observer: %s.", why);
         kept[OBSERVERS].n = 0;
@@ -313,6 +317,7 @@ static bool spill_room(struct repl *r, const struct backlog_block *block)
     if (ring_count(&r->spill.pieces) == 0)
         return true;
     lose_below(r, to - (int64_t)observer_room(r), true, "an observer may lag by 1 GB or half of the free disk space");
+    absences_limit_disk(r, to);
     spill_drop_to(&r->spill, needed_from(r));
     if ((uint64_t)(to - r->spill.first) > size)
         spill_drop_to(&r->spill, lowest(r, true));
@@ -395,8 +400,11 @@ static const char *over_limit(struct repl *r, struct replica *p)
 
 void feed(struct repl *r)
 {
-    if (!r->has_backlog)
+    if (!r->has_backlog) {
+        if (r->spill.open) /* The backlog has expired while a replica was absent. */
+            spill_done(r);
         return;
+    }
     r->feed_more = false;
     LIST_EACH_SAFE(&r->fed, n) {
         struct replica *p = LIST_ITEM(n, struct replica, in_fed);

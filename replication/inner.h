@@ -6,7 +6,7 @@
  *   master.c    attached replicas: REPLCONF, PSYNC, SYNC, their states and time-outs
  *   snapshot.c  images for full syncs: when one starts, who shares it
  *   feed.c      from the backlog (or the spill file) to each replica; what stays in memory
- *   spill.c     the index of the spill file
+ *   spill.c     the index of the spill file; absences.c  what is kept for replicas that restart
  *   replica.c   the link to our master; handshake.c its lines, transfer.c its payload, guard.c what is not copied,
  *               halt.c what can't be executed or read here, omit.c going on without it
  *   follow.c    REPLICAOF: change of role
@@ -160,6 +160,18 @@ struct spill {
     struct kept_place kept[2];   /* for replicas, and for observers */
 };
 
+/* ---- absences.c ---- */
+enum { ABSENCES_MAX = 16 };
+
+struct absences {
+    int n;
+    struct absence {
+        char identity[REPL_ADDR_MAX + 16];
+        int64_t from;            /* the first position that the replica may ask for */
+        msec_t until;
+    } v[ABSENCES_MAX];
+};
+
 /* ---- the link to our master ---- */
 enum link_reply {
     REPLY_PING,
@@ -266,6 +278,7 @@ struct link {
     struct buf pending;          /* stream that came while loading */
     struct buf played;           /* handed out as APPLY in the last step */
     bool paused;
+    bool stopping;               /* link_stopping has closed it */
 
     int64_t received_to;         /* position: of bytes that came */
     msec_t last_io, down_since;  /* -1 = was never up */
@@ -419,6 +432,7 @@ struct repl {
     msec_t reserved_until;       /* Until then, only a backup may start a snapshot (REPLCONF rdb-reserve). */
     uint64_t reserved_by;        /* the peer of that backup */
     struct spill spill;
+    struct absences absences;
 
     struct link link;
     struct repl_id wanted_node;  /* the node ID in the last FOLLOW, which may be deferred */
@@ -524,6 +538,15 @@ int64_t feed_first(const struct repl *);                   /* the first position
 uint64_t feed_unsent(const struct repl *, const struct replica *);
 uint64_t feed_spilled(const struct repl *, const struct replica *);
 msec_t feed_deadline(const struct repl *);
+
+/* absences.c */
+void absences_begin(struct repl *, const struct replica *);
+void absences_end(struct repl *, const struct replica *);
+int64_t absences_first(const struct repl *); /* INT64_MAX if no replica is absent */
+void absences_drop_below(struct repl *, int64_t position, const char *why);
+void absences_limit_disk(struct repl *, int64_t spill_end); /* before the spill file grows up to that position */
+void absences_tick(struct repl *);
+msec_t absences_deadline(const struct repl *);
 bool spill_has(const struct spill *, int64_t position);
 const struct spill_piece *spill_at(const struct spill *, int64_t position);
 void spill_add(struct spill *, int64_t from, struct bytes);
@@ -544,6 +567,7 @@ void link_applied(struct repl *, const struct repl_event *);
 void link_apply_failed(struct repl *, struct bytes why);
 void link_command(struct repl *, const struct repl_command *);
 void link_ack(struct repl *);
+void link_stopping(struct repl *, bool stops); /* REPL_STOPPING */
 void link_fsynced(struct repl *, int64_t offset);
 void link_tick(struct repl *);
 msec_t link_deadline(const struct repl *);

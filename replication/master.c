@@ -91,6 +91,7 @@ void replica_drop_all(struct repl *r, const char *why)
     if (r->replicas_n)
         repl_trace(r, REPL_NOTICE, "Disconnecting %d replicas: %s. They will request a partial resync.", r->replicas_n,
                    why);
+    r->absences.n = 0; /* In a cluster or under Sentinel, they will return to the new master. */
     LIST_EACH_SAFE(&r->fed, n) {
         struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->observer)
@@ -286,10 +287,12 @@ static const char *set_option(struct repl *r, struct replica *p, struct bytes na
     return NULL;
 }
 
-/* REPLCONF ACK offset [FACK offset] [PROBE text] [MARKS ms], and see term_heard_ack. Only a probe is answered. */
+/* REPLCONF ACK offset [FACK offset] [PROBE text] [MARKS ms] [STOPPING 1], and see term_heard_ack. Only a probe is
+ * answered. */
 static void replconf_ack(struct repl *r, struct replica *p, const struct repl_command *c)
 {
     int64_t offset, fsynced = -1, ms;
+    bool stops = false;
     if (!p || p->state == KNOWN || !num_parse_i64(c->argv[2], &offset))
         return;
     for (int i = 3; i + 1 < c->argc; i += 2) {
@@ -299,10 +302,16 @@ static void replconf_ack(struct repl *r, struct replica *p, const struct repl_co
             fresh_answer(r, p, c->argv[i + 1]);
         else if (bytes_is(c->argv[i], "marks") && parse_int(c->argv[i + 1], 0, INT32_MAX, &ms))
             p->marks_ms = ms && ms < 2 * MARK_MS ? 2 * MARK_MS : ms;
+        else if (bytes_is(c->argv[i], "stopping"))
+            stops = true;
     }
     if (!p->observer)
         term_heard_ack(r, p, offset, c);
     master_acked(r, p, offset, fsynced);
+    if (r->absences.n)
+        absences_end(r, p);
+    if (stops)
+        absences_begin(r, p);
 }
 
 static void replconf(struct repl *r, const struct repl_event *e)

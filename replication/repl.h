@@ -105,6 +105,7 @@ struct repl_env {
     bool below_floor;    /* this master restarted without keys that its shard has imported */
     msec_t handover_ms;  /* what slow disks add to a cluster failover that replaces or promotes this node, or 0 */
     uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
+    uint64_t data_bytes; /* an upper estimate of the disk space that a snapshot needs; only read with spill_room */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
 };
 
@@ -156,6 +157,7 @@ enum repl_event_kind {
     REPL_NEW_ID,           /* the history gets a new id and forgets the one before: DEBUG CHANGE-REPL-ID */
     REPL_HOLD,             /* a Sentinel has sent RESTART_HOLD (common/restart.h); it may come before STARTED.
                             * n = 1: none has yet, but one monitored the previous process */
+    REPL_STOPPING,         /* n = 1: the process is about to exit with its data on disk. n = 0: it keeps running */
 
     /* Strong mode (strong.h). A "files ID" is a nonzero number that identifies the data files on this disk. It differs
      * for a copy and for files that were deleted and created again. */

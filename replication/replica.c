@@ -51,7 +51,7 @@ void link_start(struct repl *r)
     l->attempt_at = l->last_io = r->env.now;
     l->line_n = 0;
     l->newlines = 0;
-    l->plain_sync = false;
+    l->plain_sync = l->stopping = false;
     l->known = 0;
     l->unheard = false;
     l->master_is_ouro = l->master_is_replica = false;
@@ -356,7 +356,7 @@ void link_ack(struct repl *r)
     if (l->plain_sync || l->state != REPL_LINK_CONNECTED)
         return;
     int64_t offset = history_offset(r);
-    struct bytes argv[13] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
+    struct bytes argv[15] = { BYTES("REPLCONF"), BYTES("ACK"), arena_printf(&r->arena, "%lld", (long long)offset) };
     int n = 3;
     if (r->config.append_fsync_known) {
         argv[n++] = BYTES("FACK");
@@ -367,11 +367,31 @@ void link_ack(struct repl *r)
         argv[n++] = BYTES("PROBE");
         argv[n++] = probe;
     }
+    if (l->stopping) {
+        argv[n++] = BYTES("STOPPING");
+        argv[n++] = BYTES("1");
+    }
     n += member_ack(r, argv + n);
     send_bytes(r, l->peer, encode(r, n, argv));
     l->ack_at = r->env.now;
     l->acked = offset;
     l->acked_age = repl_staleness(r, r->env.now);
+}
+
+/* The final snapshot blocks the process. With an open link, the master would wait for this replica all that time. */
+void link_stopping(struct repl *r, bool stops)
+{
+    struct link *l = &r->link;
+    if (!stops && l->stopping && l->state == REPL_LINK_WAITING)
+        l->retry_at = r->env.now;
+    if (!stops || l->state != REPL_LINK_CONNECTED)
+        return;
+    l->stopping = true;
+    if (l->master_is_ouro)
+        link_ack(r); /* see absences.c */
+    act_peer(r, REPL_CLOSE_SENT, l->peer);
+    l->peer = 0;
+    repl_link_close(r);
 }
 
 /* ---- time ---- */

@@ -266,6 +266,7 @@ static void on_tick(struct repl *r)
     guard_tick(r);
     link_tick(r);
     master_tick(r);
+    absences_tick(r);
     failover_tick(r);
     wait_tick(r);
     history_tick(r);
@@ -308,6 +309,7 @@ static void on_event(struct repl *r, const struct repl_event *e)
     case REPL_MASTER_POSITION: fresh_polled(r, e); break;
     case REPL_NEW_ID: history_new_id(r, false, LINEAGE_RENAMED); break;
     case REPL_HOLD: restart_hold(r, e->n); break;
+    case REPL_STOPPING: link_stopping(r, e->n); break;
     case REPL_STRONG_EXISTS:
     case REPL_STRONG_SAVED:
     case REPL_STRONG_DURABLE:
@@ -358,6 +360,8 @@ msec_t repl_deadline(const struct repl *r)
     t = sooner(t, master_deadline(r));
     t = sooner(t, snapshot_deadline(r));
     t = sooner(t, feed_deadline(r));
+    if (r->absences.n)
+        t = sooner(t, absences_deadline(r));
     t = sooner(t, failover_deadline(r));
     t = sooner(t, history_deadline(r));
     t = sooner(t, marks_deadline(r));

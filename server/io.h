@@ -123,6 +123,8 @@ int io_listen_unix(struct io *, const char *path, unsigned perm /* 0 = leave */,
 int listener_set_group(struct listener *, const char *name); /* of a Unix socket; -ENOENT: there is no such group */
 int listener_mark(struct listener *, uint32_t mark); /* SO_MARK, of its connections too; 0 or -errno */
 void listener_close(struct listener *); /* a unix socket's path is unlinked */
+/* A suspended TCP listener refuses connections, but keeps its port from other processes. Returns 0 or -errno. */
+int listener_suspend(struct listener *, bool suspend);
 bool listener_is_unix(const struct listener *);
 /* A number for the owner, initially 0. It stays valid for a TLS handshake that ends after the listener was closed. */
 void listener_set_tag(struct listener *, int tag);

@@ -34,6 +34,21 @@ static int keep_data(struct node *n, unsigned flags)
     return saving_at_shutdown(n->saving, flags);
 }
 
+/* Returns true if the shutdown waits for that. */
+static bool leave(struct node *n, unsigned flags)
+{
+    if (n->sentinel || (aof_begins(n->aof) && !(flags & SHUTDOWN_FORCE))) /* keep_data refuses the latter */
+        return false;
+    bool saves = saving_is_due_at_shutdown(n->saving, flags);
+    return (saves || aof_is_on(n->aof)) && ending_leave(n->ending, flags, saves);
+}
+
+static void log_failed_signal(int signo)
+{
+    log_warning("%s received but errors trying to shut down the server, check the logs for more information",
+                signo == 2 ? "SIGINT" : "SIGTERM");
+}
+
 /* SHUTDOWN would fail now. Who sends a signal hears of no failure, and kills what does not end. */
 static bool signal_must_wait(struct node *n, unsigned flags)
 {
@@ -63,7 +78,7 @@ int node_shutdown(struct node *n, unsigned flags)
     struct node_state *s = state_of(n);
     if (s->stopping)
         return 0;
-    if (!(flags & SHUTDOWN_NOW) || !ending_waits(n->ending))
+    if ((!(flags & SHUTDOWN_NOW) || !ending_waits(n->ending)) && !ending_has_left(n->ending))
         log_warning("User requested shutdown...");
     if (ending_begin(n->ending, flags))
         return 1;
@@ -78,6 +93,8 @@ int node_shutdown(struct node *n, unsigned flags)
     }
     if (loading_state(n->loading) == LOADING_BLOCKING) /* a part of the data must not replace all of them */
         flags = (flags & ~(unsigned)SHUTDOWN_SAVE) | SHUTDOWN_NOSAVE;
+    if (leave(n, flags))
+        return 1;
     enum supervised_mode supervised = node_options(n)->process.supervised;
     if (supervised == SUPERVISED_SYSTEMD || supervised == SUPERVISED_AUTO)
         (void)process_notify_systemd("STOPPING=1\n"); /* now that it cannot be aborted; saving may take long */
@@ -160,8 +177,7 @@ void shutdown_check_signal(struct node *n)
     int r = node_shutdown(n, flags);
     s->ends_by_signal = r > 0; /* it waits for replicas */
     if (r < 0)
-        log_warning("%s received but errors trying to shut down the server, check the logs for more information",
-                    signo == 2 ? "SIGINT" : "SIGTERM");
+        log_failed_signal(signo);
 }
 
 void shutdown_stop_script(struct node *n)
@@ -180,6 +196,9 @@ void shutdown_check_ending(struct node *n)
     unsigned flags;
     if (!ending_is_over(n->ending, &flags))
         return;
-    node_shutdown(n, flags);
-    state_of(n)->ends_by_signal = false;
+    struct node_state *s = state_of(n);
+    if (node_shutdown(n, flags) < 0 && s->ends_by_signal)
+        log_failed_signal(s->last_signal);
+    if (!ending_waits(n->ending))
+        s->ends_by_signal = false;
 }

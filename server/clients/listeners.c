@@ -27,7 +27,7 @@ struct port {
 struct listeners {
     struct node *node;
     struct port open[PORTS], prepared[PORTS], former_bus;
-    bool secure_bus, gateway_suspended;
+    bool secure_bus, gateway_suspended, suspended;
     struct listener *unix_socket;
 };
 
@@ -197,6 +197,27 @@ void listeners_close(struct listeners *ls)
     if (ls->unix_socket)
         listener_close(ls->unix_socket);
     mem_free(ls);
+}
+
+void listeners_suspend(struct listeners *ls, bool suspend)
+{
+    const struct net_config *net = &node_options(ls->node)->net;
+    if (suspend == ls->suspended)
+        return;
+    ls->suspended = suspend;
+    for (enum port_kind kind = PORT_TCP; kind < PORT_BUS; kind++) {
+        for (int i = 0; i < ls->open[kind].n; i++) {
+            int r = listener_suspend(ls->open[kind].v[i], suspend);
+            if (r < 0 && !suspend)
+                log_warning("Can't listen on port %d again: %s", ls->open[kind].number, strerror(-r));
+        }
+    }
+    if (suspend && ls->unix_socket) {
+        listener_close(ls->unix_socket);
+        ls->unix_socket = NULL;
+    } else if (!suspend && net->unixsocket && net->unixsocket[0]) {
+        (void)open_unix(ls, net);
+    }
 }
 
 /* ---- CONFIG SET ---- */

@@ -24,6 +24,9 @@ void listeners_abort(struct node *);
 /* Closes or reopens the gateway ports if they are shared, so that the other nodes of the host get all connections. */
 void listeners_suspend_gateway(struct listeners *, bool suspend);
 
+/* Refuses new connections on everything but the bus, or accepts them again. Logs failures. */
+void listeners_suspend(struct listeners *, bool suspend);
+
 /* Opens the bus on another port, at the addresses of `bind`. Returns 0, or -errno with nothing changed. The previous
  * port stays open until the next move, because other nodes connect to it until they learn the new one. */
 int listeners_move_bus(struct listeners *, int port);

@@ -327,13 +327,18 @@ void saving_loaded(struct saving *s)
     s->saved_dirty = total_dirty(s);
 }
 
+bool saving_is_due_at_shutdown(const struct saving *s, unsigned flags)
+{
+    return (flags & SHUTDOWN_SAVE) || (saving_has_points(s) && !(flags & SHUTDOWN_NOSAVE));
+}
+
 int saving_at_shutdown(struct saving *s, unsigned flags)
 {
     if (s->running) {
         log_warning("There is a child saving an .rdb. Killing it!");
         snapshot_cancel_and_wait(s->snapshots);
     }
-    bool wanted = (flags & SHUTDOWN_SAVE) || (saving_has_points(s) && !(flags & SHUTDOWN_NOSAVE));
+    bool wanted = saving_is_due_at_shutdown(s, flags);
     if (!wanted && s->received)
         io_keep_finish(s->received);
     if (!wanted)

@@ -40,6 +40,7 @@ bool saving_has_points(const struct saving *);
 /* Before the process ends: a child is killed; the data are saved if flags (enum shutdown_flags) or
  * save points say so, and the result is then 1. Negative: they could not be, and there was no SHUTDOWN_FORCE. */
 int saving_at_shutdown(struct saving *, unsigned flags);
+bool saving_is_due_at_shutdown(const struct saving *, unsigned flags); /* That call would take a snapshot. */
 /* A full sync by file is over, here or at the replica: the file goes if rdb-del-sync-files says so
  * and nothing else asks for it. */
 void saving_sync_file_used(struct saving *);

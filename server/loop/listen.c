@@ -227,6 +227,22 @@ void listener_close(struct listener *l)
     listener_unref(l);
 }
 
+int listener_suspend(struct listener *l, bool suspend)
+{
+    const int reuses = !suspend; /* With SO_REUSEADDR, only a listening socket would keep the port. */
+    (void)setsockopt(l->fd, SOL_SOCKET, SO_REUSEADDR, &reuses, sizeof reuses);
+    if (suspend) {
+        l->io->ops->unlisten(l);
+        l->generation = ++l->io->listener_generation & 0xffffff; /* Pending events are ignored, as after a close. */
+        l->retry_at = 0;
+        return shutdown(l->fd, SHUT_RDWR) < 0 ? -errno : 0;
+    }
+    if (listen(l->fd, l->backlog) < 0)
+        return -errno;
+    rest_until(l, 1);
+    return 0;
+}
+
 bool listener_is_unix(const struct listener *l)
 {
     return l->is_unix;

@@ -2,11 +2,19 @@
 
 import contextlib
 import os
+import re
+import signal
+import socket
 
 import pytest
 
-from harness import pass_time, wait_until
-from replication_harness import FAST, Proxy, Redis, caught_up, of_master
+import migration_harness
+from cluster import Cluster
+from gateway_harness import gateway_cluster
+from harness import Error, encode, pass_time, wait_until
+from replication_harness import FAST, Proxy, Redis, caught_up, of_master, write_much
+from slots_tool import slots
+from strong_harness import start_shard, wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -52,3 +60,88 @@ def test_a_load_that_outlasts_repl_timeout_needs_one_sync(start, request, kind):
     assert "MASTER timeout" not in replica.output()
     stats = master.info("stats")
     assert (stats["sync_full"], stats["sync_partial_ok"]) == ("1", "0")
+
+
+# ---- Planned restarts ----
+
+SAVES = ["--save", "3600 1"]
+
+
+def is_refused(port):
+    try:
+        socket.create_connection(("127.0.0.1", port), 5).close()
+    except ConnectionError:
+        return True
+    return False
+
+
+@contextlib.contextmanager
+def in_endless_final_save(node):
+    node.config_set("rdb-key-save-delay", 600_000_000)
+    node.may_die = True
+    node.send_signal(signal.SIGTERM)
+    try:
+        node.wait_log("Saving the final RDB snapshot", 30)
+        yield
+    finally:
+        node.stop(signal.SIGKILL)
+
+
+@pytest.mark.parametrize("index, on_sigterm", [(1, "failover"), (0, "failover"), (0, "now")],
+                         ids=["replica", "handover", "master"])
+def test_a_stopping_node_sends_its_clients_away_before_its_final_snapshot(index, on_sigterm):
+    with gateway_cluster(1, replicas=True, args=[*SAVES, "--shutdown-on-sigterm", on_sigterm, "--shutdown-timeout", 10]) as c:
+        node = c.nodes[index]
+        with node.gateway() as idle, node.gateway() as worker, node.gateway() as subscriber, node.raw() as direct:
+            assert idle.cmd("SET", "key", 1) == b"OK" and direct.cmd("PING") == b"PONG"
+            subscriber.cmd("SUBSCRIBE", "news")
+            worker.send(encode(["BLPOP", "jobs", 0]))
+            caught_up(*c.nodes)
+            with in_endless_final_save(node):
+                assert all(client.is_closed(5) for client in (idle, worker, subscriber, direct))
+                assert is_refused(node.gateway_port) and is_refused(node.port)
+                with pytest.raises(OSError):    # A new process must not start from the previous snapshot.
+                    socket.create_server(("127.0.0.1", node.port)).close()
+
+
+def test_a_replica_serves_again_if_its_final_snapshot_fails(start):
+    master = start(FAST)
+    replica = start([*of_master(master.port), *SAVES, "--unixsocket", "{dir}/socket"])
+    caught_up(master, replica)
+    wait_until(lambda: os.path.exists(replica.dir + "/dump.rdb"))
+    os.remove(replica.dir + "/dump.rdb")
+    os.mkdir(replica.dir + "/dump.rdb")
+    assert replica.raw().cmd("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
+    master.redis().set("key", 1)
+    caught_up(master, replica)
+    assert replica.redis().get("key") == b"1" and os.path.exists(replica.dir + "/socket")
+    assert master.info("stats")["sync_full"] == "1"
+    os.rmdir(replica.dir + "/dump.rdb")
+
+
+@pytest.mark.parametrize("files, megabytes", [(SAVES, 3), (SAVES, 40), (["--appendonly", "yes"], 3)],
+                         ids=["memory", "spill-file", "aof"])
+def test_a_clean_restart_needs_no_full_sync(start, files, megabytes):
+    master = start([*FAST, "--maxmemory", "20mb", "--maxmemory-policy", "allkeys-lru"])
+    replica = start([*of_master(master.port), *files])
+    master.redis().set("key", 1)
+    caught_up(master, replica)
+    wait_until(lambda: replica.info("persistence")["aof_rewrite_in_progress"] == "0")
+    replica.stop()
+    write_much(master, megabytes)
+    replica.start()
+    caught_up(master, replica)
+    stats = master.info("stats")
+    assert (stats["sync_full"], stats["evicted_keys"]) == ("1", "0")
+    assert replica.redis().get("k9") == master.redis().get("k9")
+    wait_until(lambda: master.info("replication").get("repl_spilled_bytes", "0") == "0")
+
+
+def test_a_strong_shard_does_not_wait_for_the_final_snapshot_of_a_replica(start):
+    master, replica, other = start_shard(start, 2, timeout_ms=120_000, args=SAVES)
+    with master.raw() as c:
+        assert c.cmd("SET", "key", 1) == b"OK"
+        with in_endless_final_save(replica):
+            c.send(encode(["SET", "key", 2]))
+            assert c.read(10) == b"OK"
+    wait_serving(master, other)

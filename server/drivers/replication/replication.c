@@ -118,6 +118,7 @@ static struct repl_env environment(struct replication *r)
         .below_floor = cluster && cluster_started_below_floor(cluster),
         .handover_ms = cluster ? save_times_handover_ms(cluster) : 0,
         .spill_room = r->spill_room,
+        .data_bytes = r->spill_room ? mem_used() : 0,
         .field_times = ks_timed_hashes(ks) > 0,
     };
     return env;

@@ -5,6 +5,8 @@
 #include "common/log.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/clients/clients.h"
+#include "server/clients/listeners.h"
 #include "server/clients/wait.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/shutdown/handover.h"
@@ -13,7 +15,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/loop/process.h"
 
-enum { LOOK_MS = 20 };
+enum { LOOK_MS = 20, LEAVE_MS = 500 };
 
 const char ending_error[] = "ERR Errors trying to SHUTDOWN. Check logs.";
 
@@ -23,6 +25,8 @@ struct ending {
     struct handover *handover; /* the first stage of the wait, or NULL */
     msec_t drain_until;        /* monotonic; 0 outside of the second stage */
     bool lingers, reported;
+    bool has_left;
+    msec_t closing_at; /* monotonic: when ending_leave last had a client to close; 0 outside of that wait */
     unsigned flags;
     msec_t until;     /* monotonic */
     struct list waiting; /* clients that asked for it */
@@ -113,7 +117,7 @@ bool ending_begin(struct ending *e, unsigned flags)
     msec_t timeout = (msec_t)node_options(e->node)->process.shutdown_timeout * 1000;
     if ((flags & SHUTDOWN_NOW) || timeout == 0) {
         end_handover(e);
-        e->drain_until = 0;
+        e->drain_until = e->closing_at = 0;
         e->waits = false;
         return false;
     }
@@ -135,6 +139,63 @@ void ending_skip_handover(struct ending *e)
     log_warning("Not waiting any longer for a replica to take over.");
     end_handover(e);
     (void)wait_for_gateway(e);
+}
+
+static void tell_replication(const struct ending *e, bool stops)
+{
+    replication_tell(node_replication(e->node), &(struct repl_event){ .kind = REPL_STOPPING, .n = stops });
+}
+
+bool ending_leave(struct ending *e, unsigned flags, bool saves)
+{
+    struct dispatch *d = node_dispatch(e->node);
+    if (e->has_left || dispatch_is_busy(d))
+        return false;
+    e->has_left = true;
+    if (node_options(e->node)->replication.strong) /* A member must withdraw while it still has its link. */
+        replication_tell(node_replication(e->node), &(struct repl_event){ .kind = REPL_STRONG_STOPPING });
+    tell_replication(e, true);
+    if (!saves || !(node_cluster(e->node) || replication_is_replica(node_replication(e->node))))
+        return false;
+    log_notice("Disconnecting the clients before the final snapshot.");
+    DRIVERS_NOTIFY(e->node, shutdown_drains, true);
+    dispatch_pause(d, PAUSE_FOR_SHUTDOWN, PAUSE_ALL, INT64_MAX);
+    listeners_suspend(node_listeners(e->node), true);
+    e->flags = flags;
+    e->closing_at = now(e);
+    e->until = now(e) + LEAVE_MS;
+    return e->waits = true;
+}
+
+bool ending_has_left(const struct ending *e)
+{
+    return e->has_left;
+}
+
+static bool asked_for_it(const struct ending *e, const struct client *c)
+{
+    LIST_EACH(&e->waiting, n)
+        if (LIST_ITEM(n, struct wait, in_queue)->client == c)
+            return true;
+    return false;
+}
+
+/* Clients get the replies that exist. The event loop needs further iterations to send them and to close the sockets. */
+static bool closing_continues(struct ending *e)
+{
+    LIST_EACH_SAFE(clients_list(node_clients(e->node)), n) {
+        struct client *c = LIST_ITEM(n, struct client, all);
+        if (!c->conn || c->kind->is_link || client_is_session(c) || asked_for_it(e, c))
+            continue;
+        bool has_output = conn_out_bytes(c->conn) > 0;
+        if (has_output || !conn_is_closing(c->conn))
+            e->closing_at = now(e);
+        if (!client_is_running(c))
+            client_close_after_reply(c);
+        else if (!has_output)
+            client_close(c);
+    }
+    return now(e) < e->closing_at + LOOK_MS && now(e) < e->until;
 }
 
 bool ending_waits(const struct ending *e)
@@ -164,9 +225,9 @@ static void tell(const struct ending *e)
     log_warning("%d of %d replicas are in sync when shutting down.", in_sync, v.replicas);
 }
 
-bool ending_is_over(struct ending *e, unsigned *ret_flags)
+static bool stages_are_over(struct ending *e)
 {
-    if (!e->waits || (e->handover && handover_continues(e->handover)))
+    if (e->handover && handover_continues(e->handover))
         return false;
     if (e->handover) {
         end_handover(e);
@@ -182,6 +243,14 @@ bool ending_is_over(struct ending *e, unsigned *ret_flags)
         return false;
     if (reports)
         tell(e);
+    return true;
+}
+
+bool ending_is_over(struct ending *e, unsigned *ret_flags)
+{
+    if (!e->waits || (e->closing_at ? closing_continues(e) : !stages_are_over(e)))
+        return false;
+    e->closing_at = 0;
     e->waits = false;
     *ret_flags = e->flags | SHUTDOWN_NOW;
     return true;
@@ -196,8 +265,11 @@ void ending_failed(struct ending *e)
 {
     struct dispatch *d = node_dispatch(e->node);
     end_handover(e);
-    e->drain_until = 0;
-    e->waits = e->lingers = e->reported = false;
+    e->drain_until = e->closing_at = 0;
+    if (e->has_left)
+        tell_replication(e, false);
+    listeners_suspend(node_listeners(e->node), false);
+    e->waits = e->lingers = e->reported = e->has_left = false;
     DRIVERS_NOTIFY(e->node, shutdown_drains, false);
     dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
     LIST_EACH(&e->waiting, n)

@@ -3,7 +3,9 @@
  *  1. With FAILOVER, a master hands over to a replica (handover.h).
  *  2. The gateway forwards no further writes, and relays the replies to those that it has sent. This may use half of
  *     the remaining time. It precedes the pause, which would stop the forwarded writes that run on this node.
- *  3. A master pauses writes until its replicas have all of them. */
+ *  3. A master pauses writes until its replicas have all of them.
+ *
+ * The final snapshot then blocks the process, so clients that can use another node are sent away (ending_leave). */
 #pragma once
 
 #include "server/clients/client.h"
@@ -13,6 +15,11 @@ struct ending *ending_new(struct node *);
 void ending_free(struct ending *);
 /* A shutdown was asked for (enum shutdown_flags). False: there is nothing to wait for. */
 bool ending_begin(struct ending *, unsigned flags);
+/* Call it after the stages if the data will be on disk. A replica says goodbye to its master. If a snapshot follows
+ * (`saves`), a replica or cluster node also closes its listeners and clients. Returns true if it waits for that, which
+ * takes at most half a second. It acts only once for each shutdown. */
+bool ending_leave(struct ending *, unsigned flags, bool saves);
+bool ending_has_left(const struct ending *);
 bool ending_waits(const struct ending *);
 void ending_skip_handover(struct ending *);
 /* While this is on, stage 2 uses all of its time, so that the node still serves other gateways that are draining. The

@@ -219,6 +219,59 @@ Test(feed, the_file_waits_for_who_was_cut_off_as_long_as_the_time_out)
     bench_done(&b);
 }
 
+static struct bench with_restarting_replica(struct file *f)
+{
+    f->size = 2048 * KB;
+    struct bench b = slow_bench(f->size, 0, true);
+    says(&b, 5, "REPLCONF ACK 0 STOPPING 1");
+    simple(&b, REPL_PEER_DOWN, 5);
+    fall_behind(&b, f);
+    return b;
+}
+
+Test(feed, the_file_waits_for_a_restart_until_the_replica_acknowledges_again)
+{
+    static struct file f;
+    struct bench b = with_restarting_replica(&f);
+    does(at(&b, 3599000), "");
+    says(&b, 6, "REPLCONF listening-port 6005");
+    does_have(asks_to_go_on(&b, 6, 0), "+CONTINUE");
+    says(&b, 6, "REPLCONF ACK 0");
+    simple(&b, REPL_PEER_DOWN, 6);
+    does_have(at(&b, 60000), "SPILL_CLOSE");
+    cr_assert_null(strstr(buf_cstr(&b.traces), "No longer keeping"));
+    bench_done(&b);
+}
+
+Test(feed, the_wait_for_a_restart_ends_with_the_ttl_of_the_backlog)
+{
+    static struct file f;
+    struct bench b = with_restarting_replica(&f);
+    cr_assert_leq(repl_deadline(b.r), b.env.now + 3600000);
+    does_have(at(&b, 3600000), "SPILL_CLOSE");
+    said(&b, "repl-backlog-ttl has passed");
+    bench_done(&b);
+}
+
+Test(feed, a_restart_leaves_the_disk_space_that_a_snapshot_needs)
+{
+    static struct file f;
+    struct bench b = with_restarting_replica(&f);
+    struct repl_view v;
+    repl_view(b.r, b.env.now, &v);
+    uint64_t most = 0;
+    b.env.data_bytes = (uint64_t)6200 * KB;
+    while (v.spilled) {
+        most = v.spilled;
+        b.env.spill_room = (uint64_t)10000 * KB - v.spilled;
+        appends(&b, (size_t)50 * KB);
+        repl_view(b.r, b.env.now, &v);
+    }
+    said(&b, "too little free space");
+    cr_assert(most > (uint64_t)1700 * KB && most <= (uint64_t)1950 * KB, "%llu", (unsigned long long)most);
+    bench_done(&b);
+}
+
 Test(feed, who_was_cut_off_and_is_too_far_behind_is_not_waited_for)
 {
     static struct file f;
