@@ -337,7 +337,7 @@ struct repl_action {
     int port;
     int rdb_version;       /* START_SNAPSHOT: 10 or 11; with env.field_times 12, or REPL_RDB_VALKEY */
     bool short_edges;      /* START_SNAPSHOT: the image is for Valkey 9.1, which writes some sizes otherwise */
-    bool urgent;           /* START_SNAPSHOT: a backup pauses writes until the snapshot has begun */
+    bool for_backup;       /* START_SNAPSHOT */
     unsigned filter;       /* enum repl_filter */
     enum repl_load_mode load_mode;
     bool foreign;         /* LOAD_BEGIN: our data are of another history */

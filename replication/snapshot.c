@@ -269,8 +269,8 @@ static void begin(struct repl *r, struct replica *oldest)
     a->stream = s->stream;
     a->rdb_version = s->rdb_version;
     a->short_edges = c.short_edges;
-    a->urgent = snapshot_is_for_backup(oldest);
-    if (a->urgent)
+    a->for_backup = snapshot_is_for_backup(oldest);
+    if (a->for_backup)
         r->reserved_until = 0;
     a->filter = s->filter;
     a->offset = s->offset;

@@ -19,6 +19,7 @@
 #include "server/snapshot/pace.h"
 
 enum { COSTLY_BYTES = 32 * 1024 }; /* Saving a larger value costs more than the page faults of a write. */
+enum { SMALL_BYTES = 8 << 20 };    /* With less data, neither method delays clients noticeably. */
 
 struct snapshots {
     struct node *node;
@@ -207,12 +208,11 @@ static bool would_delay_writers(const struct snapshots *s)
  * if there are so few pages to copy that a walk would gain nothing. */
 static bool child_is_expected(const struct options *o, enum snapshot_purpose purpose)
 {
-    enum { SMALL_BYTES = 8 << 20 };
     const char *cpus = purpose == SNAPSHOT_AOF ? o->process.aof_rewrite_cpulist : o->process.bgsave_cpulist;
     return !o->keyspace.maxmemory && (o->persist.rdb_key_save_delay || (cpus && cpus[0]) || mem_used() < SMALL_BYTES);
 }
 
-static bool should_walk(const struct snapshots *s, enum snapshot_purpose purpose, bool urgent)
+static bool should_walk(const struct snapshots *s, enum snapshot_purpose purpose, bool for_backup)
 {
     const struct options *o = node_options(s->node);
     if (o->persist.snapshot_method != SNAPSHOT_BY_AUTO)
@@ -222,15 +222,17 @@ static bool should_walk(const struct snapshots *s, enum snapshot_purpose purpose
     /* A new walk would first have to finish a canceled one at once. */
     if (s->falls_back || ks_walk_is_active(node_keyspace(s->node)))
         return false;
-    return urgent || !(child_is_expected(o, purpose) || would_delay_writers(s));
+    if (for_backup)
+        return mem_used() < SMALL_BYTES || !would_delay_writers(s);
+    return !child_is_expected(o, purpose) && !would_delay_writers(s);
 }
 
 /* Where there is room for a fork and no limit, a walk may buffer as much as the fork could have copied. It then needs
  * no scratch file, so a slow, full or read-only `dir` can neither delay clients nor fail a diskless sync. */
-static size_t spare_memory(const struct snapshots *s, bool urgent)
+static size_t spare_memory(const struct snapshots *s)
 {
     const struct options *o = node_options(s->node);
-    bool replaces_fork = o->persist.snapshot_method == SNAPSHOT_BY_AUTO && !o->keyspace.maxmemory && !urgent;
+    bool replaces_fork = o->persist.snapshot_method == SNAPSHOT_BY_AUTO && !o->keyspace.maxmemory;
     return replaces_fork && copy_fits(s) ? mem_used() + mem_used() / 4 : 0;
 }
 
@@ -287,13 +289,13 @@ int snapshot_start(struct snapshots *s, const struct snapshot_request *req)
     measure_memory(s);
     bool prefers_walk = node_options(s->node)->persist.snapshot_method == SNAPSHOT_BY_AUTO && !s->falls_back;
     bool can_walk = !req->slots && !req->rdb.as_commands; /* A walk produces only RDB data. */
-    if (prefers_walk && !req->urgent)
+    if (prefers_walk)
         measure_values(s);
-    bool walks = can_walk && should_walk(s, req->purpose, req->urgent);
+    bool walks = can_walk && should_walk(s, req->purpose, req->for_backup);
     s->falls_back = false;
     int r = walks ? 0 : fork_start(s->node, &s->req, &s->run);
     if (walks || (r < 0 && prefers_walk && can_walk)) { /* The kernel may refuse a fork that would fit. */
-        s->run = walk_start(s->node, &s->req, spare_memory(s, req->urgent));
+        s->run = walk_start(s->node, &s->req, spare_memory(s));
         return 0;
     }
     if (r < 0) {

@@ -42,7 +42,7 @@ struct snapshot_request {
     /* For a migration, the stream is the rest of this copy, which writes its commands to `slots_output`. */
     struct slot_copy *slots;
     struct writer_buf *slots_output;
-    bool urgent;            /* It must start quickly, so snapshot-method auto avoids the delay of a fork. */
+    bool for_backup;        /* No tool expects a child process. */
     bool incremental_fsync; /* rdb-save-incremental-fsync */
     int key_delay_us;       /* rdb-key-save-delay: negative: a microsecond for that many keys */
     /* Streams: bytes of the image in order, borrowed for the call. snapshot_pause holds them up. */

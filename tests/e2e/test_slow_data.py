@@ -145,3 +145,17 @@ def test_a_strong_shard_does_not_wait_for_the_final_snapshot_of_a_replica(start)
             c.send(encode(["SET", "key", 2]))
             assert c.read(10) == b"OK"
     wait_serving(master, other)
+
+
+# ---- Snapshots ----
+
+def test_a_backup_chooses_its_method_as_bgsave_does(start, tmp_path):
+    server = start()
+    with server.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 100_000, "key", 100)
+        slots("backup", "127.0.0.1:%d" % server.port, tmp_path / "small-values")
+        assert server.info("stats")["total_forks"] == "0"
+        for first in range(0, 200_000, 10_000):
+            c.cmd("SADD", "large", *("member:%d" % i for i in range(first, first + 10_000)))
+        slots("backup", "127.0.0.1:%d" % server.port, tmp_path / "large-value")
+        assert server.info("stats")["total_forks"] == "1"

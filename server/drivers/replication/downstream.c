@@ -275,7 +275,7 @@ static int start_stream(struct replication *r, struct image *i, const struct rep
     q.rdb.no_keys = a->filter & REPL_FILTER_NO_DATA;
     q.rdb.no_functions = a->filter & REPL_FILTER_NO_FUNCTIONS;
     q.purpose = SNAPSHOT_SYNC;
-    q.urgent = a->urgent;
+    q.for_backup = a->for_backup;
     q.path = NULL;
     q.output = on_output;
     q.done = on_done;
