@@ -8,7 +8,9 @@
 enum {
     IDLE_SLICE_US = 200,
     ACTIVE_SLICE_US = 100, /* each slice costs a send and wakes the target, which is as much work as 30 keys */
-    ACTIVE_SHARE = 4, /* a slice may run in one of so many equal periods */
+    /* A request waits for half a slice on average. The work rests a little longer for each one, so a client that sends
+     * its next request at once soon drives the rest to its maximum. */
+    REST_PER_COMMAND_US = 75,
     CREDIT_US = 1000, /* epoll sleeps whole milliseconds, so slices may catch up this much */
     WINDOW_US = 20000,
     ACTIVE_COMMANDS = 10, /* per window; a tool that polls for progress sends fewer */
@@ -21,6 +23,8 @@ bool pace_clients_active(struct pace *p)
     if (elapsed < WINDOW_US)
         return p->clients_active;
     p->clients_active = (int64_t)(commands - p->commands) >= ACTIVE_COMMANDS * elapsed / WINDOW_US;
+    int64_t rest = (int64_t)(commands - p->commands) * REST_PER_COMMAND_US * 1000 / elapsed;
+    p->rest_permille = rest < 0 ? 0 : rest < PACE_REST_MAX_PERMILLE ? (int)rest : PACE_REST_MAX_PERMILLE;
     p->commands = commands;
     p->window_at = now;
     return p->clients_active;
@@ -34,7 +38,9 @@ struct pace_slice pace_begin(const struct pace *p, bool yields, usec_t rest_unti
     /* A saturated node has few, long iterations. The slice grows with them so that the work still advances. */
     usec_t share = (now - io_now_monotonic(node_io(p->node))) / 4;
     usec_t least = yields ? ACTIVE_SLICE_US : IDLE_SLICE_US;
-    return (struct pace_slice){ .began = now, .end = now + (share > least ? share : least), .yields = yields };
+    return (struct pace_slice){
+        .began = now, .end = now + (share > least ? share : least), .rest_permille = p->rest_permille, .yields = yields
+    };
 }
 
 bool pace_is_used_up(struct pace_slice slice)
@@ -50,5 +56,6 @@ void pace_end(const struct pace *p, struct pace_slice slice, usec_t *rest_until)
     usec_t took = clock_monotonic_us() - slice.began;
     if (took > CREDIT_US) /* the process was probably preempted */
         took = CREDIT_US;
-    *rest_until = from + (took + slice.target_us) * ACTIVE_SHARE * (p->copies ? p->copies : 1);
+    usec_t period = (took + slice.target_us) * 1000 / (1000 - slice.rest_permille);
+    *rest_until = from + period * (p->copies ? p->copies : 1);
 }

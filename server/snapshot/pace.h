@@ -1,20 +1,23 @@
 /* Decides when a snapshot's walk and the copy or deletion of slots may run, and for how long.
  *
- * They run in slices between two polls for requests. While clients are active, the slices are short and take a fixed
- * share of the time. In a migration, the target's work counts too, because storing a small key takes five times as long
- * as sending it. The target never slows its link down, because forwarded writes would pile up. It asks the source to
- * yield instead. */
+ * They run in slices between two polls for requests. While clients are active, the slices are short, and the rests
+ * between them grow with the request rate, up to three quarters of the time. In a migration, the target's work counts
+ * too, because storing a small key takes five times as long as sending it. The target never slows its link down,
+ * because forwarded writes would pile up. It asks the source to yield instead. */
 #pragma once
 
 #include <stdbool.h>
 
 #include "common/clock.h"
 
+enum { PACE_REST_MAX_PERMILLE = 750 };
+
 struct pace {
     struct node *node;
     int copies;                 /* the walks and slot exports that split the share */
     uint64_t imported_commands; /* These do not count as client activity. */
     bool clients_active;
+    int rest_permille; /* the share of the time that is left to them */
     usec_t window_at;
     uint64_t commands; /* that clients had sent at window_at */
 };
@@ -22,6 +25,7 @@ struct pace {
 struct pace_slice {
     usec_t began, end; /* 0 if the work must still rest */
     usec_t target_us;  /* estimated work outside the slice, such as on the target of a migration */
+    int rest_permille; /* The caller may raise it before pace_end. */
     bool yields;
 };
 

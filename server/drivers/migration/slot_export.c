@@ -389,9 +389,14 @@ static void copy_slice(struct export *x, struct pace_slice *slice)
     }
 }
 
+static bool target_is_busy(struct export *x)
+{
+    return io_now_monotonic(node_io(node_of(x))) < x->target_busy_until;
+}
+
 static bool yields(struct export *x)
 {
-    return pace_clients_active(x->link.jobs->pace) || io_now_monotonic(node_io(node_of(x))) < x->target_busy_until;
+    return pace_clients_active(x->link.jobs->pace) || target_is_busy(x);
 }
 
 static void copy_some(struct export *x)
@@ -399,6 +404,8 @@ static void copy_some(struct export *x)
     struct pace_slice slice = pace_begin(x->link.jobs->pace, yields(x), x->rest_until);
     if (!slice.end)
         return;
+    if (target_is_busy(x)) /* It does not report its request rate. */
+        slice.rest_permille = PACE_REST_MAX_PERMILLE;
     copy_slice(x, &slice);
     pace_end(x->link.jobs->pace, slice, &x->rest_until);
 }

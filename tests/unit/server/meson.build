@@ -97,3 +97,9 @@ foreach t : [['string_hash', script_dep, shared_lua], ['shared_lua', script_shar
     suite: 'server',
     args: ['--short-filename', '-j1'])
 endforeach
+
+# This test supplies the clock, so it links nothing else of the server.
+test('server/snapshot/pace',
+  executable('snapshot_pace_test', 'snapshot/pace_test.c', '../../../server/snapshot/pace.c',
+    dependencies: harness_deps + [criterion_dep]),
+  suite: 'server')
