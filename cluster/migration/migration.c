@@ -469,6 +469,10 @@ void cluster_jobs_event(struct cluster *c, const struct migration_event *e)
         return record_again(c);
     case MIGRATION_PERSISTED:
         return take_persisted(c, job_by_id(c, e->job));
+    case MIGRATION_SYNCING:
+        if (job_by_id(c, e->job))
+            job_by_id(c, e->job)->synced_at = c->now;
+        return;
     case MIGRATION_SYNCED:
         EACH_JOB(c, j)
         if (j->ticket <= e->ticket)
@@ -544,7 +548,9 @@ static const char *reason_to_give_up(struct cluster *c, struct job *j, const str
         return protection_refusal(c, peer) + strlen("ERR ");
     if (c->now - j->heard_at > timeout)
         return "Timed out after too long with no interaction";
-    if (j->ticket && c->now - j->since > (j->state == MIGRATION_STATE_REQUESTED ? handoff_ms : timeout))
+    /* Replicas may need long for a large copy. Only the time in which writes are paused is limited as a whole. */
+    if (j->ticket && (j->state == MIGRATION_STATE_REQUESTED ? c->now - j->since > handoff_ms
+                                                            : c->now - max_ms(j->since, j->synced_at) > timeout))
         return "Timed out waiting for the replicas to acknowledge";
     /* This limit is lower than that of the source, so that the operator learns the cause. */
     if (j->persisting && j->state == MIGRATION_STATE_REQUESTED && c->now - j->since > handoff_ms * 2 / 3)

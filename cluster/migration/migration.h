@@ -68,6 +68,7 @@ enum migration_event_kind {
      * continues without the link. */
     MIGRATION_FAILED,
     MIGRATION_SYNCED,         /* answers SYNC: `ticket`, which also answers all lower tickets */
+    MIGRATION_SYNCING,        /* A replica has come closer to what the SYNC of `job` waits for. */
     MIGRATION_PERSISTED,      /* answers PERSIST: its `job` */
     MIGRATION_REPLICA_ONLINE, /* a replica has finished a full or partial sync: the machine repeats its REPLICATEs */
 };

@@ -38,6 +38,7 @@ struct job {
     bool needs_votes; /* target: REQUEST-PAUSE waits only for the votes for its move */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
+    msec_t synced_at; /* of the last MIGRATION_SYNCING */
     uint64_t history; /* replica: repl.id when its master last mentioned the job */
     uint64_t term;    /* with an ownership map: that of the source, when it granted the slots */
     struct map_position copy_end; /* target: its replicas acknowledge this before it asks for the slots */

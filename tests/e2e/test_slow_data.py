@@ -159,3 +159,35 @@ def test_a_backup_chooses_its_method_as_bgsave_does(start, tmp_path):
             c.cmd("SADD", "large", *("member:%d" % i for i in range(first, first + 10_000)))
         slots("backup", "127.0.0.1:%d" % server.port, tmp_path / "large-value")
         assert server.info("stats")["total_forks"] == "1"
+
+
+# ---- ouro-slots and slot migration ----
+
+def test_wait_does_not_limit_a_sync_that_advances():
+    with Cluster(1, args=FAST) as c:
+        master = migration_harness.form(c, 1).nodes[0]
+        master.cmd("DEBUG", "POPULATE", 8000, "key", 1000)
+        master.config_set("rdbcompression", "no")
+        replica = c.add(args=["--key-load-delay", 1000])
+        slots("add", master.address, replica.address, "--replica-of", master.address, "--wait", 4)
+        assert replica.in_sync()
+
+
+def test_wait_does_not_limit_a_snapshot_that_a_backup_waits_for(start, tmp_path):
+    server = start(["--snapshot-method", "walk", "--rdb-key-save-delay", 1000])
+    with server.raw() as c:
+        c.cmd("DEBUG", "POPULATE", 3000)
+        c.cmd("BGSAVE")
+    slots("backup", "127.0.0.1:%d" % server.port, tmp_path / "backup", "--wait", 2)
+
+
+def test_a_migration_waits_for_a_slow_replica_that_advances():
+    with migration_harness.make_cluster([None] * 4, 2, args=[*FAST, "--repl-ping-replica-period", 1]) as c:
+        source, target, _, replica = c.nodes
+        for i in range(250):
+            source.cmd("SET", "{b}%d" % i, os.urandom(10_000))
+        with contextlib.closing(Proxy(target.port, rate=400_000)) as link:
+            target.config_set("cluster-announce-port", link.port)
+            wait_until(lambda: link.open and replica.in_sync(), 30)
+            target.config_set("repl-timeout", 3)
+            migration_harness.move(source, target)

@@ -22,7 +22,7 @@ slots_sources = files(
   'ensure/cache.c', 'ensure/cmd_ensure.c', 'ensure/conversion.c', 'ensure/fitness.c', 'ensure/membership.c',
   'ensure/roster.c',
   'fleet/checks.c', 'fleet/fleet.c', 'fleet/group.c', 'fleet/group_failover.c', 'fleet/handover.c', 'fleet/loads.c',
-  'fleet/member.c', 'fleet/probe.c', 'fleet/safe_placement.c', 'fleet/voters.c',
+  'fleet/member.c', 'fleet/probe.c', 'fleet/safe_placement.c', 'fleet/voters.c', 'fleet/work.c',
   'replace/casualties.c', 'replace/cmd_replace.c', 'replace/replicas.c', 'replace/takeover.c',
   'resize/cmd_add.c', 'resize/cmd_balance.c', 'resize/cmd_create.c', 'resize/cmd_fix.c', 'resize/cmd_remove.c',
   'resize/cmd_run.c', 'resize/inherit.c', 'resize/join.c', 'resize/move_atomic.c', 'resize/move_keys.c',

@@ -30,6 +30,7 @@ struct slot_sync {
     migration_id job;
     uint64_t ticket;
     int64_t offset; /* -1 until the replicas have been asked */
+    int64_t reached; /* the highest value of sum_of_acks so far */
 };
 
 #define EACH_LINK(jobs, at) LIST_EACH_SAFE(&(jobs)->links, at)
@@ -217,7 +218,7 @@ static void ask_replicas(struct slot_jobs *j, struct slot_sync *s)
 
 static void begin_sync(struct slot_jobs *j, const struct migration_action *a)
 {
-    struct slot_sync s = { a->job, a->ticket, -1 };
+    struct slot_sync s = { a->job, a->ticket, -1, 0 };
     ask_replicas(j, &s);
     (void)buf_append(&j->syncs, bytes_of(&s, sizeof(s)));
     j->wants_turn = true;
@@ -228,6 +229,30 @@ static bool shard_has(struct slot_jobs *j, int64_t offset)
     const struct replication *rep = node_replication(j->node);
     return !(node_gates(j->node) & GATE_AOF_ERROR) &&
            cluster_repl_shard_has(j->machine, replication_machine(rep), offset, replication_now(rep));
+}
+
+static int64_t sum_of_acks(struct slot_jobs *j, int64_t offset)
+{
+    const struct replication *rep = node_replication(j->node);
+    struct repl_view all;
+    int64_t sum = 0;
+    repl_view(replication_machine(rep), replication_now(rep), &all);
+    for (int i = 0; i < all.replicas; i++) {
+        struct repl_replica_view v;
+        repl_replica_at(replication_machine(rep), i, replication_now(rep), &v);
+        sum += v.ack_offset < offset ? v.ack_offset : offset;
+    }
+    return sum;
+}
+
+static void keep_waiting(struct slot_jobs *j, struct slot_sync s)
+{
+    int64_t sum = sum_of_acks(j, s.offset);
+    bool advances = sum > s.reached;
+    s.reached = advances ? sum : s.reached;
+    (void)buf_append(&j->syncs, bytes_of(&s, sizeof(s)));
+    if (advances)
+        (void)give(j, (struct migration_event){ .kind = MIGRATION_SYNCING, .job = s.job }, NULL);
 }
 
 /* Syncs that begin in here wait for the next iteration, which writes the append-only file again. */
@@ -247,7 +272,7 @@ static void answer_syncs(struct slot_jobs *j)
         if (asked && shard_has(j, s.offset))
             (void)give(j, (struct migration_event){ MIGRATION_SYNCED, s.job, .ticket = s.ticket }, NULL);
         else
-            (void)buf_append(&j->syncs, bytes_of(&s, sizeof(s)));
+            keep_waiting(j, s);
     }
 }
 

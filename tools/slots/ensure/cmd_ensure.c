@@ -154,7 +154,10 @@ int cmd_ensure(const struct options *o)
     struct tally t = { 0 };
     struct fleet *f = NULL;
     enum outcome outcome = OUTCOME_PROGRESS;
+    struct work_watch watch = { 0 };
     for (double since = 0; outcome == OUTCOME_PROGRESS || outcome == OUTCOME_WAIT;) {
+        if (f && !o->dry_run && fleet_work_advances(f, &watch))
+            since = progress_now();
         if (outcome == OUTCOME_PROGRESS) {
             since = progress_now();
         } else if (progress_interrupted() || progress_now() - since >= (o->dry_run ? fleet_patience(f) : o->wait_s)) {

@@ -32,13 +32,16 @@ bool fleet_continues(struct fleet *f)
 /* Returns true if the condition holds and the lock, if any, is held again. */
 static bool poll_until(struct fleet *f, double seconds, fleet_condition *holds, void *context)
 {
-    double start = progress_now();
+    double start = progress_now(), silent_since = start;
+    struct work_watch watch = { 0 };
     for (int round = 1; !fleet_error(f); round++) {
         fleet_refresh(f);
+        if (seconds >= f->o->wait_s && fleet_work_advances(f, &watch))
+            silent_since = progress_now();
         f->advancing = false;
         if (may_proceed(f) && holds(f, context) && retake_lock(f))
             return !fleet_error(f);
-        if (!fleet_continues(f) || progress_now() - start >= seconds)
+        if (!fleet_continues(f) || progress_now() - silent_since >= seconds)
             break;
         progress_waiting(f->pending);
         fleet_tend_lock(f, progress_now() - start);

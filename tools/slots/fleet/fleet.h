@@ -13,6 +13,9 @@ enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, PROBE_TIMEOUT_S = 5, STOP_REASON_
 
 #define FLEET_DEAD_ADVICE ". If it will not return, see 'ouro-slots replace --help'"
 
+/* The counters of work that takes time in proportion to the data. */
+enum { WORK_LOAD, WORK_LOAD_MEMORY, WORK_SYNC_SAVE, WORK_SYNC_TRANSFER, WORK_SYNC_LOAD, WORK_SAVE, WORK_KINDS };
+
 struct member {
     struct fleet *fleet;
     struct remote *c;
@@ -53,6 +56,7 @@ struct member {
     char code[FAULT_CODE_SIZE];
     enum cause cause;
     double retry_at;
+    double work[WORK_KINDS]; /* also of a node that counts as unreachable because it is loading */
 };
 
 /* A slot that a master has marked as migrating or importing. */
@@ -183,12 +187,22 @@ bool fleet_open_any(struct fleet *);
 struct member *group_server(struct fleet *, const char *host, int port);
 void group_refresh(struct fleet *); /* what fleet_refresh does for a group */
 
+/* ---- work.c ---- */
+
+struct work_watch {
+    double highest[FLEET_MAX][WORK_KINDS]; /* Zero it before a wait. */
+};
+void member_note_work(struct member *); /* reads its `info` */
+/* Returns true if a counter has reached a new maximum. A full sync that keeps starting over stops counting. */
+bool fleet_work_advances(const struct fleet *, struct work_watch *);
+
 /* ---- checks.c ---- */
 
 /* A condition that does not hold yet calls fleet_pending, which records the reason and returns false. */
 typedef bool fleet_condition(struct fleet *, void *context);
 bool fleet_pending(struct fleet *, const char *format, ...) PRINTF_LIKE(2);
-/* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. */
+/* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. If `seconds` is all
+ * of --wait, they begin again whenever a load or a full sync advances. */
 bool fleet_wait(struct fleet *, double seconds, fleet_condition *, void *context);
 /* Like fleet_wait, but running out of time is not an error. */
 bool fleet_wait_at_most(struct fleet *, double seconds, fleet_condition *, void *context);

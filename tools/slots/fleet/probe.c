@@ -245,6 +245,7 @@ static void ask_reachable(const struct probe *probes, int n, const char *command
 static void conclude(struct member *m)
 {
     member_set_timeout(m, FLEET_TIMEOUT_S);
+    member_note_work(m);
     m->refuses = !m->reachable && (m->fault == FAULT_DENIED || member_replied(m, "ERR"));
     if (m->reachable) {
         m->fleet->has_ouro |= !m->fleet->group && info_find(m->info, "ouro_version");

@@ -109,14 +109,17 @@ static bool execute(struct fleet *f, const struct member *m)
     if (child == 0)
         become_command(f->o->exec, descriptors);
     int status = 0;
-    double start = progress_now();
+    double start = progress_now(), silent_since = start;
+    struct work_watch watch = { 0 };
     for (int polls = 1; waitpid(child, &status, WNOHANG) == 0; polls++) {
         (void)usleep(POLL_US);
         if (polls % REFRESH_POLLS == 0) { /* The restarted node would otherwise not know of the lock. */
             fleet_refresh(f);
             fleet_tend_lock(f, progress_now() - start);
+            if (fleet_work_advances(f, &watch))
+                silent_since = progress_now();
         }
-        if (progress_now() - start > f->o->wait_s)
+        if (progress_now() - silent_since > f->o->wait_s)
             return fleet_fail(f,
                               "the command for %s (PID %d) is still running after %d s. It must return once it has "
                               "started the node",

@@ -118,6 +118,7 @@ static bool sources_are_idle(struct fleet *f, const struct moment *m, bool skips
         struct reply *r = member_reply(source);
         if (r && !(info_is(r->str, "rdb_bgsave_in_progress", "0") && info_is(r->str, "aof_rewrite_in_progress", "0")))
             idle = fleet_pending(f, "%s is saving a snapshot or rewriting its append-only file", source->address);
+        source->work[WORK_SAVE] = r ? info_number(r->str, "current_save_keys_processed") : 0;
         reply_free(r);
     }
     return idle;
@@ -126,7 +127,8 @@ static bool sources_are_idle(struct fleet *f, const struct moment *m, bool skips
 /* Servers without rdb-reserve reject it, and may then start one snapshot after another. */
 static bool await_idle_sources(struct fleet *f, struct moment *m)
 {
-    for (; fleet_continues(f); progress_sleep(0.1)) {
+    struct work_watch watch = { 0 };
+    for (double silent_since = progress_now(); fleet_continues(f); progress_sleep(0.1)) {
         for (int i = 0; i < m->n; i++) {
             remote_send(m->links[i].c, "REPLCONF rdb-reserve 1");
             remote_flush(m->links[i].c);
@@ -140,7 +142,9 @@ static bool await_idle_sources(struct fleet *f, struct moment *m)
         }
         if (sources_are_idle(f, m, false))
             return true;
-        if (progress_now() > m->give_up_at)
+        if (fleet_work_advances(f, &watch))
+            silent_since = progress_now();
+        if (progress_now() - silent_since >= f->o->wait_s)
             break;
         progress_waiting(f->pending);
     }
@@ -315,6 +319,5 @@ static bool try_to_capture(struct fleet *f, void *context)
 bool moment_capture(struct fleet *f, struct moment *m)
 {
     m->limit_ms = FIRST_LIMIT_MS;
-    m->give_up_at = progress_now() + f->o->wait_s;
     return fleet_wait(f, f->o->wait_s, try_to_capture, m);
 }

@@ -15,7 +15,6 @@ struct moment {
     int64_t time;                /* milliseconds since 1970 */
     double pause_s;              /* the longest write pause */
     int limit_ms;                /* after which the masters end a pause automatically */
-    double give_up_at;
     bool refused[FLEET_MAX]; /* by member: it is in a shard that is not serving, and has not sent a snapshot */
 };
 
