@@ -191,3 +191,35 @@ def test_a_migration_waits_for_a_slow_replica_that_advances():
             wait_until(lambda: link.open and replica.in_sync(), 30)
             target.config_set("repl-timeout", 3)
             migration_harness.move(source, target)
+
+
+def test_resharding_writes_in_proportion_to_what_moves():
+    with Cluster(1, args=[*SAVES, "--rdbcompression", "no"]) as c:
+        source = migration_harness.form(c, 1).nodes[0]
+        source.cmd("DEBUG", "POPULATE", 100_000, "key", 100)
+        target = c.add(args=[*SAVES, "--rdbcompression", "no"])
+        slots("add", source.address, target.address)
+        wait_until(lambda: target.info("persistence")["rdb_changes_since_last_save"] == "0")
+        with open("/proc/%d/io" % target.pid, encoding="ascii") as f:    # This includes its children.
+            written = int(re.search(r"wchar: (\d+)", f.read())[1])
+        ratio = written / os.path.getsize(target.dir + "/dump.rdb")
+    print("The target wrote %.1f bytes per byte." % ratio)
+    assert ratio < 4
+
+
+def test_the_snapshot_after_an_import_waits_for_the_next_import():
+    with migration_harness.make_cluster([None] * 2, 2, args=SAVES) as c:
+        source, target = c.nodes
+        for i in range(100):
+            source.cmd("SET", "{bar}%d" % i, os.urandom(1000))
+        source.cmd("SET", "{b}", 1)
+        target.config_set("rdb-key-save-delay", 500_000)
+        migration_harness.start(source, target)
+        wait_until(lambda: target.info("persistence")["rdb_bgsave_in_progress"] == "1")
+        assert source.cmd("SET", "{b}", "newer than the snapshot") == b"OK"
+        target.config_set("rdb-key-save-delay", 0)
+        assert migration_harness.ended(source)["state"] == "success"
+        migration_harness.start(source, target, migration_harness.OTHER, rate=30_000)
+        assert migration_harness.ended(source)["state"] == "success"
+        wait_until(lambda: target.info("persistence")["rdb_changes_since_last_save"] == "0")
+        assert float(target.info("persistence")["rdb_saves"]) == 2.0    # A slow machine may have a gap between the two.

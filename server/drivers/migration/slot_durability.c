@@ -193,6 +193,18 @@ static void remove_replaced_files(struct slot_jobs *j)
     }
 }
 
+/* Its own snapshot will include the earlier imports. One that started now would only delay that. */
+static bool import_is_running(const struct slot_jobs *j)
+{
+    for (size_t i = 0; migration_running(j->machine) && i < migration_count(j->machine); i++) {
+        struct migration_view v;
+        migration_at(j->machine, i, &v);
+        if (!v.ended && !v.exports)
+            return true;
+    }
+    return false;
+}
+
 usec_t slot_durability_turn(struct slot_jobs *j)
 {
     struct slot_durability *d = &j->durability;
@@ -209,6 +221,10 @@ usec_t slot_durability_turn(struct slot_jobs *j)
     }
     if (!d->snapshot_at || now < d->snapshot_at)
         return next; /* the cluster's timer is precise enough */
+    if (now < d->snapshot_by && import_is_running(j)) {
+        d->snapshot_at = now + QUIET_US < d->snapshot_by ? now + QUIET_US : d->snapshot_by;
+        return next;
+    }
     d->snapshot_by = now + POSTPONED_MAX_US;
     if (snapshot_has(j->node, d->changes))
         d->snapshot_at = 0;

@@ -7,7 +7,7 @@
 
 /* A batch is what an interruption waits for, and what a failure has to repeat. */
 enum { ATOMIC_SLOTS_MAX = 1024, ATOMIC_KEYS_MAX = 200000, ATOMIC_BYTES_MAX = 256 << 20, KEYS_SLOTS_MAX = 32 };
-enum { SNAPSHOT_SHARE = 8, FAILOVERS_MAX = 8 };
+enum { SNAPSHOT_GROWTH = 3, FAILOVERS_MAX = 8 };
 
 /* Plans fill a node to PLANNER_FILL. This leaves a margin for the data to grow while a plan runs. */
 static const double fill_max = 0.95;
@@ -73,28 +73,56 @@ void mover_count_keys(struct mover *v, double keys)
 
 struct batch {
     struct member *from, *to;
-    int slots[ATOMIC_SLOTS_MAX], n;
+    int slots[SLOTS], n;
     struct load load;
     bool atomic;
 };
+
+static bool is_pending(const struct transfer *t, const bool *moved, const struct batch *b)
+{
+    return !moved[t->slot] && t->from == b->from && t->to == b->to;
+}
+
+/* An Ouro target with only save points saves all of its data for each batch. If every batch multiplies that data, all
+ * of these snapshots together are not much larger than the last one. Returns the bytes that the batch should have even
+ * beyond the usual limits, or 0. */
+static double bytes_worth_a_snapshot(const struct mover *v, const struct transfer *list, int n, const bool *moved,
+                                     const struct batch *b)
+{
+    struct member *to = b->to;
+    if (!b->atomic || v->fleet->o->keys_per_second > 0 || !info_find(to->info, "ouro_version") ||
+        info_number(to->info, "aof_enabled") > 0 || member_directive_is(to, "save", ""))
+        return 0;
+    double pending = 0;
+    for (int i = 0; i < n; i++)
+        pending += is_pending(&list[i], moved, b) ? v->loads[list[i].slot].of[BY_MEMORY] : 0;
+    double bytes = SNAPSHOT_GROWTH * fmax(info_number(to->info, "used_memory_dataset"), 1);
+    if (pending <= 2 * bytes) /* A small rest would cost another snapshot of everything. */
+        bytes = INFINITY;
+    double limit = info_number(to->info, "maxmemory");
+    /* Half of the room, because slots may have to leave the target before the others fit. */
+    return limit > 0 ? fmin(bytes, (fill_max * limit - info_number(to->info, "used_memory")) / 2) : bytes;
+}
 
 /* Collects pending moves between the same two masters. */
 static void collect(const struct mover *v, const struct transfer *list, int n, const bool *moved, struct batch *b)
 {
     double rate = v->fleet->o->keys_per_second;
     double keys_max = rate > 0 && rate / 2 < ATOMIC_KEYS_MAX ? rate / 2 : ATOMIC_KEYS_MAX;
-    double bytes_max = ATOMIC_BYTES_MAX;
-    if (mover_may_evict(b->to)) /* The keys of a running import cannot be evicted, however cold they are. */
-        bytes_max = fmin(bytes_max, info_number(b->to->info, "maxmemory") / 8);
-    /* A target with only save points takes a snapshot for each batch, so the batches grow with its dataset. */
-    bool grows = b->atomic && rate <= 0 && info_number(b->to->info, "aof_enabled") <= 0;
-    double bytes_min = grows ? info_number(b->to->info, "used_memory") / SNAPSHOT_SHARE : 0;
-    for (int i = 0; i < n && b->n < (b->atomic ? ATOMIC_SLOTS_MAX : KEYS_SLOTS_MAX); i++) {
-        if (moved[list[i].slot] || list[i].from != b->from || list[i].to != b->to)
+    double bytes_max = ATOMIC_BYTES_MAX, bytes_min = bytes_worth_a_snapshot(v, list, n, moved, b);
+    int slots_max = b->atomic ? ATOMIC_SLOTS_MAX : KEYS_SLOTS_MAX;
+    if (mover_may_evict(b->to)) { /* The keys of a running import cannot be evicted, however cold they are. */
+        double share = info_number(b->to->info, "maxmemory") / 8;
+        bytes_max = fmin(bytes_max, share);
+        bytes_min = bytes_min != 0 ? share : 0;
+    }
+    for (int i = 0; i < n; i++) {
+        if (!is_pending(&list[i], moved, b))
             continue;
         const struct load *load = &v->loads[list[i].slot];
         double bytes = b->load.of[BY_MEMORY] + load->of[BY_MEMORY];
-        if (b->n && bytes >= bytes_min && (b->load.of[BY_KEYS] + load->of[BY_KEYS] > keys_max || bytes > bytes_max))
+        bool is_full = b->n >= slots_max || b->load.of[BY_KEYS] + load->of[BY_KEYS] > keys_max || bytes > bytes_max;
+        if (b->n && is_full && bytes >= bytes_min)
             break;
         b->slots[b->n++] = list[i].slot;
         b->load.of[BY_KEYS] += load->of[BY_KEYS];
