@@ -223,3 +223,19 @@ def test_the_snapshot_after_an_import_waits_for_the_next_import():
         assert migration_harness.ended(source)["state"] == "success"
         wait_until(lambda: target.info("persistence")["rdb_changes_since_last_save"] == "0")
         assert float(target.info("persistence")["rdb_saves"]) == 2.0    # A slow machine may have a gap between the two.
+
+
+# ---- Commands during a load ----
+
+@pytest.mark.parametrize("command", [["POPULATE", 10], ["LOADAOF"], ["CHANGE-REPL-ID"], ["COMPACT", 1]], ids=lambda c: c[0])
+def test_debug_does_not_change_the_data_during_a_load(start, command):
+    master = start(FAST)
+    master.redis().mset({"key:%d" % i: i for i in range(100)})
+    replica = start([*of_master(master.port), "--key-load-delay", 100_000, "--appendonly", "yes"])
+    replica.wait_log("Loading DB in memory")
+    with replica.raw() as c:
+        reply = c.cmd("DEBUG", *command)
+        assert isinstance(reply, Error) and reply.startswith("LOADING")
+    replica.config_set("key-load-delay", 0)
+    caught_up(master, replica)
+    assert replica.redis().dbsize() == 100

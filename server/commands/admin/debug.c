@@ -497,11 +497,23 @@ static const struct sub *find_sub(struct call *c)
     return NULL;
 }
 
+/* DEBUG is allowed during a load, but the loader relies on being the only one to change the keys and their history. */
+static bool disturbs_load(const struct call *c, const struct sub *sub)
+{
+    enum loading_state state = loading_state(node_loading(c->node));
+    if (sub->run == debug_loadaof)
+        return state != LOADING_NONE;
+    return state == LOADING_BLOCKING &&
+           (sub->run == debug_populate || sub->run == debug_compact || sub->run == debug_change_repl_id);
+}
+
 /* Its name is Redis': test suites look for it in the stack trace of the watchdog. */
 static void debugCommand(struct call *c)
 {
     const struct sub *sub = find_sub(c);
-    if (sub)
+    if (sub && disturbs_load(c, sub))
+        reply_error(c, "LOADING Redis is loading the dataset in memory");
+    else if (sub)
         sub->run(c);
     else if (c->argc == 2 && arg_is(c, 1, "help"))
         reply_help(c);
