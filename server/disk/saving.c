@@ -90,6 +90,7 @@ void saving_fill_request(struct saving *s, int version, struct snapshot_request 
         .rdb = { .version = version ? version : usual,
                  .compress = c->rdbcompression,
                  .checksum = c->rdbchecksum,
+                 .short_edges = !version && usual == RDB_VERSION_VALKEY,
                  .now = now_ms(),
                  .used_memory = mem_used(),
                  .server_version = BYTES(REDIS_VERSION),

@@ -46,7 +46,7 @@ const char *rdb_check_end(struct rdb_check *c, bool checksum)
     c->unreadable = version < RDB_VERSION_MIN || version > RDB_VERSION_MAX;
     c->newer = version > known && said && said == c->crc;
     if (version < 0)
-        return "not an RDB file";
+        return version == RDB_HEADER_COMPRESSED ? RDB_COMPRESSED_REASON : "not an RDB file";
     if (!rdb_header_is_possible(c->head, version) || version > known) {
         (void)snprintf(c->reason, sizeof(c->reason), "Can't handle RDB format version %d", version);
         return c->reason;

@@ -42,12 +42,15 @@ static int end_dump(struct rdb_writer *w, int mark)
     return r;
 }
 
+enum dump_form { DUMP_PLAIN, DUMP_WITHOUT_TIMES, DUMP_SHORT_EDGES };
+
 /* mark 0: the oldest version that can read it. */
-static int dump(const struct entry *e, int version, int mark, bool without_times, bool compress, struct buf *to)
+static int dump(const struct entry *e, int version, int mark, enum dump_form form, bool compress, struct buf *to)
 {
     const struct rdb_sink sink = { append, to };
     struct rdb_writer *w = begin_dump(&sink, version, compress);
-    w->without_times = without_times;
+    w->without_times = form == DUMP_WITHOUT_TIMES;
+    w->short_edges = form == DUMP_SHORT_EDGES;
     if (!mark)
         mark = rdb_value_type(w, e) <= RDB_TYPE_MAX_7_0 ? RDB_VERSION_7_0 : version;
     rdb_save_value(w, e);
@@ -72,20 +75,20 @@ int rdb_dump(const struct entry *e, bool compress, struct buf *to)
     int version = dump_version < RDB_VERSION ? dump_version : RDB_VERSION;
     if (has_times(e)) /* Older versions would lose the times. */
         version = prefers_valkey() ? RDB_VERSION_VALKEY : RDB_VERSION_TIMES;
-    return dump(e, version, version, false, compress, to);
+    return dump(e, version, version, prefers_valkey() ? DUMP_SHORT_EDGES : DUMP_PLAIN, compress, to);
 }
 
 int rdb_dump_for(const struct entry *e, int version, bool compress, struct buf *to)
 {
     if (!has_times(e))
-        return dump(e, version, 0, false, compress, to);
+        return dump(e, version, 0, DUMP_PLAIN, compress, to);
     version = (version < RDB_VERSION) == prefers_valkey() ? RDB_VERSION_TIMES : RDB_VERSION_VALKEY;
-    return dump(e, version, version, false, compress, to);
+    return dump(e, version, version, DUMP_PLAIN, compress, to);
 }
 
 int rdb_dump_timeless(const struct entry *e, int version, bool compress, struct buf *to)
 {
-    return dump(e, version < RDB_VERSION ? version : RDB_VERSION, 0, true, compress, to);
+    return dump(e, version < RDB_VERSION ? version : RDB_VERSION, 0, DUMP_WITHOUT_TIMES, compress, to);
 }
 
 void rdb_field_times(const struct entry *e, rdb_command *put, void *ctx)

@@ -17,6 +17,7 @@
 
 #define RDB_MAGIC        "REDIS"
 #define RDB_MAGIC_VALKEY "VALKEY"
+#define RDB_MAGIC_COMPRESSED "VCS" /* Valkey 9.2 can compress a whole file. */
 #define RDB_HEADER       9u /* bytes: magic and version */
 #define RDB_VERSION      11 /* of 7.2 */
 #define RDB_VERSION_7_0  10 /* the newest that 7.0 can read */

@@ -65,6 +65,8 @@ static int version_of(const char *digits, size_t n)
 
 int rdb_header_version(const char header[RDB_HEADER_BYTES])
 {
+    if (memcmp(header, RDB_MAGIC_COMPRESSED, strlen(RDB_MAGIC_COMPRESSED)) == 0)
+        return RDB_HEADER_COMPRESSED;
     size_t n = memcmp(header, RDB_MAGIC_VALKEY, strlen(RDB_MAGIC_VALKEY)) == 0 ? strlen(RDB_MAGIC_VALKEY)
                : memcmp(header, RDB_MAGIC, strlen(RDB_MAGIC)) == 0             ? strlen(RDB_MAGIC)
                                                                                : 0;
@@ -85,6 +87,8 @@ static bool load_header(struct load *l)
     int version = rdb_header_version(header);
     if (version == RDB_HEADER_NONE)
         return rdb_corrupt(l->r, "not an RDB file: it does not begin with " RDB_MAGIC " or " RDB_MAGIC_VALKEY);
+    if (version == RDB_HEADER_COMPRESSED)
+        return rdb_fail(l->r, RDB_UNSUPPORTED, RDB_COMPRESSED_REASON);
     if (version < 0)
         return rdb_corrupt(l->r, "invalid RDB version number");
     l->report->version = version;

@@ -72,7 +72,11 @@ bool rdb_dump_load(struct bytes body, int version, const struct types_limits *, 
 
 #define RDB_HEADER_BYTES 9
 #define RDB_HEADER_NONE (-2)
-/* The version that the first bytes of a file say; -1: it is no number; RDB_HEADER_NONE: this is no RDB file. */
+#define RDB_HEADER_COMPRESSED (-3)
+#define RDB_COMPRESSED_REASON \
+    "Valkey has compressed the whole file, which is not supported. Set 'rdbcompression yes' there, and save again"
+/* The version that the first bytes of a file say; -1: it is no number; RDB_HEADER_NONE: this is no RDB file;
+ * RDB_HEADER_COMPRESSED: the version is inside a compressed stream. */
 int rdb_header_version(const char header[RDB_HEADER_BYTES]);
 bool rdb_header_is_possible(const char header[RDB_HEADER_BYTES], int version); /* that dialect has the version */
 

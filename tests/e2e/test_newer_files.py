@@ -290,3 +290,37 @@ def test_a_damaged_payload_is_refused(server):
         for _, data in list(payloads("redis-8.6.3"))[:10]:
             assert isinstance(c.cmd("RESTORE", "k", 0, data[:-8] + bytes(8)), Error), "no client may leave the sum out"
             assert isinstance(c.cmd("RESTORE", "k", 0, data[:-9] + b"\x01" + data[-8:]), Error)
+
+
+@pytest.mark.skipif(not os.environ.get("VALKEY91"), reason="no VALKEY91")
+@pytest.mark.parametrize("method", ["fork", "walk"])
+def test_valkey_loads_a_stream_whose_entry_has_the_size_that_servers_encode_differently(start, method):
+    s = start(["--rdb-save-version", "80", "--snapshot-method", method])
+    entries = [[b"1-1", [b"f", b"x" * 16378]]]
+    with s.raw() as c:
+        c.cmd("XADD", "stream", "1-1", *entries[0][1])
+        payload = c.cmd("DUMP", "stream")
+        c.cmd("BGSAVE")
+        s.wait_log("Background saving terminated with success")
+        assert c.cmd("DEBUG", "RELOAD", "NOSAVE") == b"OK" and c.cmd("XRANGE", "stream", "-", "+") == entries
+    valkey = Redis(program=os.environ["VALKEY91"])
+    try:
+        shutil.copy(os.path.join(s.dir, "dump.rdb"), valkey.dir)
+        with valkey.start().raw() as c:
+            assert c.cmd("RESTORE", "copy", 0, payload) == b"OK"
+            assert c.cmd("XRANGE", "stream", "-", "+") == c.cmd("XRANGE", "copy", "-", "+") == entries
+    finally:
+        valkey.finish()
+
+
+@pytest.mark.parametrize("name, args", [("dump.rdb", []), ("appendonly.aof", ["--appendonly", "yes"])])
+def test_a_file_that_valkey_has_compressed_names_the_setting_to_change(start, name, args):
+    s = stopped(start)
+    path = os.path.join(s.dir, name)
+    with open(path, "wb") as f:
+        f.write(b"VCS\x01" + bytes(60))
+    check = subprocess.run([CHECK_RDB, path], capture_output=True, text=True, check=False)
+    assert check.returncode == 1 and "rdbcompression yes" in check.stdout + check.stderr
+    s.args += args
+    s.start(wait=False)
+    assert s.wait_exit() == 1 and "Set 'rdbcompression yes' there" in s.output()
