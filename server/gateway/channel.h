@@ -11,6 +11,9 @@
 
 struct gateway_channel;
 
+/* A request whose client has left still runs after a shorter wait, such as for another transaction or a handover. */
+enum { OVERDUE_MS = 250 };
+
 enum gateway_outcome {
     GATEWAY_REPLIED, /* The reply is everything that the command wrote, in the client's RESP version. */
     GATEWAY_FAILED,  /* Nothing has changed. The reply is an error in RESP that explains why. */

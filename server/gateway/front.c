@@ -35,6 +35,7 @@ static void begin_leaving(struct front *f)
     if (list_linked(&f->in_leaving))
         return;
     list_push_back(&node_gateway(f->client->node)->leaving, &f->in_leaving);
+    f->left_at = gateway_now(node_gateway(f->client->node));
     channel_review(f->channel);
 }
 
@@ -83,18 +84,27 @@ static bool has_work(const struct client *c)
     return (c->flags & CLIENT_FORWARDING) || c->wait || c->stash_first || c->unparsed;
 }
 
+static bool is_overdue_for_mirrors(const struct gateway *g, const struct front *f)
+{
+    msec_t since = f->left_at > f->client->last_active ? f->left_at : f->client->last_active;
+    return gateway_awaits_mirrors(f->client) && gateway_now(g) - since >= OVERDUE_MS;
+}
+
 void fronts_close_finished(struct gateway *g)
 {
     LIST_EACH_SAFE(&g->leaving, at) {
         struct front *f = LIST_ITEM(at, struct front, in_leaving);
+        f->abandoned |= is_overdue_for_mirrors(g, f);
         bool works = has_work(f->client);
         if (client_has_peer(f->client))
             conn_set_behind(f->conn, works);
         if (works)
             continue;
         list_remove(at);
-        if (f->abandoned)
+        if (f->abandoned) {
             wait_end(f->client);
+            client_close_after_reply(f->client);
+        }
         if (client_has_peer(f->client))
             conn_close_after_output(f->conn);
         else

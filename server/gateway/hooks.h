@@ -29,6 +29,8 @@ void gateway_link_lost(struct node *, const char *other); /* The link for reques
 /* Disconnects the subscribers that may have missed a message of PUBLISH or, with `all`, anything from another node. */
 void gateway_disconnect_subscribers(struct node *, bool all);
 
+bool gateway_awaits_mirrors(struct client *); /* It waits until other nodes confirm a subscription or a message. */
+
 /* A pointer for the classes in each client of the gateway port and in each session. It starts as NULL. */
 void **gateway_class_state(struct client *);
 void gateway_class_forget(struct client *, bool closed); /* Such a client closes or runs RESET. */

@@ -16,8 +16,6 @@
 #include "server/request/upcalls.h"
 
 enum { PEER_SELF = 0, GATEWAY_ERROR_MAX = 384 };
-/* A request whose client has left still runs after a shorter wait, such as for another transaction or a handover. */
-enum { OVERDUE_MS = 250 };
 
 /* An outgoing connection. The links of PEER_SELF are always up, and gateway_execute delivers their output. */
 struct gateway_link {
@@ -166,6 +164,7 @@ struct front {
     struct conn *conn;
     struct gateway_channel *channel; /* created on first use */
     struct list_node in_leaving;
+    msec_t left_at;
     struct gateway_watch *watches; /* sorted by slot */
     uint32_t watches_n;
     const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */

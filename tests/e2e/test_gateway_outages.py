@@ -4,6 +4,7 @@ import pytest
 
 from cluster import REDIS_SERVER
 from gateway_harness import GatewayCluster, gateway_cluster, key_on
+from harness import encode, wait_until
 from migration_harness import form
 from strong_harness import kill
 from transfer_harness import LIBRARY
@@ -55,3 +56,16 @@ def test_a_redis_master_makes_commands_for_all_shards_fail_without_an_effect():
             for command in *READS, ("FLUSHALL",), ("FUNCTION", "LOAD", LIBRARY), ("BLPOP", remote, 0), ("WATCH", remote):
                 assert "Ouro version" in client.cmd(*command), command
         assert gateway.cmd("DBSIZE") == redis.cmd("DBSIZE") == 1 and gateway.cmd("FUNCTION", "LIST") == []
+
+
+@pytest.mark.parametrize("waits", [["DBSIZE"], ["SSUBSCRIBE", key_on(1)]], ids=["fan-out", "subscription"])
+def test_a_write_behind_a_request_for_a_dead_owner_ends_with_its_client(waits):
+    with gateway_cluster(args=[*NO_FAILOVER, "--cluster-require-full-coverage", "no"]) as cluster:
+        gateway, owner, _ = cluster.nodes
+        kill(owner)
+        with gateway.gateway() as client:
+            client.cmd("HELLO", 3)
+            client.send(encode(waits) + encode(["INCR", key_on(0)]))
+            client.quiet(0.4)
+        wait_until(lambda: gateway.info("gateway")["gateway_clients"] == "0", 10)
+        assert gateway.cmd("GET", key_on(0)) is None

@@ -163,6 +163,14 @@ void fanout_wait_release(struct wait *w)
     fanout_free(((struct fanout_wait *)w)->fanout);
 }
 
+/* The client is not read during a fan-out. A slot that has just moved causes only a short wait. */
+static bool is_deserted(const struct fanout *r)
+{
+    const struct client *c = r->client;
+    return classes_now(c->node) - r->began >= (usec_t)OVERDUE_MS * 1000 && c->input_paused && c->conn &&
+           conn_peer_has_closed(c->conn);
+}
+
 static void tick(struct fanout *r)
 {
     bool late = classes_now(r->client->node) >= r->deadline;
@@ -182,6 +190,8 @@ static void tick(struct fanout *r)
         r->request.done(r->client, r->parts, r->n);
     else if (!r->open && late)
         r->request.done(r->client, NULL, 0);
+    else if (!r->open && is_deserted(r))
+        client_close(r->client); /* Its later requests would otherwise run when the slots are served again. */
     else if (!r->open)
         send_all(r);
 }

@@ -366,6 +366,12 @@ void mirrors_await(struct client *c, void (*resume)(struct client *))
     all->mirrors_due = true;
 }
 
+bool gateway_awaits_mirrors(struct client *c)
+{
+    const struct class_state *s = *gateway_class_state(c);
+    return s && list_linked(&s->in_awaiting);
+}
+
 bool mirror_has(struct gateway_classes *all, const char *node, uint64_t change)
 {
     const struct mirror *m = find(all, node);
