@@ -200,6 +200,8 @@ struct cluster_repl {
     bool link_up;       /* replica: in sync with the master that FOLLOW named */
     bool synced;        /* replica: it has completed a sync with that master, even if the link ended during the load */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
+    bool replicas_are_silent; /* master: no replica is syncing or has acknowledged anything lately */
+    bool script_is_overdue;   /* a script that cannot be killed has exceeded cluster-busy-timeout */
     bool follows;       /* replication has the role of a replica, which a promotion ends only after a running load */
     bool loading;       /* such a load is running, so no key can be deleted yet */
     bool leaving;       /* the process is shutting down, so it must not become a master */
@@ -245,6 +247,7 @@ struct cluster_figures {
     uint16_t min_replicas;   /* min-replicas-to-write, if it is in effect */
     uint64_t witnesses[CLUSTER_WITNESSES];
     bool on_change;          /* the node sends and expects extra frames only after a significant change */
+    bool lacks_disk_space;   /* not sent: the next write to the data files is bound to fail */
     bool watched;            /* not sent: a client has called CLUSTER LOAD since the last measurement */
 };
 
@@ -330,6 +333,7 @@ struct cluster_action {
             cluster_link_id id;
             const char *ip;
             uint16_t port;
+            bool is_check; /* this is a client port, and the link is closed as soon as it is up */
         } connect;
         struct {
             cluster_link_id id;
@@ -501,6 +505,7 @@ bool cluster_has_other_master(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
+bool cluster_is_unreachable(const struct cluster *); /* most voters cannot connect to this master's client port */
 /* Why this replica will not replace its unreachable master, however long an operator waits; or NULL. */
 const char *cluster_failover_refusal(const struct cluster *);
 /* Whether a node without support, which may be this one, keeps the cluster from having a map. */
@@ -547,6 +552,9 @@ void cluster_view(const struct cluster *, const struct cluster_node *, struct cl
 
 /* What it told last, and when (monotonic ms). 0: nothing, since it is another server or has just come. */
 msec_t cluster_figures(const struct cluster *, const struct cluster_node *, struct cluster_figures *ret);
+
+/* Returns the IP address and client port of another running process with this node's ID, or NULL. */
+const char *cluster_twin(const struct cluster *, const struct cluster_node *, int *ret_port);
 
 const struct cluster_node *cluster_myself(const struct cluster *);
 const struct cluster_node *cluster_find(const struct cluster *, struct bytes name); /* whole name; NULL = unknown */

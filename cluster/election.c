@@ -106,7 +106,7 @@ static bool master_is_unfit(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
     return (c->repl.master_lost && !m->serves_strongly) || (c->repl.strong.on && m->needs_successor) ||
-           data_replaces_loading_master(c);
+           data_replaces_loading_master(c) || fitness_replaces_master(c);
 }
 
 static bool wanted(struct cluster *c)

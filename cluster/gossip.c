@@ -309,6 +309,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         trust_stamp(c, to, &f);
     if (to && !news.shared && outdated_is_recorded(c, to))
         f.ownership |= WIRE_OUTDATED;
+    if (to && !news.shared)
+        f.mflags[2] = fitness_flags_for(c, to);
     add_gossip(c, &f, to, news);
     struct wire_ext space;
     if (to && to->extensions && !news.shared)

@@ -12,8 +12,9 @@
 #define FORMAT(field, ...) (void)snprintf(field, sizeof(field), __VA_ARGS__)
 
 enum {
-    SERVES_NOTHING = SYMPTOM_UNREACHABLE | SYMPTOM_LOADING | SYMPTOM_STOPPED | SYMPTOM_NONMEMBER,
+    SERVES_NOTHING = SYMPTOM_UNREACHABLE | SYMPTOM_BUSY | SYMPTOM_LOADING | SYMPTOM_STOPPED | SYMPTOM_NONMEMBER,
     REJECTS_WRITES = SYMPTOM_OOM | SYMPTOM_NOREPLICAS | SYMPTOM_DISK,
+    CANNOT_TAKE_OVER = SERVES_NOTHING | SYMPTOM_DISK | SYMPTOM_DISCONNECTED | SYMPTOM_SYNCING,
 };
 
 const char *const health_state_names[HEALTH_STATES] = { "ok", "degraded", "down" };
@@ -25,6 +26,9 @@ static const struct symptom {
 } symptoms[] = {
     { SYMPTOM_UNREACHABLE, "unreachable", "is unreachable", "restart it, or restore the network" },
     { SYMPTOM_NO_LOGIN, "refused", "rejects the request for its state", "check the user and password on that node" },
+    { SYMPTOM_BUSY, "busy", "is running a long script",
+      "run SCRIPT KILL or FUNCTION KILL on that node, or SHUTDOWN NOSAVE if the script has written data. In a cluster, "
+      "cluster-busy-timeout ends such scripts automatically" },
     { SYMPTOM_LOADING, "loading", "is loading its dataset", "wait; INFO persistence on that node shows the progress" },
     { SYMPTOM_SYNCING, "syncing", "is in a full sync", "wait; REPLICATION LAG on its master shows the progress" },
     { SYMPTOM_DISCONNECTED, "disconnected", "has no link to its master", "run DOCTOR on that node" },
@@ -339,13 +343,25 @@ static void judge_outages(struct judge *j)
 
 /* ---- Problems that leave all slots readable ---- */
 
+static void suggest_successor(const struct judge *j, struct health_reason *r)
+{
+    for (const struct health_node *n = j->in->nodes; j->in->cluster && n < j->in->nodes + j->in->n; n++) {
+        if (n->master != r->node || n->no_failover || (n->symptoms & CANNOT_TAKE_OVER))
+            continue;
+        size_t used = strlen(r->fix);
+        (void)snprintf(r->fix + used, sizeof(r->fix) - used, ". To restore writes now, run CLUSTER FAILOVER on %s",
+                       n->address);
+        return;
+    }
+}
+
 static void judge_problem(struct judge *j, int i)
 {
     const struct health_node *node = &j->in->nodes[i];
     unsigned explained = j->verdict->state == HEALTH_DOWN ? SYMPTOM_CLUSTERDOWN : 0;
     if (node->slots && (node->symptoms & SERVES_NOTHING))
         return;
-    if (node->master >= 0 && (j->in->nodes[node->master].symptoms & SYMPTOM_UNREACHABLE))
+    if (node->master >= 0 && (j->in->nodes[node->master].symptoms & (SYMPTOM_UNREACHABLE | SYMPTOM_BUSY)))
         explained |= SYMPTOM_DISCONNECTED | SYMPTOM_SYNCING | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
     if (node->master < 0 || !obstacle(j, node->master)) /* Another replica takes over. */
         explained |= SYMPTOM_INELIGIBLE;
@@ -354,9 +370,10 @@ static void judge_problem(struct judge *j, int i)
     if (!most_serious(node->symptoms & ~explained)->bit)
         return;
     if (host_is_dead(j, i))
-        judge_host(j, i);
-    else
-        (void)add_symptom(j, HEALTH_DEGRADED, i, node->symptoms & ~explained, "");
+        return judge_host(j, i);
+    struct health_reason *r = add_symptom(j, HEALTH_DEGRADED, i, node->symptoms & ~explained, "");
+    if (node->slots && health_symptom_find(r->id) == SYMPTOM_DISK)
+        suggest_successor(j, r);
 }
 
 /* An inherent risk is only a warning. So is one that another reason may explain, unless a handover removes it. */

@@ -31,6 +31,7 @@ enum health_symptom {
     SYMPTOM_UNREACHABLE = 1 << 16,
     SYMPTOM_SUSPECTED = 1 << 17, /* It answers the observer, but other nodes flag it as failed. */
     SYMPTOM_NO_LOGIN = 1 << 18,  /* It rejects the observer, and may well be serving its clients. */
+    SYMPTOM_BUSY = 1 << 19,      /* It answers BUSY. */
 };
 enum { HEALTH_LAG_MS = 10000, HEALTH_ADDRESS = 280 };
 

@@ -51,6 +51,8 @@ void link_free(struct cluster *c, struct cluster_link *l)
         n->from = NULL;
     } else if (n && n->search.scout == l) {
         n->search.scout = NULL;
+    } else if (n && n->fitness.port.link == l) {
+        n->fitness.port.link = NULL;
     }
     map_remove(&c->by_link, hash_of(l->id), l);
     struct cluster_link *last = c->links[--c->n_links];
@@ -125,9 +127,13 @@ void link_up(struct cluster *c, const struct cluster_event *ev)
     copy_ip(l->peer_ip, ev->link.peer_ip);
     if (!l->to)
         return;
+    struct cluster_node *n = l->node;
+    if (link_checks_port(l)) {
+        link_close(c, l);
+        return port_check_ended(c, n, true);
+    }
     if (link_is_scout(l))
         return address_scout_up(c, l);
-    struct cluster_node *n = l->node;
     n->proves = false; /* it may be another program by now, elsewhere */
     n->serves_strongly = n->needs_successor = false;
     n->figures_at = 0;
@@ -175,10 +181,12 @@ void link_down(struct cluster *c, const struct cluster_event *ev)
     if (!l)
         return;
     struct cluster_node *n = l->node;
-    bool was_up = l->up, to = l->to && !link_is_scout(l);
+    bool was_up = l->up, to = l->to && !link_is_scout(l), was_check = link_checks_port(l);
     if (ev->link.reason == CLUSTER_DOWN_LIMIT)
         c->limit_exceeded++;
     link_free(c, l);
+    if (was_check)
+        port_check_ended(c, n, false);
     if (!n || !to)
         return;
     if (was_up && (ev->link.reason == CLUSTER_DOWN_RESET || ev->link.reason == CLUSTER_DOWN_EOF)) {

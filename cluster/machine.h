@@ -2,6 +2,7 @@
 #pragma once
 
 #include "cluster/cluster.h"
+#include "cluster/fitness.h"
 #include "cluster/migration/migration.h"
 #include "cluster/ownership/ownership.h"
 #include "cluster/save_times.h"
@@ -109,6 +110,9 @@ struct cluster_node {
     char *hostname, *human, *zone; /* NULL = none */
     char resolved_ip[CLUSTER_IP];  /* if `ip` is a host name: where the node last answered; otherwise "" */
     struct search search;
+    bool awaits_meet;            /* this node has sent it MEET, and it has not completed its own handshake yet */
+    struct node_address twin;    /* of another process that uses the same node ID */
+    msec_t twin_at;              /* when that process last sent a PING, or 0 */
 
     struct list replicas;       /* of a master */
     struct list_node in_master;
@@ -165,6 +169,7 @@ struct cluster_node {
     bool needs_successor;    /* a master in strong mode that has said that it cannot serve */
 
     struct ownership_peer ownership;
+    struct fitness_peer fitness;
 
     struct report *reports;
     unsigned n_reports, cap_reports;
@@ -391,6 +396,7 @@ struct cluster {
     struct election election;
     struct manual manual;
     struct lease lease;
+    struct fitness fitness;
     enum cluster_persistence master_persistence; /* as last heard; saved in nodes.conf */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
@@ -560,6 +566,10 @@ void address_tell_replaced(struct cluster *, struct cluster_node *); /* if it ca
 void address_cron(struct cluster *, struct cluster_node *);
 void address_scout_up(struct cluster *, struct cluster_link *);
 void address_scout_heard(struct cluster *, struct cluster_link *, const struct frame *);
+static inline bool link_checks_port(const struct cluster_link *l)
+{
+    return l->to && l->node->fitness.port.link == l;
+}
 static inline bool link_is_scout(const struct cluster_link *l)
 {
     return l->to && l->node->to != l;

@@ -109,6 +109,8 @@ void node_remove(struct cluster *c, struct cluster_node *n)
         link_close(c, n->from);
     if (n->search.scout)
         link_close(c, n->search.scout);
+    if (n->fitness.port.link)
+        link_close(c, n->fitness.port.link);
     slots_drop_all(c, n);
     moves_forget(&c->migrating, n);
     moves_forget(&c->importing, n);

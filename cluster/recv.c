@@ -310,6 +310,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         sender->protection = f->protection;
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
+        fitness_take(c, sender, f);
         witnesses_take(c, l, sender, f);
     }
     if (counts && f->mflags[0] & WIRE_PAUSED && sender == c->me->master && !c->ownership.live)

@@ -287,6 +287,7 @@ static void cron(struct cluster *c)
         ping_by_chance(c);
     ping_in_silence(c);
     lease_cron(c);
+    fitness_cron(c);
     replica_migration_cron(c);
     follow_cron(c);
     strong_cron(c);

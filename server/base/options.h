@@ -181,6 +181,7 @@ struct cluster_settings {
     int migration_barrier, replica_validity_factor;
     int preferred_endpoint_type;          /* enum cluster_endpoint */
     int64_t node_timeout, ping_interval;  /* ms */
+    int64_t busy_timeout;                 /* ms; 0: none */
     bool migration_evicts;                /* an import may evict keys to make room */
     int64_t migration_log_max;            /* ended slot migrations that are kept */
     int64_t migration_failover_bytes;     /* unsent bytes at which writes are paused; -1: at once */

@@ -81,6 +81,7 @@ const struct config_row cluster_rows[] = {
     INT("cluster-databases", databases, "1", 1, INT_MAX, IMMUTABLE),
     STRING("cluster-config-file", config_file, "nodes.conf", IMMUTABLE),
     I64("cluster-node-timeout", node_timeout, "15000", 0, INT64_MAX, TELLS),
+    I64("cluster-busy-timeout", busy_timeout, "0", 0, INT64_MAX),
     I64("cluster-ping-interval", ping_interval, "0", 0, INT64_MAX, HIDDEN, TELLS),
     INT("cluster-port", port, "0", 0, 65535, IMMUTABLE),
     STRING_OR_NULL("cluster-announce-ip", announce_ip, .check = check_ip, TELLS),

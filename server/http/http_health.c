@@ -132,7 +132,13 @@ static const char *master_obstacle(struct node *n)
             return "noslots";
         if (!cluster_may_coordinate(cluster) || !cluster_may_answer(cluster))
             return "down";
+        if (cluster_is_unreachable(cluster))
+            return "unreachable";
     }
+    if (node_gates(n) & GATE_BUSY)
+        return "busy";
+    if (node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR))
+        return "disk-error";
     return node_gates(n) & GATE_STRONG ? "down" : NULL;
 }
 

@@ -70,6 +70,8 @@ struct process_limits {
     double disk_free;    /* bytes; of the working folder */
 };
 void process_read_limits(const char *root, struct process_limits *ret_limits);
+/* Whether the working folder lacks room for `bytes` and for a copy of this file, which need not exist. */
+bool process_disk_is_full(int64_t bytes, const char *file);
 /* When a file was last written, and last changed in any way, in ns since 1970. Both are 0 if it is missing. */
 void process_file_changes(const char *path, int64_t *ret_written, int64_t *ret_changed);
 int64_t process_file_time(const char *path);      /* when it was written, s since 1970; 0: there is none */

@@ -229,6 +229,13 @@ static void take_memory_share(const struct cgroup *g, void *ctx)
         l->memory_share = share;
 }
 
+bool process_disk_is_full(int64_t bytes, const char *file)
+{
+    struct process_system s = { 0 };
+    read_disk(file, &s);
+    return s.disk_size > 0 && s.disk_free < bytes + s.snapshot_size;
+}
+
 void process_read_limits(const char *root, struct process_limits *ret_limits)
 {
     struct process_limits l = { 0 };

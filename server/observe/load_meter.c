@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/migration/migrations.h"
+#include "server/loop/process.h"
 #include "server/observe/agreement.h"
 #include "server/observe/checkup.h"
 #include "server/observe/doctor.h"
@@ -58,6 +59,18 @@ static void measure_exports(struct node *n, struct cluster_figures *f)
     f->migrated = total ? (double)done / (double)total : 0;
 }
 
+/* A replica may not have tried to save since its disk filled up, so it has no error to report yet. */
+static bool lacks_disk_space(struct node *n)
+{
+    enum { LEAST_BYTES = 64 * 1024 };
+    const struct options *o = node_options(n);
+    bool needs_snapshots = o->persist.save_n && o->persist.stop_writes_on_bgsave_error;
+    if (!o->cluster.voter || !replication_is_replica(node_replication(n)))
+        return false;
+    return (needs_snapshots || o->persist.appendonly) &&
+           process_disk_is_full(LEAST_BYTES, needs_snapshots ? o->persist.dbfilename : "");
+}
+
 void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
 {
     if (now - m->at < EVERY_US)
@@ -78,6 +91,7 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
         .own_lag_ms = own_lag(replication_machine(node_replication(n)), now / 1000),
         .symptoms = (uint16_t)checkup_symptoms(n),
         .min_replicas = checkup_min_replicas(n),
+        .lacks_disk_space = lacks_disk_space(n),
     };
     const struct cluster *c = cluster_driver_machine(node_cluster(n));
     f.witnesses_n = (uint8_t)cluster_witnesses(c, cluster_myself(c), f.witnesses);

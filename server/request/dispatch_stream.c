@@ -49,7 +49,9 @@ static bool unsaved_write(const struct dispatch *d, const struct request *r)
 static void warn_unsaved(struct dispatch *d)
 {
     enum { WARN_EVERY_MS = 10000 };
-    if (!d->options->replication.replica_ignore_disk_write_errors)
+    /* A voter may be a master that has just handed over because of this error, and the cluster needs its vote. */
+    bool is_voter = d->options->cluster.enabled && d->options->cluster.voter;
+    if (!d->options->replication.replica_ignore_disk_write_errors && !is_voter)
         PANIC("Replica was unable to write command to disk.");
     msec_t now = io_now_monotonic(d->io) / 1000;
     if (d->warned_unsaved && now - d->warned_unsaved < WARN_EVERY_MS)

@@ -18,6 +18,7 @@
 #include "server/request/dispatch.h"
 #include "server/request/functions.h"
 #include "server/request/gates.h"
+#include "server/request/published.h"
 #include "server/clients/monitor.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -77,7 +78,7 @@ struct scripting {
     int repl;       /* enum script_repl */
     int slot;       /* of its keys so far, -1: none */
     bool no_memory; /* at its beginning */
-    bool has_written, slow, killed;
+    bool has_written, slow, killed, timed_out;
     usec_t began;      /* monotonic */
     usec_t began_wall; /* what TIME returns */
 };
@@ -566,20 +567,55 @@ usec_t scripting_busy_threshold(const struct scripting *s)
     return clock_duration_ms(node_options(s->node)->process.busy_reply_threshold) * 1000;
 }
 
-static const char killed_text[] = "Script killed by user with SCRIPT KILL...";
+static bool is_unkillable(const struct scripting *s)
+{
+    return s->has_written || (s->detour && s->detour->is_rerun);
+}
+
+/* A script of the master or of the append-only file has already succeeded once. */
+static bool is_overdue(const struct scripting *s)
+{
+    const struct cluster_settings *cluster = &node_options(s->node)->cluster;
+    return cluster->busy_timeout && cluster->enabled && !s->debugger && !(s->caller->flags & CALL_FROM_MASTER) &&
+           (clock_monotonic_us() - s->began) / 1000 >= cluster->busy_timeout;
+}
+
+bool scripting_is_stuck(const struct scripting *s)
+{
+    return s->caller && is_unkillable(s) && is_overdue(s);
+}
+
+/* Once another node has replaced this master, the full sync undoes whatever the script has written. */
+static void kill_if_overdue(struct scripting *s)
+{
+    bool is_replaced = !is_apart(s) && node_published(s->node)->replica;
+    if (s->killed || !is_overdue(s) || (is_unkillable(s) && !is_replaced))
+        return;
+    s->killed = s->timed_out = true;
+    log_warning("Killing a script that has exceeded cluster-busy-timeout. Script name is: %s.", s->name);
+}
+
+static const char *killed_text(const struct scripting *s)
+{
+    return s->timed_out ? "Script killed because it exceeded cluster-busy-timeout"
+                        : "Script killed by user with SCRIPT KILL...";
+}
 
 static const char *pause_script(void *ctx)
 {
     struct scripting *s = ctx;
     if (s->detour && is_apart(s))
         s->detour->pause(s->detour);
+    kill_if_overdue(s);
+    if (s->timed_out)
+        return killed_text(s);
     if (s->detour && (is_apart(s) || s->detour->stop))
-        return s->killed ? killed_text : s->detour->stop;
+        return s->killed ? killed_text(s) : s->detour->stop;
     usec_t threshold = scripting_busy_threshold(s);
     usec_t taken = clock_monotonic_us() - s->began;
     /* A forked debugging session serves no other client. */
     bool forked = s->caller->client->kind == &client_kind_forked;
-    if (threshold == 0 || taken < threshold || forked)
+    if (((threshold == 0 || taken < threshold) && !is_overdue(s)) || forked)
         return NULL;
     if (!s->slow) {
         s->slow = true;
@@ -590,12 +626,7 @@ static const char *pause_script(void *ctx)
     struct engine *watched = s->watched; /* a full sync may load libraries in the meantime */
     dispatch_rest(node_dispatch(s->node));
     watch_engine(s, watched);
-    return s->killed ? killed_text : NULL;
-}
-
-static bool is_unkillable(const struct scripting *s)
-{
-    return s->has_written || (s->detour && s->detour->is_rerun);
+    return s->killed ? killed_text(s) : NULL;
 }
 
 enum script_end scripting_kill(struct scripting *s, enum scripting_kind kind)
@@ -703,7 +734,7 @@ static void begin(struct scripting *s, struct call *c, const struct program *p)
     s->repl = SCRIPT_REPL_ALL;
     s->no_memory = !is_apart(s) && gate_lacks_memory(c->node);
     s->slot = dispatch_slot(node_dispatch(c->node));
-    s->has_written = s->slow = s->killed = false;
+    s->has_written = s->slow = s->killed = s->timed_out = false;
     s->began = clock_monotonic_us();
     s->began_wall = io_now_wall(node_io(c->node));
     if (s->began_wall / 1000 != c->now) /* an earlier script of this transaction was slow */

@@ -90,6 +90,7 @@ enum script_end scripting_kill(struct scripting *, enum scripting_kind);
 void scripting_kill_reply(struct call *, enum scripting_kind); /* SCRIPT KILL, FUNCTION KILL */
 usec_t scripting_busy_threshold(const struct scripting *); /* busy-reply-threshold; 0: none */
 usec_t scripting_time(const struct scripting *); /* the wall clock of the running script, which does not advance */
+bool scripting_is_stuck(const struct scripting *); /* It has exceeded cluster-busy-timeout, and cannot be killed. */
 bool scripting_is_killed(const struct scripting *);
 void scripting_abort(struct scripting *); /* whatever it has done: the node goes */
 const char *scripting_busy_text(const struct scripting *); /* the error of those who have to wait */

@@ -327,7 +327,8 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
     struct link *l;
     switch (a->kind) {
     case CLUSTER_CONNECT:
-        to = addresses_route(b->crew->addresses, bytes_of_str(a->connect.ip), a->connect.port, ADDRESS_BUS);
+        to = addresses_route(b->crew->addresses, bytes_of_str(a->connect.ip), a->connect.port,
+                             a->connect.is_check ? ADDRESS_CLIENTS : ADDRESS_BUS);
         link_add(b, world_connect(b->w, b->host, to.host), a->connect.id, to.node)->peer_ip = to.ip;
         break;
     case CLUSTER_CLOSE:

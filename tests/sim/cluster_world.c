@@ -188,7 +188,7 @@ static void do_connect(struct cworld *w, struct cworld_node *p, const struct clu
 {
     struct conn *c = mem_zalloc(sizeof *c);
     c->a = p->index;
-    c->b = node_at(w, a->connect.ip, a->connect.port - 10000);
+    c->b = node_at(w, a->connect.ip, a->connect.port - (a->connect.is_check ? 0 : 10000));
     c->id[0] = a->connect.id;
     c->refs = 1;
     *conn_of(p, a->connect.id) = c;

@@ -40,6 +40,7 @@
 #include "server/clients/pubsub.h"
 #include "server/request/propagate.h"
 #include "server/request/published.h"
+#include "server/request/scripting.h"
 
 #define SILENCE_MS 50 /* between two steps, after which the machine is told of the time before anything is executed */
 
@@ -356,6 +357,7 @@ static void step(struct cluster_driver *d, struct cluster_event *e)
     struct driver_activity activity = drivers_activity(d->node);
     e->repl.writes_pending = activity.migrates_keys || activity.drops_keys || activity.runs_transactions;
     e->repl.writes_pending |= dispatch_is_busy(node_dispatch(d->node)); /* A pause does not stop a running script. */
+    e->repl.script_is_overdue = scripting_is_stuck(node_scripting(d->node));
     e->repl.leaving = activity.shuts_down;
     e->repl.fsync_ms = aof_blocking_fsync_ms(node_aof(d->node));
     e->repl.has_keys = has_keys;

@@ -35,6 +35,20 @@ static int64_t last_offset_in(const struct repl *repl, uint64_t history)
     return -1;
 }
 
+static bool replicas_are_silent(const struct repl *repl, msec_t now)
+{
+    enum { SILENT_MS = 2000 }; /* Replicas acknowledge at least once a second. */
+    struct repl_view view;
+    repl_view(repl, now, &view);
+    for (int i = 0; i < view.replicas; i++) {
+        struct repl_replica_view r;
+        repl_replica_at(repl, i, now, &r);
+        if (r.node_id[0] && (r.state != REPL_REPLICA_ONLINE || r.ack_age_ms < SILENT_MS))
+            return false;
+    }
+    return true;
+}
+
 /* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
  * prefer any other replica in an election. */
 struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
@@ -71,6 +85,10 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     const char *id;
     while (cluster_holds_back(cluster) && (id = repl_past_id(repl, s->past_n)))
         memory->past[s->past_n++] = cluster_lineage(id);
+    if (now - memory->acks_read_at >= CLUSTER_TICK_MS) {
+        memory->acks_read_at = now;
+        s->replicas_are_silent = !s->follows && replicas_are_silent(repl, now);
+    }
     s->synced = repl_has_synced(repl);
     s->link_up = repl_link_up(repl);
     if (s->link_up) {

@@ -9,6 +9,7 @@
 struct cluster_repl_memory {
     struct cluster_repl state;
     uint64_t past[REPL_PAST];
+    msec_t acks_read_at;
 };
 
 /* Updates and returns `memory->state`. `keys` is the size of the dataset, and `now` is the clock of both machines. */

@@ -106,6 +106,8 @@ static unsigned examine(struct status_row *row)
     struct member *m = row->node;
     if (!m->reachable && member_replied(m, "LOADING"))
         return SYMPTOM_LOADING;
+    if (!m->reachable && member_replied(m, "BUSY"))
+        return SYMPTOM_BUSY;
     if (!m->reachable)
         return m->refuses && !m->failing ? SYMPTOM_NO_LOGIN : SYMPTOM_UNREACHABLE;
     return own_symptoms(m) | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);

@@ -1,0 +1,217 @@
+/* Replaces a master that answers on the bus but cannot serve.
+ *
+ * Only the master decides that it is unfit, so a replica's own problem never deposes it. Only a replica decides that it
+ * would do better, so roles stay as they are if all nodes have the same problem.
+ *
+ *     master                     replica                                 voters
+ *     "I cannot serve" --------> "check my client port" ---------------> connect to it (port_checks.c)
+ *                                is ready while a majority can <-------- "it is open"
+ *                                takes over after a node timeout
+ *
+ * The takeover is a CLUSTER FAILOVER, which loses no write. If the master cannot take part in that, the replica stands
+ * for an ordinary election instead, with all of its rules about old data. */
+#include "cluster/machine.h"
+
+#include "cluster/health.h"
+
+enum {
+    POLL_MS = 250,  /* between two PINGs while a master is unfit or a port is being checked */
+    VALID_MS = 2000 /* for the flags in a frame */
+};
+
+/* ---- frames ---- */
+
+uint8_t fitness_flags_for(const struct cluster *c, const struct cluster_node *to)
+{
+    bool is_ouro = to->protection != 0;
+    return is_ouro ? FITNESS_PRESENT | c->fitness.says | to->fitness.port.result : 0;
+}
+
+void fitness_take(struct cluster *c, struct cluster_node *sender, const struct frame *f)
+{
+    if (!f->protection || !(f->mflags[2] & FITNESS_PRESENT))
+        return;
+    sender->fitness.said = f->mflags[2];
+    sender->fitness.said_at = c->now;
+    if (f->mflags[2] & FITNESS_CHECK_PORT && node_votes(c->me))
+        port_check_start(c, sender);
+}
+
+uint8_t fitness_said(const struct cluster *c, const struct cluster_node *n)
+{
+    return c->now - n->fitness.said_at <= VALID_MS + save_times_commit_ms(c) ? n->fitness.said : 0;
+}
+
+static void poll_peers(struct cluster *c)
+{
+    c->fitness.poll_at = c->now + POLL_MS;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        bool checks_port = c->fitness.says & FITNESS_CHECK_PORT && node_votes(n);
+        if (n != c->me && !n->n_probes && (checks_port || same_shard(n, c->me)))
+            send_report(c, n);
+    }
+}
+
+/* ---- the master ---- */
+
+static bool has_disk_error(const struct cluster *c)
+{
+    return c->me->figures.symptoms & SYMPTOM_DISK;
+}
+
+/* Other reasons to wait for a lease, such as a replica with more data, are not faults of this node. */
+static bool lacks_majority(const struct cluster *c)
+{
+    const struct lease *l = &c->lease;
+    return lease_applies(c) && (l->earning ? l->majority_at < l->since : l->suspect || l->minority);
+}
+
+bool cluster_is_unreachable(const struct cluster *c)
+{
+    return !c->me->master && c->fitness.says & FITNESS_CHECK_PORT &&
+           port_check_reports(c, FITNESS_PORT_CLOSED) >= quorum(c);
+}
+
+static uint8_t find_problem(const struct cluster *c, const char **ret_text)
+{
+    *ret_text = NULL;
+    if (c->repl.script_is_overdue) {
+        *ret_text = "a script that has written data has exceeded cluster-busy-timeout";
+        return FITNESS_STUCK;
+    }
+    if (c->config.voter == CLUSTER_VOTER_NO)
+        return 0;
+    if (cluster_is_unreachable(c)) {
+        *ret_text = "most voters cannot connect to its client port";
+        return FITNESS_CUT_OFF;
+    }
+    if (lacks_majority(c)) /* This is frequent and usually brief, and state.c logs it. */
+        return cluster_holds_back(c) ? FITNESS_CUT_OFF : FITNESS_REJECTS_WRITES;
+    if (!has_disk_error(c))
+        return 0;
+    *ret_text = "it cannot write to its disk";
+    return FITNESS_REJECTS_WRITES;
+}
+
+/* Writes that no replica receives would be lost in the failover. The pause is limited, because the election may not
+ * succeed, and some clients may still reach this node. */
+static void pause_for_candidate(struct cluster *c, uint8_t problem)
+{
+    struct fitness *f = &c->fitness;
+    bool has_candidate = false;
+    LIST_EACH(&c->me->replicas, r)
+        has_candidate |= fitness_said(c, LIST_ITEM(r, struct cluster_node, in_master)) & FITNESS_CANDIDATE;
+    if (problem != FITNESS_CUT_OFF || !has_candidate) {
+        f->ready_since = 0;
+        return;
+    }
+    f->ready_since = f->ready_since ? f->ready_since : c->now;
+    if (c->now - f->ready_since < c->config.node_timeout_ms + VALID_MS)
+        c->manual.paused_until = max_ms(c->manual.paused_until, c->now + (3 * (msec_t)CRON_MS));
+}
+
+static uint8_t examine_master(struct cluster *c)
+{
+    const char *text;
+    uint8_t problem = find_problem(c, &text);
+    if (text && text != c->fitness.problem) {
+        trace(c, CLUSTER_TRACE_WARNING, "This master cannot serve, because %s. Asking a replica to take over.", text);
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "needs a successor: %s", text);
+    }
+    c->fitness.problem = text;
+    pause_for_candidate(c, problem);
+    bool doubts_port = c->config.voter != CLUSTER_VOTER_NO && c->repl.replicas_are_silent &&
+                       failure_has_successor(c->me);
+    return problem | (doubts_port ? FITNESS_CHECK_PORT : 0);
+}
+
+/* ---- the replica ---- */
+
+static bool is_healthy(const struct cluster *c, uint8_t problem)
+{
+    if (!c->loaded || c->repl.loading || node_is(c->me, CLUSTER_NODE_NOFAILOVER))
+        return false;
+    if (c->foreign_data || (problem != FITNESS_CUT_OFF && !c->repl.link_up))
+        return false;
+    return !has_disk_error(c) && !c->me->figures.lacks_disk_space;
+}
+
+/* The offsets of replicas that follow their master differ only briefly, so the ID decides between them. */
+static bool defers_to_sibling(const struct cluster *c, uint8_t problem)
+{
+    LIST_EACH(&c->me->master->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (n == c->me || !(fitness_said(c, n) & FITNESS_CANDIDATE))
+            continue;
+        if (problem == FITNESS_CUT_OFF ? data_order(c, n) > 0 : memcmp(n->name, c->me->name, CLUSTER_NAME) < 0)
+            return true;
+    }
+    return false;
+}
+
+static void replace_master(struct cluster *c, uint8_t problem)
+{
+    struct fitness *f = &c->fitness;
+    const struct cluster_node *m = c->me->master;
+    if (problem == FITNESS_REJECTS_WRITES && !f->has_failed) {
+        trace(c, CLUSTER_TRACE_WARNING, "The master cannot serve. Starting a planned failover.");
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by the master, which cannot serve");
+        manual_begin(c, MANUAL_ASKING);
+        f->hands_over = true;
+    } else if (problem == FITNESS_CUT_OFF || c->repl.offset >= m->offset - m->quiet) {
+        trace(c, CLUSTER_TRACE_WARNING, "The master cannot serve or hand over. Starting an election.");
+        cluster_note(c, CLUSTER_ABOUT_FAILOVER, "requested by the master, which cannot serve");
+        f->stands = true;
+    }
+}
+
+/* After a failed attempt, a replica stops calling itself a candidate, so that its siblings get their turn. */
+static uint8_t examine_replica(struct cluster *c)
+{
+    struct fitness *f = &c->fitness;
+    const struct cluster_node *m = c->me->master;
+    uint8_t problem = m->n_slots ? fitness_said(c, m) & FITNESS_PROBLEM : 0;
+    if (manual_is_running(c))
+        return f->says;
+    if (f->hands_over) {
+        f->has_failed = true;
+        f->hands_over = false;
+        f->ready_since = 0;
+    }
+    f->has_failed &= problem != 0;
+    bool is_willing = problem && is_healthy(c, problem);
+    if (!is_willing || port_check_reports(c, FITNESS_PORT_OPEN) + node_votes(c->me) < quorum(c)) {
+        f->ready_since = 0;
+        f->stands = false;
+        return is_willing ? FITNESS_CHECK_PORT : 0;
+    }
+    f->ready_since = f->ready_since ? f->ready_since : c->now;
+    msec_t wait_ms = problem == FITNESS_STUCK ? POLL_MS : failure_timeout_ms(c, m);
+    if (!f->stands && c->now - f->ready_since >= wait_ms && !defers_to_sibling(c, problem))
+        replace_master(c, problem);
+    return FITNESS_CHECK_PORT | (f->has_failed ? 0 : FITNESS_CANDIDATE);
+}
+
+bool fitness_replaces_master(const struct cluster *c)
+{
+    return c->fitness.stands && c->fitness.master == c->me->master &&
+           fitness_said(c, c->me->master) & FITNESS_PROBLEM;
+}
+
+void fitness_cron(struct cluster *c)
+{
+    struct fitness *f = &c->fitness;
+    const struct cluster_node *m = c->me->master;
+    uint8_t before = f->says;
+    bool takes_part = !c->repl.leaving && (m || (c->loaded && c->me->n_slots && c->me->n_replicas));
+    if (f->master != m || !takes_part)
+        *f = (struct fitness){ .master = m, .checks_ports = f->checks_ports };
+    if (takes_part)
+        f->says = m ? examine_replica(c) : examine_master(c);
+    /* A master without outbound links speaks only when it is asked, so its last word counts here at any age. */
+    bool is_active = f->says || (m && m->fitness.said & FITNESS_PROBLEM);
+    if (f->says != before || (is_active && c->now >= f->poll_at))
+        poll_peers(c);
+    port_checks_cron(c);
+}

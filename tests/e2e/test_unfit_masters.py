@@ -1,0 +1,204 @@
+"""A master that answers on the cluster bus but cannot serve: disk errors, one-way firewalls and endless scripts."""
+
+import contextlib
+import os
+import shutil
+import subprocess
+
+import pytest
+
+from cluster import Cluster
+from harness import Closed, Error, encode, free_port, pass_time, wait_until
+from network import private_network
+from replication_harness import caught_up
+from slots_tool import HostNode, slots
+from strong_harness import kill
+from test_disk_full import Disk, library  # noqa: F401 (a fixture)
+from test_full_disk_votes import _disk  # noqa: F401 (a fixture)
+from test_health import get, status
+from test_seats import in_both_modes, settle, writable
+from test_strong_cluster import Writer
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+TIMEOUT_S = 1.5
+SNAPSHOTS = ["--save", "3600 1"]
+AOF = ["--appendonly", "yes"]
+ENDLESS = "while true do end"
+WRITES = "redis.call('SET', KEYS[1], 'partial') " + ENDLESS
+
+
+@contextlib.contextmanager
+def three_hosts(*args, strong=False, third="yes", prepare=lambda node: None):
+    """Yields the master, its replicas and all nodes."""
+    with Cluster(0) as c:
+        try:
+            for host, voter in enumerate(("yes", "yes", third)):
+                http, gateway = free_port(), free_port()
+                node = HostNode(host, ["--cluster-voter", voter, "--cluster-node-timeout", int(TIMEOUT_S * 1000), "--http-port", http,
+                                       "--gateway-port", gateway, "--strong", "yes" if strong else "no", *args])
+                node.http, node.gateway = http, gateway
+                prepare(node)
+                c.nodes.append(node)
+                node.start()
+            slots("create", *[n.address for n in c.nodes])
+            master, replicas = settle(c, c.nodes[:2 if third == "only" else 3], strong)
+            assert master.cmd("SET", "key", "kept") == b"OK"
+            for replica in replicas:
+                caught_up(master, replica)
+            yield master, replicas, c.nodes
+        finally:
+            for node in c.alive():
+                kill(node)
+
+
+def keeps_its_role(master):
+    epoch = master.me()["epoch"]
+    pass_time(3 * TIMEOUT_S + 2)
+    assert master.is_master() and master.me()["epoch"] == epoch
+
+
+def is_replaced(master, replicas):
+    successor = writable(replicas)
+    assert successor.cmd("GET", "key") == b"kept"
+    wait_until(lambda: get(master, "/health/master") == (503, "replica\n"), 30)
+    return successor
+
+
+def fix_for(node, words):
+    return wait_until(lambda: [f["fix"] for f in status(node)["findings"] if words in f["message"]], 30, 0.2)[0]
+
+
+# ---- disks ----
+
+def fail_snapshot(node):
+    """A snapshot cannot replace a directory."""
+    with contextlib.suppress(FileNotFoundError):
+        os.unlink(os.path.join(node.dir, "dump.rdb"))
+    os.mkdir(os.path.join(node.dir, "dump.rdb"))
+    wait_until(lambda: node.cmd("BGSAVE") and node.info("persistence")["rdb_last_bgsave_status"] == "err", 30, 0.1)
+
+
+@pytest.mark.parametrize("strong,third", [(False, "yes"), (False, "only"), (True, "yes")])
+def test_a_master_that_cannot_save_hands_over_and_keeps_running(strong, third):
+    with three_hosts(*SNAPSHOTS, strong=strong, third=third) as (master, replicas, _), Writer([master, *replicas]):
+        fail_snapshot(master)
+        assert get(master, "/health/master") in [(503, "disk-error\n"), (503, "replica\n")]
+        successor = is_replaced(master, replicas)
+        assert "Starting a planned failover" in successor.log()
+        assert successor.cmd("SET", "later", 1) == b"OK"
+        caught_up(successor, master)
+
+
+@in_both_modes
+def test_a_master_whose_disk_rejects_every_write_is_replaced(strong, library, tmp_path_factory):  # noqa: F811
+    def prepare(node):
+        node.disk = Disk(library, str(tmp_path_factory.mktemp("board")))
+        node.env.update(node.disk.env)
+    with three_hosts(*AOF, strong=strong, prepare=prepare) as (master, replicas, _), Writer([master, *replicas]):
+        master.disk.full_after(0)
+        writable(replicas)
+        master.disk.free()
+        is_replaced(master, replicas)
+
+
+def test_roles_stay_if_all_disks_are_full(disk):
+    def prepare(node):
+        node.args += ["--dir", disk.directory(str(node.port))]
+        node.launcher = disk.launcher
+    with three_hosts(*SNAPSHOTS, prepare=prepare) as (master, _, _):
+        disk.fill()
+        wait_until(lambda: master.cmd("BGSAVE") and "MISCONF" in str(master.cmd("PING")), 30, 0.1)
+        keeps_its_role(master)
+
+
+def test_status_names_the_replica_that_can_take_over():
+    with three_hosts(*SNAPSHOTS) as (master, (broken, healthy), _):
+        master.config_set("cluster-node-timeout", 600000)
+        healthy.config_set("cluster-node-timeout", 600000)
+        for node in (broken, master):
+            fail_snapshot(node)
+        assert fix_for(healthy, "The master").endswith("run CLUSTER FAILOVER on " + healthy.address)
+        assert get(master, "/health/master") == (503, "disk-error\n")
+
+
+# ---- firewalls ----
+
+@pytest.fixture
+def firewall():
+    """Returns a function that drops the packets from some nodes' hosts to some ports."""
+    def drop(sources, ports):
+        for source in sources:
+            subprocess.run(["iptables", "-A", "INPUT", "-p", "tcp", "-s", source.ip, "-m", "multiport", "--dports",
+                            ",".join(map(str, ports)), "-j", "DROP"], check=True)
+    if not shutil.which("iptables"):
+        pytest.skip("needs iptables")
+    with private_network():
+        yield drop
+
+
+@pytest.mark.parametrize("strong,third,fault", [
+    (True, "yes", "inbound"), (False, "yes", "outbound"), (True, "yes", "outbound"), (False, "yes", "client port"),
+    (False, "only", "client port"), (True, "yes", "client port")])
+def test_a_master_behind_a_firewall_is_replaced(firewall, strong, third, fault):
+    with three_hosts(strong=strong, third=third) as (master, replicas, nodes):
+        others = [n for n in nodes if n is not master]
+        with Writer([master, *replicas]) if strong or fault == "outbound" else contextlib.nullcontext():
+            if fault == "outbound":
+                firewall([master], [port for n in others for port in (n.port, n.bus_port)])
+            else:
+                firewall(others, [master.port, master.bus_port] if fault == "inbound" else [master.port])
+            is_replaced(master, replicas)
+
+
+@pytest.mark.parametrize("third", ["yes", "only"])
+def test_a_replica_with_a_broken_link_does_not_depose_its_master(firewall, third):
+    with three_hosts(third=third) as (master, replicas, _):
+        firewall(replicas[:1], [master.port])
+        keeps_its_role(master)
+        assert get(master, "/health/master") == (200, "ok\n")
+
+
+def test_roles_stay_if_all_client_ports_are_closed(firewall):
+    with three_hosts() as (master, _, nodes):
+        firewall(nodes, [n.port for n in nodes])
+        wait_until(lambda: get(master, "/health/master") == (503, "unreachable\n"), 30)
+        keeps_its_role(master)
+        assert master.cmd("SET", "local", 1) == b"OK"
+
+
+# ---- scripts ----
+
+def test_an_overdue_script_that_has_not_written_is_killed():
+    with three_hosts("--cluster-busy-timeout", 200) as (master, replicas, _):
+        assert master.cmd("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() %s end)" % ENDLESS) == b"l"
+        for node, *command in [(master, "EVAL", ENDLESS, 0), (master, "FCALL", "f", 0), (replicas[0], "EVAL", ENDLESS, 0),
+                               (master, "EVAL", "while true do pcall(function() %s end) end" % ENDLESS, 0)]:
+            assert "cluster-busy-timeout" in str(node.cmd(*command)), command
+        assert master.cmd("EVAL", "return redis.call('SET', KEYS[1], 1)", 1, "short") == b"OK"
+
+
+@pytest.mark.parametrize("strong,threshold", [(False, 100), (False, 0), (True, 100)])
+def test_an_overdue_script_that_has_written_causes_a_failover_and_is_undone(strong, threshold):
+    args = ["--cluster-busy-timeout", 500, "--busy-reply-threshold", threshold]
+    with three_hosts(*args, *AOF, strong=strong) as (master, replicas, _), master.raw(timeout=60) as c:
+        assert c.cmd("SET", "before", 1) == b"OK"
+        c.send(encode(["EVAL", WRITES, 1, "key"]))
+        successor = is_replaced(master, replicas)
+        with contextlib.suppress(Closed, ConnectionError):
+            assert isinstance(c.read(), Error)
+        wait_until(master.in_sync, 30)
+        assert successor.cmd("GET", "before") == b"1"
+        caught_up(successor, master)
+        with master.raw() as reader:
+            assert reader.cmd("READONLY") == b"OK"
+            wait_until(lambda: reader.cmd("GET", "key") == b"kept", 30)
+
+
+def test_without_the_timeout_status_names_the_remedy_for_a_script():
+    with three_hosts("--busy-reply-threshold", 100) as (master, replicas, _), master.raw(timeout=60) as c:
+        c.send(encode(["EVAL", ENDLESS, 0]))
+        assert "SCRIPT KILL" in fix_for(replicas[0], "long script")
+        assert get(master, "/health/master") == (503, "busy\n")
+        assert "SCRIPT KILL" in slots("status", master.address, code=1)
+        assert master.cmd("SCRIPT", "KILL") == b"OK"
+        assert "SCRIPT KILL" in str(c.read()) and master.is_master()
