@@ -46,6 +46,7 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
     node_rename(c, n, f->sender);
     n->flags &= (uint16_t) ~(CLUSTER_NODE_HANDSHAKE | CLUSTER_NODE_MEET);
     n->flags |= f->master ? CLUSTER_NODE_REPLICA : CLUSTER_NODE_MASTER;
+    n->awaits_meet = !n->stranger;
     c->n_strangers -= n->stranger;
     n->stranger = false;
     struct node_address address = address_in_frame(c, f, n->ip);
@@ -430,6 +431,7 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
         trust_note(c, l, sender, &f);
         if (!sender->from || trusted(l, sender) || !sender->to || !sender->to->up)
             link_bind(c, l, sender);
+        sender->awaits_meet &= sender->protection && !sender->proves; /* Only Ouro shows that it knows this node. */
     }
     if (f.type == WIRE_PING || f.type == WIRE_PONG || f.type == WIRE_MEET) {
         recv_ping(c, l, sender, &f);

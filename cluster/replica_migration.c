@@ -28,6 +28,8 @@ void replica_migration_cron(struct cluster *c)
     struct cluster_node *orphan = NULL, *mine = c->me->master;
     if (!mine || !c->config.allow_replica_migration || !c->ok)
         return;
+    if (c->config.voter != CLUSTER_VOTER_NO)
+        return; /* It would never move back, so removing the other shard would remove one of the three voters. */
     if (c->ownership.live && c->ownership.unsettled)
         return; /* the map may yet name it as the master of this shard */
     if (c->repl.strong.on && !c->repl.link_up)

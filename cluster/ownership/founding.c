@@ -77,8 +77,18 @@ static void write_table(const struct cluster *c, bool with_terms, struct buf *b)
     }
 }
 
+/* An empty node that answers but does not connect back has not finished joining, for example because of a firewall. It
+ * cannot take the map, but it cannot act without it either. */
+static bool is_joining(const struct cluster *c, const struct cluster_node *n)
+{
+    bool knows_us = n->from && (n->from->proved || !n->protection); /* Only Ouro nodes can prove it. */
+    return c->ownership.live && n->ownership.is_empty && !knows_us && !n->n_slots && !n->seat && !n->master;
+}
+
 bool founding_counts(const struct cluster *c, const struct cluster_node *n)
 {
+    if (is_joining(c, n))
+        return false;
     return n != c->me && !node_is(n, CLUSTER_NODE_HANDSHAKE) && (n->n_slots || !node_is(n, CLUSTER_NODE_FAIL));
 }
 
@@ -200,6 +210,7 @@ static bool is_held_by_seats(const struct cluster *c)
  * shard, even if it has since passed some slots on. */
 void founding_heard_claim(struct cluster *c, struct cluster_node *n, const struct frame *f)
 {
+    n->ownership.is_empty = !f->master && !bits_overlap(f->slots, f->slots);
     n->ownership.contests = c->ownership.live && c->ownership.map->n_seats && n->ownership.stray_since &&
                             f->config_epoch > c->me->config_epoch && slots_any_of(c, c->me, f->slots);
     if (!n->ownership.contests || f->master || !is_stray(n) || !cannot_commit(c))
@@ -220,9 +231,11 @@ static void watch_strays(struct cluster *c, bool may_wait)
     bool any = false, any_master = false, only_replicas = true;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
+        if (n->ownership.stray_since && is_joining(c, n)) /* Its time to take the map has not begun. */
+            n->ownership.stray_since = c->now;
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
             probe(c, n);
-        bool strays = is_stray(n) && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
+        bool strays = is_stray(n) && !is_joining(c, n) && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
         any |= strays;
         any_master |= strays && n->n_slots;
         only_replicas &= !strays || (n->master && !node_votes(n));

@@ -29,6 +29,7 @@ static const struct {
     { "ERR Unknown node *", CAUSE_UNKNOWN_NODE },
     { "ERR Please use SETSLOT only with *", CAUSE_NEEDS_MASTER },
     { "ERR You should send CLUSTER FAILOVER to a replica", CAUSE_NEEDS_REPLICA },
+    { "ERR CLUSTER RESET can't be called with master nodes containing keys", CAUSE_HAS_KEYS },
     { "ERR Slot * is already busy", CAUSE_SLOT_ASSIGNED },
     { "*would weaken the data*", CAUSE_WOULD_WEAKEN },
     { "ERR I am already migrating slot *", CAUSE_MIGRATION_NOT_READY },

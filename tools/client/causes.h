@@ -20,6 +20,7 @@ enum cause {
     CAUSE_UNKNOWN_NODE,
     CAUSE_NEEDS_MASTER,
     CAUSE_NEEDS_REPLICA,
+    CAUSE_HAS_KEYS,
     CAUSE_SLOT_ASSIGNED,
     CAUSE_WOULD_WEAKEN,
     CAUSE_MIGRATION_NOT_READY, /* An earlier migration is ending, or a node has yet to serve or hear of a change. */

@@ -85,7 +85,11 @@ static bool replicas_have_room(struct fleet *f, const struct seat *seats, const 
 static bool join_and_sync(struct fleet *f, const struct seat *seats)
 {
     int n = f->n;
-    if (!join_meet(f, f->members[0]) || !join_replicate(f, seats, n))
+    if (!join_meet(f, f->members[0])) {
+        join_undo(f);
+        return false;
+    }
+    if (!join_replicate(f, seats, n))
         return false;
     EACH_MEMBER(f, m)
         if (m->named && m->replica && !fleet_wait_for_replica(m))

@@ -30,6 +30,29 @@ static bool mark_one(struct fleet *f, const char *name, int members)
     return true;
 }
 
+/* The operator may not know that a shard includes a node without which the rest of the cluster cannot fail over. */
+static bool mark_replicas(struct fleet *f)
+{
+    const struct member *unlisted = NULL;
+    bool has_seats = false;
+    int willing = 0;
+    EACH_MEMBER(f, m) {
+        if (!m->named && m->master && m->master->named) {
+            m->named = true;
+            unlisted = m->may_vote ? m : unlisted;
+        }
+        has_seats |= m->has_seat;
+        willing += !m->named && !m->outside && (m->may_vote || member_votes(m) || !m->reachable);
+    }
+    if (!unlisted || !has_seats || willing >= 3)
+        return true;
+    return fleet_fail(f,
+                      "the shard includes the replica %s, and only %d node%s would remain, too few for automatic "
+                      "failover. To keep a replica, first attach it to another master with CLUSTER REPLICATE. To "
+                      "remove them anyway, list all nodes of the shard",
+                      unlisted->address, PLURAL(willing));
+}
+
 static bool mark_nodes(struct fleet *f)
 {
     for (int i = 0, members = f->n; i < f->o->nodes_n; i++)
@@ -52,9 +75,8 @@ static bool mark_nodes(struct fleet *f)
                               m->address, m->master->address);
         m->master->named = true;
     }
-    EACH_MEMBER(f, m)
-        if (f->o->shard && m->master && m->master->named)
-            m->named = true;
+    if (f->o->shard && !mark_replicas(f))
+        return false;
     EACH_MEMBER(f, m)
         m->outside |= m->named && !m->slots;
     return true;
@@ -217,6 +239,26 @@ static void retire_snapshot(struct member *m)
         progress_warn("%s may have a snapshot with old keys; move that file away before the node restarts", m->address);
 }
 
+/* A drained master deletes the keys of its last slots in the background. INFO omits them, but counts each deletion. */
+static bool reset(struct member *m)
+{
+    double changes = -1, progress_at = progress_now();
+    while (!member_try(m, "CLUSTER RESET HARD")) {
+        if (m->cause != CAUSE_HAS_KEYS || progress_now() - progress_at > m->fleet->o->wait_s)
+            return member_failed(m);
+        if (member_update_info(m) && info_number(m->info, "rdb_changes_since_last_save") != changes) {
+            changes = info_number(m->info, "rdb_changes_since_last_save");
+            progress_at = progress_now();
+        }
+        (void)fleet_pending(m->fleet, "%s is still deleting the keys that have moved", m->address);
+        progress_waiting(m->fleet->pending);
+        progress_sleep(0.1);
+        if (!fleet_continues(m->fleet))
+            return false;
+    }
+    return true;
+}
+
 /* A node keeps redirecting clients until it is reset. A drained shard has left the slot map already, but the replica of
  * a remaining shard leaves it only when the others forget it. */
 static bool dismiss(struct fleet *f)
@@ -231,7 +273,7 @@ static bool dismiss(struct fleet *f)
     restore_replica_migration(f);
     for (int replicas = 1; replicas >= 0; replicas--)
         EACH_MEMBER(f, m)
-            if (m->named && m->reachable && m->replica == replicas && !member_do(m, "CLUSTER RESET HARD"))
+            if (m->named && m->reachable && m->replica == replicas && !reset(m))
                 return false;
     EACH_MEMBER(f, m)
         if (m->named && m->reachable)

@@ -113,21 +113,29 @@ void join_warn_of_risk(const struct fleet *f, const struct seat *seats)
     mem_free(planned);
 }
 
+/* Returns a reachable node that has not met `m`, or that `m` has not met. */
+static const struct member *stranger_to(const struct member *m)
+{
+    EACH_MEMBER(m->fleet, other)
+        if (m->reachable && other->reachable && !other->outside && !(member_knows(m, other) && member_knows(other, m)))
+            return other;
+    return NULL;
+}
+
 static bool all_joined(struct fleet *f, void *context)
 {
     EACH_MEMBER(f, m)
         if (m->named && !m->reachable)
             return fleet_pending(f, "%s", m->error);
-    if (!f->recovering)
-        return fleet_serves(f, context);
     EACH_MEMBER(f, m) {
-        if (!m->named)
-            continue;
-        EACH_MEMBER(f, other)
-            if (other->reachable && !(member_knows(m, other) && member_knows(other, m)))
-                return fleet_pending(f, "%s and %s have not met yet", m->address, other->address);
+        const struct member *other = m->named ? stranger_to(m) : NULL;
+        if (other)
+            return fleet_pending(f,
+                                 "%s and %s have not met yet. Each must be able to connect to the other's cluster bus "
+                                 "port (%d and %d)",
+                                 m->address, other->address, m->bus_port, other->bus_port);
     }
-    return true;
+    return f->recovering || fleet_serves(f, context);
 }
 
 struct meeting {
@@ -190,6 +198,30 @@ bool join_meet(struct fleet *f, struct member *via)
     EACH_MEMBER(f, m)
         m->outside &= !m->named;
     return send_meets(f, &meeting) && fleet_wait(f, f->o->wait_s, all_met, &meeting);
+}
+
+static bool is_unused(const struct member *m)
+{
+    return m->named && m->reachable && !m->slots && !m->claimed && !m->replica && !member_replicas(m) && !m->has_seat &&
+           info_keys(m->info) == 0;
+}
+
+/* The reset gives each node a new ID, because the cluster bans a forgotten one for a minute. */
+void join_undo(struct fleet *f)
+{
+    bool is_stuck = false;
+    EACH_MEMBER(f, m)
+        is_stuck |= is_unused(m) && stranger_to(m);
+    if (!is_stuck || f->interrupted || f->absence.node)
+        return;
+    EACH_MEMBER(f, m) {
+        if (!is_unused(m) || !member_try(m, "CLUSTER RESET HARD"))
+            continue;
+        EACH_MEMBER(f, other)
+            if (other->reachable && !is_unused(other))
+                (void)member_try(other, "CLUSTER FORGET %s", m->id);
+        progress_warn("%s could not join, so it has been removed from the cluster and reset", m->address);
+    }
 }
 
 bool join_replicate(struct fleet *f, const struct seat *seats, int seats_n)

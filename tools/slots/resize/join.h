@@ -22,6 +22,8 @@ void join_warn_of_risk(const struct fleet *, const struct seat *);
 
 /* Introduces the named nodes to `via` and waits until all nodes know each other. */
 bool join_meet(struct fleet *, struct member *via);
+/* After join_meet has failed because nodes cannot connect to each other, removes the named ones that have no role. */
+void join_undo(struct fleet *);
 /* Attaches the new replicas to their masters and waits until all nodes know the roles. It skips the replicas of a node
  * whose takeover is not committed. */
 bool join_replicate(struct fleet *, const struct seat *, int seats_n);
