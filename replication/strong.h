@@ -106,6 +106,8 @@ struct strong_record repl_strong_record(const struct repl *);
 bool repl_strong_may_promote(const struct repl *);
 /* Returns true for a master that cannot serve until it is replaced. Sentinel and the cluster treat it as failed. */
 bool repl_strong_needs_successor(const struct repl *);
+/* Returns true for a replica that has writes which its master gave up with REPLICATION FORCE. */
+bool repl_strong_was_overruled(const struct repl *);
 /* Returns true if min-replicas-to-write would stop the shard's writes without this replica. */
 bool repl_strong_is_indispensable(const struct repl *);
 /* Returns true for a replica that is a member but must not acknowledge anything until it has saved strong.conf. */

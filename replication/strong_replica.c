@@ -139,6 +139,17 @@ static bool master_has_all_commits(const struct repl *r)
     return s->link.shard == s->membership.shard && (s->link.number_committed || is_author);
 }
 
+bool repl_strong_was_overruled(const struct repl *r)
+{
+    const struct strong *s = &r->strong;
+    if (!s->on || !s->link.shard || s->link.shard != s->membership.shard ||
+        s->link.number_committed / FORCE_GAP <= s->membership.number / FORCE_GAP)
+        return false;
+    struct lineage ours;
+    repl_history(r, &ours);
+    return !r->link.report.has_lineage || lineage_judge(&r->link.report.lineage, &ours, NULL) != LINEAGE_KEPT;
+}
+
 bool member_refuses(struct repl *r)
 {
     struct strong *s = &r->strong;

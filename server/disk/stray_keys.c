@@ -94,6 +94,21 @@ void stray_keys_before_sync(struct node *node)
     copied_snapshot.at_ns = 0;
 }
 
+void stray_keys_save_all(struct node *node, uint64_t origin)
+{
+    char name[NAME_SIZE];
+    struct snapshot_request request;
+    struct snapshot_result result;
+    if (ks_keys(node_keyspace(node)) == 0 || process_file_time(file_name(node, origin, false, name)))
+        return;
+    saving_fill_request(node_saving(node), 0, &request);
+    request.purpose = SNAPSHOT_SAVE;
+    request.path = name;
+    request.rdb.replication = NULL;
+    (void)report("the data that a forced takeover has given up", name,
+                 snapshot_save_now(node_keyspace(node), &request, &result));
+}
+
 /* ---- Single slots ---- */
 
 void stray_keys_note_slot_map(const char *nodes_conf)

@@ -1,8 +1,8 @@
-/* Keeps the keys that a node loads at startup and then has to discard, in files named stray-keys-*.rdb.
+/* Keeps the keys that a node has to discard, in files named stray-keys-*.rdb.
  *
- * They may be the only copy if an operator has put a backup into the data directory, so DOCTOR reports the files until
- * they are restored or deleted. If the node itself wrote the keys before it gave their slots away, they are outdated,
- * and the file's name says so. */
+ * They may be the only copy if an operator has put a backup into the data directory or has forced a takeover, so DOCTOR
+ * reports the files until they are restored or deleted. If the node itself wrote the keys before it gave their slots
+ * away, they are outdated, and the file's name says so. */
 #pragma once
 
 #include <stdbool.h>
@@ -19,4 +19,6 @@ void stray_keys_note_slot_map(const char *nodes_conf); /* Call it before this pr
 void stray_keys_start(struct node *, const struct rdb_load_report *snapshot);
 bool stray_keys_save_slots(struct node *, const uint8_t *slots); /* a bitmap; false if they cannot be saved */
 void stray_keys_before_sync(struct node *);                      /* keeps a copied snapshot from being replaced */
+/* Saves the whole dataset before a full sync replaces it. `origin` names its state, which is saved only once. */
+void stray_keys_save_all(struct node *, uint64_t origin);
 void stray_keys_find(struct node *, char *ret_path, size_t size); /* the absolute path of one file, or "" */

@@ -105,8 +105,8 @@ static enum doctor_state stray_keys(const struct doctor_facts *f, struct doctor_
     }
     doctor_fix(w, "ouro-slots restore %s %s --keep-existing%s", doctor_quote(f->stray_file, "stray-keys-ID.rdb").s,
                f->cluster ? doctor_quote(f->myself, "HOST:PORT").s : "MASTER:PORT", doctor_tool_options(f->options).s);
-    return doctor_found(w, "Keys that this node loaded but could not serve are kept in a file. If you have put a "
-                           "backup into the data directory, restore them. Then delete the file.");
+    return doctor_found(w, "Keys that this node had to discard are kept in a file. If you have put a backup into the "
+                           "data directory or forced a takeover, restore those that you need. Then delete the file.");
 }
 
 static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct doctor_words *w)

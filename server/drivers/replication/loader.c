@@ -7,11 +7,14 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
+#include "common/xxh3.h"
+#include "replication/strong.h"
 #include "server/drivers/observer.h"
 #include "server/disk/aof.h"
 #include "server/drivers/replication/replication_inner.h"
 #include "server/disk/loading.h"
 #include "server/disk/skim.h"
+#include "server/disk/stray_keys.h"
 #include "server/loop/process.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -184,6 +187,8 @@ static int begin_file(struct replication *r)
 void loader_begin(struct replication *r, const struct repl_action *a)
 {
     ASSERT(!r->loading && !r->load_path);
+    if (repl_strong_was_overruled(replication_machine(r)))
+        stray_keys_save_all(r->node, xxh3(bytes_of_str(repl_replid(replication_machine(r)))));
     r->load_mode = a->load_mode;
     r->load_trial = a->trial;
     bool swap = a->load_mode == REPL_LOAD_SWAP;
