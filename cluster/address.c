@@ -179,6 +179,23 @@ void address_tell_replaced(struct cluster *c, struct cluster_node *n)
         claims_tell_owner(c, n, successor);
 }
 
+/* A node that has moved no longer answers at its old address, and one with several addresses verifies its link. */
+static void note_twin(struct cluster *c, struct cluster_node *n, const struct cluster_link *l, struct node_address a)
+{
+    if (n->proves && !l->proved && n->proved_at > l->created + c->config.node_timeout_ms + save_times_commit_ms(c)) {
+        n->twin = a;
+        n->twin_at = c->now;
+    }
+}
+
+const char *cluster_twin(const struct cluster *c, const struct cluster_node *n, int *ret_port)
+{
+    if (!n->twin_at || c->now - n->twin_at > election_timeout(c))
+        return NULL;
+    *ret_port = n->twin.port ? n->twin.port : n->twin.tls_port;
+    return n->twin.ip;
+}
+
 void address_claimed(struct cluster *c, struct cluster_node *n, const struct cluster_link *l, const struct frame *f)
 {
     struct node_address a = address_in_frame(c, f, l->peer_ip);
@@ -189,6 +206,7 @@ void address_claimed(struct cluster *c, struct cluster_node *n, const struct clu
     if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_PFAIL))
         return move(c, n, a);
     address_reported(c, n, a);
+    note_twin(c, n, l, a);
     if (l->created > n->answered_at) /* if its old host has vanished, nothing has closed our link */
         probe(c, n);
 }

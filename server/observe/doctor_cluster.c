@@ -147,6 +147,15 @@ static enum doctor_state bus_closed(const struct doctor_facts *f, struct doctor_
                         f->bus.name, f->bus.port);
 }
 
+static enum doctor_state duplicate_id(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->twins.used[0])
+        return DOCTOR_FINE;
+    doctor_fix(w, "stop the one that was copied from the other, and delete its data directory");
+    return doctor_found(w, "%s and %s have the same node ID. The cluster uses the first, and switches to the second if "
+                           "the first restarts.", f->twins.used, f->twins.ignored);
+}
+
 static enum doctor_state announce(const struct doctor_facts *f, struct doctor_words *w)
 {
     if (!f->cluster || !f->announce.told[0])
@@ -196,6 +205,8 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
     { "slot-stuck", DOCTOR_ERROR, slot_stuck, "a slot has been migrating or importing for 10 min, and no keys move" },
     { "bus-closed", DOCTOR_ERROR, bus_closed,
       "a running or newly introduced node does not respond on its cluster bus port" },
+    { "duplicate-id", DOCTOR_ERROR, duplicate_id,
+      "two running processes have the same node ID, because nodes.conf was copied" },
     { "announce", DOCTOR_ERROR, announce, "clients are redirected to an address that they cannot reach" },
     { "crossslot", DOCTOR_NOTE, crossslot, "more than 1 in 1,000 commands fails with CROSSSLOT" },
 };

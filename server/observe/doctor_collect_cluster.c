@@ -164,6 +164,21 @@ static void judge_bus(struct doctor_collector *l, struct doctor_facts *f, usec_t
     f->bus.port = v.bus_port;
 }
 
+static void find_twins(const struct cluster *c, struct doctor_facts *f)
+{
+    f->twins.used[0] = '\0';
+    for (size_t i = 0; i < cluster_size(c) && !f->twins.used[0]; i++) {
+        int port;
+        const char *ip = cluster_twin(c, cluster_at(c, i), &port);
+        if (!ip)
+            continue;
+        struct cluster_node_view v;
+        cluster_view(c, cluster_at(c, i), &v);
+        put_address(f->twins.used, &v);
+        snprintf(f->twins.ignored, sizeof(f->twins.ignored), "%s:%d", ip, port);
+    }
+}
+
 void collect_nodes(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     enum { VIEWS = 2000 }; /* node views per call, a few nanoseconds each */
@@ -192,6 +207,7 @@ void collect_nodes(struct doctor_collector *l, struct doctor_facts *f, usec_t no
         end_round(c, f, past->found);
     }
     judge_bus(l, f, now);
+    find_twins(c, f);
 }
 
 void collect_health(struct doctor_collector *l, struct doctor_facts *f, usec_t now)

@@ -140,6 +140,9 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         int port;
     } bus;
     struct {
+        char used[DOCTOR_NAME], ignored[DOCTOR_NAME]; /* ip:port of two processes with the same node ID, or "" */
+    } twins;
+    struct {
         char told[DOCTOR_NAME], client[DOCTOR_NAME], used[DOCTOR_NAME]; /* told is the unreachable address, or "" */
     } announce;
     bool load_known;             /* every master has reported its load */
@@ -232,7 +235,7 @@ enum {
     PERSISTENCE_CHECKS = 8,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
-    CLUSTER_CHECKS = 13,
+    CLUSTER_CHECKS = 14,
     GATEWAY_CHECKS = 5,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 3,

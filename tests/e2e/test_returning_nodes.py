@@ -1,0 +1,63 @@
+"""Nodes that come back to a three-node cluster after something else has taken their place."""
+
+import glob
+import os
+import shutil
+
+import pytest
+
+from harness import wait_until
+from slots_tool import HostNode, slots
+from strong_harness import force, kill
+from test_seats import writable
+from test_strong_cluster import restart
+from test_unfit_masters import AOF, fix_for, three_hosts
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+
+
+def copies(node):
+    return glob.glob(os.path.join(node.dir, "stray-keys-*.rdb"))
+
+
+def test_a_node_keeps_a_copy_of_the_writes_that_a_forced_takeover_gave_up():
+    with three_hosts(*AOF, strong=True) as (stale, others, _):
+        kill(stale)
+        assert writable(others).cmd("SET", "acknowledged", 1) == b"OK"
+        for node in others:
+            kill(node)
+        restart(stale)
+        wait_until(lambda: stale.cluster_info()["cluster_state"] == "fail", 30)
+        force(stale)
+        assert writable([stale]).cmd("GET", "acknowledged") is None
+        for node in others:
+            restart(node)
+            wait_until(node.in_sync, 30)
+            assert len(copies(node)) == 1
+        slots("restore", copies(others[0])[0], stale.address, "--keep-existing")
+        assert stale.cmd("GET", "acknowledged") == b"1"
+
+
+def test_a_forced_takeover_that_loses_nothing_leaves_no_copy():
+    with three_hosts(*AOF, "--repl-backlog-size", "16kb", strong=True) as (master, (survivor, other), _):
+        for node in (other, master):
+            kill(node)
+        wait_until(lambda: survivor.cluster_info()["cluster_state"] == "fail", 30)
+        force(survivor)
+        assert writable([survivor]).cmd("SET", "large", "x" * 1000000) == b"OK"
+        restart(other)
+        wait_until(other.in_sync, 30)
+        assert not copies(other)
+
+
+def test_status_reports_a_running_clone():
+    with three_hosts(*AOF, strong=True) as (master, (original, _), nodes):
+        clone = HostNode(5, ["--cluster-voter", "yes", "--strong", "yes", *AOF])
+        shutil.copy(os.path.join(original.dir, "nodes.conf"), clone.dir)
+        nodes.append(clone)
+        clone.start()
+        assert "stop the one" in fix_for(master, "%s and %s have the same node ID" % (original.address, clone.address))
+        kill(original)
+        wait_until(lambda: clone.port in [n["port"] for n in master.nodes().values()], 30)
+        restart(original)
+        assert "stop the one" in fix_for(master, "%s and %s have the same node ID" % (clone.address, original.address))
