@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "common/num.h"
+#include "common/num_digits.h"
 
 /* DoubleToStringConverter::DoubleToAscii, a public static function of the library that takes only C types. Calling it
  * by its name in the Itanium C++ ABI saves every build a C++ compiler. The name encodes the parameter types, so a
@@ -14,13 +15,14 @@ void double_to_ascii(double v, int mode, int requested_digits, char *buffer, int
                      int *ret_length, int *ret_point)
     __asm__("_ZN17double_conversion23DoubleToStringConverter13DoubleToAsciiEdNS0_8DtoaModeEiPciPbPiS4_");
 
-enum { MODE_SHORTEST = 0, DIGITS_MAX = 17 };
-
-/* A positive number whose decimal point lies after `point` digits. The point may be outside the digits. */
-struct decimal {
-    char digits[DIGITS_MAX + 1];
-    int n, point;
-};
+struct decimal num_shortest(double v)
+{
+    enum { MODE_SHORTEST = 0 };
+    struct decimal d;
+    bool negative;
+    double_to_ascii(v, MODE_SHORTEST, 0, d.digits, sizeof d.digits, &negative, &d.n, &d.point);
+    return d;
+}
 
 static bool needs_exponent(const struct decimal *d)
 {
@@ -29,8 +31,7 @@ static bool needs_exponent(const struct decimal *d)
     return decimals < -7 || (decimals > 6 && !ordinary_size);
 }
 
-/* Writes the digits with the point after `point` of them, and with zeros in the places between them and the point. */
-static char *put_digits(char *p, const struct decimal *d, int point)
+char *num_put_digits(char *p, const struct decimal *d, int point)
 {
     int first = point > 0 ? 0 : point - 1, end = point > d->n ? point : d->n;
     for (int i = first; i < end; i++) {
@@ -47,12 +48,10 @@ static char *put_magnitude(char *p, double v)
         return p + num_format_u64(p, (uint64_t)v);
     if (!isfinite(v))
         return mempcpy(p, isinf(v) ? "inf" : "nan", 3);
-    struct decimal d;
-    bool negative;
-    double_to_ascii(v, MODE_SHORTEST, 0, d.digits, sizeof d.digits, &negative, &d.n, &d.point);
+    struct decimal d = num_shortest(v);
     if (!needs_exponent(&d))
-        return put_digits(p, &d, d.point);
-    p = mempcpy(put_digits(p, &d, 1), d.point > 0 ? "e+" : "e-", 2);
+        return num_put_digits(p, &d, d.point);
+    p = mempcpy(num_put_digits(p, &d, 1), d.point > 0 ? "e+" : "e-", 2);
     return p + num_format_u64(p, (uint64_t)abs(d.point - 1));
 }
 

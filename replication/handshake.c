@@ -382,7 +382,10 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
         l->expects = l->named ? REPLY_NODE_ID : REPLY_VERSION;
         break;
     case REPLY_NODE_ID: l->expects = REPLY_VERSION; break;
-    case REPLY_VERSION: l->expects = REPLY_CAPA; break;
+    case REPLY_VERSION:
+        l->master_takes_version = line.p[0] == '+';
+        l->expects = REPLY_CAPA;
+        break;
     case REPLY_CAPA: verify_node(r, line); break;
     case REPLY_MYID: on_myid(r, line); break;
     case REPLY_INFO: PANIC("is read above");

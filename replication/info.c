@@ -11,6 +11,11 @@ bool repl_has_synced(const struct repl *r)
     return r->replica && r->link.synced && !r->follow_deferred;
 }
 
+enum repl_product repl_master_product(const struct repl *r)
+{
+    return r->link.master_is_ouro ? REPL_OURO : r->link.master_takes_version ? REPL_VALKEY : REPL_REDIS;
+}
+
 bool repl_link_up(const struct repl *r)
 {
     return r->replica && r->link.state == REPL_LINK_CONNECTED;

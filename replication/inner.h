@@ -295,6 +295,7 @@ struct link {
     msec_t attempt_at;
 
     bool master_is_ouro, master_is_replica;
+    bool master_takes_version; /* It has accepted REPLCONF version, which Redis does not know. */
     msec_t master_age;           /* of its process, when it said so; -1 = it did not */
     msec_t clock_asked_at;
     msec_t clock_ahead;          /* stamp of the node at the top of the chain, less ours */

@@ -388,6 +388,8 @@ bool repl_is_held(const struct repl *);       /* Sentinel has told this restarte
 bool repl_defers_role_change(const struct repl *); /* a snapshot is being loaded in place of the dataset */
 bool repl_has_synced(const struct repl *);    /* with the master that was named last, at some time since */
 bool repl_link_up(const struct repl *);       /* connected to our master, in its stream */
+enum repl_product { REPL_OURO, REPL_REDIS, REPL_VALKEY };
+enum repl_product repl_master_product(const struct repl *); /* while the link is up */
 bool repl_streams(const struct repl *);       /* appended bytes are kept (REPL_STREAM on) */
 int64_t repl_offset(const struct repl *);     /* of the stream: produced as master, applied as replica */
 /* Our data are whole up to here: no command failed before it. 0: a full sync runs or failed. */

@@ -81,6 +81,8 @@ static inline bool call_is_bound_to_slots(const struct call *c)
 }
 bool call_reads_all_keys(const struct call *); /* its user may: for names that are made up on the way (SORT BY) */
 size_t call_bulk_max(const struct call *); /* proto-max-bulk-len: the longest string a command may make */
+/* The enum doc_dialect of the server that replicates the command, or 0 for Ouro and for a client. */
+unsigned call_json_dialect(const struct call *);
 bool call_compresses(const struct call *); /* rdbcompression, which also applies to DUMP payloads */
 
 /* ---- arguments: parse, or reply with the error and return false ---- */

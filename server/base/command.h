@@ -34,6 +34,7 @@ enum command_flags {
     CMD_KEEPS_BLOBS = 1 << 23, /* arguments that came in blobs become values without being copied */
     CMD_CROSS_DB = 1 << 24,    /* the arguments after its keys may name another database */
     CMD_UNNAMED_KEYS = 1 << 25, /* reads keys that it does not name; implied for scripts and for reads without keys */
+    CMD_JSON = 1 << 26,         /* hidden from clients unless json-enabled is set */
 };
 
 /* Position of the keys in argv: first, last (negative: from the end, -1 = last), step; {0} = none. */
@@ -138,14 +139,20 @@ const char *command_next_renamed(int *cursor, const struct command_entry **ret_c
 void command_upper(struct bytes typed, char ret_name[static 64]);
 int command_count(void);                                          /* top level */
 struct command_entry *command_at(int i);                          /* 0 <= i < command_count(), order of registration */
-/* Those that rename-command has not removed; the first after NULL, NULL after the last. */
-int command_shown_count(void);
-const struct command_entry *command_shown_after(const struct command_entry *);
+/* Those that rename-command has not removed and that have none of the `hidden` flags; the first after NULL, NULL after
+ * the last. */
+int command_shown_count(unsigned hidden);
+const struct command_entry *command_shown_after(const struct command_entry *, unsigned hidden);
 int command_ids(void);                                            /* entries in all, subcommands included */
 struct command_entry *command_by_id(int id);
 static inline bool command_arity_ok(const struct command *row, int argc)
 {
     return row->arity >= 0 ? argc == row->arity : argc >= -row->arity;
+}
+/* For ROUTING_SPLIT: the number of arguments at the end that every part needs, such as the path of JSON.MGET. */
+static inline int command_arguments_after_keys(const struct command *row)
+{
+    return row->keys.last < 0 ? -row->keys.last - 1 : 0;
 }
 /* A subcommand that has neither a key nor a class of its own has the class of its container. */
 static inline enum command_routing command_routing(const struct command_entry *e)

@@ -23,6 +23,7 @@ const char *const acl_category_names[ACL_CATEGORIES] = {
     [ACL_CAT_CONNECTION] = "connection",
     [ACL_CAT_TRANSACTION] = "transaction",
     [ACL_CAT_SCRIPTING] = "scripting",
+    [ACL_CAT_JSON] = "json",
 };
 
 const struct flag_name command_flag_names[] = {

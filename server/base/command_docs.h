@@ -28,6 +28,7 @@ enum acl_category {
     ACL_CAT_CONNECTION,
     ACL_CAT_TRANSACTION,
     ACL_CAT_SCRIPTING,
+    ACL_CAT_JSON, /* last, so that ACL CAT can omit it */
     ACL_CATEGORIES
 };
 extern const char *const acl_category_names[ACL_CATEGORIES]; /* without the @ */

@@ -365,18 +365,18 @@ struct command_entry *command_at(int i)
     return &T.entries[i];
 }
 
-const struct command_entry *command_shown_after(const struct command_entry *e)
+const struct command_entry *command_shown_after(const struct command_entry *e, unsigned hidden)
 {
     for (e = e ? e + 1 : T.entries; e < T.entries + T.count; e++)
-        if (!e->removed)
+        if (!e->removed && !(e->row->flags & hidden))
             return e;
     return NULL;
 }
 
-int command_shown_count(void)
+int command_shown_count(unsigned hidden)
 {
     int n = 0;
-    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+    for (const struct command_entry *e = command_shown_after(NULL, hidden); e; e = command_shown_after(e, hidden))
         n++;
     return n;
 }

@@ -93,8 +93,9 @@ void config_set_effects(struct config *c, const struct config_effect *effects)
 void config_set_default(struct config *c, const char *name, const char *text)
 {
     struct config_entry *e = config_entry_find(c, bytes_of_str(name), NULL);
-    ASSERT(e && !e->seen);
-    config_entry_restore(e, bytes_of_str(text));
+    ASSERT(e);
+    if (!e->seen)
+        config_entry_restore(e, bytes_of_str(text));
     mem_free(e->default_text);
     e->default_text = mem_strdup(text);
 }

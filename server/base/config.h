@@ -131,7 +131,7 @@ void config_attach_lines(struct config *, const struct config_line_rule *rules, 
 void config_set_owner(struct config *, void *owner);
 /* The table ends with a mask of 0. Without one, CONFIG SET only stores values. */
 void config_set_effects(struct config *, const struct config_effect *);
-/* Before config_load: another default for this kind of node. */
+/* Before or during config_load: another default for this kind of node. A value that has been read stays. */
 void config_set_default(struct config *, const char *name, const char *text);
 
 /* ---- start: files and command line ---- */

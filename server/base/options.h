@@ -72,6 +72,7 @@ enum shutdown_flags {
 struct process_config {
     bool daemonize, always_show_logo, set_proc_title, disable_thp, syslog_enabled;
     bool hide_user_data;
+    bool json_enabled;
     bool crash_log_enabled, crash_memcheck_enabled, use_exit_on_panic;
     char *pidfile, *logfile, *syslog_ident, *proc_title_template, *locale_collate; /* never NULL */
     char *server_cpulist, *bio_cpulist, *aof_rewrite_cpulist, *bgsave_cpulist;     /* "" = any */

@@ -16,3 +16,7 @@ static inline int redis_version_parse(const char *text)
         return -1;
     return (int)(major << 16 | minor << 8 | patch);
 }
+
+/* The module that clients are told about with json-enabled. Its version 2.6 introduced the newest of the commands. */
+#define JSON_MODULE_NAME    "ReJSON"
+#define JSON_MODULE_VERSION 20600

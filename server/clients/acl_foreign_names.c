@@ -16,7 +16,7 @@ static const char *const names[] = {
     "backup|cleanup", "backup|help", "backup|list", "backup|seal", "backup|start", "backup|status", "blmovem",
     "himport", "himport|discard", "himport|discardall", "himport|prepare", "himport|set", "lmovem", "xnack",
     /* Categories of arrays and of the modules that ship with Redis 8 and Valkey */
-    "@array", "@bloom", "@cms", "@cuckoo", "@json", "@search", "@tdigest", "@timeseries", "@topk", "@vectorset",
+    "@array", "@bloom", "@cms", "@cuckoo", "@search", "@tdigest", "@timeseries", "@topk", "@vectorset",
 };
 
 static const char *const module_prefixes[] = { "bf.", "cf.", "cms.", "ft.", "json.", "tdigest.", "topk.", "ts." };

@@ -54,6 +54,7 @@ struct client_kind {
     /* Optional, and asked only while the stream lacks its database (request/published.h). Returns true if the command
      * must be skipped, which counts as a failure. */
     bool (*skips)(struct client *, const struct command_entry *);
+    unsigned (*json_dialect)(struct client *); /* optional; see call_json_dialect */
     /* Optional. Holds the client if replies to its earlier requests have yet to come from other nodes. */
     void (*await_replies)(struct client *);
 };

@@ -276,6 +276,7 @@ static const struct config_row process_rows[] = {
     STRING("ignore-warnings", ignore_warnings, NULL),
     STRING("announce-redis-version", announce_redis_version, REDIS_VERSION, .check = check_version,
            .apply = APPLY_VERSION),
+    BOOL("json-enabled", json_enabled, "no"),
     ENUM("enable-protected-configs", enable_protected_configs, "no", protected_words, IMMUTABLE),
     ENUM("enable-debug-command", enable_debug_command, "no", protected_words, IMMUTABLE),
     ENUM("enable-module-command", enable_module_command, "no", protected_words, IMMUTABLE),

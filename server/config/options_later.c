@@ -40,8 +40,18 @@ const struct config_row later_rows[] = {
 static int module_line(void *owner, struct config *c, const struct config_line *line,
                        const char **ret_error)
 {
-    (void)owner, (void)c, (void)line;
-    *ret_error = "loadmodule is not supported";
+    static const char *const json_modules[] = { "rejson.so", "librejson.so", "redisjson.so", "libjson.so" };
+    (void)owner;
+    struct bytes path = line->argv[1];
+    const char *slash = path.n ? memrchr(path.p, '/', path.n) : NULL;
+    struct bytes file = slash ? bytes_of(slash + 1, (size_t)(path.p + path.n - slash - 1)) : path;
+    for (size_t i = 0; i < sizeof(json_modules) / sizeof(*json_modules); i++) {
+        if (bytes_is(file, json_modules[i])) {
+            config_set_default(c, "json-enabled", "yes");
+            return 0;
+        }
+    }
+    *ret_error = "loadmodule is not supported, except for the JSON module";
     return -EINVAL;
 }
 

@@ -13,6 +13,7 @@
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/direct.h"
+#include "server/request/gates.h"
 
 static size_t memory(const struct client *c)
 {
@@ -306,6 +307,8 @@ static bool may_pipeline(const struct client *c, const struct gateway_request *r
         ((c->flags & CLIENT_PUBSUB) && client_in_subscriber_mode(c)) || (c->tracking && c->tracking->caching))
         return false;
     if (r->slot < 0 && ((r->cmd->row->flags & CMD_PROTECTED) || front_splits(c, r->cmd, r->argc)))
+        return false;
+    if (gate_hides(c->node, r->cmd))
         return false;
     return !(c->flags & CLIENT_RESTRICTED) ||
            acl_check(c->user, db_id(c->db), r->cmd, r->argc, r->argv, &at) == ACL_ALLOWED;

@@ -26,6 +26,7 @@ struct split {
 bool front_splits(const struct client *c, const struct command_entry *cmd, int argc)
 {
     const struct command *row = cmd->row;
+    argc -= command_arguments_after_keys(row);
     return row->routing == ROUTING_SPLIT && row->keys.first == 1 && argc > 1 + row->keys.step &&
            (argc - 1) % row->keys.step == 0 && front_is_relaxed(c);
 }
@@ -101,9 +102,9 @@ static int part_for(struct split *s, struct gateway_peer *owner)
 void front_split(struct call *c)
 {
     static const struct wait_kind kind = { .size = sizeof(struct split), .release = release };
-    const int step = c->cmd->row->keys.step;
+    const int step = c->cmd->row->keys.step, keys_end = c->argc - command_arguments_after_keys(c->cmd->row);
     struct split *s = wait_in_call(c, &kind);
-    s->keys_n = (c->argc - 1) / step;
+    s->keys_n = (keys_end - 1) / step;
     s->part_of_key = mem_alloc((size_t)s->keys_n * sizeof(*s->part_of_key));
     for (int i = 0; i < s->keys_n; i++)
         s->part_of_key[i] = part_for(s, peer_by_slot(node_gateway(c->node), (int)key_slot(c->argv[1 + (i * step)])));
@@ -115,7 +116,7 @@ void front_split(struct call *c)
     for (int part = 0; part < s->parts_n; part++) {
         ask.argc = 1;
         for (int i = 1; i < c->argc; i++)
-            if (s->part_of_key[(i - 1) / step] == part)
+            if (i >= keys_end || s->part_of_key[(i - 1) / step] == part)
                 argv[ask.argc++] = c->argv[i];
         ask.slot = (int)key_slot(argv[1]);
         gateway_ask(gateway_channel_of(c->client), &ask);

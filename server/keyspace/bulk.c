@@ -20,10 +20,20 @@ struct entry *ks_make_blob(const struct db *db, struct bytes key, struct blob *t
     return entry_new(key, expire, &v, access_new(db->ks));
 }
 
+struct entry *ks_make_json(const struct db *db, struct bytes key, struct blob *take, msec_t expire)
+{
+    struct entry_value v = take->n <= BLOB_SLAB_MAX ? entry_value_json(blob_bytes(take), key.n)
+                                                    : entry_value_blob(blob_ref(take));
+    v.type = TYPE_JSON;
+    struct entry *e = entry_new(key, expire, &v, access_new(db->ks));
+    blob_unref(take);
+    return e;
+}
+
 struct entry *ks_make_object(const struct db *db, struct bytes key, enum value_type type,
                              enum value_encoding encoding, void *take, msec_t expire)
 {
-    ASSERT(type != TYPE_STRING);
+    ASSERT(!value_is_bytes(type));
     struct entry_value v = { .type = type, .form = encoding, .pointer = take };
     if (type == TYPE_HASH && encoding & ENC_TIMES &&
         value_ops(type)->due((struct value_ref){ take, encoding }) != TABLE_NOT_DUE)

@@ -270,11 +270,19 @@ void slot_weigh(const struct db *db, struct table *t, const struct entry *e, int
 {
     struct slot *s = slot_of_table(t);
     s->bytes += (uint64_t)sign * entry_own_bytes(e);
-    if (head_type(e) == TYPE_STRING)
+    if (value_is_bytes(head_type(e)))
         return;
     db->ks->is_measured = false;
     s->collections += (uint32_t)sign;
     db->slots->collections += (uint64_t)(int64_t)sign;
+}
+
+uint64_t ks_json_keys(struct keyspace *ks)
+{
+    uint64_t n = 0;
+    for (const struct db *db = ks_next_used(ks, NULL); db; db = ks_next_used(ks, db))
+        n += db->sums.json_n;
+    return n;
 }
 
 uint64_t ks_slot_memory(const struct keyspace *ks, unsigned slot)
@@ -349,6 +357,7 @@ static void announce_gone(void *ctx, void *item)
     ks_notify(db, key, NOTIFY_GENERIC, "del");
     ks_touched(db, key);
     db_count_expire(db, expiry_raw(e), NO_EXPIRE);
+    db_count_json(db, e, -1);
 }
 
 /* Everybody hears of the keys while they are still there; then the slot's table goes as a whole. */
@@ -384,7 +393,7 @@ static uint64_t collection_bytes(const void *item)
 {
     const struct entry *e = item;
     enum { SAMPLES = 5 };
-    if (head_type(e) == TYPE_STRING)
+    if (value_is_bytes(head_type(e)))
         return 0;
     return value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), SAMPLES);
 }

@@ -8,7 +8,8 @@
 
 #define TYPES_OF(form)                                                                                                 \
     (form) >= ENC_LISTPACK && (form) < ENCODINGS_N ? TYPE_HASH : TYPE_STRING,                                          \
-        (form) == ENC_STREAM ? TYPE_STREAM : TYPE_LIST, TYPE_SET, TYPE_ZSET
+        (form) == ENC_STREAM ? TYPE_STREAM : TYPE_LIST,                                                                \
+        (form) == ENC_RAW || (form) == FORM_BLOB ? TYPE_JSON : TYPE_SET, TYPE_ZSET
 #define TYPES_FROM(form) TYPES_OF(form), TYPES_OF((form) + 1), TYPES_OF((form) + 2), TYPES_OF((form) + 3)
 const uint8_t head_types[HEAD_KIND + 1] = { TYPES_FROM(0), TYPES_FROM(4), TYPES_FROM(8), TYPES_FROM(12) };
 
@@ -38,6 +39,13 @@ struct entry_value entry_value_string(struct bytes s, size_t key_n, enum value_e
     if (entry_string_is_short(s.n, key_n))
         return (struct entry_value){ .type = TYPE_STRING, .form = encoding, .s = s };
     return entry_value_blob(blob_copy_of(s));
+}
+
+struct entry_value entry_value_json(struct bytes text, size_t key_n)
+{
+    struct entry_value v = entry_value_string(text, key_n, ENC_RAW);
+    v.type = TYPE_JSON;
+    return v;
 }
 
 static uint8_t *write_value(uint8_t *p, const struct entry_value *v)
@@ -240,7 +248,7 @@ msec_t entry_expire(const struct entry *e)
 
 struct bytes entry_string(const struct entry *e, char scratch[static 24])
 {
-    ASSERT(head_type(e) == TYPE_STRING);
+    ASSERT(value_is_bytes(head_type(e)));
     const uint8_t *value = value_at(e);
     unsigned form = head_form(e);
     if (form_is_short(form))
@@ -252,7 +260,7 @@ struct bytes entry_string(const struct entry *e, char scratch[static 24])
 
 size_t entry_string_len(const struct entry *e)
 {
-    ASSERT(head_type(e) == TYPE_STRING);
+    ASSERT(value_is_bytes(head_type(e)));
     const uint8_t *value = value_at(e);
     unsigned form = head_form(e);
     if (form_is_short(form))
@@ -281,19 +289,19 @@ struct blob *entry_blob(const struct entry *e)
 
 void *entry_object(const struct entry *e)
 {
-    ASSERT(head_type(e) != TYPE_STRING);
+    ASSERT(!value_is_bytes(head_type(e)));
     return pointer_at(value_at(e));
 }
 
 struct value_ref entry_collection(const struct entry *e)
 {
-    ASSERT(head_type(e) != TYPE_STRING);
+    ASSERT(!value_is_bytes(head_type(e)));
     return (struct value_ref){ pointer_at(value_at(e)), (enum value_encoding)head_form(e) };
 }
 
 void entry_set_collection(struct entry *e, struct value_ref r)
 {
-    ASSERT(head_type(e) != TYPE_STRING);
+    ASSERT(!value_is_bytes(head_type(e)));
     uint8_t *value = value_at(e);
     if (pointer_at(value) != r.object)
         memcpy(value, &r.object, sizeof r.object);
@@ -306,7 +314,7 @@ void entry_set_encoding(struct entry *e, enum value_encoding encoding)
     unsigned form = head_form(e);
     if (form == FORM_BLOB && encoding == ENC_RAW)
         return;
-    if (head_type(e) == TYPE_STRING) {
+    if (value_is_bytes(head_type(e))) {
         ASSERT(form_is_short(form)); /* raw and embstr have the same layout, the others have not */
         ASSERT(form_is_short((unsigned)encoding));
     }
@@ -325,7 +333,7 @@ size_t entry_memory(const struct entry *e, uint64_t samples)
     size_t n = class_of(entry_size(e)) + TABLE_SHARE;
     if (head_form(e) == FORM_BLOB)
         return n + blob_allocated(entry_blob(e));
-    if (head_type(e) == TYPE_STRING)
+    if (value_is_bytes(head_type(e)))
         return n;
     return n + value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), samples);
 }

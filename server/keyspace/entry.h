@@ -27,11 +27,13 @@ enum entry_form {
     FORM_INT32,
 };
 STATIC_ASSERT(FORM_INT32 < 16, "a form has 4 bits");
-STATIC_ASSERT(TYPES_N == 6 && TYPE_HASH % 4 == TYPE_STRING && TYPE_STREAM % 4 == TYPE_LIST, "see head_type");
+STATIC_ASSERT(TYPES_N == 7 && TYPE_HASH % 4 == TYPE_STRING && TYPE_STREAM % 4 == TYPE_LIST && TYPE_JSON % 4 == TYPE_SET,
+              "see head_type");
 STATIC_ASSERT(sizeof(struct entry) == 4, "the head");
 
 #define HEAD_FORM_SHIFT   2
 #define HEAD_KIND         63u       /* the type and the form */
+#define HEAD_MAY_BE_JSON  (TYPE_JSON & 3u) /* Strings lack this bit, so they need no lookup in head_types. */
 #define HEAD_MARK         (1u << 6) /* tells whether a walk has saved the key (walk.c) */
 #define HEAD_EXPIRES      (1u << 7)
 #define HEAD_ACCESS_SHIFT 8
@@ -65,7 +67,8 @@ static inline uint32_t head_make(enum value_type type, unsigned form, uint32_t a
     return ((uint32_t)type & 3) | form << HEAD_FORM_SHIFT | access << HEAD_ACCESS_SHIFT;
 }
 
-/* The head has only the low two bits of the type. The form tells strings from hashes, and lists from streams. */
+/* The head has only the low two bits of the type. The form tells strings from hashes, lists from streams, and sets
+ * from JSON documents. */
 extern const uint8_t head_types[HEAD_KIND + 1];
 static inline enum value_type head_type(const struct entry *e)
 {
@@ -268,6 +271,7 @@ struct entry_value entry_value_i64(int64_t v);
  * of key_n bytes. */
 struct entry_value entry_value_string(struct bytes s, size_t key_n, enum value_encoding);
 struct entry_value entry_value_blob(struct blob *take);
+struct entry_value entry_value_json(struct bytes text, size_t key_n);
 bool entry_string_is_short(size_t n, size_t key_n); /* a string of n bytes would be embedded */
 
 struct entry *entry_new(struct bytes key, msec_t expire, const struct entry_value *,

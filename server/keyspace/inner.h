@@ -22,6 +22,7 @@ enum due_kind {
 struct db_sums {
     uint64_t volatile_n;
     uint64_t timed_n; /* hashes whose fields have times; fields_settle first */
+    uint64_t json_n;  /* kept only for each database */
 };
 
 /* Says which walk may still need the keys of a table, and under which database number it saves them. */
@@ -293,6 +294,12 @@ static inline void db_note_room(struct db *db)
     db->tidy_rounds = ROUNDS;
     if (!list_linked(&db->untidy))
         list_push_back(&db->ks->untidy, &db->untidy);
+}
+
+static inline void db_count_json(struct db *db, const struct entry *e, int sign)
+{
+    if (__builtin_expect(e->head & HEAD_MAY_BE_JSON, 0) && head_type(e) == TYPE_JSON)
+        db->sums.json_n += (uint64_t)(int64_t)sign;
 }
 
 /* An expiry that a key had and has, as they are stored. */

@@ -225,6 +225,7 @@ struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
         table_insert(&db->table, &entry_kind, hash, e, due_of(e, expire));
     }
     db->ks->keys++;
+    db_count_json(db, e, 1);
     db_note_filled(db);
     if (expire != NO_EXPIRE)
         db_count_expire(db, NO_EXPIRE, expire);
@@ -240,6 +241,7 @@ void db_take_out(struct db *db, struct entry *e, const struct key_at *at)
     db_weigh(db, at->table, e, -1);
     table_remove(at->table, &entry_kind, &at->in);
     db->ks->keys--;
+    db_count_json(db, e, -1);
     db_note_room(db);
     if (e->head & HEAD_EXPIRES)
         db_count_expire(db, expiry_raw(e), NO_EXPIRE);
@@ -264,7 +266,7 @@ static void free_dropped(struct keyspace *ks, struct entry *e, enum notify_class
 {
     const struct ks_config *cfg = ks->config;
     enum ks_del how = why == NOTIFY_EXPIRED ? cfg->lazyfree_lazy_expire : cfg->lazyfree_lazy_eviction;
-    if (how == KS_DEL_LAZY || head_type(e) == TYPE_STRING || !ks->hooks.freed) {
+    if (how == KS_DEL_LAZY || value_is_bytes(head_type(e)) || !ks->hooks.freed) {
         entry_free_all(ks, e, how);
         return;
     }
@@ -439,6 +441,8 @@ struct entry *db_put(struct db *db, struct bytes key, const struct entry_value *
 
     walk_before_change(db, e);
     msec_t old = expiry_raw(e);
+    if (__builtin_expect((e->head | v->type) & HEAD_MAY_BE_JSON, 0))
+        db->sums.json_n += (uint64_t)(v->type == TYPE_JSON) - (head_type(e) == TYPE_JSON);
     if (flags & KS_KEEP_TTL)
         expire = expiry_of_key(old);
     int64_t due = expire == NO_EXPIRE ? TABLE_NOT_DUE : expire;
@@ -481,7 +485,7 @@ static void make_way(struct db *db, uint64_t hash, struct bytes key)
 static struct entry_value object_value(enum value_type type, enum value_encoding encoding,
                                        void *object)
 {
-    ASSERT(type != TYPE_STRING);
+    ASSERT(!value_is_bytes(type));
     return (struct entry_value){ .type = type, .form = encoding, .pointer = object };
 }
 
@@ -557,7 +561,7 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
     unsigned form = head_form(e);
     const uint8_t *value = value_at(e);
     struct entry_value v = { .type = head_type(e), .form = form };
-    if (v.type != TYPE_STRING) {
+    if (!value_is_bytes(v.type)) {
         v.pointer = value_ops(v.type)->copy(pointer_at(value), entry_encoding(e));
     } else if (form == FORM_BLOB) {
         v.pointer = blob_copy_or_ref(pointer_at(value));
@@ -566,6 +570,7 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
     } else {
         v = entry_value_string(short_at(value), to_key.n,
                                (enum value_encoding)form); /* a longer key may not leave room */
+        v.type = head_type(e);
     }
     struct entry *copy = db_add(to, to_hash, entry_new(to_key, expiry_raw(e), &v, access_new(to->ks)));
     if (own_matters(to))

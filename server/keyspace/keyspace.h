@@ -210,6 +210,10 @@ struct entry *ks_string_extend_sparse(struct db *, struct bytes key, size_t n, c
 /* The same for APPEND and SETRANGE, which copy `part` to `offset`. */
 struct entry *ks_string_write(struct db *, struct bytes key, size_t offset, struct bytes part);
 
+/* ---- JSON documents, whose normalized text (server/types/doc.h) is stored like a string and read with entry_string */
+struct entry *ks_set_json(struct db *, struct bytes key, struct bytes text, unsigned flags, msec_t expire);
+uint64_t ks_json_keys(struct keyspace *); /* in all databases */
+
 /* ---- any value ---- */
 /* Adds a collection under a key that is not there (asserted). Takes the object. */
 struct entry *ks_add_object(struct db *, struct bytes key, enum value_type, enum value_encoding, void *take);
@@ -248,6 +252,7 @@ bool entry_is_plain_hash(const struct entry *); /* a hash, and none of its field
  * An entry is made, its place is fetched (ks_prefetch_*), others are made, then it is put in. */
 struct entry *ks_make_string(const struct db *, struct bytes key, struct bytes value, msec_t expire);
 struct entry *ks_make_blob(const struct db *, struct bytes key, struct blob *take, msec_t expire);
+struct entry *ks_make_json(const struct db *, struct bytes key, struct blob *take, msec_t expire);
 struct entry *ks_make_object(const struct db *, struct bytes key, enum value_type, enum value_encoding, void *take,
                              msec_t expire);
 /* False: there is a key of this name, expired or not; the entry is still the caller's. */

@@ -75,7 +75,7 @@ static uint64_t collection_blocks(enum value_type type, struct value_ref v)
 
 static uint64_t blocks_of(const struct entry *e)
 {
-    return head_type(e) == TYPE_STRING ? 1 : collection_blocks(head_type(e), entry_collection(e));
+    return value_is_bytes(head_type(e)) ? 1 : collection_blocks(head_type(e), entry_collection(e));
 }
 
 /* Estimates the work of freeing a collection of so many blocks, in small blocks. */
@@ -139,7 +139,7 @@ static void free_now(struct entry *e)
 {
     if (head_form(e) == FORM_BLOB)
         blob_unref(entry_blob(e));
-    else if (head_type(e) != TYPE_STRING)
+    else if (!value_is_bytes(head_type(e)))
         value_ops(head_type(e))->free(entry_object(e), entry_encoding(e));
 }
 
@@ -156,7 +156,7 @@ void ks_discard(struct keyspace *ks, enum value_type type, struct value_ref take
 
 void value_free(struct keyspace *ks, struct entry *e, enum ks_del how)
 {
-    if (head_type(e) == TYPE_STRING)
+    if (value_is_bytes(head_type(e)))
         free_now(e);
     else
         ks_discard(ks, head_type(e), entry_collection(e), how);
@@ -229,7 +229,7 @@ static void give_entry(void *ctx, void *item)
     struct entry *e = item;
     if (lazyfree_takes_unsaved(ks, &ks->garbage->origin, e))
         return;
-    if (head_type(e) != TYPE_STRING && blocks_of(e) > BLOCKS_MAX)
+    if (!value_is_bytes(head_type(e)) && blocks_of(e) > BLOCKS_MAX)
         queue_object(ks, head_type(e), entry_collection(e), 0); /* it was counted as a key of its database */
     else
         free_now(e);

@@ -64,7 +64,7 @@ static void fetch_value(const struct entry *e)
         return;
     }
     const char *object = pointer_at(value_at(e)); /* The data of a blob usually follows its header. */
-    bool is_flat = head_type(e) == TYPE_STRING || head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET;
+    bool is_flat = value_is_bytes(head_type(e)) || head_form(e) == ENC_LISTPACK || head_form(e) == ENC_INTSET;
     fetch_all(&object, 1, is_flat ? FLAT_LINES : 1);
 }
 

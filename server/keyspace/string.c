@@ -50,6 +50,12 @@ struct entry *ks_set_blob(struct db *db, struct bytes key, struct blob *take, un
     return e;
 }
 
+struct entry *ks_set_json(struct db *db, struct bytes key, struct bytes text, unsigned flags, msec_t expire)
+{
+    const struct entry_value v = entry_value_json(text, key.n);
+    return db_put(db, key, &v, flags, expire);
+}
+
 /* Room for a string that grows: twice the size while small, a quarter more when large. */
 static size_t grown(size_t n)
 {

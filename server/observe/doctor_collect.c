@@ -46,6 +46,7 @@ void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     f->started = node_start_ms(n);
     const struct functions *functions = scripting_functions(node_scripting(n));
     f->restore_unfinished = functions_find(functions, BYTES("ouro_unfinished_restore")) != NULL;
+    f->json_keys = ks_json_keys(node_keyspace(n));
     stray_keys_find(n, f->stray_file, sizeof(f->stray_file));
     f->uring = strcmp(io_backend_name(io), "io_uring") == 0;
     f->uring_reason = io_backend_reason(io);

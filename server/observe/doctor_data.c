@@ -118,6 +118,15 @@ static enum doctor_state restore_unfinished(const struct doctor_facts *f, struct
                            "data as it is, run FUNCTION DELETE ouro_unfinished_restore on each master.");
 }
 
+static enum doctor_state json_hidden(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->json_keys == 0 || f->options->process.json_enabled)
+        return DOCTOR_FINE;
+    doctor_fix(w, "CONFIG SET json-enabled yes");
+    return doctor_found(w, "Clients cannot read this node's JSON documents (%s), because the JSON commands are off.",
+                        doctor_count((double)f->json_keys).s);
+}
+
 const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
     { "save-failed", DOCTOR_ERROR, save_failed, "the last snapshot or the last write to the append-only file failed" },
     { "save-old", DOCTOR_WARNING, save_old, "save points are configured, but changes have not been saved for 24 h" },
@@ -128,6 +137,7 @@ const struct doctor_check doctor_persistence_checks[PERSISTENCE_CHECKS] = {
     { "fork-slow", DOCTOR_WARNING, fork_slow, "the last fork took more than 200 ms" },
     { "restore-unfinished", DOCTOR_ERROR, restore_unfinished, "a restore has flushed the node and has not finished" },
     { "stray-keys", DOCTOR_WARNING, stray_keys, "the data directory has a file with keys that the node discarded" },
+    { "json-hidden", DOCTOR_WARNING, json_hidden, "the node has JSON keys, but json-enabled is no" },
 };
 
 /* ---- replication ---- */

@@ -57,6 +57,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     int64_t backup_age_s;
     bool backup_reported;
     uint64_t changes;
+    uint64_t json_keys;
     usec_t fork_us;
     bool restore_unfinished; /* ouro-slots has left its mark; see tools/slots/transfer/flush.c. */
     char stray_file[256]; /* see server/disk/stray_keys.h */
@@ -232,7 +233,7 @@ struct doctor_check {
 enum {
     SYSTEM_CHECKS = 10,
     MEMORY_CHECKS = 6,
-    PERSISTENCE_CHECKS = 8,
+    PERSISTENCE_CHECKS = 9,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 14,

@@ -39,7 +39,7 @@ static const struct section {
       DEFAULT | ALL | EVERYTHING,
       { info_replication, info_strong, info_held_replies, info_replication_guard } },
     { "CPU", DEFAULT | ALL | EVERYTHING | IN_SENTINEL, { info_cpu, info_cpu_wait } },
-    { "Modules", DEFAULT | ALL | EVERYTHING },
+    { "Modules", DEFAULT | ALL | EVERYTHING, { info_modules } },
     { "Commandstats", ALL | EVERYTHING, { info_commandstats } },
     { "Errorstats", DEFAULT | ALL | EVERYTHING, { info_errorstats } },
     { "Latencystats", ALL | EVERYTHING, { info_latencystats } },

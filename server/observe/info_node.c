@@ -325,6 +325,13 @@ void info_cpu_wait(struct node *n, struct stat_out *out)
             "Time that the process was throttled by the container's CPU limit", load.throttled_s);
 }
 
+void info_modules(struct node *n, struct stat_out *out)
+{
+    if (node_options(n)->process.json_enabled && LINES("module", "`ReJSON`, with `json-enabled yes`", STAT_ONE))
+        buf_printf(out->text, "module:name=%s,ver=%d,api=1,filters=0,usedby=[],using=[],options=[]\r\n",
+                   JSON_MODULE_NAME, JSON_MODULE_VERSION);
+}
+
 void info_cluster(struct node *n, struct stat_out *out)
 {
     GAUGE("cluster_enabled", NUM, ZERO, "redis_*", "1 in cluster mode", node_cluster(n) != NULL);

@@ -1,5 +1,5 @@
-/* Handles RDB content that Ouro does not support: module values, vector sets and arrays. The error names the type so
- * that the operator can act, and the content can be skipped so that the rest of the file loads. */
+/* Handles RDB content that Ouro does not support: module values other than JSON, vector sets and arrays. The error
+ * names the type so that the operator can act, and the content can be skipped so that the rest of the file loads. */
 #include "common/buf.h"
 #include "server/persist/rdb_inner.h"
 
@@ -62,18 +62,35 @@ static bool skip_module_data(struct rdb_reader *r)
 
 /* ---- values ---- */
 
-bool rdb_is_foreign(unsigned type)
+static bool take_module_id(struct rdb_reader *r)
 {
-    return type == RDB_MODULE_2 || type == RDB_ARRAY;
+    bool ok = r->has_module_id || rdb_get_length(r, &r->module_id);
+    r->has_module_id = false;
+    return ok;
 }
 
-bool rdb_refuse_foreign(struct rdb_reader *r, unsigned type)
+bool rdb_is_foreign(struct rdb_reader *r, unsigned type)
+{
+    bool is_readable;
+    if (type != RDB_MODULE_2)
+        return type == RDB_ARRAY;
+    r->has_module_id = take_module_id(r);
+    return !rdb_is_json_module(r->module_id, &is_readable) || !is_readable;
+}
+
+bool rdb_load_module_value(struct rdb_reader *r, unsigned type, struct rdb_value *ret)
 {
     char name[RDB_MODULE_NAME + 1];
+    bool is_readable;
     if (type == RDB_ARRAY)
         return rdb_fail(r, RDB_FOREIGN, "unsupported value type: array (Redis 8.8)");
-    if (!skip_id(r, name))
+    if (!take_module_id(r))
         return false;
+    if (rdb_is_json_module(r->module_id, &is_readable))
+        return is_readable ? rdb_load_json(r, r->module_id, ret)
+                           : rdb_fail(r, RDB_FOREIGN, "unsupported version %u of the JSON type (3 and 4 are supported)",
+                                      (unsigned)(r->module_id % 1024));
+    name_of(r->module_id, 64, RDB_MODULE_NAME, name);
     if (strcmp(name, "vectorset") == 0)
         return rdb_fail(r, RDB_FOREIGN, "unsupported value type: vector set (Redis 8)");
     return rdb_fail(r, RDB_FOREIGN, "the value has the module type '%s', but modules are not supported", name);
@@ -98,7 +115,7 @@ static bool skip_array(struct rdb_reader *r)
 
 bool rdb_skip_foreign(struct rdb_reader *r, unsigned type)
 {
-    return type == RDB_ARRAY ? skip_array(r) : skip_number(r) && skip_module_data(r);
+    return type == RDB_ARRAY ? skip_array(r) : take_module_id(r) && skip_module_data(r);
 }
 
 /* ---- module data and metadata ---- */

@@ -22,9 +22,14 @@ struct stream *rdb_load_stream(struct rdb_reader *, unsigned type);
  * not to be found. */
 bool rdb_skip_value(struct rdb_reader *, unsigned byte, const struct types_limits *);
 
+/* ---- JSON documents (rdb_json.c) ---- */
+bool rdb_is_json_module(uint64_t id, bool *ret_is_readable); /* Some versions of the type are not readable. */
+bool rdb_load_json(struct rdb_reader *, uint64_t id, struct rdb_value *ret);
+
 /* ---- what other servers have and we do not (rdb_foreign.c) ---- */
-bool rdb_is_foreign(unsigned type);                          /* a kind of value that is known and not had */
-bool rdb_refuse_foreign(struct rdb_reader *, unsigned type); /* false, and the reader names it */
+bool rdb_is_foreign(struct rdb_reader *, unsigned type); /* The next value is of a kind that is known and not had. */
+/* For RDB_MODULE_2 and RDB_ARRAY. Loads a JSON document, and fails with the name of any other type. */
+bool rdb_load_module_value(struct rdb_reader *, unsigned type, struct rdb_value *ret);
 bool rdb_skip_foreign(struct rdb_reader *, unsigned type);   /* false: damaged */
 /* Data of a module that hang on no key. They are refused, or skipped. */
 bool rdb_load_module_aux(struct rdb_reader *, bool skip);

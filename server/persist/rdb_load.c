@@ -284,7 +284,7 @@ static bool skim_key(struct load *l, unsigned type, struct bytes key)
 /* Freeing a huge collection at once would stall the server, so its keyspace frees it in the background. */
 static void discard(struct load *l, struct bytes key, struct rdb_value *v)
 {
-    if (l->o->frees_lazily && v->type != TYPE_STRING)
+    if (l->o->frees_lazily && !value_is_bytes(v->type))
         ks_drop_made(l->db, rdb_value_make(v, l->db, key, NO_EXPIRE));
     else
         rdb_value_done(v);
@@ -296,7 +296,7 @@ static bool load_key(struct load *l, unsigned type)
     struct rdb_value v;
     if (!rdb_get_string(l->r, RDB_SLOT_KEY, &key))
         return false;
-    if (l->o->skip_foreign && rdb_is_foreign(rdb_type_of(l->r, type)))
+    if (l->o->skip_foreign && rdb_is_foreign(l->r, rdb_type_of(l->r, type)))
         return skip_key(l, type, key);
     if (l->o->skim)
         return skim_key(l, type, key);

@@ -15,7 +15,7 @@ struct rdb_value {
     enum value_type type;
     bool empty; /* a collection without elements: there is no object, and no key can hold it */
     struct value_ref ref; /* collections */
-    struct bytes s;       /* strings: of the reader's slot or of the blob */
+    struct bytes s;       /* strings: of the reader's slot or of the blob; JSON: of the blob */
     struct blob *blob;
 };
 

@@ -53,6 +53,8 @@ struct rdb_reader {
     uint64_t before; /* bytes that have left buf */
     bool valkey;     /* the bytes are of Valkey's dialect (rdb_format.h): for who reads types */
     struct rdb_names *names; /* that hashes of the file share (rdb_hash.c); NULL: none */
+    bool has_module_id;      /* rdb_is_foreign has read it ahead. */
+    uint64_t module_id;
     bool checksum;
     uint64_t crc; /* of all bytes before buf[crc_at] */
     size_t crc_at;

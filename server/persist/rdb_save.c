@@ -37,6 +37,8 @@ unsigned rdb_value_type(const struct rdb_writer *w, const struct entry *e)
         return rdb_hash_type(w, entry_collection(e));
     case TYPE_STREAM:
         return v11 ? RDB_STREAM_LISTPACKS_3 : RDB_STREAM_LISTPACKS_2;
+    case TYPE_JSON:
+        return RDB_MODULE_2;
     case TYPES_N:
         break;
     }
@@ -244,6 +246,9 @@ static void put_value(struct rdb_writer *w, const struct entry *e, unsigned type
         return;
     case TYPE_STREAM:
         put_stream(w, entry_object(e));
+        return;
+    case TYPE_JSON:
+        rdb_put_json(w, entry_string(e, scratch));
         return;
     case TYPES_N:
         break;

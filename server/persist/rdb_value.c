@@ -310,9 +310,6 @@ static bool load_collection(struct loading *l, unsigned type, struct value_ref *
     case RDB_STREAM_LISTPACKS_5:
         *ret = (struct value_ref){ rdb_load_stream(l->r, type), ENC_STREAM };
         return ret->object != NULL;
-    case RDB_MODULE_2:
-    case RDB_ARRAY:
-        return rdb_refuse_foreign(l->r, type);
     case RDB_MODULE_PRE_GA:
         return rdb_fail(l->r, RDB_UNSUPPORTED, "value type %u is a Redis pre-release format", type);
     default:
@@ -333,6 +330,8 @@ bool rdb_load_value(struct rdb_reader *r, unsigned byte, const struct types_limi
         *ret = v;
         return true;
     }
+    if (type == RDB_MODULE_2 || type == RDB_ARRAY)
+        return rdb_load_module_value(r, type, ret);
     struct loading l = { r, limits };
     bool ok = load_collection(&l, type, &v.ref);
     /* A stream without entries is as good as any. */
@@ -359,10 +358,10 @@ struct entry *rdb_value_make(struct rdb_value *v, const struct db *db, struct by
                              msec_t expire)
 {
     ASSERT(!v->empty);
-    struct entry *e = v->type != TYPE_STRING
-                          ? ks_make_object(db, key, v->type, v->ref.enc, v->ref.object, expire)
-                      : v->blob ? ks_make_blob(db, key, v->blob, expire)
-                                : ks_make_string(db, key, v->s, expire);
+    struct entry *e = !value_is_bytes(v->type) ? ks_make_object(db, key, v->type, v->ref.enc, v->ref.object, expire)
+                      : v->type == TYPE_JSON   ? ks_make_json(db, key, v->blob, expire)
+                      : v->blob                ? ks_make_blob(db, key, v->blob, expire)
+                                               : ks_make_string(db, key, v->s, expire);
     *v = (struct rdb_value){ 0 };
     return e;
 }
@@ -376,6 +375,9 @@ struct entry *rdb_value_store(struct rdb_value *v, struct db *db, struct bytes k
     if (v->type == TYPE_STRING) {
         e = v->blob ? ks_set_blob(db, key, v->blob, 0, expire)
                     : ks_set_string(db, key, v->s, 0, expire);
+    } else if (v->type == TYPE_JSON) {
+        e = ks_set_json(db, key, v->s, 0, expire);
+        blob_unref(v->blob);
     } else {
         e = ks_add_object(db, key, v->type, v->ref.enc, v->ref.object);
         if (expire != NO_EXPIRE)

@@ -516,6 +516,11 @@ bool call_compresses(const struct call *c)
     return node_options(c->node)->persist.rdbcompression;
 }
 
+unsigned call_json_dialect(const struct call *c)
+{
+    return c->client->kind->json_dialect ? c->client->kind->json_dialect(c->client) : 0;
+}
+
 size_t call_bulk_max(const struct call *c)
 {
     if (c->flags & CALL_FROM_MASTER)

@@ -53,8 +53,15 @@ static bool refuse(struct client *client, struct command_entry *cmd, const char 
     return false;
 }
 
+unsigned gate_hidden_flags(struct node *node)
+{
+    return node_options(node)->process.json_enabled ? 0 : CMD_JSON;
+}
+
+#define JSON_HINT "(the JSON commands require json-enabled yes)"
+
 /* "ERR unknown command 'x', with args beginning with: 'a' 'b' ": name and arguments are each cut at 128 bytes. */
-static bool refuse_unknown(struct client *client, int argc, const struct bytes *argv)
+static bool refuse_unknown(struct client *client, int argc, const struct bytes *argv, const char *hint)
 {
     if (bytes_is(argv[0], "post") || bytes_is(argv[0], "host:")) {
         log_warning("Possible SECURITY ATTACK detected. %s sent an HTTP request to the data port and was disconnected. "
@@ -80,6 +87,7 @@ static bool refuse_unknown(struct client *client, int argc, const struct bytes *
     buf_append(&b, bytes_of(argv[0].p, strnlen(argv[0].p, argv[0].n < CUT ? argv[0].n : CUT)));
     buf_append_str(&b, "', with args beginning with: ");
     buf_append(&b, bytes_of(args, n));
+    buf_append_str(&b, hint);
     multi_reject(client);
     client_error_now(client, buf_bytes(&b));
     buf_done(&b);
@@ -103,8 +111,8 @@ bool gate_protected_ok(struct client *client, int mode)
 /* What is wrong with the request itself; true when nothing is. */
 static bool known_and_shaped(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    if (__builtin_expect(!cmd, 0))
-        return refuse_unknown(client, argc, argv);
+    if (__builtin_expect(!cmd || gate_hides(client->node, cmd), 0))
+        return refuse_unknown(client, argc, argv, cmd ? JSON_HINT : "");
     if ((cmd->row->flags & CMD_CONTAINER) && argc > 1)
         return refuse_subcommand(client, argv[0], argv[1]);
     if (__builtin_expect(command_arity_ok(cmd->row, argc), 1))
@@ -645,6 +653,8 @@ static const char *slot_obstacle(struct client *inner, struct command_entry *cmd
 bool gate_is_for_scripts(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,
                          const struct gate_script *s)
 {
+    if (cmd && gate_hides(inner->node, cmd) && !s->obeyed)
+        return refuse(inner, NULL, "ERR Unknown Redis command called from script " JSON_HINT);
     const char *obstacle = call_obstacle(cmd, argc, s);
     bool unknown = !cmd || ((cmd->row->flags & CMD_CONTAINER) && argc > 1); /* a subcommand: counts for none */
     return !obstacle || refuse(inner, unknown ? NULL : cmd, obstacle);

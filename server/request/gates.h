@@ -53,3 +53,10 @@ int gate_forbids(struct client *, struct db *runs_in, const struct command_entry
                  int context, struct buf *ret_why);
 /* Whether a command protected by `mode` (PROTECTED_* of options.h) may be used by this client. */
 bool gate_protected_ok(struct client *, int mode);
+
+/* Returns the flags of the commands that clients cannot see with the current settings. */
+unsigned gate_hidden_flags(struct node *);
+static inline bool gate_hides(struct node *node, const struct command_entry *cmd)
+{
+    return __builtin_expect(cmd->row->flags & CMD_JSON, 0) && gate_hidden_flags(node);
+}

@@ -160,8 +160,9 @@ static bool send_whole(struct slot_copy *c, struct entry *e)
         send_string(c, e);
         return true;
     }
-    bool small =
-        enc == ENC_STREAM ? entry_memory(e, MEMORY_SAMPLES) <= SMALL_STREAM : enc == ENC_LISTPACK || enc == ENC_INTSET;
+    bool small = entry_type(e) == TYPE_JSON ? entry_string_len(e) <= SMALL_STRING
+                 : enc == ENC_STREAM        ? entry_memory(e, MEMORY_SAMPLES) <= SMALL_STREAM
+                                            : enc == ENC_LISTPACK || enc == ENC_INTSET;
     return small && !c->value.no_restore && send_payload(c, e);
 }
 

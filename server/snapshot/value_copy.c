@@ -13,6 +13,7 @@
 #include "common/num.h"
 #include "server/base/effect.h"
 #include "server/keyspace/slots.h"
+#include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/hash.h"
 #include "server/types/list.h"
@@ -497,14 +498,40 @@ static bool stream_piece(struct value_copy *v, const struct entry *e)
     return v->stream.in_groups && v->stream.group_at == names->n;
 }
 
+/* ---- JSON documents, which are one piece because any write to them costs as much ---- */
+
+static bool json_piece(struct value_copy *v, const struct entry *e)
+{
+    char scratch[ELEMENT_SCRATCH];
+    struct buf payload = BUF_INIT(BUF_IF_ANY);
+    bool restores = !v->no_restore && rdb_dump_timeless(e, RDB_VERSION, false, &payload) == 0;
+    put_head(v->out, restores ? "RESTORE" : "JSON.SET", entry_key(e), 2);
+    resp_bulk_str(v->out, restores ? "0" : "$");
+    resp_bulk(v->out, restores ? buf_bytes(&payload) : entry_string(e, scratch));
+    buf_done(&payload);
+    return true;
+}
+
 /* ---- any type ---- */
+
+static bool put_piece(struct value_copy *v, const struct entry *e)
+{
+    switch (v->type) {
+    case TYPE_STRING: return string_piece(v, e);
+    case TYPE_LIST: return list_piece(v, e);
+    case TYPE_SET:
+    case TYPE_ZSET:
+    case TYPE_HASH: return table_piece(v, e);
+    case TYPE_STREAM: return stream_piece(v, e);
+    case TYPE_JSON: return json_piece(v, e);
+    case TYPES_N: break;
+    }
+    PANIC("a value without a type");
+}
 
 bool value_copy_piece(struct value_copy *v, const struct entry *e)
 {
-    bool last = v->type == TYPE_STRING   ? string_piece(v, e)
-                : v->type == TYPE_LIST   ? list_piece(v, e)
-                : v->type == TYPE_STREAM ? stream_piece(v, e)
-                                         : table_piece(v, e);
+    bool last = put_piece(v, e);
     if (last && entry_expire(e) != NO_EXPIRE) {
         put_head(v->out, "PEXPIREAT", entry_key(e), 1);
         resp_bulk_i64(v->out, entry_expire(e));
@@ -533,9 +560,12 @@ static bool is_forwarded(const struct value_copy *v, const struct effect *fx)
     case TYPE_STREAM:
         return IS_ONE_OF(fx, "xadd", "xtrim", "xdel", "xack", "xclaim") ||
                (fx->cmd->parent && strcmp(fx->cmd->parent->row->name, "xgroup") == 0);
-    default:
-        return false;
+    case TYPE_LIST:
+    case TYPE_JSON:
+    case TYPES_N:
+        break;
     }
+    return false;
 }
 
 bool value_copy_follow(struct value_copy *v, const struct effect *fx, int key_at)

@@ -13,6 +13,7 @@
 static const char *const type_names[TYPES_N] = {
     [TYPE_STRING] = "string", [TYPE_LIST] = "list", [TYPE_SET] = "set",
     [TYPE_ZSET] = "zset",     [TYPE_HASH] = "hash", [TYPE_STREAM] = "stream",
+    [TYPE_JSON] = "ReJSON-RL",
 };
 
 static const char *const encoding_names[ENCODINGS_N] = {

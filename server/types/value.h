@@ -16,8 +16,15 @@ enum value_type {
     TYPE_ZSET,
     TYPE_HASH,
     TYPE_STREAM,
+    TYPE_JSON,
     TYPES_N,
 };
+
+/* These values are stored as bytes, in their entry or in a blob. All others are collections, which have value_ops. */
+static inline bool value_is_bytes(enum value_type type)
+{
+    return type == TYPE_STRING || type == TYPE_JSON;
+}
 
 enum value_encoding {
     ENC_RAW,    /* string: bytes, as APPEND and SETRANGE leave them, or longer than ENC_EMBSTR_MAX */
@@ -125,6 +132,6 @@ struct value_ops {
     .free = object_free, .free_some = object_free_some, .copy = object_copy,                       \
     .elements = object_elements, .memory = object_memory, .digest = object_digest
 
-/* NULL for strings. Filled by types/value.c from the types that exist. */
+/* NULL if value_is_bytes. Filled by types/value.c from the types that exist. */
 const struct value_ops *value_ops(enum value_type);
 struct value_ref value_new_empty(enum value_type); /* a list, set or sorted set */

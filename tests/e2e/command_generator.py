@@ -14,11 +14,11 @@ LEFT_OUT = {"auth", "client", "discard", "exec", "hello", "multi", "quit", "rese
 ADDRESS_ARGUMENTS = {"host", "ip", "port"}
 # The relative frequency of a command is 1, or 5 if it writes, unless it is listed here.
 WEIGHTS = {"flushall": 0.1, "flushdb": 0.2, "swapdb": 1, "select": 2, "xadd": 30, "xgroup|create": 15, "xreadgroup": 15,
-           "set": 20, "hsetex": 15, "zadd": 15, "sadd": 15, "rpush": 15, "sort": 15, "dump": 5}
+           "set": 20, "hsetex": 15, "zadd": 15, "sadd": 15, "rpush": 15, "sort": 15, "dump": 5, "json.set": 20}
 
 DATABASES = 3
 KEY_PREFIXES = {"string": "string", "bitmap": "string", "list": "list", "set": "set", "sorted-set": "zset", "geo": "geo",
-                "hash": "hash", "stream": "stream", "hyperloglog": "hll"}
+                "hash": "hash", "stream": "stream", "hyperloglog": "hll", "json": "json"}
 DAY = 86400
 UINT64_MAX = 2 ** 64 - 1
 EXTREME_INTEGERS = [0, -1, -300, 255, 65536] + [sign * (2 ** bits + delta) for bits in (31, 32, 48, 53, 62, 63)
@@ -44,9 +44,11 @@ CHOICES = {
     "command": ["GET", "MSETEX", "XREADGROUP", "ZUNIONSTORE", "SORT"],
     "by-pattern": ["nosort", "string*", "hash*->0", "hash*->1"],
     "get-pattern": ["#", "string*", "hash*->0", "hash*->1"],
+    "path": ["$", "$", ".", "$.a", ".a", "$..*", "..a", "$[0]", "$.*[-1:]", "$..[?(@>0)]"],
     "ifdeq-digest": ["0" * 16],
     "ifdne-digest": ["0" * 16],
 }
+JSON_VALUES = ['{"a":[1,"x",true],"b":{"a":2.5}}', '[[1,2],"y",false]', '{"a":null}', '"z"', "true"]
 STREAM_IDS = {"id", "start", "end", "lastid", "last-id", "max-deleted-id"}
 RANGE_BOUNDS = {"min", "max", "start", "stop"}
 
@@ -155,6 +157,8 @@ class Generator:
             return self.random.choice(EXTREME_INTEGERS)
         if name in CHOICES:
             return self.random.choice(CHOICES[name])
+        if self.command.group == "json" and name == "value" and self.sometimes(0.8):
+            return self.random.choice(JSON_VALUES)
         if name == "serialized-value":
             return self.payloads[int(self.random.random() * len(self.payloads))]
         if self.command.group == "stream" and name in STREAM_IDS:
@@ -173,7 +177,7 @@ class Generator:
     def integer(self, name):
         if name.startswith("num"):
             return self.repeats
-        if name.endswith("db") or name.startswith("index") and self.command.group != "list":
+        if name.endswith("db") or name.startswith("index") and self.command.group not in ("list", "json"):
             return self.random.randrange(DATABASES)
         if name == "seconds":
             return self.random.choice([1, 1000, 1000, 26 * DAY, 60 * DAY, 40000 * DAY])

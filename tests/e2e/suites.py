@@ -26,6 +26,7 @@ BACKEND_INDEPENDENT = """
     unfit_masters failed_changes returning_nodes
     gateway_differential gateway_direct gateway_mixed gateway_reports planned_* tool_options transactions walk_random
     backup_reports cluster_valkey_tools gateway_program_fuzz gateway_reads gateway_script* health* hot_keys own_text places
+    every_type json*
     loading_master restarted_replicas scan_cursors strong_expiry strong_reports strong_restarts tracking_memory unsynced_writes zero_tail""".split()
 
 # These files take long as a whole, so they start first.
@@ -40,7 +41,7 @@ LONG = """
 # The quick suite has the basics of each area, from files that start few servers.
 QUICK = """
     acl aof client_cmd cluster_file cluster_routing command commandlog config_set data expired_keys gateway_forwarding
-    gateway_programs hash_fields history lifecycle manual_examples manual_log manual_tables metrics
+    gateway_programs hash_fields history json_vectors lifecycle manual_examples manual_log manual_tables metrics
     newer_commands observe old_files payloads persist pipeline_gates protocol pubsub references repair
     script_state scripts start tool_options transactions""".split()
 

@@ -27,7 +27,7 @@ BATCHES_PER_ROUND = 40
 BATCH = 20
 
 # The limit on strings keeps SETBIT and SETRANGE with extreme offsets cheap.
-OPTIONS = ["--proto-max-bulk-len", "1mb", "--notify-keyspace-events", "KEA", "--repl-ping-replica-period", 3600]
+OPTIONS = ["--proto-max-bulk-len", "1mb", "--notify-keyspace-events", "KEA", "--repl-ping-replica-period", 3600, "--json-enabled", "yes"]
 MASTER_OPTIONS = ["--appendonly", "yes", "--appendfsync", "no", "--auto-aof-rewrite-percentage", 0]
 ENCODING_LIMITS = ["hash-max-listpack-entries", "set-max-listpack-entries", "set-max-intset-entries",
                    "zset-max-listpack-entries", "list-max-listpack-size", "stream-node-max-entries"]
@@ -35,7 +35,7 @@ ENCODING_LIMITS = ["hash-max-listpack-entries", "set-max-listpack-entries", "set
 # A script reads a whole database at one instant, so nothing expires between two of its reads.
 READ_DATABASE = """
 local readers = {string = {'GET'}, list = {'LRANGE', 0, -1}, set = {'SMEMBERS'}, hash = {'HGETALL'},
-                 zset = {'ZRANGE', 0, -1, 'WITHSCORES'}}
+                 zset = {'ZRANGE', 0, -1, 'WITHSCORES'}, ['ReJSON-RL'] = {'JSON.GET'}}
 local rows = {}
 for _, key in ipairs(redis.call('KEYS', '*')) do
     local kind = redis.call('TYPE', key).ok

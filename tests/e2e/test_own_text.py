@@ -127,7 +127,7 @@ def tokens(arguments):
 
 
 def test_help_has_every_subcommand_with_its_options_and_summary(start):
-    with start(["--cluster-enabled", "yes", "--cluster-port", harness.free_port()]).raw() as c:
+    with start(["--cluster-enabled", "yes", "--cluster-port", harness.free_port(), "--json-enabled", "yes"]).raw() as c:
         replies = {name: c.cmd(name, "HELP") for name in CONTAINERS if name != "sentinel"}
     assert all(isinstance(line, harness.Status) for reply in replies.values() for line in reply)
     for entry in DOCS:

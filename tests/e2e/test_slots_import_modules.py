@@ -1,4 +1,4 @@
-"""ouro-slots import from a mock of a server whose key `json` has a module type, and module commands in a restore."""
+"""ouro-slots import from a mock of a server whose key `bloom` has a module type, and module commands in a restore."""
 
 import contextlib
 import socket
@@ -16,7 +16,7 @@ from transfer_harness import address, contents, make_fixture, write  # noqa: F40
 
 pytestmark = pytest.mark.ouro_only
 VALUE = b"\x81" + b"\x45" * 8 + b"\x00"     # a module ID and the end marker
-SNAPSHOT = b"REDIS0011\x00\x01a\x011\x07\x04json" + VALUE + b"\x00\x01z\x012\xff" + bytes(8)
+SNAPSHOT = b"REDIS0011\x00\x01a\x011\x07\x05bloom" + VALUE + b"\x00\x01z\x012\xff" + bytes(8)
 
 
 def bulk(data):
@@ -26,7 +26,7 @@ def bulk(data):
 def with_module_commands(table):
     """Extends the reply to COMMAND. The numbers are the first key, the last key and the step."""
     rows = [b"*6\r\n%s\r\n:-1\r\n*1\r\n+module\r\n:%d\r\n:%d\r\n:%d\r\n" % (bulk(name), *keys)
-            for name, *keys in ((b"JSON.SET", 1, 1, 1), (b"bothstore", 1, 2, 1), (b"FT.CREATE", 0, 0, 0))]
+            for name, *keys in ((b"BF.ADD", 1, 1, 1), (b"bothstore", 1, 2, 1), (b"FT.CREATE", 0, 0, 0))]
     count, rest = table[1:].split(b"\r\n", 1)
     return b"*%d\r\n%s" % (int(count) + len(rows), b"".join(rows) + rest)
 
@@ -40,7 +40,7 @@ def relay(source, destination):
 
 
 class ModuleSource(socketserver.StreamRequestHandler):
-    """Passes requests to a real server, but replaces its command table, its DUMP of `json`, and optionally its snapshot."""
+    """Passes requests to a real server, but replaces its command table, its DUMP of `bloom`, and optionally its snapshot."""
 
     disable_nagle_algorithm = True
 
@@ -72,9 +72,9 @@ class ModuleSource(socketserver.StreamRequestHandler):
 
 @contextlib.contextmanager
 def mock_of(source, snapshot=None, before=lambda words: None):
-    write(source, [("MSET", "a", 1, "json", "placeholder", "z", 2)])
+    write(source, [("MSET", "a", 1, "bloom", "placeholder", "z", 2)])
     with socketserver.ThreadingTCPServer(("127.0.0.1", 0), ModuleSource) as mock:
-        mock.real, mock.snapshot, mock.dump = source.nodes[0], snapshot, source.nodes[0].cmd("DUMP", "json")
+        mock.real, mock.snapshot, mock.dump = source.nodes[0], snapshot, source.nodes[0].cmd("DUMP", "bloom")
         mock.before = before
         threading.Thread(target=mock.serve_forever, args=[0.05]).start()
         try:
@@ -92,9 +92,9 @@ def test_module_data_is_omitted_only_on_request(make, options):
     source, target = make(), make()
     with mock_of(source, SNAPSHOT) as mock:
         said = slots("import", mock, address(target), *options, code=1)
-        assert "json" in said and "--skip-unsupported" in said
+        assert "bloom" in said and "--skip-unsupported" in said
         assert "omitted" in slots("import", mock, address(target), *options, "--flush", "--skip-unsupported")
-    assert contents(target) == {key: value for key, value in contents(source).items() if key != (0, b"json")}
+    assert contents(target) == {key: value for key, value in contents(source).items() if key != (0, b"bloom")}
 
 
 def test_a_truncated_or_damaged_snapshot_fails_the_import(make):
@@ -104,7 +104,7 @@ def test_a_truncated_or_damaged_snapshot_fails_the_import(make):
             assert message in slots("import", mock, address(target), "--flush", "--skip-unsupported", code=1).splitlines()[-1]
 
 
-@pytest.mark.parametrize("lines, name", [(["JSON.SET json $ 1"], "JSON.SET"), (["FT.CREATE index"], "FT.CREATE"),
+@pytest.mark.parametrize("lines, name", [(["BF.ADD bloom 1"], "BF.ADD"), (["FT.CREATE index"], "FT.CREATE"),
                                          (["MULTI", "SET a 1", "bothstore a z", "EXEC"], "bothstore")])
 def test_a_module_command_in_the_stream_fails_the_import(make, lines, name):
     source, target = make(), make()
@@ -118,21 +118,21 @@ def test_omitted_module_commands_leave_no_outdated_values(make):
     source, target = make(), make()
     with mock_of(source) as mock, following(mock, target, "--skip-unsupported") as tool:
         write(target, [("MSET", "a", "outdated", "z", "outdated")])
-        replicate(source, "MULTI", "JSON.SET json $ 1", "bothstore a z", "EXEC", "FT.CREATE index", "NEW.MODULE", "JSON.SET json")
+        replicate(source, "MULTI", "BF.ADD bloom 1", "bothstore a z", "EXEC", "FT.CREATE index", "NEW.MODULE", "BF.ADD bloom")
         write(source, [("SET", "overwritten", 1)])
         wait_until(lambda: tool.poll() or target.nodes[0].cmd("EXISTS", "overwritten"), 60)
-        write(source, [("COPY", "json", "overwritten", "REPLACE")])
+        write(source, [("COPY", "bloom", "overwritten", "REPLACE")])
         said = cut_over(tool)
-    assert all(said.count("module command " + name) == 1 for name in ("JSON.SET", "bothstore", "FT.CREATE", "NEW.MODULE"))
+    assert all(said.count("module command " + name) == 1 for name in ("BF.ADD", "bothstore", "FT.CREATE", "NEW.MODULE"))
     assert strings(target) == {"0:a": b"1", "0:z": b"2"}
 
 
 def test_module_commands_in_an_append_only_file_are_omitted_only_on_request(make, tmp_path):
-    target, commands = make(), ["SET a 1", "JSON.SET json $ 1", "FT.CREATE index", "INCR a"]
+    target, commands = make(), ["SET a 1", "BF.ADD bloom 1", "FT.CREATE index", "INCR a"]
     for lines in commands, ["MULTI", *commands, "EXEC"]:
         write(target, [("SET", "a", "old")])
         restore = "restore", write_aof(tmp_path / "x.aof", *lines), address(target), "--flush"
         said = slots(*restore, code=1)
-        assert "JSON.SET" in said and "--skip-unsupported" in said and strings(target) == {"0:a": b"old"}
-        assert "omitted: 2, such as JSON.SET" in slots(*restore, "--skip-unsupported")
+        assert "BF.ADD" in said and "--skip-unsupported" in said and strings(target) == {"0:a": b"old"}
+        assert "omitted: 2, such as BF.ADD" in slots(*restore, "--skip-unsupported")
         assert strings(target) == {"0:a": b"2"}

@@ -294,7 +294,7 @@ def test_an_append_only_file_is_replayed_to_the_requested_point(make, tmp_path):
             (["SET a 1", "#TS:2000"], ["--until", 1000], "before 1970-01-01T00:33:20Z"),
             (["#TS:500", "SET a 1"], ["--until", 1000], "would undo nothing"),
             (["#TS:500", "SET a 1", "FLUSHALL"], ["--before-flush", "--until", "2099-01-01"], "would undo nothing"),
-            (["SET a 1", "MULTI", "SET b 1"], [], "truncated"), (["SET a 1", "JSON.SET a b c"], [], "JSON.SET")]:
+            (["SET a 1", "MULTI", "SET b 1"], [], "truncated"), (["SET a 1", "BF.ADD a b"], [], "BF.ADD")]:
         assert message in slots("restore", write_aof(path, *lines), address(target), *options, code=1)
     assert "future" in slots("restore", path, address(target), "--until", int(time.time() * 1000), code=2)
     assert not strings(target)

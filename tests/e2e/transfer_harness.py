@@ -12,7 +12,8 @@ from slots_tool import form
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 FAR = 2 ** 42
 READS = {b"string": ("GET",), b"list": ("LRANGE", 0, -1), b"set": ("SMEMBERS",), b"hash": ("HGETALL",),
-         b"zset": ("ZRANGE", 0, -1, "WITHSCORES"), b"stream": ("XRANGE", "-", "+"), b"none": ("GET",)}
+         b"zset": ("ZRANGE", 0, -1, "WITHSCORES"), b"stream": ("XRANGE", "-", "+"), b"ReJSON-RL": ("JSON.GET",),
+         b"none": ("GET",)}
 
 
 @pytest.fixture(name="make")

@@ -128,7 +128,7 @@ static void check_sealed(const char *head, struct bytes body)
 static void digest_of(const struct entry *e, unsigned char ret[DIGEST])
 {
     memset(ret, 0, DIGEST);
-    if (entry_type(e) != TYPE_STRING) {
+    if (!value_is_bytes(entry_type(e))) {
         value_ops(entry_type(e))->digest(entry_object(e), entry_encoding(e), ret);
         return;
     }

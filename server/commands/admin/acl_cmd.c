@@ -12,6 +12,7 @@
 #include "server/base/events.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/request/gates.h"
 
 static struct acl *acl_of(const struct call *c)
 {
@@ -27,7 +28,7 @@ static void list_category(struct call *c, int category)
     for (int id = 0; id < command_ids(); id++) {
         const struct command_entry *cmd = command_by_id(id);
         const struct command_docs *d = command_docs(cmd);
-        if (!d || !(d->acl & 1u << category))
+        if (!d || !(d->acl & 1u << category) || gate_hides(c->node, cmd))
             continue;
         resp_bulk_str(c->w, cmd->full_name);
         n++;
@@ -42,8 +43,9 @@ static void cmd_cat(struct call *c)
         return;
     }
     if (c->argc == 2) {
-        reply_array(c, ACL_CATEGORIES);
-        for (int i = 0; i < ACL_CATEGORIES; i++)
+        int shown = gate_hidden_flags(c->node) & CMD_JSON ? ACL_CAT_JSON : ACL_CATEGORIES;
+        reply_array(c, shown);
+        for (int i = 0; i < shown; i++)
             resp_bulk_str(c->w, acl_category_names[i]);
         return;
     }

@@ -7,6 +7,7 @@
 #include "common/glob.h"
 #include "server/base/call.h"
 #include "server/base/command_docs.h"
+#include "server/request/gates.h"
 
 /* ---- parts of replies ---- */
 
@@ -181,41 +182,43 @@ static void reply_info_cached(struct writer *w, const struct command_entry *e)
     writer_append(w, bytes_of((*info)->data, (*info)->n));
 }
 
-static struct blob *all_infos(int resp)
+static struct blob *all_infos(int resp, unsigned hidden)
 {
     struct writer_buf text;
     writer_buf_init(&text, resp);
-    resp_array(&text.w, command_shown_count());
-    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+    resp_array(&text.w, command_shown_count(hidden));
+    for (const struct command_entry *e = command_shown_after(NULL, hidden); e; e = command_shown_after(e, hidden))
         reply_info(&text.w, e);
     return take_text(&text);
 }
 
-/* Kept once somebody has asked: many clients ask as they connect, and only the protocol changes it. */
-static void reply_info_all(struct writer *w)
+/* The reply is cached, because many clients request it when they connect. Only the protocol and json-enabled change
+ * it. */
+static void reply_info_all(struct call *c)
 {
-    static struct blob *known[2];
-    struct blob **all = &known[w->resp == 3];
+    static struct blob *known[2][2];
+    unsigned hidden = gate_hidden_flags(c->node);
+    struct blob **all = &known[c->w->resp == 3][hidden != 0];
     if (!*all)
-        *all = all_infos(w->resp);
-    w->ops->ref(w, *all, 0, (*all)->n);
+        *all = all_infos(c->w->resp, hidden);
+    c->w->ops->ref(c->w, *all, 0, (*all)->n);
 }
 
 static void cmd_command(struct call *c)
 {
-    reply_info_all(c->w);
+    reply_info_all(c);
 }
 
 static void cmd_command_info(struct call *c)
 {
     if (c->argc == 2) {
-        reply_info_all(c->w);
+        reply_info_all(c);
         return;
     }
     reply_array(c, c->argc - 2);
     for (int i = 2; i < c->argc; i++) {
         const struct command_entry *e = command_find(c->argv[i]);
-        if (e)
+        if (e && !gate_hides(c->node, e))
             reply_info_cached(c->w, e);
         else
             reply_null(c);
@@ -224,7 +227,7 @@ static void cmd_command_info(struct call *c)
 
 static void cmd_command_count(struct call *c)
 {
-    reply_int(c, command_shown_count());
+    reply_int(c, command_shown_count(gate_hidden_flags(c->node)));
 }
 
 /* ---- COMMAND DOCS ---- */
@@ -342,8 +345,9 @@ static void reply_docs(struct writer *w, const struct command_entry *e)
 static void cmd_command_docs(struct call *c)
 {
     if (c->argc == 2) {
-        resp_map(c->w, command_shown_count());
-        for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e))
+        unsigned hidden = gate_hidden_flags(c->node);
+        resp_map(c->w, command_shown_count(hidden));
+        for (const struct command_entry *e = command_shown_after(NULL, hidden); e; e = command_shown_after(e, hidden))
             reply_docs(c->w, e);
         return;
     }
@@ -351,7 +355,7 @@ static void cmd_command_docs(struct call *c)
     int n = 0;
     for (int i = 2; i < c->argc; i++) {
         const struct command_entry *e = command_find(c->argv[i]);
-        if (!e)
+        if (!e || gate_hides(c->node, e))
             continue;
         reply_docs(c->w, e);
         n++;
@@ -409,7 +413,8 @@ static void cmd_command_list(struct call *c)
     int category = filter == LIST_CATEGORY ? acl_category_find(operand) : -1;
     struct writer_mark mark = resp_later(c->w);
     int64_t n = 0;
-    for (const struct command_entry *e = command_shown_after(NULL); e; e = command_shown_after(e)) {
+    unsigned hidden = gate_hidden_flags(c->node);
+    for (const struct command_entry *e = command_shown_after(NULL, hidden); e; e = command_shown_after(e, hidden)) {
         for (int s = -1; s < e->subs_n; s++) {
             const struct command_entry *one = s < 0 ? e : &e->subs[s];
             if (!list_takes(one, filter, category, operand))
@@ -430,7 +435,7 @@ static bool getkeys(struct call *c, struct key_refs *ret_keys)
     const struct bytes *argv = c->argv + 2;
     int argc = c->argc - 2;
     const struct command_entry *e = command_resolve_whole(argv, argc);
-    if (!e) {
+    if (!e || gate_hides(c->node, e)) {
         reply_error(c, "ERR Invalid command specified");
         return false;
     }

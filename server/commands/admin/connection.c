@@ -10,6 +10,7 @@
 #include "server/base/version.h"
 #include "server/drivers/replication/replication.h"
 #include "server/gateway/health.h"
+#include "server/commands/admin/module_cmd.h"
 
 static const char wrong_pass[] = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -127,7 +128,7 @@ static void cmd_hello(struct call *c)
         resp_bulk_str(c->w, replica ? "replica" : "master");
     }
     resp_bulk_str(c->w, "modules");
-    resp_empty_array(c->w);
+    reply_modules(c);
     if (*zone) { /* clients that read from the nearest replica look for it; others see the map of Redis 7.2 */
         resp_bulk_str(c->w, "availability_zone");
         resp_bulk_str(c->w, zone);

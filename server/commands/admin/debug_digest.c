@@ -16,17 +16,24 @@ static void mix_number(unsigned char bits[SHA1_BYTES], uint32_t v)
 /* The numbers of types that Redis has in mind, modules being 5. */
 static uint32_t type_number(enum value_type type)
 {
-    static const uint8_t numbers[] = {
-        [TYPE_STRING] = 0, [TYPE_LIST] = 1, [TYPE_SET] = 2, [TYPE_ZSET] = 3, [TYPE_HASH] = 4, [TYPE_STREAM] = 6,
-    };
-    return numbers[type];
+    switch (type) {
+    case TYPE_STRING: return 0;
+    case TYPE_LIST: return 1;
+    case TYPE_SET: return 2;
+    case TYPE_ZSET: return 3;
+    case TYPE_HASH: return 4;
+    case TYPE_JSON: return 5;
+    case TYPE_STREAM: return 6;
+    case TYPES_N: break;
+    }
+    PANIC("an entry without a type");
 }
 
 static void add_value(struct digest *d, const struct entry *e)
 {
     char scratch[24];
     mix_number(d->bits, type_number(entry_type(e)));
-    if (entry_type(e) == TYPE_STRING)
+    if (value_is_bytes(entry_type(e)))
         digest_mix(d->bits, entry_string(e, scratch));
     else
         value_ops(entry_type(e))->digest(entry_object(e), entry_encoding(e), d->bits);

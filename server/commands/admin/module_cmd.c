@@ -1,8 +1,11 @@
-/* MODULE. There are none and none can be loaded, which is what it says: tools ask for the list of every server. */
+/* MODULE. None can be loaded. Tools detect the JSON commands in the list, so it names their module if they are on. */
+#include "server/commands/admin/module_cmd.h"
+
 #include "common/log.h"
 #include "server/request/gates.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/base/version.h"
 
 static bool allowed(struct call *c)
 {
@@ -14,8 +17,20 @@ static bool allowed(struct call *c)
     return false;
 }
 
-static void cmd_module_list(struct call *c)
+void reply_modules(struct call *c)
 {
+    bool has_json = node_options(c->node)->process.json_enabled;
+    reply_array(c, has_json);
+    if (!has_json)
+        return;
+    resp_map(c->w, 4);
+    resp_bulk_str(c->w, "name");
+    resp_bulk_str(c->w, JSON_MODULE_NAME);
+    resp_bulk_str(c->w, "ver");
+    reply_int(c, JSON_MODULE_VERSION);
+    resp_bulk_str(c->w, "path");
+    resp_bulk_str(c->w, "");
+    resp_bulk_str(c->w, "args");
     resp_empty_array(c->w);
 }
 
@@ -36,7 +51,7 @@ static void cmd_module_unload(struct call *c)
 
 #define FLAGS (CMD_ADMIN | CMD_NOSCRIPT)
 static const struct command module_subs[] = {
-    { "list", cmd_module_list, 2, FLAGS, NO_KEYS, NULL },
+    { "list", reply_modules, 2, FLAGS, NO_KEYS, NULL },
     { "load", cmd_module_load, -3, FLAGS | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "loadex", cmd_module_load, -3, FLAGS | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },
     { "unload", cmd_module_unload, 3, FLAGS | CMD_NO_ASYNC_LOADING, NO_KEYS, NULL },

@@ -16,6 +16,7 @@
 #include "server/persist/aof_read.h"
 #include "server/request/published.h"
 #include "server/request/upcalls.h"
+#include "server/types/doc_query.h"
 
 enum {
     HEARD_EVERY_US = 200000,
@@ -173,12 +174,20 @@ static void on_failed(struct client *c, const char *command, struct bytes why, b
         slot_link_fail(&m->link, "Failed to process command during slot migration: %.*s", (int)why.n, why.p);
 }
 
+static unsigned json_dialect(struct client *c)
+{
+    const struct import *m = import_of_client(c);
+    struct migration_view v;
+    return m && migration_find(m->link.jobs->machine, m->link.id, &v) && v.ouro ? 0 : DOC_VALKEY;
+}
+
 const struct client_kind slot_import_kind = {
     .writer = client_null_writer,
     .gates = CLIENT_GATES_IMPORT,
     .letter = 'i',
     .is_link = true,
     .failed = on_failed,
+    .json_dialect = json_dialect,
 };
 
 void slot_import_message(struct call *c)

@@ -64,6 +64,7 @@ struct replication {
     uint64_t lookup_peer;
     int lookup_port;
     int stream_db;            /* the database the master's stream is in, while no client says it */
+    enum repl_product stream_product; /* The machine forgets it when the link closes, and input may remain then. */
     int64_t applied, told_applied; /* offsets of the stream */
     int64_t quiet_from;       /* up to `applied` only PINGs and REPLCONFs follow */
     int64_t written;          /* the same, except that SELECTs and messages may follow too */

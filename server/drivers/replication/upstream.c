@@ -25,6 +25,7 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/request/published.h"
+#include "server/types/doc_query.h"
 
 struct master_link {
     struct replication *r;
@@ -222,6 +223,7 @@ void upstream_settle(struct replication *r)
     struct keyspace *ks = node_keyspace(r->node);
     bool lacks_db = node_published(r->node)->stream_lacks_db = r->stream_db >= ks_databases(ks);
     struct db *db = ks_db(ks, lacks_db ? 0 : r->stream_db);
+    r->stream_product = repl_master_product(r->machine);
     l->client = clients_add_master(node_clients(r->node), l->conn, db, &master_kind);
     r->applied = r->told_applied = r->quiet_from = r->written = repl_offset(r->machine);
     aof_stream_begins(node_aof(r->node), r->applied);
@@ -357,11 +359,11 @@ static void note_name(struct replication *r, const char *name)
                  n + k + 1 + sizeof(more) < sizeof(r->failed_names) ? name : more + 1);
 }
 
-/* Vector sets of Redis 8, and modules, whose commands have a dot in their names. */
+/* Vector sets of Redis 8, and modules, whose commands have a dot in their names. A full sync can copy JSON. */
 static bool is_for_foreign_type(const char *command)
 {
-    return strchr(command, '.') || !strcasecmp(command, "vadd") || !strcasecmp(command, "vrem") ||
-           !strcasecmp(command, "vsetattr");
+    return (strchr(command, '.') && strncasecmp(command, "json.", strlen("json.")) != 0) ||
+           !strcasecmp(command, "vadd") || !strcasecmp(command, "vrem") || !strcasecmp(command, "vsetattr");
 }
 
 static void note_failed(struct replication *r, const char *command, struct bytes error, bool known)
@@ -453,6 +455,12 @@ static void on_protocol_error(struct client *client, const char *why)
     repl_heard(r, &(struct repl_event){ .kind = REPL_APPLY_FAILED, .text = bytes_of_str(why) });
 }
 
+static unsigned json_dialect(struct client *client)
+{
+    enum repl_product product = node_replication(client->node)->stream_product;
+    return product == REPL_OURO ? 0 : product == REPL_VALKEY ? DOC_VALKEY : DOC_REDIS;
+}
+
 static const struct client_kind master_kind = {
     .writer = client_null_writer,
     .gates = CLIENT_GATES_NONE,
@@ -464,6 +472,7 @@ static const struct client_kind master_kind = {
     .heartbeat = on_ping,
     .protocol_error = on_protocol_error,
     .skips = skips,
+    .json_dialect = json_dialect,
 };
 
 void upstream_free(struct replication *r)

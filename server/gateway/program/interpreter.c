@@ -80,15 +80,17 @@ void result_merge_elements(const struct result *result, struct buf *out)
 /* Each key gets its own command, so that no effect names two slots even if a migration begins in the meantime. */
 static struct result *split(struct run *r, const struct instruction *in)
 {
-    int width = in->cmd->row->keys.step;
-    if (in->argc != 1 + width * in->keys_n)
+    int width = in->cmd->row->keys.step, shared = command_arguments_after_keys(in->cmd->row);
+    if (in->argc != 1 + width * in->keys_n + shared)
         return result_of_op(r, RUN_COORDINATOR, OP_CHECK, in);
     struct result *result = result_new(r, in, in->keys_n);
-    struct bytes *argv = arena_array(&r->arena, 1 + (size_t)width, sizeof(*argv));
+    struct bytes *argv = arena_array(&r->arena, 1 + (size_t)width + (size_t)shared, sizeof(*argv));
     argv[0] = in->argv[0];
+    memcpy(argv + 1 + width, in->argv + in->argc - shared, (size_t)shared * sizeof(*argv));
     for (int i = 0; i < in->keys_n; i++) {
         memcpy(argv + 1, in->argv + in->keys[i].index, (size_t)width * sizeof(*argv));
-        run_queue(r, run_shard_of(r, in->keys[i].slot), OP_CALL, 1 + width, argv, BYTES(""), &result->parts[i]);
+        run_queue(r, run_shard_of(r, in->keys[i].slot), OP_CALL, 1 + width + shared, argv, BYTES(""),
+                  &result->parts[i]);
         run_flush_if_large(r);
     }
     result->merge = in->cmd->row->merge == MERGE_BY_KEY ? result_merge_elements : merge_by_rule;

@@ -468,7 +468,7 @@ static bool must_run_separately(struct node *node, struct decoder *d, struct tx_
         if (!e)
             continue;
         uint64_t size = entry_memory(e, SAMPLES), elements = 1;
-        if (entry_type(e) != TYPE_STRING)
+        if (!value_is_bytes(entry_type(e)))
             elements = value_ops(entry_type(e))->elements(entry_object(e), entry_encoding(e));
         bytes += elements > wanted ? size / elements * wanted : size;
     }

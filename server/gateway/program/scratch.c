@@ -105,8 +105,9 @@ static const char *copy_key(struct step_runner *s, const struct instruction *in,
         return err_unavailable;
     struct db *db = database_of(s, in, key);
     struct entry *e = ks_write(db, instruction_key(in, key));
-    /* A pattern of SORT can name the destination. */
-    bool is_input = (in->keys[key].flags & KEY_ACCESS) || instruction_patterns(in->cmd, in->argc, in->argv);
+    /* JSON.MSET changes parts of its keys, and a pattern of SORT can name the destination. */
+    bool is_input = (in->keys[key].flags & KEY_ACCESS) || (in->cmd->row->flags & CMD_JSON) ||
+                    instruction_patterns(in->cmd, in->argc, in->argv);
     if (e && is_input)
         e = ks_expire_fields(db, e);
     if (s->reads)

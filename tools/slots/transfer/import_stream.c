@@ -71,11 +71,16 @@ static bool has_key_positions(const struct reply *row)
            row->element[COMMAND_KEY_STEP]->integer > 0;
 }
 
+static bool is_for_json(struct bytes name)
+{
+    return name.n > strlen("json.") && bytes_is(bytes_of(name.p, strlen("json.")), "json.");
+}
+
 /* The dot also identifies a module that was loaded during the import, or whose server does not report the flag. */
 static bool is_from_module(const struct import *im, struct bytes name)
 {
     const struct reply *row = command_row(im, name);
-    return memchr(name.p, '.', name.n) || (row && has_flag(row, "module"));
+    return !is_for_json(name) && (memchr(name.p, '.', name.n) || (row && has_flag(row, "module")));
 }
 
 /* ---- One command ---- */
@@ -283,6 +288,9 @@ static void apply_to_keys(const struct write *w)
         import_make_stale(s, db, argv[2]);
     } else if (bytes_is(name, "xgroup") && argc > 2) {
         (void)import_replay(s, argc, argv, 2, false);
+    } else if (is_for_json(name)) { /* Their meaning depends on the server, so they are never replayed. */
+        for (int i = 1; i < argc; i += bytes_is(name, "json.mset") ? 3 : argc)
+            import_make_stale(s, s->db, argv[i]);
     } else if (find_destination(w)) {
         import_make_stale(s, s->db, argv[find_destination(w)]);
     } else if (!apply_move(w) && !apply_to_fields(w)) {

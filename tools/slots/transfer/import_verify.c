@@ -73,7 +73,7 @@ static void summarize_value(struct bytes dump, struct summary *s)
     if (s->unsupported)
         return;
     s->type = (int)v.type;
-    if (v.type == TYPE_STRING)
+    if (value_is_bytes(v.type))
         value_digest(&v, s->value);
     else
         value_ops(v.type)->digest(v.ref.object, v.ref.enc, s->value);

@@ -341,7 +341,7 @@ void large_value_begin(struct large_value *v)
     while (i < n && !bytes_is(text_of(type), readers[i].name))
         i++;
     reply_free(type);
-    if (!check(v, i < n, "it is gone or has an unknown type"))
+    if (!check(v, i < n, "it is gone, or its type cannot be read in pieces"))
         return;
     msec_t hidden_before = hash_hidden_before;
     hash_hidden_before = 0;

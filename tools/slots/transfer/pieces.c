@@ -44,17 +44,33 @@ static bool create(const struct builder *b, struct bytes payload)
     return b->sink(b->context, usage_append(b->record->usage, argv, 5, text), argv, 1);
 }
 
+/* The encoding of a value with only the placeholder, and the command that removes it. */
+struct placeholder {
+    enum rdb_type rdb_type;
+    const char *remove;
+};
+
+static struct placeholder placeholder_of(enum value_type type)
+{
+    switch (type) {
+    case TYPE_STRING: return (struct placeholder){ RDB_STRING, NULL };
+    case TYPE_LIST: return (struct placeholder){ RDB_LIST, "LPOP" };
+    case TYPE_SET: return (struct placeholder){ RDB_SET, "SREM" };
+    case TYPE_ZSET: return (struct placeholder){ RDB_ZSET_2, "ZREM" };
+    case TYPE_HASH: return (struct placeholder){ RDB_HASH, "HDEL" };
+    case TYPE_STREAM: /* Its first piece creates it. */
+    case TYPE_JSON:   /* It is never written in pieces. */
+    case TYPES_N: break;
+    }
+    PANIC("the type has no placeholder");
+}
+
 static bool create_with_placeholder(const struct builder *b, enum value_type type)
 {
-    static const uint8_t rdb_types[] = { [TYPE_STRING] = RDB_STRING,
-                                         [TYPE_LIST] = RDB_LIST,
-                                         [TYPE_SET] = RDB_SET,
-                                         [TYPE_ZSET] = RDB_ZSET_2,
-                                         [TYPE_HASH] = RDB_HASH };
     static const char zeros[sizeof(double)];
     struct buf body = BUF_INIT(BUF_UNLIMITED);
     struct buf payload = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_append_char(&body, (char)rdb_types[type]);
+    (void)buf_append_char(&body, (char)placeholder_of(type).rdb_type);
     if (type != TYPE_STRING)
         (void)buf_printf(&body, "%c%c%s", 1, (int)strlen(PLACEHOLDER), PLACEHOLDER); /* the count and the length */
     if (type != TYPE_LIST && type != TYPE_SET)
@@ -82,9 +98,9 @@ static bool create_stream(const struct builder *b, struct bytes groups)
 
 static bool remove_placeholder(const struct builder *b, enum value_type type)
 {
-    const char *command = type == TYPE_LIST ? "LPOP" : type == TYPE_SET ? "SREM" : type == TYPE_ZSET ? "ZREM" : "HDEL";
-    const struct bytes argv[] = { bytes_of_str(command), b->name, BYTES(PLACEHOLDER) };
-    return type == TYPE_STRING || type == TYPE_STREAM || b->sink(b->context, type == TYPE_LIST ? 2 : 3, argv, 1);
+    const char *command = placeholder_of(type).remove;
+    return !command || b->sink(b->context, type == TYPE_LIST ? 2 : 3,
+                               (struct bytes[]){ bytes_of_str(command), b->name, BYTES(PLACEHOLDER) }, 1);
 }
 
 static bool forward_command(const struct builder *b, int argc, struct bytes *argv)
@@ -135,5 +151,5 @@ bool pieces_build(const struct record *r, struct bytes name, piece_sink *sink, v
     }
     value_copy_done(&copy);
     writer_buf_done(&out);
-    return ok && remove_placeholder(&b, type);
+    return ok && (type == TYPE_STREAM || remove_placeholder(&b, type));
 }

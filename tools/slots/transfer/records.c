@@ -167,6 +167,8 @@ void value_digest(const struct rdb_value *v, unsigned char ret_digest[DIGEST_SIZ
     memset(ret_digest, (int)v->type, DIGEST_SIZE);
     if (v->type == TYPE_STRING)
         string_digest(v->s, ret_digest);
+    else if (value_is_bytes(v->type))
+        digest_mix(ret_digest, v->s);
     else
         value_ops(v->type)->digest(v->ref.object, v->ref.enc, ret_digest);
 }
@@ -175,7 +177,7 @@ void record_digest(const struct record *r, unsigned char ret_digest[DIGEST_SIZE]
 {
     char scratch[ELEMENT_SCRATCH];
     struct rdb_value v = { .type = entry_type(r->entry) };
-    if (v.type == TYPE_STRING)
+    if (value_is_bytes(v.type))
         v.s = entry_string(r->entry, scratch);
     else
         v.ref = entry_collection(r->entry);

@@ -92,7 +92,7 @@ struct request_size request_size(int argc, const struct bytes *argv)
 
 bool target_takes_pieces(const struct fleet *f, const struct record *r)
 {
-    return r->memory >= PIECES_FROM && !fleet_slot_is_open(f, r->slot);
+    return r->memory >= PIECES_FROM && entry_type(r->entry) != TYPE_JSON && !fleet_slot_is_open(f, r->slot);
 }
 
 static bool measure_piece(void *context, int argc, const struct bytes *argv, int key)

@@ -69,7 +69,7 @@ static const struct refused refused_words[] = {
     { { "--dir", "/does/not/exist" },
       "2\n>>> 'dir \"/does/not/exist\"'\nNo such file or directory\n" ARG },
     { { "--loadmodule", "x.so" },
-      "2\n>>> 'loadmodule \"x.so\"'\nloadmodule is not supported\n" ARG },
+      "2\n>>> 'loadmodule \"x.so\"'\nloadmodule is not supported, except for the JSON module\n" ARG },
     { { "--maxmemmory", "1" },
       "2\n>>> 'maxmemmory \"1\"'\nBad directive or wrong number of arguments\nDid you mean "
       "'maxmemory'?\n" ARG },

@@ -72,7 +72,7 @@ Test(acl_commands, the_last_matching_rule_decides_and_a_change_empties_the_cache
         { "-@all +echo|Hi", "echo hI", "echo ho", "-@all +echo|hi" },
         { "+echo|ho", "echo ho", "echo h", "-@all +echo|hi +echo|ho" },
         { "-@connection +echo|hu", "echo hu", "echo hi", "-@all +echo|hi +echo|ho -@connection +echo|hu" },
-        { "+echo +JSON.GET", "echo x", "get k", "-@all -@connection +echo +json.get" },
+        { "+echo +BF.ADD", "echo x", "get k", "-@all -@connection +echo +bf.add" },
     };
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
         cr_assert_str_eq(add(steps[i].rules), "");
@@ -105,7 +105,7 @@ Test(acl_commands, an_invalid_rule_changes_nothing)
 Test(acl_commands, only_a_list_without_denials_allows_everything)
 {
     cr_expect_not(acl_commands_are_all(&list));
-    add("+@all +get -json.get");
+    add("+@all +get -bf.add");
     cr_expect(acl_commands_are_all(&list));
     add("-get");
     cr_expect_not(acl_commands_are_all(&list));
@@ -129,11 +129,11 @@ Test(acl_commands, only_all_commands_cancels_a_denial_for_privileged_uses)
 Test(acl_commands, a_copy_outlives_its_original)
 {
     struct acl_commands copy;
-    add("+@hash +echo|hi -json.get");
+    add("+@hash +echo|hi -bf.add");
     acl_commands_copy(&copy, &list);
     acl_commands_done(&list);
     list = copy;
-    expect_text("-@all +@hash +echo|hi -json.get");
+    expect_text("-@all +@hash +echo|hi -bf.add");
     cr_expect(allows("echo hi"));
     cr_expect(allows("hget k f"));
     cr_expect_not(allows("echo ho"));

@@ -344,6 +344,10 @@ MAKE(strong_master)
     f->strong.view = (struct strong_view){ .state = STRONG_MASTER, .members = 2, .witnesses = 3, .witnesses_heard = 3,
                                            .can_fail_over = true, .timeout_ms = 1000 };
 }
+MAKE(json_hidden)
+{
+    f->json_keys = 3;
+}
 MAKE(gateway_link)
 {
     strcpy(f->gateway.link_error, "NOAUTH");
@@ -425,6 +429,7 @@ static const struct {
     { "fork-slow", fork_slow, "for 400 ms", "snapshot-method walk" },
     { "restore-unfinished", restore_unfinished, "keys may be missing", "unless the restore" },
     { "stray-keys", stray_keys, "kept in a file", "ouro-slots restore /data/stray.rdb" },
+    { "json-hidden", json_hidden, "JSON documents (3)", "CONFIG SET json-enabled yes" },
     { "replica-gone", replica_gone, "Replica 10.0.0.3:6379 (and 1 more) left 84 s ago", "DOCTOR RESET" },
     { "master-lost", master_lost, "no link to its master 10.0.0.1:6379, so its data is getting stale: it answered",
       "set masterauth" },

@@ -254,10 +254,11 @@ static void put_value(struct buf *b, const struct entry *e, int version)
 {
     char scratch[24];
     struct value_ref ref = { 0 };
-    if (entry_type(e) != TYPE_STRING)
+    if (!value_is_bytes(entry_type(e)))
         ref = (struct value_ref){ entry_object(e), entry_encoding(e) };
     switch (entry_type(e)) {
     case TYPE_STRING:
+    case TYPE_JSON:
         put_word(b, entry_string(e, scratch));
         break;
     case TYPE_LIST:

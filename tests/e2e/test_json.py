@@ -1,0 +1,233 @@
+"""JSON documents together with the other features: json-enabled, limits, ACLs, clients, replicas, the gateway and imports."""
+
+import itertools
+import json
+import os
+
+import pytest
+import redis
+
+from gateway_harness import gateway_cluster, key_on
+from harness import Error, run_once, wait_until
+from json_harness import ENABLED, compact
+from migration_harness import ended, jobs, make_cluster, start as start_migration
+from replication_harness import Redis, caught_up, of_master
+from test_doctor import findings, found, gone, hurry
+from test_slots_import import cut_over, following
+from transfer_harness import contents, make_fixture, pipeline, write  # noqa: F401
+
+pytestmark = pytest.mark.ouro_only
+
+
+@pytest.fixture
+def c(start):
+    with start(ENABLED).raw() as connection:
+        yield connection
+
+
+# ---- json-enabled ----
+
+def signs_of_json(c):
+    """Returns whether each way of detecting the commands finds them."""
+    names = [row[0] for row in c.cmd("COMMAND")]
+    assert len(names) == c.cmd("COMMAND", "COUNT") == len(c.cmd("COMMAND", "DOCS")) // 2
+    return {not c.cmd("JSON.GET").startswith("ERR unknown command"), b"json.set" in names, c.cmd("COMMAND", "INFO", "json.set") != [None],
+            b"json.set" in c.cmd("COMMAND", "LIST"), c.cmd("COMMAND", "DOCS", "json.set") != [], b"json" in c.cmd("ACL", "CAT"),
+            b"json.get" in c.cmd("ACL", "CAT", "read"), c.cmd("COMMAND", "GETKEYS", "JSON.GET", "k") == [b"k"],
+            "ReJSON" in str(c.cmd("MODULE", "LIST")), "ReJSON" in str(c.cmd("HELLO")), b"name=ReJSON" in c.cmd("INFO", "modules"),
+            c.cmd("EVAL", "return redis.pcall('JSON.GET', 'missing')", 0) is None, isinstance(c.cmd("JSON.DEBUG", "HELP"), list)}
+
+
+def test_clients_see_the_commands_only_while_they_are_enabled(server):
+    with server.raw() as c:
+        assert signs_of_json(c) == {False}
+        refused, _, *accepted, _, refused_again = pipeline(c, [
+            ("JSON.SET", "k", "$", 1), ("CONFIG", "SET", "json-enabled", "yes"), ("JSON.SET", "k", "$", 2), ("JSON.GET", "k"),
+            ("CONFIG", "SET", "json-enabled", "no"), ("JSON.GET", "k")])
+        assert accepted == [b"OK", b"2"]
+        assert all(error.startswith("ERR unknown command 'JSON.") and "json-enabled" in error for error in (refused, refused_again))
+        assert pipeline(c, [("MULTI",), ("JSON.GET", "k"), ("EXEC",)])[-1].startswith("EXECABORT")
+        server.config_set("json-enabled", "yes")
+        assert signs_of_json(c) == {True}
+
+
+def test_a_loadmodule_line_for_json_enables_the_commands(start):
+    for conf, value in [("loadmodule /usr/local/lib/redis/modules/rejson.so\n", "yes"), ("loadmodule libjson.so x\n", "yes"),
+                        ("json-enabled no\nloadmodule rejson.so\n", "no"), ("loadmodule rejson.so\njson-enabled no\n", "no")]:
+        assert start(conf=conf).config("json-enabled") == value
+    server = start(conf="loadmodule rejson.so\n")
+    with server.raw() as c:
+        assert c.cmd("CONFIG", "SET", "json-enabled", "no") == c.cmd("CONFIG", "REWRITE") == b"OK"
+    server.stop()
+    assert server.start().config("json-enabled") == "no"
+    code, _, error = run_once("--loadmodule", "/json/redisearch.so")
+    assert code == 1 and b"loadmodule is not supported" in error
+
+
+@pytest.mark.parametrize("removal", [("DEL", "k"), ("SET", "k", 1), ("SUNIONSTORE", "k", "set"), ("FLUSHDB",), ("PEXPIRE", "k", 1)],
+                         ids=lambda removal: removal[0])
+def test_doctor_reports_documents_that_clients_cannot_read(start, removal):
+    server = hurry(start(ENABLED))
+    with server.raw() as c:
+        pipeline(c, [("SET", "j", 1), ("DEL", "j"), ("SADD", "set", 1), ("JSON.SET", "j", "$", 1), ("JSON.SET", "j", "$", 2),
+                     ("RENAME", "j", "k"), ("SWAPDB", 0, 3), ("DEBUG", "RELOAD"), ("SELECT", 3)])
+        assert "json-hidden" not in findings(server)
+        server.config_set("json-enabled", "no")
+        finding = found(server, "json-hidden")
+        assert "(1)" in str(finding) and "CONFIG SET json-enabled yes" in str(finding)
+        c.cmd(*removal)
+        gone(server, finding)
+
+
+# ---- limits ----
+
+def test_input_beyond_the_limits_is_rejected_and_changes_nothing(c):
+    deep, wide = "[" * 127 + "1" + "]" * 127, compact(list(range(20000)))
+    assert c.cmd("JSON.SET", "deep", "$", deep) == c.cmd("JSON.SET", "deep", "$" + "[0]" * 127, deep) == b"OK"
+    assert c.cmd("JSON.SET", "wide", "$", wide) == c.cmd("CONFIG", "SET", "proto-max-bulk-len", "1mb") == b"OK"
+    digest, large = c.cmd("DEBUG", "DIGEST"), '"%s"' % ("x" * 1000)
+    for request, error in [(("JSON.SET", "k", "$", "[" * 100000), "nesting"), (("JSON.SET", "k", "$", b'"\xed\xa0\x80"'), "UTF-8"),
+                           (("JSON.SET", "k", "$", "1" + "0" * 400 + "e-1"), "out of range"), (("JSON.SET", "wide", b"$.\xff", 1), "UTF-8"),
+                           (("JSON.SET", "deep", "$" + "[0]" * 254, "[[[]]]"), "256 levels"),
+                           (("JSON.ARRAPPEND", "deep", "$" + "[0]" * 253, "[[[]]]"), "256 levels"),
+                           (("JSON.GET", "deep", "$" + "..*" * 20), "too many matches"),
+                           (("JSON.DEL", "wide", "$[?(@==$[*])]"), "too often"),
+                           (("JSON.GET", "deep", "$" + "..[?(@" * 10 + ".x" + ")]" * 10), "too often"),
+                           (("JSON.GET", "wide", "$" + "[?(@" * 40 + ")]" * 40), "levels"), (("JSON.GET", "wide", "$" + ".a" * 40000), "64 KB"),
+                           (("JSON.SET", "wide", "$[*]", large), "proto-max-bulk-len"),
+                           (("JSON.MSET", "k", "$", 1, "wide", "$[*]", large), "proto-max-bulk-len"),
+                           (("JSON.GET", "wide", "INDENT", large), "proto-max-bulk-len")]:
+        reply = c.cmd(*request)
+        assert isinstance(reply, Error) and error in reply, request[:2]
+    assert c.cmd("DEBUG", "DIGEST") == digest
+
+
+def test_many_matches_and_members_stay_within_the_limits(c):
+    n = 30000
+    document = {"items": [{"id": i, "tags": [i]} for i in range(n)], "names": {"m%d" % i: i for i in range(n)}, "limit": n - 2}
+    assert c.cmd("JSON.SET", "k", "$", json.dumps(document)) == b"OK"
+    assert c.cmd("JSON.GET", "k", "$.items[?(@.id>$.limit)].tags") == b"[[%d]]" % (n - 1)
+    assert c.cmd("JSON.ARRAPPEND", "k", "$..tags", 1) == [2] * n
+    assert c.cmd("JSON.MERGE", "k", "$.names", json.dumps(dict.fromkeys(list(document["names"])[:0:-1]))) == b"OK"
+    assert c.cmd("JSON.DEL", "k", "$.items[1:]") == n - 1
+    assert json.loads(c.cmd("JSON.GET", "k")) == {"items": [{"id": 0, "tags": [0, 1]}], "names": {"m0": 0}, "limit": n - 2}
+
+
+@pytest.mark.plain_build
+def test_a_document_of_424_bytes_takes_at_most_520(start):
+    server, text = start(ENABLED), '{"text":"%s"}' % ("x" * 413)
+    before = int(server.info("memory")["used_memory"])
+    with server.raw() as c:
+        for first in range(0, 20000, 500):
+            pipeline(c, [("JSON.SET", "document:%07d" % i, "$", text) for i in range(first, first + 500)])
+    assert len(text) == 424 and (int(server.info("memory")["used_memory"]) - before) / 20000 <= 520
+
+
+# ---- other features ----
+
+def test_acl_rules_apply_to_the_category_and_to_every_key(c):
+    assert c.cmd("ACL", "SETUSER", "u", "on", "nopass", "~a*", "+@json", "-json.del") == c.cmd("AUTH", "u", "x") == b"OK"
+    assert c.cmd("JSON.MSET", "a", "$", 1, "a2", "$", 2) == b"OK" and c.cmd("JSON.MGET", "a", "a2", ".") == [b"1", b"2"]
+    for request in ("JSON.MGET", "a", "b", "."), ("JSON.MSET", "a", "$", 1, "b", "$", 1), ("JSON.DEL", "a"), ("GET", "a"):
+        assert c.cmd(*request).startswith("NOPERM")
+
+
+def test_a_write_invalidates_tracking_and_watch(start):
+    server = start(ENABLED)
+    with server.raw() as reader, server.raw() as writer:
+        pipeline(reader, [("HELLO", 3), ("JSON.SET", "k", "$", "[]"), ("CLIENT", "TRACKING", "ON"), ("WATCH", "k"), ("JSON.GET", "k")])
+        assert writer.cmd("JSON.ARRAPPEND", "k", "$", 1) == [1]
+        assert reader.read() == [b"invalidate", [b"k"]]
+        assert pipeline(reader, [("MULTI",), ("EXEC",)])[-1] is None
+
+
+def test_documents_are_evicted_or_refused_at_maxmemory(start):
+    server = start([*ENABLED, "--maxmemory", "8mb", "--maxmemory-policy", "allkeys-lru"])
+    with server.raw() as c:
+        assert {c.cmd("JSON.SET", i, "$", '["%s"]' % ("x" * 50000)) for i in range(300)} == {b"OK"}
+        assert int(server.info("stats")["evicted_keys"]) > 100
+        server.config_set("maxmemory-policy", "noeviction", "maxmemory", "1mb")
+        assert c.cmd("JSON.ARRAPPEND", 299, "$", 1).startswith("OOM") and c.cmd("JSON.DEL", c.cmd("RANDOMKEY")) == 1
+
+
+def use_redis_py(port):
+    documents = redis.Redis(port=port).json()
+    first, second = key_on(0), key_on(2)
+    assert documents.set(first, "$", {"name": "é", "tags": ["a"], "visits": 1, "on": True}) and documents.set(second, ".", {"visits": 5})
+    assert documents.set(first, "$.name", "x", nx=True) is None
+    assert documents.arrappend(first, "$.tags", "b", "c") == [3] and documents.arrpop(first, ".tags") == "c"
+    assert documents.numincrby(first, "$.visits", 1.5) == [2.5] and documents.toggle(first, ".on") is False
+    assert documents.strappend(first, "!", "$.name") == [3] and documents.arrindex(first, "$.tags", "a") == [0]
+    assert documents.objkeys(first) == ["name", "tags", "visits", "on"] and documents.type(first, "$.tags") == [b"array"]
+    assert documents.mget([first, "missing", second], "$.visits") == [[2.5], None, [5]]
+    batch = documents.pipeline()
+    assert batch.delete(first, "$.on").clear(second, "$.visits").get(second).execute() == [1, 1, {"visits": 0}]
+    assert documents.get(first) == {"name": "é!", "tags": ["a", "b"], "visits": 2.5}
+
+
+def test_the_client_of_redis_py_works(start):
+    use_redis_py(start(ENABLED).port)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [{}, {"strong": True}, {"args": ["--gateway-consistency", "relaxed"]}], ids=["plain", "strong", "relaxed"])
+def test_documents_work_across_shards_through_the_gateway(options):
+    a, b, c = (key_on(shard, "document") for shard in range(3))
+    with gateway_cluster(**options) as cluster, cluster.nodes[1].gateway() as g:
+        assert all(reply.startswith("ERR unknown command") for reply in pipeline(g, [("JSON.GET", a), ("JSON.MGET", a, b, "$")]))
+        assert g.cmd("CONFIG", "SET", "json-enabled", "yes") == b"OK"
+        assert b"module:name=ReJSON,ver=20600,api=1" in g.cmd("INFO", "modules")
+        use_redis_py(cluster.nodes[1].gateway_port)
+        assert g.cmd("JSON.MSET", a, "$", '{"n":1}', b, "$", '{"n":2}', c, "$", "[]") == b"OK" and g.cmd("EXPIRE", a, 1000) == 1
+        assert g.cmd("JSON.MSET", a, "$.m", 3, c, "$", '{"n":4}', a, "$.n", 5) == b"OK" and g.cmd("TTL", a) > 0
+        assert "must be created at the root" in g.cmd("JSON.MSET", a, "$.n", 0, b, "$.n", 0, key_on(2, "missing"), "$.n", 0)
+        assert g.cmd("JSON.MGET", c, "missing", a, b, ".") == [b'{"n":4}', None, b'{"n":5,"m":3}', b'{"n":2}']
+        assert g.atomically(("JSON.MSET", a, "$.n", 6, c, "$.n", 7), ("JSON.MGET", a, c, "$.n")) == [b"OK", [b"[6]", b"[7]"]]
+        script = "redis.call('JSON.SET', KEYS[2], '$.copy', redis.call('JSON.GET', KEYS[1])); return redis.call('JSON.GET', KEYS[2])"
+        assert g.cmd("EVAL", script, 2, b, c) == b'{"n":7,"copy":{"n":2}}'
+
+
+@pytest.mark.slow
+def test_a_migration_between_ouro_nodes_forwards_every_write():
+    """Replacing a document that has a TTL would end a migration from Valkey."""
+    with make_cluster([None, None], 2, ENABLED) as cluster, cluster.nodes[0].raw() as c:
+        keys, (source, target), last = ["{b}%d" % i for i in range(40)], cluster.nodes, {}
+        for key in keys:
+            assert c.cmd("JSON.SET", key, "$", '["%s"]' % ("x" * 20000)) == b"OK" and c.cmd("EXPIRE", key, 10000) == 1
+        start_migration(source, target, rate=1000000)
+        for n, key in enumerate(itertools.cycle(keys[:5])):
+            if c.cmd("JSON.SET", key, "$", n) != b"OK":
+                break
+            last[key] = b"%d" % n
+            assert n % 100 or jobs(source)[0]["state"] != "failed"
+        assert ended(source)["state"] == ended(target)["state"] == "success"
+        assert last and {key: target.cmd("JSON.GET", key) for key in last} == last and target.cmd("TTL", keys[0]) > 0
+
+
+@pytest.mark.skipif(not os.environ.get("VALKEY91"), reason="Valkey is not installed")
+def test_a_replica_of_valkey_stops_at_a_command_with_another_meaning(start):
+    master = Redis(program=os.environ["VALKEY91"]).start()
+    try:
+        replica = start([*ENABLED, *of_master(master.port), "--replica-on-unknown-command", "stop"])
+        caught_up(master, replica)
+        with master.raw() as m, replica.raw() as c:
+            for command in "JSON.SET k $ 1", "JSON.SET k $ 2", "PEXPIREAT k 4000000000000", "JSON.SET k $ 3":
+                m.cmd("DEBUG", "REPLICATE", *command.split())
+            halt = wait_until(lambda: replica.info("replication").get("repl_halt"))
+            assert "Valkey may have another result for replacing a document that has a TTL" in halt and c.cmd("JSON.GET", "k") == b"2"
+    finally:
+        master.finish()
+
+
+@pytest.mark.slow
+def test_an_import_copies_the_results_of_commands_whatever_they_mean(make):
+    """DEBUG REPLICATE stands for a source on which a command has another result. The target has json-enabled no."""
+    source, target = make(0, *ENABLED), make(2)
+    write(source, [("JSON.MSET", "a", "$", '{"n":1}', "b", "$", "[1]", "c", "$", "[1]", "d", "$", "{}")])
+    with following(source, target) as tool:
+        write(source, [("JSON.NUMINCRBY", "a", "$.n", 1), ("JSON.MSET", "new", "$", 1, "b", "$[0]", 2), ("JSON.DEL", "d"),
+                       ("DEBUG", "REPLICATE", "JSON.DEL", "c", "$[0]")])
+        cut_over(tool)
+    for node in target.nodes:
+        node.config_set("json-enabled", "yes")
+    assert contents(target) == contents(source) and len(contents(target)) == 5
