@@ -1,12 +1,13 @@
-"""Gateway clients that run transfers and a reliable queue across shards, and the checks of their data.
+"""Gateway clients that run transfers, a reliable queue and JSON documents across shards, and the checks of their data.
 
-A transfer or a new job also appends to the lists of clients.py in the same transaction. The checks of those lists therefore apply
-to it, and the final lists tell which balances and jobs must exist. The clients move to new keys every few seconds, so a fault that
+A transfer, a new job or a change of documents also appends to the lists of clients.py in the same transaction. The checks of those lists therefore apply
+to it, and the final lists tell which balances, jobs and documents must exist. The clients move to new keys every few seconds, so a fault that
 may split a transaction excuses only the keys of that period.
 """
 
 import collections
 import dataclasses
+import json
 import random
 
 from base import now
@@ -31,10 +32,12 @@ class Period:
         self.number, self.lists = number, random.Random(number).sample(LISTS, ACCOUNTS)
         self.accounts = {key: "balance:%d:%s" % (number, key) for key in self.lists}
         self.queue = ["%s:%d:%s" % (stage, number, key) for stage, key in zip(STAGES, self.lists)]
+        self.documents = {key: "document:%d:%s" % (number, key) for key in self.lists}
+        self.edits = []
         self.transfers, self.snapshots, self.jobs, self.takes, self.finishes = [], [], [], [], []
 
     def writes(self):
-        return self.transfers + self.jobs + self.takes + self.finishes
+        return self.transfers + self.jobs + self.takes + self.finishes + self.edits
 
 
 @dataclasses.dataclass
@@ -53,7 +56,7 @@ class ApplicationClient(Client):
 
 
 class Teller(ApplicationClient):
-    """Transfers between accounts that start at zero, reads all balances, and adds jobs."""
+    """Transfers between accounts that start at zero, reads all balances, adds jobs, and edits documents."""
 
     def new_transfer(self, period):
         request = self.new_write(Transfer(self.dice.sample(period.lists, 2), amount=self.dice.randint(1, 100)))
@@ -91,7 +94,19 @@ class Teller(ApplicationClient):
         self.perform(request, self.gateway, [("MULTI",), ("RPUSH", request.keys[0], request.value),
                                              ("RPUSH", period.queue[0], request.value), ("EXEC",)], -1)
 
-    ACTIONS = (transfer_with_watch, transfer_with_script, read_balances, add_job)
+    def edit_documents(self, period):
+        """A release without JSON aborts the transaction."""
+        request = self.new_write(Request(self.dice.sample(period.lists, 2)))
+        period.edits.append(request)
+        documents, value = [period.documents[key] for key in request.keys], json.dumps(request.value.decode())
+        commands = [("RPUSH", key, request.value) for key in request.keys]
+        for document in documents:
+            commands += [("JSON.SET", document, "$", '{"values":[],"count":0}', "NX"), ("JSON.ARRAPPEND", document, "$.values", value),
+                         ("JSON.NUMINCRBY", document, "$..count", 1)]
+        commands.append(("JSON.MSET", documents[0], "$.last", value, documents[1], "$.last", value))
+        self.perform(request, self.gateway, [("MULTI",), *commands, ("EXEC",)], -1)
+
+    ACTIONS = (transfer_with_watch, transfer_with_script, read_balances, add_job, edit_documents)
 
 
 class Worker(ApplicationClient):
@@ -114,9 +129,11 @@ def requests(load):
 
 
 def keys_of(load):
-    """Returns the names of the strings and of the lists."""
+    """Returns the names of the strings, of the lists and of the documents. Documents are read only if JSON commands work."""
     periods = load.periods.values()
-    return [key for period in periods for key in period.accounts.values()], [key for period in periods for key in period.queue]
+    has_json = any(edit.outcome == "ok" for period in periods for edit in period.edits)
+    return ([key for period in periods for key in period.accounts.values()], [key for period in periods for key in period.queue],
+            [key for period in periods for key in period.documents.values() if has_json])
 
 
 # ---- Checks ----
@@ -128,7 +145,8 @@ def atomic_periods(history):
 def counts(history):
     periods = atomic_periods(history)
     return {"checked transfers": sum(history.copies(transfer) > 0 for period in periods for transfer in period.transfers),
-            "checked jobs": sum(len(history.data[period.queue[-1]]) for period in periods)}
+            "checked jobs": sum(len(history.data[period.queue[-1]]) for period in periods),
+            "checked document edits": sum(history.copies(edit) > 0 for period in periods for edit in period.edits)}
 
 
 def wrong_balances(history):
@@ -166,4 +184,15 @@ def wrong_deliveries(history):
             yield "no worker received %s from %s" % (sorted(undelivered), period.queue[0])
 
 
-CHECKS = [wrong_balances, wrong_totals, lost_or_duplicated_jobs, wrong_deliveries]
+def wrong_documents(history):
+    """A document has the edits that its list shows, in the same order."""
+    for period in atomic_periods(history):
+        edits = {edit.value for edit in period.edits}
+        for key, document in period.documents.items():
+            values = [value.decode() for value in history.lists[key] if value in edits]
+            expected = {"values": values, "count": len(values), "last": values[-1]} if values else None
+            if (found := json.loads(history.data.get(document) or "null")) != expected:
+                yield "%s is %s instead of %s" % (document, found, expected)
+
+
+CHECKS = [wrong_balances, wrong_totals, lost_or_duplicated_jobs, wrong_deliveries, wrong_documents]

@@ -15,8 +15,9 @@ LAG_SECONDS = 5     # how old a write can be that has not reached a replica or t
 
 def reads(drill):
     """Returns the command that reads each key."""
-    strings, lists = application.keys_of(drill.load)
-    return [("LRANGE", key, 0, -1) for key in LISTS + lists] + [("GET", key) for key in [*strings, *drill.fixed_data]]
+    strings, lists, documents = application.keys_of(drill.load)
+    return [*(("LRANGE", key, 0, -1) for key in LISTS + lists), *(("GET", key) for key in [*strings, *drill.fixed_data]),
+            *(("JSON.GET", key) for key in documents)]
 
 
 def read_node(node, commands):

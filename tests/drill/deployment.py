@@ -101,7 +101,7 @@ class Deployment:
         for host in self.hosts:
             host.format_disk()
             host.boot()
-            (host.etc / "cluster.conf").write_text(shared_config(layout))
+            (host.etc / "cluster.conf").write_text(shared_config(layout) + nodes.workload_settings(build))
 
     def start_nodes(self, hosts, only_votes=False, settings=""):
         """Starts an empty node on each of the hosts."""

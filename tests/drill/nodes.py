@@ -23,6 +23,11 @@ def crash_signal(returncode):
     return signal.Signals(-returncode).name if returncode and -returncode in CRASH_SIGNALS else None
 
 
+def workload_settings(build):
+    """Returns the directives that the clients of application.py need. Releases without JSON would reject them."""
+    return "json-enabled yes\n" if b"json-enabled" in (build / "ouro-server").read_bytes() else ""
+
+
 class Node:
     def __init__(self, program, host, port):
         self.program, self.host, self.port = program, host, port

@@ -41,7 +41,7 @@ appendfsync {layout.appendfsync}
 auto-aof-rewrite-min-size 64kb
 auto-aof-rewrite-percentage 25
 loglevel notice
-""")
+{nodes.workload_settings(build)}""")
 
     def arguments(self):
         return "serve", self.dir, "--config", self.config, "--shards", str(self.shards), "--node-port", str(FIRST_NODE_PORT)
