@@ -38,13 +38,13 @@ def test_a_thousand_health_checks_that_arrive_during_a_stall_are_answered(start)
 
 
 @contextlib.contextmanager
-def haproxy(nodes, folder):
+def haproxy(nodes, directory):
     """Runs the manual's configuration, and yields the process, a function that connects to it, and its log."""
     (text,), port = blocks("docs/reference/voters.md", "HAProxy", "haproxy"), free_port()
     text = text.replace("127.0.0.1:6379", f"127.0.0.1:{port}")
     for i, node in enumerate(nodes):
         text = text.replace(f"10.0.0.{i + 1}:6379", f"{node.ip}:{node.gateway_port} addr 127.0.0.1 port {node.http}")
-    config, log = folder / "haproxy.cfg", folder / "haproxy.log"
+    config, log = directory / "haproxy.cfg", directory / "haproxy.log"
     config.write_text(text + "\n    log stderr format raw daemon notice\n")
     with log.open("w") as out:
         process = subprocess.Popen([HAPROXY, "-db", "-f", config], stdout=out, stderr=out, preexec_fn=die_with_parent)
