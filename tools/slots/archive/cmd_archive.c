@@ -62,11 +62,11 @@ static bool claim_directory(struct fleet *f, const char *path)
         !archive_lock_try(&lock))
         return fleet_fail(f, "%s: %s", path,
                           errno == EWOULDBLOCK ? "another archiver is writing to it" : strerror(errno));
-    static const char *const folders[] = { "points", "base", "log" };
-    for (size_t i = 0; i < sizeof(folders) / sizeof(*folders); i++)
-        if (mkdirat(lock.folder, folders[i], 0700) < 0 && errno != EEXIST)
+    static const char *const directories[] = { "points", "base", "log" };
+    for (size_t i = 0; i < sizeof(directories) / sizeof(*directories); i++)
+        if (mkdirat(lock.directory, directories[i], 0700) < 0 && errno != EEXIST)
             return fleet_fail(f, "%s: %s", path, strerror(errno));
-    (void)durable_sync(lock.folder);
+    (void)durable_sync(lock.directory);
     (void)durable_sync_folder_of(path); /* The parent need not be readable. */
     return true;
 }

@@ -9,7 +9,7 @@
 #include <unistd.h>
 
 static const struct {
-    const char *folder, *file;
+    const char *directory, *file;
 } names[] = { [LOCK_OF_ARCHIVER] = { ".", ".archiver.lock" }, [LOCK_OF_READERS] = { "points", ".readers.lock" } };
 
 static int open_in(const char *archive, const char *name, int flags)
@@ -36,29 +36,29 @@ bool archive_lock_open(struct archive_lock *l, const char *archive, enum archive
     l->file = open_in(archive, names[kind].file, O_RDWR);
     if (l->file < 0)
         l->file = open_in(archive, names[kind].file, O_RDONLY);
-    l->folder = open_in(archive, names[kind].folder, O_RDONLY | O_DIRECTORY);
-    return l->folder >= 0;
+    l->directory = open_in(archive, names[kind].directory, O_RDONLY | O_DIRECTORY);
+    return l->directory >= 0;
 }
 
 void archive_lock_close(struct archive_lock *l)
 {
     if (l->file >= 0)
         (void)close(l->file);
-    if (l->folder >= 0)
-        (void)close(l->folder);
-    l->file = l->folder = -1;
+    if (l->directory >= 0)
+        (void)close(l->directory);
+    l->file = l->directory = -1;
 }
 
 void archive_lock_share(const struct archive_lock *l)
 {
-    (void)flock(l->folder, LOCK_SH);
+    (void)flock(l->directory, LOCK_SH);
     (void)flock(l->file, LOCK_SH);
 }
 
 /* An NFS server without a lock manager refuses the file's lock. The directory's lock still covers this host. */
 bool archive_lock_try(const struct archive_lock *l)
 {
-    if (flock(l->folder, LOCK_EX | LOCK_NB) < 0)
+    if (flock(l->directory, LOCK_EX | LOCK_NB) < 0)
         return false;
     if (flock(l->file, LOCK_EX | LOCK_NB) == 0 || (errno != EWOULDBLOCK && errno != EACCES))
         return true;
@@ -70,5 +70,5 @@ bool archive_lock_try(const struct archive_lock *l)
 void archive_lock_release(const struct archive_lock *l)
 {
     (void)flock(l->file, LOCK_UN);
-    (void)flock(l->folder, LOCK_UN);
+    (void)flock(l->directory, LOCK_UN);
 }

@@ -12,7 +12,7 @@ enum archive_lock_kind {
 };
 
 struct archive_lock {
-    int folder, file; /* -1 if it is not open */
+    int directory, file; /* -1 if it is not open */
 };
 
 /* Only the archiver creates the files, so that they belong to its user. Returns false with errno. */
