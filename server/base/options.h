@@ -204,6 +204,7 @@ enum { GATEWAY_OPEN_AUTO, GATEWAY_OPEN_LEARNED, GATEWAY_OPEN_ALL };
 /* server/gateway */
 struct gateway_config {
     int port; /* 0: none */
+    char *unixsocket; /* "": none */
     int64_t timeout_ms;
     int consistency;  /* GATEWAY_STRICT or GATEWAY_RELAXED */
     int open_scripts; /* GATEWAY_OPEN_* */

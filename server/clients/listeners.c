@@ -28,7 +28,7 @@ struct listeners {
     struct node *node;
     struct port open[PORTS], prepared[PORTS], former_bus;
     bool secure_bus, gateway_suspended, suspended;
-    struct listener *unix_socket;
+    struct listener *unix_socket, *gateway_socket;
 };
 
 /* ---- one port ---- */
@@ -129,21 +129,42 @@ static int open_wanted(struct listeners *ls, enum port_kind kind)
     return port_open(ls, kind, &ls->open[kind]);
 }
 
-static int open_unix(struct listeners *ls, const struct net_config *net)
+static int open_unix(struct listeners *ls, const char *path, enum port_kind kind, struct listener **ret_listener)
 {
+    const struct net_config *net = &node_options(ls->node)->net;
     const char *group = net->unixsocketgroup;
-    int r = io_listen_unix(node_io(ls->node), net->unixsocket, net->unixsocketperm, net->tcp_backlog, &ls->unix_socket);
+    int r = io_listen_unix(node_io(ls->node), path, net->unixsocketperm, net->tcp_backlog, ret_listener);
     if (r < 0) {
         log_warning("Failed opening Unix socket: bind: %s", strerror(-r));
         return r;
     }
-    r = group[0] ? listener_set_group(ls->unix_socket, group) : 0;
+    listener_set_tag(*ret_listener, (int)kind);
+    r = group[0] ? listener_set_group(*ret_listener, group) : 0;
     if (r == -ENOENT)
         log_warning("Cannot apply unixsocketgroup: the group '%s' does not exist", group);
     else if (r < 0)
         log_warning("Cannot apply unixsocketgroup: %s. The server's user must be a member of the group '%s', and a "
                     "systemd unit must have SystemCallFilter=@chown.", strerror(-r), group);
     return r;
+}
+
+/* If both directives name one path, it is the gateway's. One line then converts the socket of a standalone server. */
+static int open_unix_sockets(struct listeners *ls)
+{
+    const struct options *o = node_options(ls->node);
+    const char *normal = o->net.unixsocket ? o->net.unixsocket : "";
+    const char *gateway = o->gateway.unixsocket;
+    int r = normal[0] && strcmp(normal, gateway) != 0 ? open_unix(ls, normal, PORT_TCP, &ls->unix_socket) : 0;
+    return r == 0 && gateway[0] ? open_unix(ls, gateway, PORT_GATEWAY, &ls->gateway_socket) : r;
+}
+
+static void close_unix_sockets(struct listeners *ls)
+{
+    if (ls->unix_socket)
+        listener_close(ls->unix_socket);
+    if (ls->gateway_socket)
+        listener_close(ls->gateway_socket);
+    ls->unix_socket = ls->gateway_socket = NULL;
 }
 
 static int open_all(struct listeners *ls)
@@ -155,7 +176,7 @@ static int open_all(struct listeners *ls)
         log_warning("Failed listening on port %d (tcp), aborting.", net->port);
         return r;
     }
-    r = net->unixsocket && net->unixsocket[0] ? open_unix(ls, net) : 0;
+    r = open_unix_sockets(ls);
     if (r < 0)
         return r;
     for (enum port_kind kind = PORT_TLS; kind < PORT_HTTP; kind++) {
@@ -166,7 +187,7 @@ static int open_all(struct listeners *ls)
             return r;
         }
     }
-    if (ls->open[PORT_TCP].n == 0 && ls->open[PORT_TLS].n == 0 && !ls->unix_socket) {
+    if (ls->open[PORT_TCP].n == 0 && ls->open[PORT_TLS].n == 0 && !ls->unix_socket && !ls->gateway_socket) {
         log_warning("Configured to not listen anywhere, exiting.");
         return -EINVAL;
     }
@@ -194,14 +215,12 @@ void listeners_close(struct listeners *ls)
     for (int k = 0; k < PORTS; k++)
         port_free(&ls->open[k]);
     port_free(&ls->former_bus);
-    if (ls->unix_socket)
-        listener_close(ls->unix_socket);
+    close_unix_sockets(ls);
     mem_free(ls);
 }
 
 void listeners_suspend(struct listeners *ls, bool suspend)
 {
-    const struct net_config *net = &node_options(ls->node)->net;
     if (suspend == ls->suspended)
         return;
     ls->suspended = suspend;
@@ -212,12 +231,10 @@ void listeners_suspend(struct listeners *ls, bool suspend)
                 log_warning("Can't listen on port %d again: %s", ls->open[kind].number, strerror(-r));
         }
     }
-    if (suspend && ls->unix_socket) {
-        listener_close(ls->unix_socket);
-        ls->unix_socket = NULL;
-    } else if (!suspend && net->unixsocket && net->unixsocket[0]) {
-        (void)open_unix(ls, net);
-    }
+    if (suspend)
+        close_unix_sockets(ls);
+    else
+        (void)open_unix_sockets(ls);
 }
 
 /* ---- CONFIG SET ---- */

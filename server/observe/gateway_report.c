@@ -80,7 +80,8 @@ bool gateway_report_read(struct node *n, struct gateway_report *r)
                                   oldest.coordinator_slot };
     struct stat_out activity = { STAT_TO_VALUE, .wanted = "gateway_*" };
     info_counters(r, &activity);
-    return node_options(n)->gateway.port || node_options(n)->tls.gateway_port || activity.value > 0;
+    const struct options *o = node_options(n);
+    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0] || activity.value > 0;
 }
 
 void info_gateway(struct node *n, struct stat_out *out)

@@ -86,7 +86,8 @@ static bool replace_file(struct served *s, const char *path, const struct buf *t
 static void append_resize_directives(const struct served *s, struct buf *text)
 {
     buf_printf(text,
-               "\ngateway-port 0\ngateway-tls-port 0\nbind 127.0.0.1\ncluster-announce-ip 127.0.0.1\n"
+               "\ngateway-port 0\ngateway-tls-port 0\ngateway-unixsocket \"\"\n"
+               "bind 127.0.0.1\ncluster-announce-ip 127.0.0.1\n"
                "tls-cluster no\ntls-replication no\nappendfsync always\n"
                "cluster-auto-balance no\ncluster-allow-replica-migration no\n"
                "aclfile \"\"\nrequirepass %s\nuser " RESIZE_USER " on >%s ~* &* +@all\n"

@@ -5,7 +5,7 @@
 #include "common/glob.h"
 
 #define IDENTITIES                                                                                                     \
-    "port tls-port cluster-port *-announce-ip *-announce*-port cluster-announce-human-nodename dir unixsocket "
+    "port tls-port cluster-port *-announce-ip *-announce*-port cluster-announce-human-nodename dir *unixsocket "
 
 /* Each trait has glob patterns, separated by spaces. */
 static const char *const patterns[] = {
