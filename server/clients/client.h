@@ -52,6 +52,7 @@ enum client_flags {
     CLIENT_TRACKING_BROKEN = 1 << 23, /* its redirection target is gone */
     CLIENT_STASHING = 1 << 24,   /* this run stashed a request of it: those behind must follow (stash_mark) */
     CLIENT_REPLICATION = 1 << 25, /* the replication machine knows its id: hears when it goes */
+    CLIENT_LEFT_GATEWAY = 1 << 27, /* It came through the gateway port, and has asked for the replication stream. */
     CLIENT_RESTRICTED = 1 << 28, /* its user may not do everything: gates ask */
     CLIENT_DEBUGS = 1 << 29,     /* SCRIPT DEBUG: its next script is debugged (debugging.h) */
     CLIENT_DEBUGS_SYNC = 1 << 30, /* ... in this process */

@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/direct.h"
+#include "server/gateway/outside_replicas.h"
 #include "server/request/client_input.h"
 
 /* A node that knows no owner of any slot has not joined a cluster yet, or has been removed. */
@@ -46,6 +47,7 @@ static void on_cluster_action(struct node *node, const struct cluster_action *ac
     if (node->changes)
         changes_note_all(node->changes);
     check_membership(g);
+    outside_replicas_check(g);
     peers_forget_slots(g);
     channels_wake(g);
     sessions_check_watches(g);

@@ -99,6 +99,9 @@ struct gateway {
     struct list attended; /* sessions that have pushes, wait for room on their link or are closing */
     struct list awaiting_whole; /* the waits of direct_holds_session */
     uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
+
+    struct conn_handler replica_handler; /* outside_replicas.c */
+    bool has_outside_replicas;           /* Some client may have CLIENT_LEFT_GATEWAY. */
 };
 
 /* The cluster machine is freed before the clients, whose cleanup may still get here. */

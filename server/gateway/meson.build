@@ -28,6 +28,7 @@ gateway_sources = files(
   'link.c',
   'merge.c',
   'merge_info.c',
+  'outside_replicas.c',
   'program/borrowed.c',
   'program/codec.c',
   'program/composed.c',

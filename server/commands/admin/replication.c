@@ -20,6 +20,7 @@
 #include "server/base/stats.h"
 #include "server/drivers/replication/waiting.h"
 #include "server/gateway/replicas.h"
+#include "server/gateway/outside_replicas.h"
 
 /* REPLICAOF SLAVEOF REPLCONF PSYNC SYNC FAILOVER */
 /* In a cluster it is the cluster that says who follows whom, and a master that must hear its replicas first (they may
@@ -44,6 +45,8 @@ static void cmd_of_machine(struct call *c)
 {
     if (cluster_forbids(c))
         return;
+    if (client_is_gateway(c->client) && (command_is(c->cmd, "sync") || command_is(c->cmd, "psync")))
+        outside_replicas_admit(c->client);
     replication_command(node_replication(c->node), c);
 }
 

@@ -4,6 +4,7 @@
 #include "server/gateway/classes/fanout.h"
 #include "server/gateway/health.h"
 #include "server/gateway/merge.h"
+#include "server/gateway/outside_replicas.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 #include "server/request/scripting.h"
@@ -64,7 +65,7 @@ gateway_handler *gateway_classify(struct client *c, const struct command_entry *
     if (mirrored)
         return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;
     if (gateway_is_rejected(cmd))
-        return gateway_reject;
+        return outside_replicas_classify(c, cmd);
     switch (command_routing(cmd)) {
     case ROUTING_LOCAL:
         return needs_master(cmd) ? gateway_forward : NULL;

@@ -1,0 +1,15 @@
+/* Replicas and backup tools that connect to the gateway port.
+ *
+ * While the cluster has one shard, each of its nodes has all data and serves them from its own copy. A connection that
+ * sends SYNC or PSYNC becomes a client of the normal port. It is closed when a second shard gets a slot, because its
+ * stream would then lack that shard's writes and delete the keys that have moved. */
+#pragma once
+
+#include "server/gateway/hooks.h"
+
+struct gateway;
+
+/* For a command that gateway_is_rejected: NULL if it runs on this node after all, or else a handler that refuses it. */
+gateway_handler *outside_replicas_classify(const struct client *, const struct command_entry *);
+void outside_replicas_admit(struct client *); /* before SYNC or PSYNC runs for a client of the gateway port */
+void outside_replicas_check(struct gateway *); /* after the owner of a slot has changed */
