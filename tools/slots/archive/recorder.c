@@ -383,6 +383,10 @@ static void track_gap(struct recorder *r, const struct census *c)
         r->gap.second = point_second(c->time_ms);
         r->gap.is_reported = false;
         (void)snprintf(r->gap.cause, sizeof(r->gap.cause), "%s", gap_cause(c));
+    } else if (r->gap.is_reported && strcmp(r->gap.cause, gap_cause(c)) != 0) {
+        char text[TIME_TEXT_SIZE];
+        (void)snprintf(r->gap.cause, sizeof(r->gap.cause), "%s", gap_cause(c));
+        recorder_warn(r, "the gap since %s continues: %s", time_text(r->gap.second, text), r->gap.cause);
     }
 }
 

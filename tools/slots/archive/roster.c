@@ -137,6 +137,48 @@ static void look_for_lost_cluster(struct roster *roster)
         roster->memory.contacts.generation++;
 }
 
+static bool has_any_slot(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (m->claimed)
+            return true;
+    return false;
+}
+
+static bool is_cluster_of_leader(const struct roster *roster, struct fleet *f, const struct member *entrance)
+{
+    if (fleet_error(f) || f->group || !has_any_slot(f))
+        return false;
+    return entrance == roster->succession.leader || (has_all_slots(f) && is_remembered(&roster->memory, f));
+}
+
+/* The servers of a group can restart as cluster nodes. The replicas do so first, and their gateways then look like
+ * second masters, so they become outsiders. The cluster takes the group's place when the leader has converted, or when
+ * the leader is down and the cluster has its data. */
+static void look_for_conversion(struct roster *roster)
+{
+    struct fleet *old = roster->fleet;
+    const struct member *leader = roster->succession.leader;
+    bool leader_is_standalone = leader->reachable && !member_is_converted(leader);
+    char replid[REPLID_SIZE];
+    info_copy(leader->info, "master_replid", replid, sizeof(replid));
+    if (leader_is_standalone)
+        (void)keyset_add(&roster->memory.names, 0, bytes_of_str(replid));
+    EACH_MEMBER(old, m) {
+        if (!member_is_converted(m))
+            continue;
+        m->outside = m != leader;
+        struct fleet *f = leader_is_standalone ? NULL : open_at(roster, bytes_of_str(m->address));
+        if (f && is_cluster_of_leader(roster, f, m)) {
+            roster->fleet = f;
+            roster->succession = (struct succession){ 0 };
+            fleet_free(old);
+            return;
+        }
+        fleet_free(f);
+    }
+}
+
 static void format_contact(struct buf *text, const char *kind, struct bytes address, int64_t rank)
 {
     (void)buf_printf(text, "%s ", kind);
@@ -212,6 +254,8 @@ static void *discover(void *context)
         if (!roster->fleet->group) {
             mark_outsiders(roster->fleet, known_before);
             look_for_lost_cluster(roster);
+        } else {
+            look_for_conversion(roster);
         }
         publish(roster);
     }

@@ -185,6 +185,8 @@ bool member_is_down(const struct member *); /* It is unreachable, and the cluste
 bool fleet_open_any(struct fleet *);
 /* Finds or adds the server at an address, even if it is unreachable. It returns NULL for an invalid address. */
 struct member *group_server(struct fleet *, const char *host, int port);
+bool member_is_gateway(const struct member *); /* It answers on a gateway port, where it looks like one server. */
+bool member_is_converted(const struct member *); /* This member of a group is a cluster node now. */
 void group_refresh(struct fleet *); /* what fleet_refresh does for a group */
 
 /* ---- work.c ---- */
@@ -264,6 +266,7 @@ bool fleet_await_seats(struct fleet *);
 /* ---- group_failover.c ---- */
 
 fleet_condition group_is_monitored; /* Every Sentinel is reachable and sees every server in its role. */
+long long member_sentinels(struct member *); /* how many are subscribed to it; -1 on failure */
 /* Whether Sentinels monitor a group that was opened through one of its servers. */
 bool group_has_unknown_sentinels(struct fleet *);
 bool group_fail_over(struct fleet *); /* has the Sentinels promote a replica, without losing a write */

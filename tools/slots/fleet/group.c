@@ -165,6 +165,16 @@ static bool choose_master_name(struct fleet *f, struct member *sentinel)
     return !fleet_error(f);
 }
 
+bool member_is_gateway(const struct member *m)
+{
+    return info_is(m->info, "cluster_enabled", "0") && info_number(m->info, "gateway_clients") > 0;
+}
+
+bool member_is_converted(const struct member *m)
+{
+    return m->reachable && (member_is_gateway(m) || info_is(m->info, "cluster_enabled", "1"));
+}
+
 /* A gateway port looks like a standalone server, so the cluster is opened through that node's own port. */
 static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
 {
@@ -193,7 +203,7 @@ bool fleet_open_any(struct fleet *f)
         login->server.password = NULL;
         member_probe(first);
     }
-    if (first && info_is(first->info, "cluster_enabled", "0") && info_number(first->info, "gateway_clients") > 0) {
+    if (first && member_is_gateway(first)) {
         bool opened = open_behind_gateway(f, first);
         fleet_free(probe);
         return opened;

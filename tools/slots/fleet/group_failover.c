@@ -30,12 +30,17 @@ bool group_is_monitored(struct fleet *f, void *context)
     return true;
 }
 
+long long member_sentinels(struct member *m)
+{
+    struct reply *r = member_ask(m, "PUBSUB NUMSUB __sentinel__:hello");
+    long long subscribers = r && r->elements == 2 ? r->element[1]->integer : -1;
+    reply_free(r);
+    return subscribers;
+}
+
 bool group_has_unknown_sentinels(struct fleet *f)
 {
-    struct reply *r = f->sentinels ? NULL : member_ask(f->owner[0], "PUBSUB NUMSUB __sentinel__:hello");
-    bool subscribed = r && r->elements == 2 && r->element[1]->integer > 0;
-    reply_free(r);
-    return subscribed;
+    return !f->sentinels && member_sentinels(f->owner[0]) > 0;
 }
 
 struct failover {
