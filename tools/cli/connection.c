@@ -46,7 +46,9 @@ bool connection_set_port(struct connection_options *c, struct bytes text)
 bool connection_set_address(struct connection_options *c, const char *host_port)
 {
     const char *colon = strrchr(host_port, ':');
-    return colon && connection_set_port(c, bytes_of_str(colon + 1)) &&
+    size_t end = strlen(host_port);
+    end -= end && host_port[end - 1] == '\r'; /* from a file with Windows line endings */
+    return colon && connection_set_port(c, between(colon + 1, host_port + end)) &&
            (colon == host_port || connection_set_host(c, between(host_port, colon)));
 }
 

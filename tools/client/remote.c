@@ -328,6 +328,16 @@ static void start_login(struct remote *c)
     send_before_queue(c, o->user ? 3 : 2, (struct bytes[]){ bytes_of_str("AUTH"), user, password });
 }
 
+/* A password may contain any byte, so one that comes from a file with Windows line endings is not corrected. */
+static void explain_line_ending(struct remote *c)
+{
+    struct bytes password = bytes_of_str(c->dialer.options->password);
+    size_t used = strlen(c->login_fault.text);
+    if (password.n && (password.p[password.n - 1] == '\r' || password.p[password.n - 1] == '\n'))
+        (void)snprintf(c->login_fault.text + used, sizeof(c->login_fault.text) - used,
+                       " (The password ends with a line break. Check the line endings of its file.)");
+}
+
 /* Takes the reply to AUTH, or to the PING that shows whether the server needs a login at all. */
 static void continue_login(struct remote *c)
 {
@@ -340,6 +350,7 @@ static void continue_login(struct remote *c)
     if (!c->login_fault.kind) {
         c->login_fault = fault_of_error(c->address, t.text);
         c->login_fault.kind = FAULT_DENIED;
+        explain_line_ending(c);
         if (c->dialer.allows_anonymous && !c->fault.kind) {
             send_before_queue(c, 1, (struct bytes[]){ bytes_of_str("PING") });
             return;
