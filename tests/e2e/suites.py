@@ -31,7 +31,7 @@ BACKEND_INDEPENDENT = """
 
 # These files take long as a whole, so they start first.
 LONG = """
-    *_guide *_guides bad_input bench clients clocks cluster_balance cluster_databases cluster_load cluster_moves
+    *_guide *_guides bad_input bench conversion clients clocks cluster_balance cluster_databases cluster_load cluster_moves
     cluster_addresses cluster_ownership cluster_valkey_tools gateway_differential gateway_reports
     cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
     full_disk_votes guards handover history_* large_strings liburing lint memory_bound migrate migration* monitoring names newer_files
@@ -50,7 +50,7 @@ COVERED_WITH_SANITIZERS = {
     # Most of these tests start a cluster in order to check a decision of ouro-slots.
     "slots slots_analyze slots_archive slots_ensure slots_import slots_restore slots_serve cluster_replicas migration": """
         places slots_connections slots_demo slots_full_cache slots_import_* slots_recovery slots_repair slots_replace
-        slots_archive_events slots_reruns slots_resize slots_restore_safety slots_serve_* slots_settings""",
+        slots_archive_events slots_archive_storage slots_reruns slots_resize slots_restore_safety slots_serve_* slots_settings""",
     # These repeat a feature with other clients, tools or server versions.
     "clients tls tls_servers": "liburing tls_clients tls_tools tool_options",
     "migration handover failover": "planned_*",

@@ -92,7 +92,6 @@ def test_a_rolling_upgrade_and_adding_and_removing_a_shard_keep_all_keys(shell):
 def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
     def run(title, name="docs/reference/commands.md"):
         return [shell(line) for line in page(name, title)]
-    fix, add = page("docs/migrate.md", "Converting a standalone server")
     first = shell.ports[0]
     start = "mkdir -p {0}; ouro-server --port {0} --bind 127.0.0.1 --dir {0} --logfile log {1} &"
     shell(start.format(7001, ""))
@@ -103,8 +102,8 @@ def test_a_standalone_server_is_converted_inspected_and_rebalanced(shell):
     shell("".join(start.format(port, "--cluster-enabled yes") for port in (7001, 7002, 7003)))
     wait_until(lambda: all(map(answers, shell.ports[:3])), 20)
     assert "CLUSTERDOWN" in ask(first, "GET", "cart:1")
-    shell(fix)
-    shell(add)
+    shell("ouro-slots fix 127.0.0.1:7001")
+    shell("ouro-slots add 127.0.0.1:7001 127.0.0.1:7002 127.0.0.1:7003 --replicas 0")
     run("Changing a setting on all nodes", "docs/manage.md")
     assert {ask(port, "CONFIG", "GET", "maxmemory")[1] for port in shell.ports[:3]} == {b"2147483648"}
     assert "key-count" in run("CLUSTER SLOT-STATS")[1]

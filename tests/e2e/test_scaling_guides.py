@@ -139,6 +139,10 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
         on_host(host, "echo '%s' >>ouro.conf" % http)
     on_host(1, "systemctl start")
     wait_until(lambda: shell("redis-cli -h 10.0.0.1 -p 6379 -n 9 SET greeting hello || true") == "OK\n", 20, 0.1)
+    # The guide's directives are those that the command prints for such a server.
+    printed = shell(page("docs/scaling.md", "Three nodes")[0].replace("127.0.0.1", "10.0.0.1") + " --node-port 7000").splitlines()
+    missing = [line for line in re.sub(*shell.port_of, configure).splitlines()[2:-2] if line not in printed]
+    assert missing == ["requirepass PASSWORD", "masterauth PASSWORD"], "loopback addresses need no password"
     for host in range(5, 0, -1):
         on_host(host, configure)
     assert "; safe to lose any one host" in shell.paste(join)

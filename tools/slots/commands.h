@@ -21,6 +21,7 @@ int cmd_import(const struct options *);
 int cmd_fix(const struct options *);
 int cmd_replace(const struct options *);
 int cmd_ensure(const struct options *);
+int cmd_preflight(const struct options *);
 int cmd_balance(const struct options *);
 int cmd_settings(const struct options *); /* config and acl */
 

@@ -15,6 +15,7 @@ static const char help_all[] =
     "  demo TOPOLOGY             Run shard, cluster, replicas or sentinel locally, with web pages and a sample load.\n"
     "  serve DIR                 Run a persistent cluster on this host's CPUs that looks like one server.\n"
     "  create HOST:PORT...       Create a cluster from empty nodes, spread across hosts and zones.\n"
+    "  preflight SERVER          Print the steps that turn a running server into three nodes. This changes nothing.\n"
     "  ensure SHARD...           Create, repair or resize a cluster so that it matches a list of shards.\n"
     "  status CLUSTER            Show the shards, replicas, lag, load, migrations and problems.\n"
     "  add CLUSTER HOST:PORT...  Add a shard and rebalance, or add replicas.\n"
@@ -227,6 +228,19 @@ static const char help_replace[] =
     WAIT_HELP
     DRY_RUN_HELP;
 
+static const char help_preflight[] =
+    "Usage: ouro-slots preflight SERVER [NEW-HOST]... [OPTION]...\n"
+    "Examines a standalone server, its replicas and its Sentinels, and prints the directives and commands that turn\n"
+    "them into one shard with automatic failover. It changes nothing. SERVER is the HOST:PORT of the master, a\n"
+    "replica or a Sentinel.\n"
+    "\n"
+    "The replicas become the other nodes. If there are fewer than two, name the hosts for new ones. Every port and\n"
+    "Unix socket becomes a gateway, so clients keep their addresses. Passwords appear only as placeholders.\n"
+    "\n"
+    "Options:\n"
+    "      --node-port PORT      First of the new ports for the nodes themselves (default: 7000).\n"
+    SENTINEL_HELP;
+
 static const char help_ensure[] =
     "Usage: ouro-slots ensure SHARD... [OPTION]...\n"
     "Makes a cluster match a list of shards. Each SHARD is the HOST:PORT of its nodes, separated by commas. The\n"
@@ -237,8 +251,9 @@ static const char help_ensure[] =
     "no directives or users to new nodes.\n"
     "\n"
     "A standalone server that has restarted in cluster mode on its own files gets all slots, if all other nodes are\n"
-    "empty. A node with 'cluster-voter only' can be listed anywhere, and joins without data. A node that has an ACL\n"
-    "user named ouro-slots-leaving is neither added nor given slots.\n"
+    "empty or are its former replicas, and no Sentinel monitors them. Former replicas are emptied and sync again.\n"
+    "A node with 'cluster-voter only' can be listed anywhere, and joins without data. A node that has an ACL user\n"
+    "named ouro-slots-leaving is neither added nor given slots.\n"
     "\n"
     "Options:\n"
     "      --drain               Move the slots away from the nodes that are not listed, and remove these nodes.\n"
@@ -481,7 +496,7 @@ void help_print(enum command which)
         [COMMAND_IMPORT] = help_import, [COMMAND_SERVE] = help_serve,
         [COMMAND_CONFIG] = help_config, [COMMAND_REPLACE] = help_replace,
         [COMMAND_ACL] = help_acl,       [COMMAND_BALANCE] = help_balance,
-        [COMMAND_ENSURE] = help_ensure,
+        [COMMAND_ENSURE] = help_ensure, [COMMAND_PREFLIGHT] = help_preflight,
         [COMMANDS] = help_all,
     };
     printf("%s%s", texts[which], help_shared);

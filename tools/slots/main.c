@@ -44,7 +44,7 @@ int main(int argc, char **argv)
         [COMMAND_ARCHIVE] = cmd_archive, [COMMAND_BACKUP] = cmd_backup,   [COMMAND_IMPORT] = cmd_import,
         [COMMAND_RESTORE] = cmd_restore, [COMMAND_CONFIG] = cmd_settings, [COMMAND_ACL] = cmd_settings,
         [COMMAND_REPLACE] = cmd_replace, [COMMAND_BALANCE] = cmd_balance, [COMMAND_ENSURE] = cmd_ensure,
-        [COMMAND_ANALYZE] = cmd_analyse, [COMMAND_SERVE] = cmd_serve,
+        [COMMAND_ANALYZE] = cmd_analyse, [COMMAND_SERVE] = cmd_serve,     [COMMAND_PREFLIGHT] = cmd_preflight,
     };
     return commands[o.which](&o);
 }

@@ -62,7 +62,7 @@ static enum command find_command(const char *name)
         [COMMAND_BACKUP] = "backup",   [COMMAND_RESTORE] = "restore", [COMMAND_IMPORT] = "import",
         [COMMAND_REPLACE] = "replace", [COMMAND_CONFIG] = "config",   [COMMAND_ACL] = "acl",
         [COMMAND_BALANCE] = "balance", [COMMAND_ENSURE] = "ensure",   [COMMAND_PLAN] = "plan",
-        [COMMAND_RUN] = "run",         [COMMAND_SERVE] = "serve",
+        [COMMAND_RUN] = "run",         [COMMAND_SERVE] = "serve",     [COMMAND_PREFLIGHT] = "preflight",
     };
     for (int i = 0; name && i < COMMANDS; i++)
         if (strcmp(name, names[i]) == 0)
@@ -102,6 +102,8 @@ static enum cli_result take_cluster(struct options *o, const struct cli *cli)
     memcpy(o->nodes, cli->operands + first, (size_t)o->nodes_n * sizeof(*o->nodes));
     if (o->which == COMMAND_CONFIG || o->which == COMMAND_ACL)
         return settings_take_action(o, cli);
+    if (o->which == COMMAND_PREFLIGHT)
+        return CLI_RUN;
     if (o->which == COMMAND_REPLACE)
         return o->empty && o->from ? cli_error(cli, "use either --empty or --from") : CLI_RUN;
     if (o->which != COMMAND_ADD && o->which != COMMAND_REMOVE && o->nodes_n)
@@ -113,6 +115,36 @@ static enum cli_result take_cluster(struct options *o, const struct cli *cli)
     if (o->replica_of && o->replicas_given)
         return cli_error(cli, "use either --replicas or --replica-of");
     return CLI_RUN;
+}
+
+static bool takes_node_lists(enum command which)
+{
+    return which == COMMAND_CREATE || which == COMMAND_ENSURE || which == COMMAND_ADD || which == COMMAND_REMOVE ||
+           which == COMMAND_REPLACE || which == COMMAND_PREFLIGHT;
+}
+
+/* The shell does not split $(cat FILE) at carriage returns, and it keeps a byte order mark. This cuts the arguments in
+ * place, and returns false if there are too many. */
+static bool split_lines(struct cli *cli)
+{
+    static const char mark[] = "\xef\xbb\xbf";
+    const char *words[1 + NODES_MAX] = { NULL };
+    int n = 0;
+    for (int i = 0; i < cli->operands_n; i++) {
+        char *rest = (char *)cli->operands[i];
+        rest += strncmp(rest, mark, strlen(mark)) == 0 ? strlen(mark) : 0;
+        bool has_lines = strpbrk(rest, "\r\n");
+        for (const char *word; (word = strsep(&rest, "\r\n"));) {
+            if (has_lines && !word[0])
+                continue;
+            if (n == 1 + NODES_MAX)
+                return false;
+            words[n++] = word;
+        }
+    }
+    memcpy((void *)cli->operands, (const void *)words, sizeof(words));
+    cli->operands_n = n;
+    return true;
 }
 
 /* Decides what the command works on. An operand is an address if it looks like one and no such file exists. */
@@ -242,6 +274,8 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
     o->within = within_percent / 100;
     if (o->server.password && !*o->server.password)
         o->server.password = NULL;
+    if (result == CLI_RUN && takes_node_lists(o->which) && !split_lines(&cli))
+        result = cli_error(&cli, "more than %d nodes are listed", NODES_MAX);
     if (result == CLI_RUN)
         result = take_operands(o, &cli);
     if (result == CLI_RUN)

@@ -525,11 +525,25 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     return next >= jobs / 1000 ? jobs : next * 1000;
 }
 
+/* A standalone replica that restarts in cluster mode must not claim the slots of its keys. With keys in all slots, it
+ * would accept writes at once, while its master still does. */
+static bool is_former_replica(const struct cluster_driver *d)
+{
+    struct cluster_node_view me;
+    cluster_view(d->machine, cluster_myself(d->machine), &me);
+    return node_options(d->node)->replication.replicaof && cluster_size(d->machine) == 1 && !me.slots &&
+           !me.config_epoch && ks_keys(node_keyspace(d->node)) > 0;
+}
+
 void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
 {
     uint8_t with_keys[KEY_SLOTS / 8] = { 0 };
     const struct keyspace *ks = node_keyspace(d->node);
-    for (unsigned slot = 0; slot < KEY_SLOTS; slot++)
+    bool claims_nothing = is_former_replica(d);
+    if (claims_nothing)
+        log_warning("This node claims no slots for its keys, because its configuration has 'replicaof'. Join it to its "
+                    "former master with 'ouro-slots ensure'.");
+    for (unsigned slot = 0; slot < KEY_SLOTS && !claims_nothing; slot++)
         if (ks_slot_size(ks, slot))
             with_keys[slot / 8] |= (uint8_t)(1u << slot % 8);
     bool foreign = !repl_past_is_ours(replication_machine(node_replication(d->node)), past);

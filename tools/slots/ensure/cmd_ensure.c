@@ -4,12 +4,14 @@
 #include "tools/slots/commands.h"
 #include "tools/slots/resize/join.h"
 #include "tools/slots/resize/mover.h"
+#include "tools/slots/settings/omissions.h"
 
 enum { RETRY_S = 1 };
 
 struct tally {
     bool changed;
     int slots, unlisted, skipped;
+    struct keyset warnings; /* of earlier passes */
 };
 
 /* A rebalance that was interrupted leaves no record, so a small share counts as one. The balancer has its own aims. */
@@ -54,6 +56,8 @@ static bool fill(struct mover *v, struct member *const *filled)
             return false;
     int n = 0;
     struct transfer *list = rebalance_plan(v, filled, NULL, &n);
+    if (list && n)
+        omissions_warn_of_outside_replicas(f);
     if (list)
         rebalance_describe(v, list, n);
     bool ok = list && mover_run(v, list, n);
@@ -115,14 +119,27 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
     return n && !(v->done && unlisted) ? OUTCOME_DONE : OUTCOME_PROGRESS;
 }
 
+static void warn_once(void *context, const struct omission *o)
+{
+    struct tally *t = context;
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&text, "%s: %s To fix that, %s", o->node->address, o->text, o->fix);
+    if (!keyset_add(&t->warnings, 0, buf_bytes(&text))->number++)
+        progress_warn("%s", buf_cstr(&text));
+    buf_done(&text);
+}
+
 /* Each pass reads the cluster again, so it does not matter what earlier or concurrent runs have done. */
 static enum outcome pass(struct fleet *f, struct tally *t)
 {
     struct roster r = { 0 };
     struct mover *v = mover_new(f);
-    enum outcome outcome = !roster_parse(&r, f)    ? OUTCOME_REFUSED
-                           : !roster_survey(&r, f) ? OUTCOME_WAIT
-                                                   : conversion_ensure(&r, f);
+    enum outcome outcome = !roster_parse(&r, f)   ? OUTCOME_REFUSED
+                           : roster_survey(&r, f) ? conversion_ensure(&r, f)
+                           : r.is_refused         ? OUTCOME_REFUSED
+                                                  : OUTCOME_WAIT;
+    if (outcome == OUTCOME_DONE && !r.only)
+        omissions_find(f, warn_once, t);
     if (outcome == OUTCOME_DONE)
         outcome = cache_promote(&r, f);
     if (outcome == OUTCOME_DONE)
@@ -186,6 +203,7 @@ int cmd_ensure(const struct options *o)
     int code =
         progress_finish(fleet_error(f), "%s %s. Moved %d slot%s.", t.changed ? "Done." : "There was nothing to do.",
                         o->node ? "The node is in its shard" : all, PLURAL(t.slots));
+    keyset_clear(&t.warnings);
     fleet_free(f);
     return code;
 }

@@ -1,20 +1,13 @@
 /* Gives all slots to a standalone server that has restarted in cluster mode on its own files (see ensure.h).
  *
  * Such a node claims only the slots of its keys. It gets the others in one command and before it meets another node,
- * so an interrupted run never leaves a state that looks like a cluster with a lost shard. */
+ * so an interrupted run never leaves a state that looks like a cluster with a lost shard. Its former replicas
+ * are then emptied, so that they can join like new nodes. */
+#include <stdlib.h>
+
 #include "common/memory/alloc.h"
 #include "ensure.h"
-
-/* A node that has been in a cluster has seen an epoch, and its keys may be only a part of that cluster's data. */
-static bool is_former_standalone(struct member *m)
-{
-    if (!m->reachable || m->slots == SLOTS || info_keys(m->info) == 0)
-        return false;
-    struct reply *state = member_ask(m, "CLUSTER INFO");
-    bool is_new = state && info_is(state->str, "cluster_current_epoch", "0");
-    reply_free(state);
-    return is_new;
-}
+#include "tools/slots/settings/omissions.h"
 
 static bool claim_other_slots(struct member *m)
 {
@@ -35,24 +28,83 @@ static bool claim_other_slots(struct member *m)
     return ok;
 }
 
+/* A server that hands over at its shutdown returns as a replica, and the successor has the later writes. */
+static bool has_standalone_master(struct member *m)
+{
+    struct reply *directive = member_ask(m, "CONFIG GET replicaof");
+    char host[256], port[8];
+    bool was_replica = directive && sscanf(reply_text(directive, "replicaof"), "%255s %7[0-9]", host, port) == 2;
+    reply_free(directive);
+    if (!was_replica)
+        return false;
+    struct fleet *probe = fleet_new(m->fleet->o);
+    probe->group = true;
+    const struct member *master = group_server(probe, host, (int)strtol(port, NULL, 10));
+    bool found = master && master->reachable && !member_is_converted(master) && info_is(master->info, "role", "master");
+    if (found)
+        (void)fleet_fail(m->fleet, "%s was a replica of %s, which is still a standalone master. Convert that server "
+                                   "too and list it, or remove 'replicaof' to make a separate cluster of this copy",
+                         m->address, master->address);
+    fleet_free(probe);
+    return found;
+}
+
+static bool is_monitored(const struct roster *r, struct fleet *f)
+{
+    struct omission o;
+    EACH_LISTED(r, l)
+        if (l->state != LISTED_SILENT && omission_of_sentinel(&l->probe, &o))
+            return !fleet_fail(f, "%s: %s First %s", l->probe.address, o.text, o.fix);
+    return false;
+}
+
+static bool give_all_slots(struct member *m)
+{
+    struct fleet *f = m->fleet;
+    progress_step("Give all slots to %s, which has the %.0f key%s of a standalone server", m->address,
+                  PLURAL(info_keys(m->info)));
+    if (!f->o->dry_run)
+        return claim_other_slots(m);
+    for (int s = 0; s < SLOTS; s++)
+        f->owner[s] = m;
+    m->slots = SLOTS;
+    return true;
+}
+
+static bool empty_former_replicas(const struct roster *r, const struct fleet *f)
+{
+    EACH_LISTED(r, l) {
+        if (!l->original)
+            continue;
+        progress_step("Empty the former replica %s, because %s has all of its data", l->probe.address,
+                      l->original->probe.address);
+        if (!f->o->dry_run && !former_replica_empty(l))
+            return false;
+    }
+    return true;
+}
+
 enum outcome conversion_ensure(const struct roster *r, struct fleet *f)
 {
     struct member *m = f->members[0];
-    if (f->n != 1 || !is_former_standalone(m))
+    bool is_converted = f->n == 1 && m->reachable && info_keys(m->info) > 0 && member_has_never_joined(m);
+    bool lacks_slots = is_converted && m->slots < SLOTS, has_copies = false;
+    EACH_LISTED(r, l)
+        has_copies |= l->original != NULL;
+    if (is_converted && is_monitored(r, f))
+        return OUTCOME_REFUSED;
+    if (!lacks_slots && !has_copies)
         return OUTCOME_DONE;
     EACH_LISTED(r, l) /* A silent node could have the rest of the data. */
         if (l->state == LISTED_SILENT) {
             (void)member_failed(&l->probe);
             return OUTCOME_WAIT;
         }
-    if (!fleet_lock(f))
+    if (lacks_slots && has_standalone_master(m))
+        return OUTCOME_REFUSED;
+    if (!fleet_lock(f) || (lacks_slots && !give_all_slots(m)))
         return OUTCOME_WAIT;
-    progress_step("Give all slots to %s, which has the %.0f key%s of a standalone server", m->address,
-                  PLURAL(info_keys(m->info)));
-    if (!f->o->dry_run)
-        return claim_other_slots(m) ? OUTCOME_PROGRESS : OUTCOME_WAIT;
-    for (int s = 0; s < SLOTS; s++)
-        f->owner[s] = m;
-    m->slots = SLOTS;
-    return OUTCOME_DONE;
+    if (!empty_former_replicas(r, f))
+        return OUTCOME_REFUSED;
+    return f->o->dry_run ? OUTCOME_DONE : OUTCOME_PROGRESS;
 }

@@ -9,6 +9,7 @@ struct listed {
     int shard;
     bool votes_only; /* It has `cluster-voter only`, so it joins the cluster but not its shard. */
     enum { LISTED_SILENT, LISTED_EMPTY, LISTED_JOINED, LISTED_FOREIGN } state;
+    const struct listed *original; /* For a former replica, which counts as empty: the node that has all its data. */
     struct member *member; /* in the cluster's fleet, or NULL. For a silent node, it is found by its name. */
 };
 
@@ -16,6 +17,7 @@ struct roster {
     struct listed *nodes;
     int n, shards;
     struct listed *only; /* from --node, or NULL */
+    bool is_refused;     /* Waiting will not end the error of roster_survey. */
 };
 
 #define EACH_LISTED(r, l) for (struct listed * (l) = (r)->nodes; (l) < (r)->nodes + (r)->n; (l)++)
@@ -47,6 +49,13 @@ bool roster_is_replaced(const struct roster *, const struct member *); /* It has
  * there, so that runs with an older list neither add the node again nor give it slots. */
 bool member_is_leaving(struct member *);
 #define LEAVING_USER "ouro-slots-leaving"
+
+/* ---- former_replicas.c ---- */
+
+/* A node that has been in a cluster has seen an epoch, and its keys may be only a part of that cluster's data. */
+bool member_has_never_joined(struct member *);
+void former_replicas_find(struct roster *); /* sets `original`, after the nodes have been classified */
+bool former_replica_empty(struct listed *); /* deletes its keys and slots; false with the fleet's error */
 
 /* ---- conversion.c and cache.c ---- */
 

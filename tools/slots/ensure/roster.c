@@ -6,6 +6,8 @@
 #include "common/memory/alloc.h"
 #include "ensure.h"
 
+enum { NODES_NAMED = 5 };
+
 static bool is_at(const struct listed *l, const struct connection_options *at)
 {
     return l->probe.given_port == at->port && strcasecmp(l->probe.given_host, at->host) == 0;
@@ -232,6 +234,29 @@ static void find_members(struct roster *r, struct fleet *f)
     }
 }
 
+/* Nodes of a cluster may yet meet, but the data of former standalone servers never merges. */
+static bool report_conflict(struct roster *r, struct fleet *f)
+{
+    struct buf names = BUF_INIT(BUF_UNLIMITED);
+    int strangers = 0, n = 0;
+    EACH_LISTED(r, l) {
+        if (l->state != LISTED_JOINED)
+            continue;
+        double keys = info_keys(l->probe.info);
+        strangers += keys > 0 && member_has_never_joined(&l->probe);
+        if (n++ < NODES_NAMED)
+            (void)buf_printf(&names, "%s%s (%.0f key%s)", names.n ? ", " : "", l->probe.address, PLURAL(keys));
+    }
+    r->is_refused = strangers == n;
+    (void)fleet_fail(f, "the listed nodes that are not empty belong to different clusters: %s%s. %s", buf_cstr(&names),
+                     n > NODES_NAMED ? " and others" : "",
+                     r->is_refused ? "None is known to have all data of the others. Keep one, and restart the others "
+                                     "in empty directories"
+                                   : "Check the addresses");
+    buf_done(&names);
+    return false;
+}
+
 bool roster_survey(struct roster *r, struct fleet *f)
 {
     struct member *probes[NODES_MAX];
@@ -241,15 +266,16 @@ bool roster_survey(struct roster *r, struct fleet *f)
     members_probe(probes, r->n);
     EACH_LISTED(r, l) {
         classify(l);
-        joined += l->state == LISTED_JOINED;
         for (const struct listed *other = r->nodes; l->state != LISTED_SILENT && other < l; other++)
             if (other->state != LISTED_SILENT && strcmp(other->probe.id, l->probe.id) == 0)
                 return fleet_fail(f, "%s and %s are the same node", other->probe.address, l->probe.address);
     }
+    former_replicas_find(r);
+    EACH_LISTED(r, l)
+        joined += l->state == LISTED_JOINED;
     const struct listed *seed = find_cluster(r, joined);
     if (joined && !seed)
-        return fleet_fail(f, "the listed nodes that are not empty belong to different clusters. When you convert a "
-                             "standalone server, start all other nodes in empty directories");
+        return report_conflict(r, f);
     EACH_LISTED(r, l) {
         if (l->state == LISTED_JOINED && !share_a_node(&seed->probe, &l->probe))
             l->state = LISTED_FOREIGN;

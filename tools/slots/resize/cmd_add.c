@@ -7,6 +7,7 @@
 #include "mover.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/settings/omissions.h"
 
 /* redis-cli's add-node takes the new node first. Returns false if the operator seems to have used that order. */
 static bool is_in_right_order(struct fleet *f, int members, struct member *const *nodes)
@@ -111,6 +112,8 @@ static bool add(struct fleet *f, struct mover *v, const struct seat *seats)
     struct transfer *list = filled[0] ? rebalance_plan(v, filled, NULL, &n) : NULL;
     bool ok = filled[0] ? list != NULL : fleet_loads(f, v->loads);
     ok = ok && replicas_have_room(f, seats, v, list, n);
+    if (ok && n)
+        omissions_warn_of_outside_replicas(f);
     if (ok) {
         join_describe(f, seats);
         rebalance_describe(v, list, n);

@@ -7,6 +7,7 @@
 #include "status.h"
 #include "tools/slots/commands.h"
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/settings/omissions.h"
 #include "tools/slots/transfer/flush.h"
 
 enum { EXIT_DOWN = 1, EXIT_DEGRADED = 3 };
@@ -204,10 +205,17 @@ static void collect_group(struct status *s)
             collect_findings(s, m);
 }
 
+static void note_omission(void *context, const struct omission *o)
+{
+    struct status_note *n = status_note(context, o->is_problem ? "problem" : "warning", o->node, "%s", o->text);
+    (void)snprintf(n->fix, sizeof(n->fix), "%s", o->fix);
+}
+
 static void collect_cluster(struct status *s)
 {
     struct fleet *f = s->fleet;
     collect_load(s);
+    omissions_find(f, note_omission, s);
     if (!fleet_agrees(f, NULL))
         status_note(s, "problem", NULL, "%s.", f->pending);
     for (int i = 0; i < f->marks_n; i++)

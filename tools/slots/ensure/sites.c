@@ -1,0 +1,274 @@
+/* Chooses the nodes of a conversion, and their ports and directives (see preflight.h). */
+#include <stdlib.h>
+
+#include "common/assert.h"
+#include "common/text.h"
+#include "preflight.h"
+#include "tools/slots/settings/omissions.h"
+#include "tools/slots/settings/unsaved.h"
+
+enum { DEFAULT_NODE_PORT = 7000 };
+
+const char *site_directive(struct site *s, const char *name)
+{
+    struct bytes value = settings_value(&s->directives, name);
+    return arena_printf(&s->directives.arena, "%.*s", SHOW(value)).p;
+}
+
+static int number(struct site *s, const char *name)
+{
+    return (int)strtol(site_directive(s, name), NULL, 10);
+}
+
+static bool is(struct site *s, const char *name, const char *value)
+{
+    return bytes_is(settings_value(&s->directives, name), value);
+}
+
+bool site_persists(struct site *s)
+{
+    return is(s, "appendonly", "yes") ||
+           (!is(s, "save", "") && !strstr(site_directive(s, "shutdown-on-sigterm"), "nosave"));
+}
+
+/* ---- The hosts ---- */
+
+static bool is_loopback(const char *host)
+{
+    return strncmp(host, "127.", strlen("127.")) == 0 || strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0;
+}
+
+static bool add_site(struct sites *all, struct member *server, const char *host)
+{
+    struct fleet *f = all->fleet;
+    struct member *model = server ? server : f->owner[0];
+    ASSERT(model); /* An open group has a master. */
+    if (all->n == SITES_MAX)
+        return fleet_fail(f, "this command supports at most %d nodes", SITES_MAX);
+    struct site *s = &all->v[all->n++];
+    *s = (struct site){ server, .added = BUF_INIT(BUF_UNLIMITED) };
+    (void)snprintf(s->host, sizeof(s->host), "%s", host);
+    if (!info_find(model->info, "ouro_version"))
+        return fleet_fail(f, "%s does not run Ouro. Migrate it first, as the manual's migrate.md describes",
+                          model->address);
+    if (!settings_read(model, SETTING_DIRECTIVE, &s->directives) || !settings_read(model, SETTING_USER, &s->users))
+        return member_failed(model);
+    return is(s, "unixsocket", "") || keyset_find(&s->directives, 0, BYTES("gateway-unixsocket")) ||
+           fleet_fail(f, "%s has a Unix socket, but its release has no gateway-unixsocket. Upgrade it first",
+                      model->address);
+}
+
+/* The operator may have named the master by an address that only its own host can use. */
+static void name_master(struct sites *all)
+{
+    struct site *master = all->v;
+    EACH_SITE(all, s) {
+        if (!is_loopback(master->host) || is_loopback(s->host))
+            continue;
+        if (s->server && s->server->master == master->server)
+            info_copy(s->server->info, "master_host", master->host, sizeof(master->host));
+        else
+            (void)snprintf(master->host, sizeof(master->host), "THIS-HOST");
+    }
+}
+
+static bool list_sites(struct sites *all)
+{
+    struct fleet *f = all->fleet;
+    if (!add_site(all, f->owner[0], f->owner[0]->host))
+        return false;
+    EACH_MEMBER(f, m) {
+        if (m == f->owner[0] || member_is_converted(m))
+            continue;
+        if (!m->reachable)
+            progress_warn("%s is not converted, because it cannot be examined (%s). It can keep replicating the "
+                          "gateway port while there is one shard", m->address, m->error);
+        else if (!m->replica)
+            return fleet_fail(f, "%s and %s are both masters. Make one a replica first", f->owner[0]->address,
+                              m->address);
+        else if (!add_site(all, m, m->host))
+            return false;
+    }
+    for (int i = 0; i < f->o->nodes_n; i++) {
+        const char *host = f->o->nodes[i];
+        if (!host[0] || host[strspn(host, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.:_-")] ||
+            (strchr(host, ':') && strchr(host, ':') == strrchr(host, ':')))
+            return fleet_fail(f, "'%s' is not a host name or an IP address without a port", host);
+        EACH_SITE(all, s)
+            if (strcmp(s->host, host) == 0)
+                return fleet_fail(f, "%s has a server already; list only new hosts", host);
+        if (!add_site(all, NULL, host))
+            return false;
+    }
+    for (int i = 1; all->n < SITES_WANTED; i++)
+        if (!add_site(all, NULL, i == 1 ? "NEW-HOST-1" : "NEW-HOST-2"))
+            return false;
+    name_master(all);
+    return true;
+}
+
+/* ---- Ports ---- */
+
+static bool is_taken(struct sites *all, const struct site *wanted, int port)
+{
+    EACH_SITE(all, s) {
+        const int used[] = { number(s, "port"), number(s, "tls-port"), number(s, "http-port"),
+                             s->port,           s->tls_port,           s->bus_port };
+        for (size_t i = 0; strcmp(s->host, wanted->host) == 0 && i < sizeof(used) / sizeof(*used); i++)
+            if (used[i] == port)
+                return true;
+    }
+    return false;
+}
+
+static int next_port(struct sites *all, const struct site *s)
+{
+    int port = all->fleet->o->node_port ? all->fleet->o->node_port : DEFAULT_NODE_PORT;
+    while (is_taken(all, s, port) || is_taken(all, s, port + BUS_OFFSET))
+        port++;
+    return port;
+}
+
+static bool choose_ports(struct sites *all, struct site *s)
+{
+    bool needs_tls = all->uses_tls || all->fleet->o->server.tls;
+    if (needs_tls ? !number(s, "tls-port") : !number(s, "port"))
+        return fleet_fail(all->fleet, "%s has no %s, unlike the master", s->server->address,
+                          needs_tls ? "tls-port" : "port");
+    int *main_port = all->uses_tls ? &s->tls_port : &s->port, *other = all->uses_tls ? &s->port : &s->tls_port;
+    *main_port = next_port(all, s);
+    s->bus_port = *main_port + BUS_OFFSET;
+    if (number(s, all->uses_tls ? "port" : "tls-port"))
+        *other = next_port(all, s);
+    return s->bus_port <= UINT16_MAX ||
+           fleet_fail(all->fleet, "--node-port is too high, because the cluster bus needs that port + %d", BUS_OFFSET);
+}
+
+/* ---- The login between the nodes ---- */
+
+static bool may_link(struct sites *all, const char *user)
+{
+    EACH_SITE(all, s)
+        if (!user[0] || !user_has_all_permissions(settings_value(&s->users, user)))
+            return false;
+    return true;
+}
+
+static bool is_bound(struct site *s)
+{
+    char *rest = (char *)site_directive(s, "bind");
+    for (const char *word; (word = strsep(&rest, " "));) {
+        word += word[0] == '-';
+        if (strcmp(word, "*") == 0 || strcmp(word, "0.0.0.0") == 0 || strcmp(word, s->host) == 0)
+            return true;
+    }
+    return s->server && strcmp(s->host, s->server->host) == 0; /* It has answered there. */
+}
+
+/* A restricted masteruser stays as it is, because other replicas may use it. */
+static void choose_link_user(struct sites *all)
+{
+    const char *user = may_link(all, "default") ? "default" : NULL;
+    EACH_SITE(all, s)
+        user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
+    all->creates_link_user = !user;
+    (void)snprintf(all->link_user, sizeof(all->link_user), "%s", user ? user : NEW_LINK_USER);
+    EACH_SITE(all, s) {
+        struct bytes anonymous = settings_value(&s->users, "default");
+        all->adds_password |= user_has_rule(anonymous, "on") && user_has_rule(anonymous, "nopass") &&
+                              !is_loopback(s->host) &&
+                              (is(s, "protected-mode", "yes") || (s->server && !is_bound(s)));
+        all->link_needs_password |= !user_has_rule(anonymous, "nopass");
+    }
+    all->link_needs_password |= all->adds_password || strcmp(all->link_user, "default") != 0;
+}
+
+/* ---- Directives ---- */
+
+static void add_text(struct site *s, const char *name, const char *value)
+{
+    (void)buf_printf(&s->added, "%s ", name);
+    if (value[0] && !value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789./:_-")])
+        (void)buf_append_str(&s->added, value);
+    else
+        (void)text_quote(&s->added, bytes_of_str(value));
+    (void)buf_append_char(&s->added, '\n');
+}
+
+static void add_listeners(struct sites *all, struct site *s)
+{
+    const char *bind = printable((char *)site_directive(s, "bind"));
+    if (!is_bound(s) && !s->server && is_loopback(s->host))
+        (void)buf_printf(&s->added, "bind %s\n", s->host);
+    else if (!is_bound(s))
+        (void)buf_printf(&s->added, "bind %s %s\n", s->host, s->server ? bind : "127.0.0.1");
+    if (s->port)
+        (void)buf_printf(&s->added, "port %d\ngateway-port %d\n", s->port, number(s, "port"));
+    if (s->tls_port)
+        (void)buf_printf(&s->added, "tls-port %d\ngateway-tls-port %d\n", s->tls_port, number(s, "tls-port"));
+    if (all->uses_tls)
+        (void)buf_append_str(&s->added, "tls-cluster yes\ntls-replication yes\n");
+    if (!is(s, "unixsocket", ""))
+        add_text(s, "gateway-unixsocket", site_directive(s, "unixsocket"));
+    if (number(s, "replica-announce-port"))
+        (void)buf_append_str(&s->added, "replica-announce-port 0\n");
+    if (number(s, "cluster-port"))
+        (void)buf_append_str(&s->added, "cluster-port 0\n");
+}
+
+static void add_login(struct sites *all, struct site *s)
+{
+    bool is_default = strcmp(all->link_user, "default") == 0;
+    bool has_user = is(s, "masteruser", all->link_user) || (is_default && is(s, "masteruser", ""));
+    if (all->adds_password)
+        (void)buf_append_str(&s->added, "requirepass PASSWORD\n");
+    if (all->creates_link_user && is(s, "aclfile", ""))
+        (void)buf_append_str(&s->added, NEW_LINK_USER_LINE);
+    if (!has_user)
+        add_text(s, "masteruser", is_default ? "" : all->link_user);
+    if (!has_user || all->adds_password || (all->link_needs_password && is(s, "masterauth", "")))
+        add_text(s, "masterauth", !all->link_needs_password ? "" : is_default ? "PASSWORD" : "NODE-PASSWORD");
+}
+
+/* In cluster mode, `replicaof` only keeps a former replica from claiming slots. */
+static void add_role(struct sites *all, struct site *s)
+{
+    struct site *master = all->v;
+    if (s->server && s->server->replica)
+        (void)buf_printf(&s->added, "replicaof %s\n", printable((char *)site_directive(s, "replicaof")));
+    else if (s->server && unsaved_has_changed_master(s->server))
+        (void)buf_append_str(&s->added, "replicaof no one\n");
+    if (is(s, "replica-priority", "0"))
+        (void)buf_append_str(&s->added, "cluster-replica-no-failover yes\n");
+    if (is(s, "appendonly", "no") && is(s, "save", ""))
+        (void)buf_append_str(&s->added, "save 3600 1\n");
+    (void)buf_printf(&s->added,
+                     "cluster-enabled yes\ncluster-voter yes\ncluster-databases %d\ncluster-node-timeout 5000\n",
+                     number(master, "databases"));
+}
+
+bool sites_plan(struct sites *all)
+{
+    if (!list_sites(all))
+        return false;
+    EACH_SITE(all, s)
+        all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
+    choose_link_user(all);
+    EACH_SITE(all, s) {
+        if (!choose_ports(all, s))
+            return false;
+        add_listeners(all, s);
+        add_login(all, s);
+        add_role(all, s);
+    }
+    return true;
+}
+
+void sites_done(struct sites *all)
+{
+    EACH_SITE(all, s) {
+        keyset_clear(&s->directives);
+        keyset_clear(&s->users);
+        buf_done(&s->added);
+    }
+}
