@@ -10,11 +10,11 @@
 #include "common/assert.h"
 #include "tests/sim/world.h"
 
-enum { REASONS_MAX = 96 };
+enum { REASONS_MAX = 96, DEFAULT_CEILING = 4 };
 
 struct excuse {
     const char *reason;
-    uint64_t runs, last_run;
+    uint64_t runs, last_run, ceiling;
 };
 
 struct excuse_table {
@@ -42,7 +42,7 @@ static struct excuse *entry_for(const char *reason)
         if (strcmp(table->entries[i].reason, reason) == 0)
             return &table->entries[i];
     ASSERT(table->n < REASONS_MAX);
-    table->entries[table->n].reason = reason;
+    table->entries[table->n] = (struct excuse){ .reason = reason, .ceiling = DEFAULT_CEILING };
     return &table->entries[table->n++];
 }
 
@@ -53,7 +53,8 @@ void excuse_run(struct world *w, const char *reason)
         return;
     e->last_run = table->run;
     e->runs++;
-    world_trace(w, -1, "EXCUSED: %s", reason);
+    if (w)
+        world_trace(w, -1, "EXCUSED: %s", reason);
 }
 
 bool excused(struct world *w, bool applies, const char *reason)
@@ -61,6 +62,44 @@ bool excused(struct world *w, bool applies, const char *reason)
     if (applies)
         excuse_run(w, reason);
     return applies;
+}
+
+/* Returns false if the file has no section for these options. */
+static bool read_ceilings(FILE *file, const char *options)
+{
+    char line[256], heading[sizeof(line)];
+    (void)snprintf(heading, sizeof(heading), "[%s]", options);
+    bool is_inside = false, found = false;
+    while (fgets(line, sizeof(line), file)) {
+        line[strcspn(line, "\n")] = '\0';
+        is_inside = line[0] == '[' ? strcmp(line, heading) == 0 : is_inside;
+        found |= is_inside;
+        char *reason;
+        uint64_t ceiling = strtoull(line, &reason, 10);
+        for (size_t i = 0; is_inside && reason != line && *reason && i < table->n; i++)
+            if (strcmp(table->entries[i].reason, reason + 1) == 0)
+                table->entries[i].ceiling = ceiling;
+    }
+    return found;
+}
+
+bool excuses_are_within_ceilings(const char *path, const char *options)
+{
+    FILE *file = fopen(path, "re");
+    if (!file) {
+        perror(path);
+        return false;
+    }
+    bool ok = read_ceilings(file, options);
+    (void)fclose(file);
+    if (!ok)
+        printf("FAILED: %s has no section [%s]\n", path, options);
+    for (const struct excuse *e = table->entries; e < table->entries + table->n; e++) {
+        if (e->runs > e->ceiling)
+            printf("FAILED: %" PRIu64 " exceeds the ceiling of %" PRIu64 ": %s\n", e->runs, e->ceiling, e->reason);
+        ok &= e->runs <= e->ceiling;
+    }
+    return ok;
 }
 
 static int compare_reasons(const void *a, const void *b)

@@ -23,7 +23,7 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
     "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks] [--seats]\n"
-    "                [--seed N] [--runs N] [--keep-going] [--trace]\n"
+    "                [--seed N] [--runs N] [--keep-going] [--ceilings FILE] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -42,6 +42,7 @@ static const char usage[] =
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
     "  --keep-going  continue after a violation, and count the violations by kind\n"
+    "  --ceilings F  fail if a check was waived more often than the file allows for these options\n"
     "  --trace       print the faults and the log of every process\n"
     "  --write       store the new trace in each scenario file instead of comparing it\n";
 
@@ -49,6 +50,8 @@ struct options {
     struct run_result (*run)(uint64_t seed);
     uint64_t seed, runs;
     bool keep_going, write;
+    const char *ceilings;
+    char mode[128]; /* the options that choose what is simulated, which name a section of `ceilings` */
 };
 
 /* Shared with the child processes of --keep-going. */
@@ -110,6 +113,17 @@ static struct run_result run_default(uint64_t seed)
     return (share < 10 ? run_standalone : share < 17 ? run_group : share < 24 ? run_cluster : run_resharding)(seed);
 }
 
+/* The summary has the totals of these, but the ceilings limit runs. */
+static void count_excuses(const struct run_result *one)
+{
+    (void)excused(NULL, one->excused_forced, "a forced map undid the move of a key");
+    (void)excused(NULL, one->excused_floor, "a master served a key below its floor");
+    (void)excused(NULL, one->repaired, "a key needed a repair after a forced map or a time without one");
+    (void)excused(NULL, one->unmapped_waits, "the cluster had to wait for a dead node");
+    (void)excused(NULL, one->forced, "a shard needed REPLICATION FORCE");
+    (void)excused(NULL, one->suspended, "a key hit a limit of strong mode");
+}
+
 static void run_remaining(const struct options *o)
 {
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
@@ -117,6 +131,7 @@ static void run_remaining(const struct options *o)
             (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
         excuses_begin_run();
         struct run_result one = o->run(progress->seed);
+        count_excuses(&one);
         progress->sum.takeovers += one.takeovers;
         progress->sum.writes += one.writes;
         progress->sum.states += one.states;
@@ -218,7 +233,7 @@ static int random_runs(const struct options *o)
     if (sum->ended_runs)
         printf("all locks ended in %" PRIu64 " runs; %" PRIu64 " programs checked for atomicity and isolation\n",
                sum->ended_runs, sum->transactions);
-    return failures > 0;
+    return failures > 0 || (o->ceilings && !excuses_are_within_ceilings(o->ceilings, o->mode));
 }
 
 /* Returns how many arguments the option at `argv` takes up, or 0 if it is invalid. */
@@ -227,6 +242,13 @@ static int parse_option(struct options *o, char **argv)
     uint64_t *number = strcmp(*argv, "--seed") == 0 ? &o->seed : strcmp(*argv, "--runs") == 0 ? &o->runs : NULL;
     if (number)
         return argv[1] && num_parse_u64(bytes_of_str(argv[1]), number) ? 2 : 0;
+    if (strcmp(*argv, "--ceilings") == 0) {
+        o->ceilings = argv[1];
+        return argv[1] ? 2 : 0;
+    }
+    size_t used = strlen(o->mode);
+    if (strcmp(*argv, "--keep-going") != 0 && strcmp(*argv, "--trace") != 0)
+        (void)snprintf(o->mode + used, sizeof(o->mode) - used, "%s%s", used ? " " : "", *argv);
     if (strcmp(*argv, "--standalone") == 0)
         o->run = run_standalone;
     else if (strcmp(*argv, "--strong") == 0)
