@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from cluster import key_slot
-from harness import pass_time, wait_until
+from harness import encode, pass_time, wait_until
 from slots_tool import slots, start_on
 from strong_harness import kill
 from test_seats import wait_voters, writable
@@ -74,7 +74,7 @@ def test_remove_does_not_give_up_failover_unasked(cluster):  # noqa: F811
 
 
 def test_remove_waits_until_the_drained_master_has_deleted_its_keys(cluster):  # noqa: F811
-    """A pause of writes suspends the deletion, which takes long only with much data."""
+    """A pause of writes suspends the deletion, which otherwise takes long only with much data."""
     staying, leaving = start_on(cluster, 0, 1, args=["--cluster-allow-replica-migration", "no"])
     slot = key_slot("key")
     assert staying.cmd("CLUSTER", "ADDSLOTSRANGE", 0, slot - 1, slot + 1, 16383) == b"OK"
@@ -82,8 +82,10 @@ def test_remove_waits_until_the_drained_master_has_deleted_its_keys(cluster):  #
     assert staying.cmd("CLUSTER", "MEET", leaving.ip, leaving.port, leaving.bus_port) == b"OK"
     cluster.wait_ok()
     cluster.wait_map()
-    assert leaving.cmd("SET", "key", 1) == leaving.cmd("CLIENT", "PAUSE", 4000, "WRITE") == b"OK"
-    staying.cmd("CLUSTER", "BUMPEPOCH")
-    assert staying.cmd("CLUSTER", "SETSLOT", slot, "NODE", staying.id()) == b"OK"
+    with leaving.raw() as c:
+        assert c.cmd("SET", "key", 1) == b"OK"
+        c.send(encode(["CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", staying.id()]) + encode(["CLIENT", "PAUSE", 3000, "WRITE"]))
+        assert [c.read(), c.read()] == [b"OK"] * 2
+    wait_until(lambda: not leaving.me()["slots"], 30)
     slots("remove", staying.address, leaving.address, "--settle", 0)
-    assert len(leaving.nodes()) == 1
+    assert len(leaving.nodes()) == 1 and staying.cmd("GET", "key") == b"1"
