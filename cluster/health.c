@@ -87,12 +87,19 @@ struct judge {
     } * shards; /* by the index of the master */
     int voters, unreachable_voters, seats;
     unsigned assigned;
+    bool has_mute_node;
     char plan[sizeof((struct health_reason){ 0 }.fix)]; /* empty outside a cluster, and if all nodes are reachable */
 };
 
 static bool is_unreachable(const struct health_node *node)
 {
     return node->symptoms & SYMPTOM_UNREACHABLE;
+}
+
+/* A node that cannot save nodes.conf sends nothing on the bus. It gets no answers, and so suspects all other nodes. */
+static bool is_mute(const struct health_node *node)
+{
+    return (node->symptoms & SYMPTOM_DISK) && (node->symptoms & SYMPTOM_CLUSTERDOWN);
 }
 
 static struct shard *shard_of(const struct judge *j, int node)
@@ -109,6 +116,7 @@ static void count(struct judge *j)
         shard_of(j, i)->nonmembers += node->replica && (node->symptoms & SYMPTOM_NONMEMBER);
         shard_of(j, i)->symptoms |= node->symptoms;
         j->assigned += node->slots;
+        j->has_mute_node |= is_mute(node);
         j->verdict->has_data |= (node->slots || node->replica) && !unreachable;
         j->seats += node->seat;
         j->voters += node->slots || node->seat;
@@ -365,6 +373,8 @@ static void judge_problem(struct judge *j, int i)
         explained |= SYMPTOM_DISCONNECTED | SYMPTOM_SYNCING | SYMPTOM_LAGGING | SYMPTOM_STOPPED;
     if (node->master < 0 || !obstacle(j, node->master)) /* Another replica takes over. */
         explained |= SYMPTOM_INELIGIBLE;
+    if (j->has_mute_node)
+        explained |= SYMPTOM_SUSPECTED | (is_mute(node) ? SYMPTOM_CLUSTERDOWN : 0);
     if (most_serious(shard_of(j, i)->symptoms)->bit != SYMPTOM_FINDING)
         explained |= SYMPTOM_FINDING;
     if (!most_serious(node->symptoms & ~explained)->bit)
