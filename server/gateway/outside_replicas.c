@@ -36,6 +36,12 @@ static void reject_without_owner(struct call *c)
     reply_error(c, "CLUSTERDOWN Not all slots have a master yet");
 }
 
+/* The end of its input has been reported already, so nothing would close it as a client of the normal port. */
+static void reject_departed(struct call *c)
+{
+    reply_error(c, "ERR A replica must keep both directions of its connection open");
+}
+
 gateway_handler *outside_replicas_classify(const struct client *c, const struct command_entry *cmd)
 {
     const struct cluster *cluster = node_gateway(c->node)->cluster;
@@ -48,7 +54,8 @@ gateway_handler *outside_replicas_classify(const struct client *c, const struct 
         [LACKS_OWNER] = reject_without_owner,
         [HAS_ONE_SHARD_OF_SEVERAL] = gateway_reject,
     };
-    return handlers[coverage_of(cluster)];
+    gateway_handler *handler = handlers[coverage_of(cluster)];
+    return !handler && !command_is(cmd, "replconf") && gateway_input_ended(c) ? reject_departed : handler;
 }
 
 /* The request has waited for the client's forwarded replies, so nothing refers to its channel anymore. */

@@ -8,13 +8,14 @@ import pathlib
 import re
 import shutil
 import signal
+import socket
 import subprocess
 
 import pytest
 
 from archive_harness import Archiver, listing, restore
 from cluster import REDIS_SERVER
-from gateway_harness import gateway_cluster
+from gateway_harness import frozen, gateway_cluster
 from guide import Shell
 from harness import Closed, Raw, Server, encode, free_port, free_ports, wait_until
 from slots_tool import TOOL, slots, slots_json
@@ -287,6 +288,13 @@ def test_backups_and_outside_replicas_use_the_gateway_until_there_is_a_second_sh
         with cluster.nodes[0].gateway() as c:     # Earlier requests of a pipeline are answered first.
             c.send(encode(["SUBSCRIBE", "news"]) + encode(["UNSUBSCRIBE"]) + encode(["DBSIZE"]) + encode(["PSYNC", "?", -1]))
             assert [c.read() for _ in range(3)][-1] == 100
+
+        for node in cluster.nodes:      # The end of the input arrives together with the request.
+            with node.gateway() as c:
+                with frozen(node):
+                    c.send(encode(["SET", 2, 2]) + encode(["SYNC"]))
+                    c.socket.shutdown(socket.SHUT_WR)
+                assert c.is_closed(10)
 
         said = slots("add", cluster.nodes[0].address, cluster.add().address)
         assert re.findall(r"(\S+) replicates \S+ from outside", said) == [outsider.nodes[0].address for outsider in outsiders]
