@@ -173,6 +173,18 @@ def test_wait_does_not_limit_a_sync_that_advances():
         assert replica.in_sync()
 
 
+@pytest.mark.parametrize("command", [["ensure"], ["fix", "--await-ok"]], ids=lambda c: c[0])
+def test_wait_does_not_limit_the_load_of_the_named_node(command):
+    with Cluster(1, args=[*SAVES, "--rdbcompression", "no"]) as c:
+        node = migration_harness.form(c, 1).nodes[0]
+        node.cmd("DEBUG", "POPULATE", 6000, "key", 1000)
+        node.stop()
+        node.args += ["--key-load-delay", "1000"]
+        node.start(wait=False)
+        slots(command[0], node.address, *command[1:], "--wait", 4)
+        assert node.cmd("DBSIZE") == 6000
+
+
 def test_wait_does_not_limit_a_snapshot_that_a_backup_waits_for(start, tmp_path):
     server = start(["--snapshot-method", "walk", "--rdb-key-save-delay", 1000])
     with server.raw() as c:

@@ -84,6 +84,7 @@ struct fleet {
         bool was_listed;
     } absence;
     bool advancing; /* The pending condition needs only time, as for a full sync. */
+    double work[WORK_KINDS]; /* the highest values of any probe, because a loading node cannot become a member */
     char error[900], pending[640];
     enum failure_kind failure; /* of `error`, if that is set */
     bool interrupted; /* `error` reports a signal. */
@@ -192,7 +193,7 @@ void group_refresh(struct fleet *); /* what fleet_refresh does for a group */
 /* ---- work.c ---- */
 
 struct work_watch {
-    double highest[FLEET_MAX][WORK_KINDS]; /* Zero it before a wait. */
+    double of_fleet[WORK_KINDS], of_members[FLEET_MAX][WORK_KINDS]; /* Zero them before a wait. */
 };
 void member_note_work(struct member *); /* reads its `info` */
 /* Returns true if a counter has reached a new maximum. A full sync that keeps starting over stops counting. */

@@ -1,6 +1,17 @@
 /* Detects the progress of loads and full syncs, so that --wait limits silence and not the size of the data. */
 #include "fleet.h"
 
+/* Returns true if it has changed a value. */
+static bool raise_to(double highest[WORK_KINDS], const double work[WORK_KINDS])
+{
+    bool raised = false;
+    for (int kind = 0; kind < WORK_KINDS; kind++) {
+        raised |= work[kind] > highest[kind];
+        highest[kind] = work[kind] > highest[kind] ? work[kind] : highest[kind];
+    }
+    return raised;
+}
+
 void member_note_work(struct member *m)
 {
     const char *info = m->info ? m->info : "";
@@ -15,18 +26,13 @@ void member_note_work(struct member *m)
     m->work[WORK_SYNC_TRANSFER] = syncs ? info_number(info, "master_sync_read_bytes") : 0;
     m->work[WORK_SYNC_LOAD] = syncs ? loaded : 0;
     m->work[WORK_SAVE] = 0; /* Only a backup waits for ordinary snapshots, and sets this. */
+    (void)raise_to(m->fleet->work, m->work);
 }
 
 bool fleet_work_advances(const struct fleet *f, struct work_watch *w)
 {
-    bool advances = false;
-    for (int i = 0; i < f->n; i++) {
-        for (int kind = 0; kind < WORK_KINDS; kind++) {
-            if (f->members[i]->work[kind] <= w->highest[i][kind])
-                continue;
-            w->highest[i][kind] = f->members[i]->work[kind];
-            advances = true;
-        }
-    }
+    bool advances = raise_to(w->of_fleet, f->work);
+    for (int i = 0; i < f->n; i++)
+        advances |= raise_to(w->of_members[i], f->members[i]->work);
     return advances;
 }

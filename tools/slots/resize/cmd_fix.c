@@ -124,10 +124,13 @@ static bool fix(struct fleet *f, bool *changed)
 static struct fleet *open_patiently(const struct options *o)
 {
     double end = progress_now() + o->wait_s;
+    struct work_watch watch = { 0 };
     for (;; progress_sleep(0.2)) {
         struct fleet *f = fleet_new(o);
         if (fleet_open(f) || f->failure == FAILURE_LOGIN || progress_interrupted() || progress_now() >= end)
             return f;
+        if (fleet_work_advances(f, &watch))
+            end = progress_now() + o->wait_s;
         progress_waiting(f->error);
         fleet_free(f);
     }
