@@ -70,7 +70,7 @@ struct process_limits {
     double disk_free;    /* bytes; of the working folder */
 };
 void process_read_limits(const char *root, struct process_limits *ret_limits);
-/* Whether the working folder lacks room for `bytes` and for a copy of this file, which need not exist. */
+/* Whether the working directory lacks room for `bytes` and for a copy of this file, which need not exist. */
 bool process_disk_is_full(int64_t bytes, const char *file);
 /* When a file was last written, and last changed in any way, in ns since 1970. Both are 0 if it is missing. */
 void process_file_changes(const char *path, int64_t *ret_written, int64_t *ret_changed);
