@@ -10,6 +10,7 @@
 #include "server/clients/client_evict.h"
 #include "server/clients/multi.h"
 #include "server/clients/tracking.h"
+#include "server/clients/wait.h"
 #include "server/drivers/replication/replication.h"
 #include "server/request/propagate.h"
 #include "server/gateway/program/instruction.h"
@@ -612,11 +613,12 @@ void channel_review(struct gateway_channel *ch)
         channel_abandon(ch);
 }
 
-/* The end of a connection goes unnoticed while it is not being read. */
+/* The end of a connection goes unnoticed while it is not being read. INFO soon replies without the nodes that are
+ * missing, and a health check may have closed only its sending side. */
 static bool has_left(const struct gateway_channel *ch)
 {
     const struct client *c = ch->client;
-    if (!client_is_gateway(c) || client_is_session(c))
+    if (!client_is_gateway(c) || client_is_session(c) || (c->wait && c->wait->cmd && command_is(c->wait->cmd, "info")))
         return false;
     return gateway_input_ended(c) ||
            (c->input_paused && time_without_progress(ch) >= OVERDUE_MS && conn_peer_has_closed(c->conn));

@@ -4,30 +4,41 @@
 #include "cluster/contact.h"
 #include "common/log.h"
 #include "server/gateway/inner.h"
+#include "server/request/gates.h"
 
 enum { CHECK_MS = 100 };
 
 static bool has_listener(const struct options *o)
 {
-    return o->gateway.port || o->tls.gateway_port;
+    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0];
+}
+
+/* A failed link counts only if the master has answered on the bus meanwhile. Otherwise the link to a dead host would
+ * start the clock before the failover can begin. */
+static bool has_usable_link(struct gateway *g, const struct cluster_node *master, const char *id)
+{
+    struct gateway_peer *p = peer_by_id(g, id);
+    return link_check(p) || (!p->requests.rejected && cluster_answered_at(master) <= g->health.reached_at);
 }
 
 static bool reaches_master(struct gateway *g)
 {
     for (size_t i = 0; cluster_has_majority(g->cluster) && i < cluster_size(g->cluster); i++) {
         struct cluster_node_view v;
-        cluster_view(g->cluster, cluster_at(g->cluster, i), &v);
-        if (v.slots && !(v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)) && link_check(peer_by_id(g, v.name)))
+        const struct cluster_node *n = cluster_at(g->cluster, i);
+        cluster_view(g->cluster, n, &v);
+        if (v.slots && !(v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)) && has_usable_link(g, n, v.name))
             return true;
     }
     return false;
 }
 
 /* A silent master is suspected only after a node timeout, so the clock for its failover starts then. A node that is cut
- * off from the majority cannot see a failover, and has already waited that long. */
+ * off from the majority cannot see a failover, and has already waited that long. During a load, the checks
+ * fail with LOADING instead, and Pub/Sub works as on one server. */
 static bool find_lack_of_master(struct gateway *g, msec_t now)
 {
-    if (!g->health.reached_at || reaches_master(g)) {
+    if (!g->health.reached_at || (node_gates(g->node) & GATE_LOADING) || reaches_master(g)) {
         g->health.reached_at = now;
         return false;
     }

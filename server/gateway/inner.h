@@ -30,6 +30,7 @@ struct gateway_link {
     bool awaits_ack;       /* The peer's kernel may not have all output yet. */
     bool has_orphans;      /* That output may contain a write whose client has left. */
     bool was_cut;          /* It was last ended by this node or by a timeout, so input may have been lost. */
+    bool was_suspected;    /* The node has been flagged as failing during the current retransmissions. */
     int retransmissions;   /* at the last tick */
     uint64_t fence_resets; /* when the oldest message in `out` was written */
     uint64_t sent_once[8]; /* the hashes of the latest messages from gateway_send_once */

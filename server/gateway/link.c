@@ -45,7 +45,7 @@ void peers_init(struct gateway *g)
 static void link_clear(struct gateway_link *l, bool orderly)
 {
     l->state = LINK_DOWN;
-    l->awaits_ack = l->has_orphans = false;
+    l->awaits_ack = l->has_orphans = l->was_suspected = false;
     l->retransmissions = 0;
     memset(l->sent_once, 0, sizeof(l->sent_once));
     buf_done(&l->out);
@@ -480,17 +480,26 @@ static bool answers_on_bus(const struct gateway_link *l, msec_t now)
     return n && now - cluster_answered_at(n) <= (msec_t)3 * TICK_MS;
 }
 
+/* A reset disconnects the clients that have writes in flight, which is too high a price after a short interruption. */
+static bool is_worth_replacing(const struct gateway_link *l)
+{
+    if (l->state != LINK_UP)
+        return l->retransmissions > 0;
+    return l->retransmissions >= RETRANSMISSIONS_SLOW && (l->was_suspected || !lanes_await_writes(l));
+}
+
 /* TCP keeps output through a partition, and doubles the pause between its attempts. It would deliver the writes of
  * clients that have long since retried elsewhere, and it would resume seconds after the network has. */
-static void check_delivery(struct gateway_link *l, msec_t now)
+static void check_delivery(struct gateway_link *l, bool is_suspected, msec_t now)
 {
     int retransmissions = conn_retransmissions(l->conn);
     l->awaits_ack = retransmissions >= 0;
     l->has_orphans &= l->awaits_ack;
     l->retransmissions = retransmissions;
+    l->was_suspected = retransmissions > 0 && (l->was_suspected || is_suspected);
     if (l->has_orphans && link_is_dead(l)) {
         link_fail(l, "it does not acknowledge the requests of clients that have left");
-    } else if (retransmissions >= (l->state == LINK_UP ? RETRANSMISSIONS_SLOW : 1) && answers_on_bus(l, now)) {
+    } else if (is_worth_replacing(l) && answers_on_bus(l, now)) {
         link_fail(l, "it answers only on the cluster bus");
         l->wanted = true;
     }
@@ -503,7 +512,8 @@ static void link_tick(struct gateway_link *l, msec_t now)
     if (l->state == LINK_DOWN && (!l->wanted || now < l->until))
         return;
     struct cluster_node_view v = view_of(l->peer);
-    if (l->state == LINK_UP && (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL)) && !l->awaits_ack)
+    bool is_suspected = v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    if (l->state == LINK_UP && is_suspected && !l->awaits_ack)
         lanes_probe(l); /* On an idle link, only the other side would be retransmitting. */
     if ((v.flags & CLUSTER_NODE_FAIL) && v.slots == 0 && (v.name || !lanes_await_writes(l)))
         link_fail(l, "it has failed or left the cluster");
@@ -512,7 +522,7 @@ static void link_tick(struct gateway_link *l, msec_t now)
     else if (l->state == LINK_CONNECTING && now >= l->until)
         link_fail(l, strerror(ETIMEDOUT));
     else if (l->state == LINK_CONNECTING || l->awaits_ack)
-        check_delivery(l, now);
+        check_delivery(l, is_suspected, now);
 }
 
 void links_tick(struct gateway *g)

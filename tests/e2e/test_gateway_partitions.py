@@ -2,17 +2,20 @@
 
 import contextlib
 import itertools
+import socket
 
 import pytest
 
 from gateway_harness import GatewayCluster, frozen
-from harness import Closed, Error, encode, free_port, pass_time, wait_until
+from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
+from migration_harness import form
 from network import private_network
 from test_health import get
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
 NO_FAILOVER = 60000
+ISOLATED = Error("CLUSTERDOWN The gateway cannot reach any master")
 
 
 @contextlib.contextmanager
@@ -153,8 +156,11 @@ def test_an_isolated_gateway_fails_its_health_checks_until_the_bus_recovers(inde
         with subscribe(node, "news") as subscriber:
             isolate(network, node, nodes)
             assert subscriber.is_closed()
-        for request in ["PING"], ["ROLE"], ["PUBLISH", "news", 1], ["SUBSCRIBE", "news"]:
-            assert ask(node, *request) == Error("CLUSTERDOWN The gateway cannot reach any master")
+        for request in ["PING"], ["ROLE"], ["PUBLISH", "news", 1]:
+            assert ask(node, *request) == ISOLATED
+        for command in "SUBSCRIBE", "PSUBSCRIBE":
+            with node.gateway() as c:
+                assert c.cmd(command, "news") == ISOLATED and c.is_closed(5)
         assert b"role:slave\r\nmaster_link_status:down" in ask(node, "INFO", "replication")
         assert ask(node, "HELLO", 3)[b"role"] == b"replica"
         assert get(node, "/health") == get(node, "/health/ready") == (503, "isolated\n")
@@ -177,6 +183,77 @@ def test_a_failover_fails_no_health_check_and_disconnects_no_subscriber():
                 wait_until(has_failed_over, 30)
             wait_until(master.in_sync, 30)
             assert ask(master, "PUBLISH", "news", "after") >= 0 and subscriber.read()[2] == b"after"
+
+
+def test_a_link_that_is_given_up_does_not_shorten_the_time_for_a_failover():
+    with three_nodes(5000) as (network, nodes):
+        master, replica, _ = nodes
+        for node in nodes[1:]:
+            node.config_set("cluster-replica-no-failover", "yes")
+        assert ask(replica, "SET", "key", 1) == b"OK"
+        name = master.id()
+        with subscribe(replica, "news") as subscriber:
+            isolate(network, master, nodes)
+            give_up(replica, ["SET", "key", 2])
+            wait_until(lambda: {"fail", "fail?"} & set(replica.nodes()[name]["flags"]), 30)
+            subscriber.quiet(1.5)   # An election can take this long.
+            assert ask(replica, "PING") == b"PONG"
+            assert subscriber.is_closed()
+
+
+def test_a_short_interruption_does_not_disconnect_a_writer():
+    with three_nodes(NO_FAILOVER) as (network, nodes), nodes[1].gateway() as c:
+        assert c.cmd("INCR", "counter") == 1
+        isolate(network, nodes[1], nodes)
+        c.send(encode(["INCR", "counter"]))
+        c.quiet(1.8)
+        network.heal()
+        nodes[0].cmd("PUBLISH", "news", "The bus works again.")
+        assert c.read() == 2
+
+
+def test_info_answers_a_half_closed_connection_while_a_replica_is_cut_off():
+    with three_nodes(NO_FAILOVER) as (network, nodes):
+        master = nodes[0]
+        wait_until(lambda: ask(master, "INFO") and master.info("gateway")["gateway_links"] == "2")
+        isolate(network, nodes[1], nodes)
+        for _ in range(3):
+            with master.gateway() as c:
+                c.send(encode(["INFO"]))
+                c.socket.shutdown(socket.SHUT_WR)
+                assert b"role:master" in c.read()
+
+
+def test_a_long_load_is_not_an_isolation():
+    with GatewayCluster(["--cluster-node-timeout", 500, "--enable-debug-command", "yes"]) as cluster:
+        node = cluster.add()
+        assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        cluster.wait_ok()
+        assert node.cmd("DEBUG", "POPULATE", 400, "key", 2000) == node.cmd("SAVE") == b"OK"
+        node.stop()
+        node.args += ["--key-load-delay", "10000", "--loading-process-events-interval-bytes", "1024"]
+        node.start(wait=False)
+
+        def is_loading():
+            with contextlib.suppress(OSError):
+                return str(ask(node, "PING")).startswith("LOADING")
+        wait_until(is_loading)
+        with subscribe(node, "news") as subscriber:
+            wait_until(lambda: not is_loading(), 60)
+            assert ask(node, "PUBLISH", "news", "loaded") == 1 and subscriber.read()[2] == b"loaded"
+
+
+def test_a_gateway_with_only_a_unix_socket_is_counted_and_checked(tmp_path):
+    path = str(tmp_path / "socket")
+    with GatewayCluster(["--cluster-node-timeout", 2000, "--shutdown-timeout", 1]) as cluster:
+        master = cluster.add()
+        cluster.add(args=["--gateway-port", 0, "--gateway-unixsocket", path])
+        form(cluster, 1)
+        with Raw(path) as worker, Raw(path) as c:
+            worker.send(encode(["BLPOP", "jobs", 0]))
+            wait_until(lambda: b"blocked_clients:1" in ask(master, "INFO", "clients"))
+            with frozen(master):
+                wait_until(lambda: c.cmd("PING") == ISOLATED, 30)
 
 
 def test_a_gateway_does_not_wait_for_the_next_retransmission_once_the_bus_works():

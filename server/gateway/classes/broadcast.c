@@ -177,14 +177,13 @@ static bool masters_and_this_node(struct client *c, const struct cluster_node_vi
     return v->slots || (v->flags & CLUSTER_NODE_MYSELF);
 }
 
-/* An earlier release does not say whether it has a gateway port. */
+/* Every Ouro node may have a gateway, because a Unix socket is not announced. Only Ouro nodes send load metrics. */
 static bool masters_and_gateways(struct client *c, const struct cluster_node_view *v)
 {
     const struct cluster *cluster = classes_cluster(c->node);
     struct cluster_figures f;
     return masters_and_this_node(c, v) ||
-           (classes_is_reachable(v) && cluster_figures(cluster, cluster_find(cluster, bytes_of_str(v->name)), &f) &&
-            (!f.tells_gateway || f.gateway_port || f.gateway_tls_port));
+           (classes_is_reachable(v) && cluster_figures(cluster, cluster_find(cluster, bytes_of_str(v->name)), &f));
 }
 
 static bool asks_about_clients(const struct call *c)

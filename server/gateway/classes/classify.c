@@ -6,7 +6,6 @@
 #include "server/gateway/merge.h"
 #include "server/gateway/outside_replicas.h"
 #include "server/request/dispatch.h"
-#include "server/request/gates.h"
 #include "server/request/scripting.h"
 #include "server/request/upcalls.h"
 
@@ -43,23 +42,28 @@ static void reject_busy(struct call *c)
     reply_error(c, scripting_busy_text(node_scripting(c->node)));
 }
 
-/* Health checks use PING and ROLE. A message or a subscription would succeed without reaching the other nodes. */
-static bool fails_in_isolation(struct node *node, const struct command_entry *cmd)
+static bool subscribes(const struct command_entry *cmd)
 {
-    if (command_is(cmd, "ping"))
-        return !(node_gates(node) & GATE_LOADING); /* Clients know to wait after LOADING. */
-    return command_is(cmd, "role") || command_is(cmd, "publish") || command_is(cmd, "subscribe") ||
-           command_is(cmd, "psubscribe");
+    return command_is(cmd, "subscribe") || command_is(cmd, "psubscribe");
 }
 
+/* Health checks use PING and ROLE. A message or a subscription would succeed without reaching the other nodes. */
+static bool fails_in_isolation(const struct command_entry *cmd)
+{
+    return command_is(cmd, "ping") || command_is(cmd, "role") || command_is(cmd, "publish") || subscribes(cmd);
+}
+
+/* Client libraries repeat their subscriptions after a disconnect, but not after an error. */
 static void reject_isolated(struct call *c)
 {
     reply_error(c, "CLUSTERDOWN The gateway cannot reach any master");
+    if (subscribes(c->cmd))
+        client_close_after_reply(c->client);
 }
 
 gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    if (gateway_is_isolated(c->node) && fails_in_isolation(c->node, cmd))
+    if (gateway_is_isolated(c->node) && fails_in_isolation(cmd))
         return reject_isolated;
     gateway_handler *mirrored = subscriptions_handler(cmd);
     if (mirrored)
