@@ -104,8 +104,8 @@ static void put_edited(struct editing *e, struct doc_node range, struct doc_text
     uint32_t at = range.start;
     while (!q->error && !out->failed && next_is_before(e, range.end)) {
         const struct doc_node *match = match_at(q, e->next++);
-        struct doc_text inner = DOC_TEXT(out->buf.max);
         put_range(q->text, at, match->start, out);
+        struct doc_text inner = DOC_TEXT(out->buf.max - out->buf.n); /* All levels share the limit. */
         at = match->end;
         if (next_is_before(e, match->end))
             put_edited(e, *match, &inner);

@@ -25,7 +25,7 @@ void doc_query_init(struct doc_query *q, struct bytes text, bool is_limited)
 {
     *q = (struct doc_query){
         .text = text,
-        .work_left = is_limited ? (int64_t)text.n * DOC_WORK_FACTOR + DOC_WORK_EXTRA : INT64_MAX / 2,
+        .work_max = is_limited ? (int64_t)text.n * DOC_WORK_FACTOR + DOC_WORK_EXTRA : INT64_MAX / 2,
         .matches_max = is_limited ? text.n + DOC_MATCHES_EXTRA : UINT32_MAX,
     };
 }
@@ -45,8 +45,10 @@ bool doc_fail(struct doc_query *q, const char *why)
 
 bool doc_spend(struct doc_query *q, size_t work)
 {
-    q->work_left -= (int64_t)work + VISIT_WORK;
-    return q->work_left >= 0 ? !q->error : doc_fail(q, "the path visits the same parts of the document too often");
+    q->work_done += (int64_t)work + VISIT_WORK;
+    if (q->work_done > q->work_max)
+        return doc_fail(q, "the path visits the same parts of the document too often");
+    return !q->error;
 }
 
 void doc_note_difference(struct doc_query *q, unsigned dialects, const char *why)

@@ -17,7 +17,7 @@ struct doc_query {
     struct bytes text;
     struct doc_nodes matches;
     const char *error; /* The first error ends all work. */
-    int64_t work_left;
+    int64_t work_done, work_max;
     size_t matches_max;
     bool lacks_member; /* The last step has visited an object without one of its names. */
     bool is_nested;    /* after doc_sort: a match lies within another one */

@@ -3,6 +3,7 @@
 import itertools
 import json
 import os
+import pathlib
 
 import pytest
 import redis
@@ -111,6 +112,34 @@ def test_many_matches_and_members_stay_within_the_limits(c):
     assert c.cmd("JSON.MERGE", "k", "$.names", json.dumps(dict.fromkeys(list(document["names"])[:0:-1]))) == b"OK"
     assert c.cmd("JSON.DEL", "k", "$.items[1:]") == n - 1
     assert json.loads(c.cmd("JSON.GET", "k")) == {"items": [{"id": 0, "tags": [0, 1]}], "names": {"m0": 0}, "limit": n - 2}
+
+
+def test_the_paths_of_one_command_share_a_limit(c):
+    """Each path is far below the limit of a single path."""
+    assert c.cmd("JSON.SET", "k", "$", '{"text":"%s"}' % ("x" * 4000000)) == b"OK"
+
+    def requests(n):
+        paths = ["$.m%d" % i for i in range(n)]
+        return [("JSON.GET", "k", *paths), ("JSON.MSET", *(word for path in paths for word in ("k", path, 1)))]
+
+    assert all("too many paths" in str(reply) for reply in pipeline(c, requests(1000))) and c.cmd("JSON.OBJLEN", "k") == 1
+    assert not any(isinstance(reply, Error) for reply in pipeline(c, requests(50))) and c.cmd("JSON.OBJLEN", "k") == 51
+
+
+@pytest.mark.plain_build
+def test_nested_matches_share_the_size_limit(start):
+    """Each of the 120 levels grows by less than proto-max-bulk-len."""
+    server = start([*ENABLED, "--proto-max-bulk-len", "1mb"])
+    status = pathlib.Path("/proc", server.info("server")["process_id"], "status")
+
+    def peak_kb():
+        return int(status.read_text().split("VmHWM:")[1].split()[0])
+
+    with server.raw() as c:
+        assert c.cmd("JSON.SET", "k", "$", ("[" + "[]," * 9) * 120 + "1" + "]" * 120) == b"OK"
+        before = peak_kb()
+        assert "proto-max-bulk-len" in c.cmd("JSON.ARRAPPEND", "k", "$..*", '"%s"' % ("x" * 100000))
+        assert peak_kb() - before < 30000
 
 
 @pytest.mark.plain_build

@@ -45,7 +45,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct doc_path path;
     struct doc_query q;
     doc_query_init(&q, has_document ? buf_bytes(&document.buf) : bytes_of_str(sample), true);
-    q.work_left = WORK_MAX;
+    q.work_max = WORK_MAX;
     if (!doc_path_parse(bytes_of(data, path_n), &arena, &path) && doc_match(&q, &path, NULL))
         check_matches(&q, &path);
     ASSERT(path.error_offset <= path_n);

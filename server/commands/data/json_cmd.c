@@ -46,6 +46,14 @@ void json_begin_query(const struct call *c, struct doc_query *q, struct bytes te
     doc_query_init(q, text, !(c->flags & CALL_FROM_MASTER));
 }
 
+const char *json_charge(const struct call *c, struct json_budget *b, int64_t work)
+{
+    enum { COMMAND_WORK_EXTRA = 1 << 30 };
+    b->work_done += work;
+    bool is_within = b->work_done <= (int64_t)b->input_bytes * DOC_WORK_FACTOR + COMMAND_WORK_EXTRA;
+    return is_within || (c->flags & CALL_FROM_MASTER) ? NULL : "too many paths in one command; use several commands";
+}
+
 struct bytes json_text_of(const struct entry *e)
 {
     static char unused[ELEMENT_SCRATCH]; /* A document is never stored as an integer. */

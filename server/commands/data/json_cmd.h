@@ -20,6 +20,15 @@ struct json_target {
     struct doc_query query;
 };
 
+/* Each path of JSON.GET and JSON.MSET scans its document again, so all of them together have a limit too. */
+struct json_budget {
+    int64_t work_done;
+    size_t input_bytes; /* of the documents, each counted once, and of the values */
+};
+
+/* Adds the work of one path. Returns an error if the command has exceeded the limit, or NULL. */
+const char *json_charge(const struct call *, struct json_budget *, int64_t work);
+
 /* The functions that return bool have sent an error reply if they return false. */
 
 bool json_parse_path(struct call *, struct bytes text, struct doc_path *ret);

@@ -38,9 +38,9 @@ static struct doc_text new_reply(const struct call *c, const struct entry *e)
 
 static const char no_match[] = "Path does not exist";
 
-/* Appends the array of matches, or only the first match. Returns an error or NULL. */
+/* Appends the array of matches, or only the first match. Returns an error or NULL. `ret_work` may be NULL. */
 static const char *put_matches(struct call *c, const struct entry *e, const struct doc_path *path, bool as_array,
-                               struct doc_text *out)
+                               struct doc_text *out, int64_t *ret_work)
 {
     struct doc_query q;
     json_begin_query(c, &q, json_text_of(e));
@@ -54,6 +54,8 @@ static const char *put_matches(struct call *c, const struct entry *e, const stru
         doc_put(out, doc_value(q.text, q.matches.v[i]));
     }
     doc_put(out, bytes_of("]", as_array));
+    if (ret_work)
+        *ret_work = q.work_done;
     doc_query_done(&q);
     return q.error ? q.error : out->failed ? doc_too_large : NULL;
 }
@@ -69,6 +71,7 @@ static const char *put_object(struct call *c, const struct entry *e, const struc
         doc_put_string(&quoted, paths[i]);
         members[i].start = (uint32_t)quoted.buf.n + 1;
     }
+    struct json_budget budget = { .input_bytes = entry_string_len(e) };
     struct doc_names names = { 0 };
     bool ok = !quoted.failed && doc_names_init(&names, buf_bytes(&quoted.buf), members, n);
     const char *error = ok ? NULL : doc_too_large;
@@ -80,8 +83,10 @@ static const char *put_object(struct call *c, const struct entry *e, const struc
         doc_put_char(out, ':');
         struct arena_mark mark = arena_mark(c->arena);
         struct doc_path path;
+        int64_t work = 0;
         error = doc_path_parse(paths[i], c->arena, &path);
-        error = error ? error : put_matches(c, e, &path, as_array, out);
+        error = error ? error : put_matches(c, e, &path, as_array, out, &work);
+        error = error ? error : json_charge(c, &budget, work);
         arena_release(c->arena, mark);
     }
     doc_put_char(out, '}');
@@ -157,8 +162,8 @@ static void cmd_json_get(struct call *c)
             reply_bulk(c, json_text_of(e));
     } else {
         struct doc_text out = new_reply(c, e);
-        const char *error =
-            n > 1 ? put_object(c, e, paths, (size_t)n, as_array, &out) : put_matches(c, e, &path, as_array, &out);
+        const char *error = n > 1 ? put_object(c, e, paths, (size_t)n, as_array, &out)
+                                  : put_matches(c, e, &path, as_array, &out, NULL);
         reply_text(c, error, &out, &layout);
     }
 }
@@ -176,7 +181,7 @@ static void cmd_json_mget(struct call *c)
             continue;
         }
         struct doc_text out = new_reply(c, e);
-        const char *error = put_matches(c, e, &path, !path.is_legacy, &out);
+        const char *error = put_matches(c, e, &path, !path.is_legacy, &out, NULL);
         if (error == no_match)
             reply_null(c);
         else

@@ -11,6 +11,7 @@ struct setting {
     struct call *c;
     enum condition condition;
     bool merges, is_rounded;
+    struct json_budget *budget; /* only for JSON.MSET */
     struct doc_path path;
     struct doc_text value;
     unsigned depth; /* of the value */
@@ -62,7 +63,7 @@ static enum outcome change_matches(struct setting *s, struct doc_text *out)
     } else if (!adds && json_sort(q, s->merges ? DOC_REDIS : DOC_VALKEY)) {
         if (!s->merges)
             doc_drop_inner(q);
-        q->work_left += (int64_t)s->value.buf.n * DOC_WORK_FACTOR;
+        q->work_max += (int64_t)s->value.buf.n * DOC_WORK_FACTOR;
         (void)doc_edit(q, replace_match, s, out);
     }
     return !json_check(s->c, q) ? FAILED : s->changed ? CHANGED : SKIPPED;
@@ -99,7 +100,9 @@ static enum outcome compute(struct setting s, const struct bytes *arguments, con
     *out = json_new_document(s.c, text.n);
     if (json_parse_path(s.c, arguments[0], &s.path) && json_parse_value(s.c, arguments[1], &s.value, &s.depth))
         outcome = change(&s, e, text, out);
-    if (outcome != FAILED && !json_has_same_meaning(s.c, &s.query))
+    if (outcome != FAILED && s.budget)
+        s.query.error = json_charge(s.c, s.budget, s.query.work_done + (int64_t)out->buf.n);
+    if (outcome != FAILED && !(json_check(s.c, &s.query) && json_has_same_meaning(s.c, &s.query)))
         outcome = FAILED;
     doc_query_done(&s.query);
     buf_done(&s.value.buf);
@@ -182,14 +185,15 @@ static struct triple *group_by_key(struct call *c, size_t n)
     return triples;
 }
 
-static bool compute_triple(struct call *c, struct triple *t)
+static bool compute_triple(struct call *c, struct triple *t, struct json_budget *budget)
 {
     struct doc_text *document = &t->first->document, out;
     struct entry *e;
     if (!json_find_key(c, t->argv[0], &e))
         return false;
     struct bytes text = e && !document->buf.n ? json_text_of(e) : buf_bytes(&document->buf);
-    enum outcome outcome = compute((struct setting){ .c = c }, t->argv + 1, e, text, &out);
+    budget->input_bytes += t->argv[2].n + (t == t->first ? text.n : 0);
+    enum outcome outcome = compute((struct setting){ .c = c, .budget = budget }, t->argv + 1, e, text, &out);
     t->changed = outcome == CHANGED;
     buf_done(t->changed ? &document->buf : &out.buf);
     if (t->changed)
@@ -205,9 +209,10 @@ static void cmd_json_mset(struct call *c)
     }
     size_t n = (size_t)c->argc / 3, largest = 0;
     struct triple *triples = group_by_key(c, n);
+    struct json_budget budget = { 0 };
     bool ok = true;
     for (size_t i = 0; i < n && ok; i++) {
-        ok = compute_triple(c, &triples[i]);
+        ok = compute_triple(c, &triples[i], &budget);
         largest = triples[i].first->document.buf.n > largest ? triples[i].first->document.buf.n : largest;
     }
     ok = ok && call_could_have(c, largest);
