@@ -653,7 +653,7 @@ static const char *slot_obstacle(struct client *inner, struct command_entry *cmd
 bool gate_is_for_scripts(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,
                          const struct gate_script *s)
 {
-    if (cmd && gate_hides(inner->node, cmd) && !s->obeyed)
+    if (cmd && gate_hides(inner->node, cmd) && !s->is_replicated)
         return refuse(inner, NULL, "ERR Unknown Redis command called from script " JSON_HINT);
     const char *obstacle = call_obstacle(cmd, argc, s);
     bool unknown = !cmd || ((cmd->row->flags & CMD_CONTAINER) && argc > 1); /* a subcommand: counts for none */

@@ -34,6 +34,7 @@ const char *gate_script(struct node *, unsigned flags);
 struct gate_script {
     unsigned flags;   /* of the script */
     bool obeyed;      /* it comes from a master or the append-only file: the state of the node is no obstacle */
+    bool is_replicated; /* `obeyed` is also set for a client's script across shards, but this is not. */
     bool has_written; /* then it may go on: half of it would be worse than a write too many */
     bool no_memory; /* when it began, and it has not written since */
     bool allow_all; /* commands that scripts may not call, too: DEBUG SET-DISABLE-DENY-SCRIPTS */

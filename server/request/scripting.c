@@ -447,6 +447,7 @@ static bool passes_gates(struct scripting *s, const struct script_call *c)
     struct gate_script asks = {
         .flags = s->flags,
         .obeyed = (s->caller->flags & CALL_FROM_MASTER) || is_apart(s),
+        .is_replicated = s->caller->flags & CALL_FROM_MASTER,
         .has_written = s->has_written,
         .no_memory = s->no_memory && !s->has_written,
         .allow_all = s->allow_all,

@@ -204,6 +204,9 @@ def test_documents_work_across_shards_through_the_gateway(options):
     a, b, c = (key_on(shard, "document") for shard in range(3))
     with gateway_cluster(**options) as cluster, cluster.nodes[1].gateway() as g:
         assert all(reply.startswith("ERR unknown command") for reply in pipeline(g, [("JSON.GET", a), ("JSON.MGET", a, b, "$")]))
+        for call in "redis.call", "return redis.call":
+            assert "json-enabled" in str(g.cmd("EVAL", call + "('JSON.SET', KEYS[2], '$', 1)", 2, a, b))
+        assert g.cmd("EXISTS", b) == 0
         assert g.cmd("CONFIG", "SET", "json-enabled", "yes") == b"OK"
         assert b"module:name=ReJSON,ver=20600,api=1" in g.cmd("INFO", "modules")
         use_redis_py(cluster.nodes[1].gateway_port)
