@@ -220,6 +220,20 @@ def test_documents_work_across_shards_through_the_gateway(options):
 
 
 @pytest.mark.slow
+def test_mset_across_shards_copies_each_document_once():
+    a, b = (key_on(shard, shards=2) for shard in range(2))
+    with gateway_cluster(2, args=[*ENABLED, "--gateway-transfer-limit", "1mb"]) as cluster, cluster.nodes[0].gateway() as g:
+        for key in a, b:
+            assert g.cmd("JSON.SET", key, "$", '{"text":"%s"}' % ("x" * 100000)) == b"OK"
+        assert g.cmd("JSON.MSET", *(word for i in range(20) for key in (a, b) for word in (key, "$.m%d" % i, i))) == b"OK"
+        assert g.cmd("JSON.OBJLEN", a) == g.cmd("JSON.OBJLEN", b) == 21
+        assert all(b"cmdstat_restore:calls=1," in node.cmd("INFO", "commandstats") for node in cluster.nodes)
+        keys = ["many:%d" % i for i in range(2000)]
+        assert g.cmd("JSON.MSET", *(word for i, key in enumerate(keys) for word in (key, "$", i))) == b"OK"
+        assert g.cmd("JSON.MGET", *keys, ".") == [b"%d" % i for i in range(2000)]
+
+
+@pytest.mark.slow
 def test_a_migration_between_ouro_nodes_forwards_every_write():
     """Replacing a document that has a TTL would end a migration from Valkey."""
     with make_cluster([None, None], 2, ENABLED) as cluster, cluster.nodes[0].raw() as c:

@@ -120,20 +120,30 @@ static struct bytes fetch(struct run *r, const struct instruction *in, unsigned 
     return BYTES("");
 }
 
-/* Queues the copies of one kind. Values are stored at once, and the first error is returned. */
+/* Queues the copies of one kind. Values are stored at once, in one round, and one of their errors is returned. */
 static struct bytes apply(struct run *r, struct decoder d, enum copy_kind kind)
 {
+    struct outcome {
+        struct outcome *next;
+        struct bytes error;
+    } *outcomes = NULL;
     struct key_copy copy;
-    struct bytes error = BYTES("");
-    for (struct bytes from = d.rest; !error.n && key_copy_decode(&d, r->node, &copy); from = d.rest) {
+    for (struct bytes from = d.rest; key_copy_decode(&d, r->node, &copy); from = d.rest) {
         if (copy.kind != kind)
             continue;
+        struct outcome *o = kind == COPY_VALUE ? arena_zalloc(&r->arena, sizeof(*o)) : NULL;
         run_queue_data(r, run_shard_of(r, key_slot(copy.key)), OP_APPLY, bytes_of(from.p, from.n - d.rest.n),
-                       kind == COPY_VALUE ? &error : NULL);
-        if (kind == COPY_VALUE)
-            run_flush(r);
+                       o ? &o->error : NULL);
+        if (o) {
+            o->next = outcomes;
+            outcomes = o;
+        }
     }
-    return error;
+    if (outcomes)
+        run_flush(r);
+    while (outcomes && !outcomes->error.n)
+        outcomes = outcomes->next;
+    return outcomes ? outcomes->error : BYTES("");
 }
 
 /* ---- intersections and differences, which need only some members of their other large inputs ---- */

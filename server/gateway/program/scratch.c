@@ -5,6 +5,7 @@
 #include "common/num.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/base/relation.h"
 #include "server/clients/tracking.h"
 #include "server/gateway/program/borrowed.h"
 #include "server/gateway/program/scheduler.h"
@@ -70,6 +71,30 @@ static void end_sharing(struct step_runner *s, struct scratch *scratch)
 
 /* ---- copying ---- */
 
+/* A command can name a key many times, as JSON.MSET does for several paths, but one copy is enough. */
+struct key_set {
+    struct relation names;
+    struct relation_side all;
+};
+
+static void key_set_init(struct key_set *set)
+{
+    relation_init(&set->names);
+    relation_side_init(&set->all);
+}
+
+/* Returns false if the key is already in the set. */
+static bool key_set_add(struct key_set *set, int db, struct bytes key)
+{
+    return relation_link(&set->names, &set->all, NULL, db, key) != NULL;
+}
+
+static void key_set_done(struct key_set *set)
+{
+    relation_unlink_side(&set->names, &set->all);
+    relation_done(&set->names);
+}
+
 /* Returns an error, or NULL. Everything in `out` counts toward the limit. */
 static const char *copy_value(struct step_runner *s, int db, const struct entry *e, struct buf *out)
 {
@@ -99,7 +124,7 @@ static struct db *database_of(struct step_runner *s, const struct instruction *i
 
 /* `host` is NULL on the other shards. */
 static const char *copy_key(struct step_runner *s, const struct instruction *in, int key, struct scratch *host,
-                            struct buf *out)
+                            struct key_set *copied, struct buf *out)
 {
     if (!step_may_touch(s, in->keys[key].slot))
         return err_unavailable;
@@ -116,7 +141,7 @@ static const char *copy_key(struct step_runner *s, const struct instruction *in,
         tracking_remember_key(node_tracking(s->node), s->client, instruction_key(in, key));
     if (e && !is_input)
         key_copy_encode(out, &(struct key_copy){ COPY_PLACEHOLDER, db_id(db), entry_key(e), 0, BYTES("") });
-    if (!e || !is_input)
+    if (!e || !is_input || !key_set_add(copied, db_id(db), entry_key(e)))
         return NULL;
     if (!host || !may_share(in, e))
         return copy_value(s, db_id(db), e, out);
@@ -134,8 +159,11 @@ static const char *copy_keys(struct step_runner *s, const struct instruction *in
     if (data->rest.n > limit || earlier / LIMITS_PER_REQUEST > limit)
         return err_too_large;
     const char *error = NULL;
+    struct key_set copied;
+    key_set_init(&copied);
     while (d.rest.n && in->keys_n && !error)
-        error = copy_key(s, in, (int)decode_number(&d, (uint64_t)in->keys_n - 1), host, out);
+        error = copy_key(s, in, (int)decode_number(&d, (uint64_t)in->keys_n - 1), host, &copied, out);
+    key_set_done(&copied);
     return error;
 }
 
@@ -215,29 +243,30 @@ static const char *load_copies(struct step_runner *s, struct scratch *scratch, s
     return d.failed ? err_unavailable : NULL;
 }
 
-static bool names_key(const struct instruction *in, struct bytes key)
-{
-    for (int i = 0; i < in->keys_n; i++)
-        if (bytes_eq(instruction_key(in, i), key))
-            return true;
-    return false;
-}
-
 static const char *copy_changes(struct step_runner *s, const struct instruction *in, struct scratch *scratch,
                                 struct buf *out)
 {
     struct decoder d = { .rest = buf_bytes(&scratch->touched) };
     struct key_copy copy;
     const char *error = NULL;
+    struct key_set named, copied;
+    key_set_init(&named);
+    key_set_init(&copied);
+    for (int i = 0; i < in->keys_n; i++)
+        (void)key_set_add(&named, 0, instruction_key(in, i)); /* A lock covers all databases. */
     while (!error && key_copy_decode(&d, s->node, &copy)) {
+        if (!key_set_add(&copied, copy.db, copy.key))
+            continue;
         const struct entry *e = ks_find(ks_db(scratch->ks, copy.db), copy.key, KS_ASIDE);
-        if (!names_key(in, copy.key)) /* It is not locked. */
+        if (!relation_find(&named.names, 0, copy.key)) /* It is not locked. */
             error = err_unavailable;
         else if (e)
             error = copy_value(s, copy.db, e, out);
         else
             key_copy_encode(out, &copy);
     }
+    key_set_done(&named);
+    key_set_done(&copied);
     (void)buf_append(out, buf_bytes(&scratch->events));
     return error;
 }
