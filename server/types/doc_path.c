@@ -113,6 +113,8 @@ static bool parse_list(struct parser *s, enum doc_test_kind kind, struct doc_tes
             return false;
         part = &(*part)->next;
     } while (take(s, is_any ? "||" : "&&"));
+    if (!t->parts->next) /* A list of one test would only add to the work for each value. */
+        *t = *t->parts;
     s->nesting -= is_any;
     return true;
 }

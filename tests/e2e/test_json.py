@@ -114,6 +114,11 @@ def test_many_matches_and_members_stay_within_the_limits(c):
     assert json.loads(c.cmd("JSON.GET", "k")) == {"items": [{"id": 0, "tags": [0, 1]}], "names": {"m0": 0}, "limit": n - 2}
 
 
+def test_an_ordinary_filter_works_on_a_long_array_of_digits(c):
+    assert c.cmd("JSON.SET", "k", "$", compact([1] * 700000 + [5])) == b"OK"
+    assert c.cmd("JSON.GET", "k", "$[?(@>0&&@>4)]") == b"[5]"
+
+
 def test_the_paths_of_one_command_share_a_limit(c):
     """Each path is far below the limit of a single path."""
     assert c.cmd("JSON.SET", "k", "$", '{"text":"%s"}' % ("x" * 4000000)) == b"OK"
