@@ -2,10 +2,14 @@
  *
  * The bus drops the messages of PUBLISH while a link is down, and those that are queued on a link that is replaced.
  * Each PING therefore says how many messages its sender has had for the receiver. It follows them on the same link, and
- * it is the first frame on a new one, so a receiver that has counted fewer has missed some. */
+ * it is the first frame on a new one, so a receiver that has counted fewer has missed some.
+ *
+ * A sender that fails during a partition can never say so. A PING therefore also reports the *position* of other nodes,
+ * which is how many messages they are known to have published, and the receiver compares those of silent nodes. */
 #include "cluster/contact.h"
 
 #include <endian.h>
+#include <stddef.h>
 
 #include "cluster/machine.h"
 
@@ -36,13 +40,69 @@ uint64_t cluster_message_gaps(const struct cluster *c)
     return c->message_gaps;
 }
 
+/* ---- the count of messages ---- */
+
+enum { REPORTS_MAX = SMALL_CLUSTER };
+
+/* The extension, in big-endian order. It has only as many reports as it needs. */
+struct counts {
+    uint64_t offered, earlier;
+    struct position_report {
+        char name[CLUSTER_NAME];
+        uint64_t position;
+    } reports[REPORTS_MAX];
+};
+
+static uint64_t position_of(const struct cluster_node *n)
+{
+    return n->messages.earlier + n->messages.taken;
+}
+
+static bool is_failing(const struct cluster_node *n)
+{
+    return node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+}
+
 /* Only Ouro nodes send a secret to echo. Redis 7.0 would log the unknown extension. */
 void contact_extend(struct cluster *c, struct frame *f, const struct cluster_node *to)
 {
-    if (!to->messages.offered || !to->echo || !f->extensions)
+    if (!to->echo || !f->extensions)
         return;
-    uint64_t count = htobe64(to->messages.offered);
-    frame_add_extension(c, f, &(struct wire_ext){ .type = WIRE_EXT_MESSAGES, .text = bytes_of(&count, sizeof(count)) });
+    uint64_t published = c->me->messages.offered;
+    struct counts counts = { .offered = htobe64(to->messages.offered),
+                             .earlier = htobe64(published - to->messages.offered) };
+    struct position_report *end = counts.reports;
+    for (size_t i = 0; i < c->n_nodes && end < counts.reports + REPORTS_MAX; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        if (n == to || !n->messages.is_counted || !position_of(n) || (c->n_nodes > SMALL_CLUSTER && !is_failing(n)))
+            continue;
+        memcpy(end->name, n->name, CLUSTER_NAME);
+        (end++)->position = htobe64(position_of(n));
+    }
+    struct bytes text = bytes_of(&counts, (size_t)((char *)end - (char *)&counts));
+    if (published || end > counts.reports)
+        frame_add_extension(c, f, &(struct wire_ext){ .type = WIRE_EXT_MESSAGES, .text = text });
+}
+
+/* After half of the node timeout, the links are replaced, so the missing messages are no longer merely late. */
+static bool is_silent(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->ping_sent && c->now - max_ms(n->ping_sent, n->data_received) > c->config.node_timeout_ms / 2;
+}
+
+void contact_cron(struct cluster *c, struct cluster_node *n)
+{
+    if (n->messages.hearsay <= position_of(n) || !(is_failing(n) || is_silent(c, n)))
+        return;
+    c->message_gaps++;
+    n->messages.taken = n->messages.hearsay - n->messages.earlier;
+}
+
+static void take_report(struct cluster *c, const struct position_report *r)
+{
+    struct cluster_node *n = node_find(c, r->name);
+    if (n && n != c->me && be64toh(r->position) > n->messages.hearsay)
+        n->messages.hearsay = be64toh(r->position);
 }
 
 void contact_take(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
@@ -51,14 +111,22 @@ void contact_take(struct cluster *c, const struct cluster_link *l, struct cluste
         return;
     if (f->secret != sender->messages.secret) { /* It has restarted, and counts from zero again. */
         sender->messages.secret = f->secret;
-        sender->messages.taken = 0;
+        sender->messages.taken = sender->messages.earlier = 0;
+        sender->messages.is_counted = false;
     }
-    uint64_t count;
+    sender->messages.hearsay = 0; /* It may describe an earlier run of the sender. */
+    const size_t head = offsetof(struct counts, reports);
     size_t at = 0;
     struct wire_ext x;
-    if (!trusted(l, sender) || !wire_ext_find(f->ext, WIRE_EXT_MESSAGES, &at, &x) || x.text.n < sizeof(count))
+    if (!trusted(l, sender) || !wire_ext_find(f->ext, WIRE_EXT_MESSAGES, &at, &x) || x.text.n < head)
         return;
-    memcpy(&count, x.text.p, sizeof(count));
-    c->message_gaps += be64toh(count) > sender->messages.taken;
-    sender->messages.taken = be64toh(count);
+    struct counts counts;
+    size_t size = x.text.n < sizeof(counts) ? x.text.n : sizeof(counts);
+    memcpy(&counts, x.text.p, size);
+    c->message_gaps += be64toh(counts.offered) > sender->messages.taken;
+    sender->messages.taken = be64toh(counts.offered);
+    sender->messages.earlier = be64toh(counts.earlier);
+    sender->messages.is_counted = true;
+    for (size_t i = 0; i < (size - head) / sizeof(struct position_report); i++)
+        take_report(c, &counts.reports[i]);
 }

@@ -159,7 +159,10 @@ struct cluster_node {
     struct {                 /* of PUBLISH; see contact.c */
         uint64_t offered;    /* by this node for it, even if no link was up */
         uint64_t taken;      /* from it, since it began to use `secret` */
+        uint64_t earlier;    /* that it had published before it knew this node */
+        uint64_t hearsay;    /* its highest position that other nodes have reported since its last PING */
         uint64_t secret;
+        bool is_counted;     /* It has sent a count, so `earlier` is known. */
     } messages;
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
@@ -626,6 +629,7 @@ void late_answer(struct cluster *, struct cluster_node *);
 
 void contact_extend(struct cluster *, struct frame *, const struct cluster_node *to); /* a PING on the link `to` */
 void contact_take(struct cluster *, const struct cluster_link *, struct cluster_node *sender, const struct frame *);
+void contact_cron(struct cluster *, struct cluster_node *);
 
 /* ---- load_gossip.c ---- */
 

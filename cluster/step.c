@@ -247,6 +247,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
         late_answer(c, n);
     address_cron(c, n);
     failure_cron(c, n);
+    contact_cron(c, n);
     if (node_votes(n) && n->ping_sent && c->now - n->ping_sent > max_ms(timeout / 8, 500))
         c->lease.overdue++;
 }

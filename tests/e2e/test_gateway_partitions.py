@@ -138,6 +138,19 @@ def test_a_subscriber_is_told_about_the_messages_of_a_publisher_that_was_cut_off
             assert_all_or_disconnected(subscriber, [b"lost"])
 
 
+def test_a_subscriber_is_told_about_the_messages_of_a_publisher_that_never_returns():
+    with three_nodes(4000) as (network, nodes):
+        publisher, cut_off, bystander = nodes
+        with subscribe(cut_off, "news") as told, subscribe(bystander, "news") as unaffected:
+            network.cut([(publisher.ip, cut_off.ip), (cut_off.ip, publisher.ip)])
+            assert ask(publisher, "PUBLISH", "news", "lost") >= 1 and unaffected.read()[2] == b"lost"
+            pass_time(3)    # The publisher's next PING carries its count.
+            isolate(network, publisher, nodes)
+            wait_until(lambda: cut_off.is_master() or bystander.is_master(), 30)
+            assert told.is_closed(5)
+            assert ask(bystander, "PUBLISH", "news", "next") >= 1 and unaffected.read()[2] == b"next"
+
+
 def test_a_subscriber_is_told_about_the_last_events_of_a_master_that_was_replaced():
     with three_nodes() as (network, nodes):
         with subscribe(nodes[1], "__keyspace@0__:key") as subscriber:
