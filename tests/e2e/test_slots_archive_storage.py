@@ -64,6 +64,8 @@ def test_a_second_archiver_is_refused(make, tmp_path, first, second):
         running.said("Archiving to")
         done = subprocess.run(rival.argv, env=rival.env, capture_output=True, text=True, timeout=20, check=False)
         assert done.returncode == 1 and "another archiver" in done.stderr
+        # The refused one may run as another user, whose files would later lock out the service.
+        assert first != OLD or not list(running.path.glob(".*.lock"))
 
 
 def test_retention_on_another_client_spares_the_files_of_a_reader(make, tmp_path):

@@ -47,6 +47,17 @@ static bool is_empty(DIR *d)
     return true;
 }
 
+/* A refused archiver creates no file, because it may run as another user than the one that owns the archive. */
+static bool take_lock(struct archive_lock *lock, const char *path)
+{
+    if (!archive_lock_open(lock, path, LOCK_OF_ARCHIVER) || !archive_lock_try(lock) || !archive_lock_create_files(path))
+        return false;
+    if (lock->file >= 0)
+        return true;
+    archive_lock_close(lock);
+    return archive_lock_open(lock, path, LOCK_OF_ARCHIVER) && archive_lock_try(lock);
+}
+
 /* The lock stays open, and therefore held, until the process ends. */
 static bool claim_directory(struct fleet *f, const char *path)
 {
@@ -58,8 +69,7 @@ static bool claim_directory(struct fleet *f, const char *path)
     if (!is_usable)
         return fleet_fail(f, "%s is neither empty nor an archive", path);
     struct archive_lock lock;
-    if (!archive_lock_create_files(path) || !archive_lock_open(&lock, path, LOCK_OF_ARCHIVER) ||
-        !archive_lock_try(&lock))
+    if (!take_lock(&lock, path))
         return fleet_fail(f, "%s: %s", path,
                           errno == EWOULDBLOCK ? "another archiver is writing to it" : strerror(errno));
     static const char *const directories[] = { "points", "base", "log" };
