@@ -13,11 +13,12 @@ import subprocess
 
 import pytest
 
+import releases
 from archive_harness import Archiver, listing, restore
 from cluster import REDIS_SERVER
 from gateway_harness import frozen, gateway_cluster
 from guide import Shell
-from harness import Closed, Raw, Server, encode, free_port, free_ports, wait_until
+from harness import ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
 from slots_tool import TOOL, slots, slots_json
 from tls_harness import at, context
 from transfer_harness import contents, make_fixture, repeating  # noqa: F401
@@ -55,7 +56,7 @@ class Host(Server):
 
     def kill(self):
         """A clean stop would first hand over to a replica."""
-        self.may_die = self.alive()
+        self.may_die = self.may_die or self.alive()
         self.stop(signal.SIGKILL)
 
     def restart(self, lines=""):
@@ -106,14 +107,15 @@ def start_sentinels(hosts, master, n, conf=""):
     return sentinels
 
 
-def follow_steps(printed, directory, servers, env=(), passwords=()):
+def follow_steps(printed, directory, servers, passwords=()):
     """Runs the commands of each step, and restarts the server that it names."""
     shell = Shell(directory, ("sudo |" + "|".join(dict(passwords) or ["sudo "]), lambda match: dict(passwords).get(match[0], "")))
-    shell.env.update(env)
     steps = re.findall(r"(?ms)^# \d+\. (.*?)$(.*?)(?=^# \d|^ouro-slots: |\Z)", printed)
+    exports = ""
     try:
         for text, commands in steps:
-            said = shell.paste(commands + "\n")
+            said = shell.paste(exports + commands + "\n")
+            exports += "".join(re.findall(r"(?m)^export .*\n", commands))
             for server in servers:
                 if text.startswith("On %s," % server.ip):
                     server.restart()
@@ -166,7 +168,7 @@ def test_the_printed_steps_convert_a_full_deployment_without_losing_a_write(host
             files = [pathlib.Path(host.conf_path).read_text() for host in servers]
             printed = slots("preflight", master.address, *login, "--node-port", hosts.node_port)
             assert files == [pathlib.Path(host.conf_path).read_text() for host in servers] and "secret" not in printed
-            said = follow_steps(printed, tmp_path, servers, {"REDISCLI_AUTH": "secret"}, {"NODE-PASSWORD": "other"})
+            said = follow_steps(printed, tmp_path, servers, {"YOUR-PASSWORD": "secret", "NODE-PASSWORD": "other"})
             assert "CLUSTER OK" in said and "safe to lose any one host" in said and "gateway" not in said, printed + said
             await_writes(acknowledged)
         keys = [key for written in acknowledged.values() for key in written]
@@ -247,6 +249,79 @@ def test_a_copy_with_writes_of_its_own_is_named_at_once_and_kept(hosts):
     said = slots("ensure", hosts.nodes(master, replica), code=1)
     assert hosts.nodes(replica) + " (2 keys)" in said and "empty directories" in said
     assert replica.cmd("DBSIZE", port=hosts.node_port) == 2
+
+
+def test_a_replica_with_the_writes_of_another_master_is_kept(hosts):
+    """The first master has the higher offset, but the replica has followed a promoted server since."""
+    master = hosts(1)
+    promoted, replica = hosts(2, follows(master)), hosts(3, follows(master))
+    assert master.cmd("SET", "a", 1) == b"OK"
+    await_copies(master, promoted, replica)
+    assert promoted.cmd("REPLICAOF", "NO", "ONE") == promoted.cmd("SET", "own", 1) == b"OK"
+    assert replica.cmd("REPLICAOF", promoted.ip, promoted.port) == replica.cmd("CONFIG", "REWRITE") == b"OK"
+    await_copies(promoted, replica)
+    promoted.kill()
+    assert master.cmd("SET", "b", "x" * 9999) == b"OK"
+    for host in replica, master:
+        host.restart(hosts.converted)
+    assert "empty directories" in slots("ensure", hosts.nodes(master, replica), code=1)
+    assert replica.cmd("DBSIZE", port=hosts.node_port) == 2
+
+
+def test_a_former_replica_gets_the_slots_only_if_its_master_is_listed(hosts):
+    master = hosts(1)
+    replica = hosts(2, follows(master))
+    assert master.cmd("SET", "a", 1) == b"OK"
+    await_copies(master, replica)
+    replica.restart(hosts.converted)
+    master.kill()
+    assert "which does not answer" in slots("ensure", hosts.nodes(replica), code=1)
+    master.restart(hosts.converted)     # It has lost its data.
+    assert "which is not listed" in slots("ensure", hosts.nodes(replica), code=1)
+    with master.raw() as c:
+        assert c.cmd("CLIENT", "SETNAME", "sentinel-dashboard") == b"OK"     # This application is not a Sentinel.
+        slots("ensure", hosts.nodes(master, replica), "--wait", 60)
+    assert master.cmd("GET", "a") == b"1"
+
+
+def step_for(host, steps):
+    return next(step for step in steps if step.get("host") == host)
+
+
+@pytest.mark.parametrize("users", ["rewritten", "aclfile"])
+def test_the_printed_password_takes_effect_beside_a_saved_default_user(hosts, tmp_path, users):
+    (tmp_path / "users").write_text("user default on nopass ~* &* +@all -keys\n")
+    master = hosts(1, "protected-mode yes\n" + ("aclfile %s/users\n" % tmp_path if users == "aclfile" else ""))
+    assert master.cmd("CONFIG", "REWRITE") == b"OK"
+    password = "two words" if users == "rewritten" else "word"
+    step = step_for("THIS-HOST", slots_json("preflight", master.address, "--node-port", hosts.node_port)[-1]["steps"])
+    commands = step["commands"].replace("THIS-HOST", "127.0.1.9").replace("NODE-PASSWORD", "other").replace("PASSWORD", password)
+    subprocess.run(["bash", "-ec", commands.replace("sudo ", "")], check=True, timeout=60)
+    master.restart()
+    with master.raw() as c:
+        assert str(c.cmd("ACL", "WHOAMI")).startswith("NOAUTH") and c.cmd("AUTH", password) == b"OK"
+        assert users != "aclfile" or c.cmd("KEYS", "*").startswith("NOPERM")
+
+
+def test_the_printed_directives_have_each_host_s_own_address_and_those_of_the_guide(hosts):
+    master = hosts(1, "bind 127.0.1.1 -192.0.2.1\nhttp-bind 127.0.0.1 -192.0.2.1\nreplica-announce-ip 192.0.2.1\n"
+                      "requirepass secret\n", password=["secret"])
+    steps = slots_json("preflight", master.address, "192.0.2.2", "2001:db8::3", "-a", "secret")[-1]["steps"]
+    assert steps[0]["commands"] == "export REDISCLI_AUTH='YOUR-PASSWORD'\n"
+    assert "bind" not in step_for("192.0.2.1", steps)["directives"]     # A server cannot bind an address twice.
+    lines = step_for("2001:db8::3", steps)["directives"].splitlines()
+    assert {"bind 2001:db8::3 127.0.0.1", "http-bind 2001:db8::3 127.0.0.1", "bind-source-addr 2001:db8::3",
+            "replica-announce-ip 2001:db8::3"} <= set(lines)
+    guide = pathlib.Path(ROOT, "docs/scaling.md").read_text().split("<<END\n")[1].split("END")[0]
+    assert set(re.findall(r"(?m)^cluster-.*", guide)) <= set(lines)
+
+
+@releases.needs("5864cac1")
+def test_preflight_refuses_a_replica_whose_release_would_claim_slots(hosts, make):
+    master, old = hosts(1), make(program=releases.program("5864cac1", "ouro-server")).nodes[0]
+    assert old.cmd("REPLICAOF", master.ip, master.port) == b"OK"
+    await_copies(master, old)
+    assert "Upgrade it first" in slots("preflight", master.address, code=1)
 
 
 def test_missed_steps_are_named_with_their_node_and_remedy(hosts):

@@ -4,6 +4,7 @@
  * The replicas follow, and serve nothing until they have joined. The master restarts last. */
 #include <limits.h>
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "common/memory/alloc.h"
 #include "preflight.h"
@@ -65,6 +66,15 @@ static void add_tool(struct script *k, const char *command, const char *address,
 }
 
 /* ---- Before the restarts ---- */
+
+static void export_password(struct script *k)
+{
+    const char *password = k->sites.fleet->o->server.password;
+    if (!password || password == getenv("REDISCLI_AUTH"))
+        return;
+    (void)buf_append_str(&k->commands, "export REDISCLI_AUTH='YOUR-PASSWORD'\n");
+    step(k, NULL, "Give the following commands the password that you gave this one.");
+}
 
 static bool users_differ(struct fleet *f)
 {
@@ -182,9 +192,15 @@ static void convert(struct script *k, struct site *s)
     const char *aclfile = site_directive(s, "aclfile");
     (void)snprintf(acl_path, sizeof(acl_path), "%s%s%s", aclfile[0] == '/' ? "" : site_directive(s, "dir"),
                    aclfile[0] == '/' ? "" : "/", aclfile);
-    if (k->sites.creates_link_user && aclfile[0])
-        append_to_file(k, acl_path, BYTES(NEW_LINK_USER_LINE));
-    append_to_file(k, path[0] ? path : "CONFIGURATION-FILE", buf_bytes(&s->added));
+    const char *file = path[0] ? path : "CONFIGURATION-FILE";
+    if (k->sites.replaces_default_user) {
+        (void)buf_append_str(&k->commands, "sudo sed -i --follow-symlinks '/^user default /d'");
+        add_word(k, bytes_of_str(aclfile[0] ? acl_path : file));
+        (void)buf_append_char(&k->commands, '\n');
+    }
+    if (s->added_users.n)
+        append_to_file(k, acl_path, buf_bytes(&s->added_users));
+    append_to_file(k, file, buf_bytes(&s->added));
     const char *restart = "";
     if (!restart_service(k, path))
         restart = path[0] ? ", and then restart it without options that override these lines"
@@ -211,8 +227,9 @@ static void join(struct script *k)
         if (s == all->v)
             (void)snprintf(first, sizeof(first), "%s", buf_cstr(&list));
     }
-    if (all->adds_password)
-        (void)buf_append_str(&k->commands, "export REDISCLI_AUTH=PASSWORD\n");
+    const char *user = all->fleet->o->server.user;
+    if (all->adds_password && (!user || strcmp(user, "default") == 0))
+        (void)buf_append_str(&k->commands, "export REDISCLI_AUTH='PASSWORD'\n");
     add_tool(k, "ensure", buf_cstr(&list), "");
     if (info_find(all->v->server->info, "strong_serving"))
         add_tool(k, "config", first, " set strong yes");
@@ -237,11 +254,13 @@ static void warn(struct sites *all)
     if (all->adds_password)
         progress_warn("the nodes need a password to accept other hosts. That locks out the applications and the "
                       "archiver until they use it too");
-    if (uses_text(all, " PASSWORD"))
-        progress_warn("replace PASSWORD with the default user's password");
-    if (uses_text(all, " NODE-PASSWORD"))
-        progress_warn("replace NODE-PASSWORD with %s password of the user %s", all->creates_link_user ? "a new" : "the",
-                      all->link_user);
+    static const char *const kinds[] = { "the password", "a new password, without spaces or quotes," };
+    if (uses_text(all, "'PASSWORD'"))
+        progress_warn("replace PASSWORD with %s of the default user", kinds[all->replaces_default_user]);
+    if (uses_text(all, "'NODE-PASSWORD'"))
+        progress_warn("replace NODE-PASSWORD with %s of the user %s", kinds[all->creates_link_user], all->link_user);
+    if (uses_text(all, "cluster-busy-timeout"))
+        progress_warn("raise cluster-busy-timeout if a script can run for more than 10 seconds, because it ends them");
     if (uses_text(all, "-HOST"))
         progress_warn("replace the names that contain -HOST, or run this command with the addresses of all hosts");
     if (member_min_replicas(master->server) > 0)
@@ -258,6 +277,7 @@ static void write_steps(struct script *k)
         progress_result(&k->json, "done");
         json_array(&k->json, "steps");
     }
+    export_password(k);
     prepare_settings(k);
     open_ports(k);
     remove_sentinels(k);

@@ -28,8 +28,19 @@ static bool claim_other_slots(struct member *m)
     return ok;
 }
 
-/* A server that hands over at its shutdown returns as a replica, and the successor has the later writes. */
-static bool has_standalone_master(struct member *m)
+/* An older gateway reports the run ID of its node as its own. */
+static bool is_listed(const struct roster *r, const struct member *server)
+{
+    EACH_LISTED(r, l)
+        if (strcmp(server->run_id, l->probe.run_id) == 0 ||
+            info_is(server->info, "gateway_node_run_id", l->probe.run_id))
+            return true;
+    return false;
+}
+
+/* The master of a former replica may have later writes and still accept more, even if it does not answer here. That
+ * includes the successor of a server that has handed over at its shutdown. */
+static bool has_unlisted_master(const struct roster *r, struct member *m)
 {
     struct reply *directive = member_ask(m, "CONFIG GET replicaof");
     char host[256], port[8];
@@ -40,13 +51,16 @@ static bool has_standalone_master(struct member *m)
     struct fleet *probe = fleet_new(m->fleet->o);
     probe->group = true;
     const struct member *master = group_server(probe, host, (int)strtol(port, NULL, 10));
-    bool found = master && master->reachable && !member_is_converted(master) && info_is(master->info, "role", "master");
-    if (found)
-        (void)fleet_fail(m->fleet, "%s was a replica of %s, which is still a standalone master. Convert that server "
-                                   "too and list it, or remove 'replicaof' to make a separate cluster of this copy",
-                         m->address, master->address);
+    const char *state = !master || !master->reachable ? "does not answer"
+                        : member_is_converted(master) ? (is_listed(r, master) ? NULL : "is not listed")
+                        : master->replica             ? "is still a standalone replica"
+                                                      : "is still a standalone master";
+    if (state)
+        (void)fleet_fail(m->fleet, "%s was a replica of %s:%s, which %s. Convert that server too and list it, or "
+                                   "remove 'replicaof' and restart this node to make a separate cluster of its copy",
+                         m->address, host, port, state);
     fleet_free(probe);
-    return found;
+    return state != NULL;
 }
 
 static bool is_monitored(const struct roster *r, struct fleet *f)
@@ -100,7 +114,7 @@ enum outcome conversion_ensure(const struct roster *r, struct fleet *f)
             (void)member_failed(&l->probe);
             return OUTCOME_WAIT;
         }
-    if (lacks_slots && has_standalone_master(m))
+    if (lacks_slots && has_unlisted_master(r, m))
         return OUTCOME_REFUSED;
     if (!fleet_lock(f) || (lacks_slots && !give_all_slots(m)))
         return OUTCOME_WAIT;

@@ -3,6 +3,7 @@
  *
  * A restart begins a new replication history, and INFO tells the ID and the offset at which the previous one ended. A
  * copy may be deleted only if another node of its shard is at least as far in that history. */
+#include "common/lineage.h"
 #include "ensure.h"
 
 enum { REPLID_TEXT_SIZE = 41 };
@@ -26,24 +27,53 @@ static bool may_have_own_writes(const struct member *m)
     return m->slots && info_keys(m->info) > 0 && info_number(m->info, "master_repl_offset") != offset_at_start(m);
 }
 
-/* After a second restart, only the origin shows the common history. That suffices for a node that had `replicaof`, as
- * the lack of slots shows, because it has never accepted a write. */
-static bool has_all_data_of(const struct member *m, const struct member *copy)
+/* A server tells its whole history only in the handshake of a replica: "... lineage TIME HISTORY". */
+static bool read_history(struct member *m, struct lineage *ret)
+{
+    struct reply *r = member_ask(m, "REPLCONF capa ouro capa lineage");
+    const char *time = r && r->str ? strstr(r->str, " lineage ") : NULL;
+    const char *text = time ? strchr(time + strlen(" lineage "), ' ') : NULL;
+    if (text)
+        lineage_parse(bytes_of_str(text + 1), ret);
+    reply_free(r);
+    return text != NULL;
+}
+
+/* After a second restart, INFO no longer has the common ID. The copy's data is then that of each earlier segment that
+ * ended at the same offset. A renamed segment may have writes that its offset does not count. */
+static bool has_earlier_segment_of(struct member *m, struct member *copy, int64_t needed)
+{
+    struct lineage ours, theirs;
+    if (!read_history(m, &ours) || !read_history(copy, &theirs))
+        return false;
+    for (int i = theirs.n - 1; i >= 0; i--) {
+        const struct lineage_segment *s = &theirs.v[i], *shared = lineage_find(&ours, bytes_of_str(s->id));
+        if (s->how == LINEAGE_OPEN)
+            continue;
+        if (s->end != needed || s->how == LINEAGE_RENAMED)
+            return false;
+        if (shared)
+            return shared->end >= needed;
+    }
+    return false;
+}
+
+static bool has_all_data_of(struct member *m, struct member *copy)
 {
     char id[REPLID_TEXT_SIZE];
     info_copy(copy->info, "master_replid2", id, sizeof(id));
-    double needed = offset_at_start(copy), origin = info_number(copy->info, "repl_history_origin");
+    double needed = offset_at_start(copy);
     if (!id[strspn(id, "0")] || needed < 0 || may_have_own_writes(copy))
         return false;
     if (info_is(m->info, "master_replid", id))
         return info_number(m->info, "master_repl_offset") >= needed;
-    bool is_related = info_is(m->info, "master_replid2", id) ||
-                      (!copy->slots && origin > 1 && origin == info_number(m->info, "repl_history_origin"));
-    return is_related && offset_at_start(m) >= needed;
+    if (info_is(m->info, "master_replid2", id))
+        return offset_at_start(m) >= needed;
+    return !copy->slots && has_earlier_segment_of(m, copy, (int64_t)needed);
 }
 
 /* Among equal copies, the one that has claimed slots was the master. Otherwise, the first in the list stays. */
-static bool yields_to(const struct listed *copy, const struct listed *other)
+static bool yields_to(struct listed *copy, struct listed *other)
 {
     if (other == copy || other->state != LISTED_JOINED || other->shard != copy->shard ||
         !has_all_data_of(&other->probe, &copy->probe))
@@ -57,9 +87,12 @@ static bool yields_to(const struct listed *copy, const struct listed *other)
 void former_replicas_find(struct roster *r)
 {
     EACH_LISTED(r, copy) {
+        bool is_alone = copy->state == LISTED_JOINED &&
+                        strchr(copy->probe.nodes, '\n') == strrchr(copy->probe.nodes, '\n');
+        if (!is_alone || !member_has_never_joined(&copy->probe))
+            continue;
         EACH_LISTED(r, other)
-            if (!copy->original && copy->state == LISTED_JOINED && yields_to(copy, other) &&
-                member_has_never_joined(&copy->probe))
+            if (!copy->original && yields_to(copy, other))
                 copy->original = other;
         if (copy->original)
             copy->state = LISTED_EMPTY;

@@ -5,16 +5,17 @@
 
 enum { SITES_MAX = 32, SITES_WANTED = 3, BUS_OFFSET = 10000 };
 
-#define NEW_LINK_USER      "ouro-node"
-#define NEW_LINK_USER_LINE "user " NEW_LINK_USER " on >NODE-PASSWORD ~* &* +@all\n"
+#define NEW_LINK_USER "ouro-node"
 
 /* A future node. */
 struct site {
     struct member *server; /* NULL for a new host, which gets a copy of the master's configuration */
     char host[256];
+    bool listens_at_host;            /* The server has answered at that address, or binds it. */
     struct keyset directives, users; /* of the server, or of the master for a new host */
     int port, tls_port, bus_port;    /* after the conversion; 0 if it has none */
     struct buf added;                /* the lines for its configuration file */
+    struct buf added_users;          /* the lines for its ACL file */
 };
 
 struct sites {
@@ -23,6 +24,7 @@ struct sites {
     int n;
     char link_user[256]; /* with which the nodes log in to each other */
     bool creates_link_user, link_needs_password, adds_password, uses_tls;
+    bool replaces_default_user; /* A saved default user would override requirepass. */
 };
 
 #define EACH_SITE(all, s) for (struct site * (s) = (all)->v; (s) < (all)->v + (all)->n; (s)++)

@@ -38,6 +38,18 @@ static bool is_loopback(const char *host)
     return strncmp(host, "127.", strlen("127.")) == 0 || strcmp(host, "localhost") == 0 || strcmp(host, "::1") == 0;
 }
 
+/* Returns the first address of a `bind` list that belongs to only one host, or NULL. */
+static const char *own_address(struct site *s, const char *directive)
+{
+    char *rest = (char *)site_directive(s, directive);
+    for (const char *word; (word = strsep(&rest, " "));) {
+        word += word[0] == '-';
+        if (word[strspn(word, "0.:*")] && !is_loopback(word))
+            return word;
+    }
+    return NULL;
+}
+
 static bool add_site(struct sites *all, struct member *server, const char *host)
 {
     struct fleet *f = all->fleet;
@@ -46,16 +58,19 @@ static bool add_site(struct sites *all, struct member *server, const char *host)
     if (all->n == SITES_MAX)
         return fleet_fail(f, "this command supports at most %d nodes", SITES_MAX);
     struct site *s = &all->v[all->n++];
-    *s = (struct site){ server, .added = BUF_INIT(BUF_UNLIMITED) };
+    *s = (struct site){ server, .listens_at_host = server != NULL, .added = BUF_INIT(BUF_UNLIMITED),
+                        .added_users = BUF_INIT(BUF_UNLIMITED) };
     (void)snprintf(s->host, sizeof(s->host), "%s", host);
     if (!info_find(model->info, "ouro_version"))
         return fleet_fail(f, "%s does not run Ouro. Migrate it first, as the manual's migrate.md describes",
                           model->address);
     if (!settings_read(model, SETTING_DIRECTIVE, &s->directives) || !settings_read(model, SETTING_USER, &s->users))
         return member_failed(model);
-    return is(s, "unixsocket", "") || keyset_find(&s->directives, 0, BYTES("gateway-unixsocket")) ||
-           fleet_fail(f, "%s has a Unix socket, but its release has no gateway-unixsocket. Upgrade it first",
-                      model->address);
+    /* Releases without this directive also let a former replica claim slots and accept writes. */
+    if (keyset_find(&s->directives, 0, BYTES("gateway-unixsocket")) || (!model->replica && is(s, "unixsocket", "")))
+        return true;
+    return fleet_fail(f, "%s runs a release that cannot convert %s. Upgrade it first", model->address,
+                      model->replica ? "a replica" : "a Unix socket");
 }
 
 /* The operator may have named the master by an address that only its own host can use. */
@@ -65,10 +80,13 @@ static void name_master(struct sites *all)
     EACH_SITE(all, s) {
         if (!is_loopback(master->host) || is_loopback(s->host))
             continue;
-        if (s->server && s->server->master == master->server)
+        const char *bound = own_address(master, "bind");
+        bool is_replica = s->server && s->server->master == master->server;
+        master->listens_at_host = is_replica || bound;
+        if (is_replica)
             info_copy(s->server->info, "master_host", master->host, sizeof(master->host));
         else
-            (void)snprintf(master->host, sizeof(master->host), "THIS-HOST");
+            (void)snprintf(master->host, sizeof(master->host), "%s", bound ? bound : "THIS-HOST");
     }
 }
 
@@ -157,12 +175,14 @@ static bool may_link(struct sites *all, const char *user)
 static bool is_bound(struct site *s)
 {
     char *rest = (char *)site_directive(s, "bind");
+    bool is_ipv6 = strchr(s->host, ':');
     for (const char *word; (word = strsep(&rest, " "));) {
         word += word[0] == '-';
-        if (strcmp(word, "*") == 0 || strcmp(word, "0.0.0.0") == 0 || strcmp(word, s->host) == 0)
+        bool is_wildcard = word[0] && !word[strspn(word, "0.:*")];
+        if ((is_wildcard && is_ipv6 == (strchr(word, ':') != NULL)) || strcmp(word, s->host) == 0)
             return true;
     }
-    return s->server && strcmp(s->host, s->server->host) == 0; /* It has answered there. */
+    return s->listens_at_host;
 }
 
 /* A restricted masteruser stays as it is, because other replicas may use it. */
@@ -181,6 +201,8 @@ static void choose_link_user(struct sites *all)
         all->link_needs_password |= !user_has_rule(anonymous, "nopass");
     }
     all->link_needs_password |= all->adds_password || strcmp(all->link_user, "default") != 0;
+    all->replaces_default_user =
+        all->adds_password && user_has_rule(settings_value(&all->v->users, "default"), "nopass");
 }
 
 /* ---- Directives ---- */
@@ -216,18 +238,42 @@ static void add_listeners(struct sites *all, struct site *s)
         (void)buf_append_str(&s->added, "cluster-port 0\n");
 }
 
+/* A new host has a copy of the master's configuration, and so the master's addresses. */
+static void replace_copied_addresses(struct site *s)
+{
+    static const char *const names[] = { "bind-source-addr", "replica-announce-ip", "cluster-announce-ip" };
+    if (own_address(s, "http-bind"))
+        (void)buf_printf(&s->added, "http-bind %s%s\n", s->host, is_loopback(s->host) ? "" : " 127.0.0.1");
+    for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
+        if (!is(s, names[i], ""))
+            add_text(s, names[i], s->host);
+}
+
+static void add_users(struct sites *all, struct site *s)
+{
+    struct buf *file = is(s, "aclfile", "") ? &s->added : &s->added_users;
+    struct bytes line = settings_value(&all->v->users, "default");
+    if (all->creates_link_user)
+        (void)buf_append_str(file, "user " NEW_LINK_USER " on >NODE-PASSWORD ~* &* +@all\n");
+    if (!all->replaces_default_user || (file == &s->added && user_has_all_permissions(line)))
+        return;
+    char *rules = printable((char *)arena_printf(&s->directives.arena, "%.*s", SHOW(line)).p);
+    const char *nopass = strstr(rules, " nopass");
+    ASSERT(nopass);
+    (void)buf_printf(file, "%.*s >PASSWORD%s\n", (int)(nopass - rules), rules, nopass + strlen(" nopass"));
+}
+
 static void add_login(struct sites *all, struct site *s)
 {
     bool is_default = strcmp(all->link_user, "default") == 0;
     bool has_user = is(s, "masteruser", all->link_user) || (is_default && is(s, "masteruser", ""));
     if (all->adds_password)
-        (void)buf_append_str(&s->added, "requirepass PASSWORD\n");
-    if (all->creates_link_user && is(s, "aclfile", ""))
-        (void)buf_append_str(&s->added, NEW_LINK_USER_LINE);
+        (void)buf_append_str(&s->added, "requirepass 'PASSWORD'\n");
     if (!has_user)
         add_text(s, "masteruser", is_default ? "" : all->link_user);
     if (!has_user || all->adds_password || (all->link_needs_password && is(s, "masterauth", "")))
-        add_text(s, "masterauth", !all->link_needs_password ? "" : is_default ? "PASSWORD" : "NODE-PASSWORD");
+        (void)buf_printf(&s->added, "masterauth '%s'\n",
+                         !all->link_needs_password ? "" : is_default ? "PASSWORD" : "NODE-PASSWORD");
 }
 
 /* In cluster mode, `replicaof` only keeps a former replica from claiming slots. */
@@ -245,6 +291,8 @@ static void add_role(struct sites *all, struct site *s)
     (void)buf_printf(&s->added,
                      "cluster-enabled yes\ncluster-voter yes\ncluster-databases %d\ncluster-node-timeout 5000\n",
                      number(master, "databases"));
+    if (is(s, "cluster-busy-timeout", "0"))
+        (void)buf_append_str(&s->added, "cluster-busy-timeout 10000\n");
 }
 
 bool sites_plan(struct sites *all)
@@ -258,6 +306,9 @@ bool sites_plan(struct sites *all)
         if (!choose_ports(all, s))
             return false;
         add_listeners(all, s);
+        if (!s->server)
+            replace_copied_addresses(s);
+        add_users(all, s);
         add_login(all, s);
         add_role(all, s);
     }
@@ -270,5 +321,6 @@ void sites_done(struct sites *all)
         keyset_clear(&s->directives);
         keyset_clear(&s->users);
         buf_done(&s->added);
+        buf_done(&s->added_users);
     }
 }

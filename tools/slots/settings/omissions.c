@@ -5,6 +5,8 @@
 
 #include "common/memory/alloc.h"
 
+enum { SENTINEL_NAME_DIGITS = 8 };
+
 #define SAY(field, ...) ((void)snprintf(field, sizeof(field), __VA_ARGS__), (void)printable(field))
 
 /* ---- Users ---- */
@@ -98,10 +100,23 @@ static void check_listeners(const struct member *m, const struct keyset *directi
 
 /* ---- Sentinels and replicas ---- */
 
+/* A Sentinel names its connection with the first eight digits of its ID. */
+static const char *find_sentinel_name(const char *clients)
+{
+    static const char prefix[] = " name=sentinel-";
+    for (const char *at = clients; (at = strstr(at, prefix)); at++) {
+        const char *id = at + strlen(prefix);
+        if (strspn(id, "0123456789abcdef") == SENTINEL_NAME_DIGITS &&
+            strncmp(id + SENTINEL_NAME_DIGITS, "-cmd ", strlen("-cmd ")) == 0)
+            return at;
+    }
+    return NULL;
+}
+
 bool omission_of_sentinel(struct member *m, struct omission *ret)
 {
     struct reply *clients = member_ask(m, "CLIENT LIST TYPE normal");
-    const char *line = clients && clients->str ? strstr(clients->str, " name=sentinel-") : NULL;
+    const char *line = clients && clients->str ? find_sentinel_name(clients->str) : NULL;
     while (line && line > clients->str && line[-1] != '\n')
         line--;
     const char *address = line ? strstr(line, " addr=") : NULL;
