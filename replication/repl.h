@@ -73,6 +73,7 @@ struct repl_config {
     msec_t diskless_delay_ms;                        /* repl-diskless-sync-delay */
     int diskless_max_replicas;                       /* repl-diskless-sync-max-replicas; 0 = does not cut the delay */
     int rdb_version;                                 /* rdb-save-version: 10, 11; 0 = auto: as the replica can read */
+    bool short_edges;                                /* rdb-save-version 80: files have the streams of Valkey 9.1 */
     enum repl_load_mode load_mode;
     enum repl_on_unknown on_unknown;                 /* replica-on-unknown-command */
     bool empty_master_guard;                         /* replica-empty-master-guard */

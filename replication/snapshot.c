@@ -53,7 +53,8 @@ static struct class class_of(const struct repl *r, const struct replica *p)
     /* A server (it told its port) that fell back to SYNC acknowledges nothing, not even a mark. */
     bool silent = p->sync_only && p->port;
     int version = version_for(r, p);
-    bool short_edges = p->version >= 901 && !(p->capa & CAPA_OURO);
+    bool keeps_file = p->rdb_only && !p->port;
+    bool short_edges = (p->version >= 901 && !(p->capa & CAPA_OURO)) || (keeps_file && r->config.short_edges);
     /* A filtered image is never a file, nor is one for Valkey alone: the file is the node's own. */
     bool special = p->filter || version == REPL_RDB_VALKEY || short_edges;
     bool diskless = (r->config.diskless_sync && !silent) || special || snapshot_is_for_backup(p);

@@ -313,6 +313,22 @@ def test_valkey_loads_a_stream_whose_entry_has_the_size_that_servers_encode_diff
         valkey.finish()
 
 
+@pytest.mark.skipif(not os.environ.get("VALKEY91") or not shutil.which("redis-cli"), reason="no VALKEY91 or redis-cli")
+@pytest.mark.parametrize("diskless", ["yes", "no"])
+def test_valkey_loads_such_a_stream_from_a_downloaded_snapshot(start, diskless):
+    s = start(["--rdb-save-version", "80", "--repl-diskless-sync", diskless, "--repl-diskless-sync-delay", "0"])
+    entries = [[b"1-1", [b"f", b"x" * 16378]]]
+    with s.raw() as c:
+        c.cmd("XADD", "stream", "1-1", *entries[0][1])
+    valkey = Redis(program=os.environ["VALKEY91"])
+    try:
+        subprocess.run(["redis-cli", "-p", str(s.port), "--rdb", os.path.join(valkey.dir, "dump.rdb")], check=True, timeout=60)
+        with valkey.start().raw() as c:
+            assert c.cmd("XREVRANGE", "stream", "+", "-") == entries
+    finally:
+        valkey.finish()
+
+
 @pytest.mark.parametrize("name, args", [("dump.rdb", []), ("appendonly.aof", ["--appendonly", "yes"])])
 def test_a_file_that_valkey_has_compressed_names_the_setting_to_change(start, name, args):
     s = stopped(start)

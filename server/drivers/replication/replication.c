@@ -73,6 +73,7 @@ static struct repl_config machine_config(struct replication *r)
         .diskless_delay_ms = (msec_t)from->repl_diskless_sync_delay * 1000,
         .diskless_max_replicas = from->repl_diskless_sync_max_replicas,
         .rdb_version = rdb_version(o),
+        .short_edges = o->persist.rdb_save_version == RDB_SAVE_80,
         .load_mode = (enum repl_load_mode)(from->repl_diskless_load < 0 ? 0 : from->repl_diskless_load),
         .on_unknown = (enum repl_on_unknown)from->replica_on_unknown_command,
         .empty_master_guard = from->replica_empty_master_guard,
