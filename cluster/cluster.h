@@ -505,7 +505,8 @@ bool cluster_has_other_master(const struct cluster *);
 
 bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
-bool cluster_is_unreachable(const struct cluster *); /* most voters cannot connect to this master's client port */
+/* One word for the problem of this master if a replica is ready to replace it for that; otherwise NULL. */
+const char *cluster_handover_reason(const struct cluster *);
 /* Why this replica will not replace its unreachable master, however long an operator waits; or NULL. */
 const char *cluster_failover_refusal(const struct cluster *);
 /* Whether a node without support, which may be this one, keeps the cluster from having a map. */

@@ -67,10 +67,26 @@ static bool lacks_majority(const struct cluster *c)
     return lease_applies(c) && (l->earning ? l->majority_at < l->since : l->suspect || l->minority);
 }
 
-bool cluster_is_unreachable(const struct cluster *c)
+static bool is_unreachable(const struct cluster *c)
 {
-    return !c->me->master && c->fitness.says & FITNESS_CHECK_PORT &&
-           port_check_reports(c, FITNESS_PORT_CLOSED) >= quorum(c);
+    return c->fitness.says & FITNESS_CHECK_PORT && port_check_reports(c, FITNESS_PORT_CLOSED) >= quorum(c);
+}
+
+static bool has_candidate(const struct cluster *c)
+{
+    LIST_EACH(&c->me->replicas, r)
+        if (fitness_said(c, LIST_ITEM(r, struct cluster_node, in_master)) & FITNESS_CANDIDATE)
+            return true;
+    return false;
+}
+
+const char *cluster_handover_reason(const struct cluster *c)
+{
+    if (c->me->master || !(c->fitness.says & FITNESS_PROBLEM) || !has_candidate(c))
+        return NULL;
+    if (c->repl.script_is_overdue)
+        return "busy";
+    return is_unreachable(c) ? "unreachable" : has_disk_error(c) ? "disk-error" : NULL;
 }
 
 static uint8_t find_problem(const struct cluster *c, const char **ret_text)
@@ -82,7 +98,7 @@ static uint8_t find_problem(const struct cluster *c, const char **ret_text)
     }
     if (c->config.voter == CLUSTER_VOTER_NO)
         return 0;
-    if (cluster_is_unreachable(c)) {
+    if (is_unreachable(c)) {
         *ret_text = "most voters cannot connect to its client port";
         return FITNESS_CUT_OFF;
     }
@@ -99,10 +115,7 @@ static uint8_t find_problem(const struct cluster *c, const char **ret_text)
 static void pause_for_candidate(struct cluster *c, uint8_t problem)
 {
     struct fitness *f = &c->fitness;
-    bool has_candidate = false;
-    LIST_EACH(&c->me->replicas, r)
-        has_candidate |= fitness_said(c, LIST_ITEM(r, struct cluster_node, in_master)) & FITNESS_CANDIDATE;
-    if (problem != FITNESS_CUT_OFF || !has_candidate) {
+    if (problem != FITNESS_CUT_OFF || !has_candidate(c)) {
         f->ready_since = 0;
         return;
     }

@@ -132,13 +132,11 @@ static const char *master_obstacle(struct node *n)
             return "noslots";
         if (!cluster_may_coordinate(cluster) || !cluster_may_answer(cluster))
             return "down";
-        if (cluster_is_unreachable(cluster))
-            return "unreachable";
+        /* Without a successor, a failed check would only disconnect the clients that this master can still serve. */
+        const char *problem = cluster_handover_reason(cluster);
+        if (problem)
+            return problem;
     }
-    if (node_gates(n) & GATE_BUSY)
-        return "busy";
-    if (node_gates(n) & (GATE_MISCONF | GATE_AOF_ERROR))
-        return "disk-error";
     return node_gates(n) & GATE_STRONG ? "down" : NULL;
 }
 

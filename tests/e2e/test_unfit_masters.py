@@ -82,7 +82,6 @@ def fail_snapshot(node):
 def test_a_master_that_cannot_save_hands_over_and_keeps_running(strong, third):
     with three_hosts(*SNAPSHOTS, strong=strong, third=third) as (master, replicas, _), Writer([master, *replicas]):
         fail_snapshot(master)
-        assert get(master, "/health/master") in [(503, "disk-error\n"), (503, "replica\n")]
         successor = is_replaced(master, replicas)
         assert "Starting a planned failover" in successor.log()
         assert successor.cmd("SET", "later", 1) == b"OK"
@@ -109,6 +108,17 @@ def test_roles_stay_if_all_disks_are_full(disk):
         disk.fill()
         wait_until(lambda: master.cmd("BGSAVE") and "MISCONF" in str(master.cmd("PING")), 30, 0.1)
         keeps_its_role(master)
+        assert get(master, "/health/master") == (200, "ok\n") and master.cmd("GET", "key") == b"kept"
+
+
+def test_a_standalone_master_that_cannot_save_stays_in_the_load_balancer(start):
+    http = free_port()
+    node = start([*SNAPSHOTS, "--http-port", str(http), "--shutdown-on-sigterm", "nosave"])
+    node.http = http
+    os.mkdir(os.path.join(node.dir, "dump.rdb"))
+    with node.raw() as c:
+        wait_until(lambda: c.cmd("BGSAVE") and "MISCONF" in str(c.cmd("PING")), 30, 0.1)
+    assert get(node, "/health/master") == (200, "ok\n")
 
 
 def test_status_names_the_replica_that_can_take_over():
@@ -118,7 +128,7 @@ def test_status_names_the_replica_that_can_take_over():
         for node in (broken, master):
             fail_snapshot(node)
         assert fix_for(healthy, "The master").endswith("run CLUSTER FAILOVER on " + healthy.address)
-        assert get(master, "/health/master") == (503, "disk-error\n")
+        wait_until(lambda: get(master, "/health/master") == (503, "disk-error\n"), 30)
 
 
 # ---- firewalls ----
@@ -161,8 +171,9 @@ def test_a_replica_with_a_broken_link_does_not_depose_its_master(firewall, third
 def test_roles_stay_if_all_client_ports_are_closed(firewall):
     with three_hosts() as (master, _, nodes):
         firewall(nodes, [n.port for n in nodes])
-        wait_until(lambda: get(master, "/health/master") == (503, "unreachable\n"), 30)
+        wait_until(lambda: "cannot connect to its client port" in master.log(), 30)
         keeps_its_role(master)
+        assert get(master, "/health/master") == (200, "ok\n")
         assert master.cmd("SET", "local", 1) == b"OK"
 
 
@@ -198,7 +209,7 @@ def test_without_the_timeout_status_names_the_remedy_for_a_script():
     with three_hosts("--busy-reply-threshold", 100) as (master, replicas, _), master.raw(timeout=60) as c:
         c.send(encode(["EVAL", ENDLESS, 0]))
         assert "SCRIPT KILL" in fix_for(replicas[0], "long script")
-        assert get(master, "/health/master") == (503, "busy\n")
+        assert get(master, "/health/master") == (200, "ok\n")  # HAProxy would otherwise disconnect the script's client.
         assert "SCRIPT KILL" in slots("status", master.address, code=1)
         assert master.cmd("SCRIPT", "KILL") == b"OK"
         assert "SCRIPT KILL" in str(c.read()) and master.is_master()
