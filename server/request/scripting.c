@@ -627,6 +627,7 @@ static const char *pause_script(void *ctx)
     struct engine *watched = s->watched; /* a full sync may load libraries in the meantime */
     dispatch_rest(node_dispatch(s->node));
     watch_engine(s, watched);
+    kill_if_overdue(s); /* If this master was replaced meanwhile, the script must not finish and report success. */
     return s->killed ? killed_text(s) : NULL;
 }
 

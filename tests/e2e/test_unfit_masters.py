@@ -205,6 +205,14 @@ def test_an_overdue_script_that_has_written_causes_a_failover_and_is_undone(stro
             wait_until(lambda: reader.cmd("GET", "key") == b"kept", 30)
 
 
+def test_a_script_cannot_succeed_after_its_master_was_replaced():
+    ends_on_a_replica = "redis.call('SET', KEYS[1], 'partial') repeat local r = redis.pcall('SET', KEYS[1], 1, 'NX') until r and r.err"
+    with three_hosts("--cluster-busy-timeout", 500) as (master, replicas, _), master.raw(timeout=60) as c:
+        c.send(encode(["EVAL", ends_on_a_replica, 1, "key"]))
+        is_replaced(master, replicas)
+        assert "cluster-busy-timeout" in str(c.read())
+
+
 def test_without_the_timeout_status_names_the_remedy_for_a_script():
     with three_hosts("--busy-reply-threshold", 100) as (master, replicas, _), master.raw(timeout=60) as c:
         c.send(encode(["EVAL", ENDLESS, 0]))
