@@ -81,13 +81,27 @@ unsigned port_check_reports(const struct cluster *c, uint8_t result)
     return count;
 }
 
+/* Waiting for the node timeout to find a silent voter would stall the master's clients for that long. */
+static bool is_answering(const struct cluster *c, const struct cluster_node *n)
+{
+    return !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL) &&
+           (n == c->me || !n->ping_sent || c->now - n->ping_sent <= EVERY_MS + save_times_commit_ms(c));
+}
+
+static void probe_voters(struct cluster *c, const struct cluster_node *master)
+{
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        struct cluster_node *n = c->nodes[i];
+        if (n != c->me && n != master && node_votes(n) && !n->n_probes)
+            send_report(c, n);
+    }
+}
+
 static bool has_majority_without(const struct cluster *c, const struct cluster_node *master)
 {
     unsigned others = 0;
-    for (size_t i = 0; i < c->n_nodes; i++) {
-        const struct cluster_node *n = c->nodes[i];
-        others += n != master && node_votes(n) && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    }
+    for (size_t i = 0; i < c->n_nodes; i++)
+        others += c->nodes[i] != master && node_votes(c->nodes[i]) && is_answering(c, c->nodes[i]);
     return others >= quorum(c);
 }
 
@@ -103,6 +117,9 @@ bool port_check_delays_vote(struct cluster *c, struct cluster_node *asker)
         return false;
     check->questioned_at = c->now;
     port_check_start(c, asker);
-    return check->result != FITNESS_PORT_OPEN &&
-           c->now - check->since < DETECTION_MS + election_timeout(c) + save_times_commit_ms(c);
+    if (check->result == FITNESS_PORT_OPEN)
+        return false;
+    if (c->now - check->since > patience(c, asker))
+        probe_voters(c, asker);
+    return c->now - check->since < DETECTION_MS + election_timeout(c) + save_times_commit_ms(c);
 }

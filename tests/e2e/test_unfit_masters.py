@@ -3,6 +3,7 @@
 import contextlib
 import os
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -166,6 +167,13 @@ def test_a_replica_with_a_broken_link_does_not_depose_its_master(firewall, third
         firewall(replicas[:1], [master.port])
         keeps_its_role(master)
         assert get(master, "/health/master") == (200, "ok\n")
+
+
+def test_a_voter_that_cannot_reach_the_master_helps_it_to_drop_a_frozen_replica(firewall):
+    with three_hosts("--cluster-node-timeout", 120000, "--strong-timeout", 500, strong=True, third="only") as (master, replicas, nodes):
+        firewall(nodes[2:], [master.port])
+        replicas[0].send_signal(signal.SIGSTOP)
+        writable([master])
 
 
 def test_roles_stay_if_all_client_ports_are_closed(firewall):
