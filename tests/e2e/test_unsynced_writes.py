@@ -364,6 +364,7 @@ def test_a_replica_follows_a_killed_master_that_it_had_accepted_after_a_power_fa
     lose_power(master, wait_marked(master))
     master.start()
     write(master, "accepted", "recent")
+    wait_until(lambda: b"recent" in incremental_file(master).read_bytes())   # A running fsync postpones the write.
     kill(master)
     master.start()
     write(master, "new")
