@@ -156,6 +156,10 @@ def test_a_master_behind_a_firewall_is_replaced(firewall, strong, third, fault):
         with Writer([master, *replicas]) if strong or fault == "outbound" else contextlib.nullcontext():
             if fault == "outbound":
                 firewall([master], [port for n in others for port in (n.port, n.bus_port)])
+                writable(replicas)
+                wait_until(lambda: get(master, "/health/master")[0] == 503, 30)
+                # A node that has missed an announcement of the map can fetch it only over its own connections.
+                subprocess.run(["iptables", "-F", "INPUT"], check=True)
             else:
                 firewall(others, [master.port, master.bus_port] if fault == "inbound" else [master.port])
             is_replaced(master, replicas)
