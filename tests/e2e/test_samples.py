@@ -91,7 +91,7 @@ def test_every_directive_has_a_comment_that_says_when_it_can_be_changed(start):
         assert len(found) > 180     # all of them: tests/unit/server/options_test.c
         # CONFIG SET accepts the current value of these directives, and rejects only a change.
         names.update({"io-backend": "auto" if names["io-backend"] == b"epoll" else "epoll",
-                      "gateway-reuse-port": "yes", "strong-config-file": "other.conf"})
+                      "gateway-reuse-port": "yes", "gateway-unixsocket": "other.sock", "strong-config-file": "other.conf"})
         for name in set(found) & set(names):
             said = str(c.cmd("CONFIG", "SET", name, names[name]))
             assert ("[start]" in found[name]) == ("immutable" in said or "only be set at startup" in said), (name, said)
