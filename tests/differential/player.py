@@ -373,8 +373,10 @@ _READ_BACK = {
 def _alone(args):
     """Commands that are not pipelined with others. A failing AUTH gets no reply from 7.2 and
     Valkey when replies are pending; subscriptions answer with several frames, which would be
-    taken for the next commands' replies."""
-    return bool(args) and (args[0].upper() in (b"AUTH", b"HELLO") or
+    taken for the next commands' replies. The end of tracking discards the broadcasts of the
+    same event loop iteration, and a stall can split a pipeline into several iterations."""
+    return bool(args) and (args[0].upper() in (b"AUTH", b"HELLO", b"RESET") or
+                           [word.upper() for word in args[:2]] == TRACKING_ON[:2] or
                            args[0].upper().endswith(b"SUBSCRIBE"))
 
 
