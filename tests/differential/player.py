@@ -375,7 +375,7 @@ def _alone(args):
     Valkey when replies are pending; subscriptions answer with several frames, which would be
     taken for the next commands' replies. The end of tracking discards the broadcasts of the
     same event loop iteration, and a stall can split a pipeline into several iterations."""
-    return bool(args) and (args[0].upper() in (b"AUTH", b"HELLO", b"RESET") or
+    return bool(args) and (args[0].upper() in (b"AUTH", b"HELLO", b"RESET", b"QUIT") or
                            [word.upper() for word in args[:2]] == TRACKING_ON[:2] or
                            args[0].upper().endswith(b"SUBSCRIBE"))
 
