@@ -435,6 +435,21 @@ def test_the_gateway_does_not_copy_a_long_queue():
     assert [0 < row["value"] < 20000 for row in json.loads(out.stdout)] == [True, True], out.stderr
 
 
+@pytest.mark.slow
+@pytest.mark.ouro_only
+@pytest.mark.skipif(not shutil.which("ss"), reason="no ss")
+def test_gateway_costs_measures_one_master_behind_gateways():
+    build = pathlib.Path(program("OURO_SERVER", ROOT / "build/ouro-server")).parent
+    out = subprocess.run([ROOT / "tools/bench/gateway-costs", "--build", build, "--gateways", "2", "--only", "get",
+                          "--measure", "cost,packets,trips,throughput", "--cores", str(min(os.sched_getaffinity(0))),
+                          "--rounds", "1", "--scale", "0.01", "--json"],
+                         capture_output=True, text=True, timeout=300, check=False)
+    assert out.returncode == 0, out.stderr
+    cost, packets, trips = json.loads(out.stdout)
+    assert 0 < cost["master_cost"] < cost["cost"] and 0 < packets["packets"] <= 2.1 and trips["trips"] >= 1
+    assert "throughput is skipped, because it needs 5 cores" in out.stderr
+
+
 def test_commands_in_order_form_transactions(server):
     commands = [word for command in ("MULTI", "INCR n", "EXEC") for word in ("--command", command)]
     subprocess.run([program("OURO_BENCH", ROOT / "build/ouro-bench"), "-p", str(server.port), "--in-order", *commands,
