@@ -429,6 +429,8 @@ int64_t cluster_frame_size(const struct cluster *, cluster_link_id, struct bytes
 
 /* Whether the link belongs to a node: one that was accepted does once a known node has sent something by it. */
 bool cluster_link_known(const struct cluster *, cluster_link_id);
+/* The ID of the node that an outgoing link is meant for, or NULL if that is not known yet, as after CLUSTER MEET. */
+const char *cluster_link_target(const struct cluster *, cluster_link_id);
 
 /* ---- routing ---- */
 

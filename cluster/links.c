@@ -223,6 +223,12 @@ bool cluster_link_known(const struct cluster *c, cluster_link_id id)
     return l && l->node;
 }
 
+const char *cluster_link_target(const struct cluster *c, cluster_link_id id)
+{
+    const struct cluster_link *l = link_find(c, id);
+    return l && l->node && !node_is(l->node, CLUSTER_NODE_HANDSHAKE) ? l->node->name : NULL;
+}
+
 /* Frames of those whom we know may be as large as a published message; of others as large as a MEET with gossip. */
 int64_t cluster_frame_size(const struct cluster *c, cluster_link_id id, struct bytes b)
 {

@@ -30,6 +30,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/migration/migrate.h"
 #include "server/drivers/migration/migrations.h"
+#include "server/drivers/peer/secret.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/drivers/sentinel/sentinel.h"
@@ -271,6 +272,11 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
         ON(START)      p->error = certificates_new(n, &n->certificates);
         ON(CRON)       certificates_cron(n->certificates);
         ON(FREE_LAST)  certificates_free(n->certificates);
+    }
+    PART(secret) { /* It precedes the ports, and outlives the links and clients that have proven it. */
+        ON(START)      p->error = secret_new(n, &n->secret);
+        ON(CRON)       secret_cron(n->secret);
+        ON(FREE_LAST)  secret_free(n->secret);
     }
     PART(listeners) { /* The cluster driver adds the port of the bus to them. */
         ON(START)      p->error = listeners_new(n, &n->listeners);

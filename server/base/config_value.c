@@ -232,6 +232,12 @@ static int store(struct config_entry *e, int argc, const struct bytes *argv, boo
     return parse_word(r, value_at(e), argv[0], ret_error);
 }
 
+/* Quotes can be part of a secret, so a directive with several secrets splits its text itself. */
+static bool is_split_here(const struct config_row *row)
+{
+    return config_row_has_words(row) && !(row->flags & CONFIG_SENSITIVE);
+}
+
 int config_entry_set(struct config_entry *e, int argc, const struct bytes *argv, bool adds,
                      const char **ret_error)
 {
@@ -241,7 +247,7 @@ int config_entry_set(struct config_entry *e, int argc, const struct bytes *argv,
     size_t n;
     /* "normal 0 0 0" as one word is four; a text with unbalanced quotes is left to the directive to
      * refuse. */
-    if (config_row_has_words(e->row) && argc == 1 && text_split(argv[0], &scratch, &words, &n)) {
+    if (is_split_here(e->row) && argc == 1 && text_split(argv[0], &scratch, &words, &n)) {
         argc = (int)n;
         argv = words;
     }
@@ -343,7 +349,7 @@ void config_entry_restore(struct config_entry *e, struct bytes text)
     arena_init(&scratch);
     struct bytes *words = &text;
     size_t n = 1;
-    if (config_row_has_words(e->row) && !text_split(text, &scratch, &words, &n)) {
+    if (is_split_here(e->row) && !text_split(text, &scratch, &words, &n)) {
         words = &text;
         n = 1;
     }

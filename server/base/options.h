@@ -197,6 +197,8 @@ struct cluster_settings {
     char *auto_balance_window;            /* empty: any time */
     uint64_t balance_rate;                /* bytes per second, 0 = no limit */
     uint64_t link_sendbuf_limit;          /* bytes, 0 = none */
+    char *secret, *secret_file;           /* never NULL; drivers/peer/secret.h has what is in effect */
+    bool bus_protected_mode;
 };
 
 enum { GATEWAY_STRICT, GATEWAY_RELAXED };

@@ -51,6 +51,7 @@ struct pubsub;
 struct replication;
 struct saving;
 struct scripting;
+struct secret;
 struct sentinel_driver;
 struct slowlog;
 struct snapshots;
@@ -86,6 +87,7 @@ struct node {
     struct published *published;
     struct listeners *listeners;
     struct certificates *certificates;
+    struct secret *secret;
     struct http *http;
     struct pubsub *pubsub;
     struct slowlog *commandlogs[COMMANDLOGS_N];

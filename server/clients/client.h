@@ -33,6 +33,7 @@ struct call;
 enum client_flags {
     CLIENT_MULTI = 1 << 0,
     CLIENT_DIRECT = 1 << 1,      /* Its request takes the gateway's direct path, so slots are not checked. */
+    CLIENT_MUST_PROVE = 1 << 2,  /* Protected mode denies it, unless it proves the cluster secret. */
     CLIENT_BLOCKED = 1 << 3,     /* its command is suspended (wait.h) */
     CLIENT_CLOSE_ASAP = 1 << 4,  /* conn_close was asked; runs nothing more */
     CLIENT_CLOSE_AFTER = 1 << 5, /* closes after its output; runs nothing more */

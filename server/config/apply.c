@@ -25,6 +25,7 @@
 #include "server/disk/aof_files.h"
 #include "server/disk/saving.h"
 #include "server/drivers/cluster/cluster.h"
+#include "server/drivers/peer/secret.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/drivers/replication/waiting.h"
@@ -262,6 +263,7 @@ static void commit_cluster(struct node *n)
 /* The harder an effect is to undo, the later it is prepared. */
 static const struct config_effect effects[] = {
     { APPLY_STARTUP_ONLY, NULL, refuse_change, NULL },
+    { APPLY_SECRET, secret_commit, secret_prepare, NULL },
     { APPLY_STRONG, commit_strong, prepare_strong, abort_strong },
     { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
     { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },

@@ -35,6 +35,7 @@ enum apply {
     APPLY_LOCALE = 1 << 25,
     APPLY_GATEWAY_PORT = 1 << 26,
     APPLY_GATEWAY_TLS_PORT = 1 << 27,
+    APPLY_SECRET = 1 << 28,
 };
 
 void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */

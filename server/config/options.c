@@ -441,6 +441,7 @@ void options_done(struct options *o)
     special_bind_done(&o->net);
     special_names_done(&o->net);
     mem_free(o->replication.replicaof);
+    mem_free(o->cluster.secret);
     persist_config_done(&o->persist);
     later_free(o->later);
     o->later = NULL;

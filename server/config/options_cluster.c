@@ -4,6 +4,9 @@
 
 #include "cluster/balance/balance.h"
 #include "cluster/cluster.h"
+#include "common/memory/alloc.h"
+#include "common/secret_set.h"
+#include "common/text.h"
 #include "server/config/apply.h"
 #include "server/config/options_private.h"
 
@@ -61,6 +64,93 @@ static const char *check_window(void *base)
                : "the window must be two different UTC times, as in 22:00-06:00, or empty";
 }
 
+/* ---- cluster-secret: its words, with a space between them ---- */
+
+static void append_word(struct buf *b, struct bytes word)
+{
+    (void)buf_append_str(b, b->n ? " " : "");
+    (void)buf_append(b, word);
+}
+
+static bool has_word(struct bytes text, struct bytes wanted)
+{
+    for (struct bytes word; secret_next_word(&text, &word);)
+        if (bytes_eq(word, wanted))
+            return true;
+    return false;
+}
+
+static void append_new_word(struct buf *b, struct bytes word)
+{
+    if (!has_word(buf_bytes(b), word))
+        append_word(b, word);
+}
+
+/* Returns false if the text has no secret. */
+static bool append_secrets(struct buf *b, const char *text)
+{
+    bool any = false;
+    for (struct bytes rest = bytes_of_str(text ? text : ""), word; secret_next_word(&rest, &word);) {
+        if (bytes_is(word, "none"))
+            continue;
+        append_new_word(b, word);
+        any = true;
+    }
+    return any;
+}
+
+static int secret_store(void *base, const struct config_row *row, int argc, const struct bytes *argv, bool adds,
+                        const char **ret_error)
+{
+    (void)row, (void)adds;
+    struct cluster_settings *s = base;
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    const char *error = NULL;
+    for (int i = 0; i < argc; i++) {
+        for (struct bytes rest = argv[i], word; secret_next_word(&rest, &word);) {
+            if (!bytes_is(word, SECRET_HIDDEN))
+                append_new_word(&text, word);
+            else if (!append_secrets(&text, s->secret))
+                error = SECRET_HIDDEN " stands for the current value of cluster-secret, which has no secret";
+        }
+    }
+    error = error ? error : secret_set_add_words(&(struct secret_set){ 0 }, buf_bytes(&text));
+    if (error) {
+        *ret_error = error;
+    } else {
+        mem_free(s->secret);
+        s->secret = mem_strdup(buf_cstr(&text));
+    }
+    buf_done(&text);
+    return error ? -EINVAL : 0;
+}
+
+static void secret_get(const void *base, const struct config_row *row, struct buf *b)
+{
+    (void)row;
+    (void)buf_append_str(b, ((const struct cluster_settings *)base)->secret);
+}
+
+static void secret_rewrite(const void *base, const struct config_row *row, struct config *config)
+{
+    const struct cluster_settings *s = base;
+    struct buf quoted = BUF_INIT(BUF_UNLIMITED);
+    (void)text_quote(&quoted, bytes_of_str(s->secret));
+    config_rewrite_line(config, row, buf_bytes(&quoted), s->secret[0] != '\0');
+    buf_done(&quoted);
+}
+
+/* CONFIG SET takes this text back without changing anything, because tools write back what they have read. */
+static void secret_show(const void *base, const struct config_row *row, struct buf *b)
+{
+    (void)row;
+    struct secret_set set = { 0 };
+    (void)secret_set_add_words(&set, bytes_of_str(((const struct cluster_settings *)base)->secret));
+    (void)buf_printf(b, "%s%s%s", set.n ? SECRET_HIDDEN : "", set.n && set.none ? " " : "", set.none ? "none" : "");
+}
+
+static const struct config_special special_secret = { secret_store, secret_get, secret_rewrite, secret_show };
+
 static const struct config_word balance_words[] = {
     { "memory", BALANCE_MEMORY }, { "cpu", BALANCE_CPU }, { "keys", BALANCE_KEYS }, { "ops", BALANCE_OPS }, { NULL },
 };
@@ -92,6 +182,9 @@ const struct config_row cluster_rows[] = {
     INT("cluster-announce-bus-port", announce_bus_port, "0", 0, 65535, TELLS),
     INT("cluster-announce-tls-port", announce_tls_port, "0", 0, 65535, TELLS),
     ENUM("cluster-preferred-endpoint-type", preferred_endpoint_type, "ip", endpoint_words, TELLS),
+    SPECIAL("cluster-secret", special_secret, "", .flags = CONFIG_WORDS | CONFIG_SENSITIVE, .apply = APPLY_SECRET),
+    STRING("cluster-secret-file", secret_file, "", .flags = CONFIG_APPLY_SAME, .apply = APPLY_SECRET),
+    BOOL("cluster-bus-port-protected-mode", bus_protected_mode, "no", .apply = APPLY_SECRET),
     BOOL("cluster-auto-placement", auto_placement, "no"),
     BOOL("cluster-ownership-map", ownership_map, "yes", .apply = APPLY_CLUSTER),
     ENUM("cluster-voter", voter, "no", voter_words, TELLS),

@@ -36,6 +36,8 @@ def blames(reply, name):
 @pytest.mark.slow
 def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_path):
     server = start_tls(start, ["--enable-protected-configs", "yes", "--slowlog-log-slower-than", 0])
+    secret_file = tmp_path / "secret"
+    secret_file.write_text("sixteen-bytes-long")
     special = {"port": free_port(), "tls-port": free_port(), "http-port": free_port(), "bind": "127.0.0.1 127.0.0.2",
                "http-bind": "127.0.0.2", "dir": tmp_path, "cluster-announce-ip": "127.0.0.2",
                "tls-cert-file": at("server.crt"), "tls-key-file": at("server.key"), "tls-ca-cert-file": at("ca.crt"),
@@ -44,7 +46,8 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                "cluster-auto-balance-by": "ops", "cluster-auto-balance-window": "01:00-05:00",
                "cluster-auto-balance-threshold": 25, "cluster-auto-balance-interval": 120, "strong-timeout": 2000,
                "snapshot-method": "walk", "gateway-port": free_port(), "gateway-tls-port": free_port(),
-               "gateway-consistency": "relaxed", "gateway-open-scripts": "all"}
+               "gateway-consistency": "relaxed", "gateway-open-scripts": "all",
+               "cluster-secret": "sixteen-bytes-long", "cluster-secret-file": str(secret_file)}
     proc = pathlib.Path("/proc/%d" % server.pid)
     with server.raw() as c, server.raw() as tracker, busy_port() as busy:
         tracker.cmd("HELLO", 3)

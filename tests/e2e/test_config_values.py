@@ -66,6 +66,7 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "repl-backlog-spill-reserve", "repl-backlog-spill-size", "replica-empty-master-guard", "replica-empty-master-guard-time",
               "replica-max-staleness-ms", "tls-auth-clients-user", "tls-auto-reload-interval", "replica-on-unknown-command",
               "cluster-auto-placement", "cluster-ownership-map", "cluster-voter",
+              "cluster-secret", "cluster-secret-file", "cluster-bus-port-protected-mode",
               "cluster-auto-balance", "cluster-auto-balance-by", "cluster-auto-balance-cooldown", "cluster-auto-balance-interval",
               "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate", "cluster-slot-migration-evict",
               "gateway-consistency", "gateway-open-scripts", "gateway-port", "gateway-reuse-port", "gateway-timeout",

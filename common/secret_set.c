@@ -1,0 +1,93 @@
+/* Parses lists of cluster secrets (see secret_set.h). */
+#include "common/secret_set.h"
+
+#include <string.h>
+
+#include "common/textfile.h"
+
+static bool is_blank(char c)
+{
+    return c == ' ' || (c >= '\t' && c <= '\r');
+}
+
+bool secret_next_word(struct bytes *text, struct bytes *ret_word)
+{
+    size_t begin = 0;
+    while (begin < text->n && is_blank(text->p[begin]))
+        begin++;
+    if (begin == text->n)
+        return false;
+    size_t end = begin;
+    while (end < text->n && !is_blank(text->p[end]))
+        end++;
+    *ret_word = bytes_of(text->p + begin, end - begin);
+    *text = bytes_of(text->p + end, text->n - end);
+    return true;
+}
+
+int secret_set_find(const struct secret_set *s, const unsigned char key[static SHA256_BYTES])
+{
+    for (int i = 0; i < s->n; i++)
+        if (memcmp(s->keys[i], key, SHA256_BYTES) == 0)
+            return i;
+    return -1;
+}
+
+bool secret_set_equal(const struct secret_set *a, const struct secret_set *b)
+{
+    return a->n == b->n && a->none == b->none && memcmp(a->keys, b->keys, (size_t)a->n * SHA256_BYTES) == 0;
+}
+
+const char *secret_set_add(struct secret_set *s, struct bytes secret)
+{
+    if (bytes_is(secret, "none")) {
+        s->none = true;
+        return NULL;
+    }
+    if (secret.n < SECRET_BYTES_MIN)
+        return "each cluster secret must have at least 16 bytes";
+    unsigned char key[SHA256_BYTES];
+    sha256_sum(key, secret);
+    if (secret_set_find(s, key) >= 0)
+        return NULL;
+    if (s->n == SECRETS_MAX)
+        return "a node can have at most 8 cluster secrets";
+    memcpy(s->keys[s->n++], key, sizeof(key));
+    return NULL;
+}
+
+const char *secret_set_add_words(struct secret_set *s, struct bytes text)
+{
+    const char *error = NULL;
+    for (struct bytes word; !error && secret_next_word(&text, &word);)
+        error = secret_set_add(s, word);
+    return error;
+}
+
+/* Removes the first line that is not blank from the text, and returns it without the blanks at its ends. */
+static bool next_line(struct bytes *text, struct bytes *ret_line)
+{
+    struct bytes rest = *text, word;
+    if (!secret_next_word(&rest, &word))
+        return false;
+    const char *last = text->p + text->n;
+    const char *end = memchr(word.p, '\n', (size_t)(last - word.p));
+    end = end ? end : last;
+    *text = bytes_of(end, (size_t)(last - end));
+    while (is_blank(end[-1]))
+        end--;
+    *ret_line = bytes_of(word.p, (size_t)(end - word.p));
+    return true;
+}
+
+const char *secret_set_add_file(struct secret_set *s, struct bytes content)
+{
+    struct buf decoded = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&decoded, content);
+    const char *error = textfile_decode(&decoded) ? "it is not a text file" : NULL;
+    bool is_empty = true;
+    for (struct bytes text = buf_bytes(&decoded), line; !error && next_line(&text, &line); is_empty = false)
+        error = secret_set_add(s, line);
+    buf_done(&decoded);
+    return !error && is_empty ? "it is empty" : error;
+}

@@ -1,0 +1,200 @@
+/* Keeps the secrets of this node current (see secret.h). */
+#include "server/drivers/peer/secret_inner.h"
+
+#include <errno.h>
+#include <string.h>
+
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "server/base/config.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/clients/acl_user.h"
+#include "server/clients/client.h"
+#include "server/loop/jobs.h"
+
+enum { READ_EVERY_MS = 500 };
+
+bool secret_is_set(const struct node *node)
+{
+    return node->secret && node->secret->set.n > 0;
+}
+
+bool secret_is_required(const struct node *node)
+{
+    return node->secret && secret_set_is_required(&node->secret->set);
+}
+
+bool secret_client_is_proven(const struct client *c)
+{
+    return c->node->secret && c->user == c->node->secret->node_user;
+}
+
+/* ---- reading ---- */
+
+/* The file is opened by its name each time, so a replaced symbolic link is followed. A pipe could block forever. */
+static int read_file(const char *path, struct buf *ret_content)
+{
+    *ret_content = BUF_INIT(BUF_UNLIMITED);
+    if (strcmp(path, "-") == 0 || io_file_kind(path) == IO_FILE_PIPE)
+        return -ESPIPE;
+    return io_read_file(path, SECRET_FILE_BYTES_MAX, ret_content);
+}
+
+/* `result` and `content` come from read_file. Returns NULL, or what is wrong with the file. */
+static const char *combine(const struct options *o, int result, struct bytes content, struct secret_set *ret_set)
+{
+    *ret_set = (struct secret_set){ 0 };
+    (void)secret_set_add_words(ret_set, bytes_of_str(o->cluster.secret)); /* Its row has checked it. */
+    if (!o->cluster.secret_file[0])
+        return NULL;
+    return result < 0 ? strerror(-result) : secret_set_add_file(ret_set, content);
+}
+
+static bool opens_protected_bus(const struct options *o, const struct secret_set *set)
+{
+    return o->cluster.enabled && o->cluster.bus_protected_mode && !o->tls.cluster && !secret_set_is_required(set);
+}
+
+int secret_prepare(struct node *node, struct call *call, const char **ret_error)
+{
+    (void)call;
+    const struct options *o = node_options(node);
+    struct buf content = BUF_INIT(BUF_UNLIMITED);
+    int result = o->cluster.secret_file[0] ? read_file(o->cluster.secret_file, &content) : 0;
+    struct secret_set set;
+    const char *error = combine(o, result, buf_bytes(&content), &set);
+    buf_done(&content);
+    if (error) {
+        *ret_error = config_error("cannot use cluster-secret-file %s: %s", o->cluster.secret_file, error);
+        return -EINVAL;
+    }
+    if (opens_protected_bus(o, &set)) {
+        *ret_error = "cluster-bus-port-protected-mode is yes, but nothing protects the cluster bus. Set cluster-secret "
+                     "without the word none, or set tls-cluster yes";
+        return -EINVAL;
+    }
+    node->secret->next = set;
+    return 0;
+}
+
+static void put_in_effect(struct secret *s)
+{
+    if (!node_options(s->node)->cluster.enabled || secret_set_equal(&s->set, &s->next))
+        return;
+    s->set = s->next;
+    if (s->set.n == 0)
+        log_warning("This node no longer has a cluster secret, so any node that reaches its cluster bus can join");
+    else
+        log_notice("This node has %d cluster secret%s, and %s nodes without one", s->set.n, s->set.n == 1 ? "" : "s",
+                   s->set.none ? "still accepts" : "rejects");
+}
+
+/* ---- watching the file ---- */
+
+struct reading {
+    struct secret *secret;
+    char *path;
+    struct buf content;
+    int result;
+};
+
+static void reading_run(void *arg)
+{
+    struct reading *r = arg;
+    r->result = read_file(r->path, &r->content);
+}
+
+static void reading_free(void *arg)
+{
+    struct reading *r = arg;
+    buf_done(&r->content);
+    mem_free(r->path);
+    mem_free(r);
+}
+
+/* A file that is being written in place may hold half a secret, so a change must be seen twice. */
+static void reading_done(void *arg)
+{
+    struct reading *r = arg;
+    struct secret *s = r->secret;
+    const struct options *o = node_options(s->node);
+    struct secret_set set;
+    const char *error = combine(o, r->result, buf_bytes(&r->content), &set);
+    if (!error && opens_protected_bus(o, &set))
+        error = "cluster-bus-port-protected-mode does not allow the word none";
+    if (error && !s->file_error)
+        log_warning("Cannot use cluster-secret-file %s: %s. The previous secrets stay in effect.", r->path, error);
+    s->file_error = error;
+    s->reading = NULL;
+    if (!error && secret_set_equal(&set, &s->next))
+        put_in_effect(s);
+    s->next = error ? s->set : set;
+    reading_free(r);
+}
+
+static void watch_file(struct secret *s, msec_t now)
+{
+    static struct job_queue queue = { .name = "secret-file", .stays = true };
+    const struct cluster_settings *settings = &node_options(s->node)->cluster;
+    if (!settings->enabled || !settings->secret_file[0] || s->reading || now < s->read_at)
+        return;
+    struct reading *r = mem_alloc(sizeof(*r));
+    *r = (struct reading){ .secret = s, .path = mem_strdup(settings->secret_file), .content = BUF_INIT(BUF_UNLIMITED) };
+    s->read_at = now + READ_EVERY_MS;
+    s->reading = job_start(node_io(s->node), &queue, reading_run, reading_done, r);
+}
+
+static void cancel_reading(struct secret *s)
+{
+    if (s->reading)
+        job_cancel(s->reading, reading_free);
+    s->reading = NULL;
+}
+
+void secret_commit(struct node *node)
+{
+    cancel_reading(node->secret);
+    node->secret->file_error = NULL;
+    put_in_effect(node->secret);
+}
+
+void secret_cron(struct secret *s)
+{
+    watch_file(s, io_now_monotonic(node_io(s->node)) / 1000);
+}
+
+/* ---- beginning and end ---- */
+
+/* The user is not in the table of users, so no ACL command can reach it. */
+static struct acl_user *superuser_new(struct bytes name)
+{
+    struct acl_user *user = acl_user_new(name, true);
+    (void)acl_user_apply(user, BYTES("~*"), true);
+    (void)acl_user_apply(user, BYTES("+@all"), true);
+    user->on = true;
+    return user;
+}
+
+int secret_new(struct node *node, struct secret **ret_secret)
+{
+    struct secret *s = *ret_secret = mem_zalloc(sizeof(*s));
+    s->node = node;
+    s->node_user = superuser_new(BYTES("(node)"));
+    const char *error = NULL;
+    if (secret_prepare(node, NULL, &error) < 0) {
+        log_warning("Aborting startup: %s", error);
+        return -EINVAL;
+    }
+    put_in_effect(s);
+    return 0;
+}
+
+void secret_free(struct secret *s)
+{
+    if (!s)
+        return;
+    cancel_reading(s);
+    acl_user_free(s->node_user);
+    mem_free(s);
+}

@@ -1,0 +1,24 @@
+/* The secrets of this node: those of `cluster-secret`, and those of the file that `cluster-secret-file` names.
+ *
+ * While a node requires a secret, every link of its cluster bus has proven one of the secrets that it has now. The
+ * secrets can change at any time, by CONFIG SET or with the file. Outside of cluster mode, a node has none. */
+#pragma once
+
+#include <stdbool.h>
+
+struct call;
+struct client;
+struct node;
+struct secret;
+
+bool secret_is_set(const struct node *);      /* The node has at least one secret. */
+bool secret_is_required(const struct node *); /* It has one, and not the word `none`. */
+/* The client is a link of another node that has proven the secret. It has all permissions, and no ACL user. */
+bool secret_client_is_proven(const struct client *);
+
+/* ---- for phases.c and config/apply.c ---- */
+int secret_new(struct node *, struct secret **ret_secret); /* 0, or -EINVAL, which is logged */
+void secret_free(struct secret *);
+void secret_cron(struct secret *);
+int secret_prepare(struct node *, struct call *, const char **ret_error); /* as in struct config_effect */
+void secret_commit(struct node *);
