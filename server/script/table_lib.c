@@ -7,6 +7,7 @@
 
 enum { TABLE = 1, FUNCTION = 2, POSITION = 2, SEPARATOR = 2 }; /* stack positions of the arguments */
 enum { UNINTERRUPTED_MAX = 100000 }; /* elements that the library may shift in one call */
+enum { COMPARISONS_PER_ELEMENT = 10 }; /* in a typical sort of a small array */
 
 static int64_t length_of_table(lua_State *L)
 {
@@ -127,14 +128,31 @@ static int run_with_callback(lua_State *L)
     return guard_call_original(L);
 }
 
+/* Even a quadratic sort of a few numbers or short strings ends soon. Other values can have a slow __lt. */
+static bool sorts_quickly(lua_State *L, int64_t n)
+{
+    enum { ELEMENTS_MAX = 1000, STRING_MAX = 128 };
+    bool quick = n <= ELEMENTS_MAX;
+    for (int i = 1; quick && i <= n; i++) {
+        lua_rawgeti(L, TABLE, i);
+        quick = lua_type(L, -1) == LUA_TNUMBER || (lua_type(L, -1) == LUA_TSTRING && lua_objlen(L, -1) <= STRING_MAX);
+        lua_pop(L, 1);
+    }
+    return quick;
+}
+
 static int table_sort(lua_State *L)
 {
     sandbox_check_writable(L, TABLE);
-    luaL_argcheck(L, length_of_table(L) < INT32_MAX / 2, TABLE, "array too big"); /* The indexes would overflow. */
+    int64_t n = length_of_table(L);
+    luaL_argcheck(L, n < INT32_MAX / 2, TABLE, "array too big"); /* The indexes would overflow. */
     if (!lua_isnoneornil(L, FUNCTION))
         return run_with_callback(L);
     lua_settop(L, TABLE);
-    lua_pushcfunction(L, counted_less);
+    if (sorts_quickly(L, n))
+        engine_work(engine_of(L), L, n > 0 ? (size_t)n * COMPARISONS_PER_ELEMENT : 0);
+    else
+        lua_pushcfunction(L, counted_less);
     return guard_call_original(L);
 }
 

@@ -183,6 +183,7 @@ Test(engine, long_library_calls_and_error_handlers_are_stopped, .timeout = 60)
         "local t = {} for i = 1, 2e4 do t[i] = i end for i = 1, 2e4 do table.remove(t, 1) end",
         "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t, rawequal)",
         "local t = {} for i = 1, 1e5 do t[i] = -i end table.sort(t)",
+        "local t = {} for i = 1, 1000 do t[i] = -i end for i = 1, 1000 do table.sort(t) end",
         ("local s = '' for i = 0, 28 do s = s .. '[2^' .. i .. '] = 0,' end "
          "table.foreachi(loadstring('return {' .. s .. '}')(), coroutine.running)"),
         "local t = {} for i = 1, 9 do t[i] = t end cmsgpack.pack(t)",
