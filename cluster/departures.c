@@ -78,7 +78,7 @@ static void follow_heir(struct cluster *c)
     const struct map_line *line = heir && c->ownership.live ? map_shard(c->ownership.map, heir->shard) : NULL;
     heir = line ? node_find(c, line->master) : heir; /* It may have been replaced since. */
     bool is_idle = !c->me->master && !c->me->n_slots && !c->importing.n && !cluster_jobs_importing(c);
-    bool may_follow = c->config.allow_replica_migration && c->config.voter != CLUSTER_VOTER_ONLY;
+    bool may_follow = c->config.allow_replica_migration && !seats_refuse_data(c, c->me);
     if (is_idle && may_follow && heir && !heir->master && !claims_shard_owner(c, c->me))
         follow_successor(c, heir);
     c->departures.heir[0] = '\0';

@@ -24,6 +24,7 @@ enum placement_consent {
     PLACEMENT_UNWILLING,   /* It has cluster-voter no. */
     PLACEMENT_WILLING,
     PLACEMENT_ABSENT, /* It is unreachable. If it has a seat, that vote is missing. */
+    PLACEMENT_NEVER,  /* It is a gateway of `ouro-slots serve`. */
 };
 
 struct placement_node {

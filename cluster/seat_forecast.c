@@ -83,7 +83,7 @@ static bool new_seats_help(const struct placement_node *original, int n, bool al
 {
     struct placement_node *nodes = mem_dup(original, (size_t)n * sizeof(*nodes));
     for (int i = 0; all_consent && i < n; i++)
-        if (nodes[i].consent != PLACEMENT_ABSENT)
+        if (nodes[i].consent != PLACEMENT_ABSENT && nodes[i].consent != PLACEMENT_NEVER)
             nodes[i].consent = PLACEMENT_WILLING;
     bool help = placement_assign_seats(nodes, n) && exposure(nodes, n) < exposure(original, n);
     mem_free(nodes);

@@ -57,7 +57,7 @@ struct supervised_node {
 struct supervision {
     int n, first_port;
     _Atomic uint64_t withdrawals, replaced; /* These are equal while a checkpoint exists and is not being withdrawn. */
-    struct supervised_node nodes[];
+    struct supervised_node nodes[]; /* The `n` masters are followed by any gateways, which use only `reaches_all`. */
 };
 
 /* `parent` is the path of the directory that contains the nodes' directories. */

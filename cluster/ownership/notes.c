@@ -4,13 +4,14 @@
 
 #include <inttypes.h>
 
+#include "common/gateway_id.h"
 #include "common/num.h"
 
 /* A node that has withdrawn its support still takes part in ending the map, and tells others that it has ended. */
 uint8_t ownership_support(const struct cluster *c)
 {
     int speaks = c->config.ownership_map ? WIRE_MAP_SPEAKS | WIRE_MAP_WANTED : c->ownership.map ? WIRE_MAP_SPEAKS : 0;
-    enum cluster_voter voter = seats_setting_of(c, c->me);
+    enum cluster_voter voter = id_is_gateway(c->me->name) ? CLUSTER_VOTER_NO : seats_setting_of(c, c->me);
     int seats = (voter ? WIRE_MAP_WILLING : 0) | (voter == CLUSTER_VOTER_ONLY ? WIRE_MAP_NO_DATA : 0);
     return (uint8_t)(speaks | (speaks ? seats : 0) | (c->ownership.live ? WIRE_MAP_LIVE : 0));
 }

@@ -5,6 +5,7 @@
 #include "cluster/machine.h"
 
 #include "cluster/forget.h"
+#include "common/gateway_id.h"
 
 enum { SAME_HOST = 1, SAME_ZONE = 8, HAS_FAILED = 64 }; /* Each cost outweighs any sum of the lower ones. */
 
@@ -17,6 +18,8 @@ struct bench {
 /* A node that still has a part in a shard does not count as one without data. */
 enum cluster_voter seats_setting_of(const struct cluster *c, const struct cluster_node *n)
 {
+    if (id_is_gateway(n->name)) /* It has no data either, but ownership_support never offers its vote. */
+        return CLUSTER_VOTER_ONLY;
     if (n == c->me)
         return c->config.voter == CLUSTER_VOTER_ONLY && (n->n_slots || n->master) ? CLUSTER_VOTER_YES : c->config.voter;
     if (!(n->ownership.support & WIRE_MAP_WILLING))
@@ -26,6 +29,8 @@ enum cluster_voter seats_setting_of(const struct cluster *c, const struct cluste
 
 const char *seats_refuse_data(const struct cluster *c, const struct cluster_node *n)
 {
+    if (id_is_gateway(n->name))
+        return "ERR A gateway of ouro-slots serve holds no data";
     return seats_setting_of(c, n) == CLUSTER_VOTER_ONLY
                ? "ERR A node with 'cluster-voter only' holds no data. Set 'cluster-voter yes' on it first"
                : NULL;

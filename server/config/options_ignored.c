@@ -11,6 +11,7 @@
 #include "common/log.h"
 #include "server/config/options_private.h"
 #include "server/config/options_rows.h"
+#include "server/loop/supervisor.h"
 
 enum { ROWS_MAX = 80, FIRST_SLOT = __COUNTER__ + 1 };
 
@@ -124,6 +125,10 @@ void newer_log_if_ignored(const struct config *config, const struct config_row *
     const char *value = buf_cstr(&text);
     if (strcmp(row->name, "cluster-slot-stats-enabled") == 0 && strcmp(value, row->def) != 0)
         log_notice("The directive %s is not needed: slot statistics are always collected", row->name);
+    else if (strcmp(row->name, "io-threads") == 0 && strcmp(value, row->def) != 0 && !supervisor_gateways())
+        log_warning("The directive 'io-threads %s' has no effect. To handle connections on several CPUs, run "
+                    "'ouro-slots serve DIR --gateways N'",
+                    value);
     else if (is_newer(row) && strcmp(value, row->def) != 0)
         log_warning("The directive '%s %s' is accepted for compatibility but has no effect", row->name, value);
     for (size_t i = 0; i < sizeof(newer_words) / sizeof(*newer_words); i++)

@@ -69,7 +69,7 @@ static void publish(struct aof *a, bool even_if_unchanged)
 
 void aof_checkpoint_start(struct aof *a)
 {
-    a->checkpoint.shared = supervisor_state();
+    a->checkpoint.shared = supervisor_runs_gateway() ? NULL : supervisor_state();
     if (!a->checkpoint.shared)
         return;
     aof_checkpoint_forget(a);

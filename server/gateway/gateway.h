@@ -20,7 +20,7 @@ bool gateway_keeps(const struct client *); /* Its connection has failed, but its
 void gateway_client_leaves(struct client *, bool closed); /* any client closes or runs RESET */
 
 bool gateway_is_used(const struct gateway *); /* It has had a client or a link. */
-bool gateway_reaches_all(const struct gateway *); /* This node serves, and expects every master to answer. */
+bool gateway_reaches_all(const struct gateway *); /* This node serves, and expects masters and gateways to answer. */
 void gateway_execute(struct gateway *); /* after clients_execute: runs timers and the requests for this node itself */
 usec_t gateway_before_wait(struct gateway *); /* sends the links' output, and returns the next monotonic deadline */
 

@@ -8,6 +8,7 @@
 #include <stdio.h>
 
 #include "cluster/contact.h"
+#include "common/gateway_id.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
@@ -463,7 +464,8 @@ bool gateway_reaches_all(const struct gateway *g)
     for (size_t i = 0; i < cluster_size(g->cluster); i++) {
         struct cluster_node_view v;
         cluster_view(g->cluster, cluster_at(g->cluster, i), &v);
-        if (v.slots && (!v.connected || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))))
+        if ((v.slots || id_is_gateway(v.name)) &&
+            (!v.connected || (v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))))
             return false;
     }
     for (int i = PEER_SELF + 1; i < g->peers_n; i++) {

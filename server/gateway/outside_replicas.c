@@ -5,6 +5,7 @@
 #include "common/log.h"
 #include "server/clients/clients.h"
 #include "server/gateway/inner.h"
+#include "server/loop/supervisor.h"
 
 enum coverage { HAS_ALL_DATA, HAS_NO_COPY, LACKS_OWNER, HAS_ONE_SHARD_OF_SEVERAL };
 
@@ -28,7 +29,9 @@ static enum coverage coverage_of(const struct cluster *cluster)
 
 static void reject_without_copy(struct call *c)
 {
-    reply_error(c, "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
+    reply_error(c, supervisor_runs_gateway()
+                       ? "ERR A gateway has no copy of the data. Use the normal port of the master"
+                       : "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
 }
 
 static void reject_without_owner(struct call *c)

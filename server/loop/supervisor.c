@@ -9,6 +9,7 @@
 
 static struct supervision *shared;
 static struct supervised_node *own;
+static int gateways;
 
 int supervisor_attach(void)
 {
@@ -20,7 +21,11 @@ int supervisor_attach(void)
     if ((intptr_t)address == -1)
         return -errno;
     shared = address;
-    if (index < 0 || index >= shared->n)
+    struct shmid_ds segment;
+    if (shmctl((int)id, IPC_STAT, &segment) < 0)
+        return -errno;
+    gateways = (int)((segment.shm_segsz - sizeof(*shared)) / sizeof(*own)) - shared->n;
+    if (index < 0 || index >= shared->n + gateways)
         return -EINVAL;
     own = &shared->nodes[index];
     atomic_store(&own->withdrawing, false); /* The previous process may have been killed during a withdrawal. */
@@ -35,6 +40,16 @@ struct supervised_node *supervisor_state(void)
 int supervisor_nodes(void)
 {
     return own ? shared->n : 1;
+}
+
+int supervisor_gateways(void)
+{
+    return gateways;
+}
+
+bool supervisor_runs_gateway(void)
+{
+    return own && own >= shared->nodes + shared->n;
 }
 
 void supervisor_wake(void)

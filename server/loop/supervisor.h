@@ -6,7 +6,9 @@
 /* Call this once at startup. Returns 0, also without a supervisor, or -errno. */
 int supervisor_attach(void);
 struct supervised_node *supervisor_state(void); /* NULL without a supervisor */
-int supervisor_nodes(void); /* Returns the number of nodes that share this host's memory, including this one. */
+int supervisor_nodes(void);    /* Returns the number of masters that share this host's memory, which is at least 1. */
+int supervisor_gateways(void); /* the number of gateways in front of them */
+bool supervisor_runs_gateway(void); /* This node is one of those. */
 void supervisor_wake(void);
 bool supervisor_has_checkpoint(void);
 int supervisor_withdraw_checkpoint(void); /* 0 or -errno */

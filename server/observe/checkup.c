@@ -5,6 +5,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "common/gateway_id.h"
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -159,6 +160,8 @@ static void read_needs(const struct checkup *k, const struct cluster *c, int i)
 
 static enum placement_consent consent_of(const struct cluster_node_view *v)
 {
+    if (id_is_gateway(v->name))
+        return PLACEMENT_NEVER;
     if (!v->knows_seats)
         return PLACEMENT_UNSUPPORTED;
     return v->voter == CLUSTER_VOTER_NO ? PLACEMENT_UNWILLING : PLACEMENT_WILLING;

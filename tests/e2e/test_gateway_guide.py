@@ -1,4 +1,4 @@
-"""Runs the examples of docs/gateway.md as the page prints them, except for the ports and the number of CPUs."""
+"""Runs the examples of docs/gateway.md as the page prints them, except for the ports."""
 
 import shutil
 
@@ -11,13 +11,13 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.skipif(not sh
 
 
 def test_the_quick_start(tmp_path):
-    _, exchange = own_ports(6379, *range(7401, 7405))
+    _, exchange = own_ports(6379, *range(7401, 7411))
     shell = Shell(tmp_path, exchange)
     try:
         serve, write, read, status = page("docs/gateway.md", "Quick start")
-        shell(serve + " -p 6379 --node-port 7401 --shards 2 >serve.log &")
+        shell(serve + " -p 6379 --node-port 7401 >serve.log &")
         wait_until(lambda: "Ready" in shell("cat serve.log || true"), 60, 0.1)
         assert shell(write) + shell(read) == "OK\n3\n12.50\n"
-        wait_until(lambda: shell(status + " || true").startswith("CLUSTER OK: 2 shards"), 30, 0.2)
+        wait_until(lambda: shell(status + " || true").startswith("CLUSTER OK: 1 shard, 5 nodes"), 30, 0.2)
     finally:
         shell.finish()

@@ -19,10 +19,11 @@ from harness import die_with_parent, wait_until
 from slots_tool import TOOL, background
 from strong_harness import kill, wait_serving
 
-pytestmark = [pytest.mark.slow, pytest.mark.ouro_only, pytest.mark.skipif(
+NEEDS_LIBRARIES = pytest.mark.skipif(
     not (os.access(TOOL, os.X_OK) and shutil.which("sidekiq") and
         all(map(importlib.util.find_spec, ["celery", "rq", "django_redis"]))),
-    reason="needs ouro-slots, ruby-sidekiq, python3-celery, python3-rq and python3-django-redis")]
+    reason="needs ouro-slots, ruby-sidekiq, python3-celery, python3-rq and python3-django-redis")
+pytestmark = [pytest.mark.slow, pytest.mark.ouro_only, NEEDS_LIBRARIES]
 
 DIRECTORY = os.path.join(os.path.dirname(os.path.abspath(__file__)), "applications")
 QUEUES = ["critical", "default", "mail", "low"]

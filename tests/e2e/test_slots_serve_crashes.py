@@ -110,11 +110,12 @@ def check_totals(gateway):
         assert sorted(int(job) for jobs in c.cmd("EXEC") for job in jobs) == list(range(300))
 
 
-def test_a_power_failure_splits_no_transaction_and_loses_nothing_that_was_confirmed(disk, port):   # noqa: F811
+@pytest.mark.parametrize("options", ["", "--shards 1 --gateways 2", "--gateways 1"])
+def test_a_power_failure_splits_no_transaction_and_loses_nothing_that_was_confirmed(disk, port, options):   # noqa: F811
     dice = random.Random(int(os.environ.get("OURO_RANDOM_SEED", 20261231)))
     for failure in range(FAILURES + 1):
         with ThreadPoolExecutor(4) as pool, \
-                serving(disk.path, "serve", "data", *layout(port), launcher=disk.on_this_boot()) as (tool, nodes):
+                serving(disk.path, "serve", "data", *layout(port), *options.split(), launcher=disk.on_this_boot()) as (tool, nodes):
             if failure == 0:
                 ask(port, "MSET", "a", 0, "b", 0, "c", 0, "confirmed", -1)
                 for i, account in enumerate(ACCOUNTS):

@@ -96,12 +96,17 @@ static const char help_serve[] =
     "127.0.0.1, where they look like one standalone server. A master that exits is restarted. Ctrl-C stops them all,\n"
     "and the same command starts them again with their data. They log to standard error.\n"
     "\n"
+    "With --gateways, one master has all data, and N other processes handle the connections of the shared port.\n"
+    "That gives clients without cluster support more throughput than shards do.\n"
+    "\n"
     "Options:\n"
     "      --config FILE         Directives for every node, such as bind, requirepass and maxmemory.\n"
     "                            Put those for one node, such as http-port, in DIR/nodes/PORT/local.conf.\n"
-    "      --shards N            Number of masters (default for a new cluster: the number of CPUs, at most 64).\n"
-    "                            An existing cluster is resized before it accepts clients.\n"
-    "      --node-port PORT      First of the 2 * N ports that the nodes of a new cluster use (default: 7401).\n"
+    "                            For a gateway, that file is DIR/gateways/NUMBER/local.conf.\n"
+    "      --gateways N          Number of gateways, from 0 to 64. It can change at any start, and DIR remembers it.\n"
+    "      --shards N            Number of masters (default for a new cluster: 1 with --gateways, and otherwise the\n"
+    "                            number of CPUs, at most 64). An existing cluster is resized before it accepts clients.\n"
+    "      --node-port PORT      First port of a new cluster's nodes, which use two ports each (default: 7401).\n"
     DRY_RUN_HELP;
 
 static const char help_create[] =

@@ -203,7 +203,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
 {
     *o = (struct options){ .by = BY_MEMORY, .top = 20, .batch = 100, .timeout_ms = 60000,
                            .masters = { 3, 6, 12 }, .masters_n = 3, .replicas = -1, .wait_s = -1, .slot = -1,
-                           .settle_s = 2 };
+                           .gateways = -1, .settle_s = 2 };
     double within_percent = 2;
     const struct cli_option table[] = {
         { "by", 0, CLI_CUSTOM, o, .parse = parse_metric },
@@ -239,6 +239,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "prefer", 0, CLI_CUSTOM, &o->prefer, .parse = parse_prefer },
         { "await-ok", 0, CLI_FLAG, &o->await_ok },
         { "shards", 0, CLI_INT, &o->shards, 1, SERVE_SHARDS_MAX },
+        { "gateways", 0, CLI_INT, &o->gateways, 0, SERVE_GATEWAYS_MAX },
         { "node-port", 0, CLI_INT, &o->node_port, 1, 65535 },
         { "config", 0, CLI_TEXT, &o->config },
         { "master-name", 0, CLI_TEXT, &o->master_name },
@@ -267,6 +268,9 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
     o->replicas_given = o->replicas >= 0;
     if (!o->replicas_given)
         o->replicas = 1;
+    o->gateways_given = o->gateways >= 0;
+    if (!o->gateways_given)
+        o->gateways = 0;
     if (o->wait_s < 0)
         o->wait_s = o->which == COMMAND_CREATE || o->which == COMMAND_DEMO ? 60 : 600;
     if (o->which == COMMAND_BALANCE && o->over_s == 0)

@@ -9,6 +9,7 @@
 
 #define NODES_MAX        1000
 #define SERVE_SHARDS_MAX 64
+#define SERVE_GATEWAYS_MAX 64
 
 enum command {
     COMMAND_DEMO,
@@ -67,6 +68,8 @@ struct options {
     const char *node; /* the only one that `ensure` brings into place */
     const char *from; /* the backup of a lost shard */
     int shards, node_port; /* 0 if not given */
+    int gateways;
+    bool gateways_given;
     const char *config;
     struct transfer_options transfer;
     const char *master_name, *sentinel_user, *sentinel_password;

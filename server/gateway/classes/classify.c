@@ -5,6 +5,7 @@
 #include "server/gateway/health.h"
 #include "server/gateway/merge.h"
 #include "server/gateway/outside_replicas.h"
+#include "server/loop/supervisor.h"
 #include "server/request/dispatch.h"
 #include "server/request/scripting.h"
 #include "server/request/upcalls.h"
@@ -19,6 +20,12 @@ static bool writes_all_shards(const struct command_entry *cmd)
 {
     enum command_routing class = command_routing(cmd);
     return (class == ROUTING_FLUSH || class == ROUTING_ALL_SHARDS) && (cmd->row->flags & CMD_WRITE);
+}
+
+/* On a gateway of `ouro-slots serve`, these would describe a process that has no keys and runs no data commands. */
+static bool describes_data(const struct command_entry *cmd)
+{
+    return cmd->parent && (command_is(cmd->parent, "memory") || command_is(cmd->parent, "latency"));
 }
 
 /* A replica or a master without slots would give a different reply. */
@@ -72,7 +79,7 @@ gateway_handler *gateway_classify(struct client *c, const struct command_entry *
         return outside_replicas_classify(c, cmd);
     switch (command_routing(cmd)) {
     case ROUTING_LOCAL:
-        return needs_master(cmd) ? gateway_forward : NULL;
+        return needs_master(cmd) || (supervisor_runs_gateway() && describes_data(cmd)) ? gateway_forward : NULL;
     case ROUTING_CURSOR:
         return cursor_begin;
     case ROUTING_FLUSH:

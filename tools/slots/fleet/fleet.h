@@ -130,7 +130,7 @@ void member_set_timeout(struct member *, int seconds);
 bool member_knows(const struct member *, const struct member *other);
 struct member *member_shard(struct member *); /* its master, or the node itself */
 int member_replicas(const struct member *);
-const char *member_role(const struct member *); /* "master", "replica", or "voter" for one without data */
+const char *member_role(const struct member *); /* "master", "replica", "gateway" or "voter" */
 /* Returns true if strong mode makes the node reject reads and writes, and copies the node's explanation. */
 bool member_is_stopped(const struct member *, char ret_reason[static STOP_REASON_SIZE]);
 

@@ -2,6 +2,7 @@
 #include <stdarg.h>
 #include <stdlib.h>
 
+#include "common/gateway_id.h"
 #include "common/memory/alloc.h"
 #include "fleet.h"
 
@@ -199,6 +200,8 @@ const char *member_role(const struct member *m)
 {
     if (m->replica)
         return "replica";
+    if (id_is_gateway(m->id))
+        return "gateway";
     return m->only_votes && !m->slots ? "voter" : "master";
 }
 

@@ -1,4 +1,5 @@
 /* The voters of the ownership map: the masters with slots, and the nodes that have a seat (see fleet.h). */
+#include "common/gateway_id.h"
 #include "common/memory/alloc.h"
 #include "fleet.h"
 
@@ -9,6 +10,8 @@ bool member_votes(const struct member *m)
 
 enum placement_consent member_consent(const struct member *m)
 {
+    if (id_is_gateway(m->id))
+        return PLACEMENT_NEVER;
     if (!m->reachable)
         return PLACEMENT_ABSENT;
     if (!m->knows_seats)
@@ -22,8 +25,10 @@ void fleet_find_seats(struct fleet *f)
     EACH_MEMBER(f, m)
         if (m->reachable && !m->outside && (!newest || m->map_version > newest->map_version))
             newest = m;
-    EACH_MEMBER(f, m)
+    EACH_MEMBER(f, m) {
         m->has_seat = newest && !m->slots && strstr(newest->seat_ids, m->id);
+        m->may_vote &= !id_is_gateway(m->id); /* It reports `cluster-voter only`, because it has no data. */
+    }
 }
 
 void fleet_add_forgotten_seats(struct fleet *f)

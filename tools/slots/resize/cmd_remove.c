@@ -2,6 +2,7 @@
  *
  * A master hands over to a replica that stays. If none stays, its slots move to the other masters. Each run looks only
  * at the current roles, so running the command again continues an interrupted run. */
+#include "common/gateway_id.h"
 #include "common/memory/alloc.h"
 #include "join.h"
 #include "mover.h"
@@ -61,6 +62,8 @@ static bool mark_nodes(struct fleet *f)
     fleet_refresh(f);
     /* A drained node follows another master, so the shard of a replica may not be the one that the operator means. */
     EACH_MEMBER(f, m) {
+        if (m->named && m->reachable && id_is_gateway(m->id)) /* It would keep accepting clients on the shared port. */
+            return fleet_fail(f, "%s is a gateway; restart 'ouro-slots serve' with fewer --gateways", m->address);
         if (f->o->shard && m->named && !m->reachable && !m->slots && !m->master && !member_replicas(m))
             return fleet_fail(f,
                               "%s is unreachable and has no slots, so a replica may have replaced it. To remove only "

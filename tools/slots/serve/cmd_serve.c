@@ -34,10 +34,11 @@ static void announce(const struct served *s, const struct options *o)
     json_str(&j, "event", "ready");
     json_int(&j, "gateway_port", s->gateway_port);
     json_array(&j, "servers");
-    for (int i = 0; i < s->n; i++) {
+    for (int i = 0; i < serve_count(s); i++) {
         json_object(&j, NULL);
         json_int(&j, "port", s->nodes[i].port);
         json_int(&j, "pid", s->nodes[i].pid);
+        json_str(&j, "role", i < s->n ? "master" : "gateway");
         json_end_object(&j);
     }
     json_end_array(&j);
@@ -46,18 +47,33 @@ static void announce(const struct served *s, const struct options *o)
     (void)fflush(stdout);
 }
 
+enum { DESCRIPTION_SIZE = 64 };
+
+static const char *describe(char text[DESCRIPTION_SIZE], const char *role, int n, int first_port)
+{
+    if (n == 1)
+        (void)snprintf(text, DESCRIPTION_SIZE, "a %s on port %d", role, first_port);
+    else
+        (void)snprintf(text, DESCRIPTION_SIZE, "%ss on ports %d to %d", role, first_port, first_port + n - 1);
+    return text;
+}
+
 static void serve(struct served *s, const struct options *o)
 {
     if (!locate_config(s, o->config) || !serve_open(s, o))
         return;
-    progress_step("%s cluster in %s, with masters on ports %d to %d and the shared port %d",
-                  s->exists ? "Start the" : "Create a", o->what, s->nodes[0].port, s->nodes[0].port + s->shards - 1,
-                  s->gateway_port);
+    char text[DESCRIPTION_SIZE];
+    progress_step("%s cluster in %s, with %s and the shared port %d", s->exists ? "Start the" : "Create a", o->what,
+                  describe(text, "master", s->shards, s->nodes[0].port), s->gateway_port);
+    if (s->gateways)
+        progress_step("Serve that port with %s",
+                      describe(text, "gateway", s->gateways, s->nodes[0].port + (2 * s->shards)));
     bool resizes = s->shards != s->n || s->stable != s->n;
     if (resizes)
         progress_step("First change the number of shards to %d", s->shards);
-    if (o->dry_run || !serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)) ||
-        !serve_start(s))
+    if (o->dry_run || !serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)))
+        return;
+    if ((s->gateways != s->saved_gateways && !serve_save_layout(s, "nodes")) || !serve_start(s))
         return;
     announce(s, o);
     serve_supervise(s);

@@ -1,20 +1,28 @@
-/* The cluster of `ouro-slots serve`: masters on one host that share a gateway port.
+/* The cluster of `ouro-slots serve`: masters on one host that share a gateway port, or gateways that share it in
+ * their place.
  *
  *     DIR/nodes/layout      "shards:N" and "first-port:P", one per line; docs/protocols/files.md has more
  *     DIR/nodes/PORT/       the data directory of each node, with its configuration files
  *     DIR/nodes/checkpoint  where the append-only files end after a power failure
+ *     DIR/gateways/I/       the directory of each gateway, which has no data
  *
- * Node i has the client port P + i and the bus port P + N + i. Functions that return false have set `error`. */
+ * Master i has the client port P + i and the bus port P + N + i. The ports of the gateways follow in the same way, so
+ * their number does not affect the masters. Functions that return false have set `error`. */
 #pragma once
 
 #include <limits.h>
 #include <sys/types.h>
 
 #include "common/supervision.h"
+#include "tools/slots/fleet/nodeline.h"
 #include "tools/slots/progress.h"
+
+enum { SERVE_NODES_MAX = SERVE_SHARDS_MAX + SERVE_GATEWAYS_MAX, SERVE_PATH_SIZE = 64 };
 
 struct served_node {
     int port, bus_port;
+    char directory[24];
+    char id[NODE_ID_SIZE]; /* only of a gateway */
     pid_t pid;   /* 0 if it is not running */
     int notices; /* the socket on which the running process reports that it is ready */
     bool ready;
@@ -23,9 +31,10 @@ struct served_node {
 };
 
 struct served {
-    struct served_node nodes[SERVE_SHARDS_MAX];
+    struct served_node nodes[SERVE_NODES_MAX]; /* `n` masters, and then the gateways */
     int n, gateway_port;
-    int shards;                /* the number of nodes that is wanted */
+    int gateways, saved_gateways; /* the number that is wanted, and the one in the layout file */
+    int shards;                   /* the number of masters that is wanted */
     int stable;                /* Nodes from this index on may be partly added or removed. */
     char secret[33];           /* the password of RESIZE_USER during a resize, or "" */
     bool exists;               /* The directory already has a cluster. */
@@ -36,8 +45,16 @@ struct served {
     char error[PATH_MAX + 512];
 };
 
+#define GENERATED          "serve.conf"
+#define GATEWAYS_DIRECTORY "gateways"
 #define RESIZE_USER        "ouro-slots-resize"
 #define SERVE_FAIL(s, ...) ((void)snprintf((s)->error, sizeof((s)->error), __VA_ARGS__), false)
+
+/* Returns the number of processes to run. A resize runs only the masters. */
+static inline int serve_count(const struct served *s)
+{
+    return s->n + (s->secret[0] ? 0 : s->gateways);
+}
 
 /* ---- serve_directory.c ---- */
 
@@ -56,8 +73,22 @@ bool serve_resize(struct served *, const struct options *); /* No node runs befo
 
 /* ---- serve_config.c ---- */
 
-bool serve_configure(struct served *); /* Writes the nodes' configuration, without any unsaved change. */
+bool serve_configure(struct served *); /* Writes the masters' configuration, without any unsaved change. */
 bool serve_prepare_new_nodes(struct served *, int first); /* They get the saved directives and users of node 0. */
+
+bool serve_write_generated(struct served *, const struct served_node *);
+
+const char *serve_path(const struct served_node *, const char *name, char path[SERVE_PATH_SIZE]);
+bool serve_read_file(struct served *, const char *path, const char *if_missing, struct buf *text);
+/* The first is for files that are written again at each start, and the second is atomic and durable. */
+bool serve_write_file(struct served *, const struct served_node *, const char *name, const struct buf *text);
+bool serve_replace_file(struct served *, const char *path, const struct buf *text);
+bool serve_delete_file(struct served *, const struct served_node *, const char *name);
+
+/* ---- serve_gateways.c ---- */
+
+bool serve_enroll_gateways(struct served *); /* The stopped masters then know exactly the gateways that will run. */
+bool serve_prepare_gateway(struct served *, const struct served_node *); /* Call it before each start of a gateway. */
 
 /* ---- serve_checkpoint.c ---- */
 

@@ -375,7 +375,7 @@ static bool recover(struct served *s)
 bool serve_checkpoints_start(struct served *s)
 {
     static struct checkpoints k;
-    s->segment = shmget(IPC_PRIVATE, sizeof(*k.shared) + ((size_t)s->n * sizeof(*k.shared->nodes)), 0600);
+    s->segment = shmget(IPC_PRIVATE, sizeof(*k.shared) + ((size_t)serve_count(s) * sizeof(*k.shared->nodes)), 0600);
     void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
     if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
         return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));

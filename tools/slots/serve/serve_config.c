@@ -13,49 +13,59 @@
 #include "serve.h"
 #include "tools/slots/fleet/nodeline.h"
 
-#define GENERATED "serve.conf"
-
-static const char *path_of(const struct served_node *node, const char *name, char path[64])
+const char *serve_path(const struct served_node *node, const char *name, char path[SERVE_PATH_SIZE])
 {
-    (void)snprintf(path, 64, "nodes/%d/%s", node->port, name);
+    (void)snprintf(path, SERVE_PATH_SIZE, "%s/%s", node->directory, name);
     return path;
 }
 
 /* These files are written again at each start, so they need no fsync, and a full disk can reuse their blocks. */
-static bool write_file(struct served *s, const struct served_node *node, const char *name, struct buf *take_text)
+bool serve_write_file(struct served *s, const struct served_node *node, const char *name, const struct buf *text)
 {
-    char path[64];
-    int fd = open(path_of(node, name, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
-    int r = fd < 0 ? -errno : file_write_all(fd, buf_bytes(take_text));
-    if (r == 0 && ftruncate(fd, (off_t)take_text->n) < 0)
+    char path[SERVE_PATH_SIZE];
+    int fd = open(serve_path(node, name, path), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
+    int r = fd < 0 ? -errno : file_write_all(fd, buf_bytes(text));
+    if (r == 0 && ftruncate(fd, (off_t)text->n) < 0)
         r = -errno;
     if (fd >= 0)
         (void)close(fd);
-    buf_done(take_text);
     return r == 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-r));
 }
 
-static bool write_generated(struct served *s, const struct served_node *node, const char *directory)
+bool serve_write_generated(struct served *s, const struct served_node *node)
 {
-    char own[PATH_MAX + 32];
+    char directory[PATH_MAX], own[PATH_MAX + 32];
+    if (!getcwd(directory, sizeof(directory)))
+        return SERVE_FAIL(s, "cannot name the directory: %s", strerror(errno));
+    bool has_clients = !s->gateways || node >= s->nodes + s->n;
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     buf_append_str(&text, "# ouro-slots serve writes this file at each start. Put changes in local.conf.\n"
                           "bind 127.0.0.1\nappendonly yes\nsave \"\"\nloglevel warning\n"
                           "cluster-databases 16\ncluster-require-full-coverage no\ninclude ");
     text_quote(&text, bytes_of_str(s->config[0] ? s->config : "/dev/null"));
+    buf_append_str(&text, has_clients ? "" : "\ngateway-tls-port 0");
     buf_printf(&text,
                "\ninclude local*.conf\n"
                "port %d\ncluster-port %d\ngateway-port %d\ngateway-reuse-port yes\n"
                "cluster-enabled yes\ncluster-config-file nodes.conf\n"
                "daemonize no\npidfile \"\"\nsupervised systemd\ndir ",
-               node->port, node->bus_port, s->gateway_port);
-    (void)snprintf(own, sizeof(own), "%s/nodes/%d", directory, node->port);
+               node->port, node->bus_port, has_clients ? s->gateway_port : 0);
+    (void)snprintf(own, sizeof(own), "%s/%s", directory, node->directory);
     text_quote(&text, bytes_of_str(own));
     buf_append_char(&text, '\n');
-    return write_file(s, node, GENERATED, &text);
+    bool ok = serve_write_file(s, node, GENERATED, &text);
+    buf_done(&text);
+    return ok;
 }
 
-static bool read_file(struct served *s, const char *path, const char *if_missing, struct buf *text)
+bool serve_delete_file(struct served *s, const struct served_node *node, const char *name)
+{
+    char path[SERVE_PATH_SIZE];
+    return unlink(serve_path(node, name, path)) == 0 || errno == ENOENT ||
+           SERVE_FAIL(s, "cannot delete %s: %s", path, strerror(errno));
+}
+
+bool serve_read_file(struct served *s, const char *path, const char *if_missing, struct buf *text)
 {
     char block[4096];
     int fd = open(path, O_RDONLY | O_CLOEXEC);
@@ -72,11 +82,11 @@ static bool read_file(struct served *s, const char *path, const char *if_missing
 
 static bool read_saved(struct served *s, const struct served_node *node, struct buf *text)
 {
-    char path[64];
-    return read_file(s, path_of(node, SAVED_CONFIG, path), "include " GENERATED "\n", text);
+    char path[SERVE_PATH_SIZE];
+    return serve_read_file(s, serve_path(node, SAVED_CONFIG, path), "include " GENERATED "\n", text);
 }
 
-static bool replace_file(struct served *s, const char *path, const struct buf *text)
+bool serve_replace_file(struct served *s, const char *path, const struct buf *text)
 {
     int r = durable_replace(path, buf_bytes(text), 0600);
     return r >= 0 || SERVE_FAIL(s, "cannot write %s: %s", path, strerror(-r));
@@ -97,14 +107,11 @@ static void append_resize_directives(const struct served *s, struct buf *text)
 
 static bool reset_running(struct served *s, const struct served_node *node)
 {
-    char path[64];
-    if (unlink(path_of(node, RUNNING_USERS, path)) < 0 && errno != ENOENT)
-        return SERVE_FAIL(s, "cannot delete %s: %s", path, strerror(errno));
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    bool ok = read_saved(s, node, &text);
+    bool ok = serve_delete_file(s, node, RUNNING_USERS) && read_saved(s, node, &text);
     if (s->secret[0])
         append_resize_directives(s, &text);
-    ok = ok && write_file(s, node, RUNNING_CONFIG, &text);
+    ok = ok && serve_write_file(s, node, RUNNING_CONFIG, &text);
     buf_done(&text);
     return ok;
 }
@@ -112,9 +119,9 @@ static bool reset_running(struct served *s, const struct served_node *node)
 /* The bus ports depend on the number of nodes. If all change at once, no node can learn them from another. */
 static bool update_bus_addresses(struct served *s, const struct served_node *node)
 {
-    char path[64];
+    char path[SERVE_PATH_SIZE];
     struct buf old = BUF_INIT(BUF_UNLIMITED), text = BUF_INIT(BUF_UNLIMITED);
-    bool ok = read_file(s, path_of(node, "nodes.conf", path), "", &old);
+    bool ok = serve_read_file(s, serve_path(node, "nodes.conf", path), "", &old);
     const char *copied = buf_cstr(&old), *next = copied;
     struct node_line line;
     while (node_line_next(&next, &line)) {
@@ -128,7 +135,7 @@ static bool update_bus_addresses(struct served *s, const struct served_node *nod
     }
     if (ok && text.n) {
         buf_append_str(&text, copied);
-        ok = replace_file(s, path, &text);
+        ok = serve_replace_file(s, path, &text);
     }
     buf_done(&old);
     buf_done(&text);
@@ -137,12 +144,12 @@ static bool update_bus_addresses(struct served *s, const struct served_node *nod
 
 bool serve_prepare_new_nodes(struct served *s, int first)
 {
-    char path[64];
+    char path[SERVE_PATH_SIZE];
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     bool ok = read_saved(s, &s->nodes[0], &text);
     for (int i = first; ok && i < s->n; i++) {
-        (void)mkdir(path_of(&s->nodes[i], "", path), 0700);
-        ok = replace_file(s, path_of(&s->nodes[i], SAVED_CONFIG, path), &text);
+        (void)mkdir(serve_path(&s->nodes[i], "", path), 0700);
+        ok = serve_replace_file(s, serve_path(&s->nodes[i], SAVED_CONFIG, path), &text);
     }
     buf_done(&text);
     return ok;
@@ -150,10 +157,9 @@ bool serve_prepare_new_nodes(struct served *s, int first)
 
 bool serve_configure(struct served *s)
 {
-    char directory[PATH_MAX];
-    bool ok = getcwd(directory, sizeof(directory)) || SERVE_FAIL(s, "cannot name the directory: %s", strerror(errno));
+    bool ok = true;
     for (int i = 0; ok && i < s->n; i++)
-        ok = write_generated(s, &s->nodes[i], directory) && reset_running(s, &s->nodes[i]) &&
+        ok = serve_write_generated(s, &s->nodes[i]) && reset_running(s, &s->nodes[i]) &&
              update_bus_addresses(s, &s->nodes[i]);
     return ok;
 }

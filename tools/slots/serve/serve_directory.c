@@ -31,13 +31,21 @@ static int default_shards(void)
 
 bool serve_lay_out(struct served *s, int shards, int first)
 {
-    int last = first + 2 * shards - 1;
+    int ports = 2 * (shards + s->gateways), last = first + ports - 1;
     if (last > UINT16_MAX)
-        return SERVE_FAIL(s, "--node-port must be at most %d", UINT16_MAX + 1 - 2 * shards);
+        return SERVE_FAIL(s, "--node-port must be at most %d", UINT16_MAX + 1 - ports);
     if (s->gateway_port >= first && s->gateway_port <= last)
         return SERVE_FAIL(s, "the shared port must not be one of the nodes' own ports, %d to %d", first, last);
-    for (s->n = 0; s->n < shards; s->n++)
-        s->nodes[s->n] = (struct served_node){ .port = first + s->n, .bus_port = first + shards + s->n };
+    for (s->n = 0; s->n < shards; s->n++) {
+        struct served_node *node = &s->nodes[s->n];
+        *node = (struct served_node){ .port = first + s->n, .bus_port = first + shards + s->n };
+        (void)snprintf(node->directory, sizeof(node->directory), "nodes/%d", node->port);
+    }
+    for (int i = 0, port = first + (2 * shards); i < s->gateways; i++, port++) {
+        struct served_node *node = &s->nodes[shards + i];
+        *node = (struct served_node){ .port = port, .bus_port = port + s->gateways };
+        (void)snprintf(node->directory, sizeof(node->directory), GATEWAYS_DIRECTORY "/%d", i + 1);
+    }
     return true;
 }
 
@@ -51,7 +59,7 @@ static bool port_is_free(struct served *s, int port, const char *option)
 bool serve_check_ports(struct served *s)
 {
     bool ok = port_is_free(s, s->gateway_port, "-p");
-    for (int i = 0; ok && i < s->n; i++)
+    for (int i = 0; ok && i < serve_count(s); i++)
         ok = port_is_free(s, s->nodes[i].port, "--node-port") && port_is_free(s, s->nodes[i].bus_port, "--node-port");
     return ok;
 }
@@ -81,6 +89,8 @@ static bool read_layout(struct served *s, const struct options *o)
                           "data with 'ouro-slots import'",
                           o->what, first);
     s->shards = o->shards ? o->shards : s->shards;
+    s->saved_gateways = read_count(text, "gateways", SERVE_GATEWAYS_MAX);
+    s->gateways = o->gateways_given ? o->gateways : s->saved_gateways;
     return serve_lay_out(s, nodes, first);
 }
 
@@ -119,7 +129,8 @@ bool serve_open(struct served *s, const struct options *o)
                           "%s has the data of a single server. Serve a new directory, and load that data with "
                           "'ouro-slots restore'",
                           o->what);
-    s->shards = s->stable = o->shards ? o->shards : default_shards();
+    s->gateways = o->gateways;
+    s->shards = s->stable = o->shards ? o->shards : o->gateways_given ? 1 : default_shards();
     return serve_lay_out(s, s->shards, o->node_port ? o->node_port : DEFAULT_FIRST_PORT);
 }
 
@@ -142,6 +153,9 @@ bool serve_save_layout(struct served *s, const char *directory)
     else
         buf_printf(&text, "resize-nodes:%d\nresize-stable:%d\nresize-to:%d\n", s->n, s->stable, s->shards);
     buf_printf(&text, "first-port:%d\n", s->nodes[0].port);
+    if (s->gateways)
+        buf_printf(&text, "gateways:%d\n", s->gateways);
+    s->saved_gateways = s->gateways;
     return write_file(s, directory, "layout", &text);
 }
 

@@ -14,38 +14,40 @@
 
 enum { RESTART_DELAY_S = 1, CONTACT_WAIT_S = 30, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
 
-#define EACH_SERVED(s, node) for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + (s)->n; (node)++)
+#define EACH_SERVED(s, node)                                                                                           \
+    for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + serve_count(s); (node)++)
 
 static pid_t launch_node(const struct served *s, const struct served_node *node, const char *notify_socket)
 {
-    char directory[32], notify[128], supervision[64];
-    (void)snprintf(directory, sizeof(directory), "nodes/%d", node->port);
+    char notify[128], supervision[64];
     (void)snprintf(notify, sizeof(notify), "NOTIFY_SOCKET=@%s", notify_socket);
     (void)snprintf(supervision, sizeof(supervision), SUPERVISION_VARIABLE "=%d %d", s->segment, (int)(node - s->nodes));
     char *variables[] = { notify, supervision, NULL };
     return launch_server(
-        &(struct launch){ directory, RUNNING_CONFIG, .variables = variables, .death_signal = SIGTERM });
+        &(struct launch){ node->directory, RUNNING_CONFIG, .variables = variables, .death_signal = SIGTERM });
 }
 
-/* Returns 0 or -errno. Binding a socket without a name makes the kernel choose an abstract one. */
-static int start_node(const struct served *s, struct served_node *node)
+/* Binding a socket without a name makes the kernel choose an abstract one. */
+static bool start_node(struct served *s, struct served_node *node)
 {
     struct sockaddr_un address = { .sun_family = AF_UNIX };
     socklen_t size = sizeof(address);
     node->start_at = progress_now() + RESTART_DELAY_S;
+    if (node >= s->nodes + s->n && !serve_prepare_gateway(s, node))
+        return false;
     node->notices = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    if (node->notices < 0)
-        return -errno;
-    bool named = bind(node->notices, (struct sockaddr *)&address, sizeof(address.sun_family)) == 0 &&
+    bool named = node->notices >= 0 &&
+                 bind(node->notices, (struct sockaddr *)&address, sizeof(address.sun_family)) == 0 &&
                  getsockname(node->notices, (struct sockaddr *)&address, &size) == 0;
     pid_t child = named ? launch_node(s, node, address.sun_path + 1) : -1;
     if (child < 0) {
-        int error = errno;
-        (void)close(node->notices);
-        return -error;
+        (void)SERVE_FAIL(s, "cannot start a process: %s", strerror(errno));
+        if (node->notices >= 0)
+            (void)close(node->notices);
+        return false;
     }
     node->pid = child;
-    return 0;
+    return true;
 }
 
 /* Reads the node's notices. Returns true if it has just exited. */
@@ -56,7 +58,7 @@ static bool poll_node(struct served *s, struct served_node *node, int *ret_statu
         return false;
     for (ssize_t n; (n = recv(node->notices, text, sizeof(text), 0)) > 0;) {
         bool loaded = memmem(text, (size_t)n, "READY=1", strlen("READY=1")) != NULL;
-        for (int i = 0; loaded && i < s->n; i++)
+        for (int i = 0; loaded && i < serve_count(s); i++)
             s->shared->nodes[i].reaches_all = false;
         node->ready |= loaded;
         node->drained |= memmem(text, (size_t)n, "X_DRAINED=1", strlen("X_DRAINED=1")) != NULL;
@@ -72,18 +74,18 @@ static bool poll_node(struct served *s, struct served_node *node, int *ret_statu
 /* Saves a checkpoint if one is due, and waits for a moment or until a node sends a notice. */
 static void attend(struct served *s, int longest_ms)
 {
-    struct pollfd fds[SERVE_SHARDS_MAX];
+    struct pollfd fds[SERVE_NODES_MAX];
     bool busy = serve_checkpoint(s, false);
-    for (int i = 0; i < s->n; i++)
+    for (int i = 0; i < serve_count(s); i++)
         fds[i] = (struct pollfd){ .fd = s->nodes[i].pid ? s->nodes[i].notices : -1, .events = POLLIN };
-    (void)poll(fds, (nfds_t)s->n, busy ? BUSY_POLL_MS : longest_ms);
+    (void)poll(fds, (nfds_t)serve_count(s), busy ? BUSY_POLL_MS : longest_ms);
 }
 
 /* For a moment after a node has loaded its data, the others can still consider it failed. */
 static int count_ready(const struct served *s, bool in_contact)
 {
     int ready = 0;
-    for (int i = 0; i < s->n; i++)
+    for (int i = 0; i < serve_count(s); i++)
         ready += s->nodes[i].ready && (!in_contact || s->shared->nodes[i].reaches_all);
     return ready;
 }
@@ -91,14 +93,14 @@ static int count_ready(const struct served *s, bool in_contact)
 static bool await_nodes(struct served *s, bool in_contact)
 {
     double began = progress_now();
-    for (int status; count_ready(s, in_contact) < s->n; attend(s, BUSY_POLL_MS)) {
+    for (int status; count_ready(s, in_contact) < serve_count(s); attend(s, BUSY_POLL_MS)) {
         if (progress_interrupted())
             return SERVE_FAIL(s, "stopped before all nodes were ready");
         if (in_contact && progress_now() - began > CONTACT_WAIT_S) { /* The repair may need running nodes. */
             progress_warn("not all nodes can reach each other; run 'ouro-slots status' for the reason");
             break;
         }
-        progress_bar(count_ready(s, in_contact), s->n, "waiting for the nodes to %s",
+        progress_bar(count_ready(s, in_contact), serve_count(s), "waiting for the nodes to %s",
                      in_contact ? "reach each other" : "load their data");
         EACH_SERVED(s, node)
             if (poll_node(s, node, &status))
@@ -109,13 +111,11 @@ static bool await_nodes(struct served *s, bool in_contact)
 
 bool serve_start(struct served *s)
 {
-    if (!serve_configure(s) || !serve_checkpoints_start(s))
+    if (!serve_configure(s) || !serve_enroll_gateways(s) || !serve_checkpoints_start(s))
         return false;
-    EACH_SERVED(s, node) {
-        int error = start_node(s, node);
-        if (error < 0)
-            return SERVE_FAIL(s, "cannot start a process: %s", strerror(-error));
-    }
+    EACH_SERVED(s, node)
+        if (!start_node(s, node))
+            return false;
     if (!await_nodes(s, false))
         return false;
     EACH_SERVED(s, node)
@@ -126,18 +126,18 @@ bool serve_start(struct served *s)
 
 void serve_supervise(struct served *s)
 {
-    bool was_ready = count_ready(s, true) == s->n;
+    bool was_ready = count_ready(s, true) == serve_count(s);
     for (int status; !progress_interrupted(); attend(s, IDLE_POLL_MS)) {
         EACH_SERVED(s, node) {
             if (poll_node(s, node, &status))
                 progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
                               WIFSIGNALED(status) ? "signal" : "status",
                               WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
-            int error = node->pid || progress_now() < node->start_at ? 0 : start_node(s, node);
-            if (error < 0)
-                progress_warn("cannot restart the node on port %d: %s", node->port, strerror(-error));
+            if (!node->pid && progress_now() >= node->start_at && !start_node(s, node))
+                progress_warn("the node on port %d stays down for now: %s", node->port, s->error);
+            s->error[0] = '\0';
         }
-        bool ready = count_ready(s, true) == s->n;
+        bool ready = count_ready(s, true) == serve_count(s);
         if (ready && !was_ready)
             progress_step("All nodes are ready again.");
         was_ready = ready;
@@ -167,7 +167,7 @@ static void signal_nodes(struct served *s, int signo, bool until_drained)
         }
         if (!awaited)
             return;
-        progress_bar(done, s->n, "waiting for the node on port %d to %s", awaited->port,
+        progress_bar(done, serve_count(s), "waiting for the node on port %d to %s", awaited->port,
                      until_drained ? "answer its clients" : "save its data");
     }
 }

@@ -1,0 +1,209 @@
+"""ouro-slots serve --gateways: one master behind several processes that share its port."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import types
+
+import pytest
+
+import releases
+import test_gateway_differential as differential
+import test_gateway_libraries as libraries
+from guide import ask
+from harness import Closed, Raw, free_ports, preload, wait_until
+from slots_tool import TOOL, background, slots, slots_json
+from test_generated_commands import read_data
+from test_slots_serve import check_every_gateway, crash_and_await, serving
+from test_slots_serve_limits import MB, container
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
+
+FUNCTION = "#!lua name=library\nredis.register_function('read', function() return redis.call('GET', 'a') end)"
+
+
+@pytest.fixture
+def port():
+    return free_ports(12)
+
+
+def served(directory, port, *options, directives="", **others):
+    (directory / "conf").write_text(directives)
+    return serving(directory, "serve", "data", "--config", "conf", "-p", port, "--node-port", port + 1, *options, **others)
+
+
+def field(port, name, *command):
+    text = ask(port, *(command or ["INFO", "everything"])).decode()
+    return dict(line.split(":", 1) for line in text.splitlines() if ":" in line)[name]
+
+
+@contextlib.contextmanager
+def client_of_each(port, nodes, *login):
+    """The kernel chooses the gateway of a connection, so this connects until it has reached all of them."""
+    clients = {}
+
+    def connect():
+        c = stack.enter_context(Raw(("127.0.0.1", port)))
+        assert not login or c.cmd("AUTH", *login) == b"OK"
+        clients[int(c.cmd("INFO", "server").split(b"process_id:")[1].split()[0])] = c
+        return len(clients) == sum(node["role"] == "gateway" for node in nodes)
+    with contextlib.ExitStack() as stack:
+        wait_until(connect, 60)
+        yield clients
+
+
+def test_a_plain_client_sees_one_server(tmp_path, port):
+    directives = "maxmemory 10mb\nmaxmemory-policy allkeys-lru\nbusy-reply-threshold 10\n"
+    with served(tmp_path, port, "--gateways", 2, directives=directives) as (_, nodes), client_of_each(port, nodes) as clients:
+        assert [node["role"] for node in nodes] == ["master", "gateway", "gateway"]
+        assert set(clients) == {node["pid"] for node in nodes[1:]}
+        assert ask(nodes[0]["port"], "CONFIG", "GET", "gateway-port")[1] == b"0"
+        one, other = clients.values()
+        assert [one.cmd("SELECT", 3), one.cmd("MSET", "a", 1, "b", 2), one.cmd("SWAPDB", 3, 0), one.cmd("SELECT", 0)] == [b"OK"] * 4
+        assert other.cmd("EVAL", "return redis.call('MGET', 'a', 'b')", 0) == [b"1", b"2"]
+        assert one.cmd("FUNCTION", "LOAD", FUNCTION) == b"library" and other.cmd("FCALL", "read", 0) == b"1"
+        assert one.cmd("CLIENT", "SETNAME", "one") == b"OK" and b" name=one " in other.cmd("CLIENT", "LIST")
+        assert [field(port, name) for name in ("role", "maxmemory", "aof_enabled")] == ["master", str(10 * MB), "1"]
+        statistics = one.cmd("MEMORY", "STATS")
+        assert statistics[statistics.index(b"keys.count") + 1] == 2
+
+        one.send(b"BLPOP queue 0\r\n")
+        wait_until(lambda: field(port, "blocked_clients") == "1")
+        assert other.cmd("RPUSH", "queue", "job") == 1 and one.read() == [b"queue", b"job"]
+
+        one.send(b"EVAL \"local t = {3, 1, 2} while true do table.sort(t) end\" 0\r\n")
+        wait_until(lambda: other.cmd("SCRIPT", "KILL") == b"OK")
+        assert "killed" in one.read()
+
+        assert one.cmd("SAVE") == b"OK" and list(tmp_path.glob("data/*/*/dump.rdb")) == [tmp_path / f"data/nodes/{port + 1}/dump.rdb"]
+        assert "ouro-slots backup" in one.cmd("CONFIG", "GET", "dir") and "normal port" in one.cmd("SYNC")
+
+        assert {one.cmd("SET", f"filler{i}", b"x" * 100000) for i in range(150)} == {b"OK"}
+        assert int(field(port, "evicted_keys")) > 0
+        assert one.cmd("SUBSCRIBE", "news")[2] == 1 and other.cmd("PUBLISH", "news", "hello") == 1
+        assert one.read() == [b"message", b"news", b"hello"]
+
+
+def test_gateways_get_no_slots_no_vote_and_no_part_in_backups(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 2, directives="cluster-voter yes") as (_, nodes):
+        master, gateway = (f"127.0.0.1:{node['port']}" for node in nodes[:2])
+        ask(port, "MSET", *range(200))
+        assert "holds no data" in ask(nodes[1]["port"], "CLUSTER", "SETSLOT", 0, "IMPORTING", ask(port + 1, "CLUSTER", "MYID"))
+        assert ask(nodes[1]["port"], "CLUSTER", "REPLICATE", ask(port + 1, "CLUSTER", "MYID")) != b"OK"
+        plan = ask(port + 1, "CLUSTER", "BALANCE", "PLAN", "BY", "keys")
+        assert plan[plan.index(b"slots") + 1] == 0
+        assert "warning" not in slots("balance", master, "--by", "keys", "--over", 0.1)
+        assert "fewer --gateways" in slots("remove", master, gateway, code=1)
+        assert "Shards: 1, keys: 100" in slots("backup", f"127.0.0.1:{port}", tmp_path / "backup")
+        with background("archive", f"127.0.0.1:{port}", tmp_path / "archive") as archiver:
+            try:
+                next(line for line in archiver.stdout if "can be restored" in line)
+                assert [field(node["port"], "sync_full") for node in nodes[1:]] == ["0", "0"]
+            finally:
+                archiver.terminate()
+        status, = slots_json("status", master)
+        assert status["voters"] == 1 and slots("status", master).count(" gateway ok ") == 2
+
+
+def test_the_master_has_all_of_the_memory(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 2, directives="maxmemory 50%", launcher=container(tmp_path, 600 * MB, MB, 800)):
+        assert int(field(port, "maxmemory")) == 300 * MB
+
+
+def test_any_process_can_crash(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 3) as (tool, nodes), client_of_each(port, nodes) as clients:
+        assert ask(port, "SET", "a", 0) == b"OK"
+        for node in nodes[1:3]:     # Two of three gateways would be a majority if they had votes.
+            crash_and_await(tool, node)
+            with pytest.raises((ConnectionError, Closed)):
+                clients.pop(node["pid"]).cmd("PING")
+            assert all(c.cmd("INCR", "a") > 0 for c in clients.values())
+        survivor, = clients.values()
+        assert survivor.cmd("WAITAOF", 1, 0, 0) == [1, 0]
+        crash_and_await(tool, nodes[0])
+        assert survivor.cmd("GET", "a") == b"3"
+        with client_of_each(port, nodes) as restarted:
+            assert [c.cmd("ACL", "DELUSER", "nobody") for c in restarted.values()] == [0] * 3
+
+
+@pytest.mark.parametrize("place", ["config", "aclfile"])
+def test_a_gateway_gets_the_changes_that_it_missed(tmp_path, port, place):
+    user = "user app on >secret ~* +@all\n"
+    (tmp_path / "users").write_text(user)
+    directives = user if place == "config" else f"aclfile {tmp_path}/users\n"
+    with served(tmp_path, port, "--gateways", 1, directives=directives) as (tool, nodes):
+        assert ask(port, "AUTH", "app", "secret") == b"OK"
+        assert ask(port + 1, "ACL", "DELUSER", "app") == 1
+        assert ask(port + 1, "CONFIG", "SET", "maxclients", 80, "http-port", port + 11) == b"OK"
+        crash_and_await(tool, nodes[1])
+        assert ask(port, "AUTH", "app", "secret").startswith("WRONGPASS")
+        assert [ask(port, "CONFIG", "GET", name)[1] for name in ("maxclients", "http-port")] == [b"80", b"0"]
+
+
+def test_the_number_of_gateways_and_shards_can_change_at_any_start(tmp_path, port):
+    with served(tmp_path, port, "--shards", 2):
+        assert ask(port, "MSET", "a", 1, "b", 2) == b"OK" and ask(port, "FUNCTION", "LOAD", FUNCTION) == b"library"
+        assert [ask(port, "ACL", "SETUSER", "app", "on", ">secret", "~*", "+@all"), ask(port, "CONFIG", "REWRITE")] == [b"OK"] * 2
+    for options, masters, gateways in ((["--gateways", 3], 2, 3), (["--shards", 1], 1, 3), (["--gateways", 1], 1, 1),
+                                       (["--shards", 2, "--gateways", 2], 2, 2), (["--gateways", 0], 2, 0)):
+        with served(tmp_path, port, *options) as (tool, nodes):
+            assert [node["role"] for node in nodes] == ["master"] * masters + ["gateway"] * gateways
+            assert {field(node["port"], "cluster_known_nodes", "CLUSTER", "INFO") for node in nodes} == {str(len(nodes))}
+            check_every_gateway(nodes[::-1])
+            with Raw(("127.0.0.1", port)) as c:
+                assert [c.cmd("AUTH", "app", "secret"), c.cmd("MGET", "a", "b"), c.cmd("FCALL", "read", 0)] == [b"OK", [b"1", b"2"], b"1"]
+        assert tool.returncode == 0
+
+
+@releases.needs(releases.LATEST)
+def test_a_directory_of_the_last_release_gets_gateways_and_goes_back(tmp_path, port):
+    def with_release(*command):
+        with subprocess.Popen([releases.program(releases.LATEST, "ouro-slots"), "serve", "data", "--shards", "2", "-p", str(port),
+                               "--node-port", str(port + 1)], cwd=tmp_path, stdout=subprocess.PIPE) as tool:
+            try:
+                next(line for line in tool.stdout if line.startswith(b"Ready"))
+                assert field(port + 1, "cluster_known_nodes", "CLUSTER", "INFO") == "2"
+                return ask(port, *command)
+            finally:
+                tool.send_signal(signal.SIGTERM)
+                tool.communicate()
+    assert with_release("MSET", "a", 1, "b", 2) == b"OK"
+    for gateways in 2, 0:
+        with served(tmp_path, port, "--gateways", gateways):
+            assert ask(port, "MGET", "a", "b") == [b"1", b"2"]
+    assert with_release("MGET", "a", "b") == [b"1", b"2"]
+
+
+def test_io_threads_points_to_gateways(start):
+    server = start(["--io-threads", 4])
+    assert "ouro-slots serve DIR --gateways N" in server.log()
+
+
+@pytest.mark.parametrize("seed", differential.SEEDS)
+def test_random_commands_get_the_replies_of_a_standalone_server(tmp_path, port, start, monkeypatch, seed):
+    for name, value in preload("stopped_clock", tmp_path).items():
+        monkeypatch.setenv(name, value)
+    standalone = start([*differential.OPTIONS, "--databases", differential.DATABASES])
+    directives = " ".join(differential.OPTIONS).replace("--", "\n") + f"\ncluster-databases {differential.DATABASES}\n"
+    shared = types.SimpleNamespace(raw=lambda **options: Raw(("127.0.0.1", port), **options),
+                                   config=lambda name: ask(port, "CONFIG", "GET", name)[1])
+    generator = differential.Requests(standalone, f"{seed} gateways", watches=True)
+    with served(tmp_path, port, "--gateways", 3, directives=directives), \
+            differential.Side([standalone.raw] * 3) as expected, differential.Side([shared.raw] * 3) as actual:
+        for _ in range(differential.ROUNDS):
+            for _ in range(differential.PIPELINES_PER_ROUND):
+                differential.compare_pipeline(generator, expected, actual)
+            assert read_data(shared) == read_data(standalone)
+            assert actual.events() == expected.events()
+
+
+@pytest.mark.slow
+@libraries.NEEDS_LIBRARIES
+def test_job_queues_and_a_cache_work(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 3), libraries.Applications(port, tmp_path) as applications:
+        for _ in range(3 * len(differential.SEEDS)):
+            applications.play_round()
+        with Raw(("127.0.0.1", port)) as c:
+            applications.assert_each_job_ran_once(c)
+        assert not [log.name for log in tmp_path.glob("*.log") if "Error" in log.read_text()]
