@@ -16,6 +16,7 @@
 #include "server/disk/stray_keys.h"
 #include "server/drivers/replication/replication.h"
 #include "server/loop/jobs.h"
+#include "server/loop/supervisor.h"
 #include "server/observe/history.h"
 #include "server/observe/info.h"
 #include "server/memory/memory.h"
@@ -55,6 +56,8 @@ void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     if (f->memory_total == 0) {
         f->memory_total = process_memory_total();
         f->supervised = process_is_supervised();
+        f->gateways = supervisor_gateways();
+        f->is_gateway = supervisor_runs_gateway();
     }
 }
 

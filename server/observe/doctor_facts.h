@@ -34,6 +34,8 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     int64_t periods_lately, throttled_lately, throttled_us_lately; /* in the last 10 min; periods is -1 if unknown */
     int64_t memory_total;                                          /* of the machine */
     bool supervised;
+    int gateways;    /* of `ouro-slots serve` */
+    bool is_gateway; /* This node is one of them. */
     bool uring; /* the event loop uses io_uring; otherwise uring_reason says why not */
     const char *uring_reason;
 

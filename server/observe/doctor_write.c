@@ -68,6 +68,17 @@ static void write_cluster(struct buf *b, const struct doctor_facts *f)
 
 /* ---- load and limits ---- */
 
+/* Shards make the pipelines and multi-key commands of plain clients slower, so they are not the general answer. */
+static const char *advice_on_load(const struct doctor_facts *f)
+{
+    if (f->is_gateway)
+        return "restart ouro-slots serve with more --gateways";
+    if (f->gateways)
+        return "more gateways will not help this master\ncluster clients: add shards";
+    return f->cluster ? "spread them over the gateway ports of replicas\ncluster clients: add shards"
+                      : "use ouro-slots serve --gateways N, or read from replicas\ncluster clients: add shards";
+}
+
 /* Reports whether one node is enough, from the utilization of the thread that runs commands. Under CPU contention, the
  * capacity is unknown. */
 static void write_load(struct buf *b, const struct doctor_facts *f)
@@ -84,9 +95,13 @@ static void write_load(struct buf *b, const struct doctor_facts *f)
     else if (waits > crowded)
         buf_printf(b, "\ncapacity is unknown because of CPU contention: the server waits for a CPU %.0f%% of the time",
                    100 * waits);
+    else if (busy < full)
+        buf_append_str(b, "; one node is enough");
     else
-        buf_append_str(b, busy < full ? "; one node is enough" : "; the node is saturated");
+        buf_printf(b, "; the node is saturated\nplain clients: %s", advice_on_load(f));
     buf_append_str(b, "\n");
+    if (f->is_gateway)
+        buf_append_str(b, "this node is a gateway without data; ouro-slots status also checks the master\n");
     if (f->cluster && f->masters > 1 && f->load_known)
         buf_printf(b, "total of all %d masters: %.0f%% of one node's capacity\n", f->masters, 100 * f->all_busy);
 }

@@ -102,6 +102,17 @@ static bool join_and_sync(struct fleet *f, const struct seat *seats)
     return true;
 }
 
+static void advise_on_throughput(struct fleet *f)
+{
+    double requests = 0;
+    EACH_MEMBER(f, m)
+        requests += info_number(m->info, "gateway_requests");
+    if (requests > 0)
+        progress_step("Note: for clients of the gateway port, a shard adds memory, but makes pipelines and multi-key "
+                      "commands slower. For their throughput, spread them over replicas (--replica-of), or use "
+                      "'ouro-slots serve --gateways'.");
+}
+
 static bool add(struct fleet *f, struct mover *v, const struct seat *seats)
 {
     struct member *filled[NODES_MAX + 1] = { NULL };
@@ -112,8 +123,10 @@ static bool add(struct fleet *f, struct mover *v, const struct seat *seats)
     struct transfer *list = filled[0] ? rebalance_plan(v, filled, NULL, &n) : NULL;
     bool ok = filled[0] ? list != NULL : fleet_loads(f, v->loads);
     ok = ok && replicas_have_room(f, seats, v, list, n);
-    if (ok && n)
+    if (ok && n) {
         omissions_warn_of_outside_replicas(f);
+        advise_on_throughput(f);
+    }
     if (ok) {
         join_describe(f, seats);
         rebalance_describe(v, list, n);
