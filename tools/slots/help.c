@@ -105,7 +105,7 @@ static const char help_serve[] =
     "                            For a gateway, that file is DIR/gateways/NUMBER/local.conf.\n"
     "      --gateways N          Number of gateways, from 0 to 64. It can change at any start, and DIR remembers it.\n"
     "      --shards N            Number of masters (default for a new cluster: 1 with --gateways, and otherwise the\n"
-    "                            number of CPUs, at most 64). An existing cluster is resized before it accepts clients.\n"
+    "                            number of CPUs, at most 64). An existing cluster is resized at its start.\n"
     "      --node-port PORT      First port of a new cluster's nodes, which use two ports each (default: 7401).\n"
     DRY_RUN_HELP;
 
