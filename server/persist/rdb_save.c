@@ -320,6 +320,8 @@ static void save_oldest(struct saving *s)
     s->report.keys++;
     if (s->o->saved_key && !s->w->error)
         s->w->error = s->o->saved_key(s->o->ctx, s->w->written);
+    if (s->o->wants_flush && s->o->wants_flush(s->o->ctx))
+        (void)rdb_writer_flush(s->w);
 }
 
 static void see_entry(void *ctx, struct entry *e)

@@ -44,6 +44,7 @@ struct rdb_save_options {
     /* After each key, with the bytes written so far: for progress, pauses, and to give up (non-zero, which rdb_save
      * returns). May be NULL. */
     int (*saved_key)(void *ctx, uint64_t bytes);
+    bool (*wants_flush)(void *ctx); /* After each key: whether the sink gets what is buffered. May be NULL. */
     void *ctx;
 };
 

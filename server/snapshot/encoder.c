@@ -100,6 +100,11 @@ bool encoder_put_part(struct encoder *e, int db, const struct entry *entry)
     return true;
 }
 
+void encoder_flush(struct encoder *e)
+{
+    (void)rdb_writer_flush(e->entry ? &e->large : &e->small);
+}
+
 void encoder_finish(struct encoder *e)
 {
     rdb_put_byte(&e->small, RDB_OP_EOF);

@@ -12,6 +12,7 @@ void encoder_free(struct encoder *); /* An unfinished large value must still exi
 /* These two implement `save` and `save_part` of struct ks_saver. */
 void encoder_put(struct encoder *, int db, const struct entry *);
 bool encoder_put_part(struct encoder *, int db, const struct entry *);
+void encoder_flush(struct encoder *);  /* Makes what it has buffered ready in the spool. */
 void encoder_finish(struct encoder *); /* Writes the end of the file, except for the checksum. */
 
 int encoder_error(const struct encoder *); /* 0, or the first -errno of the spool */

@@ -51,6 +51,7 @@ struct work {
     uint64_t stride_start, stride; /* The child reports its memory again after `stride` more bytes of output. */
     size_t memory;                 /* in use at the fork */
     int delay_left;
+    usec_t sent_at; /* monotonic: the last output of a stream */
 };
 
 /* ---- taking it ---- */
@@ -91,7 +92,16 @@ static int to_stream(void *ctx, struct bytes b)
     if (r < 0)
         return failed(w, r, "writing to the parent");
     w->board->bytes += b.n;
+    w->sent_at = clock_monotonic_us();
     return 0;
+}
+
+static bool stream_is_silent(void *ctx)
+{
+    enum { KEYS_PER_CHECK = 32 };
+    const struct work *w = ctx;
+    bool checks = w->req->key_delay_us || w->board->keys % KEYS_PER_CHECK == 0;
+    return checks && clock_monotonic_us() - w->sent_at >= SNAPSHOT_SILENCE_US;
 }
 
 static void report_cow(struct board *b)
@@ -137,6 +147,7 @@ static int save(struct work *w, struct keyspace *ks)
     struct rdb_sink sink = { w->file ? to_file : to_stream, w };
     struct rdb_save_options o = w->req->rdb;
     o.saved_key = saved_key;
+    o.wants_flush = w->file ? NULL : stream_is_silent;
     o.ctx = w;
     return failed(w, (o.as_commands ? rdb_save_commands : rdb_save)(&sink, ks, &o, NULL), "saving");
 }

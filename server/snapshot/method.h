@@ -4,6 +4,8 @@
 #include "server/snapshot/snapshot.h"
 
 enum { SNAPSHOT_PUSH_BYTES = 4 << 20 }; /* written between two calls of io_file_push */
+/* The reader of a stream takes silence for a dead server, so a slow snapshot does not wait for its buffer to fill. */
+enum { SNAPSHOT_SILENCE_US = 100000 };
 
 /* The first member of a method's state. */
 struct snapshot_run {

@@ -47,6 +47,7 @@ struct walk_run {
     bool paused;
     uint64_t crc;
     usec_t rest_until;
+    usec_t sent_at;            /* the last output of a stream */
     usec_t output_us;          /* spent on output since the last slice */
     uint64_t keys_after_slice; /* Writes have saved the keys beyond this number. */
     usec_t delayed_at; /* rdb-key-save-delay applies from this time, for so many keys */
@@ -239,8 +240,13 @@ static void write_stream(struct walk_run *w)
 {
     struct list blocks;
     list_init(&blocks);
-    if (has_output(w))
+    usec_t now = io_now_monotonic(node_io(w->node));
+    if (w->stage == ENCODING && !w->spool.ready_bytes && now - w->sent_at >= SNAPSHOT_SILENCE_US)
+        encoder_flush(w->encoder);
+    if (has_output(w)) {
         take_output(w, &blocks);
+        w->sent_at = now;
+    }
     LIST_EACH(&blocks, at) {
         const struct spool_block *b = LIST_ITEM(at, struct spool_block, in_list);
         if (!w->result.error)

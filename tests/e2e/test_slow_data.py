@@ -62,6 +62,32 @@ def test_a_load_that_outlasts_repl_timeout_needs_one_sync(start, request, kind):
     assert (stats["sync_full"], stats["sync_partial_ok"]) == ("1", "0")
 
 
+@pytest.mark.parametrize("method", ["fork", "walk"])
+def test_a_slow_snapshot_is_not_silent(start, method):
+    """The whole snapshot fits in the buffer of the master, and it would take half an hour."""
+    master = start([*FAST, "--snapshot-method", method, "--rdb-key-save-delay", 1_000_000])
+    master.redis().mset({"key%d" % i: i for i in range(2000)})
+    with master.raw() as c:
+        c.send(encode(["REPLCONF", "capa", "eof"]))
+        assert c.read() == b"OK"
+        c.send(encode(["SYNC"]))
+        received = b""
+        while received.count(b"key") < 2:
+            received += c.socket.recv(4096)
+
+
+@pytest.mark.parametrize("kind, method, diskless", [
+    ("ouro", "fork", "yes"), ("ouro", "walk", "yes"), ("ouro", "fork", "no"), ("valkey", "fork", "yes"), ("valkey", "walk", "no")])
+def test_a_snapshot_that_outlasts_repl_timeout_needs_one_sync(start, request, kind, method, diskless):
+    master = start([*FAST, "--snapshot-method", method, "--repl-diskless-sync", diskless, "--rdb-key-save-delay", 50_000,
+                    "--repl-ping-replica-period", 1])
+    master.redis().mset({"key%d" % i: i for i in range(100)})
+    args = [*of_master(master.port), "--repl-timeout", "3"]
+    replica = start(args) if kind == "ouro" else request.getfixturevalue("valkey")(args)
+    caught_up(master, replica)
+    assert master.info("stats")["sync_full"] == "1" and replica.redis().dbsize() == 100
+
+
 # ---- Planned restarts ----
 
 SAVES = ["--save", "3600 1"]
