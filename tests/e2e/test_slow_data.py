@@ -219,6 +219,16 @@ def test_wait_does_not_limit_a_snapshot_that_a_backup_waits_for(start, tmp_path)
     slots("backup", "127.0.0.1:%d" % server.port, tmp_path / "backup", "--wait", 2)
 
 
+def test_wait_does_not_limit_another_migration_that_advances():
+    with migration_harness.make_cluster([None] * 2, 2) as c:
+        source, target = c.nodes
+        for i in range(160):
+            source.cmd("SET", "{b}%d" % i, os.urandom(10_000))
+        migration_harness.start(source, target, rate=200_000)
+        slots("fix", source.address, "--wait", 4)
+        assert migration_harness.count(target) == 160
+
+
 def test_a_migration_waits_for_a_slow_replica_that_advances():
     with migration_harness.make_cluster([None] * 4, 2, args=[*FAST, "--repl-ping-replica-period", 1]) as c:
         source, target, _, replica = c.nodes

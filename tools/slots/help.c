@@ -42,7 +42,7 @@ static const char help_all[] =
     "      --dry-run             Show the steps without changing anything.\n"
 
 #define WAIT_HELP \
-    "      --wait SECONDS        Time limit for each step; it restarts while a load or sync advances (default: 600).\n"
+    "      --wait SECONDS        Time limit for each step; it restarts while data is loaded or copied (default: 600).\n"
 
 #define SETTLE_HELP \
     "      --settle SECONDS      Before a former master stops serving redirects, wait until it has sent none for\n" \

@@ -106,6 +106,28 @@ bool migration_is_running(const struct reply *job)
     return strcmp(state, "success") != 0 && strcmp(state, "failed") != 0 && strncmp(state, "cancel", 6) != 0;
 }
 
+struct reply *member_migrations(struct member *m)
+{
+    struct reply *jobs = member_ask(m, "CLUSTER GETSLOTMIGRATIONS PROGRESS");
+    return jobs ? jobs : member_ask(m, "CLUSTER GETSLOTMIGRATIONS");
+}
+
+/* Ended jobs count too, so that the sum keeps growing through a series. It is never 0. Without a total, which Valkey
+ * does not report, the growth of the target's memory shows the progress. */
+static double migrated_bytes(const struct member *m, const struct reply *jobs)
+{
+    double sum = 1;
+    for (size_t i = 0; i < jobs->elements; i++) {
+        const struct reply *job = jobs->element[i], *done = reply_field(job, "bytes_done");
+        const struct reply *total = reply_field(job, "bytes_total");
+        if (done && total && total->integer > 0)
+            sum += (double)done->integer;
+        else if (m->info && migration_is_running(job) && strcmp(reply_text(job, "operation"), "IMPORT") == 0)
+            sum += info_number(m->info, "used_memory");
+    }
+    return sum;
+}
+
 bool fleet_is_quiet(struct fleet *f, void *context)
 {
     (void)context;
@@ -113,13 +135,14 @@ bool fleet_is_quiet(struct fleet *f, void *context)
     if (f->group)
         return true;
     EACH_MEMBER(f, m) {
-        struct reply *jobs = quiet && m->reachable && !m->replica ? member_ask(m, "CLUSTER GETSLOTMIGRATIONS") : NULL;
-        if (!jobs)
-            continue;
-        for (size_t i = 0; i < jobs->elements; i++)
-            if (migration_is_running(jobs->element[i]))
-                quiet = fleet_pending(f, "%s is migrating slots %.60s", m->address,
-                                      reply_text(jobs->element[i], "slot_ranges"));
+        struct reply *jobs = m->reachable && !m->replica ? member_migrations(m) : NULL;
+        for (size_t i = 0; jobs && i < jobs->elements; i++) {
+            if (!migration_is_running(jobs->element[i]))
+                continue;
+            m->migrated = migrated_bytes(m, jobs);
+            quiet = quiet && fleet_pending(f, "%s is migrating slots %.60s", m->address,
+                                           reply_text(jobs->element[i], "slot_ranges"));
+        }
         reply_free(jobs);
     }
     f->advancing |= !quiet;

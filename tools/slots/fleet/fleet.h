@@ -14,7 +14,16 @@ enum { FLEET_MAX = 2048, FLEET_TIMEOUT_S = 30, PROBE_TIMEOUT_S = 5, STOP_REASON_
 #define FLEET_DEAD_ADVICE ". If it will not return, see 'ouro-slots replace --help'"
 
 /* The counters of work that takes time in proportion to the data. */
-enum { WORK_LOAD, WORK_LOAD_MEMORY, WORK_SYNC_SAVE, WORK_SYNC_TRANSFER, WORK_SYNC_LOAD, WORK_SAVE, WORK_KINDS };
+enum {
+    WORK_LOAD,
+    WORK_LOAD_MEMORY,
+    WORK_SYNC_SAVE,
+    WORK_SYNC_TRANSFER,
+    WORK_SYNC_LOAD,
+    WORK_SAVE,
+    WORK_MIGRATION,
+    WORK_KINDS
+};
 
 struct member {
     struct fleet *fleet;
@@ -56,6 +65,7 @@ struct member {
     char code[FAULT_CODE_SIZE];
     enum cause cause;
     double retry_at;
+    double migrated; /* by its jobs, if fleet_is_quiet has just found a running one; otherwise 0 */
     double work[WORK_KINDS]; /* also of a node that counts as unreachable because it is loading */
 };
 
@@ -205,7 +215,7 @@ bool fleet_work_advances(const struct fleet *, struct work_watch *);
 typedef bool fleet_condition(struct fleet *, void *context);
 bool fleet_pending(struct fleet *, const char *format, ...) PRINTF_LIKE(2);
 /* Refreshes until the condition holds. It fails after `seconds`, on an error, or when interrupted. If `seconds` is all
- * of --wait, they begin again whenever a load or a full sync advances. */
+ * of --wait, they begin again whenever a load, a full sync or an awaited migration advances. */
 bool fleet_wait(struct fleet *, double seconds, fleet_condition *, void *context);
 /* Like fleet_wait, but running out of time is not an error. */
 bool fleet_wait_at_most(struct fleet *, double seconds, fleet_condition *, void *context);
@@ -225,6 +235,7 @@ bool fleet_lock(struct fleet *);
 /* Releases the lock if a wait has stalled while a node is dead, so that `replace` can run, and takes it again when the
  * node is back. fleet_wait calls it after each refresh, and fails if another command has changed the members. */
 void fleet_tend_lock(struct fleet *, double waited_s);
+struct reply *member_migrations(struct member *);    /* CLUSTER GETSLOTMIGRATIONS, with the progress if it is known */
 bool migration_is_running(const struct reply *job); /* an element of CLUSTER GETSLOTMIGRATIONS */
 
 /* ---- handover.c ---- */

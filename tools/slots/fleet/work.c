@@ -1,4 +1,4 @@
-/* Detects the progress of loads and full syncs, so that --wait limits silence and not the size of the data. */
+/* Detects the progress of loads, syncs and migrations, so that --wait limits silence and not the size of the data. */
 #include "fleet.h"
 
 /* Returns true if it has changed a value. */
@@ -25,7 +25,10 @@ void member_note_work(struct member *m)
     m->work[WORK_SYNC_SAVE] = strstr(info, "state=wait_bgsave") ? saved : 0;
     m->work[WORK_SYNC_TRANSFER] = syncs ? info_number(info, "master_sync_read_bytes") : 0;
     m->work[WORK_SYNC_LOAD] = syncs ? loaded : 0;
-    m->work[WORK_SAVE] = 0; /* Only a backup waits for ordinary snapshots, and sets this. */
+    /* The target of a migration saves the copy. A backup also waits for snapshots, and sets this itself. */
+    m->work[WORK_SAVE] = m->migrated > 0 ? saved : 0;
+    m->work[WORK_MIGRATION] = m->migrated;
+    m->migrated = 0;
     (void)raise_to(m->fleet->work, m->work);
 }
 

@@ -89,8 +89,7 @@ static void collect_load(struct status *s)
 
 static void collect_migrations(struct status *s, struct member *m)
 {
-    struct reply *jobs = member_ask(m, "CLUSTER GETSLOTMIGRATIONS PROGRESS");
-    jobs = jobs ? jobs : member_ask(m, "CLUSTER GETSLOTMIGRATIONS");
+    struct reply *jobs = member_migrations(m);
     for (size_t i = 0; jobs && i < jobs->elements; i++) {
         const struct reply *job = jobs->element[i], *done = reply_field(job, "keys_done");
         const struct reply *total = reply_field(job, "keys_total");
