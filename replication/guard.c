@@ -314,6 +314,12 @@ bool repl_wants_failover(const struct repl *r)
     return r->strong.refuses ? r->strong.wants_failover : r->link.guard_since >= 0 && r->link.guard_failover;
 }
 
+bool repl_declines_stream(const struct repl *r)
+{
+    const struct link *l = &r->link;
+    return r->replica && !repl_link_up(r) && (l->guard_since >= 0 || r->strong.refuses || l->halt.kind != HALT_NONE);
+}
+
 bool repl_guards_tail(const struct repl *r)
 {
     return r->link.guard_since >= 0 && r->link.tail_checked_at;

@@ -405,6 +405,7 @@ const char *repl_past_id(const struct repl *, int i); /* ids that ours goes on f
 int64_t repl_past_end(const struct repl *, int i);    /* the offset at which that ID ended */
 /* The master lost data that this replica has, and a failover to it would discard few writes or none. */
 bool repl_wants_failover(const struct repl *);
+bool repl_declines_stream(const struct repl *); /* A guard, strong mode or a halt keeps this replica's link down. */
 bool repl_guards_tail(const struct repl *); /* The refusal ends automatically once the master has served. */
 bool repl_is_outweighed(const struct repl *); /* The refused master has since served much more than it lacks. */
 void repl_history(const struct repl *, struct lineage *ret); /* includes the current ID if that names the data */

@@ -234,6 +234,11 @@ static const struct wait_kind for_keys = {
     .release = on_release,
 };
 
+bool blocked_waits_for_keys(const struct client *c)
+{
+    return wait_of(c, &for_keys) != NULL;
+}
+
 /* ---- blocking ---- */
 
 /* Returns the monotonic time at the end of the given millisecond since 1970, so that no client is answered early. */

@@ -23,6 +23,7 @@ void blocked_send_away(struct blocked *,
                        bool (*ask)(void *ctx, struct client *, const struct command_entry *, int argc,
                                    const struct bytes *argv, struct buf *ret_error),
                        void *ctx);
+bool blocked_waits_for_keys(const struct client *);
 bool blocked_on_key(const struct blocked *, struct db *, struct bytes key); /* Any client waits for it. */
 uint64_t blocked_clients(const struct blocked *);
 uint64_t blocked_keys(const struct blocked *), blocked_keys_on_nokey(const struct blocked *);

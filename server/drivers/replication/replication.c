@@ -378,6 +378,8 @@ void repl_heard(struct replication *r, struct repl_event *e)
     }
     r->later_n = 0;
     upstream_settle(r);
+    if (r->replica || r->gap_told_at)
+        stream_gap_check(r);
     count_unlogged(r, repl_counts_unlogged(r->machine));
     if (r->replica != was_replica || (e->kind != REPL_APPENDED && e->kind != REPL_PEER_SENT)) /* two for each write */
         refresh_gates(r);

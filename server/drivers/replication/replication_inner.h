@@ -4,6 +4,7 @@
  *     upstream.c      the connection to our master, and its stream
  *     downstream.c    attached replicas: output, images, the spill file
  *     position.c      the offset and the slots, for backup tools
+ *     stream_gap.c    clients that wait for a stream that this replica declines
  *     loader.c        what the master sends becomes the data set */
 #pragma once
 
@@ -25,6 +26,7 @@ struct replication {
     bool role_by_sentinel; /* who asked last for another role was a Sentinel */
     bool demotes_waits;    /* waiting clients have not been told of the new master yet */
     bool may_differ;       /* since its last full sync, this replica has been allowed to write or to evict keys */
+    msec_t gap_told_at;    /* when stream_gap.c last disconnected clients; 0 outside of a gap */
     char *first_host; /* whom the cluster named before the data were loaded, or NULL */
     int first_port;
     char *first_node_id;
@@ -133,6 +135,9 @@ void downstream_free(struct replication *);
 void spillfile_write(struct replication *, const struct repl_action *);
 void spillfile_read(struct replication *, const struct repl_action *);
 void spillfile_close(struct replication *);
+
+/* stream_gap.c */
+void stream_gap_check(struct replication *); /* after the steps of a replica, and of any node during a gap */
 
 /* loader.c */
 void loader_begin(struct replication *, const struct repl_action *);
