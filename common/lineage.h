@@ -15,6 +15,8 @@
  * last second from an append-only file. Once such a master has been open to clients for LINEAGE_RESUME_MS, it wins
  * against a replica that has only a *tail* more: at most its last LINEAGE_TAIL_MS of writes, by its own clock. If it
  * restarted as a replica and was then promoted, it also wins once it has written at least as much as it lacks.
+ * A master that restarted from a snapshot wins against a tail only to end an outage: it has been refused for
+ * LINEAGE_OUTAGE_MS, and min-replicas-to-write has meanwhile rejected more bytes of writes than it lacks.
  *
  * Whatever its files, a master *outweighs* a replica once it has accepted writes for LINEAGE_TAIL_MS, and twice as many
  * bytes of them as it lacks. That remains a loss, but from then on the replica does not take over.
@@ -33,6 +35,7 @@ enum {
     LINEAGE_TEXT = (LINEAGE_PAST + 1) * (LINEAGE_ID_LEN + 65) + 150, /* the longest result of lineage_format */
     LINEAGE_TAIL_MS = 5000,
     LINEAGE_RESUME_MS = 2000,
+    LINEAGE_OUTAGE_MS = 2 * LINEAGE_TAIL_MS,
 };
 
 #define LINEAGE_ORIGIN_UNKNOWN 0
@@ -49,7 +52,7 @@ enum lineage_end {
 enum lineage_tail {
     LINEAGE_TAIL_GUARDED,  /* It counts as any other loss, as after a restart from a snapshot. */
     LINEAGE_TAIL_PENDING,  /* The same, but only until the master has served for LINEAGE_RESUME_MS. */
-    LINEAGE_TAIL_GIVEN_UP, /* The master has done so. */
+    LINEAGE_TAIL_GIVEN_UP, /* The master has done so, or it has ended an outage. */
 };
 
 struct lineage_segment {

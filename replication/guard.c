@@ -38,6 +38,7 @@ struct bytes guard_answer(struct repl *r, const struct replica *p)
     struct bytes verdict = p->had_id.hex[0] ? verdict_for(r, bytes_of_str(p->had_id.hex), p->had_offset) : BYTES("");
     if (!(p->capa & CAPA_LINEAGE))
         return verdict;
+    tail_note_handshake(r, p);
     struct lineage ours;
     char text[LINEAGE_TEXT];
     repl_history(r, &ours);

@@ -334,6 +334,8 @@ struct tail {
     bool pending, was_open;      /* The history has a LINEAGE_TAIL_PENDING. */
     int n;
     msec_t open_ms, counted_at;
+    msec_t asked_at;             /* the first handshake since a replica last attached, or 0 */
+    uint64_t rejected_before;    /* env.rejected_bytes at that time */
     struct tail_point v[TAIL_POINTS];
 };
 
@@ -604,6 +606,7 @@ void tail_restart(struct repl *, const struct lineage *of); /* The data was load
 void tail_describe(const struct repl *, struct lineage *ret);
 void tail_note_restart(struct repl *);               /* The last ended segment ended with this node's restart. */
 void tail_watch(struct repl *);                      /* The history has changed. */
+void tail_note_handshake(struct repl *, const struct replica *); /* It will judge our history. */
 void tail_settle(struct repl *);                     /* after every event */
 msec_t tail_deadline(const struct repl *);
 

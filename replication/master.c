@@ -128,6 +128,7 @@ static void attach(struct repl *r, struct replica *p, enum replica_state state)
     } else {
         r->replicas_n++;
         r->alone = r->observed_only = false;
+        r->tail.asked_at = 0;
     }
     p->ack_at = r->env.now;
     replica_move(r, p, state);

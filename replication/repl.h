@@ -107,6 +107,7 @@ struct repl_env {
     msec_t handover_ms;  /* what slow disks add to a cluster failover that replaces or promotes this node, or 0 */
     uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
     uint64_t data_bytes; /* an upper estimate of the disk space that a snapshot needs; only read with spill_room */
+    uint64_t rejected_bytes; /* of all writes that min-replicas-to-write has rejected */
     struct bytes node_id; /* our name in the cluster; n = 0: there is none */
 };
 

@@ -4,6 +4,8 @@
  * counts how long it has been open to clients, and after LINEAGE_RESUME_MS it records in its history that a tail can no
  * longer replace its data. Replicas inherit that record, and files keep it.
  *
+ * A master that restarted from a snapshot makes that record only when a refusal costs more writes than it saves.
+ *
  * Strong mode has rules of its own, so it uses neither clock. */
 #include "replication/inner.h"
 
@@ -109,6 +111,31 @@ static void count_service(struct repl *r)
     t->counted_at = r->env.now;
     if (t->open_ms >= LINEAGE_RESUME_MS)
         decide(r, LINEAGE_TAIL_GIVEN_UP);
+}
+
+/* Returns 0 if the replica has not told its position. */
+static uint64_t bytes_ahead(const struct repl *r, const struct replica *p)
+{
+    const struct lineage_segment *s = lineage_find(&r->past, bytes_of_str(p->had_id.hex));
+    return s && p->had_offset > s->end ? (uint64_t)(p->had_offset - s->end) : 0;
+}
+
+/* A replica that keeps asking without attaching is refusing this master, and no failover has replaced it. */
+void tail_note_handshake(struct repl *r, const struct replica *p)
+{
+    struct tail *t = &r->tail;
+    if (r->replica || r->config.strong || r->env.below_floor)
+        return;
+    if (!t->asked_at) {
+        t->asked_at = r->env.now;
+        t->rejected_before = r->env.rejected_bytes;
+    }
+    uint64_t rejected = r->env.rejected_bytes - t->rejected_before;
+    if (r->env.now - t->asked_at < LINEAGE_OUTAGE_MS || rejected <= bytes_ahead(r, p))
+        return;
+    for (struct lineage_segment *s = r->past.v; s < r->past.v + r->past.n; s++)
+        if (s->how == LINEAGE_RESTARTED && s->tail == LINEAGE_TAIL_GUARDED && !s->below_floor)
+            s->tail = LINEAGE_TAIL_GIVEN_UP;
 }
 
 void tail_settle(struct repl *r)

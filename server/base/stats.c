@@ -44,7 +44,9 @@ void stats_reset(struct stats *s)
     struct error_codes *codes = s->error_codes;
     uint64_t startup = s->startup_memory;
     codes->n = 0;
-    *s = (struct stats){ .error_codes = codes, .startup_memory = startup, .backup = s->backup };
+    *s = (struct stats){
+        .error_codes = codes, .startup_memory = startup, .backup = s->backup, .noreplicas_bytes = s->noreplicas_bytes
+    };
 }
 
 int64_t stats_backup_age(const struct stats *s, msec_t started, msec_t now)

@@ -37,6 +37,7 @@ struct stats {
     uint64_t turn_us_sum, turn_us_max, turn_commands_sum, turn_commands_max; /* eventloop_* */
     uint64_t turns, cron_us_sum, aof_us_sum;
     uint64_t longer_turns[TURN_STEPS]; /* than turn_steps_us[i], and not than the next */
+    uint64_t noreplicas_bytes; /* of the requests that min-replicas-to-write has rejected; it is never reset */
     uint64_t stale_reads; /* refused by replica-max-staleness-ms */
     uint64_t turn_cpu_us_max, turn_cpu_max_faults, turn_cpu_max_commands; /* the dearest turn: turns.h */
     usec_t over_memory_us, over_memory_since; /* above maxmemory: the times that are over; 0: it is not */

@@ -235,18 +235,19 @@ static const char *read_only_obstacle(struct node *node)
 }
 
 /* Why no data may be changed here and now, or NULL: too few good replicas, or a replica's read-only data. */
-static const char *write_obstacle(struct node *node)
+static const char *write_obstacle(struct node *node, const struct client *writer)
 {
-    if (!node_has_good_replicas(node))
-        return "NOREPLICAS Not enough good replicas to write.";
-    return read_only_obstacle(node);
+    if (node_has_good_replicas(node))
+        return read_only_obstacle(node);
+    node_stats(node)->noreplicas_bytes += writer ? writer->running_bytes : 0;
+    return "NOREPLICAS Not enough good replicas to write.";
 }
 
 static bool takes_write(struct client *client, struct command_entry *cmd, unsigned gates)
 {
     if (!(gates & GATE_REPLICATION) || !does(client, cmd, CMD_WRITE))
         return true;
-    const char *obstacle = write_obstacle(client->node);
+    const char *obstacle = write_obstacle(client->node, client);
     return !obstacle || refuse(client, cmd, obstacle);
 }
 
@@ -556,7 +557,7 @@ const char *gate_script(struct node *node, unsigned flags)
         return "ERR Can not run script on cluster, 'no-cluster' flag is set.";
     const char *obstacle = writes ? disk_obstacle(node) : NULL;
     if (!obstacle && writes)
-        obstacle = write_obstacle(node);
+        obstacle = write_obstacle(node, dispatch_actor(node_dispatch(node)));
     if (obstacle)
         return obstacle;
     if (!(flags & SCRIPT_ALLOW_STALE) && node_is_stale(node))
@@ -614,7 +615,7 @@ static const char *state_obstacle(struct node *node, const struct command_entry 
     if (flags & CMD_WRITE)
         obstacle = s->has_written ? read_only_obstacle(node) : disk_obstacle(node);
     if (!obstacle && (flags & CMD_WRITE) && !s->has_written)
-        obstacle = write_obstacle(node);
+        obstacle = write_obstacle(node, dispatch_actor(node_dispatch(node)));
     if (obstacle)
         return obstacle;
     if ((flags & CMD_DENY_OOM) && s->no_memory && !(s->flags & SCRIPT_ALLOW_OOM))

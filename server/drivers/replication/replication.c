@@ -120,6 +120,7 @@ static struct repl_env environment(struct replication *r)
         .handover_ms = cluster ? save_times_handover_ms(cluster) : 0,
         .spill_room = r->spill_room,
         .data_bytes = r->spill_room ? mem_used() : 0,
+        .rejected_bytes = node_stats(r->node)->noreplicas_bytes,
         .field_times = ks_timed_hashes(ks) > 0,
     };
     return env;
