@@ -382,6 +382,8 @@ void link_ack(struct repl *r)
 void link_stopping(struct repl *r, bool stops)
 {
     struct link *l = &r->link;
+    if (!stops)
+        r->strong.join_after = 0; /* member_stopping has postponed that. */
     if (!stops && l->stopping && l->state == REPL_LINK_WAITING)
         l->retry_at = r->env.now;
     if (!stops || l->state != REPL_LINK_CONNECTED)

@@ -275,7 +275,7 @@ void ending_failed(struct ending *e)
     LIST_EACH(&e->waiting, n)
     {
         struct client *client = LIST_ITEM(n, struct wait, in_queue)->client;
-        resp_error_str(client_writer(client), ending_error);
+        client_error_now(client, bytes_of_str(ending_error)); /* Strong mode would hold a reply and then drop it. */
         client_end_of_request(client);
     }
     wait_end_queue(&e->waiting);
