@@ -28,10 +28,12 @@ static int keep_data(struct node *n, unsigned flags)
 {
     if (n->sentinel)
         return 0;
+    ending_saves(n->ending, saving_is_due_at_shutdown(n->saving, flags));
     int r = aof_at_shutdown(n->aof, flags & SHUTDOWN_FORCE);
-    if (r)
-        return r;
-    return saving_at_shutdown(n->saving, flags);
+    if (r == 0)
+        r = saving_at_shutdown(n->saving, flags);
+    ending_saves(n->ending, false);
+    return r;
 }
 
 /* Returns true if the shutdown waits for that. */

@@ -227,6 +227,13 @@ void listener_close(struct listener *l)
     listener_unref(l);
 }
 
+static bool is_listening(int fd)
+{
+    int listens = 0;
+    socklen_t size = sizeof(listens);
+    return getsockopt(fd, SOL_SOCKET, SO_ACCEPTCONN, &listens, &size) == 0 && listens;
+}
+
 int listener_suspend(struct listener *l, bool suspend)
 {
     const int reuses = !suspend; /* With SO_REUSEADDR, only a listening socket would keep the port. */
@@ -235,7 +242,8 @@ int listener_suspend(struct listener *l, bool suspend)
         l->io->ops->unlisten(l);
         l->generation = ++l->io->listener_generation & 0xffffff; /* Pending events are ignored, as after a close. */
         l->retry_at = 0;
-        return shutdown(l->fd, SHUT_RDWR) < 0 ? -errno : 0;
+        /* After a cutoff, a second shutdown would outlast listen(), and all new connections would read EOF. */
+        return is_listening(l->fd) && shutdown(l->fd, SHUT_RDWR) < 0 ? -errno : 0;
     }
     if (listen(l->fd, l->backlog) < 0)
         return -errno;

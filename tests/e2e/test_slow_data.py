@@ -11,10 +11,11 @@ import pytest
 import migration_harness
 from cluster import Cluster
 from gateway_harness import gateway_cluster
-from harness import Error, encode, pass_time, wait_until
+from harness import Error, Raw, encode, pass_time, wait_until
 from replication_harness import FAST, Proxy, Redis, caught_up, of_master, write_much
 from slots_tool import slots
 from strong_harness import start_shard, wait_serving
+from tls_harness import TlsRaw, start_tls
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -91,6 +92,7 @@ def test_a_snapshot_that_outlasts_repl_timeout_needs_one_sync(start, request, ki
 # ---- Planned restarts ----
 
 SAVES = ["--save", "3600 1"]
+PROTECTED = ["--enable-protected-configs", "yes"]
 
 
 def is_refused(port):
@@ -130,19 +132,110 @@ def test_a_stopping_node_sends_its_clients_away_before_its_final_snapshot(index,
                     socket.create_server(("127.0.0.1", node.port)).close()
 
 
+def assert_serves_everywhere(server):
+    for client in server.raw(), TlsRaw(server.tls_port), Raw(server.dir + "/socket"):
+        with client:
+            client.quiet()
+            assert client.cmd("GET", "key") == b"1"
+
+
+def test_a_standalone_master_disconnects_its_clients_if_its_final_snapshot_is_slow(start):
+    server = start_tls(start, [*SAVES, "--unixsocket", "{dir}/socket"])
+    with server.raw() as idle, server.raw() as worker, TlsRaw(server.tls_port) as secure, Raw(server.dir + "/socket") as local:
+        assert all(client.cmd("SET", "key", 1) == b"OK" for client in (idle, worker, secure, local))
+        worker.send(encode(["BLPOP", "jobs", 0]))
+        with in_endless_final_save(server):
+            assert all(client.is_closed(10) for client in (idle, worker, secure, local))
+            assert is_refused(server.port) and is_refused(server.tls_port)
+            with pytest.raises(OSError):
+                socket.create_server(("127.0.0.1", server.port)).close()
+
+
+def test_a_write_before_a_slow_final_snapshot_gets_its_reply(start):
+    server = start([*SAVES, "--rdb-key-save-delay", 600_000_000])
+    server.may_die = True
+    with server.raw() as writer:
+        writer.send(encode(["SET", "key", 1]) + encode(["DEBUG", "LOG", "writing"]) + encode(["DEBUG", "SLEEP", 1]))
+        server.wait_log("DEBUG LOG: writing")
+        server.send_signal(signal.SIGTERM)  # It arrives before the event loop has sent the replies.
+        try:
+            assert writer.read(10) == b"OK" and writer.is_closed(10)
+        finally:
+            server.stop(signal.SIGKILL)
+
+
+def test_a_standalone_master_serves_again_if_a_slow_final_snapshot_fails(start):
+    server = start_tls(start, [*SAVES, "--unixsocket", "{dir}/socket", "--rdb-key-save-delay", 2_000_000])
+    os.mkdir(server.dir + "/dump.rdb")
+    with server.raw() as client, server.raw() as operator:
+        assert client.cmd("SET", "key", 1) == b"OK"
+        assert operator.cmd("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
+        assert operator.cmd("CONFIG", "SET", "save", "") == b"OK"
+        assert client.is_closed(10)
+    assert_serves_everywhere(server)
+
+
+def break_snapshots(server):
+    server.config_set("save", "")
+    wait_until(lambda: server.info("persistence")["rdb_bgsave_in_progress"] == "0")
+    server.config_set("dbfilename", "directory")
+    os.mkdir(server.dir + "/directory")
+
+
 def test_a_replica_serves_again_if_its_final_snapshot_fails(start):
     master = start(FAST)
-    replica = start([*of_master(master.port), *SAVES, "--unixsocket", "{dir}/socket"])
+    replica = start_tls(start, [*of_master(master.port), *PROTECTED, "--unixsocket", "{dir}/socket"])
     caught_up(master, replica)
-    wait_until(lambda: os.path.exists(replica.dir + "/dump.rdb"))
-    os.remove(replica.dir + "/dump.rdb")
-    os.mkdir(replica.dir + "/dump.rdb")
-    assert replica.raw().cmd("SHUTDOWN") == "ERR Errors trying to SHUTDOWN. Check logs."
-    master.redis().set("key", 1)
-    caught_up(master, replica)
-    assert replica.redis().get("key") == b"1" and os.path.exists(replica.dir + "/socket")
+    break_snapshots(replica)
+    for _ in range(2):
+        with TlsRaw(replica.tls_port) as client, TlsRaw(replica.tls_port) as operator:
+            assert client.cmd("PING") == b"PONG"
+            assert operator.cmd("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
+            assert client.is_closed(10)
+        master.redis().set("key", 1)
+        caught_up(master, replica)
+        assert_serves_everywhere(replica)
     assert master.info("stats")["sync_full"] == "1"
-    os.rmdir(replica.dir + "/dump.rdb")
+
+
+def test_a_member_of_a_strong_shard_joins_again_if_its_final_snapshot_fails(start):
+    master, replica, other = start_shard(start, 2, args=PROTECTED)
+    break_snapshots(replica)
+    assert replica.raw().cmd("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
+    assert master.raw().cmd("SET", "key", 1) == b"OK"
+    wait_serving(master, replica, other)
+    assert replica.raw().cmd("GET", "key") == b"1"
+
+
+def test_a_gateway_serves_again_if_its_final_snapshot_fails():
+    with gateway_cluster(1, replicas=True, args=PROTECTED) as c:
+        for node in c.nodes[:2]:
+            break_snapshots(node)
+            assert node.raw().cmd("SHUTDOWN", "SAVE") == "ERR Errors trying to SHUTDOWN. Check logs."
+            with node.gateway() as client:
+                client.quiet()
+                assert client.cmd("SET", "key", 1) == b"OK"
+
+
+def test_an_aborted_shutdown_disconnects_nobody_and_tells_systemd_nothing(start):
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind("")
+        master = start([*FAST, *SAVES, "--supervised", "systemd", "--shutdown-timeout", 600],
+                       env={"NOTIFY_SOCKET": "@" + systemd.getsockname()[1:].decode()})
+        replica = start(of_master(master.port))
+        caught_up(master, replica)
+        with master.raw() as client, master.raw() as operator:
+            replica.send_signal(signal.SIGSTOP)
+            assert client.cmd("SET", "key", 1) == b"OK"
+            operator.send(encode(["SHUTDOWN"]))
+            master.wait_log("Waiting for replicas")
+            assert client.cmd("SHUTDOWN", "ABORT") == b"OK"
+            replica.send_signal(signal.SIGCONT)
+            assert operator.read().startswith("ERR Errors") and client.cmd("SET", "key", 2) == b"OK"
+        systemd.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            while True:
+                assert b"STOPPING" not in systemd.recv(4096)
 
 
 @pytest.mark.parametrize("files, megabytes", [(SAVES, 3), (SAVES, 40), (["--appendonly", "yes"], 3)],

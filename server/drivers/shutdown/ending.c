@@ -13,9 +13,10 @@
 #include "server/drivers/migration/migrate.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
+#include "server/loop/cutoff.h"
 #include "server/loop/process.h"
 
-enum { LOOK_MS = 20, LEAVE_MS = 500 };
+enum { LOOK_MS = 20, LEAVE_MS = 400, SLOW_SAVE_MS = 500 };
 
 const char ending_error[] = "ERR Errors trying to SHUTDOWN. Check logs.";
 
@@ -27,6 +28,8 @@ struct ending {
     bool lingers, reported;
     bool has_left;
     msec_t closing_at; /* monotonic: when ending_leave last had a client to close; 0 outside of that wait */
+    bool sends_away;   /* That wait closes the clients. Otherwise, it only sends their replies. */
+    struct cutoff *cutoff; /* during the final snapshot, or NULL */
     unsigned flags;
     msec_t until;     /* monotonic */
     struct list waiting; /* clients that asked for it */
@@ -146,6 +149,35 @@ static void tell_replication(const struct ending *e, bool stops)
     replication_tell(node_replication(e->node), &(struct repl_event){ .kind = REPL_STOPPING, .n = stops });
 }
 
+static bool asked_for_it(const struct ending *e, const struct client *c)
+{
+    LIST_EACH(&e->waiting, n)
+        if (LIST_ITEM(n, struct wait, in_queue)->client == c)
+            return true;
+    return false;
+}
+
+/* The client of SHUTDOWN stays, because the end of its connection tells it that the data has been saved. */
+static bool must_leave(const struct ending *e, const struct client *c)
+{
+    return c->conn && !c->kind->is_link && !client_is_session(c) && !asked_for_it(e, c);
+}
+
+static bool owes_replies(const struct ending *e)
+{
+    LIST_EACH(clients_list(node_clients(e->node)), n) {
+        const struct client *c = LIST_ITEM(n, struct client, all);
+        if (must_leave(e, c) && !client_is_running(c) && conn_out_bytes(c->conn) > 0)
+            return true;
+    }
+    return false;
+}
+
+static bool has_other_nodes(const struct ending *e)
+{
+    return node_cluster(e->node) || replication_is_replica(node_replication(e->node));
+}
+
 bool ending_leave(struct ending *e, unsigned flags, bool saves)
 {
     struct dispatch *d = node_dispatch(e->node);
@@ -155,16 +187,46 @@ bool ending_leave(struct ending *e, unsigned flags, bool saves)
     if (node_options(e->node)->replication.strong) /* A member must withdraw while it still has its link. */
         replication_tell(node_replication(e->node), &(struct repl_event){ .kind = REPL_STRONG_STOPPING });
     tell_replication(e, true);
-    if (!saves || !(node_cluster(e->node) || replication_is_replica(node_replication(e->node))))
+    e->sends_away = has_other_nodes(e);
+    if (!saves || !(e->sends_away || owes_replies(e)))
         return false;
-    log_notice("Disconnecting the clients before the final snapshot.");
-    DRIVERS_NOTIFY(e->node, shutdown_drains, true);
+    if (e->sends_away) {
+        log_notice("Disconnecting the clients before the final snapshot.");
+        DRIVERS_NOTIFY(e->node, shutdown_drains, true);
+        listeners_suspend(node_listeners(e->node), true);
+    }
     dispatch_pause(d, PAUSE_FOR_SHUTDOWN, PAUSE_ALL, INT64_MAX);
-    listeners_suspend(node_listeners(e->node), true);
     e->flags = flags;
     e->closing_at = now(e);
     e->until = now(e) + LEAVE_MS;
     return e->waits = true;
+}
+
+static void arm_cutoff(struct ending *e)
+{
+    struct buf conns = BUF_INIT(BUF_UNLIMITED);
+    size_t count = 0;
+    LIST_EACH(clients_list(node_clients(e->node)), n) {
+        struct client *c = LIST_ITEM(n, struct client, all);
+        if (must_leave(e, c) && !client_is_running(c))
+            count += buf_append(&conns, bytes_of(&c->conn, sizeof(struct conn *))) == 0;
+    }
+    e->cutoff = cutoff_begin(node_io(e->node), (struct conn *const *)(void *)conns.p, count, SLOW_SAVE_MS);
+    buf_done(&conns);
+}
+
+/* A save that fails usually does so at once. The server then continues with all of its clients. */
+void ending_saves(struct ending *e, bool on)
+{
+    if (on && !has_other_nodes(e))
+        arm_cutoff(e);
+    if (on)
+        return;
+    if (cutoff_end(e->cutoff)) {
+        log_notice("The clients were disconnected, because the final snapshot took more than %d ms.", SLOW_SAVE_MS);
+        listeners_suspend(node_listeners(e->node), true);
+    }
+    e->cutoff = NULL;
 }
 
 bool ending_has_left(const struct ending *e)
@@ -172,20 +234,14 @@ bool ending_has_left(const struct ending *e)
     return e->has_left;
 }
 
-static bool asked_for_it(const struct ending *e, const struct client *c)
-{
-    LIST_EACH(&e->waiting, n)
-        if (LIST_ITEM(n, struct wait, in_queue)->client == c)
-            return true;
-    return false;
-}
-
 /* Clients get the replies that exist. The event loop needs further iterations to send them and to close the sockets. */
 static bool closing_continues(struct ending *e)
 {
+    if (!e->sends_away)
+        return owes_replies(e) && now(e) < e->until;
     LIST_EACH_SAFE(clients_list(node_clients(e->node)), n) {
         struct client *c = LIST_ITEM(n, struct client, all);
-        if (!c->conn || c->kind->is_link || client_is_session(c) || asked_for_it(e, c))
+        if (!must_leave(e, c))
             continue;
         bool has_output = conn_out_bytes(c->conn) > 0;
         if (has_output || !conn_is_closing(c->conn))

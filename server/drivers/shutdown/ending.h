@@ -5,7 +5,8 @@
  *     the remaining time. It precedes the pause, which would stop the forwarded writes that run on this node.
  *  3. A master pauses writes until its replicas have all of them.
  *
- * The final snapshot then blocks the process, so clients that can use another node are sent away (ending_leave). */
+ * The final snapshot then blocks the process, so clients that can use another node are sent away (ending_leave). Those
+ * of a standalone master are disconnected only if it takes long (ending_saves). */
 #pragma once
 
 #include "server/clients/client.h"
@@ -16,9 +17,10 @@ void ending_free(struct ending *);
 /* A shutdown was asked for (enum shutdown_flags). False: there is nothing to wait for. */
 bool ending_begin(struct ending *, unsigned flags);
 /* Call it after the stages if the data will be on disk. A replica says goodbye to its master. If a snapshot follows
- * (`saves`), a replica or cluster node also closes its listeners and clients. Returns true if it waits for that, which
- * takes at most half a second. It acts only once for each shutdown. */
+ * (`saves`), clients get their pending replies, and a replica or cluster node closes its listeners and clients. Returns
+ * true if it waits for that, which takes at most 400 ms. It acts only once for each shutdown. */
 bool ending_leave(struct ending *, unsigned flags, bool saves);
+void ending_saves(struct ending *, bool on); /* Call it before and after the final snapshot. */
 bool ending_has_left(const struct ending *);
 bool ending_waits(const struct ending *);
 void ending_skip_handover(struct ending *);
