@@ -279,6 +279,8 @@ struct doctor_argument doctor_quote(const char *text, const char *placeholder);
 bool doctor_tools_use_tls(const struct options *);
 struct doctor_argument doctor_tool_options(const struct options *); /* " --tls --cacert ...", or "" */
 
+const char *doctor_load_advice(const struct doctor_facts *); /* what would relieve this node if it is saturated */
+
 #define DOCTOR_NUMBER 24
 struct doctor_text {
     char s[DOCTOR_NUMBER];

@@ -69,7 +69,7 @@ static void write_cluster(struct buf *b, const struct doctor_facts *f)
 /* ---- load and limits ---- */
 
 /* Shards make the pipelines and multi-key commands of plain clients slower, so they are not the general answer. */
-static const char *advice_on_load(const struct doctor_facts *f)
+const char *doctor_load_advice(const struct doctor_facts *f)
 {
     if (f->is_gateway)
         return "restart ouro-slots serve with more --gateways";
@@ -98,7 +98,7 @@ static void write_load(struct buf *b, const struct doctor_facts *f)
     else if (busy < full)
         buf_append_str(b, "; one node is enough");
     else
-        buf_printf(b, "; the node is saturated\nplain clients: %s", advice_on_load(f));
+        buf_printf(b, "; the node is saturated\nplain clients: %s", doctor_load_advice(f));
     buf_append_str(b, "\n");
     if (f->is_gateway)
         buf_append_str(b, "this node is a gateway without data; ouro-slots status also checks the master\n");

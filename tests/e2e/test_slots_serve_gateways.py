@@ -11,6 +11,7 @@ import pytest
 import releases
 import test_gateway_differential as differential
 import test_gateway_libraries as libraries
+from cluster import Cluster
 from guide import ask
 from harness import Closed, Raw, free_ports, preload, wait_until
 from slots_tool import TOOL, background, slots, slots_json
@@ -102,6 +103,8 @@ def test_gateways_get_no_slots_no_vote_and_no_part_in_backups(tmp_path, port):
                 assert [field(node["port"], "sync_full") for node in nodes[1:]] == ["0", "0"]
             finally:
                 archiver.terminate()
+        with Cluster(1, args=["--cluster-databases", 16]) as other:
+            assert "a shard adds memory" in slots("add", master, other.nodes[0].address, "--dry-run", "--allow-weaker")
         status, = slots_json("status", master)
         assert status["voters"] == 1 and slots("status", master).count(" gateway ok ") == 2
 

@@ -755,6 +755,28 @@ MAKE(master_with_an_odd_name)
     strcpy(f->watched.name, "a;b"), f->watched.sentinels = 3;
 }
 
+Test(doctor, a_saturated_node_gets_advice_for_its_deployment)
+{
+    static const struct {
+        bool cluster, is_gateway;
+        int gateways;
+        const char *start;
+    } nodes[] = {
+        { false, false, 0, "use ouro-slots serve --gateways" },
+        { true, false, 0, "spread them over the gateway ports of replicas" },
+        { true, false, 4, "more gateways will not help" },
+        { true, true, 4, "restart ouro-slots serve with more --gateways" },
+    };
+    for (size_t i = 0; i < sizeof(nodes) / sizeof(*nodes); i++) {
+        struct doctor_facts f = healthy();
+        f.cluster = nodes[i].cluster;
+        f.is_gateway = nodes[i].is_gateway;
+        f.gateways = nodes[i].gateways;
+        const char *advice = doctor_load_advice(&f);
+        cr_expect(strncmp(advice, nodes[i].start, strlen(nodes[i].start)) == 0, "case %zu: %s", i, advice);
+    }
+}
+
 Test(doctor, fixes_are_safe_to_paste)
 {
     static const struct {
