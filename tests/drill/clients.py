@@ -190,6 +190,7 @@ class Load:
         self.deployment, self.seed = deployment, seed
         self.writes, self.reads, self.stopping = [], [], threading.Event()
         self.periods = {}   # see application.py
+        self.pipelines = []     # see pipelines.py
         self.threads = [spawn(kind(self, number, by_gateway).run) for number, (kind, by_gateway) in enumerate(kinds)]
 
     def stop(self):

@@ -14,6 +14,7 @@ import checks
 import clients
 import data_checks
 import hosts
+import pipelines
 import schedule
 import tool
 from base import Failure, note, now, spawn, wait_until_none
@@ -24,7 +25,7 @@ from nodes import ADMIN
 from resp import Connection, Error, slot_tags
 
 CLUSTER_CLIENTS = [(clients.Client, False)] * 4
-GATEWAY_CLIENTS = [(kind, True) for kind in (clients.Client, application.Teller, application.Worker)] * 2
+GATEWAY_CLIENTS = [(kind, True) for kind in (clients.Client, application.Teller, application.Worker)] * 2 + [(pipelines.Pipeliner, True)] * 2
 COLLECTION_SIZE = 10000     # Larger ones would not fit in maxmemory.
 
 
@@ -168,7 +169,8 @@ class Drill:
             raise Failure("data", str(error))
         self.extend_outages()
         history = data_checks.History(self, data)
-        self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost), **application.counts(history)})
+        self.counts.update({"acknowledged writes": len(history.acknowledged), "lost writes": len(history.lost), **application.counts(history),
+                            **pipelines.counts(history)})
         self.apply(data_checks.DATA_CHECKS, history)
         self.check_archive(history)
 

@@ -9,6 +9,7 @@ sys.path.append(str(pathlib.Path(__file__).resolve().parents[1]))     # for exam
 
 import archive  # noqa: E402
 import data_checks  # noqa: E402
+import pipelines  # noqa: E402
 from clients import LISTS, Request  # noqa: E402
 from faults import Outage  # noqa: E402
 
@@ -33,6 +34,31 @@ class WriteOrder(unittest.TestCase):
         for case in {"undeclared_keys": False}, {"mode": "strong"}, {"mode": "serve"}, {"power_fails_at": 1}, {"power_fails_at": 30}:
             with self.subTest(case):
                 self.assertEqual(violations(**case), (1, 1))
+
+
+def pipeline_violations(first, second, seen=(None, None)):
+    """A pipeline appends a and b to one list, and then c to another. Another one reads the second list before the first."""
+    node = SimpleNamespace(name="gateway")
+    writes = [Request([key], value, 10, 10.1, "unknown", node=node) for key, value in zip(LISTS[:1] + LISTS[:2], [b"a", b"b", b"c"])]
+    reads = [Request([key], value, 10, 10.1, "ok", node=node) for key, value in zip(LISTS[1::-1], seen)]
+    load = SimpleNamespace(writes=[*writes, Request([], outcome="ok")], reads=reads, pipelines=[(writes, []), ([], reads)])
+    drill = SimpleNamespace(layout=SimpleNamespace(mode="async", appendfsync="everysec"), load=load, outages=[])
+    history = data_checks.History(drill, {**dict.fromkeys(LISTS, ()), LISTS[0]: first, LISTS[1]: second})
+    return [len(list(check(history))) for check in pipelines.CHECKS]
+
+
+class PipelineOrder(unittest.TestCase):
+    def test_any_prefix_may_take_effect_and_be_seen(self):
+        for case in ([], []), ([b"a"], []), ([b"a", b"b"], [b"c"], (None, b"a")), ([b"a", b"b"], [b"c"], (b"c", b"b")):
+            with self.subTest(case):
+                self.assertEqual(pipeline_violations(*case), [0, 0])
+
+    def test_swapped_writes_and_gaps_are_found(self):
+        self.assertEqual(pipeline_violations([b"b", b"a"], []), [1, 0])
+        self.assertEqual(pipeline_violations([b"a"], [b"c"]), [1, 0])
+
+    def test_a_read_that_misses_an_earlier_write_is_found(self):
+        self.assertEqual(pipeline_violations([b"a", b"b"], [b"c"], (b"c", b"a")), [0, 1])
 
 
 if __name__ == "__main__":
