@@ -8,7 +8,6 @@
 enum { WAITING, SENT, DONE };
 
 enum {
-    WINDOW_MAX = 4096,   /* requests */
     REDIRECTS_FREE = 3,  /* are followed without a pause */
     PAUSE_SHIFT_MAX = 5, /* Pauses double up to 32 ms. */
     BATCH_MAX = 128,     /* requests */
@@ -16,7 +15,7 @@ enum {
 
 void forward_init(struct forward *f, const struct forward_driver *driver)
 {
-    *f = (struct forward){ .driver = driver, .window = WINDOW_MAX };
+    *f = (struct forward){ .driver = driver, .window = FORWARD_WINDOW_MAX };
 }
 
 struct forward_request *forward_clear(struct forward *f)
@@ -31,11 +30,20 @@ struct forward_request *forward_clear(struct forward *f)
     return all;
 }
 
+static void hold_behind_bundle(struct forward_request *share)
+{
+    while (!(share->flags & FORWARD_LAST_SHARE))
+        share = share->next;
+    share->flags |= FORWARD_BARRIER;
+}
+
 static void settle(struct forward_request *r, enum forward_outcome outcome)
 {
     ASSERT(r->state != DONE); /* Each request gets exactly one outcome. */
     r->state = DONE;
     r->outcome = (uint8_t)outcome;
+    if ((r->flags & FORWARD_SHARE) && outcome != FORWARD_REPLIED)
+        hold_behind_bundle(r);
 }
 
 static void pause_for(struct forward *f, unsigned shift)
@@ -89,11 +97,9 @@ static bool try_send(struct forward *f, struct forward_request *r)
 {
     if (f->retry_at || (f->in_flight && (f->draining || f->in_flight >= f->window)))
         return false;
-    if (f->first && r != f->first && (f->first->flags & FORWARD_BATCH))
-        return false;
-    bool hopeless = false;
-    struct forward_lane *lane = f->driver->route(f, r, &hopeless);
-    if (hopeless)
+    bool is_share = r->flags & FORWARD_SHARE, hopeless = is_share && r->map_version != f->driver->map_version;
+    struct forward_lane *lane = hopeless ? NULL : f->driver->route(f, r, &hopeless);
+    if (hopeless || (is_share && !lane))
         settle(r, FORWARD_FAILED);
     else if (!lane)
         pause_for(f, PAUSE_SHIFT_MAX);
@@ -114,32 +120,65 @@ static void offer_batch(struct forward *f)
     struct forward_request *batch = n > 1 ? f->driver->merge(f, n) : NULL;
     if (!batch)
         return;
-    batch->flags = FORWARD_BATCH | (flags & FORWARD_WRITES);
+    batch->flags = FORWARD_BARRIER | (flags & FORWARD_WRITES);
     batch->arrived = f->first->arrived;
     batch->next = f->first;
     f->first = f->cursor = batch;
     f->bytes += batch->size;
 }
 
+static void send_from_cursor(struct forward *f)
+{
+    for (struct forward_request *r; (r = f->cursor); f->cursor = r->next)
+        if ((r->state == WAITING ? !try_send(f, r) : r->outcome == FORWARD_UNKNOWN) || (r->flags & FORWARD_BARRIER))
+            return;
+}
+
 static void send_waiting(struct forward *f)
 {
     if (f->in_flight == 0 && f->first && (f->first->flags & FORWARD_MERGEABLE))
         offer_batch(f);
-    for (struct forward_request *r; (r = f->cursor); f->cursor = r->next)
-        if (r->state == WAITING ? !try_send(f, r) : r->outcome == FORWARD_UNKNOWN)
-            return;
+    send_from_cursor(f);
+}
+
+/* Returns the last request of the list. */
+static struct forward_request *admit(struct forward *f, struct forward_request *r, msec_t arrived)
+{
+    for (;; r = r->next) {
+        r->arrived = arrived;
+        r->map_version = f->driver->map_version;
+        f->bytes += r->size;
+        if (!r->next)
+            return r;
+    }
 }
 
 void forward_submit(struct forward *f, struct forward_request *r)
 {
-    r->arrived = f->driver->now;
-    if (!f->first && !f->retry_at && (r->flags & FORWARD_SPANS))
+    if (!f->first && !f->retry_at && (r->flags & FORWARD_LINGERS))
         f->retry_at = f->driver->now;
     *(f->first ? &f->last->next : &f->first) = r;
-    f->last = r;
-    f->bytes += r->size;
-    if (!f->cursor && !try_send(f, r))
-        f->cursor = r;
+    f->last = admit(f, r, f->driver->now);
+    if (f->cursor)
+        return;
+    f->cursor = r;
+    send_from_cursor(f);
+}
+
+void forward_prepend(struct forward *f, struct forward_request *r, msec_t arrived)
+{
+    struct forward_request *last = admit(f, r, arrived);
+    last->next = f->first;
+    if (!f->first)
+        f->last = last;
+    f->first = f->cursor = r;
+}
+
+void forward_preset(struct forward_request *r, enum forward_outcome outcome, struct bytes reply)
+{
+    settle(r, outcome);
+    if (reply.n)
+        r->reply = bytes_of(mem_dup(reply.p, reply.n), reply.n);
 }
 
 /* ---- answers ---- */
@@ -157,11 +196,9 @@ static void finish_first(struct forward *f, struct bytes reply)
 
 static void take_reply(struct forward *f, struct forward_request *r, struct bytes reply)
 {
-    settle(r, FORWARD_REPLIED);
+    forward_preset(r, FORWARD_REPLIED, r == f->first ? BYTES("") : reply);
     if (r == f->first)
         finish_first(f, reply);
-    else if (reply.n)
-        r->reply = bytes_of(mem_dup(reply.p, reply.n), reply.n);
 }
 
 void forward_answer_merged(struct forward *f, struct forward_request *r, struct bytes reply)
@@ -196,9 +233,19 @@ void forward_replied(struct forward *f, struct forward_lane *lane, struct bytes 
 {
     struct forward_request *r = take_sent(f, lane);
     f->replied_at = f->driver->now;
-    f->window += f->window < WINDOW_MAX;
+    f->window += f->window < FORWARD_WINDOW_MAX;
     take_reply(f, r, reply);
     advance(f);
+}
+
+/* As after a refusal, the session refuses the requests behind it. */
+void forward_stopped(struct forward *f, struct forward_lane *lane, struct bytes reply)
+{
+    ASSERT(lane->first->flags & FORWARD_SHARE);
+    hold_behind_bundle(lane->first);
+    f->cursor = f->first;
+    f->draining = true;
+    forward_replied(f, lane, reply);
 }
 
 /* The window starts small again. Otherwise each refusal in a long pipeline would resend all of it. */
@@ -210,7 +257,7 @@ static struct forward_request *take_back(struct forward *f, struct forward_lane 
     f->cursor = f->first;
     f->draining = true;
     f->window = 1;
-    if (why == FORWARD_BEHIND)
+    if (why == FORWARD_BEHIND && !(r->flags & FORWARD_SHARE))
         return r;
     if (r->flags & FORWARD_PINNED) {
         settle(r, FORWARD_FAILED);
@@ -290,6 +337,15 @@ void forward_wake(struct forward *f)
         f->retry_at = f->driver->now;
 }
 
+/* For a request that has been taken back from its lane, and would otherwise wait for another timeout. */
+static void time_out(struct forward_request *r)
+{
+    if (r->state == WAITING)
+        settle(r, FORWARD_TIMED_OUT);
+    else if ((r->flags & FORWARD_SHARE) && r->outcome == FORWARD_FAILED)
+        r->outcome = FORWARD_TIMED_OUT;
+}
+
 void forward_tick(struct forward *f)
 {
     if (f->retry_at <= f->driver->now)
@@ -300,8 +356,7 @@ void forward_tick(struct forward *f)
         if (r->state == SENT) {
             empty_lane(f, r->lane, false);
             for (struct forward_request *sent = r; sent; sent = sent->next_in_lane)
-                if (sent->state == WAITING) /* Otherwise each of them would wait for another timeout. */
-                    settle(sent, FORWARD_TIMED_OUT);
+                time_out(sent);
             f->driver->abandon(f, r->lane);
         } else if (r->state == WAITING) {
             settle(r, FORWARD_TIMED_OUT);

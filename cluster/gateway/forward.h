@@ -12,6 +12,9 @@
  *     all lanes are empty. No request can therefore overtake a refused one.
  *  4. No request after one with an unknown outcome is sent before the driver has been told.
  *  5. Only the parts of a batch overtake an earlier request, and only a deferrable one.
+ *  6. The shares of a bundle are neighbors in the queue. Each is sent at most once, and only under the slot map that it
+ *     was made for. If one fails or stops, nothing behind the bundle is sent until the driver has put the commands that
+ *     have not run in its place.
  *
  * This runs for every request, so it calls its driver directly instead of returning a list of actions. */
 #pragma once
@@ -26,10 +29,13 @@ enum forward_flags {
     FORWARD_BLOCKS = 1 << 3,    /* It has no timeout while it is SENT. */
     FORWARD_PINNED = 1 << 4,    /* It is meant for `peer`, and fails if that peer refuses it or is lost. */
     FORWARD_MERGEABLE = 1 << 5, /* It may become part of a batch, but only once. */
-    FORWARD_BATCH = 1 << 6,     /* It tries to run the requests behind it, and nothing else is sent until it is done. */
-    FORWARD_DEFERRABLE =
-        1 << 7,             /* A batch may include requests from both sides of it, and it is then sent afterward. */
-    FORWARD_SPANS = 1 << 8, /* It needs several shards, so it waits until the next tick for a chance to be merged. */
+    FORWARD_BARRIER = 1 << 6,   /* No later request is sent until it has been finished. */
+    /* A batch may include requests from both sides of it, and it is then sent afterward. */
+    FORWARD_DEFERRABLE = 1 << 7,
+    FORWARD_SPANS = 1 << 8,       /* It needs several shards. */
+    FORWARD_LINGERS = 1 << 9,     /* In an empty queue, it waits until the next tick for a chance to be merged. */
+    FORWARD_SHARE = 1 << 10,      /* It is a bundle's commands for one node. It must also be pinned. */
+    FORWARD_LAST_SHARE = 1 << 11, /* It is the last share of its bundle. */
 };
 
 /* The values are part of FRAME_REFUSED. */
@@ -42,7 +48,7 @@ enum forward_refusal {
 
 enum forward_outcome { FORWARD_REPLIED, FORWARD_FAILED, FORWARD_TIMED_OUT, FORWARD_UNKNOWN };
 
-enum { FORWARD_NO_PEER = -1 };
+enum { FORWARD_NO_PEER = -1, FORWARD_WINDOW_MAX = 4096 }; /* the latter: requests in flight */
 
 /* The driver allocates it, sets the first four fields and zeroes the others. */
 struct forward_request {
@@ -52,6 +58,7 @@ struct forward_request {
     int peer;    /* if not FORWARD_NO_PEER, it overrides the slot's owner; a redirect sets it */
     bool asking; /* The redirect was FORWARD_ASK. */
     uint8_t attempts, state, outcome;
+    uint64_t map_version; /* when it was queued */
     struct forward_request *next, *next_in_lane;
     struct forward_lane *lane; /* while it is SENT */
     msec_t arrived, sent;
@@ -97,9 +104,15 @@ void forward_init(struct forward *, const struct forward_driver *);
 /* Empties the queue and its lanes without calling the driver. Returns the requests, linked by `next`. */
 struct forward_request *forward_clear(struct forward *);
 
-void forward_submit(struct forward *, struct forward_request *take); /* never calls `finish` */
-/* These two answer the first request of the lane, which must exist. `peer` is the target of a redirect. */
+/* Takes a request, or the shares of a bundle, linked by `next`. It never calls `finish`. */
+void forward_submit(struct forward *, struct forward_request *take);
+/* Only for the `finish` of a last share: puts these requests, which are linked by `next`, at the head of the queue. */
+void forward_prepend(struct forward *, struct forward_request *take, msec_t arrived);
+/* Before forward_prepend: the request will not be sent, because its outcome is known. The reply is copied. */
+void forward_preset(struct forward_request *, enum forward_outcome, struct bytes reply);
+/* These three answer the first request of the lane, which must exist. `peer` is the target of a redirect. */
 void forward_replied(struct forward *, struct forward_lane *, struct bytes reply);
+void forward_stopped(struct forward *, struct forward_lane *, struct bytes reply); /* A share has run only in part. */
 void forward_refused(struct forward *, struct forward_lane *, enum forward_refusal, int peer);
 /* The lane has ended, and `route` no longer returns it. `orderly` means that none of its requests has run. */
 void forward_lost(struct forward *, struct forward_lane *, bool orderly);

@@ -9,7 +9,7 @@
 #include "common/memory/blob.h"
 
 enum {
-    FRAME_VERSION = 2, /* the newest version of the protocol; a link falls back to an older one */
+    FRAME_VERSION = 3, /* the newest version of the protocol; a link falls back to an older one */
     FRAME_HEADER = 12,
     FRAME_SESSIONS = 1 << 22,   /* on one link */
     FRAME_WINDOW = 1024 * 1024, /* A session sends no more while this many bytes are in flight. */
@@ -36,7 +36,7 @@ enum frame_kind {
     FRAME_KINDS,
 };
 
-/* The flags of FRAME_REQUEST. All others require FRAME_FIRST. */
+/* The flags of FRAME_REQUEST. All others except FRAME_BUNDLE require FRAME_FIRST. */
 enum frame_flags {
     FRAME_FIRST = 1 << 0, /* No earlier request is unanswered, so the session stops refusing. */
     FRAME_ASKING = 1 << 1,
@@ -44,6 +44,7 @@ enum frame_flags {
     FRAME_NOTED = 1 << 3,      /* The prefix is a note. */
     FRAME_EXEC = 1 << 4,       /* The prefix has a stamp and a slot for each watch. The queued commands precede EXEC. */
     FRAME_READS_HERE = 1 << 5, /* A read across shards, which a gateway sends only to its own node. */
+    FRAME_BUNDLE = 1 << 6,     /* Since version 3, and without the flags above: see bundle.h. */
 };
 
 /* The flag of FRAME_REPLY, which earlier releases neither set nor read. It means that no script of the request has

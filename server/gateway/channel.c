@@ -1,5 +1,5 @@
 /* Channels (see channel.h): the driver of cluster/gateway/forward.h. */
-#include "server/gateway/inner.h"
+#include "server/gateway/channel_inner.h"
 
 #include "common/assert.h"
 #include "common/memory/alloc.h"
@@ -34,43 +34,6 @@ struct lane {
 struct contact {
     struct lane *lane;
     bool wrote;
-};
-
-struct gateway_channel {
-    struct forward queue;
-    struct gateway *gateway;
-    struct client *client;    /* NULL once it is closed */
-    struct contact *contacts; /* by peer */
-    int contacts_n;
-    size_t pipelined;   /* requests */
-    size_t reply_bytes; /* in the blobs of its lanes and requests */
-    bool outdated;
-    bool deserted;         /* channel_review has found that its client has left. */
-    bool may_have_strayed; /* The reply to a write has lacked FRAME_CONFINED. */
-    uint64_t identity_version, acl_version;
-    struct buf identity;
-    const struct gateway_channel_events *events;
-    void *ctx;
-    int64_t committed_offset; /* the client's write_offset when it was last known to be committed */
-    uint64_t fence_resets;    /* at that time */
-    struct list_node in_gateway, in_committing;
-    struct heap_node timer, in_due;
-    int64_t number; /* in the order of creation */
-};
-
-struct request {
-    struct forward_request forward;
-    struct gateway_peer *peer; /* that it was last routed to, or NULL */
-    char *refusal;             /* the error text with which that peer refused it, or NULL */
-    struct blob *reply;        /* NULL unless it is large */
-    void (*done)(void *ctx, const struct gateway_answer *);
-    void *ctx;
-    unsigned frame_flags;
-    bool oversized; /* It or its reply has exceeded a limit of the client. */
-    bool pipelined;
-    bool reads_shards; /* It only reads, and spans shards, so its first attempt runs on this node. */
-    uint16_t merged;   /* of a batch, the number of requests that it covers, including deferrable ones */
-    char payload[];
 };
 
 static void read_clock(struct gateway *g)
@@ -298,7 +261,10 @@ static bool receive_reply(struct gateway_channel *ch, struct lane *lane, const s
     if (lane->reply.blob && !frame_add_piece(&lane->reply, f))
         return false;
     r->reply = frame_take_pieces(&lane->reply);
-    forward_replied(&ch->queue, &lane->queue, r->reply ? BYTES("") : f->payload);
+    bool stopped = false;
+    if (r->share && !share_receive(r, f->payload, &stopped))
+        return false;
+    (stopped ? forward_stopped : forward_replied)(&ch->queue, &lane->queue, r->reply ? BYTES("") : f->payload);
     return true;
 }
 
@@ -407,7 +373,7 @@ static struct forward_lane *on_route(struct forward *f, struct forward_request *
         p = g->peers[PEER_SELF];
     }
     request->peer = p;
-    if (!p)
+    if (!p || (request->share && !share_may_use(&p->requests)))
         return NULL;
     if (g->draining && (r->flags & FORWARD_WRITES) && !client_is_session(ch->client)) {
         ((struct request *)r)->peer = g->peers[PEER_SELF];
@@ -437,6 +403,9 @@ static void on_send(struct forward *f, struct forward_lane *queue, struct forwar
     struct lane *lane = (struct lane *)queue;
     const struct request *request = (struct request *)r;
     send_identity(ch, lane);
+    if (request->frame_flags & FRAME_BUNDLE)
+        share_sending(request->share);
+    ch->gateway->requests_sent += request->peer->index != PEER_SELF;
     if (r->flags & FORWARD_WRITES)
         ch->contacts[request->peer->index].wrote = true;
     unsigned flags = request->frame_flags | (first ? FRAME_FIRST : 0) | (r->asking ? FRAME_ASKING : 0);
@@ -458,9 +427,11 @@ static void on_abandon(struct forward *f, struct forward_lane *queue)
     report_loss((struct gateway_channel *)f, (struct lane *)queue);
 }
 
-static void request_free(struct gateway *g, struct request *r)
+void request_free(struct gateway_channel *ch, struct request *r)
 {
-    g->stats.queued_bytes -= r->forward.size;
+    ch->gateway->stats.queued_bytes -= r->forward.size;
+    if (r->reply)
+        drop_reply(ch, r->reply);
     if (r->refusal)
         mem_free(r->refusal);
     mem_free(r);
@@ -473,8 +444,10 @@ static void channel_close(struct gateway_channel *ch)
             link_note_orphans(ch->contacts[i].lane->link);
     for (struct forward_request *r = forward_clear(&ch->queue), *next; r; r = next) {
         next = r->next;
-        drop_reply(ch, ((struct request *)r)->reply);
-        request_free(ch->gateway, (struct request *)r);
+        if (r->flags & FORWARD_SHARE)
+            share_drop((struct request *)r);
+        else
+            request_free(ch, (struct request *)r);
     }
     for (int i = 0; i < ch->contacts_n; i++)
         if (ch->contacts[i].lane)
@@ -554,20 +527,26 @@ static void on_finish(struct forward *f, struct forward_request *take, enum forw
     ASSERT(ch->client);
     ASSERT(ch->pipelined >= r->pipelined);
     ch->pipelined -= r->pipelined;
-    if (r->reply) {
-        reply = blob_bytes(r->reply);
+    if (r->share) {
+        share_finish(r, outcome);
+        return;
+    }
+    struct blob *large = r->reply; /* The answer may close the channel, which must then hold no reply. */
+    r->reply = NULL;
+    if (large) {
+        reply = blob_bytes(large);
         ch->reply_bytes -= reply.n;
     }
     if (r->merged && outcome != FORWARD_UNKNOWN) {
         finish_batch(ch, r, reply);
     } else if (outcome == FORWARD_REPLIED) {
         ch->gateway->stats.forwarded += r->peer->index != PEER_SELF;
-        answer(ch->client, r, &(struct gateway_answer){ GATEWAY_REPLIED, reply, r->peer->id, r->reply });
+        answer(ch->client, r, &(struct gateway_answer){ GATEWAY_REPLIED, reply, r->peer->id, large });
     } else {
         fail(ch, r, outcome);
     }
-    blob_unref(r->reply);
-    request_free(ch->gateway, r);
+    blob_unref(large);
+    request_free(ch, r);
 }
 
 /* ---- clients that have left ---- */
@@ -698,7 +677,9 @@ bool channels_await_writes(const struct gateway *g)
 {
     LIST_EACH(&g->channels, at) {
         const struct gateway_channel *ch = LIST_ITEM(at, struct gateway_channel, in_gateway);
-        if (ch->client && !client_is_session(ch->client) && forward_awaits_write(&ch->queue))
+        const struct request *first = (const struct request *)ch->queue.first;
+        if (first && !client_is_session(ch->client) &&
+            (forward_awaits_write(&ch->queue) || (first->share && share_follows_write(first))))
             return true;
     }
     return false;
@@ -761,7 +742,7 @@ bool channel_has_pipeline(const struct gateway_channel *ch)
 
 size_t channel_memory(const struct gateway_channel *ch)
 {
-    return ch ? ch->queue.bytes + (ch->pipelined * sizeof(struct request)) + ch->reply_bytes : 0;
+    return ch ? ch->queue.bytes + (ch->pipelined * sizeof(struct request)) + ch->reply_bytes + ch->bundle_bytes : 0;
 }
 
 /* The gateway chooses how far it reads ahead, so that alone must not make maxmemory-clients evict a client. */
@@ -813,7 +794,7 @@ void channel_unwatch(struct gateway_channel *ch)
 
 /* ---- requests ---- */
 
-static size_t command_size(int argc, const struct bytes *argv)
+size_t request_command_size(int argc, const struct bytes *argv)
 {
     size_t size = strlen("*\r\n") + num_digits10((uint64_t)argc);
     for (int i = 0; i < argc; i++)
@@ -821,60 +802,67 @@ static size_t command_size(int argc, const struct bytes *argv)
     return size;
 }
 
-static void put(struct request *r, struct bytes b)
-{
-    if (b.n)
-        memcpy(r->payload + r->forward.size, b.p, b.n);
-    r->forward.size += b.n;
-}
-
-static void put_length(struct request *r, char type, size_t n)
+void request_put_length(struct request *r, char type, size_t n)
 {
     char line[32] = { type };
-    put(r, bytes_of(line, 1 + num_format_u64(line + 1, n)));
-    put(r, BYTES("\r\n"));
+    request_put(r, bytes_of(line, 1 + num_format_u64(line + 1, n)));
+    request_put(r, BYTES("\r\n"));
 }
 
-static void put_command(struct request *r, int argc, const struct bytes *argv)
+void request_put_command(struct request *r, int argc, const struct bytes *argv)
 {
-    put_length(r, '*', (size_t)argc);
+    request_put_length(r, '*', (size_t)argc);
     for (int i = 0; i < argc; i++) {
-        put_length(r, '$', argv[i].n);
-        put(r, argv[i]);
-        put(r, BYTES("\r\n"));
+        request_put_length(r, '$', argv[i].n);
+        request_put(r, argv[i]);
+        request_put(r, BYTES("\r\n"));
     }
 }
 
-static void put_prefix(struct request *r, struct bytes prefix, enum frame_flags meaning)
+void request_put_prefix(struct request *r, struct bytes prefix, enum frame_flags meaning)
 {
     uint64_t n = htole64(prefix.n);
-    put(r, bytes_of(&n, sizeof(n)));
-    put(r, prefix);
+    request_put(r, bytes_of(&n, sizeof(n)));
+    request_put(r, prefix);
     r->frame_flags |= meaning;
 }
 
-static struct request *request_new(size_t room, int slot, unsigned flags)
+struct request *request_new(size_t room, int slot, unsigned flags)
 {
     struct request *r = mem_alloc(sizeof(*r) + room);
     *r = (struct request){ .forward = { .flags = flags, .slot = slot, .peer = FORWARD_NO_PEER } };
     return r;
 }
 
-static void submit(struct gateway_channel *ch, struct request *r)
+static void count_queued(struct gateway_channel *ch, const struct request *first)
+{
+    for (const struct forward_request *r = &first->forward; r; r = r->next) {
+        ch->pipelined += ((const struct request *)r)->pipelined;
+        ch->gateway->stats.queued_bytes += r->size;
+    }
+}
+
+void channel_submit(struct gateway_channel *ch, struct request *r)
 {
     if (!ch->client) {
+        ASSERT(!r->share);
         mem_free(r);
         return;
     }
     if (ch->outdated && !client_is_closing(ch->client))
         update_identity(ch);
-    ch->pipelined += r->pipelined;
-    ch->gateway->stats.queued_bytes += r->forward.size;
+    count_queued(ch, r);
     read_clock(ch->gateway);
     forward_submit(&ch->queue, &r->forward);
     if (r->forward.size > FRAME_PIECE_MAX)
         client_memory_changed(ch->client);
     schedule(ch);
+}
+
+void channel_prepend(struct gateway_channel *ch, struct request *r, msec_t arrived)
+{
+    count_queued(ch, r);
+    forward_prepend(&ch->queue, &r->forward, arrived);
 }
 
 static bool needs_locks(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
@@ -898,17 +886,14 @@ static void note_read(struct gateway_channel *ch, struct request *r, const struc
 
 void channel_pipeline(struct gateway_channel *ch, const struct gateway_request *q, int slot, unsigned flags)
 {
-    struct request *r = request_new(q->frame.n ? q->frame.n : command_size(q->argc, q->argv), slot, flags);
+    struct request *r = request_new(request_size_of(q), slot, flags);
     r->pipelined = true;
     if (flags & FORWARD_PINNED)
         r->forward.peer = PEER_SELF;
     else if (q->slot < 0)
         note_read(ch, r, q->cmd, q->argc, q->argv);
-    if (q->frame.n)
-        put(r, q->frame);
-    else
-        put_command(r, q->argc, q->argv);
-    submit(ch, r);
+    request_put_copy(r, q);
+    channel_submit(ch, r);
 }
 
 static struct bytes payload_of(const struct forward_request *r)
@@ -916,9 +901,17 @@ static struct bytes payload_of(const struct forward_request *r)
     return bytes_of(((const struct request *)r)->payload, r->size);
 }
 
+/* A batch takes one round trip less if the gateway's own node coordinates it. */
+static bool leads_better(struct gateway *g, const struct forward_request *r, const struct forward_request *leader)
+{
+    const struct gateway_peer *self = g->peers[PEER_SELF];
+    if (!(r->flags & leader->flags & FORWARD_WRITES))
+        return r->flags & FORWARD_WRITES;
+    return peer_by_slot(g, r->slot) == self && peer_by_slot(g, leader->slot) != self;
+}
+
 /* Each change of shard costs a round trip, but a batch with writes costs locks and records. Returns the request that
- * leads the batch to its coordinator, which is the first write if there is one, or NULL if a batch is not worthwhile.
- */
+ * leads the batch to its coordinator, which is a write if there is one, or NULL if a batch is not worthwhile. */
 static const struct forward_request *choose_leader(struct gateway *g, const struct forward_request *first, unsigned n)
 {
     enum { READ_CHANGES_MIN = 2, WRITE_CHANGES_MIN = 8, SPANNING_WRITE_CHANGES = 4, BYTES_MAX = 256 * 1024 };
@@ -927,7 +920,7 @@ static const struct forward_request *choose_leader(struct gateway *g, const stru
     for (; n > 0; n--, r = r->next) {
         if (r->flags & FORWARD_DEFERRABLE)
             continue;
-        if (r->flags & ~leader->flags & FORWARD_WRITES)
+        if (leads_better(g, r, leader))
             leader = r;
         if (r->flags & FORWARD_SPANS)
             changes += r->flags & FORWARD_WRITES ? SPANNING_WRITE_CHANGES : 1;
@@ -955,8 +948,8 @@ static struct forward_request *on_merge(struct forward *f, unsigned n)
         if (!(r->flags & FORWARD_DEFERRABLE))
             (void)buf_append(&note, payload_of(r));
     struct request *batch = request_new(sizeof(uint64_t) + note.n + leader->size, leader->slot, 0);
-    put_prefix(batch, buf_bytes(&note), FRAME_NOTED);
-    put(batch, payload_of(leader));
+    request_put_prefix(batch, buf_bytes(&note), FRAME_NOTED);
+    request_put(batch, payload_of(leader));
     buf_done(&note);
     batch->merged = (uint16_t)n;
     batch->pipelined = true;
@@ -970,7 +963,8 @@ static struct request *ask_begin(const struct gateway_ask *ask, size_t room)
 {
     unsigned flags = FORWARD_PARALLEL | (ask->flags & GATEWAY_WRITES ? FORWARD_WRITES : 0) |
                      (ask->flags & GATEWAY_BLOCKS ? FORWARD_BLOCKS : 0) | (ask->node ? FORWARD_PINNED : 0);
-    struct request *r = request_new(sizeof(uint64_t) + room + command_size(ask->argc, ask->argv), ask->slot, flags);
+    struct request *r =
+        request_new(sizeof(uint64_t) + room + request_command_size(ask->argc, ask->argv), ask->slot, flags);
     r->done = ask->done;
     r->ctx = ask->ctx;
     r->frame_flags = ask->flags & GATEWAY_UNCHECKED ? FRAME_UNCHECKED : 0;
@@ -979,20 +973,20 @@ static struct request *ask_begin(const struct gateway_ask *ask, size_t room)
 
 static void ask_end(struct gateway_channel *ch, const struct gateway_ask *ask, struct request *r)
 {
-    put_command(r, ask->argc, ask->argv);
+    request_put_command(r, ask->argc, ask->argv);
     if (r->frame_flags)
         r->forward.flags |= FORWARD_ALONE;
     if (ask->node && gateway_is_running(ch->gateway))
         r->forward.peer = peer_by_id(ch->gateway, ask->node)->index;
     ch->outdated |= !ch->queue.first;
-    submit(ch, r);
+    channel_submit(ch, r);
 }
 
 void gateway_ask(struct gateway_channel *ch, const struct gateway_ask *ask)
 {
     struct request *r = ask_begin(ask, ask->note.n);
     if (ask->note.n)
-        put_prefix(r, ask->note, FRAME_NOTED);
+        request_put_prefix(r, ask->note, FRAME_NOTED);
     if (!ask->node && ask->argc > 2)
         note_read(ch, r, command_resolve_whole(ask->argv, ask->argc), ask->argc, ask->argv);
     ask_end(ch, ask, r);
@@ -1004,13 +998,13 @@ void channel_ask_exec(struct gateway_channel *ch, const struct gateway_ask *ask,
     const struct kept *k;
     size_t room = watches.n;
     for (int i = 0; (k = multi_at(ch->client, i, &cmd)); i++)
-        room += command_size(k->argc, k->argv);
+        room += request_command_size(k->argc, k->argv);
     struct request *r = ask_begin(ask, room);
-    put_prefix(r, watches, FRAME_EXEC);
+    request_put_prefix(r, watches, FRAME_EXEC);
     if (!watches.n)
         note_read(ch, r, command_resolve_whole(ask->argv, ask->argc), ask->argc, ask->argv);
     for (int i = 0; (k = multi_at(ch->client, i, &cmd)); i++)
         if (!front_keeps_queued(cmd))
-            put_command(r, k->argc, k->argv);
+            request_put_command(r, k->argc, k->argv);
     ask_end(ch, ask, r);
 }

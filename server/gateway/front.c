@@ -182,8 +182,13 @@ void gateway_relay(struct client *c, const struct gateway_answer *a)
 
 void front_answered(struct client *c, const struct gateway_answer *a)
 {
-    struct front *f = client_extra(c);
     gateway_relay(c, a);
+    front_relayed(c);
+}
+
+void front_relayed(struct client *c)
+{
+    struct front *f = client_extra(c);
     if (c->pushes && c->conn)
         client_flush_pushes(c);
     bool idle = !channel_has_pipeline(f->channel);
@@ -300,7 +305,7 @@ static gateway_handler *choose_handler(struct client *c, const struct gateway_re
 }
 
 /* True if gates_pass_client would pass the request, and nothing about the client applies to this request alone. */
-static bool may_pipeline(const struct client *c, const struct gateway_request *r)
+bool front_may_pipeline(const struct client *c, const struct gateway_request *r)
 {
     int at;
     if ((c->flags & (CLIENT_AUTHENTICATED | CLIENT_MULTI)) != CLIENT_AUTHENTICATED || client_skips_one_reply(c) ||
@@ -323,14 +328,14 @@ static bool defers_message(const struct client *c, const struct gateway_request 
 }
 
 /* A batch takes only data commands that need one round of steps. */
-static unsigned merging_flags(const struct gateway_request *r, struct gateway_slots slots)
+static unsigned merging_flags(const struct client *c, const struct gateway_request *r, struct gateway_slots slots)
 {
     const struct command *row = r->cmd->row;
     if (slots.first < 0 || !(row->flags & (CMD_READ | CMD_WRITE)) ||
         (row->flags & (CMD_ADMIN | CMD_BLOCKING | CMD_MOVABLE_KEYS | CMD_SCRIPT | CMD_NOSCRIPT)) ||
         (slots.several && row->routing != ROUTING_SPLIT))
         return 0;
-    return FORWARD_MERGEABLE | (slots.several_shards ? FORWARD_SPANS : 0);
+    return FORWARD_MERGEABLE | (slots.several_shards ? FORWARD_SPANS : 0) | (c->gathered ? FORWARD_LINGERS : 0);
 }
 
 static enum gateway_way pipeline(struct client *c, const struct gateway_request *r)
@@ -341,6 +346,10 @@ static enum gateway_way pipeline(struct client *c, const struct gateway_request 
         wait_hold(c);
         return GATEWAY_HERE;
     }
+    if (front_bundle(c, r)) {
+        c->flags |= CLIENT_FORWARDING;
+        return GATEWAY_TAKEN;
+    }
     unsigned flags = front_may_write(r->cmd) ? FORWARD_WRITES : 0;
     struct gateway_slots slots =
         r->slot >= 0 ? (struct gateway_slots){ .first = r->slot } : gateway_slots_of(c, r->cmd, r->argc, r->argv);
@@ -349,7 +358,7 @@ static enum gateway_way pipeline(struct client *c, const struct gateway_request 
     } else if (front_is_relaxed(c)) {
         flags |= r->slot >= 0 ? FORWARD_PARALLEL : 0;
     } else if (!c->tracking) {
-        flags |= merging_flags(r, slots);
+        flags |= merging_flags(c, r, slots);
     }
     if ((flags & FORWARD_DEFERRABLE) || is_for_shard_channel(r))
         ((struct front *)client_extra(c))->publisher = r->cmd;
@@ -386,7 +395,7 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (r->cmd && r->slot < 0 && !(c->flags & CLIENT_MULTI))
         gateway_note_writes(c, r->cmd, r->argc, r->argv);
-    if ((handler == gateway_forward || defers_message(c, r)) && may_pipeline(c, r))
+    if ((handler == gateway_forward || defers_message(c, r)) && front_may_pipeline(c, r))
         return (struct gateway_plan){ pipeline(c, r), NULL };
     await_replies(c);
     if (f->channel && !c->wait && (handler || r->slot < 0))

@@ -7,6 +7,7 @@
 #include "server/clients/listeners.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/cluster/cluster.h"
+#include "server/gateway/claims.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/direct.h"
 #include "server/gateway/outside_replicas.h"
@@ -95,6 +96,7 @@ struct gateway *gateway_new(struct node *node)
     clock_random(&g->stamp_base, sizeof(g->stamp_base));
     peers_init(g);
     channels_init(g);
+    claims_start(g);
     direct_init(g);
     check_membership(g);
     drivers_observe(node, &observer);
@@ -108,6 +110,7 @@ void gateway_free(struct gateway *g)
     inbound_links_free(g);
     peers_done(g);
     channels_sweep(g);
+    claims_stop(g);
     heap_done(&g->timers);
     mem_free(g);
 }

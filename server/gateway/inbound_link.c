@@ -214,7 +214,7 @@ void inbound_links_shutdown(struct gateway *g)
         for (uint32_t i = 0; i < in->slots_n; i++) {
             struct session *s = in->slots[i].session;
             if (s)
-                session_send_pieces(s, SIZE_MAX);
+                session_flush(s);
             if (s && (session_is_running(s) || client_is_closing(s->client)))
                 inbound_close_session(in, i);
             detach(&in->slots[i]);

@@ -46,6 +46,7 @@ struct gateway_peer {
     char id[CLUSTER_NAME + 1];
     struct gateway_link requests, messages;
     uint64_t known_changes; /* the latest count from that node (cluster/gateway/changes.h) */
+    unsigned share;         /* its place in the bundle that is being formed, if it has one there */
 };
 
 /* The accepted end of another gateway's link. The inbound link for PEER_SELF has neither a connection nor a client. */
@@ -66,9 +67,9 @@ struct inbound_link {
 struct gateway {
     bool used; /* Until then, an event loop iteration does nothing here. */
     bool stopped, is_member;
-    bool dismisses; /* The node has left the cluster, and has yet to disconnect its clients. */
+    bool dismisses;  /* The node has left the cluster, and has yet to disconnect its clients. */
     bool serves_all; /* cluster_served has all slots. */
-    bool draining; /* The node is shutting down, so the writes of its own clients are not sent. */
+    bool draining;   /* The node is shutting down, so the writes of its own clients are not sent. */
     struct node *node;
     const struct cluster *cluster;
     struct gateway_stats stats;
@@ -82,6 +83,7 @@ struct gateway {
     int peers_n;
     int *peer_of_slot; /* a cache with the peer's index + 1, or NULL */
     msec_t links_due;
+    unsigned requests_sent; /* to other nodes, since links_flush */
     const struct gateway_message_events *listeners[GATEWAY_TOPICS];
 
     struct forward_driver driver;
@@ -97,9 +99,12 @@ struct gateway {
     struct writer_ops reply_ops; /* those of a writer_buf, with error statistics */
     struct inbound_link local;
     struct list inbound_links;
-    struct list attended; /* sessions that have pushes, wait for room on their link or are closing */
+    struct list attended;       /* sessions that have pushes, wait for room on their link or are closing */
     struct list awaiting_whole; /* the waits of direct_holds_session */
-    uint64_t stamp_base;  /* random; a session's stamp is this plus its client ID */
+    uint64_t stamp_base;        /* random; a session's stamp is this plus its client ID */
+
+    struct changes *changes; /* becomes node->changes at the first read across shards */
+    uint64_t noted_resets;   /* of the fence, which `changes` has noted */
 
     struct conn_handler replica_handler; /* outside_replicas.c */
     bool has_outside_replicas;           /* Some client may have CLIENT_LEFT_GATEWAY. */
@@ -124,7 +129,7 @@ struct gateway_peer *peer_by_slot(struct gateway *, int slot); /* NULL if the sl
 void peers_forget_slots(struct gateway *);
 /* Asks for a link that is not up. Returns false if an attempt has just failed, or if the node is known to be down. */
 bool link_request(struct gateway_link *);
-bool link_check(struct gateway_peer *); /* Returns false, and asks for a new link, if the last one failed. */
+bool link_check(struct gateway_peer *);         /* Returns false, and asks for a new link, if the last one failed. */
 bool link_is_dead(const struct gateway_link *); /* Its output does not reach the other host. */
 void link_note_orphans(struct gateway_link *);  /* It was given a write whose client has left. */
 void messages_lost(struct gateway *, const char *peer, const char *refusal); /* tells all listeners */
@@ -142,7 +147,7 @@ void channels_init(struct gateway *);
 void channels_tick(struct gateway *);
 void channels_wake(struct gateway *);
 bool channels_await_writes(const struct gateway *); /* A client of this gateway has a write in flight. */
-void channels_sweep(struct gateway *);                                /* frees those that were closed */
+void channels_sweep(struct gateway *);              /* frees those that were closed */
 bool lanes_receive(struct gateway_link *, const struct link_frame *); /* false: a protocol error */
 void lanes_receive_large(struct gateway *, uint32_t session, unsigned flags, struct blob *take); /* a local reply */
 void lanes_end(struct gateway_link *, bool orderly);
@@ -172,13 +177,15 @@ struct front {
     struct gateway_watch *watches; /* sorted by slot */
     uint32_t watches_n;
     const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */
-    bool watches_in_multi; /* The previous request found both. */
-    bool abandoned;        /* see front_abandon */
+    bool watches_in_multi;                 /* The previous request found both. */
+    bool abandoned;                        /* see front_abandon */
     enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
 };
 
 struct gateway_plan front_intercept(struct client *, const struct gateway_request *);
 void front_answered(struct client *, const struct gateway_answer *);
+void front_relayed(struct client *); /* The replies of a bundle have been written. */
+bool front_may_pipeline(const struct client *, const struct gateway_request *);
 bool front_exempts(const struct client *, const struct gateway_answer *); /* from the fence of this node */
 void front_leaves(struct client *, bool closed);
 void front_abandon(struct client *); /* It has left while a request was waiting, so no further request may run. */
@@ -189,7 +196,9 @@ struct wait;
 void front_cancel_asks(struct wait *);                             /* a `release` for handlers that use gateway_ask */
 void front_finish_call(void *wait, const struct gateway_answer *); /* a `done` that relays the answer */
 
-/* ---- front_multi.c, front_split.c ---- */
+/* ---- front_bundle.c, front_multi.c, front_split.c ---- */
+/* Returns true if it has queued this request, and perhaps the next ones, as a bundle. */
+bool front_bundle(struct client *, const struct gateway_request *);
 gateway_handler *front_multi_handler(struct client *, const struct command_entry *); /* NULL for other commands */
 bool front_keeps_queued(const struct command_entry *); /* It concerns the connection, so EXEC does not forward it. */
 bool front_exec_is_local(struct client *);
@@ -213,21 +222,25 @@ struct session {
     struct client *client;
     struct inbound_link *inbound; /* NULL once the gateway has gone */
     uint32_t number;
-    bool invalid;  /* Its identity cannot be used on this node. */
-    bool refusing; /* until FRAME_FIRST */
-    bool awaits_room;       /* see session_has_room */
-    uint64_t answered;      /* requests */
-    msec_t watches_checked; /* for expired keys */
-    int64_t shared_offset;  /* the last write_offset that the real client got from it */
-    size_t unacknowledged;  /* bytes */
+    bool invalid;                /* Its identity cannot be used on this node. */
+    bool refusing;               /* until FRAME_FIRST */
+    bool awaits_room;            /* see session_has_room */
+    uint64_t received, answered; /* requests, including each command of a bundle */
+    msec_t watches_checked;      /* for expired keys */
+    int64_t shared_offset;       /* the last write_offset that the real client got from it */
+    size_t unacknowledged;       /* bytes */
     struct writer_buf reply, pushes;
     struct gateway_channel *channel; /* see gateway_session_channel */
-    struct frame_pieces request; /* that is arriving */
-    struct blob *large_reply;    /* that is leaving, or NULL */
-    struct link_frame unsent;    /* its rest */
+    struct frame_pieces request;     /* that is arriving */
+    struct blob *large_reply;        /* that is leaving, or NULL */
+    struct link_frame unsent;        /* its rest */
     struct list_node in_attended;
+    struct session_bundle *bundle, *last_bundle; /* that have arrived and have no reply yet */
+    unsigned bundles_n;
     /* of the current request */
     bool exempt, spans;
+    bool has_stopped;             /* It is a bundle that has run only in part. */
+    size_t earlier_replies;       /* bytes in `reply` from the same bundle */
     bool strayed;                 /* the opposite of FRAME_CONFINED */
     usec_t arrived;               /* see gateway_session_arrival; 0 if it has not been noted */
     unsigned flags;               /* enum frame_flags */
@@ -241,11 +254,21 @@ bool session_is_running(const struct session *);                   /* A command 
 void session_refuse(struct session *, enum forward_refusal, const char *text);
 bool session_has_room(struct session *); /* for the reply to another request; if not, the session is held until then */
 void session_send_pushes(struct session *);
+void session_flush(struct session *);                      /* sends all that it has before a shutdown */
 void session_send_pieces(struct session *, size_t window); /* of a large reply, until that much is unacknowledged */
 void session_leaves(struct session *);
 void sessions_attend(struct gateway *);
 
+/* ---- session_bundle.c ---- */
+bool session_expect_bundle(struct session *, struct bytes *payload); /* leaves the commands; false: a protocol error */
+bool session_is_at_bundle(const struct session *);                   /* Its next request belongs to one. */
+bool session_has_begun_bundle(const struct session *);
+void session_run_bundle(struct session *); /* inside gateway_intercept, which must return GATEWAY_TAKEN */
+void session_end_bundle(struct session *); /* completes the reply for the commands that have run */
+void session_drop_bundles(struct session *);
+
 /* ---- session_route.c ---- */
+bool gateway_has_one_shard(const struct gateway *);
 struct gateway_slots {
     int first; /* or GATEWAY_ANY_SLOT */
     bool several, several_shards;

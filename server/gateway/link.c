@@ -13,11 +13,13 @@
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/request/ahead.h"
 #include "server/request/dispatch.h"
 
 enum { TICK_MS = 100, HANDSHAKE_MS = 10000, OUT_KEPT = 128 * 1024, UNSENT_MAX = 64 * 1024 * 1024 };
 /* Numbers of retransmissions. On a local network, the first four follow after 0.2, 0.6, 1.4 and 3 seconds. */
 enum { RETRANSMISSIONS_DEAD = 2, RETRANSMISSIONS_SLOW = 3 };
+enum { BUSY_REQUESTS = 6 }; /* in one iteration */
 
 /* ---- peers ---- */
 
@@ -249,6 +251,9 @@ bool links_flush(struct gateway *g)
 {
     for (int i = PEER_SELF + 1; i < g->peers_n; i++)
         flush(&g->peers[i]->requests);
+    if (g->requests_sent >= BUSY_REQUESTS) /* The more input an iteration collects, the fuller its packets are. */
+        io_prefer_large_batches(node_io(g->node));
+    g->requests_sent = 0;
     return has_local_output(g);
 }
 
@@ -260,7 +265,7 @@ static void deliver_local(struct gateway *g, struct gateway_link *l)
     l->out = l->partial; /* Frames are never cut here, so the two buffers take turns. */
     if (!inbound_input(&g->local, buf_bytes(&frames)))
         log_warning("The gateway has sent an invalid frame to its own node");
-    dispatch_run(node_dispatch(g->node));
+    dispatch_run_unsampled(node_dispatch(g->node));
     empty(&frames);
     l->partial = frames;
 }

@@ -1,5 +1,6 @@
 gateway_sources = files(
   'channel.c',
+  'claims.c',
   'classes/blocking.c',
   'classes/broadcast.c',
   'classes/classes.c',
@@ -19,6 +20,7 @@ gateway_sources = files(
   'cross_shard_stats.c',
   'direct.c',
   'front.c',
+  'front_bundle.c',
   'front_multi.c',
   'front_split.c',
   'gateway.c',
@@ -52,5 +54,6 @@ gateway_sources = files(
   'program/task.c',
   'replicas.c',
   'session.c',
+  'session_bundle.c',
   'session_route.c',
 )

@@ -58,7 +58,7 @@ static struct writer *push_writer(struct client *c)
 
 static size_t output_bytes(const struct client *c)
 {
-    return writer_buf_bytes(&session_of(c)->reply).n;
+    return excess(writer_buf_bytes(&session_of(c)->reply).n, session_of(c)->earlier_replies);
 }
 
 static bool is_loopback(const struct client *c)
@@ -192,6 +192,10 @@ static void share_write_offset(struct session *s)
 static void request_ended(struct client *c)
 {
     struct session *s = session_of(c);
+    if (s->bundle && session_has_begun_bundle(s)) {
+        s->answered++;
+        return;
+    }
     if (gateway_awaits_messages(c, c->last_cmd))
         return;
     struct bytes reply = writer_buf_bytes(&s->reply);
@@ -209,11 +213,23 @@ static void request_ended(struct client *c)
         send_buffer(s, &s->reply, FRAME_REFUSED, s->refusal);
     else
         send_buffer(s, &s->reply, FRAME_REPLY, s->strayed ? 0 : FRAME_CONFINED);
+    s->refusing |= s->has_stopped;
+    s->has_stopped = false;
     s->refusal = FORWARD_BEHIND;
     s->exempt &= s->large_reply != NULL;
     s->spans = s->strayed = false;
     s->arrived = 0;
     session_send_pushes(s);
+}
+
+/* The gateway will send the rest of a bundle elsewhere, so it must learn how much has run. */
+void session_flush(struct session *s)
+{
+    if (session_has_begun_bundle(s) && !client_is_closing(s->client)) {
+        session_end_bundle(s);
+        send_buffer(s, &s->reply, FRAME_REPLY, FRAME_CONFINED);
+    }
+    session_send_pieces(s, SIZE_MAX);
 }
 
 /* FORWARD_ASK reveals that a key is missing, so it is fenced like a reply. */
@@ -335,6 +351,7 @@ void session_leaves(struct session *s)
         inbound_close_session(s->inbound, s->number);
     list_remove(&s->in_attended);
     gateway_session_close_channel(s->client);
+    session_drop_bundles(s);
     writer_buf_done(&s->reply);
     writer_buf_done(&s->pushes);
     buf_done(&s->prefix);
@@ -461,14 +478,20 @@ static bool receive_request(struct session *s, const struct link_frame *f)
     struct bytes payload = f->payload;
     if (s->flags || c->query.n - c->query_used > FRAME_WINDOW)
         return false;
-    if (f->flags) {
-        if (!(f->flags & FRAME_FIRST) || c->gathered || c->stash_first || session_is_running(s))
+    const unsigned flags = f->flags & ~(unsigned)FRAME_BUNDLE;
+    if (flags) {
+        if (!(flags & FRAME_FIRST) || c->gathered || c->stash_first || s->bundle || session_is_running(s))
             return false;
         s->refusing = false;
+        s->received = c->commands;
         c->last_active = gateway_now(s->inbound->gateway);
-        if (f->flags != FRAME_FIRST && !apply_flags(s, f->flags, &payload))
+        if (flags != FRAME_FIRST && (flags != f->flags || !apply_flags(s, flags, &payload)))
             return false;
     }
+    if (flags == f->flags)
+        s->received++;
+    else if (!session_expect_bundle(s, &payload))
+        return false;
     client_input(c, payload);
     return true;
 }

@@ -114,7 +114,7 @@ static void add_slot(struct slot_search *s, unsigned slot)
     s->found.all_plain &= cluster_serves(node_served(g->node), slot) && !gateway_slot_is_exported(g->node, slot);
 }
 
-static bool has_one_shard(const struct gateway *g)
+bool gateway_has_one_shard(const struct gateway *g)
 {
     const struct cluster_node *owner = cluster_owner(g->cluster, 0);
     struct cluster_node_view v = { 0 };
@@ -132,7 +132,8 @@ static bool add_keys(void *search, const struct command_entry *cmd, int argc, co
         add_slot(search, key_slot(argv[keys.refs[i].index]));
     key_refs_done(&keys);
     struct slot_search *s = search;
-    s->found.several_shards |= instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT && !has_one_shard(s->gateway);
+    s->found.several_shards |=
+        instruction_patterns(cmd, argc, argv) == PATTERNS_ANY_SLOT && !gateway_has_one_shard(s->gateway);
     return false;
 }
 
@@ -356,6 +357,12 @@ struct gateway_plan session_intercept(struct client *c, const struct gateway_req
     struct session *s = client_extra(c);
     session_send_pushes(s);
     limit_reply(s);
+    if (s->bundle && session_is_at_bundle(s)) {
+        if (!session_has_begun_bundle(s) && !session_has_room(s))
+            return (struct gateway_plan){ GATEWAY_HERE, NULL };
+        session_run_bundle(s);
+        return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
+    }
     if (session_has_room(s) &&
         (s->refusing || s->invalid || s->flags || r->slot < 0 || (node_gates(c->node) & (GATE_LOADING | GATE_STRONG)) ||
          !cluster_serves(node_served(c->node), (unsigned)r->slot)))

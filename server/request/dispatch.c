@@ -12,6 +12,7 @@
 #include "common/resp/parse_short.h"
 #include "server/clients/blocked.h"
 #include "server/clients/clients.h"
+#include "server/request/ahead.h"
 #include "server/request/dispatch_inner.h"
 #include "server/request/gates.h"
 #include "server/request/hot_keys.h"
@@ -482,7 +483,16 @@ static inline bool only_works_on_keys(const struct request *r)
     return r->keys_n && !(r->cmd->row->flags & other);
 }
 
-static struct gateway_plan ask_gateway(const struct request *r)
+/* until_sample is negative and counts back from the end of the batch. */
+static __attribute__((noinline)) void sample_batch(struct dispatch *d, unsigned end)
+{
+    while (d->until_sample < 0) {
+        const struct request *r = &d->queue[end + d->until_sample];
+        d->until_sample += hot_keys_sample(node_hot_keys(d->node), r->client, r->cmd, (int)r->argc, r->argv);
+    }
+}
+
+static inline struct gateway_request describe(const struct request *r)
 {
     struct gateway_request q = { NULL, (int)r->argc, r->argv, dispatch_frame(r), -1 };
     if (r->cmd && !((r->cmd->row->flags & CMD_CONTAINER) && q.argc > 1) && command_arity_ok(r->cmd->row, q.argc)) {
@@ -490,8 +500,115 @@ static struct gateway_plan ask_gateway(const struct request *r)
         if (r->keys_n == 1 && !r->hashes && only_works_on_keys(r))
             q.slot = (int)ks_hash_slot(r->hash);
     }
-    return gateway_intercept(r->client, &q);
+    return q;
 }
+
+/* ---- several requests of a gateway's client at once (ahead.h) ---- */
+
+static inline bool is_gathered(const struct dispatch *d, const struct request *r)
+{
+    return r < d->queue + d->n && r->client == d->asked.request->client;
+}
+
+bool dispatch_peek(const struct dispatch *d, unsigned distance, struct gateway_request *ret_request)
+{
+    if (!is_gathered(d, d->asked.request + distance))
+        return false;
+    *ret_request = describe(d->asked.request + distance);
+    return true;
+}
+
+void dispatch_take(struct dispatch *d, unsigned n)
+{
+    ASSERT(n > 0 && is_gathered(d, d->asked.request + n - 1));
+    d->asked.taken = n;
+}
+
+/* Whether hold_if_needed would make the client wait. */
+static __attribute__((noinline)) bool would_wait(struct dispatch *d, const struct request *r)
+{
+    struct client *client = r->client;
+    int argc = (int)r->argc;
+    if (dispatch_pause_applies(d, r) || (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY)) ||
+        (guard_is_active(d->guard) &&
+         (guard_stops(d->guard, client, r->cmd, argc, r->argv) || dispatch_migration_holds(d, r))))
+        return true;
+    if (blocked_turn_guard(d->node))
+        blocked_turn_guard(d->node)(client, r->cmd, argc, r->argv);
+    bool waits = client->wait != NULL;
+    wait_end(client);
+    return waits;
+}
+
+static inline bool is_ready(const struct dispatch *d, const struct request *r)
+{
+    return r < d->asked.fetched && r->client == d->asked.request->client && d->scratch.held <= ARENA_KEEP;
+}
+
+/* Returns the slot, or -1 unless this node can run the request by itself. */
+static inline int begin_ahead(struct dispatch *d, const struct request *r)
+{
+    struct client *client = r->client;
+    if (!only_works_on_keys(r) || !(r->cmd->row->flags & (CMD_READ | CMD_WRITE)) ||
+        !command_arity_ok(r->cmd->row, (int)r->argc) || client_is_closing(client))
+        return -1;
+    client->running_bytes = r->bytes;
+    client->last_cmd = r->cmd;
+    return plain_slot(d, r);
+}
+
+enum ahead_outcome dispatch_run_ahead(struct dispatch *d, unsigned distance)
+{
+    struct request *r = d->asked.request + distance;
+    if (distance > 0 &&
+        (!is_ready(d, r) || io_now_wall(d->io) != d->wall_us || (walk_concerns(d, r) && dispatch_walk_may_hold(d, r))))
+        return AHEAD_LATER;
+    int slot = begin_ahead(d, r);
+    if (slot < 0 || (node_gates(d->node) & GATE_LOADING) || (requests_may_wait(d) && would_wait(d, r)))
+        return AHEAD_CANNOT;
+    r->client->flags |= CLIENT_PROTECTED;
+    if (pass_gates(d, r, &slot))
+        call_plain(d, r, slot);
+    return AHEAD_RAN;
+}
+
+enum ahead_outcome dispatch_read_ahead(struct dispatch *d, unsigned distance,
+                                       bool (*allows)(const struct command_entry *), struct ahead_key *ret_key)
+{
+    struct request *r = d->asked.request + distance;
+    if (distance > 0 && !is_ready(d, r))
+        return AHEAD_LATER;
+    int slot = begin_ahead(d, r);
+    if (slot < 0 || ((distance == 0 || r->cmd != r[-1].cmd) && !allows(r->cmd)))
+        return AHEAD_CANNOT;
+    r->client->flags |= CLIENT_PROTECTED;
+    call_in_slot(d, r, (unsigned)slot);
+    *ret_key = (struct ahead_key){ r->argv[r->cmd->row->keys.first], r->hash };
+    return AHEAD_RAN;
+}
+
+/* Only the last of them goes through the end of a request. */
+static unsigned end_taken(struct dispatch *d, struct request *r)
+{
+    struct client *client = r->client;
+    const unsigned n = d->asked.taken;
+    if (r + n > d->asked.fetched) {
+        d->until_sample -= r + n - d->asked.fetched;
+        sample_batch(d, (unsigned)(r + n - d->queue));
+    }
+    for (unsigned i = 1; i < n; i++)
+        drop_blobs(r++);
+    client->gathered -= n - 1;
+    client->commands += n - 1;
+    begin_request(d, r);
+    client->last_cmd = r->cmd;
+    dispatch_end_request(d, r);
+    if (n > 1)
+        d->ticks = 0;
+    return n;
+}
+
+/* ---- one request ---- */
 
 void dispatch_call_planned(struct dispatch *d, const struct request *r, void (*handler)(struct call *))
 {
@@ -507,29 +624,29 @@ void dispatch_call_planned(struct dispatch *d, const struct request *r, void (*h
         serve_others(d);
 }
 
-/* Returns false if the request continues on the normal path, which includes waiting. */
-static __attribute__((noinline)) bool step_gateway(struct dispatch *d, struct request *r)
+/* Returns the number of requests that have ended, or 0 if this one continues on the normal path, which includes
+ * waiting. */
+static __attribute__((noinline)) unsigned step_gateway(struct dispatch *d, struct request *r)
 {
     struct client *client = r->client;
     freeze_clock(d);
-    struct gateway_plan plan = ask_gateway(r);
-    if (plan.way == GATEWAY_TAKEN) {
-        begin_request(d, r);
-        client->last_cmd = r->cmd;
-        dispatch_end_request(d, r);
-        return true;
-    }
+    d->asked.request = r;
+    d->asked.taken = 1;
+    const struct gateway_request request = describe(r);
+    struct gateway_plan plan = gateway_intercept(client, &request);
+    if (plan.way == GATEWAY_TAKEN)
+        return end_taken(d, r);
     if (client->wait || (plan.way == GATEWAY_HERE && !plan.handler))
-        return false;
+        return 0;
     if (plan.way != GATEWAY_ELSEWHERE && requests_may_wait(d) && !hold_if_needed(d, r))
-        return true;
+        return 1;
     if (plan.way == GATEWAY_HERE && d->locks && !client->wait)
         slot_locks_hold(d->locks, client, r->cmd, (int)r->argc, r->argv);
     if (client->wait)
-        return false;
+        return 0;
     d->ticks = 0;
     run_request(d, r, plan);
-    return true;
+    return 1;
 }
 
 /* The same for the stream of a master and the link of a slot import. */
@@ -546,25 +663,28 @@ static inline bool step_stream(struct dispatch *d, struct request *r, bool held)
     return false;
 }
 
-/* Takes the next request off the queue and decides: run it, keep it for later, or drop it. */
-static __attribute__((noinline)) void step(struct dispatch *d, struct request *r)
+/* Takes the next request off the queue and decides: run it, keep it for later, or drop it. Returns the number of
+ * requests that it has taken, which is more than one only for a bundle. The prefetched ones end at `fetched`. */
+static __attribute__((noinline)) unsigned step(struct dispatch *d, struct request *r, const struct request *fetched)
 {
     struct client *client = r->client;
     client->gathered--;
     if (client_is_closing(client)) {
         drop_blobs(r);
-        return;
+        return 1;
     }
     const unsigned stop = CLIENT_HELD | CLIENT_STASHING;
     if (walk_concerns(d, r) && !(client->flags & stop))
         dispatch_hold_for_walk(d, r);
     if (__builtin_expect(client->kind->gates != CLIENT_GATES_ALL, 0)) {
         bool held = client->flags & stop;
-        if (client_is_gateway(client) ? !held && step_gateway(d, r) : step_stream(d, r, held))
-            return;
+        d->asked.fetched = fetched;
+        unsigned ended = client_is_gateway(client) ? (held ? 0 : step_gateway(d, r)) : step_stream(d, r, held);
+        if (ended)
+            return ended;
     }
     if (__builtin_expect(requests_may_wait(d), 0) && !(client->flags & stop) && !hold_if_needed(d, r))
-        return;
+        return 1;
     if (__builtin_expect(d->locks != NULL, 0) && !(client->flags & stop))
         slot_locks_hold(d->locks, client, r->cmd, (int)r->argc, r->argv);
     if (client->flags & stop) {
@@ -572,9 +692,10 @@ static __attribute__((noinline)) void step(struct dispatch *d, struct request *r
         struct kept *k = kept_new((int)r->argc, r->argv, r->blobs);
         k->wire = r->bytes;
         client_stash(client, k);
-        return;
+        return 1;
     }
     run_request(d, r, (struct gateway_plan){ GATEWAY_HERE, NULL });
+    return 1;
 }
 
 /* ---- a series of data commands from one client ---- */
@@ -691,15 +812,6 @@ static void reset_arenas(struct dispatch *d)
     arena_reset(&d->scratch);
 }
 
-/* until_sample is negative and counts back from the end of the batch. */
-static __attribute__((noinline)) void sample_batch(struct dispatch *d, unsigned end)
-{
-    while (d->until_sample < 0) {
-        const struct request *r = &d->queue[end + d->until_sample];
-        d->until_sample += hot_keys_sample(node_hot_keys(d->node), r->client, r->cmd, (int)r->argc, r->argv);
-    }
-}
-
 void dispatch_run(struct dispatch *d)
 {
     if (d->running)
@@ -720,9 +832,9 @@ void dispatch_run(struct dispatch *d)
             budget_check(d, client);
             unsigned done = run_series(d, &d->queue[i], &d->queue[end]);
             if (done == 0)
-                step(d, &d->queue[i]);
+                done = step(d, &d->queue[i], &d->queue[end]);
             charged = budget_charge(d, client, charged);
-            i += done ? done : 1;
+            i += done;
             if (__builtin_expect(d->scratch.held > ARENA_KEEP, 0))
                 arena_reset(&d->scratch); /* else a pipeline of SORT would need the memory of all at once */
         }
@@ -732,6 +844,12 @@ void dispatch_run(struct dispatch *d)
     d->ticks = 0;
     *d->known = KS_KNOWN_NONE; /* the bytes of the requests go */
     reset_arenas(d);
+}
+
+void dispatch_run_unsampled(struct dispatch *d)
+{
+    d->until_sample += d->n;
+    dispatch_run(d);
 }
 
 void dispatch_config_changed(struct dispatch *d)

@@ -119,6 +119,11 @@ struct dispatch {
         msec_t next_ms;
     } cpu; /* cluster mode: a recent reading of the thread's CPU time */
     msec_t warned_unsaved; /* monotonic; when a write from the master last ran although saving fails, or 0 */
+    struct {
+        struct request *request;       /* that gateway_intercept is asked about */
+        const struct request *fetched; /* the end of the requests that have been prefetched and sampled */
+        unsigned taken;                /* see dispatch_take */
+    } asked;
     struct writer lost; /* WITH_CHECKS: in place of the running call's writer when that goes to another client */
 };
 

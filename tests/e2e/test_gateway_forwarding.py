@@ -354,7 +354,7 @@ def test_a_link_needs_all_permissions(nodes):
         nodes[0].cmd("ACL", "SETUSER", "app", "-incr")
         link.send(OPEN + frame(REQUEST, encode(["INCR", LOCAL]), FIRST))
         assert link.read_all() == b""
-        assert "does not support that version" in user.cmd("CLUSTER", "GATEWAY", 3, "f" * 40)
+        assert "does not support that version" in user.cmd("CLUSTER", "GATEWAY", 4, "f" * 40)
         assert pipeline(user, ["AUTH", "app", "pw"], ["CLUSTER", "GATEWAY", 1, "f" * 40])[1].startswith("NOPERM")
         nodes[0].cmd("ACL", "SETUSER", "app", "+incr")
         assert user.cmd("CLUSTER", "GATEWAY", 1, "f" * 40).startswith("NOPERM")

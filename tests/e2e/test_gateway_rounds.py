@@ -1,14 +1,16 @@
 """The round trips between nodes that pipelines and concurrent transactions need, and the order that they keep."""
 
+import collections
 import contextlib
 import random
 import select
 import socket
+import struct
 import time
 
 import pytest
 
-from gateway_harness import SHARDS, frozen, gateway_cluster, key_on
+from gateway_harness import SHARDS, GatewayCluster, frozen, gateway_cluster, key_on
 from harness import encode, wait_until
 
 pytestmark = pytest.mark.ouro_only
@@ -28,6 +30,7 @@ class Lockstep:
     def __init__(self, nodes):
         self.nodes, self.peers = nodes, {}
         self.may_probe = False
+        self.requests = collections.Counter()   # of the last count: "bundle" and "single"
         self.listeners = {socket.create_server(("127.0.0.1", 0)): node for node in nodes}
         self.controls = [node.raw() for node in nodes]
         for listener, node in self.listeners.items():
@@ -54,11 +57,21 @@ class Lockstep:
             self.peers.update({near: far, far: near})
         for end, data in [(end, end.recv(1 << 22)) for end in readable(self.peers)]:
             self.peers[end].sendall(data)
+            self.note_requests(data)
+
+    def note_requests(self, data):
+        """The nodes have settled, so the data consists of whole frames unless it is a handshake."""
+        request, bundle = 2, 1 << 6
+        while len(data) >= 12 and data[:1] not in b"*+-$:":
+            if data[0] == request:
+                self.requests["bundle" if data[1] & bundle else "single"] += 1
+            data = data[12 + (struct.unpack_from("<Q", data)[0] >> 16):]
 
     def count(self, pipelines):
         """Sends each pipeline to a node's gateway port, and returns the round trips until the last reply."""
         with contextlib.ExitStack() as stack:
             replies = {}
+            self.requests.clear()
             for node, commands in pipelines:
                 client = stack.enter_context(socket.create_connection(("127.0.0.1", node.gateway_port)))
                 client.sendall(b"".join(map(encode, [*commands, ["ECHO", END]])))
@@ -81,6 +94,10 @@ class Lockstep:
         with contextlib.suppress(AssertionError, TimeoutError):
             wait_until(lambda: counts.append(self.count(pipelines)) or counts[-1] <= most + self.may_probe, 40)
         assert counts and min(counts) <= most + self.may_probe
+
+    def assert_bundles(self, node, commands, bundles):
+        """A pipeline takes one round trip, once the links are open and the gateway knows the shards' counts of changes."""
+        wait_until(lambda: self.count([(node, commands)]) == 1 and self.requests == {"bundle": bundles}, 40)
 
 
 @pytest.fixture(scope="module")
@@ -112,8 +129,44 @@ def test_a_mixed_pipeline_takes_at_most_four_round_trips(lockstep, name):
         lockstep.assert_trips([(node, PIPELINES[name])], 4)
 
 
-def test_mget_takes_one_round_trip(lockstep):
-    lockstep.assert_trips([(lockstep.nodes[0], [["MGET", B, A, C]])], 1)
+GETS, SETS = [["GET", key] for key in [B, C, *KEYS[:98]]], [["SET", key, 1] for key in KEYS[:100]]
+
+
+@pytest.mark.parametrize("commands", [GETS[:2], GETS[:16], GETS, [["MGET", B, A, C]]], ids=["2", "16", "100", "mget"])
+def test_reads_take_one_round_trip_and_one_frame_per_shard(lockstep, commands):
+    lockstep.assert_bundles(lockstep.nodes[0], commands, 2)
+
+
+def test_a_hundred_writes_take_two_round_trips(lockstep):
+    for node in lockstep.nodes:
+        lockstep.assert_trips([(node, SETS)], 2)
+
+
+def test_maxmemory_and_a_restricted_user_do_not_disable_bundles(lockstep):
+    login, gateway = ["AUTH", "app", "pw"], lockstep.nodes[0]
+    try:
+        for node in lockstep.nodes:
+            node.config_set("maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")
+            assert node.cmd("ACL", "SETUSER", "app", "on", ">pw", "~*key:*", "+get", "+set", "+echo") == b"OK"
+        lockstep.assert_bundles(gateway, [login, *GETS], 2)
+        lockstep.assert_bundles(gateway, [login, *(["SET", sibling(B, n), n] for n in range(100))], 1)
+        gateway.config_set("gateway-consistency", "relaxed")
+        lockstep.assert_bundles(gateway, [login, *SETS], 2)
+    finally:
+        for node in lockstep.nodes:
+            node.config_set("maxmemory", 0, "gateway-consistency", "strict")
+
+
+def test_the_bundles_for_a_single_master_do_not_wait_for_each_other():
+    with GatewayCluster(["--cluster-node-timeout", 60000]) as made:
+        master, gateway = made.add(), made.add()
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        assert master.cmd("CLUSTER", "MEET", "127.0.0.1", gateway.port, gateway.bus_port) == b"OK"
+        wait_until(lambda: all(node.cluster_info()["cluster_state"] == "ok" for node in made.nodes), 30)
+        with contextlib.closing(Lockstep(made.nodes)) as links:
+            links.assert_bundles(gateway, [["INCR", n] for n in range(600)], 3)
+            assert links.count([(gateway, [*SETS, ["MSET", A, 1, B, 2], *GETS, ["EVAL", "return 1", 0], *SETS])]) == 1
+            assert links.requests == {"bundle": 3, "single": 2}
 
 
 def sibling(key, n):

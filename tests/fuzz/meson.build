@@ -16,6 +16,7 @@ fuzz_drivers = {
   'json_cbor': types_dep,
   'stream': persist_dep,
   'cluster_wire': cluster_dep,
+  'gateway_bundle': cluster_dep,
   'gateway_frame': cluster_dep,
   'nodes_conf': cluster_dep,
   'tx': cluster_dep,

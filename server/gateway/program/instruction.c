@@ -105,6 +105,13 @@ bool instruction_needs_all_shards(const struct command_entry *cmd)
            routing == ROUTING_ALL_NODES;
 }
 
+/* Changes of consumer groups do not count as changes of their key, so a read without locks would miss them. */
+bool instruction_needs_no_locks(const struct command_entry *cmd)
+{
+    return instruction_only_reads(cmd) &&
+           !(cmd->parent ? command_is(cmd->parent, "xinfo") : command_is(cmd, "xpending"));
+}
+
 bool instruction_only_reads(const struct command_entry *cmd)
 {
     return !(cmd->row->flags & (CMD_WRITE | CMD_MAY_REPLICATE | CMD_ADMIN | CMD_NOSCRIPT));

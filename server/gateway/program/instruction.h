@@ -37,4 +37,5 @@ enum pattern_reach instruction_patterns(const struct command_entry *, int argc, 
 /* Such a SORT with patterns runs as SORT_RO, and so without locks. */
 bool instruction_sorts_without_store(const struct command_entry *, int argc, const struct bytes *argv);
 bool instruction_needs_all_shards(const struct command_entry *);
-bool instruction_only_reads(const struct command_entry *); /* It can be repeated or discarded without a trace. */
+bool instruction_only_reads(const struct command_entry *);     /* It can be repeated or discarded without a trace. */
+bool instruction_needs_no_locks(const struct command_entry *); /* It can be part of a read with claims.h. */

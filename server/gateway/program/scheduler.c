@@ -667,6 +667,19 @@ const struct program_stats *programs_stats(const struct programs *p)
     return &p->stats;
 }
 
+void programs_count_read(struct programs *p)
+{
+    p->stats.lock_free_reads++;
+}
+
+void programs_note_cross_slots(struct programs *p, const struct command_entry *cmd, struct bytes key,
+                               struct bytes other)
+{
+    if (!p->stats.cross_shard_stats)
+        p->stats.cross_shard_stats = cross_shard_stats_new();
+    cross_shard_stats_note(p->stats.cross_shard_stats, cmd->row->name, key, other);
+}
+
 struct programs *programs_new(struct node *node)
 {
     struct programs *p = mem_zalloc(sizeof(*p));

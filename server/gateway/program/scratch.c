@@ -136,7 +136,7 @@ static const char *copy_key(struct step_runner *s, const struct instruction *in,
     if (e && is_input)
         e = ks_expire_fields(db, e);
     if (s->reads)
-        read_set_watch(s->reads, db, instruction_key(in, key));
+        read_set_watch(s->reads, db, instruction_key(in, key), ks_hash(db, instruction_key(in, key)));
     if (in->cmd->row->flags & CMD_READ)
         tracking_remember_key(node_tracking(s->node), s->client, instruction_key(in, key));
     if (e && !is_input)

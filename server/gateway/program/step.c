@@ -17,6 +17,7 @@
 #include "server/gateway/session.h"
 #include "server/gateway/tx/driver.h"
 #include "server/keyspace/locks.h"
+#include "server/keyspace/prefetch.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
 #include "server/request/propagate.h"
@@ -141,7 +142,7 @@ static struct bytes op_call(struct step_runner *s, const struct instruction *in)
 {
     struct bytes reply = step_call(s, s->db, in->cmd, in->argc, in->argv);
     for (int i = 0; s->reads && i < in->keys_n; i++)
-        read_set_watch(s->reads, s->db, instruction_key(in, i));
+        read_set_watch(s->reads, s->db, instruction_key(in, i), ks_hash(s->db, instruction_key(in, i)));
     unsigned use = in->cmd->row->flags & (CMD_READ | CMD_WRITE);
     if (in->keys_n && !(s->context.flags & CALL_SCRIPTED)) /* Dispatch counts the commands of scripts. */
         ks_slot_count(db_keyspace(s->db), in->keys[0].slot, use, 0, 0, reply.n);
@@ -258,8 +259,33 @@ static bool may_run(struct step_runner *s, enum op_kind kind, const struct instr
     return !s->reads || kind == OP_COMPUTE || instruction_only_reads(in->cmd);
 }
 
-static bool run_next(struct step_runner *s, struct decoder *d, struct buf *out)
+/* Takes the first argument of each of the next calls for its key, which is nearly always right. Returns their number.
+ */
+static unsigned prefetch_calls(const struct step_runner *s, struct decoder d)
 {
+    struct ks_wanted keys[KS_PREFETCH_MAX];
+    table_hint unused;
+    unsigned n = 0;
+    while (n < KS_PREFETCH_MAX && d.rest.n && decode_number(&d, OP_KINDS - 1) == OP_CALL) {
+        uint64_t argc = decode_number(&d, d.rest.n);
+        for (uint64_t i = 0; i < argc; i++) {
+            struct bytes argument = decode_string(&d);
+            if (i == 1 && !d.failed)
+                keys[n++] = (struct ks_wanted){ s->db, ks_hash(s->db, argument), &unused, KS_FETCH_STRING };
+        }
+        (void)decode_string(&d);
+    }
+    if (n > 1)
+        ks_prefetch_batch(keys, n);
+    return n;
+}
+
+/* `prefetched` counts the coming operations whose keys have been prefetched. */
+static bool run_next(struct step_runner *s, struct decoder *d, unsigned *prefetched, struct buf *out)
+{
+    if (*prefetched == 0 && s->db)
+        *prefetched = prefetch_calls(s, *d);
+    *prefetched -= *prefetched > 0;
     enum op_kind kind = (enum op_kind)decode_number(d, OP_KINDS - 1);
     if (kind == OP_CONTEXT)
         return enter_context(s, d);
@@ -284,8 +310,8 @@ void step_run(struct step_runner *s, struct bytes step, struct read_set *reads, 
     s->is_too_large = false;
     s->db = NULL;
     bool valid = true;
-    for (; valid && d.rest.n; arena_reset(&s->arena))
-        valid = run_next(s, &d, out);
+    for (unsigned prefetched = 0; valid && d.rest.n; arena_reset(&s->arena))
+        valid = run_next(s, &d, &prefetched, out);
     ks_divert_events(node_keyspace(s->node), NULL, NULL);
     if (valid && s->events.n)
         (void)buf_append(out, buf_bytes(&s->events));

@@ -9,7 +9,6 @@
 #include "server/clients/multi.h"
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
-#include "server/gateway/cross_shard_stats.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/identity.h"
 #include "server/gateway/inner.h"
@@ -78,27 +77,18 @@ static struct bytes add_script(struct task *task, struct node *node, const struc
 /* The first two keys in different slots represent the request in the advice on hash tags. */
 static void add_key(struct task *task, const struct command_entry *request, struct bytes key, uint16_t slot)
 {
-    struct program_stats *stats = &task->programs->stats;
     if (!task->first_key.p) {
         task->first_key = key;
         task->first_slot = slot;
     } else if (!task->crosses_slots && slot != task->first_slot) {
         task->crosses_slots = true;
-        if (!stats->cross_shard_stats)
-            stats->cross_shard_stats = cross_shard_stats_new();
-        cross_shard_stats_note(stats->cross_shard_stats, request->row->name, task->first_key, key);
+        programs_note_cross_slots(task->programs, request, task->first_key, key);
     }
     slot_list_add(&task->slots, slot);
     if (task->keys.n < LOCKED_KEYS_MAX * sizeof(uint64_t))
         (void)buf_append(&task->keys, bytes_of(&(uint64_t){ tx_key(slot, key) }, sizeof(uint64_t)));
     else
         task->flags |= TASK_WHOLE_SLOTS;
-}
-
-/* Changes of consumer groups do not count as changes of their key, so a read without locks would miss them. */
-static bool reads_consumer_groups(const struct command_entry *cmd)
-{
-    return cmd->parent ? command_is(cmd->parent, "xinfo") : command_is(cmd, "xpending");
 }
 
 /* A fast command reads at most one element of a collection per argument. Zero elements stand for a removal. */
@@ -136,7 +126,7 @@ static void add_command(struct task *task, struct call *c, const struct command_
     if (removes && gateway_respects_turns(c->client))
         task->flags |= TASK_REMOVES;
     task->flags |= (flags & CMD_WRITE ? TASK_WRITES : 0) | (flags & CMD_DENY_OOM ? TASK_GROWS : 0);
-    if (!instruction_only_reads(cmd) || reads_consumer_groups(cmd))
+    if (!instruction_needs_no_locks(cmd))
         task->flags |= TASK_LOCKS;
     if (instruction_needs_all_shards(cmd))
         task->flags |= TASK_ALL_SLOTS | TASK_LOCKS | TASK_ALONE;
