@@ -65,7 +65,7 @@ static void send_introduction(struct repl *r, bool ping_was_denied)
 {
     struct link *l = &r->link;
     l->expects = REPLY_PORT;
-    if (r->config.master_auth.n) {
+    if (r->config.master_auth.n && !l->logged_in) {
         send_auth(r);
         if (ping_was_denied)
             send_command(r, 1, (struct bytes[]){ BYTES("PING") });

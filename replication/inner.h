@@ -233,6 +233,7 @@ struct link {
     size_t line_n;
     uint32_t newlines;           /* in a row */
     bool psync_failover;
+    bool logged_in;              /* by the cluster secret, so masterauth is not sent */
     bool named;                  /* it was told our node id */
     bool plain_sync;             /* fell back to SYNC: never acknowledges */
 
@@ -558,7 +559,7 @@ void spill_clear(struct spill *);
 
 /* ---- replica.c, handshake.c, transfer.c ---- */
 void link_start(struct repl *);             /* an attempt, now */
-void repl_link_is_up(struct repl *);
+void repl_link_is_up(struct repl *, bool logged_in);
 void repl_link_is_down(struct repl *, struct bytes why);
 void link_bytes(struct repl *, struct bytes);
 void link_move(struct repl *, enum repl_link_state);

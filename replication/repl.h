@@ -122,7 +122,7 @@ enum repl_event_kind {
     REPL_COMMAND,          /* command: REPLCONF, PSYNC, SYNC, REPLICAOF, SLAVEOF, FAILOVER of a client; replies come as
                             * SEND to that client. Of the link's stream (peer = link): REPLCONF GETACK, after the
                             * APPLIED of all that was before it */
-    REPL_PEER_UP,          /* peer: the link is connected */
+    REPL_PEER_UP,          /* peer: the link is connected; n = 1: it is logged in, and needs no AUTH */
     REPL_PEER_DOWN,        /* peer, text: a link failed or ended, or a client of ours that was named here is gone */
     REPL_PEER_BYTES,       /* peer, bytes: from the link, as they came */
     REPL_PEER_ALIVE,       /* peer: an attached replica sent an empty line */

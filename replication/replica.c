@@ -73,11 +73,12 @@ void link_start(struct repl *r)
     a->port = l->port;
 }
 
-void repl_link_is_up(struct repl *r)
+void repl_link_is_up(struct repl *r, bool logged_in)
 {
     if (r->link.state != REPL_LINK_CONNECTING)
         return;
     r->link.last_io = r->env.now;
+    r->link.logged_in = logged_in;
     link_move(r, REPL_LINK_HANDSHAKE);
     handshake_begin(r);
 }

@@ -254,7 +254,7 @@ static void on_peer(struct repl *r, const struct repl_event *e)
     if (e->peer != r->link.peer)
         return; /* an older link */
     if (e->kind == REPL_PEER_UP)
-        repl_link_is_up(r);
+        repl_link_is_up(r, e->n == 1);
     else if (e->kind == REPL_PEER_DOWN)
         repl_link_is_down(r, e->text);
     else

@@ -276,6 +276,7 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
     PART(secret) { /* It precedes the ports, and outlives the links and clients that have proven it. */
         ON(START)      p->error = secret_new(n, &n->secret);
         ON(CRON)       secret_cron(n->secret);
+        ON(STOP)       secret_stop(n->secret);
         ON(FREE_LAST)  secret_free(n->secret);
     }
     PART(listeners) { /* The cluster driver adds the port of the bus to them. */

@@ -45,6 +45,7 @@ enum config_flag {
     CONFIG_KEYED = 1 << 8,        /* several lines, told apart by their first word */
     CONFIG_NOT_LOADING = 1 << 10, /* not while data are loaded */
     CONFIG_APPLY_SAME = 1 << 11,  /* CONFIG SET applies it also when the value stays the same */
+    CONFIG_DROP_DEFAULT = 1 << 15, /* CONFIG REWRITE removes its line at the default, so that older releases start */
     CONFIG_SOME_WORDS = 1 << 9,   /* with CONFIG_WORDS: a line without any is refused, though that is the default */
 };
 

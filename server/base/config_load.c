@@ -68,11 +68,24 @@ static const char *near_miss(const struct config *c, struct bytes name)
     return best;
 }
 
+/* Returns how much of a line may be quoted. That is only the name if it is cluster-secret, or a misspelling of it. */
+static size_t quotable(struct bytes line)
+{
+    enum { TYPOS = 3, LONGEST = 4096 };
+    const struct bytes secret = BYTES("cluster-secret");
+    size_t n = 0;
+    while (n < line.n && !strchr(" \t=:", line.p[n]))
+        n++;
+    if (text_distance(bytes_of(line.p, n), secret, TYPOS) != TEXT_FAR)
+        return n;
+    return line.n < LONGEST ? line.n : LONGEST;
+}
+
 static void print_error(const struct source *s, int number, struct bytes line, bool is_arg,
                         const char *text, const char *meant)
 {
     fprintf(stderr, "%sReading the configuration file, at line %d\n>>> '%.*s'\n%s\n", fatal_title,
-            number, (int)(line.n < 4096 ? line.n : 4096), line.p, text);
+            number, (int)quotable(line), line.p, text);
     if (textfile_pitfall(line))
         fprintf(stderr, "%s\n", textfile_pitfall(line));
     if (meant)

@@ -139,7 +139,7 @@ static void begin_as_default(struct client *c)
 {
     struct acl *acl = node_acl(c->node);
     acl_log_in(c, acl_default(acl));
-    if (!acl_default_is_open(acl))
+    if (!acl_default_is_open(acl) || (c->flags & CLIENT_MUST_PROVE))
         c->flags &= ~(unsigned)CLIENT_AUTHENTICATED;
 }
 
@@ -186,6 +186,20 @@ static const char *refusal(struct clients *all, struct conn *conn)
     return NULL;
 }
 
+/* Removing the password must not lock out the other nodes, so protected mode then waits for the first request. */
+static bool may_be_node(struct clients *all, const struct client_kind *kind)
+{
+    const struct cluster_settings *o = &node_options(all->node)->cluster;
+    return kind == &client_kind_normal && o->enabled && (o->secret[0] || o->secret_file[0]);
+}
+
+void client_deny_unproven(struct client *c)
+{
+    node_clients(c->node)->stats.rejected++;
+    client_error_now(c, bytes_of_str(protected_text));
+    client_close_after_reply(c);
+}
+
 /* Warns once if a user who logs in by certificate can also log in without a password. */
 static void warn_of_nopass(struct clients *all, const struct acl_user *user)
 {
@@ -224,7 +238,8 @@ static void log_in_by_certificate(struct client *c)
 void *clients_opened(struct clients *all, struct conn *conn, struct listener *listener, const struct client_kind *kind)
 {
     const char *why = refusal(all, conn);
-    if (why) {
+    bool must_prove = why == protected_text && may_be_node(all, kind);
+    if (why && !must_prove) {
         all->stats.rejected++;
         char line[2048];
         int n = snprintf(line, sizeof(line), "-%s\r\n", why);
@@ -238,7 +253,9 @@ void *clients_opened(struct clients *all, struct conn *conn, struct listener *li
     else
         conn_keepalive(conn, node_options(all->node)->net.tcp_keepalive);
     all->stats.total++;
-    if (node_options(all->node)->tls.auth_clients_user != TLS_USER_OFF && conn_is_secure(conn))
+    if (must_prove)
+        c->flags = (c->flags | CLIENT_MUST_PROVE) & ~(unsigned)CLIENT_AUTHENTICATED;
+    else if (node_options(all->node)->tls.auth_clients_user != TLS_USER_OFF && conn_is_secure(conn))
         log_in_by_certificate(c);
     log_verbose("Accepted %s", conn_peer_name(conn));
     return c;

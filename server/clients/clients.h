@@ -36,6 +36,7 @@ struct bytes clients_stray(struct clients *);
 void clients_disconnect_stray(struct clients *, struct client *, const char *command);
 
 /* io_handler's opened and closed. */
+void client_deny_unproven(struct client *); /* with CLIENT_MUST_PROVE: sends the error of protected mode, and closes */
 void *clients_opened(struct clients *, struct conn *, struct listener *, const struct client_kind *);
 void client_closed(struct client *, int err);
 /* The client of a master's stream: obeyed, not answered, on a connection that we opened and whose bytes come by

@@ -199,7 +199,8 @@ static void commit_client_memory(struct node *n)
 
 static void commit_title(struct node *n)
 {
-    if (!node_options(n)->process.set_proc_title)
+    /* The original title is the command line, which may have the cluster secret. */
+    if (!node_options(n)->process.set_proc_title && !node_options(n)->cluster.secret[0])
         return;
     struct buf title = BUF_INIT(BUF_UNLIMITED); /* as long as the template; the process shows what there is room for */
     title_expand(node_options(n), config_file(node_config(n)), &title);

@@ -385,6 +385,10 @@ static struct forward_lane *on_route(struct forward *f, struct forward_request *
             list_push_back(&g->committing, &ch->in_committing);
         return NULL;
     }
+    if (request->confidential && p->requests.state == LINK_UP && p->requests.login_failed) {
+        *ret_hopeless = true;
+        return NULL;
+    }
     if (p->requests.state == LINK_UP) {
         struct lane *lane = p->index < ch->contacts_n ? ch->contacts[p->index].lane : NULL;
         return &(lane ? lane : lane_open(ch, &p->requests))->queue;
@@ -474,6 +478,9 @@ static void write_failure(struct writer *w, const struct request *r)
         resp_error_str(w, "CLUSTERDOWN A shard did not serve the request within gateway-timeout");
     else if (r->peer->requests.error[0])
         resp_error_str(w, r->peer->requests.error);
+    else if (r->confidential && r->peer->requests.login_failed)
+        resp_errorf(w, "ERR Node %s has no password, so the gateway sends it no users or passwords. Set requirepass on "
+                       "that node, or remove it from the cluster", r->peer->id);
     else if (r->refusal)
         resp_error_str(w, r->refusal);
     else
@@ -985,6 +992,7 @@ static void ask_end(struct gateway_channel *ch, const struct gateway_ask *ask, s
 void gateway_ask(struct gateway_channel *ch, const struct gateway_ask *ask)
 {
     struct request *r = ask_begin(ask, ask->note.n);
+    r->confidential = ask->flags & GATEWAY_CONFIDENTIAL;
     if (ask->note.n)
         request_put_prefix(r, ask->note, FRAME_NOTED);
     if (!ask->node && ask->argc > 2)

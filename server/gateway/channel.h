@@ -31,6 +31,7 @@ enum gateway_ask_flags {
     GATEWAY_WRITES = 1 << 0,    /* Without this flag, a request for a slot is sent again if its link is lost. */
     GATEWAY_BLOCKS = 1 << 1,    /* gateway-timeout does not apply once it has been sent. */
     GATEWAY_UNCHECKED = 1 << 2, /* The user's permissions do not apply. */
+    GATEWAY_CONFIDENTIAL = 1 << 7, /* It has users or passwords, so it fails if the link's login has. */
 };
 
 enum { GATEWAY_ANY_SLOT = -1 }; /* any master that has slots, preferably this node */

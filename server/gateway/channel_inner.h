@@ -37,6 +37,7 @@ struct request {
     unsigned frame_flags;
     bool oversized; /* It or its reply has exceeded a limit of the client. */
     bool pipelined;
+    bool confidential; /* GATEWAY_CONFIDENTIAL */
     bool reads_shards; /* It only reads, and spans shards, so its first attempt runs on this node. */
     uint16_t merged;   /* of a batch, the number of requests that it covers, including deferrable ones */
     char payload[];

@@ -18,11 +18,18 @@
 enum { PEER_SELF = 0, GATEWAY_ERROR_MAX = 384 };
 
 /* An outgoing connection. The links of PEER_SELF are always up, and gateway_execute delivers their output. */
+struct peer_link;
+struct secret_link;
+
 struct gateway_link {
     struct gateway_peer *peer;
     enum { LINK_DOWN, LINK_CONNECTING, LINK_UP } state;
     struct conn *conn;
     struct buf out, partial;
+    struct secret_link *proof;
+    bool login_failed;            /* The node has no password, although this one has. It may be a stranger. */
+    struct peer_link *login_test; /* tries that login again */
+    msec_t login_test_at;
     int version;           /* of the protocol; while connecting, the one that is being offered */
     int greetings;         /* replies that the handshake still expects */
     bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */

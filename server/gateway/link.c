@@ -12,7 +12,9 @@
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
+#include "server/clients/acl.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/drivers/peer/secret_link.h"
 #include "server/request/ahead.h"
 #include "server/request/dispatch.h"
 
@@ -50,6 +52,9 @@ static void link_clear(struct gateway_link *l, bool orderly)
     l->state = LINK_DOWN;
     l->awaits_ack = l->has_orphans = l->was_suspected = false;
     l->retransmissions = 0;
+    l->login_failed = false;
+    secret_link_free(l->proof);
+    l->proof = NULL;
     memset(l->sent_once, 0, sizeof(l->sent_once));
     buf_done(&l->out);
     buf_done(&l->partial);
@@ -59,6 +64,7 @@ static void link_clear(struct gateway_link *l, bool orderly)
 void peers_done(struct gateway *g)
 {
     for (int i = 0; i < g->peers_n; i++) {
+        peer_link_free(g->peers[i]->requests.login_test);
         link_clear(&g->peers[i]->requests, false);
         link_clear(&g->peers[i]->messages, false);
         mem_free(g->peers[i]);
@@ -173,6 +179,8 @@ static void link_end(struct gateway_link *l, bool orderly)
     if (l == &l->peer->requests && l->state == LINK_UP && gateway_is_running(g))
         gateway_link_lost(g->node, l->peer->id);
     g->stats.lost_links += l->state == LINK_UP && !orderly;
+    peer_link_close(l->login_test);
+    l->login_test = NULL;
     l->conn = NULL;
     l->wanted = false;
     l->until = l->state == LINK_UP ? 0 : gateway_now(g) + TICK_MS;
@@ -300,7 +308,8 @@ static void link_up(struct gateway_link *l)
     channels_wake(l->peer->gateway);
 }
 
-/* AUTH fails with ERR on a node that needs no password, which is harmless. */
+/* AUTH fails with ERR on a node that needs no password. Such a node still gets requests, as during the introduction of
+ * a password, but no confidential ones. */
 static bool is_rejection(const struct gateway_link *l, const struct resp_token *t)
 {
     return t->kind == '-' && (l->greetings == 1 || t->text.n < 8 || memcmp(t->text.p, "ERR AUTH", 8) != 0);
@@ -313,6 +322,22 @@ static void offer_version(struct gateway_link *l, int version)
     l->version = version;
     resp_request(conn_writer(l->conn, 2), 4,
                  (struct bytes[]){ BYTES("CLUSTER"), BYTES("GATEWAY"), bytes_of(&digit, 1), me });
+}
+
+static void greet(struct gateway_link *l)
+{
+    bool logs_in = !secret_link_is_proven(l->proof);
+    l->greetings = 1 + (logs_in && peer_auth_as_replica(conn_writer(l->conn, 2), l->peer->gateway->node));
+    offer_version(l, FRAME_VERSION);
+}
+
+static void read_proof(struct gateway_link *l, struct bytes in)
+{
+    enum secret_verdict verdict = secret_link_input(l->proof, &in);
+    if (verdict == SECRET_ADMITTED)
+        greet(l);
+    else if (verdict == SECRET_REJECTED)
+        link_fail(l, SECRET_ERROR);
 }
 
 static void read_greetings(struct gateway_link *l, struct bytes in)
@@ -337,6 +362,7 @@ static void read_greetings(struct gateway_link *l, struct bytes in)
             link_fail(l, "another server answers at its address");
             return;
         }
+        l->login_failed |= t.kind == '-' && !acl_default_is_open(node_acl(l->peer->gateway->node));
         buf_consume(&l->partial, t.used);
     }
     if (l->partial.n) /* Only FRAME_BYE is sent without a request. */
@@ -349,7 +375,7 @@ static void on_input(void *owner, struct bytes in)
 {
     struct gateway_link *l = owner;
     if (l->state == LINK_CONNECTING) {
-        read_greetings(l, in);
+        (secret_link_is_pending(l->proof) ? read_proof : read_greetings)(l, in);
         return;
     }
     struct link_frame f;
@@ -390,6 +416,9 @@ static void on_connected(void *owner, int err)
         return;
     conn_keepalive(l->conn, o->net.tcp_keepalive);
     conn_ack_timeout(l->conn, o->gateway.timeout_ms > HANDSHAKE_MS ? (int)o->gateway.timeout_ms : HANDSHAKE_MS);
+    secret_link_connected(l->proof, l->conn);
+    if (!secret_link_is_pending(l->proof))
+        greet(l);
 }
 
 static void link_connect(struct gateway_link *l, const struct cluster_node_view *v)
@@ -413,8 +442,36 @@ static void link_connect(struct gateway_link *l, const struct cluster_node_view 
     conn_send_quietly(l->conn, true);
     l->state = LINK_CONNECTING;
     l->until = gateway_now(g) + HANDSHAKE_MS;
-    l->greetings = 1 + peer_auth_as_replica(conn_writer(l->conn, 2), g->node);
-    offer_version(l, FRAME_VERSION);
+    l->proof = secret_link_dial(g->node, PROOF_NODE, l->peer->id, NULL, NULL);
+}
+
+static void on_login_tested(void *owner, const struct resp_token *t)
+{
+    struct gateway_link *l = owner;
+    l->login_failed = t->kind != '+';
+    peer_link_close(l->login_test);
+    l->login_test = NULL;
+}
+
+static void on_login_test_down(void *owner, int err, size_t unsent)
+{
+    (void)err, (void)unsent;
+    ((struct gateway_link *)owner)->login_test = NULL;
+}
+
+/* The node may get the password later. A second connection finds that out without disturbing the sessions. */
+static void test_login(struct gateway_link *l, const struct cluster_node_view *v, msec_t now)
+{
+    static const struct peer_link_events events = { .token = on_login_tested, .down = on_login_test_down };
+    enum { EVERY_MS = 1000 };
+    struct node *node = l->peer->gateway->node;
+    if (secret_link_is_proven(l->proof) || acl_default_is_open(node_acl(node)))
+        l->login_failed = false;
+    if (!l->login_failed || l->login_test || now < l->login_test_at || !peer_login_of(node).password.n)
+        return;
+    l->login_test_at = now + EVERY_MS;
+    int port = node_options(node)->tls.replication ? v->tls_port : v->port;
+    (void)peer_link_login(node, v->ip, port, &events, l, &l->login_test);
 }
 
 bool link_request(struct gateway_link *l)
@@ -520,6 +577,8 @@ static void link_tick(struct gateway_link *l, msec_t now)
         return;
     struct cluster_node_view v = view_of(l->peer);
     bool is_suspected = v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    if (l->state == LINK_UP && l->login_failed && l == &l->peer->requests)
+        test_login(l, &v, now);
     if (l->state == LINK_UP && is_suspected && !l->awaits_ack)
         lanes_probe(l); /* On an idle link, only the other side would be retransmitting. */
     if ((v.flags & CLUSTER_NODE_FAIL) && v.slots == 0 && (v.name || !lanes_await_writes(l)))

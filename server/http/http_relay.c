@@ -123,8 +123,8 @@ static int relay_for(struct http *h, const struct cluster_node_view *v, struct r
     memcpy(r->id, v->name, CLUSTER_NAME);
     list_push_back(&h->relays, &r->in_list);
     h->relays_n++;
-    int port = tls ? v->tls_port : v->port;
-    int e = peer_link_new(node_io(h->node), v->ip, port, o->net.bind_source_addr, tls, &events, r, &r->link);
+    struct peer_address to = { v->ip, v->name, tls ? v->tls_port : v->port, tls };
+    int e = peer_link_to_node(h->node, PROOF_RELAY, &to, &events, r, &r->link);
     if (e < 0)
         relay_free(r);
     else

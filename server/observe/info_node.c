@@ -28,6 +28,7 @@
 #include "server/clients/watch.h"
 #include "server/base/version.h"
 #include "server/clients/wait.h"
+#include "server/drivers/peer/secret.h"
 
 static const char *supervised_name(const struct process_config *p)
 {
@@ -335,6 +336,7 @@ void info_modules(struct node *n, struct stat_out *out)
 void info_cluster(struct node *n, struct stat_out *out)
 {
     GAUGE("cluster_enabled", NUM, ZERO, "redis_*", "1 in cluster mode", node_cluster(n) != NULL);
+    secret_write_info(n, out);
 }
 
 void info_keyspace(struct node *n, struct stat_out *out)

@@ -6,6 +6,7 @@
 #include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "common/log.h"
+#include "common/proof.h"
 #include "server/clients/acl_log.h"
 #include "server/base/call.h"
 #include "server/request/debugging.h"
@@ -17,6 +18,7 @@
 #include "server/base/parts.h"
 #include "server/keyspace/locks.h"
 #include "server/base/stats.h"
+#include "server/clients/clients.h"
 #include "server/request/propagate.h"
 #include "server/clients/pubsub.h"
 #include "server/request/published.h"
@@ -498,6 +500,15 @@ static bool script_passes(struct client *client, struct command_entry *cmd, cons
     return !obstacle || refuse(client, cmd, obstacle);
 }
 
+static bool stranger_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    if ((client->flags & CLIENT_MUST_PROVE) && !proof_is_meant(argc, argv)) {
+        client_deny_unproven(client);
+        return false;
+    }
+    return (cmd->row->flags & CMD_NO_AUTH) || refuse(client, cmd, "NOAUTH Authentication required.");
+}
+
 static inline bool client_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if (!known_and_shaped(client, cmd, argc, argv))
@@ -505,8 +516,8 @@ static inline bool client_passes(struct client *client, struct command_entry *cm
     unsigned flags = cmd->row->flags;
     if ((flags & CMD_PROTECTED) && !protected_passes(client, cmd))
         return false;
-    if (!(client->flags & CLIENT_AUTHENTICATED) && !(flags & CMD_NO_AUTH))
-        return refuse(client, cmd, "NOAUTH Authentication required.");
+    if (!(client->flags & CLIENT_AUTHENTICATED) && !stranger_passes(client, cmd, argc, argv))
+        return false;
     if (!user_passes(client, cmd, argc, argv))
         return false;
     if ((client->flags & CLIENT_MULTI) && (flags & CMD_NO_MULTI))

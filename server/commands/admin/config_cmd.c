@@ -62,10 +62,14 @@ static void cmd_config_get(struct call *c)
 
 static void hide_secrets(struct call *c)
 {
-    for (int i = 2; i + 1 < c->argc; i += 2) {
+    bool follows_list = false; /* Several secrets that lack quotes look like further directives. */
+    for (int i = 2; i < c->argc; i += 2) {
         const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
-        if (row && (row->flags & CONFIG_SENSITIVE))
+        if (!row && follows_list)
+            call_redact(c, i);
+        if (i + 1 < c->argc && (row ? row->flags & CONFIG_SENSITIVE : follows_list))
             call_redact(c, i + 1);
+        follows_list |= row && (row->flags & CONFIG_SENSITIVE) && (row->flags & CONFIG_WORDS);
     }
 }
 

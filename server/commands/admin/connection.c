@@ -11,6 +11,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/gateway/health.h"
 #include "server/commands/admin/module_cmd.h"
+#include "server/drivers/peer/secret_link.h"
 
 static const char wrong_pass[] = "WRONGPASS invalid username-password pair or user is disabled.";
 
@@ -28,6 +29,10 @@ static void cmd_auth(struct call *c)
 {
     for (int i = 1; i < c->argc; i++)
         call_redact(c, i);
+    if (proof_is_meant(c->argc, c->argv)) {
+        secret_auth(c);
+        return;
+    }
     if (c->argc > 3) {
         reply_syntax_error(c);
         return;

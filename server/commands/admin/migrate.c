@@ -7,6 +7,10 @@
 #include "server/drivers/migration/migrations.h"
 #include "server/drivers/migration/slot_classic.h"
 #include "server/base/parts.h"
+#include "server/clients/client.h"
+#include "server/drivers/peer/secret.h"
+#include "server/drivers/peer/secret_link.h"
+#include "server/request/dispatch.h"
 
 enum { TIMEOUT_DEFAULT_MS = 1000 };
 
@@ -77,6 +81,18 @@ static int parse_port(struct bytes text)
     return port <= UINT16_MAX ? port : 0;
 }
 
+/* Only a user who has all permissions anyway may use those of the node. */
+static void choose_proof(struct call *c, struct migrate_request *q)
+{
+    const char *target = secret_is_set(c->node) ? secret_node_at(c->node, q->host, q->port) : NULL;
+    if (!target)
+        return;
+    const struct client *actor = c->client->kind->peer_name ? c->client : dispatch_actor(node_dispatch(c->node));
+    bool is_restricted = !actor || ((actor->flags | c->client->flags) & CLIENT_RESTRICTED);
+    memcpy(q->proof.target, target, strlen(target) + 1);
+    q->proof.kind = q->password.p || is_restricted ? PROOF_RELAY : PROOF_NODE;
+}
+
 static void cmd_migrate(struct call *c)
 {
     enum { SAMPLES = 5 };
@@ -105,6 +121,7 @@ static void cmd_migrate(struct call *c)
     q.keys = here;
     if (slot_classic_migrate(c, &q) || !call_could_have(c, memory))
         return;
+    choose_proof(c, &q);
     if (call_may_block(c))
         migrate_begin(c, &q);
     else

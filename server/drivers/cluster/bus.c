@@ -1,5 +1,8 @@
 /* The links of the cluster bus (see bus.h): bytes cut into frames, whose bounds the machine tells before they are
- * gathered. A link is known by its number until it is closed; its connection ends later in the turn. */
+ * gathered. A link is known by its number until it is closed; its connection ends later in the turn.
+ *
+ * No frame passes in either direction before the proof of the cluster secret (secret_link.h). The machine hears of an
+ * accepted link only after it. An outgoing link is up once it is connected, and holds its frames until then. */
 #include "server/drivers/cluster/bus.h"
 
 #include <errno.h>
@@ -10,9 +13,11 @@
 #include "common/list.h"
 #include "common/table/table.h"
 #include "server/base/options.h"
+#include "server/base/parts.h"
+#include "server/drivers/peer/secret_link.h"
 
 struct bus {
-    struct io *io;
+    struct node *node;
     const struct cluster *machine;
     struct bus_handler handler;
     struct list links; /* of struct bus_link, those that ended too until their connection has gone */
@@ -28,6 +33,12 @@ struct bus_link {
     struct list_node in_links;
     struct buf in;      /* a frame that was cut */
     struct buf held;    /* frames that may not leave yet */
+    struct secret_link *proof;
+    struct buf unproven; /* frames that wait for the proof, or for a new connection after it was refused */
+    char *host;          /* of an outgoing link */
+    int port;
+    bool is_open;       /* Frames may pass. */
+    bool was_up;        /* The machine has been told so. */
     cluster_link_id id;
     bool ended;         /* the machine knows it no more */
     enum cluster_down why; /* unless it ends otherwise */
@@ -60,6 +71,7 @@ static struct bus_link *link_new(struct bus *b, cluster_link_id id)
     l->id = id;
     l->in = BUF_INIT(BUF_UNLIMITED);
     l->held = BUF_INIT(BUF_UNLIMITED);
+    l->unproven = BUF_INIT(BUF_UNLIMITED);
     list_push_back(&b->links, &l->in_links);
     table_insert(&b->by_id, &link_kind, hash_bytes(link_key(l)), l, TABLE_NOT_DUE);
     return l;
@@ -79,13 +91,31 @@ static void link_free(struct bus_link *l)
     list_remove(&l->in_links);
     buf_done(&l->in);
     buf_done(&l->held);
+    buf_done(&l->unproven);
+    secret_link_free(l->proof);
+    mem_free(l->host);
     mem_free(l);
 }
 
-struct bus *bus_new(struct io *io, const struct cluster *machine, const struct bus_handler *h)
+static void on_revoked(void *link)
+{
+    struct bus_link *l = link;
+    if (!l->ended && !l->failing)
+        bus_fail(l->bus, l->id, CLUSTER_DOWN_TIMEOUT);
+}
+
+static void write_frames(struct bus_link *l, struct bytes frames)
+{
+    if (l->is_open)
+        writer_append(conn_writer(l->conn, 2), frames);
+    else
+        buf_append(&l->unproven, frames);
+}
+
+struct bus *bus_new(struct node *node, const struct cluster *machine, const struct bus_handler *h)
 {
     struct bus *b = mem_zalloc(sizeof(*b));
-    b->io = io;
+    b->node = node;
     b->machine = machine;
     b->handler = *h;
     list_init(&b->links);
@@ -134,7 +164,19 @@ static void tell_up(struct bus_link *l)
 {
     char peer[CLUSTER_IP], local[CLUSTER_IP];
     const struct bus_handler *h = &l->bus->handler;
+    if (l->was_up)
+        return;
+    l->was_up = true;
     h->up(h->ctx, l->id, ip_of(conn_peer_name(l->conn), peer), ip_of(conn_local_name(l->conn), local));
+}
+
+static void open_for_frames(struct bus_link *l)
+{
+    l->is_open = true;
+    if (l->unproven.n)
+        write_frames(l, buf_bytes(&l->unproven));
+    buf_done(&l->unproven);
+    tell_up(l);
 }
 
 void *bus_accept(struct bus *b, struct conn *conn)
@@ -151,25 +193,37 @@ void *bus_accept(struct bus *b, struct conn *conn)
     conn_nodelay(conn, true);
     conn_send_quietly(conn, true);
     conn_keepalive(conn, KEEPALIVE_S);
-    tell_up(l);
+    l->proof = secret_link_accept(b->node, conn, on_revoked, l);
+    if (!secret_link_is_pending(l->proof))
+        open_for_frames(l);
     return l;
 }
 
 /* ---- connecting and ending ---- */
 
-int bus_connect(struct bus *b, cluster_link_id id, const char *ip, int port, const char *source_addr)
+static int dial(struct bus_link *l, const char *source_addr)
 {
-    struct bus_link *l = link_new(b, id);
-    int r = io_connect(b->io, ip, port, source_addr, b->secure, l, &l->conn);
-    if (r < 0) {
-        link_end(l);
-        link_free(l);
+    int r = io_connect(node_io(l->bus->node), l->host, l->port, source_addr, l->bus->secure, l, &l->conn);
+    if (r < 0)
         return r;
-    }
     conn_set_handler(l->conn, &link_handler);
     conn_nodelay(l->conn, true);
     conn_send_quietly(l->conn, true);
     return 0;
+}
+
+int bus_connect(struct bus *b, cluster_link_id id, const char *ip, int port, const char *source_addr)
+{
+    struct bus_link *l = link_new(b, id);
+    l->host = mem_strdup(ip);
+    l->port = port;
+    l->proof = secret_link_dial(b->node, PROOF_BUS, cluster_link_target(b->machine, id), on_revoked, l);
+    int r = dial(l, source_addr);
+    if (r < 0) {
+        link_end(l);
+        link_free(l);
+    }
+    return r;
 }
 
 static enum cluster_down reason_of(int err)
@@ -188,7 +242,8 @@ static void tell_down(struct bus_link *l, enum cluster_down why)
     const struct bus_handler *h = &l->bus->handler;
     cluster_link_id id = l->id;
     link_end(l);
-    h->down(h->ctx, id, why);
+    if (l->was_up || l->host)
+        h->down(h->ctx, id, why);
 }
 
 static void on_connected(void *owner, int err)
@@ -196,15 +251,23 @@ static void on_connected(void *owner, int err)
     struct bus_link *l = owner;
     if (l->ended)
         return;
-    if (err)
+    if (err) {
         tell_down(l, reason_of(err < 0 ? -err : err));
-    else
+        return;
+    }
+    secret_link_connected(l->proof, l->conn);
+    if (secret_link_is_pending(l->proof))
         tell_up(l);
+    else
+        open_for_frames(l);
 }
 
 static void on_closed(void *owner, int err)
 {
     struct bus_link *l = owner;
+    if (!l->ended && !l->failing && secret_link_interrupted(l->proof) &&
+        dial(l, node_options(l->bus->node)->net.bind_source_addr) == 0)
+        return;
     if (!l->ended)
         tell_down(l, l->failing ? l->why : reason_of(err < 0 ? -err : err));
     link_free(l);
@@ -263,10 +326,25 @@ static size_t take_frames(struct bus_link *l, struct bytes b)
     return taken;
 }
 
+/* Returns true once the rest of the input consists of frames. */
+static bool passes_proof(struct bus_link *l, struct bytes *in)
+{
+    enum secret_verdict verdict = secret_link_input(l->proof, in);
+    if (verdict == SECRET_ADMITTED)
+        open_for_frames(l);
+    if (verdict == SECRET_REJECTED && l->host) {
+        on_revoked(l);
+    } else if (verdict == SECRET_REJECTED) {
+        link_end(l);
+        conn_close_after_output(l->conn);
+    }
+    return verdict == SECRET_ADMITTED && in->n;
+}
+
 static void on_input(void *owner, struct bytes in)
 {
     struct bus_link *l = owner;
-    if (l->ended || l->failing)
+    if (l->ended || l->failing || (!l->is_open && !passes_proof(l, &in)))
         return;
     if (l->in.n == 0) {
         size_t taken = take_frames(l, in);
@@ -283,7 +361,7 @@ static void on_input(void *owner, struct bytes in)
 
 static size_t queued(const struct bus_link *l)
 {
-    return conn_out_bytes(l->conn) + l->held.n;
+    return conn_out_bytes(l->conn) + l->held.n + l->unproven.n;
 }
 
 size_t bus_send(struct bus *b, cluster_link_id id, struct bytes bytes)
@@ -294,7 +372,7 @@ size_t bus_send(struct bus *b, cluster_link_id id, struct bytes bytes)
     if (b->holds)
         buf_append(&l->held, bytes);
     else
-        writer_append(conn_writer(l->conn, 2), bytes);
+        write_frames(l, bytes);
     return queued(l);
 }
 
@@ -309,7 +387,7 @@ void bus_release(struct bus *b, bool send)
     LIST_EACH(&b->links, node) {
         struct bus_link *l = LIST_ITEM(node, struct bus_link, in_links);
         if (l->held.n && send && !l->ended && !l->failing)
-            writer_append(conn_writer(l->conn, 2), buf_bytes(&l->held));
+            write_frames(l, buf_bytes(&l->held));
         buf_done(&l->held);
     }
 }

@@ -5,6 +5,7 @@
 #include "server/io.h"
 
 struct bus;
+struct node;
 
 struct bus_handler {
     void (*up)(void *ctx, cluster_link_id, const char *peer_ip, const char *local_ip);
@@ -13,7 +14,7 @@ struct bus_handler {
     void *ctx;
 };
 
-struct bus *bus_new(struct io *, const struct cluster *, const struct bus_handler *);
+struct bus *bus_new(struct node *, const struct cluster *, const struct bus_handler *);
 void bus_free(struct bus *);
 /* TLS in both directions, with certificates demanded; or none. A change closes all links: none may stay unencrypted,
  * and nodes that differ in tls-cluster would read the two client ports of each other's frames swapped. */

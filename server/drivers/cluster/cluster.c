@@ -797,7 +797,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->machine = cluster_new(&config, seeds[0]);
     cluster_set_secret(d->machine, seeds[1]);
     lookups_set_fallback(d->io, reached_at, d->machine);
-    d->bus = bus_new(d->io, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
+    d->bus = bus_new(node, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
     d->stepped_at = now_ms(d);
     stray_keys_note_slot_map(d->settings->config_file);
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);

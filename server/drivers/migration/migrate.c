@@ -33,6 +33,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/migration/migrate_link.h"
+#include "server/drivers/peer/secret_link.h"
 #include "server/drivers/migration/moves.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
@@ -73,6 +74,7 @@ struct migration {
     msec_t timeout, progress_at;
     size_t unsent;  /* when that was looked at last */
     bool copy, replace;
+    struct migrate_proof proof;
     struct buf login; /* "user\0password", "\0password", or empty */
     struct moved_key *keys;
     int keys_n;
@@ -342,18 +344,22 @@ static void greet(struct migration *m)
         send_round(m);
 }
 
+static struct migrate_destination destination_of(const struct migration *m)
+{
+    return (struct migrate_destination){ m->host, m->port, node_options(m->all->node)->tls.cluster, &m->proof };
+}
+
 /* Connects as soon as the address is known. */
 static void connect_known(struct migration *m)
 {
-    const char *source = node_options(m->all->node)->net.bind_source_addr;
     char addresses[IO_ADDRESSES_MAX];
     int r = io_lookup_result(m->lookup, addresses);
     if (r == -EINPROGRESS)
         return;
     end_lookup(m);
+    struct migrate_destination to = destination_of(m);
     if (r == 0)
-        r = migrate_link_open(m->all->links, m->host, addresses, m->port, source,
-                              node_options(m->all->node)->tls.cluster, m, &m->link);
+        r = migrate_link_open(m->all->links, &to, addresses, m, &m->link);
     if (r < 0)
         fail(m, err_connecting);
 }
@@ -361,8 +367,8 @@ static void connect_known(struct migration *m)
 static void dial(struct migration *m, bool may_reuse)
 {
     m->phase = CONNECTING;
-    bool secure = node_options(m->all->node)->tls.cluster;
-    m->link = may_reuse ? migrate_link_take_idle(m->all->links, m->host, m->port, secure, m->login.n > 0, m) : NULL;
+    struct migrate_destination to = destination_of(m);
+    m->link = may_reuse ? migrate_link_take_idle(m->all->links, &to, m->login.n > 0, m) : NULL;
     if (m->link) {
         greet(m);
         return;
@@ -383,12 +389,15 @@ static void on_up(void *user)
 
 static void on_down(void *user, int err, size_t unsent)
 {
-    (void)err;
     struct migration *m = user;
     bool reused = m->link->reused;
     m->link = NULL; /* it is gone */
     if (m->phase >= DONE)
         return;
+    if (err == SECRET_ERRNO) {
+        fail(m, MIGRATE_SECRET_ERROR);
+        return;
+    }
     /* A link out of the store may have been dead for long: once more over a new one, unless keys were answered for. */
     if (reused && m->rounds <= 1 && m->round_at == 0) {
         m->rounds = 0;
@@ -697,6 +706,7 @@ void migrate_begin(struct call *c, const struct migrate_request *q)
     m->begun = io_now_monotonic(node_io(c->node));
     m->host = mem_strdup(q->host);
     m->port = q->port;
+    m->proof = q->proof;
     m->db = q->db;
     m->source_db = db_id(c->db);
     m->timeout = q->timeout;
@@ -734,7 +744,7 @@ struct migrations *migrations_new(struct node *node)
     static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
     struct migrations *all = mem_zalloc(sizeof(*all));
     all->node = node;
-    all->links = migrate_links_new(node_io(node), &events);
+    all->links = migrate_links_new(node, &events);
     list_init(&all->running);
     list_init(&all->done);
     drivers_observe(node, &observer);

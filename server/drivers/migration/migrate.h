@@ -5,9 +5,16 @@
  * acknowledged it, not before; whatever goes wrong, one that was not acknowledged is still here. */
 #pragma once
 
+#include "common/proof.h"
 #include "server/base/call.h"
 
 struct migrations;
+
+/* With a cluster secret, a link to a node of the cluster proves it. */
+struct migrate_proof {
+    char target[PROOF_FIELD_MAX]; /* a node ID, or "" for no proof */
+    enum proof_kind kind;         /* PROOF_NODE gives the link all permissions, and PROOF_RELAY gives it none. */
+};
 
 struct migrate_request {
     const char *host;
@@ -15,6 +22,7 @@ struct migrate_request {
     msec_t timeout; /* without any progress */
     bool copy, replace;
     struct bytes user, password; /* p NULL: none */
+    struct migrate_proof proof;
     const struct bytes *keys;    /* that are there, each once; at least one */
     int keys_n;
 };
@@ -36,6 +44,7 @@ bool migrations_deleting(const struct migrations *);
 uint64_t migrations_sockets(const struct migrations *); /* open connections to other servers */
 
 /* ---- what both ways share ---- */
+#define MIGRATE_SECRET_ERROR "IOERR the target node has no cluster secret in common with this node"
 struct writer;
 struct buf;
 struct migrate_form {

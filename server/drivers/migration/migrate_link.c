@@ -5,19 +5,21 @@
 #include <stdio.h>
 
 #include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/base/parts.h"
 #include "server/persist/rdb_format.h"
 
 struct migrate_links {
-    struct io *io;
+    struct node *node;
     const struct peer_link_events *events;
     struct list idle; /* longest idle first */
     uint64_t idle_n, all_n;
 };
 
-struct migrate_links *migrate_links_new(struct io *io, const struct peer_link_events *events)
+struct migrate_links *migrate_links_new(struct node *node, const struct peer_link_events *events)
 {
     struct migrate_links *all = mem_zalloc(sizeof(*all));
-    all->io = io;
+    all->node = node;
     all->events = events;
     list_init(&all->idle);
     return all;
@@ -100,17 +102,18 @@ static struct migrate_link *find_idle(struct migrate_links *all, const char *nam
     return NULL;
 }
 
-static void format_name(struct buf *name, const char *host, int port, bool secure)
+/* The name includes the proof, so that no user gets a link that has the node's permissions. */
+static void format_name(struct buf *name, const struct migrate_destination *to)
 {
     *name = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_printf(name, "%s%s:%d", secure ? "tls " : "", host, port);
+    (void)buf_printf(name, "%d %s %d %d %s", to->proof->kind, to->proof->target, to->secure, to->port, to->host);
 }
 
-struct migrate_link *migrate_link_take_idle(struct migrate_links *all, const char *host, int port, bool secure,
+struct migrate_link *migrate_link_take_idle(struct migrate_links *all, const struct migrate_destination *to,
                                             bool with_login, void *user)
 {
     struct buf name;
-    format_name(&name, host, port, secure);
+    format_name(&name, to);
     struct migrate_link *l = find_idle(all, buf_cstr(&name), with_login);
     buf_done(&name);
     if (!l)
@@ -121,19 +124,23 @@ struct migrate_link *migrate_link_take_idle(struct migrate_links *all, const cha
     return l;
 }
 
-int migrate_link_open(struct migrate_links *all, const char *host, const char *addresses, int port,
-                      const char *source_addr, bool secure, void *user, struct migrate_link **ret_link)
+int migrate_link_open(struct migrate_links *all, const struct migrate_destination *to, const char *addresses,
+                      void *user, struct migrate_link **ret_link)
 {
     static const struct peer_link_events events = { .up = on_up, .token = on_token, .down = on_down };
     struct buf name;
-    format_name(&name, host, port, secure);
+    format_name(&name, to);
     struct migrate_link *l = mem_zalloc(sizeof(*l) + name.n + 1);
     memcpy(l->name, buf_cstr(&name), name.n + 1);
     buf_done(&name);
     l->all = all;
     l->user = user;
     l->version = RDB_VERSION;
-    int r = peer_link_new(all->io, addresses, port, source_addr, secure, &events, l, &l->peer);
+    struct peer_address address = { addresses, to->proof->target, to->port, to->secure };
+    const char *source = node_options(all->node)->net.bind_source_addr;
+    int r = to->proof->target[0]
+                ? peer_link_to_node(all->node, to->proof->kind, &address, &events, l, &l->peer)
+                : peer_link_new(node_io(all->node), addresses, to->port, source, to->secure, &events, l, &l->peer);
     if (r < 0) {
         mem_free(l);
         return r;

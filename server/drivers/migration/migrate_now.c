@@ -1,6 +1,7 @@
 /* Keys that go to another server in the middle of a transaction: what runs before and behind it may not be parted from
  * it, so nobody is served until the other side has answered, as in Redis. All is asked in one go, on a connection of
  * its own. Like everywhere in MIGRATE, a key that was not acknowledged is still here. */
+#include <stdio.h>
 #include <errno.h>
 
 #include "common/arena.h"
@@ -15,6 +16,8 @@
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/drivers/peer/peer_link.h"
+#include "server/drivers/peer/secret.h"
+#include "server/drivers/peer/secret_link.h"
 #include "server/persist/aof_read.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
@@ -112,6 +115,34 @@ static bool next_answer(struct moving *m, struct resp_token *ret_t)
 }
 
 /* ---- what it is asked ---- */
+
+static bool prove(struct moving *m)
+{
+    const struct migrate_request *q = m->q;
+    if (!q->proof.target[0])
+        return true;
+    struct proof_dialer dialer;
+    char address[PROOF_FIELD_MAX];
+    (void)snprintf(address, sizeof(address), strchr(q->host, ':') ? "[%s]:%d" : "%s:%d", q->host, q->port);
+    secret_prepare_dialer(m->c->node, q->proof.kind, q->proof.target, address, &dialer);
+    struct buf out = BUF_INIT(BUF_UNLIMITED);
+    proof_dialer_begin(&out);
+    enum proof_status status = PROOF_MORE;
+    for (struct resp_token t; status == PROOF_MORE;) {
+        m->unsent = buf_bytes(&out);
+        if (!next_answer(m, &t))
+            break;
+        struct bytes line = bytes_of(m->in.p, t.used);
+        buf_clear(&out);
+        status = proof_dialer_read(&dialer, &line, &out);
+    }
+    m->unsent = BYTES("");
+    buf_done(&out);
+    bool is_admitted = status == PROOF_PROVEN || (status == PROOF_REFUSED && !secret_is_required(m->c->node));
+    if (!is_admitted && m->error.n == 0)
+        (void)buf_append_str(&m->error, MIGRATE_SECRET_ERROR);
+    return is_admitted;
+}
 
 static int ask_greeting(struct moving *m)
 {
@@ -250,7 +281,7 @@ void migrate_now(struct call *c, const struct migrate_request *q)
     effect[0] = BYTES("DEL");
     writer_buf_init(&m.requests, 2);
     take_names(&m);
-    if (dial(&m) && greet(&m)) {
+    if (dial(&m) && prove(&m) && greet(&m)) {
         do {
             ask_keys(&m);
         } while (hear_keys(&m, &effect, &effect_n));

@@ -42,6 +42,7 @@ struct export
     struct slot_link link;
     struct peer_link *peer; /* NULL once it is gone */
     struct buf login;       /* the AUTH request, until it is sent */
+    bool is_node; /* It logs in as this node, not as the user who ran MIGRATE. */
     enum { EXPECT_AUTH, EXPECT_ESTABLISH, EXPECT_MESSAGES } expects;
     struct writer_buf out;
     bool lacks_restore; /* the link's user may not run RESTORE, which only an Ouro target tolerates */
@@ -115,6 +116,10 @@ void slot_export_flush(struct slot_link *l)
 static void on_up(void *owner)
 {
     struct export *x = owner;
+    if (x->is_node && peer_link_is_proven(x->peer)) {
+        buf_done(&x->login);
+        x->lacks_restore = false;
+    }
     if (x->login.n)
         writer_append(&x->out.w, buf_bytes(&x->login));
     x->expects = x->login.n ? EXPECT_AUTH : EXPECT_ESTABLISH;
@@ -182,7 +187,8 @@ static void on_down(void *owner, int err, size_t unsent_bytes)
     struct export *x = owner;
     x->peer = NULL;
     if (is_in_state(x, MIGRATION_STATE_CONNECTING))
-        slot_link_fail(&x->link, "Unable to connect to target node: %s", strerror(err));
+        slot_link_fail(&x->link, "Unable to connect to target node: %s",
+                       err ? peer_link_error(err).p : strerror(err));
     slot_link_lost(&x->link);
 }
 
@@ -234,8 +240,9 @@ void slot_export_begin(struct slot_jobs *j, const struct migration_action *a)
         p->keys_total += ks_slot_size(ks, slot);
         p->bytes_total += ks_slot_memory(ks, slot);
     }
-    int r = peer_link_new(node_io(j->node), a->ip, a->port, o->net.bind_source_addr, o->tls.replication, &events, x,
-                          &x->peer);
+    struct peer_address to = { .addresses = a->ip, .port = a->port, .secure = o->tls.replication };
+    x->is_node = !j->password.p;
+    int r = peer_link_to_node(j->node, x->is_node ? PROOF_NODE : PROOF_RELAY, &to, &events, x, &x->peer);
     if (r < 0)
         slot_link_fail(&x->link, "Unable to connect to target node: %s", strerror(-r));
 }

@@ -168,7 +168,8 @@ static void on_token(void *jobs, const struct resp_token *t)
     struct slot_jobs *j = jobs;
     if (j->finish.awaits_login) {
         j->finish.awaits_login = false;
-        j->finish.target_has_password |= j->finish.stage == FINISH_OPENING && t->kind == '+';
+        j->finish.target_has_password |=
+            j->finish.stage == FINISH_OPENING && t->kind == '+' && !peer_link_is_proven(j->finish.link);
     } else if (t->kind == '-') {
         fail(j, t->text);
     } else if (--j->finish.replies == 0 && j->finish.stage != FINISH_ASSIGNING) {

@@ -5,6 +5,7 @@
  * by another event. Events come from the loop, never from inside of the verbs here. */
 #pragma once
 
+#include "common/proof.h"
 #include "common/resp/read.h"
 #include "server/io.h"
 
@@ -23,8 +24,18 @@ struct peer_link_events {
 /* `addresses` as for io_connect. What is written before it is up is sent then. 0 or -errno (nothing begun). */
 int peer_link_new(struct io *, const char *addresses, int port, const char *source_addr, bool secure,
                   const struct peer_link_events *must_outlive, void *owner, struct peer_link **ret_link);
-/* Connects as a replica would: with bind-source-addr and tls-replication, and with AUTH if it has a password. The
- * owner gets the reply to AUTH as the first token. */
+/* The same for another node of the cluster, with bind-source-addr. The link proves the cluster secret before it is up,
+ * if this node has one. `target` is the ID of that node, or NULL to look it up by the address. */
+struct peer_address {
+    const char *addresses, *target;
+    int port;
+    bool secure;
+};
+int peer_link_to_node(struct node *, enum proof_kind, const struct peer_address *,
+                      const struct peer_link_events *must_outlive, void *owner, struct peer_link **ret_link);
+bool peer_link_is_proven(const struct peer_link *);
+/* Connects as a replica would: as a node, with tls-replication, and with AUTH if it has a password. The owner then gets
+ * the reply to AUTH as the first token, which is OK if a proof of the secret has replaced that login. */
 int peer_link_login(struct node *, const char *addresses, int port, const struct peer_link_events *must_outlive,
                     void *owner, struct peer_link **ret_link);
 struct writer *peer_link_writer(struct peer_link *); /* as conn_writer: ask again after writing elsewhere */

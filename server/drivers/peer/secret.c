@@ -2,18 +2,23 @@
 #include "server/drivers/peer/secret_inner.h"
 
 #include <errno.h>
+#include <inttypes.h>
+#include <stdio.h>
 #include <string.h>
 
+#include "cluster/cluster.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/stat_rows.h"
 #include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/acl_user.h"
 #include "server/clients/client.h"
 #include "server/loop/jobs.h"
+#include "server/request/published.h"
 
-enum { READ_EVERY_MS = 500 };
+enum { READ_EVERY_MS = 500, LOG_EVERY_MS = 10000 };
 
 bool secret_is_set(const struct node *node)
 {
@@ -28,6 +33,70 @@ bool secret_is_required(const struct node *node)
 bool secret_client_is_proven(const struct client *c)
 {
     return c->node->secret && c->user == c->node->secret->node_user;
+}
+
+msec_t secret_now(const struct secret *s)
+{
+    return io_now_monotonic(node_io(s->node)) / 1000;
+}
+
+const char *secret_own_id(const struct secret *s)
+{
+    const struct cluster *cluster = node_published(s->node)->cluster;
+    return cluster ? cluster_myid(cluster) : PROOF_UNKNOWN;
+}
+
+/* ---- reporting ---- */
+
+void secret_note_rejection(struct secret *s, const char *peer, const char *why)
+{
+    s->rejections++;
+    s->rejected_at = secret_now(s);
+    (void)snprintf(s->rejected_peer, sizeof(s->rejected_peer), "%s", peer);
+    if (s->rejected_at < s->log_at) {
+        s->unlogged++;
+        return;
+    }
+    log_warning("Rejected a link with %s, which has not proven this node's cluster secret: %s (%" PRIu64
+                " more rejections since the last such message)",
+                peer, why, s->unlogged);
+    s->unlogged = 0;
+    s->log_at = s->rejected_at + LOG_EVERY_MS;
+}
+
+static const char *mode_of(const struct secret *s)
+{
+    if (s->set.n == 0)
+        return "off";
+    return s->set.none ? "optional" : "required";
+}
+
+void secret_write_info(struct node *node, struct stat_out *out)
+{
+    const struct secret *s = node->secret;
+    if (!s || !node_options(node)->cluster.enabled)
+        return;
+    FIELD("cluster_secret", TEXT, ONE, "`required`, `optional` with the word `none`, or `off`", mode_of(s));
+    if (s->set.n == 0)
+        return;
+    struct buf fingerprints = BUF_INIT(BUF_UNLIMITED);
+    proof_write_fingerprints(&s->set, &fingerprints);
+    FIELD("cluster_secret_fingerprints", TEXT, ONE, "Four digits for each secret, by which nodes can be compared",
+          buf_cstr(&fingerprints));
+    buf_done(&fingerprints);
+    if (node_options(node)->cluster.secret_file[0])
+        FIELD("cluster_secret_file_status", TEXT, WORST, "`ok`, or `err` while `cluster-secret-file` is unusable",
+              s->file_error ? "err" : "ok");
+    FIELD("cluster_secret_outdated_links", NUM, SUM, "Outgoing links that have not proven all of this node's secrets",
+          secret_links_outdated(s));
+    COUNTER("cluster_secret_rejections", NUM, SUM, "ouro_cluster_secret_rejections_total",
+            "Links that failed to prove the cluster secret", s->rejections);
+    if (s->rejections == 0)
+        return;
+    FIELD("cluster_secret_last_rejected", TEXT, ONE, "The peer's address on the latest of those links",
+          (const char *)s->rejected_peer);
+    FIELD("cluster_secret_last_rejected_seconds_ago", SEC, ONE, "The time since then",
+          (secret_now(s) - s->rejected_at) / 1000);
 }
 
 /* ---- reading ---- */
@@ -88,6 +157,7 @@ static void put_in_effect(struct secret *s)
     else
         log_notice("This node has %d cluster secret%s, and %s nodes without one", s->set.n, s->set.n == 1 ? "" : "s",
                    s->set.none ? "still accepts" : "rejects");
+    secret_links_changed(s);
 }
 
 /* ---- watching the file ---- */
@@ -161,7 +231,8 @@ void secret_commit(struct node *node)
 
 void secret_cron(struct secret *s)
 {
-    watch_file(s, io_now_monotonic(node_io(s->node)) / 1000);
+    watch_file(s, secret_now(s));
+    secret_links_review(s, secret_now(s));
 }
 
 /* ---- beginning and end ---- */
@@ -181,6 +252,9 @@ int secret_new(struct node *node, struct secret **ret_secret)
     struct secret *s = *ret_secret = mem_zalloc(sizeof(*s));
     s->node = node;
     s->node_user = superuser_new(BYTES("(node)"));
+    s->operator_user = superuser_new(BYTES("(operator)"));
+    list_init(&s->links);
+    clock_random(s->seed, sizeof(s->seed));
     const char *error = NULL;
     if (secret_prepare(node, NULL, &error) < 0) {
         log_warning("Aborting startup: %s", error);
@@ -190,11 +264,18 @@ int secret_new(struct node *node, struct secret **ret_secret)
     return 0;
 }
 
+void secret_stop(struct secret *s)
+{
+    cancel_reading(s);
+    s->stopped = true;
+}
+
 void secret_free(struct secret *s)
 {
     if (!s)
         return;
-    cancel_reading(s);
+    secret_links_free(s);
+    acl_user_free(s->operator_user);
     acl_user_free(s->node_user);
     mem_free(s);
 }

@@ -10,14 +10,18 @@ struct call;
 struct client;
 struct node;
 struct secret;
+struct stat_out;
 
 bool secret_is_set(const struct node *);      /* The node has at least one secret. */
 bool secret_is_required(const struct node *); /* It has one, and not the word `none`. */
 /* The client is a link of another node that has proven the secret. It has all permissions, and no ACL user. */
 bool secret_client_is_proven(const struct client *);
 
+void secret_write_info(struct node *, struct stat_out *); /* its rows in the Cluster section */
+
 /* ---- for phases.c and config/apply.c ---- */
 int secret_new(struct node *, struct secret **ret_secret); /* 0, or -EINVAL, which is logged */
+void secret_stop(struct secret *);
 void secret_free(struct secret *);
 void secret_cron(struct secret *);
 int secret_prepare(struct node *, struct call *, const char **ret_error); /* as in struct config_effect */

@@ -9,6 +9,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "cluster/cluster.h"
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
@@ -19,6 +20,7 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
+#include "server/drivers/peer/secret_link.h"
 #include "server/drivers/replication/replication_inner.h"
 #include "server/clients/multi.h"
 #include "server/base/options.h"
@@ -35,6 +37,7 @@ struct master_link {
     bool closing;          /* the machine knows */
     bool impatient;        /* see set_patience */
     const char *aborted;   /* the reason that upstream_abort was given, or NULL */
+    struct secret_link *proof;
 };
 
 static struct master_link *link_of_peer(struct replication *r, uint64_t peer)
@@ -65,6 +68,24 @@ static void set_patience(struct master_link *l, bool may_reconnect)
 
 /* ---- what the loop tells ---- */
 
+static void tell_up(struct master_link *l)
+{
+    repl_heard(l->r,
+               &(struct repl_event){ .kind = REPL_PEER_UP, .peer = l->peer, .n = secret_link_is_proven(l->proof) });
+}
+
+/* The master sends nothing after its proof until it is asked. */
+static void prove(struct master_link *l, struct bytes in)
+{
+    enum secret_verdict verdict = secret_link_input(l->proof, &in);
+    if (verdict == SECRET_ADMITTED)
+        tell_up(l);
+    if (verdict != SECRET_REJECTED)
+        return;
+    l->aborted = SECRET_ERROR;
+    conn_close(l->conn);
+}
+
 static void on_connected(void *owner, int err)
 {
     struct master_link *l = owner;
@@ -74,7 +95,9 @@ static void on_connected(void *owner, int err)
     conn_nodelay(l->conn, !l->r->config->repl_disable_tcp_nodelay);
     conn_keepalive(l->conn, node_options(n)->net.tcp_keepalive);
     set_patience(l, false);
-    repl_heard(l->r, &(struct repl_event){ .kind = REPL_PEER_UP, .peer = l->peer });
+    secret_link_connected(l->proof, l->conn);
+    if (!secret_link_is_pending(l->proof))
+        tell_up(l);
 }
 
 static void on_input(void *owner, struct bytes in)
@@ -83,6 +106,8 @@ static void on_input(void *owner, struct bytes in)
     struct replication *r = l->r;
     if (l->closing)
         return;
+    if (!l->client && secret_link_is_pending(l->proof))
+        return prove(l, in);
     set_patience(l, l->client != NULL);
     r->input = in;
     repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_BYTES, .peer = l->peer, .bytes = in });
@@ -109,6 +134,7 @@ static void on_closed(void *owner, int err)
         why = why[0] ? why : err ? strerror(err) : "connection closed by the master";
         repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_DOWN, .peer = l->peer, .text = bytes_of_str(why) });
     }
+    secret_link_free(l->proof);
     mem_free(l);
 }
 
@@ -119,6 +145,18 @@ static const struct conn_handler handler = { .input = on_input, .connected = on_
 static void connect_failed(struct replication *r, uint64_t peer, const char *why)
 {
     repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_DOWN, .peer = peer, .text = bytes_of_str(why) });
+}
+
+static const char *master_id(struct node *n)
+{
+    const struct cluster *cluster = node_published(n)->cluster;
+    struct cluster_node_view v = { 0 };
+    if (cluster)
+        cluster_view(cluster, cluster_myself(cluster), &v);
+    if (!v.master)
+        return NULL;
+    cluster_view(cluster, v.master, &v);
+    return v.name;
 }
 
 static void open_link(struct replication *r, uint64_t peer, const char *ip, int port)
@@ -134,6 +172,7 @@ static void open_link(struct replication *r, uint64_t peer, const char *ip, int 
         connect_failed(r, peer, strerror(-e));
         return;
     }
+    l->proof = secret_link_dial(n, PROOF_NODE, master_id(n), NULL, NULL);
     conn_set_handler(l->conn, &handler);
     conn_send_quietly(l->conn, true);
     set_patience(l, true);

@@ -6,6 +6,7 @@
 #include "common/bitset.h"
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
+#include "server/base/config.h"
 
 struct fanout {
     struct list_node in_all;
@@ -90,6 +91,20 @@ static void on_answer(void *ctx, const struct gateway_answer *a)
         r->request.done(r->client, r->parts, r->n);
 }
 
+static bool is_confidential(const struct fanout *r)
+{
+    const struct kept *k = r->arguments;
+    const struct command_entry *cmd = command_resolve_whole(k->argv, k->argc);
+    if (!cmd || !cmd->parent)
+        return false;
+    for (int i = 2; command_is(cmd->parent, "config") && i + 1 < k->argc; i += 2) {
+        const struct config_row *row = config_find(node_config(r->client->node), k->argv[i]);
+        if (row && (row->flags & CONFIG_SENSITIVE))
+            return true;
+    }
+    return command_is(cmd->parent, "acl") && k->argc > 2;
+}
+
 static void add_part(struct fanout *r, const struct cluster_node *node)
 {
     struct cluster_node_view v;
@@ -106,7 +121,7 @@ static void add_part(struct fanout *r, const struct cluster_node *node)
                                .argc = r->arguments->argc,
                                .argv = r->arguments->argv,
                                .note = bytes_of(&note, 1),
-                               .flags = r->request.flags,
+                               .flags = r->request.flags | (is_confidential(r) ? GATEWAY_CONFIDENTIAL : 0),
                                .done = on_answer,
                                .ctx = p };
     gateway_ask(p->channel, &ask);
