@@ -25,10 +25,21 @@ def marked_offset(server):
     return int(match[1]) if match else -1
 
 
+def is_written(server):
+    """With `appendfsync everysec`, a running fsync postpones writes to the file, even acknowledged ones."""
+    info = server.info("persistence")
+    return info["aof_buffer_length"] == info["aof_rewrite_in_progress"] == "0"
+
+
 def wait_marked(server):
-    """Returns the size of the append-only file, once no rewrite is running and the file ends with a mark."""
-    wait_until(lambda: server.info("persistence")["aof_rewrite_in_progress"] == "0" and marked_offset(server) >= 0)
+    """Returns the size of the append-only file, once it has all writes and ends with a mark."""
+    wait_until(lambda: is_written(server) and marked_offset(server) >= 0)
     return incremental_file(server).stat().st_size
+
+
+def kill_once_written(server):
+    wait_until(lambda: is_written(server))
+    kill(server)
 
 
 def lose_power(server, size):

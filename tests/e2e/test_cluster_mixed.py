@@ -78,7 +78,11 @@ def taken_over(cluster, replica):
 def exchange(cluster, replica, *how):
     master = cluster.master_of(replica)
     assert replica.cmd("CLUSTER", "FAILOVER", *how) == b"OK"
-    wait_until(replica.is_master, 15, what="the replica is the master; " + replica.output()[-1500:])
+    try:
+        wait_until(replica.is_master, 15)
+    except WaitTimeout:
+        logs = ["%d:\n%s" % (n.port, n.output()[-1000:]) for n in cluster.alive()]
+        raise WaitTimeout("the replica %d has not taken over\n%s" % (replica.port, "\n".join(logs))) from None
     wait_until(master.in_sync, 30, what="the old master follows; " + master.output()[-1500:])
     cluster.wait_ok()
 

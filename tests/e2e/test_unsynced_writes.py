@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from aof_harness import incremental_file, lose_power, marked_offset, wait_marked
+from aof_harness import incremental_file, kill_once_written, lose_power, marked_offset, wait_marked
 from cluster import Cluster
 from harness import encode, pass_time, wait_until
 from migration_harness import Tap, ended, form, start as start_job
@@ -278,7 +278,7 @@ def test_writes_after_a_start_from_a_torn_file_keep_their_size_across_a_crash(st
     master.start()
     for _ in range(10):
         assert master.redis().set("new", "x" * 1000)
-    kill(master)
+    kill_once_written(master)
     master.start()
     assert int(master.info("replication")["master_repl_offset"]) > 10000
 
@@ -364,8 +364,7 @@ def test_a_replica_follows_a_killed_master_that_it_had_accepted_after_a_power_fa
     lose_power(master, wait_marked(master))
     master.start()
     write(master, "accepted", "recent")
-    wait_until(lambda: b"recent" in incremental_file(master).read_bytes())   # A running fsync postpones the write.
-    kill(master)
+    kill_once_written(master)
     master.start()
     write(master, "new")
     assert "Full sync postponed" not in replica.log() and master.info("stats")["sync_full"] == "0"
