@@ -22,8 +22,9 @@ x-node: &node
   healthcheck: {test: ["CMD", "healthy"], interval: 2s, timeout: 10s, start_period: 60s, retries: 15}
 
 # DOCTOR checks that do not apply to a test cluster. A node cannot see that its ports are published on loopback only, so
-# open-door is ignored as well. Setting OURO_PUBLISH replaces that word, which turns the check back on.
-x-ignored: &ignored io-backend one-is-enough ${OURO_PUBLISH:-open-door}
+# open-door is ignored as well. Setting OURO_PUBLISH replaces that word, which turns the check back on. The
+# bus ports are never published.
+x-ignored: &ignored io-backend one-is-enough open-bus ${OURO_PUBLISH:-open-door}
 
 services:
   node1:

@@ -38,6 +38,12 @@ enum { HEALTH_LAG_MS = 10000, HEALTH_ADDRESS = 280 };
 /* The directives that decide whether data is kept. Their digest is sent on the cluster bus, so the list is fixed. */
 #define HEALTH_GUARANTEES "strong appendonly appendfsync maxmemory-policy cluster-databases "
 
+/* Compares two values of maxmemory. A percentage gives slightly different limits on similar hosts. */
+static inline bool health_limits_differ(uint64_t a, uint64_t b)
+{
+    return a > b ? a - b > a / 10 : b - a > b / 10;
+}
+
 const char *health_symptom_name(unsigned symptoms); /* of the most serious one, or "ok" */
 unsigned health_symptom_find(const char *name);     /* 0 if it is unknown */
 

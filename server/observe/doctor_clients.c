@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "common/log.h"
 #include "server/base/options.h"
 
 /* ---- clients ---- */
@@ -134,14 +135,19 @@ static bool is_loopback(const char *address)
     return strncmp(address, "127.", 4) == 0 || strcmp(address, "::1") == 0 || strcmp(address, "localhost") == 0;
 }
 
+static bool listens_beyond_loopback(const struct net_config *net)
+{
+    for (int i = 0; i < net->bind_n; i++)
+        if (!is_loopback(net->bind[i]))
+            return true;
+    return false;
+}
+
 static enum doctor_state open_door(const struct doctor_facts *f, struct doctor_words *w)
 {
     const struct net_config *net = &f->options->net;
-    const char *open = NULL;
-    for (int i = 0; i < net->bind_n && !open; i++)
-        open = is_loopback(net->bind[i]) ? NULL : net->bind[i];
     int port = net->port ? net->port : f->options->tls.port;
-    if (!open || !port || net->protected_mode || !f->open)
+    if (!listens_beyond_loopback(net) || !port || net->protected_mode || !f->open)
         return DOCTOR_FINE;
     if (!net->port && f->options->tls.auth_clients == TLS_AUTH_YES) /* every client needs a certificate */
         return DOCTOR_FINE;
@@ -154,6 +160,26 @@ static enum doctor_state open_door(const struct doctor_facts *f, struct doctor_w
                         "Anyone who can reach port %d can read, change and delete all data, because no password is "
                         "required. Protected mode admits only local clients%s.",
                         port, serves_other_hosts ? ", so it could lock out your remote clients and nodes" : "");
+}
+
+/* With tls-cluster, the bus always requires a client certificate. */
+static enum doctor_state open_bus(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || f->requires_secret || f->options->tls.cluster || !listens_beyond_loopback(&f->options->net))
+        return DOCTOR_FINE;
+    doctor_fix(w, "set cluster-secret on all nodes, without the word none");
+    return doctor_found(w, "Any host that reaches the cluster bus port can join the cluster, vote, take slots and "
+                           "receive masterauth, because the bus requires neither a secret nor a certificate.");
+}
+
+void doctor_warn_of_open_bus(const struct options *o, bool requires_secret)
+{
+    const struct doctor_facts facts = { .options = o,
+                                        .cluster = o->cluster.enabled,
+                                        .requires_secret = requires_secret };
+    struct doctor_words words;
+    if (open_bus(&facts, &words) == DOCTOR_FOUND && !doctor_is_ignored("open-bus", o->process.ignore_warnings))
+        log_warning("WARNING: %s Restrict that port with a firewall, or %s.", words.say, words.fix);
 }
 
 static enum doctor_state certificate(const struct doctor_facts *f, struct doctor_words *w)
@@ -195,6 +221,8 @@ static enum doctor_state wrong_password(const struct doctor_facts *f, struct doc
 const struct doctor_check doctor_security_checks[SECURITY_CHECKS] = {
     { "open-door", DOCTOR_ERROR, open_door,
       "other hosts can connect without a password or client certificate, and protected mode is off" },
+    { "open-bus", DOCTOR_WARNING, open_bus,
+      "the cluster bus listens on a non-loopback address, and requires neither a secret nor a certificate" },
     { "certificate", DOCTOR_WARNING, certificate,
       "the certificate expires within 21 days or its file has changed; an error if it is not valid" },
     { "wrong-password", DOCTOR_WARNING, wrong_password, "20 logins as the same user fail, at most a minute apart" },

@@ -186,6 +186,44 @@ static enum doctor_state crossslot(const struct doctor_facts *f, struct doctor_w
                         doctor_count(errors * 3600).s);
 }
 
+static enum doctor_state node_login(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->login.failure)
+        return DOCTOR_FINE;
+    doctor_fix(w, "on all nodes, set cluster-secret, or correct masteruser and masterauth");
+    return doctor_found(w,
+                        "The nodes log in to each other as the user %s, but %s. Open links may still work, but after "
+                        "a failover or restart, replicas cannot sync or gateways cannot forward requests.",
+                        f->login.user, f->login.failure);
+}
+
+static enum doctor_state users_differ(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->users_differ)
+        return DOCTOR_FINE;
+    doctor_fix(w, "ouro-slots acl %s%s", doctor_quote(f->myself, "HOST:PORT").s, doctor_tool_options(f->options).s);
+    return doctor_found(w, "This node's ACL users differ from those of other nodes, so it may admit a deleted user or "
+                           "reject a new one. This command shows the differences.");
+}
+
+static struct doctor_text limit_text(uint64_t bytes)
+{
+    return bytes ? doctor_size((double)bytes) : (struct doctor_text){ "unlimited" };
+}
+
+static enum doctor_state limits_differ(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->cluster || !f->other_limit.name[0])
+        return DOCTOR_FINE;
+    doctor_fix(w, "ouro-slots config %s set maxmemory SIZE%s", doctor_quote(f->myself, "HOST:PORT").s,
+               doctor_tool_options(f->options).s);
+    return doctor_found(w,
+                        "maxmemory is %s on this node, but %s on %s. A failover or slot migration can therefore "
+                        "change how much data fits.",
+                        limit_text(f->options->keyspace.maxmemory).s, limit_text(f->other_limit.bytes).s,
+                        f->other_limit.name);
+}
+
 const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
     { "cluster-down", DOCTOR_ERROR, cluster_down,
       "cluster_state is fail, or the master of a slot is missing, unreachable, loading or stopped" },
@@ -209,4 +247,9 @@ const struct doctor_check doctor_cluster_checks[CLUSTER_CHECKS] = {
       "two running processes have the same node ID, because nodes.conf was copied" },
     { "announce", DOCTOR_ERROR, announce, "clients are redirected to an address that they cannot reach" },
     { "crossslot", DOCTOR_NOTE, crossslot, "more than 1 in 1,000 commands fails with CROSSSLOT" },
+    { "node-login", DOCTOR_ERROR, node_login,
+      "the node has no cluster secret, and its masteruser and masterauth would fail after a failover" },
+    { "users-differ", DOCTOR_WARNING, users_differ,
+      "the node's ACL users differ from those of most nodes, other than in their passwords" },
+    { "limits-differ", DOCTOR_WARNING, limits_differ, "another node's maxmemory differs by more than 10%" },
 };

@@ -120,6 +120,15 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         bool loses_shard, handover_helps;
     } placement;
     bool map_is_blocked;
+    bool users_differ; /* see agreement.h */
+    struct {
+        char name[DOCTOR_NAME]; /* a node whose maxmemory differs from this node's, or "" */
+        uint64_t bytes;
+    } other_limit;
+    struct {
+        const char *failure; /* why this node would reject its own masteruser and masterauth, or NULL */
+        char user[DOCTOR_NAME];
+    } login;
     bool only_votes; /* see checkup_only_votes */
     struct {
         /* spare_host has a replica that another master can spare */
@@ -198,6 +207,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
 
     /* ---- security ---- */
     bool open;              /* the default user has no password */
+    bool requires_secret;   /* see secret_is_required */
     bool clients_from_afar; /* a client has connected from another machine since startup */
     int64_t certificate_s;  /* seconds until it expires; INT64_MAX without a certificate */
     int64_t certificate_early_s; /* seconds until it becomes valid, or 0 */
@@ -238,10 +248,10 @@ enum {
     PERSISTENCE_CHECKS = 9,
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
-    CLUSTER_CHECKS = 14,
+    CLUSTER_CHECKS = 17,
     GATEWAY_CHECKS = 5,
     CLIENT_CHECKS = 4,
-    SECURITY_CHECKS = 3,
+    SECURITY_CHECKS = 4,
     SENTINEL_CHECKS = 1
 };
 extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_memory_checks[MEMORY_CHECKS],

@@ -131,6 +131,7 @@ def test_the_nodes_log_in_to_each_other_with_requirepass(tmp_path, port, directi
             with Raw(("127.0.0.1", port)) as c:
                 assert c.cmd("GET", "a").startswith("NOAUTH")
                 assert [c.cmd("AUTH", "secret"), c.cmd("MSET", "a", 1, "b", 2, "c", 3)] == [b"OK"] * 2
+        assert "as after a failover" not in slots("status", f"127.0.0.1:{port}", "-a", "secret")
 
 
 @pytest.mark.parametrize("directives, message", [("maxmemory much", "did not start"),

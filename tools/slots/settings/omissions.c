@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "common/memory/alloc.h"
+#include "logins.h"
 
 enum { SENTINEL_NAME_DIGITS = 8 };
 
@@ -40,41 +41,6 @@ static bool is_set(const struct keyset *directives, const char *name)
 {
     struct bytes value = settings_value(directives, name);
     return value.n && !bytes_is(value, "0") && !bytes_is(value, "off");
-}
-
-/* A master's gateway needs its links only after a failover, so any other node stands in for its future master. */
-static struct member *peer_of(struct member *m)
-{
-    struct member *peer = NULL;
-    EACH_MEMBER(m->fleet, other)
-        if (other != m && other->reachable && !other->only_votes && (!peer || (other->slots && !peer->slots)))
-            peer = other;
-    return peer;
-}
-
-static void check_link_user(struct member *m, const struct keyset *directives, omission_report *report, void *context)
-{
-    struct member *peer = peer_of(m);
-    struct bytes name = is_set(directives, "masteruser") && is_set(directives, "masterauth")
-                            ? settings_value(directives, "masteruser")
-                            : BYTES("default");
-    struct keyset users = { 0 };
-    bool uses_certificate = !is_set(directives, "masterauth") && is_set(directives, "tls-auth-clients-user");
-    if (peer && !uses_certificate && settings_read(peer, SETTING_USER, &users)) {
-        const struct keyset_item *user = keyset_find(&users, 0, name);
-        struct omission o = { m, .is_problem = true };
-        if (!user || !user_has_all_permissions(user->text)) {
-            SAY(o.text, "Its gateway cannot forward requests, because it logs in to %.100s as the user %.*s, who does "
-                        "not have all permissions there.", peer->address, SHOW(name));
-            SAY(o.fix, "on all nodes, set masteruser and masterauth to a user with the rules: on ~* &* +@all");
-        } else if (!is_set(directives, "masterauth") && !user_has_rule(user->text, "nopass")) {
-            SAY(o.text, "Its gateway cannot forward requests, because it has no password for %.100s.", peer->address);
-            SAY(o.fix, "set masterauth on all nodes");
-        }
-        if (o.text[0])
-            report(context, &o);
-    }
-    keyset_clear(&users);
 }
 
 /* ---- Listeners ---- */
@@ -198,19 +164,21 @@ void omissions_warn_of_outside_replicas(struct fleet *f)
 void omissions_find(struct fleet *f, omission_report *report, void *context)
 {
     bool is_one_shard = has_one_shard(f);
+    struct logins *logins = logins_new(f);
     EACH_MEMBER(f, m) {
         struct keyset directives = { 0 };
         struct omission o;
-        bool has_gateway = m->reachable && info_find(m->info, "gateway_clients") &&
-                           settings_read(m, SETTING_DIRECTIVE, &directives) &&
+        bool is_known = m->reachable && settings_read(m, SETTING_DIRECTIVE, &directives);
+        bool has_gateway = is_known && info_find(m->info, "gateway_clients") &&
                            (is_set(&directives, "gateway-port") || is_set(&directives, "gateway-tls-port") ||
                             is_set(&directives, "gateway-unixsocket"));
-        if (has_gateway)
-            check_link_user(m, &directives, report, context);
+        if (is_known)
+            logins_check(logins, m, &directives, has_gateway, report, context);
         if (has_gateway && is_one_shard)
             check_listeners(m, &directives, report, context);
         if (has_gateway && is_one_shard && member_sentinels(m) > 0 && omission_of_sentinel(m, &o))
             report(context, &o);
         keyset_clear(&directives);
     }
+    logins_free(logins);
 }

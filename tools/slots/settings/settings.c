@@ -178,8 +178,7 @@ bool settings_save(struct member *m, enum setting_kind kind)
     return true;
 }
 
-/* Logs in on a new connection. Without a password, it sends PING. */
-static struct fault try_login(const struct member *m, struct bytes user, struct bytes password)
+struct fault settings_try_login(const struct member *m, struct bytes user, struct bytes password)
 {
     struct connection_options anonymous = m->fleet->o->server;
     anonymous.password = NULL;
@@ -207,7 +206,7 @@ bool settings_accepts_connection(const struct member *m)
 {
     if (!m->c)
         return false;
-    struct fault fault = try_login(m, BYTES(""), BYTES(""));
+    struct fault fault = settings_try_login(m, BYTES(""), BYTES(""));
     return !fault.text[0] || (fault.code[0] && strcmp(fault.code, "ERR") != 0 && strcmp(fault.code, "DENIED") != 0);
 }
 
@@ -217,9 +216,9 @@ bool settings_login_fails(struct member *replica, const struct member *master)
     if (!master->c || !settings_read(replica, SETTING_DIRECTIVE, &own))
         return false;
     struct bytes by_certificate = settings_value(&own, "tls-auth-clients-user");
-    bool fails =
-        (!by_certificate.n || bytes_is(by_certificate, "off")) &&
-        is_login_error(try_login(master, settings_value(&own, "masteruser"), settings_value(&own, "masterauth")));
+    bool fails = (!by_certificate.n || bytes_is(by_certificate, "off")) &&
+                 is_login_error(settings_try_login(master, settings_value(&own, "masteruser"),
+                                                   settings_value(&own, "masterauth")));
     keyset_clear(&own);
     return fails;
 }

@@ -39,6 +39,8 @@ bool settings_save(struct member *, enum setting_kind);
     "%s cannot log in to its master %s. Set masterauth on every node, and masteruser if that is not the default "      \
     "user's password"
 
+/* Logs in on a new connection. Without a password, it sends PING. */
+struct fault settings_try_login(const struct member *, struct bytes user, struct bytes password);
 /* Logs in to the master as the replica would. It returns false if that works or the result is inconclusive. */
 bool settings_login_fails(struct member *replica, const struct member *master);
 bool settings_accepts_connection(const struct member *); /* whether a new connection gets as far as the login */

@@ -109,7 +109,8 @@ static bool is_judged_afresh(const char *check)
 {
     return strcmp(check, "cluster-down") == 0 || strcmp(check, "strong-stopped") == 0 ||
            strcmp(check, "placement") == 0 || strcmp(check, "few-shards") == 0 ||
-           strcmp(check, "restore-unfinished") == 0;
+           strcmp(check, "restore-unfinished") == 0 || strcmp(check, "users-differ") == 0 ||
+           strcmp(check, "limits-differ") == 0;
 }
 
 /* DOCTOR reports it only after ten seconds, and only on Ouro. */
@@ -210,6 +211,32 @@ static void note_omission(void *context, const struct omission *o)
     (void)snprintf(n->fix, sizeof(n->fix), "%s", o->fix);
 }
 
+static const char *format_limit(char ret[static METRIC_TEXT_MAX], const struct member *m)
+{
+    double limit = info_number(m->info, "maxmemory");
+    return limit > 0 ? metric_format(ret, BY_MEMORY, limit) : "unlimited";
+}
+
+static void collect_limits(struct status *s)
+{
+    const struct member *first = NULL;
+    EACH_MEMBER(s->fleet, m) {
+        if (!m->reachable || m->only_votes || !info_find(m->info, "maxmemory"))
+            continue;
+        first = first ? first : m;
+        if (!health_limits_differ((uint64_t)info_number(first->info, "maxmemory"),
+                                  (uint64_t)info_number(m->info, "maxmemory")))
+            continue;
+        char texts[2][METRIC_TEXT_MAX];
+        struct status_note *n =
+            status_note(s, "warning", NULL, "The directive maxmemory differs: %s on %s; %s on %s.",
+                        format_limit(texts[0], first), first->address, format_limit(texts[1], m), m->address);
+        (void)snprintf(n->id, sizeof(n->id), "limits-differ");
+        (void)snprintf(n->fix, sizeof(n->fix), "ouro-slots config %s set maxmemory SIZE", first->address);
+        return;
+    }
+}
+
 static void collect_cluster(struct status *s)
 {
     struct fleet *f = s->fleet;
@@ -245,6 +272,7 @@ static void collect(struct status *s)
     status_judge(s);
     (f->group ? collect_group : collect_cluster)(s);
     drift_find(f, note_drift, s);
+    collect_limits(s);
     collect_restore(s);
     EACH_MEMBER(f, m)
         if (m->reachable)

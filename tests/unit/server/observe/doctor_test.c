@@ -32,6 +32,7 @@ static struct doctor_facts healthy(void)
     struct doctor_facts f = {
         .options = &options,
         .cluster = true,
+        .requires_secret = true,
         .now = INT64_C(1700000000000),
         .system_known = true,
         .memory_total = 16 * GB,
@@ -315,6 +316,22 @@ MAKE(open_door)
     options.net.protected_mode = f->cluster = false;
     f->replicas = 0;
 }
+MAKE(open_bus)
+{
+    f->requires_secret = false;
+}
+MAKE(node_login)
+{
+    strcpy(f->login.user, "copy"), f->login.failure = "that user is disabled";
+}
+MAKE(users_differ)
+{
+    f->users_differ = true;
+}
+MAKE(limits_differ)
+{
+    strcpy(f->other_limit.name, "10.0.0.2:6379");
+}
 MAKE(certificate)
 {
     f->certificate_s = 5 * 86400;
@@ -461,6 +478,9 @@ static const struct {
     { "duplicate-id", duplicate_id, "10.0.0.2:6379 and 10.0.0.9:6379 have the same node ID", "stop the one" },
     { "announce", announce, "redirected to 127.0.0.1, which 10.0.0.9", "cluster-announce-ip" },
     { "crossslot", crossslot, "180,000 requests per hour", "CLUSTER EXPLAIN" },
+    { "node-login", node_login, "as the user copy, but that user is disabled", "cluster-secret" },
+    { "users-differ", users_differ, "ACL users differ", "ouro-slots acl 10.0.0.1:6379" },
+    { "limits-differ", limits_differ, "but unlimited on 10.0.0.2:6379", "config 10.0.0.1:6379 set maxmemory" },
     { "gateway-link", gateway_link, "fail: NOAUTH", "masterauth" },
     { "gateway-lock", gateway_lock, "for 12 min", "slot 16000" },
     { "gateway-partial", gateway_partial, "restart: 3;", "strong mode" },
@@ -472,6 +492,7 @@ static const struct {
       "SCAN" },
     { "unread-replies", unread_replies, "Client feed does not read its replies: 296 MB", "CLIENT KILL ID 4" },
     { "open-door", open_door, "port 6379", "CONFIG SET protected-mode yes" },
+    { "open-bus", open_bus, "can join the cluster", "cluster-secret" },
     { "certificate", certificate, "expires in 5 days", "renew" },
     { "wrong-password", wrong_password, "as user shop failed 1,204 times, most recently from 10.0.0.7",
       "the right password" },
