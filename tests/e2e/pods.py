@@ -1,6 +1,8 @@
 """Servers as Kubernetes runs them: each has a name, a network namespace, and another IP address after every start."""
 
+import contextlib
 import itertools
+import os
 import shutil
 import subprocess
 
@@ -30,7 +32,8 @@ class Pods:
         with open(self.hosts, "r+" if self.hosts.exists() else "w") as f:    # A reader must never find it empty.
             f.write(text.ljust(2000) + "\n")
 
-    def start(self, *names, args=()):
+    def start(self, *names, args=(), command=None):
+        """`command` replaces the server's command line."""
         for name in names:
             number = next(self.numbers)
             address = self.addresses[name] = f"10.9.0.{number}"
@@ -42,8 +45,8 @@ class Pods:
                       "--repl-diskless-sync-delay", 0, *self.args, *args]
             with open(self.directory / "log", "ab") as log:
                 self.processes[name] = process = subprocess.Popen(
-                    ["unshare", "--net", "sh", "-c", START, address, *self.with_hosts, *map(str, server)],
-                    cwd=self.directory / name, stdout=log, stderr=log, preexec_fn=die_with_parent)
+                    ["unshare", "--net", "sh", "-c", START, address, *self.with_hosts, *map(str, command or server)],
+                    cwd=self.directory / name, stdout=log, stderr=log, start_new_session=True, preexec_fn=die_with_parent)
             wait_until(lambda: b"pods" not in open(f"/proc/{process.pid}/net/dev", "rb").read(), 60)
             ip(f"link add pod{number} master pods up type veth peer eth0 netns {process.pid}")
             self.publish(**{name: address})
@@ -60,7 +63,10 @@ class Pods:
         for name in names:
             self.processes[name].send_signal(9 if kill else 15)
         for name in names:
-            self.processes.pop(name).wait(60)
+            process = self.processes.pop(name)
+            process.wait(60)
+            with contextlib.suppress(ProcessLookupError):      # The other processes of a container end with it.
+                os.killpg(process.pid, 9)
             self.publish(**{name: None})
             if wipe:
                 shutil.rmtree(self.directory / name)

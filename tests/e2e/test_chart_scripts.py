@@ -1,5 +1,6 @@
 """The Helm chart's scripts, with network namespaces as pods. tests/kubernetes runs them on a real Kubernetes."""
 
+import base64
 import contextlib
 import os
 import pathlib
@@ -26,6 +27,7 @@ FIXED, OLD_RELEASE = "mode=cluster, tls=false", "6a49b3b9"
 class Chart:
     def __init__(self, pods, stack):
         self.pods, self.stack, self.nodes = pods, stack, ""
+        self.config = "cluster-auto-placement yes\n"
 
     def install(self, shards, size):
         listed = [[f"o-{shard}-{pod}" for pod in range(size)] for shard in range(shards)]
@@ -44,10 +46,12 @@ class Chart:
         for directory in "chart", "layout", "tmp", "data":
             (root / directory).mkdir(parents=True, exist_ok=True)
         for script in SCRIPTS.iterdir():
-            text = re.sub(r"(?<![\w/])/(chart|layout|tmp|data|tls)\b", rf"{root}/\1", script.read_text())
-            (root / "chart" / script.name).write_text(re.sub(r"run sleep \d+", "run sleep 0.3", text))
-            (root / "chart" / script.name).chmod(0o755)
-        (root / "chart/ouro.conf").write_text("cluster-auto-placement yes\n")
+            if not (root / "chart" / script.name).exists():     # It may be running.
+                text = re.sub(r"(?<![\w/])/(chart|layout|tmp|data|tls|secrets)\b", rf"{root}/\1", script.read_text())
+                text = re.sub(r"run sleep \d+", "run sleep 0.3", text).replace("sleep 5", "sleep 1")
+                (root / "chart" / script.name).write_text(text)
+                (root / "chart" / script.name).chmod(0o755)
+        (root / "chart/ouro.conf").write_text(self.config.replace("/data", f"{root}/data"))
         (root / "layout/nodes").write_text(self.nodes)
         return root
 
@@ -135,6 +139,20 @@ def test_the_hook_checks_the_password_even_if_all_pods_are_slow(chart):
         chart.pods.processes[name].send_signal(signal.SIGSTOP)
         threading.Timer(8, chart.pods.processes[name].send_signal, [signal.SIGCONT]).start()
     assert "auth.alsoAccept" in chart.run("drain", FIXED, 1, 2, REDISCLI_AUTH="new", code=3)
+
+
+def test_the_hook_refuses_a_configuration_that_the_server_rejects(chart):
+    def upgrade(config, code=0, **variables):
+        text = "dir /data\nport 7000\ncluster-enabled yes\n".replace("/data", f"{chart.container('hook')}/data") + config
+        return chart.run("drain", FIXED, 1, 1, CONFIG=base64.b64encode(text.encode()), code=code, **variables)
+
+    chart.install(1, 1)
+    for line, reason in ("maxmemory-polcy allkeys-lru", "maxmemory-polcy"), ("user app on +nosuch", "nosuch"):
+        assert reason in upgrade(line, code=3)
+    upgrade("timeout 9\naclfile users.acl\ninclude only-in-the-pods.conf")
+    assert "at least 16" in upgrade("", code=3, CLUSTER_SECRET_NAME="s", CLUSTER_SECRET="short")
+    assert "Create the Secret s" in upgrade("", code=3, CLUSTER_SECRET_NAME="s", OLD_CLUSTER_SECRET="other")
+    upgrade("", CLUSTER_SECRET_NAME="s", CLUSTER_SECRET="0123456789abcdef\r\n", REDISCLI_AUTH="a")
 
 
 def test_the_archiver_starts_while_the_first_pod_is_down(chart):

@@ -45,6 +45,20 @@ def add_megabytes(client, n):
     return keys
 
 
+def await_secret(release, mode, count=None):
+    def has_it(pod):
+        info = release.connect(pod).info("cluster")
+        return info["cluster_secret"] == mode and count in (None, str(info.get("cluster_secret_fingerprints")).count(",") + 1)
+    wait_until(lambda: all(map(has_it, release.pods().values())), f"the cluster secret is {mode}")
+
+
+def accepts(pod, password):
+    try:
+        return redis.Redis(pod["status"]["podIP"], 7000, password=password, socket_timeout=30).ping()
+    except (redis.AuthenticationError, redis.ResponseError):
+        return False
+
+
 def await_log(pod, container, text):
     wait_until(lambda: text in subprocess.getoutput(f"kubectl logs {pod} -c {container}"), f"{pod} logs '{text}'")
 
@@ -70,6 +84,7 @@ class TestOneShard:
 
     def test_connect(self, ouro):
         ouro.settle(3)
+        await_secret(ouro, "required")
         assert ouro.connect().ping() and sh(*manual(PAGE, "Connect")) == ouro.password.decode() + "OK\n"
         assert sh("kubectl exec ouro-0-0 -- /chart/cli -c -h ouro-nodes -p 7000 GET greeting") == "hello\n"
         status = sh("kubectl exec ouro-0-0 -- sh -c 'cat /proc/1/status; ! ls /var/run/secrets'")
@@ -101,6 +116,7 @@ class TestOneShard:
         for values, advice in [
                 ("resources.limits.memory=48Mi,resources.requests.memory=48Mi", "resources.limits.memory above"),
                 ("auth.secret=wrong", "auth.alsoAccept"), ("auth.password=other", "auth.alsoAccept"),
+                ("config='maxmemory-polcy allkeys-lru'", "maxmemory-polcy"), ("clusterSecret=wrong", "Create the Secret wrong"),
                 ("fullnameOverride=other", "fullnameOverride=ouro"), ("persistence.size=1Gi", "cannot shrink")]:
             assert advice in ouro.upgrade("--set " + values, fails=True)
         assert pod_ids(ouro) == before
@@ -188,6 +204,50 @@ class TestFromTheFirstChart:
         assert {ouro.info(pod)["ouro_version"] for pod in ouro.pods().values()} == {"0.3.0"}
 
 
+class TestSecrets:
+    NAMESPACE = "secrets"
+
+    @pytest.fixture(scope="class")
+    def ouro(self):
+        sh("kubectl create secret generic own --from-literal password=first")
+        release = Release("ouro")
+        release.secret = "own"
+        release.install("--set shards=1,replicas=2,auth.secret=own,rotationSeconds=150")
+        return release
+
+    def test_turning_on_the_cluster_secret(self, ouro, record):
+        with ouro.writing(record):
+            sh(*manual(REFERENCE, "The cluster secret"))
+            await_secret(ouro, "required", 1)
+
+    def test_changing_both_secrets_in_place_while_a_pod_restarts(self, ouro, record):
+        before, master = pod_ids(ouro), ouro.master(0)["metadata"]["name"]
+        with ouro.writing(record):
+            sh(*manual(REFERENCE, "Change a Secret in place"))
+            sh(f"""kubectl patch secret own -p '{{"stringData": {{"password": "second"}}}}'; kubectl delete pod {master}""")
+            ouro.settle(3)
+            wait_until(lambda: all(accepts(pod, "second") for pod in ouro.pods().values()), "all pods accept the new password")
+            ouro.use_secret("own")
+            wait_until(lambda: not any(accepts(pod, "first") for pod in ouro.pods().values()), "the old password ends")
+            await_secret(ouro, "required", 1)
+            assert [name for name, uid in pod_ids(ouro).items() if uid != before[name]] == [master]
+            sh(f"kubectl delete pod {ouro.master(0)['metadata']['name']}")
+            ouro.settle(3)
+        assert sh("kubectl exec ouro-0-0 -- /chart/cli PING") == "PONG\n"
+
+    def test_a_changed_value_wins_over_a_shared_setting(self, ouro, record):
+        ouro.connect().config_set("timeout", 1000)
+        with ouro.writing(record):
+            ouro.upgrade("--set config='timeout 2000'")
+        assert [ouro.connect(pod).config_get("timeout") for pod in ouro.pods().values()] == [{"timeout": "2000"}] * 3
+
+    def test_a_rollback_turns_the_cluster_secret_off(self, ouro, record):
+        with ouro.writing(record):
+            sh("helm rollback ouro 1 --wait")
+            ouro.settle(3)
+        await_secret(ouro, "off")
+
+
 class TestOtherInstallations:
     NAMESPACE = "others"
 
@@ -257,7 +317,13 @@ class TestOtherInstallations:
               helm template one-ouro tools/chart --set image="$IMAGE",mode=standalone,auth.secret=odd,metrics.secret=odd |
                   kubectl apply -f -
               kubectl rollout status statefulset/one-ouro-0 --timeout 10m
-              kubectl wait job/one-ouro-drain --for condition=Complete --timeout 10m""", P=password)
+              kubectl wait job -l ouro/hook=drain,app.kubernetes.io/instance=one-ouro --for condition=Complete --timeout 10m
+              helm template one-ouro tools/chart --set image="$IMAGE",mode=standalone,auth.secret=odd,metrics.secret=odd \\
+                  --set resources.limits.memory=2Gi | kubectl apply -f -
+              kubectl rollout status statefulset/one-ouro-0 --timeout 10m
+              kubectl wait job -l ouro/hook=drain,app.kubernetes.io/instance=one-ouro --for condition=Complete --timeout 10m""",
+           P=password)
+        assert len(objects("job", "-l", "app.kubernetes.io/instance=one-ouro")) == 2
         assert one.connect().set("a", 1)
         url = f"http://{one.pods()['one-ouro-0-0']['status']['podIP']}:9121/metrics"
         logins = urllib.request.HTTPBasicAuthHandler(urllib.request.HTTPPasswordMgrWithDefaultRealm())

@@ -13,8 +13,10 @@ import yaml
 from charts import CHART, ROOT, old_chart, parent_chart
 from crashes import crashed_containers
 
-EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b,tls.caSecret=c"
-VARIANTS = ["shards=3", "mode=standalone", "persistence.enabled=false", "shards=1,replicas=2", "auth.enabled=false", EVERYTHING]
+EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b,tls.caSecret=c," \
+             "clusterSecret=s"
+VARIANTS = ["shards=3", "mode=standalone", "persistence.enabled=false", "shards=1,replicas=2,clusterSecret=true",
+            "auth.enabled=false", EVERYTHING]
 PLATFORM = """
 fullnameOverride: store
 global: {imageRegistry: registry.example, imagePullSecrets: [pull], storageClass: fast}
@@ -48,7 +50,7 @@ def render(values, *options, chart=CHART, release="ouro"):
     done = helm("template", release, chart, "--set", values, "--api-versions", "monitoring.coreos.com/v1", *options)
     assert done.returncode == 0, done.stderr
     items = [item for item in yaml.safe_load_all(done.stdout) if item]
-    found = {(item["kind"], item["metadata"]["name"]): item for item in items}
+    found = {(item["kind"], re.sub(r"(-drain|-balance)-[0-9a-f]{8}$", r"\1", item["metadata"]["name"])): item for item in items}
     assert len(found) == len(items)
     return found
 
@@ -60,7 +62,7 @@ def run_script(name, root, *arguments, **variables):
     files |= {"ouro-slots": '#!/bin/sh\necho "$@" $VERSION', "ouro-server": "#!/bin/sh\ncat", "redis-cli": "#!/bin/sh",
               "getent": "#!/bin/sh", "ouro.conf": variables.pop("config", "")}
     for file, text in files.items():
-        (root / "chart" / file).write_text(re.sub(r"(?<![\w/])/(chart|tmp|data|tls)\b", rf"{root}/\1", text))
+        (root / "chart" / file).write_text(re.sub(r"(?<![\w/])/(chart|tmp|data|tls|secrets)\b", rf"{root}/\1", text))
         (root / "chart" / file).chmod(0o755)
     done = subprocess.run([root / "chart" / name, *arguments], stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True,
                           env={"PATH": f"{root}/chart:{os.defpath}", "TMPDIR": root, **variables}, check=False)
@@ -85,9 +87,43 @@ def test_scaling_restarts_no_pod_but_another_configuration_does():
     assert template("shards=3") == template("shards=5,replicas=2") != template("config=timeout 9")
 
 
+def test_rendered_jobs_change_their_names_with_their_contents():
+    """Kubernetes rejects any change of a Job's pod template."""
+    specs = {}
+    for values in "shards=3", "shards=4", "resources.limits.memory=2Gi", "config=timeout 9", "podLabels.a=b", "service.type=NodePort":
+        for job in "drain", "balance":
+            item = render(values + ",fullnameOverride=" + "n" * 45)["Job", "n" * 45 + "-" + job]
+            assert len(item["metadata"]["name"]) <= 63 and specs.setdefault(item["metadata"]["name"], item["spec"]) == item["spec"]
+    assert len(specs) == 5 + 3
+
+
+@pytest.mark.parametrize("values, name", [
+    ("clusterSecret=true", "ouro-cluster-secret"), ("clusterSecret=own", "own"), ("clusterSecret=false", None), ("shards=3", None),
+    ("clusterSecret=true,mode=standalone", None)])
+def test_one_value_turns_on_the_cluster_secret(values, name):
+    found = render(values)
+    pod = found["StatefulSet", "ouro-0"]["spec"]["template"]["spec"]
+    hook, = found["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
+    assert {v["name"]: v for v in pod["volumes"]}.get("cluster", {}).get("secret", {}).get("secretName") == name
+    assert found["ConfigMap", "ouro-layout"]["data"].get("cluster-secret") == name
+    for container in pod["containers"][0], hook:
+        assert {v["name"]: v.get("value") for v in container["env"]}.get("CLUSTER_SECRET_NAME") == name
+    generated = found.get(("Secret", "ouro-cluster-secret"))
+    assert len(base64.b64decode(generated["data"]["secret"])) >= 32 if name == "ouro-cluster-secret" else not generated
+
+
+def test_every_long_running_container_sees_changes_of_the_password():
+    pods = [item["spec"]["template"]["spec"] for (kind, _), item in render(EVERYTHING).items() if kind == "StatefulSet"]
+    for pod in pods:
+        assert {"name": "auth", "secret": {"secretName": "a", "items": [{"key": "password", "path": "password"}]}} in pod["volumes"]
+        assert all({"name": "auth", "mountPath": "/secrets/auth"} in c["volumeMounts"] for c in pod["containers"])
+    assert len(pods) == 4
+
+
 @pytest.mark.parametrize("values, message", [
     ("auth.enabled=false,auth.password=a", "leave auth.password"), ("nameOverride=A", "nameOverride"),
     ("shards=1", "replicas=2"), ("shards=0", "shards"), ("shard=4", "shard"), ("mode=sentinel", "mode"),
+    ("clusterSecret=Not_A_Name", "clusterSecret"), ("clusterSecret=true,config=cluster-secret a", "remove cluster-secret"),
     ("strong=true,persistence.enabled=false", "Strong mode needs"), ("strong=true,mode=standalone", "Strong mode needs")])
 def test_bad_values_are_refused(values, message):
     done = helm("template", "ouro", CHART, "--set", values)
@@ -153,6 +189,7 @@ def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
     layout = render(old)["ConfigMap", "ouro-layout"]["data"] if old else {}
     hook, = render(new)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
     variables = {v["name"]: v.get("value", layout.get(v["name"].removeprefix("OLD_").lower(), "")) for v in hook["env"]}
+    del variables["CONFIG"]     # test_chart_scripts.py checks it with a real server.
     status, output = run_script("drain", tmp_path, *hook["args"], **variables)
     assert status == code and bool(output) == bool(expected) and expected in re.sub(r"\.ouro-nodes.*?:7000", "", output)
 
@@ -160,10 +197,19 @@ def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
 @pytest.mark.parametrize("values, name, expected", [
     ("resources.limits.memory=1.5Gi", "MAXMEMORY", str(768 << 20)), ("resources.limits.memory=96M", "MAXMEMORY", "48000000"),
     ("config=maxmemory 1gb", "MAXMEMORY", str(1 << 30)), ("persistence.enabled=false", "MAXMEMORY", None),
+    ("clusterSecret=s", "CLUSTER_SECRET_NAME", "s"),
     ("config=strong yes", "STRONG", "yes"), ("config=strong-timeout 500", "STRONG", "no")])
 def test_the_first_hook_knows_the_new_directives(values, name, expected):
     hook, = render(values)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
     assert {v["name"]: v.get("value") for v in hook["env"]}.get(name) == expected
+
+
+def test_the_first_hook_gets_the_configuration_of_the_pods():
+    found = render("config=timeout $(OLD_FIXED)")
+    hook, = found["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
+    config, = (v["value"] for v in hook["env"] if v["name"] == "CONFIG")
+    assert base64.b64decode(config).decode() == found["ConfigMap", "ouro"]["data"]["ouro.conf"]
+    assert "$$" not in hook["command"][2]   # Kubernetes would replace it.
 
 
 def test_the_server_adapts_to_its_image_its_secrets_and_its_volume(tmp_path):

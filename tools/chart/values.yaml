@@ -26,12 +26,18 @@ allowNoFailover: false
 # Strong mode acknowledges a write only when a failover cannot lose it. It needs replicas and volumes.
 strong: false
 
+# The secret with which the servers authenticate each other, and which lets them share users and settings. Set this to
+# true to generate one, or to the name of a Secret whose key "secret" has at least 16 characters and no spaces.
+clusterSecret: false
+# How long the pods still accept the previous value after you change the Secret of clusterSecret or auth.secret.
+rotationSeconds: 600
+
 auth:
   # Set this to false to accept clients without a password.
   enabled: true
   # The password of the default user. If it is empty, the chart generates one. A number needs quotes or --set-string.
   password: ""
-  # The name of a Secret with the key "password", which is used instead.
+  # The name of a Secret with the key "password", which is used instead. Running pods follow its changes.
   secret: ""
   # The name of another such Secret, whose password is accepted too while you rotate it.
   alsoAccept: ""
@@ -76,7 +82,7 @@ service:
   labels: {}
   annotations: {}
 
-# Admits only this release's pods to the cluster bus, which has no password.
+# Admits only this release's pods to the cluster bus.
 networkPolicy: true
 # Who else may reach the client and HTTP ports, as NetworkPolicy peers. Include Prometheus. An empty list admits everyone.
 networkPolicyClients: []

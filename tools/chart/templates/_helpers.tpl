@@ -103,6 +103,27 @@ volumeMounts:
 {{- end }}
 {{- end }}
 
+{{- /* Secrets that can change in place are mounted, because the kubelet updates files but not variables. These take "root",
+and "server" for a server's pod, which also keeps what is in effect in memory. */}}
+{{- define "ouro.secretVolumes" -}}
+{{- $cluster := and .server (include "ouro.clusterSecret" .root) }}
+{{- with .root.Values.auth.secret }}
+- {name: auth, secret: {secretName: {{ quote . }}, items: [{key: password, path: password}]}}
+{{- end }}
+{{- with $cluster }}
+- {name: cluster, secret: {secretName: {{ quote . }}, items: [{key: secret, path: secret}]}}
+{{- end }}
+{{- if and .server (or .root.Values.auth.secret $cluster) }}
+- {name: live, emptyDir: {medium: Memory}}
+{{- end }}
+{{- end }}
+
+{{- define "ouro.secretMounts" -}}
+{{- range include "ouro.secretVolumes" . | fromYamlArray }}
+- {name: {{ .name }}, mountPath: /secrets/{{ .name }}}
+{{- end }}
+{{- end }}
+
 {{- /* The variables that tell both containers of a server's pod who and where they are. */}}
 {{- define "ouro.identity" -}}
 - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}

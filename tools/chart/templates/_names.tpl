@@ -18,6 +18,14 @@
 
 {{- define "ouro.secret" }}{{ .Values.auth.secret | default (include "ouro.name" .) }}{{ end }}
 
+{{- /* The name of the Secret with the cluster secret, or empty if there is none. */}}
+{{- define "ouro.clusterSecret" -}}
+{{- $value := .Values.clusterSecret | default false | toString }}
+{{- if and (include "ouro.cluster" .) (ne $value "false") }}
+{{- ternary (printf "%s-cluster-secret" (include "ouro.name" .)) $value (eq $value "true") }}
+{{- end }}
+{{- end }}
+
 {{- define "ouro.domain" -}}
 {{ include "ouro.name" . }}-nodes.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
 {{- end }}

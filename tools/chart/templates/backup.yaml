@@ -23,6 +23,7 @@ spec:
           {{- include "ouro.container" . | nindent 10 }}
             - {name: data, mountPath: /data}
             - {name: layout, mountPath: /layout}
+            {{- include "ouro.secretMounts" (dict "root" $) | indent 12 }}
           {{- /* A restore runs in this pod, and needs the memory of one shard. */}}
           {{- include "ouro.resources" (list .Values.backup.resources "64Mi" .Values.resources.limits.memory) | nindent 10 }}
           env:
@@ -31,5 +32,6 @@ spec:
       volumes:
         {{- include "ouro.volumes" (dict "root" $ "optional" false) | nindent 8 }}
         - {name: layout, configMap: {name: {{ $name }}-layout}}
+        {{- include "ouro.secretVolumes" (dict "root" $) | indent 8 }}
   {{- include "ouro.claim" (dict "root" . "name" (print $name "-backup") "component" "backup" "key" "backup") | nindent 2 }}
 {{- end }}

@@ -12,6 +12,9 @@
 {{- if and (not (include "ouro.auth" .)) (or $auth.password $auth.secret $auth.alsoAccept) }}
 {{- fail "With auth.enabled=false, leave auth.password, auth.secret and auth.alsoAccept empty." }}
 {{- end }}
+{{- if and (include "ouro.clusterSecret" .) (regexMatch `(?im)^\s*cluster-secret` (toString .Values.config)) }}
+{{- fail "With clusterSecret, remove cluster-secret and cluster-secret-file from config." }}
+{{- end }}
 {{- if has $app (.Release.ouroApps | default list) }}
 {{- fail (printf "Two instances of this chart are called %s, and would share their clients. Give each its own nameOverride." $app) }}
 {{- end }}

@@ -18,6 +18,9 @@ data:
   # Only the hook of the chart 0.3.0 reads these two, in a rollback. The script "slots" explains the number of pods.
   shards: {{ include "ouro.shards" . | quote }}
   pods: "999"
+  {{- with include "ouro.clusterSecret" . }}
+  cluster-secret: {{ quote . }}
+  {{- end }}
   nodes: | {{- include "ouro.nodes" . | trim | nindent 4 }}
 {{- if and (include "ouro.auth" .) (not .Values.auth.secret) }}
 {{- $old := lookup "v1" "Secret" .Release.Namespace $name | dig "data" "password" "" }}
@@ -38,4 +41,17 @@ metadata:
 immutable: true
 data:
   password: {{ coalesce $old $given (randAlphaNum 32 | b64enc) | quote }}
+{{- end }}
+{{- if and (include "ouro.cluster" .) (eq (toString .Values.clusterSecret) "true") }}
+{{- $secret := include "ouro.clusterSecret" . }}
+---
+# It is kept when the secret is turned off, because the pods need it until they have restarted.
+apiVersion: v1
+kind: Secret
+metadata:
+  name: {{ $secret }}
+  {{- include "ouro.metadata" (dict "root" $ "annotations" (dict "helm.sh/resource-policy" "keep")) | nindent 2 }}
+immutable: true
+data:
+  secret: {{ lookup "v1" "Secret" .Release.Namespace $secret | dig "data" "secret" (randAlphaNum 43 | b64enc) | quote }}
 {{- end }}

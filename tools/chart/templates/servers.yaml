@@ -3,6 +3,7 @@
 {{- $places := list "kubernetes.io/hostname" "topology.kubernetes.io/zone" }}
 {{- $affinity := .Values.affinity | default dict }}
 {{- $annotations := dict "checksum/config" (include "ouro.files" . | sha256sum) "kubectl.kubernetes.io/default-container" "server" }}
+{{- $secrets := dict "root" $ "server" true }}
 {{- range $shard := until (include "ouro.shards" . | int) }}
 {{- $own := printf "%s\nouro/shard: \"%d\"" (include "ouro.servers" $) $shard }}
 ---
@@ -63,7 +64,9 @@ spec:
         - name: server
           command: [/chart/server]
           {{- include "ouro.container" $ | nindent 10 }}
+            - {name: layout, mountPath: /layout}
             - {name: data, mountPath: /data}
+            {{- include "ouro.secretMounts" $secrets | indent 12 }}
           resources: {{ toJson $.Values.resources }}
           ports: [{name: redis, containerPort: 6379}, {name: http, containerPort: 9121}]
           readinessProbe: {httpGet: {path: /health/ready, port: http}, periodSeconds: 2, timeoutSeconds: 5}
@@ -71,6 +74,9 @@ spec:
           livenessProbe: {tcpSocket: {port: http}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
           env:
             {{- include "ouro.password" $ | nindent 12 }}
+            {{- with $.Values.auth.secret }}
+            - {name: AUTH_SECRET_NAME, value: {{ quote . }}}
+            {{- end }}
             {{- with $.Values.auth.alsoAccept }}
             - {name: ALSO_ACCEPT, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: password}}}
             {{- end }}
@@ -81,6 +87,10 @@ spec:
             {{- with $.Values.auth.usersSecret }}
             - {name: USERS, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: users.acl}}}
             {{- end }}
+            {{- with include "ouro.clusterSecret" $ }}
+            - {name: CLUSTER_SECRET_NAME, value: {{ quote . }}}
+            {{- end }}
+            - {name: ROTATION_S, value: {{ $.Values.rotationSeconds | default 600 | int | quote }}}
             {{- include "ouro.identity" $ | nindent 12 }}
         {{- if $cluster }}
           # The Service must drop the pod first, or a client that reconnects at once is sent to it again.
@@ -90,6 +100,7 @@ spec:
           {{- include "ouro.container" $ | nindent 10 }}
             - {name: layout, mountPath: /layout}
             - {name: data, mountPath: /data}
+            {{- include "ouro.secretMounts" $secrets | indent 12 }}
           {{- include "ouro.toolResources" $ | nindent 10 }}
           startupProbe:
             exec: {command: [test, -e, /tmp/joined]}
@@ -108,6 +119,7 @@ spec:
       volumes:
         {{- include "ouro.volumes" (dict "root" $ "optional" false) | nindent 8 }}
         - {name: layout, configMap: {name: {{ $name }}-layout}}
+        {{- include "ouro.secretVolumes" $secrets | indent 8 }}
   {{- if $.Values.persistence.enabled }}
   {{- include "ouro.claim" (dict "root" $ "name" (printf "%s-%d" $name $shard) "component" "server" "key" "persistence") | nindent 2 }}
   {{- else }}
