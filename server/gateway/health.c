@@ -46,6 +46,16 @@ static bool find_lack_of_master(struct gateway *g, msec_t now)
            cluster_is_cut_off(g->cluster) || (g->health.has_joined && !g->is_member);
 }
 
+/* A firewall that closes the master's ports also drops the acknowledgments of its clients. TCP then holds back their
+ * messages until long after the firewall is gone, and a subscriber sends nothing that would tell it so. */
+static void watch_handover(struct gateway *g)
+{
+    bool hands_over = cluster_handover_reason(g->cluster) != NULL;
+    if (hands_over != g->health.hands_over)
+        gateway_reset_stalled_subscribers(g->node);
+    g->health.hands_over = hands_over;
+}
+
 void health_update(struct gateway *g)
 {
     msec_t now = gateway_now(g);
@@ -55,13 +65,17 @@ void health_update(struct gateway *g)
     g->health.due = now + CHECK_MS;
     bool was_isolated = gateway_is_isolated(g->node);
     g->health.lacks_master = has_listener(node_options(g->node)) && find_lack_of_master(g, now);
+    watch_handover(g);
+    if (gateway_is_isolated(g->node)) /* With cluster-allow-reads-when-down, more clients can block later. */
+        gateway_disconnect_blocked(g->node);
     if (gateway_is_isolated(g->node) == was_isolated)
         return;
     if (was_isolated) {
         log_notice("The gateway passes its health checks again");
         return;
     }
-    log_warning("The gateway cannot reach any master, so it fails its health checks and disconnects its subscribers");
+    log_warning("The gateway cannot reach any master, so it fails its health checks and disconnects its subscribers "
+                "and blocked clients");
     gateway_disconnect_subscribers(g->node, true);
 }
 

@@ -83,7 +83,7 @@ struct gateway {
     uint64_t message_gaps; /* cluster_message_gaps, when the subscribers were last disconnected for it */
     struct {
         msec_t due, reached_at;
-        bool has_joined, lacks_master;
+        bool has_joined, lacks_master, hands_over;
     } health;
 
     struct gateway_peer **peers;

@@ -166,12 +166,14 @@ def test_an_isolated_gateway_fails_its_health_checks_until_the_bus_recovers(inde
         node = nodes[index]
         assert ask(node, "SET", "key", 1) == b"OK" and ask(node, "WAIT", 2, 0) == 2
         assert get(node, "/health/ready") == (200, "ok\n")
-        with subscribe(node, "news") as subscriber:
+        with subscribe(node, "news") as subscriber, node.gateway() as worker:
+            worker.send(encode(["BLPOP", "jobs", 0]))
+            wait_until(lambda: b"blocked_clients:1" in ask(node, "INFO", "clients"))
             isolate(network, node, nodes)
-            assert subscriber.is_closed()
+            assert subscriber.is_closed() and worker.is_closed()
         for request in ["PING"], ["ROLE"], ["PUBLISH", "news", 1]:
             assert ask(node, *request) == ISOLATED
-        for command in "SUBSCRIBE", "PSUBSCRIBE":
+        for command in "SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE":
             with node.gateway() as c:
                 assert c.cmd(command, "news") == ISOLATED and c.is_closed(5)
         assert b"role:slave\r\nmaster_link_status:down" in ask(node, "INFO", "replication")
@@ -182,6 +184,15 @@ def test_an_isolated_gateway_fails_its_health_checks_until_the_bus_recovers(inde
         network.heal()
         wait_until(lambda: ask(node, "PING") == b"PONG", 30)
         assert b"role:master" in ask(node, "INFO", "replication") and ask(node, "GET", "key") == b"1"
+
+
+def test_a_subscription_that_no_master_confirms_ends_its_connection():
+    with three_nodes(NO_FAILOVER) as (network, nodes):
+        nodes[1].config_set("gateway-timeout", 300)
+        isolate(network, nodes[1], nodes)
+        for request in ["SSUBSCRIBE", "news"], ["SUBSCRIBE", "__keyspace@0__:key"]:
+            with nodes[1].gateway(timeout=60) as c:
+                assert c.cmd(*request).startswith("CLUSTERDOWN") and c.is_closed(5)
 
 
 def test_a_failover_fails_no_health_check_and_disconnects_no_subscriber():

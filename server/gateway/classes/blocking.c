@@ -249,6 +249,18 @@ void blocking_slots_changed(struct gateway_classes *all)
     }
 }
 
+/* A try may have popped a job already, and it ends with gateway-timeout anyway. */
+void gateway_disconnect_blocked(struct node *node)
+{
+    if (!node_classes(node))
+        return;
+    LIST_EACH_SAFE(&node_classes(node)->blocked, at) {
+        struct blocking *b = LIST_ITEM(at, struct blocking, wait.in_queue);
+        if (!b->trying)
+            client_close_after_reply(b->wait.client);
+    }
+}
+
 static void send_probes(struct blocking *b)
 {
     for (struct key *k = b->keys; k < b->keys + b->shape.keys_n; k++)

@@ -51,7 +51,7 @@ static void reject_busy(struct call *c)
 
 static bool subscribes(const struct command_entry *cmd)
 {
-    return command_is(cmd, "subscribe") || command_is(cmd, "psubscribe");
+    return command_is(cmd, "subscribe") || command_is(cmd, "psubscribe") || command_is(cmd, "ssubscribe");
 }
 
 /* Health checks use PING and ROLE. A message or a subscription would succeed without reaching the other nodes. */

@@ -119,6 +119,30 @@ void gateway_disconnect_subscribers(struct node *node, bool all)
     while (cursor);
 }
 
+static void reset_stalled(void *unused, void *item)
+{
+    enum { RETRANSMISSIONS_STALLED = 2 };
+    (void)unused;
+    struct relation_name *interest = item;
+    LIST_EACH(&interest->links, at) {
+        struct client *c = LIST_ITEM(at, struct relation_link, in_name)->owner;
+        if (client_is_closing(c) || conn_retransmissions(c->conn) < RETRANSMISSIONS_STALLED)
+            continue;
+        conn_abort(c->conn); /* An orderly close would wait behind the messages. */
+        client_close(c);
+    }
+}
+
+void gateway_reset_stalled_subscribers(struct node *node)
+{
+    if (!node_classes(node) || !node_classes(node)->interests.links_n)
+        return;
+    uint64_t cursor = 0;
+    do
+        cursor = table_scan(&node_classes(node)->interests.names, cursor, reset_stalled, NULL);
+    while (cursor);
+}
+
 /* ---- keeping the interests equal to the client's state ---- */
 
 static void drop_ended(struct client *c)
@@ -229,6 +253,7 @@ static void on_time_out(struct wait *w, bool writes_paused)
         wait_retry(w);
     } else if (classes_now(c->node) - r->began > (node_options(c->node)->gateway.timeout_ms + PATIENCE_MS) * 1000) {
         give_up(r, BYTES("-CLUSTERDOWN A master did not accept the subscription in time\r\n"));
+        client_close_after_reply(c); /* Client libraries subscribe again only on a new connection. */
     } else {
         mirrors_connect(node_classes(c->node));
     }
