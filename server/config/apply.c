@@ -53,7 +53,7 @@ static int prepare_maxclients(struct node *n, struct call *call, const char **re
     (void)call;
     int64_t want = node_options(n)->net.maxclients;
     int fit = process_raise_file_limit(want < INT32_MAX - 64 ? (int)want : INT32_MAX - 64,
-                                       node_options(n)->cluster.enabled);
+                                       node_options(n)->cluster.enabled, node_options(n)->net.http_port != 0);
     if (fit >= want)
         return 0;
     *ret_error =
@@ -121,8 +121,13 @@ PREPARE_PORT(prepare_tcp_port, PORT_TCP)
 PREPARE_PORT(prepare_tls_port, PORT_TLS)
 PREPARE_PORT(prepare_gateway_port, PORT_GATEWAY)
 PREPARE_PORT(prepare_gateway_tls_port, PORT_GATEWAY_TLS)
-PREPARE_PORT(prepare_http_port, PORT_HTTP)
 PREPARE_PORT(prepare_bus_port, PORT_BUS)
+
+static int prepare_http_port(struct node *n, struct call *call, const char **ret_error)
+{
+    int r = prepare_maxclients(n, call, ret_error); /* Its connections need file descriptors too. */
+    return r < 0 ? r : listeners_prepare(n, PORT_HTTP, ret_error);
+}
 
 /* Starts the first rewrite, which cannot be undone. No effect that can fail may follow this one in the table. */
 static int prepare_appendonly(struct node *n, struct call *call, const char **ret_error)

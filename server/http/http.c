@@ -19,6 +19,7 @@
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
 #include "server/http/http_inner.h"
+#include "server/loop/process.h"
 
 #define SECOND ((usec_t)1000000)
 #define HEAD_US (10 * SECOND) /* timeout for receiving a request */
@@ -28,7 +29,7 @@
 #define TEXT_US SECOND        /* how long a scrape result is reused */
 /* Every load balancer opens its own connections for health checks, which cost little. The other limits keep that many
  * connections from taking much memory: few may wait for a large response, or hold more input than a check needs. */
-enum { CONNS_MAX = 2048, AWAITING_MAX = 16, OUTPUT_MAX = 4 << 20 };
+enum { CONNS_MAX = PROCESS_HTTP_CONNS_MAX, AWAITING_MAX = 16, OUTPUT_MAX = 4 << 20 };
 enum { INPUT_MAX = 64 * 1024, INPUT_OF_CHECK = 1024, INPUT_OF_ALL_MAX = 4 << 20 };
 
 /* ---- responses ---- */

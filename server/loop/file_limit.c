@@ -28,9 +28,10 @@ static bool request(rlim_t total, rlim_t hard)
     return setrlimit(RLIMIT_NOFILE, &(struct rlimit){ total < hard ? total : hard, hard }) == 0;
 }
 
-int process_raise_file_limit(int maxclients, bool cluster)
+int process_raise_file_limit(int maxclients, bool cluster, bool http)
 {
-    const rlim_t needed = (rlim_t)maxclients + RESERVED, total = needed + (cluster ? FOR_NODES : 0);
+    const rlim_t needed = (rlim_t)maxclients + RESERVED;
+    const rlim_t total = needed + (cluster ? FOR_NODES : 0) + (http ? PROCESS_HTTP_CONNS_MAX : 0);
     const struct rlimit before = current_limit();
     bool raised_hard = before.rlim_max < needed && request(total, needed); /* This needs privileges. */
     if (!raised_hard && before.rlim_cur < total)

@@ -17,9 +17,10 @@ void process_remove_pidfile(const char *path);
 /* Tells the supervisor (systemd's NOTIFY_SOCKET, upstart) a state: "READY=1\nSTATUS=...\n". True when there was one. */
 bool process_notify_systemd(const char *state);
 bool process_notify_upstart(void);                 /* raises SIGSTOP as upstart expects */
-/* Raises the limit of open files for `maxclients` clients and 32 of our own. Returns how many clients fit. In a cluster
- * also for nodes that join when there are as many clients as allowed, if the hard limit permits it. */
-int process_raise_file_limit(int maxclients, bool cluster);
+/* Raises the limit of open files for `maxclients` clients and 32 of our own. Returns how many clients fit. If the hard
+ * limit permits it, it also makes room for the links of the cluster bus and for the connections of the HTTP port. */
+int process_raise_file_limit(int maxclients, bool cluster, bool http);
+enum { PROCESS_HTTP_CONNS_MAX = 2048 };
 int process_clients_within(uint64_t file_limit, int maxclients); /* how many of them that limit allows */
 struct buf;
 /* Appends the absolute path of a directory, without symbolic links. Returns 0 or -errno. */

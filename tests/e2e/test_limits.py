@@ -287,6 +287,17 @@ def test_strangers_on_the_bus_take_nothing_from_clients_and_files(start):
         c.close()
 
 
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("at_startup", [True, False])
+def test_the_http_port_adds_its_connections_to_the_file_limit(start, at_startup):
+    def limit():
+        resource.setrlimit(resource.RLIMIT_NOFILE, (120, 4096))
+    s = start(["--maxclients", "100", "--http-port", str(free_port() if at_startup else 0)], preexec=limit)
+    with s.raw() as c:
+        assert at_startup or c.cmd("CONFIG", "SET", "http-port", free_port()) == b"OK"
+    assert resource.prlimit(int(s.info("server")["process_id"]), resource.RLIMIT_NOFILE)[0] == 100 + 32 + 2048
+
+
 def test_few_descriptors_lower_maxclients(start):
     def limit():
         resource.setrlimit(resource.RLIMIT_NOFILE, (120, 120))

@@ -33,11 +33,11 @@ Test(process, the_file_limit_rises_up_to_the_hard_limit_and_never_falls)
     } steps[] = { { 10, false, 100 }, { 200, false, 232 }, { 200, true, 1232 }, { 900, true, 1500 },
                   { 1, true, 1500 } };
     for (size_t i = 0; i < sizeof steps / sizeof *steps; i++) {
-        cr_expect_eq(process_raise_file_limit(steps[i].maxclients, steps[i].cluster), steps[i].maxclients);
+        cr_expect_eq(process_raise_file_limit(steps[i].maxclients, steps[i].cluster, false), steps[i].maxclients);
         cr_assert_eq(getrlimit(RLIMIT_NOFILE, &limit), 0);
         cr_expect_eq(limit.rlim_cur, steps[i].soft, "step %zu", i);
     }
-    cr_expect_eq(process_raise_file_limit(INT32_MAX - 1, false), 1500 - 32, "The kernel grants this to nobody.");
+    cr_expect_eq(process_raise_file_limit(INT32_MAX - 1, false, true), 1500 - 32, "The kernel grants this to nobody.");
 }
 
 struct drain {
