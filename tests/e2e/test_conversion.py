@@ -364,6 +364,9 @@ def test_backups_and_outside_replicas_use_the_gateway_until_there_is_a_second_sh
             c.send(encode(["SUBSCRIBE", "news"]) + encode(["UNSUBSCRIBE"]) + encode(["DBSIZE"]) + encode(["PSYNC", "?", -1]))
             assert [c.read() for _ in range(3)][-1] == 100
 
+        with cluster.nodes[1].gateway() as c:     # It would otherwise get MOVED from now on.
+            assert c.cmd("PSYNC", "?", "x").startswith("ERR") and c.is_closed(10)
+
         for node in cluster.nodes:      # The end of the input arrives together with the request.
             with node.gateway() as c:
                 with frozen(node):

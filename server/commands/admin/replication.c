@@ -45,9 +45,12 @@ static void cmd_of_machine(struct call *c)
 {
     if (cluster_forbids(c))
         return;
-    if (client_is_gateway(c->client) && (command_is(c->cmd, "sync") || command_is(c->cmd, "psync")))
+    bool leaves_gateway = client_is_gateway(c->client) && (command_is(c->cmd, "sync") || command_is(c->cmd, "psync"));
+    if (leaves_gateway)
         outside_replicas_admit(c->client);
     replication_command(node_replication(c->node), c);
+    if (leaves_gateway && !client_is_replica(c->client)) /* It was refused, and cannot become a gateway client again. */
+        client_close_after_reply(c->client);
 }
 
 /* ---- ROLE ---- */
