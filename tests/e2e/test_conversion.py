@@ -288,12 +288,14 @@ def step_for(host, steps):
     return next(step for step in steps if step.get("host") == host)
 
 
-@pytest.mark.parametrize("users", ["rewritten", "aclfile"])
+@pytest.mark.parametrize("users", ["rewritten", "included", "aclfile"])
 def test_the_printed_password_takes_effect_beside_a_saved_default_user(hosts, tmp_path, users):
     (tmp_path / "users").write_text("user default on nopass ~* &* +@all -keys\n")
-    master = hosts(1, "protected-mode yes\n" + ("aclfile %s/users\n" % tmp_path if users == "aclfile" else ""))
+    (tmp_path / "included").write_text("user default on nopass ~* &* +@all\n")
+    lines = {"rewritten": "", "included": "include %s/included\n" % tmp_path, "aclfile": "aclfile %s/users\n" % tmp_path}
+    master = hosts(1, "protected-mode yes\n" + lines[users])
     assert master.cmd("CONFIG", "REWRITE") == b"OK"
-    password = "two words" if users == "rewritten" else "word"
+    password = "word" if users == "aclfile" else "two words"
     step = step_for("THIS-HOST", slots_json("preflight", master.address, "--node-port", hosts.node_port)[-1]["steps"])
     commands = step["commands"].replace("THIS-HOST", "127.0.1.9").replace("NODE-PASSWORD", "other").replace("PASSWORD", password)
     subprocess.run(["bash", "-ec", commands.replace("sudo ", "")], check=True, timeout=60)

@@ -194,7 +194,7 @@ static void convert(struct script *k, struct site *s)
                    aclfile[0] == '/' ? "" : "/", aclfile);
     const char *file = path[0] ? path : "CONFIGURATION-FILE";
     if (k->sites.replaces_default_user) {
-        (void)buf_append_str(&k->commands, "sudo sed -i --follow-symlinks '/^user default /d'");
+        (void)buf_append_str(&k->commands, "sudo sed -Ei --follow-symlinks '/^\\s*user\\s+\"?default\"?\\s/d'");
         add_word(k, bytes_of_str(aclfile[0] ? acl_path : file));
         (void)buf_append_char(&k->commands, '\n');
     }

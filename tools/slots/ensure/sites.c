@@ -255,12 +255,14 @@ static void add_users(struct sites *all, struct site *s)
     struct bytes line = settings_value(&all->v->users, "default");
     if (all->creates_link_user)
         (void)buf_append_str(file, "user " NEW_LINK_USER " on >NODE-PASSWORD ~* &* +@all\n");
-    if (!all->replaces_default_user || (file == &s->added && user_has_all_permissions(line)))
+    if (!all->replaces_default_user)
         return;
     char *rules = printable((char *)arena_printf(&s->directives.arena, "%.*s", SHOW(line)).p);
     const char *nopass = strstr(rules, " nopass");
     ASSERT(nopass);
-    (void)buf_printf(file, "%.*s >PASSWORD%s\n", (int)(nopass - rules), rules, nopass + strlen(" nopass"));
+    /* In the configuration file, this line also replaces the one of an included file. An ACL file has no quotes. */
+    (void)buf_printf(file, "%.*s %s%s\n", (int)(nopass - rules), rules, file == &s->added ? "'>PASSWORD'" : ">PASSWORD",
+                     nopass + strlen(" nopass"));
 }
 
 static void add_login(struct sites *all, struct site *s)
