@@ -346,6 +346,27 @@ def test_missed_steps_are_named_with_their_node_and_remedy(hosts):
     wait_until(lambda: "SENTINEL REMOVE" in slots("status", hosts.nodes(new), code=3), 60, 0.5)
 
 
+def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts):
+    master = hosts(1)
+    replica = hosts(2, follows(master))
+    fill_every_slot(master)
+    await_copies(master, replica)
+    assert master.cmd("SAVE") == b"OK"
+    sentinel, = start_sentinels(hosts, master, 1)
+    wait_until(lambda: sentinel.cmd("SENTINEL", "REPLICAS", "main"), 60)
+    assert sentinel.cmd("SENTINEL", "SET", "main", "down-after-milliseconds", 1000) == b"OK"
+    master.kill()
+    wait_until(lambda: sentinel.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[0] == replica.ip.encode(), 60)
+    assert replica.cmd("SET", "later", 1) == b"OK"
+    master.port = hosts.node_port
+    master.restart(hosts.converted)
+    wait_until(lambda: str(master.cmd("SET", "lost", 1)).startswith("CLUSTERDOWN") and "has promoted" in master.output(), 15, 0.1)
+    assert sentinel.cmd("SENTINEL", "REMOVE", "main") == b"OK"
+    wait_until(lambda: b"name=sentinel-" not in master.cmd("CLIENT", "LIST"), 60)
+    assert "%s, which is still a standalone master" % replica.address in slots("ensure", hosts.nodes(master), code=1)
+    assert master.cmd("DBSIZE") >= 16384
+
+
 def test_backups_and_outside_replicas_use_the_gateway_until_there_is_a_second_shard(make, tmp_path):
     with gateway_cluster(1, replicas=True, args=["--gateway-unixsocket", "socket", "--unixsocket", "other"]) as cluster:
         outsiders = [make(), make(program=REDIS_SERVER)]

@@ -31,6 +31,7 @@
 #include "server/drivers/cluster/bus.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/cluster/nodes_file.h"
+#include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/base/events.h"
@@ -533,6 +534,26 @@ static bool is_former_replica(const struct cluster_driver *d)
     cluster_view(d->machine, cluster_myself(d->machine), &me);
     return node_options(d->node)->replication.replicaof && cluster_size(d->machine) == 1 && !me.slots &&
            !me.config_epoch && ks_keys(node_keyspace(d->node)) > 0;
+}
+
+/* The server then waits like a former replica, and `ouro-slots ensure` asks for its successor. */
+void cluster_driver_check_hello(struct cluster_driver *d, const struct call *c)
+{
+    if (cluster_size(d->machine) > 1)
+        return;
+    struct cluster_node_view me;
+    cluster_view(d->machine, cluster_myself(d->machine), &me);
+    char *successor = me.slots && !me.config_epoch ? hello_channel_other_master(c) : NULL;
+    if (!successor)
+        return;
+    log_warning("This node gives up its slots, because a Sentinel has promoted the server %s. Run 'ouro-slots "
+                "preflight' on that server, and convert it too.",
+                successor);
+    mem_free(node_options(d->node)->replication.replicaof);
+    node_options(d->node)->replication.replicaof = successor;
+    /* The keys stay, because no other node owns their slots. */
+    struct cluster_command flush = { .kind = CLUSTER_FLUSHSLOTS, .dataset_empty = true };
+    hear(d, (struct cluster_event){ .kind = CLUSTER_COMMAND, .command = flush });
 }
 
 void cluster_driver_loaded(struct cluster_driver *d, struct bytes past)
