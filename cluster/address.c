@@ -87,6 +87,7 @@ static void move(struct cluster *c, struct cluster_node *n, struct node_address 
 {
     if (n->to)
         link_close(c, n->to);
+    n->twin_at = 0;
     n->refused_at = n->absent_at = 0; /* those refusals came from the old address */
     set(c, n, a);
     node_connect(c, n);
@@ -179,18 +180,25 @@ void address_tell_replaced(struct cluster *c, struct cluster_node *n)
         claims_tell_owner(c, n, successor);
 }
 
-/* A node that has moved no longer answers at its old address, and one with several addresses verifies its link. */
-static void note_twin(struct cluster *c, struct cluster_node *n, const struct cluster_link *l, struct node_address a)
+/* A node that has moved no longer answers at its old address, and one with several addresses verifies its link. A twin
+ * has a copy of old votes and promises, so its process stays a twin when the node itself stops. */
+static bool is_twin(const struct cluster *c, const struct cluster_node *n, const struct cluster_link *l,
+                    const struct frame *f)
 {
-    if (n->proves && !l->proved && n->proved_at > l->created + c->config.node_timeout_ms + save_times_commit_ms(c)) {
-        n->twin = a;
-        n->twin_at = c->now;
-    }
+    if (l->proved || !f->secret)
+        return false;
+    return f->secret == n->twin_secret ||
+           (n->proves && n->proved_at > l->created + c->config.node_timeout_ms + save_times_commit_ms(c));
+}
+
+static bool has_twin(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->twin_at && c->now - n->twin_at <= election_timeout(c);
 }
 
 const char *cluster_twin(const struct cluster *c, const struct cluster_node *n, int *ret_port)
 {
-    if (!n->twin_at || c->now - n->twin_at > election_timeout(c))
+    if (!has_twin(c, n))
         return NULL;
     *ret_port = n->twin.port ? n->twin.port : n->twin.tls_port;
     return n->twin.ip;
@@ -203,10 +211,15 @@ void address_claimed(struct cluster *c, struct cluster_node *n, const struct clu
         n->search.next_at = c->now; /* It has connected since the last scout, so it may have its address back. */
     if (f->type == WIRE_PONG || !address_is_new(n, a))
         return;
+    if (is_twin(c, n, l, f)) {
+        n->twin = a;
+        n->twin_secret = f->secret;
+        n->twin_at = c->now;
+        return;
+    }
     if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_PFAIL))
         return move(c, n, a);
     address_reported(c, n, a);
-    note_twin(c, n, l, a);
     if (l->created > n->answered_at) /* if its old host has vanished, nothing has closed our link */
         probe(c, n);
 }
@@ -291,6 +304,8 @@ void address_scout_heard(struct cluster *c, struct cluster_link *l, const struct
     bool lost = node_is(n, CLUSTER_NODE_NOADDR);
     link_close(c, l);
     if (memcmp(f->sender, n->name, CLUSTER_NAME) != 0 || !is_usable(a) || (!lost && has_bus_at(n, a.ip, a.bus_port)))
+        return;
+    if (has_twin(c, n) && n->twin.bus_port == a.bus_port && strcmp(n->twin.ip, a.ip) == 0)
         return;
     if (lost || n->search.found)
         return move(c, n, a);

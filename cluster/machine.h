@@ -112,6 +112,7 @@ struct cluster_node {
     struct search search;
     bool awaits_meet;            /* this node has sent it MEET, and it has not completed its own handshake yet */
     struct node_address twin;    /* of another process that uses the same node ID */
+    uint64_t twin_secret;        /* in the PINGs of that process */
     msec_t twin_at;              /* when that process last sent a PING, or 0 */
 
     struct list replicas;       /* of a master */

@@ -151,9 +151,12 @@ static enum doctor_state duplicate_id(const struct doctor_facts *f, struct docto
 {
     if (!f->cluster || !f->twins.used[0])
         return DOCTOR_FINE;
-    doctor_fix(w, "stop the one that was copied from the other, and delete its data directory");
-    return doctor_found(w, "%s and %s have the same node ID. The cluster uses the first, and switches to the second if "
-                           "the first restarts.", f->twins.used, f->twins.ignored);
+    doctor_fix(w, "stop the one that you do not want, and delete its data directory; if that was the first, restart "
+                  "the second");
+    return doctor_found(w,
+                        "%s and %s have the same node ID. The cluster uses the first, and switches to the second only "
+                        "if that restarts while the first is down.",
+                        f->twins.used, f->twins.ignored);
 }
 
 static enum doctor_state announce(const struct doctor_facts *f, struct doctor_words *w)

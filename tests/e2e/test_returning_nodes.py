@@ -6,12 +6,12 @@ import shutil
 
 import pytest
 
-from harness import wait_until
+from harness import pass_time, wait_until
 from slots_tool import HostNode, slots
 from strong_harness import force, kill
 from test_seats import writable
 from test_strong_cluster import restart
-from test_unfit_masters import AOF, fix_for, three_hosts
+from test_unfit_masters import AOF, TIMEOUT_S, fix_for, three_hosts
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -50,14 +50,24 @@ def test_a_forced_takeover_that_loses_nothing_leaves_no_copy():
         assert not copies(other)
 
 
-def test_status_reports_a_running_clone():
-    with three_hosts(*AOF, strong=True) as (master, (original, _), nodes):
-        clone = HostNode(5, ["--cluster-voter", "yes", "--strong", "yes", *AOF])
+def test_a_running_clone_is_reported_and_does_not_replace_its_original():
+    with three_hosts(*AOF, strong=True) as (master, (original, other), nodes):
+        clone = HostNode(5, ["--cluster-voter", "yes", "--strong", "yes", "--cluster-node-timeout", int(TIMEOUT_S * 1000), *AOF])
         shutil.copy(os.path.join(original.dir, "nodes.conf"), clone.dir)
         nodes.append(clone)
         clone.start()
         assert "stop the one" in fix_for(master, "%s and %s have the same node ID" % (original.address, clone.address))
+        for node in (master, other):
+            wait_until(lambda: b"same node ID" in node.cmd("DOCTOR"), 30, 0.2)  # noqa: B023
+        name = original.id()
         kill(original)
-        wait_until(lambda: clone.port in [n["port"] for n in master.nodes().values()], 30)
+        pass_time(3 * TIMEOUT_S)
+        assert [node.nodes()[name]["port"] for node in (master, other)] == [original.port] * 2
         restart(original)
-        assert "stop the one" in fix_for(master, "%s and %s have the same node ID" % (clone.address, original.address))
+        wait_until(lambda: "fail" not in master.nodes()[name]["flags"] and original.in_sync(), 30)
+
+        assert "restart the second" in fix_for(master, "%s and %s have the same node ID" % (original.address, clone.address))
+        for node in (original, clone):
+            kill(node)
+        restart(clone)
+        wait_until(lambda: master.nodes()[name]["port"] == clone.port, 30)
