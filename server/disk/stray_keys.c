@@ -94,19 +94,61 @@ void stray_keys_before_sync(struct node *node)
     copied_snapshot.at_ns = 0;
 }
 
-void stray_keys_save_all(struct node *node, uint64_t origin)
-{
+/* ---- The whole dataset ---- */
+
+static struct {
+    struct snapshot_ticket ticket;
     char name[NAME_SIZE];
-    struct snapshot_request request;
-    struct snapshot_result result;
-    if (ks_keys(node_keyspace(node)) == 0 || process_file_time(file_name(node, origin, false, name)))
+    enum { COPY_IDLE, COPY_UNDER_WAY, COPY_FAILED } state;
+} copy;
+
+static void end_copy(int error)
+{
+    copy.state = report("the data that a forced takeover has given up", copy.name, error) ? COPY_IDLE : COPY_FAILED;
+}
+
+static void on_copied(void *unused, const struct snapshot_result *result)
+{
+    (void)unused;
+    if (result->killed || result->retries)
+        copy.state = COPY_IDLE; /* The next full sync asks again. */
+    else
+        end_copy(result->error);
+}
+
+static void start_copy(void *node)
+{
+    if (!snapshot_take_turn(node_snapshots(node), &copy.ticket))
         return;
+    struct snapshot_request request;
     saving_fill_request(node_saving(node), 0, &request);
     request.purpose = SNAPSHOT_SAVE;
-    request.path = name;
+    request.path = copy.name;
     request.rdb.replication = NULL;
-    (void)report("the data that a forced takeover has given up", name,
-                 snapshot_save_now(node_keyspace(node), &request, &result));
+    request.done = on_copied;
+    int error = snapshot_start(node_snapshots(node), &request);
+    if (error < 0)
+        end_copy(error);
+}
+
+bool stray_keys_save_all(struct node *node, uint64_t origin)
+{
+    char name[NAME_SIZE];
+    if (stray_keys_is_saving())
+        return false;
+    if (ks_keys(node_keyspace(node)) == 0 || process_file_time(file_name(node, origin, false, name)) ||
+        (copy.state == COPY_FAILED && strcmp(name, copy.name) == 0))
+        return true;
+    memcpy(copy.name, name, sizeof(name));
+    copy.ticket = (struct snapshot_ticket){ .ready = start_copy, .ctx = node };
+    copy.state = COPY_UNDER_WAY;
+    start_copy(node);
+    return !stray_keys_is_saving();
+}
+
+bool stray_keys_is_saving(void)
+{
+    return copy.state == COPY_UNDER_WAY;
 }
 
 /* ---- Single slots ---- */

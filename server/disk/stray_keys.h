@@ -19,6 +19,8 @@ void stray_keys_note_slot_map(const char *nodes_conf); /* Call it before this pr
 void stray_keys_start(struct node *, const struct rdb_load_report *snapshot);
 bool stray_keys_save_slots(struct node *, const uint8_t *slots); /* a bitmap; false if they cannot be saved */
 void stray_keys_before_sync(struct node *);                      /* keeps a copied snapshot from being replaced */
-/* Saves the whole dataset before a full sync replaces it. `origin` names its state, which is saved only once. */
-void stray_keys_save_all(struct node *, uint64_t origin);
+/* Saves the whole dataset in the background. `origin` names its state, which is saved only once. Returns true if a full
+ * sync may replace the data, because the copy is complete or has failed. */
+bool stray_keys_save_all(struct node *, uint64_t origin);
+bool stray_keys_is_saving(void); /* That copy is running, or waits for another snapshot. */
 void stray_keys_find(struct node *, char *ret_path, size_t size); /* the absolute path of one file, or "" */

@@ -30,8 +30,12 @@ def test_a_node_keeps_a_copy_of_the_writes_that_a_forced_takeover_gave_up():
         wait_until(lambda: stale.cluster_info()["cluster_state"] == "fail", 30)
         force(stale)
         assert writable([stale]).cmd("GET", "acknowledged") is None
+        slow = others[0]
+        slow.args += ["--rdb-key-save-delay", "1000000"]
+        restart(slow)
+        wait_until(lambda: slow.info("persistence")["rdb_bgsave_in_progress"] == "1", 30, what="it answers during the copy")
+        restart(others[1])
         for node in others:
-            restart(node)
             wait_until(node.in_sync, 30)
             assert len(copies(node)) == 1
         slots("restore", copies(others[0])[0], stale.address, "--keep-existing")

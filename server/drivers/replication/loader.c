@@ -187,8 +187,11 @@ static int begin_file(struct replication *r)
 void loader_begin(struct replication *r, const struct repl_action *a)
 {
     ASSERT(!r->loading && !r->load_path);
-    if (repl_strong_was_overruled(replication_machine(r)))
-        stray_keys_save_all(r->node, xxh3(bytes_of_str(repl_replid(replication_machine(r)))));
+    if (repl_strong_was_overruled(replication_machine(r)) &&
+        !stray_keys_save_all(r->node, xxh3(bytes_of_str(repl_replid(replication_machine(r)))))) {
+        failed(r, "this node must first save a copy of its own data", REPL_DATA_KEPT);
+        return;
+    }
     r->load_mode = a->load_mode;
     r->load_trial = a->trial;
     bool swap = a->load_mode == REPL_LOAD_SWAP;

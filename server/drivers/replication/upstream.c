@@ -185,6 +185,11 @@ void upstream_connect(struct replication *r, const struct repl_action *a)
     stray_keys_before_sync(r->node);
     r->link = NULL; /* an old one that is closing frees itself */
     io_lookup_drop(r->lookup);
+    r->lookup = NULL;
+    if (stray_keys_is_saving()) { /* Each attempt would cost the master a snapshot. */
+        connect_failed(r, a->peer, "this node is still saving a copy of its own data");
+        return;
+    }
     r->lookup = io_lookup_begin(node_io(r->node), a->text.p);
     r->lookup_peer = a->peer;
     r->lookup_port = a->port;
