@@ -26,7 +26,8 @@ static void copy_swapped(void *to, const void *from)
     memcpy(to, words, sizeof words);
 }
 
-/* What this node knows of the receiver's version may be old, so only a PONG carries the whole map. */
+/* What this node knows of the receiver's version may be old, so a PING carries the whole map only after an answer with
+ * an older one. That node would normally ask for it, but it may be unable to open connections. */
 void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_node *to)
 {
     struct ownership *o = &c->ownership;
@@ -39,6 +40,8 @@ void ownership_extend(struct cluster *c, struct frame *f, const struct cluster_n
     m.flags |= !answers && to->ownership.asked_in == o->round.serial ? o->round.request : 0;
     bool sends_change = o->announcing || (!answers && m.flags && to->ownership.said.version != o->map->version);
     struct bytes map = answers ? o->answer_map : sends_change ? buf_bytes(&o->change) : BYTES(""), proposal = BYTES("");
+    if (!answers && o->live && !o->edited && to->ownership.is_behind)
+        map = buf_bytes(&o->text);
     if (m.flags & (answers ? NOTE_ASK : NOTE_PROPOSE))
         proposal = buf_bytes(answers ? &o->accepted : &o->round.text);
     /* A node that has left still passes on its last version, which may have made the receiver a master. */
@@ -168,6 +171,8 @@ void ownership_heard(struct cluster *c, const struct cluster_link *l, struct clu
         if (map.n && is_ahead(c, f, &m))
             take_map(c, &m, map);
         note_stray(c, l, n, has_note);
+        if (has_note)
+            p->is_behind = f->type == WIRE_PONG && o->live && m.id == o->map->id && m.version < o->map->version;
     }
     if (o->edited && verified && l->to)
         edits_heard(c, n, f, m.version);

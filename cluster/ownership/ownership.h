@@ -41,6 +41,7 @@ struct ownership_peer {
     bool knows_seats; /* WIRE_MAP_SEATS, which is also sent and read with cluster-ownership-map no */
     bool contests;    /* from outside a map with seats, it has last reported a newer claim to this node's slots */
     bool is_empty;    /* in its last answer, it had neither slots nor a master */
+    bool is_behind;   /* its last note was an answer with an older version of this node's map */
     bool confirms_edit; /* it has reported the slots that this node's edited table gives its shard */
     struct ownership_note said;
     msec_t stray_since; /* since then, it has been outside this node's map, or only it has had a map; else 0 */

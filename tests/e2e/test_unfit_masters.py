@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from cluster import Cluster
-from harness import Closed, Error, encode, free_port, pass_time, wait_until
+from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
 from network import private_network
 from replication_harness import caught_up
 from slots_tool import HostNode, slots
@@ -156,13 +156,30 @@ def test_a_master_behind_a_firewall_is_replaced(firewall, strong, third, fault):
         with Writer([master, *replicas]) if strong or fault == "outbound" else contextlib.nullcontext():
             if fault == "outbound":
                 firewall([master], [port for n in others for port in (n.port, n.bus_port)])
-                writable(replicas)
-                wait_until(lambda: get(master, "/health/master")[0] == 503, 30)
-                # A node that has missed an announcement of the map can fetch it only over its own connections.
-                subprocess.run(["iptables", "-F", "INPUT"], check=True)
             else:
                 firewall(others, [master.port, master.bus_port] if fault == "inbound" else [master.port])
             is_replaced(master, replicas)
+
+
+def test_a_master_without_outbound_links_learns_of_a_failover_that_it_has_missed(firewall):
+    with three_hosts() as (master, replicas, _):
+        firewall(replicas, [master.bus_port])
+        firewall([master], [n.bus_port for n in replicas])
+        writable(replicas)
+        for _ in replicas:
+            subprocess.run(["iptables", "-D", "INPUT", "1"], check=True)
+        is_replaced(master, replicas)
+
+
+def test_a_master_behind_a_firewall_resets_the_subscribers_that_it_cannot_hear(firewall):
+    with three_hosts() as (master, replicas, _), Raw((master.ip, master.gateway)) as subscriber:
+        assert subscriber.cmd("SUBSCRIBE", "news")[0] == b"subscribe"
+        subprocess.run(["iptables", "-A", "INPUT", "-p", "tcp", "--dport", str(master.gateway), "-j", "DROP"], check=True)
+        replicas[0].cmd("PUBLISH", "news", "This is not acknowledged.")
+        assert subscriber.read()[0] == b"message"
+        firewall(replicas, [master.port])
+        is_replaced(master, replicas)
+        assert subscriber.is_closed()
 
 
 @pytest.mark.parametrize("third", ["yes", "only"])
