@@ -509,6 +509,8 @@ bool cluster_ok(const struct cluster *); /* cluster_state */
 bool cluster_is_replica(const struct cluster *);
 /* One word for the problem of this master if a replica is ready to replace it for that; otherwise NULL. */
 const char *cluster_handover_reason(const struct cluster *);
+/* A replica is about to replace this master because of its script, which therefore must not finish. */
+bool cluster_suspends_script(const struct cluster *);
 /* Why this replica will not replace its unreachable master, however long an operator waits; or NULL. */
 const char *cluster_failover_refusal(const struct cluster *);
 /* Whether a node without support, which may be this one, keeps the cluster from having a map. */

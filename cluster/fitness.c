@@ -115,13 +115,22 @@ static uint8_t find_problem(const struct cluster *c, const char **ret_text)
 static void pause_for_candidate(struct cluster *c, uint8_t problem)
 {
     struct fitness *f = &c->fitness;
-    if (problem != FITNESS_CUT_OFF || !has_candidate(c)) {
+    if ((problem != FITNESS_CUT_OFF && problem != FITNESS_STUCK) || !has_candidate(c)) {
         f->ready_since = 0;
         return;
     }
     f->ready_since = f->ready_since ? f->ready_since : c->now;
-    if (c->now - f->ready_since < c->config.node_timeout_ms + VALID_MS)
+    if (problem == FITNESS_CUT_OFF && c->now - f->ready_since < c->config.node_timeout_ms + VALID_MS)
         c->manual.paused_until = max_ms(c->manual.paused_until, c->now + (3 * (msec_t)CRON_MS));
+}
+
+/* A script that finished during the election would report writes that the successor lacks. If the election takes too
+ * long, the script gets the chance to finish after all. */
+bool cluster_suspends_script(const struct cluster *c)
+{
+    const struct fitness *f = &c->fitness;
+    return !c->me->master && (f->says & FITNESS_PROBLEM) == FITNESS_STUCK && f->ready_since &&
+           c->now - f->ready_since < c->config.node_timeout_ms + VALID_MS + save_times_commit_ms(c);
 }
 
 static uint8_t examine_master(struct cluster *c)

@@ -49,7 +49,8 @@ bool dispatch_is_secure(const struct call *);
  * wait until nothing does. */
 bool dispatch_call_aside(struct dispatch *, struct client *, struct command_entry *, int argc, struct bytes *argv,
                          unsigned flags);
-void dispatch_rest(struct dispatch *);            /* from inside of it: the turn is over, it goes on in the next */
+/* Suspends the running request until the next iteration. Returns false if this request cannot be suspended. */
+bool dispatch_rest(struct dispatch *);
 bool dispatch_is_busy(const struct dispatch *);   /* one rests */
 void dispatch_go_on(struct dispatch *);           /* in each turn while one rests */
 bool dispatch_keeps(const struct dispatch *, const struct client *); /* its request rests: it must stay */

@@ -187,16 +187,17 @@ bool dispatch_call_aside(struct dispatch *d, struct client *client, struct comma
     return begin(d->aside, &r);
 }
 
-void dispatch_rest(struct dispatch *d)
+bool dispatch_rest(struct dispatch *d)
 {
     struct aside *a = d->aside;
     if (a->state != ASIDE_RUNS)
-        return; /* of a master's stream: it is obeyed at once */
+        return false; /* of a master's stream: it is obeyed at once */
     put_away(a);
     a->state = ASIDE_RESTS;
     fiber_rest(a->fiber);
     a->state = ASIDE_RUNS;
     put_back(a);
+    return true;
 }
 
 bool dispatch_is_busy(const struct dispatch *d)

@@ -281,6 +281,9 @@ static bool age_passes(struct client *client, struct command_entry *cmd, int arg
         return true;
     if (!(command_is_exec(cmd) ? multi_any(client, reads_data, NULL) : reads_data(NULL, cmd, argc, argv)))
         return true;
+    if (node_published(client->node)->has_torn_script)
+        return refuse(client, cmd,
+                      "MASTERDOWN This replica has the writes of an interrupted script until it has synced.");
     node_stats(client->node)->stale_reads++;
     return refuse(client, cmd, "STALE The data on this replica is older than replica-max-staleness-ms allows.");
 }

@@ -35,8 +35,13 @@ bool node_is_too_old(struct node *n)
 {
     const struct published *p = node_published(n);
     /* The loop's cached time does not advance during a script or while the process is stopped. */
-    return p->replica && node_options(n)->replication.replica_max_staleness_ms &&
-           repl_too_stale(p->repl, clock_monotonic_us() / 1000);
+    return p->replica && (p->has_torn_script || (node_options(n)->replication.replica_max_staleness_ms &&
+                                                 repl_too_stale(p->repl, clock_monotonic_us() / 1000)));
+}
+
+bool node_awaits_successor(struct node *n)
+{
+    return node_published(n)->cluster && cluster_suspends_script(node_published(n)->cluster);
 }
 
 bool node_hands_over(struct node *n)

@@ -19,6 +19,7 @@ struct published {
     const struct repl *repl;
     bool replica;         /* A copy of the driver's role, which follows the machine's at REPL_SET_ROLE. */
     bool founding;        /* A copy: the state of the strong mode driver is STRONG_FOUNDING. */
+    bool has_torn_script; /* A script had written when this node became a replica, and no sync has undone that. */
     bool stream_lacks_db; /* The master's stream has selected a database that this server does not have. */
     /* drivers/cluster; NULL outside of cluster mode */
     const struct cluster *cluster;
@@ -32,10 +33,13 @@ struct published {
 bool node_is_read_only(struct node *); /* a replica; in strong mode, every replica */
 bool node_has_good_replicas(struct node *);
 bool node_is_stale(struct node *);   /* The link is down, and stale data must not be served. */
-bool node_is_too_old(struct node *); /* replica-max-staleness-ms */
+bool node_is_too_old(struct node *); /* replica-max-staleness-ms, or has_torn_script */
 bool node_hands_over(struct node *); /* FAILOVER has demoted this node, but its target has not accepted yet. */
 /* Appends "REDIRECT host:port" with the master's address. Returns false on a master and in cluster mode. */
 bool node_write_redirect(struct node *, struct buf *);
+
+/* ---- cluster ---- */
+bool node_awaits_successor(struct node *); /* see cluster_suspends_script */
 
 /* ---- strong mode ---- */
 bool node_is_new_in_cluster(struct node *);                /* a master that has neither a shard nor slots yet */

@@ -625,9 +625,12 @@ static const char *pause_script(void *ctx)
                     s->kind == SCRIPTING_FUNCTION ? "FUNCTION" : "SCRIPT", s->name);
     }
     struct engine *watched = s->watched; /* a full sync may load libraries in the meantime */
-    dispatch_rest(node_dispatch(s->node));
+    while (dispatch_rest(node_dispatch(s->node))) {
+        kill_if_overdue(s); /* If this master was replaced meanwhile, the script must not finish and report success. */
+        if (s->killed || !scripting_is_stuck(s) || !node_awaits_successor(s->node))
+            break;
+    }
     watch_engine(s, watched);
-    kill_if_overdue(s); /* If this master was replaced meanwhile, the script must not finish and report success. */
     return s->killed ? killed_text(s) : NULL;
 }
 

@@ -242,6 +242,27 @@ def test_a_script_cannot_succeed_after_its_master_was_replaced():
         assert "cluster-busy-timeout" in str(c.read())
 
 
+def test_the_writes_of_a_killed_script_cannot_be_read_before_the_sync():
+    with three_hosts("--cluster-busy-timeout", 500) as (master, replicas, _), master.raw(timeout=60) as c:
+        master.config_set("masteruser", "nobody", "masterauth", "wrong")     # This keeps it from syncing.
+        c.send(encode(["EVAL", WRITES, 1, "key"]))
+        assert "cluster-busy-timeout" in str(c.read()) and c.cmd("READONLY") == b"OK"
+        for request in ["GET", "key"], ["KEYS", "*"], ["EVAL_RO", "return redis.call('GET', KEYS[1])", 1, "key"]:
+            wait_until(lambda: "interrupted script" in str(c.cmd(*request)), 10)  # noqa: B023
+        assert get(master, "/health") == (503, "stale\n")
+        master.config_set("masteruser", "", "masterauth", "")
+        wait_until(lambda: c.cmd("GET", "key") == b"kept", 30)
+
+
+def test_a_script_cannot_succeed_during_the_election():
+    ends_with_the_vote = """local function epoch() return redis.call('CLUSTER', 'INFO'):match('current_epoch:%d+') end
+        local before = epoch() redis.call('SET', KEYS[1], 'finished') repeat until epoch() ~= before return 'done'"""
+    with three_hosts("--cluster-busy-timeout", 500, "--cluster-node-timeout", 10000) as (master, replicas, _), master.raw(timeout=60) as c:
+        c.send(encode(["EVAL", ends_with_the_vote, 1, "key"]))
+        assert "cluster-busy-timeout" in str(c.read())
+        is_replaced(master, replicas)
+
+
 def test_without_the_timeout_status_names_the_remedy_for_a_script():
     with three_hosts("--busy-reply-threshold", 100) as (master, replicas, _), master.raw(timeout=60) as c:
         c.send(encode(["EVAL", ENDLESS, 0]))

@@ -140,6 +140,12 @@ void downstream_close(struct replication *r, uint64_t peer, bool after_output)
         client_close(client);
 }
 
+void downstream_close_all(struct replication *r)
+{
+    LIST_EACH_SAFE(&r->attached, at)
+        client_close(LIST_ITEM(at, struct attached, in_attached)->client);
+}
+
 /* ---- images ---- */
 
 static struct image *image_of(struct replication *r, uint32_t id)

@@ -355,6 +355,7 @@ static void refresh_gates(struct replication *r)
     bool writable = r->replica && !node_is_read_only(r->node);
     r->may_differ |= writable || (r->replica && !replication_leaves_eviction(r));
     ks_set_expire_own(node_keyspace(r->node), writable);
+    node_published(r->node)->has_torn_script &= r->replica && !repl_link_up(r->machine);
     node_set_gate(r->node, GATE_REPLICATION, r->replica || r->config->min_replicas_to_write > 0);
 }
 
@@ -540,8 +541,13 @@ void replication_follow(struct replication *r, struct repl_event *e)
     struct bytes host = e->follow.host;
     ASSERT(!r->performing);
     if (r->started) {
+        bool tears_script = !r->replica && host.n && dispatch_is_busy(node_dispatch(r->node)) &&
+                            !propagate_is_settled(node_propagate(r->node));
+        if (tears_script)
+            downstream_close_all(r); /* The replicas must not get a part of the script. */
         settle_even_if_busy(r); /* A script's writes must count in the offset, so that a full sync undoes them. */
         repl_heard(r, e);
+        node_published(r->node)->has_torn_script |= tears_script;
         return;
     }
     mem_free(r->first_host); /* our own data come first */

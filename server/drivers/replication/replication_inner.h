@@ -124,6 +124,7 @@ void downstream_attach(struct replication *, uint64_t peer);
 bool downstream_counts_probe(struct replication *, const struct client *); /* true once a second for a replica */
 void downstream_send(struct replication *, uint64_t peer, struct bytes);
 void downstream_range(struct replication *, const struct repl_action *);
+void downstream_close_all(struct replication *);
 void downstream_close(struct replication *, uint64_t peer, bool after_output);
 void downstream_start_image(struct replication *, const struct repl_action *);
 void downstream_send_image(struct replication *, const struct repl_action *);
