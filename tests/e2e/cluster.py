@@ -55,7 +55,7 @@ class Node(Server):
         self.args = [a.replace("{bus_port}", str(self.bus_port)) for a in self.args]
         argv = super().argv()
         if self.program:
-            argv = [self.program] + argv[1:]
+            argv[len(self.launcher)] = self.program
             if "--io-backend" in argv:
                 at = argv.index("--io-backend")
                 del argv[at:at + 2]

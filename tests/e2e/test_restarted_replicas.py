@@ -5,6 +5,7 @@ import time
 
 import pytest
 
+import releases
 from aof_harness import wait_marked
 from cluster import Cluster
 from harness import wait_until
@@ -66,6 +67,34 @@ def test_one_shard_recovers_from_snapshots_on_hosts_that_booted_long_ago():
         for replica in replicas:
             boot(replica, DAY)
         assert writable(replicas).cmd("GET", "key") == b"kept"
+
+
+@releases.needs("5864cac1")
+@pytest.mark.parametrize("misses_writes", [False, True])
+def test_a_voter_tells_a_replica_of_0_4_0_whether_it_is_current(misses_writes):
+    with one_shard(third="only") as (c, master, (replica,)):
+        wait_marked(replica)
+        kill(replica)
+        replica.program = releases.program("5864cac1")
+        restart(replica)
+        caught_up(master, replica)
+        assert replica.info("server")["executable"] == replica.program
+        wait_marked(replica)
+        kill(replica)
+
+        def is_recorded():
+            master.cmd("INCR", "missed")
+            with open(c.nodes[2].dir + "/nodes.conf", encoding="ascii") as f:
+                return "outdatedReplica" in f.read()
+        if misses_writes:
+            wait_until(is_recorded, 30, 0.1)
+        kill(master)
+        boot(replica, 2)
+        if misses_writes:
+            wait_until(lambda: "longer than allowed" in replica.log() or replica.is_master(), 30)
+            assert not replica.is_master()
+        else:
+            assert writable([replica]).cmd("GET", "key") == b"kept"
 
 
 def test_a_stale_replica_waits_for_a_sibling_that_is_loading():
