@@ -151,8 +151,7 @@ static enum doctor_state duplicate_id(const struct doctor_facts *f, struct docto
 {
     if (!f->cluster || !f->twins.used[0])
         return DOCTOR_FINE;
-    doctor_fix(w, "stop the one that you do not want, and delete its data directory; if that was the first, restart "
-                  "the second");
+    doctor_fix(w, "stop the one that is a copy; if that is the first, then restart the second");
     return doctor_found(w,
                         "%s and %s have the same node ID. The cluster uses the first, and switches to the second only "
                         "if that restarts while the first is down.",
