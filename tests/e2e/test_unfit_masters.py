@@ -254,6 +254,14 @@ def test_the_writes_of_a_killed_script_cannot_be_read_before_the_sync():
         wait_until(lambda: c.cmd("GET", "key") == b"kept", 30)
 
 
+def test_an_outside_replica_gets_no_part_of_a_killed_script():
+    with three_hosts("--cluster-busy-timeout", 500) as (master, _, _), master.raw(timeout=60) as c, master.raw() as stream:
+        stream.send(encode(["SYNC"]))
+        wait_until(lambda: c.cmd("INFO", "replication").count(b"state=online") == 3, 30)
+        assert "cluster-busy-timeout" in str(c.cmd("EVAL", WRITES, 1, "key"))
+        assert b"partial" not in stream.read_all(30)
+
+
 def test_a_script_cannot_succeed_during_the_election():
     ends_with_the_vote = """local function epoch() return redis.call('CLUSTER', 'INFO'):match('current_epoch:%d+') end
         local before = epoch() redis.call('SET', KEYS[1], 'finished') repeat until epoch() ~= before return 'done'"""
