@@ -7,6 +7,7 @@ fuzz_drivers = {
   'resp': common_dep,
   'resp_read': common_dep,
   'http': common_dep,
+  'proof': common_dep,
   'conf': server_dep,
   'rdb': persist_dep,
   'listpack': types_dep,

@@ -35,6 +35,7 @@ foreach name : [
     'option',
     'memory/poison',
     'prng',
+    'proof',
     'memory/relocate',
     'sha',
     'memory/slab',
