@@ -1,6 +1,9 @@
 """How servers, Sentinels, clients and tools log in under each value of the condition "access"."""
 
+import pathlib
+
 import manual
+from conditions import CLUSTER_SECRET
 from resp import CERTIFICATE, KEY, Connection
 
 PASSWORD = "admin-password"
@@ -9,7 +12,8 @@ TLS_DIRECTIVES = {"port": "tls-port", "gateway-port": "gateway-tls-port"}
 
 
 class Access:
-    def __init__(self, kind, is_ouro):
+    def __init__(self, kind, is_ouro, program):
+        self.has_secret = kind == "secret" and b"cluster-secret\0" in pathlib.Path(program).read_bytes()
         self.has_users, self.tls, self.is_ouro = kind == "users", kind == "tls", is_ouro
         self.application = ("app", "app-password") if self.has_users else ADMIN
 
@@ -27,6 +31,8 @@ class Access:
 
     def server_lines(self, settings):
         """Each user gets only the permissions that the manual lists for its role."""
+        if self.has_secret and "cluster-enabled" in settings:
+            return ["requirepass " + PASSWORD, "cluster-secret " + CLUSTER_SECRET]
         if not self.has_users:
             return ["requirepass " + PASSWORD, "masterauth " + PASSWORD]
         role = "Cluster node with" if "gateway-port" in settings else "Cluster node (" if "cluster-enabled" in settings else "Replica"

@@ -35,7 +35,7 @@ class World(Mishaps):
     def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS):
         """`timeout_ms` is the time after which a silent master is replaced."""
         self.program, self.conditions, self.timeout_ms = program, conditions, timeout_ms
-        self.access, self.saves, self.crashed_tools = Access(conditions.access, is_ouro(program)), 0, []
+        self.access, self.saves, self.crashed_tools = Access(conditions.access, is_ouro(program), program), 0, []
         self.settings = {**SETTINGS, **conditions.settings(max(timeout_ms // 1000, FAILOVER_TIMEOUT_SECONDS), SETTLED_KEYS // 3), **settings}
         self.members, self.masters, self.replicas, self.tags = [], [], [], ["{0}"]
         self.ballast_tags = ["{ballast}"]

@@ -3,7 +3,7 @@
 import collections
 
 VALUES = {
-    "access": ("password", "users", "tls"),
+    "access": ("password", "users", "tls", "secret"),
     "persistence": ("aof", "snapshots", "old-snapshots"),
     "size": ("small", "slow", "collections"),
     "boot": ("long-uptime", "short-uptime"),
@@ -12,6 +12,7 @@ VALUES = {
 }
 SUBJECTS = {value: subject for subject, values in VALUES.items() for value in values}
 UPTIME_SECONDS = {"long-uptime": 86400, "short-uptime": 10}
+CLUSTER_SECRET = "secret-of-the-cluster"
 BALLAST_KEYS = 5000     # for each shard, so that a slow save or load consists of many short steps
 
 

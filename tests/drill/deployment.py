@@ -8,7 +8,7 @@ import re
 import network
 import nodes
 from base import HERE
-from conditions import Conditions
+from conditions import CLUSTER_SECRET, Conditions
 from examples import code_blocks
 from hosts import Host
 from resp import CERTIFICATE, KEY, Error, make_certificate
@@ -61,6 +61,8 @@ def shared_config(layout):
     text = re.sub(r"(?m)^(user copy on \S+) .*", r"\1 ~* &* +@all", guide_files()[0])
     if layout.conditions.access == "password":
         text = re.sub(r"(?m)^(user|masteruser) .*", "", text) + "masterauth %s\n" % nodes.ADMIN[1]
+    if layout.conditions.access == "secret":
+        text = re.sub(r"(?m)^(user copy|masteruser|masterauth|cluster-secret\S*) .*", "", text) + "cluster-secret %s\n" % CLUSTER_SECRET
     if layout.conditions.access == "tls":
         text += f"tls-cert-file {CERTIFICATE}\ntls-key-file {KEY}\ntls-ca-cert-file {CERTIFICATE}\ntls-cluster yes\ntls-replication yes\n"
     text += "".join("%s %s\n" % pair for pair in layout.conditions.settings(SLOW_TIMEOUT_SECONDS, 0).items())
