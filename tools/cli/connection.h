@@ -3,6 +3,8 @@
 
 #include "common/tls/tls.h"
 
+struct secret_set;
+
 struct connection_options {
     char host[256];
     int port;
@@ -12,6 +14,7 @@ struct connection_options {
     bool tls, insecure;
     const char *sni, *cacert, *cacertdir, *cert, *key, *ciphers, *ciphersuites; /* NULL if not given */
     char credentials[1024]; /* the decoded user and password of a URI */
+    const struct secret_set *secrets; /* If it is not NULL, a proof of a cluster secret replaces the password. */
 };
 
 #define CONNECTION_HELP \

@@ -15,6 +15,7 @@
 #include "common/clock.h"
 #include "common/crc64.h"
 #include "common/memory/alloc.h"
+#include "common/proof.h"
 #include "common/num.h"
 
 enum { POLL_MS = 100 };
@@ -163,6 +164,7 @@ void remote_close(struct remote *c)
         freeaddrinfo(c->addresses);
     buf_done(&c->out);
     buf_done(&c->in);
+    mem_free(c->proof);
     mem_free(c);
 }
 
@@ -308,19 +310,59 @@ size_t remote_take_input(struct remote *c, struct buf *to)
 
 /* ---- Logging in ---- */
 
+static void put_before_queue(struct remote *c, struct buf *take_command)
+{
+    int error = take_command->n ? wire_put(&c->wire, buf_bytes(take_command)) : 0;
+    if (error)
+        fail_transfer(c, error);
+    buf_done(take_command);
+}
+
 static void send_before_queue(struct remote *c, size_t n, const struct bytes *words)
 {
     struct buf command = BUF_INIT(BUF_UNLIMITED);
     encode(&command, n, words);
-    int error = wire_put(&c->wire, buf_bytes(&command));
-    if (error)
-        fail_transfer(c, error);
-    buf_done(&command);
+    put_before_queue(c, &command);
+}
+
+static void start_proof(struct remote *c, const struct secret_set *secrets)
+{
+    c->state = REMOTE_LOGGING_IN;
+    c->proof = mem_alloc(sizeof(*c->proof));
+    *c->proof = (struct proof_dialer){
+        .secrets = *secrets,
+        .claim = { PROOF_OPERATOR, "ouro-slots", PROOF_UNKNOWN, PROOF_UNKNOWN, PROOF_UNKNOWN },
+    };
+    clock_random(c->proof->nonces.dialer, PROOF_NONCE_BYTES);
+    struct buf request = BUF_INIT(BUF_UNLIMITED);
+    proof_dialer_begin(&request);
+    put_before_queue(c, &request);
+}
+
+static void continue_proof(struct remote *c)
+{
+    struct bytes reply = take(c);
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    enum proof_status status = proof_dialer_read(c->proof, &reply, &text);
+    if (status == PROOF_MORE) {
+        put_before_queue(c, &text);
+    } else if (status == PROOF_PROVEN) {
+        c->state = REMOTE_READY;
+    } else {
+        (void)buf_printf(&text, "WRONGPASS the login with the cluster secret has failed: %s", c->proof->refusal);
+        c->fault = fault_of_error(c->address, buf_bytes(&text));
+        c->fault.kind = FAULT_DENIED;
+    }
+    buf_done(&text);
 }
 
 static void start_login(struct remote *c)
 {
     const struct connection_options *o = c->dialer.options;
+    if (o && o->secrets) {
+        start_proof(c, o->secrets);
+        return;
+    }
     c->state = o && o->password ? REMOTE_LOGGING_IN : REMOTE_READY;
     if (c->state == REMOTE_READY)
         return;
@@ -395,7 +437,7 @@ static void advance(struct remote *c)
     if (c->state == REMOTE_SECURING && !c->wire.shaking && !c->fault.kind)
         start_login(c);
     if (c->state == REMOTE_LOGGING_IN && has_reply(c))
-        continue_login(c);
+        (c->proof ? continue_proof : continue_login)(c);
     remote_flush(c);
 }
 

@@ -36,6 +36,7 @@ struct remote {
     size_t taken; /* bytes of `in` */
     struct reply_scan scan;
     struct fault login_fault;
+    struct proof_dialer *proof;
     bool answered;
     double active_at;
 };

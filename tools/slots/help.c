@@ -305,6 +305,7 @@ static const char help_config[] =
     "  diff [PATTERN]...         Show the directives that differ, except addresses and paths. This is the default.\n"
     "  get [PATTERN]...          Show the values of directives.\n"
     "  set NAME VALUE...         Set one or more directives.\n"
+    "  set cluster-secret VALUE  Introduce or rotate the cluster secret without an outage. An empty value removes it.\n"
     "  sync                      Copy the directives that affect data or clients from the given node to the others.\n"
     "  save                      Save the current directives and users of each node.\n"
     SETTINGS_HELP;
@@ -484,6 +485,7 @@ static const char help_shared[] =
     CLI_GENERAL_HELP
     "\n"
     CONNECTION_HELP
+    "      --secret-file FILE    Log in with the cluster secret in FILE (- for standard input) instead of a password.\n"
     "\n"
     "Exit status: 0 on success, 1 on failure, 2 for a usage error.\n";
 /* clang-format on */

@@ -245,6 +245,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "master-name", 0, CLI_TEXT, &o->master_name },
         { "sentinel-user", 0, CLI_TEXT, &o->sentinel_user },
         { "sentinel-pass", 0, CLI_TEXT, &o->sentinel_password },
+        { "secret-file", 0, CLI_TEXT, &o->secret_file },
         { "keep-settings", 0, CLI_FLAG, &o->keep_settings },
         { "keep-roles", 0, CLI_FLAG, &o->keep_roles },
         { "discard-unsaved", 0, CLI_FLAG, &o->discard_unsaved },
@@ -282,6 +283,8 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         result = cli_error(&cli, "more than %d nodes are listed", NODES_MAX);
     if (result == CLI_RUN)
         result = take_operands(o, &cli);
+    if (result == CLI_RUN && o->secret_file)
+        result = settings_take_secrets(o, &cli);
     if (result == CLI_RUN)
         result = transfer_check_command(o, &cli);
     if (result == CLI_HELP)

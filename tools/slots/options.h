@@ -73,6 +73,7 @@ struct options {
     const char *config;
     struct transfer_options transfer;
     const char *master_name, *sentinel_user, *sentinel_password;
+    const char *secret_file;
 };
 
 void help_print(enum command); /* COMMANDS prints the overview. */

@@ -144,6 +144,8 @@ static enum outcome pass(struct fleet *f, struct tally *t)
         outcome = cache_promote(&r, f);
     if (outcome == OUTCOME_DONE)
         outcome = membership_ensure(&r, f);
+    if (outcome == OUTCOME_WAIT && f->failure == FAILURE_SECRET)
+        outcome = OUTCOME_REFUSED;
     if (outcome == OUTCOME_DONE && !r.only)
         outcome = ensure_slots(&r, v, t);
     /* A rollout stops the next node when this one is in place, so the vote of a replaced node must have moved. */

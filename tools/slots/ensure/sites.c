@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "common/assert.h"
+#include "common/secret_set.h"
 #include "common/text.h"
 #include "preflight.h"
 #include "tools/slots/settings/omissions.h"
@@ -185,13 +186,22 @@ static bool is_bound(struct site *s)
     return s->listens_at_host;
 }
 
+/* It takes effect in cluster mode, where it replaces masteruser and masterauth. */
+static bool have_secret(struct sites *all)
+{
+    EACH_SITE(all, s)
+        if (!strstr(site_directive(s, "cluster-secret"), SECRET_HIDDEN) && is(s, "cluster-secret-file", ""))
+            return false;
+    return true;
+}
+
 /* A restricted masteruser stays as it is, because other replicas may use it. */
 static void choose_link_user(struct sites *all)
 {
     const char *user = may_link(all, "default") ? "default" : NULL;
     EACH_SITE(all, s)
         user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
-    all->creates_link_user = !user;
+    all->creates_link_user = !user && !have_secret(all);
     (void)snprintf(all->link_user, sizeof(all->link_user), "%s", user ? user : NEW_LINK_USER);
     EACH_SITE(all, s) {
         struct bytes anonymous = settings_value(&s->users, "default");
@@ -271,6 +281,8 @@ static void add_login(struct sites *all, struct site *s)
     bool has_user = is(s, "masteruser", all->link_user) || (is_default && is(s, "masteruser", ""));
     if (all->adds_password)
         (void)buf_append_str(&s->added, "requirepass 'PASSWORD'\n");
+    if (have_secret(all))
+        return;
     if (!has_user)
         add_text(s, "masteruser", is_default ? "" : all->link_user);
     if (!has_user || all->adds_password || (all->link_needs_password && is(s, "masterauth", "")))

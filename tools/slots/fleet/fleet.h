@@ -77,7 +77,7 @@ struct slot_mark {
 };
 
 /* The failures that callers treat differently. They must not search the text, which can contain users' names. */
-enum failure_kind { FAILURE_OTHER, FAILURE_LOGIN, FAILURE_OUTDATED_PLAN, FAILURE_FUNCTION_EXISTS };
+enum failure_kind { FAILURE_OTHER, FAILURE_LOGIN, FAILURE_SECRET, FAILURE_OUTDATED_PLAN, FAILURE_FUNCTION_EXISTS };
 
 struct fleet {
     const struct options *o;

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/settings/secrets.h"
 
 #define KEEP_ADVICE "To add the node as it is, use --keep-settings"
 
@@ -124,6 +125,8 @@ bool inherit_settings(struct fleet *f, const struct seat *seats)
 {
     if (f->o->keep_settings)
         return inherit_check_logins(f, seats);
+    if (!secrets_allow_joining(f))
+        return false;
     struct inheritance h;
     survey_take(&h.directives, f, SETTING_DIRECTIVE);
     survey_take(&h.users, f, SETTING_USER);
@@ -140,6 +143,8 @@ bool inherit_settings(struct fleet *f, const struct seat *seats)
 
 bool inherit_check_logins(struct fleet *f, const struct seat *seats)
 {
+    if (!secrets_allow_joining(f))
+        return false;
     for (int i = 0; i < f->n; i++) {
         struct member *m = f->members[i], *master = seats[i].master < 0 ? NULL : f->members[seats[i].master];
         if (is_new(m) && master && settings_login_fails(m, master))

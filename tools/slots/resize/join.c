@@ -3,6 +3,7 @@
 
 #include "cluster/placement.h"
 #include "common/memory/alloc.h"
+#include "tools/slots/settings/secrets.h"
 #include "tools/slots/transfer/function_libraries.h"
 #include "tools/slots/transfer/import.h"
 
@@ -194,6 +195,8 @@ static bool all_met(struct fleet *f, void *context)
 bool join_meet(struct fleet *f, struct member *via)
 {
     struct meeting meeting = { .via = via };
+    if (!secrets_allow_joining(f))
+        return false;
     import_record_new_nodes(f);
     EACH_MEMBER(f, m)
         m->outside &= !m->named;

@@ -2,8 +2,11 @@
 #include "arguments.h"
 
 #include <ctype.h>
+#include <errno.h>
+#include <stdio.h>
 #include <strings.h>
 
+#include "common/secret_set.h"
 #include "tools/slots/options.h"
 
 static const struct {
@@ -14,6 +17,45 @@ static const struct {
     [ACTION_SET] = { "set", "setuser", 1, NODES_MAX }, [ACTION_DELETE] = { NULL, "deluser", 1, NODES_MAX },
     [ACTION_SYNC] = { "sync", "sync", 0, 0 },          [ACTION_SAVE] = { "save", "save", 0, 0 },
 };
+
+enum cli_result settings_take_secrets(struct options *o, const struct cli *cli)
+{
+    static struct secret_set secrets;
+    static char text[SECRET_FILE_BYTES_MAX + 1];
+    FILE *file = strcmp(o->secret_file, "-") == 0 ? stdin : fopen(o->secret_file, "r");
+    if (!file)
+        return cli_error(cli, "cannot use --secret-file: %s", strerror(errno));
+    size_t n = fread(text, 1, sizeof(text), file);
+    const char *error = ferror(file) ? strerror(errno) : NULL;
+    if (file != stdin)
+        (void)fclose(file);
+    if (!error)
+        error = n == sizeof(text) ? "it is too large" : secret_set_add_file(&secrets, bytes_of(text, n));
+    if (error || secrets.n == 0)
+        return cli_error(cli, "cannot use --secret-file: %s", error ? error : "it has no secret");
+    o->server.secrets = &secrets;
+    o->server.user = o->server.password = NULL;
+    return CLI_RUN;
+}
+
+/* Other users of this host can read the arguments of a process. */
+static enum cli_result hide_new_secret(struct options *o, const struct cli *cli)
+{
+    static char value[SECRET_FILE_BYTES_MAX];
+    for (int i = 0; i < o->nodes_n; i += 2) {
+        if (strcasecmp(o->nodes[i], "cluster-secret") != 0)
+            continue;
+        if (o->nodes_n > 2)
+            return cli_error(cli, "set cluster-secret on its own, and quote a value with several secrets");
+        size_t n = strlen(o->nodes[1]);
+        if (n >= sizeof(value))
+            return cli_error(cli, "the value of cluster-secret is too long");
+        memcpy(value, o->nodes[1], n + 1);
+        memset((char *)o->nodes[1], '*', n);
+        o->nodes[1] = value;
+    }
+    return CLI_RUN;
+}
 
 enum cli_result settings_take_action(struct options *o, const struct cli *cli)
 {
@@ -29,7 +71,7 @@ enum cli_result settings_take_action(struct options *o, const struct cli *cli)
             return cli_error(cli, "'set' needs pairs of a directive and a value; quote a value that has spaces");
         if (o->nodes_n < actions[i].min || o->nodes_n > actions[i].max)
             return cli_error(cli, "wrong number of arguments for '%s'", name);
-        return CLI_RUN;
+        return o->which == COMMAND_CONFIG && o->action == ACTION_SET ? hide_new_secret(o, cli) : CLI_RUN;
     }
     return cli_error(cli, "unknown action '%s'; use diff, %s, sync or save", o->nodes[0],
                      o->which == COMMAND_ACL ? "list, setuser, deluser" : "get, set");
@@ -41,5 +83,7 @@ bool settings_is_operand(const struct cli *cli, const char *word)
         return false;
     if (strcmp(cli->operands[0], "acl") == 0)
         return word[2] != '\0';
-    return strcmp(cli->operands[0], "config") == 0 && !isalpha((unsigned char)word[1]);
+    bool is_secret = strcasecmp(cli->operands[cli->operands_n - 1], "cluster-secret") == 0;
+    return strcmp(cli->operands[0], "config") == 0 &&
+           (!isalpha((unsigned char)word[1]) || (is_secret && strlen(word) >= SECRET_BYTES_MIN));
 }

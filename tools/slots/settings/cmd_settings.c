@@ -4,6 +4,7 @@
  * connections or their replicas' logins, all get their old values back. harm.c refuses what can be foreseen. */
 #include "common/glob.h"
 #include "harm.h"
+#include "secrets.h"
 #include "tools/slots/commands.h"
 
 enum { EXIT_DIFFERENT = 3 };
@@ -285,9 +286,28 @@ static void await_voters(struct fleet *f)
         (void)fleet_await_witnesses(f);
 }
 
+static int set_secret(const struct options *o)
+{
+    struct fleet *f = fleet_new(o);
+    struct survey s = { 0 };
+    if (fleet_open_any(f) && fleet_lock(f)) {
+        survey_take(&s, f, SETTING_DIRECTIVE);
+        (void)(all_have_answered(&s) && secrets_change(f, o->nodes[1]));
+    }
+    int nodes = 0;
+    for (int i = 0; i < s.n; i++)
+        nodes += s.known[i];
+    int code = progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
+    survey_done(&s);
+    fleet_free(f);
+    return code;
+}
+
 int cmd_settings(const struct options *o)
 {
     progress_start(o, true);
+    if (o->which == COMMAND_CONFIG && o->action == ACTION_SET && bytes_is(bytes_of_str(o->nodes[0]), "cluster-secret"))
+        return set_secret(o);
     struct fleet *f = fleet_new(o);
     struct survey s = { 0 };
     bool reads = o->action == ACTION_DIFF || o->action == ACTION_SHOW;

@@ -24,8 +24,9 @@ static const char *const patterns[] = {
                                    "replica-announced cluster-replica-no-failover http-hosts syslog-ident daemonize "
                                    "supervised",
     [DIRECTIVE_IDENTITY] = IDENTITIES,
-    [DIRECTIVE_STARTUP] = "port tls-port tls-cluster tls-replication bind dir dbfilename requirepass strong",
-    [DIRECTIVE_SECRET] = "requirepass masterauth primaryauth *-pass *secret*",
+    [DIRECTIVE_STARTUP] = "port tls-port tls-cluster tls-replication bind dir dbfilename requirepass strong "
+                          "cluster-secret*",
+    [DIRECTIVE_SECRET] = "requirepass masterauth primaryauth *-pass *secret",
     [DIRECTIVE_ALIAS] = "*slave* *ziplist* primaryauth primaryuser lua-time-limit *-cpulist commandlog-*execution*",
 };
 

@@ -9,6 +9,7 @@
 #include "common/crc64.h"
 #include "common/sha.h"
 #include "common/text.h"
+#include "secrets.h"
 
 enum { NODE_TIMEOUT_MIN_MS = 500, CLIENT_MEMORY_MIN = 1 << 20, OUTPUT_LIMIT_MIN = 1 << 16, PASSWORDS_MAX = 64 };
 
@@ -281,6 +282,7 @@ static bool stops_replication(const struct outlook *k, int i, struct buf *why)
         peer = i; /* A master logs in to its peers to migrate slots. It stands in for them, since users are shared. */
     struct bytes by_certificate = directive(k, i, "tls-auth-clients-user");
     return peer >= 0 && peer < k->users->n && k->users->known[peer] &&
+           !secrets_replace_login(m, m->fleet->members[peer]) &&
            (!by_certificate.n || bytes_is(by_certificate, "off")) && !can_replicate(k, i, peer) &&
            because(why,
                    "that would stop replication, because %s could not log in and sync. Set masterauth together "
@@ -291,7 +293,8 @@ static bool stops_replication(const struct outlook *k, int i, struct buf *why)
 static bool loses_masteruser(const struct outlook *k, int i, struct buf *why)
 {
     struct question q = { directive(k, i, "masteruser"), "" };
-    return q.user.n && k->users->known[i] && !is_usable(access_of(k, i, &q)) &&
+    return q.user.n && k->users->known[i] && !secrets_are_set(k->change->fleet->members[i]) &&
+           !is_usable(access_of(k, i, &q)) &&
            because(why, "that would stop replication, because the masteruser %.*s could not log in to %s", SHOW(q.user),
                    k->change->fleet->members[i]->address);
 }
@@ -301,7 +304,7 @@ static bool locks_out_operator(const struct outlook *k, int i, struct buf *why)
     const char *name = k->change->fleet->o->server.user;
     struct question q = { bytes_of_str(name ? name : "default"), "acl|setuser" };
     struct access a = access_of(k, i, &q);
-    return k->users->known[i] && !(is_usable(a) && a.may_run) &&
+    return k->users->known[i] && !k->change->fleet->o->server.secrets && !(is_usable(a) && a.may_run) &&
            because(why, "you are logged in as %.*s, and could not undo this. Log in as another user", SHOW(q.user));
 }
 

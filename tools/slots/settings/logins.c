@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/supervision.h"
+#include "secrets.h"
 
 struct login {
     struct bytes user, password; /* Either may be empty. */
@@ -17,13 +18,15 @@ struct attempt {
 };
 
 struct logins {
+    bool ignores_secrets;
     int n;
     struct attempt at[]; /* by the member's index */
 };
 
-struct logins *logins_new(struct fleet *f)
+struct logins *logins_new(struct fleet *f, bool ignores_secrets)
 {
     struct logins *l = mem_zalloc(sizeof(*l) + (size_t)f->n * sizeof(*l->at));
+    l->ignores_secrets = ignores_secrets;
     for (; l->n < f->n; l->n++)
         l->at[l->n].login = BUF_INIT(BUF_UNLIMITED);
     return l;
@@ -88,11 +91,6 @@ static const struct attempt *attempt_at(struct logins *l, struct member *peer, s
     return a;
 }
 
-static bool has_secret(const struct member *m)
-{
-    return info_is(m->info, "cluster_secret", "required") || info_is(m->info, "cluster_secret", "optional");
-}
-
 static bool uses_certificate(const struct keyset *directives)
 {
     struct bytes field = settings_value(directives, "tls-auth-clients-user");
@@ -118,9 +116,9 @@ void logins_check(struct logins *l, struct member *m, const struct keyset *direc
     if (uses_certificate(directives))
         return;
     EACH_MEMBER(m->fleet, peer) {
-        bool may_follow = member_shard(peer) == member_shard(m);
+        bool may_follow = member_shard(peer) == member_shard(m) || l->ignores_secrets;
         if (peer == m || !peer->reachable || !peer->c || peer->only_votes || (!may_follow && !has_gateway) ||
-            (has_secret(m) && has_secret(peer)))
+            (secrets_are_set(m) && secrets_are_set(peer) && !l->ignores_secrets))
             continue;
         const struct attempt *a = attempt_at(l, peer, login);
         bool stops_replica = may_follow && a->replica_failure, stops_gateway = has_gateway && a->gateway_failure;

@@ -6,7 +6,8 @@
 
 struct logins; /* remembers the results, because most nodes have the same login */
 
-struct logins *logins_new(struct fleet *);
+/* With `ignores_secrets`, it tests what all nodes would need once the cluster secret is removed. */
+struct logins *logins_new(struct fleet *, bool ignores_secrets);
 void logins_free(struct logins *);
 /* Logs in as this node would, to each node that may become its master or serve its gateway, and reports the first
  * failure. Two nodes that both have a cluster secret need no login. */

@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "logins.h"
+#include "secrets.h"
 
 enum { SENTINEL_NAME_DIGITS = 8 };
 
@@ -161,17 +162,23 @@ void omissions_warn_of_outside_replicas(struct fleet *f)
 
 /* ---- All of them ---- */
 
+bool omissions_has_gateway(const struct member *m, const struct keyset *directives)
+{
+    return info_find(m->info, "gateway_clients") &&
+           (is_set(directives, "gateway-port") || is_set(directives, "gateway-tls-port") ||
+            is_set(directives, "gateway-unixsocket"));
+}
+
 void omissions_find(struct fleet *f, omission_report *report, void *context)
 {
     bool is_one_shard = has_one_shard(f);
-    struct logins *logins = logins_new(f);
+    struct logins *logins = logins_new(f, false);
+    secrets_find_problems(f, report, context);
     EACH_MEMBER(f, m) {
         struct keyset directives = { 0 };
         struct omission o;
         bool is_known = m->reachable && settings_read(m, SETTING_DIRECTIVE, &directives);
-        bool has_gateway = is_known && info_find(m->info, "gateway_clients") &&
-                           (is_set(&directives, "gateway-port") || is_set(&directives, "gateway-tls-port") ||
-                            is_set(&directives, "gateway-unixsocket"));
+        bool has_gateway = is_known && omissions_has_gateway(m, &directives);
         if (is_known)
             logins_check(logins, m, &directives, has_gateway, report, context);
         if (has_gateway && is_one_shard)

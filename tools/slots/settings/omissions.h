@@ -11,6 +11,7 @@ struct omission {
 
 typedef void omission_report(void *context, const struct omission *);
 void omissions_find(struct fleet *, omission_report *, void *context); /* in a cluster */
+bool omissions_has_gateway(const struct member *, const struct keyset *directives);
 
 /* Whether a Sentinel is connected to the node. `ret_omission` then names it and the remedy. */
 bool omission_of_sentinel(struct member *, struct omission *ret_omission);

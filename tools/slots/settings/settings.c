@@ -2,6 +2,7 @@
 #include "settings.h"
 
 #include "common/memory/alloc.h"
+#include "secrets.h"
 #include "tools/slots/transfer/function_libraries.h"
 #include "tools/slots/transfer/users.h"
 
@@ -182,6 +183,7 @@ struct fault settings_try_login(const struct member *m, struct bytes user, struc
 {
     struct connection_options anonymous = m->fleet->o->server;
     anonymous.password = NULL;
+    anonymous.secrets = NULL;
     struct dialer dialer = { &anonymous, m->fleet->dialer.side };
     struct remote *c = remote_open(&dialer, m->ip, m->c->port, PROBE_TIMEOUT_S);
     if (!password.n)
@@ -213,7 +215,7 @@ bool settings_accepts_connection(const struct member *m)
 bool settings_login_fails(struct member *replica, const struct member *master)
 {
     struct keyset own = { 0 };
-    if (!master->c || !settings_read(replica, SETTING_DIRECTIVE, &own))
+    if (!master->c || secrets_replace_login(replica, master) || !settings_read(replica, SETTING_DIRECTIVE, &own))
         return false;
     struct bytes by_certificate = settings_value(&own, "tls-auth-clients-user");
     bool fails = (!by_certificate.n || bytes_is(by_certificate, "off")) &&
