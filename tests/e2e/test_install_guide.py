@@ -66,6 +66,7 @@ def test_from_one_server_to_many_shards(shell):
     shell.port_of = (r"\b(700|638)(?=[1-5]\b|\{)", lambda match: str(base + (match[0] == "638")))
     said = shell.paste(*blocks("README.md", "From one server to many shards"))
     assert "The cluster has 5 nodes" in said and said.endswith("hello\n") and "cannot fail over" not in said
+    assert "stays uneven" not in said and "Could not connect" not in said
 
 
 def test_the_web_page(shell, checkout):

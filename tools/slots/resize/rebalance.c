@@ -75,10 +75,16 @@ static bool plan_is_usable(struct fleet *f, const struct planner_plan *plan, str
     if (plan->limit == PLANNER_NO_MEMORY && plan->limit_node >= 0)
         progress_warn("%s gets less than its share, because its maxmemory is too low",
                       masters[plan->limit_node]->address);
-    if (plan->limit == PLANNER_LARGE_SLOT)
+    return true;
+}
+
+/* In a cluster that is nearly empty or idle, every slot with a key exceeds a master's share. */
+static void warn_of_large_slot(const struct planner_plan *plan, const struct planner_slot *slots, enum metric by)
+{
+    static const double negligible[METRICS] = { [BY_KEYS] = 100, [BY_MEMORY] = 1e5, [BY_CPU] = 1e3, [BY_OPS] = 100 };
+    if (plan->limit == PLANNER_LARGE_SLOT && slots[plan->limit_slot].load >= negligible[by])
         progress_warn("the load stays uneven, because slot %d alone exceeds a master's share; see 'ouro-slots analyze'",
                       plan->limit_slot);
-    return true;
 }
 
 /* The replicas are asked too, because they may have been the master before. */
@@ -122,6 +128,8 @@ struct transfer *rebalance_plan(struct mover *v, struct member *const *filled, s
     struct planner_plan *plan = mem_zalloc(sizeof(*plan));
     plan_keeping_masters(&input, slots, plan);
     struct transfer *list = plan_is_usable(f, plan, masters, filled) ? mem_alloc(SLOTS * sizeof(*list)) : NULL;
+    if (list)
+        warn_of_large_slot(plan, slots, f->o->by);
     *ret_n = 0;
     for (int s = 0; list && s < SLOTS; s++)
         if (plan->owner[s] >= 0 && masters[plan->owner[s]] != f->owner[s])
