@@ -8,7 +8,7 @@ from resp import SLOTS
 from topologies import Cluster, Sentinel
 from world import is_ouro
 
-FROM_CONDITIONS = {"requirepass", "masterauth", "cluster-secret", "cluster-secret-file", "appendonly"}
+FROM_CONDITIONS = {"requirepass", "cluster-secret", "appendonly"}
 
 
 class Shard:

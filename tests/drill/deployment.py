@@ -58,7 +58,7 @@ def guide_files():
 
 def shared_config(layout):
     """The guide's cluster.conf, with the changes of docs/tls.md and docs/gateway.md, and smaller sizes and timeouts."""
-    text = re.sub(r"(?m)^(user copy on \S+) .*", r"\1 ~* &* +@all", guide_files()[0])
+    text = re.sub(r"(?m)^cluster-secret .*", "user copy on >copy-password ~* &* +@all\nmasteruser copy\nmasterauth copy-password", guide_files()[0])
     if layout.conditions.access == "password":
         text = re.sub(r"(?m)^(user|masteruser) .*", "", text) + "masterauth %s\n" % nodes.ADMIN[1]
     if layout.conditions.access == "secret":
@@ -78,7 +78,7 @@ repl-diskless-sync-delay 0
 
 def own_config(layout, node):
     host = node.host
-    text = guide_files()[1].replace("/etc/ouro", str(host.etc)).replace("10.0.0.1", host.ip)
+    text = re.sub(r"(?m)^(gateway|http)-.*\n", "", guide_files()[1]).replace("/etc/ouro", str(host.etc)).replace("10.0.0.1", host.ip)
     ports = "port 0\ntls-port %d\ngateway-tls-port %d" if layout.conditions.access == "tls" else "port %d\ngateway-port %d"
     return text.replace("port 7000", ports % (node.port, node.gateway[1])) + f"""
 availability-zone z{host.zone}

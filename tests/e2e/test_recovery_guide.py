@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from guide import Shell, blocks, page, permissions, section
+from guide import Shell, blocks, page, section
 from harness import Error, Raw, free_ports, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
@@ -72,8 +72,7 @@ class Deployment:
         self.shell = Shell(directory, (r"\b(700[178]|6379)\b|/var/lib/ouro-archive", lambda match: str(self.own_port[match[0]])))
         self.shell.env["REDISCLI_AUTH"] = PASSWORD
         conf = blocks("docs/production-cluster.md", "2. Write the configuration", "conf")[0]
-        assert permissions("Cluster node (`masteruser`)") in conf
-        (directory / "cluster.conf").write_text(conf + "bind 127.0.0.1\ncluster-databases 2\nrepl-diskless-sync-delay 0\n")
+        (directory / "cluster.conf").write_text(conf + "bind 127.0.0.1\ncluster-voter no\ncluster-databases 2\nrepl-diskless-sync-delay 0\n")
 
     def start(self, port, options):
         (self.shell.folder / ("%d.conf" % port)).write_text("include %s/cluster.conf\n" % self.shell.folder)

@@ -1,18 +1,14 @@
-"""Runs the examples of docs/clients.md, docs/scaling.md, docs/security.md and docs/production-cluster.md, and the
+"""Runs the examples of docs/clients.md, docs/scaling.md and docs/security.md, and the
 benchmark example of docs/performance.md, exactly as the pages print them except for ports and addresses."""
 
-import os
 import pathlib
 import re
 import shutil
-import select
-import signal
 import sys
 
 import pytest
-from redis.cluster import RedisCluster
 
-from guide import Shell, answers, ask, blocks, own_ports, page, section
+from guide import Shell, answers, ask, blocks, own_ports, page
 from harness import ROOT, Raw, free_ports, wait_until
 from loads import go_build
 
@@ -142,7 +138,7 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
     # The guide's directives are those that the command prints for such a server.
     printed = shell(page("docs/scaling.md", "Three nodes")[0].replace("127.0.0.1", "10.0.0.1") + " --node-port 7000").splitlines()
     missing = [line for line in re.sub(*shell.port_of, configure).splitlines()[2:-2] if line not in printed]
-    assert missing == ["requirepass PASSWORD", "masterauth PASSWORD"], "loopback addresses need no password"
+    assert missing == ["requirepass PASSWORD", "cluster-secret LONG-CLUSTER-SECRET"], "loopback addresses need neither"
     for host in range(5, 0, -1):
         on_host(host, configure)
     assert "; safe to lose any one host" in shell.paste(join)
@@ -153,7 +149,8 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
     wait_until(lambda: all("node%d is stopping" % i in shell("cat haproxy.log || true") for i in (2, 3)), 30, 0.1)
     with Raw(("127.0.1.1", first)) as client:
         assert client.cmd("AUTH", "PASSWORD") == client.cmd("SELECT", 9) == b"OK"
-        for block, nodes in zip(blocks("docs/scaling.md", "More shards"), (5, 3)):
+        resizes = blocks("docs/production-cluster.md", "9. Add capacity") + blocks("docs/scaling.md", "More shards")
+        for block, nodes in zip(resizes, (5, 3), strict=True):
             assert "The cluster has %d nodes" % nodes in shell.paste(block)
             assert client.cmd("GET", "greeting") == b"hello"
     write = "redis-cli -p 6379 -n 9 SET greeting hello GET || true"
@@ -175,77 +172,6 @@ def test_the_users_of_the_security_page_have_only_their_permissions(shell_on):
         assert c.cmd("AUTH", "metrics", "METRICS-PASSWORD") == b"OK" and b"ouro_version" in c.cmd("INFO")
         assert c.cmd("GET", "app:1").startswith("NOPERM")
         assert c.cmd("AUTH", "admin", "ADMIN-PASSWORD") == b"OK" and c.cmd("FLUSHALL") == b"OK"
-
-
-@pytest.mark.slow
-def test_the_production_cluster_survives_the_loss_of_a_host(shell_on, tmp_path):
-    """The three hosts are loopback addresses, and the test starts the nodes instead of systemd."""
-    name, first = "docs/production-cluster.md", free_ports(2)
-    local = {"10.0.0.": "127.0.0.", "/etc/ouro": str(tmp_path), "7000": str(first), "7001": str(first + 1)}
-    shell = shell_on((r"10\.0\.0\.|/etc/ouro|\b700[01]\b", lambda match: local[match.group(0)]))
-    common, own = blocks(name, "2. Write the configuration", "conf")
-    (tmp_path / "cluster.conf").write_text(common)
-    nodes = [("127.0.0.%d" % host, first + i) for host in (1, 2, 3) for i in (0, 1)]
-    for i, (host, port) in enumerate(nodes):
-        text = re.sub(*shell.port_of, own).replace("127.0.0.1", host).replace("port %d" % first, "port %d" % port)
-        (tmp_path / ("%d.conf" % i)).write_text(text)
-        shell("mkdir %d && ouro-server %d.conf --dir %d &" % (i, i, i))
-    for node in nodes:
-        wait_until(lambda node=node: "NOAUTH" in shell("redis-cli -h %s -p %d PING || true" % node), 20)
-
-    def admin(node, *command):
-        with Raw(node) as c:
-            assert c.cmd("AUTH", "ADMIN-PASSWORD") == b"OK"
-            return c.cmd(*command)
-    shell.paste(*blocks(name, "4. Create the cluster"))
-    assert "; safe to lose any one host" in shell("REDISCLI_AUTH=ADMIN-PASSWORD ouro-slots status 10.0.0.1:7000")
-    roles = {node: admin(node, "ROLE") for node in nodes}
-    assert len({host for (host, _), role in roles.items() if role[0] == b"master"}) == 3
-    assert all(role[1].decode() != host for (host, _), role in roles.items() if role[0] == b"slave")
-    assert admin(nodes[0], "CLUSTER", "BALANCE", "RUN") == b"OK", "the user copy has the permissions for balancing"
-    assert shell.paste(*blocks(name, "6. Connect and test")) == "OK\n"
-    with RedisCluster(*nodes[0], username="app", password="APP-PASSWORD") as client:
-        assert client.get("greeting") == b"hello"
-
-    wait_until(lambda: sum(admin(node, "DBSIZE") for node in nodes) == 2, 20)
-
-    def signal_host(host, number):
-        for pid in [re.search(rb"process_id:(\d+)", admin(node, "INFO", "server"))[1] for node in nodes if node[0] == host]:
-            with open(os.pidfd_open(int(pid)), "rb") as process:
-                os.kill(int(pid), number)
-                wait_until(lambda: select.select([process], [], [], 1)[0], 60, what="the node exits")
-
-    # One host reboots, and then the host that took over from it fails.
-    rebooted, lost = (next(node[0] for node in nodes if roles[node][0] == role and admin(node, "DBSIZE"))
-                      for role in (b"master", b"slave"))
-    shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
-    signal_host(rebooted, signal.SIGTERM)
-    for i, node in enumerate(nodes):
-        if node[0] == rebooted:
-            shell("ouro-server %d.conf --dir %d &" % (i, i))
-    wait_until(lambda: "CLUSTER OK" in shell("ouro-slots status %s:%d || true" % (lost, first)), 90, 0.5)
-    signal_host(lost, signal.SIGKILL)
-    wait_until(lambda: "CLUSTER DEGRADED" in shell("ouro-slots status %s:%d || true" % (rebooted, first)), 60, 0.5)
-    wait_until(lambda: any(admin(node, "GET", "greeting") == b"hello" for node in nodes if node[0] != lost), 60, 0.1)
-
-
-@pytest.mark.slow
-@pytest.mark.skipif(not shutil.which("openssl"), reason="no openssl")
-def test_the_production_cluster_with_tls(shell_on, tmp_path):
-    """One node on each host is enough to show that the tools, the bus and redirects use TLS."""
-    name = "docs/production-cluster.md"
-    local = {"10.0.0.": "127.0.0.", "/etc/ouro": str(tmp_path / "tls"), "7000": str(free_ports(1))}
-    shell = shell_on((r"10\.0\.0\.|/etc/ouro|\b7000\b", lambda match: local[match.group(0)]))
-    names = re.search("subjectAltName=[^`]*", section(name, "With TLS"))[0]
-    shell.paste(re.sub("subjectAltName=[^']*", names, blocks("docs/tls.md", "Quick start")[0]))
-    (tmp_path / "tls/cluster.conf").write_text(blocks(name, "2. Write the configuration", "conf")[0])
-    (own,), options = blocks(name, "With TLS", "conf"), page(name, "With TLS")[-1]
-    for host in "123":
-        shell("mkdir %s; ouro-server - --dir %s <<END &\n%sEND" % (host, host, own.replace("10.0.0.1", "10.0.0." + host)))
-    shell.env["REDISCLI_AUTH"] = "ADMIN-PASSWORD"
-    shell("ouro-slots create 10.0.0.{1,2,3}:7000 " + options)
-    write = blocks(name, "6. Connect and test")[0].replace("redis-cli", "redis-cli " + options)
-    wait_until(lambda: shell(write) == "OK\n", 30, 0.1)
 
 
 @pytest.mark.slow
