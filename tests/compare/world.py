@@ -32,10 +32,10 @@ class World(Mishaps):
     last_release_without = None     # This release and all earlier ones cannot deploy the topology.
     default_replicas = 1            # for each master
 
-    def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS):
+    def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS, round_trip_us=network.ROUND_TRIP_US):
         """`timeout_ms` is the time after which a silent master is replaced."""
-        self.program, self.conditions, self.timeout_ms = program, conditions, timeout_ms
         self.access, self.saves, self.crashed_tools = Access(conditions.access, is_ouro(program), program), 0, []
+        self.program, self.conditions, self.timeout_ms, self.round_trip_us = program, conditions, timeout_ms, round_trip_us
         self.settings = {**SETTINGS, **conditions.settings(max(timeout_ms // 1000, FAILOVER_TIMEOUT_SECONDS), SETTLED_KEYS // 3), **settings}
         self.members, self.masters, self.replicas, self.tags = [], [], [], ["{0}"]
         self.ballast_tags = ["{ballast}"]
@@ -222,7 +222,7 @@ class World(Mishaps):
 
     def set_up(self):
         hosts = [member.host for member in self.members]
-        network.build(hosts, [host.zone for host in hosts] if self.conditions.network == "delay" else [])
+        network.build(hosts, [host.zone for host in hosts] if self.conditions.network == "delay" else [], self.round_trip_us)
         if self.access.tls:
             make_certificate()
         for member in self.members:

@@ -23,14 +23,14 @@ def ip(lines, *options):
     sh("ip", *options, "-batch", "-", stdin="\n".join(lines) + "\n")
 
 
-def build(hosts, zones=ZONES):
+def build(hosts, zones=ZONES, round_trip_us=ROUND_TRIP_US):
     """Connects the hosts. Packets between two of the `zones` take a detour through the delay program."""
     for setting, value in ("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0):
         pathlib.Path("/proc/sys/net/ipv4", setting).write_text(str(value))
     lines = ["link set lo up"]
     if any(host.zone in zones for host in hosts):
         sh("cc", "-O1", "-D_GNU_SOURCE", "-o", WORK / "delay", HERE / "delay.c")
-        subprocess.Popen([WORK / "delay", "delay", str(ROUND_TRIP_US // 2)], stdout=subprocess.PIPE).stdout.read()
+        subprocess.Popen([WORK / "delay", "delay", str(round_trip_us // 2)], stdout=subprocess.PIPE).stdout.read()
         lines += [f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
     for host in hosts:
         lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {host.name}",

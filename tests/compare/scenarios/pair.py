@@ -138,9 +138,9 @@ def full_sync_over_lossy_link(w):
     w.start(w.r1)
 
 
-@scenario(Pair, {"repl-backlog-size": "64kb"}, only="slow delay")
+@scenario(Pair, {"repl-backlog-size": "64kb"}, only="slow delay", round_trip_us=50000)
 def load_outlasts_repl_timeout(w):
-    """An empty replica loads for longer than repl-timeout, while the master takes more writes than its backlog holds."""
+    """An empty replica in another region loads for longer than repl-timeout, while the master takes more writes than its backlog holds."""
     w.stop(w.r1)
     w.erase(w.r1)
     w.order(w.m1, "CONFIG", "SET", "rdb-key-save-delay", 0)
