@@ -9,11 +9,13 @@ import subprocess
 
 import pytest
 
+import test_chart_scripts
 from harness import Error, Raw, die_with_parent, wait_until
 from pods import GATEWAY, PORT
-from test_chart_scripts import FIXED, chart, environment  # noqa: F401
+from test_chart_scripts import FIXED, environment
 
 pytestmark = pytest.mark.ouro_only
+chart = test_chart_scripts.chart    # the fixture
 
 NAMES = FIRST, SECOND, THIRD = "o-0-0", "o-0-1", "o-0-2"
 OLD, NEW = "the old 'one' $(x)\n", "the new one"
@@ -23,6 +25,7 @@ port {PORT}
 gateway-port {GATEWAY}
 save ""
 appendonly yes
+maxmemory 50%
 cluster-enabled yes
 cluster-node-timeout 5000
 cluster-auto-placement no
@@ -116,6 +119,7 @@ def test_the_password_changes_in_its_secret_while_a_pod_restarts(chart):
         replace(path / "secrets/auth/password", NEW)
     wait_until(lambda: release.accepts(SECOND, NEW), 60)
     release.create(THIRD, NEW)
+    joined = chart.join(THIRD) / "tmp/joined"
     assert release.accepts(THIRD, OLD) and release.accepts(THIRD, NEW) and not release.accepts(FIRST, NEW)
     # Only the container restarts here, so it keeps its login, and ignores a ConfigMap that is meant for the next pod.
     (release.roots[SECOND] / "tmp/joined").touch()
@@ -123,11 +127,11 @@ def test_the_password_changes_in_its_secret_while_a_pod_restarts(chart):
     chart.pods.stop(SECOND)
     release.start_server(SECOND)
     wait_until(lambda: release.cmd(SECOND, "SET", 1, 1, port=GATEWAY) == b"OK", 60)
-    assert archiver() == first_archiver
+    assert archiver() == first_archiver and not joined.exists()
 
     replace(release.roots[FIRST] / "secrets/auth/password", NEW)
     wait_until(lambda: all(release.cmd(name, "CONFIG", "GET", "masterauth")[1] == NEW.encode() for name in NAMES), 60)
-    wait_until(lambda: archiver() not in (None, first_archiver), 60)
+    wait_until(lambda: archiver() not in (None, first_archiver) and joined.exists(), 90)
     assert all(release.accepts(name, OLD) for name in NAMES)
     wait_until(lambda: release.expire() or not any(release.accepts(name, OLD) for name in NAMES), 60, 0.5)
     release.password = NEW

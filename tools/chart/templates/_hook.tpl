@@ -25,7 +25,7 @@
               valueFrom: {secretKeyRef: {name: {{ include "ouro.secret" $root | quote }}, key: password, optional: true}}
             {{- end }}
           {{- if $pre }}
-            {{- range list "fixed" "nodes" "volumes" }}
+            {{- range list "fixed" "nodes" "volumes" "memory" }}
             - name: OLD_{{ upper . }}
               valueFrom: {configMapKeyRef: {name: {{ $name }}-layout, key: {{ . }}, optional: true}}
             {{- end }}
@@ -36,6 +36,7 @@
             - {name: CLUSTER_SECRET, valueFrom: {secretKeyRef: {name: {{ quote . }}, key: secret, optional: true}}}
             {{- end }}
             - {name: CONFIG, value: {{ b64enc $config | quote }}}
+            - {name: MEMORY, value: {{ include "ouro.maxmemory" $root | quote }}}
             - {name: VOLUMES, value: {{ include "ouro.volumeValues" $root | quote }}}
             - {name: STRONG, value: {{ include "ouro.directive" (list "strong" $config) | default "no" | quote }}}
             - {name: CACHE, value: {{ ternary "" "true" $root.Values.persistence.enabled | quote }}}
