@@ -54,6 +54,7 @@ subdir('tests/sim')
 # Here, so that the binaries lie at the top of the build folder.
 server = executable('ouro-server', 'server/main.c', dependencies: [server_dep, m_dep], install: true)
 executable('ouro-sim', sim_src, dependencies: [sim_repl_dep, cluster_dep, sentinel_dep])
+executable('ouro-shared-sim', shared_sim_src, dependencies: shared_world_dep)
 executable('ouro-cluster-sim', cluster_sim_src, dependencies: cluster_world_dep)
 bench = executable('ouro-bench', 'tools/bench/main.c', c_args: bench_args, dependencies: bench_dep, install: true)
 check_aof = executable('ouro-check-aof', 'tools/repair/check_aof.c', dependencies: repair_dep, install: true)

@@ -20,6 +20,7 @@ fuzz_drivers = {
   'gateway_bundle': cluster_dep,
   'gateway_frame': cluster_dep,
   'nodes_conf': cluster_dep,
+  'shared': cluster_dep,
   'tx': cluster_dep,
   'repl': replication_dep,
   'strong': replication_dep,

@@ -16,3 +16,7 @@ sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'w
 cluster_world = static_library('cluster_world', 'cluster_world.c', 'map_history.c', 'redis_rules.c', dependencies: [cluster_dep])
 cluster_world_dep = declare_dependency(link_with: cluster_world, dependencies: [cluster_dep])
 cluster_sim_src = files('cluster_sim.c', 'mass_failure.c')
+# The shared table has one too, because it needs neither the cluster machine nor data.
+shared_world = static_library('shared_world', 'shared_world.c', 'shared_checks.c', 'shared_play.c', dependencies: [cluster_dep])
+shared_world_dep = declare_dependency(link_with: shared_world, dependencies: [cluster_dep])
+shared_sim_src = files('shared_sim.c')

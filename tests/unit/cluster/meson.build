@@ -37,3 +37,8 @@ foreach name : [
         args: ['--short-filename', '-j1'],
         timeout: 60)
 endforeach
+test('cluster/shared/shared',
+    executable('cluster_shared_shared_test', 'shared/shared_test.c', dependencies: [shared_world_dep, criterion_dep]),
+    suite: 'cluster',
+    args: ['--short-filename', '-j1'],
+    timeout: 120)

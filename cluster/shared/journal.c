@@ -1,0 +1,115 @@
+/* The table on disk: a full update, followed by one record for each later save. A change therefore costs the same in a
+ * table of any size. The file is replaced when most of it is outdated.
+ *
+ *     "OUROSHRD", format version, then records of: checksum, length, flags, update */
+#include "cluster/shared/machine.h"
+
+#include "cluster/gateway/frame.h"
+#include "common/memory/alloc.h"
+#include "common/xxh3.h"
+
+#define MAGIC BYTES("OUROSHRD")
+enum { FORMAT_VERSION = 1, RECORD_DETACHED = 1, SLACK_BYTES = 16 * 1024, SAVE_RETRY_MS = 1000 };
+
+static bool load_record(struct shared *s, struct bytes *in)
+{
+    uint64_t checksum = 0;
+    uint64_t flags = 0;
+    struct bytes record;
+    if (!frame_take_number(in, &checksum) || !frame_take_prefix(in, &record) || xxh3(record) != checksum ||
+        !frame_take_number(&record, &flags) || !shared_table_merge(&s->table, record))
+        return false;
+    s->detached = flags & RECORD_DETACHED;
+    return true;
+}
+
+enum shared_file shared_load(struct shared *s, struct bytes in)
+{
+    s->file.must_replace = true; /* This also makes durable what a crash has left only in the kernel's cache. */
+    uint64_t version = 0;
+    if (in.n < MAGIC.n || memcmp(in.p, MAGIC.p, MAGIC.n) != 0)
+        return SHARED_FILE_DAMAGED;
+    in = bytes_of(in.p + MAGIC.n, in.n - MAGIC.n);
+    if (!frame_take_number(&in, &version) || version != FORMAT_VERSION)
+        return version > FORMAT_VERSION ? SHARED_FILE_TOO_NEW : SHARED_FILE_DAMAGED;
+    do {
+        if (!load_record(s, &in))
+            return SHARED_FILE_DAMAGED;
+    } while (in.n);
+    return SHARED_FILE_INTACT;
+}
+
+static void put_record(struct shared *s, bool appends, struct buf *out)
+{
+    struct shared_table *t = &s->table;
+    struct shared_clock base = { mem_alloc((t->runs_n + 1) * sizeof(*base.v)), t->runs_n };
+    for (size_t i = 0; i < t->runs_n; i++) {
+        base.v[i] = (struct shared_stamp){ t->runs[i]->id, t->runs[i]->saving };
+        t->runs[i]->saving = t->runs[i]->count;
+    }
+    uint64_t header[2] = { 0 };
+    (void)buf_append(out, bytes_of(header, sizeof(header)));
+    size_t start = out->n;
+    frame_put_number(out, s->detached ? RECORD_DETACHED : 0);
+    shared_table_encode(t, appends ? &base : NULL, true, out);
+    header[0] = htole64(xxh3(bytes_of(out->p + start, out->n - start)));
+    header[1] = htole64(out->n - start);
+    memcpy(out->p + start - sizeof(header), header, sizeof(header));
+    mem_free(base.v);
+}
+
+/* A mark can be dropped before it was saved, and a record has no way to say that. */
+static bool has_dropped_unsaved(const struct shared_table *t)
+{
+    for (size_t i = 0; i < t->runs_n; i++)
+        if (t->runs[i]->dropped > t->runs[i]->saving)
+            return true;
+    return false;
+}
+
+void journal_tick(struct shared *s)
+{
+    s->file.must_replace |= s->table.has_lost || s->file.bytes > (2 * s->table.bytes) + SLACK_BYTES;
+    s->table.has_lost = false;
+    if (s->file.is_writing || (!s->file.must_replace && s->file.clock_digest == s->table.clock_digest))
+        return;
+    wake_at(s, s->file.retry_at);
+    if (s->now < s->file.retry_at)
+        return;
+    bool appends = !s->file.must_replace && s->file.bytes && !has_dropped_unsaved(&s->table);
+    struct buf out = BUF_INIT(BUF_UNLIMITED);
+    if (!appends) {
+        (void)buf_append(&out, MAGIC);
+        frame_put_number(&out, FORMAT_VERSION);
+    }
+    put_record(s, appends, &out);
+    shared_act(s, SHARED_SAVE, buf_bytes(&out))->appends = appends;
+    s->file.bytes = (appends ? s->file.bytes : 0) + out.n;
+    s->file.clock_digest = s->table.clock_digest;
+    s->file.is_writing = true;
+    s->file.must_replace = false;
+    buf_done(&out);
+}
+
+void journal_saved(struct shared *s, bool ok)
+{
+    s->file.is_writing = false;
+    s->file.has_failed = !ok;
+    s->file.must_replace |= !ok;
+    s->file.retry_at = ok ? 0 : s->now + SAVE_RETRY_MS;
+    for (size_t i = 0; ok && i < s->table.runs_n; i++)
+        s->table.runs[i]->saved = s->table.runs[i]->saving;
+}
+
+void shared_set_note(struct shared *s, struct bytes key, struct bytes note)
+{
+    struct shared_entry *e = shared_table_find(&s->table, key);
+    if (!e || bytes_eq(buf_bytes(&e->note), note))
+        return;
+    buf_clear(&e->note);
+    (void)buf_append(&e->note, note);
+    if (e->stamp.count <= shared_table_run(&s->table, e->stamp.run)->saving) {
+        s->file.must_replace = true;
+        s->due = s->now;
+    }
+}

@@ -1,0 +1,127 @@
+/* The state that the files of this directory share. */
+#pragma once
+
+#include "cluster/shared/shared.h"
+#include "common/prng.h"
+
+enum {
+    RETRY_MS = 100, /* between two questions to a node whose answer is needed */
+    HOLD_MS = 1500, /* how long a voter lets other proposers wait for the one that has its promise */
+};
+
+enum status_flag {
+    STATUS_DECLINES = 1 << 0, /* The sender does not take part. Nothing else in the message counts. */
+    STATUS_ASKS = 1 << 1,     /* It wants an answer at once. */
+    STATUS_FETCHES = 1 << 2,  /* It wants an update. */
+    STATUS_FETCHES_ALL = 1 << 3,
+    STATUS_HAS_SLOTS = 1 << 4,
+    STATUS_VOUCHES = 1 << 5, /* It has slots, and a majority has confirmed its table. */
+    STATUS_CANNOT_SAVE = 1 << 6,
+    STATUS_DETACHED = 1 << 7,
+    STATUS_HAS_CLOCK = 1 << 8,
+};
+
+/* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
+struct status {
+    uint64_t flags;
+    uint64_t run, number, sent_at; /* of the sender */
+    uint64_t clock_digest, digest;
+    uint64_t wanted;  /* the ballot of the sender's change, or 0 */
+    uint64_t promise; /* the highest ballot that it has promised */
+    /* The rest is about the receiver, and counts only for this run of it. */
+    uint64_t to_run;
+    uint64_t echo;       /* the latest `sent_at` that has arrived */
+    uint64_t promised;   /* `promise` if the receiver has it, otherwise 0 */
+    uint64_t has, saved; /* the count of the receiver's run in the sender's table and file */
+};
+
+/* A member of the cluster, which may be this node. */
+struct peer {
+    struct shared_member member;
+    struct status said, told;
+    msec_t known_at, connected_at, exited_at, heard_at, told_at;
+    struct shared_clock clock; /* at most what it has */
+    uint64_t clock_digest;     /* of `clock`, which is exact if this equals the digest in `said` */
+    msec_t confirmed_at;       /* This node has all that the peer had at that time. */
+    bool confirmed_with_slots; /* This node had slots then. */
+    bool vouched;
+    unsigned next_flags; /* for the next message */
+    bool needs_message, needs_update, needs_full_update;
+    bool has_change, has_saved_change; /* of this node's current ballot */
+};
+
+/* IDLE -> PREPARING -> EVALUATING -> WRITING -> SPREADING -> IDLE
+ *             ^-------------------------'  if a voter has promised a higher ballot */
+enum change_state { CHANGE_IDLE, CHANGE_PREPARING, CHANGE_EVALUATING, CHANGE_WRITING, CHANGE_SPREADING };
+
+struct change {
+    enum change_state state;
+    msec_t since, until; /* of the state, and of the change */
+    uint64_t ballot;
+    struct buf keys;        /* those that it has written, as prefixes */
+    uint64_t written_under; /* the ballot of those writes */
+    uint64_t count;         /* of the last write's stamp */
+};
+
+struct shared {
+    struct shared_table table;
+    struct prng random;
+    bool (*in_files)(void *ctx, struct bytes key);
+    void *ctx;
+    struct shared_actions *out;
+    msec_t now, wall, due;
+
+    struct peer *peers, *me; /* in the order of the IDs */
+    size_t peers_n, voters;
+    bool takes_part, detached;
+    msec_t node_timeout_ms;
+    uint64_t run, messages;
+    msec_t current_until, majority_until;
+    msec_t in_touch_since, in_touch_until; /* this node has been running and hearing a majority */
+    msec_t fetch_until;                    /* An update is on its way, so no other node is asked. */
+
+    struct change change;
+    uint64_t highest_ballot;
+    uint64_t promise, promised_to; /* a ballot and a run */
+    msec_t promised_at;
+
+    struct {
+        bool is_writing, must_replace, has_failed;
+        uint64_t clock_digest; /* of the latest save */
+        size_t bytes;
+        msec_t retry_at;
+    } file;
+};
+
+static inline bool is_majority(const struct shared *s, size_t voters)
+{
+    return 2 * voters > s->voters;
+}
+
+static inline void wake_at(struct shared *s, msec_t at)
+{
+    s->due = at > s->now && at < s->due ? at : s->due;
+}
+
+/* shared.c */
+struct shared_action *shared_act(struct shared *, enum shared_action_kind, struct bytes);
+
+/* peers.c */
+void peers_set(struct shared *, const struct shared_member *, size_t n);
+void peers_receive(struct shared *, struct bytes message);
+void peers_tick(struct shared *); /* renews the lease, and drops marks */
+void peers_send(struct shared *);
+struct status peers_status_for(const struct shared *, const struct peer *);
+bool peer_is_covered(const struct shared *, const struct peer *); /* This node has all that the peer had last. */
+msec_t peer_lease_ms(const struct shared *, bool has_slots);
+
+/* change.c */
+void proposer_begin(struct shared *, msec_t until);
+void proposer_write(struct shared *, struct bytes key, struct bytes value, enum shared_kind);
+void proposer_tick(struct shared *);
+uint64_t proposer_wanted(const struct shared *);
+bool proposer_awaits(const struct shared *, const struct peer *);
+
+/* journal.c */
+void journal_tick(struct shared *);
+void journal_saved(struct shared *, bool ok);

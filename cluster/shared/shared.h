@@ -1,0 +1,115 @@
+/* Users and settings that belong to the cluster, as a state machine (docs/protocols/shared-table.md).
+ *
+ * Keys and values mean nothing here. The machine keeps the nodes' tables equal, orders their changes, and says whether
+ * this node is recent enough to serve. Only TICK sends or saves, so that a driver can first apply what has arrived:
+ *
+ *     MESSAGE, MEMBERS, SAVED ... -> APPLY          BEGIN, TICK ... -> EVALUATE
+ *     TICK -> SEND, SAVE                            WRITE ..., TICK ... -> DONE
+ *
+ * Give a TICK when shared_deadline has come. Bytes in an event are borrowed for the step, and those in actions are
+ * valid until the next step. */
+#pragma once
+
+#include "cluster/shared/table.h"
+#include "common/arena.h"
+#include "common/clock.h"
+
+enum {
+    SHARED_ID = 40,           /* the digits of a node ID */
+    SHARED_LEASE_MS = 2000,   /* how long a node without slots serves after it has last compared its table */
+    SHARED_PINNED_MAX = 1000, /* beyond this many, a mark is dropped once its name has left the files */
+};
+
+struct shared;
+
+struct shared_member {
+    char id[SHARED_ID];
+    bool is_me, votes;
+    bool has_slots;
+    bool connected;  /* Its link is up. */
+    bool suspected;  /* The cluster has flagged it as failing. */
+    bool has_exited; /* Its host refuses connections. */
+};
+
+enum shared_event_kind {
+    SHARED_TICK,
+    SHARED_MEMBERS,       /* members: all nodes, including this one; it must be the first event */
+    SHARED_MESSAGE,       /* message */
+    SHARED_SAVED,         /* ok: the outcome of the last SAVE */
+    SHARED_BEGIN,         /* until: starts a change, unless one is in progress; EVALUATE or DONE follows */
+    SHARED_WRITE,         /* edit: a part of the change; only between EVALUATE and the next TICK */
+    SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
+    SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
+    SHARED_DETACH,        /* This node has left its cluster, and will adopt the table of the next one. */
+};
+
+struct shared_event {
+    enum shared_event_kind kind;
+    msec_t now, wall; /* monotonic, and since 1970 */
+    union {
+        struct {
+            const struct shared_member *v;
+            size_t n;
+            bool takes_part; /* This node requires a secret. Otherwise it only tells the others that it does not. */
+            msec_t node_timeout_ms;
+        } members;
+        struct bytes message;
+        bool ok;
+        msec_t until;
+        struct {
+            struct bytes key, value;
+            enum shared_kind kind;
+        } edit;
+    };
+};
+
+enum shared_outcome {
+    SHARED_COMMITTED,
+    SHARED_NO_MAJORITY, /* Nothing was written. After the other failures, the change may or may not take effect. */
+    SHARED_TIMED_OUT,
+    SHARED_NOT_SAVED,  /* Too many voters cannot write their files. */
+    SHARED_OVERWRITTEN /* Another node has changed the same key meanwhile. */
+};
+
+enum shared_action_kind {
+    SHARED_SEND,     /* bytes, to */
+    SHARED_SAVE,     /* bytes, appends: write the file durably, and answer with SAVED */
+    SHARED_APPLY,    /* bytes: this key has a new entry, or none any more */
+    SHARED_EVALUATE, /* The table is complete, and it is this node's turn. Answer with any number of WRITEs. */
+    SHARED_DONE,     /* outcome */
+};
+
+struct shared_action {
+    enum shared_action_kind kind;
+    struct bytes bytes;
+    const char *to;
+    bool appends;
+    enum shared_outcome outcome;
+};
+
+struct shared_actions {
+    struct shared_action *v;
+    size_t n, cap;
+    struct arena arena;
+};
+
+void shared_actions_done(struct shared_actions *); /* A zeroed struct is an empty list. */
+
+/* `seed` must differ for every process. `in_files` says whether this node's files define a key. */
+struct shared *shared_new(uint64_t seed, bool (*in_files)(void *ctx, struct bytes key), void *ctx);
+void shared_free(struct shared *);
+
+enum shared_file { SHARED_FILE_INTACT, SHARED_FILE_DAMAGED, SHARED_FILE_TOO_NEW };
+/* Reads the file, before the first step. What precedes any damage is kept, and the next SAVE replaces the file. */
+enum shared_file shared_load(struct shared *, struct bytes file);
+
+void shared_step(struct shared *, const struct shared_event *, struct shared_actions *); /* clears the list first */
+msec_t shared_deadline(const struct shared *);
+
+const struct shared_table *shared_table(const struct shared *);
+void shared_set_note(struct shared *, struct bytes key, struct bytes note); /* if the key has an entry */
+
+bool shared_is_active(const struct shared *); /* This node takes part, and no other has said that it does not. */
+/* Until this time, the table has every change whose OK did not wait for this node. It is 0 after the start. */
+msec_t shared_current_until(const struct shared *);
+const char *shared_message_sender(struct bytes message); /* its node ID, or NULL if the message is too short */
