@@ -35,6 +35,11 @@ msec_t cluster_answered_at(const struct cluster_node *n)
     return n->data_received;
 }
 
+bool cluster_node_has_exited(const struct cluster_node *n)
+{
+    return n->absent_at > n->data_received && !(n->to && n->to->up);
+}
+
 uint64_t cluster_message_gaps(const struct cluster *c)
 {
     return c->message_gaps;

@@ -106,6 +106,17 @@ int durable_replace(const char *path, struct bytes content, unsigned mode)
     return r;
 }
 
+int durable_append(const char *path, struct bytes content)
+{
+    int fd = open(path, O_WRONLY | O_APPEND | O_CLOEXEC | O_NONBLOCK);
+    if (fd < 0)
+        return -errno;
+    int r = file_write_all(fd, content);
+    r = r < 0 ? r : durable_sync_data(fd);
+    (void)close(fd);
+    return r;
+}
+
 int durable_link(const char *from, const char *to)
 {
     return link(from, to) < 0 && errno != EEXIST ? -errno : durable_sync_folder_of(to);

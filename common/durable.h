@@ -19,6 +19,7 @@ int durable_sync_folder_of(const char *path); /* a new name in it stays: 0 or -e
 int durable_rename(int folder, int fd, const char *from, const char *to);
 /* Writes a file beside, then renames it: the old file is whole or the new one is. Returns as durable_rename. */
 int durable_replace(const char *path, struct bytes content, unsigned mode);
+int durable_append(const char *path, struct bytes); /* to an existing file, and syncs it: 0 or -errno */
 int durable_link(const char *from, const char *to); /* a hard link; 0, also if `to` exists, or -errno */
 
 /* Reads the start of a small file as a string. Returns false if it is missing or empty. */

@@ -16,6 +16,7 @@
 #include "server/base/parts.h"
 #include "server/drivers/peer/secret.h"
 #include "server/drivers/sentinel/sentinel.h"
+#include "server/drivers/shared/shared.h"
 #include "server/observe/info.h"
 #include "server/io.h"
 #include "server/clients/listeners.h"
@@ -273,6 +274,7 @@ static int run(struct options *o, struct config *config, int argc, char **argv)
         return 1;
     if (supervisor_state())
         config_save_every_change(config, SAVED_CONFIG);
+    shared_driver_preset(config, o);
     apply_at_start(o);
     int unwritable = log_probe();
     if (unwritable < 0) {

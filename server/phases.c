@@ -34,6 +34,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/drivers/sentinel/sentinel.h"
+#include "server/drivers/shared/shared.h"
 #include "server/drivers/shutdown/ending.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/gateway.h"
@@ -292,6 +293,16 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
         ON(DEADLINE)   due_now_if(p, slot_jobs_want_turn(n->slot_jobs));
         ON(CLOSE)      { slot_jobs_free(n->slot_jobs); n->slot_jobs = NULL; }
         ON(CLOSE)      { cluster_driver_free(n->cluster); n->cluster = NULL; n->served = NULL; }
+    }
+    PART_IF(shared, o->cluster.enabled) { /* It applies changes before EXECUTE, and not during a script. */
+        ON(START)      shared_driver_new(n);
+        ON(WAKE)       if (shared_driver_runs(n->shared)) shared_driver_after_wait(n->shared);
+        ON(CRON)       shared_driver_configured(n);
+        ON(RESUME)     if (shared_driver_runs(n->shared)) shared_driver_turn(n->shared, false);
+        ON(BUS)        if (p->busy && shared_driver_runs(n->shared)) shared_driver_turn(n->shared, true);
+        ON(DEADLINE)   if (shared_driver_runs(n->shared)) due_at(p, shared_driver_deadline(n->shared));
+        ON(STOP)       shared_driver_stop(n->shared);
+        ON(FREE)       shared_driver_free(n->shared);
     }
     PART_IF(heavy_slots, o->cluster.enabled) {
         ON(START)      n->heavy_slots = heavy_slots_new(n);

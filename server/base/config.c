@@ -38,6 +38,7 @@ void config_free(struct config *c)
         }
         mem_free(e->default_text);
         mem_free(e->loaded_text);
+        mem_free((char *)e->origin.value.p);
     }
     mem_free(c->entries);
     mem_free(c->lines);
@@ -154,14 +155,49 @@ const struct config_line *config_line_at(const struct config *c, int i)
     return &c->lines[i];
 }
 
-void config_value(const struct config *c, const struct config_row *row, struct buf *b)
+static struct config_entry *entry_of(const struct config *c, const struct config_row *row)
 {
     for (int i = 0; i < c->n; i++)
-        if (c->entries[i].row == row) {
-            config_entry_text(&c->entries[i], b);
-            return;
-        }
+        if (c->entries[i].row == row)
+            return &c->entries[i];
     PANIC("directive %s is not attached", row->name);
+}
+
+void config_value(const struct config *c, const struct config_row *row, struct buf *b)
+{
+    config_entry_text(entry_of(c, row), b);
+}
+
+void config_set_unsaved(struct config *c, const struct config_row *row, bool unsaved)
+{
+    entry_of(c, row)->unsaved = unsaved;
+}
+
+/* ---- what the files say ---- */
+
+bool config_entry_note_origin(struct config_entry *e)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    config_entry_text(e, &text);
+    bool differs = !e->origin.value.p || !bytes_eq(e->origin.value, buf_bytes(&text));
+    if (differs) {
+        mem_free((char *)e->origin.value.p);
+        e->origin.value = bytes_of(mem_text(text.n ? text.p : "", text.n), text.n);
+        e->origin.is_default = config_entry_is_default(e);
+    }
+    buf_done(&text);
+    return differs;
+}
+
+struct config_origin config_origin(const struct config *c, const struct config_row *row)
+{
+    return entry_of(c, row)->origin;
+}
+
+void config_on_rewrite(struct config *c, void (*rewritten)(void *ctx), void *ctx)
+{
+    c->rewritten = rewritten;
+    c->rewritten_ctx = ctx;
 }
 
 /* ---- CONFIG GET ---- */
@@ -315,13 +351,14 @@ static const struct setting *cause_of(const struct config_effect *effect, int n,
 
 /* *ret_tried is the number of effects that were visited, including one that failed. */
 static int prepare_effects(const struct config *c, int n, const struct setting *settings, struct call *call,
-                           int *ret_tried, struct buf *error)
+                           bool only_checks, int *ret_tried, struct buf *error)
 {
     for (const struct config_effect *effect = c->effects; effect && effect->mask; effect++) {
         const struct setting *s = cause_of(effect, n, settings);
         const char *text = "it could not be applied";
         ++*ret_tried;
-        int r = s && effect->prepare ? effect->prepare(s->e->owner, call, &text) : 0;
+        bool skips = !s || !effect->prepare || (only_checks && effect->irreversible);
+        int r = skips ? 0 : effect->prepare(s->e->owner, call, &text);
         if (r == -EINPROGRESS)
             return r;
         if (r < 0) {
@@ -363,8 +400,9 @@ static void tell_changes(const struct config *c, int n, const struct setting *se
     buf_done(&now);
 }
 
-int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected, struct call *call,
-               struct buf *error)
+/* With `emit`, it only checks the settings. */
+static int change(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected, struct call *call,
+                  void (*emit)(void *ctx, const struct config_row *, struct bytes value), void *ctx, struct buf *error)
 {
     ASSERT(argc > 0 && argc % 2 == 0);
     int n = argc / 2 <= 2 * c->n ? argc / 2 : 2 * c->n + 1; /* beyond that one is a duplicate or unknown */
@@ -374,16 +412,23 @@ int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_s
     mem_free(taken);
     ASSERT(r < 0 || n == argc / 2);
     r = r < 0 ? r : store_settings(n, settings, error);
-    r = r < 0 ? r : prepare_effects(c, n, settings, call, &tried, error);
-    if (r < 0)
+    r = r < 0 ? r : prepare_effects(c, n, settings, call, emit != NULL, &tried, error);
+    for (int i = 0; i < n && r == 0 && emit; i++) {
+        struct buf value = BUF_INIT(BUF_UNLIMITED);
+        config_entry_text(settings[i].e, &value);
+        emit(ctx, settings[i].e->row, buf_bytes(&value));
+        buf_done(&value);
+    }
+    bool commits = r == 0 && !emit;
+    if (!commits)
         restore_settings(n, settings);
     for (int i = 0; i < tried; i++) {
         const struct setting *s = cause_of(&c->effects[i], n, settings);
-        void (*end)(struct node *) = r < 0 ? c->effects[i].abort : c->effects[i].commit;
+        void (*end)(struct node *) = commits ? c->effects[i].commit : c->effects[i].abort;
         if (s && end)
             end(s->e->owner);
     }
-    if (r == 0) {
+    if (commits) {
         tell_changes(c, n, settings);
         config_note_change(c);
     }
@@ -391,4 +436,28 @@ int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_s
         buf_done(&settings[i].old);
     mem_free(settings);
     return r == 0 || r == -EINPROGRESS ? r : -EINVAL;
+}
+
+int config_set(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected, struct call *call,
+               struct buf *error)
+{
+    return change(c, argc, pairs, may_set_protected, call, NULL, NULL, error);
+}
+
+int config_check(struct config *c, int argc, const struct bytes *pairs, bool may_set_protected,
+                 void (*emit)(void *ctx, const struct config_row *, struct bytes value), void *ctx, struct buf *error)
+{
+    return change(c, argc, pairs, may_set_protected, NULL, emit, ctx, error);
+}
+
+bool config_preset(struct config *c, const struct config_row *row, struct bytes value)
+{
+    struct setting s = { .e = entry_of(c, row), .name = row->name, .value = value, .old = BUF_INIT(BUF_UNLIMITED) };
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    bool ok = store_settings(1, &s, &error) == 0;
+    if (!ok)
+        restore_settings(1, &s);
+    buf_done(&s.old);
+    buf_done(&error);
+    return ok;
 }

@@ -47,6 +47,7 @@ enum config_flag {
     CONFIG_APPLY_SAME = 1 << 11,  /* CONFIG SET applies it also when the value stays the same */
     CONFIG_DROP_DEFAULT = 1 << 15, /* CONFIG REWRITE removes its line at the default, so that older releases start */
     CONFIG_SOME_WORDS = 1 << 9,   /* with CONFIG_WORDS: a line without any is refused, though that is the default */
+    CONFIG_PER_NODE = 1 << 12,    /* belongs to one node, so a cluster never shares it */
 };
 
 struct config_word {
@@ -96,6 +97,7 @@ struct config_effect {
      * call (which may be NULL, if the command cannot wait); or another negative value and *ret_error. */
     int (*prepare)(struct node *, struct call *, const char **ret_error);
     void (*abort)(struct node *); /* undoes `prepare`, even a failed one, with the old values in place */
+    bool irreversible;            /* `prepare` cannot be undone, so config_check skips it */
 };
 
 /* Text of an error made up at run time, for ret_error and check: valid until the next call. */
@@ -109,6 +111,7 @@ struct config_line {
     int argc;
     const struct bytes *argv; /* argv[0] is the line's name; owned by the table */
     bool in_include;          /* of an included file, which CONFIG REWRITE does not touch */
+    bool in_main_file;        /* not of an included file, the standard input or the command line */
 };
 struct config_line_rule {
     const char *name;
@@ -154,6 +157,25 @@ void config_print_wrong_line(const struct config_line *, const char *why);
  * command will run again. `call` may be NULL. `may_set_protected`: what enable-protected-configs says of the client. */
 int config_set(struct config *, int argc, const struct bytes *pairs, bool may_set_protected, struct call *,
                struct buf *error);
+/* Finds the errors of config_set, but changes nothing. If there is none, `emit` gets each directive's resulting value.
+ * Returns 0 or -EINVAL. */
+int config_check(struct config *, int argc, const struct bytes *pairs, bool may_set_protected,
+                 void (*emit)(void *ctx, const struct config_row *, struct bytes value), void *ctx, struct buf *error);
+/* Stores a value without its effects, as a file does. Returns false if it is invalid. Only for the start. */
+bool config_preset(struct config *, const struct config_row *, struct bytes value);
+
+/* What the files and the command line say about a directive, as of the start or the last rewrite. */
+struct config_origin {
+    struct bytes value; /* its default, if they do not have it */
+    bool is_given, is_default;
+    bool in_main_file;
+    const char *file; /* NULL: the standard input or the command line */
+    int line;         /* 0: unknown */
+};
+struct config_origin config_origin(const struct config *, const struct config_row *);
+void config_on_rewrite(struct config *, void (*rewritten)(void *ctx), void *ctx);
+void config_set_unsaved(struct config *, const struct config_row *, bool unsaved); /* see config_list_unsaved */
+
 /* `changed` hears of each value that CONFIG SET has changed; `old`: as CONFIG GET printed it. */
 void config_on_change(struct config *, void (*changed)(void *ctx, const struct config_row *, struct bytes old),
                       void *ctx);

@@ -25,7 +25,9 @@ static const char fatal_title[] = "\n*** FATAL CONFIG FILE ERROR (Redis " REDIS_
 struct source {
     const char *file; /* NULL: standard input */
     size_t args_at;   /* offset in the text at which the command line begins */
+    size_t stdin_at;  /* the same for the standard input */
     int depth;        /* 0: the main file */
+    bool past_file;   /* The current line comes from one of those two. */
 };
 
 struct load {
@@ -121,7 +123,7 @@ static struct config_line *keep_line(struct config *c, const struct source *s, i
         copy[i] = arena_copy(&c->arena, argv[i]);
     const char *file = is_arg || !s->file ? NULL : arena_printf(&c->arena, "%s", s->file).p;
     struct config_line *line = &c->lines[c->n_lines++];
-    *line = (struct config_line){ file, number, (int)argc, copy, s->depth > 0 };
+    *line = (struct config_line){ file, number, (int)argc, copy, s->depth > 0, s->depth == 0 && !s->past_file };
     return line;
 }
 
@@ -198,6 +200,14 @@ static int directive(const struct source *s, struct config_entry *e, size_t argc
     return config_entry_set(e, (int)argc - 1, argv + 1, adds, ret_error);
 }
 
+static void note_place(struct config *c, const struct source *s, int number, struct config_entry *e)
+{
+    e->origin.is_given = true;
+    e->origin.in_main_file = s->depth == 0 && !s->past_file;
+    e->origin.file = s->past_file || !s->file ? NULL : arena_printf(&c->arena, "%s", s->file).p;
+    e->origin.line = e->origin.file ? number : 0;
+}
+
 /* Parts of Redis that went long ago; their lines still stand in many files. */
 static bool is_retired(struct bytes name)
 {
@@ -219,6 +229,8 @@ static int parse_line(struct load *l, const struct source *s, int number, struct
         return 0;
     } else {
         struct config_entry *e = config_entry_find(l->c, argv[0], NULL);
+        if (e)
+            note_place(l->c, s, number, e);
         if (e)
             r = directive(s, e, argc, argv, &error);
         else if (bytes_is(argv[0], "include"))
@@ -251,7 +263,7 @@ static struct bytes trim(struct bytes b)
     return b;
 }
 
-static int parse_text(struct load *l, const struct source *s, struct bytes text)
+static int parse_text(struct load *l, struct source *s, struct bytes text)
 {
     struct arena scratch;
     arena_init(&scratch);
@@ -262,6 +274,7 @@ static int parse_text(struct load *l, const struct source *s, struct bytes text)
         size_t n = end ? (size_t)(end - (text.p + at)) : text.n - at;
         struct bytes line = trim(bytes_of(text.p + at, n));
         bool is_arg = at >= s->args_at;
+        s->past_file = at >= s->stdin_at;
         if (line.n && line.p[0] != '#')
             r = parse_line(l, s, number, line, is_arg, &scratch);
         at += n + 1;
@@ -299,7 +312,7 @@ static int load_file(struct load *l, const char *path, int depth)
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     int r = read_source(path, &text);
-    struct source s = { .file = path, .args_at = SIZE_MAX, .depth = depth };
+    struct source s = { .file = path, .args_at = SIZE_MAX, .stdin_at = SIZE_MAX, .depth = depth };
     if (r == 0)
         r = parse_text(l, &s, buf_bytes(&text));
     buf_done(&text);
@@ -367,6 +380,7 @@ static void note_loaded(struct config *c)
 {
     for (int i = 0; i < c->n; i++) {
         struct config_entry *e = &c->entries[i];
+        (void)config_entry_note_origin(e);
         if (!e->in_include)
             continue;
         struct buf b = BUF_INIT(BUF_UNLIMITED);
@@ -399,11 +413,12 @@ int config_load(struct config *c, int argc, char **argv)
         c->file = anchored_path(file);
         r = read_source(c->file, &text);
     }
+    size_t stdin_at = text.n;
     if (r == 0 && from_stdin) {
         log_notice("Reading config from stdin");
         r = read_source("-", &text);
     }
-    struct source s = { .file = c->file, .args_at = text.n, .depth = 0 };
+    struct source s = { .file = c->file, .args_at = text.n, .stdin_at = stdin_at, .depth = 0 };
     if (i < argc)
         append_options(argc - i, argv + i, &text);
     struct load l = { .c = c };

@@ -13,6 +13,7 @@ struct config_entry {
     bool seen;          /* a line of the files or the command line has set it */
     bool in_include;    /* the last such line was in an included file */
     bool unsaved;       /* CONFIG SET has changed it since the start or the last rewrite */
+    struct config_origin origin; /* it owns the value */
 };
 
 struct config_rules {
@@ -35,11 +36,15 @@ struct config {
     struct config_rewriting *rewriting; /* while config_rewrite runs */
     void (*changed)(void *ctx, const struct config_row *, struct bytes old); /* or NULL */
     void *changed_ctx;
+    void (*rewritten)(void *ctx); /* or NULL */
+    void *rewritten_ctx;
     bool users_unsaved;
     const char *saved_file; /* see config_save_every_change; or NULL */
 };
 
 void config_note_change(struct config *); /* config_rewrite.c */
+
+bool config_entry_note_origin(struct config_entry *); /* The files have its value now. False: they had it before. */
 
 struct config_entry *config_entry_find(const struct config *, struct bytes name,
                                        bool *ret_by_alias);

@@ -379,6 +379,23 @@ static int replace_file(const struct config *c, struct bytes text, unsigned mode
     return is_sentinel && spare_can_help(r) ? spare_replace(c->file, text, NULL) : r;
 }
 
+/* The command line is read after the file, so its values remain those of the next start. */
+static void note_rewritten(struct config *c)
+{
+    for (int i = 0; i < c->n; i++) {
+        struct config_origin *origin = &c->entries[i].origin;
+        if (origin->in_main_file)
+            origin->line = 0;
+        if ((origin->is_given && !origin->file) || !config_entry_note_origin(&c->entries[i]))
+            continue;
+        origin->is_given = origin->in_main_file = true;
+        origin->file = c->file;
+        origin->line = 0;
+    }
+    if (c->rewritten)
+        c->rewritten(c->rewritten_ctx);
+}
+
 /* `copy` names another file that gets the same text, or is NULL. */
 static int rewrite(struct config *c, bool force_all, const char *copy)
 {
@@ -403,6 +420,8 @@ static int rewrite(struct config *c, bool force_all, const char *copy)
         build(&w, &file);
         r = replace_file(c, buf_bytes(&file), mode);
     }
+    if (r >= 0)
+        note_rewritten(c);
     if (r >= 0 && copy)
         r = io_replace_file(copy, buf_bytes(&file), mode);
     mem_free(w.old);

@@ -53,6 +53,7 @@ struct saving;
 struct scripting;
 struct secret;
 struct sentinel_driver;
+struct shared_driver;
 struct slowlog;
 struct snapshots;
 struct stats;
@@ -72,6 +73,7 @@ enum node_gate {
     GATE_BUSY = 1 << 4, /* a script takes long: nothing else may look at the data */
     GATE_STRONG = 1 << 6, /* strong mode or a Sentinel keeps this node from serving data now */
     GATE_EXPIRY = 1 << 7, /* a replica in strong mode has keys with a TTL, whose reads may have to wait */
+    GATE_BEHIND = 1 << 8, /* This node may have missed a change of the shared users and settings. */
 };
 
 /* By why a command is in it (clients/slowlog.h). */
@@ -123,6 +125,7 @@ struct node {
     struct slot_jobs *slot_jobs;      /* NULL: not in cluster mode */
     const struct driver_observer *observers[NODE_OBSERVERS_MAX]; /* see drivers/observer.h */
     int observers_n;
+    struct shared_driver *shared;     /* NULL: not in cluster mode */
     struct balancer *balancer;        /* NULL: not in cluster mode */
     struct sentinel_driver *sentinel; /* NULL: not in Sentinel mode */
     unsigned gates;                   /* enum node_gate */

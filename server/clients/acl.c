@@ -25,6 +25,8 @@ struct acl {
     struct acl_user **users;
     size_t n;
     uint64_t version;
+    void (*synced)(void *ctx, bool loaded);
+    void *synced_ctx;
 };
 
 /* ---- the users ---- */
@@ -223,11 +225,10 @@ static void edit_word(struct editor *e, const struct bytes *word)
     }
 }
 
-/* A user changed by rules, not yet in use. NULL and what is wrong. */
-static struct acl_user *make_user(struct acl *a, struct bytes name, int n, const struct bytes *words,
-                                  struct wrong *ret_wrong)
+/* A user changed by rules, not yet in use. NULL and what is wrong. `old` may be NULL. */
+static struct acl_user *edit_user(const struct acl *a, const struct acl_user *old, struct bytes name, int n,
+                                  const struct bytes *words, struct wrong *ret_wrong)
 {
-    const struct acl_user *old = acl_find(a, name);
     struct editor e = {
         .user = old ? acl_user_copy(old) : acl_user_new(name, all_channels_by_default(a)),
         .all_channels = all_channels_by_default(a),
@@ -246,24 +247,36 @@ static struct acl_user *make_user(struct acl *a, struct bytes name, int n, const
     return NULL;
 }
 
-int acl_set(struct acl *a, struct bytes name, int n, const struct bytes *rules, struct buf *ret_error)
+static struct acl_user *make_user(struct acl *a, struct bytes name, int n, const struct bytes *words,
+                                  struct wrong *ret_wrong)
+{
+    return edit_user(a, acl_find(a, name), name, n, words, ret_wrong);
+}
+
+/* The result of ACL SETUSER, or NULL and its error. */
+static struct acl_user *set_user(const struct acl *a, const struct acl_user *old, struct bytes name, int n,
+                                 const struct bytes *rules, struct buf *ret_error)
 {
     struct wrong wrong;
     if (!name_is_fine(name)) {
         (void)buf_append_str(ret_error, "ERR Usernames can't contain spaces or null characters");
-        return -EINVAL;
+        return NULL;
     }
-    struct acl_user *u = make_user(a, name, n, rules, &wrong);
-    if (u) {
-        take_over(a, u);
-        return 0;
-    }
-    if (!*wrong.why) {
+    struct acl_user *u = edit_user(a, old, name, n, rules, &wrong);
+    if (!u && !*wrong.why)
         (void)buf_printf(ret_error, "ERR Unmatched parenthesis in acl selector starting at '%s'.", wrong.rule);
+    else if (!u)
+        (void)buf_printf(ret_error, "ERR Error in ACL SETUSER modifier '%s': %s", wrong.rule, wrong.why);
+    return u;
+}
+
+int acl_set(struct acl *a, struct bytes name, int n, const struct bytes *rules, struct buf *ret_error)
+{
+    struct acl_user *u = set_user(a, acl_find(a, name), name, n, rules, ret_error);
+    if (!u)
         return -EINVAL;
-    }
-    (void)buf_printf(ret_error, "ERR Error in ACL SETUSER modifier '%s': %s", wrong.rule, wrong.why);
-    return -EINVAL;
+    take_over(a, u);
+    return 0;
 }
 
 bool acl_delete(struct acl *a, struct bytes name)
@@ -470,7 +483,7 @@ static void replace_users(struct acl *a, struct acl *set)
     mem_free(set->users);
 }
 
-static int load_from(struct acl *a, const char *path, struct buf *ret_error)
+static int load_from(struct acl *a, const char *path, bool only_checks, struct buf *ret_error)
 {
     struct buf text;
     int r = io_read_file(path, INT_MAX, &text);
@@ -492,15 +505,32 @@ static int load_from(struct acl *a, const char *path, struct buf *ret_error)
                              "performed");
         return -EINVAL;
     }
+    if (only_checks) {
+        free_users(&set);
+        return 0;
+    }
     if (!acl_find(&set, BYTES("default")))
         (void)put_in(&set, new_default());
     replace_users(a, &set);
+    if (a->synced)
+        a->synced(a->synced_ctx, true);
     return 0;
+}
+
+int acl_check_file(struct acl *a, struct buf *ret_error)
+{
+    return load_from(a, file_of(a), true, ret_error);
+}
+
+void acl_on_file_synced(struct acl *a, void (*synced)(void *ctx, bool loaded), void *ctx)
+{
+    a->synced = synced;
+    a->synced_ctx = ctx;
 }
 
 int acl_load(struct acl *a, struct buf *ret_error)
 {
-    return load_from(a, file_of(a), ret_error);
+    return load_from(a, file_of(a), false, ret_error);
 }
 
 static int save_to(struct acl *a, const char *path)
@@ -515,6 +545,8 @@ static int save_to(struct acl *a, const char *path)
     int r = io_replace_file(path, buf_bytes(&b), mode);
     if (r < 0)
         log_warning("Failed to save the ACL file: %s", strerror(-r));
+    else if (a->synced)
+        a->synced(a->synced_ctx, false);
     buf_done(&b);
     return r < 0 ? r : 0;
 }
@@ -530,6 +562,76 @@ void acl_note_change(struct acl *a, bool unsaved)
     if (supervisor_state() && file_of(a)[0])
         (void)save_to(a, RUNNING_USERS);
 }
+
+/* ---- users that a cluster shares ---- */
+
+/* Returns NULL if the line is invalid. The result does not depend on acl-pubsub-default. */
+static struct acl_user *parse_user(struct bytes name, struct bytes line)
+{
+    struct arena arena;
+    arena_init(&arena);
+    size_t n;
+    struct wrong wrong;
+    const struct bytes *words = split_line(line, &arena, &n);
+    size_t skip = name.n ? 2 : 1;
+    struct acl_user *u = NULL;
+    if (n >= skip)
+        u = edit_user(&(struct acl){ 0 }, NULL, name, (int)(n - skip), words + skip, &wrong);
+    arena_done(&arena);
+    return u;
+}
+
+static bool is_line_of(const struct acl_user *u, struct bytes line)
+{
+    struct buf text = BUF_INIT(BUF_UNLIMITED);
+    if (u)
+        acl_user_text(u, &text);
+    bool same = u && bytes_eq(buf_bytes(&text), line);
+    buf_done(&text);
+    return same;
+}
+
+int acl_evaluate(struct acl *a, struct bytes name, struct bytes base, int n, const struct bytes *rules, struct buf *ret)
+{
+    struct acl_user *old = base.n ? parse_user(name, base) : NULL;
+    struct acl_user *u = set_user(a, old, name, n, rules, ret);
+    acl_user_free(old);
+    if (!u)
+        return -EINVAL;
+    acl_user_text(u, ret);
+    acl_user_free(u);
+    struct acl_user *again = parse_user(name, buf_bytes(ret));
+    bool is_readable = again != NULL;
+    acl_user_free(again);
+    if (is_readable)
+        return 0;
+    buf_clear(ret);
+    (void)buf_append_str(ret, "ERR These rules cannot be written as a line of an ACL file, so they cannot be shared");
+    return -EINVAL;
+}
+
+bool acl_define(struct acl *a, struct bytes name, struct bytes line)
+{
+    if (!name_is_fine(name))
+        return false;
+    if (is_line_of(acl_find(a, name), line))
+        return true;
+    struct acl_user *u = parse_user(name, line);
+    bool is_valid = u != NULL;
+    take_over(a, u ? u : acl_user_new(name, false));
+    return is_valid;
+}
+
+void acl_close_clients_since(struct acl *a, const struct acl_user *u, msec_t created)
+{
+    LIST_EACH_SAFE(clients_list(node_clients(a->node)), n) {
+        struct client *c = LIST_ITEM(n, struct client, all);
+        if (c->user == u && c->created >= created && (c->flags & CLIENT_AUTHENTICATED) && !c->kind->is_link)
+            let_go(c);
+    }
+}
+
+/* ---- the configuration file ---- */
 
 const char *acl_check_words(int n, const struct bytes *words)
 {
@@ -710,7 +812,7 @@ int acl_start(struct acl *a)
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     unsigned mode;
     bool is_restart = supervisor_state() && io_file_mode(RUNNING_USERS, &mode) == 0;
-    int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), &error);
+    int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), false, &error);
     if (r < 0)
         log_warning("Aborting startup because of ACL errors: %s", buf_cstr(&error));
     buf_done(&error);

@@ -37,6 +37,17 @@ void acl_log_in(struct client *, struct acl_user *);
 
 uint64_t acl_version(const struct acl *); /* changes whenever an existing user does */
 
+/* ---- users as lines of ACL LIST, for a cluster that shares them ---- */
+/* Like acl_set, but it only computes the result, from the line `base` or, if that is empty, from a new user. Appends
+ * the resulting line, or the error. */
+int acl_evaluate(struct acl *, struct bytes name, struct bytes base, int n, const struct bytes *rules, struct buf *ret);
+/* Gives the user exactly that line. If this release cannot read the line, it disables the user and returns false. */
+bool acl_define(struct acl *, struct bytes name, struct bytes line);
+void acl_close_clients_since(struct acl *, const struct acl_user *, msec_t created); /* monotonic */
+int acl_check_file(struct acl *, struct buf *ret_error);                             /* like acl_load, without effect */
+/* `synced` is called whenever the aclfile has been saved or loaded, and so has exactly the current users. */
+void acl_on_file_synced(struct acl *, void (*synced)(void *ctx, bool loaded), void *ctx);
+
 /* ---- showing ---- */
 size_t acl_count(const struct acl *);
 struct acl_user *acl_at(const struct acl *, size_t i); /* by name */

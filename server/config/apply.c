@@ -29,6 +29,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/drivers/replication/waiting.h"
+#include "server/drivers/shared/shared.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/memory/eviction.h"
@@ -281,7 +282,7 @@ static const struct config_effect effects[] = {
     { APPLY_GATEWAY_TLS_PORT, listeners_commit, prepare_gateway_tls_port, listeners_abort },
     { APPLY_HTTP_PORT, listeners_commit, prepare_http_port, listeners_abort },
     { APPLY_BUS_PORT, listeners_commit, prepare_bus_port, listeners_abort },
-    { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL },
+    { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL, .irreversible = true },
     { APPLY_LOG, .commit = commit_log },
     { APPLY_LOCALE, .commit = commit_locale },
     { APPLY_REQUIREPASS, .commit = commit_requirepass },
@@ -297,6 +298,7 @@ static const struct config_effect effects[] = {
     { APPLY_SAVING, .commit = commit_saving },
     { APPLY_REPLICATION, .commit = commit_replication },
     { APPLY_CLUSTER, .commit = commit_cluster },
+    { APPLY_SECRET, .commit = shared_driver_configured },
     { 0 },
 };
 

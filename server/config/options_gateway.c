@@ -20,9 +20,9 @@ static const struct config_word open_words[] = {
 };
 
 const struct config_row gateway_rows[] = {
-    INT("gateway-port", port, "0", 0, 65535, .apply = APPLY_GATEWAY_PORT),
-    STRING("gateway-unixsocket", unixsocket, "", .apply = APPLY_STARTUP_ONLY),
-    BOOL("gateway-reuse-port", reuse_port, "no", .apply = APPLY_STARTUP_ONLY),
+    INT("gateway-port", port, "0", 0, 65535, .apply = APPLY_GATEWAY_PORT, PER_NODE),
+    STRING("gateway-unixsocket", unixsocket, "", .apply = APPLY_STARTUP_ONLY, PER_NODE),
+    BOOL("gateway-reuse-port", reuse_port, "no", .apply = APPLY_STARTUP_ONLY, PER_NODE),
     I64("gateway-timeout", timeout_ms, "30000", 1, INT_MAX),
     ENUM("gateway-consistency", consistency, "strict", consistency_words),
     ENUM("gateway-open-scripts", open_scripts, "auto", open_words),

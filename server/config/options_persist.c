@@ -130,8 +130,9 @@ static const struct config_word version_words[] = {
 
 const struct config_row persist_rows[] = {
     SPECIAL("save", special_save, "3600 1 300 100 60 10000", .flags = CONFIG_WORDS | CONFIG_MULTI, TELLS),
-    STRING("dbfilename", dbfilename, "dump.rdb", .flags = CONFIG_PROTECTED, .check = check_name),
-    STRING("history-file", history_file, "history-{port}.ouro", .check = check_history, .apply = APPLY_HISTORY),
+    STRING("dbfilename", dbfilename, "dump.rdb", .flags = CONFIG_PER_NODE | CONFIG_PROTECTED, .check = check_name),
+    STRING("history-file", history_file, "history-{port}.ouro", .check = check_history, .apply = APPLY_HISTORY,
+           PER_NODE),
     BOOL("rdbcompression", rdbcompression, "yes", TELLS),
     BOOL("rdbchecksum", rdbchecksum, "yes", IMMUTABLE),
     BOOL("rdb-save-incremental-fsync", rdb_save_incremental_fsync, "yes"),

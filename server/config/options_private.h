@@ -30,6 +30,7 @@
 #define STRING_OR_NULL(n, m, ...) ROW(n, CONFIG_STRING_OR_NULL, AT(m, char *), NULL, ##__VA_ARGS__)
 #define SPECIAL(n, s, d, ...)     ROW(n, CONFIG_SPECIAL, 0, d, .special = &(s), ##__VA_ARGS__)
 #define OLD_NAME(a)               .alias = a
+#define PER_NODE                  .flags = CONFIG_PER_NODE
 #define IMMUTABLE                 .flags = CONFIG_IMMUTABLE
 
 /* options_special.c: directives of several words or members. The base is the struct that the

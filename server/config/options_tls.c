@@ -10,14 +10,16 @@
 /* Without OpenSSL, TLS cannot be enabled. */
 #ifdef HAVE_TLS
 enum { SWITCH_EFFECTS = APPLY_CERTIFICATES | APPLY_TLS_PORT | APPLY_TITLE | APPLY_REPLICATION | APPLY_CLUSTER };
-#define SWITCH .apply = (SWITCH_EFFECTS | (int)APPLY_SECRET)
-#define GATEWAY_SWITCH .apply = (APPLY_CERTIFICATES | APPLY_GATEWAY_TLS_PORT)
+#define SWITCH .apply = (SWITCH_EFFECTS | (int)APPLY_SECRET), PER_NODE
+#define GATEWAY_SWITCH .apply = (APPLY_CERTIFICATES | APPLY_GATEWAY_TLS_PORT), PER_NODE
 #else
-#define SWITCH .flags = CONFIG_DEFAULT_ONLY
+#define SWITCH .flags = CONFIG_DEFAULT_ONLY | CONFIG_PER_NODE
 #define GATEWAY_SWITCH SWITCH
 #endif
-#define RULE .apply = APPLY_CERTIFICATES
-#define PATH .apply = APPLY_CERTIFICATES, .flags = CONFIG_APPLY_SAME
+/* Whether a rule works depends on a node's own files, and a node cannot start with one that does not. */
+#define RULE .apply = APPLY_CERTIFICATES, PER_NODE
+#define PASS .apply = APPLY_CERTIFICATES, .flags = CONFIG_SENSITIVE | CONFIG_PER_NODE
+#define PATH .apply = APPLY_CERTIFICATES, .flags = CONFIG_APPLY_SAME | CONFIG_PER_NODE
 
 static const struct config_word auth_words[] = {
     { "no", TLS_AUTH_NO }, { "yes", TLS_AUTH_YES }, { "optional", TLS_AUTH_OPTIONAL }, { NULL }
@@ -37,10 +39,10 @@ const struct config_row tls_rows[] = {
     INT("tls-auto-reload-interval", auto_reload_interval, "60", 0, INT_MAX),
     STRING_OR_NULL("tls-cert-file", cert_file, PATH),
     STRING_OR_NULL("tls-key-file", key_file, PATH),
-    STRING_OR_NULL("tls-key-file-pass", key_file_pass, RULE, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-key-file-pass", key_file_pass, PASS),
     STRING_OR_NULL("tls-client-cert-file", client_cert_file, PATH),
     STRING_OR_NULL("tls-client-key-file", client_key_file, PATH),
-    STRING_OR_NULL("tls-client-key-file-pass", client_key_file_pass, RULE, .flags = CONFIG_SENSITIVE),
+    STRING_OR_NULL("tls-client-key-file-pass", client_key_file_pass, PASS),
     STRING_OR_NULL("tls-dh-params-file", dh_params_file, PATH),
     STRING_OR_NULL("tls-ca-cert-file", ca_cert_file, PATH),
     STRING_OR_NULL("tls-ca-cert-dir", ca_cert_dir, PATH),

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "common/assert.h"
+#include "common/bytes.h"
 #include "common/clock.h"
 #include "server/base/parts.h"
 
@@ -34,6 +35,7 @@ struct driver_observer {
 
     /* Precedes the cluster driver's own handling. Changes of role and of slot owners are actions too. */
     void (*cluster_action)(struct node *, const struct cluster_action *);
+    void (*shared_message)(struct node *, uint32_t link, struct bytes);     /* see cluster_driver_send_shared */
     void (*cluster_stepped)(struct node *);                                 /* all actions of a step are done */
     void (*cluster_command)(struct node *, const struct cluster_command *); /* the command has succeeded */
     /* At the end of an event loop iteration, before and after the cluster machine gets its queued events. The second

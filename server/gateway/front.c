@@ -12,6 +12,7 @@
 #include "server/clients/tracking.h"
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
 #include "server/request/gates.h"
 
@@ -384,6 +385,13 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
     if (f->watches_in_multi && !(c->flags & CLIENT_MULTI)) /* A gate has refused EXEC. */
         front_unwatch(c);
     f->watches_in_multi = f->watches && (c->flags & CLIENT_MULTI);
+    if (__builtin_expect(node_gates(c->node) & GATE_BEHIND, 0)) {
+        gateway_handler *reject = sharing_hold(c, r->cmd, r->argc, r->argv);
+        if (reject)
+            await_replies(c);
+        if (reject || c->wait)
+            return (struct gateway_plan){ GATEWAY_ELSEWHERE, reject };
+    }
     if (direct_is_whole(node_gateway(c->node)) && direct_takes_request(c, r))
         return plan_direct(c);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;

@@ -14,6 +14,7 @@ gateway_sources = files(
   'classes/replicas_wait.c',
   'classes/fanout.c',
   'classes/scan.c',
+  'classes/sharing.c',
   'classes/script_search.c',
   'classes/subscriptions.c',
   'classes/waiters.c',

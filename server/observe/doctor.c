@@ -23,6 +23,7 @@ static const struct {
     { "strong", doctor_strong_checks, STRONG_CHECKS },
     { "cluster", doctor_cluster_checks, CLUSTER_CHECKS },
     { "gateway", doctor_gateway_checks, GATEWAY_CHECKS },
+    { "shared", doctor_shared_checks, SHARED_CHECKS },
     { "clients", doctor_client_checks, CLIENT_CHECKS },
     { "security", doctor_security_checks, SECURITY_CHECKS },
     { "sentinel", doctor_sentinel_checks, SENTINEL_CHECKS },
@@ -30,7 +31,7 @@ static const struct {
 enum {
     GROUPS = sizeof(groups) / sizeof(*groups),
     CHECKS = SYSTEM_CHECKS + MEMORY_CHECKS + PERSISTENCE_CHECKS + REPLICATION_CHECKS + STRONG_CHECKS + CLUSTER_CHECKS +
-             GATEWAY_CHECKS + CLIENT_CHECKS + SECURITY_CHECKS + SENTINEL_CHECKS
+             GATEWAY_CHECKS + SHARED_CHECKS + CLIENT_CHECKS + SECURITY_CHECKS + SENTINEL_CHECKS
 };
 
 const char *const doctor_severity_names[] = { "note", "warning", "error" };
@@ -186,7 +187,7 @@ static void judge_all(struct doctor *d, usec_t now)
 static collect_fn *const parts[] = {
     collect_node,     collect_system,  collect_history,  collect_data,      collect_moves,    collect_clients,
     collect_replicas, collect_strong,  collect_security, collect_sentinels, collect_slow_log, collect_nodes,
-    collect_loads,    collect_gateway, collect_health,   collect_peers,
+    collect_loads,    collect_gateway, collect_health,   collect_peers,     collect_shared,
 };
 enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
 

@@ -101,6 +101,7 @@ collect_fn collect_nodes, collect_moves, collect_loads, collect_health;         
 collect_fn collect_clients, collect_slow_log, collect_security, collect_sentinels;        /* doctor_collect_clients.c */
 collect_fn collect_gateway;                                                               /* doctor_collect_gateway.c */
 collect_fn collect_peers;                                                                 /* doctor_collect_peers.c */
+collect_fn collect_shared;                                                                /* doctor_collect_shared.c */
 void collect_done(struct doctor_collector *);
 /* Returns the memory growth of the last minute in bytes/s, or 0 if there was none or it stopped in the last 10 s. */
 double collect_growth(const struct history_image *);

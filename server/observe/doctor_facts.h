@@ -22,6 +22,11 @@ struct doctor_span {
 };
 
 /* Fields are grouped by subject, not by size. */
+struct doctor_findings {
+    unsigned n, named;
+    char text[320]; /* the first `named` of them */
+};
+
 struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     const struct options *options;
     bool sentinel, cluster, replica, loading;
@@ -182,6 +187,11 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
             cross_shard; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
     } gateway;
 
+    /* ---- shared users and settings ---- */
+    struct {
+        struct doctor_findings overrides, failures;
+    } shared;
+
     /* ---- clients ---- */
     uint64_t clients, maxclients, maxclients_wanted;
     struct {
@@ -250,6 +260,7 @@ enum {
     STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 17,
     GATEWAY_CHECKS = 5,
+    SHARED_CHECKS = 2,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 4,
     SENTINEL_CHECKS = 1
@@ -258,7 +269,7 @@ extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_mem
     doctor_persistence_checks[PERSISTENCE_CHECKS], doctor_replication_checks[REPLICATION_CHECKS],
     doctor_strong_checks[STRONG_CHECKS], doctor_cluster_checks[CLUSTER_CHECKS], doctor_client_checks[CLIENT_CHECKS],
     doctor_security_checks[SECURITY_CHECKS], doctor_sentinel_checks[SENTINEL_CHECKS],
-    doctor_gateway_checks[GATEWAY_CHECKS];
+    doctor_gateway_checks[GATEWAY_CHECKS], doctor_shared_checks[SHARED_CHECKS];
 
 const struct doctor_facts *doctor_facts(const struct doctor *); /* the most recently collected facts */
 bool doctor_is_ignored(const char *check, const char *ignored); /* by ignore-warnings (doctor_system.c) */

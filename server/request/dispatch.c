@@ -446,7 +446,7 @@ static inline __attribute__((always_inline)) void run_request(struct dispatch *d
 static inline bool requests_may_wait(const struct dispatch *d)
 {
     return d->pause != PAUSE_NONE || guard_is_active(d->guard) || blocked_turn_guard(d->node) ||
-           (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY));
+           (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY | GATE_BEHIND));
 }
 
 /* Makes the client wait if one of those reasons applies. False: the request was refused instead, and has ended. */

@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "cluster/contact.h"
 #include "common/memory/alloc.h"
 #include "common/buf.h"
 #include "common/log.h"
@@ -385,7 +386,18 @@ static bool awaits_expiry(struct client *client, const struct command_entry *cmd
     return reads_overdue_key(client, cmd, argc, argv);
 }
 
-bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+/* A master that reaches a majority catches up within a round trip. The cluster's rules apply to any other. */
+static bool awaits_shared_table(struct client *client, const struct command_entry *cmd, int argc,
+                                const struct bytes *argv)
+{
+    const struct published *published = node_published(client->node);
+    return (node_gates(client->node) & (GATE_BEHIND | GATE_LOADING | GATE_BUSY)) == GATE_BEHIND && cmd &&
+           !published->replica && cluster_has_majority(published->cluster) && (client->flags & CLIENT_AUTHENTICATED) &&
+           !client_is_replica(client) && command_arity_ok(cmd->row, argc) && gate_touches_data(client, cmd, argc, argv);
+}
+
+static bool awaits_strong_shard(struct client *client, const struct command_entry *cmd, int argc,
+                                const struct bytes *argv)
 {
     if ((node_gates(client->node) & (GATE_EXPIRY | GATE_STRONG | GATE_LOADING | GATE_BUSY)) == GATE_EXPIRY && cmd &&
         (client->flags & CLIENT_AUTHENTICATED) && awaits_expiry(client, cmd, argc, argv))
@@ -395,6 +407,11 @@ bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, i
            (client->flags & CLIENT_AUTHENTICATED) && !client_is_replica(client) &&
            command_arity_ok(cmd->row, argc) && gate_touches_data(client, cmd, argc, argv) &&
            strong_delays(node_strong(client->node), does(client, cmd, CMD_WRITE));
+}
+
+bool gate_awaits_shard(struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return awaits_shared_table(client, cmd, argc, argv) || awaits_strong_shard(client, cmd, argc, argv);
 }
 
 /* ---- routing ---- */
@@ -558,7 +575,7 @@ bool gates_pass_again(struct client *client, struct command_entry *cmd, int argc
     unsigned gates = node_gates(client->node);
     return user_passes(client, cmd, argc, argv) && memory_passes(client, cmd) && disk_passes(client, cmd, gates) &&
            takes_write(client, cmd, gates) && age_passes(client, cmd, argc, argv) &&
-           (gate_awaits_shard(client, cmd, argc, argv) || /* it has waited already, so its reply waits instead */
+           (awaits_strong_shard(client, cmd, argc, argv) || /* it has waited already, so its reply waits instead */
             strong_passes(client, cmd, argc, argv, gates));
 }
 

@@ -23,7 +23,8 @@ bool gate_touches_data(const struct client *, const struct command_entry *, int 
 /* For each command that EXEC runs. In strong mode or a cluster, a write must fail if this node has become a replica
  * since EXEC began, because no other node would get it. Returns false after replying with the error. */
 bool gate_role_allows(struct client *, const struct command_entry *);
-/* Strong mode would refuse the request now, but probably not in a moment, so it should wait. `cmd` may be NULL. */
+/* Strong mode would refuse the request now, but probably not in a moment, or a master is catching up with the shared
+ * users and settings. The request should therefore wait. `cmd` may be NULL. */
 bool gate_awaits_shard(struct client *, const struct command_entry *cmd, int argc, const struct bytes *argv);
 /* The command's flags. A script that declares flags, or a function, has those of a command that does the same. */
 unsigned gate_command_flags(struct node *, const struct command_entry *, int argc, const struct bytes *argv);

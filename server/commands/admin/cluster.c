@@ -452,6 +452,8 @@ static const struct command cluster_subs[] = {
     { "set-config-epoch", cmd_set_config_epoch, 3, ADMIN, NO_KEYS, NULL },
     { "setslot", cmd_setslot, -4, ADMIN, NO_KEYS, NULL },
     { "shards", cmd_cluster_shards, 2, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },
+    { "shared", cmd_cluster_shared, -2,
+      CMD_ADMIN | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE | CMD_SKIP_SLOWLOG | CMD_NO_MULTI, NO_KEYS, NULL },
     { "slaves", cmd_cluster_replicas, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
     { "slot-map", cmd_cluster_slot_map, 4, CMD_STALE, NO_KEYS, NULL },
     { "slot-stats", cmd_cluster_slot_stats, -4, CMD_LOADING | CMD_STALE, NO_KEYS, NULL },

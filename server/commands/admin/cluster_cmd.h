@@ -17,6 +17,7 @@ void cmd_cluster_flushslot(struct call *);
 void cmd_cluster_slots(struct call *);
 void cmd_cluster_shards(struct call *);
 void cmd_cluster_links(struct call *);
+void cmd_cluster_shared(struct call *);       /* cluster_shared.c */
 void cmd_cluster_transactions(struct call *); /* cluster_transactions.c */
 void cmd_cluster_nodes(struct call *);
 void cmd_cluster_view(struct call *);

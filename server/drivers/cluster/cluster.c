@@ -5,6 +5,7 @@
  * executed, or inside of a CLUSTER command. */
 #include "server/drivers/cluster/cluster.h"
 
+#include <endian.h>
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -405,8 +406,28 @@ static void on_down(void *ctx, cluster_link_id id, enum cluster_down why)
     give(ctx, &e);
 }
 
+/* The short header of cluster/wire.h, with a type of its own. The length is at offset 4. */
+static const char shared_header[] = { 'R', 'C', 'm', 'b', 0, 0, 0, 0, 0, 1, 0, 0, '\xcf', '\x53', 0, 0 };
+
+bool cluster_driver_send_shared(struct cluster_driver *d, cluster_link_id id, struct bytes message)
+{
+    enum { LARGE_BYTES = 64 * 1024 };
+    if (message.n > LARGE_BYTES && bus_link_queued(d->bus, id) > LARGE_BYTES)
+        return true; /* The same update is probably still on its way. Otherwise the receiver asks again. */
+    char header[sizeof(shared_header)];
+    uint32_t length = htobe32((uint32_t)(sizeof(header) + message.n));
+    memcpy(header, shared_header, sizeof(header));
+    memcpy(header + 4, &length, sizeof(length));
+    return bus_send(d->bus, id, bytes_of(header, sizeof(header))) && bus_send(d->bus, id, message);
+}
+
 static void on_frame(void *ctx, cluster_link_id id, struct bytes frame)
 {
+    if (memcmp(frame.p + 8, shared_header + 8, sizeof(shared_header) - 8) == 0) {
+        struct bytes message = bytes_of(frame.p + sizeof(shared_header), frame.n - sizeof(shared_header));
+        DRIVERS_NOTIFY(((struct cluster_driver *)ctx)->node, shared_message, id, message);
+        return;
+    }
     struct cluster_event e = { .kind = CLUSTER_PACKET, .packet = { .id = id, .frame = frame } };
     give(ctx, &e);
 }

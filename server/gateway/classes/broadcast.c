@@ -8,6 +8,7 @@
 #include "common/memory/alloc.h"
 #include "server/base/config.h"
 #include "server/base/options.h"
+#include "server/drivers/shared/shared.h"
 #include "server/gateway/health.h"
 #include "server/gateway/merge.h"
 #include "server/request/gates.h"
@@ -23,6 +24,12 @@ static bool needs_every_reply(const struct command_entry *cmd)
     if (command_routing(cmd) == ROUTING_ALL_SHARDS)
         return cmd->row->merge != MERGE_ANY && !command_is(cmd, "info");
     return (cmd->row->merge == MERGE_FIRST && !is_named(cmd, "script|load")) || is_named(cmd, "acl|deluser");
+}
+
+/* The shared table is durable, so a node that is down need not save its files. */
+static bool may_miss_nodes(struct node *node, const struct command_entry *cmd)
+{
+    return (is_named(cmd, "config|rewrite") || is_named(cmd, "acl|save")) && shared_driver_is_active(node);
 }
 
 static bool has_failed(const struct fanout_part *p)
@@ -71,8 +78,8 @@ static void merge_info_parts(struct node *node, const struct fanout_part *parts,
     mem_free(replies);
 }
 
-void broadcast_merge(struct node *node, const struct command_entry *cmd, const struct kept *request,
-                     const struct fanout_part *parts, size_t n, struct buf *out)
+static void merge_parts(struct node *node, const struct command_entry *cmd, const struct kept *request,
+                        const struct fanout_part *parts, size_t n, struct buf *out)
 {
     if (command_is(cmd, "info") && !has_failed(parts)) {
         merge_info_parts(node, parts, n, out);
@@ -95,6 +102,22 @@ void broadcast_merge(struct node *node, const struct command_entry *cmd, const s
     }
     merge_replies(cmd, request->argc, request->argv, replies, used, out);
     mem_free(replies);
+}
+
+void broadcast_merge(struct node *node, const struct command_entry *cmd, const struct kept *request,
+                     const struct fanout_part *parts, size_t n, struct buf *out)
+{
+    if (!may_miss_nodes(node, cmd)) {
+        merge_parts(node, cmd, request, parts, n, out);
+        return;
+    }
+    struct fanout_part *replied = mem_alloc(n * sizeof(*replied));
+    size_t used = 0;
+    for (size_t i = 0; i < n; i++)
+        if (i == 0 || parts[i].replied)
+            replied[used++] = parts[i];
+    merge_parts(node, cmd, request, replied, used, out);
+    mem_free(replied);
 }
 
 static void on_done(struct client *c, const struct fanout_part *parts, size_t n)
@@ -203,6 +226,12 @@ void broadcast_begin(struct call *c)
     hide_secrets(c);
     if (is_named(c->cmd, "config|set") && rejects_directives(c))
         return;
+    enum shared_verb verb = shared_driver_classify(c->node, c->cmd, c->argc, c->argv);
+    if (verb != SHARED_NO_CHANGE) {
+        shared_driver_call(c, verb, c->argc - 2, c->argv + 2);
+        c->client->wait->shown = c->redacted ? shown_request(c) : NULL;
+        return;
+    }
     struct fanout_request r = {
         .argc = c->argc,
         .argv = c->argv,

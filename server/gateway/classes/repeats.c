@@ -6,6 +6,7 @@
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/clients/multi.h"
+#include "server/gateway/classes/sharing.h"
 #include "server/gateway/merge.h"
 
 struct repeat {
@@ -116,7 +117,7 @@ static void run_and_repeat(struct call *c)
     for (int i = 0; i < plan.n; i++) {
         struct command_entry *cmd;
         const struct kept *k = multi_at(c->client, i, &cmd);
-        if (is_for_all_nodes(NULL, cmd, k->argc, k->argv))
+        if (is_for_all_nodes(NULL, cmd, k->argc, k->argv) && !sharing_takes_from_exec(c->node, cmd, k->argc, k->argv))
             plan.commands[i] = (struct repeat){ cmd, kept_new(k->argc, k->argv, NULL) };
     }
     c->cmd->row->handler(c);

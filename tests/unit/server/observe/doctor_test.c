@@ -373,6 +373,14 @@ MAKE(gateway_lock)
 {
     f->gateway.lock_s = 720, f->gateway.lock_coordinator = 16000;
 }
+MAKE(shared_failure)
+{
+    f->shared.failures = (struct doctor_findings){ 1, 1, "Can't apply the shared setting appendonly" };
+}
+MAKE(shared_override)
+{
+    f->shared.overrides = (struct doctor_findings){ 9, 1, "The shared value overrides 'hz' in a.conf, line 3" };
+}
 MAKE(gateway_partial)
 {
     f->gateway.broken = 5, f->gateway.broken_at_reset = 2;
@@ -486,6 +494,8 @@ static const struct {
     { "gateway-partial", gateway_partial, "restart: 3;", "strong mode" },
     { "gateway-scripts", gateway_scripts, "expire_all, which may use undeclared keys, run 1,204 times", "KEYS" },
     { "gateway-tags", gateway_tags, "50% of them are 'mset'", "a:{*} and b:{*}" },
+    { "shared-failure", shared_failure, "setting appendonly.", "repeat the change" },
+    { "shared-override", shared_override, "line 3. CLUSTER SHARED lists 8 more", "reset" },
     { "clients-full", clients_full, "9,500 of 10,000 connections", "CONFIG SET maxclients 20000" },
     { "no-pool", no_pool, "5000 connections per second for 10000 commands", "pool" },
     { "keys-command", keys_command, "Client cron ran KEYS in the last hour, which blocked all clients for 340 ms",

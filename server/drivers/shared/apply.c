@@ -1,0 +1,284 @@
+/* Puts the entries of the table into effect on this node. */
+#include "server/drivers/shared/inner.h"
+
+#include "cluster/gateway/frame.h"
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "server/base/options.h"
+#include "server/clients/acl.h"
+
+const struct config_row *shareable_row(const struct config *config, struct bytes name)
+{
+    const struct config_row *row = config_find(config, name);
+    return row && !(row->flags & (CONFIG_PER_NODE | CONFIG_IMMUTABLE | CONFIG_PROTECTED)) ? row : NULL;
+}
+
+const struct shared_entry *find_entry(const struct shared_driver *d, enum key_space space, struct bytes name)
+{
+    struct buf key = BUF_INIT(BUF_UNLIMITED);
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), make_key(&key, space, name));
+    buf_done(&key);
+    return e;
+}
+
+/* ---- failures ---- */
+
+static void free_failure(struct failure *f)
+{
+    list_remove(&f->in_failures);
+    buf_done(&f->key);
+    buf_done(&f->text);
+    mem_free(f);
+}
+
+static void clear_failure(struct shared_driver *d, struct bytes key)
+{
+    LIST_EACH_SAFE(&d->failures, at) {
+        struct failure *f = LIST_ITEM(at, struct failure, in_failures);
+        if (bytes_eq(buf_bytes(&f->key), key))
+            free_failure(f);
+    }
+}
+
+static void fail(struct shared_driver *d, struct bytes key, const char *what, const char *why)
+{
+    struct failure *f = mem_zalloc(sizeof(*f));
+    f->key = f->text = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&f->key, key);
+    struct bytes name = key.p[0] == KEY_USER ? log_user_bytes(name_in(key)) : name_in(key);
+    (void)buf_printf(&f->text, "Can't apply the shared %s%.*s: %s", what, (int)name.n, name.p, why);
+    list_push_back(&d->failures, &f->in_failures);
+    log_warning("%s", buf_cstr(&f->text));
+}
+
+/* ---- one key ---- */
+
+/* An edit of this node's files takes effect here before the other nodes have it. */
+static enum shared_kind wanted_for(struct shared_driver *d, struct bytes key, struct bytes *ret_value)
+{
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    if (!e)
+        return SHARED_RESET;
+    const struct file_edit *edit = files_edit_of(d, e);
+    if (!edit)
+        files_note_entry(d, e);
+    *ret_value = edit ? buf_bytes(&edit->value) : e->value;
+    return edit ? edit->kind : e->kind;
+}
+
+static bool revokes_login(const struct acl_user *user, struct bytes line)
+{
+    struct buf old = BUF_INIT(BUF_UNLIMITED);
+    acl_user_text(user, &old);
+    bool revokes = false;
+    for (struct bytes rest = buf_bytes(&old), word; line_next_word(&rest, &word);)
+        revokes |= (word.p[0] == '#' || bytes_is(word, "nopass") || bytes_is(word, "on")) && !line_has_word(line, word);
+    buf_done(&old);
+    return revokes;
+}
+
+static void apply_user(struct shared_driver *d, struct bytes key)
+{
+    struct acl *acl = node_acl(d->node);
+    struct bytes name = name_in(key);
+    struct bytes line = BYTES("");
+    enum shared_kind kind = wanted_for(d, key, &line);
+    const struct file_user *in_files = kind == SHARED_RESET ? files_user(d, name) : NULL;
+    if (kind != SHARED_VALUE && !in_files) {
+        (void)acl_delete(acl, name);
+        return;
+    }
+    line = in_files ? in_files->line : line;
+    const struct acl_user *old = acl_find(acl, name);
+    if (old && (node_gates(d->node) & GATE_BEHIND) && revokes_login(old, line))
+        acl_close_clients_since(acl, old, d->behind_since); /* They may have logged in with a revoked password. */
+    if (!acl_define(acl, name, line))
+        fail(d, key, "user ", "this release does not understand its rules, so the user is disabled here");
+}
+
+static void apply_default_user(struct shared_driver *d)
+{
+    struct buf key = BUF_INIT(BUF_UNLIMITED);
+    if (find_entry(d, KEY_USER, BYTES("default")))
+        apply_user(d, make_key(&key, KEY_USER, BYTES("default")));
+    buf_done(&key);
+}
+
+/* The user `default` has an entry of its own, which also has the later changes of its passwords. */
+static void apply_requirepass(struct shared_driver *d, const struct config_row *row, struct bytes value)
+{
+    (void)config_preset(node_config(d->node), row, value);
+    apply_default_user(d);
+}
+
+static bool has_value(const struct config *config, const struct config_row *row, struct bytes value)
+{
+    struct buf now = BUF_INIT(BUF_UNLIMITED);
+    config_value(config, row, &now);
+    bool same = bytes_eq(buf_bytes(&now), value);
+    buf_done(&now);
+    return same;
+}
+
+/* Returns false if it has failed, which it reports only if `is_last_try`. At startup, shared_driver_preset has already
+ * stored every valid value, and no effect may run yet. */
+static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_startup, bool is_last_try)
+{
+    struct config *config = node_config(d->node);
+    const struct config_row *row = shareable_row(config, name_in(key));
+    struct bytes pair[] = { name_in(key), BYTES("") };
+    bool is_shared = wanted_for(d, key, &pair[1]) == SHARED_VALUE;
+    if (!row && is_shared)
+        fail(d, key, "setting ", "this release does not have that directive");
+    if (!row)
+        return true;
+    pair[1] = is_shared ? pair[1] : config_origin(config, row).value;
+    if ((row->flags & CONFIG_NOT_LOADING) && (node_gates(d->node) & (GATE_LOADING | GATE_LOADING_BESIDE))) {
+        frame_put_prefix(&d->postponed, key);
+        return true;
+    }
+    struct buf value = BUF_INIT(BUF_UNLIMITED); /* A rewrite of the files during config_set can replace the original. */
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&value, pair[1]);
+    pair[1] = bytes_of(buf_cstr(&value), value.n);
+    if (strcmp(row->name, "requirepass") == 0)
+        apply_requirepass(d, row, pair[1]);
+    bool ok = has_value(config, row, pair[1]) || (!is_startup && config_set(config, 2, pair, false, NULL, &error) == 0);
+    const char *cause = error.n ? strstr(buf_cstr(&error), ") - ") : NULL;
+    if (ok)
+        config_set_unsaved(config, row, false);
+    else if (is_last_try)
+        fail(d, key, "setting ", cause ? cause + strlen(") - ") : "its value is not valid on this node");
+    buf_done(&value);
+    buf_done(&error);
+    return ok;
+}
+
+static void load_users(struct shared_driver *d, struct bytes key)
+{
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    if (shared_table_find(shared_table(d->machine), key) && node_options(d->node)->client.aclfile[0] &&
+        acl_load(node_acl(d->node), &error) < 0)
+        fail(d, key, "ACL LOAD", buf_cstr(&error));
+    buf_done(&error);
+}
+
+/* ---- many keys ---- */
+
+void apply_later(struct shared_driver *d, struct bytes key)
+{
+    frame_put_prefix(&d->unapplied, key);
+}
+
+/* A directive can depend on another one of the same change, so those that fail get a second try. */
+static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_startup)
+{
+    struct buf again = BUF_INIT(BUF_UNLIMITED);
+    struct bytes key;
+    while (frame_take_prefix(&keys, &key)) {
+        clear_failure(d, key);
+        bool is_current = driver_now(d) < shared_current_until(d->machine);
+        if (!is_current && !shared_table_find(shared_table(d->machine), key))
+            frame_put_prefix(&d->postponed, key); /* The table that replaces this node's own may have it too. */
+        else if (key.p[0] == KEY_USER)
+            apply_user(d, key);
+        else if (key.p[0] == KEY_LOAD && !is_startup)
+            load_users(d, key);
+        else if (key.p[0] == KEY_DIRECTIVE && !apply_directive(d, key, is_startup, false))
+            frame_put_prefix(&again, key);
+    }
+    for (keys = buf_bytes(&again); frame_take_prefix(&keys, &key);)
+        (void)apply_directive(d, key, is_startup, true);
+    buf_done(&again);
+}
+
+static void apply_all(struct shared_driver *d, struct buf *queue, bool is_startup)
+{
+    if (!queue->n)
+        return;
+    struct buf keys = *queue;
+    *queue = BUF_INIT(BUF_UNLIMITED);
+    apply_keys(d, buf_bytes(&keys), is_startup);
+    buf_done(&keys);
+}
+
+void apply_pending(struct shared_driver *d)
+{
+    apply_all(d, &d->unapplied, false);
+}
+
+void apply_postponed(struct shared_driver *d)
+{
+    apply_all(d, &d->postponed, false);
+}
+
+static void queue_entry(void *driver, const struct shared_entry *e)
+{
+    if (e->key.p[0] != KEY_LOAD)
+        apply_later(driver, e->key);
+}
+
+static void log_override(void *unused, enum shared_finding kind, const char *text)
+{
+    if (kind != SHARED_FAILURE)
+        log_warning("%s. To use the files again, run 'ouro-slots %s CLUSTER reset'.", text,
+                    kind == SHARED_OVERRIDES_USER ? "acl" : "config");
+}
+
+void apply_at_start_of_table(struct shared_driver *d, bool is_startup)
+{
+    shared_table_each(shared_table(d->machine), queue_entry, d);
+    if (!is_startup)
+        return;
+    apply_all(d, &d->unapplied, true);
+    shared_driver_findings(d->node, log_override, NULL);
+}
+
+static void apply_if_user(void *driver, const struct shared_entry *e)
+{
+    if (e->key.p[0] == KEY_USER)
+        apply_user(driver, e->key);
+}
+
+void apply_users_again(struct shared_driver *d)
+{
+    LIST_EACH_SAFE(&d->failures, at) {
+        struct failure *f = LIST_ITEM(at, struct failure, in_failures);
+        if (f->key.p[0] != KEY_DIRECTIVE)
+            free_failure(f);
+    }
+    shared_table_each(shared_table(d->machine), apply_if_user, d);
+}
+
+void apply_done(struct shared_driver *d)
+{
+    LIST_EACH_SAFE(&d->failures, at)
+        free_failure(LIST_ITEM(at, struct failure, in_failures));
+    buf_done(&d->unapplied);
+    buf_done(&d->postponed);
+}
+
+/* ---- before the node exists ---- */
+
+/* requirepass waits for the driver, which must first see the user `default` as the files define it. */
+static void preset_entry(void *config, const struct shared_entry *e)
+{
+    const struct config_row *row = e->key.p[0] == KEY_DIRECTIVE ? shareable_row(config, name_in(e->key)) : NULL;
+    if (row && e->kind == SHARED_VALUE && strcmp(row->name, "requirepass") != 0 &&
+        !files_edit_directive(config, row, e))
+        (void)config_preset(config, row, e->value);
+}
+
+void shared_driver_preset(struct config *config, const struct options *o)
+{
+    const struct cluster_settings *s = &o->cluster;
+    if (!s->enabled || o->sentinel || !((s->secret[0] && strcmp(s->secret, "none") != 0) || s->secret_file[0]))
+        return;
+    struct buf path = BUF_INIT(BUF_UNLIMITED);
+    table_file_path(o, &path);
+    struct shared *machine = shared_new(0, NULL, NULL);
+    table_file_read(buf_cstr(&path), machine, false);
+    shared_table_each(shared_table(machine), preset_entry, config);
+    shared_free(machine);
+    buf_done(&path);
+}

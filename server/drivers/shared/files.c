@@ -1,0 +1,352 @@
+/* What this node's own files say, and when that wins against the table.
+ *
+ * An entry overrides the files, unless they have been edited since it was made. The entry's note therefore records what
+ * they said then. A restored file looks like an edit too, so passwords and users win only from a place where the server
+ * never saves them, and never bring back a user or password that a shared change has removed. */
+#include "server/drivers/shared/inner.h"
+
+#include <stdlib.h>
+
+#include "common/log.h"
+#include "common/memory/alloc.h"
+#include "common/xxh3.h"
+#include "server/base/options.h"
+#include "server/clients/acl.h"
+
+/* The note of a user: one of these, followed by the line if it is external. */
+enum { NOTE_EXTERNAL = 'e', NOTE_OTHER = 'o' };
+
+/* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added. */
+struct directive_note {
+    uint64_t started_with, saved; /* digests, little-endian */
+};
+
+bool line_next_word(struct bytes *line, struct bytes *ret_word)
+{
+    while (line->n && line->p[0] == ' ')
+        *line = name_in(*line);
+    const char *end = line->n ? memchr(line->p, ' ', line->n) : NULL;
+    *ret_word = bytes_of(line->p, end ? (size_t)(end - line->p) : line->n);
+    *line = line->n ? bytes_of(line->p + ret_word->n, line->n - ret_word->n) : *line;
+    return ret_word->n > 0;
+}
+
+/* It skips "user" and the name. */
+bool line_has_word(struct bytes line, struct bytes word)
+{
+    int index = 0;
+    for (struct bytes next; line_next_word(&line, &next); index++)
+        if (index >= 2 && bytes_eq(next, word))
+            return true;
+    return false;
+}
+
+/* ---- the users in the files ---- */
+
+static int compare_name(const void *name, const void *user)
+{
+    return bytes_cmp(*(const struct bytes *)name, ((const struct file_user *)user)->name);
+}
+
+static struct file_user *find_user(const struct file_users *users, struct bytes name)
+{
+    return users->n ? bsearch(&name, users->v, users->n, sizeof(*users->v), compare_name) : NULL;
+}
+
+const struct file_user *files_user(const struct shared_driver *d, struct bytes name)
+{
+    return find_user(&d->users, name);
+}
+
+bool files_have(void *driver, struct bytes key)
+{
+    return key.p[0] == KEY_USER && files_user(driver, name_in(key));
+}
+
+static void locate_users(struct shared_driver *d)
+{
+    const struct config *config = node_config(d->node);
+    struct config_origin password = config_origin(config, config_find(config, BYTES("requirepass")));
+    struct file_user *u = find_user(&d->users, BYTES("default"));
+    if (!u->file)
+        *u = (struct file_user){ u->name, u->line, password.is_given && !password.in_main_file, password.file,
+                                 password.line };
+    for (int i = 0; i < config_line_count(config); i++) {
+        const struct config_line *line = config_line_at(config, i);
+        u = bytes_is(line->argv[0], "user") ? find_user(&d->users, line->argv[1]) : NULL;
+        const char *file = line->in_main_file || line->in_include ? line->file : NULL;
+        if (u)
+            *u = (struct file_user){ u->name, u->line, !line->in_main_file, file, file ? line->number : 0 };
+    }
+}
+
+/* The server cannot save over an external definition, so that one stays. */
+static void keep_external(struct file_users *users, const struct file_users *old)
+{
+    for (const struct file_user *u = old->v; u < old->v + old->n; u++) {
+        if (!u->is_external || (u->file && find_user(users, u->name)))
+            continue;
+        struct file_user *now = find_user(users, u->name);
+        if (!now) {
+            for (now = users->v + users->n++; now > users->v && bytes_cmp(now[-1].name, u->name) > 0; now--)
+                *now = now[-1];
+        }
+        *now = *u;
+        now->name = arena_copy(&users->arena, u->name);
+        now->line = arena_copy(&users->arena, u->line);
+    }
+}
+
+/* The files have just been read or written, and have the current users. */
+static void copy_users(struct shared_driver *d, const char *file)
+{
+    const struct acl *acl = node_acl(d->node);
+    struct file_users old = d->users;
+    struct file_users *users = &d->users;
+    *users = (struct file_users){ .v = mem_alloc((acl_count(acl) + old.n) * sizeof(*users->v)), .n = acl_count(acl) };
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    for (size_t i = 0; i < users->n; i++) {
+        buf_clear(&line);
+        acl_user_text(acl_at(acl, i), &line);
+        users->v[i] = (struct file_user){ .name = arena_copy(&users->arena, bytes_of_str(acl_at(acl, i)->name)),
+                                          .line = arena_copy(&users->arena, buf_bytes(&line)),
+                                          .file = file };
+    }
+    buf_done(&line);
+    if (old.n)
+        keep_external(users, &old);
+    mem_free(old.v);
+    arena_done(&old.arena);
+    d->files_have_changed = d->runs;
+}
+
+/* ---- notes ---- */
+
+static uint64_t digest_of(const struct config *config, const struct config_row *row)
+{
+    struct config_origin origin = config_origin(config, row);
+    return origin.is_default ? 0 : htole64(xxh3(origin.value));
+}
+
+static uint64_t started_with(const struct shared_driver *d, const struct config_row *row)
+{
+    int i = 0;
+    while (config_row_at(node_config(d->node), i) != row)
+        i++;
+    return d->started_with[i];
+}
+
+static const struct config_row *row_of(const struct shared_driver *d, const struct shared_entry *e)
+{
+    return e->key.p[0] == KEY_DIRECTIVE ? shareable_row(node_config(d->node), name_in(e->key)) : NULL;
+}
+
+static void renew_note(struct shared_driver *d, const struct shared_entry *e)
+{
+    struct buf note = BUF_INIT(BUF_UNLIMITED);
+    const struct config_row *row = row_of(d, e);
+    const struct file_user *u = e->key.p[0] == KEY_USER ? files_user(d, name_in(e->key)) : NULL;
+    if (e->kind == SHARED_VALUE && row) {
+        const struct directive_note digests = { started_with(d, row), digest_of(node_config(d->node), row) };
+        (void)buf_append(&note, bytes_of(&digests, sizeof(digests)));
+    } else if (e->kind == SHARED_VALUE && e->key.p[0] == KEY_USER) {
+        (void)buf_append_char(&note, u && u->is_external ? NOTE_EXTERNAL : NOTE_OTHER);
+        (void)buf_append(&note, u && u->is_external ? u->line : BYTES(""));
+    }
+    shared_set_note(d->machine, e->key, buf_bytes(&note));
+    buf_done(&note);
+}
+
+void files_note_entry(struct shared_driver *d, const struct shared_entry *e)
+{
+    if (!e->note.n || e->kind != SHARED_VALUE)
+        renew_note(d, e);
+}
+
+static void note_saved(void *driver, const struct shared_entry *e)
+{
+    struct shared_driver *d = driver;
+    const struct config_row *row = row_of(d, e);
+    struct directive_note note;
+    if (!row || e->note.n != sizeof(note))
+        return;
+    memcpy(&note, e->note.p, sizeof(note));
+    note.saved = digest_of(node_config(d->node), row);
+    shared_set_note(d->machine, e->key, bytes_of(&note, sizeof(note)));
+}
+
+/* While the table is not in use, changes bypass it. Saving them then counts as an edit. */
+static void on_rewritten(void *driver)
+{
+    struct shared_driver *d = driver;
+    if (!node_options(d->node)->client.aclfile[0])
+        copy_users(d, config_file(node_config(d->node)));
+    if (d->runs && shared_is_active(d->machine))
+        shared_table_each(shared_table(d->machine), note_saved, d);
+}
+
+static void on_acl_file_synced(void *driver, bool loaded)
+{
+    struct shared_driver *d = driver;
+    copy_users(d, node_options(d->node)->client.aclfile);
+    if (loaded && d->runs && shared_is_active(d->machine))
+        apply_users_again(d);
+}
+
+/* ---- edits ---- */
+
+bool files_edit_directive(const struct config *config, const struct config_row *row, const struct shared_entry *e)
+{
+    struct directive_note note;
+    if (e->kind != SHARED_VALUE || e->note.n != sizeof(note))
+        return false;
+    memcpy(&note, e->note.p, sizeof(note));
+    struct config_origin origin = config_origin(config, row);
+    bool may_win = strcmp(row->name, "requirepass") != 0 || (origin.is_given && !origin.in_main_file);
+    uint64_t digest = digest_of(config, row);
+    return may_win && digest != note.started_with && digest != note.saved;
+}
+
+/* Appends the user's new line without the passwords that a shared change has removed from the old one. */
+static bool merge_edited_user(struct bytes old, struct bytes edited, struct bytes shared, struct buf *ret_line)
+{
+    int index = 0;
+    for (struct bytes word; line_next_word(&edited, &word); index++) {
+        bool is_login = index >= 2 && (word.p[0] == '#' || bytes_is(word, "nopass"));
+        if (is_login && line_has_word(old, word) && !line_has_word(shared, word)) {
+            if (word.p[0] != '#')
+                return false;
+            continue;
+        }
+        (void)buf_append_str(ret_line, index ? " " : "");
+        (void)buf_append(ret_line, word);
+    }
+    return true;
+}
+
+/* An edit that leaves a line's passwords alone keeps the shared ones. */
+static void keep_shared_passwords(struct bytes old, struct bytes edited, struct bytes shared, struct buf *line)
+{
+    int index = 0;
+    for (struct bytes rest = edited, word; line_next_word(&rest, &word); index++)
+        if (index >= 2 && (word.p[0] == '#' || bytes_is(word, "nopass")) && !line_has_word(old, word))
+            return;
+    index = 0;
+    for (struct bytes word; line_next_word(&shared, &word); index++)
+        if (index >= 2 && word.p[0] == '#' && !line_has_word(old, word))
+            (void)buf_printf(line, " %.*s", (int)word.n, word.p);
+}
+
+static bool edits_user(struct shared_driver *d, const struct shared_entry *e, struct file_edit *ret)
+{
+    const struct file_user *u = files_user(d, name_in(e->key));
+    struct bytes old = e->note.n ? name_in(buf_bytes(&e->note)) : BYTES("");
+    if (e->kind != SHARED_VALUE || !e->note.n)
+        return false;
+    ret->kind = u ? SHARED_VALUE : SHARED_DELETED;
+    if (!u)
+        return old.n > 0;
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    bool wins = u->is_external && !bytes_eq(u->line, old) && merge_edited_user(old, u->line, e->value, &line);
+    if (wins)
+        keep_shared_passwords(old, u->line, e->value, &line);
+    wins = wins && acl_evaluate(node_acl(d->node), u->name, buf_bytes(&line), 0, NULL, &ret->value) == 0;
+    buf_done(&line);
+    return wins;
+}
+
+static void free_edit(struct file_edit *edit)
+{
+    list_remove(&edit->in_edits);
+    buf_done(&edit->key);
+    buf_done(&edit->value);
+    mem_free(edit);
+}
+
+static void find_edit(void *driver, const struct shared_entry *e)
+{
+    struct shared_driver *d = driver;
+    const struct config *config = node_config(d->node);
+    const struct config_row *row = row_of(d, e);
+    struct file_edit edit = { .key = BUF_INIT(BUF_UNLIMITED), .value = BUF_INIT(BUF_UNLIMITED), .version = e->version };
+    if (row && files_edit_directive(config, row, e)) {
+        (void)buf_append(&edit.value, config_origin(config, row).value);
+    } else if (e->key.p[0] != KEY_USER || !edits_user(d, e, &edit)) {
+        buf_done(&edit.value);
+        return;
+    }
+    (void)buf_append(&edit.key, e->key);
+    struct file_edit *kept = mem_dup(&edit, sizeof(edit));
+    list_push_back(&d->edits, &kept->in_edits);
+}
+
+void files_find_edits(struct shared_driver *d)
+{
+    shared_table_each(shared_table(d->machine), find_edit, d);
+}
+
+/* A change that this node missed while it was down wins against the edit. */
+const struct file_edit *files_edit_of(struct shared_driver *d, const struct shared_entry *e)
+{
+    LIST_EACH(&d->edits, at) {
+        const struct file_edit *edit = LIST_ITEM(at, struct file_edit, in_edits);
+        if (bytes_eq(buf_bytes(&edit->key), e->key))
+            return edit->version == e->version ? edit : NULL;
+    }
+    return NULL;
+}
+
+static void publish(struct shared_driver *d, const struct file_edit *edit)
+{
+    struct bytes key = buf_bytes(&edit->key);
+    struct bytes value = buf_bytes(&edit->value);
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    if (e && e->version == edit->version && e->kind == SHARED_VALUE &&
+        (edit->kind != e->kind || !bytes_eq(value, e->value))) {
+        struct bytes name = key.p[0] == KEY_USER ? log_user_bytes(name_in(key)) : name_in(key);
+        log_notice("This node's configuration has changed the %s %.*s, which replaces the shared one on all nodes.",
+                   key.p[0] == KEY_USER ? "user" : "setting", (int)name.n, name.p);
+        driver_give(d, (struct shared_event){ .kind = SHARED_AMEND, .edit = { key, value, edit->kind } });
+        e = shared_table_find(shared_table(d->machine), key);
+    }
+    if (e)
+        renew_note(d, e);
+    apply_later(d, key);
+}
+
+void files_publish_edits(struct shared_driver *d)
+{
+    LIST_EACH(&d->edits, at)
+        publish(d, LIST_ITEM(at, struct file_edit, in_edits));
+    files_forget_edits(d);
+}
+
+void files_forget_edits(struct shared_driver *d)
+{
+    LIST_EACH_SAFE(&d->edits, at)
+        free_edit(LIST_ITEM(at, struct file_edit, in_edits));
+}
+
+/* ---- life ---- */
+
+void files_init(struct shared_driver *d)
+{
+    struct config *config = node_config(d->node);
+    const char *aclfile = node_options(d->node)->client.aclfile;
+    d->started_with = mem_alloc((size_t)config_count(config) * sizeof(*d->started_with));
+    for (int i = 0; i < config_count(config); i++)
+        d->started_with[i] = digest_of(config, config_row_at(config, i));
+    copy_users(d, aclfile[0] ? aclfile : NULL);
+    locate_users(d);
+    config_on_rewrite(config, on_rewritten, d);
+    acl_on_file_synced(node_acl(d->node), on_acl_file_synced, d);
+}
+
+void files_done(struct shared_driver *d)
+{
+    config_on_rewrite(node_config(d->node), NULL, NULL);
+    acl_on_file_synced(node_acl(d->node), NULL, NULL);
+    mem_free(d->started_with);
+    mem_free(d->users.v);
+    arena_done(&d->users.arena);
+}

@@ -1,0 +1,19 @@
+/* What forwarding needs for shared users and settings. */
+#pragma once
+
+#include "server/gateway/hooks.h"
+
+struct sharing;
+
+/* Call this for each request while GATE_BEHIND is set. It may make the client wait, or return a handler that rejects
+ * the request. `cmd` may be NULL. */
+gateway_handler *sharing_hold(struct client *, const struct command_entry *cmd, int argc, const struct bytes *argv);
+
+/* A transaction runs CONFIG SET and ACL commands on the masters, so that its later commands see them. The gateway then
+ * makes them shared changes before it replies. */
+bool sharing_takes_from_exec(struct node *, const struct command_entry *, int argc, const struct bytes *argv);
+/* Call this before EXEC is forwarded. It returns NULL if the transaction has nothing to share. */
+struct sharing *sharing_new(struct client *, bool (*is_left_out)(const struct command_entry *));
+/* Takes the reply of EXEC. If it returns true, `done` gets that reply later, with the errors of failed changes. */
+bool sharing_begin(struct sharing *, struct bytes reply, void (*done)(void *ctx, struct bytes reply), void *ctx);
+void sharing_free(struct sharing *); /* accepts NULL */
