@@ -291,6 +291,9 @@ static const char help_balance[] =
     "connections. CLUSTER can also be a standalone server or a Sentinel. The exit status of diff is 3 if there\n" \
     "are differences.\n" \
     "\n" \
+    "With a cluster-secret, the cluster itself keeps a change, and needs only a majority of its voters for it.\n" \
+    "diff then also names the lines of the nodes' files that are overridden.\n" \
+    "\n" \
     "Options:\n" \
     "      --force               Make a change that deletes data, or stops writes, logins or replication.\n" \
     "      --skip-unreachable    Continue without the nodes that cannot be reached.\n" \
@@ -306,6 +309,7 @@ static const char help_config[] =
     "  get [PATTERN]...          Show the values of directives.\n"
     "  set NAME VALUE...         Set one or more directives.\n"
     "  set cluster-secret VALUE  Introduce or rotate the cluster secret without an outage. An empty value removes it.\n"
+    "  reset NAME...             Discard the shared values of directives, so that each node's files apply again.\n"
     "  sync                      Copy the directives that affect data or clients from the given node to the others.\n"
     "  save                      Save the current directives and users of each node.\n"
     SETTINGS_HELP;
@@ -319,6 +323,7 @@ static const char help_acl[] =
     "  list [PATTERN]...         Show the users, without their passwords.\n"
     "  setuser NAME [RULE]...    Create or change a user with the rules of ACL SETUSER.\n"
     "  deluser NAME...           Delete users.\n"
+    "  reset NAME...             Discard the shared changes of users, so that each node's files apply again.\n"
     "  sync                      Copy the users of the given node to the others, and delete their other users.\n"
     "  save                      Save the current users of each node.\n"
     SETTINGS_HELP;

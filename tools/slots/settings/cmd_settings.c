@@ -5,6 +5,7 @@
 #include "common/glob.h"
 #include "harm.h"
 #include "secrets.h"
+#include "sharing.h"
 #include "tools/slots/commands.h"
 
 enum { EXIT_DIFFERENT = 3 };
@@ -33,7 +34,7 @@ static void print_setting(const struct survey *s, struct bytes name)
     buf_done(&line);
 }
 
-static int show(const struct survey *s)
+static int show(const struct survey *s, bool has_findings)
 {
     const struct options *o = s->fleet->o;
     struct keyset shown = { 0 };
@@ -56,6 +57,11 @@ static int show(const struct survey *s)
         for (size_t i = 0; i < shown.n; i++)
             survey_json(s, shown.items[i].key, &j);
         json_end_array(&j);
+        if (has_findings) {
+            json_array(&j, "findings");
+            sharing_print_findings(s->fleet, s->kind, &j);
+            json_end_array(&j);
+        }
         json_end_object(&j);
         json_print(&j, stdout);
     } else if (!shown.n) {
@@ -63,6 +69,8 @@ static int show(const struct survey *s)
     }
     for (size_t i = 0; !o->json && i < shown.n; i++)
         print_setting(s, shown.items[i].key);
+    if (has_findings && !o->json)
+        sharing_print_findings(s->fleet, s->kind, NULL);
     keyset_clear(&shown);
     return different ? EXIT_DIFFERENT : 0;
 }
@@ -161,7 +169,8 @@ static bool is_removed_already(const struct survey *s, struct member *m, const c
     return true;
 }
 
-static bool send_change(const struct survey *s, struct member *m)
+/* With `sharing`, the member makes the change for all nodes. */
+static bool send_change(const struct survey *s, struct member *m, const struct sharing *sharing)
 {
     const struct options *o = s->fleet->o;
     bool user = s->kind == SETTING_USER, deletes = o->action == ACTION_DELETE;
@@ -177,6 +186,8 @@ static bool send_change(const struct survey *s, struct member *m)
         if (deletes || (user ? i == 0 : i % 2 == 0))
             describe_change(s, m, i);
     }
+    if (sharing)
+        return sharing_send(sharing, n, words);
     return o->dry_run || member_try_words(m, n, words) || member_failed(m);
 }
 
@@ -206,7 +217,7 @@ static bool change_nodes(const struct survey *s, bool undo, bool changed[])
             if (undo)
                 (void)copy_from(s, i, f->members[i]);
             else if (!(f->o->action == ACTION_SYNC ? copy_from(s, change_source(f), f->members[i])
-                                                   : send_change(s, f->members[i])))
+                                                   : send_change(s, f->members[i], NULL)))
                 return false;
         }
     }
@@ -278,6 +289,63 @@ static bool all_have_answered(const struct survey *s)
     return true;
 }
 
+/* ---- Changing a cluster that shares its users and settings ---- */
+
+/* Whether the command is a change that the cluster makes itself. It fails if that holds only for a part. */
+static bool is_shared_change(const struct survey *s, const struct sharing *sharing)
+{
+    const struct options *o = s->fleet->o;
+    if (o->action == ACTION_RESET)
+        return sharing->through || fleet_fail(s->fleet, "there is nothing to reset, because users and settings are "
+                                                        "shared only while all nodes require a cluster-secret");
+    const char *own = NULL;
+    bool any = false;
+    for (int i = 0; i < o->nodes_n && (o->action == ACTION_SET || o->action == ACTION_DELETE); i += 2) {
+        bool is_shared = sharing_has(sharing, s->kind, bytes_of_str(o->nodes[i]));
+        own = is_shared ? own : o->nodes[i];
+        any |= is_shared;
+    }
+    if (any && own)
+        return fleet_fail(s->fleet, "%s belongs to each node, so set it separately from the shared directives", own);
+    return any;
+}
+
+/* Shares what `sync` copies, or, to undo a change, the directives that it has set. */
+static bool share_from(const struct survey *s, const struct sharing *sharing, int from)
+{
+    for (size_t i = 0; i < s->names.n; i++) {
+        struct bytes name = s->names.items[i].key;
+        char text[128];
+        (void)snprintf(text, sizeof(text), "%.*s", SHOW(name));
+        bool is_affected = s->kind == SETTING_USER || change_value(s, text).p;
+        if (s->fleet->o->action == ACTION_SYNC && is_affected && survey_differs(s, name, false))
+            progress_step("Copy %s from %s to all nodes", printable(text), s->fleet->members[from]->address);
+        else if (s->fleet->o->action == ACTION_SYNC || !is_affected)
+            continue;
+        if (sharing_has(sharing, s->kind, name) && !sharing_copy(sharing, s, from, name))
+            return false;
+    }
+    return true;
+}
+
+/* The nodes' links need no login, so only a directive can make them refuse connections. */
+static bool change_shared(const struct survey *s, const struct sharing *sharing)
+{
+    struct fleet *f = s->fleet;
+    if (f->o->action == ACTION_RESET)
+        return sharing_reset(sharing, s->kind);
+    bool checks = s->kind == SETTING_DIRECTIVE && !f->o->force && settings_accepts_connection(sharing->through);
+    if (!may_change(s) || !send_change(s, sharing->through, sharing))
+        return false;
+    if (!checks || settings_accepts_connection(sharing->through))
+        return true;
+    return share_from(s, sharing, member_index(sharing->through)) &&
+           fleet_fail(f, "after the change, %s refuses new connections. " HARM_FORCE ". All nodes have their previous "
+                         "settings", sharing->through->address);
+}
+
+/* ---- The command ---- */
+
 /* The next step may be a failover or a rollback, which need the change of the voters to be committed. */
 static void await_voters(struct fleet *f)
 {
@@ -303,6 +371,40 @@ static int set_secret(const struct options *o)
     return code;
 }
 
+static int change_each_node(const struct survey *s, const struct sharing *sharing)
+{
+    struct fleet *f = s->fleet;
+    bool ok = all_have_answered(s) && (f->o->action == ACTION_SAVE || may_change(s));
+    bool is_synced = ok && sharing->through && f->o->action == ACTION_SYNC;
+    if (is_synced) /* A copy that only the nodes' files had would be overridden at their next start. */
+        ok = share_from(s, sharing, change_source(f));
+    bool is_done = is_synced && s->kind == SETTING_USER;
+    ok = ok && (is_done || f->o->action == ACTION_SAVE || change(s));
+    int nodes = 0;
+    for (int i = 0; ok && i < s->n; i++) {
+        nodes += s->known[i];
+        if (s->known[i] && !is_done)
+            save(s, f->members[i]);
+    }
+    if (ok && f->sentinels && change_value(s, "requirepass").p)
+        progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
+    if (ok && change_value(s, "cluster-voter").p)
+        await_voters(f);
+    return progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
+}
+
+static int run(const struct survey *s, const struct sharing *sharing, bool reads)
+{
+    struct fleet *f = s->fleet;
+    if (reads && all_have_answered(s))
+        return show(s, sharing->through && f->o->action == ACTION_DIFF);
+    if (!reads && is_shared_change(s, sharing))
+        (void)change_shared(s, sharing);
+    else if (!fleet_error(f))
+        return change_each_node(s, sharing);
+    return progress_finish(fleet_error(f), "Done. The cluster shares this change with all its nodes.");
+}
+
 int cmd_settings(const struct options *o)
 {
     progress_start(o, true);
@@ -310,22 +412,15 @@ int cmd_settings(const struct options *o)
         return set_secret(o);
     struct fleet *f = fleet_new(o);
     struct survey s = { 0 };
+    struct sharing sharing = { 0 };
     bool reads = o->action == ACTION_DIFF || o->action == ACTION_SHOW;
     bool ok = fleet_open_any(f) && (reads || fleet_lock(f));
-    if (ok)
+    if (ok) {
+        sharing_find(&sharing, f);
         survey_take(&s, f, o->which == COMMAND_ACL ? SETTING_USER : SETTING_DIRECTIVE);
-    ok = ok && all_have_answered(&s) && (reads || o->action == ACTION_SAVE || (may_change(&s) && change(&s)));
-    int nodes = 0;
-    for (int i = 0; ok && !reads && i < s.n; i++) {
-        nodes += s.known[i];
-        if (s.known[i])
-            save(&s, f->members[i]);
     }
-    if (ok && !reads && f->sentinels && change_value(&s, "requirepass").p)
-        progress_warn("if the Sentinels use this password, also change their auth-pass with SENTINEL SET");
-    if (ok && !reads && change_value(&s, "cluster-voter").p)
-        await_voters(f);
-    int code = ok && reads ? show(&s) : progress_finish(fleet_error(f), "Done on %d node%s.", PLURAL(nodes));
+    int code = ok ? run(&s, &sharing, reads) : progress_finish(fleet_error(f), "Failed.");
+    sharing_done(&sharing);
     survey_done(&s);
     fleet_free(f);
     return code;

@@ -191,8 +191,10 @@ static bool set_and_save(struct member *m, const char *value)
 {
     if (m->fleet->o->dry_run)
         return true;
+    /* The shared users would otherwise be lost with the secret. */
+    bool saves_users = !value[0] && secrets_are_set(m) && !member_directive_is(m, "aclfile", "");
     return member_do(m, "CONFIG SET cluster-secret %s", value) && settings_save(m, SETTING_DIRECTIVE) &&
-           fleet_continues(m->fleet);
+           (!saves_users || settings_save(m, SETTING_USER)) && fleet_continues(m->fleet);
 }
 
 /* The node accepts whatever it did before, and whatever any node will have in the end. */

@@ -1,0 +1,442 @@
+"""With a cluster secret, users and settings belong to the cluster (docs/protocols/shared-table.md)."""
+
+import concurrent.futures
+import contextlib
+import os
+import pathlib
+import shutil
+import signal
+
+import pytest
+
+import secret_harness
+from cluster import Cluster
+from gateway_harness import frozen, key_on
+from harness import Closed, Error, encode, wait_until
+from network import private_network
+from secret_harness import form_shards
+from slots_tool import slots, slots_json
+
+pytestmark = pytest.mark.ouro_only
+
+ALL = ("~*", "+@all")
+
+
+def table_file(node):
+    return pathlib.Path(node.dir, "nodes.conf.shared")
+
+
+def status(node):
+    reply = node.cmd("CLUSTER", "SHARED")
+    return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
+
+
+def wait_current(*nodes):
+    wait_until(lambda: all(status(node)["state"] == b"current" for node in nodes), 30, what="the tables are current")
+
+
+def add_node(cluster, lines=(), args=(), users=None, **options):
+    """Starts a node without a password. `users` is the text of its ACL file."""
+    node = secret_harness.SecretNode(password=None, lines=["cluster-voter yes", *lines], args=args, **options)
+    if users is not None:
+        pathlib.Path(node.dir, "users.acl").write_text(users)
+        node.args += ["--aclfile", os.path.join(node.dir, "users.acl")]
+    cluster.nodes.append(node)
+    return node.start()
+
+
+@contextlib.contextmanager
+def shared_cluster(nodes=3, masters=1, args=lambda i: (), **options):
+    with Cluster(0) as cluster:
+        for i in range(nodes):
+            add_node(cluster, args=args(i), **options)
+        form_shards(cluster, masters)
+        wait_until(lambda: all(int(node.cluster_info()["cluster_voters"]) >= min(nodes, 3) for node in cluster.nodes), 30)
+        wait_current(*cluster.nodes)
+        yield cluster
+        for node in cluster.nodes:
+            kill(node)
+
+
+def kill(node):
+    node.may_die = True
+    node.stop(signal.SIGKILL)
+
+
+def restart(*nodes):
+    for node in nodes:
+        kill(node)
+    for node in nodes:
+        node.start()
+
+
+def change(node, *command):
+    with node.gateway(timeout=40) as c:
+        return c.cmd(*command)
+
+
+def logs_in(node, user, password):
+    """Asks the gateway, which must not answer before it has caught up."""
+    with secret_harness.GatewayNode.gateway(node) as c, contextlib.suppress(Closed):
+        return c.cmd("AUTH", user, password) == b"OK" and c.cmd("EXISTS", "key") in (0, 1)
+    return False
+
+
+def setting(node, name):
+    return node.cmd("CONFIG", "GET", name)[1]
+
+
+def users(node):
+    return node.cmd("ACL", "LIST")
+
+
+def doctor_notices(node, check):
+    return any(check in row and (b"pending" in row or b"found" in row) for row in node.cmd("DOCTOR", "CHECKS"))
+
+
+@pytest.fixture(scope="module")
+def three():
+    with shared_cluster() as cluster:
+        yield cluster.nodes
+
+
+def test_a_replica_that_was_down_has_all_changes_before_it_serves():
+    with shared_cluster(users="user default on nopass ~* &* +@all\nuser old on >pw ~* +@all\n") as cluster:
+        master, replica, absent = cluster.nodes
+        kill(absent)
+        assert change(replica, "ACL", "DELUSER", "old", "unknown") == 1
+        assert change(replica, "ACL", "SETUSER", "new", "on", ">pw", *ALL) == b"OK"
+        assert change(master, "CONFIG", "SET", "maxmemory", "100mb", "notify-keyspace-events", "Ex") == b"OK"
+        assert change(master, "CONFIG", "REWRITE") == b"OK" and change(master, "ACL", "SAVE") == b"OK"
+        assert "user new" in pathlib.Path(replica.dir, "users.acl").read_text()
+
+        with frozen(master), frozen(replica):
+            absent.start()
+            c = absent.gateway()
+            c.send(encode(["AUTH", "old", "pw"]) + encode(["SET", "key", "by old"]))
+            assert c.read() == b"OK"    # A login waits for a second, and a write until the node has caught up.
+        with c:
+            assert c.is_closed()
+        wait_current(absent)
+        assert change(master, "GET", "key") is None and not logs_in(absent, "old", "pw")
+        assert logs_in(absent, "new", "pw") and setting(absent, "maxmemory") == b"104857600"
+
+        restart(*cluster.nodes)
+        for node in cluster.nodes:
+            assert setting(node, "notify-keyspace-events") == b"xE" and node.cmd("ACL", "USERS") == [b"default", b"new"]
+            assert table_file(node).stat().st_mode & 0o777 == 0o600
+        assert "The shared deletion overrides 'user old' in %s" % absent.dir in absent.log()
+
+
+def test_a_frozen_replica_does_not_forward_the_writes_of_a_deleted_user(three):
+    master, _, replica = three
+    assert change(master, "ACL", "SETUSER", "sleeper", "on", ">pw", *ALL) == b"OK"
+    with replica.gateway() as c:
+        assert c.cmd("AUTH", "sleeper", "pw") == b"OK" and c.cmd("SET", "slept", 1) == b"OK"
+        with frozen(replica):
+            assert change(master, "ACL", "DELUSER", "sleeper") == 1
+            c.send(encode(["SET", "slept", 2]))
+        assert c.is_closed()
+    assert change(master, "GET", "slept") == b"1"
+
+
+def test_invalid_changes_have_no_effect_and_the_errors_of_one_server(three):
+    wait_current(*three)
+    before = [(users(node), setting(node, "maxmemory")) for node in three]
+    for command in (["CONFIG", "SET", "maxmemory", "1gb", "hz", "often"], ["CONFIG", "SET", "maxmemory", "1gb", "nothing", 1],
+                    ["CONFIG", "SET", "maxmemory", "1gb", "databases", 3], ["CONFIG", "SET", "hz", 1, "hz", 2],
+                    ["ACL", "SETUSER", "bad", "on", "+nothing"], ["ACL", "SETUSER", "a b"], ["ACL", "DELUSER", "x", "default"],
+                    ["ACL", "LOAD"]):
+        reply = change(three[1], *command)
+        assert isinstance(reply, Error) and reply == three[1].cmd(*command)
+    assert "belongs to each node" in str(change(three[1], "CONFIG", "SET", "maxmemory", "1gb", "replica-priority", 7))
+    assert [(users(node), setting(node, "maxmemory")) for node in three] == before
+
+
+def test_concurrent_changes_of_one_user_are_all_kept(three):
+    def add_patterns(i):
+        with three[i % 3].gateway(timeout=40) as c:
+            return [c.cmd("ACL", "SETUSER", "crowd", "~%d:%d" % (i, k)) for k in range(10)]
+    with concurrent.futures.ThreadPoolExecutor(6) as pool:
+        assert list(pool.map(add_patterns, range(6))) == [[b"OK"] * 10] * 6
+    wait_until(lambda: [line.count(b"~") for node in three for line in users(node) if b" crowd " in line] == [60] * 3)
+
+
+def test_a_local_change_lasts_until_a_restart_or_the_next_shared_change(three):
+    master, replica, _ = three
+    assert change(master, "CONFIG", "SET", "maxmemory-samples", 6) == b"OK"
+    wait_until(lambda: setting(replica, "maxmemory-samples") == b"6")
+    assert "maxmemory-samples" not in replica.info("server").get("config_unsaved", "")
+    replica.config_set("maxmemory-samples", 9)
+    assert change(master, "CONFIG", "SET", "hz", 11) == b"OK"
+    assert [setting(node, "maxmemory-samples") for node in three] == [b"6", b"9", b"6"]
+    assert change(replica, "CONFIG", "SET", "maxmemory-samples", 6) == b"OK" and setting(replica, "maxmemory-samples") == b"6"
+    replica.config_set("maxmemory-samples", 9)
+    assert replica.cmd("CONFIG", "REWRITE") == b"OK" and change(replica, "CONFIG", "SET", "hz", 10) == b"OK"
+    wait_until(lambda: b"hz" in table_file(replica).read_bytes())
+    replica.stop()
+    replica.start()
+    wait_current(*three)
+    assert [setting(node, "maxmemory-samples") for node in three] == [b"6"] * 3
+
+
+@pytest.mark.parametrize("gateway", [0, 1], ids=["master", "replica"])
+def test_a_transaction_shares_its_changes(gateway):
+    with shared_cluster() as cluster:
+        kill(cluster.nodes[2])
+        with cluster.nodes[gateway].gateway(timeout=40) as c:
+            replies = c.atomically(["SET", "key", 1], ["CLIENT", "SETNAME", "x"], ["CONFIG", "SET", "hz", 17],
+                                   ["CONFIG", "GET", "hz"], ["ACL", "SETUSER", "t", "on", ">a", ">b", "(~x +get)"],
+                                   ["ACL", "SETUSER", "t", "<a"], ["CONFIG", "SET", "hz", "bad"], ["ACL", "DELUSER", "none"])
+            assert "not allowed from script" in str(c.cmd("EVAL", "return redis.call('CONFIG', 'SET', 'hz', 1)", 0))
+        assert isinstance(replies.pop(6), Error) and replies == [b"OK"] * 3 + [[b"hz", b"17"], b"OK", b"OK", 0]
+        restart(*cluster.nodes)
+        wait_current(*cluster.nodes)
+        for node in cluster.nodes:
+            assert setting(node, "hz") == b"17" and users(node)[1].count(b"#") == users(node)[1].count(b"(") == 1
+
+
+def test_a_master_that_was_down_catches_up_before_it_serves_its_slots():
+    with shared_cluster(masters=3, lines=["user old on >pw ~* +@all", "cluster-require-full-coverage no"]) as cluster:
+        first, _, absent = cluster.nodes
+        with first.gateway() as c:
+            assert "only outside of MULTI" in str(c.atomically(["CONFIG", "SET", "hz", 17]))
+        kill(absent)
+        assert change(first, "ACL", "DELUSER", "old") == 1
+        with frozen(first), frozen(cluster.nodes[1]):
+            absent.start()
+            c = absent.raw()
+            assert c.cmd("AUTH", "old", "pw") == b"OK"
+        with c, pytest.raises((Closed, ConnectionError)):
+            while isinstance(c.cmd("SET", key_on(2), 1), Error):
+                pass
+        assert change(first, "GET", key_on(2)) is None and setting(absent, "hz") == b"10"
+
+
+def test_only_the_majority_of_a_partition_changes_users():
+    def own_address(i):
+        host = "127.0.0.%d" % (11 + i)
+        return ["--bind", "127.0.0.1", host, "--bind-source-addr", host, "--cluster-announce-ip", host,
+                "--cluster-node-timeout", 2000]
+    with private_network() as network, shared_cluster(args=own_address) as cluster:
+        master, _, alone = cluster.nodes
+        assert change(master, "ACL", "SETUSER", "old", "on", ">pw", *ALL) == b"OK"
+        others = ["127.0.0.1", "127.0.0.11", "127.0.0.12"]
+        network.cut([pair for other in others for pair in (("127.0.0.13", other), (other, "127.0.0.13"))])
+        assert change(master, "ACL", "DELUSER", "old") == 1
+        assert "nothing was changed" in str(change(alone, "ACL", "SETUSER", "old", ">another"))
+        with alone.gateway() as c:
+            assert c.cmd("AUTH", "old", "pw") == b"OK"
+            c.send(encode(["SET", "key", "by old"]))
+            network.heal()
+            assert c.is_closed(30)
+        wait_current(alone)
+        assert users(alone) == users(master) and change(alone, "GET", "key") is None
+
+
+def test_restored_damaged_and_new_nodes_let_no_deleted_user_or_password_in():
+    with shared_cluster() as cluster:
+        master, restored, damaged = cluster.nodes
+        for name in ("saved", "unsaved"):
+            assert change(master, "ACL", "SETUSER", name, "on", ">pw", *ALL) == b"OK"
+            assert name == "unsaved" or change(master, "CONFIG", "REWRITE") == b"OK"
+        wait_until(lambda: b"unsaved" in table_file(restored).read_bytes())
+        backup = {path: path.read_bytes() for path in (table_file(restored), pathlib.Path(restored.conf_path))}
+        assert change(master, "ACL", "DELUSER", "saved", "unsaved") == 2 and change(master, "CONFIG", "REWRITE") == b"OK"
+        wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [1] * 3, what="a mark is dropped")
+        assert change(master, "CONFIG", "SET", "requirepass", "new") == b"OK"
+        for node in cluster.nodes:
+            node.password = "new"
+
+        def rejoin(node):
+            node.start()
+            wait_until(lambda: logs_in(node, "default", "new") and node.cmd("ACL", "USERS") == [b"default"], 30)
+            assert not any(logs_in(node, *login) for login in (("saved", "pw"), ("unsaved", "pw"), ("default", "other")))
+
+        kill(restored)
+        for path, content in backup.items():
+            path.write_bytes(content)
+        rejoin(restored)
+        kill(damaged)
+        table_file(damaged).write_bytes(table_file(damaged).read_bytes()[:40] + b"damage")
+        rejoin(damaged)
+        assert "Can't read all shared users and settings from %s (it is damaged)" % table_file(damaged) in damaged.log()
+
+        new = add_node(cluster, lines=["user saved on >pw ~* +@all"])
+        new.meet(master)
+        wait_until(lambda: logs_in(new, "default", "new") and not logs_in(new, "default", "other"), 30)
+        assert not logs_in(new, "saved", "pw")
+
+
+def test_a_client_that_logs_in_before_a_node_has_caught_up_is_closed():
+    with shared_cluster() as cluster:
+        master, replica, absent = cluster.nodes
+        kill(absent)
+        assert change(master, "CONFIG", "SET", "requirepass", "new") == b"OK"
+        with frozen(master), frozen(replica):
+            absent.start()
+            c = absent.raw()
+            assert c.cmd("PING") == b"PONG"
+        with c:
+            assert c.is_closed(30)
+
+
+def test_a_node_that_cannot_save_enforces_the_change_and_reports_it(three):
+    def block_saves(node):
+        table_file(node).unlink(missing_ok=True)
+        table_file(node).mkdir()
+
+    master, first, second = three
+    block_saves(first)
+    try:
+        assert change(first, "ACL", "SETUSER", "unsaved", "on", ">pw", *ALL) == b"OK" and logs_in(first, "unsaved", "pw")
+        wait_until(lambda: doctor_notices(first, b"shared-failure"), 30)
+        block_saves(second)
+        assert str(change(master, "ACL", "DELUSER", "unsaved")).count("MISCONF") and not logs_in(second, "unsaved", "pw")
+    finally:
+        for node in (first, second):
+            shutil.rmtree(table_file(node), ignore_errors=True)
+    wait_until(lambda: not status(first)["failures"] and not status(second)["failures"] and table_file(first).is_file())
+
+
+def test_a_node_that_cannot_apply_a_setting_keeps_serving_and_reports_it(three):
+    master, replica, _ = three
+    blocker = pathlib.Path(replica.dir, "appendonlydir")
+    blocker.write_text("")
+    assert change(master, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+    wait_until(lambda: status(replica)["failures"])
+    assert "%s: Can't apply the shared setting appendonly" % replica.address in slots("config", master.address, "diff", code=3)
+    assert change(replica, "SET", "key", 1) == b"OK" and change(master, "CONFIG", "SET", "appendonly", "no") == b"OK"
+    wait_until(lambda: not status(replica)["failures"])
+    blocker.unlink()
+
+
+def test_the_tool_changes_resets_and_names_overridden_lines_while_a_node_is_down():
+    with shared_cluster(lines=["hz 12", "user app on >file ~* +@all"]) as cluster:
+        master, replica, absent = cluster.nodes
+        kill(absent)
+        slots("config", master.address, "set", "hz", 20)
+        slots("acl", master.address, "setuser", "app", "resetpass", ">shared")
+        slots("acl", master.address, "setuser", "other", "on")
+        slots("acl", master.address, "deluser", "other")
+        assert "unreachable" in slots("config", master.address, "set", "replica-priority", 5, code=1)
+        absent.start()
+        wait_current(absent)
+        assert setting(absent, "hz") == b"20" and logs_in(absent, "app", "shared") and users(absent) == users(master)
+        assert "separately" in slots("config", master.address, "set", "hz", 30, "replica-priority", 5, code=1)
+
+        line = "The shared value overrides 'hz' in %s, line 3" % replica.conf_path
+        assert "%s: %s" % (replica.address, line) in slots("config", master.address, "diff")
+        assert len(slots_json("acl", master.address, "diff")[-1]["findings"]) == 3
+        wait_until(lambda: doctor_notices(replica, b"shared-override"), 30)
+        restart(replica)
+        assert line in replica.log() and "overrides 'user app' in %s, line 4" % replica.conf_path in replica.log()
+
+        assert master.cmd("ACL", "SETUSER", "local", "on") == b"OK"
+        slots("acl", master.address, "sync", "--force")
+        slots("config", master.address, "reset", "hz")
+        slots("acl", master.address, "reset", "app")
+        assert "not a directive that the cluster shares" in slots("config", master.address, "reset", "port", code=1)
+        restart(absent)
+        wait_current(*cluster.nodes)
+        for node in cluster.nodes:
+            assert setting(node, "hz") == b"12" and logs_in(node, "app", "file") and b"local" in node.cmd("ACL", "USERS")
+
+
+def test_acl_load_returns_all_nodes_to_their_files():
+    with shared_cluster(users="user app on >first ~* +@all\n") as cluster:
+        master, replica, absent = cluster.nodes
+        assert change(master, "ACL", "SETUSER", "app", ">shared") == change(master, "ACL", "SETUSER", "extra") == b"OK"
+        assert master.cmd("ACL", "LOAD") == b"OK" and logs_in(master, "app", "shared")
+        pathlib.Path(replica.dir, "users.acl").write_text("user app +nothing\n")
+        assert "no change" in str(change(replica, "ACL", "LOAD")) and logs_in(master, "app", "shared")
+        for node in cluster.nodes:
+            pathlib.Path(node.dir, "users.acl").write_text("user app on >second ~* +@all\n")
+        kill(absent)
+        assert change(replica, "ACL", "LOAD") == b"OK"
+        absent.start()
+        wait_current(*cluster.nodes)
+        for node in cluster.nodes:
+            assert node.cmd("ACL", "USERS") == [b"app", b"default"]
+            assert logs_in(node, "app", "second") and not logs_in(node, "app", "shared")
+
+
+def test_an_edited_value_wins_but_brings_back_no_deleted_password():
+    def edit(node, old, new):
+        kill(node)
+        path = pathlib.Path(node.conf_path)
+        path.write_text(path.read_text().replace(old, new))
+        node.start()
+        wait_current(node)
+
+    def restart_with_user(node, *passwords):
+        kill(node)
+        node.args[node.args.index("--user"):] = ["--user", "chart", "on", *passwords, *ALL]
+        node.start()
+
+    with shared_cluster(lines=["hz 12", "user app on >first ~* +@all"],
+                        args=lambda i: ["--user", "chart", "on", ">first", *ALL]) as cluster:
+        master, replica, other = cluster.nodes
+        assert change(master, "CONFIG", "SET", "hz", 20) == b"OK"
+        for name in ("app", "chart"):
+            assert change(master, "ACL", "SETUSER", name, "<first", ">shared") == b"OK"
+        wait_until(lambda: all(b"uchart" in table_file(node).read_bytes() for node in cluster.nodes))
+
+        edit(replica, "hz 12", "hz 30")
+        wait_until(lambda: [setting(node, "hz") for node in cluster.nodes] == [b"30"] * 3)
+        edit(other, ">first", ">first >restored")
+        assert setting(other, "hz") == b"30" and logs_in(other, "app", "shared")
+        assert not logs_in(other, "app", "first") and not logs_in(other, "app", "restored")
+
+        restart_with_user(replica, ">first", ">second")
+        wait_until(lambda: all(logs_in(node, "chart", "second") for node in cluster.nodes), 30)
+        assert not any(logs_in(node, "chart", "first") for node in cluster.nodes)
+
+
+def test_sharing_needs_the_secret_on_all_nodes_and_ends_with_it():
+    with shared_cluster() as cluster:
+        master, replica, _ = cluster.nodes
+        assert change(master, "CONFIG", "SET", "hz", 20) == b"OK"
+        for node in cluster.nodes:
+            node.config_set("cluster-secret", secret_harness.SECRET + " none")
+            wait_until(lambda: all(status(other)["state"] == b"inactive" for other in cluster.nodes))
+        assert change(replica, "CONFIG", "SET", "maxmemory-samples", 7) == b"OK" and status(replica)["entries"] == 1
+        for node in cluster.nodes:
+            node.config_set("cluster-secret", "")
+        assert status(master)["state"] == b"off" and setting(master, "hz") == b"20" and not table_file(master).exists()
+        assert "hz" in master.info("server")["config_unsaved"].split(",")
+        assert "only while all its nodes require" in str(master.cmd("CLUSTER", "SHARED", "CONFIG", "SET", "hz", 1))
+
+
+def test_removing_the_secret_with_the_tool_saves_the_shared_users_and_settings():
+    with shared_cluster(users="user old on >pw ~* +@all\n") as cluster:
+        master = cluster.nodes[0]
+        assert change(master, "ACL", "DELUSER", "old") == 1 and change(master, "CONFIG", "SET", "hz", 20) == b"OK"
+        slots("config", master.address, "set", "cluster-secret", "")
+        restart(*cluster.nodes)
+        for node in cluster.nodes:
+            assert status(node)["state"] == b"off" and setting(node, "hz") == b"20" and node.cmd("ACL", "USERS") == [b"default"]
+
+
+def test_a_reset_node_does_not_bring_its_users_into_another_cluster(three):
+    with shared_cluster(nodes=1) as cluster:
+        stranger = cluster.nodes[0]
+        assert change(three[0], "ACL", "SETUSER", "resident") == change(stranger, "ACL", "SETUSER", "stranger") == b"OK"
+        assert stranger.cmd("CLUSTER", "RESET", "HARD") == b"OK"
+        wait_until(lambda: status(stranger)["state"] == b"inactive")
+        stranger.meet(three[0])
+        wait_until(lambda: users(stranger) == users(three[0]), 30)
+        assert b"stranger" not in stranger.cmd("ACL", "USERS")
+        name = stranger.id()
+    for node in three:
+        node.cmd("CLUSTER", "FORGET", name)
+
+
+def test_cluster_shared_needs_the_permission_of_the_command(three):
+    assert change(three[0], "ACL", "SETUSER", "operator", "on", ">pw", "+cluster", "+config") == b"OK"
+    with three[0].raw() as c:
+        assert c.cmd("AUTH", "operator", "pw") == b"OK" and c.cmd("CLUSTER", "SHARED", "CONFIG", "SET", "hz", 10) == b"OK"
+        for words in (["ACL", "SETUSER", "operator", "+@all"], ["RESET", "USER", "default"]):
+            assert "NOPERM" in str(c.cmd("CLUSTER", "SHARED", *words))
+        for words in (["CONFIG"], ["CONFIG", "GET", "hz"], ["CONFIG", "SET", "port", 1], ["RESET"], ["RESET", "x", "y"]):
+            assert isinstance(c.cmd("CLUSTER", "SHARED", *words), Error)
