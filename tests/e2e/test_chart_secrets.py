@@ -2,6 +2,7 @@
 
 Each pod has its own copy of these files, because the kubelets update them at different times."""
 
+import base64
 import os
 import shutil
 import signal
@@ -181,6 +182,24 @@ def test_the_cluster_secret_changes_in_its_secret_while_a_pod_restarts(chart):
 
     chart.run("drain", FIXED, 1, 3, OLD_CLUSTER_SECRET="s", CLUSTER_SECRET_NAME="t", CLUSTER_SECRET=SECRET, REDISCLI_AUTH=OLD)
     assert [release.count_secrets(name) for name in NAMES] == [2] * 3
+
+
+def test_a_changed_value_wins_over_a_shared_setting(chart):
+    def everywhere(name, value):
+        wait_until(lambda: all(release.cmd(pod, "CONFIG", "GET", name)[1] == value for pod in NAMES), 60, what=name)
+
+    release = Release(chart, SECRET)
+    wait_until(lambda: release.cmd(FIRST, "CLUSTER", "SHARED", "CONFIG", "SET", "timeout", 1000, "maxmemory", 200_000_000,
+                                   "slowlog-max-len", 7, "hz", 20) == b"OK", 60)
+    chart.config += "timeout 2000\n"
+    release.create(THIRD, secret=SECRET)
+    everywhere("timeout", b"2000")
+
+    config = chart.config.replace("dir /data", "slowlog-max-len 9")
+    chart.run("drain", FIXED, 1, 3, CONFIG=base64.b64encode(config.encode()), CACHE="true", OLD_MEMORY="1", MEMORY="300000000",
+              REDISCLI_AUTH=OLD)
+    for name, value in ("maxmemory", b"300000000"), ("slowlog-max-len", b"128"), ("hz", b"20"):
+        everywhere(name, value)
 
 
 def test_a_pod_drops_the_secret_of_an_upgrade_that_was_abandoned_after_its_hook(chart):
