@@ -5,6 +5,7 @@
  * the client's state cannot change while it has requests in flight. */
 #include "server/gateway/inner.h"
 
+#include "common/keyslot.h"
 #include "server/base/stats.h"
 #include "server/clients/acl.h"
 #include "server/clients/clients.h"
@@ -14,6 +15,8 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
+#include "server/request/ahead.h"
+#include "server/request/client_input.h"
 #include "server/request/gates.h"
 
 static size_t memory(const struct client *c)
@@ -114,6 +117,40 @@ void fronts_close_finished(struct gateway *g)
     }
 }
 
+static bool is_remote(const struct client *c, int slot)
+{
+    return slot >= 0 && !cluster_serves(node_served(c->node), (unsigned)slot);
+}
+
+/* What begins with two local keys probably has only local ones, so front_intercept decides about it. */
+static bool may_become_bundle(struct client *c, const struct gateway_request *r)
+{
+    struct gateway_request next;
+    if (r->slot >= 0)
+        return dispatch_peek(node_dispatch(c->node), 1, &next) && (is_remote(c, r->slot) || is_remote(c, next.slot));
+    return r->cmd && r->cmd->row->merge == MERGE_BY_KEY && r->argc > 2 &&
+           (is_remote(c, (int)key_slot(r->argv[1])) || is_remote(c, (int)key_slot(r->argv[2]))) &&
+           front_may_pipeline(c, r);
+}
+
+static bool bundles_early(struct client *c, const struct gateway_request *r)
+{
+    const struct front *f = client_extra(c);
+    if (f->watches_in_multi || !may_become_bundle(c, r) || !channel_has_room(gateway_channel_of(c), false) ||
+        !front_bundle(c, r))
+        return false;
+    c->flags = (c->flags & ~(unsigned)CLIENT_DIRECT) | CLIENT_FORWARDING;
+    return true;
+}
+
+static void on_input(void *client, struct bytes in)
+{
+    struct client *c = client;
+    client_input(c, in);
+    if (c->gathered && c->kind == &front_kind && !node_gateway(c->node)->serves_all)
+        dispatch_offer(node_dispatch(c->node), c, bundles_early);
+}
+
 void *gateway_accept(struct gateway *g, struct conn *conn, struct listener *listener)
 {
     struct client *c = clients_opened(node_clients(g->node), conn, listener, &front_kind);
@@ -122,6 +159,7 @@ void *gateway_accept(struct gateway *g, struct conn *conn, struct listener *list
     client_set_id(c, gateway_new_client_id(g->node));
     *(struct front *)client_extra(c) = (struct front){ .client = c, .conn = conn };
     g->front_handler = *conn_handler(conn);
+    g->front_handler.input = on_input;
     g->front_handler.input_ended = on_input_ended;
     conn_set_handler(conn, &g->front_handler);
     g->used = true;

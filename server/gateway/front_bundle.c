@@ -276,7 +276,7 @@ static bool is_lone_mget(const struct client *c, const struct gateway_channel *c
     struct gateway_request next;
     return q->cmd->row->merge == MERGE_BY_KEY && q->argc - 1 <= BUNDLE_COMMANDS_MAX && !ch->queue.first &&
            !(dispatch_peek(node_dispatch(c->node), 1, &next) && next.cmd && next.cmd->row->keys.first) &&
-           !monitors_any(node_monitors(c->node)) && command_is(q->cmd, "mget");
+           !monitors_any(node_monitors(c->node)) && command_is(q->cmd, "mget") && !gateway_has_one_shard(ch->gateway);
 }
 
 bool front_bundle(struct client *c, const struct gateway_request *q)

@@ -8,6 +8,7 @@
 #include "server/gateway/inner.h"
 
 #include "cluster/gateway/bundle.h"
+#include "cluster/gateway/changes.h"
 #include "common/memory/alloc.h"
 #include "common/sizes.h"
 #include "server/gateway/claims.h"
@@ -83,8 +84,10 @@ static void begin(struct session *s, struct session_bundle *b)
     b->reply_limit = least(limit + 1, has_claims(b) ? CLAIMED_BYTES_MAX : REPLY_BYTES);
     b->fence_resets = io_stats(node_io(s->client->node))->fence_resets;
     b->has_stopped = s->refusing || s->invalid || (s->client->flags & CLIENT_TRACKING);
-    if (has_claims(b))
-        read_set_init(&b->reads, s->client->node);
+    if (!has_claims(b))
+        return;
+    read_set_init(&b->reads, s->client->node);
+    (void)buf_reserve(&b->reads.keys, b->header.commands * sizeof(struct changes_key));
 }
 
 /* The keys of earlier pieces count as read now if they have not changed in between. */

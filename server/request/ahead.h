@@ -1,10 +1,15 @@
-/* Lets the gateway handle several gathered requests of one client at once. These functions may be called only inside
- * gateway_intercept. A distance counts from the request that it is asked about, which has the distance 0. */
+/* Lets the gateway handle several gathered requests of one client at once. A function with a distance may be called
+ * only while the gateway is asked about a request, by gateway_intercept or dispatch_offer. That request has the
+ * distance 0. */
 #pragma once
 
 #include "server/request/upcalls.h"
 
 struct dispatch;
+
+/* Offers the requests that a client has just gathered before their keys are prefetched, which would be wasted on keys
+ * of other nodes. If `takes` returns true, it has the effect of GATEWAY_TAKEN, and the next request is offered. */
+void dispatch_offer(struct dispatch *, struct client *, bool (*takes)(struct client *, const struct gateway_request *));
 
 /* Returns false unless the request is the same client's. All nearer ones must be, too. */
 bool dispatch_peek(const struct dispatch *, unsigned distance, struct gateway_request *ret_request);

@@ -608,6 +608,31 @@ static unsigned end_taken(struct dispatch *d, struct request *r)
     return n;
 }
 
+void dispatch_offer(struct dispatch *d, struct client *client,
+                    bool (*takes)(struct client *, const struct gateway_request *))
+{
+    if (d->running || client->gathered > d->n || (client->flags & (CLIENT_HELD | CLIENT_STASHING)) ||
+        client_is_closing(client))
+        return;
+    struct request *const end = d->queue + d->n, *const first = end - client->gathered, *r = first;
+    for (const struct request *each = first; each < end; each++)
+        if (each->client != client) /* It has earlier requests in the queue. */
+            return;
+    while (r < end && !client_is_closing(client)) {
+        const struct gateway_request request = describe(r);
+        d->asked.fetched = d->asked.request = r;
+        d->asked.taken = 1;
+        if (!takes(client, &request))
+            break;
+        client->gathered--;
+        r += end_taken(d, r);
+    }
+    if (r == first)
+        return;
+    memmove(first, r, (size_t)(end - r) * sizeof(*r));
+    d->n -= (uint32_t)(r - first);
+}
+
 /* ---- one request ---- */
 
 void dispatch_call_planned(struct dispatch *d, const struct request *r, void (*handler)(struct call *))
