@@ -8,6 +8,7 @@ import time
 
 import checks
 import nodes
+import sharing
 import tool
 from base import LOGS, WORK, Failure, now, spawn, wait_until_none
 from clients import owner
@@ -197,7 +198,22 @@ def roll(drill, event):
     server.join()
 
 
+def shared_settings(drill, event):
+    number = next(NUMBERS)
+    drill.command_started.set()
+    revoked = sharing.change_users(drill, "rotating%d" % number)
+    operate(drill, event, "config", seed(drill), "set", "slowlog-max-len", 200 + number)
+    operate(drill, event, "acl", seed(drill), "setuser", "reports%d" % number, "on", ">reports-password", "~*", "+@read")
+    secret = "rotated-secret-of-the-cluster-%d" % number
+    operate(drill, event, "config", seed(drill), "set", "cluster-secret", secret)
+    drill.deployment.rotated_secret = "cluster-secret %s\n" % secret
+    sharing.check_agreement(drill, revoked, "slowlog-max-len", 200 + number)
+
+
 def settings(drill, event):
+    if drill.deployment.layout.conditions.access == "secret":
+        shared_settings(drill, event)
+        return
     number = next(NUMBERS)
     operate(drill, event, "config", seed(drill), "set", "slowlog-max-len", 200 + number)
     operate(drill, event, "acl", seed(drill), "setuser", "reports%d" % number, "on", ">reports-password", "~*", "+@read")

@@ -94,6 +94,7 @@ class Deployment:
         self.operator_host = Host("operator", 9, 1, layout.conditions.uptime)
         self.nodes, self.former_nodes = [], []
         self.changed_settings = ""      # Unlike add, ensure leaves it to the operator to give these to new nodes.
+        self.rotated_secret = ""        # a line that every new node needs
         self.application = nodes.ADMIN if layout.conditions.access == "password" else APPLICATION
         self.crashed_tools = []
         network.build(self.hosts + [self.operator_host], network.ZONES if layout.conditions.network == "delay" else ())
@@ -111,7 +112,7 @@ class Deployment:
         for host in hosts:
             new.append(nodes.Node(self.build / "ouro-server", host, host.next_port))
             new[-1].only_votes = only_votes
-            new[-1].config.write_text(own_config(self.layout, new[-1]) + settings)
+            new[-1].config.write_text(own_config(self.layout, new[-1]) + self.rotated_secret + settings)
             host.next_port += 1
         self.nodes = self.nodes + new
         nodes.start(new)
