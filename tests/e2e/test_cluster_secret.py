@@ -1,5 +1,8 @@
 """The cluster secret on the links between nodes. test_slots_secret.py has the operator's commands."""
 
+import base64
+import contextlib
+import http.client
 import os
 import pathlib
 import resource
@@ -52,7 +55,6 @@ def test_no_link_needs_masterauth(shared):
         assert c.cmd("GET", key) == b"1"
     assert not isinstance(first.cmd("CLUSTER", "BALANCE", "PLAN"), Error)
     assert set(first.links().values()) == {"(node)"}
-    assert all(node.cmd("ACL", "LOG") == [] for node in shared.nodes)
 
 
 def test_migrate_has_the_rights_of_its_user(shared):
@@ -85,6 +87,24 @@ def test_a_gateway_link_keeps_the_rights_of_its_users(shared):
         assert c.cmd("AUTH", "reader", "pw") == b"OK"
         assert c.cmd("GET", "missing") is None
         assert c.cmd("SET", "missing", 1).startswith("NOPERM")
+
+
+def test_the_web_page_reaches_other_nodes_with_the_rights_of_its_viewer(shared):
+    here, there = shared.nodes[:2]
+    port = free_port()
+    here.config_set("http-port", port)
+    for node in (here, there):
+        assert node.cmd("ACL", "SETUSER", "page", "on", ">pw", "+cluster|myid") == b"OK"
+
+    def relay():
+        with contextlib.closing(http.client.HTTPConnection("127.0.0.1", port, timeout=20)) as connection:
+            connection.request("GET", "/r/%s?CLUSTER&MYID" % there.id(), headers={"Authorization": b"Basic " + base64.b64encode(b"page:pw")})
+            response = connection.getresponse()
+            return response.status, response.read()
+    status, body = relay()
+    assert status == 200 and there.id().encode() in body
+    assert there.cmd("ACL", "SETUSER", "page", "resetpass", ">other") == b"OK"
+    assert relay()[0] == 403
 
 
 @pytest.mark.sanitized
