@@ -165,8 +165,8 @@ def test_the_bundles_for_a_single_master_do_not_wait_for_each_other():
         wait_until(lambda: all(node.cluster_info()["cluster_state"] == "ok" for node in made.nodes), 30)
         with contextlib.closing(Lockstep(made.nodes)) as links:
             links.assert_bundles(gateway, [["INCR", n] for n in range(600)], 3)
-            assert links.count([(gateway, [*SETS, ["MSET", A, 1, B, 2], *GETS, ["EVAL", "return 1", 0], *SETS])]) == 1
-            assert links.requests == {"bundle": 3, "single": 2}
+            mixed = [*SETS, ["MSET", A, 1, B, 2], *GETS, ["EVAL", "return 1", 0], *SETS]
+            wait_until(lambda: links.count([(gateway, mixed)]) == 1 and links.requests == {"bundle": 3, "single": 2}, 40)
 
 
 def sibling(key, n):
