@@ -519,7 +519,8 @@ static const struct doctor_check *find(const char *id)
                    { doctor_persistence_checks, PERSISTENCE_CHECKS }, { doctor_replication_checks, REPLICATION_CHECKS },
                    { doctor_cluster_checks, CLUSTER_CHECKS },         { doctor_client_checks, CLIENT_CHECKS },
                    { doctor_security_checks, SECURITY_CHECKS },       { doctor_sentinel_checks, SENTINEL_CHECKS },
-                   { doctor_strong_checks, STRONG_CHECKS },           { doctor_gateway_checks, GATEWAY_CHECKS } };
+                   { doctor_strong_checks, STRONG_CHECKS },           { doctor_gateway_checks, GATEWAY_CHECKS },
+                   { doctor_shared_checks, SHARED_CHECKS } };
     for (size_t g = 0; g < sizeof(groups) / sizeof(*groups); g++)
         for (int i = 0; i < groups[g].n; i++)
             if (strcmp(groups[g].checks[i].id, id) == 0)
