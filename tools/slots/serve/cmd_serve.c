@@ -71,7 +71,9 @@ static void serve(struct served *s, const struct options *o)
     bool resizes = s->shards != s->n || s->stable != s->n;
     if (resizes)
         progress_step("First change the number of shards to %d", s->shards);
-    if (o->dry_run || !serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)))
+    if (o->dry_run || (s->exists && !serve_lock_nodes(s)))
+        return;
+    if (!serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)))
         return;
     if ((s->gateways != s->saved_gateways && !serve_save_layout(s, "nodes")) || !serve_start(s))
         return;

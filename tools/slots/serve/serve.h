@@ -61,7 +61,9 @@ static inline int serve_count(const struct served *s)
 /* Enters DIR and locks it until the process ends. The nodes come from its layout, or from the options if it has none.
  */
 bool serve_open(struct served *, const struct options *);
-bool serve_create(struct served *); /* writes the files of a new cluster, atomically */
+/* If an earlier supervisor was killed, its nodes may still be shutting down. This waits for them. */
+bool serve_lock_nodes(struct served *);
+bool serve_create(struct served *); /* writes the files of a new cluster atomically, and calls serve_lock_nodes */
 bool serve_lay_out(struct served *, int shards, int first); /* sets `n` and the ports */
 bool serve_save_layout(struct served *, const char *directory);
 bool serve_check_ports(struct served *);
@@ -100,5 +102,5 @@ void serve_checkpoints_stop(struct served *); /* Call it when all nodes have exi
 /* ---- serve_nodes.c ---- */
 
 bool serve_start(struct served *);     /* returns when all nodes have loaded their data and reach each other */
-void serve_supervise(struct served *); /* restarts nodes that exit, until this process is interrupted */
+void serve_supervise(struct served *); /* restarts nodes that exit, until an interrupt or SHUTDOWN */
 bool serve_stop(struct served *);      /* returns when all nodes have saved their data and exited */

@@ -114,6 +114,31 @@ static bool lock_directory(struct served *s, const char *name)
     return SERVE_FAIL(s, "%s: %s", name, errno == EWOULDBLOCK ? "another ouro-slots is serving it" : strerror(errno));
 }
 
+static bool await_lock(struct served *s, int fd)
+{
+    enum { PORTS_WAIT_S = 2 };
+    progress_step("Wait for the nodes of the previous run to save their data and exit");
+    while (flock(fd, LOCK_EX | LOCK_NB) < 0) {
+        if (errno != EWOULDBLOCK || progress_interrupted())
+            return SERVE_FAIL(s, "nodes of the previous run are still running");
+        progress_sleep(0.02);
+    }
+    /* The kernel can release a process's ports a moment after its lock. */
+    for (double end = progress_now() + PORTS_WAIT_S; !serve_check_ports(s) && progress_now() < end;)
+        progress_sleep(0.02);
+    s->error[0] = '\0';
+    return true;
+}
+
+/* The nodes inherit the descriptor, so the lock lasts until the last of them has exited. */
+bool serve_lock_nodes(struct served *s)
+{
+    int fd = open("nodes", O_RDONLY | O_DIRECTORY);
+    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
+        return true;
+    return errno == EWOULDBLOCK ? await_lock(s, fd) : SERVE_FAIL(s, "cannot lock nodes: %s", strerror(errno));
+}
+
 bool serve_open(struct served *s, const struct options *o)
 {
     bool entered = (o->dry_run || mkdir(o->what, 0700) == 0 || errno == EEXIST) && chdir(o->what) == 0;
@@ -195,5 +220,5 @@ bool serve_create(struct served *s)
         if (!write_nodes_file(s, i, ids))
             return false;
     int error = serve_rename_directory(STAGING, "nodes");
-    return error >= 0 || SERVE_FAIL(s, "cannot rename " STAGING ": %s", strerror(-error));
+    return error >= 0 ? serve_lock_nodes(s) : SERVE_FAIL(s, "cannot rename " STAGING ": %s", strerror(-error));
 }
