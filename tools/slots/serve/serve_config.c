@@ -44,6 +44,8 @@ bool serve_write_generated(struct served *s, const struct served_node *node)
                           "cluster-databases 16\ncluster-require-full-coverage no\ninclude ");
     text_quote(&text, bytes_of_str(s->config[0] ? s->config : "/dev/null"));
     buf_append_str(&text, has_clients ? "" : "\ngateway-tls-port 0");
+    if (node >= s->nodes + s->n) /* Only one process can listen on each, so they are left to the master. */
+        buf_append_str(&text, "\nunixsocket \"\"\ngateway-unixsocket \"\"\nhttp-port 0");
     buf_printf(&text,
                "\ninclude local*.conf\n"
                "port %d\ncluster-port %d\ngateway-port %d\ngateway-reuse-port yes\n"
