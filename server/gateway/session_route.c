@@ -150,8 +150,13 @@ struct gateway_slots gateway_slots_of(struct client *c, const struct command_ent
 
 /* ---- refusals; these return true if they have refused the request ---- */
 
+static const char loading_error[] = "LOADING Redis is loading the dataset in memory";
+
+/* A restarted master also considers the cluster down while it loads, but plain clients know only LOADING. */
 static bool refuse_later(struct session *s, const char *error)
 {
+    if (error && (node_gates(s->client->node) & GATE_LOADING))
+        error = loading_error;
     session_refuse(s, FORWARD_LATER, error);
     return true;
 }
@@ -204,7 +209,7 @@ static bool refuses_for_state(struct session *s)
 {
     struct node *node = s->client->node;
     if (node_gates(node) & GATE_LOADING)
-        return refuse_later(s, "LOADING Redis is loading the dataset in memory");
+        return refuse_later(s, loading_error);
     if (!(node_gates(node) & GATE_STRONG))
         return false;
     struct buf error = BUF_INIT(BUF_UNLIMITED);
