@@ -18,7 +18,7 @@
 #include <stdint.h>
 
 /* "<ID of the System V segment> <index of the node>". Rename the variable whenever the layout changes. */
-#define SUPERVISION_VARIABLE "OURO_SUPERVISION_1"
+#define SUPERVISION_VARIABLE "OURO_SUPERVISION_2"
 
 /* These are in the parent of the nodes' directories. */
 #define CHECKPOINT_FILE  "checkpoint"
@@ -28,6 +28,10 @@
 #define RUNNING_CONFIG "running.conf" /* the configuration, with every change at run time */
 #define RUNNING_USERS  "running.acl"  /* the same for the users of an aclfile */
 #define SAVED_CONFIG   "saved.conf"   /* the result of CONFIG REWRITE */
+
+/* In a cluster with gateways, the nodes log in to each other with this name and supervision.password. It is not an ACL
+ * user, so no change of users or passwords can cut the gateways off from the data. */
+#define SUPERVISION_USER "(node)"
 
 enum { FILE_END_PREFIX_SIZE = 512 };
 
@@ -56,6 +60,8 @@ struct supervised_node {
 
 struct supervision {
     int n, first_port;
+    char password[33];     /* random, or "" without gateways */
+    _Atomic bool stopping; /* A client of the shared port has sent SHUTDOWN, so the master must not be restarted. */
     _Atomic uint64_t withdrawals, replaced; /* These are equal while a checkpoint exists and is not being withdrawn. */
     struct supervised_node nodes[]; /* The `n` masters are followed by any gateways, which use only `reaches_all`. */
 };

@@ -15,6 +15,7 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
+#include "server/loop/supervisor.h"
 #include "server/request/ahead.h"
 #include "server/request/client_input.h"
 #include "server/request/gates.h"
@@ -292,7 +293,9 @@ void gateway_forward(struct call *c)
 bool gateway_is_rejected(const struct command_entry *cmd)
 {
     enum command_routing routing = command_routing(cmd);
-    return routing == ROUTING_CLUSTER || routing == ROUTING_REJECTED || routing == ROUTING_MIGRATE;
+    if (routing == ROUTING_REJECTED) /* Behind the gateways of `ouro-slots serve`, one master is the whole server. */
+        return !supervisor_only_master() || !command_is(cmd, "shutdown");
+    return routing == ROUTING_CLUSTER || routing == ROUTING_MIGRATE;
 }
 
 void gateway_reject(struct call *c)
@@ -309,6 +312,9 @@ void gateway_reject(struct call *c)
                     "ERR The gateway port does not allow '%s', and the node's normal port (%d) has only one shard. "
                     "To back up the cluster, run ouro-slots backup",
                     c->cmd->full_name, o->net.port ? o->net.port : o->tls.port);
+    else if (supervisor_only_master())
+        resp_errorf(c->w, "ERR The gateway port does not allow '%s'. Use the master's normal port (%d)",
+                    c->cmd->full_name, supervisor_only_master());
     else
         resp_errorf(c->w, "ERR The gateway port does not allow '%s'. Use the node's normal port (%d)",
                     c->cmd->full_name, o->net.port ? o->net.port : o->tls.port);

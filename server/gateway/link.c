@@ -15,6 +15,7 @@
 #include "server/clients/acl.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/drivers/peer/secret_link.h"
+#include "server/loop/supervisor.h"
 #include "server/request/ahead.h"
 #include "server/request/dispatch.h"
 
@@ -324,10 +325,19 @@ static void offer_version(struct gateway_link *l, int version)
                  (struct bytes[]){ BYTES("CLUSTER"), BYTES("GATEWAY"), bytes_of(&digit, 1), me });
 }
 
+/* Returns false if there is no password to send. */
+static bool send_login(struct gateway_link *l)
+{
+    struct cluster_node_view v = view_of(l->peer);
+    if (!supervisor_password()[0] || !v.name || !supervisor_runs_node_at(v.ip, v.port))
+        return peer_auth_as_replica(conn_writer(l->conn, 2), l->peer->gateway->node);
+    peer_auth(conn_writer(l->conn, 2), BYTES(SUPERVISION_USER), bytes_of_str(supervisor_password()));
+    return true;
+}
+
 static void greet(struct gateway_link *l)
 {
-    bool logs_in = !secret_link_is_proven(l->proof);
-    l->greetings = 1 + (logs_in && peer_auth_as_replica(conn_writer(l->conn, 2), l->peer->gateway->node));
+    l->greetings = 1 + (!secret_link_is_proven(l->proof) && send_login(l));
     offer_version(l, FRAME_VERSION);
 }
 

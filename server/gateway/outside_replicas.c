@@ -29,9 +29,11 @@ static enum coverage coverage_of(const struct cluster *cluster)
 
 static void reject_without_copy(struct call *c)
 {
-    reply_error(c, supervisor_runs_gateway()
-                       ? "ERR A gateway has no copy of the data. Use the normal port of the master"
-                       : "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
+    if (supervisor_only_master())
+        resp_errorf(c->w, "ERR A gateway has no copy of the data. Use the master's normal port (%d)",
+                    supervisor_only_master());
+    else
+        reply_error(c, "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
 }
 
 static void reject_without_owner(struct call *c)

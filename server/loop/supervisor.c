@@ -3,6 +3,7 @@
 
 #include <errno.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/shm.h>
 
 #include "server/loop/process.h"
@@ -50,6 +51,28 @@ int supervisor_gateways(void)
 bool supervisor_runs_gateway(void)
 {
     return own && own >= shared->nodes + shared->n;
+}
+
+int supervisor_only_master(void)
+{
+    return gateways && shared->n == 1 ? shared->first_port : 0;
+}
+
+const char *supervisor_password(void)
+{
+    return own ? shared->password : "";
+}
+
+bool supervisor_runs_node_at(const char *ip, int port)
+{
+    return own && strcmp(ip, "127.0.0.1") == 0 && port >= shared->first_port &&
+           port < shared->first_port + (2 * shared->n) + gateways;
+}
+
+void supervisor_set_stopping(bool stopping)
+{
+    if (supervisor_only_master() && !supervisor_runs_gateway())
+        atomic_store(&shared->stopping, stopping);
 }
 
 void supervisor_wake(void)

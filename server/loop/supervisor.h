@@ -9,6 +9,10 @@ struct supervised_node *supervisor_state(void); /* NULL without a supervisor */
 int supervisor_nodes(void);    /* Returns the number of masters that share this host's memory, which is at least 1. */
 int supervisor_gateways(void); /* the number of gateways in front of them */
 bool supervisor_runs_gateway(void); /* This node is one of those. */
+int supervisor_only_master(void);   /* Returns its port if there are gateways and exactly one master, or else 0. */
+const char *supervisor_password(void); /* of SUPERVISION_USER, or "" */
+bool supervisor_runs_node_at(const char *ip, int port);
+void supervisor_set_stopping(bool); /* If this master then exits cleanly, the whole cluster stops. */
 void supervisor_wake(void);
 bool supervisor_has_checkpoint(void);
 int supervisor_withdraw_checkpoint(void); /* 0 or -errno */

@@ -11,6 +11,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/drivers/peer/secret.h"
+#include "server/loop/supervisor.h"
 #include "server/observe/agreement.h"
 
 static void find_other_limit(const struct cluster *c, struct doctor_facts *f)
@@ -46,7 +47,7 @@ static bool has_gateway(const struct options *o)
 static const char *try_own_login(struct node *node, struct doctor_facts *f)
 {
     bool replicates = f->replica || f->cluster_replicas > 0;
-    bool forwards = has_gateway(f->options) && f->cluster_nodes > 1;
+    bool forwards = has_gateway(f->options) && f->cluster_nodes > 1 && !supervisor_password()[0];
     struct peer_login login = peer_login_of(node);
     bool uses_certificate = !login.password.n && f->options->tls.auth_clients_user != TLS_USER_OFF;
     if (secret_is_set(node) || uses_certificate || (!replicates && !forwards))

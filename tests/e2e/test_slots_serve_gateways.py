@@ -78,7 +78,8 @@ def test_a_plain_client_sees_one_server(tmp_path, port):
         assert "killed" in one.read()
 
         assert one.cmd("SAVE") == b"OK" and list(tmp_path.glob("data/*/*/dump.rdb")) == [tmp_path / f"data/nodes/{port + 1}/dump.rdb"]
-        assert "ouro-slots backup" in one.cmd("CONFIG", "GET", "dir") and "normal port" in one.cmd("SYNC")
+        assert one.cmd("CONFIG", "GET", "dir") == ask(port + 1, "CONFIG", "GET", "dir")
+        assert all(f"normal port ({port + 1})" in one.cmd(*command) for command in (["SYNC"], ["REPLICAOF", "NO", "ONE"]))
 
         assert {one.cmd("SET", f"filler{i}", b"x" * 100000) for i in range(150)} == {b"OK"}
         assert int(field(port, "evicted_keys")) > 0
@@ -142,6 +143,97 @@ def test_a_gateway_gets_the_changes_that_it_missed(tmp_path, port, place):
         crash_and_await(tool, nodes[1])
         assert ask(port, "AUTH", "app", "secret").startswith("WRONGPASS")
         assert [ask(port, "CONFIG", "GET", name)[1] for name in ("maxclients", "http-port")] == [b"80", b"0"]
+
+
+def test_no_change_of_users_locks_the_gateways_out(tmp_path, port):
+    (tmp_path / "users").write_text("user default off\nuser admin on >old ~* &* +@all\nuser app on >secret ~app:* +@all\n")
+    with served(tmp_path, port, "--gateways", 2, directives=f"aclfile {tmp_path}/users\n") as (tool, nodes):
+        with client_of_each(port, nodes, "admin", "old") as clients:
+            one, other = clients.values()
+            assert one.cmd("SET", "app:1", 1) == b"OK"
+            assert other.cmd("ACL", "SETUSER", "admin", "resetpass", ">new") == b"OK"
+            assert b"masterauth" not in one.cmd("DOCTOR")
+        for node in nodes[:2]:
+            crash_and_await(tool, node)
+        with client_of_each(port, nodes, "app", "secret") as clients:
+            for c in clients.values():
+                assert c.cmd("GET", "app:1") == b"1" and c.cmd("GET", "other").startswith("NOPERM")
+                assert "permissions" in c.cmd("EVAL", "return redis.call('GET', 'other')", 0)
+        for target in port, port + 1:
+            assert all(ask(target, "AUTH", *login).startswith("WRONGPASS")
+                       for login in (["admin", "old"], ["(node)", ""], ["(node)", "0" * 32]))
+        assert "cannot forward" not in slots("status", f"127.0.0.1:{port + 1}", "--user", "admin", "--pass", "new")
+
+
+def start_endless_script(stack, port):
+    """It has written, so only SHUTDOWN NOSAVE stops it."""
+    stack.enter_context(Raw(("127.0.0.1", port))).send(b"EVAL \"redis.call('SET', 'a', 'partial') while true do end\" 0\r\n")
+    wait_until(lambda: str(ask(port, "GET", "a")).startswith("BUSY"), 60)
+
+
+def shut_down(port, *words):
+    with pytest.raises((ConnectionError, Closed)):
+        ask(port, "SHUTDOWN", *words)
+
+
+def test_shutdown_on_the_shared_port_stops_the_cluster(tmp_path, port):
+    dump = tmp_path / f"data/nodes/{port + 1}/dump.rdb"
+    with served(tmp_path, port, "--gateways", 2) as (tool, _), Raw(("127.0.0.1", port)) as c:
+        assert c.cmd("SET", "a", 1) == b"OK" and "No shutdown in progress" in c.cmd("SHUTDOWN", "ABORT")
+        dump.mkdir()
+        assert "Errors trying to SHUTDOWN" in ask(port, "SHUTDOWN", "SAVE") and c.cmd("INCR", "a") == 2
+        dump.rmdir()
+        shut_down(port + 1)
+        assert b"Restarting it" in tool.stdout.readline() and b"ready again" in tool.stdout.readline()
+        assert c.cmd("ACL", "SETUSER", "default", "-shutdown") == b"OK" and c.cmd("SHUTDOWN").startswith("NOPERM")
+        assert c.cmd("ACL", "SETUSER", "default", "+shutdown") == b"OK"
+        shut_down(port, "SAVE")
+        assert dump.is_file() and tool.wait(60) == 0
+    with served(tmp_path, port, directives="busy-reply-threshold 10") as (tool, _), contextlib.ExitStack() as stack:
+        start_endless_script(stack, port)
+        shut_down(port, "NOSAVE")
+        assert tool.wait(60) == 0
+    with served(tmp_path, port):
+        assert ask(port, "GET", "a") == b"2"
+
+
+def test_a_start_waits_for_the_nodes_of_a_killed_supervisor(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 2, directives="busy-reply-threshold 10") as (tool, _), contextlib.ExitStack() as stack:
+        assert ask(port, "SET", "a", 1) == b"OK"
+        start_endless_script(stack, port + 1)
+        tool.kill()
+        tool.wait()
+        with background("serve", tmp_path / "data", "-p", port) as second:
+            try:
+                waits = any("previous run" in line for line in second.stdout)
+                shut_down(port + 1, "NOSAVE")
+                assert waits and any(line.startswith("Ready") for line in second.stdout)
+                assert ask(port, "GET", "a") == b"1"
+            finally:
+                second.terminate()
+                second.communicate()
+
+
+def test_clients_are_told_that_a_restarted_master_is_loading(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 1, directives="loading-process-events-interval-bytes 1024") as (_, nodes):
+        assert ask(port, "MSET", *(os.urandom(1024) for _ in range(8000))) == b"OK"
+        assert b"started" in ask(port, "BGREWRITEAOF")
+        wait_until(lambda: field(port + 1, "aof_rewrite_in_progress") == "0", 60)
+        assert ask(port, "CONFIG", "SET", "key-load-delay", 50000, "gateway-timeout", 300) == b"OK"
+        os.kill(nodes[0]["pid"], signal.SIGKILL)
+        for command in ["GET", "a"], ["MSET", "a", 1, "b", 2], ["EVAL", "return 1", 0]:
+            wait_until(lambda: str(ask(port, *command)).startswith("LOADING"), 30)
+
+
+def test_the_master_gets_the_listeners_that_cannot_be_shared(tmp_path, port):
+    directives = f"unixsocket {tmp_path}/a\ngateway-unixsocket {tmp_path}/b\nhttp-port {port + 11}\n"
+    with served(tmp_path, port, "--gateways", 1, directives=directives) as (tool, nodes):
+        crash_and_await(tool, nodes[1])
+        for name in "ab":
+            with Raw(str(tmp_path / name)) as c:
+                assert f"process_id:{nodes[0]['pid']}\r".encode() in c.cmd("INFO", "server")
+                assert c.cmd("SET", "a", 1) == b"OK"
+        assert [ask(node["port"], "CONFIG", "GET", "http-port")[1] for node in nodes] == [b"%d" % (port + 11), b"0"]
 
 
 def test_the_number_of_gateways_and_shards_can_change_at_any_start(tmp_path, port):

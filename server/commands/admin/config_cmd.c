@@ -7,6 +7,7 @@
 #include "server/clients/client.h"
 #include "server/drivers/replication/strong.h"
 #include "server/io.h"
+#include "server/loop/supervisor.h"
 #include "server/request/gates.h"
 #include "server/observe/info.h"
 #include "server/base/options.h"
@@ -20,8 +21,20 @@ struct get_reply {
     struct writer *w;
     int gateway_databases, gateway_port; /* 0 on the normal port */
     bool hides_dir;
+    int master_port; /* On a gateway of `ouro-slots serve`, `dir` is that of this master, where SAVE writes. */
     int64_t n;
 };
+
+/* Turns DIR/gateways/NUMBER into DIR/nodes/PORT. */
+static void emit_master_dir(const struct get_reply *g, struct bytes own)
+{
+    for (int slashes = 0; own.n && slashes < 2;)
+        slashes += own.p[--own.n] == '/';
+    struct buf path = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_printf(&path, "%.*s/nodes/%d", (int)own.n, own.p, g->master_port);
+    resp_bulk(g->w, buf_bytes(&path));
+    buf_done(&path);
+}
 
 static void emit_pair(void *ctx, struct bytes name, struct bytes value)
 {
@@ -31,6 +44,8 @@ static void emit_pair(void *ctx, struct bytes name, struct bytes value)
     resp_bulk(g->w, name);
     if (g->gateway_databases && bytes_is(name, "databases"))
         resp_bulk_i64(g->w, g->gateway_databases);
+    else if (g->master_port && bytes_is(name, "dir"))
+        emit_master_dir(g, value);
     else if (g->gateway_port && bytes_is(name, "port"))
         resp_bulk_i64(g->w, g->gateway_port);
     else
@@ -46,7 +61,8 @@ static void cmd_config_get(struct call *c)
     if (gateway_origin(c->client)) {
         g.gateway_databases = ks_databases(c->ks);
         g.gateway_port = node_options(c->node)->gateway.port;
-        g.hides_dir = !gateway_owns_all_slots(c->node);
+        g.master_port = supervisor_runs_gateway() ? supervisor_only_master() : 0;
+        g.hides_dir = !g.master_port && !gateway_owns_all_slots(c->node);
     }
     for (int i = 2; i < c->argc && g.hides_dir; i++) {
         if (!arg_is(c, i, "dir"))

@@ -9,6 +9,7 @@
 #include "server/drivers/shutdown/ending.h"
 #include "server/drivers/shutdown/handover.h"
 #include "server/gateway/classes/classes.h"
+#include "server/loop/supervisor.h"
 #include "server/node.h"
 #include "server/disk/saving.h"
 
@@ -152,11 +153,13 @@ static void cmd_shutdown(struct call *c)
         reply_error(c, "ERR SHUTDOWN FAILOVER is only supported in cluster mode or under Sentinel.");
         return;
     }
+    if (gateway_origin(c->client))
+        supervisor_set_stopping(true);
     int r = node_shutdown(c->node, flags);
     if (r < 0)
         reply_error(c, ending_error);
     else if (r > 0)
-        ending_hold(node_ending(c->node), c->client); /* it waits for replicas */
+        ending_hold(node_ending(c->node), c); /* it waits for replicas */
     else
         client_close(c->client); /* no reply: the connection ends with the process */
 }

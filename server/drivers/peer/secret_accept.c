@@ -16,6 +16,7 @@
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
 #include "server/clients/client.h"
+#include "server/loop/supervisor.h"
 
 enum { PROOF_MS = 5000 }; /* that a connection to the bus may take */
 
@@ -194,6 +195,20 @@ void secret_auth(struct call *c)
     else
         resp_simple_str(c->w, buf_cstr(&a.reply));
     buf_done(&a.reply);
+}
+
+bool secret_auth_supervised(struct client *c, struct bytes user, struct bytes password)
+{
+    struct bytes expected = bytes_of_str(supervisor_password());
+    if (!expected.n || password.n != expected.n || !bytes_eq(user, BYTES(SUPERVISION_USER)) ||
+        c->kind != &client_kind_normal)
+        return false;
+    unsigned difference = 0; /* The time must not depend on the number of correct bytes. */
+    for (size_t i = 0; i < expected.n; i++)
+        difference |= (unsigned char)(password.p[i] ^ expected.p[i]);
+    if (difference == 0)
+        acl_log_in(c, c->node->secret->node_user);
+    return difference == 0;
 }
 
 /* ---- the bus ---- */

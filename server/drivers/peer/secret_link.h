@@ -14,6 +14,7 @@
 #include "server/io.h"
 
 struct call;
+struct client;
 struct node;
 struct secret_link;
 
@@ -52,3 +53,5 @@ void secret_prepare_dialer(struct node *, enum proof_kind, const char *target, c
 
 /* The handler of AUTH CLUSTER-SECRET, which is the acceptor's side on a client port. */
 void secret_auth(struct call *);
+/* Logs the client in as a node, and returns true, if this is the login of SUPERVISION_USER (common/supervision.h). */
+bool secret_auth_supervised(struct client *, struct bytes user, struct bytes password);

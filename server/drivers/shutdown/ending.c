@@ -3,6 +3,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/log.h"
+#include "server/base/call.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/clients.h"
@@ -15,6 +16,7 @@
 #include "server/drivers/replication/replication.h"
 #include "server/loop/cutoff.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 
 enum { LOOK_MS = 20, LEAVE_MS = 400, SLOW_SAVE_MS = 500 };
 
@@ -312,9 +314,14 @@ bool ending_is_over(struct ending *e, unsigned *ret_flags)
     return true;
 }
 
-void ending_hold(struct ending *e, struct client *client)
+/* A session's request must stay open, because its gateway would otherwise disconnect the client at once. */
+void ending_hold(struct ending *e, struct call *c)
 {
-    wait_in_queue(client, &e->waiting);
+    static const struct wait_kind forwarded = { .size = sizeof(struct wait) };
+    if (client_is_session(c->client))
+        list_push_back(&e->waiting, &((struct wait *)wait_in_call(c, &forwarded))->in_queue);
+    else
+        wait_in_queue(c->client, &e->waiting);
 }
 
 void ending_failed(struct ending *e)
@@ -325,12 +332,16 @@ void ending_failed(struct ending *e)
     if (e->has_left)
         tell_replication(e, false);
     listeners_suspend(node_listeners(e->node), false);
+    supervisor_set_stopping(false);
     e->waits = e->lingers = e->reported = e->has_left = false;
     DRIVERS_NOTIFY(e->node, shutdown_drains, false);
     dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
-    LIST_EACH(&e->waiting, n)
-    {
+    LIST_EACH_SAFE(&e->waiting, n) {
         struct client *client = LIST_ITEM(n, struct wait, in_queue)->client;
+        if (client_is_session(client)) {
+            wait_fail(client->wait, ending_error);
+            continue;
+        }
         client_error_now(client, bytes_of_str(ending_error)); /* Strong mode would hold a reply and then drop it. */
         client_end_of_request(client);
     }

@@ -11,6 +11,7 @@
 
 #include "server/clients/client.h"
 
+struct call;
 struct ending;
 struct ending *ending_new(struct node *);
 void ending_free(struct ending *);
@@ -30,7 +31,7 @@ void ending_linger(struct ending *, bool on);
 /* Each turn: true once, when the wait is over; the flags are those it began with. */
 bool ending_is_over(struct ending *, unsigned *ret_flags);
 bool ending_abort(struct ending *);           /* false: none is under way */
-void ending_hold(struct ending *, struct client *); /* the client of SHUTDOWN waits, too */
+void ending_hold(struct ending *, struct call *); /* the client of SHUTDOWN waits, too */
 /* The server goes on: those who wait for its end get ending_error, and writes are served again. */
 void ending_failed(struct ending *);
 extern const char ending_error[];

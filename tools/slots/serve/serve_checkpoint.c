@@ -19,6 +19,7 @@
 #include <unistd.h>
 
 #include "common/arena.h"
+#include "common/clock.h"
 #include "common/crc16.h"
 #include "common/durable.h"
 #include "common/num.h"
@@ -383,6 +384,11 @@ bool serve_checkpoints_start(struct served *s)
     k.shared->n = s->n;
     k.shared->first_port = s->nodes[0].port;
     k.shared->withdrawals = 1;
+    if (serve_count(s) > s->n) {
+        char random[sizeof(k.shared->password) / 2];
+        clock_random(random, sizeof(random));
+        text_hex(k.shared->password, random, sizeof(random));
+    }
     if (!recover(s))
         return false;
     for (int i = 0; i < s->n; i++) { /* The seals stay open until this process ends. */

@@ -129,7 +129,12 @@ void serve_supervise(struct served *s)
     bool was_ready = count_ready(s, true) == serve_count(s);
     for (int status; !progress_interrupted(); attend(s, IDLE_POLL_MS)) {
         EACH_SERVED(s, node) {
-            if (poll_node(s, node, &status))
+            bool exited = poll_node(s, node, &status);
+            if (exited && node == s->nodes && atomic_exchange(&s->shared->stopping, false) && status == 0) {
+                progress_step("A client has shut down the master. Stopping the gateways.");
+                return;
+            }
+            if (exited)
                 progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
                               WIFSIGNALED(status) ? "signal" : "status",
                               WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));

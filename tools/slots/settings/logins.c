@@ -4,6 +4,7 @@
 #include <limits.h>
 
 #include "common/memory/alloc.h"
+#include "common/gateway_id.h"
 #include "common/supervision.h"
 #include "secrets.h"
 
@@ -97,14 +98,19 @@ static bool uses_certificate(const struct keyset *directives)
     return field.n && !bytes_is(field, "off") && !settings_value(directives, "masterauth").n;
 }
 
+static bool is_served(const struct member *m)
+{
+    char path[PATH_MAX];
+    info_copy(m->info, "config_file", path, sizeof(path));
+    const char *name = strrchr(path, '/');
+    return name && strcmp(name + 1, RUNNING_CONFIG) == 0;
+}
+
 /* The nodes of `ouro-slots serve` fall back to requirepass, as in the server's peer_login_of. */
 static struct login login_of(const struct member *m, const struct keyset *directives)
 {
     struct login login = { settings_value(directives, "masteruser"), settings_value(directives, "masterauth") };
-    char path[PATH_MAX];
-    info_copy(m->info, "config_file", path, sizeof(path));
-    const char *name = strrchr(path, '/');
-    if (login.user.n || login.password.n || !name || strcmp(name + 1, RUNNING_CONFIG) != 0)
+    if (login.user.n || login.password.n || !is_served(m))
         return login;
     return (struct login){ BYTES("default"), settings_value(directives, "requirepass") };
 }
@@ -119,6 +125,8 @@ void logins_check(struct logins *l, struct member *m, const struct keyset *direc
         bool may_follow = member_shard(peer) == member_shard(m) || l->ignores_secrets;
         if (peer == m || !peer->reachable || !peer->c || peer->only_votes || (!may_follow && !has_gateway) ||
             (secrets_are_set(m) && secrets_are_set(peer) && !l->ignores_secrets))
+            continue;
+        if (id_is_gateway(m->id) && is_served(peer)) /* It logs in as SUPERVISION_USER. */
             continue;
         const struct attempt *a = attempt_at(l, peer, login);
         bool stops_replica = may_follow && a->replica_failure, stops_gateway = has_gateway && a->gateway_failure;
