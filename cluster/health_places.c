@@ -1,6 +1,7 @@
 /* The part of the health verdict that asks which hosts and zones can be lost (see health.h). */
 #include "cluster/health.h"
 
+#include <assert.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <string.h>
@@ -68,11 +69,15 @@ static const char *emptiest_place(const struct health_verdict *v)
     return best->name;
 }
 
-__attribute__((format(printf, 2, 3))) static void set_fix(struct health_verdict *v, const char *format, ...)
+enum { FIX_SIZE = sizeof((struct health_verdict){ 0 }.risk_fix) };
+static_assert(FIX_SIZE == sizeof((struct health_verdict){ 0 }.voters_fix), "set_fix writes both");
+
+/* Only host names of extreme length make the text too long, and it is then truncated. */
+__attribute__((format(printf, 2, 3))) static void set_fix(char ret_fix[static FIX_SIZE], const char *format, ...)
 {
     va_list args;
     va_start(args, format);
-    (void)vsnprintf(v->risk_fix, sizeof(v->risk_fix), format, args);
+    (void)vsnprintf(ret_fix, FIX_SIZE, format, args);
     va_end(args);
 }
 
@@ -86,44 +91,41 @@ static const char *node_with(const struct health_input *in, const struct placeme
 }
 
 /* Returns false if seats would not help. */
-static bool advise_seats(const struct health_input *in, const struct placement_node *nodes, char *ret_fix, size_t size)
+static bool advise_seats(const struct health_input *in, const struct placement_node *nodes, char *ret_fix)
 {
     enum placement_remedy remedy = placement_seat_remedy(nodes, in->n);
     const char *old = node_with(in, nodes, PLACEMENT_UNSUPPORTED), *absent = node_with(in, nodes, PLACEMENT_ABSENT);
     if (remedy == PLACEMENT_NO_REMEDY)
         return false;
     if (remedy == PLACEMENT_ALLOW_SEATS)
-        (void)snprintf(ret_fix, size, "let nodes without slots vote: ouro-slots config %s set cluster-voter yes",
-                       in->seed);
+        set_fix(ret_fix, "let nodes without slots vote: ouro-slots config %s set cluster-voter yes", in->seed);
     else if (remedy == PLACEMENT_UPGRADE_NODE && old)
-        (void)snprintf(ret_fix, size,
-                       "cluster-voter needs Ouro 0.4.0 or later with cluster-ownership-map yes on every node, so "
-                       "upgrade or reconfigure %s, or run: ouro-slots remove %s %s",
-                       old, in->seed, old);
+        set_fix(ret_fix,
+                "cluster-voter needs Ouro 0.4.0 or later with cluster-ownership-map yes on every node, so "
+                "upgrade or reconfigure %s, or run: ouro-slots remove %s %s",
+                old, in->seed, old);
     else if (absent)
-        (void)snprintf(ret_fix, size, "restart or replace %s", absent);
+        set_fix(ret_fix, "restart or replace %s", absent);
     else if (remedy == PLACEMENT_AWAIT_SEATS)
-        (void)snprintf(ret_fix, size, "wait a few seconds for the cluster to choose its voters");
+        set_fix(ret_fix, "wait a few seconds for the cluster to choose its voters");
     else
-        (void)snprintf(ret_fix, size,
-                       "%sstart a third node NEW on another host, and run: ouro-slots add %s NEW --replica-of auto",
-                       node_with(in, nodes, PLACEMENT_UNWILLING) ? "set cluster-voter yes on all nodes, " : "",
-                       in->seed);
+        set_fix(ret_fix, "%sstart a third node NEW on another host, and run: ouro-slots add %s NEW --replica-of auto",
+                node_with(in, nodes, PLACEMENT_UNWILLING) ? "set cluster-voter yes on all nodes, " : "", in->seed);
     return true;
 }
 
 static void advise_majority(const struct health_input *in, const struct placement_node *nodes, struct health_verdict *v)
 {
     const struct placement_risk *r = &v->risk;
-    if (r->voters >= 3 && advise_seats(in, nodes, v->risk_fix, sizeof(v->risk_fix)))
+    if (r->voters >= 3 && advise_seats(in, nodes, v->risk_fix))
         return;
     if (r->voters_absent)
-        set_fix(v, "restart or replace the unreachable voter");
+        set_fix(v->risk_fix, "restart or replace the unreachable voter");
     else if (r->inherent)
-        set_fix(v, "start or add nodes elsewhere, so that each place has fewer than half of the %s",
+        set_fix(v->risk_fix, "start or add nodes elsewhere, so that each place has fewer than half of the %s",
                 r->voters > r->masters ? "voters" : "masters");
     else
-        set_fix(v, "start a node NEW %s %s, and run: ouro-slots add %s NEW --replica-of %s",
+        set_fix(v->risk_fix, "start a node NEW %s %s, and run: ouro-slots add %s NEW --replica-of %s",
                 r->zone ? "in zone" : "on host", emptiest_place(v), in->seed, in->nodes[r->node].address);
 }
 
@@ -132,20 +134,20 @@ static void advise(const struct health_input *in, const struct placement_node *n
     const struct placement_risk *r = &v->risk;
     const char *kind = r->zone ? "zone" : "host", *node = in->nodes[r->node].address;
     if (v->handover >= 0)
-        set_fix(v, "ouro-slots fix %s", in->seed);
+        set_fix(v->risk_fix, "ouro-slots fix %s", in->seed);
     else if (r->danger == PLACEMENT_UNKNOWN_ZONE)
-        set_fix(v, "set availability-zone on every node, such as %s", node);
+        set_fix(v->risk_fix, "set availability-zone on every node, such as %s", node);
     else if (r->danger == PLACEMENT_UNKNOWN_WITNESSES)
-        set_fix(v, "upgrade %s", node);
+        set_fix(v->risk_fix, "upgrade %s", node);
     else if (r->danger == PLACEMENT_NO_SUCCESSOR)
-        set_fix(v, "check cluster-replica-no-failover and DOCTOR on the replicas of %s", node);
+        set_fix(v->risk_fix, "check cluster-replica-no-failover and DOCTOR on the replicas of %s", node);
     else if (r->danger == PLACEMENT_LOSES_WITNESSES)
-        set_fix(v,
+        set_fix(v->risk_fix,
                 "wait for %s to replace its witnesses; if it cannot, start an Ouro node NEW in a %s without a node of "
                 "that shard, and run: ouro-slots add %s NEW --replica-of %s",
                 node, kind, in->seed, another_master(in, r->node));
     else if (r->danger != PLACEMENT_LOSES_MAJORITY)
-        set_fix(v, "start a node NEW outside %s %s, and run: ouro-slots add %s NEW --replica-of %s", kind,
+        set_fix(v->risk_fix, "start a node NEW outside %s %s, and run: ouro-slots add %s NEW --replica-of %s", kind,
                 r->name, in->seed, node);
     else
         advise_majority(in, nodes, v);
@@ -159,10 +161,8 @@ void health_survey_places(const struct health_input *in, struct health_verdict *
         nodes[i] = place(in, &in->nodes[i]);
         replicas += in->nodes[i].replica;
     }
-    if (replicas && placement_lacks_voters(nodes, in->n) &&
-        !advise_seats(in, nodes, v->voters_fix, sizeof(v->voters_fix)))
-        (void)snprintf(v->voters_fix, sizeof(v->voters_fix),
-                       "add shards until there are three: ouro-slots add %s NEW... --replicas 1", in->seed);
+    if (replicas && placement_lacks_voters(nodes, in->n) && !advise_seats(in, nodes, v->voters_fix))
+        set_fix(v->voters_fix, "add shards until there are three: ouro-slots add %s NEW... --replicas 1", in->seed);
     v->places_n = placement_survey(nodes, in->n, &v->places);
     for (const struct placement_risk *r = v->places; r < v->places + v->places_n; r++)
         if (r->places > 1 && placement_is_worse(r, &v->risk))
