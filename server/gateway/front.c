@@ -12,6 +12,7 @@
 #include "server/clients/multi.h"
 #include "server/clients/tracking.h"
 #include "server/clients/wait.h"
+#include "server/drivers/cluster/cluster.h"
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
@@ -302,6 +303,8 @@ void gateway_reject(struct call *c)
 {
     const struct options *o = node_options(c->node);
     multi_reject(c->client);
+    if (client_is_gateway(c->client) && (command_is(c->cmd, "replicaof") || command_is(c->cmd, "slaveof")))
+        cluster_driver_check_replicaof(node_cluster(c->node), c);
     size_t mark = client_output_bytes(c->client);
     if (command_routing(c->cmd) == ROUTING_CLUSTER)
         reply_error(c, "ERR This instance has cluster support disabled");

@@ -15,10 +15,11 @@ import pytest
 
 import releases
 from archive_harness import Archiver, listing, restore
-from cluster import REDIS_SERVER
+from cluster import REDIS_SERVER, VALKEY_SERVER
 from gateway_harness import frozen, gateway_cluster
 from guide import Shell
 from harness import ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
+from replication_harness import Proxy
 from slots_tool import TOOL, slots, slots_json
 from tls_harness import at, context
 from transfer_harness import contents, make_fixture, repeating  # noqa: F401
@@ -32,10 +33,14 @@ CLUSTER = "cluster-enabled yes\ncluster-voter yes\ncluster-databases 16\ncluster
 class Host(Server):
     """A server that has its own loopback address, and all of its directives in a file."""
 
-    def __init__(self, number, port, conf, password=None, args=()):
-        self.ip, self.password = "127.0.1.%d" % number, password
+    def __init__(self, number, port, conf, password=None, args=(), program=None):
+        self.ip, self.password, self.program = "127.0.1.%d" % number, password, program
         super().__init__(args, "bind %s\nbind-source-addr %s\nport %d\n%s" % (self.ip, self.ip, port, conf), plain_args=True)
         self.port, self.address = port, "%s:%d" % (self.ip, port)
+
+    def argv(self):
+        argv = super().argv()
+        return [self.program or argv[0], *argv[1:]]
 
     def raw(self, port=None, **options):
         c = Raw((self.ip, port or self.port), **options)
@@ -99,10 +104,11 @@ def fill_every_slot(master):
     assert len(keys) == 16384 and master.cmd("MSET", *[word for key in keys.values() for word in (key, 1)]) == b"OK"
 
 
-def start_sentinels(hosts, master, n, conf=""):
+def start_sentinels(hosts, master, n, conf="", program=None):
     port = free_port()
     monitor = "dir {dir}\nsentinel monitor main %s %d %d\nsentinel down-after-milliseconds main 10000\n"
-    sentinels = [hosts(i + 1, monitor % (master.ip, master.port, n // 2 + 1) + conf, port, "", args=["--sentinel"]) for i in range(n)]
+    sentinels = [hosts(i + 1, monitor % (master.ip, master.port, n // 2 + 1) + conf, port, "", args=["--sentinel"], program=program)
+                 for i in range(n)]
     wait_until(lambda: master.cmd("PUBSUB", "NUMSUB", "__sentinel__:hello")[1] == n, 60)
     return sentinels
 
@@ -346,13 +352,15 @@ def test_missed_steps_are_named_with_their_node_and_remedy(hosts):
     wait_until(lambda: "SENTINEL REMOVE" in slots("status", hosts.nodes(new), code=3), 60, 0.5)
 
 
-def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts):
+@pytest.mark.parametrize("program", [
+    pytest.param(None, id="ouro"), pytest.param(VALKEY_SERVER, id="valkey", marks=pytest.mark.skipif(not VALKEY_SERVER, reason="no VALKEY81"))])
+def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts, program):
     master = hosts(1)
     replica = hosts(2, follows(master))
     fill_every_slot(master)
     await_copies(master, replica)
     assert master.cmd("SAVE") == b"OK"
-    sentinel, = start_sentinels(hosts, master, 1)
+    sentinel, = start_sentinels(hosts, master, 1, program=program)
     wait_until(lambda: sentinel.cmd("SENTINEL", "REPLICAS", "main"), 60)
     assert sentinel.cmd("SENTINEL", "SET", "main", "down-after-milliseconds", 1000) == b"OK"
     master.kill()
@@ -360,11 +368,31 @@ def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts):
     assert replica.cmd("SET", "later", 1) == b"OK"
     master.port = hosts.node_port
     master.restart(hosts.converted)
-    wait_until(lambda: str(master.cmd("SET", "lost", 1)).startswith("CLUSTERDOWN") and "has promoted" in master.output(), 15, 0.1)
+    wait_until(lambda: str(master.cmd("SET", "lost", 1)).startswith("CLUSTERDOWN") and "has promoted" in master.output(), 60, 0.1)
     assert sentinel.cmd("SENTINEL", "REMOVE", "main") == b"OK"
     wait_until(lambda: b"name=sentinel-" not in master.cmd("CLIENT", "LIST"), 60)
     assert "%s, which is still a standalone master" % replica.address in slots("ensure", hosts.nodes(master), code=1)
     assert master.cmd("DBSIZE") >= 16384
+
+
+def test_a_converted_master_behind_nat_keeps_serving_beside_its_sentinel(hosts):
+    master = hosts(1, "bind 127.0.1.1 127.0.0.1\n")
+    fill_every_slot(master)
+    assert master.cmd("SAVE") == b"OK"
+    master.port = hosts.node_port
+    master.restart(hosts.converted + "user app on nopass ~* &* +@all -@dangerous\n")
+    wait_until(lambda: master.cmd("SET", "key", 1) == b"OK", 60)
+    with contextlib.closing(Proxy(hosts.port)) as nat, master.raw(hosts.port) as subscriber:
+        subscriber.cmd("SUBSCRIBE", "__sentinel__:hello")
+        after_a_failover = "sentinel monitor main 127.0.0.1 %d 1\nsentinel config-epoch main 1\nsentinel current-epoch 1\n" % nat.port
+        hosts(2, "dir {dir}\n" + after_a_failover, free_port(), "", args=["--sentinel"])
+        assert subscriber.read()[2].endswith(b",main,127.0.0.1,%d,1" % nat.port)
+    for user, name, successor in ("default", "operator", ["127.0.1.3", 1]), ("app", "sentinel-1", ["127.0.1.3", 1]), \
+            ("default", "sentinel-1", ["NO", "ONE"]):
+        with master.raw(hosts.port) as c:
+            assert c.cmd("AUTH", user, "x") and c.cmd("CLIENT", "SETNAME", name) == b"OK"
+            assert c.cmd("REPLICAOF", *successor).startswith(("ERR", "NOPERM"))
+    assert master.cmd("SET", "key", 2) == b"OK" and "has promoted" not in master.output()
 
 
 def test_backups_and_outside_replicas_use_the_gateway_until_there_is_a_second_shard(make, tmp_path):

@@ -3,7 +3,6 @@
 #include "common/arena.h"
 #include "common/glob.h"
 #include "server/base/call.h"
-#include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/base/parts.h"
@@ -97,7 +96,6 @@ static void publish(struct call *c, bool shard)
     if (!shard && hello_channel_take(c)) {
         effect_none(c);
     } else if (node_cluster(c->node)) { /* The bus reaches the replicas, so the stream would deliver it twice. */
-        cluster_driver_check_hello(node_cluster(c->node), c);
         receivers = gateway_publish(c, shard);
     } else {
         receivers = pubsub_publish(node_pubsub(c->node), c->argv[1], c->argv[2], shard);

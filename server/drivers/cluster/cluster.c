@@ -19,6 +19,7 @@
 #include "common/assert.h"
 #include "common/keyslot.h"
 #include "common/log.h"
+#include "common/num.h"
 #include "server/disk/aof.h"
 #include "server/disk/stray_keys.h"
 #include "server/disk/witness_file.h"
@@ -32,7 +33,6 @@
 #include "server/drivers/cluster/bus.h"
 #include "server/drivers/observer.h"
 #include "server/drivers/cluster/nodes_file.h"
-#include "server/drivers/replication/hello_channel.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/replication/strong.h"
 #include "server/base/events.h"
@@ -557,16 +557,20 @@ static bool is_former_replica(const struct cluster_driver *d)
            !me.config_epoch && ks_keys(node_keyspace(d->node)) > 0;
 }
 
-/* The server then waits like a former replica, and `ouro-slots ensure` asks for its successor. */
-void cluster_driver_check_hello(struct cluster_driver *d, const struct call *c)
+/* The server then waits like a former replica, and `ouro-slots ensure` asks for its successor. A hello message would
+ * arrive sooner, but it can be outdated, and behind NAT a server does not recognize its own address in it. */
+void cluster_driver_check_replicaof(struct cluster_driver *d, const struct call *c)
 {
-    if (cluster_size(d->machine) > 1)
-        return;
+    enum { HOST_MAX = 255 };
+    int64_t port;
     struct cluster_node_view me;
     cluster_view(d->machine, cluster_myself(d->machine), &me);
-    char *successor = me.slots && !me.config_epoch ? hello_channel_other_master(c) : NULL;
-    if (!successor)
+    if (cluster_size(d->machine) > 1 || !me.slots || me.config_epoch || !replication_is_sentinel(c->client) ||
+        c->argc != 3 || c->argv[1].n > HOST_MAX || !num_parse_i64(c->argv[2], &port))
         return;
+    char text[HOST_MAX + 32];
+    (void)snprintf(text, sizeof(text), "%.*s %lld", (int)c->argv[1].n, c->argv[1].p, (long long)port);
+    char *successor = mem_strdup(text);
     log_warning("This node gives up its slots, because a Sentinel has promoted the server %s. Run 'ouro-slots "
                 "preflight' on that server, and convert it too.",
                 successor);

@@ -15,8 +15,9 @@ const struct cluster *cluster_driver_machine(const struct cluster_driver *);
 void cluster_driver_configured(struct cluster_driver *); /* directives changed */
 /* Called once, when the data is in memory. `past` is the replication history in the data files. */
 void cluster_driver_loaded(struct cluster_driver *, struct bytes past);
-/* Call for PUBLISH. A converted server that has not joined a cluster stops serving if Sentinel has replaced it. */
-void cluster_driver_check_hello(struct cluster_driver *, const struct call *);
+/* Call it when the gateway rejects REPLICAOF. A converted server that has not joined a cluster stops serving if that
+ * command comes from a Sentinel. */
+void cluster_driver_check_replicaof(struct cluster_driver *, const struct call *);
 
 /* ---- the turn ---- */
 /* Before anything is executed: the machine hears of the time, so that it notices when some was lost. */

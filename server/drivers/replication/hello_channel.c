@@ -3,7 +3,6 @@
 
 #include <stdio.h>
 
-#include "common/memory/alloc.h"
 #include "common/witness.h"
 #include "replication/strong.h"
 #include "sentinel/sentinel.h"
@@ -89,24 +88,6 @@ bool hello_channel_take(struct call *c)
     if (line.kind != WITNESS_ASK && call_may_block(c))
         report(c->client, &line);
     return true;
-}
-
-/* Sentinel connects to its master at the address that it announces. A host name cannot be compared with that. */
-char *hello_channel_other_master(const struct call *c)
-{
-    const char *own = client_local_name(c->client), *own_port = strrchr(own, ':');
-    if (!bytes_eq(c->argv[1], BYTES(SENTINEL_HELLO)) || !own_port || !replication_is_sentinel(c->client) ||
-        !call_may_block(c) || !may_change_role(c))
-        return NULL;
-    char text[1024], host[64], port[6], config_epoch[2];
-    (void)snprintf(text, sizeof(text), "%.*s", c->argv[2].n < sizeof(text) ? (int)c->argv[2].n : 0, c->argv[2].p);
-    if (sscanf(text, "%*[^,],%*[^,],%*[^,],%*[^,],%*[^,],%63[^,],%5[0-9],%1[1-9]", host, port, config_epoch) != 3)
-        return NULL; /* The config epoch is 0 until the first failover. */
-    bool is_name = !strchr(host, ':') && host[strspn(host, "0123456789.")];
-    if (is_name || (bytes_is(conn_name_host(own), host) && strcmp(port, own_port + 1) == 0))
-        return NULL;
-    (void)snprintf(text, sizeof(text), "%s %s", host, port);
-    return mem_strdup(text);
 }
 
 void hello_channel_ask(struct node *node, const struct repl_action *a)
