@@ -58,13 +58,9 @@ static void put_record(struct shared *s, bool appends, struct buf *out)
     mem_free(base.v);
 }
 
-/* A mark can be dropped before it was saved, and a record has no way to say that. */
-static bool has_dropped_unsaved(const struct shared_table *t)
+bool journal_has_unsaved(const struct shared *s)
 {
-    for (size_t i = 0; i < t->runs_n; i++)
-        if (t->runs[i]->dropped > t->runs[i]->saving)
-            return true;
-    return false;
+    return s->file.is_writing || s->file.has_failed || s->file.clock_digest != s->table.clock_digest;
 }
 
 void journal_tick(struct shared *s)
@@ -76,7 +72,7 @@ void journal_tick(struct shared *s)
     wake_at(s, s->file.retry_at);
     if (s->now < s->file.retry_at)
         return;
-    bool appends = !s->file.must_replace && s->file.bytes && !has_dropped_unsaved(&s->table);
+    bool appends = !s->file.must_replace && s->file.bytes;
     struct buf out = BUF_INIT(BUF_UNLIMITED);
     if (!appends) {
         (void)buf_append(&out, MAGIC);

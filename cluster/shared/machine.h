@@ -19,6 +19,7 @@ enum status_flag {
     STATUS_CANNOT_SAVE = 1 << 6,
     STATUS_DETACHED = 1 << 7,
     STATUS_HAS_CLOCK = 1 << 8,
+    STATUS_HAS_UNSAVED = 1 << 9, /* Its file lacks a part of its clock. */
 };
 
 /* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
@@ -72,8 +73,8 @@ struct shared {
     msec_t now, wall, due;
 
     struct peer *peers, *me; /* in the order of the IDs */
-    size_t peers_n, voters;
-    bool takes_part, detached;
+    size_t peers_n, voters, declining;
+    bool takes_part, detached, has_heard_majority;
     msec_t node_timeout_ms;
     uint64_t run, messages;
     msec_t current_until, majority_until;
@@ -124,4 +125,5 @@ bool proposer_awaits(const struct shared *, const struct peer *);
 
 /* journal.c */
 void journal_tick(struct shared *);
+bool journal_has_unsaved(const struct shared *);
 void journal_saved(struct shared *, bool ok);

@@ -62,8 +62,10 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
     s->peers_n = n;
     s->voters = voters ? voters : n;
     s->me = NULL;
+    s->declining = 0;
     for (size_t i = 0; i < n; i++) {
         peers[i].member.votes |= !voters;
+        s->declining += (peers[i].said.flags & STATUS_DECLINES) != 0;
         s->me = peers[i].member.is_me ? &peers[i] : s->me;
     }
     ASSERT(s->me != NULL);
@@ -128,10 +130,13 @@ static void take_status(struct shared *s, struct peer *p, struct status status)
     if (status.run != p->said.run) {
         p->clock.n = 0;
         p->clock_digest = 0;
+        p->has_change = p->has_saved_change; /* It has lost what it had not saved, and may have promised since. */
         p->next_flags |= STATUS_ASKS;
     }
     if (status.to_run != s->run || status.echo > (uint64_t)s->now)
         status.echo = status.promised = status.has = status.saved = 0;
+    s->declining -= (p->said.flags & STATUS_DECLINES) != 0;
+    s->declining += (status.flags & STATUS_DECLINES) != 0;
     p->said = status;
     p->heard_at = s->now;
     p->needs_message |= (status.flags & STATUS_ASKS) != 0;
@@ -228,7 +233,8 @@ static void note_touch(struct shared *s)
     s->in_touch_until = s->now + gap_ms;
 }
 
-/* A master's word suffices for a node without slots, whose gateway then serves for as long as that master does. */
+/* Once a majority has confirmed a node without slots, a master's word suffices. The node's gateway then serves for as
+ * long as that master does. */
 static void renew_lease(struct shared *s)
 {
     msec_t *times = arena_array(&s->out->arena, s->voters, sizeof(*times));
@@ -248,16 +254,18 @@ static void renew_lease(struct shared *s)
     }
     qsort(times, n, sizeof(*times), compare_descending);
     s->majority_until = times[n / 2];
-    s->current_until = s->majority_until > vouched_until ? s->majority_until : vouched_until;
+    s->has_heard_majority |= s->now < s->majority_until;
+    s->current_until = s->has_heard_majority && vouched_until > s->majority_until ? vouched_until : s->majority_until;
     wake_at(s, s->current_until);
 }
 
-static bool all_have_our_clock(const struct shared *s)
+static bool all_have_saved_our_clock(const struct shared *s)
 {
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
-        if (p != s->me && (!has_table(p) || p->said.clock_digest != s->table.clock_digest))
+        if (p != s->me &&
+            (!has_table(p) || p->said.clock_digest != s->table.clock_digest || (p->said.flags & STATUS_HAS_UNSAVED)))
             return false;
-    return true;
+    return !journal_has_unsaved(s);
 }
 
 /* Nodes that were all reset form a new cluster with their tables, because nobody offers them another. */
@@ -275,7 +283,7 @@ void peers_tick(struct shared *s)
         attach(s);
     renew_lease(s);
     note_touch(s);
-    if (s->takes_part && !s->detached && s->change.state == CHANGE_IDLE && all_have_our_clock(s))
+    if (s->takes_part && !s->detached && s->change.state == CHANGE_IDLE && all_have_saved_our_clock(s))
         shared_table_drop_marks(&s->table);
 }
 
@@ -288,7 +296,8 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
     bool has_slots = s->me->member.has_slots;
     return (struct status){
         .flags = (has_slots ? STATUS_HAS_SLOTS : 0U) | (has_slots && s->now < s->majority_until ? STATUS_VOUCHES : 0U) |
-                 (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | (s->detached ? STATUS_DETACHED : 0U),
+                 (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | (s->detached ? STATUS_DETACHED : 0U) |
+                 (journal_has_unsaved(s) ? STATUS_HAS_UNSAVED : 0U),
         .run = s->run,
         .sent_at = (uint64_t)s->now,
         .clock_digest = s->table.clock_digest,

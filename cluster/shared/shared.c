@@ -166,10 +166,7 @@ const struct shared_table *shared_table(const struct shared *s)
 
 bool shared_is_active(const struct shared *s)
 {
-    for (size_t i = 0; i < s->peers_n; i++)
-        if (&s->peers[i] != s->me && (s->peers[i].said.flags & STATUS_DECLINES))
-            return false;
-    return s->takes_part;
+    return s->takes_part && !s->declining;
 }
 
 msec_t shared_current_until(const struct shared *s)

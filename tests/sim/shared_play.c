@@ -45,7 +45,7 @@ static void begin_changes(struct shared_world *w, struct world_node *n)
 
 static void save_files(struct shared_world *w, struct world_node *n)
 {
-    if (!world_is_running(n))
+    if (!world_is_running(n) || n->has_lost_table)
         return;
     memcpy(n->volume.files, n->users, sizeof(n->users));
     world_give(n, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
@@ -109,25 +109,34 @@ static void back_up(struct shared_world *w, struct world_node *n)
     copy_volume(&n->backup, &n->volume);
 }
 
-static bool may_lose_table(const struct shared_world *w, const struct world_node *n)
+/* Stops the node if it may. The answers that make up one lease must not come from several nodes that have lost theirs.
+ */
+static bool begin_losing_table(struct shared_world *w, struct world_node *n)
 {
-    return !any_change_runs(w) && check_majority_has_saved(w, w->layout.voters, bit_of(n));
+    bool is_too_soon = w->table_lost_by != n && w->now - w->table_lost_at < WORLD_NODE_TIMEOUT_MS;
+    for (const struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES; other++)
+        is_too_soon |= other != n && other->has_lost_table && world_set_has(w->layout.voters, other->index);
+    if (is_too_soon || any_change_runs(w) || !check_majority_has_saved(w, w->layout.voters, bit_of(n)))
+        return false;
+    stop(w, n);
+    n->has_lost_table = true;
+    w->table_lost_by = n;
+    w->table_lost_at = w->now;
+    return true;
 }
 
 static void restore(struct shared_world *w, struct world_node *n)
 {
-    if (!may_lose_table(w, n))
+    if (!begin_losing_table(w, n))
         return;
-    stop(w, n);
     copy_volume(&n->volume, &n->backup);
     start(w, n);
 }
 
 static void damage(struct shared_world *w, struct world_node *n)
 {
-    if (!may_lose_table(w, n))
+    if (!begin_losing_table(w, n))
         return;
-    stop(w, n);
     struct buf *file = &n->volume.table;
     size_t at = file->n ? (size_t)world_below(w, (int)file->n) : 0;
     if (file->n && world_chance(w, 50))

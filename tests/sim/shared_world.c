@@ -82,6 +82,7 @@ static void begin_save(struct world_node *n, const struct shared_action *a)
 static void end_change(struct world_node *n, enum shared_outcome outcome)
 {
     struct world_change *c = n->change;
+    ASSERT(c != NULL);
     n->change = NULL;
     c->ended = n->world->now;
     c->has_outcome = true;
@@ -147,6 +148,7 @@ void world_give(struct world_node *n, struct shared_event e)
     while (shared_deadline(n->machine) <= n->world->now)
         if (step(n, (struct shared_event){ .kind = SHARED_TICK }))
             evaluate(n);
+    n->has_lost_table &= n->world->now >= shared_current_until(n->machine);
     check_node(n);
 }
 
@@ -211,7 +213,7 @@ static void survey_links(struct world_node *n)
         l->works_since = !works ? 0 : l->works_since ? l->works_since : w->now;
         l->broken_since = !is_broken ? 0 : l->broken_since ? l->broken_since : w->now;
         has_link |= i != n->index && (!l->is_cut || !w->links[i][n->index].is_cut);
-        lacks_link |= !is_open;
+        lacks_link |= !is_open || (works && w->now - l->works_since < SHARED_LEASE_MS / 2);
     }
     bool is_isolated = !has_link || !world_is_running(n);
     n->isolated_at = !is_isolated ? 0 : n->isolated_at ? n->isolated_at : w->now;

@@ -42,7 +42,8 @@ struct world_node {
     struct world_volume volume, backup;
     struct buf saving;
     bool appends, disk_is_full;
-    msec_t saved_at; /* 0: no save is running */
+    bool has_lost_table; /* It was damaged or restored, and has not caught up since. */
+    msec_t saved_at;     /* 0: no save is running */
     struct world_change *change;
     msec_t isolated_at; /* since when it is frozen or has no working link; otherwise 0 */
     msec_t half_cut_at; /* when some of its links last worked while others did not */
@@ -67,6 +68,8 @@ struct shared_world {
     struct world_link links[WORLD_NODES][WORLD_NODES];
     struct world_layout layout;
     msec_t layout_at, lossy_at; /* when the layout last changed, and when messages could last be lost or late */
+    msec_t table_lost_at;
+    const struct world_node *table_lost_by;
     unsigned loss_percent;
     struct world_message *messages;
     size_t messages_n;

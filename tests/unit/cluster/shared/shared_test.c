@@ -117,6 +117,7 @@ Test(shared, marks_of_saved_users_outlast_the_files_up_to_a_limit)
     cr_assert_eq(shared_table(s.machine)->by_key.count, 3 * SHARED_PINNED_MAX);
     s.files_have_all = false;
     (void)give(&s, (struct shared_event){ .kind = SHARED_FILES_CHANGED }, SHARED_DONE);
+    tick_until(&s, SHARED_SAVE);
     (void)give(&s, (struct shared_event){ .kind = SHARED_TICK }, SHARED_DONE);
     cr_assert_eq(shared_table(s.machine)->by_key.count, SHARED_PINNED_MAX);
     cr_assert_not_null(shared_table_find(shared_table(s.machine), BYTES("u2999")));
