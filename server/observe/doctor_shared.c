@@ -20,7 +20,7 @@ static enum doctor_state override(const struct doctor_facts *f, struct doctor_wo
 {
     if (!f->shared.overrides.n)
         return DOCTOR_FINE;
-    doctor_fix(w, "run CONFIG REWRITE or ACL SAVE, or return to the files with 'ouro-slots config' or 'acl' and reset");
+    doctor_fix(w, "run CONFIG REWRITE or ACL SAVE, or use the reset action of ouro-slots config or acl");
     return describe(&f->shared.overrides, w);
 }
 

@@ -309,6 +309,7 @@ static void stop_sharing(struct shared_driver *d)
     shared_table_each(shared_table(d->machine), mark_unsaved, d);
     shared_table_each(shared_table(d->machine), note_user, &has_users);
     end(d);
+    dispatch_retarget(node_dispatch(d->node)); /* Other clients may have got replies during CONFIG SET. */
     table_file_retire(d);
     if (has_users)
         config_set_users_unsaved(node_config(d->node), true);

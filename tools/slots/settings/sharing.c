@@ -4,12 +4,13 @@
 #include <stdio.h>
 
 #include "common/memory/alloc.h"
+#include "secrets.h"
 
 void sharing_find(struct sharing *s, struct fleet *f)
 {
     *s = (struct sharing){ 0 };
     EACH_MEMBER(f, m) {
-        struct reply *status = m->reachable && !f->group ? member_ask(m, "CLUSTER SHARED") : NULL;
+        struct reply *status = m->reachable && secrets_are_set(m) ? member_ask(m, "CLUSTER SHARED") : NULL;
         const char *state = status ? reply_text(status, "state") : "";
         bool is_current = strcmp(state, "current") == 0;
         if (is_current || (!s->through && strcmp(state, "behind") == 0)) {
@@ -18,7 +19,7 @@ void sharing_find(struct sharing *s, struct fleet *f)
         } else {
             reply_free(status);
         }
-        if (is_current || strcmp(state, "off") == 0)
+        if (is_current)
             return;
     }
 }
