@@ -325,7 +325,7 @@ def test_nothing_reveals_the_secret():
                 replies.append(monitor.read())
         replies.append(pathlib.Path("/proc/%d/cmdline" % server.pid).read_bytes())
         server.may_report = True
-        server.send_signal(signal.SIGSEGV)
+        server.send_signal(signal.SIGABRT)
         server.wait_exit()
         assert "cluster_secret:required" in server.output()
         text = repr(replies).encode() + b"".join(path.read_bytes() for path in pathlib.Path(server.dir).iterdir() if path.is_file())
