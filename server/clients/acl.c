@@ -483,7 +483,7 @@ static void replace_users(struct acl *a, struct acl *set)
     mem_free(set->users);
 }
 
-static int load_from(struct acl *a, const char *path, bool only_checks, struct buf *ret_error)
+static int read_users(const char *path, struct acl *set, struct buf *ret_error)
 {
     struct buf text;
     int r = io_read_file(path, INT_MAX, &text);
@@ -491,35 +491,43 @@ static int load_from(struct acl *a, const char *path, bool only_checks, struct b
         (void)buf_printf(ret_error, "Error loading ACLs, opening file '%s': %s", path, strerror(-r));
         return -EINVAL;
     }
-    struct acl set = { .node = a->node };
     const char *cause = textfile_decode_commands(&text, NULL);
     if (cause)
         (void)buf_printf(ret_error, "The file %s %s. ", path, cause);
     else
-        read_lines(&set, buf_bytes(&text), ret_error);
+        read_lines(set, buf_bytes(&text), ret_error);
     buf_done(&text);
     if (ret_error->n) {
-        free_users(&set);
+        free_users(set);
         (void)buf_append_str(ret_error,
                              "WARNING: ACL errors detected, no change to the previously active ACL rules was "
                              "performed");
         return -EINVAL;
     }
-    if (only_checks) {
-        free_users(&set);
-        return 0;
-    }
-    if (!acl_find(&set, BYTES("default")))
-        (void)put_in(&set, new_default());
+    if (!acl_find(set, BYTES("default")))
+        (void)put_in(set, new_default());
+    return 0;
+}
+
+static int load_from(struct acl *a, const char *path, struct buf *ret_error)
+{
+    struct acl set = { .node = a->node };
+    if (read_users(path, &set, ret_error) < 0)
+        return -EINVAL;
     replace_users(a, &set);
     if (a->synced)
         a->synced(a->synced_ctx, true);
     return 0;
 }
 
-int acl_check_file(struct acl *a, struct buf *ret_error)
+int acl_preview_file(struct acl *a, void (*look)(void *ctx, const struct acl *), void *ctx, struct buf *ret_error)
 {
-    return load_from(a, file_of(a), true, ret_error);
+    struct acl set = { .node = a->node };
+    if (read_users(file_of(a), &set, ret_error) < 0)
+        return -EINVAL;
+    look(ctx, &set);
+    free_users(&set);
+    return 0;
 }
 
 void acl_on_file_synced(struct acl *a, void (*synced)(void *ctx, bool loaded), void *ctx)
@@ -530,7 +538,7 @@ void acl_on_file_synced(struct acl *a, void (*synced)(void *ctx, bool loaded), v
 
 int acl_load(struct acl *a, struct buf *ret_error)
 {
-    return load_from(a, file_of(a), false, ret_error);
+    return load_from(a, file_of(a), ret_error);
 }
 
 static int save_to(struct acl *a, const char *path)
@@ -812,7 +820,7 @@ int acl_start(struct acl *a)
     struct buf error = BUF_INIT(BUF_UNLIMITED);
     unsigned mode;
     bool is_restart = supervisor_state() && io_file_mode(RUNNING_USERS, &mode) == 0;
-    int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), false, &error);
+    int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), &error);
     if (r < 0)
         log_warning("Aborting startup because of ACL errors: %s", buf_cstr(&error));
     buf_done(&error);

@@ -44,7 +44,8 @@ int acl_evaluate(struct acl *, struct bytes name, struct bytes base, int n, cons
 /* Gives the user exactly that line. If this release cannot read the line, it disables the user and returns false. */
 bool acl_define(struct acl *, struct bytes name, struct bytes line);
 void acl_close_clients_since(struct acl *, const struct acl_user *, msec_t created); /* monotonic */
-int acl_check_file(struct acl *, struct buf *ret_error);                             /* like acl_load, without effect */
+/* Like acl_load, but it only shows the users of a valid file to `look`. */
+int acl_preview_file(struct acl *, void (*look)(void *ctx, const struct acl *), void *ctx, struct buf *ret_error);
 /* `synced` is called whenever the aclfile has been saved or loaded, and so has exactly the current users. */
 void acl_on_file_synced(struct acl *, void (*synced)(void *ctx, bool loaded), void *ctx);
 

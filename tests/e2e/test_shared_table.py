@@ -361,6 +361,25 @@ def test_acl_load_returns_all_nodes_to_their_files():
             assert logs_in(node, "app", "second") and not logs_in(node, "app", "shared")
 
 
+def test_acl_load_brings_nothing_back_on_a_node_that_missed_acl_save():
+    with shared_cluster(users="user old on >pw ~* +@all\nuser app on >first ~* +@all\n") as cluster:
+        master, _, absent = cluster.nodes
+        kill(absent)
+        assert change(master, "ACL", "DELUSER", "old") == 1
+        assert change(master, "ACL", "SETUSER", "app", "<first", ">second") == b"OK"
+        assert change(master, "ACL", "SAVE") == change(master, "ACL", "LOAD") == b"OK"
+        absent.start()
+        wait_current(*cluster.nodes)
+        assert users(absent) == users(master)
+        assert logs_in(absent, "app", "second") and not logs_in(absent, "app", "first") and not logs_in(absent, "old", "pw")
+
+        for node in cluster.nodes:
+            pathlib.Path(node.dir, "users.acl").write_text("user old on >new ~* +@all\n")
+        assert change(master, "ACL", "LOAD") == b"OK"
+        for node in cluster.nodes:
+            assert node.cmd("ACL", "USERS") == [b"default", b"old"] and logs_in(node, "old", "new")
+
+
 def test_an_edited_value_wins_but_brings_back_no_deleted_password():
     def edit(node, old, new):
         kill(node)

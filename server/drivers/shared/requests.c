@@ -123,26 +123,49 @@ static void reset_users(struct shared_request *r)
     }
 }
 
-static void collect_user(void *names, const struct shared_entry *e)
+struct loading {
+    const struct shared_table *table;
+    const struct acl *file;
+    struct buf names; /* as prefixes */
+};
+
+/* An entry that agrees with this node's file stays, because a node that has missed ACL SAVE has an older file. */
+static void collect_if_differs(void *loading, const struct shared_entry *e)
 {
-    if (e->key.p[0] == KEY_USER && e->kind != SHARED_RESET)
-        frame_put_prefix(names, name_in(e->key));
+    struct loading *l = loading;
+    if (e->key.p[0] != KEY_USER || e->kind == SHARED_RESET)
+        return;
+    const struct acl_user *user = acl_find(l->file, name_in(e->key));
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    if (user)
+        acl_user_text(user, &line);
+    if (!bytes_eq(buf_bytes(&line), e->value))
+        frame_put_prefix(&l->names, name_in(e->key));
+    buf_done(&line);
+}
+
+static void compare_with_file(void *loading, const struct acl *file)
+{
+    struct loading *l = loading;
+    l->file = file;
+    shared_table_each(l->table, collect_if_differs, l);
 }
 
 static void load_users(struct shared_request *r, struct buf *error)
 {
     struct shared_driver *d = r->driver;
-    struct buf text = BUF_INIT(BUF_UNLIMITED);
-    if (acl_check_file(node_acl(d->node), &text) < 0) {
-        (void)buf_printf(error, "ERR %s", buf_cstr(&text));
+    struct loading l = { .table = shared_table(d->machine), .names = BUF_INIT(BUF_UNLIMITED) };
+    struct buf why = BUF_INIT(BUF_UNLIMITED);
+    if (acl_preview_file(node_acl(d->node), compare_with_file, &l, &why) < 0) {
+        (void)buf_printf(error, "ERR %s", buf_cstr(&why));
     } else {
-        shared_table_each(shared_table(d->machine), collect_user, &text);
         write_entry(d, KEY_LOAD, BYTES(""), SHARED_VALUE, BYTES(""));
-        for (struct bytes names = buf_bytes(&text), name; frame_take_prefix(&names, &name);)
+        for (struct bytes names = buf_bytes(&l.names), name; frame_take_prefix(&names, &name);)
             write_entry(d, KEY_USER, name, SHARED_RESET, BYTES(""));
         events_note(node_events(d->node), EVENT_ACL, "ACL file reloaded by %s", buf_cstr(&r->author));
     }
-    buf_done(&text);
+    buf_done(&l.names);
+    buf_done(&why);
 }
 
 /* ---- directives ---- */
