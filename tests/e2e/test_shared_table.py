@@ -343,6 +343,18 @@ def test_the_tool_changes_resets_and_names_overridden_lines_while_a_node_is_down
             assert setting(node, "hz") == b"12" and logs_in(node, "app", "file") and b"local" in node.cmd("ACL", "USERS")
 
 
+def test_restored_users_are_shared_and_outlast_their_deletion(tmp_path):
+    with shared_cluster(users="user app on >pw ~* +@all (~other +get)\n") as cluster:
+        master = cluster.nodes[0]
+        before = users(master)
+        slots("backup", master.address, tmp_path / "backup")
+        assert change(master, "ACL", "DELUSER", "app") == 1
+        assert "Create the user app" in slots("restore", tmp_path / "backup", master.address, "--users")
+        restart(*cluster.nodes)
+        wait_current(*cluster.nodes)
+        assert [users(node) for node in cluster.nodes] == [before] * 3
+
+
 def test_acl_load_returns_all_nodes_to_their_files():
     with shared_cluster(users="user app on >first ~* +@all\n") as cluster:
         master, replica, absent = cluster.nodes

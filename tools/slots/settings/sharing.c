@@ -65,7 +65,7 @@ bool sharing_reset(const struct sharing *s, enum setting_kind kind)
 }
 
 /* A line of ACL LIST begins with "user" and the name. */
-static bool define_user(const struct sharing *s, struct bytes name, struct bytes line)
+bool sharing_define_user(const struct sharing *s, struct bytes name, struct bytes line)
 {
     struct bytes *words = mem_alloc((line.n + 4) * sizeof(*words));
     int n = 0;
@@ -88,7 +88,7 @@ bool sharing_copy(const struct sharing *s, const struct survey *survey, int from
     if (survey->kind == SETTING_DIRECTIVE)
         return !item || sharing_send(s, 4, (const struct bytes[]){ BYTES("CONFIG"), BYTES("SET"), name, item->text });
     if (item)
-        return define_user(s, name, item->text);
+        return sharing_define_user(s, name, item->text);
     return sharing_send(s, 3, (const struct bytes[]){ BYTES("ACL"), BYTES("DELUSER"), name });
 }
 

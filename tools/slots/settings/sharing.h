@@ -16,6 +16,7 @@ bool sharing_has(const struct sharing *, enum setting_kind, struct bytes name); 
 /* These return false after they have recorded the reason in the fleet. A dry run sends nothing. */
 bool sharing_send(const struct sharing *, int n, const struct bytes *command);
 bool sharing_reset(const struct sharing *, enum setting_kind); /* of the command's operands */
+bool sharing_define_user(const struct sharing *, struct bytes name, struct bytes line); /* a line of ACL LIST */
 /* Gives all nodes what member `from` had for this name when the survey was taken. */
 bool sharing_copy(const struct sharing *, const struct survey *, int from, struct bytes name);
 

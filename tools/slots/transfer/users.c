@@ -2,6 +2,7 @@
 #include "users.h"
 
 #include "common/memory/alloc.h"
+#include "tools/slots/settings/sharing.h"
 
 bool users_read(struct member *m, struct keyset *set)
 {
@@ -50,7 +51,8 @@ bool users_save(struct member *m)
     return member_try(m, "ACL SAVE") || (m->cause == CAUSE_NO_ACL_FILE && member_try(m, "CONFIG REWRITE"));
 }
 
-static void restore_on(struct member *m, const struct keyset *set, bool create, struct keyset *reported)
+static void restore_on(struct member *m, const struct sharing *sharing, const struct keyset *set, bool create,
+                       struct keyset *reported)
 {
     struct keyset present = { 0 };
     bool changed = false;
@@ -68,7 +70,9 @@ static void restore_on(struct member *m, const struct keyset *set, bool create, 
             progress_step("Create the user %.*s", (int)name.n, name.p);
         else if (first)
             progress_warn("the target lacks the user %.*s, which --users would create", (int)name.n, name.p);
-        if (create && !m->fleet->o->dry_run)
+        if (create && sharing->through)
+            (void)sharing_define_user(sharing, name, set->items[i].text);
+        else if (create && !m->fleet->o->dry_run)
             changed |= users_define(m, set->items[i].text);
     }
     if (changed && !users_save(m))
@@ -81,9 +85,13 @@ bool users_restore(struct fleet *f, const struct keyset *set, bool create)
     struct keyset reported = { 0 };
     if (create && !set->n)
         progress_warn("--users has no effect, because the source lists no users");
+    struct sharing sharing = { 0 }; /* A shared deletion would remove a user that each node had created by itself. */
+    if (create && set->n)
+        sharing_find(&sharing, f);
     EACH_MEMBER(f, m)
-        if (set->n)
-            restore_on(m, set, create, &reported);
+        if (set->n && (!sharing.through || m == sharing.through))
+            restore_on(m, &sharing, set, create, &reported);
+    sharing_done(&sharing);
     keyset_clear(&reported);
     return !fleet_error(f);
 }
