@@ -197,6 +197,7 @@ static int directive(const struct source *s, struct config_entry *e, size_t argc
     bool adds = e->seen && !overrides && (e->row->flags & CONFIG_MULTI);
     e->seen = true;
     e->in_include = s->depth > 0;
+    e->any_include |= e->in_include;
     return config_entry_set(e, (int)argc - 1, argv + 1, adds, ret_error);
 }
 

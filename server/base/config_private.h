@@ -12,6 +12,7 @@ struct config_entry {
     char *loaded_text;  /* the value after config_load, if in_include; else NULL */
     bool seen;          /* a line of the files or the command line has set it */
     bool in_include;    /* the last such line was in an included file */
+    bool any_include;   /* an included file has such a line, even if a later one overrides it */
     bool unsaved;       /* CONFIG SET has changed it since the start or the last rewrite */
     struct config_origin origin; /* it owns the value */
 };

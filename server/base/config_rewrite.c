@@ -283,7 +283,7 @@ static void rewrite_entry(struct config *c, struct config_rewriting *w, struct c
         return; /* the file and its includes give just this value */
     if (has_old(w, e) && !from_include && old_says_all(w, e))
         return;
-    if ((e->row->flags & CONFIG_DROP_DEFAULT) && !from_include && !w->force_all && config_entry_is_default(e))
+    if ((e->row->flags & CONFIG_DROP_DEFAULT) && !e->any_include && !w->force_all && config_entry_is_default(e))
         w->n_wanted = 0;
     lay_over(w, e, from_include);
 }

@@ -350,6 +350,19 @@ def test_the_secret_survives_a_rewrite_and_being_written_back():
         assert "has no secret" in node.cmd("CONFIG", "SET", "cluster-secret", "***")
 
 
+def test_a_rewrite_does_not_uncover_the_old_secret_of_an_included_file(tmp_path):
+    included = tmp_path / "cluster.conf"
+    included.write_text("cluster-secret %s\n" % SECRET)
+    with Cluster(0) as cluster:
+        node = start(cluster, secret=None, lines=["include %s" % included])
+        for value, mode in ((OTHER, "required"), ("", "off")):
+            node.config_set("cluster-secret", value)
+            assert node.cmd("CONFIG", "REWRITE") == b"OK"
+            node.stop()
+            node.start()
+            assert node.secret_info() == mode
+
+
 @pytest.mark.parametrize("args, content, error", [
     (["--cluster-secret", "short-secret"], None, "at least 16 bytes"),
     (["--cluster-secrte", SECRET], None, "Did you mean 'cluster-secret'"),
