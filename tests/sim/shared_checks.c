@@ -22,6 +22,14 @@ static int number_of(const struct shared_world *w, const struct world_change *c)
     return (int)(c - w->changes);
 }
 
+bool check_has_all_changes(const struct world_node *n)
+{
+    for (const struct world_change *c = n->world->changes; c < n->world->changes + n->world->changes_n; c++)
+        if (is_acknowledged(c) && !has(n->machine, c))
+            return false;
+    return true;
+}
+
 bool check_majority_has_saved(const struct shared_world *w, unsigned voters, unsigned without)
 {
     int copies[WORLD_CHANGES] = { 0 };

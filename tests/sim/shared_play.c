@@ -109,13 +109,16 @@ static void back_up(struct shared_world *w, struct world_node *n)
     copy_volume(&n->backup, &n->volume);
 }
 
-/* Stops the node if it may. The answers that make up one lease must not come from several nodes that have lost theirs.
- */
+/* Stops the node if it may. A node that is catching up combines answers from different times, so the copies that exist
+ * now do not protect it. */
 static bool begin_losing_table(struct shared_world *w, struct world_node *n)
 {
     bool is_too_soon = w->table_lost_by != n && w->now - w->table_lost_at < WORLD_NODE_TIMEOUT_MS;
-    for (const struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES; other++)
-        is_too_soon |= other != n && other->has_lost_table && world_set_has(w->layout.voters, other->index);
+    for (const struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES; other++) {
+        bool is_catching_up = other->machine && !other->isolated_at && !check_has_all_changes(other);
+        is_too_soon |= other != n && world_set_has(w->layout.members, other->index) &&
+                       (is_catching_up || (other->has_lost_table && world_set_has(w->layout.voters, other->index)));
+    }
     if (is_too_soon || any_change_runs(w) || !check_majority_has_saved(w, w->layout.voters, bit_of(n)))
         return false;
     stop(w, n);

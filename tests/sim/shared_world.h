@@ -112,6 +112,7 @@ static inline bool world_set_has(unsigned set, int node)
 void check_commit(struct shared_world *, struct world_change *);
 void check_node(const struct world_node *);
 void check_end(struct shared_world *);
+bool check_has_all_changes(const struct world_node *); /* those that are acknowledged */
 /* Whether a majority of `voters` has saved all acknowledged changes, not counting the nodes in `without`. */
 bool check_majority_has_saved(const struct shared_world *, unsigned voters, unsigned without);
 
