@@ -307,6 +307,7 @@ static void on_continue(struct repl *r, struct bytes rest)
         history_rewind(r, l->asked);
     }
     history_continue_as(r, &id);
+    tail_note_catch_up(r);
     if (!r->has_backlog)
         history_backlog_make(r, history_offset(r));
     l->known = history_offset(r) - l->asked;

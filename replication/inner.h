@@ -337,6 +337,8 @@ struct tail {
     msec_t open_ms, counted_at;
     msec_t asked_at;             /* the first handshake since a replica last attached, or 0 */
     uint64_t rejected_before;    /* env.rejected_bytes at that time */
+    uint64_t most_ahead;         /* the most bytes that this master lacks of any replica that has asked since then */
+    int64_t old_until;           /* A partial sync may deliver the writes up to this offset much later. */
     struct tail_point v[TAIL_POINTS];
 };
 
@@ -607,6 +609,7 @@ void tail_restart(struct repl *, const struct lineage *of); /* The data was load
 void tail_describe(const struct repl *, struct lineage *ret);
 void tail_note_restart(struct repl *);               /* The last ended segment ended with this node's restart. */
 void tail_watch(struct repl *);                      /* The history has changed. */
+void tail_note_catch_up(struct repl *);              /* The master has accepted a partial sync. */
 void tail_note_handshake(struct repl *, const struct replica *); /* It will judge our history. */
 void tail_settle(struct repl *);                     /* after every event */
 msec_t tail_deadline(const struct repl *);

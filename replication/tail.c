@@ -20,6 +20,15 @@ void tail_restart(struct repl *r, const struct lineage *of)
     t->written = t->seen = offset;
     t->v[0] = (struct tail_point){ r->env.now, of->timed ? of->tail_from : offset + (of->changed == INT64_MAX) };
     t->n = 1;
+    t->old_until = 0;
+}
+
+/* The backlog can hold hours of writes, which all arrive within a moment. */
+void tail_note_catch_up(struct repl *r)
+{
+    const struct master_report *m = &r->link.report;
+    if (m->has_lineage && m->lineage.timed)
+        r->tail.old_until = m->lineage.tail_from;
 }
 
 static void note_writes(struct repl *r)
@@ -48,7 +57,9 @@ static void forget_writes(struct repl *r)
 
 int64_t repl_tail_from(const struct repl *r)
 {
-    return r->tail.n ? r->tail.v[0].from : r->tail.seen;
+    const struct tail *t = &r->tail;
+    int64_t from = t->n ? t->v[0].from : t->seen, old = t->old_until < t->seen ? t->old_until : t->seen;
+    return from > old ? from : old;
 }
 
 void tail_describe(const struct repl *r, struct lineage *ret)
@@ -77,6 +88,7 @@ void tail_watch(struct repl *r)
     for (int i = 0; i < r->past.n; i++)
         t->pending |= r->past.v[i].tail == LINEAGE_TAIL_PENDING;
     t->open_ms = 0;
+    t->old_until = t->old_until < t->seen ? t->old_until : t->seen;
     t->was_open = false;
 }
 
@@ -129,9 +141,12 @@ void tail_note_handshake(struct repl *r, const struct replica *p)
     if (!t->asked_at) {
         t->asked_at = r->env.now;
         t->rejected_before = r->env.rejected_bytes;
+        t->most_ahead = 0;
     }
+    if (bytes_ahead(r, p) > t->most_ahead)
+        t->most_ahead = bytes_ahead(r, p);
     uint64_t rejected = r->env.rejected_bytes - t->rejected_before;
-    if (r->env.now - t->asked_at < LINEAGE_OUTAGE_MS || rejected <= bytes_ahead(r, p))
+    if (r->env.now - t->asked_at < LINEAGE_OUTAGE_MS || rejected <= t->most_ahead)
         return;
     for (struct lineage_segment *s = r->past.v; s < r->past.v + r->past.n; s++)
         if (s->how == LINEAGE_RESTARTED && s->tail == LINEAGE_TAIL_GUARDED && !s->below_floor)

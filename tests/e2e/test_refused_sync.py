@@ -15,6 +15,11 @@ def is_guarding(replica):
     return "repl_guard" in replica.info("replication")
 
 
+def disconnect(replica):
+    replica.config_set("masteruser", "nobody", "masterauth", "wrong")
+    replica.redis().execute_command("CLIENT", "KILL", "TYPE", "master")
+
+
 @contextlib.contextmanager
 def listeners(replica):
     with replica.raw() as subscriber, replica.raw() as cache, replica.raw() as worker:
@@ -87,3 +92,42 @@ def test_a_refusal_ends_when_it_has_cost_more_writes_than_it_saves(start):
     assert small[1].redis().exists("saved", "new", "unsaved0") == 2
     for _, replica in large, idle:
         assert is_guarding(replica) and replica.redis().exists("unsaved0")
+
+
+def test_a_refusal_counts_the_replica_that_is_furthest_ahead_and_only_its_recent_writes(start):
+    """One master has a second replica that is barely ahead. The replica of the other has just caught up on old writes."""
+    def write(master, *args):
+        with master.raw() as c:
+            wait_until(lambda: not isinstance(c.cmd(*args), Error))
+
+    two, late = (start([*FAST, "--min-replicas-to-write", 1]) for _ in range(2))
+    ahead, behind, returned, stand_in = (start(of_master(master.port)) for master in (two, two, late, late))
+    for master, *replicas in (two, ahead, behind), (late, returned, stand_in):
+        caught_up(master, *replicas)
+        write(master, "SET", "saved", 1)
+        write(master, "SAVE")
+        caught_up(master, *replicas)
+    disconnect(returned)
+    write(late, "SET", "unsaved", 1)
+    pass_time(6)
+    write(late, "SET", "recent", 1)
+    assert stand_in.redis().execute_command("REPLICAOF", "NO", "ONE")
+    returned.config_set("masteruser", "", "masterauth", "")
+    caught_up(late, returned)
+    assert late.info("stats")["sync_partial_ok"] == "1"
+    write(two, "SET", "unsaved", 1)
+    caught_up(two, behind)
+    disconnect(behind)
+    write(two, "SET", "large", "x" * 500_000)
+    caught_up(two, ahead)
+    for master in two, late:
+        master.stop(signal.SIGKILL)
+        master.start()
+    behind.config_set("masteruser", "", "masterauth", "")
+    wait_until(lambda: all(is_guarding(replica) for replica in (ahead, behind, returned)))
+    for _ in range(70):
+        pass_time(0.2)
+        for master in two, late:
+            with master.raw() as c:
+                c.cmd("SET", "new", 1)
+    assert [replica.redis().exists("unsaved") for replica in (ahead, behind, returned)] == [1, 1, 1]
