@@ -439,6 +439,21 @@ def test_sharing_needs_the_secret_on_all_nodes_and_ends_with_it():
         assert "only while all its nodes require" in str(master.cmd("CLUSTER", "SHARED", "CONFIG", "SET", "hz", 1))
 
 
+def test_saved_changes_that_bypass_the_table_are_not_undone_by_it():
+    with shared_cluster(nodes=1) as cluster:
+        node = cluster.nodes[0]
+        assert change(node, "ACL", "SETUSER", "old", "on", ">pw", *ALL) == b"OK"
+        assert change(node, "ACL", "SETUSER", "app", "on", ">first", *ALL) == b"OK"
+        node.config_set("cluster-secret", "*** none")
+        assert change(node, "ACL", "DELUSER", "old") == 1 and change(node, "ACL", "SETUSER", "app", "<first", ">second") == b"OK"
+        expected = users(node)
+        assert change(node, "CONFIG", "REWRITE") == b"OK"
+        line = next(line for line in expected if line.startswith(b"user app "))
+        wait_until(lambda: line in table_file(node).read_bytes(), what="the table is saved")
+        restart(node)
+        assert users(node) == expected
+
+
 def test_removing_the_secret_with_the_tool_saves_the_shared_users_and_settings():
     with shared_cluster(users="user old on >pw ~* +@all\n") as cluster:
         master = cluster.nodes[0]

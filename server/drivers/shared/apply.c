@@ -40,6 +40,15 @@ static void clear_failure(struct shared_driver *d, struct bytes key)
     }
 }
 
+bool apply_has_failed(struct shared_driver *d, struct bytes key)
+{
+    LIST_EACH(&d->failures, at) {
+        if (bytes_eq(buf_bytes(&LIST_ITEM(at, struct failure, in_failures)->key), key))
+            return true;
+    }
+    return false;
+}
+
 static void fail(struct shared_driver *d, struct bytes key, const char *what, const char *why)
 {
     struct failure *f = mem_zalloc(sizeof(*f));

@@ -7,6 +7,7 @@
 
 #include <stdlib.h>
 
+#include "cluster/gateway/frame.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
@@ -175,12 +176,43 @@ static void note_saved(void *driver, const struct shared_entry *e)
     shared_set_note(d->machine, e->key, bytes_of(&note, sizeof(note)));
 }
 
+static void collect_key(void *keys, const struct shared_entry *e)
+{
+    if (e->key.p[0] == KEY_USER && e->kind != SHARED_RESET)
+        frame_put_prefix(keys, e->key);
+}
+
+/* The files never win for users, so the next start would undo the changes that have bypassed the table. */
+static void adopt_bypassed_users(struct shared_driver *d)
+{
+    if (!d->runs || shared_is_active(d->machine) || d->unapplied.n)
+        return;
+    struct buf keys = BUF_INIT(BUF_UNLIMITED);
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    shared_table_each(shared_table(d->machine), collect_key, &keys);
+    for (struct bytes rest = buf_bytes(&keys), key; frame_take_prefix(&rest, &key);) {
+        const struct acl_user *user = acl_find(node_acl(d->node), name_in(key));
+        buf_clear(&line);
+        if (user)
+            acl_user_text(user, &line);
+        if (bytes_eq(buf_bytes(&line), shared_table_find(shared_table(d->machine), key)->value) ||
+            apply_has_failed(d, key))
+            continue;
+        enum shared_kind kind = user ? SHARED_VALUE : SHARED_PINNED;
+        driver_give(d, (struct shared_event){ .kind = SHARED_AMEND, .edit = { key, buf_bytes(&line), kind } });
+    }
+    buf_done(&keys);
+    buf_done(&line);
+}
+
 /* While the table is not in use, changes bypass it. Saving them then counts as an edit. */
 static void on_rewritten(void *driver)
 {
     struct shared_driver *d = driver;
-    if (!node_options(d->node)->client.aclfile[0])
+    if (!node_options(d->node)->client.aclfile[0]) {
         copy_users(d, config_file(node_config(d->node)));
+        adopt_bypassed_users(d);
+    }
     if (d->runs && shared_is_active(d->machine))
         shared_table_each(shared_table(d->machine), note_saved, d);
 }
@@ -191,6 +223,8 @@ static void on_acl_file_synced(void *driver, bool loaded)
     copy_users(d, node_options(d->node)->client.aclfile);
     if (loaded && d->runs && shared_is_active(d->machine))
         apply_users_again(d);
+    else if (!loaded)
+        adopt_bypassed_users(d);
 }
 
 /* ---- edits ---- */

@@ -102,6 +102,7 @@ void apply_at_start_of_table(struct shared_driver *, bool is_startup);
 void apply_pending(struct shared_driver *);
 void apply_postponed(struct shared_driver *);
 void apply_users_again(struct shared_driver *);
+bool apply_has_failed(struct shared_driver *, struct bytes key);
 void apply_done(struct shared_driver *);
 
 /* files.c */
