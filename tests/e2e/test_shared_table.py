@@ -486,3 +486,13 @@ def test_cluster_shared_needs_the_permission_of_the_command(three):
             assert "NOPERM" in str(c.cmd("CLUSTER", "SHARED", *words))
         for words in (["CONFIG"], ["CONFIG", "GET", "hz"], ["CONFIG", "SET", "port", 1], ["RESET"], ["RESET", "x", "y"]):
             assert isinstance(c.cmd("CLUSTER", "SHARED", *words), Error)
+
+
+def test_slowlog_shows_no_password_of_a_shared_change():
+    with shared_cluster(nodes=1, lines=["slowlog-log-slower-than 0"]) as cluster:
+        node = cluster.nodes[0]
+        for command in (["ACL", "SETUSER", "app", ">hidden"], ["CONFIG", "SET", "masterauth", "hidden"]):
+            assert node.cmd("CLUSTER", "SHARED", *command) == change(node, *command) == b"OK"
+        entries = [b" ".join(entry[3]) for entry in node.cmd("SLOWLOG", "GET", -1)]
+        assert any(entry.startswith(b"CLUSTER SHARED ACL SETUSER") for entry in entries)
+        assert not any(b"hidden" in entry for entry in entries)

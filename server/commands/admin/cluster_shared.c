@@ -5,6 +5,7 @@
 #include "server/base/parts.h"
 #include "server/clients/acl_log.h"
 #include "server/clients/client.h"
+#include "server/clients/wait.h"
 #include "server/drivers/shared/shared.h"
 #include "server/request/gates.h"
 
@@ -119,4 +120,6 @@ void cmd_cluster_shared(struct call *c)
         run_reset(c);
     else
         run_change(c);
+    if (c->client->wait) /* SLOWLOG gets the request when the wait ends, without the marks of call_redact. */
+        c->client->wait->shown = kept_new(4, c->argv, NULL);
 }
