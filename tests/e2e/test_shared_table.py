@@ -424,6 +424,66 @@ def test_an_edited_value_wins_but_brings_back_no_deleted_password():
         assert not any(logs_in(node, "chart", "first") for node in cluster.nodes)
 
 
+class AdminNode(secret_harness.SecretNode):
+    def logged_in(self, c):
+        assert c.cmd("AUTH", "admin", "pw") == b"OK"
+        return c
+
+
+@pytest.fixture
+def with_include(tmp_path):
+    """A node whose users are in an included file, as in the production guide."""
+    included = tmp_path / "cluster.conf"
+    included.write_text("requirepass first\nuser app on >first ~* +@all\nuser admin on >pw ~* +@all\n")
+    with Cluster(0) as cluster:
+        node = AdminNode(password=None, lines=["include %s" % included])
+        cluster.nodes.append(node)
+        node.start()
+        form_shards(cluster, 1)
+        wait_current(node)
+        yield node, included
+
+
+def test_a_rewrite_does_not_make_an_included_file_look_edited(with_include):
+    node, included = with_include
+    assert change(node, "CONFIG", "REWRITE") == b"OK"
+    assert change(node, "CONFIG", "SET", "requirepass", "second") == b"OK"
+    assert change(node, "ACL", "SETUSER", "app", "<first", ">second") == b"OK"
+    expected = users(node)
+    restart(node)
+    assert users(node) == expected
+
+    included.write_text(included.read_text().replace(">first", ">edited"))
+    restart(node)
+    assert logs_in(node, "app", "edited")
+
+
+@pytest.mark.parametrize("args", [[], ["--requirepass", "argument"]], ids=["included", "argument"])
+def test_a_restored_main_file_does_not_uncover_the_passwords_of_an_included_one(with_include, args):
+    node, _ = with_include
+    node.args += args
+    restart(node)
+    original = pathlib.Path(node.conf_path).read_text()
+    for name in ("app", "default"):
+        assert node.cmd("ACL", "SETUSER", name, "resetpass", ">local") == b"OK"
+    assert node.cmd("CONFIG", "REWRITE") == b"OK"
+    restart(node)
+    for name in ("app", "default"):
+        assert change(node, "ACL", "SETUSER", name, "<local", ">second") == b"OK"
+    expected = users(node)
+    pathlib.Path(node.conf_path).write_text(original)
+    restart(node)
+    assert users(node) == expected
+
+
+def test_an_included_user_that_was_deleted_and_created_again_survives_a_restart(with_include):
+    node, _ = with_include
+    assert change(node, "ACL", "DELUSER", "app") == 1 and change(node, "CONFIG", "REWRITE") == b"OK"
+    assert change(node, "ACL", "SETUSER", "app", "on", ">second", *ALL) == b"OK"
+    restart(node)
+    assert logs_in(node, "app", "second") and not logs_in(node, "app", "first")
+
+
 def test_sharing_needs_the_secret_on_all_nodes_and_ends_with_it():
     with shared_cluster() as cluster:
         master, replica, _ = cluster.nodes

@@ -14,8 +14,9 @@
 #include "server/base/options.h"
 #include "server/clients/acl.h"
 
-/* The note of a user: one of these, followed by the line if it is external. */
-enum { NOTE_EXTERNAL = 'e', NOTE_OTHER = 'o' };
+/* The note of a user: one of these, followed by the line if it is external. If the main file hides an external
+ * line, that line is unknown, and must not count as an edit when it reappears. */
+enum { NOTE_EXTERNAL = 'e', NOTE_HIDDEN = 'h', NOTE_OTHER = 'o' };
 
 /* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added. */
 struct directive_note {
@@ -81,13 +82,28 @@ static void locate_users(struct shared_driver *d)
     }
 }
 
-/* The server cannot save over an external definition, so that one stays. */
+/* For `default`, any requirepass counts, because only the place of the last one is known. */
+static bool may_be_hidden(const struct shared_driver *d, struct bytes name)
+{
+    const struct config *config = node_config(d->node);
+    if (bytes_eq(name, BYTES("default")) && config_origin(config, config_find(config, BYTES("requirepass"))).is_given)
+        return true;
+    for (int i = 0; i < config_line_count(config); i++) {
+        const struct config_line *line = config_line_at(config, i);
+        if (line->in_include && bytes_is(line->argv[0], "user") && bytes_eq(line->argv[1], name))
+            return true;
+    }
+    return false;
+}
+
+/* The server cannot save over an external definition, so that one stays. Only an included user that has changed gets a
+ * line in the main file. */
 static void keep_external(struct file_users *users, const struct file_users *old)
 {
     for (const struct file_user *u = old->v; u < old->v + old->n; u++) {
-        if (!u->is_external || (u->file && find_user(users, u->name)))
-            continue;
         struct file_user *now = find_user(users, u->name);
+        if (!u->is_external || (u->file && now && !bytes_eq(now->line, u->line)))
+            continue;
         if (!now) {
             for (now = users->v + users->n++; now > users->v && bytes_cmp(now[-1].name, u->name) > 0; now--)
                 *now = now[-1];
@@ -151,8 +167,12 @@ static void renew_note(struct shared_driver *d, const struct shared_entry *e)
         const struct directive_note digests = { started_with(d, row), digest_of(node_config(d->node), row) };
         (void)buf_append(&note, bytes_of(&digests, sizeof(digests)));
     } else if (e->kind == SHARED_VALUE && e->key.p[0] == KEY_USER) {
-        (void)buf_append_char(&note, u && u->is_external ? NOTE_EXTERNAL : NOTE_OTHER);
-        (void)buf_append(&note, u && u->is_external ? u->line : BYTES(""));
+        if (u && u->is_external) {
+            (void)buf_append_char(&note, NOTE_EXTERNAL);
+            (void)buf_append(&note, u->line);
+        } else {
+            (void)buf_append_char(&note, may_be_hidden(d, name_in(e->key)) ? NOTE_HIDDEN : NOTE_OTHER);
+        }
     }
     shared_set_note(d->machine, e->key, buf_bytes(&note));
     buf_done(&note);
@@ -278,8 +298,10 @@ static bool edits_user(struct shared_driver *d, const struct shared_entry *e, st
     if (e->kind != SHARED_VALUE || !e->note.n)
         return false;
     ret->kind = u ? SHARED_VALUE : SHARED_DELETED;
-    if (!u)
-        return old.n > 0;
+    if (!u) /* If an included file still has it, a rewrite has saved an earlier deletion. */
+        return old.n > 0 && !may_be_hidden(d, name_in(e->key));
+    if (e->note.p[0] == NOTE_HIDDEN)
+        return false;
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     bool wins = u->is_external && !bytes_eq(u->line, old) && merge_edited_user(old, u->line, e->value, &line);
     if (wins)
