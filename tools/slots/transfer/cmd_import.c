@@ -7,6 +7,7 @@
 #include "function_libraries.h"
 #include "import.h"
 #include "tools/slots/commands.h"
+#include "tools/slots/settings/missing_users.h"
 #include "users.h"
 
 enum { ATTEMPTS = 10, FEW_KEYS = 100 };

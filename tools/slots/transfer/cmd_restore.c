@@ -16,7 +16,7 @@
 #include "loader.h"
 #include "restore.h"
 #include "tools/slots/commands.h"
-#include "users.h"
+#include "tools/slots/settings/missing_users.h"
 
 enum {
     ATTEMPTS = 4,

@@ -8,6 +8,3 @@ bool users_read(struct member *, struct keyset *);     /* On failure, see the me
 bool users_save(struct member *);                      /* likewise; it writes the ACL file or the configuration file */
 bool users_define(struct member *, struct bytes line); /* creates or overwrites a user */
 void users_collect(struct fleet *, struct keyset *); /* adds those of all masters, and warns if it cannot */
-/* Creates the users that a node lacks, or only warns about them. It never changes an existing user, because an old
- * password could lock out the operator or the replicas. */
-bool users_restore(struct fleet *, const struct keyset *, bool create);
