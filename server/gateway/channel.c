@@ -587,7 +587,8 @@ void channel_review(struct gateway_channel *ch)
         return;
     ch->deserted = true;
     msec_t waited = time_without_progress(ch);
-    bool is_stuck = !ch->queue.in_flight && waited >= (is_preparing(ch) ? PREPARING_MS : OVERDUE_MS);
+    bool lingers = ch->queue.first->flags & FORWARD_MERGEABLE; /* The next tick tries to send it. */
+    bool is_stuck = !ch->queue.in_flight && !lingers && waited >= (is_preparing(ch) ? PREPARING_MS : OVERDUE_MS);
     for (int i = 0; i < ch->contacts_n; i++) {
         struct lane *lane = ch->contacts[i].lane;
         if (!lane || !lane->queue.first)

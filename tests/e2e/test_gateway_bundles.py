@@ -5,8 +5,10 @@ import contextlib
 import os
 import random
 import signal
+import socket
 import struct
 import threading
+import time
 
 import pytest
 
@@ -194,6 +196,24 @@ def test_a_stopped_bundle_ends_with_its_client(nodes):
     assert nodes[1].cmd("CLIENT", "UNPAUSE") == b"OK"
     with nodes[0].gateway() as c:
         assert pipeline(c, [["INCR", B]] * 2) == [1, 2]
+
+
+def test_a_slow_iteration_of_the_gateway_does_not_drop_the_pipeline_of_a_client_that_has_gone(nodes):
+    """Both clients continue late in an iteration, after a reply from the local session. The writes then wait for the next
+    iteration to become a batch, and their client leaves before that begins."""
+    keys, local = [sibling(key, n) for n in range(10) for key in (B, C)], ["EVAL", "return 0", 1, A]
+    with nodes[0].gateway() as c, nodes[0].gateway() as slow:
+        assert c.cmd("MSET", B, 1, C, 1) == b"OK" and slow.cmd("PING") == b"PONG"     # This opens the links that a batch needs.
+        wait_until(lambda: not any(node.cmd("CLUSTER", "TRANSACTIONS") for node in nodes))
+        assert c.cmd(*local) == slow.cmd(*local) == 0
+        with frozen(nodes[0]):
+            time.sleep(0.1)
+            c.send(b"".join(map(encode, [local, ["ECHO", ""], *(["INCR", key] for key in keys)])))
+            slow.send(b"".join(map(encode, [local, ["ECHO", ""], local, ["DEBUG", "SLEEP", 0.6]])))
+        time.sleep(0.2)
+        c.socket.shutdown(socket.SHUT_WR)
+        assert c.read_all() == b":0\r\n$0\r\n\r\n" + b":1\r\n" * len(keys)
+        assert [slow.read() for _ in range(4)] == [0, b"", 0, b"OK"]
 
 
 def test_a_relaxed_bundle_keeps_the_replies_of_other_shards_until_its_rest_has_run(nodes, c):
