@@ -100,6 +100,19 @@ class Lockstep:
         wait_until(lambda: self.count([(node, commands)]) == 1 and self.requests == {"bundle": bundles}, 40)
 
 
+class PatientLockstep(Lockstep):
+    """A session that has used up its time budget continues in later iterations, so a slow node needs more of them."""
+
+    def calls(self):
+        return [[line for line in control.cmd("INFO", "commandstats").split() if not line.startswith((b"cmdstat_ping", b"cmdstat_info"))]
+                for control in self.controls]
+
+    def settle(self):
+        before = None
+        while before != (before := self.calls()):
+            super().settle()
+
+
 @pytest.fixture(scope="module")
 def lockstep():
     with gateway_cluster(args=["--cluster-node-timeout", 60000]) as made, \
@@ -163,7 +176,7 @@ def test_the_bundles_for_a_single_master_do_not_wait_for_each_other():
         assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
         assert master.cmd("CLUSTER", "MEET", "127.0.0.1", gateway.port, gateway.bus_port) == b"OK"
         wait_until(lambda: all(node.cluster_info()["cluster_state"] == "ok" for node in made.nodes), 30)
-        with contextlib.closing(Lockstep(made.nodes)) as links:
+        with contextlib.closing(PatientLockstep(made.nodes)) as links:
             links.assert_bundles(gateway, [["INCR", n] for n in range(600)], 3)
             mixed = [*SETS, ["MSET", A, 1, B, 2], *GETS, ["EVAL", "return 1", 0], *SETS]
             wait_until(lambda: links.count([(gateway, mixed)]) == 1 and links.requests == {"bundle": 3, "single": 2}, 40)
