@@ -476,6 +476,13 @@ def test_a_restored_main_file_does_not_uncover_the_passwords_of_an_included_one(
     assert users(node) == expected
 
 
+def test_an_included_line_that_is_only_read_differently_is_no_edit(with_include):
+    node, _ = with_include
+    assert change(node, "ACL", "SETUSER", "app", "off") == change(node, "CONFIG", "SET", "acl-pubsub-default", "allchannels") == b"OK"
+    restart(node)
+    assert not logs_in(node, "app", "first")
+
+
 def test_an_included_user_that_was_deleted_and_created_again_survives_a_restart(with_include):
     node, _ = with_include
     assert change(node, "ACL", "DELUSER", "app") == 1 and change(node, "CONFIG", "REWRITE") == b"OK"

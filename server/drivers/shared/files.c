@@ -14,8 +14,8 @@
 #include "server/base/options.h"
 #include "server/clients/acl.h"
 
-/* The note of a user: one of these, followed by the line if it is external. If the main file hides an external
- * line, that line is unknown, and must not count as an edit when it reappears. */
+/* The note of a user: one of these. For an external one, a digest of its source and its line follow. If the main file
+ * hides an external line, that line is unknown, and must not count as an edit when it reappears. */
 enum { NOTE_EXTERNAL = 'e', NOTE_HIDDEN = 'h', NOTE_OTHER = 'o' };
 
 /* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added. */
@@ -145,6 +145,25 @@ static uint64_t digest_of(const struct config *config, const struct config_row *
     return origin.is_default ? 0 : htole64(xxh3(origin.value));
 }
 
+/* The same words can give another line, for example with another acl-pubsub-default. */
+static uint64_t digest_of_source(const struct shared_driver *d, struct bytes name)
+{
+    const struct config *config = node_config(d->node);
+    struct buf words = BUF_INIT(BUF_UNLIMITED);
+    if (bytes_eq(name, BYTES("default")))
+        frame_put_prefix(&words, config_origin(config, config_find(config, BYTES("requirepass"))).value);
+    for (int i = 0; i < config_line_count(config); i++) {
+        const struct config_line *line = config_line_at(config, i);
+        if (line->in_main_file || !bytes_is(line->argv[0], "user") || !bytes_eq(line->argv[1], name))
+            continue;
+        for (int k = 1; k < line->argc; k++)
+            frame_put_prefix(&words, line->argv[k]);
+    }
+    uint64_t digest = xxh3(words.n ? buf_bytes(&words) : BYTES(""));
+    buf_done(&words);
+    return digest;
+}
+
 static uint64_t started_with(const struct shared_driver *d, const struct config_row *row)
 {
     int i = 0;
@@ -169,6 +188,7 @@ static void renew_note(struct shared_driver *d, const struct shared_entry *e)
     } else if (e->kind == SHARED_VALUE && e->key.p[0] == KEY_USER) {
         if (u && u->is_external) {
             (void)buf_append_char(&note, NOTE_EXTERNAL);
+            frame_put_number(&note, digest_of_source(d, u->name));
             (void)buf_append(&note, u->line);
         } else {
             (void)buf_append_char(&note, may_be_hidden(d, name_in(e->key)) ? NOTE_HIDDEN : NOTE_OTHER);
@@ -294,16 +314,19 @@ static void keep_shared_passwords(struct bytes old, struct bytes edited, struct 
 static bool edits_user(struct shared_driver *d, const struct shared_entry *e, struct file_edit *ret)
 {
     const struct file_user *u = files_user(d, name_in(e->key));
-    struct bytes old = e->note.n ? name_in(buf_bytes(&e->note)) : BYTES("");
     if (e->kind != SHARED_VALUE || !e->note.n)
         return false;
+    struct bytes old = name_in(buf_bytes(&e->note));
+    uint64_t source = 0;
+    bool has_source = frame_take_number(&old, &source);
     ret->kind = u ? SHARED_VALUE : SHARED_DELETED;
     if (!u) /* If an included file still has it, a rewrite has saved an earlier deletion. */
         return old.n > 0 && !may_be_hidden(d, name_in(e->key));
     if (e->note.p[0] == NOTE_HIDDEN)
         return false;
     struct buf line = BUF_INIT(BUF_UNLIMITED);
-    bool wins = u->is_external && !bytes_eq(u->line, old) && merge_edited_user(old, u->line, e->value, &line);
+    bool wins = u->is_external && !bytes_eq(u->line, old) && !(has_source && source == digest_of_source(d, u->name)) &&
+                merge_edited_user(old, u->line, e->value, &line);
     if (wins)
         keep_shared_passwords(old, u->line, e->value, &line);
     wins = wins && acl_evaluate(node_acl(d->node), u->name, buf_bytes(&line), 0, NULL, &ret->value) == 0;
