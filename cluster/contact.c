@@ -2,7 +2,8 @@
  *
  * The bus drops the messages of PUBLISH while a link is down, and those that are queued on a link that is replaced.
  * Each PING therefore says how many messages its sender has had for the receiver. It follows them on the same link, and
- * it is the first frame on a new one, so a receiver that has counted fewer has missed some.
+ * it is the first frame on a new one, so a receiver that has counted fewer has missed some. While the sender has no
+ * link to the receiver, no message is on its way, so its PONGs have the count too.
  *
  * A sender that fails during a partition can never say so. A PING therefore also reports the *position* of other nodes,
  * which is how many messages they are known to have published, and the receiver compares those of silent nodes. */
@@ -110,8 +111,26 @@ static void take_report(struct cluster *c, const struct position_report *r)
         n->messages.hearsay = be64toh(r->position);
 }
 
+/* A PONG does not say whether its sender has restarted, so a lower count means nothing. */
+static void take_count_of_pong(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender,
+                               const struct frame *f)
+{
+    size_t at = 0;
+    struct wire_ext x;
+    uint64_t offered;
+    if (l != sender->to || !wire_ext_find(f->ext, WIRE_EXT_MESSAGES, &at, &x) || x.text.n < sizeof(offered))
+        return;
+    memcpy(&offered, x.text.p, sizeof(offered));
+    if (be64toh(offered) <= sender->messages.taken)
+        return;
+    c->message_gaps++;
+    sender->messages.taken = be64toh(offered);
+}
+
 void contact_take(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
+    if (f->type == WIRE_PONG)
+        take_count_of_pong(c, l, sender, f);
     if (l != sender->from || f->type == WIRE_PONG)
         return;
     if (f->secret != sender->messages.secret) { /* It has restarted, and counts from zero again. */

@@ -190,8 +190,8 @@ static bool worth_telling(const struct cluster *c, const struct cluster_node *n,
 struct news {
     size_t wanted;
     struct cluster_node *about;
-    bool shared; /* the frame also goes to other nodes, which may not be Ouro */
-    bool has_history; /* it is like a shared frame, but goes to one sibling */
+    bool shared;          /* the frame also goes to other nodes, which may not be Ouro */
+    bool has_history;     /* it is like a shared frame, but goes to one sibling */
     bool counts_messages; /* The frame follows them on their link. */
 };
 
@@ -323,7 +323,7 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         histories_extend(c, &f, to);
     if (!news.shared)
         ownership_extend(c, &f, to);
-    if (news.counts_messages)
+    if (news.counts_messages || (to && !news.shared && !(to->to && to->to->up)))
         contact_extend(c, &f, to);
     return frame_end(c, &f);
 }

@@ -171,6 +171,17 @@ def test_a_master_without_outbound_links_learns_of_a_failover_that_it_has_missed
         is_replaced(master, replicas)
 
 
+def test_a_node_without_outbound_links_tells_the_others_that_its_messages_were_lost(firewall):
+    with three_hosts() as (master, (publisher, _), nodes), Raw((master.ip, master.gateway)) as subscriber, publisher.raw() as c:
+        assert subscriber.cmd("SUBSCRIBE", "news") == [b"subscribe", b"news", 1]
+        c.cmd("PUBLISH", "news", "delivered")
+        assert subscriber.read() == [b"message", b"news", b"delivered"]
+        firewall([publisher], [n.bus_port for n in nodes if n is not publisher])
+        assert c.cmd("PUBLISH", "news", "lost") == 0
+        with pytest.raises((Closed, ConnectionResetError)):
+            subscriber.read(30)
+
+
 def test_a_master_behind_a_firewall_resets_the_subscribers_that_it_cannot_hear(firewall):
     with three_hosts() as (master, replicas, _), Raw((master.ip, master.gateway)) as subscriber:
         assert subscriber.cmd("SUBSCRIBE", "news")[0] == b"subscribe"
