@@ -156,6 +156,9 @@ void shutdown_check_signal(struct node *n)
         return;
     const struct process_config *p = &n->options->process;
     unsigned flags = signo == 2 ? p->shutdown_on_sigint : p->shutdown_on_sigterm;
+    /* A client's SHUTDOWN may still fail, so the signal stays pending until that has ended. */
+    if (signo == SIGNAL_DRAIN && (s->stopping || (ending_waits(n->ending) && !s->ends_by_signal)))
+        return;
     if (signal_must_wait(n, flags))
         return;
     s->signal_waits = false;

@@ -302,3 +302,18 @@ def test_job_queues_and_a_cache_work(tmp_path, port):
         with Raw(("127.0.0.1", port)) as c:
             applications.assert_each_job_ran_once(c)
         assert not [log.name for log in tmp_path.glob("*.log") if "Error" in log.read_text()]
+
+
+def test_a_stop_during_a_shutdown_that_fails_is_not_lost(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 2, directives='save ""\nshutdown-timeout 3\nrepl-diskless-sync-delay 0') as (tool, _):
+        with Raw(("127.0.0.1", port + 1)) as replica, Raw(("127.0.0.1", port)) as c:
+            replica.send(b"PSYNC ? -1\r\n")    # It acknowledges nothing, so SHUTDOWN waits for it.
+            wait_until(lambda: field(port + 1, "connected_slaves") == "1" and field(port + 1, "rdb_bgsave_in_progress") == "0", 30)
+            assert c.cmd("SET", "a", 1) == b"OK"
+            dump = tmp_path / f"data/nodes/{port + 1}/dump.rdb"
+            dump.unlink(missing_ok=True)
+            dump.mkdir()
+            c.send(b"SHUTDOWN SAVE\r\n")
+            wait_until(lambda: b"shutdown_in_milliseconds" in ask(port + 1, "INFO", "server"), 30)
+            tool.terminate()
+            assert tool.wait(25) == 0
