@@ -424,7 +424,8 @@ void io_cwd_release(int handle, bool go_back); /* ignores a negative handle */
 int io_make_folder(const char *path); /* 0, also when it is there, or -errno */
 int io_getcwd(struct buf *b);       /* appends the working directory; 0 or -errno */
 int io_may_write(const char *path); /* to an existing file: 0 or -errno */
-int io_file_mode(const char *path, unsigned *ret_mode); /* permission bits; 0 or -errno */
+int io_file_mode(const char *path, unsigned *ret_mode);      /* permission bits; 0 or -errno */
+int io_file_modified(const char *path, msec_t *ret_unix_ms); /* 0 or -errno */
 enum io_file_kind { IO_FILE_REGULAR, IO_FILE_PIPE, IO_FILE_OTHER /* or missing */ };
 enum io_file_kind io_file_kind(const char *path); /* does not open the file, which could block on a pipe */
 struct io_paths {

@@ -194,8 +194,8 @@ int aof_files_find(struct aof_files *f, struct buf *ret_error)
     struct buf text;
     aof_manifest_done(&f->manifest);
     int r = io_read_file(manifest_path(f), MANIFEST_MAX_BYTES, &text);
-    if (r == -ENOENT)
-        return f->config->appendonly ? adopt_old_file(f) : r;
+    if (r == -ENOENT || (r == -ENOTDIR && !f->config->appendonly))
+        return f->config->appendonly ? adopt_old_file(f) : -ENOENT;
     if (r < 0) {
         (void)buf_printf(ret_error, "Can't read %s: %s", f->path, strerror(-r));
         return r;

@@ -10,7 +10,6 @@
 #include "server/clients/watch.h"
 #include "server/clients/wait.h"
 #include "server/gateway/classes/classes.h"
-#include "server/gateway/classes/sharing.h"
 #include "server/gateway/tokens.h"
 #include "server/request/dispatch.h"
 #include "server/request/transaction.h"
@@ -139,12 +138,6 @@ static void complete_reply(struct client *c, struct bytes elements)
         gateway_refresh_mirrors(c);
 }
 
-struct executing {
-    struct wait wait;
-    struct sharing *sharing;
-    const char *node; /* that has replied */
-};
-
 static void finish_exec(void *wait, const struct gateway_answer *a)
 {
     struct client *c = ((struct wait *)wait)->client;
@@ -162,26 +155,6 @@ static void finish_exec(void *wait, const struct gateway_answer *a)
     wait_finish(wait, head.kind == '-');
 }
 
-static void on_shared(void *wait, struct bytes reply)
-{
-    const struct executing *e = wait;
-    finish_exec(wait, &(struct gateway_answer){ .outcome = GATEWAY_REPLIED, .reply = reply, .node = e->node });
-}
-
-static void on_executed(void *wait, const struct gateway_answer *a)
-{
-    struct executing *e = wait;
-    e->node = a->node;
-    if (!e->sharing || !sharing_begin(e->sharing, a->reply, on_shared, e))
-        finish_exec(wait, a);
-}
-
-static void release_exec(struct wait *w)
-{
-    front_cancel_asks(w);
-    sharing_free(((struct executing *)w)->sharing);
-}
-
 static bool may_write(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     (void)unused, (void)argc, (void)argv;
@@ -196,7 +169,7 @@ static bool note_writes(void *client, const struct command_entry *cmd, int argc,
 
 static void handle_exec(struct call *c)
 {
-    static const struct wait_kind kind = { sizeof(struct executing), .relays = true, .release = release_exec };
+    static const struct wait_kind kind = { sizeof(struct wait), .relays = true, .release = front_cancel_asks };
     struct front *f = client_extra(c->client);
     (void)multi_any(c->client, note_writes, c->client);
     int slot = gateway_slots_of(c->client, c->cmd, c->argc, c->argv).first;
@@ -205,10 +178,9 @@ static void handle_exec(struct call *c)
         .argc = c->argc,
         .argv = c->argv,
         .flags = multi_any(c->client, may_write, NULL) ? GATEWAY_WRITES : 0,
-        .done = on_executed,
+        .done = finish_exec,
         .ctx = wait_in_call(c, &kind),
     };
-    ((struct executing *)ask.ctx)->sharing = sharing_new(c->client, front_keeps_queued);
     struct buf watches = BUF_INIT(BUF_UNLIMITED);
     for (uint32_t i = 0; i < f->watches_n; i++)
         watch_put(&watches, f->watches[i]);

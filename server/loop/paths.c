@@ -59,6 +59,15 @@ int io_file_mode(const char *path, unsigned *ret_mode)
     return 0;
 }
 
+int io_file_modified(const char *path, msec_t *ret_unix_ms)
+{
+    struct stat st;
+    if (stat(path, &st) < 0)
+        return -errno;
+    *ret_unix_ms = ((msec_t)st.st_mtim.tv_sec * 1000) + (st.st_mtim.tv_nsec / 1000000);
+    return 0;
+}
+
 enum io_file_kind io_file_kind(const char *path)
 {
     struct stat st;

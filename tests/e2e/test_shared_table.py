@@ -109,6 +109,7 @@ def test_a_replica_that_was_down_has_all_changes_before_it_serves():
         assert change(master, "CONFIG", "SET", "maxmemory", "100mb", "notify-keyspace-events", "Ex") == b"OK"
         assert change(master, "CONFIG", "REWRITE") == b"OK" and change(master, "ACL", "SAVE") == b"OK"
         assert "user new" in pathlib.Path(replica.dir, "users.acl").read_text()
+        pathlib.Path(absent.dir, "users.acl").touch()    # A file that is newer than ACL SAVE keeps its old user.
 
         with frozen(master), frozen(replica):
             absent.start()
@@ -563,3 +564,72 @@ def test_slowlog_shows_no_password_of_a_shared_change():
         entries = [b" ".join(entry[3]) for entry in node.cmd("SLOWLOG", "GET", -1)]
         assert any(entry.startswith(b"CLUSTER SHARED ACL SETUSER") for entry in entries)
         assert not any(b"hidden" in entry for entry in entries)
+
+
+@pytest.mark.parametrize("nodes, gateway", [(1, 0), (3, 0), (3, 1)], ids=["alone", "master", "replica"])
+def test_a_transaction_shares_its_changes_although_its_client_is_disconnected(nodes, gateway):
+    with shared_cluster(nodes=nodes, lines=["user leaver on >pw ~* +@all"]) as cluster:
+        with cluster.nodes[gateway].gateway() as c:
+            assert c.cmd("AUTH", "leaver", "pw") == b"OK"
+            for command in (["MULTI"], ["CONFIG", "SET", "hz", 17], ["ACL", "DELUSER", "leaver"]):
+                assert c.cmd(*command) in (b"OK", b"QUEUED")
+            with contextlib.suppress(Closed, ConnectionError):
+                assert c.cmd("EXEC") == [b"OK", 1]
+        for node in cluster.nodes:
+            wait_until(lambda: status(node)["entries"] == 2, what="the changes are shared")
+            assert setting(node, "hz") == b"17" and node.cmd("ACL", "USERS") == [b"default"]
+
+
+def test_a_node_that_missed_acl_save_saves_when_it_has_caught_up():
+    with shared_cluster(users="user old on >pw ~* +@all\n") as cluster:
+        master, _, absent = cluster.nodes
+        kill(absent)
+        assert change(master, "ACL", "DELUSER", "old") == 1 and change(master, "ACL", "SAVE") == b"OK"
+        absent.start()
+        path = pathlib.Path(absent.dir, "users.acl")
+        wait_until(lambda: "user old" not in path.read_text(), what="the ACL file is saved")
+        assert change(absent, "ACL", "LOAD") == b"OK"
+        slots("acl", master.address, "reset", "old")
+        assert [node.cmd("ACL", "USERS") for node in cluster.nodes] == [[b"default"]] * 3
+
+        kill(absent)
+        assert change(master, "ACL", "SAVE") == b"OK"
+        path.write_text("user edited on\n")
+        os.utime(path, (path.stat().st_mtime + 1,) * 2)
+        assert change(master, "CONFIG", "SET", "hz", 17) == b"OK"
+        absent.start()
+        wait_current(absent)
+        assert change(absent, "CONFIG", "SET", "hz", 18) == b"OK" and path.read_text() == "user edited on\n"
+
+
+def wait_for_append_only_file(node):
+    def is_complete():
+        info = node.info("persistence")
+        return [int(info["aof_" + name]) for name in ("enabled", "rewrite_in_progress", "rewrite_scheduled")] == [1, 0, 0]
+    wait_until(is_complete, 30)
+
+
+def test_a_node_that_could_not_turn_on_the_append_only_file_starts_with_its_data():
+    with shared_cluster(nodes=1) as cluster:
+        node = cluster.nodes[0]
+        blocker = pathlib.Path(node.dir, "appendonlydir")
+        assert change(node, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+        wait_for_append_only_file(node)
+        assert change(node, "CONFIG", "SET", "appendonly", "no") == b"OK"
+        outdated = blocker.rename(blocker.with_name("outdated"))
+        blocker.write_text("")
+        assert change(node, "SET", "key", 1) == change(node, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+        assert change(node, "CONFIG", "SET", "hz", 17) == node.cmd("SAVE") == b"OK"
+        restart(node)
+        wait_until(lambda: status(node)["failures"])
+        assert change(node, "GET", "key") == b"1" and setting(node, "appendonly") == b"no"
+
+        blocker.unlink()
+        outdated.rename(blocker)
+        restart(node)
+        wait_for_append_only_file(node)
+        assert change(node, "INCR", "key") == 2 and change(node, "CONFIG", "SET", "hz", 18) == b"OK"
+        node.stop()
+        pathlib.Path(node.dir, "dump.rdb").unlink()
+        node.start()
+        assert change(node, "GET", "key") == b"2"

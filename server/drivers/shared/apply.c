@@ -6,6 +6,7 @@
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/clients/acl.h"
+#include "server/io.h"
 
 const struct config_row *shareable_row(const struct config *config, struct bytes name)
 {
@@ -129,6 +130,18 @@ static bool has_value(const struct config *config, const struct config_row *row,
     return same;
 }
 
+/* Some directives decide which files are loaded. If this node has not applied one, as with an `appendonly yes` that has
+ * failed, its next start must use the old value, and try again after loading. */
+static void note_in_effect(struct shared_driver *d, const struct config_row *row, struct bytes key, struct bytes wanted)
+{
+    if (!(row->flags & CONFIG_NOT_LOADING))
+        return;
+    struct buf now = BUF_INIT(BUF_UNLIMITED);
+    config_value(node_config(d->node), row, &now);
+    files_note_in_effect(d, key, bytes_eq(buf_bytes(&now), wanted) ? BYTES("") : buf_bytes(&now));
+    buf_done(&now);
+}
+
 /* Returns false if it has failed, which it reports only if `is_last_try`. At startup, shared_driver_preset has already
  * stored every valid value, and no effect may run yet. */
 static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_startup, bool is_last_try)
@@ -142,7 +155,10 @@ static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_s
     if (!row)
         return true;
     pair[1] = is_shared ? pair[1] : config_origin(config, row).value;
-    if ((row->flags & CONFIG_NOT_LOADING) && (node_gates(d->node) & (GATE_LOADING | GATE_LOADING_BESIDE))) {
+    bool must_wait =
+        is_startup ? !has_value(config, row, pair[1]) : node_gates(d->node) & (GATE_LOADING | GATE_LOADING_BESIDE);
+    if ((row->flags & CONFIG_NOT_LOADING) && must_wait) {
+        note_in_effect(d, row, key, pair[1]);
         frame_put_prefix(&d->postponed, key);
         return true;
     }
@@ -154,6 +170,7 @@ static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_s
         apply_requirepass(d, row, pair[1]);
     bool ok = has_value(config, row, pair[1]) || (!is_startup && config_set(config, 2, pair, false, NULL, &error) == 0);
     const char *cause = error.n ? strstr(buf_cstr(&error), ") - ") : NULL;
+    note_in_effect(d, row, key, pair[1]);
     if (ok)
         config_set_unsaved(config, row, false);
     else if (is_last_try)
@@ -172,6 +189,21 @@ static void load_users(struct shared_driver *d, struct bytes key)
     buf_done(&error);
 }
 
+/* A file that is newer than the last ACL SAVE has been saved by it or edited since. acl_save logs its failures. */
+static void save_users_if_missed(struct shared_driver *d)
+{
+    enum { FILE_CLOCK_LAG_MS = 10 }; /* The kernel takes file times from a coarse clock. */
+    const struct shared_entry *e = find_entry(d, KEY_SAVE, BYTES(""));
+    struct bytes value = e ? e->value : BYTES("");
+    uint64_t saved_at;
+    msec_t modified_at;
+    if (!frame_take_number(&value, &saved_at) ||
+        io_file_modified(node_options(d->node)->client.aclfile, &modified_at) < 0)
+        return;
+    if (modified_at + FILE_CLOCK_LAG_MS < (msec_t)saved_at && acl_save(node_acl(d->node)) == 0)
+        acl_note_change(node_acl(d->node), false);
+}
+
 /* ---- many keys ---- */
 
 void apply_later(struct shared_driver *d, struct bytes key)
@@ -184,11 +216,16 @@ static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_start
 {
     struct buf again = BUF_INIT(BUF_UNLIMITED);
     struct bytes key;
+    bool saves = false;
     while (frame_take_prefix(&keys, &key)) {
         clear_failure(d, key);
         bool is_current = driver_now(d) < shared_current_until(d->machine);
-        if (!is_current && !shared_table_find(shared_table(d->machine), key))
-            frame_put_prefix(&d->postponed, key); /* The table that replaces this node's own may have it too. */
+        /* The table that replaces this node's own may have a missing key too, and a save must get all changes. */
+        if (key.p[0] == KEY_SAVE ? !is_current || d->unapplied.n
+                                 : !is_current && !shared_table_find(shared_table(d->machine), key))
+            frame_put_prefix(&d->postponed, key);
+        else if (key.p[0] == KEY_SAVE)
+            saves = true;
         else if (key.p[0] == KEY_USER)
             apply_user(d, key);
         else if (key.p[0] == KEY_LOAD && !is_startup)
@@ -199,6 +236,8 @@ static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_start
     for (keys = buf_bytes(&again); frame_take_prefix(&keys, &key);)
         (void)apply_directive(d, key, is_startup, true);
     buf_done(&again);
+    if (saves)
+        save_users_if_missed(d);
 }
 
 static void apply_all(struct shared_driver *d, struct buf *queue, bool is_startup)
@@ -223,7 +262,7 @@ void apply_postponed(struct shared_driver *d)
 
 static void queue_entry(void *driver, const struct shared_entry *e)
 {
-    if (e->key.p[0] != KEY_LOAD)
+    if (e->key.p[0] != KEY_LOAD && e->key.p[0] != KEY_SAVE)
         apply_later(driver, e->key);
 }
 
@@ -275,7 +314,7 @@ static void preset_entry(void *config, const struct shared_entry *e)
     const struct config_row *row = e->key.p[0] == KEY_DIRECTIVE ? shareable_row(config, name_in(e->key)) : NULL;
     if (row && e->kind == SHARED_VALUE && strcmp(row->name, "requirepass") != 0 &&
         !files_edit_directive(config, row, e))
-        (void)config_preset(config, row, e->value);
+        (void)config_preset(config, row, files_value_at_start(e));
 }
 
 void shared_driver_preset(struct config *config, const struct options *o)

@@ -18,7 +18,8 @@
  * hides an external line, that line is unknown, and must not count as an edit when it reappears. */
 enum { NOTE_EXTERNAL = 'e', NOTE_HIDDEN = 'h', NOTE_OTHER = 'o' };
 
-/* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added. */
+/* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added.
+ * If the entry is not in effect yet, the value that is in effect may follow. */
 struct directive_note {
     uint64_t started_with, saved; /* digests, little-endian */
 };
@@ -204,16 +205,38 @@ void files_note_entry(struct shared_driver *d, const struct shared_entry *e)
         renew_note(d, e);
 }
 
+void files_note_in_effect(struct shared_driver *d, struct bytes key, struct bytes value)
+{
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    if (!e || e->note.n < sizeof(struct directive_note))
+        return;
+    struct buf note = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&note, bytes_of(e->note.p, sizeof(struct directive_note)));
+    (void)buf_append(&note, value);
+    shared_set_note(d->machine, key, buf_bytes(&note));
+    buf_done(&note);
+}
+
+struct bytes files_value_at_start(const struct shared_entry *e)
+{
+    size_t skip = sizeof(struct directive_note);
+    return e->note.n > skip ? bytes_of(e->note.p + skip, e->note.n - skip) : e->value;
+}
+
 static void note_saved(void *driver, const struct shared_entry *e)
 {
     struct shared_driver *d = driver;
     const struct config_row *row = row_of(d, e);
     struct directive_note note;
-    if (!row || e->note.n != sizeof(note))
+    if (!row || e->note.n < sizeof(note))
         return;
     memcpy(&note, e->note.p, sizeof(note));
     note.saved = digest_of(node_config(d->node), row);
-    shared_set_note(d->machine, e->key, bytes_of(&note, sizeof(note)));
+    struct buf whole = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append(&whole, buf_bytes(&e->note));
+    memcpy(whole.p, &note, sizeof(note));
+    shared_set_note(d->machine, e->key, buf_bytes(&whole));
+    buf_done(&whole);
 }
 
 static void collect_key(void *keys, const struct shared_entry *e)
@@ -272,7 +295,7 @@ static void on_acl_file_synced(void *driver, bool loaded)
 bool files_edit_directive(const struct config *config, const struct config_row *row, const struct shared_entry *e)
 {
     struct directive_note note;
-    if (e->kind != SHARED_VALUE || e->note.n != sizeof(note))
+    if (e->kind != SHARED_VALUE || e->note.n < sizeof(note))
         return false;
     memcpy(&note, e->note.p, sizeof(note));
     struct config_origin origin = config_origin(config, row);

@@ -12,6 +12,7 @@ enum key_space {
     KEY_DIRECTIVE = 'd', /* The value is that of CONFIG GET. */
     KEY_USER = 'u',      /* The value is a line of ACL LIST. */
     KEY_LOAD = 'l',      /* It has no name. Each new version makes the nodes read their ACL files. */
+    KEY_SAVE = 's',      /* It has no name. The value is the time of the last ACL SAVE, in Unix milliseconds. */
 };
 
 /* A user as this node's files define it. */
@@ -114,6 +115,8 @@ bool files_edit_directive(const struct config *, const struct config_row *, cons
 void files_find_edits(struct shared_driver *);
 const struct file_edit *files_edit_of(struct shared_driver *, const struct shared_entry *); /* or NULL */
 void files_note_entry(struct shared_driver *, const struct shared_entry *);
+void files_note_in_effect(struct shared_driver *, struct bytes key, struct bytes value); /* Empty: the entry's own. */
+struct bytes files_value_at_start(const struct shared_entry *);
 void files_publish_edits(struct shared_driver *);
 void files_forget_edits(struct shared_driver *);
 bool line_has_word(struct bytes line, struct bytes word);

@@ -288,6 +288,9 @@ static void evaluate(struct shared_request *r, struct buf *error)
     case SHARED_ACL_LOAD:
         load_users(r, error);
         break;
+    case SHARED_ACL_SAVE:
+        write_entry(r->driver, KEY_SAVE, BYTES(""), SHARED_VALUE, r->words->argv[0]);
+        break;
     case SHARED_NO_CHANGE:
         break;
     }
@@ -398,12 +401,14 @@ void shared_request_submit(struct shared_request *r, const struct client *author
     (void)buf_append_str(&r->author, author->user->name);
     r->done = done;
     r->ctx = ctx;
-    r->until = driver_now(r->driver) + node_options(r->driver->node)->gateway.timeout_ms;
+    msec_t timeout = node_options(r->driver->node)->gateway.timeout_ms;
+    r->until =
+        driver_now(r->driver) + (r->wait ? timeout : (timeout / 2) + 1); /* A transaction's gateway is waiting. */
     list_push_back(&r->driver->waiting, &r->in_queue);
 }
 
 /* A client that has left may have sent its command again, so a change that has not begun is dropped. That of a
- * transaction continues, because the masters have already run it. */
+ * transaction continues, because the master has already run it. */
 void shared_request_free(struct shared_request *r)
 {
     if (!r)
@@ -441,6 +446,18 @@ void shared_driver_call(struct call *c, enum shared_verb verb, int n, const stru
     w->request = shared_request_new(c->node, verb, n, words);
     w->request->wait = &w->wait;
     shared_request_submit(w->request, c->client, reply_to_call, w);
+}
+
+void shared_driver_record_save(const struct client *author)
+{
+    struct node *node = author->node;
+    if (!shared_driver_is_active(node) || !node_options(node)->client.aclfile[0])
+        return;
+    struct buf time = BUF_INIT(BUF_UNLIMITED);
+    frame_put_number(&time, (uint64_t)(io_now_wall(node_io(node)) / 1000));
+    const struct bytes word = buf_bytes(&time);
+    shared_request_submit(shared_request_new(node, SHARED_ACL_SAVE, 1, &word), author, NULL, NULL);
+    buf_done(&time);
 }
 
 static enum shared_verb classify_config_set(const struct config *config, int argc, const struct bytes *argv)

@@ -232,6 +232,8 @@ void broadcast_begin(struct call *c)
         c->client->wait->shown = c->redacted ? shown_request(c) : NULL;
         return;
     }
+    if (is_named(c->cmd, "acl|save"))
+        shared_driver_record_save(c->client);
     struct fanout_request r = {
         .argc = c->argc,
         .argv = c->argv,

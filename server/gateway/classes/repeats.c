@@ -1,6 +1,6 @@
 /* Requests of the direct path that also concern the nodes without slots: changes of functions, and transactions with
  * commands for all nodes, such as CONFIG SET. The session runs the request atomically on the master. Before it replies,
- * it repeats those commands on the other nodes, one at a time. */
+ * it shares the changes that belong in the shared table, and repeats the rest on the other nodes, one at a time. */
 #include "server/gateway/classes/fanout.h"
 
 #include "common/memory/alloc.h"
@@ -17,6 +17,7 @@ struct repeat {
 struct repeating {
     struct fanout_wait base;
     struct repeat *commands;
+    struct sharing *sharing; /* or NULL */
     int n, at;
     bool changes_functions;
     struct buf reply;  /* of the master */
@@ -42,6 +43,7 @@ static void on_release(struct wait *w)
 {
     struct repeating *r = (struct repeating *)w;
     fanout_wait_release(w);
+    sharing_free(r->sharing);
     for (int i = 0; i < r->n; i++)
         kept_free(r->commands[i].request);
     mem_free(r->commands);
@@ -106,15 +108,37 @@ static void on_started(struct wait *w, bool writes_paused)
     advance((struct repeating *)w);
 }
 
+static void begin_reply(struct repeating *r)
+{
+    r->rest = buf_bytes(&r->reply);
+    (void)token_take(&r->rest);
+    writer_append(client_writer(r->base.wait.client), bytes_of(r->reply.p, r->reply.n - r->rest.n));
+    wait_wake(&r->base.wait);
+}
+
+static void on_shared(void *repeating, struct bytes reply)
+{
+    struct repeating *r = repeating;
+    buf_clear(&r->reply);
+    (void)buf_append(&r->reply, reply);
+    begin_reply(r);
+}
+
+static bool has_other_nodes(struct node *node)
+{
+    return cluster_size(classes_cluster(node)) > 1;
+}
+
 static void run_and_repeat(struct call *c)
 {
     static const struct wait_kind kind = {
         .size = sizeof(struct repeating), .retries = true, .time_out = on_started, .release = on_release
     };
     struct repeating plan = { .n = command_is_exec(c->cmd) ? multi_count(c->client) : 0 };
-    plan.changes_functions = !plan.n || multi_any(c->client, changes_functions, NULL);
+    plan.changes_functions = has_other_nodes(c->node) && (!plan.n || multi_any(c->client, changes_functions, NULL));
+    plan.sharing = plan.n ? sharing_new(c->client) : NULL;
     plan.commands = mem_zalloc(((size_t)plan.n + 1) * sizeof(*plan.commands));
-    for (int i = 0; i < plan.n; i++) {
+    for (int i = 0; i < plan.n && has_other_nodes(c->node); i++) {
         struct command_entry *cmd;
         const struct kept *k = multi_at(c->client, i, &cmd);
         if (is_for_all_nodes(NULL, cmd, k->argc, k->argv) && !sharing_takes_from_exec(c->node, cmd, k->argc, k->argv))
@@ -126,10 +150,8 @@ static void run_and_repeat(struct call *c)
     plan.base = r->base;
     *r = plan;
     r->reply = gateway_session_retract_reply(c->client);
-    r->rest = buf_bytes(&r->reply);
-    (void)token_take(&r->rest);
-    writer_append(c->w, bytes_of(r->reply.p, r->reply.n - r->rest.n));
-    wait_wake(&r->base.wait);
+    if (!r->sharing || !sharing_begin(r->sharing, buf_bytes(&r->reply), on_shared, r))
+        begin_reply(r);
 }
 
 gateway_handler *gateway_repeat_handler(struct client *session, const struct command_entry *cmd, int argc,
@@ -138,5 +160,6 @@ gateway_handler *gateway_repeat_handler(struct client *session, const struct com
     bool repeats = command_is_exec(cmd)
                        ? multi_any(session, changes_functions, NULL) || multi_any(session, is_for_all_nodes, NULL)
                        : changes_functions(NULL, cmd, argc, argv);
-    return repeats && cluster_size(classes_cluster(session->node)) > 1 ? run_and_repeat : NULL;
+    bool has_work = repeats && (has_other_nodes(session->node) || (command_is_exec(cmd) && sharing_concerns(session)));
+    return has_work ? run_and_repeat : NULL;
 }

@@ -1,5 +1,5 @@
 /* The gateway's part in shared users and settings (drivers/shared/shared.h): it holds requests while this node may have
- * missed a change, and shares the changes that a transaction has made on the masters. */
+ * missed a change, and shares the changes that a transaction has made on the master. */
 #include "server/gateway/classes/sharing.h"
 
 #include "cluster/contact.h"
@@ -75,17 +75,20 @@ static bool is_taken(void *node, const struct command_entry *cmd, int argc, cons
     return sharing_takes_from_exec(node, cmd, argc, argv);
 }
 
-struct sharing *sharing_new(struct client *c, bool (*is_left_out)(const struct command_entry *))
+bool sharing_concerns(struct client *c)
 {
-    if (!shared_driver_runs(c->node->shared) || !multi_any(c, is_taken, c->node))
+    return shared_driver_runs(c->node->shared) && multi_any(c, is_taken, c->node);
+}
+
+struct sharing *sharing_new(struct client *c)
+{
+    if (!sharing_concerns(c))
         return NULL;
     struct sharing *s = mem_zalloc(sizeof(*s) + ((size_t)multi_count(c) * sizeof(*s->commands)));
     s->client = c;
     for (int i = 0; i < multi_count(c); i++) {
         struct command_entry *cmd;
         const struct kept *k = multi_at(c, i, &cmd);
-        if (is_left_out(cmd))
-            continue;
         struct shared_command *command = &s->commands[s->n++];
         *command = (struct shared_command){ .sharing = s, .reply = BUF_INIT(BUF_UNLIMITED) };
         if (sharing_takes_from_exec(c->node, cmd, k->argc, k->argv))
