@@ -55,8 +55,9 @@ static void watch(struct cluster *c, struct cluster_node *n, const struct cluste
     struct replica_progress *p = &n->progress;
     int64_t offset = offset_of(c, n), changed = offset_of(c, m) - (m == c->me ? c->repl.quiet : m->quiet);
     bool has_moved = offset != p->offset, follows = n == c->me ? c->repl.link_up : data_has_synced(n);
-    if (offset >= p->missed || (has_moved && p->since && p->offset && follows))
-        record(c, n, 0); /* Offsets begin again with a master that has lost its data. */
+    bool began_again = offset_of(c, m) < p->missed; /* The master has lost its data. */
+    if (offset >= p->missed || (began_again && has_moved && p->since && p->offset && follows))
+        record(c, n, 0);
     bool has_gap = !p->since || (m != c->me && (!m->to || m->to->created > p->since)); /* It may have been down. */
     if (has_moved || has_gap || changed < p->master_changed || data_is_loading(m)) {
         *p = (struct replica_progress){ p->missed, offset, changed, data_is_loading(m) ? 0 : known_at(c, m) };
@@ -179,7 +180,10 @@ const char *outdated_refusal(const struct cluster *c)
     if (!has_synced_since_start(c))
         return refusal_after_restart(c);
     msec_t age = c->now - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));
-    if (age <= max_age(c) || (has_seats(c) && !is_reported(c))) /* Then the master has not served without it. */
+    /* A replica that was frozen notices the end of its link late, so it cannot tell when its master stopped. */
+    bool record_decides =
+        has_seats(c) || (c->unlinked_at && c->now - c->unlinked_at <= max_age(c) && voters_keep_records(c));
+    if (age <= max_age(c) || (record_decides && !is_reported(c))) /* Then the master has not served without it. */
         return NULL;
     return "Disconnected from master for longer than allowed. Run CLUSTER FAILOVER FORCE to accept the old data, or "
            "raise cluster-replica-validity-factor with CONFIG SET.";

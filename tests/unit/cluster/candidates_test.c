@@ -125,6 +125,21 @@ Test(candidates, the_time_in_which_the_master_is_down_does_not_count)
     cr_assert(is_elected_after_boot(3));
 }
 
+Test(candidates, a_replica_that_was_frozen_is_elected_unless_its_master_served_meanwhile)
+{
+    for (int has_served = 0; has_served < 2; has_served++) {
+        found(4);
+        w.writes = true;
+        cworld_run_for(&w, TIMEOUT);
+        cworld_freeze(&w, 3);
+        cworld_run_for(&w, has_served ? 20 * TIMEOUT : TIMEOUT);
+        cworld_kill(&w, 0);
+        cworld_run_for(&w, 20 * TIMEOUT);
+        cworld_heal(&w);
+        cr_assert_eq(winner_within(5 * TIMEOUT) == 3, !has_served, "served: %d", has_served);
+    }
+}
+
 Test(candidates, an_operator_accepts_an_outdated_replica_by_raising_the_factor)
 {
     found(4);
