@@ -173,8 +173,8 @@ def test_a_local_change_lasts_until_a_restart_or_the_next_shared_change(three):
     assert [setting(node, "maxmemory-samples") for node in three] == [b"6", b"9", b"6"]
     assert change(replica, "CONFIG", "SET", "maxmemory-samples", 6) == b"OK" and setting(replica, "maxmemory-samples") == b"6"
     replica.config_set("maxmemory-samples", 9)
-    assert replica.cmd("CONFIG", "REWRITE") == b"OK" and change(replica, "CONFIG", "SET", "hz", 10) == b"OK"
-    wait_until(lambda: b"hz" in table_file(replica).read_bytes())
+    assert replica.cmd("CONFIG", "REWRITE") == b"OK" and change(replica, "CONFIG", "SET", "lfu-decay-time", 2) == b"OK"
+    wait_until(lambda: b"lfu-decay-time" in table_file(replica).read_bytes())   # The file then has the note of the rewrite too.
     replica.stop()
     replica.start()
     wait_current(*three)
