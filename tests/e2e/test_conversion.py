@@ -18,7 +18,7 @@ from archive_harness import Archiver, listing, restore
 from cluster import REDIS_SERVER, VALKEY_SERVER
 from gateway_harness import frozen, gateway_cluster
 from guide import Shell
-from harness import ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
+from harness import BACKEND, ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
 from replication_harness import Proxy
 from slots_tool import TOOL, slots, slots_json
 from tls_harness import at, context
@@ -40,7 +40,7 @@ class Host(Server):
 
     def argv(self):
         argv = super().argv()
-        return [self.program or argv[0], *argv[1:]]
+        return [self.program, *argv[1:-2 if BACKEND else None]] if self.program else argv     # Only Ouro has --io-backend.
 
     def raw(self, port=None, **options):
         c = Raw((self.ip, port or self.port), **options)
