@@ -365,6 +365,7 @@ def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts, program):
     assert sentinel.cmd("SENTINEL", "SET", "main", "down-after-milliseconds", 1000) == b"OK"
     master.kill()
     wait_until(lambda: sentinel.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main")[0] == replica.ip.encode(), 60)
+    assert sentinel.cmd("SENTINEL", "SET", "main", "down-after-milliseconds", 60000) == b"OK"   # A late reply must not cause a failback.
     assert replica.cmd("SET", "later", 1) == b"OK"
     master.port = hosts.node_port
     master.restart(hosts.converted)
