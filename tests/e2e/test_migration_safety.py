@@ -350,8 +350,9 @@ def test_strong_mode_moves_only_whole_slots(tmp_path):
         assert count(target) == 2
 
 
-def test_redis_cli_moves_the_last_slot_of_a_shard_in_strong_mode():
-    with cluster_of(2, 4, STRONG) as c:
+@pytest.mark.parametrize("nodes, options", [(4, STRONG), (2, AOF)], ids=["strong", "default"])
+def test_redis_cli_moves_the_last_slot_of_a_shard(nodes, options):
+    with cluster_of(2, nodes, options) as c:
         source, target = c.nodes[:2]
         run_all(source, [["SET", FIRST, 1]])
         move(source, target, 1, 8191)
@@ -359,6 +360,23 @@ def test_redis_cli_moves_the_last_slot_of_a_shard_in_strong_mode():
         reshard(c, source, target)
         assert [job["state"] for job in jobs(target)] == ["success"] * 2
         wait_until(source.in_sync)
+
+
+def test_a_slow_client_that_moved_the_last_slot_does_not_find_the_keys_again_after_the_sync():
+    with cluster_of(2, 2, AOF) as c, c.nodes[0].raw() as client:
+        source, target = c.nodes
+        run_all(source, [["SET", FIRST, 1]])
+        move(source, target, 1, 8191)
+        c.wait_ok()
+        listing = ["CLUSTER", "GETKEYSINSLOT", 0, 10]
+        assert target.cmd("CLUSTER", "SETSLOT", 0, "IMPORTING", source.id()) == b"OK"
+        assert client.cmd("CLUSTER", "SETSLOT", 0, "MIGRATING", target.id()) == b"OK"
+        keys = client.cmd(*listing)
+        assert client.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, "KEYS", *keys) == b"OK"
+        wait_until(source.in_sync)
+        assert (client.cmd(*listing), source.cmd(*listing)) == ([], keys)
+        assert "only with masters" in client.cmd("CLUSTER", "SETSLOT", 0, "NODE", target.id())
+        assert client.cmd(*listing) == keys
 
 
 @pytest.mark.parametrize("mode", [[], STRONG], ids=["default", "strong"])

@@ -136,6 +136,7 @@ static void cmd_setslot(struct call *c)
     struct cluster_command command = { 0 };
     if (!cluster_is_on(c))
         return;
+    slot_classic_ends_sequence(c);
     command.from_master = c->flags & CALL_FROM_MASTER;
     if (cluster_is_replica(cluster_of(c)) && !command.from_master) {
         reply_error(c, "ERR Please use SETSLOT only with masters.");
@@ -172,7 +173,7 @@ static void cmd_keyslot(struct call *c)
 
 static uint64_t keys_in_slot(struct call *c, unsigned slot)
 {
-    return slot_jobs_conceals(c->node, slot) ? 0 : db_slot_size(c->db, slot);
+    return slot_jobs_conceals(c->node, slot) || slot_classic_has_emptied(c, slot) ? 0 : db_slot_size(c->db, slot);
 }
 
 static void cmd_countkeysinslot(struct call *c)
