@@ -3,6 +3,7 @@
 Each pod has its own copy of these files, because the kubelets update them at different times."""
 
 import base64
+import hashlib
 import os
 import shutil
 import signal
@@ -115,6 +116,8 @@ def test_the_password_changes_in_its_secret_while_a_pod_restarts(chart):
         preexec_fn=die_with_parent))
     chart.stack.callback(os.killpg, backup.pid, signal.SIGKILL)
     first_archiver = wait_until(archiver, 60)
+    followers = subprocess.check_output(["pgrep", "-af", f"{release.roots[FIRST]}/chart/password follow"], text=True)
+    assert hashlib.sha256(OLD.encode()).hexdigest() not in followers
 
     for path in root, release.roots[SECOND]:
         replace(path / "secrets/auth/password", NEW)
