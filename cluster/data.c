@@ -78,7 +78,7 @@ int64_t data_offset(const struct cluster *c)
 uint64_t data_lineage(const struct cluster *c)
 {
     const struct cluster_node *m = c->me->master;
-    if (!c->loaded && (m || c->lease.starting))
+    if (!c->loaded)
         return LOADING;
     if (!m && !(c->lease.earning && c->lease.starting))
         return manual_is_running(c) ? c->repl.id : 0;

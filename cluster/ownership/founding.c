@@ -228,22 +228,24 @@ void founding_heard_claim(struct cluster *c, struct cluster_node *n, const struc
 static void watch_strays(struct cluster *c, bool may_wait)
 {
     struct ownership *o = &c->ownership;
-    bool any = false, any_master = false, only_replicas = true;
+    bool any = false, any_master = false, only_bystanders = true;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        if (n->ownership.stray_since && is_joining(c, n)) /* Its time to take the map has not begun. */
+        bool can_take_map = !is_joining(c, n) && !data_is_loading(n);
+        if (n->ownership.stray_since && !can_take_map) /* Its time to do so has not begun. */
             n->ownership.stray_since = c->now;
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)
             probe(c, n);
-        bool strays = is_stray(n) && !is_joining(c, n) && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
+        bool strays = is_stray(n) && can_take_map && (!is_suspected(n) || cluster_node_is_alive(c, n, 0));
         any |= strays;
         any_master |= strays && n->n_slots;
-        only_replicas &= !strays || (n->master && !node_votes(n));
+        only_bystanders &= !strays || ((n->master || n->ownership.is_empty) && !node_votes(n));
     }
     o->must_end = (any && c->me->n_slots) || (any_master && c->me->seat) || !c->config.ownership_map;
-    /* The silent voters may have elected this replica. Outside the map, it could never take that role. */
-    bool awaits_outcome = may_wait && o->unsettled && c->me->master && only_replicas;
-    if (any && cannot_commit(c) && !is_held_by_seats(c) && !awaits_outcome)
+    /* Nodes without slots or a vote can change nothing while the voters are silent. A node that left for their sake
+     * would give up its seat, or a role to which those voters have elected it. */
+    bool awaits_voters = may_wait && !c->me->n_slots && only_bystanders;
+    if (any && cannot_commit(c) && !is_held_by_seats(c) && !awaits_voters)
         ownership_leave(c);
 }
 

@@ -301,6 +301,7 @@ static void perform(struct cworld *w, struct cworld_node *p, const struct cluste
             }
             break;
         case CLUSTER_BECOME_MASTER:
+            p->was_forced = a->follow.ordered;
             p->follows = CWORLD_NOWHERE;
             p->in_sync = p->repl.link_up = p->repl.master_lost = false;
             break;
@@ -727,7 +728,7 @@ void cworld_start(struct cworld *w, int i)
     p->follows = CWORLD_NOWHERE;
     p->in_sync = p->repl.link_up = p->repl.master_lost = false;
     p->repl.id = LINEAGE;
-    struct cluster_event ev = { .kind = CLUSTER_LOADED };
+    struct cluster_event ev = { .kind = p->loads_slowly ? CLUSTER_TICK : CLUSTER_LOADED };
     cworld_step(w, i, &ev);
 }
 

@@ -22,6 +22,8 @@ struct cworld_node {
     struct buf disk;        /* nodes.conf */
     struct buf durable;     /* the version of it that survives a power failure */
     bool disk_fails;
+    bool loads_slowly;      /* A start sends no CLUSTER_LOADED, so the test has to. */
+    bool was_forced;        /* its last promotion told replication to give up the data of other nodes */
     bool supports_map;      /* cluster-ownership-map */
     enum cluster_voter voter; /* These three take effect with a start or with cworld_set_support. */
     const char *zone;

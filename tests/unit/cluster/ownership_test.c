@@ -460,7 +460,7 @@ Test(ownership, an_import_from_a_lost_majority_is_forced)
     done();
 }
 
-Test(ownership, a_replica_with_an_undecided_election_stays_in_the_map_until_it_is_told_to_take_over)
+Test(ownership, a_replica_stays_in_the_map_beside_one_that_is_outside_until_it_is_told_to_take_over)
 {
     found(6, 3);
     for (int i = 0; i < 3; i++)
@@ -470,8 +470,9 @@ Test(ownership, a_replica_with_an_undecided_election_stays_in_the_map_until_it_i
     w.nodes[5].m->ownership.map->id++; /* It has another map. */
     cworld_set_support(&w, 5, false);
     cworld_run_for(&w, 3 * TIMEOUT);
-    cr_assert(c->ownership.live && !w.nodes[4].m->ownership.live);
+    cr_assert(c->ownership.live && w.nodes[4].m->ownership.live);
     fail_over(3, CLUSTER_FAILOVER_TAKEOVER);
+    cr_assert_not(c->ownership.live);
     cworld_run_for(&w, TIMEOUT);
     cr_assert_eq(cworld_owner(&w, 3, 0), 3);
     done();

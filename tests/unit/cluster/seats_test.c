@@ -141,6 +141,51 @@ Test(seats, a_failed_seat_moves_if_it_can_and_an_unwilling_one_ends_them)
     done();
 }
 
+/* Node 3 is down when the map is founded, so it has none. */
+static void found_without_the_last_replica(void)
+{
+    make_world(4, 1, 1, TIMEOUT);
+    cworld_kill(&w, 3);
+    for (int i = 0; i < 4; i++)
+        set_voter(i, CLUSTER_VOTER_YES);
+    wait_a_while();
+    cr_assert(has_seat(1) && has_seat(2));
+}
+
+Test(seats, a_node_that_is_loading_does_not_end_them)
+{
+    found_without_the_last_replica();
+    uint64_t id = w.nodes[0].m->ownership.map->id;
+    w.nodes[3].loads_slowly = true;
+    cworld_start(&w, 3);
+    wait_a_while();
+    cr_assert(has_seat(1) && has_seat(2));
+    cworld_step(&w, 3, &(struct cluster_event){ .kind = CLUSTER_LOADED });
+    wait_a_while();
+    cr_assert(cworld_has_map(&w));
+    cr_assert_eq(w.nodes[3].m->ownership.map->id, id);
+    done();
+}
+
+Test(seats, the_last_one_stays_in_the_map_beside_a_node_without_slots_that_is_outside)
+{
+    for (int is_master = 0; is_master < 2; is_master++) {
+        found_without_the_last_replica();
+        cworld_kill(&w, 0);
+        cworld_kill(&w, 1);
+        cworld_set_support(&w, 3, false);
+        cworld_start(&w, 3);
+        if (is_master)
+            cr_assert_not(cworld_command(&w, 3, (struct cluster_command){ CLUSTER_REPLICATE_NO_ONE }).error);
+        wait_a_while();
+        cworld_kill(&w, 3);
+        cworld_start(&w, 0);
+        wait_a_while();
+        cr_assert(serves(0) != serves(2), "is master: %d", is_master);
+        done();
+    }
+}
+
 Test(seats, the_last_master_continues_once_it_has_forgotten_both)
 {
     found(3, 1);
