@@ -559,7 +559,7 @@ void become_master(struct cluster *c)
 {
     if (node_is(c->me, CLUSTER_NODE_MASTER))
         return;
-    bool is_forced = c->ownership.takeover || manual_is_running(c);
+    bool is_forced = c->ownership.takeover || manual_is_forced(c);
     node_set_master(c, c->me, NULL);
     election_stop(c);
     manual_cancel(c);

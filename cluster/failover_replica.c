@@ -124,6 +124,12 @@ bool manual_wants_election(const struct cluster *c)
     return c->manual.as_replica.state == MANUAL_CAUGHT_UP || c->manual.as_replica.state == MANUAL_FORCED;
 }
 
+/* A plain CLUSTER FAILOVER gives up no data, even if another election promotes this replica while it is waiting. */
+bool manual_is_forced(const struct cluster *c)
+{
+    return c->manual.as_replica.state == MANUAL_FORCED || c->manual.as_replica.state == MANUAL_TAKEOVER;
+}
+
 bool manual_relies_on_pause(const struct cluster *c)
 {
     return c->manual.as_replica.state == MANUAL_CATCHING_UP || c->manual.as_replica.state == MANUAL_CAUGHT_UP;

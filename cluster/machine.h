@@ -785,6 +785,7 @@ void manual_nominated(struct cluster *, int64_t offset);
 void manual_master_paused(struct cluster *, int64_t offset, uint64_t lineage);
 void manual_master_unpaused(struct cluster *, const struct cluster_link *);
 bool manual_wants_election(const struct cluster *); /* caught up or forced */
+bool manual_is_forced(const struct cluster *);
 bool manual_relies_on_pause(const struct cluster *); /* catching up or caught up */
 void manual_replica_step(struct cluster *);
 msec_t manual_replica_deadline(const struct cluster *);

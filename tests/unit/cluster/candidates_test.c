@@ -140,6 +140,21 @@ Test(candidates, a_replica_that_was_frozen_is_elected_unless_its_master_served_m
     }
 }
 
+/* The master hangs, so a plain CLUSTER FAILOVER is still waiting for it when the replica wins an ordinary election. */
+Test(candidates, only_force_and_takeover_give_up_the_data_of_other_nodes)
+{
+    static const int options[] = { CLUSTER_FAILOVER_DEFAULT, CLUSTER_FAILOVER_FORCE, CLUSTER_FAILOVER_TAKEOVER };
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        found(4);
+        cworld_freeze(&w, 0);
+        struct cluster_command order = { .kind = CLUSTER_FAILOVER, .failover = options[i] };
+        cr_assert_not(cworld_command(&w, 3, order).error);
+        cworld_run_for(&w, 2 * TIMEOUT);
+        cr_assert_eq(w.nodes[3].was_forced, options[i] != CLUSTER_FAILOVER_DEFAULT, "option %zu", i);
+        cr_assert_eq(winner_within(0), 3);
+    }
+}
+
 Test(candidates, an_operator_accepts_an_outdated_replica_by_raising_the_factor)
 {
     found(4);
