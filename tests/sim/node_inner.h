@@ -179,7 +179,8 @@ void disk_stream_begins(struct node *);
 void disk_check_ack(struct node *, struct bytes sent); /* to its master */
 
 /* node_times.c */
-void times_note(struct node *); /* before and after each step */
+void times_note(struct node *);       /* before and after each step */
+void times_note_write(struct node *); /* after each write that a master accepts */
 
 /* node_strong.c */
 void strong_driver_act(struct node *, const struct repl_action *);

@@ -6,6 +6,7 @@ struct arrival {
     write_id head;
     uint32_t run; /* It changes with each restart and each full sync. */
     bool by_sync; /* The node did not get these writes one by one. */
+    bool repeats; /* As a master, it accepted a write that it had lost, and the ledger gave both the same ID. */
     msec_t at;
 };
 
@@ -15,12 +16,30 @@ static const struct arrival *arrivals(const struct node *n, size_t *ret_count)
     return (const void *)n->arrivals.p;
 }
 
-static void note_arrival(struct node *n)
+static write_id last_arrival(const struct node *n)
 {
     size_t count;
     const struct arrival *v = arrivals(n, &count);
-    struct arrival now = { .head = n->data.head, .run = n->boots << 16 | n->loads, .at = world_now(n->w) };
-    write_id last = count ? v[count - 1].head : 0;
+    return count ? v[count - 1].head : 0;
+}
+
+static struct arrival arrival_of_head(const struct node *n)
+{
+    return (struct arrival){ .head = n->data.head, .run = n->boots << 16 | n->loads, .at = world_now(n->w) };
+}
+
+void times_note_write(struct node *n)
+{
+    struct arrival now = arrival_of_head(n);
+    now.repeats = ledger_contains(n->ledger, last_arrival(n), now.head);
+    if (now.repeats)
+        (void)buf_append(&n->arrivals, bytes_of(&now, sizeof(now)));
+}
+
+static void note_arrival(struct node *n)
+{
+    struct arrival now = arrival_of_head(n);
+    write_id last = last_arrival(n);
     if (last == now.head || (!repl_link_up(n->repl) && ledger_contains(n->ledger, last, now.head)))
         return; /* A restart brings no writes. */
     now.by_sync = !repl_link_up(n->repl) && repl_is_replica(n->repl);
@@ -59,7 +78,7 @@ struct node_age node_age_beyond(const struct node *n, write_id data, write_id ot
     const struct arrival *v = arrivals(n, &count), *first = NULL, *first_of_run = NULL;
     struct node_age age = { 0 };
     for (const struct arrival *a = v; a < v + count; a++) {
-        if (!ledger_contains(n->ledger, data, a->head) || ledger_contains(n->ledger, other, a->head))
+        if (!ledger_contains(n->ledger, data, a->head) || (ledger_contains(n->ledger, other, a->head) && !a->repeats))
             continue;
         first = first ? first : a;
         first_of_run = first_of_run && first_of_run->run == a->run && !a->by_sync ? first_of_run : a;

@@ -995,6 +995,7 @@ static void written(struct node *n, const struct buf *b)
     struct age age = { n->data.version, world_now(n->w) };
     buf_append(&n->ages, bytes_of(&age, sizeof(age)));
     n->facts.acknowledged = n->data.head;
+    times_note_write(n);
     node_tell(n, NODE_WROTE);
 }
 
