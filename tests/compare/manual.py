@@ -26,6 +26,12 @@ def haproxy():
     return next(block.text for block in blocks("reference/voters.md", "HAProxy") if block.language == "haproxy")
 
 
+def surviving_writes() -> list[str]:
+    """Returns the situations in the replication guide's table of the writes that survive."""
+    table = (ROOT / "docs/replication.md").read_text("utf-8").partition("| Situation | Writes that survive |")[2].partition("\n\n")[0]
+    return re.findall(r"(?m)^\| (.*?) \|", table)
+
+
 def permissions(role):
     """Returns the ACL rules in the row of the security guide's table that starts with these words."""
     table = (ROOT / "docs/security.md").read_text("utf-8").partition("| Role | Permissions |")[2]

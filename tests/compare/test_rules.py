@@ -11,7 +11,22 @@ sys.path += [str(TESTS / "drill"), str(TESTS)]
 import applications  # noqa: E402
 import cases  # noqa: E402
 import catalog  # noqa: E402
+import manual  # noqa: E402
 import verdict  # noqa: E402
+
+# How each row of "Which writes survive" in docs/replication.md begins, and the scenarios that play it.
+ROWS = {
+    "You switch masters": "pair-rolling-restart-on-slow-disks shard-rolling-reboot",
+    "The master or its host fails": "sentinel-master-crash shard-host-lost",
+    "The master and its clients are cut off": "sentinel-master-partitioned cluster-master-partitioned",
+    "The master restarts with less data": "sentinel-quick-reboot cluster-master-loses-its-data",
+    "The master lacks at most 5 seconds": "cluster-late-replicas pair-master-power-failure",
+    "The replica returns within 60 seconds": "sentinel-late-replica-with-newer-snapshot",
+    "The replica returns later": "sentinel-very-late-replica-with-newer-snapshot",
+    "All hosts lose power": "sentinel-master-never-boots shard-master-never-boots",
+    "The same in a cluster": "shard-stale-copy-boots-first shard-copy-with-weaker-persistence-boots-first cluster-late-master-with-newer-snapshot",
+    "You force a failover": "cluster-master-never-boots shard-two-hosts-lost",
+}
 
 
 def run(down=0.4, crashes=(), **damage):
@@ -53,6 +68,13 @@ class Cases(unittest.TestCase):
             for name in "pair-late-master", "shard-master-never-boots-with-two-copies", "cluster-rolling-restart":
                 kinds = {case.conditions.persistence == "aof" for case in chosen if (case.scenario.name, case.conditions.mode) == (name, "async")}
                 self.assertEqual(kinds, {True, False}, name)
+
+    def test_each_row_of_the_table_of_surviving_writes_has_a_scenario(self):
+        situations, scenarios = manual.surviving_writes(), catalog.load()
+        self.assertLessEqual(len(situations), 10)
+        self.assertEqual([text[:len(start)] for text, start in zip(situations, ROWS)], list(ROWS))
+        self.assertEqual(len(situations), len(ROWS))
+        self.assertEqual([name for names in ROWS.values() for name in names.split() if name not in scenarios], [])
 
 
 if __name__ == "__main__":

@@ -32,6 +32,32 @@ def late_replica(w):
     w.wait(5)
 
 
+def return_with_newer_snapshot(w, seconds):
+    """Only the replica saves the writes of the last 7 seconds. The master serves for this long without them."""
+    w.wait(7)
+    w.require(lambda: not w.r1.save() and "r1 cannot save")
+    w.power_failure(*w.members, risk=10)
+    w.start(w.m1, *w.sentinels)
+    w.expect_writes("without r1")
+    w.write(w.new_keys("later", 600), b"later")
+    w.wait(seconds)
+    w.start(w.r1)
+    w.wait(5)
+
+
+@scenario(Sentinel, only="snapshots small")
+def late_replica_with_newer_snapshot(w):
+    """All hosts lose power. The replica's snapshot is newer, but the master has written much more when it boots 10 seconds later."""
+    return_with_newer_snapshot(w, 10)
+
+
+@scenario(Sentinel, only="snapshots small")
+def very_late_replica_with_newer_snapshot(w):
+    """All hosts lose power. The replica's snapshot is newer, but it boots over a minute late, and the operator keeps the master's data."""
+    return_with_newer_snapshot(w, 62)
+    w.order(w.r1, "REPLICAOF", *w.m1.address)
+
+
 @scenario(Sentinel)
 def late_sentinels(w):
     """All hosts lose power, and the Sentinels boot 20 seconds after the servers."""

@@ -134,6 +134,19 @@ def stale_copy_boots_first(w):
     w.start(*w.h1)
 
 
+@scenario(Shard, replicas=1, only="aof")
+def copy_with_weaker_persistence_boots_first(w):
+    """All hosts lose power. The only replica has an old snapshot and no append-only file, and the master boots 20 seconds after it."""
+    w.require(lambda: not w.r1.save() and "r1 cannot save")
+    w.r1.options = ("--appendonly", "no")
+    w.order(w.r1, "CONFIG", "SET", "appendonly", "no")
+    w.write(w.new_keys("later", 300), b"later")
+    w.power_failure(*w.members)
+    w.start(*w.h2, *w.h3)
+    w.wait(20)
+    w.start(*w.h1)
+
+
 @scenario(Shard, only="small")
 def stale_replica_boots_first(w):
     """One replica has been down for a while when the other hosts lose power. It boots before the other replica, which loads slowly."""
@@ -229,6 +242,14 @@ def lagging_replica(w):
     w.margin = 0    # The other replica has every write.
     w.wait(6)
     w.power_failure(*w.h1, risk=0.5)
+
+
+@scenario(Shard, replicas=1)
+def lagging_only_replica(w):
+    """The only replica cannot reach the master for three timeouts, and then the master's host is lost for good."""
+    w.lose_packets(100, w.r1, [w.m1])
+    w.wait(15)
+    w.power_failure(*w.h1, risk=18)
 
 
 @scenario(Shard)
