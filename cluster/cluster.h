@@ -79,6 +79,7 @@ struct cluster_config {
     bool require_full_coverage;
     bool allow_reads_when_down;
     bool allow_pubsubshard_when_down;
+    bool has_gateway;
     bool ownership_map;           /* cluster-ownership-map */
     enum cluster_voter voter;
     enum cluster_endpoint endpoint;

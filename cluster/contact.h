@@ -9,5 +9,7 @@ bool cluster_is_cut_off(const struct cluster *); /* No majority of the voters ha
 msec_t cluster_answered_at(const struct cluster_node *); /* when it last answered on the bus, or 0 */
 bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refused the latest connection. */
 /* How many times this node has found that messages of PUBLISH did not reach it. It grows before a later message of the
- * same sender is delivered, or once the sender is silent and another node has received more. */
+ * same sender is delivered. */
 uint64_t cluster_message_gaps(const struct cluster *);
+/* Whether another node has published messages that have not arrived. They either arrive or become a gap. */
+bool cluster_awaits_messages(const struct cluster *);

@@ -323,8 +323,8 @@ static struct bytes ping_frame(struct cluster *c, struct cluster_node *to, enum 
         histories_extend(c, &f, to);
     if (!news.shared)
         ownership_extend(c, &f, to);
-    if (news.counts_messages || (to && !news.shared && !(to->to && to->to->up)))
-        contact_extend(c, &f, to);
+    if (news.counts_messages)
+        message_counts_extend(c, &f, to);
     return frame_end(c, &f);
 }
 

@@ -157,13 +157,19 @@ struct cluster_node {
     msec_t figures_at;       /* when it told them; 0: unknown */
     uint64_t load_version;   /* of our own metrics, as last sent to it */
 
-    struct {                 /* of PUBLISH; see contact.c */
+    struct message_counts {  /* of PUBLISH; see message_counts.c */
         uint64_t offered;    /* by this node for it, even if no link was up */
         uint64_t taken;      /* from it, since it began to use `secret` */
         uint64_t earlier;    /* that it had published before it knew this node */
-        uint64_t hearsay;    /* its highest position that other nodes have reported since its last PING */
+        uint64_t known;      /* its highest position that any node has told */
+        uint64_t given_up;   /* Up to this position, missing messages have been counted as a gap. */
+        uint64_t reported;   /* its position that was last marked for other nodes */
+        uint64_t changed;    /* cluster.messages.version at that time */
+        uint64_t run;        /* the time at which its process began to count; 0: unknown */
         uint64_t secret;
-        bool is_counted;     /* It has sent a count, so `earlier` is known. */
+        msec_t waited_ms, checked_at;
+        bool is_stalled; /* Its messages are outstanding, and none has arrived since the last notice or tick. */
+        bool wants_notices;
     } messages;
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
@@ -189,6 +195,7 @@ struct cluster_link {
     uint64_t proved_for;        /* ... the one with this secret */
     bool takes_short;           /* opened: the node has said on this link that it accepts the short header */
     uint64_t messages;          /* of PUBLISH that it has carried */
+    uint64_t noticed;           /* cluster.messages.version at its last notice */
     msec_t published_at;        /* opened: when it last carried a message with the full header */
     char sender[CLUSTER_NAME];  /* in the last full header that it has received; short headers have none */
     msec_t created, created_wall;
@@ -348,7 +355,14 @@ struct cluster {
     msec_t now, wall;
     msec_t heard_at; /* of anybody, in whatever way */
     msec_t awake_since; /* the end of the last hole in our own time */
-    uint64_t message_gaps; /* see contact.h */
+    struct {            /* message_counts.c */
+        uint64_t gaps;
+        uint64_t version;  /* numbers the changes of positions */
+        uint64_t reported; /* the latest change of another node's position */
+        unsigned stalled;  /* nodes */
+        bool has_news;
+        msec_t notice_at; /* the earliest time for the next notices */
+    } messages;
     msec_t stalled_without_lease; /* the same for a long hole while no lease applied; 0 once one does */
     msec_t next_cron;
     uint64_t crons, steps;
@@ -626,11 +640,21 @@ msec_t patience(const struct cluster *, const struct cluster_node *); /* an answ
 bool shares_late_answers(const struct cluster *, const struct cluster_node *); /* of that node, with all masters */
 void late_answer(struct cluster *, struct cluster_node *);
 
-/* ---- contact.c ---- */
+/* ---- message_counts.c ---- */
 
-void contact_extend(struct cluster *, struct frame *, const struct cluster_node *to); /* a PING on the link `to` */
-void contact_take(struct cluster *, const struct cluster_link *, struct cluster_node *sender, const struct frame *);
-void contact_cron(struct cluster *, struct cluster_node *);
+void message_counts_extend(struct cluster *, struct frame *,
+                           const struct cluster_node *to);            /* a PING on the link `to` */
+void message_counts_offer(struct cluster *, struct cluster_node *to); /* before a message is sent or dropped */
+void message_counts_published(struct cluster *);                      /* after it was offered to all nodes */
+void message_counts_unsent(struct cluster *);                         /* Frames were dropped after a failed save. */
+void message_counts_receive(struct cluster *, struct cluster_node *sender);
+void message_counts_take_ping(struct cluster *, const struct cluster_link *, struct cluster_node *sender,
+                              const struct frame *);
+bool message_counts_take_notice(struct cluster *, const struct cluster_link *, struct bytes); /* false: it is none */
+void message_counts_step(struct cluster *);
+msec_t message_counts_deadline(const struct cluster *);
+void message_counts_cron(struct cluster *, struct cluster_node *);
+void message_counts_forget(struct cluster *, struct cluster_node *);
 
 /* ---- load_gossip.c ---- */
 

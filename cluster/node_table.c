@@ -100,6 +100,7 @@ void node_remove(struct cluster *c, struct cluster_node *n)
 {
     ASSERT(n != c->me);
     witnesses_forget(c, n);
+    message_counts_forget(c, n);
     if (n->to)
         link_close(c, n->to);
     /* A leaving node is forgotten before it is reset, and the clients of its gateway publish until then. */

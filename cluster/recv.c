@@ -297,7 +297,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
     }
     if (!sender)
         return;
-    contact_take(c, l, sender, f);
+    message_counts_take_ping(c, l, sender, f);
     counts = trusted(l, sender);
     if (counts) {
         if (f->type == WIRE_PING)
@@ -360,7 +360,8 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
         break;
     case WIRE_PUBLISH:
     case WIRE_PUBLISHSHARD:
-        sender->messages.taken += counts && f->type == WIRE_PUBLISH;
+        if (counts && f->type == WIRE_PUBLISH)
+            message_counts_receive(c, sender);
         if (counts)
             recv_publish(c, f);
         break;
@@ -401,7 +402,7 @@ static void without_endless_epochs(struct frame *f)
 void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
 {
     struct frame f;
-    if (!wire_decode(bytes, &f))
+    if (message_counts_take_notice(c, l, bytes) || !wire_decode(bytes, &f))
         return;
     l->messages += f.type == WIRE_PUBLISH;
     if (f.is_short && !l->sender[0])

@@ -247,7 +247,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
         late_answer(c, n);
     address_cron(c, n);
     failure_cron(c, n);
-    contact_cron(c, n);
+    message_counts_cron(c, n);
     if (node_votes(n) && n->ping_sent && c->now - n->ping_sent > max_ms(timeout / 8, 500))
         c->lease.overdue++;
 }
@@ -350,7 +350,8 @@ static bool may_shorten(const struct cluster_node *n)
 static void publish_to(struct cluster *c, struct cluster_node *n, const struct cluster_event *ev,
                        struct bytes frames[static 2])
 {
-    n->messages.offered += !ev->publish.sharded && !node_is(n, CLUSTER_NODE_HANDSHAKE);
+    if (!ev->publish.sharded && !node_is(n, CLUSTER_NODE_MYSELF | CLUSTER_NODE_HANDSHAKE))
+        message_counts_offer(c, n);
     if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_HANDSHAKE))
         return;
     enum wire_type type = ev->publish.sharded ? WIRE_PUBLISHSHARD : WIRE_PUBLISH;
@@ -374,6 +375,7 @@ static void published(struct cluster *c, const struct cluster_event *ev)
     if (!ev->publish.sharded) {
         for (size_t i = 0; i < c->n_nodes; i++)
             publish_to(c, c->nodes[i], ev, frames);
+        message_counts_published(c);
         return;
     }
     struct cluster_node *m = c->me->master ? c->me->master : c->me;
@@ -417,6 +419,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         if (!ev->saved.ok) {
             c->save_failed = c->todo_save = true;
             pings_unsent(c);
+            message_counts_unsent(c);
             c->save_at = c->now + CRON_MS;
         } else {
             cluster_jobs_saved(c);
@@ -495,6 +498,7 @@ static void finish(struct cluster *c)
         round_step(c);
     departures_step(c);
     witnesses_step(c);
+    message_counts_step(c);
     ownership_tell_members(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);
@@ -555,6 +559,6 @@ msec_t cluster_deadline(const struct cluster *c)
 {
     msec_t manual_at = min_ms(manual_master_deadline(c), manual_replica_deadline(c));
     msec_t at = min_ms(c->next_cron, min_ms(election_deadline(c), manual_at));
-    at = min_ms(at, ownership_deadline(c));
+    at = min_ms(at, min_ms(ownership_deadline(c), message_counts_deadline(c)));
     return c->todo_save ? min_ms(at, max_ms(c->save_at, c->now + 1)) : at;
 }

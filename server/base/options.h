@@ -254,6 +254,11 @@ static inline int options_peer_port(const struct options *o)
     return o->tls.replication && o->tls.port ? o->tls.port : o->net.port;
 }
 
+static inline bool options_have_gateway(const struct options *o)
+{
+    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0];
+}
+
 static inline const char *maxmemory_policy_name(const struct options *o)
 {
     static const char *const names[] = { "volatile-lru", "volatile-lfu", "volatile-random", "volatile-ttl",

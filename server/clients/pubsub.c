@@ -30,6 +30,7 @@ struct pubsub {
     struct pubsub *of_sessions; /* The sessions of gateways have their own tables, so that no figure counts them. */
     bool has_sessions;          /* These are such tables. */
     enum pubsub_audience audience; /* of the current message */
+    void (*before_delivery)(struct client *);
 };
 
 static struct relation_name *find_name(const struct pubsub *p, enum pubsub_kind kind, struct bytes text)
@@ -187,6 +188,11 @@ static uint64_t subscribers_of(const struct relation_name *name, bool of_session
     return n;
 }
 
+void pubsub_before_delivery(struct pubsub *p, void (*callback)(struct client *))
+{
+    p->before_delivery = callback;
+}
+
 static void send_message(struct client *c, const char *kind, const struct bytes *pattern, struct bytes channel,
                          struct bytes message, struct blob *shared)
 {
@@ -222,6 +228,8 @@ static uint64_t send_all(const struct pubsub *p, struct relation_name *name, con
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
         if (p->audience == PUBSUB_NORMAL_PORT && client_is_gateway(l->owner))
             continue;
+        if (p->before_delivery)
+            p->before_delivery(l->owner);
         size_t mark = exempt ? client_output_bytes(l->owner) : 0;
         send_message(l->owner, kind, pattern, channel, message, shared);
         if (exempt)

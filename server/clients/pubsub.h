@@ -33,6 +33,8 @@ uint64_t pubsub_publish_to_shard(struct pubsub *, struct bytes channel, struct b
 /* The subscribers that would get a message, among this node's own clients and among those of other gateways. */
 uint64_t pubsub_receivers(struct pubsub *, struct bytes channel, bool shard);
 uint64_t pubsub_remote_receivers(struct pubsub *, struct bytes channel, bool shard);
+/* Sets a function that is called for a subscriber before each message is written to it. NULL removes it. */
+void pubsub_before_delivery(struct pubsub *, void (*callback)(struct client *));
 uint64_t pubsub_delivered(const struct pubsub *); /* messages to subscribers, since the start */
 uint64_t pubsub_count(const struct pubsub *, enum pubsub_kind);       /* distinct names */
 uint64_t pubsub_subscribers(const struct pubsub *, enum pubsub_kind, struct bytes name);

@@ -20,7 +20,7 @@ static const struct config_word open_words[] = {
 };
 
 const struct config_row gateway_rows[] = {
-    INT("gateway-port", port, "0", 0, 65535, .apply = APPLY_GATEWAY_PORT, PER_NODE),
+    INT("gateway-port", port, "0", 0, 65535, .apply = APPLY_GATEWAY_PORT | APPLY_CLUSTER, PER_NODE),
     STRING("gateway-unixsocket", unixsocket, "", .apply = APPLY_STARTUP_ONLY, PER_NODE),
     BOOL("gateway-reuse-port", reuse_port, "no", .apply = APPLY_STARTUP_ONLY, PER_NODE),
     I64("gateway-timeout", timeout_ms, "30000", 1, INT_MAX),

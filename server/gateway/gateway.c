@@ -60,10 +60,7 @@ static void on_cluster_stepped(struct node *node)
     struct gateway *g = node_gateway(node);
     direct_refresh(g);
     health_update(g);
-    if (g->message_gaps == cluster_message_gaps(g->cluster))
-        return;
-    g->message_gaps = cluster_message_gaps(g->cluster);
-    gateway_disconnect_subscribers(node, false);
+    gateway_watch_gaps(node);
 }
 
 static void on_shutdown_drains(struct node *node, bool drains)

@@ -8,11 +8,6 @@
 
 enum { CHECK_MS = 100 };
 
-static bool has_listener(const struct options *o)
-{
-    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0];
-}
-
 /* A failed link counts only if the master has answered on the bus meanwhile. Otherwise the link to a dead host would
  * start the clock before the failover can begin. */
 static bool has_usable_link(struct gateway *g, const struct cluster_node *master, const char *id)
@@ -64,7 +59,7 @@ void health_update(struct gateway *g)
         return;
     g->health.due = now + CHECK_MS;
     bool was_isolated = gateway_is_isolated(g->node);
-    g->health.lacks_master = has_listener(node_options(g->node)) && find_lack_of_master(g, now);
+    g->health.lacks_master = options_have_gateway(node_options(g->node)) && find_lack_of_master(g, now);
     watch_handover(g);
     if (gateway_is_isolated(g->node)) /* With cluster-allow-reads-when-down, more clients can block later. */
         gateway_disconnect_blocked(g->node);
@@ -91,5 +86,5 @@ bool gateway_is_isolated(struct node *node)
 
 bool gateway_serves(struct node *node)
 {
-    return node->gateway && has_listener(node_options(node)) && !gateway_lacks_master(node);
+    return node->gateway && options_have_gateway(node_options(node)) && !gateway_lacks_master(node);
 }

@@ -28,6 +28,8 @@ bool gateway_is_rejected(const struct command_entry *); /* Sessions reject these
 void gateway_link_lost(struct node *, const char *other); /* The link for requests to that node has ended. */
 /* Disconnects the subscribers that may have missed a message of PUBLISH or, with `all`, anything from another node. */
 void gateway_disconnect_subscribers(struct node *, bool all);
+void gateway_watch_gaps(
+    struct node *); /* Call it when messages may have become outstanding, have arrived or are lost. */
 void gateway_reset_stalled_subscribers(struct node *); /* those whose hosts do not acknowledge their messages */
 void gateway_disconnect_blocked(struct node *);        /* except for those whose request is running on a master */
 

@@ -80,7 +80,6 @@ struct gateway {
     struct node *node;
     const struct cluster *cluster;
     struct gateway_stats stats;
-    uint64_t message_gaps; /* cluster_message_gaps, when the subscribers were last disconnected for it */
     struct {
         msec_t due, reached_at;
         bool has_joined, lacks_master, hands_over;

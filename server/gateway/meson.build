@@ -17,6 +17,7 @@ gateway_sources = files(
   'classes/sharing.c',
   'classes/script_search.c',
   'classes/subscriptions.c',
+  'classes/gaps.c',
   'classes/waiters.c',
   'cross_shard_stats.c',
   'direct.c',

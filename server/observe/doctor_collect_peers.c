@@ -37,17 +37,12 @@ static bool may_run(const struct acl_user *user, struct bytes name)
     return !command || acl_check(user, 0, command, 1, &name, &at) == ACL_ALLOWED;
 }
 
-static bool has_gateway(const struct options *o)
-{
-    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0];
-}
-
 /* Open links outlive their login, so a wrong one would show only after a failover. Every node needs the same users, so
  * this node stands in for its future master. `ouro-slots status` logs in to the other nodes themselves. */
 static const char *try_own_login(struct node *node, struct doctor_facts *f)
 {
     bool replicates = f->replica || f->cluster_replicas > 0;
-    bool forwards = has_gateway(f->options) && f->cluster_nodes > 1 && !supervisor_password()[0];
+    bool forwards = options_have_gateway(f->options) && f->cluster_nodes > 1 && !supervisor_password()[0];
     struct peer_login login = peer_login_of(node);
     bool uses_certificate = !login.password.n && f->options->tls.auth_clients_user != TLS_USER_OFF;
     if (secret_is_set(node) || uses_certificate || (!replicates && !forwards))

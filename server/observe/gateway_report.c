@@ -81,7 +81,7 @@ bool gateway_report_read(struct node *n, struct gateway_report *r)
     struct stat_out activity = { STAT_TO_VALUE, .wanted = "gateway_*" };
     info_counters(r, &activity);
     const struct options *o = node_options(n);
-    return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0] || activity.value > 0;
+    return options_have_gateway(o) || activity.value > 0;
 }
 
 void info_gateway(struct node *n, struct stat_out *out)

@@ -151,13 +151,37 @@ def test_a_subscriber_is_told_about_the_messages_of_a_publisher_that_never_retur
             assert ask(bystander, "PUBLISH", "news", "next") >= 1 and unaffected.read()[2] == b"next"
 
 
-def test_a_subscriber_is_told_about_the_last_events_of_a_master_that_was_replaced():
-    with three_nodes() as (network, nodes):
-        with subscribe(nodes[1], "__keyspace@0__:key") as subscriber:
-            network.cut([(nodes[0].ip, nodes[1].ip)])
-            assert ask(nodes[0], "SET", "key", 1) == b"OK"
-            isolate(network, nodes[0], nodes)
-            assert_all_or_disconnected(subscriber, [b"set"])
+def test_a_subscriber_gets_the_messages_that_a_short_interruption_has_delayed():
+    with three_nodes(NO_FAILOVER) as (network, (master, publisher, receiver)), subscribe(receiver, "news") as subscriber:
+        network.cut([(publisher.ip, receiver.ip)])
+        publisher.cmd("PUBLISH", "news", "delayed")
+        pass_time(0.3)
+        master.cmd("PUBLISH", "news", "withheld")
+        subscriber.quiet(0.3)
+        network.heal()
+        assert {subscriber.read(30)[2] for _ in range(2)} == {b"delayed", b"withheld"}
+        master.cmd("PUBLISH", "news", "next")
+        assert subscriber.read()[2] == b"next"
+
+
+@pytest.mark.parametrize("planned", [False, True], ids=["failed", "planned"])
+def test_a_subscriber_is_told_about_the_last_events_of_a_master_that_was_replaced(planned):
+    with three_nodes(4000 if planned else 2000) as (network, nodes):
+        master, receiver, successor = nodes
+        receiver.config_set("cluster-replica-no-failover", "yes")
+        with subscribe(receiver, "__keyspace@0__:key") as events, receiver.gateway() as sharded:
+            assert sharded.cmd("SSUBSCRIBE", "news")[0] == b"ssubscribe"
+            network.cut([(master.ip, receiver.ip)])
+            assert ask(master, "SET", "key", 1) == b"OK" and master.cmd("SPUBLISH", "news", "lost") >= 0
+            if planned:
+                assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"
+            else:
+                isolate(network, master, nodes)
+            wait_until(lambda: receiver.nodes()[successor.id()]["slots"], 30)
+            assert ask(successor, "APPEND", "key", 1) and successor.cmd("SPUBLISH", "news", "later") >= 0
+            for subscriber in events, sharded:
+                with pytest.raises(Closed):
+                    subscriber.read(30)
 
 
 @pytest.mark.parametrize("index", [0, 1], ids=["master", "replica"])

@@ -1,6 +1,7 @@
 """A master that answers on the cluster bus but cannot serve: disk errors, one-way firewalls and endless scripts."""
 
 import contextlib
+import itertools
 import os
 import shutil
 import signal
@@ -180,6 +181,44 @@ def test_a_node_without_outbound_links_tells_the_others_that_its_messages_were_l
         assert c.cmd("PUBLISH", "news", "lost") == 0
         with pytest.raises((Closed, ConnectionResetError)):
             subscriber.read(30)
+
+
+@pytest.mark.parametrize("block", ["outbound", "between replicas"])
+def test_a_subscriber_gets_no_message_that_follows_a_lost_one(firewall, block):
+    with three_hosts() as (master, (publisher, receiver), nodes), contextlib.ExitStack() as stack:
+        subscriber, bystander = (stack.enter_context(Raw((n.ip, n.gateway))) for n in (receiver, master))
+        for c in subscriber, bystander:
+            assert c.cmd("SUBSCRIBE", "news")[0] == b"subscribe"
+        publisher.cmd("PUBLISH", "news", "first")
+        assert subscriber.read()[2] == bystander.read()[2] == b"first"
+        firewall([publisher], [n.bus_port for n in nodes] if block == "outbound" else [receiver.bus_port])
+        if block == "between replicas":
+            firewall([receiver], [publisher.bus_port])
+        publisher.cmd("PUBLISH", "news", "lost")
+        pass_time(0.3)
+        for node in master, receiver:
+            node.cmd("PUBLISH", "news", "later")
+        with pytest.raises((Closed, ConnectionResetError)):
+            subscriber.read(30)
+        if block == "between replicas":
+            assert [bystander.read()[2] for _ in range(3)] == [b"lost", b"later", b"later"]
+
+
+def test_a_subscriber_keeps_its_connection_while_a_publisher_accepts_no_bus_link(firewall):
+    with three_hosts() as (master, (publisher, receiver), nodes), Raw((receiver.ip, receiver.gateway)) as subscriber:
+        assert subscriber.cmd("SUBSCRIBE", "news")[0] == b"subscribe"
+        name, numbers = publisher.me()["id"], itertools.count()
+        firewall([receiver], [publisher.bus_port])
+
+        def exchange():
+            for node in publisher, master:
+                message = b"%d" % next(numbers)
+                node.cmd("PUBLISH", "news", message)
+                assert subscriber.read(30)[2] == message
+        wait_until(lambda: exchange() or "fail?" in receiver.nodes()[name]["flags"], 30)
+        for _ in range(50):
+            exchange()
+            pass_time(0.02)
 
 
 def test_a_master_behind_a_firewall_resets_the_subscribers_that_it_cannot_hear(firewall):

@@ -132,6 +132,7 @@ static struct cluster_config machine_config(const struct cluster_driver *d)
         .require_full_coverage = s->require_full_coverage,
         .allow_reads_when_down = s->allow_reads_when_down,
         .allow_pubsubshard_when_down = s->allow_pubsubshard_when_down,
+        .has_gateway = options_have_gateway(node_options(d->node)),
         .ownership_map = s->ownership_map,
         .voter = s->voter,
         .endpoint = (enum cluster_endpoint)s->preferred_endpoint_type,

@@ -23,6 +23,7 @@ static void on_cluster_action(struct node *node, const struct cluster_action *a)
     if (a->kind != CLUSTER_SLOTS_CHANGED)
         return;
     node_classes(node)->slots_changed = true;
+    node_classes(node)->awaits_last_events = node_classes(node)->mirrors_n > 0; /* until mirrors_execute has looked */
     node_classes(node)->slots_changed_at = classes_now(node) / 1000;
 }
 
@@ -48,6 +49,7 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->mirrors);
     list_init(&all->awaiting);
     list_init(&all->early);
+    list_init(&all->withheld);
     list_init(&all->receiving);
     list_init(&all->outboxes);
     all->changes = 1;
@@ -73,6 +75,7 @@ void classes_free(struct gateway_classes *all)
     if (!all)
         return;
     tracking_set_gateways(node_tracking(all->node), NULL);
+    pubsub_before_delivery(node_pubsub(all->node), NULL);
     outboxes_free(all);
     relation_done(&all->waiters);
     relation_unlink_side(&all->arrivals, &all->arrived);
@@ -146,6 +149,7 @@ void gateway_class_forget(struct client *c, bool closed)
     subscriptions_forget(c);
     if (!closed)
         return;
+    list_remove(&s->in_withheld);
     waiters_forget(c);
     mirror_session_forget(c);
     fanout_free(s->fanout);

@@ -41,6 +41,12 @@ struct gateway_classes {
     bool mirrors_due;
     usec_t opened_at, needed_at;
     size_t reachable; /* nodes, at the last tick */
+    bool awaits_last_events; /* of a node that has lost its slots */
+
+    /* gaps.c */
+    struct list withheld;  /* subscribers */
+    uint64_t message_gaps; /* cluster_message_gaps, when the subscribers were last disconnected for it */
+    bool awaits_messages;
 
     /* mirror_session.c */
     struct relation mirror_sessions;
@@ -64,7 +70,7 @@ struct class_state {
     struct client *client;
     struct relation_side waiters, interests, mirror, backlog;
     uint64_t backlog_bytes;
-    struct list_node in_awaiting, in_early;
+    struct list_node in_awaiting, in_early, in_withheld;
     uint64_t awaited, tracks_since; /* numbers of changes */
     uint64_t confirms;              /* the number of a message; 0 unless the current request has waited for one */
     void (*resume)(struct client *);
@@ -203,6 +209,10 @@ void mirrors_execute(struct gateway_classes *); /* if mirrors_due */
 void mirrors_tick(struct gateway_classes *);
 void mirrors_slots_changed(struct gateway_classes *);
 void mirrors_close(struct gateway_classes *);
+
+/* gaps.c */
+void gaps_withhold(struct client *);   /* Call it before a message is written to a subscriber. */
+void gaps_disconnect(struct client *); /* a subscriber that may have missed messages */
 
 /* publishing.c */
 void outboxes_continue(struct gateway_classes *, uint64_t oldest_missing); /* The mirrors have all earlier changes. */

@@ -129,6 +129,7 @@ void interest_unlink(struct relation_link *l)
 
 static void relay(struct client *c, int64_t elements, struct bytes rest)
 {
+    gaps_withhold(c);
     size_t mark = client_output_bytes(c);
     struct writer *w = client_push_writer(c);
     if (elements)
@@ -399,10 +400,28 @@ static uint64_t oldest_missing(struct gateway_classes *all, bool impatient)
     return oldest;
 }
 
+/* A former owner's last events precede those of its successor. A node that does not answer cannot deliver them. */
+static void watch_last_events(struct gateway_classes *all)
+{
+    all->awaits_last_events = false;
+    EACH_MIRROR(all, m) {
+        if (!m->drained_by || m->drained_by == UINT64_MAX)
+            continue;
+        struct cluster_node_view v = classes_view(all->node, m->node);
+        if (v.flags & CLUSTER_NODE_PFAIL) {
+            subscriptions_report_gap(all, m->node);
+            m->drained_by = 0;
+        }
+        all->awaits_last_events |= m->drained_by != 0;
+    }
+    gateway_watch_gaps(all->node);
+}
+
 void mirrors_execute(struct gateway_classes *all)
 {
     EACH_MIRROR(all, m)
         send_changes(m);
+    watch_last_events(all);
     all->mirrors_due = false;
     uint64_t missing = oldest_missing(all, false);
     LIST_EACH_SAFE(&all->early, at)
@@ -463,5 +482,6 @@ void mirrors_slots_changed(struct gateway_classes *all)
     for (size_t i = 0; all->interests.links_n && classes_view_at(all->node, i, &v); i++)
         follow_slots(all, &v);
     all->reachable = 0;
+    all->mirrors_due = true;
     invalidate_caches(all);
 }

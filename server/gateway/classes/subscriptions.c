@@ -44,13 +44,22 @@ static bool comes_from_mirror(int op, struct bytes name)
     return memcmp(name.p, start.p, known < start.n ? known : start.n) == 0;
 }
 
-/* Whether that master can currently produce a message for this interest. */
+/* A node without slots has passed them to the master of its shard, unless it was emptied by a migration. */
+static bool may_have_owned(struct node *node, unsigned slot, const char *master)
+{
+    struct cluster_node_view v = classes_view(node, master), owner = classes_view(node, classes_owner(node, slot));
+    if (!v.name || (!v.slots && (v.flags & (CLUSTER_NODE_MASTER | CLUSTER_NODE_FAIL)) == CLUSTER_NODE_MASTER))
+        return true;
+    return owner.name && (strcmp(owner.name, master) == 0 || (!v.slots && strcmp(owner.shard, v.shard) == 0));
+}
+
+/* Whether that master can produce a message for this interest, or could until it lost its slots. */
 static bool depends_on(struct node *node, int op, struct bytes name, const char *master)
 {
     if (!comes_from_mirror(op, name))
         return false;
     if (op == PUBSUB_SHARD)
-        return strcmp(classes_owner(node, key_slot(name)), master) == 0;
+        return may_have_owned(node, key_slot(name), master);
     return op == MIRROR_MONITOR || ks_config(node_keyspace(node))->notify_flags;
 }
 
@@ -82,7 +91,7 @@ static void disconnect_dependents(void *master, void *item)
         const struct relation_link *l = LIST_ITEM(at, struct relation_link, in_name);
         struct client *c = l->owner;
         if (is_in_effect(l) && depends_on(c->node, interest->space, relation_text(interest), master))
-            client_close_after_reply(c);
+            gaps_disconnect(c);
     }
 }
 
@@ -102,7 +111,7 @@ static void disconnect_subscribers(void *all, void *item)
     LIST_EACH(&interest->links, at) {
         const struct relation_link *l = LIST_ITEM(at, struct relation_link, in_name);
         if (is_in_effect(l))
-            client_close_after_reply(l->owner);
+            gaps_disconnect(l->owner);
     }
 }
 
