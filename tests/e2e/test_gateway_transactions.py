@@ -136,6 +136,13 @@ def test_only_requests_for_a_locked_slot_wait(cluster):
     assert [result(reader), result(forwarded), result(watcher), result(popper)[1]] == [b"2", b"2", [b"2"], b"kept"]
 
 
+def test_a_recorded_transaction_finishes_after_its_client_has_left(cluster):
+    with halfway(*cluster.nodes) as client:
+        client.close()
+        wait_until(lambda: cluster.nodes[0].info("gateway")["gateway_clients"] == "0", 30)
+    assert_applied_once(cluster)
+
+
 def test_a_flush_and_an_exec_with_a_locked_watched_key_wait(cluster):
     node = cluster.nodes[1]
     watcher = node.raw()
