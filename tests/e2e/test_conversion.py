@@ -339,6 +339,8 @@ def test_missed_steps_are_named_with_their_node_and_remedy(hosts):
     master, new = hosts(1, conf), hosts(2, conf + hosts.converted)
     assert master.cmd("SET", "a", 1) == b"OK"
     sentinel, = start_sentinels(hosts, master, 1)
+    printed = slots("preflight", master.address, new.ip, "127.0.1.3", "--node-port", hosts.node_port)
+    assert "can promote a second master" in " ".join(printed.replace("#", "").split())
     master.restart(hosts.converted)
     wait_until(lambda: b"name=sentinel-" in master.cmd("CLIENT", "LIST", port=hosts.node_port), 60)
     said = slots("ensure", hosts.nodes(master, new), code=1)

@@ -143,8 +143,10 @@ static void remove_sentinels(struct script *k)
         add_word(k, s->text);
         (void)buf_append_char(&k->commands, '\n');
     }
-    step(k, NULL, "Remove the master from every Sentinel, including any that is down now. Add a Sentinel's password "
-                  "with -a. If they have failed over meanwhile, run preflight again.");
+    step(k, NULL,
+         "Remove the master from every Sentinel, including any that is down now. Add a Sentinel's password "
+         "with -a. If they have failed over meanwhile, run preflight again. Do not skip this step: a "
+         "Sentinel can promote a second master during the restarts, and acknowledged writes are then lost.");
 }
 
 static void open_ports(struct script *k)
