@@ -30,6 +30,7 @@ struct gateway_stats {
     uint64_t requests;                 /* of all clients of the gateway port */
     uint64_t forwarded;                /* requests that another node answered */
     uint64_t spanning; /* requests with this node as their coordinator that needed slots of other shards */
+    uint64_t bundled;                  /* requests that other nodes sent in bundles, and that ran here */
     uint64_t refused;                  /* requests that were sent again because a node did not serve their slot */
     uint64_t timeouts;                 /* requests that got CLUSTERDOWN after gateway-timeout */
     uint64_t unknown_outcomes;         /* writes whose reply was lost */

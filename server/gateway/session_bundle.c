@@ -164,6 +164,8 @@ void session_end_bundle(struct session *s)
     bundle_write_trailer(trailer, b->offsets, b->ran, claim_size);
     s->reply.max += s->reply.max && s->reply.max < BUF_IF_ANY ? sizeof(trailer) : 0;
     writer_append(&s->reply.w, bytes_of(trailer, bundle_trailer_size(b->ran)));
+    struct gateway *g = node_gateway(s->client->node);
+    g->stats.bundled += s->inbound == &g->local ? 0 : b->ran;
     s->earlier_replies = 0;
     s->exempt = false; /* An error among the replies does not exempt the others from the fence. */
     s->refusing = false;

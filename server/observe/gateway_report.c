@@ -34,6 +34,8 @@ static void info_counters(const struct gateway_report *r, struct stat_out *out)
             r->programs.lock_free_reads);
     COUNTER("gateway_merged_requests", NUM, SUM, "ouro_*_total", "Requests that shared a transaction",
             r->programs.merged);
+    COUNTER("gateway_bundled_requests", NUM, SUM, "ouro_*_total", "Requests that arrived from other nodes in bundles",
+            r->forwarding.bundled);
     COUNTER("gateway_copied_bytes", BYTES, SUM, "ouro_*_total", "Size of the values that were copied between shards",
             r->programs.borrowed_bytes);
     COUNTER("gateway_transactions", NUM, SUM, "ouro_*_total", "Transactions that this node coordinated",

@@ -128,4 +128,4 @@ def unexpected_errors(history):
 
 # Each function returns the violations that it finds.
 DATA_CHECKS = [changed_fixed_keys, lost_writes, partial_transactions, applied_refusals, duplicate_or_unknown_values,
-               reordered_writes, stale_or_dirty_reads, unexpected_errors, *application.CHECKS, *pipelines.CHECKS]
+               reordered_writes, stale_or_dirty_reads, unexpected_errors, *application.CHECKS, *pipelines.CHECKS, pipelines.missing_bundles]

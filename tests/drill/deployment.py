@@ -3,6 +3,7 @@
 import collections
 import dataclasses
 import functools
+import pathlib
 import re
 
 import network
@@ -30,6 +31,7 @@ class Layout:
     appendfsync: str
     conditions: Conditions
     voter: str = "no"   # cluster-voter. With "only", the nodes with data have "yes", and one more node has "only".
+    release: str = ""   # the ouro-server of an earlier release, which the second host runs
     hosts: int = 0      # The first size decides, because later shards are added to the same hosts.
 
     def __post_init__(self):
@@ -76,6 +78,12 @@ repl-diskless-sync-delay 0
 """
 
 
+def known_to(release: str, config: str) -> str:
+    """Leaves out the directives that an earlier release would reject. An operator sets those only after the upgrade."""
+    program = release and pathlib.Path(release).read_bytes()
+    return "".join(line + "\n" for line in config.splitlines() if not program or line.partition(" ")[0].encode() + b"\0" in program)
+
+
 def own_config(layout, node):
     host = node.host
     text = re.sub(r"(?m)^(gateway|http)-.*\n", "", guide_files()[1]).replace("/etc/ouro", str(host.etc)).replace("10.0.0.1", host.ip)
@@ -104,13 +112,14 @@ class Deployment:
         for host in self.hosts:
             host.format_disk()
             host.boot()
-            (host.etc / "cluster.conf").write_text(shared_config(layout) + nodes.workload_settings(build))
+            (host.etc / "cluster.conf").write_text(known_to(layout.release, shared_config(layout) + nodes.workload_settings(build)))
 
     def start_nodes(self, hosts, only_votes=False, settings=""):
         """Starts an empty node on each of the hosts."""
         new = []
         for host in hosts:
-            new.append(nodes.Node(self.build / "ouro-server", host, host.next_port))
+            is_old = self.layout.release and host is self.hosts[1]
+            new.append(nodes.Node(self.layout.release if is_old else self.build / "ouro-server", host, host.next_port))
             new[-1].only_votes = only_votes
             new[-1].config.write_text(own_config(self.layout, new[-1]) + self.rotated_secret + settings)
             host.next_port += 1

@@ -40,6 +40,7 @@ class Drill:
         self.round_begun, self.stall_offsets = 0, {}
         self.repairs = []       # functions that end the faults that last for the whole round
         self.saves = []         # the times of the snapshots that all nodes have taken
+        self.bundled = {}       # by process: the requests that it has received in bundles
         self.finished = threading.Event()
 
     def fail(self, check, text):
@@ -120,6 +121,7 @@ class Drill:
         if self.layout.voter != "no":
             self.report = checks.await_safety(self, self.report)
         self.note_stalls()
+        pipelines.note_bundles(self)
         self.shards = self.deployment.shards()
         for outage in self.outages:
             outage.ended = min(outage.ended, now())

@@ -53,8 +53,23 @@ def ordered_writes(history: Any) -> Iterator[tuple[Request, Request]]:
         yield from itertools.combinations(checked(history, writes, ("ok", "unknown")), 2)
 
 
+def note_bundles(drill: Any) -> None:
+    """Releases without bundles lack the field."""
+    for node in drill.deployment.nodes:
+        if count := node.fields("INFO", "gateway").get("gateway_bundled_requests"):
+            drill.bundled[node.process] = int(count)
+
+
 def counts(history: Any) -> dict[str, int]:
-    return {"checked pipelines": sum(len(checked(history, writes + reads, ("ok",))) > 1 for writes, reads in history.drill.load.pipelines)}
+    return {"checked pipelines": sum(len(checked(history, writes + reads, ("ok",))) > 1 for writes, reads in history.drill.load.pipelines),
+            "bundled requests": sum(history.drill.bundled.values())}
+
+
+def missing_bundles(history: Any) -> Iterator[str]:
+    """Without bundles, the other checks would say nothing about them. With one shard, the clients may all use its master."""
+    drill = history.drill
+    if drill.bundled and not any(drill.bundled.values()) and not history.strong and drill.layout.shards > 1:
+        yield "no node has received a bundle"
 
 
 def reordered_pipelined_writes(history: Any) -> Iterator[str]:

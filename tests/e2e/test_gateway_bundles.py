@@ -118,6 +118,12 @@ def test_each_command_passes_the_gates_of_its_owner(nodes, c):
 
 # ---- What operators see ----
 
+def test_info_counts_the_requests_that_arrive_in_bundles(nodes, c):
+    before = [counter(node, "gateway_bundled_requests") for node in nodes]
+    assert c.cmd("GET", B) is None and pipeline(c, [["GET", key] for key in (B, A, B, C)]) == [None] * 4
+    assert [counter(node, "gateway_bundled_requests") - n for node, n in zip(nodes, before)] == [0, 2, 1]
+
+
 def test_the_owner_counts_each_command_once(nodes, c):
     def slot_stats():
         stats = nodes[1].cmd("CLUSTER", "SLOT-STATS", "SLOTSRANGE", key_slot(B), key_slot(B))[0][1]
