@@ -131,6 +131,8 @@ void gateway_client_leaves(struct client *c, bool closed)
     if (!client_is_gateway(c))
         return;
     gateway_class_forget(c, closed);
+    if (closed)
+        outside_replicas_forget(c);
     if (!client_is_session(c))
         front_leaves(c, closed);
     else if (closed)
@@ -184,6 +186,8 @@ static __attribute__((noinline)) usec_t end_iteration(struct gateway *g)
         return io_now_monotonic(node_io(g->node));
     msec_t timer = list_empty(&g->attended) ? heap_top_key(&g->timers) : gateway_now(g) + 1;
     usec_t due = (timer < g->links_due ? timer : g->links_due) * 1000, of_classes = classes_deadline(g->node->classes);
+    usec_t of_relays = outside_replicas_resume(g);
+    due = due < of_relays ? due : of_relays;
     return due < of_classes ? due : of_classes;
 }
 

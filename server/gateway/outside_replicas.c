@@ -3,9 +3,12 @@
 
 #include "cluster/migration/migration.h"
 #include "common/log.h"
+#include "common/memory/alloc.h"
 #include "server/clients/clients.h"
+#include "server/drivers/peer/peer_link.h"
 #include "server/gateway/inner.h"
 #include "server/loop/supervisor.h"
+#include "server/request/dispatch.h"
 
 enum coverage { HAS_ALL_DATA, HAS_NO_COPY, LACKS_OWNER, HAS_ONE_SHARD_OF_SEVERAL };
 
@@ -27,13 +30,174 @@ static enum coverage coverage_of(const struct cluster *cluster)
     return LACKS_OWNER;
 }
 
+/* ---- relays, on a gateway of `ouro-slots serve` ---- */
+
+enum { HANDSHAKE_BYTES_MAX = 4096, RELAYED_BYTES_MAX = 1 << 20, RELAY_POLL_US = 2000 };
+
+/* The client's requests still pass this node's checks, so it cannot use the relay's login for anything else. */
+struct relay {
+    struct relay *next;
+    struct client *client;
+    struct conn *master; /* from SYNC or PSYNC on */
+    struct buf unsent;   /* the REPLCONF requests, and later the SYNC or PSYNC that must wait for their replies */
+    unsigned replies;    /* that the master owes before that; each is one line */
+    bool has_begun, has_output, is_paused;
+};
+
+static struct relay *relays;
+
+static struct relay **relay_of(const struct client *c)
+{
+    struct relay **at = &relays;
+    while (*at && (*at)->client != c)
+        at = &(*at)->next;
+    return at;
+}
+
+/* Returns NULL if the client is leaving. Its replies are muted, so the stream goes directly to its connection. */
+static struct conn *downstream(const struct relay *r)
+{
+    bool is_there = client_has_peer(r->client) && !client_is_closing(r->client);
+    return is_there ? ((struct front *)client_extra(r->client))->conn : NULL;
+}
+
+static void on_master_input(void *owner, struct bytes in)
+{
+    struct relay *r = owner;
+    for (; r && r->replies && in.n; in.p++, in.n--)
+        if (in.p[0] == '\n' && --r->replies == 0)
+            writer_append(conn_writer(r->master, 2), buf_bytes(&r->unsent));
+    if (!r || !in.n || !downstream(r))
+        return;
+    struct client *c = r->client;
+    bool is_refused = !r->has_output && in.p[0] == '-';
+    r->has_output = true;
+    c->last_active = gateway_now(node_gateway(c->node));
+    writer_append(conn_writer(downstream(r), 2), in);
+    r->is_paused = client_output_bytes(c) > RELAYED_BYTES_MAX;
+    conn_pause_input(r->master, r->is_paused);
+    if (is_refused)
+        client_close_after_reply(c);
+}
+
+static void on_master_connected(void *owner, int err)
+{
+}
+
+static void on_master_closed(void *owner, int err)
+{
+    struct relay *r = owner;
+    if (!r)
+        return;
+    r->master = NULL;
+    if (!r->has_output && downstream(r))
+        writer_append(conn_writer(downstream(r), 2), BYTES("-ERR The gateway cannot reach the master\r\n"));
+    client_close_after_reply(r->client);
+}
+
+static void keep_request(struct relay *r, const struct call *c)
+{
+    buf_printf(&r->unsent, "*%d\r\n", c->argc);
+    for (int i = 0; i < c->argc; i++) {
+        buf_printf(&r->unsent, "$%zu\r\n", c->argv[i].n);
+        buf_append(&r->unsent, c->argv[i]);
+        buf_append_str(&r->unsent, "\r\n");
+    }
+}
+
+/* This node answers, so that the reply keeps its place in a pipeline. The master hears the request later. */
+static void prepare_relay(struct relay *r, struct call *c)
+{
+    size_t size = r->unsent.n, before = client_output_bytes(c->client);
+    for (int i = 0; i < c->argc; i++)
+        size += c->argv[i].n;
+    if (size > HANDSHAKE_BYTES_MAX) {
+        reply_error(c, "ERR Too many REPLCONF options");
+        return;
+    }
+    c->cmd->row->handler(c);
+    if (client_output_bytes(c->client) == before + strlen("+OK\r\n")) {
+        keep_request(r, c);
+        r->replies++;
+    }
+}
+
+static void begin_relay(struct relay *r, struct call *c)
+{
+    static const struct conn_handler handler = { .input = on_master_input,
+                                                 .closed = on_master_closed,
+                                                 .connected = on_master_connected };
+    int error = io_connect(node_io(c->node), "127.0.0.1", supervisor_only_master(),
+                           node_options(c->node)->net.bind_source_addr, false, r, &r->master);
+    if (error < 0) {
+        r->master = NULL;
+        resp_errorf(c->w, "ERR The gateway cannot reach the master: %s", strerror(-error));
+        return;
+    }
+    conn_set_handler(r->master, &handler);
+    const struct bytes address[] = { BYTES("REPLCONF"), BYTES("ip-address"),
+                                     conn_name_host(client_peer_name(c->client)) };
+    struct writer *w = conn_writer(r->master, 2);
+    peer_auth(w, BYTES(SUPERVISION_USER), bytes_of_str(supervisor_password()));
+    resp_request(w, 3, address);
+    writer_append(w, buf_bytes(&r->unsent));
+    r->replies += 2;
+    r->has_begun = true;
+    buf_clear(&r->unsent);
+    keep_request(r, c);
+    client_set_reply_mode(c->client, CLIENT_REPLIES_OFF); /* Any reply would corrupt the stream. */
+    dispatch_retarget(node_dispatch(c->node));
+}
+
+static void relay_to_master(struct call *c)
+{
+    struct relay **at = relay_of(c->client);
+    if (!*at) {
+        *at = mem_alloc(sizeof(**at));
+        **at = (struct relay){ .client = c->client, .unsent = BUF_INIT(BUF_UNLIMITED) };
+    }
+    struct relay *r = *at;
+    if (!r->has_begun) {
+        (command_is(c->cmd, "replconf") ? prepare_relay : begin_relay)(r, c);
+    } else if (r->master && r->has_output && command_is(c->cmd, "replconf") &&
+               conn_out_bytes(r->master) < RELAYED_BYTES_MAX) {
+        resp_request(conn_writer(r->master, 2), c->argc, c->argv);
+        dispatch_retarget(node_dispatch(c->node));
+    }
+}
+
+void outside_replicas_forget(struct client *c)
+{
+    struct relay **at = relay_of(c), *r = *at;
+    if (!r)
+        return;
+    *at = r->next;
+    if (r->master) {
+        conn_set_owner(r->master, NULL);
+        conn_close(r->master);
+    }
+    buf_done(&r->unsent);
+    mem_free(r);
+}
+
+usec_t outside_replicas_resume(struct gateway *g)
+{
+    usec_t due = INT64_MAX;
+    for (struct relay *r = relays; r; r = r->next) {
+        if (!r->is_paused || !r->master || !downstream(r))
+            continue;
+        r->is_paused = client_output_bytes(r->client) > RELAYED_BYTES_MAX;
+        conn_pause_input(r->master, r->is_paused);
+        due = io_now_monotonic(node_io(g->node)) + RELAY_POLL_US;
+    }
+    return due;
+}
+
+/* ---- all nodes ---- */
+
 static void reject_without_copy(struct call *c)
 {
-    if (supervisor_only_master())
-        resp_errorf(c->w, "ERR A gateway has no copy of the data. Use the master's normal port (%d)",
-                    supervisor_only_master());
-    else
-        reply_error(c, "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
+    reply_error(c, "ERR This node has no copy of the data. Use the gateway port of the master or of a replica");
 }
 
 static void reject_without_owner(struct call *c)
@@ -60,7 +224,10 @@ gateway_handler *outside_replicas_classify(const struct client *c, const struct 
         [HAS_ONE_SHARD_OF_SEVERAL] = gateway_reject,
     };
     gateway_handler *handler = handlers[coverage_of(cluster)];
-    return !handler && !command_is(cmd, "replconf") && gateway_input_ended(c) ? reject_departed : handler;
+    if (handler == reject_without_copy && supervisor_only_master())
+        handler = relay_to_master;
+    bool serves = !handler || handler == relay_to_master;
+    return serves && !command_is(cmd, "replconf") && gateway_input_ended(c) ? reject_departed : handler;
 }
 
 /* The request has waited for the client's forwarded replies, so nothing refers to its channel anymore. */
@@ -79,6 +246,12 @@ void outside_replicas_admit(struct client *c)
 
 void outside_replicas_check(struct gateway *g)
 {
+    if (relays && coverage_of(g->cluster) != HAS_NO_COPY) {
+        for (struct relay *r = relays, *next; r; r = next) {
+            next = r->next;
+            client_close(r->client);
+        }
+    }
     if (!g->has_outside_replicas || coverage_of(g->cluster) == HAS_ALL_DATA)
         return;
     g->has_outside_replicas = false;
