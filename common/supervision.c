@@ -5,9 +5,50 @@
 #include <fcntl.h>
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 #include <unistd.h>
 
 #include "common/durable.h"
+
+enum { PID_BITS = 22 };
+
+/* Returns the process, 0 if it has ended, or -errno if that is unknown. The fields are numbered as in proc(5). */
+static int64_t read_process(int pid)
+{
+    enum { STATE = 3, THREADS = 20, START_TIME = 22 };
+    char path[32], text[1024];
+    (void)snprintf(path, sizeof(path), "/proc/%d/stat", pid);
+    errno = 0;
+    if (!file_read_text(path, text, sizeof(text)))
+        return errno == ENOENT || errno == ESRCH ? 0 : -errno;
+    const char *fields[START_TIME + 1], *space = strrchr(text, ')');
+    for (int i = STATE; i <= START_TIME; i++) {
+        if (!space || !(space = strchr(space + 1, ' ')))
+            return -EINVAL;
+        fields[i] = space + 1;
+    }
+    if (strchr("ZX", fields[STATE][0]) && strtol(fields[THREADS], NULL, 10) <= 1)
+        return 0;
+    return (strtoll(fields[START_TIME], NULL, 10) << PID_BITS) | pid;
+}
+
+uint64_t supervision_process(int pid)
+{
+    int64_t process = read_process(pid);
+    return process < 0 ? 0 : (uint64_t)process;
+}
+
+int supervision_pid(uint64_t process)
+{
+    return (int)(process % (1 << PID_BITS));
+}
+
+bool supervision_has_ended(uint64_t process)
+{
+    int64_t found = read_process(supervision_pid(process));
+    return found == 0 || (found > 0 && (uint64_t)found != process);
+}
 
 const char *supervision_path(const struct supervision *s, const char *parent, int node, const struct file_end *end,
                              int64_t sequence, char path[SUPERVISION_PATH_SIZE])

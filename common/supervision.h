@@ -10,7 +10,10 @@
  * before it reads the ends, so it cannot install a checkpoint that is older than a withdrawal.
  *
  * Without a checkpoint, each node syncs a transaction's records before its messages leave, as with appendfsync always.
- * A withdrawal announces that first and then syncs all files, so no moment lacks both kinds of protection. */
+ * A withdrawal announces that first and then syncs all files, so no moment lacks both kinds of protection.
+ *
+ * In a cluster with gateways, the nodes outlive a killed supervisor for as long as ADOPTION_FILE exists. Meanwhile they
+ * sync their own files. The next supervisor either adopts them, or deletes that file and waits for them to exit. */
 #pragma once
 
 #include <stdatomic.h>
@@ -18,11 +21,12 @@
 #include <stdint.h>
 
 /* "<ID of the System V segment> <index of the node>". Rename the variable whenever the layout changes. */
-#define SUPERVISION_VARIABLE "OURO_SUPERVISION_2"
+#define SUPERVISION_VARIABLE "OURO_SUPERVISION_3"
 
 /* These are in the parent of the nodes' directories. */
 #define CHECKPOINT_FILE  "checkpoint"
 #define CHECKPOINT_DRAFT "checkpoint.new"
+#define ADOPTION_FILE    "adoption"
 
 /* These are in a node's directory. The supervisor resets the first two when it starts, but not when a node restarts. */
 #define RUNNING_CONFIG "running.conf" /* the configuration, with every change at run time */
@@ -37,7 +41,7 @@ enum { FILE_END_PREFIX_SIZE = 512 };
 
 struct file_end {
     /* No checkpoint may exist unless all nodes set this. A node does not if it is loading its data for the first time,
-     * has no usable file, or uses appendfsync always. */
+     * has no usable file or no supervisor, or uses appendfsync always. */
     bool shared;
     int interval_s; /* how often the node wants its file to be synced */
     int64_t sequence, size;
@@ -52,6 +56,9 @@ struct supervised_node {
     struct file_end end;
     _Atomic bool withdrawing;
     _Atomic bool reaches_all; /* It can serve and reach all masters. The supervisor clears this to ask again. */
+    _Atomic uint64_t process; /* from supervision_process, or 0 while the node is being launched */
+    _Atomic bool exited_cleanly; /* A supervisor that has adopted the node cannot get its exit status. */
+    char notices[8];             /* The supervisor writes this: the name of the node's NOTIFY_SOCKET. */
     /* The supervisor writes these, and the version last. They describe the newest end that survives a power failure. */
     _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
     _Atomic uint64_t durable_version;
@@ -60,11 +67,18 @@ struct supervised_node {
 
 struct supervision {
     int n, first_port;
+    uint64_t founder;            /* the process that created this memory */
+    _Atomic uint64_t supervisor; /* that process, or the last one that adopted the nodes */
     char password[33];     /* random, or "" without gateways */
     _Atomic bool stopping; /* A client of the shared port has sent SHUTDOWN, so the master must not be restarted. */
     _Atomic uint64_t withdrawals, replaced; /* These are equal while a checkpoint exists and is not being withdrawn. */
-    struct supervised_node nodes[]; /* The `n` masters are followed by any gateways, which use only `reaches_all`. */
+    struct supervised_node nodes[];         /* The `n` masters are followed by any gateways, which have no file. */
 };
+
+/* Returns a number that identifies a running process even if its PID is reused, or 0 if /proc does not show it. */
+uint64_t supervision_process(int pid);
+int supervision_pid(uint64_t process);
+bool supervision_has_ended(uint64_t process); /* also true for 0 */
 
 /* `parent` is the path of the directory that contains the nodes' directories. */
 enum { SUPERVISION_PATH_SIZE = FILE_END_PREFIX_SIZE + 64 };

@@ -262,6 +262,21 @@ static int serve(struct options *o, struct config *config, int argc, char **argv
     return node_run(node, announce_ready, o);
 }
 
+/* The nodes of `ouro-slots serve` stand in for one server, whose directive is `databases`. It cannot lower the number,
+ * because earlier releases ignored it, and may have stored keys in any database. */
+static void raise_served_databases(struct options *o)
+{
+    enum { DEFAULT_DATABASES = 16 };
+    if (o->process.databases == DEFAULT_DATABASES)
+        return;
+    if (o->process.databases >= o->cluster.databases)
+        o->cluster.databases = o->process.databases;
+    else
+        log_warning("WARNING: 'databases %d' has no effect, because cluster-databases is %d. To have fewer databases, "
+                    "set cluster-databases.",
+                    o->process.databases, o->cluster.databases);
+}
+
 /* Everything from the configuration to the end of the node. The exit status. */
 static int run(struct options *o, struct config *config, int argc, char **argv)
 {
@@ -283,6 +298,8 @@ static int run(struct options *o, struct config *config, int argc, char **argv)
                       strerror(-unwritable));
         return 1;
     }
+    if (supervisor_state())
+        raise_served_databases(o);
     const char *pidfile = become(o, argc > 1);
     if (node_new(config, o, argc, argv, &node) < 0)
         return 1;
@@ -292,6 +309,8 @@ static int run(struct options *o, struct config *config, int argc, char **argv)
     if (r == 0)
         log_warning("%s is now ready to exit, bye bye...", o->sentinel ? "Sentinel" : "Ouro");
     node_free(node);
+    if (r >= 0)
+        supervisor_note_clean_exit();
     return r < 0;
 }
 

@@ -107,6 +107,7 @@ void turn_cron(struct node *n, usec_t now, usec_t budget_us)
     struct supervised_node *supervised = supervisor_state();
     if (supervised && n->gateway && !supervised->reaches_all && gateway_reaches_all(n->gateway))
         supervised->reaches_all = true;
+    supervisor_watch();
     s->cron_ran = true;
     usec_t took = clock_monotonic_us() - begin;
     n->stats->cron_us_sum += (uint64_t)took;

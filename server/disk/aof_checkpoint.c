@@ -25,6 +25,7 @@ static void describe(const struct aof *a, struct file_end *end)
 {
     const struct persist_config *c = a->config;
     bool shares = a->state == AOF_ON && !a->recovery.needed && c->appendfsync != AOF_FSYNC_ALWAYS &&
+                  !supervisor_is_gone() &&
                   strlen(c->appenddirname) + strlen(c->appendfilename) + 1 < sizeof(end->prefix);
     end->shared = shares;
     end->interval_s = c->appendfsync == AOF_FSYNC_EVERY_SECOND ? 1 : KERNEL_INTERVAL_S;
@@ -138,16 +139,18 @@ void aof_checkpoint_turn(struct aof *a, usec_t now, bool wrote_records)
         if (before <= durable && version > durable) /* One notice is enough until the supervisor has acted on it. */
             supervisor_wake();
     }
-    if (!aof_uses_checkpoints(a))
-        return;
     /* This follows publish(), so either this node sees a withdrawal, or the withdrawal syncs this file. */
-    int error = wrote_records && !supervisor_has_checkpoint() ? io_tail_sync(a->tail) : 0;
+    bool is_exposed =
+        aof_uses_checkpoints(a) ? !supervisor_has_checkpoint() : supervisor_is_gone() && a->state == AOF_ON;
+    int error = wrote_records && is_exposed ? io_tail_sync(a->tail) : 0;
     if (error < 0)
         aof_spoil(a, error);
-    uint64_t durable = atomic_load(&s->durable_version);
-    watch_supervisor(a, durable, now);
-    if (durable > a->checkpoint.stale_version)
-        aof_tell_offset(a, atomic_load(&s->durable_offset));
+    if (aof_uses_checkpoints(a)) {
+        uint64_t durable = atomic_load(&s->durable_version);
+        watch_supervisor(a, durable, now);
+        if (durable > a->checkpoint.stale_version)
+            aof_tell_offset(a, atomic_load(&s->durable_offset));
+    }
     aof_finish_rewrite(a);
 }
 

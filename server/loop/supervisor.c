@@ -2,15 +2,22 @@
 #include "server/loop/supervisor.h"
 
 #include <errno.h>
+#include <signal.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/prctl.h>
 #include <sys/shm.h>
+#include <unistd.h>
 
+#include "common/log.h"
 #include "server/loop/process.h"
+
+#define ADOPTION_PATH "../../nodes/" ADOPTION_FILE
 
 static struct supervision *shared;
 static struct supervised_node *own;
 static int gateways;
+static bool outlives_supervisor, is_gone;
 
 int supervisor_attach(void)
 {
@@ -30,7 +37,41 @@ int supervisor_attach(void)
         return -EINVAL;
     own = &shared->nodes[index];
     atomic_store(&own->withdrawing, false); /* The previous process may have been killed during a withdrawal. */
+    atomic_store(&own->exited_cleanly, false);
+    /* Until the next supervisor can find this process, it must die with its parent. */
+    atomic_store(&own->process, supervision_process(getpid()));
+    outlives_supervisor = gateways && own->process && shared->supervisor && prctl(PR_SET_PDEATHSIG, 0) == 0;
     return 0;
+}
+
+void supervisor_watch(void)
+{
+    static bool has_signaled;
+    if (!outlives_supervisor)
+        return;
+    bool was_gone = is_gone;
+    is_gone = supervision_has_ended(atomic_load(&shared->supervisor));
+    if (!is_gone || has_signaled)
+        return;
+    if (access(ADOPTION_PATH, F_OK) < 0)
+        has_signaled = kill(getpid(), SIGTERM) == 0;
+    else if (!was_gone)
+        log_warning("ouro-slots serve has exited. This node keeps running, but nothing would restart it. Run the same "
+                    "command again to adopt it.");
+}
+
+bool supervisor_is_gone(void)
+{
+    return is_gone;
+}
+
+void supervisor_note_clean_exit(void)
+{
+    if (!own)
+        return;
+    if (own == shared->nodes && atomic_load(&shared->stopping)) /* This stops the gateways without a supervisor. */
+        (void)unlink(ADOPTION_PATH);
+    atomic_store(&own->exited_cleanly, true);
 }
 
 struct supervised_node *supervisor_state(void)

@@ -5,6 +5,10 @@
 
 /* Call this once at startup. Returns 0, also without a supervisor, or -errno. */
 int supervisor_attach(void);
+/* Call this periodically. It sends SIGTERM to this node if the supervisor has died and no other one will adopt it. */
+void supervisor_watch(void);
+bool supervisor_is_gone(void); /* as of the last of those calls */
+void supervisor_note_clean_exit(void);
 struct supervised_node *supervisor_state(void); /* NULL without a supervisor */
 int supervisor_nodes(void);    /* Returns the number of masters that share this host's memory, which is at least 1. */
 int supervisor_gateways(void); /* the number of gateways in front of them */

@@ -141,6 +141,30 @@ def test_a_power_failure_splits_no_transaction_and_loses_nothing_that_was_confir
         disk.reboot(new_boot_id=failure != 2)
 
 
+@pytest.mark.parametrize("adopted", [False, True])
+def test_a_power_failure_after_the_supervisor_was_killed_splits_no_transaction(disk, port, adopted):   # noqa: F811
+    """One shard of the transaction reaches the disk, and the other one has no reason of its own to sync."""
+    (disk.path / "conf").write_text("appendfsync no\n")
+    data, command = disk.path / "data/nodes", ["serve", "data", "--config", "conf", *layout(port), "--gateways", 1]
+    with contextlib.ExitStack() as stack:
+        tool, nodes = stack.enter_context(serving(disk.path, *command, launcher=disk.on_this_boot()))
+        await_checkpoint(port)
+        tool.kill()
+        wait_until(lambda: not (data / "checkpoint").exists(), 60)
+        if adopted:
+            tool, _ = stack.enter_context(serving(disk.path, *command, launcher=disk.on_this_boot()))
+            wait_until((data / "checkpoint").exists, 60)
+        assert ask(port, "MSET", "b", 2, "c", 2) == b"OK"
+        wait_until(lambda: not any(ask(node["port"], "CLUSTER", "TRANSACTIONS") for node in nodes[:2]))
+        with open(next(data.glob(f"{port + 1}/appendonlydir/*.incr.aof"))) as file:
+            os.fsync(file.fileno())
+        disk.cut_power()
+        signal_all(tool, nodes, signal.SIGKILL)
+    disk.reboot(new_boot_id=True)
+    with serving(disk.path, *command, launcher=disk.on_this_boot()):
+        assert ask(port, "MGET", "a", "b", "c") in [[b"1", b"2", b"2"], *[[b"1", b"1", None]] * adopted]
+
+
 @pytest.mark.parametrize("promise", ["always", "stop"])
 def test_a_power_failure_undoes_no_write_that_a_node_has_synced_itself(disk, port, promise):   # noqa: F811
     with serving(disk.path, "serve", "data", *layout(port), launcher=disk.on_this_boot()) as (tool, nodes):

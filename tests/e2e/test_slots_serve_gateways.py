@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import signal
 import subprocess
 import types
@@ -16,6 +17,7 @@ from guide import ask
 from harness import Closed, Raw, free_ports, preload, wait_until
 from slots_tool import TOOL, background, slots, slots_json
 from test_generated_commands import read_data
+from test_slots_demo import listens
 from test_slots_serve import check_every_gateway, crash_and_await, serving
 from test_slots_serve_limits import MB, container
 
@@ -79,7 +81,7 @@ def test_a_plain_client_sees_one_server(tmp_path, port):
 
         assert one.cmd("SAVE") == b"OK" and list(tmp_path.glob("data/*/*/dump.rdb")) == [tmp_path / f"data/nodes/{port + 1}/dump.rdb"]
         assert one.cmd("CONFIG", "GET", "dir") == ask(port + 1, "CONFIG", "GET", "dir")
-        assert all(f"normal port ({port + 1})" in one.cmd(*command) for command in (["SYNC"], ["REPLICAOF", "NO", "ONE"]))
+        assert f"normal port ({port + 1})" in one.cmd("REPLICAOF", "NO", "ONE")
 
         assert {one.cmd("SET", f"filler{i}", b"x" * 100000) for i in range(150)} == {b"OK"}
         assert int(field(port, "evicted_keys")) > 0
@@ -110,6 +112,40 @@ def test_gateways_get_no_slots_no_vote_and_no_part_in_backups(tmp_path, port):
         assert status["voters"] == 1 and slots("status", master).count(" gateway ok ") == 2
 
 
+def test_databases_in_the_configuration_applies_but_hides_no_stored_key(tmp_path, port):
+    with served(tmp_path, port, "--gateways", 1, directives="databases 32"), Raw(("127.0.0.1", port)) as c:
+        assert c.cmd("CONFIG", "GET", "databases")[1] == b"32" and "out of range" in c.cmd("SELECT", 32)
+        assert [c.cmd("SELECT", 31), c.cmd("GET", "a"), c.cmd("SELECT", 15), c.cmd("SET", "a", 1)] == [b"OK", None, b"OK", b"OK"]
+    with served(tmp_path, port, directives="databases 4") as (tool, _), Raw(("127.0.0.1", port)) as c:
+        assert [c.cmd("SELECT", 15), c.cmd("GET", "a")] == [b"OK", b"1"]
+        tool.terminate()
+        assert b"'databases 4' has no effect" in tool.stderr.read()
+
+
+def test_backups_and_outside_replicas_use_the_shared_port(tmp_path, port, start):
+    directives = "rdbcompression no\nrepl-diskless-sync-delay 0\nuser app on >secret ~* +@all -@dangerous\n"
+    with served(tmp_path, port, "--gateways", 1, directives=directives), Raw(("127.0.0.1", port)) as c:
+        assert {c.cmd("SETRANGE", i, MB, "x") for i in range(24)} == {MB + 1}
+        subprocess.run(["redis-cli", "-p", str(port), "--rdb", tmp_path / "copy.rdb"], check=True, timeout=120)
+        replica = start(["--dir", tmp_path, "--dbfilename", "copy.rdb"])
+        assert ask(replica.port, "DBSIZE") == 24 and ask(replica.port, "REPLICAOF", "127.0.0.1", port) == b"OK"
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 120)
+        assert [c.cmd("SET", "a", 1), c.cmd("WAIT", 1, 0), ask(replica.port, "GET", "a")] == [b"OK", 1, b"1"]
+        assert ask(replica.port, "REPLICAOF", "NO", "ONE") == b"OK"
+        wait_until(lambda: field(port + 1, "connected_slaves") == "0", 60)
+
+        with Raw(("127.0.0.1", port)) as slow:
+            slow.send(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
+            assert slow.read() == b"OK"
+            wait_until(lambda: any(int(size) > MB for size in re.findall(rb"omem=(\d+)", c.cmd("CLIENT", "LIST"))), 120)
+            assert int(field(port + 3, "mem_clients_normal")) < 8 * MB
+            received = sum(iter(lambda: len(slow.socket.recv(MB)), 0))
+            assert abs(received - (tmp_path / "copy.rdb").stat().st_size) < MB
+        assert c.cmd("AUTH", "app", "secret") == b"OK" and c.cmd("SYNC").startswith("NOPERM")
+        with Raw(("127.0.0.1", port)) as refused:
+            assert refused.cmd("PSYNC", "?", "x").startswith("ERR") and refused.is_closed(10)
+
+
 def test_the_master_has_all_of_the_memory(tmp_path, port):
     with served(tmp_path, port, "--gateways", 2, directives="maxmemory 50%", launcher=container(tmp_path, 600 * MB, MB, 800)):
         assert int(field(port, "maxmemory")) == 300 * MB
@@ -129,6 +165,65 @@ def test_any_process_can_crash(tmp_path, port):
         assert survivor.cmd("GET", "a") == b"3"
         with client_of_each(port, nodes) as restarted:
             assert [c.cmd("ACL", "DELUSER", "nobody") for c in restarted.values()] == [0] * 3
+
+
+def kill(tool):
+    tool.kill()
+    tool.wait()
+
+
+def have_stopped(nodes):
+    return not any(listens(node["port"]) for node in nodes)
+
+
+def test_clients_are_served_after_the_supervisor_is_killed_and_the_next_one_adopts_the_nodes(tmp_path, port):
+    checkpoint = tmp_path / "data/nodes/checkpoint"
+    with contextlib.ExitStack() as stack:
+        tool, nodes = stack.enter_context(served(tmp_path, port, "--gateways", 2))
+        clients = stack.enter_context(client_of_each(port, nodes))
+        c = clients[nodes[1]["pid"]]
+        for round_number in 1, 2:
+            assert [c.cmd("INCR", "a"), c.cmd("WAITAOF", 1, 0, 0)] == [2 * round_number - 1, [1, 0]] and checkpoint.exists()
+            kill(tool)
+            assert [c.cmd("INCR", "a"), c.cmd("WAITAOF", 1, 0, 0)] == [2 * round_number, [1, 0]]
+            assert b"started" in c.cmd("BGREWRITEAOF") and not checkpoint.exists()
+            wait_until(lambda: field(port + 1, "aof_rewrite_in_progress") == "0", 60)
+            if round_number == 2:
+                os.kill(nodes[2]["pid"], signal.SIGKILL)
+                wait_until(lambda: have_stopped(nodes[2:]), 60)
+            tool, adopted = stack.enter_context(served(tmp_path, port))
+            assert adopted[:2] == nodes[:2] and (adopted[2] == nodes[2]) == (round_number == 1)
+            assert "another ouro-slots is serving it" in slots("serve", tmp_path / "data", code=1)
+            wait_until(checkpoint.exists, 60)
+        os.kill(nodes[0]["pid"], signal.SIGKILL)
+        assert b"exited unexpectedly" in tool.stdout.readline() and b"ready again" in tool.stdout.readline()
+        assert c.cmd("GET", "a") == b"4"
+        tool.terminate()
+        assert tool.wait(60) == 0
+        wait_until(lambda: have_stopped(nodes), 60)
+
+
+@pytest.mark.parametrize("cause", ["SHUTDOWN", "SHUTDOWN after adoption", "other options", "two signals"])
+def test_the_nodes_of_a_killed_supervisor_can_be_stopped(tmp_path, port, cause):
+    with served(tmp_path, port, "--gateways", 2) as (tool, nodes):
+        assert ask(port, "SET", "a", 1) == b"OK"
+        if cause == "two signals":
+            os.kill(nodes[0]["pid"], signal.SIGSTOP)    # The first signal cannot complete the stop.
+            wait_until(lambda: tool.terminate() or tool.poll() is not None, 60)
+            os.kill(nodes[0]["pid"], signal.SIGCONT)
+        else:
+            kill(tool)
+            assert ask(port, "WAITAOF", 1, 0, 0) == [1, 0]
+        if cause == "SHUTDOWN":
+            shut_down(port)
+        elif cause == "SHUTDOWN after adoption":
+            with served(tmp_path, port) as (second, adopted):
+                shut_down(port)
+                assert adopted == nodes and second.wait(60) == 0
+        elif cause == "other options":
+            with served(tmp_path, port, "--gateways", 1) as (_, new):
+                assert len(new) == 2 and new[0] != nodes[0] and ask(port, "GET", "a") == b"1"
+        wait_until(lambda: have_stopped(nodes), 60)
 
 
 @pytest.mark.parametrize("place", ["config", "aclfile"])

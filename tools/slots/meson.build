@@ -29,6 +29,7 @@ slots_sources = files(
   'resize/mover.c', 'resize/rebalance.c', 'resize/repair.c',
   'roll/cmd_roll.c', 'roll/roll_journal.c',
   'serve/cmd_demo.c', 'serve/cmd_serve.c', 'serve/demo_load.c', 'serve/demo_servers.c', 'serve/serve_directory.c',
+  'serve/serve_adoption.c',
   'serve/serve_checkpoint.c', 'serve/serve_config.c', 'serve/serve_gateways.c', 'serve/serve_nodes.c',
   'serve/serve_resize.c',
   'settings/cmd_settings.c', 'settings/directives.c', 'settings/drift.c', 'settings/harm.c',

@@ -1,6 +1,7 @@
 /* See progress.h. */
 #include "progress.h"
 
+#include <errno.h>
 #include <signal.h>
 #include <stdarg.h>
 #include <sys/ioctl.h>
@@ -21,6 +22,7 @@ static struct {
 } out;
 
 static volatile sig_atomic_t interrupted;
+static const char *volatile doomed_file;
 
 #define FORMAT_INTO(text, format)                                                                                      \
     do {                                                                                                               \
@@ -34,7 +36,16 @@ static volatile sig_atomic_t interrupted;
 static void on_signal(int number)
 {
     (void)number;
+    int saved = errno;
     interrupted = 1;
+    if (doomed_file)
+        (void)unlink(doomed_file);
+    errno = saved;
+}
+
+void progress_delete_on_interrupt(const char *path)
+{
+    doomed_file = path;
 }
 
 void progress_start(const struct options *o, bool json_events)

@@ -14,6 +14,7 @@
  * `json_events`, --json prints no steps and no progress. */
 void progress_start(const struct options *, bool json_events);
 bool progress_interrupted(void);
+void progress_delete_on_interrupt(const char *path); /* at once, because a second signal may follow; keeps `path` */
 void progress_sleep(double seconds); /* It returns early when interrupted. */
 double progress_now(void);           /* monotonic, in seconds */
 

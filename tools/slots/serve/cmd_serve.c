@@ -58,6 +58,18 @@ static const char *describe(char text[DESCRIPTION_SIZE], const char *role, int n
     return text;
 }
 
+static bool start(struct served *s, const struct options *o, bool resizes)
+{
+    if ((s->exists && !serve_lock_nodes(s)) || !serve_check_ports(s) || (!s->exists && !serve_create(s)))
+        return false;
+    if (resizes && !serve_resize(s, o))
+        return false;
+    if ((s->gateways != s->saved_gateways && !serve_save_layout(s, "nodes")) || !serve_start(s))
+        return false;
+    serve_allow_adoption(s);
+    return true;
+}
+
 static void serve(struct served *s, const struct options *o)
 {
     if (!locate_config(s, o->config) || !serve_open(s, o))
@@ -71,14 +83,10 @@ static void serve(struct served *s, const struct options *o)
     bool resizes = s->shards != s->n || s->stable != s->n;
     if (resizes)
         progress_step("First change the number of shards to %d", s->shards);
-    if (o->dry_run || (s->exists && !serve_lock_nodes(s)))
-        return;
-    if (!serve_check_ports(s) || (!s->exists && !serve_create(s)) || (resizes && !serve_resize(s, o)))
-        return;
-    if ((s->gateways != s->saved_gateways && !serve_save_layout(s, "nodes")) || !serve_start(s))
+    if (o->dry_run || !(!resizes && serve_adopt(s) ? serve_supervise(s, true) : start(s, o, resizes)))
         return;
     announce(s, o);
-    serve_supervise(s);
+    (void)serve_supervise(s, false);
 }
 
 int cmd_serve(const struct options *o)

@@ -4,6 +4,7 @@
  *     DIR/nodes/layout      "shards:N" and "first-port:P", one per line; docs/protocols/files.md has more
  *     DIR/nodes/PORT/       the data directory of each node, with its configuration files
  *     DIR/nodes/checkpoint  where the append-only files end after a power failure
+ *     DIR/nodes/adoption    how the next supervisor finds the running nodes
  *     DIR/gateways/I/       the directory of each gateway, which has no data
  *
  * Master i has the client port P + i and the bus port P + N + i. The ports of the gateways follow in the same way, so
@@ -25,6 +26,7 @@ struct served_node {
     char id[NODE_ID_SIZE]; /* only of a gateway */
     pid_t pid;   /* 0 if it is not running */
     int notices; /* the socket on which the running process reports that it is ready */
+    bool adopted; /* An earlier supervisor has started the running process. */
     bool ready;
     bool drained; /* It is shutting down, and its gateway has relayed all replies. */
     double start_at; /* the earliest time of its next start */
@@ -63,11 +65,19 @@ static inline int serve_count(const struct served *s)
 bool serve_open(struct served *, const struct options *);
 /* If an earlier supervisor was killed, its nodes may still be shutting down. This waits for them. */
 bool serve_lock_nodes(struct served *);
+bool serve_share_node_lock(void);   /* joins the lock of running nodes; false if there is none to join */
 bool serve_create(struct served *); /* writes the files of a new cluster atomically, and calls serve_lock_nodes */
 bool serve_lay_out(struct served *, int shards, int first); /* sets `n` and the ports */
 bool serve_save_layout(struct served *, const char *directory);
 bool serve_check_ports(struct served *);
 int serve_rename_directory(const char *from, const char *to); /* 0 or -errno */
+
+/* ---- serve_adoption.c ---- */
+
+/* Takes over the nodes of a killed supervisor, if it had the same options. After false, nothing has changed. */
+bool serve_adopt(struct served *);
+void serve_allow_adoption(struct served *); /* From now on, nodes with gateways outlive this process. */
+void serve_forbid_adoption(void);           /* Nodes without a supervisor then shut down. */
 
 /* ---- serve_resize.c ---- */
 
@@ -89,12 +99,14 @@ bool serve_delete_file(struct served *, const struct served_node *, const char *
 
 /* ---- serve_gateways.c ---- */
 
+bool serve_choose_gateway_ids(struct served *);
 bool serve_enroll_gateways(struct served *); /* The stopped masters then know exactly the gateways that will run. */
 bool serve_prepare_gateway(struct served *, const struct served_node *); /* Call it before each start of a gateway. */
 
 /* ---- serve_checkpoint.c ---- */
 
 bool serve_checkpoints_start(struct served *); /* After a power failure, it first truncates the nodes' files. */
+void serve_checkpoints_resume(struct served *); /* for the `shared` memory of adopted nodes */
 /* Saves a checkpoint if one is due. Returns true if a node has written since the last call. */
 bool serve_checkpoint(struct served *, bool at_once);
 void serve_checkpoints_stop(struct served *); /* Call it when all nodes have exited. */
@@ -102,5 +114,8 @@ void serve_checkpoints_stop(struct served *); /* Call it when all nodes have exi
 /* ---- serve_nodes.c ---- */
 
 bool serve_start(struct served *);     /* returns when all nodes have loaded their data and reach each other */
-void serve_supervise(struct served *); /* restarts nodes that exit, until an interrupt or SHUTDOWN */
+/* Restarts nodes that exit. Returns false after an interrupt or SHUTDOWN, or with `until_ready` true once all are
+ * ready. */
+bool serve_supervise(struct served *, bool until_ready);
+bool serve_open_notices(struct served *, struct served_node *); /* An adopted node's socket gets its earlier name. */
 bool serve_stop(struct served *);      /* returns when all nodes have saved their data and exited */

@@ -373,24 +373,10 @@ static bool recover(struct served *s)
 
 /* ---- starting and stopping ---- */
 
-bool serve_checkpoints_start(struct served *s)
+static void begin(struct served *s)
 {
     static struct checkpoints k;
-    s->segment = shmget(IPC_PRIVATE, sizeof(*k.shared) + ((size_t)serve_count(s) * sizeof(*k.shared->nodes)), 0600);
-    void *address = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
-    if (!address || (intptr_t)address == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
-        return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
-    k = (struct checkpoints){ .shared = s->shared = address };
-    k.shared->n = s->n;
-    k.shared->first_port = s->nodes[0].port;
-    k.shared->withdrawals = 1;
-    if (serve_count(s) > s->n) {
-        char random[sizeof(k.shared->password) / 2];
-        clock_random(random, sizeof(random));
-        text_hex(k.shared->password, random, sizeof(random));
-    }
-    if (!recover(s))
-        return false;
+    k = (struct checkpoints){ .shared = s->shared };
     for (int i = 0; i < s->n; i++) { /* The seals stay open until this process ends. */
         char path[PATH_SIZE];
         int r =
@@ -402,7 +388,39 @@ bool serve_checkpoints_start(struct served *s)
     k.unsynced_fd = open(UNSYNCED_FILE, O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0600);
     read_boot(k.newest.boot);
     s->checkpoints = &k;
+}
+
+bool serve_checkpoints_start(struct served *s)
+{
+    size_t size = sizeof(*s->shared) + ((size_t)serve_count(s) * sizeof(*s->shared->nodes));
+    s->segment = shmget(IPC_PRIVATE, size, 0600);
+    struct supervision *shared = s->shared = s->segment < 0 ? NULL : shmat(s->segment, NULL, 0);
+    if (!shared || (intptr_t)shared == -1 || shmctl(s->segment, IPC_RMID, NULL) < 0)
+        return SERVE_FAIL(s, "cannot create shared memory: %s", strerror(errno));
+    shared->n = s->n;
+    shared->first_port = s->nodes[0].port;
+    shared->supervisor = shared->founder = supervision_process(getpid());
+    shared->withdrawals = 1;
+    if (serve_count(s) > s->n) {
+        char random[sizeof(shared->password) / 2];
+        clock_random(random, sizeof(random));
+        text_hex(shared->password, random, sizeof(random));
+    }
+    if (!recover(s))
+        return false;
+    begin(s);
     return true;
+}
+
+/* The numbers of the checkpoints start again, so the last one must go. The next one then syncs every file. */
+void serve_checkpoints_resume(struct served *s)
+{
+    int r = supervision_withdraw(s->shared, "nodes");
+    if (r < 0)
+        progress_warn("cannot delete " CHECKPOINT ": %s", strerror(-r));
+    for (int i = 0; i < s->n; i++)
+        atomic_store(&s->shared->nodes[i].durable_version, 0);
+    begin(s);
 }
 
 void serve_checkpoints_stop(struct served *s)

@@ -130,13 +130,25 @@ static bool await_lock(struct served *s, int fd)
     return true;
 }
 
-/* The nodes inherit the descriptor, so the lock lasts until the last of them has exited. */
+/* The nodes inherit the descriptor, so the lock lasts until the last of them has exited. It becomes a shared lock,
+ * which a supervisor that adopts them can pass on to the nodes that it starts. */
 bool serve_lock_nodes(struct served *s)
 {
+    serve_forbid_adoption();
     int fd = open("nodes", O_RDONLY | O_DIRECTORY);
-    if (fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0)
-        return true;
-    return errno == EWOULDBLOCK ? await_lock(s, fd) : SERVE_FAIL(s, "cannot lock nodes: %s", strerror(errno));
+    bool is_free = fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) == 0, is_held = !is_free && errno == EWOULDBLOCK;
+    if (is_held && !await_lock(s, fd))
+        return false;
+    return ((is_free || is_held) && flock(fd, LOCK_SH) == 0) || SERVE_FAIL(s, "cannot lock nodes: %s", strerror(errno));
+}
+
+bool serve_share_node_lock(void)
+{
+    int fd = open("nodes", O_RDONLY | O_DIRECTORY);
+    bool shares = fd >= 0 && flock(fd, LOCK_EX | LOCK_NB) < 0 && flock(fd, LOCK_SH | LOCK_NB) == 0;
+    if (fd >= 0 && !shares)
+        (void)close(fd);
+    return shares;
 }
 
 bool serve_open(struct served *s, const struct options *o)

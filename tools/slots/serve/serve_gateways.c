@@ -20,7 +20,7 @@ static bool read_table(struct served *s, const struct served_node *master, struc
 
 /* The IDs stay the same at each start, because nodes on other hosts may remember them. They differ in their first
  * digits, which are the ones that tools show. */
-static bool choose_ids(struct served *s)
+bool serve_choose_gateway_ids(struct served *s)
 {
     enum { SHOWN = 8 };
     struct buf table = BUF_INIT(BUF_UNLIMITED);
@@ -87,7 +87,7 @@ static bool list_gateways(struct served *s, const struct served_node *master)
 
 bool serve_enroll_gateways(struct served *s)
 {
-    bool ok = choose_ids(s);
+    bool ok = serve_choose_gateway_ids(s);
     for (int i = 0; ok && i < s->n; i++)
         ok = list_gateways(s, &s->nodes[i]);
     return ok;

@@ -13,6 +13,7 @@
 #include "tools/slots/launch.h"
 
 enum { RESTART_DELAY_S = 1, CONTACT_WAIT_S = 30, BUSY_POLL_MS = 10, IDLE_POLL_MS = 100 };
+enum { UNKNOWN_FAILURE = -1 }; /* in place of the wait status of an adopted node */
 
 #define EACH_SERVED(s, node)                                                                                           \
     for (struct served_node * (node) = (s)->nodes; (node) < (s)->nodes + serve_count(s); (node)++)
@@ -27,19 +28,34 @@ static pid_t launch_node(const struct served *s, const struct served_node *node,
         &(struct launch){ node->directory, RUNNING_CONFIG, .variables = variables, .death_signal = SIGTERM });
 }
 
-/* Binding a socket without a name makes the kernel choose an abstract one. */
+static struct supervised_node *state_of(const struct served *s, const struct served_node *node)
+{
+    return &s->shared->nodes[node - s->nodes];
+}
+
+/* Binding a socket without a name makes the kernel choose an abstract one, which has five characters. */
+bool serve_open_notices(struct served *s, struct served_node *node)
+{
+    enum { NAME_LENGTH = 5 };
+    struct sockaddr_un address = { .sun_family = AF_UNIX };
+    char *name = state_of(s, node)->notices;
+    socklen_t size = sizeof(address), given = sizeof(address.sun_family) + (node->adopted ? 1 + NAME_LENGTH : 0);
+    memcpy(address.sun_path + 1, name, NAME_LENGTH);
+    node->notices = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
+    if (node->notices < 0 || bind(node->notices, (struct sockaddr *)&address, given) < 0 ||
+        getsockname(node->notices, (struct sockaddr *)&address, &size) < 0)
+        return false;
+    memcpy(name, address.sun_path + 1, NAME_LENGTH);
+    return true;
+}
+
 static bool start_node(struct served *s, struct served_node *node)
 {
-    struct sockaddr_un address = { .sun_family = AF_UNIX };
-    socklen_t size = sizeof(address);
     node->start_at = progress_now() + RESTART_DELAY_S;
     if (node >= s->nodes + s->n && !serve_prepare_gateway(s, node))
         return false;
-    node->notices = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC | SOCK_NONBLOCK, 0);
-    bool named = node->notices >= 0 &&
-                 bind(node->notices, (struct sockaddr *)&address, sizeof(address.sun_family)) == 0 &&
-                 getsockname(node->notices, (struct sockaddr *)&address, &size) == 0;
-    pid_t child = named ? launch_node(s, node, address.sun_path + 1) : -1;
+    atomic_store(&state_of(s, node)->process, 0);
+    pid_t child = serve_open_notices(s, node) ? launch_node(s, node, state_of(s, node)->notices) : -1;
     if (child < 0) {
         (void)SERVE_FAIL(s, "cannot start a process: %s", strerror(errno));
         if (node->notices >= 0)
@@ -47,6 +63,16 @@ static bool start_node(struct served *s, struct served_node *node)
         return false;
     }
     node->pid = child;
+    return true;
+}
+
+static bool has_exited(const struct served *s, const struct served_node *node, int *ret_status)
+{
+    if (!node->adopted)
+        return waitpid(node->pid, ret_status, WNOHANG) == node->pid;
+    if (!supervision_has_ended(state_of(s, node)->process))
+        return false;
+    *ret_status = state_of(s, node)->exited_cleanly ? 0 : UNKNOWN_FAILURE;
     return true;
 }
 
@@ -63,11 +89,11 @@ static bool poll_node(struct served *s, struct served_node *node, int *ret_statu
         node->ready |= loaded;
         node->drained |= memmem(text, (size_t)n, "X_DRAINED=1", strlen("X_DRAINED=1")) != NULL;
     }
-    if (waitpid(node->pid, ret_status, WNOHANG) != node->pid)
+    if (!has_exited(s, node, ret_status))
         return false;
     (void)close(node->notices);
     node->pid = 0;
-    node->ready = node->drained = false;
+    node->adopted = node->ready = node->drained = false;
     return true;
 }
 
@@ -124,29 +150,41 @@ bool serve_start(struct served *s)
     return s->secret[0] || await_nodes(s, true); /* During a resize, some have not joined yet. */
 }
 
-void serve_supervise(struct served *s)
+static void report_exit(const struct served_node *node, int status)
 {
+    if (status == UNKNOWN_FAILURE)
+        progress_step("The node on port %d exited unexpectedly. Restarting it.", node->port);
+    else
+        progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
+                      WIFSIGNALED(status) ? "signal" : "status",
+                      WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
+}
+
+bool serve_supervise(struct served *s, bool until_ready)
+{
+    double began = progress_now();
     bool was_ready = count_ready(s, true) == serve_count(s);
     for (int status; !progress_interrupted(); attend(s, IDLE_POLL_MS)) {
         EACH_SERVED(s, node) {
             bool exited = poll_node(s, node, &status);
             if (exited && node == s->nodes && atomic_exchange(&s->shared->stopping, false) && status == 0) {
                 progress_step("A client has shut down the master. Stopping the gateways.");
-                return;
+                return false;
             }
             if (exited)
-                progress_step("The node on port %d exited with %s %d. Restarting it.", node->port,
-                              WIFSIGNALED(status) ? "signal" : "status",
-                              WIFSIGNALED(status) ? WTERMSIG(status) : WEXITSTATUS(status));
+                report_exit(node, status);
             if (!node->pid && progress_now() >= node->start_at && !start_node(s, node))
                 progress_warn("the node on port %d stays down for now: %s", node->port, s->error);
             s->error[0] = '\0';
         }
+        if (until_ready && count_ready(s, progress_now() - began < CONTACT_WAIT_S) == serve_count(s))
+            return true;
         bool ready = count_ready(s, true) == serve_count(s);
         if (ready && !was_ready)
             progress_step("All nodes are ready again.");
         was_ready = ready;
     }
+    return false;
 }
 
 /* Sends the signal to all nodes, and waits until each has exited or, if that is enough, drained. */
@@ -182,6 +220,7 @@ bool serve_stop(struct served *s)
 {
     if (!s->checkpoints)
         return !s->error[0];
+    serve_forbid_adoption();
     signal_nodes(s, SIGUSR1, true);
     signal_nodes(s, SIGTERM, false);
     serve_checkpoints_stop(s);
