@@ -378,6 +378,16 @@ def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts, program):
     assert master.cmd("DBSIZE") >= 16384
 
 
+def test_a_sentinel_that_the_new_password_locks_out_is_named(hosts):
+    master = hosts(1)
+    assert master.cmd("SET", "a", 1) == b"OK"
+    start_sentinels(hosts, master, 1)
+    master.port, master.password = hosts.node_port, ["secret"]
+    master.restart(hosts.converted + "requirepass secret\nmasterauth secret\n")
+    for command in "ensure", "status":
+        wait_until(lambda: "SENTINEL REMOVE" in slots(command, hosts.nodes(master), "-a", "secret"), 30, 0.2)
+
+
 def test_a_converted_master_behind_nat_keeps_serving_beside_its_sentinel(hosts):
     master = hosts(1, "bind 127.0.1.1 127.0.0.1\n")
     fill_every_slot(master)

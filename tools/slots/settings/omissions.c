@@ -100,6 +100,29 @@ bool omission_of_sentinel(struct member *m, struct omission *ret)
     return address != NULL;
 }
 
+/* A Sentinel that lacks the password can neither name its connection nor demote this server. It leaves a connection
+ * open on which SUBSCRIBE was rejected. An application can do the same, so this is only a warning. */
+static void check_locked_out_sentinel(struct member *m, void (*report)(void *, const struct omission *), void *context)
+{
+    struct reply *errors = member_ask(m, "INFO errorstats");
+    bool has_rejected = errors && errors->str && strstr(errors->str, "errorstat_NOAUTH:");
+    reply_free(errors);
+    struct reply *clients = has_rejected ? member_ask(m, "CLIENT LIST TYPE normal") : NULL;
+    const char *line = clients && clients->str ? strstr(clients->str, " cmd=subscribe ") : NULL;
+    while (line && line > clients->str && line[-1] != '\n')
+        line--;
+    char address[64];
+    if (line && sscanf(line, "%*s addr=%63s", address) == 1) {
+        struct omission o = { m, .is_problem = false };
+        SAY(o.text, "The client %s may be a Sentinel without the password, which can promote a second master.",
+            address);
+        SAY(o.fix, "if it is, check which server the Sentinels name as the master, and then run SENTINEL REMOVE on "
+                   "each of them");
+        report(context, &o);
+    }
+    reply_free(clients);
+}
+
 struct follower {
     char host[256];
     int port;
@@ -185,6 +208,8 @@ void omissions_find(struct fleet *f, omission_report *report, void *context)
             check_listeners(m, &directives, report, context);
         if (has_gateway && is_one_shard && member_sentinels(m) > 0 && omission_of_sentinel(m, &o))
             report(context, &o);
+        else if (has_gateway && is_one_shard)
+            check_locked_out_sentinel(m, report, context);
         keyset_clear(&directives);
     }
     logins_free(logins);
