@@ -199,14 +199,14 @@ def roll(drill, event):
 
 
 def shared_settings(drill, event):
-    number = next(NUMBERS)
-    drill.command_started.set()
-    revoked = sharing.change_users(drill, "rotating%d" % number)
+    number, revoked = next(NUMBERS), []
+    changer = spawn(sharing.change_users, drill, "rotating%d" % number, revoked)
+    secret = "rotated-secret-of-the-cluster-%d" % number
+    operate(drill, event, "config", seed(drill), "set", "cluster-secret", secret)   # Only the first command meets the round's fault.
+    drill.deployment.rotated_secret = "cluster-secret %s\n" % secret
+    changer.join()
     operate(drill, event, "config", seed(drill), "set", "slowlog-max-len", 200 + number)
     operate(drill, event, "acl", seed(drill), "setuser", "reports%d" % number, "on", ">reports-password", "~*", "+@read")
-    secret = "rotated-secret-of-the-cluster-%d" % number
-    operate(drill, event, "config", seed(drill), "set", "cluster-secret", secret)
-    drill.deployment.rotated_secret = "cluster-secret %s\n" % secret
     sharing.check_agreement(drill, revoked, "slowlog-max-len", 200 + number)
 
 

@@ -25,16 +25,33 @@ def admitting(deployment, login, timeout):
     return [node.name for node in deployment.nodes if through_gateway(node, login, timeout, "EXISTS", "rotation") == 0]
 
 
-def change_users(drill, user):
-    """Rotates a password and deletes a user through each gateway in turn. Returns the logins that an OK has revoked."""
-    deployment, revoked, end = drill.deployment, [], now() + CHANGING_SECONDS
+def acl(node, *words):
+    return through_gateway(node, ADMIN, 4, "ACL", *words) in (b"OK", 1)
+
+
+def rotate_application(drill, node, password):
+    """Adds a password, moves the drill's own clients to it, and removes the old one. Returns the login that an OK has revoked."""
+    old = drill.deployment.application
+    if not acl(node, "SETUSER", old[0], ">" + password):
+        return None
+    drill.deployment.application = old[0], password
+    drill.counts["application passwords"] += 1
+    return old if acl(node, "SETUSER", old[0], "resetpass", ">" + password) else None
+
+
+def add_and_revoke(node, user, password, deletes):
+    revocation = ("DELUSER", user) if deletes else ("SETUSER", user, "resetpass", ">next-" + password)
+    return (user, password) if acl(node, "SETUSER", user, "on", ">" + password, "~*", "+@read") and acl(node, *revocation) else None
+
+
+def change_users(drill, user, revoked):
+    """Rotates passwords and deletes a user through each gateway in turn. Collects the logins that an OK has revoked."""
+    deployment, end = drill.deployment, now() + CHANGING_SECONDS
     for i, node in enumerate(itertools.cycle(deployment.nodes)):
         if now() > end:
-            return revoked
-        login = (user, "password-%d" % i)
-        revocation = ("DELUSER", user) if i % 2 else ("SETUSER", user, "resetpass", ">next-%d" % i)
-        if (through_gateway(node, ADMIN, 4, "ACL", "SETUSER", user, "on", ">" + login[1], "~*", "+@read") == b"OK"
-                and through_gateway(node, ADMIN, 4, "ACL", *revocation) in (b"OK", 1)):
+            return
+        password = "%s-password-%d" % (user, i)
+        if login := add_and_revoke(node, user, password, i % 4 == 3) if i % 2 else rotate_application(drill, node, password):
             revoked.append(login)
             drill.counts["revoked passwords"] += 1
             if names := admitting(deployment, login, 0.3):
@@ -53,3 +70,5 @@ def check_agreement(drill, revoked, directive, value):
         drill.fail("command", complaint)
     if names := [name for login in revoked for name in admitting(deployment, login, 10)]:
         drill.fail("command", "A removed password has returned on %s." % names[0])
+    if wait_until_none(lambda: len(admitting(deployment, deployment.application, 10)) < len(deployment.nodes) or None, checks.RECOVERY_SECONDS):
+        drill.fail("command", "Not all gateways accept the applications' new password.")
