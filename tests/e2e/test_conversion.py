@@ -20,6 +20,7 @@ from gateway_harness import frozen, gateway_cluster
 from guide import Shell
 from harness import BACKEND, ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
 from replication_harness import Proxy
+from secret_harness import SECRET
 from slots_tool import TOOL, slots, slots_json
 from tls_harness import at, context
 from transfer_harness import contents, make_fixture, repeating  # noqa: F401
@@ -115,7 +116,8 @@ def start_sentinels(hosts, master, n, conf="", program=None):
 
 def follow_steps(printed, directory, servers, passwords=()):
     """Runs the commands of each step, and restarts the server that it names."""
-    shell = Shell(directory, ("sudo |" + "|".join(dict(passwords) or ["sudo "]), lambda match: dict(passwords).get(match[0], "")))
+    values = {"sudo ": "", "'SECRET'": SECRET, **dict(passwords)}
+    shell = Shell(directory, ("|".join(values), lambda match: values[match[0]]))
     steps = re.findall(r"(?ms)^# \d+\. (.*?)$(.*?)(?=^# \d|^ouro-slots: |\Z)", printed)
     exports = ""
     try:
@@ -173,8 +175,9 @@ def test_the_printed_steps_convert_a_full_deployment_without_losing_a_write(host
             await_writes([client for client in acknowledged if client[0] is master])
             files = [pathlib.Path(host.conf_path).read_text() for host in servers]
             printed = slots("preflight", master.address, *login, "--node-port", hosts.node_port)
-            assert files == [pathlib.Path(host.conf_path).read_text() for host in servers] and "secret" not in printed
-            said = follow_steps(printed, tmp_path, servers, {"YOUR-PASSWORD": "secret", "NODE-PASSWORD": "other"})
+            assert files == [pathlib.Path(host.conf_path).read_text() for host in servers] and not re.search("(?<!cluster-)secret", printed)
+            assert printed.count("cluster-secret 'SECRET'") == 3 and "masterauth" not in printed
+            said = follow_steps(printed, tmp_path, servers, {"YOUR-PASSWORD": "secret"})
             assert "CLUSTER OK" in said and "safe to lose any one host" in said and "gateway" not in said, printed + said
             await_writes(acknowledged)
         keys = [key for written in acknowledged.values() for key in written]
@@ -205,7 +208,7 @@ def test_the_printed_steps_keep_unsaved_data_and_settings_and_add_new_hosts(host
     for step in steps:
         host = next((server for server in servers if server.ip == step.get("host")), master)
         commands = step["commands"].replace(master.conf_path, host.conf_path).replace("users1", "users%d" % (servers.index(host) + 1))
-        subprocess.run(["bash", "-ec", commands.replace("sudo ", "").replace("NODE-PASSWORD", "other").replace("ouro-slots", TOOL)],
+        subprocess.run(["bash", "-ec", commands.replace("sudo ", "").replace("SECRET", SECRET).replace("ouro-slots", TOOL)],
                        env={**os.environ, "REDISCLI_AUTH": "secret"}, check=True, timeout=120)
         if "host" in step:
             host.restart()
@@ -303,7 +306,7 @@ def test_the_printed_password_takes_effect_beside_a_saved_default_user(hosts, tm
     assert master.cmd("CONFIG", "REWRITE") == b"OK"
     password = "word" if users == "aclfile" else "two words"
     step = step_for("THIS-HOST", slots_json("preflight", master.address, "--node-port", hosts.node_port)[-1]["steps"])
-    commands = step["commands"].replace("THIS-HOST", "127.0.1.9").replace("NODE-PASSWORD", "other").replace("PASSWORD", password)
+    commands = step["commands"].replace("THIS-HOST", "127.0.1.9").replace("SECRET", SECRET).replace("PASSWORD", password)
     subprocess.run(["bash", "-ec", commands.replace("sudo ", "")], check=True, timeout=60)
     master.restart()
     with master.raw() as c:
@@ -321,7 +324,7 @@ def test_the_printed_directives_have_each_host_s_own_address_and_those_of_the_gu
     assert {"bind 2001:db8::3 127.0.0.1", "http-bind 2001:db8::3 127.0.0.1", "bind-source-addr 2001:db8::3",
             "replica-announce-ip 2001:db8::3"} <= set(lines)
     guide = pathlib.Path(ROOT, "docs/scaling.md").read_text().split("<<END\n")[1].split("END")[0]
-    assert set(re.findall(r"(?m)^cluster-(?!secret).*", guide)) <= set(lines)
+    assert set(re.findall(r"(?m)^cluster-.*", guide.replace("LONG-CLUSTER-SECRET", "'SECRET'"))) <= set(lines)
 
 
 @releases.needs("5864cac1")

@@ -9,6 +9,7 @@ from cluster import Cluster
 from harness import Server, free_port, wait_until
 from secret_harness import OTHER, PASSWORD, SECRET, Writers, form_shards, prove, secret_cluster, start
 from slots_tool import slots
+from transfer_harness import make_fixture  # noqa: F401
 
 LOGIN = ("-a", PASSWORD)
 OLD = "5864cac1"
@@ -134,3 +135,11 @@ def test_a_released_cluster_upgrades_gains_a_secret_drops_it_and_rolls_back_unde
                 assert all(value in saved(node) and ("cluster-secret" in saved(node)) == bool(value) for node in cluster.nodes)
             restart_all(releases.program(OLD))
         writers.check()
+
+
+@releases.needs(OLD)
+def test_preflight_plans_masterauth_for_a_release_without_the_secret(make):
+    server = make(program=releases.program(OLD, "ouro-server")).nodes[0]
+    assert server.cmd("CONFIG", "SET", "requirepass", PASSWORD) == b"OK"
+    plan = slots("preflight", server.address, "--node-port", free_port(), *LOGIN)
+    assert "masterauth 'PASSWORD'" in plan and "cluster-secret 'SECRET'" not in plan

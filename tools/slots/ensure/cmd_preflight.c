@@ -89,7 +89,8 @@ static bool users_differ(struct fleet *f)
 
 static bool has_unsaved_settings(struct sites *all)
 {
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         const char *list = s->server ? info_find(s->server->info, "config_unsaved") : NULL;
         if (list && strcspn(list, "\r\n"))
             return true;
@@ -107,8 +108,9 @@ static void prepare_settings(struct script *k)
     }
     if (users_differ(k->sites.fleet)) {
         add_tool(k, "acl", address, " sync");
-        step(k, NULL, "Give the replicas the master's users, because every node will accept writes for the master. "
-                      "This deletes their other users, so first create those that you need on the master.");
+        step(k, NULL,
+             "Give the replicas the master's users, because every node will accept writes for the master. "
+             "This deletes their other users, so first create those that you need on the master.");
     }
     if (!site_persists(master)) {
         if (!site_directive(master, "save")[0])
@@ -129,8 +131,10 @@ static void remove_sentinels(struct script *k)
     struct connection_options login = k->sites.fleet->o->server;
     if (!k->sentinels.n)
         return;
-    step(k, NULL, "Make the applications that ask Sentinel connect to %s:%d, or to an address that reaches every "
-                  "node. The Sentinels will no longer name a master.", master->host, master->server->port);
+    step(k, NULL,
+         "Make the applications that ask Sentinel connect to %s:%d, or to an address that reaches every "
+         "node. The Sentinels will no longer name a master.",
+         master->host, master->server->port);
     login.user = k->sites.fleet->o->sentinel_user;
     for (const struct keyset_item *s = k->sentinels.items; s < k->sentinels.items + k->sentinels.n; s++) {
         const char *colon = memrchr(s->key.p, ':', s->key.n);
@@ -152,7 +156,8 @@ static void remove_sentinels(struct script *k)
 static void open_ports(struct script *k)
 {
     struct buf list = BUF_INIT(BUF_UNLIMITED);
-    EACH_SITE(&k->sites, s) {
+    EACH_SITE(&k->sites, s)
+    {
         (void)buf_printf(&list, "%s%s:", list.n ? "; " : "", s->host);
         const int ports[] = { s->port, s->tls_port, s->bus_port };
         for (size_t i = 0; i < sizeof(ports) / sizeof(*ports); i++)
@@ -208,8 +213,10 @@ static void convert(struct script *k, struct site *s)
         restart = path[0] ? ", and then restart it without options that override these lines"
                           : ", and then restart it with a configuration file that also has its other options";
     if (!s->server)
-        step(k, s, "On %s, install Ouro with an empty data directory, and copy the master's configuration and the "
-                   "files that it names. Convert that server%s.", s->host, restart);
+        step(k, s,
+             "On %s, install Ouro with an empty data directory, and copy the master's configuration and the "
+             "files that it names. Convert that server%s.",
+             s->host, restart);
     else if (s->server != master)
         step(k, s, "On %s, convert the replica %s%s. Its clients wait until it has joined.", s->host,
              s->server->address, restart);
@@ -223,7 +230,8 @@ static void join(struct script *k)
     struct sites *all = &k->sites;
     struct buf list = BUF_INIT(BUF_UNLIMITED);
     char first[300];
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         (void)buf_printf(&list, "%s%s:%d", list.n ? "," : "", s->host,
                          all->fleet->o->server.tls ? s->tls_port : s->port);
         if (s == all->v)
@@ -245,8 +253,8 @@ static void join(struct script *k)
 static bool uses_text(struct sites *all, const char *text)
 {
     EACH_SITE(all, s)
-        if (strstr(buf_cstr(&s->added), text) || strstr(s->host, text))
-            return true;
+    if (strstr(buf_cstr(&s->added), text) || strstr(s->host, text))
+        return true;
     return false;
 }
 
@@ -261,6 +269,12 @@ static void warn(struct sites *all)
         progress_warn("replace PASSWORD with %s of the default user", kinds[all->replaces_default_user]);
     if (uses_text(all, "'NODE-PASSWORD'"))
         progress_warn("replace NODE-PASSWORD with %s of the user %s", kinds[all->creates_link_user], all->link_user);
+    if (uses_text(all, "'SECRET'"))
+        progress_warn(
+            "replace SECRET with the same random value on all nodes, such as the output of 'openssl rand -hex 32'");
+    if (!all->uses_secret)
+        progress_warn(
+            "not all servers support cluster-secret, so the nodes use masterauth. Upgrade them, and then add a secret");
     if (uses_text(all, "cluster-busy-timeout"))
         progress_warn("raise cluster-busy-timeout if a script can run for more than 10 seconds, because it ends them");
     if (uses_text(all, "-HOST"))

@@ -22,7 +22,8 @@ struct sites {
     struct fleet *fleet;
     struct site v[SITES_MAX]; /* The master is first. */
     int n;
-    char link_user[256]; /* with which the nodes log in to each other */
+    bool uses_secret;    /* All servers run a release that has cluster-secret. */
+    char link_user[256]; /* with which the nodes log in to each other otherwise */
     bool creates_link_user, link_needs_password, adds_password, uses_tls;
     bool replaces_default_user; /* A saved default user would override requirepass. */
 };

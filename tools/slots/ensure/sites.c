@@ -78,7 +78,8 @@ static bool add_site(struct sites *all, struct member *server, const char *host)
 static void name_master(struct sites *all)
 {
     struct site *master = all->v;
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         if (!is_loopback(master->host) || is_loopback(s->host))
             continue;
         const char *bound = own_address(master, "bind");
@@ -101,7 +102,8 @@ static bool list_sites(struct sites *all)
             continue;
         if (!m->reachable)
             progress_warn("%s is not converted, because it cannot be examined (%s). It can keep replicating the "
-                          "gateway port while there is one shard", m->address, m->error);
+                          "gateway port while there is one shard",
+                          m->address, m->error);
         else if (!m->replica)
             return fleet_fail(f, "%s and %s are both masters. Make one a replica first", f->owner[0]->address,
                               m->address);
@@ -114,8 +116,8 @@ static bool list_sites(struct sites *all)
             (strchr(host, ':') && strchr(host, ':') == strrchr(host, ':')))
             return fleet_fail(f, "'%s' is not a host name or an IP address without a port", host);
         EACH_SITE(all, s)
-            if (strcmp(s->host, host) == 0)
-                return fleet_fail(f, "%s has a server already; list only new hosts", host);
+        if (strcmp(s->host, host) == 0)
+            return fleet_fail(f, "%s has a server already; list only new hosts", host);
         if (!add_site(all, NULL, host))
             return false;
     }
@@ -130,7 +132,8 @@ static bool list_sites(struct sites *all)
 
 static bool is_taken(struct sites *all, const struct site *wanted, int port)
 {
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         const int used[] = { number(s, "port"), number(s, "tls-port"), number(s, "http-port"),
                              s->port,           s->tls_port,           s->bus_port };
         for (size_t i = 0; strcmp(s->host, wanted->host) == 0 && i < sizeof(used) / sizeof(*used); i++)
@@ -168,8 +171,8 @@ static bool choose_ports(struct sites *all, struct site *s)
 static bool may_link(struct sites *all, const char *user)
 {
     EACH_SITE(all, s)
-        if (!user[0] || !user_has_all_permissions(settings_value(&s->users, user)))
-            return false;
+    if (!user[0] || !user_has_all_permissions(settings_value(&s->users, user)))
+        return false;
     return true;
 }
 
@@ -186,12 +189,12 @@ static bool is_bound(struct site *s)
     return s->listens_at_host;
 }
 
-/* It takes effect in cluster mode, where it replaces masteruser and masterauth. */
-static bool have_secret(struct sites *all)
+/* The secret takes effect in cluster mode, so a server that is not converted yet keeps replicating with masterauth. */
+static bool support_secret(struct sites *all)
 {
     EACH_SITE(all, s)
-        if (!strstr(site_directive(s, "cluster-secret"), SECRET_HIDDEN) && is(s, "cluster-secret-file", ""))
-            return false;
+    if (!keyset_find(&s->directives, 0, BYTES("cluster-secret")))
+        return false;
     return true;
 }
 
@@ -200,14 +203,15 @@ static void choose_link_user(struct sites *all)
 {
     const char *user = may_link(all, "default") ? "default" : NULL;
     EACH_SITE(all, s)
-        user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
-    all->creates_link_user = !user && !have_secret(all);
+    user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
+    all->uses_secret = support_secret(all);
+    all->creates_link_user = !user && !all->uses_secret;
     (void)snprintf(all->link_user, sizeof(all->link_user), "%s", user ? user : NEW_LINK_USER);
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         struct bytes anonymous = settings_value(&s->users, "default");
         all->adds_password |= user_has_rule(anonymous, "on") && user_has_rule(anonymous, "nopass") &&
-                              !is_loopback(s->host) &&
-                              (is(s, "protected-mode", "yes") || (s->server && !is_bound(s)));
+                              !is_loopback(s->host) && (is(s, "protected-mode", "yes") || (s->server && !is_bound(s)));
         all->link_needs_password |= !user_has_rule(anonymous, "nopass");
     }
     all->link_needs_password |= all->adds_password || strcmp(all->link_user, "default") != 0;
@@ -281,13 +285,18 @@ static void add_login(struct sites *all, struct site *s)
     bool has_user = is(s, "masteruser", all->link_user) || (is_default && is(s, "masteruser", ""));
     if (all->adds_password)
         (void)buf_append_str(&s->added, "requirepass 'PASSWORD'\n");
-    if (have_secret(all))
+    bool has_secret = strstr(site_directive(s, "cluster-secret"), SECRET_HIDDEN) || !is(s, "cluster-secret-file", "");
+    if (all->uses_secret && !has_secret) /* The placeholder is too short, so no node starts with it. */
+        (void)buf_append_str(&s->added, "cluster-secret 'SECRET'\n");
+    if (all->uses_secret)
         return;
     if (!has_user)
         add_text(s, "masteruser", is_default ? "" : all->link_user);
     if (!has_user || all->adds_password || (all->link_needs_password && is(s, "masterauth", "")))
         (void)buf_printf(&s->added, "masterauth '%s'\n",
-                         !all->link_needs_password ? "" : is_default ? "PASSWORD" : "NODE-PASSWORD");
+                         !all->link_needs_password ? ""
+                         : is_default              ? "PASSWORD"
+                                                   : "NODE-PASSWORD");
 }
 
 /* In cluster mode, `replicaof` only keeps a former replica from claiming slots. */
@@ -314,9 +323,10 @@ bool sites_plan(struct sites *all)
     if (!list_sites(all))
         return false;
     EACH_SITE(all, s)
-        all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
+    all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
     choose_link_user(all);
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         if (!choose_ports(all, s))
             return false;
         add_listeners(all, s);
@@ -331,7 +341,8 @@ bool sites_plan(struct sites *all)
 
 void sites_done(struct sites *all)
 {
-    EACH_SITE(all, s) {
+    EACH_SITE(all, s)
+    {
         keyset_clear(&s->directives);
         keyset_clear(&s->users);
         buf_done(&s->added);
