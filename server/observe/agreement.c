@@ -11,12 +11,17 @@
 /* A change reaches the nodes one by one, and each node announces it to 32 others per second. */
 enum { GRACE_US = 10000000, GRACE_PER_NODE_US = 40000 };
 
+static uint32_t shorten(const unsigned char sum[SHA256_BYTES])
+{
+    return (uint32_t)sum[0] << 24 | (uint32_t)sum[1] << 16 | (uint32_t)sum[2] << 8 | sum[3] | 1;
+}
+
 static uint32_t take_digest(struct buf *text)
 {
     unsigned char sum[SHA256_BYTES];
     sha256_sum(sum, buf_bytes(text));
     buf_done(text);
-    return (uint32_t)sum[0] << 24 | (uint32_t)sum[1] << 16 | (uint32_t)sum[2] << 8 | sum[3] | 1;
+    return shorten(sum);
 }
 
 static uint32_t settings_digest(const struct config *config)
@@ -29,16 +34,33 @@ static uint32_t settings_digest(const struct config *config)
     return take_digest(&text);
 }
 
-static uint32_t users_digest(const struct acl *acl)
+/* Many users take several checks, so that clients are not stalled. The node announces no digest meanwhile. */
+static void digest_users(struct agreement *a, const struct acl *acl)
 {
+    enum { USERS_PER_CHECK = 1000 };
+    if (a->acl_version != acl_version(acl) || a->acl_count != acl_count(acl)) {
+        a->acl_version = acl_version(acl);
+        a->acl_count = acl_count(acl);
+        a->users_done = a->topics[CLUSTER_DIGEST_USERS].digest = 0;
+        sha256_init(&a->users_hash);
+    }
+    if (a->users_done == a->acl_count)
+        return;
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    for (size_t i = 0; i < acl_count(acl); i++) {
-        struct acl_user without_passwords = *acl_at(acl, i);
+    for (size_t end = a->users_done + USERS_PER_CHECK; a->users_done < end && a->users_done < a->acl_count;) {
+        const struct acl_user *user = acl_at(acl, a->users_done++);
+        struct acl_user without_passwords = *user;
         without_passwords.passwords_n = 0;
         acl_user_text(&without_passwords, &text);
-        (void)buf_printf(&text, " %zu\n", acl_at(acl, i)->passwords_n);
+        (void)buf_printf(&text, " %zu\n", user->passwords_n);
     }
-    return take_digest(&text);
+    sha256_update(&a->users_hash, text.n, (const uint8_t *)text.p);
+    buf_done(&text);
+    if (a->users_done < a->acl_count)
+        return;
+    unsigned char sum[SHA256_BYTES];
+    sha256_digest(&a->users_hash, sizeof(sum), sum);
+    a->topics[CLUSTER_DIGEST_USERS].digest = shorten(sum);
 }
 
 /* A node differs unless most nodes have its digest. Redis, Valkey and earlier releases send none. */
@@ -69,14 +91,10 @@ void agreement_check(struct agreement *a, struct node *n, usec_t now)
     if (!node_cluster(n))
         return;
     const struct cluster *c = cluster_driver_machine(node_cluster(n));
-    const struct acl *acl = node_acl(n);
     struct cluster_node_view me;
     cluster_view(c, cluster_myself(c), &me);
     a->topics[CLUSTER_DIGEST_SETTINGS].digest = me.slots ? settings_digest(node_config(n)) : 0;
-    if (a->acl_version != acl_version(acl) || a->acl_count != acl_count(acl))
-        a->topics[CLUSTER_DIGEST_USERS].digest = users_digest(acl);
-    a->acl_version = acl_version(acl);
-    a->acl_count = acl_count(acl);
+    digest_users(a, node_acl(n));
     for (int topic = 0; topic < CLUSTER_DIGESTS; topic++)
         compare(&a->topics[topic], topic, c, now);
 }

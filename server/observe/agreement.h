@@ -4,6 +4,8 @@
  * against a digest, so it covers the number of a user's passwords, but never the passwords or their hashes. */
 #pragma once
 
+#include <nettle/sha2.h>
+
 #include "cluster/cluster.h"
 
 struct node;
@@ -18,6 +20,8 @@ struct agreement {
     } topics[CLUSTER_DIGESTS];
     uint64_t acl_version; /* The digest of the users is cached for this version and count. */
     size_t acl_count;
+    size_t users_done; /* how many of them `users_hash` covers */
+    struct sha256_ctx users_hash;
 };
 
 void agreement_check(struct agreement *, struct node *, usec_t now); /* about once per second */
