@@ -5,6 +5,7 @@
 
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
+#include "server/clients/acl.h"
 #include "server/clients/multi.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/merge.h"
@@ -129,6 +130,23 @@ static bool has_other_nodes(struct node *node)
     return cluster_size(classes_cluster(node)) > 1;
 }
 
+/* Stands in for a reply that exceeds the client's limit. The transaction has run then, and its changes must reach the
+ * other nodes before the session is closed. An invalid command fails there too. */
+static struct buf assume_reply(struct client *c, int n)
+{
+    struct buf reply = BUF_INIT(BUF_UNLIMITED);
+    token_put(&reply, '*', n);
+    for (int i = 0; i < n; i++) {
+        struct command_entry *cmd;
+        const struct kept *k = multi_at(c, i, &cmd);
+        int at;
+        bool is_allowed = !(c->flags & CLIENT_RESTRICTED) ||
+                          acl_check(c->user, db_id(c->db), cmd, k->argc, k->argv, &at) == ACL_ALLOWED;
+        (void)buf_append_str(&reply, is_allowed ? "+OK\r\n" : "-NOPERM\r\n");
+    }
+    return reply;
+}
+
 static void run_and_repeat(struct call *c)
 {
     static const struct wait_kind kind = {
@@ -144,12 +162,16 @@ static void run_and_repeat(struct call *c)
         if (is_for_all_nodes(NULL, cmd, k->argc, k->argv) && !sharing_takes_from_exec(c->node, cmd, k->argc, k->argv))
             plan.commands[i] = (struct repeat){ cmd, kept_new(k->argc, k->argv, NULL) };
     }
+    struct buf assumed = assume_reply(c->client, plan.n);
     c->cmd->row->handler(c);
     wait_end(c->client); /* It is held if one of its scripts was slow. */
     struct repeating *r = wait_in_call(c, &kind);
     plan.base = r->base;
     *r = plan;
     r->reply = gateway_session_retract_reply(c->client);
+    if (!r->reply.n)
+        (void)buf_append(&r->reply, buf_bytes(&assumed));
+    buf_done(&assumed);
     if (!r->sharing || !sharing_begin(r->sharing, buf_bytes(&r->reply), on_shared, r))
         begin_reply(r);
 }
