@@ -7,9 +7,12 @@
 
 #include "cluster/gateway/frame.h"
 
-enum { GIVE_UP_MS = 1000 }; /* before a change fails because the cluster has flagged too many voters */
+enum {
+    GIVE_UP_MS = 1000,  /* before a change fails because the cluster has flagged too many voters */
+    BALLOT_SPREAD = 16, /* Otherwise, two proposers could keep refusing each other with equal ballots. */
+};
 
-/* Promises are not saved. The time of day keeps new ballots above those that a restart has made a voter forget. */
+/* A voter saves its promises. If its disk was full or has been restored, the time of day takes their place. */
 static uint64_t ballot_of_now(const struct shared *s)
 {
     return (uint64_t)s->wall * 1000;
@@ -22,10 +25,16 @@ uint64_t proposer_wanted(const struct shared *s)
 
 /* ---- the voter ---- */
 
+void voter_start(struct shared *s)
+{
+    s->promise = s->promise < ballot_of_now(s) ? ballot_of_now(s) - 1 : s->promise;
+}
+
 /* The holder of a promise may finish first, and the lowest ballot is next, so that proposers take turns. */
 static void grant_promise(struct shared *s)
 {
-    s->promise = s->promise ? s->promise : ballot_of_now(s) - 1;
+    if (journal_saves_promise(s))
+        s->promised_at = s->now; /* The holder's time begins when the promise is saved. */
     const struct status *next = NULL;
     s->me->said = peers_status_for(s, s->me);
     s->me->heard_at = s->now;
@@ -37,7 +46,7 @@ static void grant_promise(struct shared *s)
         if (p->said.wanted > s->promise && (!next || p->said.wanted < next->wanted))
             next = &p->said;
     }
-    if (!next || s->detached)
+    if (!next || s->detached || !s->has_recovered)
         return;
     s->promise = next->wanted;
     s->promised_to = next->run;
@@ -66,6 +75,7 @@ static void prepare(struct shared *s)
     const uint64_t floors[] = { s->highest_ballot + 1, s->promise + 1, s->table.version + 1, ballot_of_now(s) };
     for (size_t i = 0; i < sizeof(floors) / sizeof(*floors); i++)
         s->change.ballot = floors[i] > s->change.ballot ? floors[i] : s->change.ballot;
+    s->change.ballot += prng_below(&s->random, BALLOT_SPREAD);
     s->highest_ballot = s->change.ballot;
     enter(s, CHANGE_PREPARING);
 }
@@ -146,17 +156,20 @@ static void write_again(struct shared *s)
 static void count_promises(struct shared *s)
 {
     size_t promises = 0;
+    size_t pending = 0; /* including those that are not saved yet */
     size_t alive = 0;
     bool is_outbid = s->table.version >= s->change.ballot;
     bool is_refused = false;
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
         if (!p->member.votes)
             continue;
-        promises += p->said.promised == s->change.ballot && peer_is_covered(s, p);
+        bool has_promised = p->said.promised == s->change.ballot && !(p->said.flags & STATUS_SAVES_PROMISE);
+        promises += has_promised && peer_is_covered(s, p);
+        pending += p->said.promised == s->change.ballot;
         is_refused |= p->said.promise >= s->change.ballot && p->said.promised != s->change.ballot;
         alive += !p->member.suspected || s->now - p->heard_at < GIVE_UP_MS;
     }
-    if (is_outbid || (is_refused && !is_majority(s, promises))) {
+    if (is_outbid || (is_refused && !is_majority(s, pending))) {
         prepare(s);
     } else if (is_majority(s, promises) && s->change.keys.n) {
         write_again(s);
@@ -176,7 +189,8 @@ static void count_saves(struct shared *s)
     for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
         if (!p->member.votes)
             continue;
-        p->has_change |= p->said.has >= s->change.count && p->said.promise <= s->change.ballot;
+        p->has_change |=
+            p->said.has >= s->change.count && p->said.promise <= s->change.ballot && !(p->said.flags & STATUS_RECOVERS);
         p->has_saved_change |= p->has_change && p->said.saved >= s->change.count;
         saves += p->has_saved_change;
         failures += !p->has_saved_change && (p->said.flags & STATUS_CANNOT_SAVE);

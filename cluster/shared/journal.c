@@ -1,7 +1,7 @@
 /* The table on disk: a full update, followed by one record for each later save. A change therefore costs the same in a
  * table of any size. The file is replaced when most of it is outdated.
  *
- *     "OUROSHRD", format version, then records of: checksum, length, flags, update */
+ *     "OUROSHRD", format version, then records of: checksum, length, flags, promise, update */
 #include "cluster/shared/machine.h"
 
 #include "cluster/gateway/frame.h"
@@ -9,16 +9,21 @@
 #include "common/xxh3.h"
 
 #define MAGIC BYTES("OUROSHRD")
-enum { FORMAT_VERSION = 1, RECORD_DETACHED = 1, SLACK_BYTES = 16 * 1024, SAVE_RETRY_MS = 1000 };
+enum { FORMAT_VERSION = 1, SLACK_BYTES = 16 * 1024, SAVE_RETRY_MS = 1000 };
+enum { RECORD_DETACHED = 1, RECORD_HAS_PROMISE = 2 };
 
 static bool load_record(struct shared *s, struct bytes *in)
 {
     uint64_t checksum = 0;
     uint64_t flags = 0;
+    uint64_t promise = 0;
     struct bytes record;
     if (!frame_take_number(in, &checksum) || !frame_take_prefix(in, &record) || xxh3(record) != checksum ||
-        !frame_take_number(&record, &flags) || !shared_table_merge(&s->table, record))
+        !frame_take_number(&record, &flags) ||
+        ((flags & RECORD_HAS_PROMISE) && !frame_take_number(&record, &promise)) || promise >= SHARED_NUMBER_MAX ||
+        !shared_table_merge(&s->table, record))
         return false;
+    s->promise = promise;
     s->detached = flags & RECORD_DETACHED;
     return true;
 }
@@ -50,7 +55,8 @@ static void put_record(struct shared *s, bool appends, struct buf *out)
     uint64_t header[2] = { 0 };
     (void)buf_append(out, bytes_of(header, sizeof(header)));
     size_t start = out->n;
-    frame_put_number(out, s->detached ? RECORD_DETACHED : 0);
+    frame_put_number(out, RECORD_HAS_PROMISE | (s->detached ? RECORD_DETACHED : 0U));
+    frame_put_number(out, s->promise);
     shared_table_encode(t, appends ? &base : NULL, true, out);
     header[0] = htole64(xxh3(bytes_of(out->p + start, out->n - start)));
     header[1] = htole64(out->n - start);
@@ -63,11 +69,18 @@ bool journal_has_unsaved(const struct shared *s)
     return s->file.is_writing || s->file.has_failed || s->file.clock_digest != s->table.clock_digest;
 }
 
+/* A voter that cannot save still promises, so that a user can be deleted while the disks are full. */
+bool journal_saves_promise(const struct shared *s)
+{
+    return s->promised_to && s->file.saved_promise < s->promise && !s->file.has_failed;
+}
+
 void journal_tick(struct shared *s)
 {
     s->file.must_replace |= s->table.has_lost || s->file.bytes > (2 * s->table.bytes) + SLACK_BYTES;
     s->table.has_lost = false;
-    if (s->file.is_writing || (!s->file.must_replace && s->file.clock_digest == s->table.clock_digest))
+    if (s->file.is_writing ||
+        (!s->file.must_replace && s->file.clock_digest == s->table.clock_digest && !journal_saves_promise(s)))
         return;
     wake_at(s, s->file.retry_at);
     if (s->now < s->file.retry_at)
@@ -82,6 +95,7 @@ void journal_tick(struct shared *s)
     shared_act(s, SHARED_SAVE, buf_bytes(&out))->appends = appends;
     s->file.bytes = (appends ? s->file.bytes : 0) + out.n;
     s->file.clock_digest = s->table.clock_digest;
+    s->file.promise = s->promise;
     s->file.is_writing = true;
     s->file.must_replace = false;
     buf_done(&out);
@@ -92,6 +106,7 @@ void journal_saved(struct shared *s, bool ok)
     s->file.is_writing = false;
     s->file.has_failed = !ok;
     s->file.must_replace |= !ok;
+    s->file.saved_promise = ok ? s->file.promise : s->file.saved_promise;
     s->file.retry_at = ok ? 0 : s->now + SAVE_RETRY_MS;
     for (size_t i = 0; ok && i < s->table.runs_n; i++)
         s->table.runs[i]->saved = s->table.runs[i]->saving;

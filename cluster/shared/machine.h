@@ -19,7 +19,9 @@ enum status_flag {
     STATUS_CANNOT_SAVE = 1 << 6,
     STATUS_DETACHED = 1 << 7,
     STATUS_HAS_CLOCK = 1 << 8,
-    STATUS_HAS_UNSAVED = 1 << 9, /* Its file lacks a part of its clock. */
+    STATUS_HAS_UNSAVED = 1 << 9,    /* Its file lacks a part of its clock. */
+    STATUS_RECOVERS = 1 << 10,      /* It has just started, so its table does not count toward a majority yet. */
+    STATUS_SAVES_PROMISE = 1 << 11, /* Its promise does not count yet. */
 };
 
 /* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
@@ -46,6 +48,8 @@ struct peer {
     msec_t confirmed_at;       /* This node has all that the peer had at that time. */
     bool confirmed_with_slots; /* This node had slots then. */
     bool vouched;
+    bool is_compared;    /* This node has had all that the peer had, at some time since this node's start. */
+    unsigned unanswered; /* questions since its last answer */
     unsigned next_flags; /* for the next message */
     bool needs_message, needs_update, needs_full_update;
     bool has_change, has_saved_change; /* of this node's current ballot */
@@ -67,14 +71,14 @@ struct change {
 struct shared {
     struct shared_table table;
     struct prng random;
-    bool (*in_files)(void *ctx, struct bytes key);
+    shared_in_files_fn *in_files;
     void *ctx;
     struct shared_actions *out;
     msec_t now, wall, due;
 
     struct peer *peers, *me; /* in the order of the IDs */
     size_t peers_n, voters, declining;
-    bool takes_part, detached, has_heard_majority;
+    bool takes_part, detached, has_recovered, has_heard_majority;
     msec_t node_timeout_ms;
     uint64_t run, messages;
     msec_t current_until, majority_until;
@@ -88,7 +92,8 @@ struct shared {
 
     struct {
         bool is_writing, must_replace, has_failed;
-        uint64_t clock_digest; /* of the latest save */
+        uint64_t clock_digest, promise; /* of the latest save */
+        uint64_t saved_promise;         /* of the latest save that has succeeded */
         size_t bytes;
         msec_t retry_at;
     } file;
@@ -117,6 +122,7 @@ bool peer_is_covered(const struct shared *, const struct peer *); /* This node h
 msec_t peer_lease_ms(const struct shared *, bool has_slots);
 
 /* change.c */
+void voter_start(struct shared *);
 void proposer_begin(struct shared *, msec_t until);
 void proposer_write(struct shared *, struct bytes key, struct bytes value, enum shared_kind);
 void proposer_tick(struct shared *);
@@ -126,4 +132,5 @@ bool proposer_awaits(const struct shared *, const struct peer *);
 /* journal.c */
 void journal_tick(struct shared *);
 bool journal_has_unsaved(const struct shared *);
+bool journal_saves_promise(const struct shared *);
 void journal_saved(struct shared *, bool ok);

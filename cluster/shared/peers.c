@@ -12,6 +12,7 @@ enum {
     HEARTBEATS_PER_LEASE = 4,
     PEERS_PER_HEARTBEAT = 32, /* A larger cluster has longer intervals, so that a node's traffic stays the same. */
     FETCH_MS = 300,
+    RECOVERY_QUESTIONS = 10, /* A node that has started stops waiting for a peer that has ignored this many. */
     STATUS_NUMBERS = sizeof(struct status) / sizeof(uint64_t),
 };
 
@@ -137,6 +138,7 @@ static void take_status(struct shared *s, struct peer *p, struct status status)
         status.echo = status.promised = status.has = status.saved = 0;
     s->declining -= (p->said.flags & STATUS_DECLINES) != 0;
     s->declining += (status.flags & STATUS_DECLINES) != 0;
+    p->unanswered = status.echo > p->said.echo ? 0 : p->unanswered;
     p->said = status;
     p->heard_at = s->now;
     p->needs_message |= (status.flags & STATUS_ASKS) != 0;
@@ -233,6 +235,21 @@ static void note_touch(struct shared *s)
     s->in_touch_until = s->now + gap_ms;
 }
 
+/* A node cannot tell whether its file was restored. If it has lost a change, it could form a majority with nodes that
+ * never had it. After a start, it therefore first fetches from every node that answers, including those without a vote.
+ */
+static void recover(struct shared *s)
+{
+    bool waits = false;
+    for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
+        p->is_compared |= p == s->me || (p->said.run && !has_table(p)) || (p->said.echo && peer_is_covered(s, p));
+        waits |= !p->is_compared && !p->member.has_exited && p->unanswered <= RECOVERY_QUESTIONS;
+    }
+    s->has_recovered = !waits;
+    if (s->has_recovered && s->highest_ballot > s->promise)
+        s->promise = s->highest_ballot;
+}
+
 /* Once a majority has confirmed a node without slots, a master's word suffices. The node's gateway then serves for as
  * long as that master does. */
 static void renew_lease(struct shared *s)
@@ -241,7 +258,7 @@ static void renew_lease(struct shared *s)
     size_t n = 0;
     msec_t vouched_until = 0;
     for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
-        if ((msec_t)p->said.echo > p->confirmed_at && peer_is_covered(s, p)) {
+        if ((msec_t)p->said.echo > p->confirmed_at && !(p->said.flags & STATUS_RECOVERS) && peer_is_covered(s, p)) {
             p->confirmed_at = (msec_t)p->said.echo;
             p->confirmed_with_slots = s->me->member.has_slots;
             p->vouched = p->said.flags & STATUS_VOUCHES;
@@ -281,7 +298,10 @@ void peers_tick(struct shared *s)
 {
     if (s->detached && nobody_has_a_table(s))
         attach(s);
-    renew_lease(s);
+    if (!s->has_recovered)
+        recover(s);
+    if (s->has_recovered)
+        renew_lease(s);
     note_touch(s);
     if (s->takes_part && !s->detached && s->change.state == CHANGE_IDLE && all_have_saved_our_clock(s))
         shared_table_drop_marks(&s->table);
@@ -297,7 +317,8 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
     return (struct status){
         .flags = (has_slots ? STATUS_HAS_SLOTS : 0U) | (has_slots && s->now < s->majority_until ? STATUS_VOUCHES : 0U) |
                  (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | (s->detached ? STATUS_DETACHED : 0U) |
-                 (journal_has_unsaved(s) ? STATUS_HAS_UNSAVED : 0U),
+                 (journal_has_unsaved(s) ? STATUS_HAS_UNSAVED : 0U) | (s->has_recovered ? 0U : STATUS_RECOVERS) |
+                 (journal_saves_promise(s) ? STATUS_SAVES_PROMISE : 0U),
         .run = s->run,
         .sent_at = (uint64_t)s->now,
         .clock_digest = s->table.clock_digest,
@@ -337,6 +358,7 @@ static void send_status(struct shared *s, struct peer *p, struct status status)
     shared_act(s, SHARED_SEND, buf_bytes(&out))->to = p->member.id;
     p->told = status;
     p->told_at = status.flags & STATUS_ASKS ? s->now : p->told_at;
+    p->unanswered += (status.flags & STATUS_ASKS) != 0;
     p->next_flags = 0;
     p->needs_message = p->needs_update = p->needs_full_update = false;
     buf_done(&clock);
@@ -348,9 +370,10 @@ static bool has_news_for(const struct peer *p, const struct status *status)
 {
     const struct status *told = &p->told;
     return status->has != told->has || status->saved != told->saved ||
-           (status->promised && status->promised != told->promised) ||
+           (status->promised &&
+            (status->promised != told->promised || ((status->flags ^ told->flags) & STATUS_SAVES_PROMISE))) ||
            (p->member.votes && status->wanted != told->wanted) ||
-           ((status->flags ^ told->flags) & (STATUS_VOUCHES | STATUS_CANNOT_SAVE | STATUS_DETACHED));
+           ((status->flags ^ told->flags) & (STATUS_VOUCHES | STATUS_CANNOT_SAVE | STATUS_DETACHED | STATUS_RECOVERS));
 }
 
 void peers_send(struct shared *s)
@@ -364,7 +387,7 @@ void peers_send(struct shared *s)
                 send_status(s, p, (struct status){ .flags = STATUS_DECLINES, .run = s->run });
             continue;
         }
-        bool is_urgent = (is_behind && p->member.votes) || proposer_awaits(s, p);
+        bool is_urgent = !s->has_recovered || (is_behind && p->member.votes) || proposer_awaits(s, p);
         msec_t interval = is_urgent ? RETRY_MS : peer_lease_ms(s, false) / HEARTBEATS_PER_LEASE;
         if (!p->told_at || s->now >= p->told_at + interval)
             p->next_flags |= STATUS_ASKS;

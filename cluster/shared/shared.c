@@ -28,7 +28,7 @@ static void on_changed(void *ctx, struct bytes key)
         (void)shared_act(s, SHARED_APPLY, key);
 }
 
-struct shared *shared_new(uint64_t seed, bool (*in_files)(void *ctx, struct bytes key), void *ctx)
+struct shared *shared_new(uint64_t seed, shared_in_files_fn *in_files, void *ctx)
 {
     struct shared *s = mem_zalloc(sizeof(*s));
     shared_table_init(&s->table);
@@ -71,15 +71,16 @@ static void amend(struct shared *s, const struct shared_entry *old, enum shared_
     shared_table_write(&s->table, s->run, &e);
 }
 
-/* This precedes every message, so no other node sees this node agree with a mark that it still has to pin. */
+/* A mark may be dropped only if the files give the same result without it. This check precedes every message, so no
+ * other node sees this node agree with a mark that it still has to pin. */
 static void check_new_marks(struct shared *s)
 {
     for (struct list_node *at = list_first(&s->table.new_marks); at; at = list_first(&s->table.new_marks)) {
         struct shared_entry *e = LIST_ITEM(at, struct shared_entry, in_marks);
         list_remove(at);
         list_push_back(&s->table.marks, at);
-        if (e->kind == SHARED_DELETED && s->in_files(s->ctx, e->key))
-            amend(s, e, SHARED_PINNED, BYTES(""));
+        if (!bytes_eq(s->in_files(s->ctx, e->key), e->value))
+            amend(s, e, e->value.n ? SHARED_VALUE : SHARED_PINNED, e->value);
     }
 }
 
@@ -90,7 +91,7 @@ static void review_marks(struct shared *s)
     list_splice(&s->table.new_marks, &s->table.marks);
     LIST_EACH_SAFE(&s->table.pinned, at) {
         const struct shared_entry *e = LIST_ITEM(at, struct shared_entry, in_marks);
-        if (s->table.pinned_n > SHARED_PINNED_MAX && !s->in_files(s->ctx, e->key))
+        if (s->table.pinned_n > SHARED_PINNED_MAX && !s->in_files(s->ctx, e->key).n)
             amend(s, e, SHARED_DELETED, BYTES(""));
     }
 }
@@ -125,6 +126,8 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
         tick(s);
         break;
     case SHARED_MEMBERS:
+        if (!s->me)
+            voter_start(s);
         s->takes_part = e->members.takes_part;
         s->node_timeout_ms = e->members.node_timeout_ms;
         peers_set(s, e->members.v, e->members.n);
@@ -147,6 +150,10 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
     case SHARED_FILES_CHANGED:
         review_marks(s);
         break;
+    case SHARED_FLUSH:
+        s->file.retry_at = 0;
+        journal_tick(s);
+        break;
     case SHARED_DETACH:
         detach(s);
         break;
@@ -167,6 +174,11 @@ const struct shared_table *shared_table(const struct shared *s)
 bool shared_is_active(const struct shared *s)
 {
     return s->takes_part && !s->declining;
+}
+
+bool shared_has_been_current(const struct shared *s)
+{
+    return s->has_heard_majority;
 }
 
 msec_t shared_current_until(const struct shared *s)

@@ -1,7 +1,7 @@
 /* Users and settings that belong to the cluster, as a state machine (docs/protocols/shared-table.md).
  *
  * Keys and values mean nothing here. The machine keeps the nodes' tables equal, orders their changes, and says whether
- * this node is recent enough to serve. Only TICK sends or saves, so that a driver can first apply what has arrived:
+ * this node is recent enough to serve. Only TICK sends, so that a driver can first apply what has arrived:
  *
  *     MESSAGE, MEMBERS, SAVED ... -> APPLY          BEGIN, TICK ... -> EVALUATE
  *     TICK -> SEND, SAVE                            WRITE ..., TICK ... -> DONE
@@ -40,6 +40,7 @@ enum shared_event_kind {
     SHARED_WRITE,         /* edit: a part of the change; only between EVALUATE and the next TICK */
     SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
     SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
+    SHARED_FLUSH,         /* The process is ending, so save what is unsaved. */
     SHARED_DETACH,        /* This node has left its cluster, and will adopt the table of the next one. */
 };
 
@@ -95,8 +96,9 @@ struct shared_actions {
 
 void shared_actions_done(struct shared_actions *); /* A zeroed struct is an empty list. */
 
-/* `seed` must differ for every process. `in_files` says whether this node's files define a key. */
-struct shared *shared_new(uint64_t seed, bool (*in_files)(void *ctx, struct bytes key), void *ctx);
+/* Returns the value that this node's files give a key, or an empty string. */
+typedef struct bytes shared_in_files_fn(void *ctx, struct bytes key);
+struct shared *shared_new(uint64_t seed, shared_in_files_fn *, void *ctx); /* `seed` must differ for every process. */
 void shared_free(struct shared *);
 
 enum shared_file { SHARED_FILE_INTACT, SHARED_FILE_DAMAGED, SHARED_FILE_TOO_NEW };
@@ -112,4 +114,7 @@ void shared_set_note(struct shared *, struct bytes key, struct bytes note); /* i
 bool shared_is_active(const struct shared *); /* This node takes part, and no other has said that it does not. */
 /* Until this time, the table has every change whose OK did not wait for this node. It is 0 after the start. */
 msec_t shared_current_until(const struct shared *);
+/* Until it has been current once, the table may come from a restored file, and its values must not enter other files.
+ */
+bool shared_has_been_current(const struct shared *);
 const char *shared_message_sender(struct bytes message); /* its node ID, or NULL if the message is too short */

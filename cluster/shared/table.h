@@ -16,7 +16,7 @@ enum shared_kind {
     SHARED_VALUE,
     SHARED_DELETED, /* a deletion mark */
     SHARED_PINNED,  /* a deletion mark that stays, because some node has had the name in its files */
-    SHARED_RESET,   /* the files apply again */
+    SHARED_RESET,   /* The files apply again. The value is what the proposer's files have. */
     SHARED_KINDS,
 };
 

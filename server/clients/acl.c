@@ -25,8 +25,8 @@ struct acl {
     struct acl_user **users;
     size_t n;
     uint64_t version;
-    void (*synced)(void *ctx, bool loaded);
-    void *synced_ctx;
+    const struct acl_file_hooks *hooks;
+    void *hooks_ctx;
 };
 
 /* ---- the users ---- */
@@ -126,8 +126,7 @@ static void tell_clients(struct acl *a, const struct acl_user *changed, bool gon
     struct clients *all = a->node ? node_clients(a->node) : NULL;
     if (!all)
         return;
-    LIST_EACH_SAFE(clients_list(all), n)
-    {
+    LIST_EACH_SAFE(clients_list(all), n) {
         struct client *c = LIST_ITEM(n, struct client, all);
         const struct acl_user *u = c->user;
         if ((changed && u != changed) || client_is_master(c))
@@ -455,8 +454,7 @@ static void close_outdated(struct acl *a)
     struct clients *all = node_clients(a->node);
     if (!all)
         return;
-    LIST_EACH_SAFE(clients_list(all), n)
-    {
+    LIST_EACH_SAFE(clients_list(all), n) {
         struct client *c = LIST_ITEM(n, struct client, all);
         if (!c->user->outdated)
             continue;
@@ -515,8 +513,8 @@ static int load_from(struct acl *a, const char *path, struct buf *ret_error)
     if (read_users(path, &set, ret_error) < 0)
         return -EINVAL;
     replace_users(a, &set);
-    if (a->synced)
-        a->synced(a->synced_ctx, true);
+    if (a->hooks)
+        a->hooks->synced(a->hooks_ctx, true);
     return 0;
 }
 
@@ -530,10 +528,24 @@ int acl_preview_file(struct acl *a, void (*look)(void *ctx, const struct acl *),
     return 0;
 }
 
-void acl_on_file_synced(struct acl *a, void (*synced)(void *ctx, bool loaded), void *ctx)
+void acl_set_file_hooks(struct acl *a, const struct acl_file_hooks *hooks, void *ctx)
 {
-    a->synced = synced;
-    a->synced_ctx = ctx;
+    a->hooks = hooks;
+    a->hooks_ctx = ctx;
+}
+
+static bool has_other_line(const struct acl *a, const struct acl_user *u, struct bytes *ret_line)
+{
+    return a->hooks && a->hooks->replaces_line(a->hooks_ctx, bytes_of_str(u->name), ret_line);
+}
+
+void acl_saved_text(const struct acl *a, const struct acl_user *u, struct buf *out)
+{
+    struct bytes line;
+    if (has_other_line(a, u, &line))
+        (void)buf_append(out, line);
+    else
+        acl_user_text(u, out);
 }
 
 int acl_load(struct acl *a, struct buf *ret_error)
@@ -545,16 +557,17 @@ static int save_to(struct acl *a, const char *path)
 {
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     for (size_t i = 0; i < a->n; i++) {
-        acl_user_text(a->users[i], &b);
-        (void)buf_append_char(&b, '\n');
+        size_t start = b.n;
+        acl_saved_text(a, a->users[i], &b);
+        (void)buf_append_str(&b, b.n > start ? "\n" : "");
     }
     unsigned mode = 0644;
     (void)io_file_mode(file_of(a), &mode); /* as readable as it was, not more */
     int r = io_replace_file(path, buf_bytes(&b), mode);
     if (r < 0)
         log_warning("Failed to save the ACL file: %s", strerror(-r));
-    else if (a->synced)
-        a->synced(a->synced_ctx, false);
+    else if (a->hooks)
+        a->hooks->synced(a->hooks_ctx, false);
     buf_done(&b);
     return r < 0 ? r : 0;
 }
@@ -783,14 +796,20 @@ void acl_state_lines(struct node *node, struct config *config, const struct conf
     included_users(a, &included);
     for (size_t i = 0; i < a->n; i++) {
         const struct acl_user *u = a->users[i], *before = acl_find(&included, bytes_of_str(u->name));
-        if (before && same_user(u, before))
-            continue;
-        struct buf text = BUF_INIT(BUF_UNLIMITED);
-        acl_user_text(u, &text);
-        if (before && is_blank(u)) /* This rule has no effect, except that the line does not record a deletion. */
-            (void)buf_append_str(&text, " resetkeys");
-        state_line(config, row, buf_bytes(&text), before || !same_user(u, plain));
-        buf_done(&text);
+        struct bytes line;
+        struct acl_user *other = NULL;
+        if (has_other_line(a, u, &line))
+            u = other = line.n ? parse_user(bytes_of_str(u->name), line) : NULL;
+        if (u && !(before && same_user(u, before))) {
+            struct buf text = BUF_INIT(BUF_UNLIMITED);
+            acl_user_text(u, &text);
+            if (before && is_blank(u)) /* This rule has no effect, except that the line does not record a deletion. */
+                (void)buf_append_str(&text, " resetkeys");
+            state_line(config, row, buf_bytes(&text), before || !same_user(u, plain));
+            buf_done(&text);
+        }
+        if (other)
+            acl_user_free(other);
     }
     state_deleted(a, &included, config, row);
     free_users(&included);

@@ -27,9 +27,9 @@ struct acl_user *acl_default(const struct acl *);
 struct acl_user *acl_find(const struct acl *, struct bytes name); /* NULL */
 /* All rules or none. 0, or -EINVAL and "ERR ...". A user that is not there is made. */
 int acl_set(struct acl *, struct bytes name, int n, const struct bytes *rules, struct buf *ret_error);
-bool acl_delete(struct acl *, struct bytes name);      /* its clients are closed */
+bool acl_delete(struct acl *, struct bytes name);       /* its clients are closed */
 void acl_set_password(struct acl *, struct bytes text); /* requirepass: of `default`; n = 0: none */
-bool acl_default_is_open(const struct acl *);          /* anybody is logged in at once */
+bool acl_default_is_open(const struct acl *);           /* anybody is logged in at once */
 
 /* NULL: there is no such user, it is off, or has another password. */
 struct acl_user *acl_authenticate(const struct acl *, struct bytes name, struct bytes password);
@@ -46,8 +46,14 @@ bool acl_define(struct acl *, struct bytes name, struct bytes line);
 void acl_close_clients_since(struct acl *, const struct acl_user *, msec_t created); /* monotonic */
 /* Like acl_load, but it only shows the users of a valid file to `look`. */
 int acl_preview_file(struct acl *, void (*look)(void *ctx, const struct acl *), void *ctx, struct buf *ret_error);
-/* `synced` is called whenever the aclfile has been saved or loaded, and so has exactly the current users. */
-void acl_on_file_synced(struct acl *, void (*synced)(void *ctx, bool loaded), void *ctx);
+struct acl_file_hooks {
+    void (*synced)(void *ctx, bool loaded); /* The aclfile has been saved or loaded. */
+    /* If this returns true, a file gets that line in place of the user's own. An empty line omits the user. */
+    bool (*replaces_line)(void *ctx, struct bytes name, struct bytes *ret_line);
+};
+void acl_set_file_hooks(struct acl *, const struct acl_file_hooks *, void *ctx); /* accepts NULL */
+void acl_saved_text(const struct acl *, const struct acl_user *,
+                    struct buf *); /* appends the line for a file, if any */
 
 /* ---- showing ---- */
 size_t acl_count(const struct acl *);

@@ -173,8 +173,12 @@ def test_a_local_change_lasts_until_a_restart_or_the_next_shared_change(three):
     assert [setting(node, "maxmemory-samples") for node in three] == [b"6", b"9", b"6"]
     assert change(replica, "CONFIG", "SET", "maxmemory-samples", 6) == b"OK" and setting(replica, "maxmemory-samples") == b"6"
     replica.config_set("maxmemory-samples", 9)
-    assert replica.cmd("CONFIG", "REWRITE") == b"OK" and change(replica, "CONFIG", "SET", "lfu-decay-time", 2) == b"OK"
-    wait_until(lambda: b"lfu-decay-time" in table_file(replica).read_bytes())   # The file then has the note of the rewrite too.
+    aside = table_file(replica).rename(table_file(replica).with_name("aside"))
+    table_file(replica).mkdir()     # The note of the rewrite stays unsaved until the node stops.
+    assert replica.cmd("CONFIG", "REWRITE") == b"OK"
+    wait_until(lambda: status(replica)["failures"])
+    table_file(replica).rmdir()
+    aside.rename(table_file(replica))
     replica.stop()
     replica.start()
     wait_current(*three)
@@ -244,7 +248,7 @@ def test_restored_damaged_and_new_nodes_let_no_deleted_user_or_password_in():
         wait_until(lambda: b"unsaved" in table_file(restored).read_bytes())
         backup = {path: path.read_bytes() for path in (table_file(restored), pathlib.Path(restored.conf_path))}
         assert change(master, "ACL", "DELUSER", "saved", "unsaved") == 2 and change(master, "CONFIG", "REWRITE") == b"OK"
-        wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [1] * 3, what="a mark is dropped")
+        wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [2] * 3, what="a mark is dropped")
         assert change(master, "CONFIG", "SET", "requirepass", "new") == b"OK"
         for node in cluster.nodes:
             node.password = "new"
@@ -602,6 +606,60 @@ def test_a_node_that_missed_acl_save_saves_when_it_has_caught_up():
         assert change(absent, "CONFIG", "SET", "hz", 18) == b"OK" and path.read_text() == "user edited on\n"
 
 
+OLD_USERS = ["user old on >pw ~* +@all", "user app on >first ~* +@all"]
+
+
+@pytest.mark.parametrize("save, in_multi", [("ACL SAVE", False), ("CONFIG REWRITE", False), ("CONFIG REWRITE", True)])
+def test_a_reset_brings_nothing_back_from_the_file_of_a_node_that_was_down(save, in_multi):
+    files = {"users": "\n".join(OLD_USERS)} if save == "ACL SAVE" else {"lines": OLD_USERS}
+    with shared_cluster(**files) as cluster:
+        master, _, absent = cluster.nodes
+        kill(absent)
+        assert change(master, "ACL", "DELUSER", "old") == 1
+        assert change(master, "ACL", "SETUSER", "app", "<first", ">second") == b"OK"
+        with master.gateway(timeout=40) as c:
+            assert c.atomically(save.split()) == [b"OK"] if in_multi else c.cmd(*save.split()) == b"OK"
+        expected = users(master)
+        assert master.cmd("CLUSTER", "SHARED", "RESET", "USER", "old") == b"OK"
+        absent.start()
+        assert absent.cmd("CLUSTER", "SHARED", "RESET", "USER", "app") == b"OK"
+        restart(absent)
+        wait_current(*cluster.nodes)
+        assert [users(node) for node in cluster.nodes] == [expected] * 3
+
+
+@pytest.mark.parametrize("save", ["ACL SAVE", "CONFIG REWRITE"])
+def test_a_restored_node_saves_no_deleted_user_before_it_has_caught_up(save):
+    with shared_cluster(users="" if save == "ACL SAVE" else None) as cluster:
+        master, replica, restored = cluster.nodes
+        assert change(restored, "ACL", "SETUSER", "old", "on", ">pw", *ALL) == b"OK"
+        assert change(restored, "ACL", "SETUSER", "kept", "on", ">pw", *ALL) == b"OK"
+        backup = wait_until(lambda: b"ukept" in (content := table_file(restored).read_bytes()) and content)
+        assert change(master, "ACL", "DELUSER", "old") == 1
+        wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [1] * 3, 30, what="the mark is dropped")
+        kill(restored)
+        table_file(restored).write_bytes(backup)
+        with frozen(master), frozen(replica):
+            restored.start()
+            assert restored.cmd(*save.split()) == b"OK"
+        wait_current(restored)
+        assert restored.cmd("ACL", "USERS") == [b"default", b"kept"]
+        path = pathlib.Path(restored.dir, "users.acl") if save == "ACL SAVE" else pathlib.Path(restored.conf_path)
+        wait_until(lambda: "user kept" in path.read_text())
+        assert "user old" not in path.read_text()
+
+
+def test_a_transaction_shares_its_changes_although_its_reply_is_too_large(three):
+    master, replica, _ = three
+    wait_current(*three)
+    assert change(master, "SET", "large", "x" * 600000) == b"OK"
+    master.config_set("client-output-buffer-limit", "normal 1mb 0 0")
+    with replica.gateway(timeout=40) as c, pytest.raises((Closed, ConnectionError)):
+        c.atomically(["ACL", "SETUSER", "unanswered"], ["CONFIG", "SET", "hz", "bad"], ["GET", "large"], ["GET", "large"])
+    master.config_set("client-output-buffer-limit", "normal 0 0 0")
+    wait_until(lambda: all(b"unanswered" in node.cmd("ACL", "USERS") for node in three), 30)
+
+
 def wait_for_append_only_file(node):
     def is_complete():
         info = node.info("persistence")
@@ -632,4 +690,19 @@ def test_a_node_that_could_not_turn_on_the_append_only_file_starts_with_its_data
         node.stop()
         pathlib.Path(node.dir, "dump.rdb").unlink()
         node.start()
+        assert change(node, "GET", "key") == b"2"
+
+
+def test_a_crash_while_the_append_only_file_is_turned_on_again_loads_no_outdated_one():
+    with shared_cluster(nodes=1) as cluster:
+        node = cluster.nodes[0]
+        assert change(node, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+        wait_for_append_only_file(node)
+        assert change(node, "CONFIG", "SET", "appendonly", "no") == change(node, "SET", "key", 1) == node.cmd("SAVE") == b"OK"
+        node.config_set("rdb-key-save-delay", 60000000)
+        assert change(node, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+        restart(node)
+        wait_for_append_only_file(node)
+        assert change(node, "INCR", "key") == 2 and change(node, "CONFIG", "SET", "hz", 17) == b"OK"
+        restart(node)
         assert change(node, "GET", "key") == b"2"

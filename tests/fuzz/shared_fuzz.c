@@ -6,9 +6,9 @@
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
-static bool in_files(void *unused, struct bytes key)
+static struct bytes in_files(void *unused, struct bytes key)
 {
-    return key.n % 2;
+    return bytes_of(key.p, key.n % 2);
 }
 
 static void check_saved(struct bytes file)

@@ -30,7 +30,30 @@ bool check_has_all_changes(const struct world_node *n)
     return true;
 }
 
-bool check_majority_has_saved(const struct shared_world *w, unsigned voters, unsigned without)
+bool check_has_file_of(const struct world_node *n, const struct world_node *other)
+{
+    struct shared *file = shared_new(1, NULL, NULL);
+    (void)shared_load(file, buf_bytes(&other->volume.table));
+    bool has_all = true;
+    for (size_t i = 0; i < shared_table(file)->runs_n; i++) {
+        const struct shared_run *theirs = shared_table(file)->runs[i];
+        const struct shared_run *run = shared_table_run(shared_table(n->machine), theirs->id);
+        has_all &= run && run->count >= theirs->count;
+    }
+    shared_free(file);
+    return has_all;
+}
+
+void check_note_loss(const struct world_node *n)
+{
+    struct shared *file = shared_new(1, NULL, NULL);
+    (void)shared_load(file, buf_bytes(&n->volume.table));
+    for (struct world_change *c = n->world->changes; c < n->world->changes + n->world->changes_n; c++)
+        c->lost_by |= c->stamp.run && has(file, c) ? 1U << (unsigned)n->index : 0;
+    shared_free(file);
+}
+
+static bool majority_has_saved(const struct shared_world *w, unsigned voters, unsigned without, bool counts_lost)
 {
     int copies[WORLD_CHANGES] = { 0 };
     for (int i = 0; i < WORLD_NODES; i++) {
@@ -39,13 +62,18 @@ bool check_majority_has_saved(const struct shared_world *w, unsigned voters, uns
         struct shared *file = shared_new(1, NULL, NULL);
         (void)shared_load(file, buf_bytes(&w->nodes[i].volume.table));
         for (int k = 0; k < w->changes_n; k++)
-            copies[k] += has(file, &w->changes[k]);
+            copies[k] += has(file, &w->changes[k]) || (counts_lost && world_set_has(w->changes[k].lost_by, i));
         shared_free(file);
     }
     for (int k = 0; k < w->changes_n; k++)
         if (is_acknowledged(&w->changes[k]) && 2 * copies[k] <= __builtin_popcount(voters))
             return false;
     return true;
+}
+
+bool check_majority_has_saved(const struct shared_world *w, unsigned voters, unsigned without)
+{
+    return majority_has_saved(w, voters, without, false);
 }
 
 /* A deletion also revokes the passwords that it has not seen, because their changes had timed out. */
@@ -61,7 +89,7 @@ void check_commit(struct shared_world *w, struct world_change *c)
 {
     if (c->kind == CHANGE_DELETES)
         revoke_earlier(w, c);
-    if (w->nodes[c->node].layout.number == w->layout.number && !check_majority_has_saved(w, w->layout.voters, 0))
+    if (w->nodes[c->node].layout.number == w->layout.number && !majority_has_saved(w, w->layout.voters, 0, true))
         world_fail(w, "guarantee 2: change %d is acknowledged, but no majority has saved it", number_of(w, c));
     for (int i = 0; i < WORLD_NODES && w->now - w->lossy_at > SETTLED_MS && w->now - w->layout_at > SETTLED_MS; i++) {
         msec_t since = w->links[c->node][i].works_since;

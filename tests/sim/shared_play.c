@@ -1,10 +1,12 @@
 /* One run of the shared table: changes under random faults, then with only a majority, and then with all nodes.
  *
- * No protocol survives the loss of a majority's copies. A volume is therefore only damaged or restored, and the voters
- * only change, if a majority of the voters will still have every acknowledged change. */
+ * A majority cannot know of a change that none of the nodes within its reach has. A volume is therefore only damaged
+ * or restored if its node can reach another copy, or if a majority of the voters will still have every acknowledged
+ * change. The latter also applies when the voters change. A node whose file lacks a promise starts with a clock that is
+ * not behind. */
 #include "tests/sim/shared_world.h"
 
-enum { FAULTS = 70, RESERVED_CHANGES = 4, DOWNTIME_MS = 100 /* exceeds the skew of the clocks */ };
+enum { FAULTS = 70, RESERVED_CHANGES = 4, DOWNTIME_MS = 100, RECOVERY_MS = 5000 };
 
 static struct world_node *any_member(struct shared_world *w)
 {
@@ -45,9 +47,11 @@ static void begin_changes(struct shared_world *w, struct world_node *n)
 
 static void save_files(struct shared_world *w, struct world_node *n)
 {
-    if (!world_is_running(n) || n->has_lost_table)
+    if (!world_is_running(n))
         return;
-    memcpy(n->volume.files, n->users, sizeof(n->users));
+    for (int key = 0; key < WORLD_KEYS; key++)
+        if (shared_has_been_current(n->machine) || !n->users[key])
+            n->volume.files[key] = n->users[key];
     world_give(n, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
 }
 
@@ -109,9 +113,8 @@ static void back_up(struct shared_world *w, struct world_node *n)
     copy_volume(&n->backup, &n->volume);
 }
 
-/* Stops the node if it may. A node that is catching up combines answers from different times, so the copies that exist
- * now do not protect it. */
-static bool begin_losing_table(struct shared_world *w, struct world_node *n)
+/* A node that is catching up combines answers from different times, so the copies that exist now do not protect it. */
+static bool majority_keeps_changes(const struct shared_world *w, const struct world_node *n)
 {
     bool is_too_soon = w->table_lost_by != n && w->now - w->table_lost_at < WORLD_NODE_TIMEOUT_MS;
     for (const struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES; other++) {
@@ -119,34 +122,69 @@ static bool begin_losing_table(struct shared_world *w, struct world_node *n)
         is_too_soon |= other != n && world_set_has(w->layout.members, other->index) &&
                        (is_catching_up || (other->has_lost_table && world_set_has(w->layout.voters, other->index)));
     }
-    if (is_too_soon || any_change_runs(w) || !check_majority_has_saved(w, w->layout.voters, bit_of(n)))
-        return false;
+    return !is_too_soon && !any_change_runs(w) && check_majority_has_saved(w, w->layout.voters, bit_of(n));
+}
+
+static bool reaches_copy(const struct shared_world *w, const struct world_node *n)
+{
+    for (const struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES; other++) {
+        bool is_known = world_set_has(n->layout.members, other->index) && other->layout.number == w->layout.number;
+        bool is_cut = w->links[n->index][other->index].is_cut || w->links[other->index][n->index].is_cut;
+        if (other != n && is_known && !is_cut && world_is_running(other) && check_has_file_of(other, n))
+            return !w->loss_percent && !n->disk_is_full;
+    }
+    return false;
+}
+
+/* The nodes that are down start at the same time, so that they can form a majority with the one that has lost its
+ * table. */
+static void lose_table(struct shared_world *w, struct world_node *n, void (*lose)(struct world_node *))
+{
+    bool needs_copy = !majority_keeps_changes(w, n);
+    if (needs_copy && !reaches_copy(w, n))
+        return;
     stop(w, n);
-    n->has_lost_table = true;
+    n->has_lost_table = n->lacks_promise = true;
     w->table_lost_by = n;
     w->table_lost_at = w->now;
-    return true;
-}
-
-static void restore(struct shared_world *w, struct world_node *n)
-{
-    if (!begin_losing_table(w, n))
-        return;
-    copy_volume(&n->volume, &n->backup);
+    check_note_loss(n);
+    lose(n);
     start(w, n);
+    if (world_chance(w, 50))
+        save_files(w, n);
+    bool others_start = world_chance(w, 50);
+    for (struct world_node *other = w->nodes; other < w->nodes + WORLD_NODES && others_start; other++)
+        if (!other->machine && world_set_has(w->layout.members, other->index))
+            world_start(other);
+    world_survey(w);
+    if (needs_copy)
+        world_run(w, RECOVERY_MS);
 }
 
-static void damage(struct shared_world *w, struct world_node *n)
+static void restore_volume(struct world_node *n)
 {
-    if (!begin_losing_table(w, n))
-        return;
+    copy_volume(&n->volume, &n->backup);
+}
+
+static void damage_file(struct world_node *n)
+{
+    struct shared_world *w = n->world;
     struct buf *file = &n->volume.table;
     size_t at = file->n ? (size_t)world_below(w, (int)file->n) : 0;
     if (file->n && world_chance(w, 50))
         file->p[at] = (char)~(unsigned)file->p[at];
     else
         file->n = at;
-    start(w, n);
+}
+
+static void restore(struct shared_world *w, struct world_node *n)
+{
+    lose_table(w, n, restore_volume);
+}
+
+static void damage(struct shared_world *w, struct world_node *n)
+{
+    lose_table(w, n, damage_file);
 }
 
 /* ---- the network ---- */
@@ -186,6 +224,25 @@ static void heal(struct shared_world *w, struct world_node *unused)
         for (int b = 0; b < WORLD_NODES; b++)
             w->links[a][b].is_cut = w->links[a][b].is_closed = false;
     }
+}
+
+/* Only the proposer has its entry when the power fails. The others then delete that user without it. */
+static void strand_change(struct shared_world *w, struct world_node *n)
+{
+    int key = world_below(w, WORLD_KEYS);
+    if (w->changes_n + 2 > WORLD_CHANGES - RESERVED_CHANGES)
+        return;
+    world_begin_change(n, (struct world_change){ .key = key, .kind = CHANGE_ADDS });
+    for (int ms = 0; ms < 100 && n->change && !n->change->stamp.run; ms++)
+        world_run(w, 1);
+    for (int i = 0; i < WORLD_NODES; i++)
+        cut_link(w, n->index, i, false);
+    world_survey(w);
+    world_run(w, 100);
+    cut_power(w, n);
+    world_survey(w);
+    world_begin_change(any_member(w), (struct world_change){ .key = key, .kind = CHANGE_DELETES });
+    world_run(w, 2000);
 }
 
 /* ---- the layout ---- */
@@ -269,6 +326,7 @@ static void play_faults(struct shared_world *w)
         { "partition", 4, partition },
         { "cut one way", 2, cut_one_way },
         { "lose messages", 2, lose_messages },
+        { "strand change", 1, strand_change },
         { "heal", 9, heal },
         { "change voters", 3, change_voters },
         { "join or leave", 3, join_or_leave },

@@ -44,9 +44,10 @@ bool world_is_running(const struct world_node *n)
 
 /* ---- what a driver does ---- */
 
-static bool in_files(void *node, struct bytes key)
+static struct bytes in_files(void *node, struct bytes key)
 {
-    return ((const struct world_node *)node)->volume.files[key.p[0] - 'a'] != 0;
+    const uint64_t *user = &((const struct world_node *)node)->volume.files[key.p[0] - 'a'];
+    return bytes_of(user, *user ? sizeof(*user) : 0);
 }
 
 static void apply(struct world_node *n, int key)
@@ -246,6 +247,8 @@ void world_start(struct world_node *n)
     n->machine = shared_new(prng_u64(&w->random), in_files, n);
     if (n->volume.table.n)
         (void)shared_load(n->machine, buf_bytes(&n->volume.table));
+    n->skew = n->lacks_promise ? w->highest_skew : world_below(w, (int)w->skew_range);
+    w->highest_skew = n->skew > w->highest_skew ? n->skew : w->highest_skew;
     n->started = w->now;
     n->frozen_until = 0;
     for (int key = 0; key < WORLD_KEYS; key++)
@@ -303,6 +306,7 @@ static void run_node(struct world_node *n)
     if (n->saved_at && n->saved_at <= n->world->now) {
         write_file(n, !n->disk_is_full);
         world_give(n, (struct shared_event){ .kind = SHARED_SAVED, .ok = !n->disk_is_full });
+        n->lacks_promise = n->disk_is_full || (n->lacks_promise && n->saved_at);
     }
     if (shared_deadline(n->machine) <= n->world->now)
         world_give(n, (struct shared_event){ .kind = SHARED_TICK });
@@ -356,11 +360,11 @@ void world_init(struct shared_world *w, uint64_t seed)
     memset(w, 0, sizeof(*w));
     prng_init(&w->random, seed);
     w->now = START_MS;
+    w->skew_range = world_chance(w, 50) ? 50 : 3600 * 1000;
     for (int i = 0; i < WORLD_NODES; i++) {
         w->nodes[i] = (struct world_node){
             .world = w,
             .index = i,
-            .skew = world_below(w, 50),
             .volume.table = BUF_INIT(BUF_UNLIMITED),
             .backup.table = BUF_INIT(BUF_UNLIMITED),
             .saving = BUF_INIT(BUF_UNLIMITED),

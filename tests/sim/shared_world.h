@@ -19,6 +19,7 @@ struct world_change {
     enum shared_outcome outcome;
     struct shared_stamp stamp; /* of its first write */
     uint64_t revoked;          /* the passwords that its OK rules out */
+    unsigned lost_by;          /* the nodes that had saved it when their files were damaged or restored */
 };
 
 struct world_volume {
@@ -43,6 +44,7 @@ struct world_node {
     struct buf saving;
     bool appends, disk_is_full;
     bool has_lost_table; /* It was damaged or restored, and has not caught up since. */
+    bool lacks_promise;  /* Its file may lack a promise, because it was lost or could not be written. */
     msec_t saved_at;     /* 0: no save is running */
     struct world_change *change;
     msec_t isolated_at; /* since when it is frozen or has no working link; otherwise 0 */
@@ -69,6 +71,7 @@ struct shared_world {
     struct world_layout layout;
     msec_t layout_at, lossy_at; /* when the layout last changed, and when messages could last be lost or late */
     msec_t table_lost_at;
+    msec_t skew_range, highest_skew; /* Each start sets a node's clock anew. */
     const struct world_node *table_lost_by;
     unsigned loss_percent;
     struct world_message *messages;
@@ -110,9 +113,11 @@ static inline bool world_set_has(unsigned set, int node)
 
 /* shared_checks.c; the numbers in its failures are those of the guarantees */
 void check_commit(struct shared_world *, struct world_change *);
+void check_note_loss(const struct world_node *); /* Its file is about to be damaged or restored. */
 void check_node(const struct world_node *);
 void check_end(struct shared_world *);
-bool check_has_all_changes(const struct world_node *); /* those that are acknowledged */
+bool check_has_all_changes(const struct world_node *);                             /* those that are acknowledged */
+bool check_has_file_of(const struct world_node *, const struct world_node *other); /* all that the other has saved */
 /* Whether a majority of `voters` has saved all acknowledged changes, not counting the nodes in `without`. */
 bool check_majority_has_saved(const struct shared_world *, unsigned voters, unsigned without);
 

@@ -89,7 +89,7 @@ static void run_change(struct call *c)
 {
     const struct command_entry *cmd = find_allowed(c, c->argc - 2, c->argv + 2);
     enum shared_verb verb = cmd ? shared_driver_classify(c->node, cmd, c->argc - 2, c->argv + 2) : SHARED_NO_CHANGE;
-    if (verb != SHARED_NO_CHANGE)
+    if (verb != SHARED_NO_CHANGE && verb != SHARED_SAVE_USERS)
         shared_driver_call(c, verb, c->argc - 4, c->argv + 4);
     else if (cmd)
         reply_error(c, "ERR This command changes nothing that the cluster shares");

@@ -6,6 +6,8 @@
 #include "common/memory/alloc.h"
 #include "server/base/options.h"
 #include "server/clients/acl.h"
+#include "server/disk/aof.h"
+#include "server/disk/aof_files.h"
 #include "server/io.h"
 
 const struct config_row *shareable_row(const struct config *config, struct bytes name)
@@ -93,12 +95,12 @@ static void apply_user(struct shared_driver *d, struct bytes key)
     struct bytes name = name_in(key);
     struct bytes line = BYTES("");
     enum shared_kind kind = wanted_for(d, key, &line);
-    const struct file_user *in_files = kind == SHARED_RESET ? files_user(d, name) : NULL;
-    if (kind != SHARED_VALUE && !in_files) {
+    if (kind == SHARED_RESET && !shared_table_find(shared_table(d->machine), key))
+        line = files_line(d, key);
+    if (!line.n) {
         (void)acl_delete(acl, name);
         return;
     }
-    line = in_files ? in_files->line : line;
     const struct acl_user *old = acl_find(acl, name);
     if (old && (node_gates(d->node) & GATE_BEHIND) && revokes_login(old, line))
         acl_close_clients_since(acl, old, d->behind_since); /* They may have logged in with a revoked password. */
@@ -130,16 +132,36 @@ static bool has_value(const struct config *config, const struct config_row *row,
     return same;
 }
 
+static bool has_outdated_aof(const struct shared_driver *d)
+{
+    return aof_begins(node_aof(d->node)) && !aof_files_empty(aof_files(node_aof(d->node)));
+}
+
 /* Some directives decide which files are loaded. If this node has not applied one, as with an `appendonly yes` that has
- * failed, its next start must use the old value, and try again after loading. */
+ * failed or has not replaced an older file yet, its next start must use the old value, and try again after loading. */
 static void note_in_effect(struct shared_driver *d, const struct config_row *row, struct bytes key, struct bytes wanted)
 {
     if (!(row->flags & CONFIG_NOT_LOADING))
         return;
     struct buf now = BUF_INIT(BUF_UNLIMITED);
-    config_value(node_config(d->node), row, &now);
+    if (strcmp(row->name, "appendonly") == 0 && has_outdated_aof(d)) {
+        d->awaits_aof = true;
+        (void)buf_append_str(&now, "no");
+    } else {
+        config_value(node_config(d->node), row, &now);
+    }
     files_note_in_effect(d, key, bytes_eq(buf_bytes(&now), wanted) ? BYTES("") : buf_bytes(&now));
     buf_done(&now);
+}
+
+void apply_check_aof(struct shared_driver *d)
+{
+    if (!d->awaits_aof || has_outdated_aof(d))
+        return;
+    d->awaits_aof = false;
+    const struct shared_entry *e = find_entry(d, KEY_DIRECTIVE, BYTES("appendonly"));
+    if (e && e->kind == SHARED_VALUE)
+        note_in_effect(d, shareable_row(node_config(d->node), name_in(e->key)), e->key, e->value);
 }
 
 /* Returns false if it has failed, which it reports only if `is_last_try`. At startup, shared_driver_preset has already
@@ -189,19 +211,30 @@ static void load_users(struct shared_driver *d, struct bytes key)
     buf_done(&error);
 }
 
-/* A file that is newer than the last ACL SAVE has been saved by it or edited since. acl_save logs its failures. */
-static void save_users_if_missed(struct shared_driver *d)
+/* A file that is newer than the last save of the cluster has been written by that save, or edited since. */
+static bool has_missed_save(const struct shared_driver *d, const char *file)
 {
     enum { FILE_CLOCK_LAG_MS = 10 }; /* The kernel takes file times from a coarse clock. */
     const struct shared_entry *e = find_entry(d, KEY_SAVE, BYTES(""));
     struct bytes value = e ? e->value : BYTES("");
     uint64_t saved_at;
     msec_t modified_at;
-    if (!frame_take_number(&value, &saved_at) ||
-        io_file_modified(node_options(d->node)->client.aclfile, &modified_at) < 0)
+    return frame_take_number(&value, &saved_at) && io_file_modified(file, &modified_at) == 0 &&
+           modified_at + FILE_CLOCK_LAG_MS < (msec_t)saved_at;
+}
+
+static void save_users_if_missed(struct shared_driver *d)
+{
+    const char *aclfile = node_options(d->node)->client.aclfile;
+    const char *file = aclfile[0] ? aclfile : config_file(node_config(d->node));
+    if (!file || !(d->has_saved_while_behind || has_missed_save(d, file)))
         return;
-    if (modified_at + FILE_CLOCK_LAG_MS < (msec_t)saved_at && acl_save(node_acl(d->node)) == 0)
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    if (!aclfile[0] && config_rewrite(node_config(d->node), false, &error) < 0)
+        log_warning("Can't repeat the last CONFIG REWRITE of the cluster: %s", buf_cstr(&error));
+    else if (aclfile[0] && acl_save(node_acl(d->node)) == 0) /* It logs its failures. */
         acl_note_change(node_acl(d->node), false);
+    buf_done(&error);
 }
 
 /* ---- many keys ---- */
@@ -219,7 +252,7 @@ static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_start
     bool saves = false;
     while (frame_take_prefix(&keys, &key)) {
         clear_failure(d, key);
-        bool is_current = driver_now(d) < shared_current_until(d->machine);
+        bool is_current = driver_is_current(d);
         /* The table that replaces this node's own may have a missing key too, and a save must get all changes. */
         if (key.p[0] == KEY_SAVE ? !is_current || d->unapplied.n
                                  : !is_current && !shared_table_find(shared_table(d->machine), key))

@@ -162,7 +162,7 @@ static void on_cluster_stepped(struct node *node)
 
 /* ---- the gate ---- */
 
-static bool is_current(const struct shared_driver *d)
+bool driver_is_current(const struct shared_driver *d)
 {
     return driver_now(d) < shared_current_until(d->machine);
 }
@@ -189,7 +189,7 @@ void shared_driver_after_wait(struct shared_driver *d)
 {
     if (driver_now(d) - d->turned_at > WAKING_MS)
         d->woken_at = driver_now(d);
-    if (!is_current(d) && !(node_gates(d->node) & GATE_BEHIND) && shared_is_active(d->machine))
+    if (!driver_is_current(d) && !(node_gates(d->node) & GATE_BEHIND) && shared_is_active(d->machine))
         set_behind(d, true);
 }
 
@@ -210,6 +210,19 @@ void shared_driver_hold(struct shared_driver *d, struct client *c)
 
 /* ---- an iteration of the event loop ---- */
 
+static void catch_up(struct shared_driver *d)
+{
+    if (driver_is_current(d)) {
+        apply_postponed(d);
+        files_publish_edits(d);
+    }
+    apply_pending(d);
+    apply_check_aof(d);
+    if (d->files_have_changed)
+        driver_give(d, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
+    d->files_have_changed = false;
+}
+
 /* If a script is suspended, the turn passes without a write, and the waiting requests begin another change. */
 static void tick(struct shared_driver *d, bool script_is_suspended)
 {
@@ -217,25 +230,21 @@ static void tick(struct shared_driver *d, bool script_is_suspended)
     bool evaluates = false;
     for (size_t i = 0; i < d->actions.n; i++)
         evaluates |= d->actions.v[i].kind == SHARED_EVALUATE;
-    if (evaluates && !script_is_suspended)
-        requests_evaluate(d);
-}
-
-static void catch_up(struct shared_driver *d)
-{
-    if (is_current(d)) {
-        apply_postponed(d);
-        files_publish_edits(d);
-    }
+    if (!evaluates || script_is_suspended)
+        return;
+    /* A reset needs recent files, and a missed save is repeated only when nothing else is pending. */
     apply_pending(d);
-    if (d->files_have_changed)
-        driver_give(d, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
-    d->files_have_changed = false;
+    catch_up(d);
+    requests_evaluate(d);
 }
 
 void shared_driver_turn(struct shared_driver *d, bool script_is_suspended)
 {
     d->turned_at = driver_now(d);
+    bool has_chores = d->cluster_has_stepped || d->postponed.n || d->awaits_aof ||
+                      (node_gates(d->node) & GATE_BEHIND) || !list_empty(&d->edits);
+    if (!has_chores && d->turned_at * 1000 < shared_driver_deadline(d)) /* The lease does not end before that. */
+        return;
     if (d->turned_at >= d->survey_at || (d->cluster_has_stepped && d->members_n <= SMALL_CLUSTER))
         survey(d);
     for (;;) {
@@ -249,7 +258,7 @@ void shared_driver_turn(struct shared_driver *d, bool script_is_suspended)
     }
     if (!script_is_suspended)
         requests_answer(d);
-    set_behind(d, shared_is_active(d->machine) && (!is_current(d) || d->unapplied.n));
+    set_behind(d, shared_is_active(d->machine) && (!driver_is_current(d) || d->unapplied.n));
 }
 
 usec_t shared_driver_deadline(const struct shared_driver *d)
@@ -266,7 +275,7 @@ static void start(struct shared_driver *d, bool is_startup)
 {
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
-    d->machine = shared_new(seed, files_have, d);
+    d->machine = shared_new(seed, files_line, d);
     d->runs = true;
     d->turned_at = d->woken_at = driver_now(d);
     table_file_read(buf_cstr(&d->path), d->machine, true);
@@ -279,7 +288,13 @@ static void start(struct shared_driver *d, bool is_startup)
 static void end(struct shared_driver *d)
 {
     requests_done(d);
-    table_file_abandon_save(d);
+    apply_check_aof(d);
+    /* The notes about this node's files must not lag behind them, or the next start would see an edit. */
+    if (table_file_await_save(d)) {
+        driver_give(d, (struct shared_event){ .kind = SHARED_FLUSH });
+        (void)table_file_await_save(d);
+    }
+    d->save_error = 0;
     files_forget_edits(d);
     apply_done(d);
     set_behind(d, false);

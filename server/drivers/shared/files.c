@@ -13,6 +13,7 @@
 #include "common/xxh3.h"
 #include "server/base/options.h"
 #include "server/clients/acl.h"
+#include "server/loop/supervisor.h"
 
 /* The note of a user: one of these. For an external one, a digest of its source and its line follow. If the main file
  * hides an external line, that line is unknown, and must not count as an edit when it reappears. */
@@ -61,9 +62,23 @@ const struct file_user *files_user(const struct shared_driver *d, struct bytes n
     return find_user(&d->users, name);
 }
 
-bool files_have(void *driver, struct bytes key)
+struct bytes files_line(void *driver, struct bytes key)
 {
-    return key.p[0] == KEY_USER && files_user(driver, name_in(key));
+    const struct file_user *u = key.p[0] == KEY_USER ? files_user(driver, name_in(key)) : NULL;
+    return u ? u->line : BYTES("");
+}
+
+/* A restored table can have a user whose deletion mark the cluster has dropped. In a file, it would outlast its entry.
+ */
+static bool keeps_line(void *driver, struct bytes name, struct bytes *ret_line)
+{
+    const struct shared_driver *d = driver;
+    if (!d->runs || d->is_alone || !shared_is_active(d->machine) || shared_has_been_current(d->machine) ||
+        !find_entry(d, KEY_USER, name))
+        return false;
+    const struct file_user *u = files_user(d, name);
+    *ret_line = u ? u->line : BYTES("");
+    return true;
 }
 
 static void locate_users(struct shared_driver *d)
@@ -115,26 +130,27 @@ static void keep_external(struct file_users *users, const struct file_users *old
     }
 }
 
-/* The files have just been read or written, and have the current users. */
-static void copy_users(struct shared_driver *d, const char *file)
+/* The files have just been read or written. */
+static void copy_users(struct shared_driver *d, const char *file, bool loaded)
 {
     const struct acl *acl = node_acl(d->node);
-    struct file_users old = d->users;
-    struct file_users *users = &d->users;
-    *users = (struct file_users){ .v = mem_alloc((acl_count(acl) + old.n) * sizeof(*users->v)), .n = acl_count(acl) };
+    struct file_users users = { .v = mem_alloc((acl_count(acl) + d->users.n) * sizeof(*users.v)) };
     struct buf line = BUF_INIT(BUF_UNLIMITED);
-    for (size_t i = 0; i < users->n; i++) {
+    for (size_t i = 0; i < acl_count(acl); i++) {
+        const struct acl_user *user = acl_at(acl, i);
         buf_clear(&line);
-        acl_user_text(acl_at(acl, i), &line);
-        users->v[i] = (struct file_user){ .name = arena_copy(&users->arena, bytes_of_str(acl_at(acl, i)->name)),
-                                          .line = arena_copy(&users->arena, buf_bytes(&line)),
-                                          .file = file };
+        loaded ? acl_user_text(user, &line) : acl_saved_text(acl, user, &line);
+        if (line.n)
+            users.v[users.n++] = (struct file_user){ .name = arena_copy(&users.arena, bytes_of_str(user->name)),
+                                                     .line = arena_copy(&users.arena, buf_bytes(&line)),
+                                                     .file = file };
     }
     buf_done(&line);
-    if (old.n)
-        keep_external(users, &old);
-    mem_free(old.v);
-    arena_done(&old.arena);
+    if (d->users.n)
+        keep_external(&users, &d->users);
+    mem_free(d->users.v);
+    arena_done(&d->users.arena);
+    d->users = users;
     d->files_have_changed = d->runs;
 }
 
@@ -268,14 +284,22 @@ static void adopt_bypassed_users(struct shared_driver *d)
     buf_done(&line);
 }
 
+/* Under `ouro-slots serve`, every change is saved to a file of the supervisor anyway. */
+static void on_users_saved(struct shared_driver *d, const char *file)
+{
+    copy_users(d, file, false);
+    adopt_bypassed_users(d);
+    d->has_saved_while_behind = d->runs && shared_is_active(d->machine) && !driver_is_current(d) && !supervisor_state();
+    if (d->has_saved_while_behind)
+        apply_later(d, bytes_of(&(char){ KEY_SAVE }, 1));
+}
+
 /* While the table is not in use, changes bypass it. Saving them then counts as an edit. */
 static void on_rewritten(void *driver)
 {
     struct shared_driver *d = driver;
-    if (!node_options(d->node)->client.aclfile[0]) {
-        copy_users(d, config_file(node_config(d->node)));
-        adopt_bypassed_users(d);
-    }
+    if (!node_options(d->node)->client.aclfile[0])
+        on_users_saved(d, config_file(node_config(d->node)));
     if (d->runs && shared_is_active(d->machine))
         shared_table_each(shared_table(d->machine), note_saved, d);
 }
@@ -283,11 +307,13 @@ static void on_rewritten(void *driver)
 static void on_acl_file_synced(void *driver, bool loaded)
 {
     struct shared_driver *d = driver;
-    copy_users(d, node_options(d->node)->client.aclfile);
-    if (loaded && d->runs && shared_is_active(d->machine))
+    if (!loaded) {
+        on_users_saved(d, node_options(d->node)->client.aclfile);
+        return;
+    }
+    copy_users(d, node_options(d->node)->client.aclfile, true);
+    if (d->runs && shared_is_active(d->machine))
         apply_users_again(d);
-    else if (!loaded)
-        adopt_bypassed_users(d);
 }
 
 /* ---- edits ---- */
@@ -438,16 +464,17 @@ void files_init(struct shared_driver *d)
     d->started_with = mem_alloc((size_t)config_count(config) * sizeof(*d->started_with));
     for (int i = 0; i < config_count(config); i++)
         d->started_with[i] = digest_of(config, config_row_at(config, i));
-    copy_users(d, aclfile[0] ? aclfile : NULL);
+    copy_users(d, aclfile[0] ? aclfile : NULL, true);
     locate_users(d);
     config_on_rewrite(config, on_rewritten, d);
-    acl_on_file_synced(node_acl(d->node), on_acl_file_synced, d);
+    static const struct acl_file_hooks hooks = { .synced = on_acl_file_synced, .replaces_line = keeps_line };
+    acl_set_file_hooks(node_acl(d->node), &hooks, d);
 }
 
 void files_done(struct shared_driver *d)
 {
     config_on_rewrite(node_config(d->node), NULL, NULL);
-    acl_on_file_synced(node_acl(d->node), NULL, NULL);
+    acl_set_file_hooks(node_acl(d->node), NULL, NULL);
     mem_free(d->started_with);
     mem_free(d->users.v);
     arena_done(&d->users.arena);

@@ -12,7 +12,7 @@ enum key_space {
     KEY_DIRECTIVE = 'd', /* The value is that of CONFIG GET. */
     KEY_USER = 'u',      /* The value is a line of ACL LIST. */
     KEY_LOAD = 'l',      /* It has no name. Each new version makes the nodes read their ACL files. */
-    KEY_SAVE = 's',      /* It has no name. The value is the time of the last ACL SAVE, in Unix milliseconds. */
+    KEY_SAVE = 's',      /* It has no name. The value is when the users were last saved, in Unix milliseconds. */
 };
 
 /* A user as this node's files define it. */
@@ -72,12 +72,14 @@ struct shared_driver {
     /* apply.c */
     struct buf unapplied, postponed; /* keys, as prefixes */
     struct list failures;
+    bool awaits_aof; /* The first rewrite after `appendonly yes` has not replaced an older file yet. */
 
     /* files.c */
     struct file_users users;
     uint64_t *started_with; /* the digest of each directive's value in the files, by its index */
     struct list edits;
     bool files_have_changed;
+    bool has_saved_while_behind; /* The file with the users is recent, but may lack changes. */
 
     /* requests.c */
     struct list waiting, written, answered;
@@ -86,6 +88,7 @@ struct shared_driver {
 
 /* driver.c */
 msec_t driver_now(const struct shared_driver *);
+bool driver_is_current(const struct shared_driver *);
 void driver_give(struct shared_driver *, struct shared_event);
 
 /* table_file.c */
@@ -93,7 +96,7 @@ void table_file_path(const struct options *, struct buf *ret_path);
 void table_file_read(const char *path, struct shared *, bool logs);
 void table_file_save(struct shared_driver *, struct bytes, bool appends);
 void table_file_retire(struct shared_driver *);
-void table_file_abandon_save(struct shared_driver *);
+bool table_file_await_save(struct shared_driver *); /* false if it has taken too long, and was abandoned */
 
 /* apply.c */
 const struct config_row *shareable_row(const struct config *, struct bytes name); /* or NULL */
@@ -102,6 +105,7 @@ void apply_later(struct shared_driver *, struct bytes key);
 void apply_at_start_of_table(struct shared_driver *, bool is_startup);
 void apply_pending(struct shared_driver *);
 void apply_postponed(struct shared_driver *);
+void apply_check_aof(struct shared_driver *);
 void apply_users_again(struct shared_driver *);
 bool apply_has_failed(struct shared_driver *, struct bytes key);
 void apply_done(struct shared_driver *);
@@ -110,7 +114,7 @@ void apply_done(struct shared_driver *);
 void files_init(struct shared_driver *);
 void files_done(struct shared_driver *);
 const struct file_user *files_user(const struct shared_driver *, struct bytes name); /* or NULL */
-bool files_have(void *driver, struct bytes key);
+struct bytes files_line(void *driver, struct bytes key); /* empty unless the files have that user */
 bool files_edit_directive(const struct config *, const struct config_row *, const struct shared_entry *);
 void files_find_edits(struct shared_driver *);
 const struct file_edit *files_edit_of(struct shared_driver *, const struct shared_entry *); /* or NULL */

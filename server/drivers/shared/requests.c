@@ -18,7 +18,7 @@ struct shared_request {
     struct kept *words;
     struct buf user_before; /* of SETUSER: its line when the request was made */
     struct buf author;
-    msec_t until;
+    msec_t made_at, until;   /* since 1970, and monotonic */
     struct buf reply;        /* in RESP */
     const struct wait *wait; /* of the client, unless the command was a part of a transaction */
     void (*done)(void *ctx, struct bytes reply);
@@ -115,10 +115,17 @@ static void delete_users(struct shared_request *r, struct buf *error)
     (void)buf_printf(&r->reply, ":%d\r\n", deleted);
 }
 
+/* The mark has this node's line, so that an older file on another node brings nothing back. */
+static void reset_user(struct shared_driver *d, struct bytes name)
+{
+    const struct file_user *u = files_user(d, name);
+    write_entry(d, KEY_USER, name, SHARED_RESET, u ? u->line : BYTES(""));
+}
+
 static void reset_users(struct shared_request *r)
 {
     for (const struct bytes *name = r->words->argv; name < r->words->argv + r->words->argc; name++) {
-        write_entry(r->driver, KEY_USER, *name, SHARED_RESET, BYTES(""));
+        reset_user(r->driver, *name);
         note_user(r, *name, "reset");
     }
 }
@@ -126,21 +133,23 @@ static void reset_users(struct shared_request *r)
 struct loading {
     const struct shared_table *table;
     const struct acl *file;
-    struct buf names; /* as prefixes */
+    struct buf users; /* a name and its line in the file, as prefixes */
 };
 
 /* An entry that agrees with this node's file stays, because a node that has missed ACL SAVE has an older file. */
 static void collect_if_differs(void *loading, const struct shared_entry *e)
 {
     struct loading *l = loading;
-    if (e->key.p[0] != KEY_USER || e->kind == SHARED_RESET)
+    if (e->key.p[0] != KEY_USER)
         return;
     const struct acl_user *user = acl_find(l->file, name_in(e->key));
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     if (user)
         acl_user_text(user, &line);
-    if (!bytes_eq(buf_bytes(&line), e->value))
-        frame_put_prefix(&l->names, name_in(e->key));
+    if (!bytes_eq(buf_bytes(&line), e->value)) {
+        frame_put_prefix(&l->users, name_in(e->key));
+        frame_put_prefix(&l->users, buf_bytes(&line));
+    }
     buf_done(&line);
 }
 
@@ -154,17 +163,19 @@ static void compare_with_file(void *loading, const struct acl *file)
 static void load_users(struct shared_request *r, struct buf *error)
 {
     struct shared_driver *d = r->driver;
-    struct loading l = { .table = shared_table(d->machine), .names = BUF_INIT(BUF_UNLIMITED) };
+    struct loading l = { .table = shared_table(d->machine), .users = BUF_INIT(BUF_UNLIMITED) };
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     if (acl_preview_file(node_acl(d->node), compare_with_file, &l, &why) < 0) {
         (void)buf_printf(error, "ERR %s", buf_cstr(&why));
     } else {
         write_entry(d, KEY_LOAD, BYTES(""), SHARED_VALUE, BYTES(""));
-        for (struct bytes names = buf_bytes(&l.names), name; frame_take_prefix(&names, &name);)
-            write_entry(d, KEY_USER, name, SHARED_RESET, BYTES(""));
+        struct bytes line;
+        for (struct bytes rest = buf_bytes(&l.users), name;
+             frame_take_prefix(&rest, &name) && frame_take_prefix(&rest, &line);)
+            write_entry(d, KEY_USER, name, SHARED_RESET, line);
         events_note(node_events(d->node), EVENT_ACL, "ACL file reloaded by %s", buf_cstr(&r->author));
     }
-    buf_done(&l.names);
+    buf_done(&l.users);
     buf_done(&why);
 }
 
@@ -237,7 +248,7 @@ static void reset_directives(struct shared_request *r, struct buf *error)
     for (const struct bytes *name = r->words->argv; name < end && !error->n; name++) {
         const struct config_row *row = shareable_row(config, *name);
         if (strcmp(row->name, "requirepass") == 0 && changes_password(r->driver, row, config_origin(config, row).value))
-            write_entry(r->driver, KEY_USER, BYTES("default"), SHARED_RESET, BYTES(""));
+            reset_user(r->driver, BYTES("default"));
         write_entry(r->driver, KEY_DIRECTIVE, bytes_of_str(row->name), SHARED_RESET, BYTES(""));
     }
 }
@@ -288,8 +299,9 @@ static void evaluate(struct shared_request *r, struct buf *error)
     case SHARED_ACL_LOAD:
         load_users(r, error);
         break;
-    case SHARED_ACL_SAVE:
-        write_entry(r->driver, KEY_SAVE, BYTES(""), SHARED_VALUE, r->words->argv[0]);
+    case SHARED_SAVE_USERS:
+        write_entry(r->driver, KEY_SAVE, BYTES(""), SHARED_VALUE,
+                    bytes_of(&(uint64_t){ htole64((uint64_t)r->made_at) }, sizeof(uint64_t)));
         break;
     case SHARED_NO_CHANGE:
         break;
@@ -305,12 +317,21 @@ void requests_begin(struct shared_driver *d)
     driver_give(d, (struct shared_event){ .kind = SHARED_BEGIN, .until = first->until });
 }
 
+/* A node that has missed a save of the users repeats it only when it is current. */
+static bool needs_recent_files(const struct shared_request *r)
+{
+    return r->verb == SHARED_ACL_RESET || r->verb == SHARED_ACL_LOAD || r->verb == SHARED_CONFIG_RESET;
+}
+
 /* The batch is limited, so that it does not stall other clients. */
 void requests_evaluate(struct shared_driver *d)
 {
     enum { BATCH_MAX = 64 };
     for (int i = 0; i < BATCH_MAX && !list_empty(&d->waiting); i++) {
-        struct shared_request *r = LIST_ITEM(list_pop_front(&d->waiting), struct shared_request, in_queue);
+        struct shared_request *r = LIST_ITEM(list_first(&d->waiting), struct shared_request, in_queue);
+        if (needs_recent_files(r) && !driver_is_current(d))
+            return; /* It begins another change. */
+        list_remove(&r->in_queue);
         list_push_back(&d->written, &r->in_queue);
         struct buf error = BUF_INIT(BUF_UNLIMITED);
         (void)buf_append_str(&r->reply, "+OK\r\n");
@@ -387,6 +408,7 @@ struct shared_request *shared_request_new(struct node *node, enum shared_verb ve
     struct shared_request *r = mem_zalloc(sizeof(*r));
     r->driver = node->shared;
     r->verb = verb;
+    r->made_at = io_now_wall(node_io(node)) / 1000;
     r->words = kept_new(n, words, NULL);
     r->user_before = r->author = r->reply = BUF_INIT(BUF_UNLIMITED);
     const struct acl_user *user = verb == SHARED_ACL_SETUSER ? acl_find(node_acl(node), words[0]) : NULL;
@@ -402,8 +424,8 @@ void shared_request_submit(struct shared_request *r, const struct client *author
     r->done = done;
     r->ctx = ctx;
     msec_t timeout = node_options(r->driver->node)->gateway.timeout_ms;
-    r->until =
-        driver_now(r->driver) + (r->wait ? timeout : (timeout / 2) + 1); /* A transaction's gateway is waiting. */
+    bool gateway_waits = !r->wait && !client_is_gateway(author); /* for the reply to a transaction */
+    r->until = driver_now(r->driver) + (gateway_waits ? (timeout / 2) + 1 : timeout);
     list_push_back(&r->driver->waiting, &r->in_queue);
 }
 
@@ -448,18 +470,6 @@ void shared_driver_call(struct call *c, enum shared_verb verb, int n, const stru
     shared_request_submit(w->request, c->client, reply_to_call, w);
 }
 
-void shared_driver_record_save(const struct client *author)
-{
-    struct node *node = author->node;
-    if (!shared_driver_is_active(node) || !node_options(node)->client.aclfile[0])
-        return;
-    struct buf time = BUF_INIT(BUF_UNLIMITED);
-    frame_put_number(&time, (uint64_t)(io_now_wall(node_io(node)) / 1000));
-    const struct bytes word = buf_bytes(&time);
-    shared_request_submit(shared_request_new(node, SHARED_ACL_SAVE, 1, &word), author, NULL, NULL);
-    buf_done(&time);
-}
-
 static enum shared_verb classify_config_set(const struct config *config, int argc, const struct bytes *argv)
 {
     bool shares = false;
@@ -485,6 +495,10 @@ enum shared_verb shared_driver_classify(struct node *node, const struct command_
         return SHARED_ACL_SETUSER;
     if (strcmp(cmd->full_name, "acl|deluser") == 0)
         return SHARED_ACL_DELUSER;
-    bool loads = strcmp(cmd->full_name, "acl|load") == 0 && node_options(node)->client.aclfile[0];
-    return loads ? SHARED_ACL_LOAD : SHARED_NO_CHANGE;
+    bool has_aclfile = node_options(node)->client.aclfile[0];
+    if (strcmp(cmd->full_name, "acl|load") == 0 && has_aclfile)
+        return SHARED_ACL_LOAD;
+    bool saves = has_aclfile ? strcmp(cmd->full_name, "acl|save") == 0
+                             : strcmp(cmd->full_name, "config|rewrite") == 0 && config_file(node_config(node));
+    return saves ? SHARED_SAVE_USERS : SHARED_NO_CHANGE;
 }

@@ -45,7 +45,7 @@ enum shared_verb {
     SHARED_ACL_DELUSER,
     SHARED_ACL_RESET,
     SHARED_ACL_LOAD,
-    SHARED_ACL_SAVE, /* only for shared_driver_record_save */
+    SHARED_SAVE_USERS, /* This only records ACL SAVE or CONFIG REWRITE, which must also run on all reachable nodes. */
 };
 
 bool shared_driver_is_active(struct node *);
@@ -53,10 +53,8 @@ enum shared_verb shared_driver_classify(struct node *, const struct command_entr
                                         const struct bytes *argv);
 /* Suspends the call until the change has ended, and replies. `words` follow the subcommand. */
 void shared_driver_call(struct call *, enum shared_verb, int n, const struct bytes *words);
-/* Call this before ACL SAVE is sent to all nodes. Those that miss it then save when they catch up. */
-void shared_driver_record_save(const struct client *author);
 
-/* shared_driver_call in steps, for a command that a transaction is going to run on this master. */
+/* shared_driver_call in steps, for a command that also runs outside of the table, as in a transaction. */
 struct shared_request *shared_request_new(struct node *, enum shared_verb, int n, const struct bytes *words);
 /* `done` gets the reply in RESP, and frees the request. It is never called from here. */
 void shared_request_submit(struct shared_request *, const struct client *author,

@@ -89,12 +89,13 @@ void table_file_save(struct shared_driver *d, struct bytes bytes, bool appends)
     s->job = job_start(node_io(d->node), &queue, write_file, on_written, s);
 }
 
-void table_file_abandon_save(struct shared_driver *d)
+bool table_file_await_save(struct shared_driver *d)
 {
-    if (d->save && !job_wait(d->save->job, ABANDON_MS))
-        job_cancel(d->save->job, free_save);
+    if (!d->save || job_wait(d->save->job, ABANDON_MS))
+        return true;
+    job_cancel(d->save->job, free_save);
     d->save = NULL;
-    d->save_error = 0;
+    return false;
 }
 
 /* Changes that are made without a secret do not reach the table, so it must not return with the next secret. */

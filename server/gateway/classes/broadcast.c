@@ -218,6 +218,48 @@ static bool asks_about_clients(const struct call *c)
     return c->argc == 1;
 }
 
+/* A save of the users is first recorded in the shared table, so that a node that misses it saves later. */
+struct saving_wait {
+    struct fanout_wait base;
+    struct shared_request *record;
+};
+
+static void release_saving(struct wait *w)
+{
+    shared_request_free(((struct saving_wait *)w)->record);
+    fanout_wait_release(w);
+}
+
+static void on_recorded(void *wait, struct bytes reply)
+{
+    struct saving_wait *s = wait;
+    struct wait *w = wait;
+    shared_request_free(s->record);
+    s->record = NULL;
+    if (token_is_error(reply)) {
+        classes_reply(w, reply);
+        return;
+    }
+    const struct fanout_request r = {
+        .argc = w->request->argc,
+        .argv = w->request->argv,
+        .note = NOTE_RUN,
+        .timeout_ms = node_options(w->client->node)->gateway.timeout_ms,
+        .done = on_done,
+    };
+    s->base.fanout = fanout_start(w->client, &r);
+}
+
+static void begin_saving(struct call *c)
+{
+    static const struct wait_kind kind = {
+        .size = sizeof(struct saving_wait), .retries = true, .survives_eof = true, .release = release_saving
+    };
+    struct saving_wait *s = wait_in_call(c, &kind);
+    s->record = shared_request_new(c->node, SHARED_SAVE_USERS, 0, c->argv);
+    shared_request_submit(s->record, c->client, on_recorded, s);
+}
+
 void broadcast_begin(struct call *c)
 {
     static const struct wait_kind for_nodes = {
@@ -227,13 +269,15 @@ void broadcast_begin(struct call *c)
     if (is_named(c->cmd, "config|set") && rejects_directives(c))
         return;
     enum shared_verb verb = shared_driver_classify(c->node, c->cmd, c->argc, c->argv);
+    if (verb == SHARED_SAVE_USERS) {
+        begin_saving(c);
+        return;
+    }
     if (verb != SHARED_NO_CHANGE) {
         shared_driver_call(c, verb, c->argc - 2, c->argv + 2);
         c->client->wait->shown = c->redacted ? shown_request(c) : NULL;
         return;
     }
-    if (is_named(c->cmd, "acl|save"))
-        shared_driver_record_save(c->client);
     struct fanout_request r = {
         .argc = c->argc,
         .argv = c->argv,

@@ -67,17 +67,18 @@ struct sharing {
 bool sharing_takes_from_exec(struct node *node, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     enum shared_verb verb = shared_driver_classify(node, cmd, argc, argv);
-    return verb != SHARED_NO_CHANGE && verb != SHARED_CONFIG_SET_MIXED;
+    return verb != SHARED_NO_CHANGE && verb != SHARED_CONFIG_SET_MIXED && verb != SHARED_SAVE_USERS;
 }
 
-static bool is_taken(void *node, const struct command_entry *cmd, int argc, const struct bytes *argv)
+static bool changes_table(void *node, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    return sharing_takes_from_exec(node, cmd, argc, argv);
+    enum shared_verb verb = shared_driver_classify(node, cmd, argc, argv);
+    return verb != SHARED_NO_CHANGE && verb != SHARED_CONFIG_SET_MIXED;
 }
 
 bool sharing_concerns(struct client *c)
 {
-    return shared_driver_runs(c->node->shared) && multi_any(c, is_taken, c->node);
+    return shared_driver_runs(c->node->shared) && multi_any(c, changes_table, c->node);
 }
 
 struct sharing *sharing_new(struct client *c)
@@ -91,7 +92,7 @@ struct sharing *sharing_new(struct client *c)
         const struct kept *k = multi_at(c, i, &cmd);
         struct shared_command *command = &s->commands[s->n++];
         *command = (struct shared_command){ .sharing = s, .reply = BUF_INIT(BUF_UNLIMITED) };
-        if (sharing_takes_from_exec(c->node, cmd, k->argc, k->argv))
+        if (changes_table(c->node, cmd, k->argc, k->argv))
             command->request = shared_request_new(c->node, shared_driver_classify(c->node, cmd, k->argc, k->argv),
                                                   k->argc - 2, k->argv + 2);
     }

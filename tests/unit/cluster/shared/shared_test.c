@@ -29,9 +29,9 @@ struct solo {
     msec_t now;
 };
 
-static bool in_files(void *solo, struct bytes key)
+static struct bytes in_files(void *solo, struct bytes key)
 {
-    return ((struct solo *)solo)->files_have_all;
+    return ((struct solo *)solo)->files_have_all ? BYTES("on") : BYTES("");
 }
 
 /* Returns whether the step has an action of that kind. */
