@@ -304,6 +304,23 @@ def test_wait_does_not_limit_the_load_of_the_named_node(command):
         assert node.cmd("DBSIZE") == 6000
 
 
+def test_wait_does_not_limit_the_loads_of_the_nodes_that_create_lists():
+    """A script may run the command at every start. The second node loads fewer bytes than the first, but for longer."""
+    with Cluster(2, args=["--rdbcompression", "no"]) as c:
+        command = ["create", *(node.address for node in c.nodes), "--replicas", 0]
+        slots(*command)
+        for node, tag, size, delay in zip(c.nodes, ("{b}", "{a}"), (2000, 1000), (1000, 2500)):
+            assert node.cmd("DEBUG", "POPULATE", 3000, tag, size) == node.cmd("SAVE") == b"OK"
+            node.stop()
+            node.args += ["--key-load-delay", str(delay), "--loading-process-events-interval-bytes", "1024"]
+        for node in c.nodes:
+            node.start(wait=False)
+        for node in c.nodes:
+            wait_until(lambda node=node: not is_refused(node.port), 30)
+        slots(*command, "--wait", 2)
+        assert [node.cmd("DBSIZE") for node in c.nodes] == [3000, 3000]
+
+
 def test_wait_does_not_limit_a_snapshot_that_a_backup_waits_for(start, tmp_path):
     server = start(["--snapshot-method", "walk", "--rdb-key-save-delay", 1000])
     with server.raw() as c:

@@ -122,7 +122,7 @@ static const char help_create[] =
     "Options:\n"
     "      --replicas N          Replicas per master (default: 1, but 0 for three nodes without strong mode or\n"
     "                            cluster-voter).\n"
-    "      --wait SECONDS        Time limit for each step, such as the first sync of the replicas (default: 60).\n"
+    "      --wait SECONDS        Time limit for each step; it restarts while data is loaded or copied (default: 60).\n"
     DRY_RUN_HELP;
 
 static const char help_status[] =

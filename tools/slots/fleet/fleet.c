@@ -131,11 +131,9 @@ struct member *fleet_dial(struct fleet *f, const char *address, double seconds)
     memcpy(m->given_host, to.host, sizeof(m->given_host));
     m->given_port = to.port;
     set_address(m, to.host, to.port);
-    double end = progress_now() + seconds;
-    struct work_watch watch = { 0 };
-    for (member_probe(m); !m->reachable && !m->refuses && progress_now() < end && fleet_continues(f); member_probe(m)) {
-        if (seconds >= f->o->wait_s && fleet_work_advances(f, &watch))
-            end = progress_now() + seconds;
+    struct member_watch watch = { 0 };
+    for (member_probe(m); !m->reachable && !m->refuses && member_silence(m, &watch) < seconds && fleet_continues(f);
+         member_probe(m)) {
         progress_waiting(m->error);
         progress_sleep(0.1);
     }

@@ -163,7 +163,8 @@ const char *fleet_error(const struct fleet *); /* NULL if there is none */
 
 /* Connects to the node that the options name, which becomes members[0], and discovers the others. */
 bool fleet_open(struct fleet *);
-/* Connects to a node that need not be in the cluster, trying for `seconds`. It returns NULL on failure. */
+/* Connects to a node that need not be in the cluster. It tries for `seconds`, which begin again whenever the node's
+ * load advances, and returns NULL on failure. */
 struct member *fleet_dial(struct fleet *, const char *address, double seconds);
 void fleet_refresh(struct fleet *);
 /* Takes the member. It returns the one that the fleet has for this ID, or NULL if the fleet is full. */
@@ -208,6 +209,12 @@ struct work_watch {
 void member_note_work(struct member *); /* reads its `info` */
 /* Returns true if a counter has reached a new maximum. A full sync that keeps starting over stops counting. */
 bool fleet_work_advances(const struct fleet *, struct work_watch *);
+
+struct member_watch {
+    double highest[WORK_KINDS], advanced_at; /* Zero them before a wait. */
+};
+/* Returns the seconds since a counter of this member last reached a new maximum, or else since the first call. */
+double member_silence(const struct member *, struct member_watch *);
 
 /* ---- checks.c ---- */
 

@@ -112,11 +112,14 @@ bool member_do(struct member *m, const char *format, ...)
 {
     struct reply *r;
     SEND_AND_READ(m, format, r);
-    double end = progress_now() + FLEET_TIMEOUT_S;
-    while (!r && m->c && m->replica && member_replied(m, "LOADING") && progress_now() < end &&
-           fleet_continues(m->fleet)) {
+    struct member_watch watch = { 0 };
+    while (!r && m->c && m->replica && member_replied(m, "LOADING") &&
+           member_silence(m, &watch) < m->fleet->o->wait_s && fleet_continues(m->fleet)) {
         progress_waiting(m->error);
         progress_sleep(0.05);
+        if (!member_update_info(m))
+            return false;
+        member_note_work(m);
         SEND_AND_READ(m, format, r);
     }
     return discard(r) || member_failed(m);

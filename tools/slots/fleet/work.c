@@ -39,3 +39,11 @@ bool fleet_work_advances(const struct fleet *f, struct work_watch *w)
         advances |= raise_to(w->of_members[i], f->members[i]->work);
     return advances;
 }
+
+double member_silence(const struct member *m, struct member_watch *w)
+{
+    double now = progress_now();
+    if (raise_to(w->highest, m->work) || w->advanced_at == 0)
+        w->advanced_at = now;
+    return now - w->advanced_at;
+}

@@ -9,9 +9,8 @@
 
 bool join_dial(struct fleet *f, double seconds, struct member *ret_nodes[])
 {
-    double end = progress_now() + seconds;
     for (int i = 0; i < f->o->nodes_n; i++) {
-        struct member *m = ret_nodes[i] = fleet_dial(f, f->o->nodes[i], end - progress_now());
+        struct member *m = ret_nodes[i] = fleet_dial(f, f->o->nodes[i], seconds);
         if (!m)
             return false;
         if (m->named)

@@ -8,7 +8,7 @@
 #define JOIN_NEEDS_EMPTY   "Check the address, or start a new node in an empty directory"
 #define JOIN_NEEDS_REMOVAL "Check the address, or take the node out of that cluster with 'ouro-slots remove'"
 
-/* Connects to the nodes that the command line lists and marks them as `named`. */
+/* Connects to the nodes that the command line lists and marks them as `named`. Each one gets `seconds`. */
 bool join_dial(struct fleet *, double seconds, struct member *ret_nodes[]);
 /* Fails unless each node that is not among the first `members` is empty and alone. It marks them as `outside`. */
 bool join_admit(struct fleet *, int members);

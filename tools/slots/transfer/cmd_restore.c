@@ -3,6 +3,7 @@
  * Each step reads the files again, so memory does not grow with the number of keys. A key that already has the right
  * value is not a conflict, which lets an interrupted restore run again without any saved state. */
 #include <inttypes.h>
+#include <math.h>
 #include <sys/param.h>
 
 #include "archive.h"
@@ -395,12 +396,17 @@ static bool owns_mark(const struct restore *r)
 /* Servers free large values in the background, and those count toward maxmemory until then. */
 static bool await_freed_memory(struct fleet *f)
 {
-    for (double end = progress_now() + f->o->wait_s; masters_update_info(f) && fleet_continues(f);) {
-        bool is_freeing = false;
+    for (double lowest = INFINITY, end = 0; masters_update_info(f) && fleet_continues(f);) {
+        double used = 0; /* by the masters that are still freeing memory */
         EACH_MASTER(f, m) {
-            is_freeing |= info_number(m->info, "maxmemory") > 0 && info_number(m->info, "lazyfree_pending_objects") > 0;
+            if (info_number(m->info, "maxmemory") > 0 && info_number(m->info, "lazyfree_pending_objects") > 0)
+                used += info_number(m->info, "used_memory");
         }
-        if (!is_freeing || progress_now() > end)
+        if (used < lowest) {
+            lowest = used;
+            end = progress_now() + f->o->wait_s;
+        }
+        if (used <= 0 || progress_now() > end)
             return true;
         progress_waiting("freeing the memory of the deleted keys");
         progress_sleep(0.05);

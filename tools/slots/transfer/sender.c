@@ -252,14 +252,16 @@ static void requeue(struct sender *s)
 
 bool sender_drain(struct sender *s)
 {
-    double start = progress_now();
+    double slept = 0; /* The wait for the masters does not count, because it may include a load. */
     for (int round = 0; exchange(s) && s->rejected; round++) {
         s->rejected = false;
-        if (round && progress_now() - start > s->f->o->wait_s)
+        if (round && slept > s->f->o->wait_s)
             return fleet_fail(s->f, "gave up after %d s: %s", s->f->o->wait_s, s->rejection);
         if (round)
             progress_waiting(s->rejection);
-        progress_sleep(round < 20 ? 0.01 * round : 0.2);
+        double pause = round < 20 ? 0.01 * round : 0.2;
+        progress_sleep(pause);
+        slept += pause;
         if (fleet_wait(s->f, s->f->o->wait_s, masters_serve, NULL))
             requeue(s);
     }
