@@ -56,6 +56,13 @@ static uint64_t total_dirty(const struct saving *s)
     return ks_stats(node_keyspace(s->node))->dirty;
 }
 
+/* Returns the count of changes that a snapshot has if it begins now. */
+static uint64_t take_changes(struct saving *s)
+{
+    ks_stats(node_keyspace(s->node))->dirty_hidden = 0;
+    return total_dirty(s);
+}
+
 /* ---- parts of a request ---- */
 
 const char *saving_path(const struct saving *s)
@@ -181,7 +188,7 @@ int saving_now(struct saving *s)
     int r = snapshot_save_now(node_keyspace(s->node), &req, &result);
     saving_note(s->node, "SAVE", &result);
     if (r == 0)
-        note_saved(s, total_dirty(s));
+        note_saved(s, take_changes(s));
     return r;
 }
 
@@ -224,7 +231,7 @@ int saving_background(struct saving *s, enum snapshot_purpose purpose, int versi
     req.ctx = s;
     s->saves++;
     s->last_try = now_ms();
-    uint64_t dirty = total_dirty(s);
+    uint64_t dirty = take_changes(s);
     int r = snapshot_start(s->snapshots, &req);
     if (r < 0) {
         log_warning("Can't save in background: fork: %s", strerror(-r));
@@ -261,9 +268,11 @@ static bool may_try(const struct saving *s)
     return s->last_ok || now_ms() - s->last_try > RETRY_MS;
 }
 
+/* The keys of a running import do not count. They are still on the source, and a restart discards a partial copy. */
 static bool point_is_due(const struct saving *s, const struct save_point *p)
 {
-    return total_dirty(s) - s->saved_dirty >= (uint64_t)p->changes && (now_ms() - s->last_save) / 1000 >= p->seconds;
+    uint64_t needed = (uint64_t)p->changes + ks_stats(node_keyspace(s->node))->dirty_hidden;
+    return total_dirty(s) - s->saved_dirty >= needed && (now_ms() - s->last_save) / 1000 >= p->seconds;
 }
 
 static void save_if_due(void *ctx)
@@ -325,7 +334,7 @@ void saving_flushed(struct saving *s)
 
 void saving_loaded(struct saving *s)
 {
-    s->saved_dirty = total_dirty(s);
+    s->saved_dirty = take_changes(s);
 }
 
 bool saving_is_due_at_shutdown(const struct saving *s, unsigned flags)

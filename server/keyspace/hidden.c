@@ -24,8 +24,10 @@ void ks_hide_slots(struct keyspace *ks, const uint8_t *slots)
     for (unsigned i = 0; i < MAP_BYTES; i++) {
         any |= slots[i] != 0;
         ks->hidden_or_locked[i] = slots[i] | ks->locked[i];
-        for (unsigned shown = ks->hidden ? ks->hidden[i] & ~slots[i] : 0; shown; shown &= shown - 1)
+        for (unsigned shown = ks->hidden ? ks->hidden[i] & ~slots[i] : 0; shown; shown &= shown - 1) {
             reveal(ks, i * 8 + (unsigned)__builtin_ctz(shown));
+            ks->stats.dirty_hidden = 0;
+        }
     }
     mem_free(ks->hidden);
     ks->hidden = any ? mem_dup(slots, MAP_BYTES) : NULL;

@@ -100,7 +100,8 @@ struct ks_stats {
     uint64_t lazyfreed;
     uint64_t defrag_hits, defrag_misses;         /* allocations that moved, and that stayed */
     uint64_t defrag_key_hits, defrag_key_misses; /* the same for keys */
-    uint64_t dirty; /* changes since start, for rdb_changes_since_last_save and effects */
+    uint64_t dirty;        /* changes since start, for rdb_changes_since_last_save and effects */
+    uint64_t dirty_hidden; /* those in hidden slots, since a snapshot began or a slot became visible */
 };
 
 struct keyspace *ks_new(int databases, const struct ks_config *borrowed, const struct ks_hooks *copied);
@@ -273,6 +274,7 @@ struct ks_known *ks_known(struct keyspace *);
 
 /* ---- announcing ---- */
 void ks_changed(struct db *, struct bytes key, enum notify_class, const char *event); /* touched + notify + dirty++ */
+void ks_count_changes(struct keyspace *, struct bytes key, uint64_t n);
 void ks_notify(struct db *, struct bytes key, enum notify_class, const char *event);  /* event only */
 void ks_touched(struct db *, struct bytes key);                                       /* watch/tracking only */
 

@@ -92,11 +92,18 @@ static void huge_sample(struct db *db, struct bytes key)
     ks_huge_note_key(db, key);
 }
 
+void ks_count_changes(struct keyspace *ks, struct bytes key, uint64_t n)
+{
+    ks->stats.dirty += n;
+    if (__builtin_expect(ks->hidden != NULL, 0) && ks_key_is_hidden(ks, key))
+        ks->stats.dirty_hidden += n;
+}
+
 void ks_changed(struct db *db, struct bytes key, enum notify_class class, const char *event)
 {
     ASSERT(!WITH_CHECKS || !walk_find_unsaved(db, key));
     ks_touched(db, key);
     ks_notify(db, key, class, event);
-    db->ks->stats.dirty++;
+    ks_count_changes(db->ks, key, 1);
     huge_sample(db, key);
 }

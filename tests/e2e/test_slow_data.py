@@ -365,6 +365,33 @@ def test_resharding_writes_in_proportion_to_what_moves():
     assert ratio < 4
 
 
+def test_save_points_ignore_the_keys_of_a_running_import():
+    with migration_harness.make_cluster([None] * 4, 2, args=SAVES) as c:
+        source, target, _, replica = c.nodes
+
+        def saves():
+            return [int(node.info("persistence")["rdb_saves"]) for node in (target, replica)]
+
+        def changes():
+            return int(replica.info("persistence")["rdb_changes_since_last_save"])
+
+        def await_changes(more):
+            wanted = changes() + more
+            wait_until(lambda: changes() >= wanted or saves() != before, 60)
+
+        source.cmd("DEBUG", "POPULATE", 100_000, "{b}", 100)
+        migration_harness.start(source, target, rate=100_000)
+        before = saves()
+        await_changes(100)
+        for node in target, replica:
+            node.config_set("save", "1 10")
+        assert source.cmd("SADD", "{b}set", *range(100)) == 100
+        await_changes(2000)
+        assert saves() == before
+        assert target.cmd("SADD", "{a}", *range(10)) == 10     # The node's own keys still count.
+        wait_until(lambda: saves() == [count + 1 for count in before], 30)
+
+
 def test_the_snapshot_after_an_import_waits_for_the_next_import():
     with migration_harness.make_cluster([None] * 2, 2, args=SAVES) as c:
         source, target = c.nodes

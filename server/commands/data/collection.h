@@ -40,7 +40,8 @@ static inline void changed_elements(struct call *c, struct bytes key, enum notif
                                     const char *event, uint64_t n)
 {
     ks_changed(c->db, key, class, event);
-    ks_stats(c->ks)->dirty += n - 1;
+    if (n > 1)
+        ks_count_changes(c->ks, key, n - 1);
 }
 
 /* The collection has lost its last element: the key goes, its "del" event comes after the one of
