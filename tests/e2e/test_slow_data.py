@@ -365,6 +365,17 @@ def test_resharding_writes_in_proportion_to_what_moves():
     assert ratio < 4
 
 
+def test_remove_replaces_a_snapshot_that_is_still_running():
+    with migration_harness.make_cluster([None] * 2, 2, args=[*SAVES, "--snapshot-method", "fork"]) as c:
+        gone, target = c.nodes
+        gone.cmd("DEBUG", "POPULATE", 100, "{b}")
+        gone.config_set("rdb-key-save-delay", 60_000)
+        gone.cmd("BGSAVE")
+        assert "old keys" not in slots("remove", target.address, gone.address, "--shard", "--settle", 0)
+        with open(gone.dir + "/dump.rdb", "rb") as f:
+            assert b"{b}" not in f.read()
+
+
 def test_save_points_ignore_the_keys_of_a_running_import():
     with migration_harness.make_cluster([None] * 4, 2, args=SAVES) as c:
         source, target, _, replica = c.nodes

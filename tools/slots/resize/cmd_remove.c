@@ -228,6 +228,22 @@ static bool settle(struct fleet *f, bool of_remaining_shards)
     return true;
 }
 
+/* A running snapshot may have the old keys, and SAVE fails until it has ended. */
+static bool save_again(struct member *m)
+{
+    for (struct member_watch watch = { 0 }; fleet_continues(m->fleet); progress_sleep(0.1)) {
+        struct reply *r = member_ask(m, "INFO persistence");
+        bool is_saving = r && info_is(r->str, "rdb_bgsave_in_progress", "1");
+        m->work[WORK_SAVE] = is_saving ? info_number(r->str, "current_save_keys_processed") : 0;
+        reply_free(r);
+        if (!is_saving || member_silence(m, &watch) > m->fleet->o->wait_s)
+            break;
+        (void)fleet_pending(m->fleet, "%s is still saving a snapshot", m->address);
+        progress_waiting(m->fleet->pending);
+    }
+    return member_try(m, "SAVE");
+}
+
 /* A node that restarts from an old snapshot claims the slots of its keys. With save points, the node would replace that
  * file when it stops, so saving now only covers a crash. An operator may want to keep any other snapshot. */
 static void retire_snapshot(struct member *m)
@@ -238,7 +254,7 @@ static void retire_snapshot(struct member *m)
     bool has_save_points = r && reply_text(r, "save")[0];
     reply_free(r);
     bool has_snapshot = info_number(m->info, "rdb_saves") > 0 || info_number(m->info, "rdb_last_load_keys_loaded") > 0;
-    if (has_save_points ? !member_try(m, "SAVE") : has_snapshot)
+    if (has_save_points ? !save_again(m) : has_snapshot)
         progress_warn("%s may have a snapshot with old keys; move that file away before the node restarts", m->address);
 }
 
