@@ -165,6 +165,7 @@ static enum lineage_verdict judge_fork(const struct lineage *master, const struc
     *loss = (struct lineage_loss){
         .at = m->at,
         .wrote_since = wrote_after(master, m, m->end),
+        .is_tail = is_tail,
         .may_expire = is_tail && m->tail == LINEAGE_TAIL_PENDING,
         .bytes = bytes_after(replica, shared),
     };

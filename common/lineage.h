@@ -92,7 +92,8 @@ enum lineage_verdict {
 struct lineage_loss {
     int64_t at;       /* when the master began to serve without the data */
     bool wrote_since; /* the master may have accepted writes since then */
-    bool may_expire;  /* it is a tail, so the verdict becomes LINEAGE_OVERTAKEN when the master has served */
+    bool is_tail;     /* the master lacks at most the replica's last LINEAGE_TAIL_MS of writes */
+    bool may_expire;  /* it is a tail, and the verdict becomes LINEAGE_OVERTAKEN when the master has served */
     bool outweighed;  /* the master has since served much more than it lacks */
     bool outlasted;   /* the replica's writes followed a promotion beside which the master wrote more */
     int64_t bytes;    /* of the stream; 0 if the lineages share no segment */

@@ -201,6 +201,12 @@ static enum lineage_verdict judge_master(struct repl *r, struct lineage_loss *re
     return lineage_judge(&l->report.lineage, &ours, ret_loss);
 }
 
+/* In a cluster, a failover ends the guard within seconds, unless the operator has reserved that decision. */
+static bool may_end_early(const struct repl *r, const struct lineage_loss *loss)
+{
+    return loss->is_tail && !r->env.node_id.n;
+}
+
 /* A master that loses data again gives the operator the whole time again. */
 static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
 {
@@ -217,9 +223,10 @@ static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
                           LINEAGE_RESUME_MS / SECOND_MS);
     repl_trace(r, REPL_WARNING,
                "Full sync refused, our %llu keys are kept: %s. To copy the master anyway, run %s again. To keep this "
-               "data, promote this node. Without a decision, the full sync starts in %lld s.",
+               "data, promote this node. Without a decision, the full sync starts in %lld s%s.",
                (unsigned long long)r->env.keys, l->guard_text, r->env.node_id.n ? "CLUSTER REPLICATE" : "REPLICAOF",
-               (long long)(r->config.guard_ms / SECOND_MS));
+               (long long)(r->config.guard_ms / SECOND_MS),
+               may_end_early(r, loss) ? ", or when the master has written twice as much as it lacks" : "");
 }
 
 static void stop_guarding(struct link *l)
@@ -235,11 +242,16 @@ static bool master_is_syncing(const struct link *l)
     return l->master_is_replica && (of->n == 0 || of->v[of->n - 1].how != LINEAGE_OPEN);
 }
 
-/* A failover would discard more than it saves, and a refusal would leave the new writes without a copy. An old loss
- * causes no failover, and a running guard has promised the operator time, so both are kept. */
-static bool arrives_too_late(const struct link *l, const struct lineage_loss *loss)
+/* A failover would discard more than it saves, and a refusal would leave the new writes without a copy. More than a
+ * tail is still kept for the operator if the loss is old or a running guard has promised the time. */
+static bool is_not_worth_guarding(const struct repl *r, const struct lineage_loss *loss)
 {
-    return loss->outweighed && l->guard_since < 0 && l->report.wall - loss->at <= RESTART_RECENT_MS;
+    const struct link *l = &r->link;
+    if (!loss->outweighed)
+        return false;
+    if (l->guard_since >= 0)
+        return may_end_early(r, loss);
+    return loss->is_tail || l->report.wall - loss->at <= RESTART_RECENT_MS;
 }
 
 /* FAILOVER accepts the data that its target had then, but not a loss before the full sync has ended. */
@@ -259,7 +271,7 @@ bool guard_refuses(struct repl *r)
     recheck_handover(l);
     enum lineage_verdict verdict = judge_master(r, &loss);
     l->tail_checked_at = 0;
-    if (verdict == LINEAGE_LOST && arrives_too_late(l, &loss))
+    if (verdict == LINEAGE_LOST && is_not_worth_guarding(r, &loss))
         verdict = LINEAGE_OVERTAKEN;
     if (verdict == LINEAGE_OVERTAKEN)
         repl_trace(r, REPL_WARNING, "Master %s has resumed service without the last %lld bytes of writes that this "

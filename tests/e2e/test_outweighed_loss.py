@@ -122,3 +122,23 @@ def test_a_delayed_failover_is_called_off_and_the_operator_can_still_order_it():
         assert master.cmd("EXISTS", "{b}new") == 1
         assert replica.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
         wait_until(lambda: replica.cmd("EXISTS", "{b}lost") == 1, 30)
+
+
+@pytest.mark.parametrize("is_tail", [True, False], ids=["a tail", "more than a tail"])
+def test_a_refusal_ends_early_only_for_a_tail(start, is_tail):
+    master, replica = pair(start, SNAPSHOTS)
+    assert run(master, "SET", "{b}saved", 1) == run(master, "SAVE") == b"OK"
+    assert run(master, "SET", "{b}lost", 1) == b"OK"
+    if not is_tail:
+        keep_writing(master, "{b}lost", 1)
+    caught_up(master, replica)
+    kill(master)
+    master.start()
+    replica.wait_log("Full sync refused")
+    assert ("or when the master has written twice" in replica.log()) == is_tail
+    keep_writing(master, "{b}new", 1000)
+    if is_tail:
+        wait_until(lambda: run(replica, "EXISTS", "{b}new") == 1, 30)
+    else:
+        wait_until(lambda: replica.info("replication")["repl_guard_outweighed"] == "yes", 30)
+        assert run(replica, "EXISTS", "{b}lost", "{b}new") == 1
