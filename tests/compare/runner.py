@@ -34,9 +34,9 @@ class Program:
 
 
 class Runner:
-    def __init__(self, jobs, directory, slow_disk, is_lazy):
+    def __init__(self, jobs, directory, helpers, is_lazy):
         self.pool = concurrent.futures.ThreadPoolExecutor(jobs)
-        self.directory, self.slow_disk, self.starting = directory, slow_disk, threading.Lock()
+        self.directory, self.helpers, self.starting = directory, helpers, threading.Lock()
         self.is_lazy = is_lazy
 
     def play(self, case, program, attempt):
@@ -52,7 +52,7 @@ class Runner:
                 time.sleep(START_INTERVAL_SECONDS)
             try:
                 subprocess.run([*NAMESPACES, sys.executable, pathlib.Path(__file__).with_name("inside.py"), scenario.name, conditions,
-                                program.path, self.slow_disk, logs], stdin=subprocess.DEVNULL, stdout=sys.stderr, timeout=RUN_SECONDS)
+                                program.path, self.helpers, logs], stdin=subprocess.DEVNULL, stdout=sys.stderr, timeout=RUN_SECONDS)
             except subprocess.TimeoutExpired:
                 saved.write_text(json.dumps({"error": "The run did not end within %d seconds." % RUN_SECONDS}))
         return {**json.loads(saved.read_text()), "logs": str(logs)}

@@ -9,26 +9,30 @@ import time
 import uuid
 
 from base import HERE, LOGS, WORK, sh, wait_until_none
+from network import DELAY
 
 DISK_BYTES = 4 << 30    # The image is sparse.
 EXT4_IOC_SHUTDOWN, EXT4_GOING_FLAGS_NOLOGFLUSH = 0x8004587D, 2
 SLOW_DISK = WORK / "slow_disk.so"
 
 
-def build_slow_disk(path):
-    sh("cc", "-O1", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", path, HERE / "slow_disk.c")
+def build_helpers(directory):
+    """Compiles the library that slows down a disk and the program that delays packets."""
+    sh("cc", "-O1", "-D_GNU_SOURCE", "-shared", "-fPIC", "-o", directory / SLOW_DISK.name, HERE / "slow_disk.c")
+    sh("cc", "-O1", "-D_GNU_SOURCE", "-o", directory / DELAY.name, HERE / "delay.c")
 
 
-def prepare_mounts(slow_disk=None):
+def prepare_mounts(helpers=None):
     """Gives the run its own /run. The mount is shared, so that unmounting a disk reaches the nodes' mount namespaces.
 
-    A caller with many runs passes the library from build_slow_disk, which is otherwise built here."""
+    A caller with many runs passes the directory of build_helpers. Otherwise the helpers are built here."""
     sh("mount", "-t", "tmpfs", "-o", "size=100%", "--make-shared", "drill", "/run")
     LOGS.mkdir(parents=True)
-    if slow_disk:
-        shutil.copy(slow_disk, SLOW_DISK)
+    if helpers:
+        for path in SLOW_DISK, DELAY:
+            shutil.copy(helpers / path.name, path)
     else:
-        build_slow_disk(SLOW_DISK)
+        build_helpers(WORK)
 
 
 class Host:

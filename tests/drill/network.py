@@ -10,9 +10,10 @@ import socket
 import struct
 import subprocess
 
-from base import HERE, WORK, sh, spawn
+from base import WORK, sh, spawn
 
 ROUTER = "10.0.255.254"
+DELAY = WORK / "delay"
 ZONES = (1, 2, 3)
 ROUND_TRIP_US = 1000
 MTU = 65000     # Large packets save CPU time.
@@ -29,8 +30,7 @@ def build(hosts, zones=ZONES, round_trip_us=ROUND_TRIP_US):
         pathlib.Path("/proc/sys/net/ipv4", setting).write_text(str(value))
     lines = ["link set lo up"]
     if any(host.zone in zones for host in hosts):
-        sh("cc", "-O1", "-D_GNU_SOURCE", "-o", WORK / "delay", HERE / "delay.c")
-        subprocess.Popen([WORK / "delay", "delay", str(round_trip_us // 2)], stdout=subprocess.PIPE).stdout.read()
+        subprocess.Popen([DELAY, "delay", str(round_trip_us // 2)], stdout=subprocess.PIPE).stdout.read()
         lines += [f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
     for host in hosts:
         lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {host.name}",
