@@ -7,7 +7,7 @@ DEFAULT_TIMEOUT = {"cluster-node-timeout": 15000}
 MIGRATESLOTS = "523000a2"
 
 
-@scenario(Cluster, sample=True)
+@scenario(Cluster, sample=True, only="async")     # In strong mode, the masters wait for the replicas.
 def late_replicas(w):
     """All hosts lose power, and the replicas, which have a little more, boot when the masters have served for 15 seconds."""
     w.power_failure(*w.servers, behind=w.masters)

@@ -284,7 +284,8 @@ def cli_rebalance(w):
 def cli_fix_open_slot(w):
     """A reshard is interrupted with half of a slot's keys moved, the source restarts, and redis-cli closes the slot."""
     w.open_slot(0, w.m1, w.m2)
-    w.move_keys(w.m1, w.m2, w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100))
+    # If the queue moved, a producer could create it again while redis-cli moves the keys back, which fails on any server.
+    w.move_keys(w.m1, w.m2, [key for key in w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100) if key.decode() != w.applications.queue])
     w.restart(w.m1)
     w.expect_recovery("after the restart")
     w.risk(2, [w.m1])   # While redis-cli moves the keys back, a DEL can miss them.

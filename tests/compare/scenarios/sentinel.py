@@ -20,7 +20,7 @@ def quick_reboot(w):
     w.wait(5)
 
 
-@scenario(Sentinel)
+@scenario(Sentinel, only="async")     # In strong mode, the master waits for the replica.
 def late_replica(w):
     """All hosts lose power, and the replica, which has a little more, boots when the master has served for 15 seconds."""
     w.power_failure(*w.members, behind=[w.m1])
