@@ -147,24 +147,31 @@ static bool identifies_node(const char *directive)
     return false;
 }
 
+const struct config_row *broadcast_rejected_directive(struct node *node, const struct command_entry *cmd, int argc,
+                                                      const struct bytes *argv)
+{
+    for (int i = 2; i + 1 < argc && is_named(cmd, "config|set"); i += 2) {
+        const struct config_row *row = config_find(node_config(node), argv[i]);
+        if (row && !(row->flags & CONFIG_IMMUTABLE) && identifies_node(row->name))
+            return row;
+    }
+    return NULL;
+}
+
 static bool rejects_directives(struct call *c)
 {
-    for (int i = 2; i + 1 < c->argc; i += 2) {
-        const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
-        if (!row || (row->flags & CONFIG_IMMUTABLE) || !identifies_node(row->name))
-            continue;
-        if ((row->flags & CONFIG_PROTECTED) &&
-            !gate_protected_ok(c->client, node_options(c->node)->process.enable_protected_configs)) {
-            c->cmd->row->handler(c); /* It fails, as it would on the normal port. */
-            return true;
-        }
+    const struct config_row *row = broadcast_rejected_directive(c->node, c->cmd, c->argc, c->argv);
+    if (!row)
+        return false;
+    if ((row->flags & CONFIG_PROTECTED) &&
+        !gate_protected_ok(c->client, node_options(c->node)->process.enable_protected_configs))
+        c->cmd->row->handler(c); /* It fails, as it would on the normal port. */
+    else
         resp_errorf(c->w,
                     "ERR CONFIG SET failed (possibly related to argument '%s') - it identifies one node, so set "
                     "it on that node's normal port",
                     row->name);
-        return true;
-    }
-    return false;
+    return true;
 }
 
 /* The command's own handler, which knows where the passwords are, does not run on this call. */
@@ -180,7 +187,7 @@ static void hide_secrets(struct call *c)
 
 void gateway_run_own_part(struct call *c)
 {
-    if (is_named(c->cmd, "config|set") && rejects_directives(c))
+    if (rejects_directives(c))
         hide_secrets(c);
     else
         c->cmd->row->handler(c);
@@ -266,7 +273,7 @@ void broadcast_begin(struct call *c)
         .size = sizeof(struct fanout_wait), .retries = true, .survives_eof = true, .release = fanout_wait_release
     };
     hide_secrets(c);
-    if (is_named(c->cmd, "config|set") && rejects_directives(c))
+    if (rejects_directives(c))
         return;
     enum shared_verb verb = shared_driver_classify(c->node, c->cmd, c->argc, c->argv);
     if (verb == SHARED_SAVE_USERS) {

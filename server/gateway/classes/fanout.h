@@ -22,8 +22,8 @@ struct fanout_request {
     enum note note;
     unsigned flags;                                                      /* enum gateway_ask_flags */
     bool (*includes)(struct client *, const struct cluster_node_view *); /* NULL: all nodes */
-    bool one_is_enough; /* The first reply that is not an error ends the fan-out. */
-    msec_t timeout_ms;  /* 0: none. The fan-out never waits for a node that is flagged as failing. */
+    bool one_is_enough;         /* The first reply that is not an error ends the fan-out. */
+    msec_t timeout_ms;          /* 0: none. The fan-out never waits for a node that is flagged as failing. */
     msec_t slotless_timeout_ms; /* if not 0, a shorter timeout for the nodes without slots */
     /* Called once and never inside fanout_start. It must free the fan-out. If this node takes part, it is the first.
      * There are no parts if the slots could not be covered in time. */
@@ -47,3 +47,6 @@ gateway_handler fanout_serve_with_slots;
 /* Appends the client's reply to a command that has run on n >= 1 nodes (broadcast.c). */
 void broadcast_merge(struct node *, const struct command_entry *, const struct kept *request,
                      const struct fanout_part *, size_t n, struct buf *out);
+/* Returns the first directive of a CONFIG SET that the gateway rejects because it identifies one node, or NULL. */
+const struct config_row *broadcast_rejected_directive(struct node *, const struct command_entry *, int argc,
+                                                      const struct bytes *argv);

@@ -131,7 +131,7 @@ static bool has_other_nodes(struct node *node)
 }
 
 /* Stands in for a reply that exceeds the client's limit. The transaction has run then, and its changes must reach the
- * other nodes before the session is closed. An invalid command fails there too. */
+ * other nodes before the session is closed. An invalid command fails there too, unless only the gateway rejects it. */
 static struct buf assume_reply(struct client *c, int n)
 {
     struct buf reply = BUF_INIT(BUF_UNLIMITED);
@@ -142,7 +142,8 @@ static struct buf assume_reply(struct client *c, int n)
         int at;
         bool is_allowed = !(c->flags & CLIENT_RESTRICTED) ||
                           acl_check(c->user, db_id(c->db), cmd, k->argc, k->argv, &at) == ACL_ALLOWED;
-        (void)buf_append_str(&reply, is_allowed ? "+OK\r\n" : "-NOPERM\r\n");
+        bool runs = is_allowed && !broadcast_rejected_directive(c->node, cmd, k->argc, k->argv);
+        (void)buf_append_str(&reply, runs ? "+OK\r\n" : "-ERR\r\n");
     }
     return reply;
 }
