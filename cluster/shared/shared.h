@@ -40,7 +40,7 @@ enum shared_event_kind {
     SHARED_WRITE,         /* edit: a part of the change; only between EVALUATE and the next TICK */
     SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
     SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
-    SHARED_FLUSH,         /* The process is ending, so save what is unsaved. */
+    SHARED_FLUSH,         /* Save what is unsaved now, even just after a failure. */
     SHARED_DETACH,        /* This node has left its cluster, and will adopt the table of the next one. */
 };
 

@@ -90,6 +90,16 @@ def users(node):
     return node.cmd("ACL", "LIST")
 
 
+@contextlib.contextmanager
+def table_blocked(node):
+    """Makes the saves of the table fail. After a failure, the node waits a second before it tries again."""
+    aside = table_file(node).rename(table_file(node).with_name("aside"))
+    table_file(node).mkdir()
+    yield
+    table_file(node).rmdir()
+    aside.rename(table_file(node))
+
+
 def doctor_notices(node, check):
     return any(check in row and (b"pending" in row or b"found" in row) for row in node.cmd("DOCTOR", "CHECKS"))
 
@@ -173,16 +183,26 @@ def test_a_local_change_lasts_until_a_restart_or_the_next_shared_change(three):
     assert [setting(node, "maxmemory-samples") for node in three] == [b"6", b"9", b"6"]
     assert change(replica, "CONFIG", "SET", "maxmemory-samples", 6) == b"OK" and setting(replica, "maxmemory-samples") == b"6"
     replica.config_set("maxmemory-samples", 9)
-    aside = table_file(replica).rename(table_file(replica).with_name("aside"))
-    table_file(replica).mkdir()     # The note of the rewrite stays unsaved until the node stops.
-    assert replica.cmd("CONFIG", "REWRITE") == b"OK"
-    wait_until(lambda: status(replica)["failures"])
-    table_file(replica).rmdir()
-    aside.rename(table_file(replica))
+    with table_blocked(replica):
+        assert replica.cmd("CONFIG", "REWRITE") == b"OK"    # Its note stays unsaved until the node stops.
+        wait_until(lambda: status(replica)["failures"])
     replica.stop()
     replica.start()
     wait_current(*three)
     assert [setting(node, "maxmemory-samples") for node in three] == [b"6"] * 3
+
+
+def test_a_crash_after_a_rewrite_does_not_share_a_local_change():
+    with shared_cluster(nodes=1) as cluster:
+        node = cluster.nodes[0]
+        assert change(node, "CONFIG", "SET", "hz", 11) == b"OK"
+        with table_blocked(node):
+            assert node.cmd("CONFIG", "REWRITE") == b"OK"
+            wait_until(lambda: status(node)["failures"])
+        node.config_set("hz", 12)
+        assert node.cmd("CONFIG", "REWRITE") == b"OK"
+        restart(node)
+        assert setting(node, "hz") == b"11"
 
 
 @pytest.mark.parametrize("gateway", [0, 1], ids=["master", "replica"])
@@ -655,9 +675,13 @@ def test_a_transaction_shares_its_changes_although_its_reply_is_too_large(three)
     assert change(master, "SET", "large", "x" * 600000) == b"OK"
     master.config_set("client-output-buffer-limit", "normal 1mb 0 0")
     with replica.gateway(timeout=40) as c, pytest.raises((Closed, ConnectionError)):
-        c.atomically(["ACL", "SETUSER", "unanswered"], ["CONFIG", "SET", "hz", "bad"], ["GET", "large"], ["GET", "large"])
+        c.atomically(["ACL", "SETUSER", "unanswered"], ["CONFIG", "SET", "hz", "bad"],
+                     ["CONFIG", "SET", "availability-zone", "rejected"], ["CONFIG", "SET", "replica-priority", 77],
+                     ["GET", "large"], ["GET", "large"])
     master.config_set("client-output-buffer-limit", "normal 0 0 0")
     wait_until(lambda: all(b"unanswered" in node.cmd("ACL", "USERS") for node in three), 30)
+    wait_until(lambda: all(setting(node, "replica-priority") == b"77" for node in three), 30)
+    assert [setting(node, "availability-zone") for node in three] == [b""] * 3
 
 
 def wait_for_append_only_file(node):
@@ -704,5 +728,24 @@ def test_a_crash_while_the_append_only_file_is_turned_on_again_loads_no_outdated
         restart(node)
         wait_for_append_only_file(node)
         assert change(node, "INCR", "key") == 2 and change(node, "CONFIG", "SET", "hz", 17) == b"OK"
+        restart(node)
+        assert change(node, "GET", "key") == b"2"
+
+
+def test_a_crash_just_after_the_append_only_file_is_complete_again_loads_it():
+    with shared_cluster(nodes=1, lines=["appendonly yes", "appendfsync always", "save ''"]) as cluster:
+        node = cluster.nodes[0]
+        assert change(node, "CONFIG", "SET", "appendonly", "no") == change(node, "SET", "key", 1) == b"OK"
+        assert node.cmd("CONFIG", "REWRITE") == b"OK"
+        node.config_set("rdb-key-save-delay", 60000000)
+        assert node.cmd("BGSAVE") == b"Background saving started"   # The rewrite has to wait for it.
+        node.config_set("rdb-key-save-delay", 0)
+        assert change(node, "CONFIG", "SET", "appendonly", "yes") == b"OK"
+        with table_blocked(node):
+            assert node.cmd("CONFIG", "REWRITE") == b"OK"
+            wait_until(lambda: status(node)["failures"])
+        assert not isinstance(node.cmd("BGSAVE", "CANCEL"), Error)
+        wait_for_append_only_file(node)
+        assert node.cmd("INCR", "key") == 2
         restart(node)
         assert change(node, "GET", "key") == b"2"

@@ -160,8 +160,10 @@ void apply_check_aof(struct shared_driver *d)
         return;
     d->awaits_aof = false;
     const struct shared_entry *e = find_entry(d, KEY_DIRECTIVE, BYTES("appendonly"));
-    if (e && e->kind == SHARED_VALUE)
-        note_in_effect(d, shareable_row(node_config(d->node), name_in(e->key)), e->key, e->value);
+    if (!e || e->kind != SHARED_VALUE)
+        return;
+    note_in_effect(d, shareable_row(node_config(d->node), name_in(e->key)), e->key, e->value);
+    table_file_flush(d); /* With the old note, a start would ignore the complete file, and then replace it. */
 }
 
 /* Returns false if it has failed, which it reports only if `is_last_try`. At startup, shared_driver_preset has already

@@ -290,11 +290,8 @@ static void end(struct shared_driver *d)
     requests_done(d);
     apply_check_aof(d);
     /* The notes about this node's files must not lag behind them, or the next start would see an edit. */
-    if (table_file_await_save(d)) {
-        driver_give(d, (struct shared_event){ .kind = SHARED_FLUSH });
-        (void)table_file_await_save(d);
-    }
-    d->save_error = 0;
+    table_file_flush(d);
+    table_file_abandon_save(d);
     files_forget_edits(d);
     apply_done(d);
     set_behind(d, false);

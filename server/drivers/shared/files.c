@@ -239,15 +239,23 @@ struct bytes files_value_at_start(const struct shared_entry *e)
     return e->note.n > skip ? bytes_of(e->note.p + skip, e->note.n - skip) : e->value;
 }
 
-static void note_saved(void *driver, const struct shared_entry *e)
+struct rewrite {
+    struct shared_driver *driver;
+    bool has_local_value; /* It has saved a value that differs from the shared one. */
+};
+
+static void note_saved(void *rewrite, const struct shared_entry *e)
 {
-    struct shared_driver *d = driver;
+    struct rewrite *r = rewrite;
+    struct shared_driver *d = r->driver;
     const struct config_row *row = row_of(d, e);
     struct directive_note note;
     if (!row || e->note.n < sizeof(note))
         return;
     memcpy(&note, e->note.p, sizeof(note));
-    note.saved = digest_of(node_config(d->node), row);
+    uint64_t digest = digest_of(node_config(d->node), row);
+    r->has_local_value |= digest != note.saved && !bytes_eq(config_origin(node_config(d->node), row).value, e->value);
+    note.saved = digest;
     struct buf whole = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append(&whole, buf_bytes(&e->note));
     memcpy(whole.p, &note, sizeof(note));
@@ -300,8 +308,11 @@ static void on_rewritten(void *driver)
     struct shared_driver *d = driver;
     if (!node_options(d->node)->client.aclfile[0])
         on_users_saved(d, config_file(node_config(d->node)));
+    struct rewrite r = { .driver = d };
     if (d->runs && shared_is_active(d->machine))
-        shared_table_each(shared_table(d->machine), note_saved, d);
+        shared_table_each(shared_table(d->machine), note_saved, &r);
+    if (r.has_local_value) /* After a crash without the note, that value would count as an edit. */
+        table_file_flush(d);
 }
 
 static void on_acl_file_synced(void *driver, bool loaded)

@@ -96,7 +96,8 @@ void table_file_path(const struct options *, struct buf *ret_path);
 void table_file_read(const char *path, struct shared *, bool logs);
 void table_file_save(struct shared_driver *, struct bytes, bool appends);
 void table_file_retire(struct shared_driver *);
-bool table_file_await_save(struct shared_driver *); /* false if it has taken too long, and was abandoned */
+void table_file_flush(struct shared_driver *); /* blocks until the table is saved, but for at most a few seconds */
+void table_file_abandon_save(struct shared_driver *);
 
 /* apply.c */
 const struct config_row *shareable_row(const struct config *, struct bytes name); /* or NULL */

@@ -10,7 +10,7 @@
 #include "server/io.h"
 #include "server/loop/jobs.h"
 
-enum { FILE_MAX_BYTES = 1 << 30, FILE_MODE = 0600, ABANDON_MS = 2000 };
+enum { FILE_MAX_BYTES = 1 << 30, FILE_MODE = 0600, SAVE_WAIT_MS = 2000 };
 
 struct save {
     struct shared_driver *driver;
@@ -89,13 +89,21 @@ void table_file_save(struct shared_driver *d, struct bytes bytes, bool appends)
     s->job = job_start(node_io(d->node), &queue, write_file, on_written, s);
 }
 
-bool table_file_await_save(struct shared_driver *d)
+void table_file_flush(struct shared_driver *d)
 {
-    if (!d->save || job_wait(d->save->job, ABANDON_MS))
-        return true;
-    job_cancel(d->save->job, free_save);
+    if (d->save && !job_wait(d->save->job, SAVE_WAIT_MS))
+        return;
+    driver_give(d, (struct shared_event){ .kind = SHARED_FLUSH });
+    if (d->save)
+        (void)job_wait(d->save->job, SAVE_WAIT_MS);
+}
+
+void table_file_abandon_save(struct shared_driver *d)
+{
+    if (d->save)
+        job_cancel(d->save->job, free_save);
     d->save = NULL;
-    return false;
+    d->save_error = 0;
 }
 
 /* Changes that are made without a secret do not reach the table, so it must not return with the next secret. */
