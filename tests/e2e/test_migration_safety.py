@@ -377,6 +377,7 @@ def test_a_slow_client_that_moved_the_last_slot_does_not_find_the_keys_again_aft
         assert (client.cmd(*listing), source.cmd(*listing)) == ([], keys)
         assert "only with masters" in client.cmd("CLUSTER", "SETSLOT", 0, "NODE", target.id())
         assert client.cmd(*listing) == keys
+        assert source.cmd("EVAL", "return redis.call(unpack(ARGV))", 0, *listing) == keys  # A script has no client ID.
 
 
 @pytest.mark.parametrize("mode", [[], STRONG], ids=["default", "strong"])

@@ -114,7 +114,8 @@ void slot_classic_listed(struct call *c, unsigned slot, int64_t asked, int64_t l
 bool slot_classic_has_emptied(const struct call *c, unsigned slot)
 {
     const struct slot_jobs *j = slot_jobs_of(c->node);
-    return j->classic.moved_by == c->client->id && j->classic.moved_slot == slot && cluster_is_replica(j->machine);
+    const struct slot_classic *k = &j->classic;
+    return k->moved_by && k->moved_by == c->client->id && k->moved_slot == slot && cluster_is_replica(j->machine);
 }
 
 void slot_classic_ends_sequence(struct call *c)
