@@ -201,10 +201,11 @@ static enum lineage_verdict judge_master(struct repl *r, struct lineage_loss *re
     return lineage_judge(&l->report.lineage, &ours, ret_loss);
 }
 
-/* In a cluster, a failover ends the guard within seconds, unless the operator has reserved that decision. */
+/* In a cluster, a failover ends the guard within seconds, unless the operator has reserved that decision. A master
+ * that sends no history does not report how much it has written either. */
 static bool may_end_early(const struct repl *r, const struct lineage_loss *loss)
 {
-    return loss->is_tail && !r->env.node_id.n;
+    return loss->is_tail && !r->env.node_id.n && r->link.report.has_lineage;
 }
 
 /* A master that loses data again gives the operator the whole time again. */

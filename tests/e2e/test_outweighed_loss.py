@@ -1,12 +1,14 @@
 """A replica never takes over for a small loss once clients have written much more, whatever happens in between."""
 
+import os
+
 import pytest
 
 from aof_harness import lose_power, wait_marked
 from cluster import Cluster
 from harness import pass_time, wait_until
 from migration_harness import form
-from replication_harness import FAST, caught_up, linked, of_master
+from replication_harness import FAST, Redis, caught_up, linked, of_master
 from strong_harness import kill
 
 pytestmark = pytest.mark.ouro_only
@@ -142,3 +144,23 @@ def test_a_refusal_ends_early_only_for_a_tail(start, is_tail):
     else:
         wait_until(lambda: replica.info("replication")["repl_guard_outweighed"] == "yes", 30)
         assert run(replica, "EXISTS", "{b}lost", "{b}new") == 1
+
+
+@pytest.mark.skipif(not os.environ.get("VALKEY91"), reason="VALKEY91 is not set")
+def test_the_log_announces_no_early_end_if_the_master_does_not_report_its_writes(start):
+    master = Redis(SNAPSHOTS, os.environ["VALKEY91"])
+    try:
+        master.start()
+        replica = start(of_master(master.port))
+        linked(replica)
+        assert run(master, "SET", "saved", 1) == b"OK"
+        wait_until(lambda: run(master, "SAVE") == b"OK")  # The snapshot of the sync may still be running.
+        assert run(master, "SET", "lost", 1) == b"OK"
+        wait_until(lambda: run(replica, "EXISTS", "lost") == 1)
+        pass_time(1.5)  # The replica detects the restart from an uptime in whole seconds.
+        kill(master)
+        master.start()
+        replica.wait_log("Full sync refused")
+        assert "or when the master has written" not in replica.log()
+    finally:
+        master.finish()
