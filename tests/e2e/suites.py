@@ -50,7 +50,8 @@ COVERED_WITH_SANITIZERS = {
     # Most of these tests start a cluster in order to check a decision of ouro-slots.
     "slots slots_analyze slots_archive slots_ensure slots_import slots_restore slots_serve cluster_replicas migration": """
         places slots_connections slots_demo slots_full_cache slots_import_* slots_recovery slots_repair slots_replace
-        slots_archive_events slots_archive_storage slots_reruns slots_resize slots_restore_safety slots_serve_* slots_settings""",
+        slots_archive_events slots_archive_storage slots_reruns slots_resize slots_restore_safety slots_serve_* slots_settings
+        slots_waits""",
     # These repeat a feature with other clients, tools or server versions.
     "clients tls tls_servers": "liburing tls_clients tls_tools tool_options",
     "migration handover failover": "planned_*",

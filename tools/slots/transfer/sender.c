@@ -250,19 +250,30 @@ static void requeue(struct sender *s)
     s->retries.n = s->retries.text.n = 0;
 }
 
+static bool masters_are_back(struct fleet *f, void *context)
+{
+    bool *were_down = context, serve = masters_serve(f, NULL);
+    *were_down |= !serve;
+    return serve;
+}
+
+/* A round that waits for the masters may include a load, so only its pause counts toward --wait. */
 bool sender_drain(struct sender *s)
 {
-    double slept = 0; /* The wait for the masters does not count, because it may include a load. */
+    double spent = 0, began = 0;
+    bool were_down = false;
     for (int round = 0; exchange(s) && s->rejected; round++) {
         s->rejected = false;
-        if (round && slept > s->f->o->wait_s)
+        double pause = round < 20 ? 0.01 * round : 0.2;
+        spent += !round || were_down ? pause : progress_now() - began;
+        began = progress_now();
+        were_down = false;
+        if (round && spent > s->f->o->wait_s)
             return fleet_fail(s->f, "gave up after %d s: %s", s->f->o->wait_s, s->rejection);
         if (round)
             progress_waiting(s->rejection);
-        double pause = round < 20 ? 0.01 * round : 0.2;
         progress_sleep(pause);
-        slept += pause;
-        if (fleet_wait(s->f, s->f->o->wait_s, masters_serve, NULL))
+        if (fleet_wait(s->f, s->f->o->wait_s, masters_are_back, &were_down))
             requeue(s);
     }
     return !fleet_error(s->f);
