@@ -46,8 +46,8 @@ struct client_kind {
 
     /* For a peer that gets no replies: a request has failed. Unless it was `executed`, it was refused. */
     void (*failed)(struct client *, const char *command, struct bytes error, bool executed);
-    /* If the kind `replicates`: the peer shows that it is alive. A replica sends an empty line, and a master sends a
-     * PING with this argument, which replication_ran has counted. */
+    /* Optional, unless the kind `replicates`: the peer shows that it is alive. A replica sends an empty line, and a
+     * master sends a PING with this argument, which replication_ran has counted. */
     void (*heartbeat)(struct client *, struct bytes argument);
     /* Optional. Replaces the error reply to input that cannot be parsed. */
     void (*protocol_error)(struct client *, const char *why);

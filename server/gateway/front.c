@@ -16,6 +16,7 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
+#include "server/gateway/outside_replicas.h"
 #include "server/loop/supervisor.h"
 #include "server/request/ahead.h"
 #include "server/request/client_input.h"
@@ -33,6 +34,7 @@ static const struct client_kind front_kind = {
     .extra = sizeof(struct front),
     .memory = memory,
     .await_replies = await_replies,
+    .heartbeat = outside_replicas_heartbeat,
 };
 
 /* ---- connections ---- */

@@ -5,6 +5,7 @@
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "server/clients/clients.h"
+#include "server/clients/wait.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/gateway/inner.h"
 #include "server/loop/supervisor.h"
@@ -32,19 +33,21 @@ static enum coverage coverage_of(const struct cluster *cluster)
 
 /* ---- relays, on a gateway of `ouro-slots serve` ---- */
 
-enum { HANDSHAKE_BYTES_MAX = 4096, RELAYED_BYTES_MAX = 1 << 20, RELAY_POLL_US = 2000 };
+enum { RELAYED_BYTES_MAX = 1 << 20, RELAY_POLL_US = 2000 };
 
 /* The client's requests still pass this node's checks, so it cannot use the relay's login for anything else. */
 struct relay {
     struct relay *next;
     struct client *client;
-    struct conn *master; /* from SYNC or PSYNC on */
-    struct buf unsent;   /* the REPLCONF requests, and later the SYNC or PSYNC that must wait for their replies */
-    unsigned replies;    /* that the master owes before that; each is one line */
+    struct conn *master;    /* from the first REPLCONF, SYNC or PSYNC on */
+    unsigned login_replies; /* that the master still owes; each is one line */
+    struct buf unsent;      /* the request that waits for them */
+    struct buf reply;       /* to REPLCONF, until its line is complete */
     bool has_begun, has_output, is_paused;
 };
 
 static struct relay *relays;
+static const struct wait_kind for_master = { .size = sizeof(struct wait), .counted = true };
 
 static struct relay **relay_of(const struct client *c)
 {
@@ -61,14 +64,30 @@ static struct conn *downstream(const struct relay *r)
     return is_there ? ((struct front *)client_extra(r->client))->conn : NULL;
 }
 
+static void take_reply(struct relay *r, struct bytes in)
+{
+    struct wait *w = wait_of(r->client, &for_master);
+    if (!w)
+        return;
+    buf_append(&r->reply, in);
+    if (in.p[in.n - 1] != '\n')
+        return;
+    bool failed = r->reply.p[0] == '-';
+    writer_append(client_writer(r->client), buf_bytes(&r->reply));
+    buf_clear(&r->reply);
+    wait_finish(w, failed);
+}
+
 static void on_master_input(void *owner, struct bytes in)
 {
     struct relay *r = owner;
-    for (; r && r->replies && in.n; in.p++, in.n--)
-        if (in.p[0] == '\n' && --r->replies == 0)
+    for (; r && r->login_replies && in.n; in.p++, in.n--)
+        if (in.p[0] == '\n' && --r->login_replies == 0)
             writer_append(conn_writer(r->master, 2), buf_bytes(&r->unsent));
     if (!r || !in.n || !downstream(r))
         return;
+    if (!r->has_begun)
+        return take_reply(r, in);
     struct client *c = r->client;
     bool is_refused = !r->has_output && in.p[0] == '-';
     r->has_output = true;
@@ -90,39 +109,15 @@ static void on_master_closed(void *owner, int err)
     if (!r)
         return;
     r->master = NULL;
-    if (!r->has_output && downstream(r))
+    struct wait *w = wait_of(r->client, &for_master);
+    if (w)
+        return wait_disconnect(w, "ERR The gateway cannot reach the master");
+    if (r->has_begun && !r->has_output && downstream(r))
         writer_append(conn_writer(downstream(r), 2), BYTES("-ERR The gateway cannot reach the master\r\n"));
     client_close_after_reply(r->client);
 }
 
-static void keep_request(struct relay *r, const struct call *c)
-{
-    buf_printf(&r->unsent, "*%d\r\n", c->argc);
-    for (int i = 0; i < c->argc; i++) {
-        buf_printf(&r->unsent, "$%zu\r\n", c->argv[i].n);
-        buf_append(&r->unsent, c->argv[i]);
-        buf_append_str(&r->unsent, "\r\n");
-    }
-}
-
-/* This node answers, so that the reply keeps its place in a pipeline. The master hears the request later. */
-static void prepare_relay(struct relay *r, struct call *c)
-{
-    size_t size = r->unsent.n, before = client_output_bytes(c->client);
-    for (int i = 0; i < c->argc; i++)
-        size += c->argv[i].n;
-    if (size > HANDSHAKE_BYTES_MAX) {
-        reply_error(c, "ERR Too many REPLCONF options");
-        return;
-    }
-    c->cmd->row->handler(c);
-    if (client_output_bytes(c->client) == before + strlen("+OK\r\n")) {
-        keep_request(r, c);
-        r->replies++;
-    }
-}
-
-static void begin_relay(struct relay *r, struct call *c)
+static bool connect_to_master(struct relay *r, struct call *c)
 {
     static const struct conn_handler handler = { .input = on_master_input,
                                                  .closed = on_master_closed,
@@ -132,7 +127,7 @@ static void begin_relay(struct relay *r, struct call *c)
     if (error < 0) {
         r->master = NULL;
         resp_errorf(c->w, "ERR The gateway cannot reach the master: %s", strerror(-error));
-        return;
+        return false;
     }
     conn_set_handler(r->master, &handler);
     const struct bytes address[] = { BYTES("REPLCONF"), BYTES("ip-address"),
@@ -140,13 +135,51 @@ static void begin_relay(struct relay *r, struct call *c)
     struct writer *w = conn_writer(r->master, 2);
     peer_auth(w, BYTES(SUPERVISION_USER), bytes_of_str(supervisor_password()));
     resp_request(w, 3, address);
-    writer_append(w, buf_bytes(&r->unsent));
-    r->replies += 2;
-    r->has_begun = true;
-    buf_clear(&r->unsent);
-    keep_request(r, c);
-    client_set_reply_mode(c->client, CLIENT_REPLIES_OFF); /* Any reply would corrupt the stream. */
+    r->login_replies = 2;
+    return true;
+}
+
+/* The master rejects SYNC and PSYNC while it has unsent replies. */
+static void send_request(struct relay *r, const struct call *c)
+{
+    if (!r->login_replies)
+        return resp_request(conn_writer(r->master, 2), c->argc, c->argv);
+    buf_printf(&r->unsent, "*%d\r\n", c->argc);
+    for (int i = 0; i < c->argc; i++) {
+        buf_printf(&r->unsent, "$%zu\r\n", c->argv[i].n);
+        buf_append(&r->unsent, c->argv[i]);
+        buf_append_str(&r->unsent, "\r\n");
+    }
+}
+
+static bool may_lack_reply(const struct call *c)
+{
+    for (int i = 1; i < c->argc; i += 2)
+        if (bytes_is(c->argv[i], "ack") || bytes_is(c->argv[i], "getack"))
+            return true;
+    return false;
+}
+
+/* The master must answer REPLCONF itself, because a replica decides by that reply whether it may discard its data. */
+static void relay_handshake(struct relay *r, struct call *c)
+{
+    bool is_replconf = command_is(c->cmd, "replconf");
+    if (is_replconf && (may_lack_reply(c) || !call_may_block(c)))
+        return c->cmd->row->handler(c);
+    if (!r->master && !connect_to_master(r, c))
+        return;
+    send_request(r, c);
+    r->has_begun = !is_replconf;
+    if (r->has_begun)
+        client_set_reply_mode(c->client, CLIENT_REPLIES_OFF); /* Any reply would corrupt the stream. */
+    else
+        (void)wait_in_call(c, &for_master);
     dispatch_retarget(node_dispatch(c->node));
+}
+
+static bool accepts_more(const struct relay *r)
+{
+    return r->master && r->has_output && conn_out_bytes(r->master) < RELAYED_BYTES_MAX;
 }
 
 static void relay_to_master(struct call *c)
@@ -154,16 +187,23 @@ static void relay_to_master(struct call *c)
     struct relay **at = relay_of(c->client);
     if (!*at) {
         *at = mem_alloc(sizeof(**at));
-        **at = (struct relay){ .client = c->client, .unsent = BUF_INIT(BUF_UNLIMITED) };
+        **at =
+            (struct relay){ .client = c->client, .unsent = BUF_INIT(BUF_UNLIMITED), .reply = BUF_INIT(BUF_UNLIMITED) };
     }
     struct relay *r = *at;
     if (!r->has_begun) {
-        (command_is(c->cmd, "replconf") ? prepare_relay : begin_relay)(r, c);
-    } else if (r->master && r->has_output && command_is(c->cmd, "replconf") &&
-               conn_out_bytes(r->master) < RELAYED_BYTES_MAX) {
-        resp_request(conn_writer(r->master, 2), c->argc, c->argv);
+        relay_handshake(r, c);
+    } else if (command_is(c->cmd, "replconf") && accepts_more(r)) {
+        send_request(r, c);
         dispatch_retarget(node_dispatch(c->node));
     }
+}
+
+void outside_replicas_heartbeat(struct client *c, struct bytes unused)
+{
+    const struct relay *r = *relay_of(c);
+    if (r && accepts_more(r))
+        writer_append(conn_writer(r->master, 2), BYTES("\n"));
 }
 
 void outside_replicas_forget(struct client *c)
@@ -177,6 +217,7 @@ void outside_replicas_forget(struct client *c)
         conn_close(r->master);
     }
     buf_done(&r->unsent);
+    buf_done(&r->reply);
     mem_free(r);
 }
 

@@ -15,5 +15,7 @@ struct gateway;
 gateway_handler *outside_replicas_classify(const struct client *, const struct command_entry *);
 void outside_replicas_admit(struct client *); /* before SYNC or PSYNC runs for a client of the gateway port */
 void outside_replicas_forget(struct client *);    /* when a client of the gateway port closes */
+/* A replica sends empty lines while it loads, so that its master does not time out. */
+void outside_replicas_heartbeat(struct client *, struct bytes unused);
 usec_t outside_replicas_resume(struct gateway *); /* before the loop waits; returns the next monotonic deadline */
 void outside_replicas_check(struct gateway *); /* after the owner of a slot has changed */

@@ -238,7 +238,7 @@ static size_t parse(struct client *c, const char *p, size_t *n)
             break;
         case RESP_EMPTY:
             pos += cmd.used;
-            if (__builtin_expect(c->kind->replicates, 0))
+            if (__builtin_expect(c->kind->heartbeat != NULL, 0))
                 empty_line(c, cmd.used);
             break;
         case RESP_MORE:

@@ -146,6 +146,35 @@ def test_backups_and_outside_replicas_use_the_shared_port(tmp_path, port, start)
             assert refused.cmd("PSYNC", "?", "x").startswith("ERR") and refused.is_closed(10)
 
 
+@pytest.mark.parametrize("victim", ["master", "gateway"])
+def test_an_outside_replica_judges_the_history_of_the_master(tmp_path, port, start, victim):
+    directives = 'repl-diskless-sync-delay 0\nappendonly no\nsave ""\n'
+    with served(tmp_path, port, "--gateways", 1, directives=directives) as (_, nodes):
+        replica = start(["--replicaof", "127.0.0.1", port])
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 60)
+        with Raw(("127.0.0.1", port)) as c:
+            assert {c.cmd("SET", i, 1) for i in range(50)} == {b"OK"} and c.cmd("WAIT", 1, 0) == 1
+        os.kill(nodes[victim == "gateway"]["pid"], signal.SIGKILL)
+        if victim == "master":
+            wait_until(lambda: "repl_guard" in replica.info("replication") or ask(replica.port, "DBSIZE") == 0, 60)
+            assert ask(replica.port, "DBSIZE") == 50
+        else:
+            assert ask(port + 1, "SET", "a", 1) == b"OK"
+            wait_until(lambda: "repl_guard" in replica.info("replication") or ask(replica.port, "DBSIZE") == 51, 60)
+            assert ask(replica.port, "DBSIZE") == 51 and field(port + 1, "sync_full") == "1"
+            wait_until(lambda: int(replica.info("replication")["slave_lag_ms"]) >= 0, 60)
+
+
+def test_the_master_hears_the_keepalives_of_an_outside_replica_that_is_loading(tmp_path, port):
+    def silence():
+        return int(field(port + 1, "slave0").split("lag=")[1].split(",")[0])
+    with served(tmp_path, port, "--gateways", 1), Raw(("127.0.0.1", port)) as replica:
+        replica.send(b"REPLCONF listening-port 1\r\nREPLCONF ack 0\r\nREPLCONF no such\r\nPING\r\nPSYNC ? -1\r\n")
+        assert replica.read() == b"OK" and "Unrecognized" in replica.read() and replica.read() == b"PONG"
+        wait_until(lambda: b"state=online" in ask(port + 1, "INFO", "replication") and silence() > 0, 60)
+        wait_until(lambda: replica.send(b"\n") or silence() == 0, 20)
+
+
 def test_the_master_has_all_of_the_memory(tmp_path, port):
     with served(tmp_path, port, "--gateways", 2, directives="maxmemory 50%", launcher=container(tmp_path, 600 * MB, MB, 800)):
         assert int(field(port, "maxmemory")) == 300 * MB
