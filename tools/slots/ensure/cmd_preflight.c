@@ -89,8 +89,7 @@ static bool users_differ(struct fleet *f)
 
 static bool has_unsaved_settings(struct sites *all)
 {
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         const char *list = s->server ? info_find(s->server->info, "config_unsaved") : NULL;
         if (list && strcspn(list, "\r\n"))
             return true;
@@ -156,8 +155,7 @@ static void remove_sentinels(struct script *k)
 static void open_ports(struct script *k)
 {
     struct buf list = BUF_INIT(BUF_UNLIMITED);
-    EACH_SITE(&k->sites, s)
-    {
+    EACH_SITE(&k->sites, s) {
         (void)buf_printf(&list, "%s%s:", list.n ? "; " : "", s->host);
         const int ports[] = { s->port, s->tls_port, s->bus_port };
         for (size_t i = 0; i < sizeof(ports) / sizeof(*ports); i++)
@@ -230,8 +228,7 @@ static void join(struct script *k)
     struct sites *all = &k->sites;
     struct buf list = BUF_INIT(BUF_UNLIMITED);
     char first[300];
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         (void)buf_printf(&list, "%s%s:%d", list.n ? "," : "", s->host,
                          all->fleet->o->server.tls ? s->tls_port : s->port);
         if (s == all->v)
@@ -253,8 +250,8 @@ static void join(struct script *k)
 static bool uses_text(struct sites *all, const char *text)
 {
     EACH_SITE(all, s)
-    if (strstr(buf_cstr(&s->added), text) || strstr(s->host, text))
-        return true;
+        if (strstr(buf_cstr(&s->added), text) || strstr(s->host, text))
+            return true;
     return false;
 }
 

@@ -78,8 +78,7 @@ static bool add_site(struct sites *all, struct member *server, const char *host)
 static void name_master(struct sites *all)
 {
     struct site *master = all->v;
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         if (!is_loopback(master->host) || is_loopback(s->host))
             continue;
         const char *bound = own_address(master, "bind");
@@ -116,8 +115,8 @@ static bool list_sites(struct sites *all)
             (strchr(host, ':') && strchr(host, ':') == strrchr(host, ':')))
             return fleet_fail(f, "'%s' is not a host name or an IP address without a port", host);
         EACH_SITE(all, s)
-        if (strcmp(s->host, host) == 0)
-            return fleet_fail(f, "%s has a server already; list only new hosts", host);
+            if (strcmp(s->host, host) == 0)
+                return fleet_fail(f, "%s has a server already; list only new hosts", host);
         if (!add_site(all, NULL, host))
             return false;
     }
@@ -132,8 +131,7 @@ static bool list_sites(struct sites *all)
 
 static bool is_taken(struct sites *all, const struct site *wanted, int port)
 {
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         const int used[] = { number(s, "port"), number(s, "tls-port"), number(s, "http-port"),
                              s->port,           s->tls_port,           s->bus_port };
         for (size_t i = 0; strcmp(s->host, wanted->host) == 0 && i < sizeof(used) / sizeof(*used); i++)
@@ -171,8 +169,8 @@ static bool choose_ports(struct sites *all, struct site *s)
 static bool may_link(struct sites *all, const char *user)
 {
     EACH_SITE(all, s)
-    if (!user[0] || !user_has_all_permissions(settings_value(&s->users, user)))
-        return false;
+        if (!user[0] || !user_has_all_permissions(settings_value(&s->users, user)))
+            return false;
     return true;
 }
 
@@ -193,8 +191,8 @@ static bool is_bound(struct site *s)
 static bool support_secret(struct sites *all)
 {
     EACH_SITE(all, s)
-    if (!keyset_find(&s->directives, 0, BYTES("cluster-secret")))
-        return false;
+        if (!keyset_find(&s->directives, 0, BYTES("cluster-secret")))
+            return false;
     return true;
 }
 
@@ -203,12 +201,11 @@ static void choose_link_user(struct sites *all)
 {
     const char *user = may_link(all, "default") ? "default" : NULL;
     EACH_SITE(all, s)
-    user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
+        user = may_link(all, site_directive(s, "masteruser")) ? site_directive(s, "masteruser") : user;
     all->uses_secret = support_secret(all);
     all->creates_link_user = !user && !all->uses_secret;
     (void)snprintf(all->link_user, sizeof(all->link_user), "%s", user ? user : NEW_LINK_USER);
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         struct bytes anonymous = settings_value(&s->users, "default");
         all->adds_password |= user_has_rule(anonymous, "on") && user_has_rule(anonymous, "nopass") &&
                               !is_loopback(s->host) && (is(s, "protected-mode", "yes") || (s->server && !is_bound(s)));
@@ -323,10 +320,9 @@ bool sites_plan(struct sites *all)
     if (!list_sites(all))
         return false;
     EACH_SITE(all, s)
-    all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
+        all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
     choose_link_user(all);
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         if (!choose_ports(all, s))
             return false;
         add_listeners(all, s);
@@ -341,8 +337,7 @@ bool sites_plan(struct sites *all)
 
 void sites_done(struct sites *all)
 {
-    EACH_SITE(all, s)
-    {
+    EACH_SITE(all, s) {
         keyset_clear(&s->directives);
         keyset_clear(&s->users);
         buf_done(&s->added);
