@@ -376,12 +376,28 @@ static void trim(struct repl *r)
 
 /* ---- limits of what a replica may leave unread ---- */
 
+static bool limits_apply(const struct repl *r)
+{
+    return !r->config.limit_is_default || !r->config.spill_size || r->env.now < r->spill.retry_at;
+}
+
+static uint64_t hard_limit(const struct repl_config *c)
+{
+    return c->limit_hard && c->limit_hard < c->backlog_size ? c->backlog_size : c->limit_hard;
+}
+
+int64_t feed_first_resumable(const struct repl *r)
+{
+    uint64_t hard = limits_apply(r) ? hard_limit(&r->config) : 0;
+    int64_t first = feed_first(r);
+    return hard && (uint64_t)(r->backlog.shown - first) > hard ? r->backlog.shown - (int64_t)hard : first;
+}
+
 static const char *over_limit(struct repl *r, struct replica *p)
 {
     const struct repl_config *c = &r->config;
-    uint64_t unsent = feed_unsent(r, p);
-    uint64_t hard = c->limit_hard && c->limit_hard < c->backlog_size ? c->backlog_size : c->limit_hard;
-    if (c->limit_is_default && c->spill_size && r->env.now >= r->spill.retry_at) {
+    uint64_t unsent = feed_unsent(r, p), hard = hard_limit(c);
+    if (!limits_apply(r)) {
         p->soft_since = -1;
         return NULL;
     }

@@ -541,6 +541,8 @@ void feed_keep(struct repl *, const struct replica *);     /* its connection end
 void feed_returned(struct repl *, const struct replica *); /* somebody goes on from `next` */
 void feed_forget(struct repl *);                           /* the history is another: who comes back finds nothing */
 int64_t feed_first(const struct repl *);                   /* the first position that there is, in file or memory */
+/* The first position for a partial sync. The hard limit would disconnect an earlier one, again at each attempt. */
+int64_t feed_first_resumable(const struct repl *);
 uint64_t feed_unsent(const struct repl *, const struct replica *);
 uint64_t feed_spilled(const struct repl *, const struct replica *);
 msec_t feed_deadline(const struct repl *);

@@ -518,7 +518,7 @@ static void psync(struct repl *r, struct replica *p, const struct repl_command *
         .replid2 = r->id2.hex,
         .second_offset = r->second_offset,
         .backlog = r->has_backlog,
-        .first = feed_first(r),
+        .first = feed_first_resumable(r),
         .end = r->backlog.shown,
     };
     enum psync_answer answer = psync_decide(&h, c->argv[1], offset);

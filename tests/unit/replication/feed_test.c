@@ -378,3 +378,14 @@ Test(feed, limits_that_somebody_set_are_kept)
     does_have(at(&b, 0), "CLOSE 5");
     bench_done(&b);
 }
+
+Test(feed, no_partial_sync_begins_beyond_the_hard_limit)
+{
+    struct bench b = slow_bench(0, 64 * KB, false);
+    appends(&b, 30 * KB);
+    appends(&b, 40 * KB); /* The backlog still has all 70 KB, because it drops only whole blocks. */
+    does_have(asks_to_go_on(&b, 6, 6 * KB), "+CONTINUE");
+    cr_assert_eq(count(&b, REPL_CLOSE), 0);
+    does_have(asks_to_go_on(&b, 7, 6 * KB - 1), "+FULLRESYNC");
+    bench_done(&b);
+}
