@@ -78,12 +78,15 @@ struct node_age node_age_beyond(const struct node *n, write_id data, write_id ot
     const struct arrival *v = arrivals(n, &count), *first = NULL, *first_of_run = NULL;
     struct node_age age = { 0 };
     for (const struct arrival *a = v; a < v + count; a++) {
-        if (!ledger_contains(n->ledger, data, a->head) || (ledger_contains(n->ledger, other, a->head) && !a->repeats))
+        bool is_shared = ledger_contains(n->ledger, other, a->head);
+        if (!ledger_contains(n->ledger, data, a->head) || (is_shared && !a->repeats))
+            continue;
+        first_of_run = first_of_run && first_of_run->run == a->run && !a->by_sync ? first_of_run : a;
+        age.in_one_run = a->at - first_of_run->at > age.in_one_run ? a->at - first_of_run->at : age.in_one_run;
+        if (is_shared) /* A repeated write counts as service, but does not make a tail older. */
             continue;
         first = first ? first : a;
-        first_of_run = first_of_run && first_of_run->run == a->run && !a->by_sync ? first_of_run : a;
         age.in_total = a->by_sync || age.in_total == INT64_MAX ? INT64_MAX : a->at - first->at;
-        age.in_one_run = a->at - first_of_run->at > age.in_one_run ? a->at - first_of_run->at : age.in_one_run;
     }
     return age;
 }
