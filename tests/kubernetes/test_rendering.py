@@ -87,6 +87,13 @@ def test_scaling_restarts_no_pod_but_another_configuration_does():
     assert template("shards=3") == template("shards=5,replicas=2") != template("config=timeout 9")
 
 
+@pytest.mark.parametrize("values, seconds", [
+    ("shards=3", 180), ("backup.enabled=true", 240), ("resources.limits.memory=64Gi", 3960), ("resources.limits.memory=100M", 126),
+    ("resources.limits.memory=64Gi,terminationGracePeriodSeconds=45", 45)])
+def test_the_time_to_stop_grows_with_the_memory(values, seconds):
+    assert render(values)["StatefulSet", "ouro-0"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == seconds
+
+
 def test_rendered_jobs_change_their_names_with_their_contents():
     """Kubernetes rejects any change of a Job's pod template."""
     specs = {}

@@ -93,6 +93,9 @@ resources:
   limits: {memory: 1Gi}
 # The resources of the join containers and the Jobs. They default to requests of 50m and 16Mi, and a limit of 256Mi.
 toolResources: {}
+# How long a server may take to stop, including its final save, before Kubernetes kills it. With 0, it has two minutes
+# (three with a backup), plus one minute for each GiB of its memory limit.
+terminationGracePeriodSeconds: 0
 
 # More directives, in the format of redis.conf. Changing them restarts the pods one after another.
 config: ""

@@ -155,6 +155,13 @@ resources: {{ mergeOverwrite $defaults (first . | default dict) | toJson }}
 {{- mulf (regexFind "^[0-9]*" $value | float64) (regexFind "[^0-9]*$" $value | get $units) | int64 }}
 {{- end }}
 
+{{- /* Kubernetes cannot extend this time while a server makes progress, so it must cover a save of the whole memory to a
+slow volume. The fixed part is for the handover, and for the wait for the archiver. */}}
+{{- define "ouro.gracePeriod" -}}
+{{- $save := divf (include "ouro.bytes" .Values.resources.limits.memory) 1073741824 | mulf 60 | ceil }}
+{{- .Values.terminationGracePeriodSeconds | default (add (ternary 180 120 .Values.backup.enabled) $save) | int64 }}
+{{- end }}
+
 {{- define "ouro.config" -}}
 {{- $cluster := include "ouro.cluster" . -}}
 {{- $tls := ternary "tls-" "" (ne .Values.tls.secret "") -}}

@@ -24,7 +24,7 @@ spec:
       {{- include "ouro.metadata" (dict "root" $ "selector" $own "pod" true "annotations" $annotations) | nindent 6 }}
     spec:
       {{- include "ouro.pod" $ | nindent 6 }}
-      terminationGracePeriodSeconds: {{ if $.Values.backup.enabled }}180{{ else }}120{{ end }}
+      terminationGracePeriodSeconds: {{ include "ouro.gracePeriod" $ }}
       affinity:
         {{- range $kind, $rules := omit $affinity "podAntiAffinity" }}
         {{ $kind }}: {{ toJson $rules }}
