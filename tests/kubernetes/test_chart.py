@@ -3,6 +3,8 @@
 The classes run in parallel. The cases of a class run in order, and those that take the fixture `ouro` share its release."""
 
 import collections
+import contextlib
+import http.client
 import json
 import os
 import subprocess
@@ -18,6 +20,7 @@ from release import SHORT_DNS, Release, is_ready, manual, objects, sh, wait_unti
 pytestmark = pytest.mark.usefixtures("namespace", "no_crashes")
 
 PAGE, REFERENCE = "docs/kubernetes.md", "docs/reference/chart.md"
+POD_NETWORK = "10.78.0.0/16"    # as in `cluster`
 CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro"
 
 
@@ -53,10 +56,43 @@ def await_secret(release, mode, count=None):
 
 
 def accepts(pod, password):
+    """Returns None if the pod does not answer."""
     try:
-        return redis.Redis(pod["status"]["podIP"], 7000, password=password, socket_timeout=30).ping()
+        return redis.Redis(pod["status"]["podIP"], 7000, password=password, socket_timeout=30, socket_connect_timeout=1).ping()
     except (redis.AuthenticationError, redis.ResponseError):
         return False
+    except (KeyError, redis.RedisError):
+        return None
+
+
+@contextlib.contextmanager
+def isolated(pod):
+    """Drops the packets between this pod and all others. Its kubelet and the test's clients still reach it."""
+    nft, address = f"docker exec -i {pod['spec']['nodeName']} nft", pod["status"]["podIP"]
+    sh(f"""{nft} -f - <<<'table ip isolation {{
+               chain between_pods {{
+                   type filter hook forward priority 0
+                   ip saddr {address} ip daddr {POD_NETWORK} drop
+                   ip daddr {address} ip saddr {POD_NETWORK} drop
+               }}
+           }}'""")
+    try:
+        yield
+    finally:
+        sh(f"{nft} delete table ip isolation")
+
+
+def health(pod):
+    with contextlib.closing(http.client.HTTPConnection(pod["status"]["podIP"], 9121, timeout=30)) as connection:
+        connection.request("GET", "/health/ready")
+        response = connection.getresponse()
+        return response.status, response.read().decode().strip()
+
+
+def is_in_service(release, pod):
+    return any(endpoint["conditions"]["ready"] and endpoint["targetRef"]["uid"] == pod["metadata"]["uid"]
+               for part in objects("endpointslices", "-l", f"kubernetes.io/service-name={release.name}")
+               for endpoint in part["endpoints"])
 
 
 def await_log(pod, container, text):
@@ -109,6 +145,21 @@ class TestOneShard:
         with ouro.writing(record), ouro.writing(record, "cluster"):
             sh(f"kubectl create --raw /api/v1/namespaces/{self.NAMESPACE}/pods/{name}/eviction -f - <<<'{eviction}'")
             ouro.settle(3)
+
+    def test_an_isolated_pod_leaves_the_service_but_is_not_restarted(self, ouro, record):
+        def containers():
+            return [status["containerID"] for status in ouro.pods()[name]["status"]["containerStatuses"]]
+
+        name, pod = next((name, pod) for name, pod in ouro.pods().items() if ouro.info(pod)["role"] == "slave")
+        probe, before = pod["spec"]["containers"][0]["livenessProbe"], containers()
+        with ouro.writing(record):
+            with isolated(pod):
+                wait_until(lambda: not is_in_service(ouro, pod), "the pod leaves the Service")
+                time.sleep(probe["periodSeconds"] * (probe["failureThreshold"] + 2))    # A failing probe would have acted by then.
+                assert not is_in_service(ouro, pod) and health(pod) == (503, "isolated")
+            wait_until(lambda: is_in_service(ouro, pod), "the pod returns")
+            ouro.settle(3)
+        assert containers() == before
 
     def test_harmful_changes_are_refused_or_stop_at_the_first_pod(self, ouro, record):
         before, keys = pod_ids(ouro), add_megabytes(ouro.connect(), 30)
@@ -221,15 +272,20 @@ class TestSecrets:
             await_secret(ouro, "required", 1)
 
     def test_changing_both_secrets_in_place_while_a_pod_restarts(self, ouro, record):
-        before, master = pod_ids(ouro), ouro.master(0)["metadata"]["name"]
+        def fingerprints():
+            return {str(ouro.connect(pod).info("cluster")["cluster_secret_fingerprints"]) for pod in ouro.pods().values()}
+
+        before, master, old = pod_ids(ouro), ouro.master(0)["metadata"]["name"], fingerprints()
         with ouro.writing(record):
             sh(*manual(REFERENCE, "Change a Secret in place"))
             sh(f"""kubectl patch secret own -p '{{"stringData": {{"password": "second"}}}}'; kubectl delete pod {master}""")
-            ouro.settle(3)
-            wait_until(lambda: all(accepts(pod, "second") for pod in ouro.pods().values()), "all pods accept the new password")
+            wait_until(lambda: [accepts(pod, "second") for pod in ouro.pods().values()] == [True] * 3, "the new password works")
+            assert all(accepts(pod, "first") for pod in ouro.pods().values())
             ouro.use_secret("own")
-            wait_until(lambda: not any(accepts(pod, "first") for pod in ouro.pods().values()), "the old password ends")
+            ouro.settle(3)
+            wait_until(lambda: [accepts(pod, "first") for pod in ouro.pods().values()] == [False] * 3, "the old password ends")
             await_secret(ouro, "required", 1)
+            assert len(fingerprints()) == 1 and fingerprints() != old
             assert [name for name, uid in pod_ids(ouro).items() if uid != before[name]] == [master]
             sh(f"kubectl delete pod {ouro.master(0)['metadata']['name']}")
             ouro.settle(3)
@@ -404,9 +460,10 @@ class TestGrowth:
             assert helm.returncode == 0     # The Job starts another pod.
             ouro.settle(6)
 
-    def test_turning_on_strong_mode(self, ouro, record):
+    def test_turning_on_strong_mode_and_the_cluster_secret(self, ouro, record):
         with ouro.writing(record):
-            ouro.upgrade("--set strong=true")
+            ouro.upgrade("--set strong=true,clusterSecret=true")
+            await_secret(ouro, "required")
         wait_until(lambda: all(ouro.info(ouro.master(shard))["strong_members"] == 2 for shard in range(3)), "all are members")
 
     def test_scaling_out_with_old_volumes(self, ouro, record):
