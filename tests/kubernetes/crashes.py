@@ -4,9 +4,10 @@ import subprocess
 import tempfile
 
 CRASH_CODES = {"132", "134", "135", "136", "139"}   # 128 plus SIGILL, SIGABRT, SIGBUS, SIGFPE and SIGSEGV
-CONTAINER = "{@.name} {@.state.terminated.exitCode} {@.lastState.terminated.exitCode};"
-POD = "{.metadata.name}:" + "".join("{range .status.%s[*]}%s{end}" % (kind, CONTAINER)
-                                    for kind in ("initContainerStatuses", "containerStatuses")) + '{"\\n"}'
+# A JSONPath template with ranges would end the watch at the first pod that has no container statuses yet.
+CONTAINER = "{{.name}} {{with .state.terminated}}{{.exitCode}}{{end}} {{with .lastState.terminated}}{{.exitCode}}{{end}};"
+POD = "{{.metadata.name}}:" + "".join("{{range .status.%s}}%s{{end}}" % (kind, CONTAINER)
+                                      for kind in ("initContainerStatuses", "containerStatuses")) + '{{"\\n"}}'
 
 
 def crashed_containers(lines):
@@ -22,7 +23,7 @@ class CrashWatch:
     def __enter__(self):
         self.events = tempfile.NamedTemporaryFile("r")
         with open(self.events.name, "a") as out:
-            self.process = subprocess.Popen(["kubectl", "get", "pods", "--watch", "-o", "jsonpath=" + POD], stdout=out)
+            self.process = subprocess.Popen(["kubectl", "get", "pods", "--watch", "-o", "go-template=" + POD], stdout=out)
         return self
 
     def __exit__(self, *_):
