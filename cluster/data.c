@@ -184,12 +184,14 @@ static bool started_empty(const struct cluster *c)
     return c->lease.starting && c->repl.lineage == CLUSTER_NO_LINEAGE;
 }
 
-/* A master without data also waits for a failed node. */
+/* A master without data also waits for a failed node. One that has just started may lack the majority to declare a
+ * failure, and its own load must not restart the wait for a node that was silent throughout. */
 static bool is_gone(const struct cluster *c, const struct cluster_node *n)
 {
     msec_t waited = c->now - c->lease.since;
     bool reached = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL);
-    bool failed = node_is(n, CLUSTER_NODE_FAIL), loading = reached && !failed && data_is_loading(n);
+    bool failed = node_is(n, CLUSTER_NODE_FAIL) || (c->lease.starting && node_is(n, CLUSTER_NODE_PFAIL));
+    bool loading = reached && !failed && data_is_loading(n);
     if (!started_empty(c) && (failed || reached))
         return failed;
     return !restart_awaits_replica(loading, started_empty(c), waited, c->config.node_timeout_ms);

@@ -467,7 +467,7 @@ struct cluster {
 enum data_heard { DATA_HEARD_SOME, DATA_HEARD_ALL, DATA_HEARD_MORE }; /* MORE: a replica has more than we */
 int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
-bool data_is_loading(const struct cluster_node *); /* a replica that cannot name its data yet */
+bool data_is_loading(const struct cluster_node *); /* a node that cannot name its data yet */
 bool data_has_synced(const struct cluster_node *); /* a replica that has followed its master since it started */
 int data_order(const struct cluster *, const struct cluster_node *sibling); /* positive if its data is better */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */

@@ -231,7 +231,8 @@ static void watch_strays(struct cluster *c, bool may_wait)
     bool any = false, any_master = false, only_bystanders = true;
     for (size_t i = 0; i < c->n_nodes; i++) {
         struct cluster_node *n = c->nodes[i];
-        bool can_take_map = !is_joining(c, n) && !data_is_loading(n);
+        /* Without the vote of a master that is outside, the others could lose their leases for its whole load. */
+        bool can_take_map = !is_joining(c, n) && (n->n_slots || !data_is_loading(n));
         if (n->ownership.stray_since && !can_take_map) /* Its time to do so has not begun. */
             n->ownership.stray_since = c->now;
         if (n->ownership.stray_since && !n->n_probes && c->now - n->proved_at > STRAY_MS / 4)

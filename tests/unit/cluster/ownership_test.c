@@ -460,6 +460,33 @@ Test(ownership, an_import_from_a_lost_majority_is_forced)
     done();
 }
 
+Test(ownership, a_master_that_loads_without_the_map_does_not_stop_the_other_one)
+{
+    found(2, 2);
+    cworld_kill(&w, 1);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    char *text = buf_cstr(&w.nodes[1].disk), *map = strstr(text, "vars ownership");
+    w.nodes[1].disk.n = (size_t)(map - text);
+    w.nodes[1].loads_slowly = true;
+    cworld_start(&w, 1);
+    cworld_run_for(&w, 5 * TIMEOUT);
+    cr_assert(has_lease(w.nodes[0].m));
+    done();
+}
+
+Test(ownership, a_load_does_not_restart_the_wait_for_a_replica_that_has_been_silent)
+{
+    found(6, 3);
+    for (int i = 0; i < 6; i++)
+        cworld_kill(&w, i);
+    w.nodes[0].loads_slowly = true;
+    cworld_start(&w, 0);
+    cworld_run_for(&w, 3 * TIMEOUT);
+    cworld_step(&w, 0, &(struct cluster_event){ .kind = CLUSTER_LOADED });
+    cr_assert_not(cluster_awaits_data(w.nodes[0].m));
+    done();
+}
+
 Test(ownership, a_replica_stays_in_the_map_beside_one_that_is_outside_until_it_is_told_to_take_over)
 {
     found(6, 3);
