@@ -34,6 +34,7 @@ void absences_begin(struct repl *r, const struct replica *p)
     /* Its files may not count the last PINGs, so it can ask for a little more than it has acknowledged. */
     int64_t from = p->base - (int64_t)r->config.backlog_size;
     a->from = from > feed_first(r) ? from : feed_first(r);
+    a->acknowledged = p->base;
     a->until = r->config.backlog_ttl_ms ? r->env.now + r->config.backlog_ttl_ms : REPL_NEVER;
     repl_trace(r, REPL_NOTICE, "Replica %s is shutting down. Keeping the replication stream for its restart.", p->name);
 }
@@ -73,9 +74,14 @@ void absences_limit_disk(struct repl *r, int64_t spill_end)
 
 void absences_tick(struct repl *r)
 {
-    for (int i = r->absences.n - 1; i >= 0; i--)
-        if (r->env.now >= r->absences.v[i].until)
+    for (int i = r->absences.n - 1; i >= 0; i--) {
+        const struct absence *a = &r->absences.v[i];
+        int64_t resumable = feed_first_resumable(r);
+        if (r->env.now >= a->until)
             give_up(r, i, "repl-backlog-ttl has passed");
+        else if (resumable > a->acknowledged && resumable > feed_first(r))
+            give_up(r, i, "it is over the hard limit of client-output-buffer-limit replica");
+    }
 }
 
 msec_t absences_deadline(const struct repl *r)

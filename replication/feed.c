@@ -393,6 +393,12 @@ int64_t feed_first_resumable(const struct repl *r)
     return hard && (uint64_t)(r->backlog.shown - first) > hard ? r->backlog.shown - (int64_t)hard : first;
 }
 
+/* With no time at all, a replica that resumes above the limit would be disconnected before it could read anything. */
+static msec_t soft_deadline(const struct repl *r, const struct replica *p)
+{
+    return p->soft_since + (r->config.limit_soft_ms ? r->config.limit_soft_ms : SECOND_MS);
+}
+
 static const char *over_limit(struct repl *r, struct replica *p)
 {
     const struct repl_config *c = &r->config;
@@ -409,7 +415,7 @@ static const char *over_limit(struct repl *r, struct replica *p)
     }
     if (p->soft_since < 0)
         p->soft_since = r->env.now;
-    if (r->env.now - p->soft_since < c->limit_soft_ms)
+    if (r->env.now < soft_deadline(r, p))
         return NULL;
     return "over the soft limit of client-output-buffer-limit replica";
 }
@@ -446,7 +452,7 @@ msec_t feed_deadline(const struct repl *r)
     LIST_EACH(&r->fed, n) {
         const struct replica *p = LIST_ITEM(n, struct replica, in_fed);
         if (p->soft_since >= 0)
-            t = sooner(t, p->soft_since + r->config.limit_soft_ms);
+            t = sooner(t, soft_deadline(r, p));
     }
     return t;
 }

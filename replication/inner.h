@@ -168,6 +168,7 @@ struct absences {
     struct absence {
         char identity[REPL_ADDR_MAX + 16];
         int64_t from;            /* the first position that the replica may ask for */
+        int64_t acknowledged;    /* the last one */
         msec_t until;
     } v[ABSENCES_MAX];
 };

@@ -379,6 +379,40 @@ Test(feed, limits_that_somebody_set_are_kept)
     bench_done(&b);
 }
 
+Test(feed, a_soft_limit_without_seconds_gives_a_resumed_replica_time_to_read)
+{
+    struct repl_config c = bench_config();
+    c.backlog_size = (size_t)200 * KB;
+    c.limit_soft = (uint64_t)20 * KB;
+    c.feed_window = (size_t)10 * KB;
+    struct bench b = bench_with(&c);
+    attached(&b, 5);
+    simple(&b, REPL_PEER_DOWN, 5);
+    appends(&b, (size_t)100 * KB);
+    does_have(asks_to_go_on(&b, 6, 0), "+CONTINUE");
+    cr_assert_eq(count(&b, REPL_CLOSE), 0);
+    cr_assert_leq(repl_deadline(b.r), b.env.now + 1000);
+    does_have(at(&b, 1000), "CLOSE 6");
+    bench_done(&b);
+}
+
+Test(feed, the_wait_for_a_restart_ends_at_the_hard_limit)
+{
+    static struct file f;
+    f.size = (size_t)2048 * KB;
+    struct bench b = slow_bench(f.size, (uint64_t)300 * KB, false);
+    says(&b, 5, "REPLCONF ACK 0 STOPPING 1");
+    simple(&b, REPL_PEER_DOWN, 5);
+    for (int i = 0; i < 15; i++)
+        appends(&b, 20000);
+    at(&b, 100);
+    cr_assert_null(strstr(buf_cstr(&b.traces), "No longer keeping"));
+    appends(&b, 20000);
+    does_have(at(&b, 100), "SPILL_CLOSE");
+    said(&b, "hard limit");
+    bench_done(&b);
+}
+
 Test(feed, no_partial_sync_begins_beyond_the_hard_limit)
 {
     struct bench b = slow_bench(0, 64 * KB, false);
