@@ -201,11 +201,19 @@ static enum lineage_verdict judge_master(struct repl *r, struct lineage_loss *re
     return lineage_judge(&l->report.lineage, &ours, ret_loss);
 }
 
+/* An operator who has raised the guard's time wants to decide about a tail too. */
+static bool is_expendable(const struct repl *r, const struct lineage_loss *loss)
+{
+    enum { DEFAULT_GUARD_MS = 300 * SECOND_MS };
+    return loss->is_tail && r->config.guard_ms <= DEFAULT_GUARD_MS;
+}
+
 /* In a cluster, a failover ends the guard within seconds, unless the operator has reserved that decision. A master
- * that sends no history does not report how much it has written either. */
+ * whose history has no times does not report how much it has written either. */
 static bool may_end_early(const struct repl *r, const struct lineage_loss *loss)
 {
-    return loss->is_tail && !r->env.node_id.n && r->link.report.has_lineage;
+    const struct master_report *m = &r->link.report;
+    return is_expendable(r, loss) && !r->env.node_id.n && m->has_lineage && m->lineage.timed;
 }
 
 /* A master that loses data again gives the operator the whole time again. */
@@ -227,7 +235,7 @@ static void begin_guarding(struct repl *r, const struct lineage_loss *loss)
                "data, promote this node. Without a decision, the full sync starts in %lld s%s.",
                (unsigned long long)r->env.keys, l->guard_text, r->env.node_id.n ? "CLUSTER REPLICATE" : "REPLICAOF",
                (long long)(r->config.guard_ms / SECOND_MS),
-               may_end_early(r, loss) ? ", or when the master has written twice as much as it lacks" : "");
+               may_end_early(r, loss) ? ", or when the master has served for 5 s and written twice what it lacks" : "");
 }
 
 static void stop_guarding(struct link *l)
@@ -252,7 +260,7 @@ static bool is_not_worth_guarding(const struct repl *r, const struct lineage_los
         return false;
     if (l->guard_since >= 0)
         return may_end_early(r, loss);
-    return loss->is_tail || l->report.wall - loss->at <= RESTART_RECENT_MS;
+    return is_expendable(r, loss) || l->report.wall - loss->at <= RESTART_RECENT_MS;
 }
 
 /* FAILOVER accepts the data that its target had then, but not a loss before the full sync has ended. */

@@ -253,7 +253,7 @@ void info_replication_guard(struct node *n, struct stat_out *out)
               v.guard_text ? v.guard_text
                            : "this master has just started and is checking whether its replicas have newer data");
     if (v.guard_text && v.guard_left_ms >= 0)
-        FIELD("repl_guard_ends_in_seconds", SEC, ONE, "Time until the node stops keeping that data",
+        FIELD("repl_guard_ends_in_seconds", SEC, ONE, "Longest time until the node stops keeping that data",
               (v.guard_left_ms + 999) / 1000);
     if (v.guard_text)
         FIELD("repl_guard_failover", TEXT, ONE, "`yes` if the node asks for a failover",

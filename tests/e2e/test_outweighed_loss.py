@@ -126,9 +126,11 @@ def test_a_delayed_failover_is_called_off_and_the_operator_can_still_order_it():
         wait_until(lambda: replica.cmd("EXISTS", "{b}lost") == 1, 30)
 
 
-@pytest.mark.parametrize("is_tail", [True, False], ids=["a tail", "more than a tail"])
-def test_a_refusal_ends_early_only_for_a_tail(start, is_tail):
+@pytest.mark.parametrize("is_tail, seconds, ends_early", [(True, 300, True), (False, 300, False), (True, 3600, False)],
+                         ids=["a tail", "more than a tail", "a raised guard time"])
+def test_a_refusal_ends_early_only_for_a_tail(start, is_tail, seconds, ends_early):
     master, replica = pair(start, SNAPSHOTS)
+    assert run(replica, "CONFIG", "SET", "replica-empty-master-guard-time", seconds) == b"OK"
     assert run(master, "SET", "{b}saved", 1) == run(master, "SAVE") == b"OK"
     assert run(master, "SET", "{b}lost", 1) == b"OK"
     if not is_tail:
@@ -137,9 +139,9 @@ def test_a_refusal_ends_early_only_for_a_tail(start, is_tail):
     kill(master)
     master.start()
     replica.wait_log("Full sync refused")
-    assert ("or when the master has written twice" in replica.log()) == is_tail
+    assert ("written twice" in replica.log()) == ends_early
     keep_writing(master, "{b}new", 1000)
-    if is_tail:
+    if ends_early:
         wait_until(lambda: run(replica, "EXISTS", "{b}new") == 1, 30)
     else:
         wait_until(lambda: replica.info("replication")["repl_guard_outweighed"] == "yes", 30)
