@@ -89,7 +89,7 @@ def test_scaling_restarts_no_pod_but_another_configuration_does():
 
 @pytest.mark.parametrize("values, seconds", [
     ("shards=3", 180), ("backup.enabled=true", 240), ("resources.limits.memory=64Gi", 3960), ("resources.limits.memory=100M", 126),
-    ("resources.limits.memory=64Gi,terminationGracePeriodSeconds=45", 45)])
+    ("resources.limits.memory=64Gi,terminationGracePeriodSeconds=45", 45), ("backup.enabled=null", 180)])
 def test_the_time_to_stop_grows_with_the_memory(values, seconds):
     assert render(values)["StatefulSet", "ouro-0"]["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] == seconds
 

@@ -159,7 +159,7 @@ resources: {{ mergeOverwrite $defaults (first . | default dict) | toJson }}
 slow volume. The fixed part is for the handover, and for the wait for the archiver. */}}
 {{- define "ouro.gracePeriod" -}}
 {{- $save := divf (include "ouro.bytes" .Values.resources.limits.memory) 1073741824 | mulf 60 | ceil }}
-{{- .Values.terminationGracePeriodSeconds | default (add (ternary 180 120 .Values.backup.enabled) $save) | int64 }}
+{{- .Values.terminationGracePeriodSeconds | default (add (ternary 120 180 (empty .Values.backup.enabled)) $save) | int64 }}
 {{- end }}
 
 {{- define "ouro.config" -}}
