@@ -79,6 +79,8 @@ struct node_age node_age_beyond(const struct node *n, write_id data, write_id ot
     struct node_age age = { 0 };
     for (const struct arrival *a = v; a < v + count; a++) {
         bool is_shared = ledger_contains(n->ledger, other, a->head);
+        if (is_shared && !a->repeats)
+            first_of_run = NULL; /* The service without the other's writes has not begun. */
         if (!ledger_contains(n->ledger, data, a->head) || (is_shared && !a->repeats))
             continue;
         first_of_run = first_of_run && first_of_run->run == a->run && !a->by_sync ? first_of_run : a;
