@@ -45,13 +45,13 @@ def return_with_newer_snapshot(w, seconds):
     w.wait(5)
 
 
-@scenario(Sentinel, only="snapshots small")
+@scenario(Sentinel, only="snapshots small async")
 def late_replica_with_newer_snapshot(w):
     """All hosts lose power. The replica's snapshot is newer, but the master has written much more when it boots 10 seconds later."""
     return_with_newer_snapshot(w, 10)
 
 
-@scenario(Sentinel, only="snapshots small")
+@scenario(Sentinel, only="snapshots small async")
 def very_late_replica_with_newer_snapshot(w):
     """All hosts lose power. The replica's snapshot is newer, but it boots over a minute late, and the operator keeps the master's data."""
     return_with_newer_snapshot(w, 62)
