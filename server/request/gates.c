@@ -330,11 +330,24 @@ static bool is_for_new_masters(const struct command_entry *cmd, int argc, const 
            (argc > 3 && strcmp(cmd->full_name, "cluster|setslot") == 0 && bytes_is(argv[3], "node"));
 }
 
+/* It also keeps talking to a master whose last slot it has moved. That node is a replica by then, and may be syncing.
+ * It needs no data to reject SETSLOT, or to tell that client that no keys are left. */
+static bool is_for_former_masters(const struct client *client, const struct command_entry *cmd)
+{
+    const struct cluster *cluster = node_published(client->node)->cluster;
+    if (!cluster || !cluster_is_replica(cluster))
+        return false;
+    return strcmp(cmd->full_name, "cluster|setslot") == 0 ||
+           ((client->flags & CLIENT_MOVED_SLOT) && strcmp(cmd->full_name, "cluster|getkeysinslot") == 0);
+}
+
 bool gate_touches_data(const struct client *client, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if ((cmd->row->flags & CMD_SCRIPT) && command_is_exec(cmd))
         return (client->flags & CLIENT_MULTI) && (watch_has_keys(client) || multi_any(client, touches_data, NULL));
     if (cmd->parent && is_for_new_masters(cmd, argc, argv) && node_is_new_in_cluster(client->node))
+        return false;
+    if (cmd->parent && is_for_former_masters(client, cmd))
         return false;
     return touches_data(NULL, cmd, argc, argv);
 }
@@ -471,11 +484,9 @@ static bool loading_passes(struct client *client, struct command_entry *cmd, uns
 {
     unsigned flags = cmd->row->flags;
     bool lacks = command_is_exec(cmd) && multi_needs(client).loaded_data;
-    if ((gates & GATE_LOADING) && (lacks || !(flags & CMD_LOADING)))
-        return refuse(client, cmd, loading_text);
-    if ((gates & GATE_LOADING_BESIDE) && (flags & CMD_NO_ASYNC_LOADING))
-        return refuse(client, cmd, loading_text);
-    return true;
+    bool needs_data = ((gates & GATE_LOADING) && (lacks || !(flags & CMD_LOADING))) ||
+                      ((gates & GATE_LOADING_BESIDE) && (flags & CMD_NO_ASYNC_LOADING));
+    return !needs_data || is_for_former_masters(client, cmd) || refuse(client, cmd, loading_text);
 }
 
 /* A RESP2 connection with subscriptions may only change or leave them. */

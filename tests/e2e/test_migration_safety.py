@@ -380,6 +380,26 @@ def test_a_slow_client_that_moved_the_last_slot_does_not_find_the_keys_again_aft
         assert source.cmd("EVAL", "return redis.call(unpack(ARGV))", 0, *listing) == keys  # A script has no client ID.
 
 
+@pytest.mark.parametrize("nodes, options", [(4, STRONG), (2, AOF)], ids=["strong", "default"])
+def test_a_client_that_moved_the_last_slot_can_finish_while_the_source_loads_its_new_masters_data(nodes, options):
+    with cluster_of(2, nodes, options) as c, c.nodes[0].raw() as client:
+        source, target = c.nodes[:2]
+        run_all(source, [["SET", FIRST, 1]])
+        run_all(target, [["SET", "{a}%d" % i, os.urandom(1000)] for i in range(500)])
+        move(source, target, 1, 8191)
+        c.wait_ok()
+        assert source.cmd("CONFIG", "SET", "key-load-delay", 50000, "loading-process-events-interval-bytes", 1024) == b"OK"
+        listing = ["CLUSTER", "GETKEYSINSLOT", 0, 10]
+        assert target.cmd("CLUSTER", "SETSLOT", 0, "IMPORTING", source.id()) == b"OK"
+        assert client.cmd("CLUSTER", "SETSLOT", 0, "MIGRATING", target.id()) == b"OK"
+        assert client.cmd("MIGRATE", "127.0.0.1", target.port, "", 0, 60000, "KEYS", *client.cmd(*listing)) == b"OK"
+        wait_until(lambda: str(source.cmd(*listing)).startswith("LOADING"))
+        assert client.cmd(*listing) == []
+        assert "only with masters" in client.cmd("CLUSTER", "SETSLOT", 0, "NODE", target.id())
+        assert client.cmd(*listing).startswith("LOADING")
+        assert source.cmd("CONFIG", "SET", "key-load-delay", 0) == b"OK"
+
+
 @pytest.mark.parametrize("mode", [[], STRONG], ids=["default", "strong"])
 def test_a_source_that_missed_the_outcome_does_not_take_back_a_slot_that_has_moved_on(mode):
     with cluster_of(5, 10, [*mode, *AOF]) as c, Tap(c.nodes[0]) as tap:

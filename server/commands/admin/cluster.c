@@ -136,7 +136,7 @@ static void cmd_setslot(struct call *c)
     struct cluster_command command = { 0 };
     if (!cluster_is_on(c))
         return;
-    slot_classic_ends_sequence(c);
+    c->client->flags &= ~(unsigned)CLIENT_MOVED_SLOT;
     command.from_master = c->flags & CALL_FROM_MASTER;
     if (cluster_is_replica(cluster_of(c)) && !command.from_master) {
         reply_error(c, "ERR Please use SETSLOT only with masters.");
@@ -171,9 +171,12 @@ static void cmd_keyslot(struct call *c)
         reply_int(c, key_slot(c->argv[2]));
 }
 
+/* A master that gives away its last slot becomes a replica, and then has its old keys or those of its new master. The
+ * client whose MIGRATE moved the slot must find none there, or it would try to move them. */
 static uint64_t keys_in_slot(struct call *c, unsigned slot)
 {
-    return slot_jobs_conceals(c->node, slot) || slot_classic_has_emptied(c, slot) ? 0 : db_slot_size(c->db, slot);
+    bool has_emptied = (c->client->flags & CLIENT_MOVED_SLOT) && cluster_is_replica(cluster_of(c));
+    return has_emptied || slot_jobs_conceals(c->node, slot) ? 0 : db_slot_size(c->db, slot);
 }
 
 static void cmd_countkeysinslot(struct call *c)

@@ -69,8 +69,6 @@ struct slot_classic {
     unsigned slot;
     int64_t asked, listed; /* keys that GETKEYSINSLOT asked for and returned; 0 before that */
     usec_t holds_until;    /* requests for the slot wait until then for the job to start; 0: they do not */
-    uint64_t moved_by;     /* the client whose MIGRATE has just moved moved_slot as a whole; 0: none */
-    unsigned moved_slot;
     struct list waiting;
 };
 

@@ -111,20 +111,6 @@ void slot_classic_listed(struct call *c, unsigned slot, int64_t asked, int64_t l
     k->listed = listed;
 }
 
-bool slot_classic_has_emptied(const struct call *c, unsigned slot)
-{
-    const struct slot_jobs *j = slot_jobs_of(c->node);
-    const struct slot_classic *k = &j->classic;
-    return k->moved_by && k->moved_by == c->client->id && k->moved_slot == slot && cluster_is_replica(j->machine);
-}
-
-void slot_classic_ends_sequence(struct call *c)
-{
-    struct slot_classic *k = &slot_jobs_of(c->node)->classic;
-    if (k->moved_by == c->client->id)
-        k->moved_by = 0;
-}
-
 void slot_classic_redirected(struct node *node, unsigned slot)
 {
     struct slot_classic *k = &slot_jobs_of(node)->classic;
@@ -249,10 +235,8 @@ void slot_classic_ended(struct slot_jobs *j, migration_id job)
         struct job_wait *w = LIST_ITEM(at, struct job_wait, wait.in_queue);
         if (w->job != job)
             continue;
-        if (moved) {
-            j->classic.moved_by = w->wait.client->id;
-            j->classic.moved_slot = (unsigned)v.ranges[0].first;
-        }
+        if (moved)
+            w->wait.client->flags |= CLIENT_MOVED_SLOT;
         w->moved = moved;
         w->closed = closed;
         wait_wake(&w->wait);

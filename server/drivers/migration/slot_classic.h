@@ -22,9 +22,5 @@
 void slot_classic_surveyed(struct call *);              /* CLUSTER NODES */
 void slot_classic_opened(struct call *, unsigned slot); /* SETSLOT MIGRATING opened a slot that was not open */
 void slot_classic_listed(struct call *, unsigned slot, int64_t asked, int64_t listed); /* GETKEYSINSLOT */
-/* A master that gives away its last slot becomes a replica, and then has its old keys or those of its new master. The
- * client whose MIGRATE moved the slot must find none there until its next SETSLOT, or it would try to move them. */
-bool slot_classic_has_emptied(const struct call *, unsigned slot);
-void slot_classic_ends_sequence(struct call *); /* any SETSLOT */
 /* Returns true if MIGRATE has been answered or suspended. Otherwise it must move the keys itself. */
 bool slot_classic_migrate(struct call *, const struct migrate_request *);
