@@ -29,7 +29,7 @@ struct acl_user *acl_find(const struct acl *, struct bytes name); /* NULL */
 int acl_set(struct acl *, struct bytes name, int n, const struct bytes *rules, struct buf *ret_error);
 bool acl_delete(struct acl *, struct bytes name);       /* its clients are closed */
 void acl_set_password(struct acl *, struct bytes text); /* requirepass: of `default`; n = 0: none */
-bool acl_default_is_open(const struct acl *);           /* anybody is logged in at once */
+bool acl_default_is_open(const struct acl *);           /* new clients need no AUTH */
 
 /* NULL: there is no such user, it is off, or has another password. */
 struct acl_user *acl_authenticate(const struct acl *, struct bytes name, struct bytes password);

@@ -71,7 +71,7 @@ struct shared_world {
     struct world_layout layout;
     msec_t layout_at, lossy_at; /* when the layout last changed, and when messages could last be lost or late */
     msec_t table_lost_at;
-    msec_t skew_range, highest_skew; /* Each start sets a node's clock anew. */
+    msec_t skew_range, highest_skew; /* Each start gives a node a new clock. */
     const struct world_node *table_lost_by;
     unsigned loss_percent;
     struct world_message *messages;
