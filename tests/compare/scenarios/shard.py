@@ -165,9 +165,13 @@ def stale_replica_beside_loading_master(w):
     """One replica stops long before the other servers. All three start together, and only that replica loads quickly."""
     w.stop(w.r1)
     w.write(w.new_keys("later", 1000), b"later")
+    if w.conditions.persistence == "aof":   # Not every release delays the commands after the file's snapshot.
+        for member in w.m1, w.r2:
+            w.order(member, "BGREWRITEAOF")
+            w.require(lambda: member.fields("INFO", "persistence").get("aof_rewrite_in_progress") != "0" and "the rewrite does not end")
     w.stop(w.r2)
     w.stop(w.m1)
-    w.m1.options = w.r2.options = ("--key-load-delay", "2500", "--loading-process-events-interval-bytes", "1024")
+    w.m1.options = w.r2.options = ("--key-load-delay", "5000", "--loading-process-events-interval-bytes", "1024")
     w.start(w.r1, w.r2, w.m1)
 
 
