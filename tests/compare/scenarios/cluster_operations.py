@@ -282,9 +282,11 @@ def cli_rebalance(w):
 
 @scenario(Cluster)
 def cli_fix_open_slot(w):
-    """A reshard is interrupted with half of a slot's keys moved, the source restarts, and redis-cli closes the slot."""
+    """A reshard is interrupted with some of a slot's keys moved, the source restarts, and redis-cli closes the slot."""
+    # redis-cli gives the slot to the node with more keys, and then moves the other node's keys there. If those included the queue, a producer
+    # could create it again meanwhile, and the move would fail on any server. So the source keeps the queue and most keys.
+    w.write(["more:%s:%d" % (w.tags[0], i) for i in range(800)], b"more")
     w.open_slot(0, w.m1, w.m2)
-    # If the queue moved, a producer could create it again while redis-cli moves the keys back, which fails on any server.
     w.move_keys(w.m1, w.m2, [key for key in w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100) if key.decode() != w.applications.queue])
     w.restart(w.m1)
     w.expect_recovery("after the restart")
