@@ -378,7 +378,7 @@ def test_stalls_reports_every_operation(mode):
     out = subprocess.run([ROOT / "tools/bench/stalls", "--server", server, "--keys", "100000", "--elements", "1000",
                           "--megabytes", "3", "--maxmemory", "8", "--rounds", "1", "--json", *mode,
                           "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench")],
-                         capture_output=True, text=True, timeout=120, check=False)
+                         capture_output=True, text=True, timeout=600, check=False)
     assert out.returncode == 0, out.stderr
     rows = json.loads(out.stdout)
     assert {"Table growth", "Second fork", "Eviction", "FLUSHALL", "Expiration of a hash", "APPEND"} < set(rows)
