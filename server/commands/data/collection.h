@@ -35,12 +35,12 @@ static inline void reply_element(struct writer *w, const struct element *e)
         resp_bulk_i64(w, e->i);
 }
 
-/* A change of n elements (n > 0) in one go: ks_changed counts one, the rest is counted here. */
+/* Reports a change of n elements. ks_changed counts one of them. */
 static inline void changed_elements(struct call *c, struct bytes key, enum notify_class class,
                                     const char *event, uint64_t n)
 {
     ks_changed(c->db, key, class, event);
-    if (n > 1)
+    if (n != 1) /* With 0, this takes back the change just counted, so the command is not replicated. */
         ks_count_changes(c->ks, key, n - 1);
 }
 
