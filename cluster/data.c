@@ -190,7 +190,8 @@ static bool is_gone(const struct cluster *c, const struct cluster_node *n)
 {
     msec_t waited = c->now - c->lease.since;
     bool reached = n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL);
-    bool failed = node_is(n, CLUSTER_NODE_FAIL) || (c->lease.starting && node_is(n, CLUSTER_NODE_PFAIL));
+    bool timed_out = node_is(n, CLUSTER_NODE_PFAIL) && n->suspected_at; /* A flag from nodes.conf has no time. */
+    bool failed = node_is(n, CLUSTER_NODE_FAIL) || (c->lease.starting && timed_out);
     bool loading = reached && !failed && data_is_loading(n);
     if (!started_empty(c) && (failed || reached))
         return failed;

@@ -100,6 +100,16 @@ Test(lease, a_master_that_starts_does_not_know_its_data_before_its_replica_was_h
     end();
 }
 
+Test(lease, a_suspicion_from_nodes_conf_does_not_end_the_wait_for_a_replica)
+{
+    begin(B " 127.0.0.1:7001@17001 myself,master - 0 0 2 connected 5461-16383\n"
+          A " 127.0.0.1:7000@17000 master - 0 0 1 connected 0-5460\n"
+          D " 127.0.0.1:7003@17003 slave,fail? " B " 0 0 2 connected\n"
+          "vars currentEpoch 3 lastVoteEpoch 0\n");
+    cr_assert(cluster_awaits_data(m));
+    end();
+}
+
 Test(lease, a_master_with_data_waits_for_as_long_as_its_replica_is_loading)
 {
     begin(WITH_REPLICA);
