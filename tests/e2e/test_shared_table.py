@@ -26,6 +26,12 @@ def table_file(node):
     return pathlib.Path(node.dir, "nodes.conf.shared")
 
 
+def wait_saved(node, text):
+    """Returns the node's file once it has the text. A change needs only a majority, so the file may not exist at first."""
+    path = table_file(node)
+    return wait_until(lambda: path.exists() and text in (content := path.read_bytes()) and content, what="the table is saved")
+
+
 def status(node):
     reply = node.cmd("CLUSTER", "SHARED")
     return {name.decode(): value for name, value in zip(reply[::2], reply[1::2])}
@@ -93,6 +99,7 @@ def users(node):
 @contextlib.contextmanager
 def table_blocked(node):
     """Makes the saves of the table fail. After a failure, the node waits a second before it tries again."""
+    wait_until(table_file(node).exists, what="the table is saved")
     aside = table_file(node).rename(table_file(node).with_name("aside"))
     table_file(node).mkdir()
     yield
@@ -265,7 +272,7 @@ def test_restored_damaged_and_new_nodes_let_no_deleted_user_or_password_in():
         for name in ("saved", "unsaved"):
             assert change(master, "ACL", "SETUSER", name, "on", ">pw", *ALL) == b"OK"
             assert name == "unsaved" or change(master, "CONFIG", "REWRITE") == b"OK"
-        wait_until(lambda: b"unsaved" in table_file(restored).read_bytes())
+        wait_saved(restored, b"unsaved")
         backup = {path: path.read_bytes() for path in (table_file(restored), pathlib.Path(restored.conf_path))}
         assert change(master, "ACL", "DELUSER", "saved", "unsaved") == 2 and change(master, "CONFIG", "REWRITE") == b"OK"
         wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [2] * 3, what="a mark is dropped")
@@ -436,7 +443,8 @@ def test_an_edited_value_wins_but_brings_back_no_deleted_password():
         assert change(master, "CONFIG", "SET", "hz", 20) == b"OK"
         for name in ("app", "chart"):
             assert change(master, "ACL", "SETUSER", name, "<first", ">shared") == b"OK"
-        wait_until(lambda: all(b"uchart" in table_file(node).read_bytes() for node in cluster.nodes))
+        for node in cluster.nodes:
+            wait_saved(node, b"uchart")
 
         edit(replica, "hz 12", "hz 30")
         wait_until(lambda: [setting(node, "hz") for node in cluster.nodes] == [b"30"] * 3)
@@ -541,7 +549,7 @@ def test_saved_changes_that_bypass_the_table_are_not_undone_by_it():
         expected = users(node)
         assert change(node, "CONFIG", "REWRITE") == b"OK"
         line = next(line for line in expected if line.startswith(b"user app "))
-        wait_until(lambda: line in table_file(node).read_bytes(), what="the table is saved")
+        wait_saved(node, line)
         restart(node)
         assert users(node) == expected
 
@@ -654,7 +662,7 @@ def test_a_restored_node_saves_no_deleted_user_before_it_has_caught_up(save):
         master, replica, restored = cluster.nodes
         assert change(restored, "ACL", "SETUSER", "old", "on", ">pw", *ALL) == b"OK"
         assert change(restored, "ACL", "SETUSER", "kept", "on", ">pw", *ALL) == b"OK"
-        backup = wait_until(lambda: b"ukept" in (content := table_file(restored).read_bytes()) and content)
+        backup = wait_saved(restored, b"ukept")
         assert change(master, "ACL", "DELUSER", "old") == 1
         wait_until(lambda: [status(node)["entries"] for node in cluster.nodes] == [1] * 3, 30, what="the mark is dropped")
         kill(restored)
