@@ -27,6 +27,11 @@ def server(commit):
     return pytest.param(program(commit), id=commit, marks=needs(commit))
 
 
+def since(commit):
+    """Returns the commits of a release and of all later ones."""
+    return COMMITS[COMMITS.index(commit):]
+
+
 def servers_since(commit):
     """Returns the servers of a release and of all later ones as parameters of a test."""
-    return [server(later) for later in COMMITS[COMMITS.index(commit):]]
+    return [server(later) for later in since(commit)]
