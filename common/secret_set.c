@@ -80,14 +80,39 @@ static bool next_line(struct bytes *text, struct bytes *ret_line)
     return true;
 }
 
+static bool has_blank(struct bytes line)
+{
+    for (size_t i = 0; i < line.n; i++)
+        if (is_blank(line.p[i]))
+            return true;
+    return false;
+}
+
+/* Text with spaces is a remark in some other style, which anybody could guess. */
+static const char *add_line(struct secret_set *s, struct bytes line)
+{
+    if (has_blank(line))
+        return "a secret cannot contain spaces, and a comment needs its own line that begins with #";
+    bool is_escaped = line.n > 1 && line.p[0] == '\\' && line.p[1] == '#';
+    return secret_set_add(s, is_escaped ? bytes_of(line.p + 1, line.n - 1) : line);
+}
+
 const char *secret_set_add_file(struct secret_set *s, struct bytes content)
 {
     struct buf decoded = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append(&decoded, content);
     const char *error = textfile_decode(&decoded) ? "it is not a text file" : NULL;
-    bool is_empty = true;
-    for (struct bytes text = buf_bytes(&decoded), line; !error && next_line(&text, &line); is_empty = false)
-        error = secret_set_add(s, line);
+    bool has_value = false, has_comment = false;
+    for (struct bytes text = buf_bytes(&decoded), line; !error && next_line(&text, &line);) {
+        if (line.p[0] == '#') {
+            has_comment = true;
+            continue;
+        }
+        has_value = true;
+        error = add_line(s, line);
+    }
     buf_done(&decoded);
-    return !error && is_empty ? "it is empty" : error;
+    if (error || has_value)
+        return error;
+    return has_comment ? "it has only comments. If a secret begins with #, write \\# instead" : "it is empty";
 }

@@ -19,7 +19,8 @@ struct secret_set { /* starts zeroed */
 /* These functions return NULL, or a constant that says what is wrong. It never quotes the input. */
 const char *secret_set_add(struct secret_set *, struct bytes secret); /* or `none`; a repetition is ignored */
 const char *secret_set_add_words(struct secret_set *, struct bytes text);
-const char *secret_set_add_file(struct secret_set *, struct bytes content); /* one per line, and at least one */
+/* The file has one secret per line, and at least one. A line that begins with # is a comment, and \# escapes that. */
+const char *secret_set_add_file(struct secret_set *, struct bytes content);
 
 int secret_set_find(const struct secret_set *, const unsigned char key[static SHA256_BYTES]); /* its index, or -1 */
 bool secret_set_equal(const struct secret_set *, const struct secret_set *);

@@ -187,6 +187,16 @@ static bool is_quoted_nothing(struct bytes word)
     return bytes_is(word, "\"\"") || bytes_is(word, "''");
 }
 
+/* A comment after a list of secrets must not add its words to the list. Returns the number of words before it. */
+static size_t words_before_comment(const struct config_row *row, size_t argc, const struct bytes *argv)
+{
+    bool lists_secrets = (row->flags & CONFIG_SENSITIVE) && (row->flags & CONFIG_WORDS);
+    for (size_t i = 2; i < argc && lists_secrets; i++)
+        if (argv[i].n && argv[i].p[0] == '#')
+            return i;
+    return argc;
+}
+
 static int directive(const struct source *s, struct config_entry *e, size_t argc,
                      const struct bytes *argv, const char **ret_error)
 {
@@ -233,7 +243,7 @@ static int parse_line(struct load *l, const struct source *s, int number, struct
         if (e)
             note_place(l->c, s, number, e);
         if (e)
-            r = directive(s, e, argc, argv, &error);
+            r = directive(s, e, is_arg ? argc : words_before_comment(e->row, argc, argv), argv, &error);
         else if (bytes_is(argv[0], "include"))
             r = include(l, s, argc, argv, &error);
         else if (bytes_is(argv[0], "sentinel"))

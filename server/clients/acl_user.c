@@ -210,6 +210,26 @@ bool acl_user_has_password(const struct acl_user *u, struct bytes text)
 
 /* ---- asking ---- */
 
+static bool is_secret_directive(struct bytes name)
+{
+    return bytes_is(name, "cluster-secret") || bytes_is(name, "cluster-secret-file");
+}
+
+/* Whoever knows a cluster secret can log in with all permissions, so only a user who has them may choose one. */
+static enum acl_verdict check_secret(const struct acl_user *u, const struct command_entry *cmd, int argc,
+                                     const struct bytes *argv, int *ret_at)
+{
+    if (strcmp(cmd->full_name, "config|set") != 0 || acl_user_is_full(u))
+        return ACL_ALLOWED;
+    for (int i = 2; i < argc; i += 2) {
+        if (is_secret_directive(argv[i])) {
+            *ret_at = i;
+            return ACL_NO_COMMAND;
+        }
+    }
+    return ACL_ALLOWED;
+}
+
 enum acl_verdict acl_check(const struct acl_user *u, int db, const struct command_entry *cmd, int argc,
                            const struct bytes *argv, int *ret_at)
 {
@@ -219,7 +239,7 @@ enum acl_verdict acl_check(const struct acl_user *u, int db, const struct comman
         int at;
         enum acl_verdict v = acl_rights_check(&u->rights[i], db, cmd, argc, argv, &at);
         if (v == ACL_ALLOWED)
-            return v;
+            return cmd->parent ? check_secret(u, cmd, argc, argv, ret_at) : v;
         if (v > worst || (v == worst && at > *ret_at)) { /* whoever came furthest tells why */
             worst = v;
             *ret_at = at;
@@ -232,7 +252,10 @@ void acl_explain(const struct acl_user *u, const struct command_entry *cmd, enum
                  bool verbose, struct buf *b)
 {
     const char *thing = v == ACL_NO_KEY ? "key" : "channel";
-    if (v == ACL_NO_COMMAND)
+    if (v == ACL_NO_COMMAND && is_secret_directive(what))
+        (void)buf_printf(b, "User %s has no permissions to change %.*s, which requires +@all ~* &*", u->name,
+                         (int)what.n, what.p);
+    else if (v == ACL_NO_COMMAND)
         (void)buf_printf(b, "User %s has no permissions to run the '%s' command", u->name, cmd->full_name);
     else if (v == ACL_NO_DATABASE)
         (void)buf_printf(b, "User %s has no permissions to access the database that '%s' uses", u->name,

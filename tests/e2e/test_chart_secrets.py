@@ -187,6 +187,13 @@ def test_the_cluster_secret_changes_in_its_secret_while_a_pod_restarts(chart):
     assert [release.count_secrets(name) for name in NAMES] == [2] * 3
 
 
+def test_a_cluster_secret_can_have_a_comment_or_begin_with_a_hash_sign(chart):
+    release = Release(chart, names=())
+    for name, text in (FIRST, "# Managed by a template\n#" + NEXT_SECRET + "\n" + SECRET), (SECOND, "#" + SECRET):
+        release.create(name, secret=text)
+        assert release.count_secrets(name) == 1
+
+
 def test_a_changed_value_wins_over_a_shared_setting(chart):
     def everywhere(name, value):
         wait_until(lambda: all(release.cmd(pod, "CONFIG", "GET", name)[1] == value for pod in NAMES), 60, what=name)

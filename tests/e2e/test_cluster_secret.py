@@ -369,6 +369,9 @@ def test_a_rewrite_does_not_uncover_the_old_secret_of_an_included_file(tmp_path)
     (["--cluster-secret-file", "secret"], None, "No such file"),
     (["--cluster-secret-file", "secret"], " \r\n", "it is empty"),
     (["--cluster-secret-file", "secret"], SECRET + "\nshort-secret\n", "at least 16 bytes"),
+    (["--cluster-secret-file", "secret"], "# Ansible managed\n", "only comments"),
+    (["--cluster-secret-file", "secret"], "; Managed by a template\n" + SECRET, "cannot contain spaces"),
+    (["--cluster-secret-file", "secret"], SECRET + " # since March\n", "cannot contain spaces"),
     (["--cluster-secret-file", "/dev/zero"], None, "cannot use cluster-secret-file"),
     (["--cluster-bus-port-protected-mode", "yes"], None, "nothing protects the cluster bus"),
     (["--cluster-bus-port-protected-mode", "yes", "--cluster-secret", SECRET, "none"], None, "nothing protects the cluster bus"),
@@ -380,6 +383,36 @@ def test_a_node_does_not_start_with_an_unusable_secret(tmp_path, args, content, 
                               *args, cwd=tmp_path)
     text = str(out + err)
     assert code == 1 and error in text and "short-secret" not in text and SECRET not in text, text
+
+
+def test_a_comment_is_not_a_secret(tmp_path):
+    comments = ["# Ansible managed", "#" * 30, "#" + OTHER, "#do-not-change-this-line"]
+    (tmp_path / "secret").write_text("\n".join([*comments[:3], "  # short", SECRET, "\\#begins-with-a-hash-sign"]) + "\n")
+    with Cluster(0) as cluster:
+        node = start(cluster, secret="%s %s" % (SECRET, comments[3]), args=["--cluster-secret-file", tmp_path / "secret"])
+        for secret in (*comments, OTHER, SECRET, "#begins-with-a-hash-sign"):
+            with node.anonymous() as c:
+                assert isinstance(prove(c, secret, "operator"), Error) == (secret in (*comments, OTHER)), secret
+
+
+@pytest.mark.parametrize("secret", [SECRET, None])
+def test_changing_the_secret_requires_all_permissions(tmp_path, secret):
+    (tmp_path / "mine").write_text(OTHER)
+    users = ["user tuner on >pw ~* &* +config|set +multi +exec +cluster", "masterauth " + PASSWORD]
+    with secret_cluster(2, secret=secret, lines=users) as cluster:
+        for connect in (cluster.nodes[0].raw, cluster.nodes[1].gateway):
+            with connect() as c:
+                assert c.cmd("AUTH", "tuner", "pw") == b"OK"
+                for change in (("cluster-secret", "*** " + OTHER if secret else OTHER), ("CLUSTER-SECRET-FILE", tmp_path / "mine"),
+                               ("replica-priority", 5, "cluster-secret", OTHER)):
+                    reply = c.cmd("CONFIG", "SET", *change)
+                    assert isinstance(reply, Error) and reply.startswith("NOPERM") and "+@all" in reply
+                    assert c.cmd("MULTI") == b"OK" and c.cmd("CONFIG", "SET", *change).startswith("NOPERM")
+                    assert c.cmd("EXEC").startswith("EXECABORT")
+                assert c.cmd("CONFIG", "SET", "maxmemory-samples", 7) == b"OK"
+        for node in cluster.nodes:
+            with node.anonymous() as c:
+                assert isinstance(prove(c, OTHER, "operator"), Error) if secret else node.secret_info() == "off"
 
 
 def test_the_file_is_followed_and_never_opens_the_bus(tmp_path):
