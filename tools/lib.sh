@@ -18,7 +18,8 @@ packages_chart="python3-yaml"
 packages_page="chromium" # the tests of the web page
 packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-redis" # the tests of the gateway
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
-packages_package="debhelper dpkg-dev fakeroot"
+# dpkg-buildpackage requires build-essential, although Build-Depends never lists it.
+packages_package="build-essential debhelper dpkg-dev fakeroot"
 # debootstrap makes the base image when none can be pulled.
 packages_compose="debootstrap jq"
 docker compose version >/dev/null 2>&1 || packages_compose="$packages_compose docker-compose"

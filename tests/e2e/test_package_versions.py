@@ -1,6 +1,8 @@
-"""What tools/package does with the packages that are already in its directory. tests/package tests the package itself."""
+"""What tools/package installs, and what it does with the packages that are already in its directory. tests/package tests the
+package itself."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -9,6 +11,25 @@ import pytest
 from harness import ROOT
 
 pytestmark = pytest.mark.ouro_only
+
+
+def test_the_installed_packages_satisfy_the_build_dependencies_on_a_clean_system(tmp_path):
+    """apt resolves both lists for a system without any package, and changes nothing."""
+    def resolved(*words):
+        done = subprocess.run(["apt-get", "--simulate", "--no-install-recommends", "-o", f"Dir::State::status={tmp_path}/status",
+                               "-o", f"Dir::Cache={tmp_path}", *words], capture_output=True, text=True, check=False)
+        if re.search(r"Unable to locate package gcc\n", done.stderr):
+            pytest.skip("apt has no package lists")
+        assert done.returncode == 0, done.stdout + done.stderr
+        return set(re.findall(r"(?m)^Inst (\S+)", done.stdout))
+    if not shutil.which("apt-get"):
+        pytest.skip("no apt")
+    (tmp_path / "status").touch()
+    with open(os.path.join(ROOT, "tools/package"), encoding="utf-8") as script:
+        lists = re.search(r"(?m)^ensure_packages (.*)", script.read())[1]
+    packages = subprocess.check_output(["bash", "-c", ". tools/lib.sh; echo " + lists], cwd=ROOT, text=True).split()
+    installed, needed = resolved("install", *packages), resolved("build-dep", os.path.join(ROOT, "tools/install"))
+    assert "meson" in needed and sorted(needed - installed) == []
 
 
 def test_other_versions_are_kept_for_a_rollback(tmp_path):
