@@ -450,7 +450,7 @@ static void settle_quiet_sends(struct io *io)
     if (u->n_quiet == 0 || io_uring_sq_ready(&u->ring) || io_uring_cq_has_overflow(&u->ring))
         return;
     unsigned head;
-    const struct io_uring_cqe *cqe;
+    struct io_uring_cqe *cqe;
     io_uring_for_each_cqe(&u->ring, head, cqe) {
         if (op_of(cqe->user_data) == OP_QUIET_SEND)
             end_quiet_send(io, cqe->user_data, cqe);

@@ -1,13 +1,14 @@
 """The program with a newer liburing than the one it was built with: the soname is the same, so an upgrade of the
-system exchanges the library under it."""
+system exchanges the library under it. The sources must also compile with its headers."""
 
 import os
+import pathlib
 import re
 import subprocess
 
 import pytest
 
-from harness import BACKEND, encode
+from harness import BACKEND, ROOT, encode
 
 HERE = os.path.dirname(os.path.abspath(__file__))
 pytestmark = pytest.mark.ouro_only
@@ -23,6 +24,20 @@ def _newest():
     if done.returncode != 0 or not done.stdout.strip():
         pytest.skip("no newer liburing: " + (done.stderr.strip().splitlines() or ["not unpacked"])[-1])
     return done.stdout.strip()
+
+
+def test_the_sources_compile_with_the_newest_headers(newest):
+    """The headers have macros and inline functions. GCC 14 and later reject some code about which older compilers only warn,
+    and they hide those warnings unless the headers come from -I."""
+    root = pathlib.Path(newest).parents[2]
+    assert (root / "usr/include/liburing.h").exists()
+    sources = [path for directory in ("server/loop", "tools/bench") for path in sorted(pathlib.Path(ROOT, directory).glob("*.c"))
+               if re.search(r"#include .*uring", path.read_text())]
+    assert "uring.c" in [path.name for path in sources]
+    done = subprocess.run(["cc", "-fsyntax-only", "-std=gnu17", "-Wall", "-Werror", "-D_GNU_SOURCE", "-DHAVE_LIBURING", "-I", ROOT,
+                           "-I", root / "usr/include", "-isystem", root / "kernel/usr/include", *sources],
+                          capture_output=True, text=True, check=False)
+    assert done.returncode == 0, done.stderr
 
 
 def test_the_newest_liburing_of_debian(start, newest):
