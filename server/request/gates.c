@@ -114,8 +114,12 @@ bool gate_protected_ok(struct client *client, int mode)
 /* What is wrong with the request itself; true when nothing is. */
 static bool known_and_shaped(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
-    if (__builtin_expect(!cmd || gate_hides(client->node, cmd), 0))
-        return refuse_unknown(client, argc, argv, cmd ? JSON_HINT : "");
+    if (__builtin_expect(!cmd, 0))
+        return refuse_unknown(client, argc, argv, "");
+    /* A session's gateway has made this check. Reads in bundles and the steps of programs bypass the gates, so a second
+     * check here would make the result depend on how the request was forwarded. */
+    if (gate_hides(client->node, cmd) && !client_is_session(client))
+        return refuse_unknown(client, argc, argv, JSON_HINT);
     if ((cmd->row->flags & CMD_CONTAINER) && argc > 1)
         return refuse_subcommand(client, argv[0], argv[1]);
     if (__builtin_expect(command_arity_ok(cmd->row, argc), 1))

@@ -225,6 +225,21 @@ def test_documents_work_across_shards_through_the_gateway(options):
 
 
 @pytest.mark.slow
+def test_only_the_setting_of_the_gateway_decides_whether_a_request_runs():
+    near, far = (key_on(shard, "document", shards=2) for shard in range(2))
+    with gateway_cluster(2) as cluster, cluster.nodes[0].gateway() as enabled, cluster.nodes[1].gateway() as disabled:
+        cluster.nodes[0].config_set("json-enabled", "yes")
+        assert enabled.cmd("JSON.MSET", near, "$", 1, far, "$", 2) == b"OK"
+        for requests, replies in [([("JSON.GET", far)], [b"2"]),
+                                  ([("JSON.GET", near), ("JSON.GET", far)] * 3, [b"1", b"2"] * 3),
+                                  ([("JSON.SET", far, "$", 2)] * 3, [b"OK"] * 3),
+                                  ([("JSON.MGET", far, near, ".")], [[b"2", b"1"]])]:
+            assert pipeline(enabled, requests) == enabled.atomically(*requests) == replies
+            assert all(reply.startswith("ERR unknown command") for reply in pipeline(disabled, requests))
+        assert cluster.nodes[1].cmd("JSON.GET", far).startswith("ERR unknown command")
+
+
+@pytest.mark.slow
 def test_mset_across_shards_copies_each_document_once():
     a, b = (key_on(shard, shards=2) for shard in range(2))
     with gateway_cluster(2, args=[*ENABLED, "--gateway-transfer-limit", "1mb"]) as cluster, cluster.nodes[0].gateway() as g:
