@@ -185,6 +185,21 @@ def test_add_copies_users_and_guarantees_or_refuses():
             assert all(line in saved(node) for line in ("strong yes", "appendonly yes", "user app"))
 
 
+def test_add_copies_the_directives_that_clients_notice():
+    wanted = {"json-enabled": "yes", "cluster-busy-timeout": "9000", "busy-reply-threshold": "700", "error-hints": "no",
+              "cluster-replica-validity-factor": "0", "replica-empty-master-guard-time": "20", "cluster-balance-rate": "1000000000"}
+    with Cluster(1, args=PATIENT, conf="".join("%s %s\n" % pair for pair in wanted.items())) as c:
+        old = form(c, 0).nodes[0]
+        keys = ["document:%d" % i for i in range(20)]
+        assert {old.cmd("JSON.SET", key, "$", "[1]") for key in keys} == {b"OK"}
+        new = c.add(None, PATIENT, "hide-user-data-from-log yes\n")
+        slots("add", old.address, new.address, "--replicas", 0)
+        assert {name: new.config(name) for name in wanted} == wanted
+        assert new.config("hide-user-data-from-log") == "yes" and new.cmd("DBSIZE") > 0
+        with c.client() as client:
+            assert {client.cmd("JSON.GET", key) for key in keys} == {b"[1]"}
+
+
 @pytest.mark.parametrize("program", [
     pytest.param(None, id="ouro"),
     pytest.param(REDIS_SERVER, id="redis70", marks=pytest.mark.skipif(not REDIS_SERVER, reason="no redis-server"))])

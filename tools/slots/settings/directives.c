@@ -7,16 +7,20 @@
 #define IDENTITIES                                                                                                     \
     "port tls-port cluster-port *-announce-ip *-announce*-port cluster-announce-human-nodename dir *unixsocket "
 
-/* Each trait has glob patterns, separated by spaces. */
+/* Each trait has glob patterns, separated by spaces. tests/e2e/test_directive_classes.py lists the directives that are
+ * neither shared nor local on purpose, and fails for any other. */
 static const char *const patterns[] = {
     [DIRECTIVE_SHARED] = HEALTH_GUARANTEES "save aof-timestamp-enabled stop-writes-on-bgsave-error strong-timeout "
                                     "min-replicas-* replica-max-staleness-ms replica-serve-stale-data masteruser "
                                     "masterauth acl-pubsub-default notify-keyspace-events proto-max-bulk-len "
                                     "client-query-buffer-limit lua-memory-limit announce-redis-version "
                                     "cluster-node-timeout cluster-require-full-coverage cluster-allow-*-when-down "
-                                    "cluster-auto-* cluster-ownership-map cluster-voter gateway-*",
+                                    "cluster-auto-* cluster-balance-rate cluster-ownership-map cluster-voter gateway-* "
+                                    "json-enabled error-hints busy-reply-threshold cluster-busy-timeout "
+                                    "cluster-replica-validity-factor replica-empty-master-guard* "
+                                    "hide-user-data-from-log",
     [DIRECTIVE_GUARANTEE] = HEALTH_GUARANTEES,
-    [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth cluster-voter",
+    [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth cluster-voter hide-user-data-from-log",
     [DIRECTIVE_DATA] = "cluster-voter strong append* aof-* save stop-writes-* maxmemory maxmemory-policy "
                        "min-replicas-* replica-*",
     [DIRECTIVE_LOCAL] = IDENTITIES "*-port bind* *-bind *-announce-* *unixsocket* *file *filename *-file-pass *-dir "
