@@ -26,7 +26,6 @@ class Scenario:
     settings: dict
     options: dict       # for the topology
     sample: bool = False
-    since: str = None   # the oldest release that has its commands
     only: str = ""      # the values of the conditions that it needs
 
     @property
@@ -41,12 +40,12 @@ class Scenario:
         return "restart" in names or bool(names & {"start", "boot"} and names & {"stop", "crash", "power_failure", "snapshot_volume"})
 
 
-def scenario(topology, settings=None, sample=False, since=None, only="", **options):
+def scenario(topology, settings=None, sample=False, only="", **options):
     """Registers a function that takes the deployed topology. Its name follows the topology's, and its docstring is the summary."""
     def register(play):
         name = "%s-%s" % (topology.__name__.lower(), play.__name__.replace("_", "-"))
         assert name not in SCENARIOS, name
-        SCENARIOS[name] = Scenario(name, topology, play, inspect.getdoc(play), settings or {}, options, sample, since, only)
+        SCENARIOS[name] = Scenario(name, topology, play, inspect.getdoc(play), settings or {}, options, sample, only)
         return play
     return register
 

@@ -79,15 +79,17 @@ class Mishaps:
 
     # ---- Hosts and disks ----
 
-    def power_failure(self, *members, behind=(), zeros=False, risk=3):
-        """The hosts stay off until `start`. Those in `behind` last synced two seconds earlier, so their replicas have more."""
+    def power_failure(self, *members, behind=(), zeros=False, risk=3, is_silent=True):
+        """The hosts stay off until `start`. Those in `behind` last synced two seconds earlier, so their replicas have more.
+
+        Unless it is silent, the other hosts see the connections end at once, and new ones are refused."""
         self.slow_disk(60, *behind)
         time.sleep(2 if behind else 0)
         note("power failure of " + names(members))
         self.risk(risk, members)
-        reconnect = nodes.cut_power([member.host for member in members], members, zeros)
+        reconnect = nodes.cut_power([member.host for member in members], members, zeros, is_silent)
         for member in members:
-            member.reconnect = reconnect[member.host]
+            member.reconnect = reconnect.get(member.host)
         self.slow_disk(0, *behind)
 
     def boot(self, **delays):

@@ -17,7 +17,6 @@ class Shard:
     h1 to h3 are the lists of the processes on each host. Ouro has the scaling guide's configuration, and Sentinel has its timeout.
     The writers give up on a silent server quickly, so that their own timeout does not hide the time of a failover."""
 
-    last_release_without = "6a49b3b9"
     default_replicas = 2
 
     def __new__(cls, program, conditions, settings, replicas=2, writer_timeout=0.5):

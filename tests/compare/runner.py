@@ -17,6 +17,7 @@ from isolation import NAMESPACES
 
 RUNS_TO_CONFIRM = 3
 RUN_SECONDS = 600
+DOWN_LONGER = "is down much longer"
 START_INTERVAL_SECONDS = 0.25   # A run uses most of its CPU time while it deploys.
 
 
@@ -25,7 +26,6 @@ class Program:
     name: str
     path: pathlib.Path
     series: int = 0     # tells the runs of one program apart when it is compared with itself
-    is_old: bool = False    # a release before the latest
     limits_downtime: bool = False
 
     @functools.cached_property
@@ -33,11 +33,14 @@ class Program:
         return hashlib.sha256(self.path.read_bytes()).hexdigest()
 
 
+def finding(ours, standard, differences, is_confirmed):
+    return {"program": ours.name, "peer": standard.name, "differences": sorted(differences), "confirmed": is_confirmed}
+
+
 class Runner:
-    def __init__(self, jobs, directory, helpers, is_lazy):
+    def __init__(self, jobs, directory, helpers):
         self.pool = concurrent.futures.ThreadPoolExecutor(jobs)
         self.directory, self.helpers, self.starting = directory, helpers, threading.Lock()
-        self.is_lazy = is_lazy
 
     def play(self, case, program, attempt):
         """Returns the result of one run. It is saved with its logs, under a name that depends on the program and the case."""
@@ -64,27 +67,26 @@ class Runner:
         for program, future in futures:
             runs[program].append(future.result())
 
-    def compare(self, case, subjects, programs, is_known):
-        """Compares each subject with the other programs. A known failure is not repeated."""
+    def compare(self, case, subjects, programs, is_known, record=None):
+        """Compares each subject with the other programs, and with a record of downtimes.py. A known failure is not repeated."""
         runs = {program: [] for program in programs}
-        if self.is_lazy:
-            first = [program for program in programs if not program.is_old]
-            self.play_all(case, runs, first, 1)
-            if all(verdict.is_flawless(runs[ours][0]) for ours in subjects) and any("error" not in runs[peer][0] for peer in first if peer not in subjects):
-                programs, runs = first, {program: runs[program] for program in first}
         self.play_all(case, runs, programs, 1)
         pairs = [(ours, theirs) for ours in subjects for theirs in programs if ours != theirs]
         if all("error" in runs[theirs][0] for _, theirs in pairs):     # A run that ended with an error is played again.
             runs = {program: [] if "error" in runs[program][0] else runs[program] for program in programs}
             self.play_all(case, runs, programs, 1)
-        suspects = {(ours, theirs): found for ours, theirs in pairs
-                    if (found := verdict.differences(runs[ours][0], runs[theirs][0], theirs.limits_downtime))}
+        damaged = {(ours, theirs): found for ours, theirs in pairs if (found := verdict.differences(runs[ours][0], runs[theirs][0]))}
+        is_accepted = record is not None and record.is_accepted
+        behind_peer = [(ours, theirs) for ours, theirs in pairs
+                       if theirs.limits_downtime and not is_accepted and verdict.is_down_longer(runs[ours], runs[theirs])]
+        behind_record = [ours for ours in subjects if record and verdict.is_down_longer_than(runs[ours], record.seconds)]
         if not is_known:
-            self.play_all(case, runs, {program for pair in suspects for program in pair}, RUNS_TO_CONFIRM)
-        findings = [{"program": ours.name, "peer": theirs.name, "differences": sorted(found),
-                     "confirmed": verdict.is_confirmed(runs[ours], runs[theirs], theirs.limits_downtime)}
-                    for (ours, theirs), found in suspects.items()]
-        if any(finding["confirmed"] for finding in findings):
+            self.play_all(case, runs, {program for pair in [*damaged, *behind_peer] for program in pair} | set(behind_record), RUNS_TO_CONFIRM)
+
+        findings = [finding(ours, theirs, found, verdict.is_confirmed(runs[ours], runs[theirs])) for (ours, theirs), found in damaged.items()]
+        findings += [finding(ours, theirs, [DOWN_LONGER], verdict.is_down_longer(runs[ours], runs[theirs])) for ours, theirs in behind_peer]
+        findings += [finding(ours, record, [DOWN_LONGER], verdict.is_down_longer_than(runs[ours], record.seconds)) for ours in behind_record]
+        if any(each["confirmed"] for each in findings):
             outcome = "known failure" if is_known else "failed"
         elif all("error" in runs[theirs][0] for _, theirs in pairs):
             outcome = "no peer"

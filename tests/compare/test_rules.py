@@ -11,8 +11,10 @@ sys.path += [str(TESTS / "drill"), str(TESTS)]
 import applications  # noqa: E402
 import cases  # noqa: E402
 import catalog  # noqa: E402
+import downtimes  # noqa: E402
 import manual  # noqa: E402
 import verdict  # noqa: E402
+from runner import Program, Runner  # noqa: E402
 
 # How each row of "Which writes survive" in docs/replication.md begins, and the scenarios that play it.
 ROWS = {
@@ -35,13 +37,56 @@ def run(down=0.4, crashes=(), **damage):
             "served_after": 1, "replicated_after": 1, "rescued": False, "seconds_without_writes": down, "crashes": crashes}
 
 
-class Verdicts(unittest.TestCase):
-    def test_a_long_outage_counts_unless_it_saves_data(self):
-        self.assertEqual(verdict.differences(run(down=55), run(), True), {"is down much longer"})
-        self.assertFalse(verdict.differences(run(down=3.7), run(), True))
-        self.assertFalse(verdict.differences(run(down=55), run(lost_settled=300), True))
-        self.assertFalse(verdict.differences(run(down=55), run()))
+class Downtimes(unittest.TestCase):
+    CASE = cases.fixed(catalog.load()["pair-late-master"])
 
+    def result(self, ours, latest, lines="", limits_downtime=True, **their_damage):
+        """Compares runs with these outages."""
+        build, release = Program("build", None), Program("release", None, limits_downtime=limits_downtime)
+        runner = Runner(1, None, None)
+        runner.play = lambda _, program, attempt: run(ours[attempt]) if program is build else run(latest[attempt], **their_damage)
+        return runner.compare(self.CASE, [build], [build, release], False, downtimes.find(downtimes.parse(lines), self.CASE))["result"]
+
+    def test_a_long_outage_counts_unless_it_saves_data(self):
+        self.assertEqual(self.result([55] * 3, [0.4] * 3), "failed")
+        self.assertEqual(self.result([3.7] * 3, [0.4] * 3), "passed")
+        self.assertEqual(self.result([55] * 3, [0.4] * 3, lost_settled=300), "passed")
+        self.assertEqual(self.result([55] * 3, [0.4] * 3, limits_downtime=False), "passed")
+
+    def test_the_median_run_decides(self):
+        self.assertEqual(self.result([22, 5, 21], [4, 7, 23]), "failed")
+        self.assertEqual(self.result([22, 5, 6], [4, 7, 5]), "passed")
+        self.assertEqual(self.result([22, 21, 20], [4, 21, 23]), "passed")
+
+    def test_a_released_outage_does_not_become_the_baseline(self):
+        self.assertEqual(self.result([22, 5, 21], [22] * 3, "pair-late-master aof,small 4.3 0.4.0"), "failed")
+        self.assertEqual(self.result([22, 5, 6], [22] * 3, "pair-late-master aof,small 4.3 0.4.0"), "passed")
+        self.assertEqual(self.result([22] * 3, [22] * 3, "pair-late-master aof,slow 4.3 0.4.0\npair-late-replica aof 1 0.4.0"), "passed")
+
+    def test_an_accepted_outage_replaces_both_limits_and_needs_a_reason(self):
+        lines = "pair-late-master aof,small 4.3 0.4.0\npair-late-master aof 20 accepted: It saves data."
+        self.assertEqual(self.result([22] * 3, [4] * 3, lines), "passed")
+        self.assertEqual(self.result([55] * 3, [55] * 3, lines), "failed")
+        for line in "pair-late-master aof 20 accepted:", "pair-late-master aof 20", "pair-late-master quick 20 0.4.0":
+            self.assertRaises(ValueError, downtimes.parse, line)
+
+    def test_only_a_better_median_without_damage_is_recorded(self):
+        def recorded(text, *runs):
+            return [(record.seconds, record.source) for record in downtimes.parse(downtimes.updated(text, "0.6.0", [(self.CASE, runs)]))]
+        old = "pair-late-master aof,small,async 4.3 0.4.0"
+        self.assertEqual(recorded("", run(9), run(1), run(5)), [(5, "0.6.0")])
+        self.assertEqual(recorded(old, run(9), run(1), run(2)), [(2, "0.6.0")])
+        self.assertEqual(recorded(old, run(9), run(1), run(5)), [(4.3, "0.4.0")])
+        for bad in run(lost_settled=1), {**run(), "served_after": None}, {**run(), "steps": {"start": {"ok": False}}}, {"error": ""}:
+            self.assertEqual(recorded(old, run(), run(), bad), [(4.3, "0.4.0")])
+
+    def test_each_recorded_line_names_a_case_that_can_be_played(self):
+        scenarios = catalog.load()
+        for record in downtimes.parse(downtimes.PATH.read_text()):
+            self.assertTrue(cases.permits(scenarios[record.scenario], record.conditions), record)
+
+
+class Verdicts(unittest.TestCase):
     def test_one_run_is_enough_for_a_crash_or_for_settled_keys(self):
         for bad in run(lost_settled=1), run(returned_settled=1), run(crashes=["m1 died of SIGSEGV"]):
             self.assertTrue(verdict.is_confirmed([bad, run(), run()], [run()] * 3), bad)

@@ -31,14 +31,30 @@ def application_excess(ours, theirs):
                 yield text
 
 
-def is_down_longer(ours, theirs):
-    """An outage that saves data is accepted."""
-    limit = DOWNTIME_FACTOR * theirs["seconds_without_writes"] + DOWNTIME_MARGIN_SECONDS
-    return theirs["served_after"] is not None and ours["seconds_without_writes"] > limit and not any(excess(theirs, ours))
+def median_run(runs):
+    """Returns the run with the median outage, or None if no run was played to its end."""
+    played = sorted((run for run in runs if "error" not in run), key=lambda run: run["seconds_without_writes"])
+    return played[len(played) // 2] if played else None
 
 
-def differences(ours, theirs, judges_downtime=False):
-    """Returns the set of ways in which `ours` is worse."""
+def is_down_longer_than(our_runs, seconds):
+    ours = median_run(our_runs)
+    return ours is not None and ours["seconds_without_writes"] > DOWNTIME_FACTOR * seconds + DOWNTIME_MARGIN_SECONDS
+
+
+def is_down_longer(our_runs, their_runs):
+    ours, theirs = median_run(our_runs), median_run(their_runs)
+    if ours is None or theirs is None:
+        return False
+    if theirs["served_after"] is None:
+        return False    # Their outage never ended.
+    if any(excess(theirs, ours)):
+        return False    # Our outage saves data.
+    return is_down_longer_than(our_runs, theirs["seconds_without_writes"])
+
+
+def differences(ours, theirs):
+    """Returns the set of ways in which `ours` is worse, apart from the length of its outage."""
     if ours.get("crashes"):
         return {"crashes"}
     if "error" in theirs:
@@ -46,8 +62,6 @@ def differences(ours, theirs, judges_downtime=False):
     if "error" in ours:
         return {"cannot play the scenario"}
     found = {*excess(ours, theirs), *application_excess(ours, theirs)}
-    if judges_downtime and is_down_longer(ours, theirs):
-        found.add("is down much longer")
     saved_data = ours["rescued"] and any(excess(theirs, ours))
     if ours["served_after"] is None and is_prompt(theirs["served_after"]) and not saved_data:
         found.add("stays down")
@@ -62,23 +76,14 @@ def differences(ours, theirs, judges_downtime=False):
     return found
 
 
-def is_flawless(run):
-    """Whether no other server could do clearly better, because this run is no worse than one without any damage."""
-    if "keys" not in run:
-        return False
-    ideal = {"keys": dict.fromkeys(run["keys"], 0), "margin": 0, "served_after": 0, "replicated_after": 0, "rescued": False,
-             "applications": dict.fromkeys(APPLICATION_DAMAGE, 0), "steps": dict.fromkeys(run["steps"], {"ok": True, "seconds": 0})}
-    return not differences(run, ideal)
-
-
 def damages_settled_keys(run):
     return any(run["keys"][kind + "_settled"] for kind in KEY_DAMAGE) if "keys" in run else None
 
 
-def is_confirmed(our_runs, their_runs, judges_downtime=False):
+def is_confirmed(our_runs, their_runs):
     """Whether each of our runs is worse than each of theirs. One run is enough if it crashes, or if only we ever damage settled keys."""
     if any(run.get("crashes") for run in our_runs):
         return True
     if any(map(damages_settled_keys, our_runs)) and all(damages_settled_keys(run) is False for run in their_runs):
         return True
-    return all(differences(ours, theirs, judges_downtime) for ours in our_runs for theirs in their_runs)
+    return all(differences(ours, theirs) for ours in our_runs for theirs in their_runs)

@@ -29,8 +29,7 @@ def is_ouro(program):
 class World(Mishaps):
     """The base of the topologies. Members are attributes that are named after their first role, such as m1 and r1."""
 
-    last_release_without = None     # This release and all earlier ones cannot deploy the topology.
-    default_replicas = 1            # for each master
+    default_replicas = 1    # for each master
 
     def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS, round_trip_us=network.ROUND_TRIP_US):
         """`timeout_ms` is the time after which a silent master is replaced."""

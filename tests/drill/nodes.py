@@ -148,11 +148,11 @@ def kill(nodes):
         node.kill()
 
 
-def cut_power(hosts, nodes, zeros=True):
+def cut_power(hosts, nodes, zeros=True, is_silent=True):
     """The hosts lose what they have not synced. Returns a function for each host that reconnects it."""
     for node in nodes:
         node.signal(signal.SIGSTOP)
-    reconnect = {host: network.silence(host) for host in hosts}     # A host without power does not close its connections.
+    reconnect = {host: network.silence(host) for host in hosts if is_silent}    # A host without power does not close its connections.
     for host in hosts:
         host.cut_power(zeros)
     kill(nodes)

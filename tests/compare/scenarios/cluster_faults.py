@@ -4,7 +4,6 @@ from catalog import scenario
 from topologies import Cluster
 
 DEFAULT_TIMEOUT = {"cluster-node-timeout": 15000}
-MIGRATESLOTS = "523000a2"
 
 
 @scenario(Cluster, sample=True, only="async")     # In strong mode, the masters wait for the replicas.
@@ -50,10 +49,21 @@ def master_never_boots(w):
     w.r1.ask("CLUSTER", "FAILOVER", "FORCE")    # It may have been elected already.
 
 
-@scenario(Cluster, DEFAULT_TIMEOUT)
-def quick_reboot(w):
-    """A master loses its last writes in a power failure, and is back within the node timeout."""
+# A replica replaces a loading master only if it has seen both of its connections end together with the master's process. After a
+# silent reboot, that would depend on TCP's retransmission timers, so each of these two scenarios forces one order.
+@scenario(Cluster, DEFAULT_TIMEOUT, only="slow")
+def quick_reboot_noticed_at_once(w):
+    """A master loses its last writes in a reboot that resets its connections, and is loading within the node timeout."""
+    w.power_failure(w.m1, behind=[w.m1], is_silent=False)
+    w.start(w.m1)
+
+
+@scenario(Cluster, DEFAULT_TIMEOUT, only="slow")
+def quick_reboot_noticed_late(w):
+    """A master loses its last writes in a silent reboot. Its replica gives up the link, and the master is loading within the node timeout."""
     w.power_failure(w.m1, behind=[w.m1])
+    w.order(w.r1, "CLIENT", "KILL", "TYPE", "master")
+    w.wait(2)
     w.start(w.m1)
 
 
@@ -79,7 +89,7 @@ def failover_to_slow_replica(w):
     w.crash(w.m1)
 
 
-@scenario(Cluster, DEFAULT_TIMEOUT, since=MIGRATESLOTS, sample=True)
+@scenario(Cluster, DEFAULT_TIMEOUT, sample=True)
 def migration_on_slow_disks(w):
     """A slot that receives writes is migrated while each fsync takes 600 ms."""
     w.slow_disk(0.6, *w.servers)
@@ -88,7 +98,7 @@ def migration_on_slow_disks(w):
     w.migrate(w.slot_of(w.m1), w.m1, w.m2)
 
 
-@scenario(Cluster, DEFAULT_TIMEOUT, replicas=0, since=MIGRATESLOTS)
+@scenario(Cluster, DEFAULT_TIMEOUT, replicas=0)
 def migration_on_very_slow_disks(w):
     """A slot is migrated while each fsync takes 1.2 seconds."""
     w.slow_disk(1.2, *w.servers)
@@ -106,7 +116,7 @@ def volume_rolled_back(w):
     w.start(w.m1)
 
 
-@scenario(Cluster, {"cluster-replica-validity-factor": 0}, since=MIGRATESLOTS)
+@scenario(Cluster, {"cluster-replica-validity-factor": 0})
 def only_replica_restarts(w):
     """Both nodes of a shard that has imported a slot crash, and only the replica restarts."""
     w.migrate(w.slot_of(w.m1), w.m1, w.m2)
