@@ -1,4 +1,4 @@
-"""Compares what test_release_differential.py does not reach with release 0.3.0: sessions of the Lua debugger, the chunks of
+"""Compares what test_release_differential.py does not reach with the latest release: sessions of the Lua debugger, the chunks of
 lists, differences of many sets, quotes in ACL selectors, the limits of cmsgpack and skipped replies.
 
 OURO_RANDOM_RUNS multiplies the number of seeds.
@@ -17,7 +17,7 @@ from release_comparison import Comparison
 from release_requests import lines, some, words
 from replication_harness import Redis
 
-RELEASE = "6a49b3b9"
+RELEASE = releases.LATEST
 RUNS = int(os.environ.get("OURO_RANDOM_RUNS", "1"))
 
 pytestmark = [pytest.mark.ouro_only, releases.needs(RELEASE)]

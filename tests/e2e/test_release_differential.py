@@ -1,4 +1,4 @@
-"""Random requests get the same replies and leave the same data as in release 0.3.0.
+"""Random requests get the same replies and leave the same data as in the latest release.
 
 OURO_RANDOM_REQUESTS sets the total number of requests, and OURO_RANDOM_SEED the first seed. Each episode has its own seed.
 """
@@ -13,7 +13,7 @@ import releases
 from harness import preload, wait_until
 from release_comparison import Comparison
 
-RELEASE = "6a49b3b9"
+RELEASE = releases.LATEST
 REQUESTS = int(os.environ.get("OURO_RANDOM_REQUESTS", "30000"))
 FIRST_SEED = int(os.environ.get("OURO_RANDOM_SEED", "1"))
 
