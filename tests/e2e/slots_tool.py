@@ -1,4 +1,4 @@
-"""Runs ouro-slots against the clusters of cluster.py. The tests of its commands and tools/bench/changes share this."""
+"""Runs ouro-slots against the clusters of cluster.py."""
 
 import json
 import os

@@ -1,18 +1,22 @@
 """What a cluster promises beyond Redis: a master that lost time or touch acknowledges nothing that may be lost, and who does
 not belong to the cluster changes nothing."""
 
-import json
-import os
+import contextlib
+import itertools
 import signal
 import socket
 import struct
-import subprocess
 import time
 
 import pytest
 
 from cluster import Cluster
-from harness import BINARY, ROOT, Closed, Error, encode, free_ports, pass_time, wait_until
+from gateway_harness import frozen
+from harness import Closed, Error, encode, pass_time, wait_until
+from network import private_network
+from replication_harness import Threads
+from slots_tool import form, start_on
+from strong_harness import kill
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 FOO = 12182
@@ -56,36 +60,110 @@ def test_the_replies_of_a_slow_turn_come_when_the_majority_has_answered(six):
     assert master.is_master()
 
 
-def failover(*args):
-    """Figures of tools/bench/failover, by kind."""
-    ports = str(free_ports(6))
-    run = subprocess.run([os.path.join(ROOT, "tools", "bench", "failover"), "--json", "--port", ports, *args, BINARY],
-                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, timeout=300, check=False)
-    assert run.returncode == 0, run.stderr.decode()[-3000:]
-    return {r["kind"]: r for r in json.loads(run.stdout)}, run.stderr.decode()
+# ---- failovers under writes ----
+
+class Writers(Threads):
+    """Clients that each stay with one node of FOO's shard, and append unique numbers to a list whenever that node lets them.
+
+    They wait for a silent node, so they also see what a frozen master acknowledges when it continues."""
+
+    numbers = itertools.count()
+
+    def __init__(self, cluster):
+        self.cluster, self.master = cluster, cluster.owner(FOO)
+        self.replica = cluster.replica_of(self.master)
+        super().__init__([self.master, self.replica] * 3)
+        self.key = "{foo}%d" % next(self.numbers)
+        self.acked = {self.master: [], self.replica: []}    # pairs of a time and a number
+        self.errors = []
+
+    def run(self, node):
+        while not self.stop_now.is_set():
+            with contextlib.suppress(OSError, Closed), node.raw(timeout=20) as c:
+                while not self.stop_now.is_set() and self.append(node, c):
+                    pass
+            pass_time(0.005)
+
+    def append(self, node, c):
+        number = next(self.numbers)
+        reply = c.cmd("RPUSH", self.key, number)
+        if not isinstance(reply, Error):
+            self.acked[node].append((time.monotonic(), number))
+        elif not reply.startswith("MOVED"):
+            self.errors.append(reply)
+        return not isinstance(reply, Error)
+
+    def wait_for(self, node):
+        count = len(self.acked[node])
+        wait_until(lambda: len(self.acked[node]) > count + 200, 30, what="the node acknowledges writes")
+
+    def __enter__(self):
+        super().__enter__()
+        self.wait_for(self.master)
+        self.began = time.monotonic()
+        return self
+
+    def takeover_seconds(self):
+        return min(self.acked[self.replica])[0] - self.began
+
+    def had_two_masters(self):
+        return max(self.acked[self.master]) > min(self.acked[self.replica])
+
+    def lost(self):
+        """Returns the number of acknowledged writes that the new master lacks when the old one has become its replica."""
+        wait_until(self.master.in_sync, 60, what="the old master follows")
+        self.cluster.wait_ok()
+        stored = {int(number) for number in self.replica.cmd("LRANGE", self.key, 0, -1)}
+        return sum(number not in stored for acked in self.acked.values() for _, number in acked)
 
 
-def test_no_acknowledged_write_is_lost_with_a_master(tmp_path):
-    found, _ = failover("--trials", "1", "--timeout", "1000", "--only", "kill,freeze,manual")
-    assert {k: (r["lost"], r["taken_over"]) for k, r in found.items()} == {k: (0, 1) for k in ("kill", "freeze", "manual")}
-    assert found["freeze"]["both_ms"] == 0
-    assert found["kill"]["gap_max_ms"] < 3e3 and found["freeze"]["gap_max_ms"] < 6e3      # of a busy machine
-    assert found["manual"]["errors"] == 0
+@pytest.fixture
+def impatient():
+    with Cluster(6, args=["--cluster-node-timeout", "1000"]) as c:
+        yield c.create_pairs(3)
 
 
-def test_no_acknowledged_write_is_lost_with_the_files_of_a_master():
+def test_no_acknowledged_write_is_lost_with_a_master(impatient):
+    with Writers(impatient) as w:
+        kill(w.master)
+        w.wait_for(w.replica)
+    w.master.start()
+    assert w.lost() == 0 and w.takeover_seconds() < 3
+
+    with Writers(impatient) as w:
+        with frozen(w.master):
+            w.wait_for(w.replica)
+        wait_until(w.master.in_sync, 60, what="the old master follows")
+    assert w.lost() == 0 and w.takeover_seconds() < 6 and not w.had_two_masters()
+
+    with Writers(impatient) as w:
+        assert w.replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        w.wait_for(w.replica)
+    assert w.lost() == 0 and w.errors == []
+
+
+def test_no_acknowledged_write_is_lost_with_the_files_of_a_master(impatient):
     """The second master that dies was a replica before, and comes back with the RDB file that it was sent then."""
-    found, _ = failover("--trials", "2", "--timeout", "1000", "--only", "empty")
-    assert (found["empty"]["lost"], found["empty"]["taken_over"]) == (0, 2)
+    for _ in range(2):
+        with Writers(impatient) as w:
+            kill(w.master)
+            w.master.start()
+            w.wait_for(w.replica)
+        assert w.lost() == 0
 
 
 def test_a_master_that_is_cut_off_soon_stops_acknowledging():
-    found, said = failover("--trials", "1", "--only", "cut")
-    if not found:
-        pytest.skip(said)
-    r = found["cut"]
-    assert r["taken_over"] == 1 and r["both_ms"] == 0
-    assert 0 < r["lost_worst"] < r["acked"]
+    with private_network() as network, Cluster(0) as c:
+        start_on(c, *range(6))
+        form(c, 1).wait_ok()
+        wait_until(lambda: sum(node.in_sync() for node in c.nodes) == 3, 30, what="the replicas are in sync")
+        with Writers(c) as w:
+            others = [node.ip for node in c.nodes if node is not w.master]
+            network.cut(pair for ip in others for pair in ((w.master.ip, ip), (ip, w.master.ip)))
+            w.wait_for(w.replica)
+            network.heal()
+            wait_until(w.master.in_sync, 60, what="the old master follows")
+        assert not w.had_two_masters() and 0 < w.lost() < len(w.acked[w.master])
 
 
 # ---- strangers on the bus ----

@@ -1,12 +1,10 @@
-"""Servers that replicate, links between them that are slow on purpose: for the benchmarks of replication and snapshots.
+"""Starts servers, replicas and clusters for the benchmarks, and sends commands to them.
 
 Only the standard library is used.
 """
 
 import atexit
-import contextlib
 import json
-import multiprocessing
 import os
 import pathlib
 import re
@@ -16,7 +14,6 @@ import socket
 import subprocess
 import sys
 import tempfile
-import threading
 import time
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
@@ -137,55 +134,24 @@ def start_cluster(program: str, args: tuple[str, ...]) -> list[Server]:
     return nodes
 
 
-class SlowLink:
-    """A process between a replica and its master that passes `rate` bytes a second towards the replica; 0: all."""
-
-    def __init__(self, port):
-        self.to = port
-        self.rate = multiprocessing.Value("d", 0)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
-        self.port = self.listener.getsockname()[1]
-        self.process = multiprocessing.get_context("fork").Process(target=self.run, daemon=True)
-        self.process.start()
-
-    def run(self):
-        while True:
-            a, _ = self.listener.accept()
-            b = socket.socket()
-            b.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 32768)
-            b.connect(("127.0.0.1", self.to))
-            for s in (a, b):
-                s.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            for ends in ((a, b, False), (b, a, True)):
-                threading.Thread(target=self.pump, args=ends, daemon=True).start()
-
-    def pump(self, src, dst, slow):
-        """Until one end closes; then the other is closed as well."""
-        due = time.monotonic()
-        try:
-            while data := src.recv(4096 if slow else 65536):
-                rate = self.rate.value
-                if slow and rate:
-                    due = max(due, time.monotonic() - 0.05) + len(data) / rate
-                    time.sleep(max(0.0, due - time.monotonic()))
-                dst.sendall(data)
-        except OSError:
-            pass
-        for s in (src, dst):
-            with contextlib.suppress(OSError):
-                s.shutdown(socket.SHUT_RDWR)
-
-
 class Link:
     """One connection, for one request after another."""
 
-    def __init__(self, server):
-        self.s = socket.create_connection(("127.0.0.1", server.port), 60)
+    def __init__(self, server, host="127.0.0.1", timeout=60):
+        self.s = socket.create_connection((host, server.port), timeout)
         self.f = self.s.makefile("rb")
 
     def ask(self, *words):
         self.s.sendall(b"*%d\r\n" % len(words) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w.encode()) for w in words))
+        return self.read()
+
+    def read(self):
+        """Returns a list, None or bytes. Numbers and errors are bytes too."""
         line = self.f.readline().rstrip()
-        n = int(line[1:]) if line[:1] == b"$" else -1
-        return self.f.read(n + 2)[:n] if n >= 0 else None if line[:1] == b"$" else line[1:]
+        if not line:
+            raise ConnectionError("the server closed the connection")
+        if line in (b"$-1", b"*-1"):
+            return None
+        if line[:1] == b"*":
+            return [self.read() for _ in range(int(line[1:]))]
+        return self.f.read(int(line[1:]) + 2)[:-2] if line[:1] == b"$" else line[1:]
