@@ -391,6 +391,16 @@ void phases_cron(struct node *n, usec_t now)
     RUN(CRON);
 }
 
+/* Makes the changes to the data that have waited for a suspended script. This cannot be left to the next iteration,
+ * whose first request may be another long script. Lost slots go first, because a full sync may bring them back. */
+static void after_script(struct node *n)
+{
+    if (n->slot_jobs)
+        slot_jobs_after_script(n->slot_jobs);
+    replication_after_script(n->replication);
+    (void)loading_step(n->loading);
+}
+
 /* A script takes long, or its debugger waits for the user. Connections are kept alive, and the script continues before
  * PERSIST, because it may end and reply. */
 static __attribute__((noinline)) usec_t busy_turn(struct node *n, usec_t now)
@@ -403,6 +413,8 @@ static __attribute__((noinline)) usec_t busy_turn(struct node *n, usec_t now)
     RUN(REPLICATE);
     RUN(BUS);
     dispatch_go_on(n->dispatch);
+    if (!dispatch_is_busy(n->dispatch))
+        after_script(n);
     RUN(PERSIST);
     RUN(SEND);
     turns_end(&state_of(n)->turns);

@@ -100,6 +100,16 @@ static bool progress(void *ctx, uint64_t bytes, uint64_t keys)
     return !l->cancelled;
 }
 
+/* Returns false if the load was canceled meanwhile. */
+static bool wait_for_exchange(struct rdb_loading *l)
+{
+    if (!l->fresh || l->o.trial || !l->o.data_in_use)
+        return true;
+    while (!l->cancelled && l->o.data_in_use(l->o.data_in_use_ctx))
+        rest(l, RDB_LOADING_MORE);
+    return !l->cancelled;
+}
+
 static void load(void *ctx)
 {
     struct rdb_loading *l = ctx;
@@ -114,7 +124,7 @@ static void load(void *ctx)
     bool fine = rdb_load(&l->reader, l->fresh ? l->fresh : l->ks, &o, &l->report) == RDB_FINE;
     l->keys = l->report.keys;
     l->bytes = l->report.bytes;
-    l->state = fine ? RDB_LOADING_DONE : RDB_LOADING_FAILED;
+    l->state = fine && wait_for_exchange(l) ? RDB_LOADING_DONE : RDB_LOADING_FAILED;
 }
 
 /* ---- outside ---- */

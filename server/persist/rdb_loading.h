@@ -28,6 +28,9 @@ struct rdb_loading_options {
     bool beside;
     bool free_first; /* A file is loaded only after the data that was flushed lazily has been freed. */
     bool trial; /* with `beside`: all is read and checked, and nothing is exchanged */
+    /* With `beside`, or NULL: while this returns true, a complete load stays MORE instead of replacing the data. */
+    bool (*data_in_use)(void *ctx);
+    void *data_in_use_ctx;
     uint64_t
         slice_bytes;  /* a slice ends after about so many (loading-process-events-interval-bytes) */
     int key_delay_us; /* key-load-delay: as rdb-key-save-delay */

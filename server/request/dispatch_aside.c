@@ -7,7 +7,8 @@
  *                                   rests     (gates answer -BUSY; nothing else changes the data)
  *
  * To a request that rests the world stands still: the call that it is in, its time and its memory are put away, and are
- * there again when it goes on. */
+ * there again when it goes on. Replication and the cluster bus keep running, so whatever they would change in the data
+ * must check dispatch_is_busy and wait for after_script in phases.c. */
 #include "common/memory/alloc.h"
 #include "common/fiber.h"
 #include "server/clients/clients.h"

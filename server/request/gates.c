@@ -565,6 +565,12 @@ bool gates_pass_client(struct client *client, struct command_entry *cmd, int arg
     return client_passes(client, cmd, argc, argv) && subscriber_passes(client, cmd);
 }
 
+/* A replica's full sync waits for a running script, so SCRIPT KILL must not wait for that sync. */
+static bool may_end_script(struct node *node, const struct command_entry *cmd, unsigned gates)
+{
+    return (gates & GATE_BUSY) && (cmd->row->flags & CMD_ALLOW_BUSY) && node_published(node)->replica;
+}
+
 bool gates_pass(struct node *node, struct client *client, struct command_entry *cmd, int argc,
                 const struct bytes *argv, const struct route_hashes *hashes, int *slot)
 {
@@ -579,6 +585,8 @@ bool gates_pass(struct node *node, struct client *client, struct command_entry *
         gates |= GATE_REPLICATION;
     if (__builtin_expect(gates == 0, 1))
         return memory_passes(client, cmd) && script_passes(client, cmd, argv) && subscriber_passes(client, cmd);
+    if (may_end_script(node, cmd, gates))
+        gates &= ~(unsigned)(GATE_LOADING | GATE_REPLICATION);
     return memory_passes(client, cmd) && disk_passes(client, cmd, gates) && takes_write(client, cmd, gates) &&
            subscriber_passes(client, cmd) && gives_answer(client, cmd, argc, argv, gates) &&
            loading_passes(client, cmd, gates) && busy_passes(client, cmd, argc, argv, gates) &&

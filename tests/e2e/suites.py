@@ -23,7 +23,7 @@ BACKEND_INDEPENDENT = """
     data_edges generated_commands huge_page* large_strings largest_values steady_memory cluster_moves
     acl cluster_routing data disk_full fixed_files full_disk_votes guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
-    unfit_masters failed_changes returning_nodes
+    unfit_masters failed_changes returning_nodes script_isolation
     gateway_differential gateway_direct gateway_mixed gateway_reports planned_* tool_options transactions walk_random
     backup_reports cluster_valkey_tools gateway_program_fuzz gateway_reads gateway_script* health* hot_keys own_text places
     every_type json*

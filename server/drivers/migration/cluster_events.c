@@ -5,19 +5,36 @@
 #include "server/drivers/observer.h"
 #include "server/drivers/replication/replication.h"
 #include "server/keyspace/slots.h"
+#include "server/request/dispatch.h"
 
-static void drop_keys(struct slot_jobs *j, const uint8_t *slots)
+static void drop_at_once(struct slot_jobs *j, const uint8_t *slots)
 {
-    if ((j->had_jobs || migration_running(j->machine)) && !replication_is_replica(node_replication(j->node))) {
-        slot_jobs_drop_keys(j, slots);
-        return;
-    }
     uint64_t keys = 0;
     for (unsigned slot = 0; slot < CLUSTER_SLOTS; slot++)
         if (cluster_serves(slots, slot))
             keys += ks_drop_slot(node_keyspace(j->node), slot);
     if (keys)
         log_warning("Deleted %llu keys in slots that are now owned by other nodes", (unsigned long long)keys);
+}
+
+static void drop_keys(struct slot_jobs *j, const uint8_t *slots)
+{
+    if (dispatch_is_busy(node_dispatch(j->node))) {
+        for (size_t i = 0; i < SLOT_MAP_BYTES; i++)
+            j->lost_in_script[i] |= slots[i];
+    } else if ((j->had_jobs || migration_running(j->machine)) && !replication_is_replica(node_replication(j->node))) {
+        slot_jobs_drop_keys(j, slots);
+    } else {
+        drop_at_once(j, slots);
+    }
+}
+
+/* The keys are not deleted in steps, because an import of the same slots may be waiting for the script too. */
+void slot_jobs_after_script(struct slot_jobs *j)
+{
+    drop_at_once(j, j->lost_in_script);
+    memset(j->lost_in_script, 0, sizeof(j->lost_in_script));
+    slot_jobs_hide(j);
 }
 
 static void on_activity(struct node *node, struct driver_activity *activity)

@@ -129,6 +129,8 @@ struct slot_job_progress slot_jobs_progress_of(struct node *node, migration_id i
 
 void slot_jobs_hide(struct slot_jobs *j)
 {
+    if (dispatch_is_busy(node_dispatch(j->node)))
+        return; /* The script would see keys appear or disappear. slot_jobs_after_script catches up. */
     uint8_t hidden[SLOT_MAP_BYTES];
     const uint8_t *imported = migration_hidden(j->machine);
     for (size_t i = 0; i < sizeof(hidden); i++)

@@ -62,6 +62,8 @@ bool slot_jobs_conceals(struct node *, unsigned slot);
 /* Call after each step of the cluster machine. Updates which slots are held, and finishes a deletion at once for
  * slots that are in use again. */
 void slot_jobs_after_step(struct slot_jobs *);
+/* Deletes and hides the keys of the slots that have changed their owner while a script was suspended. */
+void slot_jobs_after_script(struct slot_jobs *);
 void slot_jobs_demoted(struct slot_jobs *); /* call it before this node becomes a replica */
 /* At the end of an event loop iteration, after the append-only file was written. Returns the next deadline. */
 usec_t slot_jobs_turn(struct slot_jobs *);

@@ -110,6 +110,7 @@ struct slot_jobs {
     int sink; /* of propagate.h, or -1 */
     uint64_t imported, exported;
     struct slot_trim trim;
+    uint8_t lost_in_script[SLOT_MAP_BYTES]; /* slots whose keys are deleted when the suspended script ends */
     struct pace *pace;
     struct slot_classic classic;
     struct slot_finish finish;

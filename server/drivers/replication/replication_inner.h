@@ -85,6 +85,7 @@ struct replication {
     /* a load */
     enum repl_load_mode load_mode;
     bool load_trial;          /* the file is read through before the data set goes */
+    bool load_waits;          /* The file is complete, but a suspended script still uses the old data. */
     bool loading, load_pushed; /* one is under way; it takes bytes */
     struct io_file *load_file; /* where they go, when they do not go straight in */
     char *load_path;
