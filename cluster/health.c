@@ -30,7 +30,8 @@ static const struct symptom {
       "run SCRIPT KILL or FUNCTION KILL on that node, or SHUTDOWN NOSAVE if the script has written data. In a cluster, "
       "cluster-busy-timeout ends such scripts automatically" },
     { SYMPTOM_LOADING, "loading", "is loading its dataset", "wait; INFO persistence on that node shows the progress" },
-    { SYMPTOM_SYNCING, "syncing", "is in a full sync", "wait; REPLICATION LAG on its master shows the progress" },
+    { SYMPTOM_SYNCING, "syncing", "is in a full sync, or is still catching up with its master",
+      "wait; REPLICATION LAG on its master shows the progress" },
     { SYMPTOM_DISCONNECTED, "disconnected", "has no link to its master", "run DOCTOR on that node" },
     { SYMPTOM_STOPPED, "stopped", "has stopped in strong mode",
       "restart or reconnect the shard's other nodes; DOCTOR on that node gives the reason" },

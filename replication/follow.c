@@ -60,6 +60,7 @@ void follow_promote(struct repl *r)
     bool is_behind = history_offset(r) < r->caught_up_at && !(r->from_aof && strong_is_full(r));
     history_new_id(r, known, is_behind ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
     r->caught_up_at = 0;
+    catch_up_forget(r);
     r->promoted_from_files = r->alone && (r->past.n || !r->env.keys);
     r->alone = false;
     history_begin_as_master(r);

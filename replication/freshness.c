@@ -141,13 +141,16 @@ static msec_t next_probe(const struct repl *r, msec_t longest)
     return f->asked + (backoff > interval ? backoff : interval);
 }
 
-msec_t fresh_deadline(const struct repl *r)
+msec_t fresh_probe_interval(const struct repl *r)
 {
-    if (!r->link.master_is_ouro)
-        return REPL_NEVER;
     bool needed = r->config.max_staleness_ms || r->replicas_n > 0; /* our replicas add our age to theirs */
     msec_t interval = !needed && r->config.rare_probe_ms ? r->config.rare_probe_ms : r->config.probe_ms;
-    return next_probe(r, interval ? interval : SECOND_MS);
+    return interval ? interval : SECOND_MS;
+}
+
+msec_t fresh_deadline(const struct repl *r)
+{
+    return r->link.master_is_ouro ? next_probe(r, fresh_probe_interval(r)) : REPL_NEVER;
 }
 
 struct bytes fresh_probe(struct repl *r)
@@ -196,6 +199,7 @@ static bool hear_answer(struct repl *r, struct bytes text)
         !take_number(&text, -1, INT64_MAX / (4 * (int64_t)PRECISION), &age))
         return false;
     f->answered = asked;
+    catch_up_answered(r, offset, asked);
     if (age < 0)
         fresh_forget(r);
     else

@@ -80,7 +80,7 @@ bool repl_writes_allowed(const struct repl *r, msec_t now)
     return repl_good_replicas(r, now) >= r->config.min_replicas;
 }
 
-bool repl_caught_up(const struct repl *r)
+bool repl_replicas_have_all(const struct repl *r)
 {
     LIST_EACH(&r->replicas, n)
     {
@@ -111,6 +111,8 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
         v->sync_last_io_ms = now - l->last_io;
     }
     v->staleness_ms = repl_staleness(r, now);
+    v->caught_up = repl_is_caught_up(r, now);
+    v->catching_up = up && repl_progress(r).state == REPL_CATCHING_UP;
     v->guard_text = r->strong.refuses ? r->strong.refuses : l->guard_since >= 0 ? l->guard_text : NULL;
     v->guard_left_ms = r->strong.refuses ? -1 : guard_left(r, now);
     v->halt_text = l->halt.kind != HALT_NONE ? l->halt.text : NULL;

@@ -364,6 +364,23 @@ struct freshness {
     size_t answer_n;
 };
 
+/* ---- catch_up.c ---- */
+struct catch_up_goal {
+    bool is_set;
+    int64_t offset; /* The master had no write beyond this offset ... */
+    msec_t at;      /* ... at this local time. */
+};
+
+struct catch_up {
+    bool is_measured;    /* The master of the last connection reports its offsets. */
+    bool is_catching_up; /* The replica has not caught up since that connection began. */
+    bool is_known;       /* It has reached a goal, ... */
+    msec_t complete_at;  /* ... whose time this is. */
+    msec_t contact_at;   /* when the stream last arrived or was applied */
+    msec_t idle_until;   /* when the link's last idle period ended */
+    struct catch_up_goal oldest, newest; /* not reached yet */
+};
+
 /* ---- wait.c ---- */
 #define WAIT_CLASSES 32          /* by how many replicas are needed; the last: so many or more */
 
@@ -452,6 +469,7 @@ struct repl {
     struct marks marks;
     struct served served;
     struct tail tail;
+    struct catch_up catch_up;
     struct freshness fresh;
     struct waits waits;
     struct failover failover;
@@ -698,6 +716,14 @@ void fresh_answer(struct repl *, const struct replica *, struct bytes probe);
 size_t fresh_input(struct repl *, struct bytes); /* separates answers from the stream; returns the bytes taken */
 void fresh_applied(struct repl *);          /* our offset advanced */
 void fresh_polled(struct repl *, const struct repl_event *);
+msec_t fresh_probe_interval(const struct repl *); /* on an idle link */
+
+/* ---- catch_up.c ---- */
+void catch_up_forget(struct repl *);    /* The data was replaced, or this node has become a master. */
+void catch_up_connected(struct repl *); /* The link has reached the stream. */
+void catch_up_heard(struct repl *);     /* Bytes have arrived, or are still being applied. */
+void catch_up_answered(struct repl *, int64_t offset, msec_t asked); /* The master has answered a probe. */
+void catch_up_applied(struct repl *);   /* The offset has advanced. */
 
 /* ---- restart.c ---- */
 void restart_hold(struct repl *, bool awaits_sentinel);

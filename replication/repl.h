@@ -434,7 +434,22 @@ bool repl_too_stale(const struct repl *, msec_t now); /* by max_staleness_ms */
 /* How often the driver should ask the master for its offset on a second connection; 0 = not at all. */
 msec_t repl_poll_interval(const struct repl *, msec_t now);
 size_t repl_replicas_behind(const struct repl *); /* memory beyond repl-backlog-size that slow replicas hold */
-bool repl_caught_up(const struct repl *);     /* every replica acknowledged repl_offset (SHUTDOWN) */
+bool repl_replicas_have_all(const struct repl *); /* every replica acknowledged repl_offset (SHUTDOWN) */
+
+/* Whether this replica is connected and lacks no write that is older than about REPL_CAUGHT_UP_MS (catch_up.c). */
+enum { REPL_CAUGHT_UP_MS = 1000 };
+bool repl_is_caught_up(const struct repl *, msec_t now);
+
+/* The same judgment as of the last contact with the master, so it stays as it is when the master dies. */
+struct repl_progress {
+    enum {
+        REPL_CAUGHT_UP,
+        REPL_LAGGING,     /* It has caught up on its last connection, but has fallen behind again. */
+        REPL_CATCHING_UP, /* It has not caught up on its last connection. */
+    } state;
+    msec_t lag_ms; /* the age of the oldest write that it may lack; -1 if that is unknown */
+};
+struct repl_progress repl_progress(const struct repl *);
 
 enum repl_link_state {
     REPL_LINK_NONE,         /* we are a master */
@@ -478,6 +493,8 @@ struct repl_view {
     uint64_t sync_total, sync_read;  /* total: REPL_SIZE_UNKNOWN before the payload begins; 0: a mark ends it */
     msec_t sync_last_io_ms;
     msec_t staleness_ms;             /* repl_staleness */
+    bool caught_up;                  /* repl_is_caught_up */
+    bool catching_up;                /* It is connected, but has not caught up on this connection. */
     const char *guard_text;          /* why our data are kept against the master, or NULL */
     msec_t guard_left_ms;            /* and for how long still; -1 = without a limit */
     const char *halt_text;           /* why no sync is tried, or the next one is full, or NULL (halt.c) */

@@ -220,7 +220,10 @@ void link_bytes(struct repl *r, struct bytes in)
                 l->peer = 0;
             }
             break;
-        case REPL_LINK_CONNECTED: n = fresh_input(r, in); break;
+        case REPL_LINK_CONNECTED:
+            catch_up_heard(r);
+            n = fresh_input(r, in);
+            break;
         case REPL_LINK_NONE:
         case REPL_LINK_WAITING:
         case REPL_LINK_CONNECTING:
@@ -250,6 +253,7 @@ void link_connected(struct repl *r)
     l->trusted = !l->plain_sync;
     halt_end(r);
     fresh_connected(r);
+    catch_up_connected(r);
     member_connected(r);
     l->acked = -1;
     if (l->getack_offset > l->received_to) /* It belongs to another history. */
@@ -312,14 +316,17 @@ void link_applied(struct repl *r, const struct repl_event *e)
         r->tail.written = offset - (int64_t)unwritten;
     if (history_offset(r) == l->acked)
         l->unacked_at = r->env.now;
-    if (offset > r->backlog.shown && offset < l->received_to) /* The link is not read while we are catching up. */
+    if (offset > r->backlog.shown && offset < l->received_to) { /* The link is not read while we are catching up. */
         l->last_io = r->env.now;
+        catch_up_heard(r);
+    }
     r->backlog.shown = offset;
     if (quiet)
         history_note_quiet(r);
     if (e->text.n)
         member_applied(r, e->text);
     fresh_applied(r);
+    catch_up_applied(r);
     tell_progress(r);
 }
 

@@ -91,7 +91,7 @@ static const char *first_obstacle(struct node *n, unsigned slots)
     struct repl_view v = view_replication(n);
     if (cluster && slots < CLUSTER_SLOTS)
         return "unjoined";
-    if (v.replica ? v.link != REPL_LINK_CONNECTED || refuses_reads(n) : cluster && cluster_is_replica(cluster))
+    if (v.replica ? !v.caught_up || refuses_reads(n) : cluster && cluster_is_replica(cluster))
         return "syncing";
     return (cluster && !cluster_ok(cluster)) || (node_gates(n) & GATE_STRONG) ? "down" : NULL;
 }

@@ -50,6 +50,8 @@ static unsigned replica_symptoms(const struct repl_view *v)
     bool awaits_first_sync = v->link == REPL_LINK_HANDSHAKE && v->down_ms < 0 && !v->link_failure;
     if (v->link != REPL_LINK_CONNECTED)
         return v->sync_in_progress || awaits_first_sync ? SYMPTOM_SYNCING : SYMPTOM_DISCONNECTED;
+    if (v->catching_up)
+        return SYMPTOM_SYNCING;
     return v->staleness_ms > HEALTH_LAG_MS ? SYMPTOM_LAGGING : 0;
 }
 

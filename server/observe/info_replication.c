@@ -213,8 +213,11 @@ void info_replication(struct node *n, struct stat_out *out)
     FIELD("repl_history_origin", NUM, ONE, "Identifies where the replication history began", v.origin);
     info_ages(n, &v, out);
     info_gone(n, out);
-    if (v.replica)
+    if (v.replica) {
         FIELD("slave_lag_ms", MSEC, ONE, "Upper bound on the replication lag; -1 if it is unknown", v.staleness_ms);
+        GAUGE("master_caught_up", NUM, ONE, "ouro_*",
+              "1 while this replica is connected and at most about a second behind its master", v.caught_up);
+    }
     const char *last;
     uint64_t failures = replication_failed_commands(rep, &last);
     if (v.replica && failures) {

@@ -68,7 +68,7 @@ static msec_t now(const struct ending *e)
 static bool replicas_have_all(const struct ending *e)
 {
     return !migrations_pending(node_migrations(e->node)) && !drivers_activity(e->node).runs_transactions &&
-           repl_caught_up(replication_machine(node_replication(e->node)));
+           repl_replicas_have_all(replication_machine(node_replication(e->node)));
 }
 
 static void end_handover(struct ending *e)

@@ -1,4 +1,4 @@
-foreach name : ['backlog', 'failover', 'feed', 'freshness', 'guard', 'halt', 'lag', 'master', 'psync', 'replica',
+foreach name : ['backlog', 'catch_up', 'failover', 'feed', 'freshness', 'guard', 'halt', 'lag', 'master', 'psync', 'replica',
                 'strong', 'strong_file', 'tail']
     test('replication/' + name,
         executable('replication_' + name + '_test', name + '_test.c',

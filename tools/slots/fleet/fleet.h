@@ -20,6 +20,8 @@ enum {
     WORK_SYNC_SAVE,
     WORK_SYNC_TRANSFER,
     WORK_SYNC_LOAD,
+    WORK_CATCH_UP_OFFSET,
+    WORK_CATCH_UP_LAG,
     WORK_SAVE,
     WORK_MIGRATION,
     WORK_KINDS
@@ -247,7 +249,10 @@ bool migration_is_running(const struct reply *job); /* an element of CLUSTER GET
 
 /* ---- handover.c ---- */
 
-/* Waits until the replica has every write that its master had executed when the link was first seen up. */
+/* Returns true if the replica is connected and does not report that it is behind. */
+bool member_is_caught_up(const struct member *replica);
+/* Waits until the replica has every write that its master had executed when the link was first seen up, and is caught
+ * up with later ones. */
 bool fleet_wait_for_replica(struct member *replica);
 /* Makes the replica the master of its shard, without losing a write. */
 bool fleet_promote(struct member *replica);

@@ -16,6 +16,12 @@ struct catching_up {
     double offset;
 };
 
+/* Redis, Valkey and releases before 0.6.0 lack the field, so only their link counts. */
+bool member_is_caught_up(const struct member *replica)
+{
+    return info_is(replica->info, "master_link_status", "up") && !info_is(replica->info, "master_caught_up", "0");
+}
+
 static bool has_caught_up(struct fleet *f, void *context)
 {
     struct catching_up *k = context;
@@ -38,7 +44,9 @@ static bool has_caught_up(struct fleet *f, void *context)
         k->offset = info_number(m->master->info, "master_repl_offset");
     k->master = m->master;
     double behind = k->offset - info_number(m->info, "slave_repl_offset");
-    return behind <= 0 || fleet_pending(f, "%s is %.0f bytes behind its master", m->address, behind);
+    if (behind > 0)
+        return fleet_pending(f, "%s is %.0f bytes behind its master", m->address, behind);
+    return member_is_caught_up(m) || fleet_pending(f, "%s has not caught up with %s", m->address, m->master->address);
 }
 
 bool fleet_wait_for_replica(struct member *replica)
@@ -123,12 +131,19 @@ static int masters_on_host(const struct member *of)
     return n;
 }
 
+static bool is_better_successor(const struct member *m, const struct member *than)
+{
+    if (member_is_caught_up(m) != member_is_caught_up(than))
+        return member_is_caught_up(m);
+    return masters_on_host(m) < masters_on_host(than);
+}
+
 struct member *fleet_successor(struct member *master)
 {
     struct member *best = NULL;
     EACH_MEMBER(master->fleet, m)
         if (m->master == master && !m->named && info_is(m->info, "master_link_status", "up") &&
-            (!best || masters_on_host(m) < masters_on_host(best)))
+            (!best || is_better_successor(m, best)))
             best = m;
     return best;
 }

@@ -12,6 +12,16 @@ static bool raise_to(double highest[WORK_KINDS], const double work[WORK_KINDS])
     return raised;
 }
 
+/* A replica's offset counts only until it knows its lag. After that the lag must shrink, because the offset of a
+ * replica that never catches up also keeps growing. */
+static void note_catching_up(struct member *m, const char *info)
+{
+    bool is_behind = info_is(info, "master_caught_up", "0") && info_is(info, "master_link_status", "up");
+    double lag_ms = info_number(info, "slave_lag_ms");
+    m->work[WORK_CATCH_UP_OFFSET] = is_behind && lag_ms < 0 ? info_number(info, "slave_repl_offset") : 0;
+    m->work[WORK_CATCH_UP_LAG] = is_behind && lag_ms > 0 ? 1 / lag_ms : 0;
+}
+
 void member_note_work(struct member *m)
 {
     const char *info = m->info ? m->info : "";
@@ -25,6 +35,7 @@ void member_note_work(struct member *m)
     m->work[WORK_SYNC_SAVE] = strstr(info, "state=wait_bgsave") ? saved : 0;
     m->work[WORK_SYNC_TRANSFER] = syncs ? info_number(info, "master_sync_read_bytes") : 0;
     m->work[WORK_SYNC_LOAD] = syncs ? loaded : 0;
+    note_catching_up(m, info);
     /* The target of a migration saves the copy. A backup also waits for snapshots, and sets this itself. */
     m->work[WORK_SAVE] = m->migrated > 0 ? saved : 0;
     m->work[WORK_MIGRATION] = m->migrated;

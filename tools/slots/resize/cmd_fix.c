@@ -148,11 +148,20 @@ static bool all_are_up(struct fleet *f, void *context)
     return true;
 }
 
+/* `status` tolerates some lag, but the caller is about to stop the next node. */
+static bool replicas_are_caught_up(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (m->replica && !member_is_caught_up(m))
+            return fleet_pending(f, "%s has not caught up with its master", m->address);
+    return true;
+}
+
 /* A restarted master may yet be replaced, and become the replica that a safe placement needs. */
 static bool is_ok_or_fixable(struct fleet *f, void *ret_ok)
 {
     bool needs_handover;
-    *(bool *)ret_ok = status_is_ok(f, &needs_handover);
+    *(bool *)ret_ok = status_is_ok(f, &needs_handover) && replicas_are_caught_up(f);
     return *(bool *)ret_ok || (needs_handover && !f->o->keep_roles);
 }
 

@@ -39,6 +39,8 @@ static bool is_healthy(struct fleet *f, void *context)
             return fleet_pending(f, "%s is flagged as failed", m->address);
         if (m->replica && !info_is(m->info, "master_link_status", "up"))
             return fleet_pending(f, "the replica %s is not connected to its master", m->address);
+        if (m->replica && !member_is_caught_up(m))
+            return fleet_pending(f, "the replica %s has not caught up with its master", m->address);
     }
     if (f->marks_n)
         return fleet_pending(f, "slot %d is being migrated; if that was interrupted, run 'ouro-slots fix'",

@@ -1,0 +1,117 @@
+/* Decides whether a replica has caught up with its master. This is the only definition of that term: elections, health
+ * checks, INFO and the tools all use it.
+ *
+ *     A replica is caught up while its link is up and it lacks no write that is older than about a second.
+ *
+ * A link that is up proves nothing, because a partial sync can begin an hour behind. The evidence is a goal: an offset
+ * that the master reported, with a time at which the master had no later write. The handshake gives the first goal of
+ * a connection, and each answer to a lag probe gives another (freshness.c).
+ *
+ *     connects ---> catching up ---> caught up <---> lagging
+ *
+ * This differs from the bound of freshness.c in two ways, because it must not find fault with a healthy replica. It
+ * refers to the replica's own master, even if that is a replica too. And it ignores time in which the link was idle. */
+#include "replication/inner.h"
+
+enum { IDLE_MS = 500 }; /* A link that has a backlog to deliver is not silent for this long. */
+
+/* Redis, Valkey and the first two releases of Ouro answer no probes. */
+static bool master_reports_offsets(const struct repl *r)
+{
+    return r->link.master_is_ouro && r->link.report.has_lineage;
+}
+
+/* An idle replica learns nothing between two probes, so their interval is added. */
+static bool is_recent(const struct repl *r, msec_t lag)
+{
+    return lag <= REPL_CAUGHT_UP_MS + fresh_probe_interval(r);
+}
+
+static void reach(struct repl *r, struct catch_up_goal *goal)
+{
+    struct catch_up *u = &r->catch_up;
+    if (!goal->is_set || goal->offset > history_offset(r))
+        return;
+    goal->is_set = false;
+    u->is_known = true;
+    u->complete_at = goal->at;
+    if (is_recent(r, r->env.now - goal->at))
+        u->is_catching_up = false;
+}
+
+void catch_up_applied(struct repl *r)
+{
+    struct catch_up *u = &r->catch_up;
+    reach(r, &u->oldest);
+    if (u->oldest.is_set)
+        return;
+    u->oldest = u->newest;
+    u->newest.is_set = false;
+    reach(r, &u->oldest);
+}
+
+/* The goals in between are dropped, which can at most double the estimate of the lag. */
+static void add_goal(struct repl *r, int64_t offset, msec_t at)
+{
+    r->catch_up.newest = (struct catch_up_goal){ true, offset, at };
+    catch_up_applied(r);
+}
+
+void catch_up_forget(struct repl *r)
+{
+    r->catch_up = (struct catch_up){ 0 };
+}
+
+void catch_up_connected(struct repl *r)
+{
+    struct catch_up *u = &r->catch_up;
+    const struct lineage *told = &r->link.report.lineage;
+    if (!master_reports_offsets(r)) {
+        catch_up_forget(r);
+        return;
+    }
+    u->is_measured = u->is_catching_up = true;
+    u->oldest.is_set = u->newest.is_set = false;
+    u->contact_at = r->env.now;
+    if (told->n && strcmp(told->v[told->n - 1].id, r->id.hex) == 0)
+        add_goal(r, told->v[told->n - 1].end, r->link.clock_asked_at);
+}
+
+void catch_up_heard(struct repl *r)
+{
+    struct catch_up *u = &r->catch_up;
+    if (r->env.now - u->contact_at >= IDLE_MS)
+        u->idle_until = r->env.now;
+    u->contact_at = r->env.now;
+}
+
+/* If the link was idle while the answer was due, no backlog has delayed it. The master was running a slow command, or
+ * one of the nodes was waiting for its disk. */
+void catch_up_answered(struct repl *r, int64_t offset, msec_t asked)
+{
+    msec_t idle_until = r->catch_up.idle_until;
+    add_goal(r, offset, idle_until > asked ? idle_until : asked);
+}
+
+struct repl_progress repl_progress(const struct repl *r)
+{
+    const struct catch_up *u = &r->catch_up;
+    if (!r->replica || !u->is_measured)
+        return (struct repl_progress){ .state = REPL_CAUGHT_UP };
+    if (!u->is_known)
+        return (struct repl_progress){ .state = REPL_CATCHING_UP, .lag_ms = -1 };
+    msec_t lag = u->contact_at - u->complete_at;
+    if (u->is_catching_up)
+        return (struct repl_progress){ .state = REPL_CATCHING_UP, .lag_ms = lag };
+    return (struct repl_progress){ .state = is_recent(r, lag) ? REPL_CAUGHT_UP : REPL_LAGGING, .lag_ms = lag };
+}
+
+bool repl_is_caught_up(const struct repl *r, msec_t now)
+{
+    const struct catch_up *u = &r->catch_up;
+    if (!repl_link_up(r))
+        return false;
+    if (!u->is_measured)
+        return true; /* There is no other evidence. */
+    return !u->is_catching_up && is_recent(r, now - u->complete_at);
+}

@@ -1,0 +1,141 @@
+/* When a replica counts as caught up (replication/catch_up.c). */
+#include "tests/unit/replication/bench.h"
+
+#define TEN_BYTES "0123456789"
+
+struct fixture {
+    struct bench b;
+    char probe[64]; /* the last one that the replica has sent */
+};
+
+static void note_probe(struct fixture *f)
+{
+    const char *sent = strstr(buf_cstr(&f->b.text), "PROBE");
+    cr_assert_not_null(sent, "it did: %s", buf_cstr(&f->b.text));
+    cr_assert_eq(sscanf(sent, "PROBE\\r\\n$%*[0-9]\\r\\n%63[0-9a-f:]", f->probe), 1);
+}
+
+/* Completes a full sync at offset 100 from a master that answers the handshake with `introduction`. */
+static void sync_with(struct fixture *f, const char *introduction)
+{
+    struct repl_config c = bench_config();
+    c.probe_ms = c.rare_probe_ms = 250;
+    f->b = bench_with(&c);
+    says(&f->b, 9, "REPLICAOF m 6379");
+    simple(&f->b, REPL_PEER_UP, LINK(1));
+    hears(&f->b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n");
+    hears(&f->b, LINK(1), introduction);
+    hears(&f->b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
+    simple(&f->b, REPL_LOADED, 0);
+}
+
+static void sync_with_master_at(struct fixture *f, int offset)
+{
+    char line[200];
+    (void)snprintf(line, sizeof(line), "+OK ouro 1 master 1000 lineage 9000 " ID_A ":%d history:5000:5000:%d:1:o0\r\n",
+                   offset, offset);
+    sync_with(f, line);
+    note_probe(f);
+}
+
+static void answer(struct fixture *f, int offset, int age)
+{
+    char line[128];
+    (void)snprintf(line, sizeof(line), "\xff%s:%d:%d\n", f->probe, offset, age);
+    hears(&f->b, LINK(1), line);
+}
+
+/* The link delivers ten bytes every 200 ms, so it is never idle. */
+static void trickle_to(struct fixture *f, int offset)
+{
+    while (repl_offset(f->b.r) < offset) {
+        f->b.env.now += 200;
+        hears(&f->b, LINK(1), TEN_BYTES);
+        applied(&f->b, repl_offset(f->b.r) + 10);
+        if (strstr(buf_cstr(&f->b.text), "PROBE"))
+            note_probe(f);
+    }
+}
+
+static bool is_caught_up(const struct fixture *f)
+{
+    return repl_is_caught_up(f->b.r, f->b.env.now);
+}
+
+Test(catch_up, a_replica_without_a_gap_is_caught_up_as_soon_as_it_connects)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 100);
+    cr_assert(is_caught_up(&f));
+    bench_done(&f.b);
+}
+
+Test(catch_up, closing_the_gap_slowly_is_not_enough_while_later_writes_may_be_missing)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 200);
+    trickle_to(&f, 190);
+    cr_assert_not(is_caught_up(&f));
+    cr_assert_eq(repl_progress(f.b.r).lag_ms, -1);
+    trickle_to(&f, 200);
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_CATCHING_UP);
+    cr_assert_eq(repl_progress(f.b.r).lag_ms, 2000);
+    answer(&f, 200, 0);
+    cr_assert(is_caught_up(&f));
+    bench_done(&f.b);
+}
+
+Test(catch_up, a_replica_that_falls_behind_again_is_only_lagging)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 100);
+    answer(&f, 1000, 0);
+    trickle_to(&f, 200);
+    cr_assert_not(is_caught_up(&f));
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_LAGGING);
+    bench_done(&f.b);
+}
+
+Test(catch_up, the_silence_of_a_master_does_not_change_the_last_judgment)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 100);
+    f.b.env.now += 5000;
+    cr_assert_not(is_caught_up(&f));
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_CAUGHT_UP);
+    simple(&f.b, REPL_PEER_DOWN, LINK(1));
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_CAUGHT_UP);
+    bench_done(&f.b);
+}
+
+Test(catch_up, an_answer_that_a_slow_command_has_delayed_still_counts)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 100);
+    f.b.env.now += 5000;
+    answer(&f, 100, 0);
+    cr_assert(is_caught_up(&f));
+    bench_done(&f.b);
+}
+
+Test(catch_up, a_chained_replica_is_judged_by_its_own_master)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 200);
+    trickle_to(&f, 200);
+    answer(&f, 200, -1);
+    cr_assert(is_caught_up(&f));
+    cr_assert_eq(repl_staleness(f.b.r, f.b.env.now), -1);
+    bench_done(&f.b);
+}
+
+Test(catch_up, only_the_link_counts_if_the_master_reports_no_offsets)
+{
+    struct fixture f;
+    sync_with(&f, "+OK\r\n");
+    f.b.env.now += 5000;
+    cr_assert(is_caught_up(&f));
+    simple(&f.b, REPL_PEER_DOWN, LINK(1));
+    cr_assert_not(is_caught_up(&f));
+    bench_done(&f.b);
+}
