@@ -198,7 +198,10 @@ struct cluster_repl {
     uint64_t floor_history; /* what cluster_floor_history returned before this event */
     int64_t floor_offset;   /* the last offset of that history in this node's data, or -1 */
     bool master_lost;   /* replica: the master lost data that we have, recently enough for us to replace it */
-    bool link_up;       /* replica: in sync with the master that FOLLOW named */
+    bool link_up;       /* replica: it receives the stream of the master that FOLLOW named, which may be old */
+    bool is_behind;     /* replica: it was not caught up (replication/catch_up.c) when it last heard its master */
+    bool is_catching_up; /* replica: it has not caught up at all on its last connection */
+    msec_t lag_ms;      /* replica: how far behind it was when it last heard its master; -1 = unknown */
     bool synced;        /* replica: it has completed a sync with that master, even if the link ended during the load */
     bool writes_pending; /* master: a MIGRATE may still delete keys, so the offset is not final even during a pause */
     bool replicas_are_silent; /* master: no replica is syncing or has acknowledged anything lately */

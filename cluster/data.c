@@ -17,6 +17,8 @@
 #define IN_SYNC       1    /* bit of a replica's lineage: it has followed its master since its process began */
 #define LOADING       4    /* in place of the lineage of a node that has not read its files yet */
 
+enum { TOGETHER_MS = 500 }; /* between the ends of two links to a process that has crashed */
+
 static msec_t wait_for_successor(const struct cluster *c)
 {
     return restart_takeover_ms(c->config.node_timeout_ms);
@@ -109,13 +111,37 @@ int data_order(const struct cluster *c, const struct cluster_node *sibling)
     return data_has_synced(sibling) - c->me->master->synced;
 }
 
-/* The replication link ended together with the master's process, so we have all that it sent. A link that is still up
- * has not delivered its last bytes. */
+/* Replication judges this replica as of the last bytes that arrived, but the bus can show that the master wrote on. */
+static bool link_had_stalled(const struct cluster *c, const struct cluster_node *m)
+{
+    return m->offset - m->quiet > c->repl.offset && m->heard_at - c->repl.heard > 2 * TOGETHER_MS;
+}
+
+void data_note_link(struct cluster *c, bool was_up)
+{
+    struct cluster_node *m = c->me->master;
+    if (m && c->repl.link_up) {
+        m->synced = true;
+        c->has_caught_up |= !c->repl.is_catching_up;
+    }
+    if (was_up && !c->repl.link_up) {
+        c->unlinked_at = c->now;
+        c->unlinked_caught_up = m && !c->repl.is_behind && !link_had_stalled(c, m);
+    }
+}
+
+/* Returns true if this replica was caught up when the master's process ended. */
 static bool unlinked_together(const struct cluster *c, msec_t died_at)
 {
-    enum { TOGETHER_MS = 500 };
-    return c->me->master->synced && !c->repl.link_up && c->unlinked_at >= died_at - TOGETHER_MS &&
-           c->unlinked_at <= died_at + TOGETHER_MS && c->awake_since < died_at - TOGETHER_MS;
+    if (!c->me->master->synced)
+        return false; /* The link led to an earlier master. */
+    if (c->repl.link_up)
+        return false; /* The link has not delivered its last bytes. */
+    if (!c->unlinked_caught_up)
+        return false; /* The master had acknowledged writes that it never sent, and its files may have them. */
+    if (c->awake_since >= died_at - TOGETHER_MS)
+        return false; /* This replica was stalled, so it cannot tell when the link ended. */
+    return c->unlinked_at >= died_at - TOGETHER_MS && c->unlinked_at <= died_at + TOGETHER_MS;
 }
 
 bool data_was_in_sync(const struct cluster *c)

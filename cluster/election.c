@@ -168,11 +168,11 @@ const char *cluster_failover_refusal(const struct cluster *c)
     if (!m || !m->n_slots || !c->loaded)
         return NULL;
     bool is_silent = !m->to || !m->to->up || node_is(m, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
-    return is_silent && !c->repl.link_up ? refusal(c) : NULL;
+    bool can_still_sync = c->repl.link_up && !node_is(m, CLUSTER_NODE_FAIL); /* A dead host closes no link. */
+    return is_silent && !can_still_sync ? refusal(c) : NULL;
 }
 
-/* Why this replica must not stand for election now, or NULL. */
-static const char *obstacle(struct cluster *c)
+const char *election_bar(struct cluster *c)
 {
     if (c->ownership.edited && c->ownership.live)
         return "The edit in this node's nodes.conf has not taken effect yet.";
@@ -180,7 +180,13 @@ static const char *obstacle(struct cluster *c)
         return "The shard is in strong mode, and this replica is not a full member.";
     if (!manual_wants_election(c) && witnesses_are_missing(c))
         return "Too few of the shard's witnesses are reachable. Restart them or the master.";
-    const char *reason = refusal(c);
+    return refusal(c);
+}
+
+/* Why this replica must not stand for election now, or NULL. */
+static const char *obstacle(struct cluster *c)
+{
+    const char *reason = election_bar(c);
     if (reason)
         return reason;
     if (outdated_awaits_sibling(c))

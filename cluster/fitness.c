@@ -33,6 +33,8 @@ void fitness_take(struct cluster *c, struct cluster_node *sender, const struct f
         return;
     sender->fitness.said = f->mflags[2];
     sender->fitness.said_at = c->now;
+    if (sender == c->me->master && !(f->mflags[2] & FITNESS_PROBLEM))
+        c->fitness.ready_since = 0; /* Only an unbroken problem counts, and the next frame may report another. */
     if (f->mflags[2] & FITNESS_CHECK_PORT && node_votes(c->me))
         port_check_start(c, sender);
 }
@@ -65,6 +67,19 @@ static bool lacks_majority(const struct cluster *c)
 {
     const struct lease *l = &c->lease;
     return lease_applies(c) && (l->earning ? l->majority_at < l->since : l->suspect || l->minority);
+}
+
+/* A master earns its lease again after every slow command, and sends most of its frames in those moments. They are no
+ * evidence, because the voters have had no time to answer. */
+static bool has_lost_majority(const struct cluster *c)
+{
+    return lacks_majority(c) && c->now - max_ms(c->fitness.majority_at, c->awake_since) >= POLL_MS;
+}
+
+void fitness_step(struct cluster *c)
+{
+    if (!lacks_majority(c))
+        c->fitness.majority_at = c->now;
 }
 
 static bool is_unreachable(const struct cluster *c)
@@ -102,7 +117,7 @@ static uint8_t find_problem(const struct cluster *c, const char **ret_text)
         *ret_text = "most voters cannot connect to its client port";
         return FITNESS_CUT_OFF;
     }
-    if (lacks_majority(c)) /* This is frequent and usually brief, and state.c logs it. */
+    if (has_lost_majority(c)) /* state.c logs this. */
         return cluster_holds_back(c) ? FITNESS_CUT_OFF : FITNESS_REJECTS_WRITES;
     if (!has_disk_error(c))
         return 0;
@@ -150,13 +165,16 @@ static uint8_t examine_master(struct cluster *c)
 
 /* ---- the replica ---- */
 
-static bool is_healthy(const struct cluster *c, uint8_t problem)
+/* The master turns its clients away for a candidate, so only a replica that would be elected may call itself one. */
+static bool can_take_over(struct cluster *c, uint8_t problem)
 {
-    if (!c->loaded || c->repl.loading || node_is(c->me, CLUSTER_NODE_NOFAILOVER))
+    if (!c->loaded || c->repl.loading || node_is(c->me, CLUSTER_NODE_NOFAILOVER) || election_bar(c))
         return false;
-    if (c->foreign_data || (problem != FITNESS_CUT_OFF && !c->repl.link_up))
-        return false;
-    return !has_disk_error(c) && !c->me->figures.lacks_disk_space;
+    if (has_disk_error(c) || c->me->figures.lacks_disk_space)
+        return false; /* It would be unfit too. */
+    if (problem == FITNESS_CUT_OFF)
+        return true; /* The master cannot send it anything more. */
+    return c->repl.link_up && !c->repl.is_behind;
 }
 
 /* The offsets of replicas that follow their master differ only briefly, so the ID decides between them. */
@@ -202,7 +220,7 @@ static uint8_t examine_replica(struct cluster *c)
         f->ready_since = 0;
     }
     f->has_failed &= problem != 0;
-    bool is_willing = problem && is_healthy(c, problem);
+    bool is_willing = problem && can_take_over(c, problem);
     if (!is_willing || port_check_reports(c, FITNESS_PORT_OPEN) + node_votes(c->me) < quorum(c)) {
         f->ready_since = 0;
         f->stands = false;
@@ -228,7 +246,7 @@ void fitness_cron(struct cluster *c)
     uint8_t before = f->says;
     bool takes_part = !c->repl.leaving && (m || (c->loaded && c->me->n_slots && c->me->n_replicas));
     if (f->master != m || !takes_part)
-        *f = (struct fitness){ .master = m, .checks_ports = f->checks_ports };
+        *f = (struct fitness){ .master = m, .checks_ports = f->checks_ports, .majority_at = f->majority_at };
     if (takes_part)
         f->says = m ? examine_replica(c) : examine_master(c);
     /* A master without outbound links speaks only when it is asked, so its last word counts here at any age. */

@@ -38,6 +38,7 @@ struct fitness {
     uint8_t says;        /* the flags that do not depend on the receiver */
     const char *problem; /* why this master cannot serve, or NULL */
     msec_t poll_at;
+    msec_t majority_at; /* the last step in which this node did not lack its majority */
     msec_t ready_since; /* since when a replica has been able to replace the unfit master, or 0 */
     bool hands_over;    /* This replica has started a planned failover. */
     bool has_failed;    /* One has ended without replacing the master. */
@@ -47,6 +48,7 @@ struct fitness {
 
 /* ---- fitness.c ---- */
 void fitness_cron(struct cluster *);
+void fitness_step(struct cluster *); /* at the end of each step */
 uint8_t fitness_flags_for(const struct cluster *, const struct cluster_node *to);
 void fitness_take(struct cluster *, struct cluster_node *sender, const struct frame *); /* from a trusted link */
 uint8_t fitness_said(const struct cluster *, const struct cluster_node *);              /* 0 if that is outdated */

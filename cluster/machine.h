@@ -418,6 +418,8 @@ struct cluster {
     enum cluster_persistence master_persistence; /* as last heard; saved in nodes.conf */
     int64_t asker_offset;          /* in the PING that is being answered; 0 = none */
     msec_t unlinked_at;            /* replica: when the replication link last went down; 0 = it was never up */
+    bool unlinked_caught_up;       /* replica: it was caught up at that time */
+    bool has_caught_up;            /* it has been a replica that was caught up, since the process started */
     msec_t synced_at;              /* replica: when its data was last current, if repl.heard does not show that */
     bool master_changed_shard;     /* replica: its master has moved to another shard */
     uint64_t left_incarnation;     /* strong mode: the one in its previous shard, which never returns; 0 = none */
@@ -468,6 +470,7 @@ enum data_heard { DATA_HEARD_SOME, DATA_HEARD_ALL, DATA_HEARD_MORE }; /* MORE: a
 int64_t data_offset(const struct cluster *);   /* that our frames say */
 uint64_t data_lineage(const struct cluster *);
 bool data_is_loading(const struct cluster_node *); /* a node that cannot name its data yet */
+void data_note_link(struct cluster *, bool was_up); /* at the start of each step */
 bool data_has_synced(const struct cluster_node *); /* a replica that has followed its master since it started */
 int data_order(const struct cluster *, const struct cluster_node *sibling); /* positive if its data is better */
 enum data_heard data_heard(const struct cluster *); /* of the replicas that can answer */
@@ -785,6 +788,8 @@ bool has_lease(const struct cluster *); /* false while this master may have been
 
 void election_step(struct cluster *);
 void election_log_start(struct cluster *, uint64_t epoch);
+/* Why this replica cannot be elected, or NULL. Waiting for its turn is no such reason. */
+const char *election_bar(struct cluster *);
 void election_stop(struct cluster *);
 msec_t election_deadline(const struct cluster *);
 msec_t election_timeout(const struct cluster *); /* how long an attempt lasts */

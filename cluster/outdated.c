@@ -44,10 +44,10 @@ static msec_t known_at(const struct cluster *c, const struct cluster_node *n)
 
 static void record(struct cluster *c, struct cluster_node *n, int64_t missed)
 {
-    if (!n->progress.missed == !missed)
-        return;
-    n->progress.missed = missed;
-    save_durable(c);
+    bool changes_verdict = !n->progress.missed != !missed;
+    n->progress.missed = missed; /* It follows the master, because the replica has to close the whole gap. */
+    if (changes_verdict)
+        save_durable(c);
 }
 
 static void watch(struct cluster *c, struct cluster_node *n, const struct cluster_node *m)
@@ -172,11 +172,26 @@ static const char *refusal_after_restart(const struct cluster *c)
     return NULL;
 }
 
+/* A replica that has connected knows that its master served without it, so it needs no record of the voters. One that
+ * had caught up on this connection merely lags, and this does not apply to it. */
+static bool is_too_far_from_caught_up(const struct cluster *c)
+{
+    if (!c->repl.is_catching_up || c->validity_was_raised)
+        return false;
+    if (c->repl.lag_ms < 0)
+        return true; /* It lacks writes from before it connected, which can have any age. */
+    if (c->has_caught_up)
+        return c->repl.lag_ms > max_age(c); /* The same limit applied while it was disconnected. */
+    return c->repl.lag_ms > 2 * c->config.node_timeout_ms;
+}
+
 const char *outdated_refusal(const struct cluster *c)
 {
     enum { COMMITS = 4 }; /* With slow disks, the election and the commits before it must not age the data. */
     if (!rule_applies(c))
         return NULL;
+    if (is_too_far_from_caught_up(c))
+        return "This replica was still catching up when it last heard from its master." REMEDY;
     if (!has_synced_since_start(c))
         return refusal_after_restart(c);
     msec_t age = c->now - max_ms(c->repl.heard, c->synced_at) - (COMMITS * save_times_commit_ms(c));

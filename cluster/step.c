@@ -499,6 +499,7 @@ static void finish(struct cluster *c)
     departures_step(c);
     witnesses_step(c);
     message_counts_step(c);
+    fitness_step(c);
     ownership_tell_members(c);
     if (c->todo_slots)
         act(c, CLUSTER_SLOTS_CHANGED);
@@ -529,16 +530,13 @@ void cluster_step(struct cluster *c, const struct cluster_event *ev, struct clus
     msec_t before = c->first_step_done ? c->now : 0;
     c->now = ev->now;
     c->wall = ev->wall;
-    if (c->repl.link_up && !ev->repl.link_up)
-        c->unlinked_at = c->now;
     if (!c->repl.synced && ev->repl.synced && !ev->repl.link_up)
         c->synced_at = c->now;
     struct cluster_repl repl_before = c->repl;
     c->repl = ev->repl;
     c->out = out;
     c->steps++;
-    if (c->me->master && c->repl.link_up)
-        c->me->master->synced = true;
+    data_note_link(c, repl_before.link_up);
     if (c->me->master && (c->repl.link_up || c->repl.synced))
         c->foreign_data = false;
     if (c->foreign_data)

@@ -9,6 +9,7 @@ import subprocess
 
 import pytest
 
+from aof_harness import wait_marked
 from cluster import Cluster
 from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
 from network import private_network
@@ -19,7 +20,7 @@ from test_disk_full import Disk, library  # noqa: F401 (a fixture)
 from test_full_disk_votes import _disk  # noqa: F401 (a fixture)
 from test_health import get, status
 from test_seats import in_both_modes, settle, writable
-from test_strong_cluster import Writer
+from test_strong_cluster import Writer, restart
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 TIMEOUT_S = 1.5
@@ -160,6 +161,35 @@ def test_a_master_behind_a_firewall_is_replaced(firewall, strong, third, fault):
             else:
                 firewall(others, [master.port, master.bus_port] if fault == "inbound" else [master.port])
             is_replaced(master, replicas)
+
+
+def test_a_master_does_not_give_way_to_replicas_that_cannot_be_elected(firewall):
+    with three_hosts(*AOF) as (master, replicas, nodes):
+        firewall(replicas, [master.port])
+        for outdated in replicas:
+            name = outdated.id()
+            wait_marked(outdated)
+            kill(outdated)
+
+            def is_recorded():
+                master.cmd("INCR", "missed")
+                with open(master.dir + "/nodes.conf", encoding="ascii") as f:
+                    return "outdatedReplica " + name in f.read()
+            wait_until(is_recorded, 30, 0.1)
+            restart(outdated)
+            writable([master])
+        wait_until(lambda: "most voters cannot connect" in master.log(), 30)
+        keeps_its_role(master)
+        assert get(master, "/health/master") == (200, "ok\n")
+
+
+def test_slow_commands_do_not_move_the_master():
+    with three_hosts("--enable-debug-command", "yes") as (master, replicas, _), master.raw() as c:
+        epoch = master.me()["epoch"]
+        for _ in range(12):
+            assert c.cmd("DEBUG", "SLEEP", 0.6) == b"OK"
+        assert master.is_master() and master.me()["epoch"] == epoch
+        assert not any("The master cannot serve" in replica.log() for replica in replicas)
 
 
 def test_a_master_without_outbound_links_learns_of_a_failover_that_it_has_missed(firewall):

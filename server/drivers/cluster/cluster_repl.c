@@ -49,8 +49,21 @@ static bool replicas_are_silent(const struct repl *repl, msec_t now)
     return true;
 }
 
-/* While the link is down, `heard` keeps its last value. Other nodes send no clients to a replica whose offset is 0, and
- * prefer any other replica in an election. */
+/* While the link is down, `heard` keeps its last value. Old writes that are only now arriving do not advance it. */
+static void note_progress(struct cluster_repl *s, const struct repl *repl, msec_t now)
+{
+    struct repl_progress progress = repl_progress(repl);
+    s->is_behind = progress.state != REPL_CAUGHT_UP;
+    s->is_catching_up = progress.state == REPL_CATCHING_UP;
+    s->lag_ms = progress.lag_ms;
+    if (!s->link_up || progress.lag_ms < 0)
+        return;
+    struct repl_view v;
+    repl_view(repl, now, &v);
+    s->heard = now - v.last_io_ms - (s->is_catching_up ? progress.lag_ms : 0);
+}
+
+/* Other nodes send no clients to a replica whose offset is 0, and prefer any other replica in an election. */
 struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
                                         const struct repl *repl, uint64_t keys, msec_t now)
 {
@@ -91,11 +104,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     }
     s->synced = repl_has_synced(repl);
     s->link_up = repl_link_up(repl);
-    if (s->link_up) {
-        struct repl_view v;
-        repl_view(repl, now, &v);
-        s->heard = now - (v.last_io_ms > 0 ? v.last_io_ms : 0);
-    }
+    note_progress(s, repl, now);
     return *s;
 }
 

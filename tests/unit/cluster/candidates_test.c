@@ -140,6 +140,29 @@ Test(candidates, a_replica_that_was_frozen_is_elected_unless_its_master_served_m
     }
 }
 
+Test(candidates, a_replica_that_is_catching_up_is_elected_only_if_it_lacks_little)
+{
+    static const struct {
+        msec_t lag;
+        bool had_caught_up, is_elected;
+    } cases[] = { { -1, false, false },         { TIMEOUT, false, true },      { 3 * TIMEOUT, false, false },
+                  { 3 * TIMEOUT, true, true }, { 20 * TIMEOUT, true, false } };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        found(4);
+        w.writes = true;
+        cworld_run_for(&w, TIMEOUT);
+        w.nodes[3].repl.is_catching_up = w.nodes[3].repl.is_behind = true;
+        w.nodes[3].repl.lag_ms = cases[i].lag;
+        if (!cases[i].had_caught_up) {
+            cworld_kill(&w, 3);
+            cworld_start(&w, 3);
+        }
+        cworld_run_for(&w, TIMEOUT);
+        cworld_kill(&w, 0);
+        cr_assert_eq(winner_within(5 * TIMEOUT) == 3, cases[i].is_elected, "case %zu", i);
+    }
+}
+
 /* The master hangs, so a plain CLUSTER FAILOVER is still waiting for it when the replica wins an ordinary election. */
 Test(candidates, only_force_and_takeover_give_up_the_data_of_other_nodes)
 {
