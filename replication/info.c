@@ -112,7 +112,7 @@ static void view_link(const struct repl *r, msec_t now, struct repl_view *v)
     }
     v->staleness_ms = repl_staleness(r, now);
     v->caught_up = repl_is_caught_up(r, now);
-    v->catching_up = up && repl_progress(r).state == REPL_CATCHING_UP;
+    v->catching_up = repl_progress(r).state == REPL_CATCHING_UP;
     v->guard_text = r->strong.refuses ? r->strong.refuses : l->guard_since >= 0 ? l->guard_text : NULL;
     v->guard_left_ms = r->strong.refuses ? -1 : guard_left(r, now);
     v->halt_text = l->halt.kind != HALT_NONE ? l->halt.text : NULL;

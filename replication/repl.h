@@ -494,7 +494,7 @@ struct repl_view {
     msec_t sync_last_io_ms;
     msec_t staleness_ms;             /* repl_staleness */
     bool caught_up;                  /* repl_is_caught_up */
-    bool catching_up;                /* It is connected, but has not caught up on this connection. */
+    bool catching_up;                /* REPL_CATCHING_UP, which stays set when the link ends */
     const char *guard_text;          /* why our data are kept against the master, or NULL */
     msec_t guard_left_ms;            /* and for how long still; -1 = without a limit */
     const char *halt_text;           /* why no sync is tried, or the next one is full, or NULL (halt.c) */

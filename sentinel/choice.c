@@ -17,11 +17,14 @@ static int order(const struct instance *a, const struct instance *b)
     return lineage_order(&of_a, &of_b);
 }
 
-/* It has not been in sync with the master since its process started, so it has only what its files held. A node that
- * was made a replica by a command alone even restarts as a master. */
-static bool has_restarted(const struct replica *r)
+/* It has not caught up with the master, so its data may be as old as its files. */
+static bool may_be_old(const struct replica *r)
 {
-    return !r->guards_since && (r->i.role == MASTER || r->link_down_ms < 0);
+    if (r->guards_since)
+        return false; /* It has more than the master. */
+    if (r->i.role == MASTER)
+        return true; /* A node that was made a replica by a command alone restarts as a master. */
+    return r->link_down_ms < 0 || r->is_catching_up;
 }
 
 /* INFO shows only two replication IDs. If data of the same origin shares neither, it is several failovers old. */
@@ -32,16 +35,16 @@ static bool is_of_earlier_history(const struct lineage_info *h, const struct lin
            strcmp(h->previous_id, master->id) != 0 && strcmp(h->previous_id, master->previous_id) != 0;
 }
 
-/* It restarted without data that the master had at its last INFO, or it has missed several failovers. */
+/* It has not received data that the master had at its last INFO, or it has missed several failovers. */
 static bool lacks_data(const struct replica *r)
 {
     const struct instance *master = &r->i.master->i;
     if (r->guards_since || r->i.strong != STRONG_ROLE_OFF)
         return false;
     if (!master->info_at)
-        return has_restarted(r) && r->i.history.lists_keys && !r->i.history.has_keys;
+        return may_be_old(r) && r->i.history.lists_keys && !r->i.history.has_keys;
     return master->history.has_keys &&
-           ((has_restarted(r) && order(&r->i, master) < 0) || is_of_earlier_history(&r->i.history, &master->history));
+           ((may_be_old(r) && order(&r->i, master) < 0) || is_of_earlier_history(&r->i.history, &master->history));
 }
 
 /* A replica that lacks data is promoted only when the master and the other replicas have had time to return. */
@@ -139,7 +142,7 @@ static bool awaits_load(const struct replica *r)
     bool loading = m->i.loading && link_ok(m->i.link);
     EACH_INSTANCE(&m->replicas, i)
         loading |= i->loading && !is_down(i) && !replica_of(i)->stranger;
-    return r->i.loading || (loading && has_restarted(r) && r->i.strong == STRONG_ROLE_OFF);
+    return r->i.loading || (loading && may_be_old(r) && r->i.strong == STRONG_ROLE_OFF);
 }
 
 static bool has_masters_id(const struct replica *r)
@@ -169,11 +172,11 @@ static bool is_better(const struct replica *a, const struct replica *b)
     if (!a->guards_since != !b->guards_since)
         return a->guards_since ? guards_more(a, b) : !guards_more(b, a);
     int by_data = order(&a->i, &b->i);
-    if (has_restarted(a) || has_restarted(b)) { /* a priority must not choose old files over current data */
+    if (may_be_old(a) || may_be_old(b)) { /* a priority must not choose old files over current data */
         if (by_data)
             return by_data > 0;
-        if (has_restarted(a) != has_restarted(b))
-            return has_restarted(b);
+        if (may_be_old(a) != may_be_old(b))
+            return may_be_old(b);
     }
     if (a->priority != b->priority)
         return a->priority < b->priority;

@@ -139,6 +139,7 @@ struct instance {
 struct replica {
     struct instance i;
     msec_t link_down_ms; /* how long it has been without its master */
+    bool is_catching_up; /* It has connected to its master, but has not caught up since. */
     bool link_ok;
     msec_t guards_since; /* an Ouro replica that keeps the data which its master came back without; 0: no */
     bool guards_tail;    /* while it guards: it gives up once the master has served */

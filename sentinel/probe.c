@@ -150,6 +150,8 @@ static void read_of_replica(struct sentinel *s, struct replica *r, struct bytes 
         r->offset = number(value);
     else if (bytes_is(name, "slave_lag_ms") && number(value) >= 0)
         r->current_at = r->i.info_asked_at - number(value);
+    else if (bytes_is(name, "master_catching_up"))
+        r->is_catching_up = bytes_is(value, "1");
     else if (bytes_is(name, "replica_announced"))
         r->announced = number(value) != 0;
 }
@@ -209,8 +211,10 @@ static struct report read_all(struct sentinel *s, struct instance *i, struct byt
     i->membership = 0;
     i->shard = 0;
     i->serves = false;
-    if (i->kind == REPLICA)
+    if (i->kind == REPLICA) {
         replica_of(i)->link_down_ms = replica_of(i)->current_at = 0;
+        replica_of(i)->is_catching_up = false;
+    }
     for (size_t at = 0; at < text.n;) {
         const char *end = memchr(text.p + at, '\n', text.n - at);
         size_t n = end ? (size_t)(end - (text.p + at)) : text.n - at;

@@ -217,6 +217,8 @@ void info_replication(struct node *n, struct stat_out *out)
         FIELD("slave_lag_ms", MSEC, ONE, "Upper bound on the replication lag; -1 if it is unknown", v.staleness_ms);
         GAUGE("master_caught_up", NUM, ONE, "ouro_*",
               "1 while this replica is connected and at most about a second behind its master", v.caught_up);
+        FIELD("master_catching_up", NUM, ONE, "1 if this replica has not caught up since it last connected",
+              v.catching_up);
     }
     const char *last;
     uint64_t failures = replication_failed_commands(rep, &last);

@@ -86,7 +86,7 @@ static void info(struct node *n, struct buf *b)
                seconds_of(world_now(n->w) - n->booted_at), v.replica ? "slave" : "master");
     buf_printf(b, "ouro_version:0\r\nloading:%d\r\n", n->loading);
     if (v.replica)
-        buf_printf(b, "slave_lag_ms:%lld\r\n", (long long)v.staleness_ms);
+        buf_printf(b, "slave_lag_ms:%lld\r\nmaster_catching_up:%d\r\n", (long long)v.staleness_ms, v.catching_up);
     if (v.replica)
         info_replica(&v, repl_strong_may_promote(n->repl) ? 100 : 0, b);
     for (int i = 0; i < v.replicas; i++) {

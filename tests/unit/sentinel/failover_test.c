@@ -386,6 +386,20 @@ Test(sentinel, replicas_that_restarted_empty_are_promoted_only_after_a_wait)
     }
 }
 
+Test(sentinel, replicas_that_are_still_catching_up_are_promoted_only_after_a_wait)
+{
+    struct world *w = begin_with_data(18);
+    for (int i = 1; i < 3; i++) {
+        w->nodes[i].offset = w->nodes[0].offset / 2;
+        w->nodes[i].is_catching_up = true;
+    }
+    w->nodes[0].frozen = true;
+    world_run(w, 7000);
+    cr_expect_eq(promoted_alone(w), 0);
+    (void)world_until(w, moved, 30000, "the master has not returned");
+    end(w);
+}
+
 Test(sentinel, a_replica_that_has_missed_two_failovers_is_promoted_only_after_a_wait)
 {
     struct world *w = begin_with_data(26);

@@ -48,6 +48,8 @@ static void node_info(struct world *w, int n, struct buf *b)
                          "slave_priority:%d\r\nreplica_announced:1\r\n",
                          host, w->nodes[node->master].port, up ? "up" : "down",
                          up ? "" : down, (long long)node->offset, node->priority);
+        if (node->is_catching_up)
+            (void)buf_append_str(b, "master_catching_up:1\r\n");
         if (node->guards && node->master == 0)
             (void)buf_printf(b, "repl_guard:master restarted without data\r\n");
         return;

@@ -28,6 +28,7 @@ struct world_node { /* a data node */
     int history, previous;         /* numbers of its replication IDs; 0: it reports none */
     int origin;                    /* repl_history_origin; 0: it reports none */
     bool has_keys, never_linked, link_down;
+    bool is_catching_up;
     bool is_ouro, guards_tail, outweighed;
     msec_t held_at;                /* the last RESTART_HOLD */
     int handovers, aborts;         /* FAILOVER TO, FAILOVER ABORT: how often */
