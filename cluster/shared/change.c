@@ -46,7 +46,7 @@ static void grant_promise(struct shared *s)
         if (p->said.wanted > s->promise && (!next || p->said.wanted < next->wanted))
             next = &p->said;
     }
-    if (!next || s->detached || !s->has_recovered)
+    if (!next || !s->has_recovered)
         return;
     s->promise = next->wanted;
     s->promised_to = next->run;

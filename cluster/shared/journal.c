@@ -10,7 +10,13 @@
 
 #define MAGIC BYTES("OUROSHRD")
 enum { FORMAT_VERSION = 1, SLACK_BYTES = 16 * 1024, SAVE_RETRY_MS = 1000 };
-enum { RECORD_DETACHED = 1, RECORD_HAS_PROMISE = 2 };
+/* A record of baselines repeats stamps that the record before it has, so version 0.5.0 finds nothing new in it. */
+enum { RECORD_DETACHED = 1, RECORD_HAS_PROMISE = 2, RECORD_HAS_BASELINES = 4, RECORD_OWNER_SHIFT = 16 };
+
+uint64_t journal_owner(const struct shared *s)
+{
+    return (xxh3(bytes_of(s->me->member.id, SHARED_ID)) >> (unsigned)RECORD_OWNER_SHIFT) | 1U;
+}
 
 static bool load_record(struct shared *s, struct bytes *in)
 {
@@ -21,10 +27,11 @@ static bool load_record(struct shared *s, struct bytes *in)
     if (!frame_take_number(in, &checksum) || !frame_take_prefix(in, &record) || xxh3(record) != checksum ||
         !frame_take_number(&record, &flags) ||
         ((flags & RECORD_HAS_PROMISE) && !frame_take_number(&record, &promise)) || promise >= SHARED_NUMBER_MAX ||
-        !shared_table_merge(&s->table, record))
+        !(flags & RECORD_HAS_BASELINES ? shared_table_merge_baselines : shared_table_merge)(&s->table, record))
         return false;
     s->promise = promise;
     s->detached = flags & RECORD_DETACHED;
+    s->file.owner = flags >> (unsigned)RECORD_OWNER_SHIFT;
     return true;
 }
 
@@ -44,7 +51,23 @@ enum shared_file shared_load(struct shared *s, struct bytes in)
     return SHARED_FILE_INTACT;
 }
 
-static void put_record(struct shared *s, bool appends, struct buf *out)
+static void put_record(struct shared *s, const struct shared_clock *base, enum shared_encoding encoding,
+                       struct buf *out)
+{
+    uint64_t header[2] = { 0 };
+    (void)buf_append(out, bytes_of(header, sizeof(header)));
+    size_t start = out->n;
+    frame_put_number(out, RECORD_HAS_PROMISE | (s->detached ? RECORD_DETACHED : 0U) |
+                              (encoding == SHARED_BASELINES ? RECORD_HAS_BASELINES : 0U) |
+                              (journal_owner(s) << (unsigned)RECORD_OWNER_SHIFT));
+    frame_put_number(out, s->promise);
+    shared_table_encode(&s->table, base, encoding, out);
+    header[0] = htole64(xxh3(bytes_of(out->p + start, out->n - start)));
+    header[1] = htole64(out->n - start);
+    memcpy(out->p + start - sizeof(header), header, sizeof(header));
+}
+
+static void put_records(struct shared *s, bool appends, struct buf *out)
 {
     struct shared_table *t = &s->table;
     struct shared_clock base = { mem_alloc((t->runs_n + 1) * sizeof(*base.v)), t->runs_n };
@@ -52,15 +75,9 @@ static void put_record(struct shared *s, bool appends, struct buf *out)
         base.v[i] = (struct shared_stamp){ t->runs[i]->id, t->runs[i]->saving };
         t->runs[i]->saving = t->runs[i]->count;
     }
-    uint64_t header[2] = { 0 };
-    (void)buf_append(out, bytes_of(header, sizeof(header)));
-    size_t start = out->n;
-    frame_put_number(out, RECORD_HAS_PROMISE | (s->detached ? RECORD_DETACHED : 0U));
-    frame_put_number(out, s->promise);
-    shared_table_encode(t, appends ? &base : NULL, true, out);
-    header[0] = htole64(xxh3(bytes_of(out->p + start, out->n - start)));
-    header[1] = htole64(out->n - start);
-    memcpy(out->p + start - sizeof(header), header, sizeof(header));
+    put_record(s, appends ? &base : NULL, SHARED_WITH_NOTES, out);
+    if (t->local_bytes && (!appends || s->file.clock_digest != t->clock_digest))
+        put_record(s, appends ? &base : NULL, SHARED_BASELINES, out);
     mem_free(base.v);
 }
 
@@ -77,7 +94,8 @@ bool journal_saves_promise(const struct shared *s)
 
 void journal_tick(struct shared *s)
 {
-    s->file.must_replace |= s->table.has_lost || s->file.bytes > (2 * s->table.bytes) + SLACK_BYTES;
+    size_t needed = s->table.bytes + s->table.local_bytes;
+    s->file.must_replace |= s->table.has_lost || s->file.bytes > (2 * needed) + SLACK_BYTES;
     s->table.has_lost = false;
     if (s->file.is_writing ||
         (!s->file.must_replace && s->file.clock_digest == s->table.clock_digest && !journal_saves_promise(s)))
@@ -91,7 +109,7 @@ void journal_tick(struct shared *s)
         (void)buf_append(&out, MAGIC);
         frame_put_number(&out, FORMAT_VERSION);
     }
-    put_record(s, appends, &out);
+    put_records(s, appends, &out);
     shared_act(s, SHARED_SAVE, buf_bytes(&out))->appends = appends;
     s->file.bytes = (appends ? s->file.bytes : 0) + out.n;
     s->file.clock_digest = s->table.clock_digest;
@@ -112,6 +130,15 @@ void journal_saved(struct shared *s, bool ok)
         s->table.runs[i]->saved = s->table.runs[i]->saving;
 }
 
+/* Only a new entry can be appended to the file. */
+static void save_again(struct shared *s, const struct shared_entry *e)
+{
+    if (e->stamp.count <= shared_table_run(&s->table, e->stamp.run)->saving) {
+        s->file.must_replace = true;
+        s->due = s->now;
+    }
+}
+
 void shared_set_note(struct shared *s, struct bytes key, struct bytes note)
 {
     struct shared_entry *e = shared_table_find(&s->table, key);
@@ -119,8 +146,14 @@ void shared_set_note(struct shared *s, struct bytes key, struct bytes note)
         return;
     buf_clear(&e->note);
     (void)buf_append(&e->note, note);
-    if (e->stamp.count <= shared_table_run(&s->table, e->stamp.run)->saving) {
-        s->file.must_replace = true;
-        s->due = s->now;
-    }
+    save_again(s, e);
+}
+
+void shared_set_baseline(struct shared *s, struct bytes key, struct bytes baseline)
+{
+    struct shared_entry *e = shared_table_find(&s->table, key);
+    if (!e || bytes_eq(buf_bytes(&e->baseline), baseline))
+        return;
+    shared_table_set_baseline(&s->table, e, baseline);
+    save_again(s, e);
 }

@@ -5,8 +5,9 @@
 #include "common/prng.h"
 
 enum {
-    RETRY_MS = 100, /* between two questions to a node whose answer is needed */
-    HOLD_MS = 1500, /* how long a voter lets other proposers wait for the one that has its promise */
+    RETRY_MS = 100,      /* between two questions to a node whose answer is needed */
+    HOLD_MS = 1500,      /* how long a voter lets other proposers wait for the one that has its promise */
+    OVERRIDES_MAX = 256, /* in a message; the others follow when these have been released */
 };
 
 enum status_flag {
@@ -17,11 +18,12 @@ enum status_flag {
     STATUS_HAS_SLOTS = 1 << 4,
     STATUS_VOUCHES = 1 << 5, /* It has slots, and a majority has confirmed its table. */
     STATUS_CANNOT_SAVE = 1 << 6,
-    STATUS_DETACHED = 1 << 7,
+    STATUS_DETACHED = 1 << 7, /* Only version 0.5.0 keeps the table of another cluster while it has peers. */
     STATUS_HAS_CLOCK = 1 << 8,
     STATUS_HAS_UNSAVED = 1 << 9,    /* Its file lacks a part of its clock. */
     STATUS_RECOVERS = 1 << 10,      /* It has just started, so its table does not count toward a majority yet. */
     STATUS_SAVES_PROMISE = 1 << 11, /* Its promise does not count yet. */
+    STATUS_HAS_OVERRIDES = 1 << 12, /* The message lists the values that its files override. */
 };
 
 /* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
@@ -45,6 +47,7 @@ struct peer {
     msec_t known_at, connected_at, exited_at, heard_at, told_at;
     struct shared_clock clock; /* at most what it has */
     uint64_t clock_digest;     /* of `clock`, which is exact if this equals the digest in `said` */
+    struct buf overrides;      /* the stamps of the values that its files override */
     msec_t confirmed_at;       /* This node has all that the peer had at that time. */
     bool confirmed_with_slots; /* This node had slots then. */
     bool vouched;
@@ -94,6 +97,7 @@ struct shared {
         bool is_writing, must_replace, has_failed;
         uint64_t clock_digest, promise; /* of the latest save */
         uint64_t saved_promise;         /* of the latest save that has succeeded */
+        uint64_t owner;                 /* as it was loaded; 0 if it is unknown */
         size_t bytes;
         msec_t retry_at;
     } file;
@@ -119,6 +123,8 @@ void peers_tick(struct shared *); /* renews the lease, and drops marks */
 void peers_send(struct shared *);
 struct status peers_status_for(const struct shared *, const struct peer *);
 bool peer_is_covered(const struct shared *, const struct peer *); /* This node has all that the peer had last. */
+bool peers_all_override(const struct shared *, const struct shared_entry *);
+void peers_leave_old_cluster(struct shared *);
 msec_t peer_lease_ms(const struct shared *, bool has_slots);
 
 /* change.c */
@@ -130,6 +136,7 @@ uint64_t proposer_wanted(const struct shared *);
 bool proposer_awaits(const struct shared *, const struct peer *);
 
 /* journal.c */
+uint64_t journal_owner(const struct shared *); /* a digest of this node's ID */
 void journal_tick(struct shared *);
 bool journal_has_unsaved(const struct shared *);
 bool journal_saves_promise(const struct shared *);

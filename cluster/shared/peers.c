@@ -1,6 +1,7 @@
 /* The messages between nodes, and what follows from them: updates, and this node's lease.
  *
- *     the sender's node ID, the numbers of `struct status`, its clock as a prefix, an update as a prefix */
+ *     the sender's node ID, the numbers of `struct status`, its clock as a prefix, an update as a prefix,
+ *     the stamps of its overridden values as a prefix */
 #include "cluster/shared/machine.h"
 
 #include <stdlib.h>
@@ -44,6 +45,9 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
         if (old) {
             peers[i] = *old;
             old->clock.v = NULL;
+            old->overrides = BUF_INIT(0);
+        } else {
+            peers[i].overrides = BUF_INIT(BUF_UNLIMITED);
         }
         if (members[i].connected && !peers[i].member.connected) {
             peers[i].next_flags |= STATUS_ASKS;
@@ -55,8 +59,10 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
         peers[i].member = members[i];
         voters += members[i].votes;
     }
-    for (size_t i = 0; i < s->peers_n; i++)
+    for (size_t i = 0; i < s->peers_n; i++) {
         mem_free(s->peers[i].clock.v);
+        buf_done(&s->peers[i].overrides);
+    }
     mem_free(s->peers);
     qsort(peers, n, sizeof(*peers), compare_ids);
     s->peers = peers;
@@ -76,7 +82,7 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
 
 struct message {
     struct status status;
-    struct bytes clock, update;
+    struct bytes clock, update, overrides;
 };
 
 const char *shared_message_sender(struct bytes message)
@@ -93,7 +99,9 @@ static bool parse_message(struct bytes in, struct message *ret)
         if (!frame_take_number(&in, &numbers[i]))
             return false;
     memcpy(&ret->status, numbers, sizeof(numbers));
+    ret->overrides = BYTES("");
     return frame_take_prefix(&in, &ret->clock) && frame_take_prefix(&in, &ret->update) &&
+           (!(ret->status.flags & STATUS_HAS_OVERRIDES) || frame_take_prefix(&in, &ret->overrides)) &&
            ret->status.wanted < SHARED_NUMBER_MAX && ret->status.promise < SHARED_NUMBER_MAX;
 }
 
@@ -106,9 +114,8 @@ bool peer_is_covered(const struct shared *s, const struct peer *p)
 {
     if (p == s->me)
         return true;
-    return has_table(p) && !s->detached &&
-           (p->said.clock_digest == s->table.clock_digest ||
-            (p->clock_digest == p->said.clock_digest && shared_table_covers(&s->table, &p->clock)));
+    return has_table(p) && (p->said.clock_digest == s->table.clock_digest ||
+                            (p->clock_digest == p->said.clock_digest && shared_table_covers(&s->table, &p->clock)));
 }
 
 /* A sender leaves out its clock if it equals the receiver's. */
@@ -152,10 +159,15 @@ static void attach(struct shared *s)
     s->file.must_replace = true;
 }
 
-/* The others assume that the clock of a run never goes back. */
-static void abandon_table(struct shared *s)
+/* A table belongs to one cluster, and this node cannot tell that one from a copy of it. It therefore begins a new run
+ * with an empty table, because the others assume that the clock of a run never goes back. */
+void peers_leave_old_cluster(struct shared *s)
 {
+    if (!s->detached || s->peers_n == 1)
+        return;
     attach(s);
+    (void)shared_act(s, SHARED_DISCARD, BYTES(""));
+    s->current_until = s->majority_until = 0;
     shared_table_clear(&s->table);
     s->run = prng_u64(&s->random) | 1U;
     for (size_t i = 0; i < s->peers_n; i++) {
@@ -191,8 +203,8 @@ void peers_receive(struct shared *s, struct bytes bytes)
     take_status(s, p, m.status);
     if (!has_table(p))
         return;
-    if (s->detached && m.status.clock_digest)
-        abandon_table(s);
+    buf_clear(&p->overrides);
+    (void)buf_append(&p->overrides, m.overrides);
     take_clock(s, p, &m);
     uint64_t before = s->table.clock_digest;
     if (m.update.n && m.status.to_run == s->run && shared_table_merge(&s->table, m.update) &&
@@ -285,18 +297,41 @@ static bool all_have_saved_our_clock(const struct shared *s)
     return !journal_has_unsaved(s);
 }
 
-/* Nodes that were all reset form a new cluster with their tables, because nobody offers them another. */
-static bool nobody_has_a_table(const struct shared *s)
+static bool overrides(const struct peer *p, struct shared_stamp stamp)
+{
+    struct shared_stamp theirs;
+    for (struct bytes in = buf_bytes(&p->overrides);
+         frame_take_number(&in, &theirs.run) && frame_take_number(&in, &theirs.count);)
+        if (theirs.run == stamp.run && theirs.count == stamp.count)
+            return true;
+    return false;
+}
+
+/* A node that is silent may have restarted with other files. */
+bool peers_all_override(const struct shared *s, const struct shared_entry *e)
+{
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
+        if (p == s->me)
+            continue;
+        bool is_heard =
+            p->member.connected && p->heard_at >= p->connected_at && s->now - p->heard_at < peer_lease_ms(s, false);
+        if (!is_heard || !has_table(p) || !overrides(p, e->stamp))
+            return false;
+    }
+    return true;
+}
+
+bool shared_has_older_peer(const struct shared *s)
 {
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
-        if (p != s->me && (!p->said.run || (has_table(p) && p->said.clock_digest)))
-            return false;
-    return s->peers_n > 1 || s->change.state != CHANGE_IDLE;
+        if (p != s->me && has_table(p) && !(p->said.flags & STATUS_HAS_OVERRIDES))
+            return true;
+    return false;
 }
 
 void peers_tick(struct shared *s)
 {
-    if (s->detached && nobody_has_a_table(s))
+    if (s->detached && s->change.state != CHANGE_IDLE) /* The node has become a cluster by itself. */
         attach(s);
     if (!s->has_recovered)
         recover(s);
@@ -316,7 +351,7 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
     bool has_slots = s->me->member.has_slots;
     return (struct status){
         .flags = (has_slots ? STATUS_HAS_SLOTS : 0U) | (has_slots && s->now < s->majority_until ? STATUS_VOUCHES : 0U) |
-                 (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | (s->detached ? STATUS_DETACHED : 0U) |
+                 (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | STATUS_HAS_OVERRIDES |
                  (journal_has_unsaved(s) ? STATUS_HAS_UNSAVED : 0U) | (s->has_recovered ? 0U : STATUS_RECOVERS) |
                  (journal_saves_promise(s) ? STATUS_SAVES_PROMISE : 0U),
         .run = s->run,
@@ -333,6 +368,21 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
     };
 }
 
+static void put_overrides(const struct shared *s, struct buf *out)
+{
+    struct buf stamps = BUF_INIT(BUF_UNLIMITED);
+    int n = 0;
+    LIST_EACH(&s->table.overridden, at) {
+        if (n++ == OVERRIDES_MAX)
+            break;
+        const struct shared_entry *e = LIST_ITEM(at, struct shared_entry, in_overridden);
+        frame_put_number(&stamps, e->stamp.run);
+        frame_put_number(&stamps, e->stamp.count);
+    }
+    frame_put_prefix(out, buf_bytes(&stamps));
+    buf_done(&stamps);
+}
+
 static void send_status(struct shared *s, struct peer *p, struct status status)
 {
     struct buf clock = BUF_INIT(BUF_UNLIMITED);
@@ -343,9 +393,9 @@ static void send_status(struct shared *s, struct peer *p, struct status status)
         status.flags |= STATUS_HAS_CLOCK;
         shared_table_put_clock(&s->table, &clock);
     }
-    if (s->takes_part && p->needs_update && has_table(p) && !s->detached) {
+    if (s->takes_part && p->needs_update && has_table(p)) {
         bool full = p->needs_full_update || shared_table_has_dropped_beyond(&s->table, &p->clock);
-        shared_table_encode(&s->table, full ? NULL : &p->clock, false, &update);
+        shared_table_encode(&s->table, full ? NULL : &p->clock, SHARED_FOR_PEER, &update);
     }
     uint64_t numbers[STATUS_NUMBERS];
     memcpy(numbers, &status, sizeof(numbers));
@@ -355,6 +405,8 @@ static void send_status(struct shared *s, struct peer *p, struct status status)
     (void)buf_append(&out, bytes_of(numbers, sizeof(numbers)));
     frame_put_prefix(&out, buf_bytes(&clock));
     frame_put_prefix(&out, buf_bytes(&update));
+    if (status.flags & STATUS_HAS_OVERRIDES)
+        put_overrides(s, &out);
     shared_act(s, SHARED_SEND, buf_bytes(&out))->to = p->member.id;
     p->told = status;
     p->told_at = status.flags & STATUS_ASKS ? s->now : p->told_at;
@@ -373,7 +425,7 @@ static bool has_news_for(const struct peer *p, const struct status *status)
            (status->promised &&
             (status->promised != told->promised || ((status->flags ^ told->flags) & STATUS_SAVES_PROMISE))) ||
            (p->member.votes && status->wanted != told->wanted) ||
-           ((status->flags ^ told->flags) & (STATUS_VOUCHES | STATUS_CANNOT_SAVE | STATUS_DETACHED | STATUS_RECOVERS));
+           ((status->flags ^ told->flags) & (STATUS_VOUCHES | STATUS_CANNOT_SAVE | STATUS_RECOVERS));
 }
 
 void peers_send(struct shared *s)

@@ -47,8 +47,10 @@ void shared_free(struct shared *s)
     if (!s)
         return;
     shared_table_clear(&s->table);
-    for (size_t i = 0; i < s->peers_n; i++)
+    for (size_t i = 0; i < s->peers_n; i++) {
         mem_free(s->peers[i].clock.v);
+        buf_done(&s->peers[i].overrides);
+    }
     mem_free(s->peers);
     buf_done(&s->change.keys);
     mem_free(s);
@@ -71,6 +73,41 @@ static void amend(struct shared *s, const struct shared_entry *old, enum shared_
     shared_table_write(&s->table, s->run, &e);
 }
 
+static void take_amendment(struct shared *s, const struct shared_event *e)
+{
+    const struct shared_entry *old = shared_table_find(&s->table, e->edit.key);
+    const struct shared_entry missing = { .key = e->edit.key, .version = e->edit.version };
+    amend(s, old || !e->edit.version ? old : &missing, e->edit.kind, e->edit.value);
+}
+
+void shared_set_overridden(struct shared *s, struct bytes key, bool is_overridden)
+{
+    struct shared_entry *e = shared_table_find(&s->table, key);
+    if (!e || e->kind != SHARED_VALUE || e->is_overridden == is_overridden)
+        return;
+    e->is_overridden = is_overridden;
+    list_remove(&e->in_overridden);
+    if (is_overridden)
+        list_push_back(&s->table.overridden, &e->in_overridden);
+}
+
+/* A value that no node uses would only override the files of the next new node. The first node releases it. The mark
+ * has that node's line, so that it is an ordinary reset for version 0.5.0. */
+static void release_overridden(struct shared *s)
+{
+    if (s->me != s->peers || s->detached || !shared_is_active(s) || s->now >= s->current_until ||
+        s->change.state != CHANGE_IDLE)
+        return;
+    int n = 0;
+    LIST_EACH_SAFE(&s->table.overridden, at) {
+        const struct shared_entry *e = LIST_ITEM(at, struct shared_entry, in_overridden);
+        if (n++ == OVERRIDES_MAX)
+            return;
+        if (peers_all_override(s, e))
+            amend(s, e, SHARED_RESET, s->in_files(s->ctx, e->key));
+    }
+}
+
 /* A mark may be dropped only if the files give the same result without it. This check precedes every message, so no
  * other node sees this node agree with a mark that it still has to pin. */
 static void check_new_marks(struct shared *s)
@@ -79,6 +116,8 @@ static void check_new_marks(struct shared *s)
         struct shared_entry *e = LIST_ITEM(at, struct shared_entry, in_marks);
         list_remove(at);
         list_push_back(&s->table.marks, at);
+        if (shared_entry_is_released(e))
+            continue;
         if (!bytes_eq(s->in_files(s->ctx, e->key), e->value))
             amend(s, e, e->value.n ? SHARED_VALUE : SHARED_PINNED, e->value);
     }
@@ -103,6 +142,7 @@ static void tick(struct shared *s)
     s->due = INT64_MAX;
     check_new_marks(s);
     peers_tick(s);
+    release_overridden(s);
     proposer_tick(s);
     journal_tick(s);
     peers_send(s);
@@ -112,6 +152,21 @@ static void detach(struct shared *s)
 {
     s->detached = s->table.runs_n > 0;
     s->file.must_replace |= s->detached;
+    peers_leave_old_cluster(s);
+}
+
+/* A file that another node has written was copied here, or has outlived this node's identity. */
+static void take_members(struct shared *s, const struct shared_event *e)
+{
+    bool is_first = !s->me;
+    if (is_first)
+        voter_start(s);
+    s->takes_part = e->members.takes_part;
+    s->node_timeout_ms = e->members.node_timeout_ms;
+    peers_set(s, e->members.v, e->members.n);
+    if (is_first && s->peers_n > 1 && s->file.owner && s->file.owner != journal_owner(s))
+        detach(s);
+    peers_leave_old_cluster(s);
 }
 
 void shared_step(struct shared *s, const struct shared_event *e, struct shared_actions *out)
@@ -126,11 +181,7 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
         tick(s);
         break;
     case SHARED_MEMBERS:
-        if (!s->me)
-            voter_start(s);
-        s->takes_part = e->members.takes_part;
-        s->node_timeout_ms = e->members.node_timeout_ms;
-        peers_set(s, e->members.v, e->members.n);
+        take_members(s, e);
         break;
     case SHARED_MESSAGE:
         peers_receive(s, e->message);
@@ -145,7 +196,7 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
         proposer_write(s, e->edit.key, e->edit.value, e->edit.kind);
         break;
     case SHARED_AMEND:
-        amend(s, shared_table_find(&s->table, e->edit.key), e->edit.kind, e->edit.value);
+        take_amendment(s, e);
         break;
     case SHARED_FILES_CHANGED:
         review_marks(s);

@@ -41,7 +41,7 @@ enum shared_event_kind {
     SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
     SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
     SHARED_FLUSH,         /* Save what is unsaved now, even just after a failure. */
-    SHARED_DETACH,        /* This node has left its cluster, and will adopt the table of the next one. */
+    SHARED_DETACH,        /* This node has left its cluster. It discards its table when it meets another node. */
 };
 
 struct shared_event {
@@ -60,6 +60,7 @@ struct shared_event {
         struct {
             struct bytes key, value;
             enum shared_kind kind;
+            uint64_t version; /* If it is set, AMEND also creates a missing entry, as a part of that change. */
         } edit;
     };
 };
@@ -78,6 +79,7 @@ enum shared_action_kind {
     SHARED_APPLY,    /* bytes: this key has a new entry, or none any more */
     SHARED_EVALUATE, /* The table is complete, and it is this node's turn. Answer with any number of WRITEs. */
     SHARED_DONE,     /* outcome */
+    SHARED_DISCARD,  /* The table was that of another cluster, and is empty now. The next SAVE replaces its file. */
 };
 
 struct shared_action {
@@ -109,9 +111,13 @@ void shared_step(struct shared *, const struct shared_event *, struct shared_act
 msec_t shared_deadline(const struct shared *);
 
 const struct shared_table *shared_table(const struct shared *);
-void shared_set_note(struct shared *, struct bytes key, struct bytes note); /* if the key has an entry */
+/* These three have no effect unless the key has an entry. */
+void shared_set_note(struct shared *, struct bytes key, struct bytes note);
+void shared_set_baseline(struct shared *, struct bytes key, struct bytes baseline);
+void shared_set_overridden(struct shared *, struct bytes key, bool); /* Once all nodes do, the value is released. */
 
-bool shared_is_active(const struct shared *); /* This node takes part, and no other has said that it does not. */
+bool shared_has_older_peer(const struct shared *); /* A node runs version 0.5.0. */
+bool shared_is_active(const struct shared *);      /* This node takes part, and no other has said that it does not. */
 /* Until this time, the table has every change whose OK did not wait for this node. It is 0 after the start. */
 msec_t shared_current_until(const struct shared *);
 /* Until it has been current once, the table may come from a restored file, and its values must not enter other files.

@@ -148,6 +148,7 @@ void shared_table_init(struct shared_table *t)
     list_init(&t->new_marks);
     list_init(&t->marks);
     list_init(&t->pinned);
+    list_init(&t->overridden);
 }
 
 struct shared_entry *shared_table_find(const struct shared_table *t, struct bytes key)
@@ -168,12 +169,29 @@ static void report(const struct shared_table *t, struct bytes key)
         t->changed(t->ctx, key);
 }
 
+static size_t baseline_bytes(const struct shared_entry *e)
+{
+    return e->baseline.n ? ENTRY_BYTES + e->key.n + e->baseline.n : 0;
+}
+
+void shared_table_set_baseline(struct shared_table *t, struct shared_entry *e, struct bytes baseline)
+{
+    t->local_bytes -= baseline_bytes(e);
+    buf_done(&e->baseline);
+    e->baseline = BUF_INIT(BUF_UNLIMITED);
+    if (baseline.n)
+        (void)buf_append(&e->baseline, baseline);
+    t->local_bytes += baseline_bytes(e);
+}
+
 static void remove_entry(struct shared_table *t, struct shared_entry *e)
 {
     struct table_at at = table_locate(&t->by_key, hash_bytes(e->key), e);
     table_remove(&t->by_key, &entry_kind, &at);
     list_remove(&e->in_run);
     list_remove(&e->in_marks);
+    list_remove(&e->in_overridden);
+    shared_table_set_baseline(t, e, BYTES(""));
     t->pinned_n -= e->kind == SHARED_PINNED;
     t->digest ^= is_lasting(e->kind) ? digest_of(e->stamp) : 0;
     t->bytes -= ENTRY_BYTES + e->key.n + e->value.n;
@@ -201,6 +219,7 @@ static struct shared_entry *copy_entry(const struct shared_entry *from)
         .revision = from->revision,
         .stamp = from->stamp,
         .note = BUF_INIT(BUF_UNLIMITED),
+        .baseline = BUF_INIT(BUF_UNLIMITED),
     };
     memcpy(text, from->key.p, from->key.n);
     if (from->value.n)
@@ -217,6 +236,8 @@ static struct shared_entry *store(struct shared_table *t, struct shared_run *run
     if (old) {
         e->note = old->note;
         old->note = BUF_INIT(0);
+        shared_table_set_baseline(t, e, buf_bytes(&old->baseline));
+        e->is_overridden = old->is_overridden && old->version == e->version && shared_entry_is_released(e);
         remove_entry(t, old);
     }
     table_insert(&t->by_key, &entry_kind, hash_bytes(e->key), e, TABLE_NOT_DUE);
@@ -248,6 +269,7 @@ void shared_table_drop_marks(struct shared_table *t)
         struct shared_run *run = need_run(t, e->stamp.run);
         run->dropped = e->stamp.count > run->dropped ? e->stamp.count : run->dropped;
         t->horizon = e->version > t->horizon ? e->version : t->horizon;
+        t->has_lost |= e->kind == SHARED_RESET; /* The next start would compare it with files that may be newer. */
         remove_entry(t, e);
     }
 }
@@ -269,28 +291,33 @@ void shared_table_clear(struct shared_table *t)
 
 /* ---- updates ---- */
 
-static void put_entry(const struct shared_entry *e, bool notes, struct buf *out)
+static void put_entry(const struct shared_entry *e, enum shared_encoding encoding, struct buf *out)
 {
+    if (encoding == SHARED_BASELINES && !e->baseline.n)
+        return;
     const uint64_t numbers[] = { htole64(e->stamp.run), htole64(e->stamp.count), htole64(e->version),
                                  htole64(e->revision), htole64(e->was_pinned ? WAS_PINNED : e->kind) };
+    const struct buf *local = encoding == SHARED_BASELINES ? &e->baseline : &e->note;
     (void)buf_append(out, bytes_of(numbers, sizeof(numbers)));
     frame_put_prefix(out, e->key);
-    frame_put_prefix(out, e->value);
-    frame_put_prefix(out, notes ? buf_bytes(&e->note) : BYTES(""));
+    frame_put_prefix(out, encoding == SHARED_BASELINES ? BYTES("") : e->value);
+    frame_put_prefix(out, encoding == SHARED_FOR_PEER ? BYTES("") : buf_bytes(local));
 }
 
 /* It starts from the end, so that a small update of a large table is cheap. */
-static void put_entries_above(const struct shared_run *run, uint64_t count, bool notes, struct buf *out)
+static void put_entries_above(const struct shared_run *run, uint64_t count, enum shared_encoding encoding,
+                              struct buf *out)
 {
     const struct list_node *end = &run->entries.head;
     const struct list_node *at = count ? end->prev : end;
     while (at != end && LIST_ITEM(at, struct shared_entry, in_run)->stamp.count > count)
         at = at->prev;
     for (at = at->next; at != end; at = at->next)
-        put_entry(LIST_ITEM(at, struct shared_entry, in_run), notes, out);
+        put_entry(LIST_ITEM(at, struct shared_entry, in_run), encoding, out);
 }
 
-void shared_table_encode(const struct shared_table *t, const struct shared_clock *base, bool notes, struct buf *out)
+void shared_table_encode(const struct shared_table *t, const struct shared_clock *base, enum shared_encoding encoding,
+                         struct buf *out)
 {
     const struct shared_clock *known = base ? base : &(const struct shared_clock){ 0 };
     struct buf runs = BUF_INIT(BUF_UNLIMITED);
@@ -303,14 +330,14 @@ void shared_table_encode(const struct shared_table *t, const struct shared_clock
         frame_put_number(&runs, t->runs[i]->dropped);
     }
     (void)buf_reserve(out, base ? 0 : t->bytes);
-    frame_put_number(out, !base);
+    frame_put_number(out, !base && encoding != SHARED_BASELINES);
     frame_put_number(out, t->version);
     frame_put_number(out, t->horizon);
     frame_put_prefix(out, buf_bytes(&runs));
     buf_done(&runs);
     at = 0;
     for (size_t i = 0; i < t->runs_n; i++)
-        put_entries_above(t->runs[i], count_in(known, t->runs[i]->id, &at), notes, out);
+        put_entries_above(t->runs[i], count_in(known, t->runs[i]->id, &at), encoding, out);
 }
 
 struct update {
@@ -438,14 +465,33 @@ static void take_news(struct shared_table *t, struct bytes entries)
     }
 }
 
+static bool parse_update(struct bytes in, struct update *ret)
+{
+    if (!frame_take_number(&in, &ret->full) || !frame_take_number(&in, &ret->version) ||
+        !frame_take_number(&in, &ret->horizon) || !frame_take_prefix(&in, &ret->runs))
+        return false;
+    ret->entries = in;
+    return is_valid(*ret);
+}
+
+bool shared_table_merge_baselines(struct shared_table *t, struct bytes in)
+{
+    struct update u;
+    if (!parse_update(in, &u))
+        return false;
+    struct shared_entry saved = { 0 };
+    for (struct bytes baseline; u.entries.n && take_entry(&u.entries, &saved, &baseline);) {
+        struct shared_entry *e = shared_table_find(t, saved.key);
+        if (e && compare_stamps(e->stamp, saved.stamp) == 0)
+            shared_table_set_baseline(t, e, baseline);
+    }
+    return true;
+}
+
 bool shared_table_merge(struct shared_table *t, struct bytes in)
 {
     struct update u;
-    if (!frame_take_number(&in, &u.full) || !frame_take_number(&in, &u.version) ||
-        !frame_take_number(&in, &u.horizon) || !frame_take_prefix(&in, &u.runs))
-        return false;
-    u.entries = in;
-    if (!is_valid(u))
+    if (!parse_update(in, &u))
         return false;
     struct list absent;
     list_init(&absent);

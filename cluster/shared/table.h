@@ -31,9 +31,18 @@ struct shared_entry {
     uint64_t version;  /* the ballot of the change */
     uint64_t revision; /* counts the amendments of that change, which need no majority */
     struct shared_stamp stamp;
-    struct buf note; /* belongs to this node: it is saved but not sent, and passes to the next entry of the key */
-    struct list_node in_run, in_marks;
+    /* These belong to this node. They are saved but not sent, and pass to the next entry of the key. Version 0.5.0
+     * reads the note and skips the baseline. */
+    struct buf note, baseline;
+    bool is_overridden; /* This node's files apply instead. It is not saved, and passes only to a released mark. */
+    struct list_node in_run, in_marks, in_overridden;
 };
+
+/* Every node had overridden the value that this mark replaces, so their files apply again even if they differ. */
+static inline bool shared_entry_is_released(const struct shared_entry *e)
+{
+    return e->kind == SHARED_RESET && e->revision > 0;
+}
 
 struct shared_run {
     uint64_t id, count;
@@ -48,12 +57,14 @@ struct shared_table {
     size_t runs_n;
     struct list new_marks, marks, pinned; /* the owner moves new marks to the second list */
     size_t pinned_n;
-    uint64_t version;      /* the highest that it has ever had */
-    uint64_t horizon;      /* the highest version of a dropped mark */
-    uint64_t clock_digest; /* 0 if the clock is empty */
-    uint64_t digest;       /* of the entries, except for the marks that each node drops in its own time */
-    size_t bytes;          /* about the size of the encoded table */
-    bool has_lost;         /* A merge has removed entries or forgotten marks, which no later update would express. */
+    struct list overridden; /* values only */
+    uint64_t version;       /* the highest that it has ever had */
+    uint64_t horizon;       /* the highest version of a dropped mark */
+    uint64_t clock_digest;  /* 0 if the clock is empty */
+    uint64_t digest;        /* of the entries, except for the marks that each node drops in its own time */
+    size_t bytes;           /* about the size of the encoded table */
+    size_t local_bytes;     /* about what the baselines add to its file */
+    bool has_lost;          /* A merge has removed entries or forgotten marks, which no later update would express. */
     /* The key has a new entry or none. It is not called for amendments that change no value, nor for dropped marks. */
     void (*changed)(void *ctx, struct bytes key);
     void *ctx;
@@ -82,6 +93,14 @@ bool shared_table_has_dropped_beyond(const struct shared_table *, const struct s
 void shared_table_put_clock(const struct shared_table *, struct buf *);
 bool shared_clock_parse(struct bytes, struct shared_clock *ret); /* replaces *ret, unless the bytes are invalid */
 
-/* Appends an update for a table with the clock `base`. If that is NULL, the update is full. */
-void shared_table_encode(const struct shared_table *, const struct shared_clock *base, bool notes, struct buf *);
+enum shared_encoding {
+    SHARED_FOR_PEER,
+    SHARED_WITH_NOTES,
+    SHARED_BASELINES, /* It has only the entries with a baseline, which takes the place of the note, and no values. */
+};
+/* Appends an update for a table with the clock `base`. If that is NULL, it has all entries. */
+void shared_table_encode(const struct shared_table *, const struct shared_clock *base, enum shared_encoding,
+                         struct buf *);
+void shared_table_set_baseline(struct shared_table *, struct shared_entry *, struct bytes);
+bool shared_table_merge_baselines(struct shared_table *, struct bytes update); /* false: it is invalid */
 bool shared_table_merge(struct shared_table *, struct bytes update); /* false: it is invalid, and has had no effect */

@@ -197,16 +197,16 @@ static size_t words_before_comment(const struct config_row *row, size_t argc, co
     return argc;
 }
 
-static int directive(const struct source *s, struct config_entry *e, size_t argc,
-                     const struct bytes *argv, const char **ret_error)
+int config_entry_take_line(struct config_entry *e, bool in_include, size_t argc, const struct bytes *argv,
+                           const char **ret_error)
 {
     if (argc == 2 && (e->row->flags & CONFIG_MULTI) && is_quoted_nothing(argv[1]))
         argc = 1;
     /* The first line behind an included file replaces that file's lines, as in Redis: CONFIG REWRITE relies on it. */
-    bool overrides = e->in_include && s->depth == 0;
+    bool overrides = e->in_include && !in_include;
     bool adds = e->seen && !overrides && (e->row->flags & CONFIG_MULTI);
     e->seen = true;
-    e->in_include = s->depth > 0;
+    e->in_include = in_include;
     e->any_include |= e->in_include;
     return config_entry_set(e, (int)argc - 1, argv + 1, adds, ret_error);
 }
@@ -243,7 +243,8 @@ static int parse_line(struct load *l, const struct source *s, int number, struct
         if (e)
             note_place(l->c, s, number, e);
         if (e)
-            r = directive(s, e, is_arg ? argc : words_before_comment(e->row, argc, argv), argv, &error);
+            r = config_entry_take_line(e, s->depth > 0, is_arg ? argc : words_before_comment(e->row, argc, argv), argv,
+                                       &error);
         else if (bytes_is(argv[0], "include"))
             r = include(l, s, argc, argv, &error);
         else if (bytes_is(argv[0], "sentinel"))
@@ -318,11 +319,22 @@ static int read_source(const char *path, struct buf *text)
     return r;
 }
 
+static void keep_if_pipe(struct config *c, const char *path, const struct buf *text)
+{
+    if (io_file_kind(path) != IO_FILE_PIPE)
+        return;
+    struct config_pipe *pipe = arena_alloc(&c->arena, sizeof(*pipe));
+    *pipe = (struct config_pipe){ arena_printf(&c->arena, "%s", path).p, arena_copy(&c->arena, buf_bytes(text)),
+                                  c->pipes };
+    c->pipes = pipe;
+}
+
 /* (Recursion: by way of `include`, at most INCLUDE_DEPTH_MAX deep.) */
 static int load_file(struct load *l, const char *path, int depth)
 {
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     int r = read_source(path, &text);
+    keep_if_pipe(l->c, path, &text);
     struct source s = { .file = path, .args_at = SIZE_MAX, .stdin_at = SIZE_MAX, .depth = depth };
     if (r == 0)
         r = parse_text(l, &s, buf_bytes(&text));
@@ -419,10 +431,14 @@ int config_load(struct config *c, int argc, char **argv)
         argc--;
     }
     struct buf text = BUF_INIT(BUF_UNLIMITED);
+    if (io_getcwd(&text) == 0)
+        c->start_directory = arena_printf(&c->arena, "%s", buf_cstr(&text)).p;
+    buf_clear(&text);
     int r = 0;
     if (file) {
         c->file = anchored_path(file);
         r = read_source(c->file, &text);
+        keep_if_pipe(c, c->file, &text);
     }
     size_t stdin_at = text.n;
     if (r == 0 && from_stdin) {
@@ -432,6 +448,8 @@ int config_load(struct config *c, int argc, char **argv)
     struct source s = { .file = c->file, .args_at = text.n, .stdin_at = stdin_at, .depth = 0 };
     if (i < argc)
         append_options(argc - i, argv + i, &text);
+    if (text.n > stdin_at)
+        c->arguments = arena_copy(&c->arena, bytes_of(text.p + stdin_at, text.n - stdin_at));
     struct load l = { .c = c };
     if (r == 0)
         r = parse_text(&l, &s, buf_bytes(&text));

@@ -24,6 +24,13 @@ struct config_rules {
 
 struct config_rewriting; /* config_rewrite.c */
 
+/* A file that cannot be read twice. */
+struct config_pipe {
+    const char *path;
+    struct bytes text;
+    const struct config_pipe *next;
+};
+
 struct config {
     struct config_entry *entries;
     int n, cap;
@@ -41,6 +48,10 @@ struct config {
     void *rewritten_ctx;
     bool users_unsaved;
     const char *saved_file; /* see config_save_every_change; or NULL */
+    /* config_load keeps these in `arena`, for config_scan.c. */
+    const char *start_directory;
+    struct bytes arguments; /* the standard input and the command line, as lines */
+    const struct config_pipe *pipes;
 };
 
 void config_note_change(struct config *); /* config_rewrite.c */
@@ -55,6 +66,9 @@ struct config_entry *config_entry_find(const struct config *, struct bytes name,
  */
 int config_entry_set(struct config_entry *, int argc, const struct bytes *argv, bool adds,
                      const char **ret_error);
+/* config_load.c: the same for a whole line of a file, whose meaning can depend on the earlier ones. */
+int config_entry_take_line(struct config_entry *, bool in_include, size_t argc, const struct bytes *argv,
+                           const char **ret_error);
 void config_entry_text(const struct config_entry *,
                        struct buf *); /* appends what CONFIG GET prints */
 void config_entry_restore(struct config_entry *, struct bytes text);

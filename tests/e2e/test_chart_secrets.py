@@ -203,7 +203,13 @@ def test_a_changed_value_wins_over_a_shared_setting(chart):
                                    "slowlog-max-len", 7, "hz", 20) == b"OK", 60)
     chart.config += "timeout 2000\n"
     release.create(THIRD, secret=SECRET)
+    release.works()
+    assert [release.cmd(pod, "CONFIG", "GET", "timeout")[1] for pod in NAMES] == [b"1000", b"1000", b"2000"]
+    for pod in (SECOND, FIRST):
+        release.create(pod, secret=SECRET)
+        release.works()
     everywhere("timeout", b"2000")
+    wait_until(lambda: b"timeout" not in sum(release.cmd(FIRST, "CLUSTER", "SHARED", "ENTRIES"), []), 60)
 
     config = chart.config.replace("dir /data", "slowlog-max-len 9")
     chart.run("drain", FIXED, 1, 3, CONFIG=base64.b64encode(config.encode()), CACHE="true", OLD_MEMORY="1", MEMORY="300000000",

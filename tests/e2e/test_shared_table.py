@@ -424,36 +424,15 @@ def test_acl_load_brings_nothing_back_on_a_node_that_missed_acl_save():
             assert node.cmd("ACL", "USERS") == [b"default", b"old"] and logs_in(node, "old", "new")
 
 
-def test_an_edited_value_wins_but_brings_back_no_deleted_password():
-    def edit(node, old, new):
-        kill(node)
-        path = pathlib.Path(node.conf_path)
-        path.write_text(path.read_text().replace(old, new))
-        node.start()
-        wait_current(node)
-
-    def restart_with_user(node, *passwords):
-        kill(node)
-        node.args[node.args.index("--user"):] = ["--user", "chart", "on", *passwords, *ALL]
-        node.start()
-
-    with shared_cluster(lines=["hz 12", "user app on >first ~* +@all"],
-                        args=lambda i: ["--user", "chart", "on", ">first", *ALL]) as cluster:
-        master, replica, other = cluster.nodes
-        assert change(master, "CONFIG", "SET", "hz", 20) == b"OK"
-        for name in ("app", "chart"):
-            assert change(master, "ACL", "SETUSER", name, "<first", ">shared") == b"OK"
-        for node in cluster.nodes:
-            wait_saved(node, b"uchart")
-
-        edit(replica, "hz 12", "hz 30")
-        wait_until(lambda: [setting(node, "hz") for node in cluster.nodes] == [b"30"] * 3)
-        edit(other, ">first", ">first >restored")
-        assert setting(other, "hz") == b"30" and logs_in(other, "app", "shared")
-        assert not logs_in(other, "app", "first") and not logs_in(other, "app", "restored")
-
-        restart_with_user(replica, ">first", ">second")
-        wait_until(lambda: all(logs_in(node, "chart", "second") for node in cluster.nodes), 30)
+def test_an_edited_argument_wins_on_its_node_but_brings_back_no_deleted_password():
+    with shared_cluster(args=lambda i: ["--user", "chart", "on", ">first", *ALL]) as cluster:
+        master, replica, _ = cluster.nodes
+        assert change(master, "ACL", "SETUSER", "chart", "<first", ">shared") == b"OK"
+        replica.stop()
+        replica.args[replica.args.index("--user"):] = ["--user", "chart", "on", ">first", ">second", *ALL]
+        replica.start()
+        wait_current(replica)
+        assert [logs_in(node, "chart", "second") for node in cluster.nodes] == [False, True, False]
         assert not any(logs_in(node, "chart", "first") for node in cluster.nodes)
 
 

@@ -55,8 +55,9 @@ static void merge_update(struct bytes in)
     uint64_t before = table.clock_digest;
     if (!shared_table_merge(&table, in))
         ASSERT(table.clock_digest == before);
+    (void)shared_table_merge_baselines(&table, in);
     struct buf update = BUF_INIT(BUF_UNLIMITED);
-    shared_table_encode(&table, NULL, true, &update);
+    shared_table_encode(&table, NULL, SHARED_WITH_NOTES, &update);
     ASSERT(shared_table_merge(&copy, buf_bytes(&update)));
     ASSERT(copy.digest == table.digest);
     ASSERT(copy.clock_digest == table.clock_digest);

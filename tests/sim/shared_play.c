@@ -55,7 +55,7 @@ static void save_files(struct shared_world *w, struct world_node *n)
     world_give(n, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
 }
 
-/* An edited file amends an entry. Keeping the value lets the checks stay exact. */
+/* A saved change that has bypassed the table amends an entry. Keeping the value lets the checks stay exact. */
 static void amend(struct shared_world *w, struct world_node *n)
 {
     if (!world_is_running(n) || w->now >= shared_current_until(n->machine))

@@ -118,6 +118,8 @@ static bool step(struct world_node *n, struct shared_event e)
         case SHARED_DONE:
             end_change(n, a->outcome);
             break;
+        case SHARED_DISCARD:
+            break;
         }
     }
     return evaluates;

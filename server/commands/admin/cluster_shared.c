@@ -4,6 +4,7 @@
 #include "server/base/config.h"
 #include "server/base/parts.h"
 #include "server/clients/acl_log.h"
+#include "server/clients/acl_user.h"
 #include "server/clients/client.h"
 #include "server/clients/wait.h"
 #include "server/drivers/shared/shared.h"
@@ -54,6 +55,7 @@ static void put_per_node_directives(struct call *c)
 static void reply_status(struct call *c)
 {
     struct shared_report report = shared_driver_report(c->node);
+    shared_driver_read_files(c->node);
     resp_map(c->w, 7);
     resp_bulk_str(c->w, "state");
     resp_bulk_str(c->w, report.state);
@@ -65,6 +67,59 @@ static void reply_status(struct call *c)
     put_findings(c, "overridden-users", SHARED_OVERRIDES_USER);
     put_findings(c, "failures", SHARED_FAILURE);
     put_per_node_directives(c);
+}
+
+struct item_listing {
+    struct writer *w;
+    bool shows_directives, shows_users;
+    int64_t n;
+};
+
+static void put_item(void *listing, const struct shared_item *item)
+{
+    struct item_listing *l = listing;
+    if (!(item->is_user ? l->shows_users : l->shows_directives))
+        return;
+    resp_map(l->w, 7);
+    resp_bulk_str(l->w, "kind");
+    resp_bulk_str(l->w, item->is_user ? "user" : "directive");
+    resp_bulk_str(l->w, "name");
+    resp_bulk(l->w, item->name);
+    resp_bulk_str(l->w, "state");
+    resp_bulk_str(l->w, item->state);
+    resp_bulk_str(l->w, "value");
+    resp_bulk(l->w, item->value);
+    resp_bulk_str(l->w, "origin");
+    resp_bulk_str(l->w, item->origin);
+    resp_bulk_str(l->w, "line");
+    resp_bulk_str(l->w, item->place);
+    resp_bulk_str(l->w, "line-differs");
+    resp_int(l->w, item->line_differs);
+    l->n++;
+}
+
+static bool may_run(const struct call *c, int argc, const struct bytes *argv)
+{
+    int at;
+    const struct command_entry *cmd = command_resolve_whole(argv, argc);
+    if (!cmd)
+        return false;
+    return !(c->client->flags & CLIENT_RESTRICTED) ||
+           acl_check(c->client->user, db_id(c->db), cmd, argc, argv, &at) == ACL_ALLOWED;
+}
+
+/* The values include passwords, so a client gets only the kinds that it could read with the usual command. */
+static void reply_entries(struct call *c)
+{
+    struct item_listing l = {
+        .w = c->w,
+        .shows_directives = may_run(c, 3, (const struct bytes[]){ BYTES("CONFIG"), BYTES("GET"), BYTES("*") }),
+        .shows_users = may_run(c, 2, (const struct bytes[]){ BYTES("ACL"), BYTES("LIST") }),
+    };
+    struct writer_mark mark = resp_later(c->w);
+    shared_driver_read_files(c->node);
+    shared_driver_items(c->node, put_item, &l);
+    resp_later_array(c->w, mark, l.n);
 }
 
 /* The client needs the permission for the command itself, and rename-command must not have removed it. */
@@ -114,6 +169,8 @@ void cmd_cluster_shared(struct call *c)
         reply_error(c, "ERR This instance has cluster support disabled");
     else if (c->argc == 2)
         reply_status(c);
+    else if (c->argc == 3 && arg_is(c, 2, "entries"))
+        reply_entries(c);
     else if (!shared_driver_is_active(c->node))
         reply_error(c, "ERR The cluster shares users and settings only while all its nodes require a cluster-secret");
     else if (arg_is(c, 2, "reset"))

@@ -16,12 +16,27 @@ const struct config_row *shareable_row(const struct config *config, struct bytes
     return row && !(row->flags & (CONFIG_PER_NODE | CONFIG_IMMUTABLE | CONFIG_PROTECTED)) ? row : NULL;
 }
 
+const struct config_row *row_of_key(const struct config *config, struct bytes key)
+{
+    return key.p[0] == KEY_DIRECTIVE ? shareable_row(config, name_in(key)) : NULL;
+}
+
 const struct shared_entry *find_entry(const struct shared_driver *d, enum key_space space, struct bytes name)
 {
     struct buf key = BUF_INIT(BUF_UNLIMITED);
     const struct shared_entry *e = shared_table_find(shared_table(d->machine), make_key(&key, space, name));
     buf_done(&key);
     return e;
+}
+
+void append_in_effect(const struct shared_driver *d, struct bytes key, struct buf *value)
+{
+    const struct config_row *row = row_of_key(node_config(d->node), key);
+    const struct acl_user *user = key.p[0] == KEY_USER ? acl_find(node_acl(d->node), name_in(key)) : NULL;
+    if (row)
+        config_value(node_config(d->node), row, value);
+    if (user)
+        acl_user_text(user, value);
 }
 
 /* ---- failures ---- */
@@ -65,47 +80,98 @@ static void fail(struct shared_driver *d, struct bytes key, const char *what, co
 
 /* ---- one key ---- */
 
-/* An edit of this node's files takes effect here before the other nodes have it. */
-static enum shared_kind wanted_for(struct shared_driver *d, struct bytes key, struct bytes *ret_value)
-{
-    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
-    if (!e)
-        return SHARED_RESET;
-    const struct file_edit *edit = files_edit_of(d, e);
-    if (!edit)
-        files_note_entry(d, e);
-    *ret_value = edit ? buf_bytes(&edit->value) : e->value;
-    return edit ? edit->kind : e->kind;
-}
-
-static bool revokes_login(const struct acl_user *user, struct bytes line)
-{
-    struct buf old = BUF_INIT(BUF_UNLIMITED);
-    acl_user_text(user, &old);
-    bool revokes = false;
-    for (struct bytes rest = buf_bytes(&old), word; line_next_word(&rest, &word);)
-        revokes |= (word.p[0] == '#' || bytes_is(word, "nopass") || bytes_is(word, "on")) && !line_has_word(line, word);
-    buf_done(&old);
-    return revokes;
-}
-
-static void apply_user(struct shared_driver *d, struct bytes key)
+static void define_user(struct shared_driver *d, struct bytes key, struct bytes line)
 {
     struct acl *acl = node_acl(d->node);
     struct bytes name = name_in(key);
-    struct bytes line = BYTES("");
-    enum shared_kind kind = wanted_for(d, key, &line);
-    if (kind == SHARED_RESET && !shared_table_find(shared_table(d->machine), key))
-        line = files_line(d, key);
     if (!line.n) {
         (void)acl_delete(acl, name);
         return;
     }
     const struct acl_user *old = acl_find(acl, name);
-    if (old && (node_gates(d->node) & GATE_BEHIND) && revokes_login(old, line))
+    struct buf old_line = BUF_INIT(BUF_UNLIMITED);
+    if (old && (node_gates(d->node) & GATE_BEHIND))
+        acl_user_text(old, &old_line);
+    if (logins_are_lost(buf_bytes(&old_line), line))
         acl_close_clients_since(acl, old, d->behind_since); /* They may have logged in with a revoked password. */
+    buf_done(&old_line);
     if (!acl_define(acl, name, line))
         fail(d, key, "user ", "this release does not understand its rules, so the user is disabled here");
+}
+
+static void define_without_revoked(struct shared_driver *d, struct bytes key, struct bytes line)
+{
+    struct buf history = BUF_INIT(BUF_UNLIMITED);
+    struct buf filtered = BUF_INIT(BUF_UNLIMITED);
+    logins_history_of(d, name_in(key), &history);
+    define_user(d, key, logins_filter(line, buf_bytes(&history), &filtered) ? buf_bytes(&filtered) : line);
+    buf_done(&history);
+    buf_done(&filtered);
+}
+
+/* The user stays as this node has loaded it, except for what a shared change has revoked. */
+static void keep_own_user(struct shared_driver *d, struct bytes key)
+{
+    struct buf line = BUF_INIT(BUF_UNLIMITED);
+    append_in_effect(d, key, &line);
+    define_without_revoked(d, key, buf_bytes(&line));
+    buf_done(&line);
+}
+
+static void return_user_to_files(struct shared_driver *d, struct bytes key)
+{
+    (void)files_read(d);
+    struct file_value v = files_value(d, key);
+    define_without_revoked(d, key, buf_bytes(&v.value));
+    buf_done(&v.value);
+}
+
+/* The cluster's record of revoked logins must outlast a released entry, and ends with a reset. A proposer of version
+ * 0.5.0 does not maintain it. */
+static void update_revoked(struct shared_driver *d, const struct shared_entry *mark)
+{
+    const struct shared_entry *record = find_entry(d, KEY_REVOKED, name_in(mark->key));
+    if (record && record->version > mark->version)
+        return;
+    struct buf key = BUF_INIT(BUF_UNLIMITED);
+    struct buf history = BUF_INIT(BUF_UNLIMITED);
+    if (shared_entry_is_released(mark))
+        logins_history_of(d, name_in(mark->key), &history);
+    bool has_revoked = history.n && memchr(history.p, '!', history.n);
+    struct shared_event e = { .kind = SHARED_AMEND,
+                              .edit = { make_key(&key, KEY_REVOKED, name_in(mark->key)),
+                                        has_revoked ? buf_bytes(&history) : BYTES(""),
+                                        has_revoked ? SHARED_VALUE : SHARED_DELETED, mark->version } };
+    if (!bytes_eq(record ? record->value : BYTES(""), e.edit.value))
+        driver_give(d, e);
+    buf_done(&key);
+    buf_done(&history);
+}
+
+static void apply_user(struct shared_driver *d, struct bytes key)
+{
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    if (e)
+        edits_note_arrival(d, e);
+    if (e && e->kind == SHARED_RESET)
+        update_revoked(d, e);
+    if (e && e->kind == SHARED_RESET && !shared_entry_is_released(e))
+        shared_set_baseline(d->machine, key, BYTES(""));
+    if (e && e->is_overridden)
+        keep_own_user(d, key);
+    else if (!e || shared_entry_is_released(e))
+        return_user_to_files(d, key);
+    else
+        define_user(d, key, e->value);
+}
+
+static void apply_revoked(struct shared_driver *d, struct bytes name)
+{
+    const struct shared_entry *e = find_entry(d, KEY_USER, name);
+    struct buf key = BUF_INIT(BUF_UNLIMITED);
+    if (!e || e->is_overridden)
+        keep_own_user(d, make_key(&key, KEY_USER, name));
+    buf_done(&key);
 }
 
 static void apply_default_user(struct shared_driver *d)
@@ -139,9 +205,10 @@ static bool has_outdated_aof(const struct shared_driver *d)
 
 /* Some directives decide which files are loaded. If this node has not applied one, as with an `appendonly yes` that has
  * failed or has not replaced an older file yet, its next start must use the old value, and try again after loading. */
-static void note_in_effect(struct shared_driver *d, const struct config_row *row, struct bytes key, struct bytes wanted)
+static void note_in_effect(struct shared_driver *d, const struct config_row *row, struct bytes key)
 {
-    if (!(row->flags & CONFIG_NOT_LOADING))
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    if (!(row->flags & CONFIG_NOT_LOADING) || !e || e->kind != SHARED_VALUE)
         return;
     struct buf now = BUF_INIT(BUF_UNLIMITED);
     if (strcmp(row->name, "appendonly") == 0 && has_outdated_aof(d)) {
@@ -150,7 +217,7 @@ static void note_in_effect(struct shared_driver *d, const struct config_row *row
     } else {
         config_value(node_config(d->node), row, &now);
     }
-    files_note_in_effect(d, key, bytes_eq(buf_bytes(&now), wanted) ? BYTES("") : buf_bytes(&now));
+    edits_note_in_effect(d, e, buf_bytes(&now));
     buf_done(&now);
 }
 
@@ -162,27 +229,22 @@ void apply_check_aof(struct shared_driver *d)
     const struct shared_entry *e = find_entry(d, KEY_DIRECTIVE, BYTES("appendonly"));
     if (!e || e->kind != SHARED_VALUE)
         return;
-    note_in_effect(d, shareable_row(node_config(d->node), name_in(e->key)), e->key, e->value);
+    note_in_effect(d, shareable_row(node_config(d->node), name_in(e->key)), e->key);
     table_file_flush(d); /* With the old note, a start would ignore the complete file, and then replace it. */
 }
 
 /* Returns false if it has failed, which it reports only if `is_last_try`. At startup, shared_driver_preset has already
  * stored every valid value, and no effect may run yet. */
-static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_startup, bool is_last_try)
+static bool set_directive(struct shared_driver *d, struct bytes key, struct bytes wanted, bool is_startup,
+                          bool is_last_try)
 {
     struct config *config = node_config(d->node);
-    const struct config_row *row = shareable_row(config, name_in(key));
-    struct bytes pair[] = { name_in(key), BYTES("") };
-    bool is_shared = wanted_for(d, key, &pair[1]) == SHARED_VALUE;
-    if (!row && is_shared)
-        fail(d, key, "setting ", "this release does not have that directive");
-    if (!row)
-        return true;
-    pair[1] = is_shared ? pair[1] : config_origin(config, row).value;
+    const struct config_row *row = row_of_key(config, key);
+    struct bytes pair[] = { name_in(key), wanted };
     bool must_wait =
         is_startup ? !has_value(config, row, pair[1]) : node_gates(d->node) & (GATE_LOADING | GATE_LOADING_BESIDE);
     if ((row->flags & CONFIG_NOT_LOADING) && must_wait) {
-        note_in_effect(d, row, key, pair[1]);
+        note_in_effect(d, row, key);
         frame_put_prefix(&d->postponed, key);
         return true;
     }
@@ -194,13 +256,38 @@ static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_s
         apply_requirepass(d, row, pair[1]);
     bool ok = has_value(config, row, pair[1]) || (!is_startup && config_set(config, 2, pair, false, NULL, &error) == 0);
     const char *cause = error.n ? strstr(buf_cstr(&error), ") - ") : NULL;
-    note_in_effect(d, row, key, pair[1]);
+    note_in_effect(d, row, key);
     if (ok)
         config_set_unsaved(config, row, false);
     else if (is_last_try)
         fail(d, key, "setting ", cause ? cause + strlen(") - ") : "its value is not valid on this node");
     buf_done(&value);
     buf_done(&error);
+    return ok;
+}
+
+static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_startup, bool is_last_try)
+{
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    const struct config_row *row = row_of_key(node_config(d->node), key);
+    bool is_shared = e && e->kind == SHARED_VALUE;
+    if (!row && is_shared)
+        fail(d, key, "setting ", "this release does not have that directive");
+    if (!row)
+        return true;
+    if (e)
+        edits_note_arrival(d, e);
+    if (e && e->is_overridden) {
+        note_in_effect(d, row, key);
+        return true;
+    }
+    if (is_shared)
+        return set_directive(d, key, e->value, is_startup, is_last_try);
+    (void)files_read(d);
+    struct file_value v = files_value(d, key);
+    struct bytes own = v.is_valid && !is_startup ? buf_bytes(&v.value) : config_origin(node_config(d->node), row).value;
+    bool ok = set_directive(d, key, own, is_startup, is_last_try);
+    buf_done(&v.value);
     return ok;
 }
 
@@ -263,6 +350,8 @@ static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_start
             saves = true;
         else if (key.p[0] == KEY_USER)
             apply_user(d, key);
+        else if (key.p[0] == KEY_REVOKED)
+            apply_revoked(d, name_in(key));
         else if (key.p[0] == KEY_LOAD && !is_startup)
             load_users(d, key);
         else if (key.p[0] == KEY_DIRECTIVE && !apply_directive(d, key, is_startup, false))
@@ -308,6 +397,13 @@ static void log_override(void *unused, enum shared_finding kind, const char *tex
                     kind == SHARED_OVERRIDES_USER ? "acl" : "config");
 }
 
+static void log_directive_without_line(void *unused, const struct shared_item *item)
+{
+    if (!item->is_user && !item->place[0] && strcmp(item->origin, "shared") == 0)
+        log_notice("The directive %.*s has a shared value. To override it on this node, add a line to the files.",
+                   (int)item->name.n, item->name.p);
+}
+
 void apply_at_start_of_table(struct shared_driver *d, bool is_startup)
 {
     shared_table_each(shared_table(d->machine), queue_entry, d);
@@ -315,12 +411,13 @@ void apply_at_start_of_table(struct shared_driver *d, bool is_startup)
         return;
     apply_all(d, &d->unapplied, true);
     shared_driver_findings(d->node, log_override, NULL);
+    shared_driver_items(d->node, log_directive_without_line, NULL);
 }
 
-static void apply_if_user(void *driver, const struct shared_entry *e)
+static void collect_if_user(void *keys, const struct shared_entry *e)
 {
-    if (e->key.p[0] == KEY_USER)
-        apply_user(driver, e->key);
+    if (e->key.p[0] == KEY_USER || e->key.p[0] == KEY_REVOKED)
+        frame_put_prefix(keys, e->key);
 }
 
 void apply_users_again(struct shared_driver *d)
@@ -330,7 +427,9 @@ void apply_users_again(struct shared_driver *d)
         if (f->key.p[0] != KEY_DIRECTIVE)
             free_failure(f);
     }
-    shared_table_each(shared_table(d->machine), apply_if_user, d);
+    struct buf keys = BUF_INIT(BUF_UNLIMITED);
+    shared_table_each(shared_table(d->machine), collect_if_user, &keys);
+    apply_all(d, &keys, false);
 }
 
 void apply_done(struct shared_driver *d)
@@ -346,10 +445,9 @@ void apply_done(struct shared_driver *d)
 /* requirepass waits for the driver, which must first see the user `default` as the files define it. */
 static void preset_entry(void *config, const struct shared_entry *e)
 {
-    const struct config_row *row = e->key.p[0] == KEY_DIRECTIVE ? shareable_row(config, name_in(e->key)) : NULL;
-    if (row && e->kind == SHARED_VALUE && strcmp(row->name, "requirepass") != 0 &&
-        !files_edit_directive(config, row, e))
-        (void)config_preset(config, row, files_value_at_start(e));
+    const struct config_row *row = row_of_key(config, e->key);
+    if (row && e->kind == SHARED_VALUE && strcmp(row->name, "requirepass") != 0 && !edits_override_directive(config, e))
+        (void)config_preset(config, row, edits_value_at_start(e));
 }
 
 void shared_driver_preset(struct config *config, const struct options *o)

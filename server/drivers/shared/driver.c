@@ -70,6 +70,10 @@ void driver_give(struct shared_driver *d, struct shared_event e)
         case SHARED_DONE:
             requests_end(d, a->outcome);
             break;
+        case SHARED_DISCARD:
+            d->joins = true;
+            table_file_discard(d);
+            break;
         case SHARED_EVALUATE:
             break; /* It needs further steps, so `tick` does it. */
         }
@@ -135,6 +139,7 @@ static void survey(struct shared_driver *d)
     driver_give(d, (struct shared_event){ .kind = SHARED_MEMBERS, .members = { members, n, takes_part, timeout } });
     bool was_alone = d->is_alone;
     d->is_alone = n == 1 && !members->has_slots;
+    d->joins |= d->is_alone;
     if (d->is_alone && !was_alone)
         driver_give(d, (struct shared_event){ .kind = SHARED_DETACH });
 }
@@ -212,11 +217,10 @@ void shared_driver_hold(struct shared_driver *d, struct client *c)
 
 static void catch_up(struct shared_driver *d)
 {
-    if (driver_is_current(d)) {
+    if (driver_is_current(d))
         apply_postponed(d);
-        files_publish_edits(d);
-    }
     apply_pending(d);
+    edits_complete_baselines(d, false);
     apply_check_aof(d);
     if (d->files_have_changed)
         driver_give(d, (struct shared_event){ .kind = SHARED_FILES_CHANGED });
@@ -238,11 +242,19 @@ static void tick(struct shared_driver *d, bool script_is_suspended)
     requests_evaluate(d);
 }
 
+static bool has_joined(const struct shared_driver *d)
+{
+    for (size_t i = 0; i < d->members_n; i++)
+        if (d->members[i].has_slots)
+            return driver_is_current(d) && !d->unapplied.n;
+    return false;
+}
+
 void shared_driver_turn(struct shared_driver *d, bool script_is_suspended)
 {
     d->turned_at = driver_now(d);
-    bool has_chores = d->cluster_has_stepped || d->postponed.n || d->awaits_aof ||
-                      (node_gates(d->node) & GATE_BEHIND) || !list_empty(&d->edits);
+    d->has_read_files = false;
+    bool has_chores = d->cluster_has_stepped || d->postponed.n || d->awaits_aof || (node_gates(d->node) & GATE_BEHIND);
     if (!has_chores && d->turned_at * 1000 < shared_driver_deadline(d)) /* The lease does not end before that. */
         return;
     if (d->turned_at >= d->survey_at || (d->cluster_has_stepped && d->members_n <= SMALL_CLUSTER))
@@ -259,6 +271,8 @@ void shared_driver_turn(struct shared_driver *d, bool script_is_suspended)
     if (!script_is_suspended)
         requests_answer(d);
     set_behind(d, shared_is_active(d->machine) && (!driver_is_current(d) || d->unapplied.n));
+    d->joins = d->joins && !has_joined(d);
+    d->has_read_files = false;
 }
 
 usec_t shared_driver_deadline(const struct shared_driver *d)
@@ -276,11 +290,13 @@ static void start(struct shared_driver *d, bool is_startup)
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
     d->machine = shared_new(seed, files_line, d);
+    files_init(d);
     d->runs = true;
     d->turned_at = d->woken_at = driver_now(d);
     table_file_read(buf_cstr(&d->path), d->machine, true);
     survey(d);
-    files_find_edits(d);
+    if (is_startup)
+        edits_find(d, true);
     apply_at_start_of_table(d, is_startup);
     set_behind(d, shared_is_active(d->machine));
 }
@@ -289,29 +305,31 @@ static void end(struct shared_driver *d)
 {
     requests_done(d);
     apply_check_aof(d);
-    /* The notes about this node's files must not lag behind them, or the next start would see an edit. */
+    d->has_read_files = false;
+    edits_complete_baselines(d, true);
+    /* The baselines must not lag behind this node's files, or the next start would see an edit. */
     table_file_flush(d);
     table_file_abandon_save(d);
-    files_forget_edits(d);
+    files_done(d);
     apply_done(d);
     set_behind(d, false);
     shared_free(d->machine);
     d->machine = NULL;
-    d->runs = d->is_alone = false;
+    d->runs = d->is_alone = d->joins = false;
     d->members_n = 0;
 }
 
 static void mark_unsaved(void *driver, const struct shared_entry *e)
 {
     struct config *config = node_config(((struct shared_driver *)driver)->node);
-    const struct config_row *row = e->key.p[0] == KEY_DIRECTIVE ? shareable_row(config, name_in(e->key)) : NULL;
-    if (row && e->kind == SHARED_VALUE && !bytes_eq(config_origin(config, row).value, e->value))
+    const struct config_row *row = row_of_key(config, e->key);
+    if (row && e->kind == SHARED_VALUE && !e->is_overridden && !bytes_eq(config_origin(config, row).value, e->value))
         config_set_unsaved(config, row, true);
 }
 
 static void note_user(void *any, const struct shared_entry *e)
 {
-    *(bool *)any |= e->key.p[0] == KEY_USER;
+    *(bool *)any |= e->key.p[0] == KEY_USER || e->key.p[0] == KEY_REVOKED;
 }
 
 /* The values stay in effect, as if they had been set on this node. */
@@ -343,12 +361,12 @@ void shared_driver_new(struct node *node)
     struct shared_driver *d = mem_zalloc(sizeof(*d));
     d->node = node;
     node->shared = d;
-    d->path = d->unapplied = d->postponed = BUF_INIT(BUF_UNLIMITED);
-    struct list *lists[] = { &d->held, &d->failures, &d->edits, &d->waiting, &d->written, &d->answered };
+    d->path = d->line = d->unapplied = d->postponed = BUF_INIT(BUF_UNLIMITED);
+    struct list *lists[] = { &d->held, &d->failures, &d->waiting, &d->written, &d->answered };
     for (size_t i = 0; i < sizeof(lists) / sizeof(*lists); i++)
         list_init(lists[i]);
     table_file_path(node_options(node), &d->path);
-    files_init(d);
+    saves_init(d);
     drivers_observe(node, &observer);
     if (secret_is_set(node))
         start(d, true);
@@ -364,8 +382,9 @@ void shared_driver_stop(struct shared_driver *d)
 
 void shared_driver_free(struct shared_driver *d)
 {
-    files_done(d);
+    saves_done(d);
     shared_actions_done(&d->actions);
+    buf_done(&d->line);
     buf_done(&d->path);
     mem_free(d->members);
     mem_free(d->paths);
@@ -380,6 +399,11 @@ bool shared_driver_is_active(struct node *node)
     return d && d->runs && !d->is_alone && shared_is_active(d->machine);
 }
 
+static void count_entry(void *n, const struct shared_entry *e)
+{
+    *(uint64_t *)n += e->key.p[0] != KEY_REVOKED && e->key.p[0] != KEY_REPLACED;
+}
+
 struct shared_report shared_driver_report(struct node *node)
 {
     const struct shared_driver *d = node->shared;
@@ -387,5 +411,7 @@ struct shared_report shared_driver_report(struct node *node)
         return (struct shared_report){ .state = "off" };
     const char *state = node_gates(node) & GATE_BEHIND ? "behind" : "current";
     const struct shared_table *t = shared_table(d->machine);
-    return (struct shared_report){ shared_driver_is_active(node) ? state : "inactive", t->by_key.count, t->bytes };
+    uint64_t entries = 0;
+    shared_table_each(t, count_entry, &entries);
+    return (struct shared_report){ shared_driver_is_active(node) ? state : "inactive", entries, t->bytes };
 }

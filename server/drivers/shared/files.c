@@ -1,492 +1,278 @@
-/* What this node's own files say, and when that wins against the table.
- *
- * An entry overrides the files, unless they have been edited since it was made. The entry's note therefore records what
- * they said then. A restored file looks like an edit too, so passwords and users win only from a place where the server
- * never saves them, and never bring back a user or password that a shared change has removed. */
+/* What this node's files say on the disk, which can differ from what it has loaded. */
 #include "server/drivers/shared/inner.h"
 
 #include <stdlib.h>
 
-#include "cluster/gateway/frame.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
+#include "server/base/config_scan.h"
 #include "server/base/options.h"
 #include "server/clients/acl.h"
-#include "server/loop/supervisor.h"
+#include "server/io.h"
 
-/* The note of a user: one of these. For an external one, a digest of its source and its line follow. If the main file
- * hides an external line, that line is unknown, and must not count as an edit when it reappears. */
-enum { NOTE_EXTERNAL = 'e', NOTE_HIDDEN = 'h', NOTE_OTHER = 'o' };
-
-/* The note of a directive. A file that is generated at each start forgets what CONFIG REWRITE has added.
- * If the entry is not in effect yet, the value that is in effect may follow. */
-struct directive_note {
-    uint64_t started_with, saved; /* digests, little-endian */
+struct known_directive {
+    const struct config_row *row;
+    struct bytes value;
+    const struct config_line *line;
+    bool is_valid;
+    struct known_directive *next;
 };
 
-bool line_next_word(struct bytes *line, struct bytes *ret_word)
+struct files {
+    struct config_scan *scan;
+    const struct config_line **users; /* by name, and the lines of one name in their order */
+    size_t users_n;
+    struct known_directive *directives; /* those that were needed so far, in the arena of the scan */
+};
+
+/* ---- reading ---- */
+
+static int compare_lines(const void *a, const void *b)
 {
-    while (line->n && line->p[0] == ' ')
-        *line = name_in(*line);
-    const char *end = line->n ? memchr(line->p, ' ', line->n) : NULL;
-    *ret_word = bytes_of(line->p, end ? (size_t)(end - line->p) : line->n);
-    *line = line->n ? bytes_of(line->p + ret_word->n, line->n - ret_word->n) : *line;
-    return ret_word->n > 0;
+    const struct config_line *x = *(const struct config_line *const *)a;
+    const struct config_line *y = *(const struct config_line *const *)b;
+    int order = bytes_cmp(x->argv[1], y->argv[1]);
+    return order ? order : (x > y) - (x < y);
 }
 
-/* It skips "user" and the name. */
-bool line_has_word(struct bytes line, struct bytes word)
+static struct files *files_new(const struct config *config)
 {
-    int index = 0;
-    for (struct bytes next; line_next_word(&line, &next); index++)
-        if (index >= 2 && bytes_eq(next, word))
-            return true;
-    return false;
+    struct files *f = mem_zalloc(sizeof(*f));
+    f->scan = config_scan_new(config);
+    f->users = (const struct config_line **)mem_alloc((f->scan->lines_n + 1) * sizeof(*f->users));
+    for (const struct config_line *l = f->scan->lines; l < f->scan->lines + f->scan->lines_n; l++)
+        if (l->argc > 1 && bytes_is(l->argv[0], "user"))
+            f->users[f->users_n++] = l;
+    qsort((void *)f->users, f->users_n, sizeof(*f->users), compare_lines);
+    return f;
 }
 
-/* ---- the users in the files ---- */
-
-static int compare_name(const void *name, const void *user)
+static void release(struct shared_driver *d, struct files *f)
 {
-    return bytes_cmp(*(const struct bytes *)name, ((const struct file_user *)user)->name);
+    if (!f || f == d->loaded || f == d->on_disk)
+        return;
+    config_scan_free(f->scan);
+    mem_free((void *)f->users);
+    mem_free(f);
 }
 
-static struct file_user *find_user(const struct file_users *users, struct bytes name)
+static void replace(struct shared_driver *d, struct files **place, struct files *f)
 {
-    return users->n ? bsearch(&name, users->v, users->n, sizeof(*users->v), compare_name) : NULL;
+    struct files *old = *place;
+    *place = f;
+    release(d, old);
 }
 
-const struct file_user *files_user(const struct shared_driver *d, struct bytes name)
+static void note_problem(struct shared_driver *d, const char *problem, const char *more)
 {
-    return find_user(&d->users, name);
+    if (!d->files_are_unreadable && d->runs)
+        log_warning("Can't read this node's configuration (%s%s). A shared change that arrives now overrides whatever "
+                    "the files have when they can be read again.",
+                    problem, more);
+    d->files_are_unreadable = true;
 }
 
-struct bytes files_line(void *driver, struct bytes key)
+static void read_files(struct shared_driver *d, bool may_be_cut)
 {
-    const struct file_user *u = key.p[0] == KEY_USER ? files_user(driver, name_in(key)) : NULL;
-    return u ? u->line : BYTES("");
-}
-
-/* A restored table can have a user whose deletion mark the cluster has dropped. In a file, it would outlast its entry.
- */
-static bool keeps_line(void *driver, struct bytes name, struct bytes *ret_line)
-{
-    const struct shared_driver *d = driver;
-    if (!d->runs || d->is_alone || !shared_is_active(d->machine) || shared_has_been_current(d->machine) ||
-        !find_entry(d, KEY_USER, name))
-        return false;
-    const struct file_user *u = files_user(d, name);
-    *ret_line = u ? u->line : BYTES("");
-    return true;
-}
-
-static void locate_users(struct shared_driver *d)
-{
-    const struct config *config = node_config(d->node);
-    struct config_origin password = config_origin(config, config_find(config, BYTES("requirepass")));
-    struct file_user *u = find_user(&d->users, BYTES("default"));
-    if (!u->file)
-        *u = (struct file_user){ u->name, u->line, password.is_given && !password.in_main_file, password.file,
-                                 password.line };
-    for (int i = 0; i < config_line_count(config); i++) {
-        const struct config_line *line = config_line_at(config, i);
-        u = bytes_is(line->argv[0], "user") ? find_user(&d->users, line->argv[1]) : NULL;
-        const char *file = line->in_main_file || line->in_include ? line->file : NULL;
-        if (u)
-            *u = (struct file_user){ u->name, u->line, !line->in_main_file, file, file ? line->number : 0 };
+    d->has_read_files = true;
+    if (config_scan_is_current(d->on_disk->scan)) {
+        d->files_are_unreadable = false;
+        return;
     }
+    struct files *f = files_new(node_config(d->node));
+    msec_t now = io_now_wall(node_io(d->node)) / 1000;
+    const char *cut = may_be_cut ? config_scan_find_cut(f->scan, d->on_disk->scan, now) : NULL;
+    if (f->scan->error || cut) {
+        note_problem(d, f->scan->error ? f->scan->error : cut, f->scan->error ? "" : " seems to be half written");
+        release(d, f);
+        return;
+    }
+    d->files_are_unreadable = false;
+    d->files_have_changed = d->runs;
+    replace(d, &d->on_disk, f);
 }
 
-/* For `default`, any requirepass counts, because only the place of the last one is known. */
-static bool may_be_hidden(const struct shared_driver *d, struct bytes name)
+bool files_read(struct shared_driver *d)
 {
-    const struct config *config = node_config(d->node);
-    if (bytes_eq(name, BYTES("default")) && config_origin(config, config_find(config, BYTES("requirepass"))).is_given)
-        return true;
-    for (int i = 0; i < config_line_count(config); i++) {
-        const struct config_line *line = config_line_at(config, i);
-        if (line->in_include && bytes_is(line->argv[0], "user") && bytes_eq(line->argv[1], name))
-            return true;
-    }
-    return false;
+    if (!d->has_read_files)
+        read_files(d, true);
+    return !d->files_are_unreadable;
 }
 
-/* The server cannot save over an external definition, so that one stays. Only an included user that has changed gets a
- * line in the main file. */
-static void keep_external(struct file_users *users, const struct file_users *old)
+void files_note_loaded(struct shared_driver *d)
 {
-    for (const struct file_user *u = old->v; u < old->v + old->n; u++) {
-        struct file_user *now = find_user(users, u->name);
-        if (!u->is_external || (u->file && now && !bytes_eq(now->line, u->line)))
-            continue;
-        if (!now) {
-            for (now = users->v + users->n++; now > users->v && bytes_cmp(now[-1].name, u->name) > 0; now--)
-                *now = now[-1];
-        }
-        *now = *u;
-        now->name = arena_copy(&users->arena, u->name);
-        now->line = arena_copy(&users->arena, u->line);
-    }
-}
-
-/* The files have just been read or written. */
-static void copy_users(struct shared_driver *d, const char *file, bool loaded)
-{
-    const struct acl *acl = node_acl(d->node);
-    struct file_users users = { .v = mem_alloc((acl_count(acl) + d->users.n) * sizeof(*users.v)) };
-    struct buf line = BUF_INIT(BUF_UNLIMITED);
-    for (size_t i = 0; i < acl_count(acl); i++) {
-        const struct acl_user *user = acl_at(acl, i);
-        buf_clear(&line);
-        loaded ? acl_user_text(user, &line) : acl_saved_text(acl, user, &line);
-        if (line.n)
-            users.v[users.n++] = (struct file_user){ .name = arena_copy(&users.arena, bytes_of_str(user->name)),
-                                                     .line = arena_copy(&users.arena, buf_bytes(&line)),
-                                                     .file = file };
-    }
-    buf_done(&line);
-    if (d->users.n)
-        keep_external(&users, &d->users);
-    mem_free(d->users.v);
-    arena_done(&d->users.arena);
-    d->users = users;
+    read_files(d, false);
+    replace(d, &d->loaded, d->on_disk);
     d->files_have_changed = d->runs;
 }
 
-/* ---- notes ---- */
-
-static uint64_t digest_of(const struct config *config, const struct config_row *row)
-{
-    struct config_origin origin = config_origin(config, row);
-    return origin.is_default ? 0 : htole64(xxh3(origin.value));
-}
-
-/* The same words can give another line, for example with another acl-pubsub-default. */
-static uint64_t digest_of_source(const struct shared_driver *d, struct bytes name)
-{
-    const struct config *config = node_config(d->node);
-    struct buf words = BUF_INIT(BUF_UNLIMITED);
-    if (bytes_eq(name, BYTES("default")))
-        frame_put_prefix(&words, config_origin(config, config_find(config, BYTES("requirepass"))).value);
-    for (int i = 0; i < config_line_count(config); i++) {
-        const struct config_line *line = config_line_at(config, i);
-        if (line->in_main_file || !bytes_is(line->argv[0], "user") || !bytes_eq(line->argv[1], name))
-            continue;
-        for (int k = 1; k < line->argc; k++)
-            frame_put_prefix(&words, line->argv[k]);
-    }
-    uint64_t digest = xxh3(words.n ? buf_bytes(&words) : BYTES(""));
-    buf_done(&words);
-    return digest;
-}
-
-static uint64_t started_with(const struct shared_driver *d, const struct config_row *row)
-{
-    int i = 0;
-    while (config_row_at(node_config(d->node), i) != row)
-        i++;
-    return d->started_with[i];
-}
-
-static const struct config_row *row_of(const struct shared_driver *d, const struct shared_entry *e)
-{
-    return e->key.p[0] == KEY_DIRECTIVE ? shareable_row(node_config(d->node), name_in(e->key)) : NULL;
-}
-
-static void renew_note(struct shared_driver *d, const struct shared_entry *e)
-{
-    struct buf note = BUF_INIT(BUF_UNLIMITED);
-    const struct config_row *row = row_of(d, e);
-    const struct file_user *u = e->key.p[0] == KEY_USER ? files_user(d, name_in(e->key)) : NULL;
-    if (e->kind == SHARED_VALUE && row) {
-        const struct directive_note digests = { started_with(d, row), digest_of(node_config(d->node), row) };
-        (void)buf_append(&note, bytes_of(&digests, sizeof(digests)));
-    } else if (e->kind == SHARED_VALUE && e->key.p[0] == KEY_USER) {
-        if (u && u->is_external) {
-            (void)buf_append_char(&note, NOTE_EXTERNAL);
-            frame_put_number(&note, digest_of_source(d, u->name));
-            (void)buf_append(&note, u->line);
-        } else {
-            (void)buf_append_char(&note, may_be_hidden(d, name_in(e->key)) ? NOTE_HIDDEN : NOTE_OTHER);
-        }
-    }
-    shared_set_note(d->machine, e->key, buf_bytes(&note));
-    buf_done(&note);
-}
-
-void files_note_entry(struct shared_driver *d, const struct shared_entry *e)
-{
-    if (!e->note.n || e->kind != SHARED_VALUE)
-        renew_note(d, e);
-}
-
-void files_note_in_effect(struct shared_driver *d, struct bytes key, struct bytes value)
-{
-    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
-    if (!e || e->note.n < sizeof(struct directive_note))
-        return;
-    struct buf note = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_append(&note, bytes_of(e->note.p, sizeof(struct directive_note)));
-    (void)buf_append(&note, value);
-    shared_set_note(d->machine, key, buf_bytes(&note));
-    buf_done(&note);
-}
-
-struct bytes files_value_at_start(const struct shared_entry *e)
-{
-    size_t skip = sizeof(struct directive_note);
-    return e->note.n > skip ? bytes_of(e->note.p + skip, e->note.n - skip) : e->value;
-}
-
-struct rewrite {
-    struct shared_driver *driver;
-    bool has_local_value; /* It has saved a value that differs from the shared one. */
-};
-
-static void note_saved(void *rewrite, const struct shared_entry *e)
-{
-    struct rewrite *r = rewrite;
-    struct shared_driver *d = r->driver;
-    const struct config_row *row = row_of(d, e);
-    struct directive_note note;
-    if (!row || e->note.n < sizeof(note))
-        return;
-    memcpy(&note, e->note.p, sizeof(note));
-    uint64_t digest = digest_of(node_config(d->node), row);
-    r->has_local_value |= digest != note.saved && !bytes_eq(config_origin(node_config(d->node), row).value, e->value);
-    note.saved = digest;
-    struct buf whole = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_append(&whole, buf_bytes(&e->note));
-    memcpy(whole.p, &note, sizeof(note));
-    shared_set_note(d->machine, e->key, buf_bytes(&whole));
-    buf_done(&whole);
-}
-
-static void collect_key(void *keys, const struct shared_entry *e)
-{
-    if (e->key.p[0] == KEY_USER && e->kind != SHARED_RESET)
-        frame_put_prefix(keys, e->key);
-}
-
-/* The files never win for users, so the next start would undo the changes that have bypassed the table. */
-static void adopt_bypassed_users(struct shared_driver *d)
-{
-    if (!d->runs || shared_is_active(d->machine) || d->unapplied.n)
-        return;
-    struct buf keys = BUF_INIT(BUF_UNLIMITED);
-    struct buf line = BUF_INIT(BUF_UNLIMITED);
-    shared_table_each(shared_table(d->machine), collect_key, &keys);
-    for (struct bytes rest = buf_bytes(&keys), key; frame_take_prefix(&rest, &key);) {
-        const struct acl_user *user = acl_find(node_acl(d->node), name_in(key));
-        buf_clear(&line);
-        if (user)
-            acl_user_text(user, &line);
-        if (bytes_eq(buf_bytes(&line), shared_table_find(shared_table(d->machine), key)->value) ||
-            apply_has_failed(d, key))
-            continue;
-        enum shared_kind kind = user ? SHARED_VALUE : SHARED_PINNED;
-        driver_give(d, (struct shared_event){ .kind = SHARED_AMEND, .edit = { key, buf_bytes(&line), kind } });
-    }
-    buf_done(&keys);
-    buf_done(&line);
-}
-
-/* Under `ouro-slots serve`, every change is saved to a file of the supervisor anyway. */
-static void on_users_saved(struct shared_driver *d, const char *file)
-{
-    copy_users(d, file, false);
-    adopt_bypassed_users(d);
-    d->has_saved_while_behind = d->runs && shared_is_active(d->machine) && !driver_is_current(d) && !supervisor_state();
-    if (d->has_saved_while_behind)
-        apply_later(d, bytes_of(&(char){ KEY_SAVE }, 1));
-}
-
-/* While the table is not in use, changes bypass it. Saving them then counts as an edit. */
-static void on_rewritten(void *driver)
-{
-    struct shared_driver *d = driver;
-    if (!node_options(d->node)->client.aclfile[0])
-        on_users_saved(d, config_file(node_config(d->node)));
-    struct rewrite r = { .driver = d };
-    if (d->runs && shared_is_active(d->machine))
-        shared_table_each(shared_table(d->machine), note_saved, &r);
-    if (r.has_local_value) /* After a crash without the note, that value would count as an edit. */
-        table_file_flush(d);
-}
-
-static void on_acl_file_synced(void *driver, bool loaded)
-{
-    struct shared_driver *d = driver;
-    if (!loaded) {
-        on_users_saved(d, node_options(d->node)->client.aclfile);
-        return;
-    }
-    copy_users(d, node_options(d->node)->client.aclfile, true);
-    if (d->runs && shared_is_active(d->machine))
-        apply_users_again(d);
-}
-
-/* ---- edits ---- */
-
-bool files_edit_directive(const struct config *config, const struct config_row *row, const struct shared_entry *e)
-{
-    struct directive_note note;
-    if (e->kind != SHARED_VALUE || e->note.n < sizeof(note))
-        return false;
-    memcpy(&note, e->note.p, sizeof(note));
-    struct config_origin origin = config_origin(config, row);
-    bool may_win = strcmp(row->name, "requirepass") != 0 || (origin.is_given && !origin.in_main_file);
-    uint64_t digest = digest_of(config, row);
-    return may_win && digest != note.started_with && digest != note.saved;
-}
-
-/* Appends the user's new line without the passwords that a shared change has removed from the old one. */
-static bool merge_edited_user(struct bytes old, struct bytes edited, struct bytes shared, struct buf *ret_line)
-{
-    int index = 0;
-    for (struct bytes word; line_next_word(&edited, &word); index++) {
-        bool is_login = index >= 2 && (word.p[0] == '#' || bytes_is(word, "nopass"));
-        if (is_login && line_has_word(old, word) && !line_has_word(shared, word)) {
-            if (word.p[0] != '#')
-                return false;
-            continue;
-        }
-        (void)buf_append_str(ret_line, index ? " " : "");
-        (void)buf_append(ret_line, word);
-    }
-    return true;
-}
-
-/* An edit that leaves a line's passwords alone keeps the shared ones. */
-static void keep_shared_passwords(struct bytes old, struct bytes edited, struct bytes shared, struct buf *line)
-{
-    int index = 0;
-    for (struct bytes rest = edited, word; line_next_word(&rest, &word); index++)
-        if (index >= 2 && (word.p[0] == '#' || bytes_is(word, "nopass")) && !line_has_word(old, word))
-            return;
-    index = 0;
-    for (struct bytes word; line_next_word(&shared, &word); index++)
-        if (index >= 2 && word.p[0] == '#' && !line_has_word(old, word))
-            (void)buf_printf(line, " %.*s", (int)word.n, word.p);
-}
-
-static bool edits_user(struct shared_driver *d, const struct shared_entry *e, struct file_edit *ret)
-{
-    const struct file_user *u = files_user(d, name_in(e->key));
-    if (e->kind != SHARED_VALUE || !e->note.n)
-        return false;
-    struct bytes old = name_in(buf_bytes(&e->note));
-    uint64_t source = 0;
-    bool has_source = frame_take_number(&old, &source);
-    ret->kind = u ? SHARED_VALUE : SHARED_DELETED;
-    if (!u) /* If an included file still has it, a rewrite has saved an earlier deletion. */
-        return old.n > 0 && !may_be_hidden(d, name_in(e->key));
-    if (e->note.p[0] == NOTE_HIDDEN)
-        return false;
-    struct buf line = BUF_INIT(BUF_UNLIMITED);
-    bool wins = u->is_external && !bytes_eq(u->line, old) && !(has_source && source == digest_of_source(d, u->name)) &&
-                merge_edited_user(old, u->line, e->value, &line);
-    if (wins)
-        keep_shared_passwords(old, u->line, e->value, &line);
-    wins = wins && acl_evaluate(node_acl(d->node), u->name, buf_bytes(&line), 0, NULL, &ret->value) == 0;
-    buf_done(&line);
-    return wins;
-}
-
-static void free_edit(struct file_edit *edit)
-{
-    list_remove(&edit->in_edits);
-    buf_done(&edit->key);
-    buf_done(&edit->value);
-    mem_free(edit);
-}
-
-static void find_edit(void *driver, const struct shared_entry *e)
-{
-    struct shared_driver *d = driver;
-    const struct config *config = node_config(d->node);
-    const struct config_row *row = row_of(d, e);
-    struct file_edit edit = { .key = BUF_INIT(BUF_UNLIMITED), .value = BUF_INIT(BUF_UNLIMITED), .version = e->version };
-    if (row && files_edit_directive(config, row, e)) {
-        (void)buf_append(&edit.value, config_origin(config, row).value);
-    } else if (e->key.p[0] != KEY_USER || !edits_user(d, e, &edit)) {
-        buf_done(&edit.value);
-        return;
-    }
-    (void)buf_append(&edit.key, e->key);
-    struct file_edit *kept = mem_dup(&edit, sizeof(edit));
-    list_push_back(&d->edits, &kept->in_edits);
-}
-
-void files_find_edits(struct shared_driver *d)
-{
-    shared_table_each(shared_table(d->machine), find_edit, d);
-}
-
-/* A change that this node missed while it was down wins against the edit. */
-const struct file_edit *files_edit_of(struct shared_driver *d, const struct shared_entry *e)
-{
-    LIST_EACH(&d->edits, at) {
-        const struct file_edit *edit = LIST_ITEM(at, struct file_edit, in_edits);
-        if (bytes_eq(buf_bytes(&edit->key), e->key))
-            return edit->version == e->version ? edit : NULL;
-    }
-    return NULL;
-}
-
-static void publish(struct shared_driver *d, const struct file_edit *edit)
-{
-    struct bytes key = buf_bytes(&edit->key);
-    struct bytes value = buf_bytes(&edit->value);
-    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
-    if (e && e->version == edit->version && e->kind == SHARED_VALUE &&
-        (edit->kind != e->kind || !bytes_eq(value, e->value))) {
-        struct bytes name = key.p[0] == KEY_USER ? log_user_bytes(name_in(key)) : name_in(key);
-        log_notice("This node's configuration has changed the %s %.*s, which replaces the shared one on all nodes.",
-                   key.p[0] == KEY_USER ? "user" : "setting", (int)name.n, name.p);
-        driver_give(d, (struct shared_event){ .kind = SHARED_AMEND, .edit = { key, value, edit->kind } });
-        e = shared_table_find(shared_table(d->machine), key);
-    }
-    if (e)
-        renew_note(d, e);
-    apply_later(d, key);
-}
-
-void files_publish_edits(struct shared_driver *d)
-{
-    LIST_EACH(&d->edits, at)
-        publish(d, LIST_ITEM(at, struct file_edit, in_edits));
-    files_forget_edits(d);
-}
-
-void files_forget_edits(struct shared_driver *d)
-{
-    LIST_EACH_SAFE(&d->edits, at)
-        free_edit(LIST_ITEM(at, struct file_edit, in_edits));
-}
-
-/* ---- life ---- */
-
 void files_init(struct shared_driver *d)
 {
-    struct config *config = node_config(d->node);
-    const char *aclfile = node_options(d->node)->client.aclfile;
-    d->started_with = mem_alloc((size_t)config_count(config) * sizeof(*d->started_with));
-    for (int i = 0; i < config_count(config); i++)
-        d->started_with[i] = digest_of(config, config_row_at(config, i));
-    copy_users(d, aclfile[0] ? aclfile : NULL, true);
-    locate_users(d);
-    config_on_rewrite(config, on_rewritten, d);
-    static const struct acl_file_hooks hooks = { .synced = on_acl_file_synced, .replaces_line = keeps_line };
-    acl_set_file_hooks(node_acl(d->node), &hooks, d);
+    d->loaded = d->on_disk = files_new(node_config(d->node));
 }
 
 void files_done(struct shared_driver *d)
 {
-    config_on_rewrite(node_config(d->node), NULL, NULL);
-    acl_set_file_hooks(node_acl(d->node), NULL, NULL);
-    mem_free(d->started_with);
-    mem_free(d->users.v);
-    arena_done(&d->users.arena);
+    replace(d, &d->loaded, NULL);
+    replace(d, &d->on_disk, NULL);
+}
+
+/* ---- directives ---- */
+
+static const struct known_directive *find_directive(const struct shared_driver *d, struct files *f,
+                                                    const struct config_row *row)
+{
+    for (const struct known_directive *known = f->directives; known; known = known->next)
+        if (known->row == row)
+            return known;
+    struct known_directive *known = arena_zalloc(&f->scan->arena, sizeof(*known));
+    struct buf value = BUF_INIT(BUF_UNLIMITED);
+    known->row = row;
+    known->is_valid = config_scan_value(f->scan, node_config(d->node), row, &value, &known->line);
+    known->value = value.n ? arena_copy(&f->scan->arena, buf_bytes(&value)) : BYTES("");
+    known->next = f->directives;
+    f->directives = known;
+    buf_done(&value);
+    return known;
+}
+
+/* ---- users ---- */
+
+/* Returns how many lines define the user. The last one counts. */
+static size_t find_lines(const struct files *f, struct bytes name, const struct config_line *const **ret_first)
+{
+    size_t from = 0;
+    for (size_t to = f->users_n; from < to;) {
+        size_t middle = (from + to) / 2;
+        if (bytes_cmp(f->users[middle]->argv[1], name) < 0)
+            from = middle + 1;
+        else
+            to = middle;
+    }
+    size_t n = 0;
+    while (from + n < f->users_n && bytes_eq(f->users[from + n]->argv[1], name))
+        n++;
+    *ret_first = f->users + from;
+    return n;
+}
+
+/* With `is_neutral`, the result does not depend on acl-pubsub-default. */
+static bool evaluate(const struct shared_driver *d, struct bytes name, int n, const struct bytes *rules,
+                     bool is_neutral, struct buf *ret_line)
+{
+    struct buf base = BUF_INIT(BUF_UNLIMITED);
+    if (is_neutral) {
+        (void)buf_append_str(&base, "user ");
+        (void)buf_append(&base, name);
+    }
+    buf_clear(ret_line);
+    bool is_valid = acl_evaluate(node_acl(d->node), name, buf_bytes(&base), n, rules, ret_line) == 0;
+    if (!is_valid)
+        buf_clear(ret_line);
+    buf_done(&base);
+    return is_valid;
+}
+
+/* The user `default` exists without a line. An aclfile makes it ignore requirepass. */
+static void describe_default(const struct shared_driver *d, struct files *f, struct file_value *ret)
+{
+    const struct known_directive *requirepass =
+        find_directive(d, f, config_find(node_config(d->node), BYTES("requirepass")));
+    struct buf password = BUF_INIT(BUF_UNLIMITED);
+    (void)buf_append_char(&password, '>');
+    if (!f->scan->has_aclfile) {
+        (void)buf_append(&password, requirepass->value);
+        ret->line = requirepass->line;
+        ret->is_valid = requirepass->is_valid;
+    }
+    const struct bytes rules[] = { BYTES("on"), password.n > 1 ? buf_bytes(&password) : BYTES("nopass"), BYTES("~*"),
+                                   BYTES("&*"), BYTES("+@all") };
+    (void)evaluate(d, BYTES("default"), sizeof(rules) / sizeof(*rules), rules, true, &ret->value);
+    buf_done(&password);
+}
+
+/* CONFIG REWRITE records the deletion of an included user as a later line without any permission. */
+static bool records_deletion(const struct shared_driver *d, const struct config_line *line, struct bytes value)
+{
+    struct buf blank = BUF_INIT(BUF_UNLIMITED);
+    (void)evaluate(d, line->argv[1], 0, NULL, true, &blank);
+    bool is_blank = bytes_eq(buf_bytes(&blank), value);
+    buf_done(&blank);
+    return is_blank && bytes_is(line->argv[line->argc - 1], "-@all") && !bytes_eq(line->argv[1], BYTES("default"));
+}
+
+static void describe_user(const struct shared_driver *d, struct files *f, struct bytes name, struct file_value *ret)
+{
+    const struct config_line *const *lines;
+    size_t n = find_lines(f, name, &lines);
+    if (!n && bytes_eq(name, BYTES("default"))) {
+        describe_default(d, f, ret);
+        ret->digest = ret->line ? xxh3(buf_bytes(&ret->value)) : FILES_ABSENT;
+    }
+    if (!n)
+        return;
+    const struct config_line *line = lines[n - 1];
+    ret->is_valid = evaluate(d, name, line->argc - 2, line->argv + 2, true, &ret->value);
+    if (n > 1 && records_deletion(d, line, buf_bytes(&ret->value))) {
+        buf_clear(&ret->value);
+        return;
+    }
+    ret->line = line;
+    ret->digest = xxh3(buf_bytes(&ret->value));
+    (void)evaluate(d, name, line->argc - 2, line->argv + 2, false, &ret->value);
+}
+
+void files_append_hidden_logins(const struct shared_driver *d, struct bytes name, struct buf *logins)
+{
+    const struct config_line *const *lines;
+    size_t n = find_lines(d->loaded, name, &lines);
+    struct file_value hidden = { .value = BUF_INIT(BUF_UNLIMITED) };
+    if (n && bytes_eq(name, BYTES("default")))
+        describe_default(d, d->loaded, &hidden);
+    if (hidden.line)
+        logins_append(buf_bytes(&hidden.value), logins);
+    for (size_t i = 0; i + 1 < n; i++)
+        if (evaluate(d, name, lines[i]->argc - 2, lines[i]->argv + 2, true, &hidden.value))
+            logins_append(buf_bytes(&hidden.value), logins);
+    buf_done(&hidden.value);
+}
+
+bool files_have_had_user(const struct shared_driver *d, struct bytes name)
+{
+    const struct config_line *const *lines;
+    return find_lines(d->loaded, name, &lines) || find_lines(d->on_disk, name, &lines);
+}
+
+/* ---- any key ---- */
+
+struct file_value files_value(const struct shared_driver *d, struct bytes key)
+{
+    struct file_value v = { .value = BUF_INIT(BUF_UNLIMITED), .digest = FILES_ABSENT, .is_valid = true };
+    const struct config_row *row = row_of_key(node_config(d->node), key);
+    if (key.p[0] == KEY_USER) {
+        describe_user(d, d->on_disk, name_in(key), &v);
+    } else if (row) {
+        const struct known_directive *known = find_directive(d, d->on_disk, row);
+        (void)buf_append(&v.value, known->value);
+        v.line = known->line;
+        v.is_valid = known->is_valid;
+        v.digest = v.line ? xxh3(known->value) : FILES_ABSENT;
+    }
+    return v;
+}
+
+/* A deletion mark must also stay for a user whose line has just been removed, because that edit can be undone. */
+struct bytes files_line(void *driver, struct bytes key)
+{
+    struct shared_driver *d = driver;
+    if (key.p[0] != KEY_USER)
+        return BYTES("");
+    const struct shared_entry *e = shared_table_find(shared_table(d->machine), key);
+    (void)files_read(d);
+    if (e && (e->kind == SHARED_DELETED || e->kind == SHARED_PINNED))
+        return files_have_had_user(d, name_in(key)) ? BYTES("user") : BYTES("");
+    buf_done(&d->line);
+    d->line = files_value(d, key).value;
+    return buf_bytes(&d->line);
 }

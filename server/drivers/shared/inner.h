@@ -13,28 +13,18 @@ enum key_space {
     KEY_USER = 'u',      /* The value is a line of ACL LIST. */
     KEY_LOAD = 'l',      /* It has no name. Each new version makes the nodes read their ACL files. */
     KEY_SAVE = 's',      /* It has no name. The value is when the users were last saved, in Unix milliseconds. */
+    KEY_REVOKED = 'r',   /* The value is the history of a user's logins (see logins.c). It outlasts the user's entry. */
+    KEY_REPLACED = 'f',  /* The value is what the proposer's files had for maxmemory when it changed that directive. */
 };
 
-/* A user as this node's files define it. */
-struct file_user {
-    struct bytes name, line;
-    bool is_external; /* It is defined where the server cannot save: an included file, stdin or the command line. */
-    const char *file; /* NULL: stdin or the command line, or no line at all for `default` */
-    int number;       /* of the line, or 0 */
-};
+enum { FILES_ABSENT = 1 }; /* the digest of a key without a line */
 
-struct file_users {
-    struct file_user *v; /* in the order of the names */
-    size_t n;
-    struct arena arena;
-};
-
-/* A value that was edited in the files since the entry of its key was made, and that is going to replace it. */
-struct file_edit {
-    struct list_node in_edits;
-    struct buf key, value;
-    enum shared_kind kind;
-    uint64_t version; /* of that entry */
+/* What the files on the disk have for a key. */
+struct file_value {
+    struct buf value;               /* as in an entry; without a line, it is the default, or empty for a missing user */
+    const struct config_line *line; /* or NULL; it is valid until the files are read again */
+    uint64_t digest;
+    bool is_valid;
 };
 
 struct failure {
@@ -60,6 +50,7 @@ struct shared_driver {
     struct return_path *paths; /* by the index in `members` */
     size_t members_n;
     bool takes_part, is_alone, cluster_has_stepped;
+    bool joins; /* It has been alone, and does not have the table of a cluster yet. */
     msec_t node_timeout_ms, survey_at, turned_at;
     msec_t behind_since, woken_at, release_at;
     struct list held;
@@ -75,10 +66,16 @@ struct shared_driver {
     bool awaits_aof; /* The first rewrite after `appendonly yes` has not replaced an older file yet. */
 
     /* files.c */
-    struct file_users users;
-    uint64_t *started_with; /* the digest of each directive's value in the files, by its index */
-    struct list edits;
-    bool files_have_changed;
+    struct files *loaded, *on_disk; /* when they were last loaded or saved, and when they were last readable */
+    bool has_read_files;            /* in this iteration of the event loop */
+    bool files_are_unreadable, files_have_changed;
+    struct buf line; /* what a callback has last returned */
+
+    /* edits.c */
+    bool has_unknown_baselines;
+    msec_t read_again_at;
+
+    /* saves.c */
     bool has_saved_while_behind; /* The file with the users is recent, but may lack changes. */
 
     /* requests.c */
@@ -96,12 +93,15 @@ void table_file_path(const struct options *, struct buf *ret_path);
 void table_file_read(const char *path, struct shared *, bool logs);
 void table_file_save(struct shared_driver *, struct bytes, bool appends);
 void table_file_retire(struct shared_driver *);
+void table_file_discard(struct shared_driver *);
 void table_file_flush(struct shared_driver *); /* blocks until the table is saved, but for at most a few seconds */
 void table_file_abandon_save(struct shared_driver *);
 
 /* apply.c */
 const struct config_row *shareable_row(const struct config *, struct bytes name); /* or NULL */
+const struct config_row *row_of_key(const struct config *, struct bytes key);     /* or NULL */
 const struct shared_entry *find_entry(const struct shared_driver *, enum key_space, struct bytes name);
+void append_in_effect(const struct shared_driver *, struct bytes key, struct buf *); /* as an entry would have it */
 void apply_later(struct shared_driver *, struct bytes key);
 void apply_at_start_of_table(struct shared_driver *, bool is_startup);
 void apply_pending(struct shared_driver *);
@@ -114,18 +114,39 @@ void apply_done(struct shared_driver *);
 /* files.c */
 void files_init(struct shared_driver *);
 void files_done(struct shared_driver *);
-const struct file_user *files_user(const struct shared_driver *, struct bytes name); /* or NULL */
-struct bytes files_line(void *driver, struct bytes key); /* empty unless the files have that user */
-bool files_edit_directive(const struct config *, const struct config_row *, const struct shared_entry *);
-void files_find_edits(struct shared_driver *);
-const struct file_edit *files_edit_of(struct shared_driver *, const struct shared_entry *); /* or NULL */
-void files_note_entry(struct shared_driver *, const struct shared_entry *);
-void files_note_in_effect(struct shared_driver *, struct bytes key, struct bytes value); /* Empty: the entry's own. */
-struct bytes files_value_at_start(const struct shared_entry *);
-void files_publish_edits(struct shared_driver *);
-void files_forget_edits(struct shared_driver *);
-bool line_has_word(struct bytes line, struct bytes word);
+bool files_read(struct shared_driver *); /* at most once per iteration; after false, the last good contents remain */
+void files_note_loaded(struct shared_driver *); /* They have just been loaded or saved. */
+struct file_value files_value(const struct shared_driver *, struct bytes key); /* The caller frees its value. */
+struct bytes files_line(void *driver, struct bytes key);                       /* a shared_in_files_fn */
+bool files_have_had_user(const struct shared_driver *, struct bytes name);
+/* Appends the logins of the loaded lines of a user that a later line replaces. */
+void files_append_hidden_logins(const struct shared_driver *, struct bytes name, struct buf *logins);
+
+/* edits.c */
+void edits_note_arrival(struct shared_driver *, const struct shared_entry *); /* before the entry is applied */
+void edits_complete_baselines(struct shared_driver *, bool at_once);
+void edits_find(struct shared_driver *, bool of_directives); /* after the files are loaded, and before the table */
+bool edits_override_directive(const struct config *, const struct shared_entry *);           /* at startup */
+bool edits_note_saved(struct shared_driver *, const struct shared_entry *, uint64_t digest); /* true if it is news */
+struct bytes edits_history(const struct shared_entry *);
+void edits_note_in_effect(struct shared_driver *, const struct shared_entry *, struct bytes value);
+struct bytes edits_value_at_start(const struct shared_entry *);
+
+/* logins.c */
 bool line_next_word(struct bytes *line, struct bytes *ret_word);
+bool logins_are_lost(struct bytes old_line, struct bytes line);
+void logins_append(struct bytes line, struct buf *logins);
+void logins_append_current(struct bytes history, struct buf *logins);
+void logins_append_revoked(struct bytes history, struct buf *logins);
+/* The `earlier` logins that are not current are revoked. Returns false if there are none. */
+bool logins_make_history(struct bytes current, struct bytes earlier, struct buf *ret_history);
+void logins_history_of(const struct shared_driver *, struct bytes name, struct buf *ret_history);
+/* Appends the rules of the line without the revoked logins. Returns false if it has none of them. */
+bool logins_filter(struct bytes line, struct bytes history, struct buf *ret_line);
+
+/* saves.c */
+void saves_init(struct shared_driver *);
+void saves_done(struct shared_driver *);
 
 /* requests.c */
 void requests_begin(struct shared_driver *);

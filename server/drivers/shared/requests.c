@@ -60,6 +60,53 @@ static void note_user(const struct shared_request *r, struct bytes name, const c
                 what, shown(buf_bytes(&r->author)), r->author.n ? r->author.p : "");
 }
 
+/* Records the logins that the user loses by getting this line, so that no file brings them back. Users that come and
+ * go without a file leave nothing behind. */
+static void write_revoked(struct shared_driver *d, struct bytes name, struct bytes line)
+{
+    const struct shared_entry *old = find_entry(d, KEY_USER, name);
+    const struct shared_entry *record = find_entry(d, KEY_REVOKED, name);
+    const struct acl_user *user = acl_find(node_acl(d->node), name);
+    struct buf old_line = BUF_INIT(BUF_UNLIMITED);
+    struct buf current = BUF_INIT(BUF_UNLIMITED);
+    struct buf earlier = BUF_INIT(BUF_UNLIMITED);
+    struct buf history = BUF_INIT(BUF_UNLIMITED);
+    if (old && old->kind != SHARED_RESET)
+        (void)buf_append(&old_line, old->value);
+    else if (user)
+        acl_user_text(user, &old_line);
+    logins_append(line, &current);
+    logins_append(buf_bytes(&old_line), &earlier);
+    if (record)
+        logins_append_revoked(record->value, &earlier);
+    bool is_needed = logins_make_history(buf_bytes(&current), buf_bytes(&earlier), &history);
+    if (!line.n)
+        is_needed &= files_have_had_user(d, name) || (old && (old->was_pinned || old->kind == SHARED_PINNED));
+    if (!bytes_eq(record ? record->value : BYTES(""), is_needed ? buf_bytes(&history) : BYTES("")))
+        write_entry(d, KEY_REVOKED, name, is_needed ? SHARED_VALUE : SHARED_DELETED,
+                    is_needed ? buf_bytes(&history) : BYTES(""));
+    buf_done(&old_line);
+    buf_done(&current);
+    buf_done(&earlier);
+    buf_done(&history);
+}
+
+/* An empty line deletes the user. */
+static void write_user(struct shared_driver *d, struct bytes name, struct bytes line)
+{
+    (void)files_read(d);
+    write_revoked(d, name, line);
+    write_entry(d, KEY_USER, name, line.n ? SHARED_VALUE : SHARED_DELETED, line);
+}
+
+/* The mark has this node's line, so that an older file on another node brings nothing back. */
+static void write_reset(struct shared_driver *d, struct bytes name, struct bytes line)
+{
+    if (find_entry(d, KEY_REVOKED, name))
+        write_entry(d, KEY_REVOKED, name, SHARED_DELETED, BYTES(""));
+    write_entry(d, KEY_USER, name, SHARED_RESET, line);
+}
+
 /* A local change of a shared user is not a part of the result. Without an entry, this node's user is the base, as it
  * was before a transaction ran the same command here. */
 static int evaluate_user(struct shared_request *r, struct bytes name, int n, const struct bytes *rules, struct buf *ret)
@@ -85,7 +132,7 @@ static void set_user(struct shared_request *r, struct buf *error)
     if (evaluate_user(r, name, r->words->argc - 1, r->words->argv + 1, &result) < 0) {
         (void)buf_append(error, buf_bytes(&result));
     } else {
-        write_entry(r->driver, KEY_USER, name, SHARED_VALUE, buf_bytes(&result));
+        write_user(r->driver, name, buf_bytes(&result));
         note_user(r, name, "changed");
     }
     buf_done(&result);
@@ -105,7 +152,7 @@ static void delete_users(struct shared_request *r, struct buf *error)
     for (const struct bytes *name = r->words->argv; name < r->words->argv + r->words->argc; name++) {
         const struct shared_entry *e = find_entry(d, KEY_USER, *name);
         bool existed = (e && e->kind == SHARED_VALUE) || acl_find(node_acl(d->node), *name);
-        write_entry(d, KEY_USER, *name, SHARED_DELETED, BYTES(""));
+        write_user(d, *name, BYTES(""));
         apply_pending(d);
         deleted += existed;
         if (existed)
@@ -115,11 +162,13 @@ static void delete_users(struct shared_request *r, struct buf *error)
     (void)buf_printf(&r->reply, ":%d\r\n", deleted);
 }
 
-/* The mark has this node's line, so that an older file on another node brings nothing back. */
 static void reset_user(struct shared_driver *d, struct bytes name)
 {
-    const struct file_user *u = files_user(d, name);
-    write_entry(d, KEY_USER, name, SHARED_RESET, u ? u->line : BYTES(""));
+    struct buf key = BUF_INIT(BUF_UNLIMITED);
+    struct file_value v = files_value(d, make_key(&key, KEY_USER, name));
+    write_reset(d, name, buf_bytes(&v.value));
+    buf_done(&v.value);
+    buf_done(&key);
 }
 
 static void reset_users(struct shared_request *r)
@@ -131,7 +180,7 @@ static void reset_users(struct shared_request *r)
 }
 
 struct loading {
-    const struct shared_table *table;
+    const struct shared_driver *driver;
     const struct acl *file;
     struct buf users; /* a name and its line in the file, as prefixes */
 };
@@ -140,16 +189,19 @@ struct loading {
 static void collect_if_differs(void *loading, const struct shared_entry *e)
 {
     struct loading *l = loading;
-    if (e->key.p[0] != KEY_USER)
+    bool is_record = e->key.p[0] == KEY_REVOKED && !find_entry(l->driver, KEY_USER, name_in(e->key));
+    if (e->key.p[0] != KEY_USER && !is_record)
         return;
     const struct acl_user *user = acl_find(l->file, name_in(e->key));
     struct buf line = BUF_INIT(BUF_UNLIMITED);
     if (user)
         acl_user_text(user, &line);
-    if (!bytes_eq(buf_bytes(&line), e->value)) {
+    struct buf filtered = BUF_INIT(BUF_UNLIMITED);
+    if (is_record ? logins_filter(buf_bytes(&line), e->value, &filtered) : !bytes_eq(buf_bytes(&line), e->value)) {
         frame_put_prefix(&l->users, name_in(e->key));
         frame_put_prefix(&l->users, buf_bytes(&line));
     }
+    buf_done(&filtered);
     buf_done(&line);
 }
 
@@ -157,13 +209,13 @@ static void compare_with_file(void *loading, const struct acl *file)
 {
     struct loading *l = loading;
     l->file = file;
-    shared_table_each(l->table, collect_if_differs, l);
+    shared_table_each(shared_table(l->driver->machine), collect_if_differs, l);
 }
 
 static void load_users(struct shared_request *r, struct buf *error)
 {
     struct shared_driver *d = r->driver;
-    struct loading l = { .table = shared_table(d->machine), .users = BUF_INIT(BUF_UNLIMITED) };
+    struct loading l = { .driver = d, .users = BUF_INIT(BUF_UNLIMITED) };
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     if (acl_preview_file(node_acl(d->node), compare_with_file, &l, &why) < 0) {
         (void)buf_printf(error, "ERR %s", buf_cstr(&why));
@@ -172,7 +224,7 @@ static void load_users(struct shared_request *r, struct buf *error)
         struct bytes line;
         for (struct bytes rest = buf_bytes(&l.users), name;
              frame_take_prefix(&rest, &name) && frame_take_prefix(&rest, &line);)
-            write_entry(d, KEY_USER, name, SHARED_RESET, line);
+            write_reset(d, name, line);
         events_note(node_events(d->node), EVENT_ACL, "ACL file reloaded by %s", buf_cstr(&r->author));
     }
     buf_done(&l.users);
@@ -199,7 +251,7 @@ static void write_password(struct shared_request *r, struct bytes password)
     (void)buf_append(&rule, password);
     const struct bytes rules[] = { BYTES("resetpass"), buf_bytes(&rule) };
     if (evaluate_user(r, BYTES("default"), 2, rules, &line) == 0)
-        write_entry(r->driver, KEY_USER, BYTES("default"), SHARED_VALUE, buf_bytes(&line));
+        write_user(r->driver, BYTES("default"), buf_bytes(&line));
     buf_done(&rule);
     buf_done(&line);
 }
@@ -208,6 +260,15 @@ static void collect_value(void *pairs, const struct config_row *row, struct byte
 {
     frame_put_prefix(pairs, bytes_of_str(row->name));
     frame_put_prefix(pairs, value);
+}
+
+/* A new node with the same line gets the shared value, and one with another limit keeps that. */
+static void write_replaced_limit(struct shared_driver *d)
+{
+    (void)files_read(d);
+    struct file_value v = files_value(d, BYTES("dmaxmemory"));
+    write_entry(d, KEY_REPLACED, BYTES("maxmemory"), SHARED_VALUE, v.line ? buf_bytes(&v.value) : BYTES(""));
+    buf_done(&v.value);
 }
 
 static void set_directives(struct shared_request *r, struct buf *error)
@@ -221,6 +282,8 @@ static void set_directives(struct shared_request *r, struct buf *error)
          frame_take_prefix(&rest, &name) && frame_take_prefix(&rest, &value);) {
         if (bytes_is(name, "requirepass") && changes_password(d, config_find(config, name), value))
             write_password(r, value);
+        if (bytes_is(name, "maxmemory"))
+            write_replaced_limit(d);
         write_entry(d, KEY_DIRECTIVE, name, SHARED_VALUE, value);
     }
     buf_done(&pairs);
@@ -238,6 +301,15 @@ static void reject_mixture(const struct shared_request *r, struct buf *error)
     }
 }
 
+static void reset_password(struct shared_driver *d, const struct config_row *row)
+{
+    struct file_value v = files_value(d, BYTES("drequirepass"));
+    bool is_revoked = !find_entry(d, KEY_USER, BYTES("default")) && find_entry(d, KEY_REVOKED, BYTES("default"));
+    if (is_revoked || changes_password(d, row, buf_bytes(&v.value)))
+        reset_user(d, BYTES("default"));
+    buf_done(&v.value);
+}
+
 static void reset_directives(struct shared_request *r, struct buf *error)
 {
     const struct config *config = node_config(r->driver->node);
@@ -247,8 +319,8 @@ static void reset_directives(struct shared_request *r, struct buf *error)
             (void)buf_printf(error, "ERR '%.*s' is not a directive that the cluster shares", shown(*name), name->p);
     for (const struct bytes *name = r->words->argv; name < end && !error->n; name++) {
         const struct config_row *row = shareable_row(config, *name);
-        if (strcmp(row->name, "requirepass") == 0 && changes_password(r->driver, row, config_origin(config, row).value))
-            reset_user(r->driver, BYTES("default"));
+        if (strcmp(row->name, "requirepass") == 0)
+            reset_password(r->driver, row);
         write_entry(r->driver, KEY_DIRECTIVE, bytes_of_str(row->name), SHARED_RESET, BYTES(""));
     }
 }
@@ -275,6 +347,10 @@ static void evaluate(struct shared_request *r, struct buf *error)
         (void)buf_append_str(error, "NOPERM The user has lost the permission for this change");
     else if (grows && bytes > TABLE_MAX_BYTES)
         (void)buf_append_str(error, "ERR The shared users and settings would exceed 256 MB");
+    else if (r->verb == SHARED_ACL_RESET && !files_read(r->driver))
+        (void)buf_append_str(error, "ERR This node cannot read its configuration files, so nothing was changed");
+    else if (r->verb == SHARED_CONFIG_RESET)
+        (void)files_read(r->driver);
     if (error->n)
         return;
     switch (r->verb) {

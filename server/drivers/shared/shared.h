@@ -71,3 +71,16 @@ struct shared_report shared_driver_report(struct node *);
 enum shared_finding { SHARED_OVERRIDES_DIRECTIVE, SHARED_OVERRIDES_USER, SHARED_FAILURE };
 /* Names the lines of this node's files that are overridden, and what it could not apply or save. */
 void shared_driver_findings(struct node *, void (*emit)(void *ctx, enum shared_finding, const char *text), void *ctx);
+
+/* One user or directive that the table has something about. */
+struct shared_item {
+    bool is_user;
+    struct bytes name;
+    const char *state;  /* "set", "deleted", or "revoked" if only the user's revoked logins remain */
+    struct bytes value; /* for "revoked", those words of a user's line */
+    const char *origin; /* of what is in effect on this node: "shared", "files" or "local" */
+    const char *place;  /* of its line in this node's files, or "" */
+    bool line_differs;  /* from what is in effect */
+};
+void shared_driver_items(struct node *, void (*emit)(void *ctx, const struct shared_item *), void *ctx);
+void shared_driver_read_files(struct node *); /* The next reports describe the files as they are now. */

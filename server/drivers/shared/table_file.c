@@ -106,16 +106,26 @@ void table_file_abandon_save(struct shared_driver *d)
     d->save_error = 0;
 }
 
-/* Changes that are made without a secret do not reach the table, so it must not return with the next secret. */
-void table_file_retire(struct shared_driver *d)
+static void put_aside(struct shared_driver *d, const char *why)
 {
     if (io_file_kind(buf_cstr(&d->path)) != IO_FILE_REGULAR)
         return;
     struct buf unused = BUF_INIT(BUF_UNLIMITED);
     (void)buf_printf(&unused, "%s.unused", buf_cstr(&d->path));
     int r = io_rename(buf_cstr(&d->path), buf_cstr(&unused));
-    log_warning("This node has no cluster-secret, so it starts only with the users and settings in its own files. "
-                "CONFIG REWRITE and ACL SAVE write the current ones there. %s %s",
-                r < 0 ? "Can't rename the shared ones to" : "The shared ones are kept in", buf_cstr(&unused));
+    log_warning("%s %s %s", why, r < 0 ? "Can't rename the shared ones to" : "The shared ones are kept in",
+                buf_cstr(&unused));
     buf_done(&unused);
+}
+
+/* Changes that are made without a secret do not reach the table, so it must not return with the next secret. */
+void table_file_retire(struct shared_driver *d)
+{
+    put_aside(d, "This node has no cluster-secret, so it starts only with the users and settings in its own files. "
+                 "CONFIG REWRITE and ACL SAVE write the current ones there.");
+}
+
+void table_file_discard(struct shared_driver *d)
+{
+    put_aside(d, "This node has joined another cluster, so it drops the users and settings of its earlier one.");
 }

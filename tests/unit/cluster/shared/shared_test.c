@@ -149,7 +149,7 @@ Test(shared, every_changed_byte_of_a_file_is_noticed)
 static void send_all(const struct shared_table *from, struct shared_table *to)
 {
     struct buf update = BUF_INIT(BUF_UNLIMITED);
-    shared_table_encode(from, NULL, false, &update);
+    shared_table_encode(from, NULL, SHARED_FOR_PEER, &update);
     cr_assert(shared_table_merge(to, buf_bytes(&update)));
     buf_done(&update);
 }

@@ -1,0 +1,293 @@
+"""A node's files change only that node (docs/protocols/shared-table.md#files)."""
+
+import os
+import pathlib
+import shutil
+import time
+
+import pytest
+
+import releases
+from harness import wait_until
+from secret_harness import Writers
+from shared_harness import TEMPLATE, add_template_node, settle, share, template_cluster, wait_entries
+from slots_tool import slots
+from test_shared_table import ALL, change, setting, shared_cluster, status, table_file, users, wait_current
+
+pytestmark = pytest.mark.ouro_only
+
+MB = 1 << 20
+OLD = "3de67617"
+
+
+def limits(nodes):
+    return [int(setting(node, "maxmemory")) // MB for node in nodes]
+
+
+def passwords(nodes):
+    return [node.passwords() for node in nodes]
+
+
+def app(password, rules="~* +@all"):
+    return {"user app": "on >%s %s" % (password, rules)}
+
+
+def test_a_restart_with_files_that_predate_a_shared_change_changes_nothing():
+    with template_cluster() as cluster:
+        master, replica, _ = nodes = cluster.nodes
+        share(master, "CONFIG", "SET", "maxmemory", "30mb")
+        share(master, "ACL", "SETUSER", "app", "resetpass", ">second")
+        for node in nodes:
+            node.edit({"maxmemory": "30mb", **app("second")})
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        share(master, "ACL", "SETUSER", "app", "resetpass", ">third")
+        replica.restart()
+        settle(nodes)
+        assert limits(nodes) == [100] * 3 and passwords(nodes) == [{"third"}] * 3
+
+        replica.restart(app("first", "~* +get"))    # The template is rolled back, and has other permissions.
+        settle(nodes)
+        assert passwords(nodes) == [{"third"}] * 3
+        assert [b"+@all" in users(node)[0] for node in nodes] == [True, False, True]
+        assert "has revoked a password or the rule 'on' of 'user app' in %s, line 3" % replica.template in replica.log()
+
+
+def test_an_edit_changes_only_its_node_and_can_be_undone():
+    with template_cluster() as cluster:
+        master, replica, _ = nodes = cluster.nodes
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        share(master, "ACL", "SETUSER", "app", ">second")
+        for _ in range(2):
+            replica.restart({"maxmemory": "20mb", "user app": None})
+            settle(nodes)
+            assert limits(nodes) == [100, 20, 100] and passwords(nodes) == [{"first", "second"}, None, {"first", "second"}]
+        replica.restart(TEMPLATE)
+        assert limits(nodes) == [100] * 3 and passwords(nodes) == [{"first", "second"}] * 3
+
+        replica.restart({"maxmemory": "20mb"})
+        assert change(master, "CONFIG", "REWRITE") == b"OK"
+        replica.restart()
+        assert limits(nodes) == [100, 20, 100]
+        share(master, "CONFIG", "SET", "maxmemory", "90mb")
+        replica.restart()
+        assert limits(nodes) == [90] * 3
+
+
+def test_a_change_that_a_node_has_missed_wins_against_its_edit():
+    with template_cluster() as cluster:
+        master, replica, _ = nodes = cluster.nodes
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        replica.stop()
+        share(master, "CONFIG", "SET", "maxmemory", "90mb")
+        for changes in ({"maxmemory": "20mb"}, None):
+            replica.restart(changes)
+            assert limits(nodes) == [90] * 3
+
+
+def test_an_edit_on_all_nodes_drops_the_entry_but_not_what_it_has_revoked():
+    with template_cluster() as cluster:
+        nodes = list(cluster.nodes)
+        share(nodes[0], "CONFIG", "SET", "hz", 20)
+        share(nodes[0], "ACL", "SETUSER", "app", "resetpass", ">second")
+        for node in reversed(nodes):
+            assert status(node)["entries"] == 2
+            node.restart({"hz": 30, **app("second")})
+        wait_entries(nodes, 0)
+        assert [setting(node, "hz") for node in nodes] == [b"30"] * 3 and passwords(nodes) == [{"second"}] * 3
+
+        new = add_template_node(cluster, {**TEMPLATE, "hz": 40})
+        new.meet(nodes[0])
+        wait_until(lambda: new.passwords() == {"second"}, 30)
+        nodes[1].restart(TEMPLATE)
+        assert [setting(node, "hz") for node in cluster.nodes] == [b"30", b"12", b"30", b"40"]
+        assert passwords(cluster.nodes) == [{"second"}] * 4
+        nodes[1].restart(app("third"))
+        assert nodes[1].passwords() == {"third"}
+
+        for node in cluster.nodes:
+            node.edit(TEMPLATE)
+        share(nodes[0], "RESET", "USER", "app")
+        nodes[2].restart()
+        assert passwords(cluster.nodes) == [{"first"}] * 4
+
+
+@pytest.mark.parametrize("place", ["main file", "saved", "aclfile", "ACL LOAD"])
+def test_deleting_the_line_of_a_user_removes_it(place):
+    line = "user app on >pw ~* +@all"
+    options = {"main file": {"lines": [line]}, "saved": {}}.get(place, {"users": line + "\n"})
+    with shared_cluster(**options) as cluster:
+        nodes = cluster.nodes
+        assert change(nodes[0], "ACL", "SETUSER", "app", "on", ">more", *ALL) == b"OK"
+        assert place != "saved" or change(nodes[0], "CONFIG", "REWRITE") == b"OK"
+        for node in reversed(nodes):
+            assert b"app" in node.cmd("ACL", "USERS")
+            path = pathlib.Path(node.dir, "users.acl") if "users" in options else pathlib.Path(node.conf_path)
+            path.write_text("".join(kept for kept in path.read_text().splitlines(True) if not kept.startswith("user app")))
+            if place == "ACL LOAD":
+                assert node.cmd("ACL", "LOAD") == b"OK"
+            else:
+                node.stop()
+                node.start()
+            wait_current(node)
+            assert node.cmd("ACL", "USERS") == [b"default"]
+        wait_entries(nodes, int(place == "saved"))  # A save has an entry too.
+        assert [node.cmd("ACL", "USERS") for node in nodes] == [[b"default"]] * 3
+
+
+def test_a_deleted_user_stays_deleted_if_only_the_disk_had_its_line():
+    with template_cluster(1, {}) as cluster:
+        node = cluster.nodes[0]
+        share(node, "ACL", "SETUSER", "app", "on", ">first")
+        node.edit(app("first"))
+        share(node, "ACL", "DELUSER", "app")
+        share(node, "CONFIG", "SET", "hz", 20)
+        node.restart()
+        assert node.passwords() is None
+
+
+def test_a_value_that_locks_out_all_clients_is_undone_by_a_line_with_the_default():
+    with template_cluster() as cluster:
+        master, replica, _ = nodes = cluster.nodes
+        held = [node.raw() for node in nodes]
+        share(master, "CONFIG", "SET", "maxclients", 1)
+        with master.raw() as c:
+            assert "max number of clients" in c.read()
+        replica.restart({"maxclients": 10000})
+        slots("config", replica.address, "reset", "maxclients")
+        assert [c.cmd("CONFIG", "GET", "maxclients")[1] != b"1" for c in (held[0], held[2])] == [True] * 2
+        for c in held:
+            c.close()
+
+
+@pytest.mark.parametrize("fault", ["missing", "empty", "half written"])
+def test_a_file_that_is_unusable_when_a_change_arrives_is_no_edit_later(fault):
+    with template_cluster() as cluster:
+        master, replica, other = nodes = cluster.nodes
+        texts = []
+        for node in (replica, other):
+            node.edit({"maxmemory": "30mb"})
+            texts.append(node.template.read_text())
+            node.template.unlink() if fault == "missing" else node.template.write_text(texts[-1][:5 * (fault != "empty")])
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        share(master, "ACL", "SETUSER", "app", ">second")
+        assert "Can't read this node's configuration (%s" % replica.template in replica.log()
+        other.stop()
+        for node, text in zip((replica, other), texts):
+            node.template.write_text(text)
+            node.restart()
+        assert limits(nodes) == [100] * 3 and passwords(nodes) == [{"first", "second"}] * 3
+        replica.restart({"maxmemory": "40mb"})
+        assert limits(nodes) == [100, 40, 100]
+
+
+def test_no_directive_looks_edited_after_a_restart_with_the_same_files():
+    lines = {"maxmemory": "50%", "save": "900 1\nsave 300 10", "client-output-buffer-limit": "pubsub 1mb 0 0", "slave-read-only": "yes",
+             "notify-keyspace-events": "Ex", "hz": 9999, "repl-backlog-size": 1, "masterauth": '"a b"', "appendonly": "no"}
+    with template_cluster(3, lines, args=["--timeout", 500]) as cluster:
+        node = cluster.nodes[1]
+        own = set(status(node)["per-node-directives"])
+        values = node.cmd("CONFIG", "GET", "*")
+        for pair in zip(values[::2], values[1::2]):
+            if pair[0] not in own and node.cmd("CONFIG", "SET", *pair) == b"OK":
+                share(node, "CONFIG", "SET", *pair)
+        for _ in range(2):
+            node.restart()
+            origins = {name: item["origin"] for name, item in node.entries().items()}
+            assert len(origins) > 100 and [name for name, origin in origins.items() if origin != b"shared"] == []
+            assert node.cmd("CONFIG", "REWRITE") == b"OK"
+
+
+def test_a_new_node_keeps_a_memory_limit_that_differs_from_the_template():
+    with template_cluster() as cluster:
+        master = cluster.nodes[0]
+        share(master, "CONFIG", "SET", "maxmemory", "100mb", "hz", 20)
+        new = [add_template_node(cluster, {**TEMPLATE, "maxmemory": limit}) for limit in ("200mb", "300mb", None)]
+        slots("add", master.address, *(node.address for node in new), "--replica-of", master.address)
+        for node in new:
+            node.restart()
+        assert limits(cluster.nodes) == [100, 100, 100, 100, 300, 100] and setting(new[1], "hz") == b"20"
+
+
+@pytest.mark.parametrize("how", ["removed", "two removed", "new cluster", "copied file"])
+def test_a_node_of_another_cluster_contributes_nothing(how):
+    with template_cluster() as staging, template_cluster(1 if how == "new cluster" else 3) as production:
+        share(staging.nodes[0], "ACL", "SETUSER", "tester", "on", ">first", *ALL)
+        share(staging.nodes[0], "CONFIG", "SET", "hz", 20)
+        movers = staging.nodes[1:] if how == "two removed" else staging.nodes[2:]
+        if how == "copied file":
+            for node in (movers[0], production.nodes[1]):
+                node.stop()
+            shutil.copy(table_file(movers[0]), table_file(production.nodes[1]))
+            movers = [production.nodes[1].start()]
+        else:
+            slots("remove", staging.nodes[0].address, *(node.address for node in movers))
+        if how == "two removed":
+            movers[0].meet(movers[1])
+            wait_until(lambda: len(movers[1].nodes()) == 2 and status(movers[1])["state"] == b"current")
+        if how == "new cluster":
+            assert production.nodes[0].cmd("CLUSTER", "FLUSHSLOTS") == b"OK"
+            assert movers[0].cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        nodes = list({*production.nodes, *movers})
+        movers[0].meet(production.nodes[0])
+        wait_until(lambda: all(len(node.nodes()) == len(nodes) for node in nodes), 30)
+        wait_until(lambda: [(node.passwords("tester"), setting(node, "hz")) for node in nodes] == [(None, b"12")] * len(nodes), 30)
+        wait_entries(nodes, 0)
+        assert "drops the users and settings of its earlier one" in movers[0].log()
+
+
+# ---- version 0.5.0 ----
+
+def state(node):
+    return users(node), [setting(node, name) for name in ("maxmemory", "hz", "appendfsync", "maxmemory-samples")]
+
+
+def switch(node, program):
+    node.program = program
+    node.restart()
+    wait_until(lambda: node.is_master() or node.in_sync(), 30)
+
+
+@releases.needs(OLD)
+@pytest.mark.slow
+def test_an_upgrade_and_a_rollback_under_load_change_no_user_or_setting():
+    old = releases.program(OLD)
+    lines = {**TEMPLATE, "user gone": "on >first", "appendonly": "yes", "shutdown-on-sigterm": "failover"}
+    with template_cluster(lines=lines, program=old) as cluster:
+        nodes = cluster.nodes
+        share(nodes[0], "CONFIG", "SET", "maxmemory", "30mb", "appendfsync", "no")
+        share(nodes[0], "ACL", "SETUSER", "app", "resetpass", ">second")
+        for node in nodes:  # Version 0.5.0 would take these for edits at the next start.
+            node.edit({"maxmemory": "30mb", **app("second")})
+            os.utime(node.template, (time.time() - 1,) * 2)
+        share(nodes[0], "CONFIG", "SET", "maxmemory", "100mb")
+        share(nodes[0], "ACL", "SETUSER", "app", "resetpass", ">third")
+        share(nodes[0], "ACL", "DELUSER", "gone")
+        with Writers(nodes) as writers:
+            for step, (node, program) in enumerate((node, program) for program in (None, old) for node in reversed(nodes)):
+                expected = state(nodes[0])
+                switch(node, program)
+                writers.advance()
+                assert [state(other) for other in nodes] == [expected] * 3
+                share(nodes[step % 3], "CONFIG", "SET", "maxmemory-samples", 6 + step)
+                share(nodes[step % 3], "ACL", "SETUSER", "step", "resetpass", ">%d" % step)
+                assert "Can't read all shared" not in node.log()
+        assert [state(node) for node in nodes] == [state(nodes[0])] * 3
+        assert limits(nodes) == [100] * 3 and passwords(nodes) == [{"third"}] * 3 and nodes[0].passwords("gone") is None
+
+
+@releases.needs(OLD)
+def test_an_edit_that_comes_with_the_upgrade_applies_and_keeps_a_revoked_password_out():
+    with template_cluster(program=releases.program(OLD)) as cluster:
+        nodes = cluster.nodes
+        share(nodes[0], "CONFIG", "SET", "hz", 20)
+        share(nodes[0], "ACL", "SETUSER", "app", "resetpass", ">second")
+        for done, node in enumerate(reversed(nodes), 1):
+            node.stop()
+            node.program = None
+            node.restart({"hz": 30, **app("third")})
+            assert [setting(other, "hz") for other in nodes] == [b"20"] * (3 - done) + [b"30"] * done
+        wait_entries(nodes, 0)
+        assert passwords(nodes) == [{"third"}] * 3
+        settle(nodes)
+        nodes[1].restart(app("first"))
+        assert nodes[1].passwords() == {"second"}
