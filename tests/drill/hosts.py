@@ -47,9 +47,9 @@ class Host:
         self.next_port = 7000
         self.set_fsync_seconds(0)
 
-    def format_disk(self):
+    def format_disk(self, size=DISK_BYTES):
         with open(self.image, "wb") as image:
-            image.truncate(DISK_BYTES)
+            image.truncate(size)
         sh("mkfs.ext4", "-q", "-m0", "-N2048", "-b4096", "-Jsize=16", "-Elazy_journal_init=1,nodiscard", self.image)
 
     def boot(self):

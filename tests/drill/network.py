@@ -1,4 +1,4 @@
-"""The network between the hosts: routing, the delay between zones, partitions and DNS.
+"""The network between the hosts: routing, the delay between zones, bandwidth, partitions and DNS.
 
 Each host has a network namespace. The drill's own namespace is the router between them, so its clients and checks reach every
 host, on both sides of a partition.
@@ -24,16 +24,16 @@ def ip(lines, *options):
     sh("ip", *options, "-batch", "-", stdin="\n".join(lines) + "\n")
 
 
-def build(hosts, zones=ZONES, round_trip_us=ROUND_TRIP_US):
+def build(hosts, zones=ZONES, round_trip_us=ROUND_TRIP_US, mtu=MTU):
     """Connects the hosts. Packets between two of the `zones` take a detour through the delay program."""
     for setting, value in ("ip_forward", 1), ("conf/all/rp_filter", 0), ("conf/default/rp_filter", 0):
         pathlib.Path("/proc/sys/net/ipv4", setting).write_text(str(value))
     lines = ["link set lo up"]
     if any(host.zone in zones for host in hosts):
         subprocess.Popen([DELAY, "delay", str(round_trip_us // 2)], stdout=subprocess.PIPE).stdout.read()
-        lines += [f"link set delay up mtu {MTU} txqueuelen 10000", "route add default dev delay table 100"]
+        lines += [f"link set delay up mtu {mtu} txqueuelen 10000", "route add default dev delay table 100"]
     for host in hosts:
-        lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {MTU} type veth peer name eth0 mtu {MTU} netns {host.name}",
+        lines += [f"netns add {host.name}", f"link add to-{host.name} mtu {mtu} type veth peer name eth0 mtu {mtu} netns {host.name}",
                   f"addr add {ROUTER}/32 dev to-{host.name}", f"link set to-{host.name} up", f"route add {host.ip}/32 dev to-{host.name}"]
         if host.zone in zones:
             lines += [f"rule add iif to-{host.name} to 10.0.{zone}.0/24 lookup 100" for zone in zones if zone != host.zone]
@@ -70,6 +70,29 @@ def lose_packets(senders, receivers, percent):
     sources, targets = ("{ %s }" % ", ".join(host.ip for host in hosts) for hosts in (senders, receivers))
     chance = "numgen random mod 100 < %d" % percent if percent < 100 else ""
     return drop([], "lossy_%d" % next(TABLES), {"forward": f'iifname != "delay" ip saddr {sources} ip daddr {targets} {chance} drop'})
+
+
+def link_ends(host):
+    """Returns the command prefix and the device for each direction of the host's link."""
+    return {"in": ([], "to-" + host.name), "out": (host.enter, "eth0")}
+
+
+def prepare_bandwidth_limits(hosts):
+    """Puts the packets between these hosts into a traffic class. Other packets, such as those of clients, bypass its queue."""
+    members = "{ %s }" % ", ".join(host.ip for host in hosts)
+    rules = {"postrouting": f"ip saddr {members} ip daddr {members} meta priority set 1:1"}
+    for prefix in [[]] + [host.enter for host in hosts]:
+        drop(prefix, "classes", rules)
+    for host in hosts:
+        for prefix, device in link_ends(host).values():
+            sh(*prefix, "tc", "qdisc", "add", "dev", device, "root", "handle", "1:", "htb")
+
+
+def limit_bandwidth(host, direction, mbits):
+    """Limits what the host sends to ("out") or receives from ("in") the other hosts. None stands for no limit."""
+    prefix, device = link_ends(host)[direction]
+    sh(*prefix, "tc", "class", "replace", "dev", device, "parent", "1:", "classid", "1:1", "htb", "rate", "%gmbit" % (mbits or 10000),
+       "burst", "64k", "cburst", "64k", "quantum", 65536)
 
 
 def block_connections(host, is_inbound, ports):

@@ -1,0 +1,56 @@
+"""Reads the deployment, the procedures and the limits from the manual of the build under test."""
+
+import re
+
+from conditions import CLUSTER_SECRET
+from examples import code_blocks
+
+FIRST_HOST = "10.0.0.1"
+
+
+class Guide:
+    def __init__(self, docs):
+        self.docs = docs
+
+    def page(self, name):
+        return (self.docs / name).read_text("utf-8")
+
+    def blocks(self, name, language):
+        return [block.text for block in code_blocks(self.page(name)) if block.language == language]
+
+    def shared_config(self):
+        """Returns the lines of cluster.conf, with its placeholders filled in."""
+        text = self.blocks("production-cluster.md", "conf")[0]
+        text = re.sub(r"(?m)^cluster-secret .*", "cluster-secret " + CLUSTER_SECRET, text)
+        return re.sub(r"[A-Z]+-PASSWORD", lambda match: match[0].lower(), text).splitlines()
+
+    def own_config(self, host):
+        return self.blocks("production-cluster.md", "conf")[1].replace("/etc/ouro", str(host.etc)).replace(FIRST_HOST, host.ip)
+
+    def command(self, name):
+        """Returns the production guide's command line for this command of ouro-slots."""
+        return re.search(r"(?m)^ouro-slots %s .*" % name, self.page("production-cluster.md"))[0]
+
+    def haproxy(self, hosts):
+        text = self.blocks("reference/voters.md", "haproxy")[0]
+        rest = re.search(r"(?m)^ *server \S+ %s(.*)" % re.escape(FIRST_HOST), text)[1]
+        return re.sub(r"(?m)^ *server .*\n", "", text) + "".join("    server %s %s%s\n" % (host.name, host.ip, rest) for host in hosts)
+
+    def awaited_field(self, mode):
+        """Returns the field of INFO, and its value, for which an operator waits after the restart of a replica."""
+        paragraph = next(text for text in self.page("upgrade.md").split("\n\n") if text.startswith("After each restart"))
+        for_strong = mode == "strong" and re.search(r"`(\w+):(\w+)`\s+in\s+strong\s+mode", paragraph)
+        return (for_strong or re.search(r"`(\w+):(\w+)`", paragraph)).groups()
+
+    def awaited_command(self, endpoint):
+        """Returns the command that an operator runs after the upgrade of a host."""
+        return re.search(r"After each host, run `(.*?)`", self.page("upgrade.md"))[1].replace("NODE", endpoint)
+
+    def memory_bound(self, maxmemory):
+        """Adds the rows of the sizing table to maxmemory. A row that names several sizes counts with the largest."""
+        table = self.page("memory.md").partition("| Purpose | Additional memory |")[2].partition("\n\n")[0]
+        bound = maxmemory
+        for row in table.splitlines()[2:]:
+            shares = [maxmemory * int(percent) // 100 for percent in re.findall(r"(\d+)% of `maxmemory`", row)]
+            bound += max(shares + [int(mb) << 20 for mb in re.findall(r"(\d+) MB", row)])
+        return bound
