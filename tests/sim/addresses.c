@@ -41,14 +41,12 @@ static void answer_as_stranger(void *self, uint64_t end, int from)
 static void ignore(void *self) {}
 static void ignore_end(void *self, uint64_t end) {}
 static void ignore_bytes(void *self, uint64_t end, struct bytes bytes) {}
-static void ignore_sent(void *self, uint64_t end, size_t queued) {}
 
 static const struct host_ops stranger_ops = {
     .booted = ignore,
     .crashed = ignore,
     .accepted = answer_as_stranger,
     .bytes = ignore_bytes,
-    .sent = ignore_sent,
     .down = ignore_end,
 };
 
@@ -60,7 +58,8 @@ struct addresses *addresses_new(struct play *p)
     struct prng dice = *world_prng(p->w);
     uint64_t mixed = prng_u64(&dice), naming = prng_split(&mixed) % 12;
     a->p = p;
-    a->naming = naming > NAME_AS_HOSTNAME || p->crew->like_valkey || p->crew->hosts[0] ? LOOPBACK : (enum naming)naming;
+    bool stays = p->crew->like_valkey || p->crew->hosts[0] || p->trial;
+    a->naming = naming > NAME_AS_HOSTNAME || stays ? LOOPBACK : (enum naming)naming;
     for (int i = 0; i < IPS; i++) {
         (void)snprintf(a->ips[i], TEXT, "10.0.0.%d", i);
         a->holder[i] = i < p->crew->n ? i : FREE;

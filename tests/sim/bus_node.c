@@ -3,15 +3,19 @@
 
 #include <stdio.h>
 
+#include "cluster/health.h"
 #include "cluster/save_times.h"
+#include "cluster/wire.h"
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "server/drivers/cluster/cluster_repl.h"
 #include "tests/sim/addresses.h"
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/map_checks.h"
+#include "tests/sim/messages.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/node_strong.h"
+#include "tests/sim/rules.h"
 #include "tests/sim/witness_disk.h"
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 2048, MEASURE_MS = 1000, SILENCE_MS = 50 };
@@ -46,6 +50,7 @@ struct bus_node {
     struct buf durable; /* the version of it that survives a power failure */
     struct buf saving;  /* the version that is being written */
     bool saving_durable;
+    bool lacks_save; /* The last one has failed. */
     msec_t save_took_ms; /* on a slow disk */
     struct buf unsent; /* the frames that wait for it, each behind its struct held */
     struct buf questions; /* struct cluster_event: for the witnesses */
@@ -60,6 +65,7 @@ struct bus_node {
     struct cluster_repl_memory repl;
     enum cluster_pause pause;
     msec_t pause_until;
+    enum bus_script script;
 };
 
 static void step(struct bus_node *b, struct cluster_event *e);
@@ -172,13 +178,6 @@ static void on_bytes(void *self, uint64_t end, struct bytes bytes)
     }
 }
 
-static void on_sent(void *self, uint64_t end, size_t queued)
-{
-    (void)self;
-    (void)end;
-    (void)queued;
-}
-
 static void on_down(void *self, uint64_t end)
 {
     struct bus_node *b = self;
@@ -264,6 +263,18 @@ static void save(struct bus_node *b, const struct cluster_action *a)
     b->saving_durable |= a->save.durable;
 }
 
+static void send_without_records(struct bus_node *b, uint64_t end, struct bytes frame)
+{
+    struct frame f;
+    if (!wire_decode(frame, &f) || !f.ownership)
+        return world_send(b->w, end, frame);
+    f.ownership &= (uint8_t)~(WIRE_MAP_SEATS | WIRE_OUTDATED);
+    char *older = mem_alloc(wire_size(&f));
+    wire_encode(&f, older);
+    world_send(b->w, end, bytes_of(older, wire_size(&f)));
+    mem_free(older);
+}
+
 static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes frame)
 {
     struct link *l = link_by_id(b, id);
@@ -273,12 +284,28 @@ static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes fram
         buf_append(&b->unsent, frame);
     } else if (l) {
         cluster_checks_sent(b->crew->checks, b->i, l->peer, frame);
-        world_send(b->w, l->end, frame);
+        if (b->crew->keeps_no_records[b->i])
+            send_without_records(b, l->end, frame);
+        else
+            world_send(b->w, l->end, frame);
     }
+}
+
+/* The frames that waited for the save are dropped. */
+static void save_failed(struct bus_node *b)
+{
+    buf_clear(&b->saving);
+    buf_clear(&b->unsent);
+    b->saving_durable = false;
+    b->lacks_save = true;
+    step(b, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved.ok = false });
 }
 
 static void saved(struct bus_node *b)
 {
+    if (b->crew->saves_fail[b->i])
+        return save_failed(b);
+    b->lacks_save = false;
     write_file(b, buf_bytes(&b->saving), b->saving_durable);
     buf_clear(&b->saving);
     msec_t took_ms = b->saving_durable ? b->save_took_ms : 0;
@@ -308,6 +335,7 @@ static void drop_keys(struct bus_node *b, const uint8_t *slots)
 static void trace(struct bus_node *b, const char *text)
 {
     char line[512], name[CLUSTER_NAME + 1];
+    rules_note(text);
     if (!world_tracing)
         return;
     snprintf(line, sizeof(line), "%s", text);
@@ -325,11 +353,15 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
 {
     struct destination to;
     struct link *l;
+    int via;
     switch (a->kind) {
     case CLUSTER_CONNECT:
         to = addresses_route(b->crew->addresses, bytes_of_str(a->connect.ip), a->connect.port,
                              a->connect.is_check ? ADDRESS_CLIENTS : ADDRESS_BUS);
-        link_add(b, world_connect(b->w, b->host, to.host), a->connect.id, to.node)->peer_ip = to.ip;
+        via = a->connect.is_check ? node_host(b->data) : b->host; /* A check meets the faults of the client port. */
+        link_add(b, world_connect_via(b->w, b->host, via, to.host), a->connect.id, to.node)->peer_ip = to.ip;
+        if (a->connect.is_check && b->crew->exposes_checks)
+            world_moment(b->w, b->host, -1);
         break;
     case CLUSTER_CLOSE:
         if ((l = link_by_id(b, a->close.id))) {
@@ -355,6 +387,9 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         break;
     case CLUSTER_REFUSE_START:
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, a->error);
+    case CLUSTER_PUBLISH:
+        messages_deliver(b->crew->messages, b->i, a->publish.message);
+        break;
     case CLUSTER_TRACE:
         trace(b, a->trace.text);
         break;
@@ -402,8 +437,14 @@ static void step(struct bus_node *b, struct cluster_event *e)
     e->now = b->stepped_at = now_of(b);
     e->wall = node_wall(b->data);
     e->repl = cluster_repl_update(&b->repl, b->machine, node_repl(b->data), node_keys(b->data), e->now);
+    e->repl.writes_pending = b->script != BUS_NO_SCRIPT;
+    e->repl.script_is_overdue = b->script == BUS_SCRIPT_IS_OVERDUE;
     cluster_actions_clear(&b->actions);
     cluster_checks_step(b->crew->checks, b->i, b->machine, e, &b->actions);
+    if (b->script != BUS_NO_SCRIPT && cluster_is_replica(b->machine))
+        b->script = BUS_NO_SCRIPT;
+    if (b->crew->messages)
+        messages_step(b->crew->messages, b->i);
     tell_replication(b);
     for (size_t i = 0; i < b->actions.n; i++)
         act_on(b, &b->actions.v[i]);
@@ -453,6 +494,11 @@ void bus_node_replication_changed(struct bus_node *b)
 static void measure(struct bus_node *b)
 {
     struct cluster_figures f = { .clients = (uint32_t)b->i, .replica_lag_ms = -1, .heaviest_slot = b->i };
+    enum node_disk_state disk = node_disk_state(b->data);
+    if (disk == NODE_DISK_FULL && cluster_is_replica(b->machine))
+        f.lacks_disk_space = true;
+    else if (disk != NODE_DISK_WORKS)
+        f.symptoms = SYMPTOM_DISK;
     struct cluster_event e = { .kind = CLUSTER_MEASURED, .figures = &f };
     step(b, &e);
     world_timer(b->w, b->host, world_now(b->w) + MEASURE_MS, TAG_MEASURE);
@@ -528,6 +574,8 @@ static struct cluster_config config_of(const struct bus_node *b)
         .ping_interval_ms = 1000,
         .repl_ping_period_ms = b->crew->repl_ping_period,
         .replica_validity_factor = 10,
+        .replica_no_failover = b->crew->never_fails_over[b->i],
+        .has_gateway = b->crew->has_gateway[b->i],
         .migration_barrier = 1,
         .require_full_coverage = !b->crew->partial_coverage,
         .allow_replica_migration = b->crew->replicas_migrate,
@@ -570,8 +618,12 @@ static void on_crashed(void *self)
         map_checks_crashed(b->crew->map, b->i);
         migration_node_crashed(b->migrations);
     }
-    if (b->saving.n)
+    if (b->machine && b->crew->messages)
+        messages_crashed(b->crew->messages, b->i);
+    b->script = BUS_NO_SCRIPT;
+    if (b->saving.n || b->lacks_save)
         cluster_checks_unsaved(b->crew->checks, b->i);
+    b->lacks_save = false;
     buf_clear(&b->saving);
     buf_clear(&b->unsent);
     buf_clear(&b->questions);
@@ -589,7 +641,6 @@ static const struct host_ops ops = {
     .accepted = on_accepted,
     .up = on_up,
     .bytes = on_bytes,
-    .sent = on_sent,
     .down = on_down,
     .timer = on_timer,
 };
@@ -767,18 +818,44 @@ void bus_node_begin_turn(struct bus_node *b)
         tick(b);
 }
 
-/* A turn begins: false when nobody answers, or the clients wait. */
-static bool attends(struct bus_node *b)
+bool bus_node_attends(struct bus_node *b)
 {
     if (!bus_node_runs(b))
         return false;
     bus_node_begin_turn(b);
-    return !paused(b);
+    return !paused(b) && b->script == BUS_NO_SCRIPT;
+}
+
+enum bus_script bus_node_script(const struct bus_node *b)
+{
+    return b->script;
+}
+
+void bus_node_set_script(struct bus_node *b, enum bus_script script)
+{
+    b->script = script;
+}
+
+bool bus_node_finish_script(struct bus_node *b)
+{
+    if (!bus_node_runs(b))
+        return false;
+    bus_node_begin_turn(b);
+    if (b->script == BUS_SCRIPT_IS_OVERDUE && cluster_suspends_script(b->machine)) {
+        rules_reach(b->w, "A script waits for the successor of its master.");
+        return false;
+    }
+    if (b->script == BUS_NO_SCRIPT || (paused(b) && b->pause == CLUSTER_PAUSE_ALL))
+        return false;
+    b->script = BUS_NO_SCRIPT;
+    if (node_disk_state(b->data) == NODE_DISK_WORKS)
+        node_finish_script(b->data);
+    return true;
 }
 
 bool bus_node_write(struct bus_node *b, unsigned count)
 {
-    if (bus_node_shard(b) < 0 || !attends(b))
+    if (bus_node_shard(b) < 0 || !bus_node_attends(b))
         return false;
     int shard = bus_node_shard(b);
     unsigned slot = (unsigned)(CLUSTER_SLOTS * (shard < 0 ? 0 : shard) / b->crew->masters);
@@ -823,7 +900,7 @@ bool bus_node_routes(const struct bus_node *b, int key, bool write)
 
 bool bus_node_accepts(struct bus_node *b, int key)
 {
-    return b->machine && bus_node_routes(b, key, true) && attends(b) && bus_node_routes(b, key, true);
+    return b->machine && bus_node_routes(b, key, true) && bus_node_attends(b) && bus_node_routes(b, key, true);
 }
 
 static int number_of(const struct bus_node *b, const struct cluster_node *n)
@@ -847,7 +924,7 @@ int bus_node_key_owner(const struct bus_node *b, int key)
 
 enum bus_answer bus_node_count(struct bus_node *b, int key, bool asking, uint64_t *ret_value, int *ret_to)
 {
-    if (!attends(b))
+    if (!bus_node_attends(b))
         return BUS_REFUSED;
     struct cluster_query q = {
         .slot = (int)bus_node_key_slot(b->crew, key),
@@ -924,7 +1001,7 @@ bool bus_node_migrate(struct bus_node *b, struct bus_node *to, int key)
     uint64_t value = node_key(b->data, key);
     if (!value)
         return true;
-    if (!attends(b) || !attends(to) || !world_reaches(b->w, b->host, to->host))
+    if (!bus_node_attends(b) || !bus_node_attends(to) || !world_reaches(b->w, b->host, to->host))
         return false;
     struct cluster_query q = {
         .slot = (int)bus_node_key_slot(b->crew, key), .write = true, .asking = true, .counted = true, .keys = 1

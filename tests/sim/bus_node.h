@@ -25,6 +25,13 @@ struct crew {
     msec_t slow_disk_ms[CREW_MAX]; /* a durable save stalls the node for at least half of this, and at most all */
     bool takes_over; /* the operator's next failover is a TAKEOVER */
 
+    /* Only with --stress (stress.h). */
+    bool has_gateway[CREW_MAX], never_fails_over[CREW_MAX]; /* gateway-port and cluster-replica-no-failover */
+    bool keeps_no_records[CREW_MAX]; /* Its frames look like those of Ouro 0.3.0, which reports no outdated replica. */
+    bool saves_fail[CREW_MAX];       /* of nodes.conf */
+    bool exposes_checks;             /* The start of a port check is a moment for an ambush. */
+    struct messages *messages;       /* NULL if no client publishes */
+
     /* Only with --places (places_play.c). */
     const char *hosts[CREW_MAX], *zones[CREW_MAX]; /* IP addresses, which never change; availability-zone or NULL */
     msec_t save_ms;                                /* Every save of nodes.conf takes up to this long. */
@@ -65,11 +72,18 @@ uint64_t bus_node_epoch(const struct bus_node *); /* of its own slots; 0: it has
 int bus_node_shard(const struct bus_node *);   /* which third (or so) of the slots it serves; -1: none */
 int bus_node_shard_owner(const struct bus_node *, int shard); /* in its view; -1: nobody */
 
-void bus_node_reconfigure(struct bus_node *); /* CONFIG SET after a change of its zone in the crew */
+void bus_node_reconfigure(struct bus_node *); /* CONFIG SET after a change of its settings in the crew */
 void bus_node_lose_power(struct bus_node *); /* nodes.conf goes back to its last durable version */
 void bus_node_bump_epoch(struct bus_node *);
 void bus_node_add_slots(struct bus_node *, struct cluster_range);
 void bus_node_failover(struct bus_node *, enum cluster_failover);
+
+/* A script that has written data. It ends with its process, and when its master becomes a replica. */
+enum bus_script { BUS_NO_SCRIPT, BUS_SCRIPT_RUNS, BUS_SCRIPT_IS_OVERDUE };
+enum bus_script bus_node_script(const struct bus_node *);
+void bus_node_set_script(struct bus_node *, enum bus_script);
+bool bus_node_finish_script(struct bus_node *); /* Returns false if the script is suspended, or its reply must wait. */
+bool bus_node_attends(struct bus_node *); /* It begins a turn, and would execute a write command in it. */
 
 /* ---- the keys that can move (travel.h, resharding.c) ---- */
 

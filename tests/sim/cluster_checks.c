@@ -6,6 +6,7 @@
 #include "cluster/machine.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/excuses.h"
+#include "tests/sim/rules.h"
 
 struct vote {
     uint64_t epoch;
@@ -18,7 +19,7 @@ struct cluster_checks {
     struct buf votes;
     enum cluster_failover ordered[CREW_MAX]; /* the option of the last CLUSTER FAILOVER that the node accepted */
     uint64_t own_epoch[CREW_MAX];            /* the highest config epoch that it had as a master */
-    msec_t promoted_at[CREW_MAX];
+    msec_t promoted_at[CREW_MAX], handover_at[CREW_MAX];
     enum promotion stood[CREW_MAX]; /* with a map: in its last proposal, which may be committed much later */
 };
 
@@ -144,6 +145,11 @@ bool cluster_checks_is_barred(const struct crew *crew, int node)
     return c->ownership.live && ownership_bars_election(c);
 }
 
+bool cluster_checks_is_unfit(const struct crew *crew, int node)
+{
+    return bus_node_machine(crew->nodes[node])->fitness.says & FITNESS_PROBLEM;
+}
+
 void cluster_checks_unsaved(struct cluster_checks *k, int node)
 {
     k->own_epoch[node] = 0;
@@ -162,6 +168,22 @@ static void check_candidate(const struct cluster_checks *k, int node, const stru
                    node);
 }
 
+/* The replica of an unfit master has started a CLUSTER FAILOVER by itself, with the guarantees of an ordered one. */
+static void note_handover(struct cluster_checks *k, int node, const struct cluster *c)
+{
+    const struct bus_node *master = k->crew->nodes[c->me->master->port - BUS_NODE_PORT];
+    k->ordered[node] = CLUSTER_FAILOVER_DEFAULT;
+    k->handover_at[node] = world_now(k->crew->w);
+    if (node_disk_state(bus_node_data(master)) != NODE_DISK_WORKS)
+        rules_reach(k->crew->w, "A master with a disk error hands over.");
+    world_moment(k->crew->w, bus_node_host(k->crew->nodes[node]), bus_node_host(master));
+}
+
+msec_t cluster_checks_handover_at(const struct cluster_checks *k, int node)
+{
+    return k->handover_at[node];
+}
+
 void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, const struct cluster_event *e,
                          struct cluster_actions *out)
 {
@@ -172,6 +194,7 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     bool was_asking = c->election.state == ELECTION_ASKING;
     bool had_votes = c->election.state == ELECTION_PROMOTING && c->election.epoch;
     bool was_proposing = c->ownership.round.request == NOTE_PROPOSE;
+    bool handed_over = c->fitness.hands_over, stood = c->fitness.stands;
     unsigned voters = c->size;
     struct slot_state was[NODE_KEYS];
     int tracked = e->kind == CLUSTER_PACKET ? k->crew->keys : 0;
@@ -205,6 +228,10 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     bool order = e->kind == CLUSTER_COMMAND && e->command.kind == CLUSTER_FAILOVER && !out->reply.error;
     if (order)
         k->ordered[node] = e->command.failover;
+    if (c->fitness.hands_over && !handed_over)
+        note_handover(k, node, c);
+    if (c->fitness.stands && !stood && c->fitness.has_failed)
+        rules_reach(k->crew->w, "A failed handover becomes an election.");
     if (was_asking && !had_map && c->election.state == ELECTION_PROMOTING && c->election.epoch)
         check_majority(k, node, c->election.epoch, voters < c->size ? voters : c->size);
     if (!master || c->me->master)

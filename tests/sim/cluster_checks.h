@@ -21,3 +21,6 @@ void cluster_checks_step(struct cluster_checks *, int node, struct cluster *, co
 void cluster_checks_unsaved(struct cluster_checks *, int node); /* it died before a save, and before announcing it */
 uint64_t cluster_checks_witness(const struct crew *, int node); /* its witness ID */
 void cluster_checks_sent(struct cluster_checks *, int from, int to, struct bytes frame);
+/* When the node last started a planned failover because its master could not serve, or 0. */
+msec_t cluster_checks_handover_at(const struct cluster_checks *, int node);
+bool cluster_checks_is_unfit(const struct crew *, int node); /* It is a master that says that it cannot serve. */

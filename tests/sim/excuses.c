@@ -8,6 +8,7 @@
 #include <sys/mman.h>
 
 #include "common/assert.h"
+#include "tests/sim/sections.h"
 #include "tests/sim/world.h"
 
 enum { REASONS_MAX = 96, DEFAULT_CEILING = 4 };
@@ -15,12 +16,14 @@ enum { REASONS_MAX = 96, DEFAULT_CEILING = 4 };
 struct excuse {
     const char *reason;
     uint64_t runs, last_run, ceiling;
+    uint64_t first_seed;
+    bool is_bug;
 };
 
 struct excuse_table {
     struct excuse entries[REASONS_MAX];
     size_t n;
-    uint64_t run;
+    uint64_t run, seed;
 };
 
 static struct excuse_table *table; /* NULL in scenarios, which have no summary */
@@ -31,8 +34,9 @@ bool excuses_init(void)
     return table != MAP_FAILED;
 }
 
-void excuses_begin_run(void)
+void excuses_begin_run(uint64_t seed)
 {
+    table->seed = seed;
     table->run++;
 }
 
@@ -42,7 +46,8 @@ static struct excuse *entry_for(const char *reason)
         if (strcmp(table->entries[i].reason, reason) == 0)
             return &table->entries[i];
     ASSERT(table->n < REASONS_MAX);
-    table->entries[table->n] = (struct excuse){ .reason = reason, .ceiling = DEFAULT_CEILING };
+    table->entries[table->n] = (struct excuse){ .reason = reason, .ceiling = DEFAULT_CEILING,
+                                                .first_seed = table->seed };
     return &table->entries[table->n++];
 }
 
@@ -54,7 +59,7 @@ void excuse_run(struct world *w, const char *reason)
     e->last_run = table->run;
     e->runs++;
     if (w)
-        world_trace(w, -1, "EXCUSED: %s", reason);
+        world_trace(w, -1, "%s: %s", e->is_bug ? "KNOWN FAILURE" : "EXCUSED", reason);
 }
 
 bool excused(struct world *w, bool applies, const char *reason)
@@ -64,36 +69,25 @@ bool excused(struct world *w, bool applies, const char *reason)
     return applies;
 }
 
-/* Returns false if the file has no section for these options. */
-static bool read_ceilings(FILE *file, const char *options)
+bool is_known_failure(struct world *w, bool applies, const char *bug)
 {
-    char line[256], heading[sizeof(line)];
-    (void)snprintf(heading, sizeof(heading), "[%s]", options);
-    bool is_inside = false, found = false;
-    while (fgets(line, sizeof(line), file)) {
-        line[strcspn(line, "\n")] = '\0';
-        is_inside = line[0] == '[' ? strcmp(line, heading) == 0 : is_inside;
-        found |= is_inside;
-        char *reason;
-        uint64_t ceiling = strtoull(line, &reason, 10);
-        for (size_t i = 0; is_inside && reason != line && *reason && i < table->n; i++)
-            if (strcmp(table->entries[i].reason, reason + 1) == 0)
-                table->entries[i].ceiling = ceiling;
-    }
-    return found;
+    if (applies && table)
+        entry_for(bug)->is_bug = true;
+    return excused(w, applies, bug);
+}
+
+static void read_ceiling(const char *line)
+{
+    char *reason;
+    uint64_t ceiling = strtoull(line, &reason, 10);
+    for (size_t i = 0; reason != line && *reason && i < table->n; i++)
+        if (strcmp(table->entries[i].reason, reason + 1) == 0)
+            table->entries[i].ceiling = ceiling;
 }
 
 bool excuses_are_within_ceilings(const char *path, const char *options)
 {
-    FILE *file = fopen(path, "re");
-    if (!file) {
-        perror(path);
-        return false;
-    }
-    bool ok = read_ceilings(file, options);
-    (void)fclose(file);
-    if (!ok)
-        printf("FAILED: %s has no section [%s]\n", path, options);
+    bool ok = section_read(path, options, read_ceiling);
     for (const struct excuse *e = table->entries; e < table->entries + table->n; e++) {
         if (e->runs > e->ceiling)
             printf("FAILED: %" PRIu64 " exceeds the ceiling of %" PRIu64 ": %s\n", e->runs, e->ceiling, e->reason);
@@ -110,6 +104,11 @@ static int compare_reasons(const void *a, const void *b)
 void excuses_print(void)
 {
     qsort(table->entries, table->n, sizeof(*table->entries), compare_reasons);
-    for (size_t i = 0; i < table->n; i++)
-        printf("excused in %" PRIu64 " runs: %s\n", table->entries[i].runs, table->entries[i].reason);
+    for (const struct excuse *e = table->entries; e < table->entries + table->n; e++) {
+        if (e->is_bug)
+            printf("KNOWN FAILURE in %" PRIu64 " runs, first in seed %" PRIu64 ": %s\n", e->runs, e->first_seed,
+                   e->reason);
+        else
+            printf("excused in %" PRIu64 " runs: %s\n", e->runs, e->reason);
+    }
 }

@@ -12,6 +12,7 @@
 #include "common/num.h"
 #include "common/panic.h"
 #include "tests/sim/excuses.h"
+#include "tests/sim/rules.h"
 #include "tests/sim/run.h"
 #include "tests/sim/world.h"
 
@@ -22,8 +23,8 @@ __attribute__((visibility("default"))) const char *malloc_conf = "thp:always";
 
 static const char usage[] =
     "usage: ouro-sim [--standalone | --cluster | --migrations | --places | --gateway | --sentinel]\n"
-    "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks] [--seats]\n"
-    "                [--seed N] [--runs N] [--keep-going] [--ceilings FILE] [--trace]\n"
+    "                [--strong | --strong-off] [--mixed | --no-map] [--slow-disks] [--seats] [--stress]\n"
+    "                [--seed N] [--runs N] [--keep-going] [--ceilings FILE] [--rules FILE] [--trace]\n"
     "       ouro-sim [--trace] [--write] SCENARIO...\n"
     "\n"
     "  --standalone  simulate masters and replicas without automatic failover (the default)\n"
@@ -38,11 +39,13 @@ static const char usage[] =
     "  --mixed       let nodes withdraw and restore their support, so that maps end and are founded again\n"
     "  --slow-disks  let saves of nodes.conf take up to 3 s in every run of a cluster, instead of one in ten\n"
     "  --seats       give clusters one, two or four shards, and let nodes without slots vote\n"
+    "  --stress      add slow links, full disks, scripts and closed ports; needs --cluster or --sentinel\n"
     "  --no-map      run clusters without the map, and check only what Valkey guarantees\n"
     "  --seed N      the first seed (default 1)\n"
     "  --runs N      how many consecutive seeds to run (default 1)\n"
     "  --keep-going  continue after a violation, and count the violations by kind\n"
     "  --ceilings F  fail if a check was waived more often than the file allows for these options\n"
+    "  --rules F     fail if no run has reached one of the rules that the file lists for these options\n"
     "  --trace       print the faults and the log of every process\n"
     "  --write       store the new trace in each scenario file instead of comparing it\n";
 
@@ -50,8 +53,8 @@ struct options {
     struct run_result (*run)(uint64_t seed);
     uint64_t seed, runs;
     bool keep_going, write;
-    const char *ceilings;
-    char mode[128]; /* the options that choose what is simulated, which name a section of `ceilings` */
+    const char *ceilings, *rules;
+    char mode[128]; /* the options that choose what is simulated, which name a section of those two files */
 };
 
 /* Shared with the child processes of --keep-going. */
@@ -83,6 +86,8 @@ static void on_panic(const struct panic *p)
 
 static struct run_result run_cluster(uint64_t seed)
 {
+    if (play_stress)
+        return play_mode == PLAY_PLAIN ? run_whole(seed) : run_strong_cluster(seed);
     if (seed % PLACES_EVERY == 22 && play_mode != PLAY_STRONG_OFF) /* run_default chooses a cluster for these seeds */
         return run_places(seed);
     if (play_mode != PLAY_PLAIN)
@@ -129,7 +134,8 @@ static void run_remaining(const struct options *o)
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
         if (o->keep_going) /* CPU time, because a run at low priority can wait for long */
             (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
-        excuses_begin_run();
+        excuses_begin_run(progress->seed);
+        rules_begin_run();
         struct run_result one = o->run(progress->seed);
         count_excuses(&one);
         progress->sum.takeovers += one.takeovers;
@@ -206,6 +212,8 @@ static int random_runs(const struct options *o)
 {
     uint64_t failures = 0;
     progress->seed = o->seed;
+    if (o->rules && !rules_load(o->rules, o->mode))
+        return 1;
     if (o->keep_going)
         failures = count_violations(o);
     else
@@ -233,7 +241,9 @@ static int random_runs(const struct options *o)
     if (sum->ended_runs)
         printf("all locks ended in %" PRIu64 " runs; %" PRIu64 " programs checked for atomicity and isolation\n",
                sum->ended_runs, sum->transactions);
-    return failures > 0 || (o->ceilings && !excuses_are_within_ceilings(o->ceilings, o->mode));
+    bool reached_all = rules_report();
+    bool is_within = !o->ceilings || excuses_are_within_ceilings(o->ceilings, o->mode);
+    return failures > 0 || !reached_all || !is_within;
 }
 
 /* Returns how many arguments the option at `argv` takes up, or 0 if it is invalid. */
@@ -242,8 +252,11 @@ static int parse_option(struct options *o, char **argv)
     uint64_t *number = strcmp(*argv, "--seed") == 0 ? &o->seed : strcmp(*argv, "--runs") == 0 ? &o->runs : NULL;
     if (number)
         return argv[1] && num_parse_u64(bytes_of_str(argv[1]), number) ? 2 : 0;
-    if (strcmp(*argv, "--ceilings") == 0) {
-        o->ceilings = argv[1];
+    const char **file = strcmp(*argv, "--ceilings") == 0 ? &o->ceilings
+                        : strcmp(*argv, "--rules") == 0  ? &o->rules
+                                                         : NULL;
+    if (file) {
+        *file = argv[1];
         return argv[1] ? 2 : 0;
     }
     size_t used = strlen(o->mode);
@@ -261,6 +274,8 @@ static int parse_option(struct options *o, char **argv)
         play_with_map = false;
     else if (strcmp(*argv, "--slow-disks") == 0)
         play_slow_disks = true;
+    else if (strcmp(*argv, "--stress") == 0)
+        play_stress = true;
     else if (strcmp(*argv, "--seats") == 0)
         play_seats = true;
     else if (strcmp(*argv, "--mixed") == 0)
@@ -299,6 +314,10 @@ int main(int argc, char **argv)
         }
         if (argv[i][0] != '-')
             argv[1 + files++] = argv[i];
+    }
+    if (play_stress && o.run != run_cluster && o.run != run_group) {
+        fputs("ouro-sim: --stress needs --cluster or --sentinel\n", stderr);
+        return 2;
     }
     bool ok = true;
     for (int i = 1; i <= files; i++)

@@ -57,8 +57,8 @@ struct map_checks *map_checks_new(struct play *p, struct crew *crew)
     k->p = p;
     k->crew = crew;
     k->late = BUF_INIT(BUF_UNLIMITED);
-    k->is_mixed = (world_chance(p->w, 10) || play_mixed) && play_with_map;
-    k->takes_over = world_chance(p->w, 15) && p->topology->operate && play_with_map;
+    k->is_mixed = (world_chance(p->w, 10) || play_mixed) && play_with_map && !p->trial;
+    k->takes_over = world_chance(p->w, 15) && p->topology->operate && play_with_map && !p->trial;
     k->outside = (1U << crew->n) - 1;
     for (int i = 0; i < crew->n; i++) {
         crew->supports_map[i] = play_with_map && (!k->is_mixed || world_chance(p->w, 90));

@@ -7,15 +7,15 @@
  * Some windows last only a millisecond, such as the one between a vote and its arrival. An ambush waits for such a
  * moment (world_moment) and then hits the process or the link involved. */
 #include "tests/sim/addresses.h"
+#include "tests/sim/cluster_checks.h"
 #include "tests/sim/map_checks.h"
+#include "tests/sim/stress.h"
 #include "tests/sim/strong_play.h"
 
 enum fault { CRASH, CRASH_SHARD, STALL, ISOLATE, CUT_LINK, CUT_REPLICATION, DELAY, OPERATE, FAULTS };
 enum aim { ANY_ROLE, MASTERS, REPLICAS };
 enum harm { DROP, REJECT, LAG };
 enum files { FILES_KEPT, FILES_DELETED, FILES_RESTORED };
-
-#define FOREVER ((msec_t)1 << 40)
 
 struct nemesis {
     struct play *p;
@@ -26,6 +26,7 @@ struct nemesis {
     bool long_faults;        /* the next fault outlasts the timeout */
     bool burst;              /* the faults follow each other closely */
     unsigned load_percent;   /* of restarts with files: loading them takes time */
+    msec_t load_ms;          /* of the other restarts */
     unsigned loss_percent;   /* of crashes: the node restarts without its files, or with a backup */
 };
 
@@ -119,15 +120,22 @@ static void note_fault(struct play *p, int member, msec_t until)
         p->topology->hurt(p, member);
 }
 
+void nemesis_note_fault(struct play *p, int member, msec_t until)
+{
+    note_fault(p, member, until);
+}
+
 static struct quick_death quick_death_of(const struct play *p, int member)
 {
     enum { STALE_MS = 1000 };
-    struct quick_death death = { member, world_now(p->w), 0 };
+    struct quick_death death = { .member = member, .at = world_now(p->w) };
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
         if (p->members[i].shard == p->members[member].shard && node_master(data) >= 0 &&
             !repl_link_up(node_repl(data)) && death.at - node_facts(data)->unlinked_at > STALE_MS)
             death.stale |= 1u << i;
+        if (world_path(p->w, p->members[member].hosts[0], p->members[i].hosts[0])->bytes_per_s)
+            death.slow |= 1u << i;
     }
     return death;
 }
@@ -249,6 +257,7 @@ static void crash(struct nemesis *n, int member, enum node_death how, enum files
     m->hurt_until = m->boot_at;
     bool quiet = p->noise_until == 0 || world_now(n->w) - p->noise_until > 2 * p->timeout;
     bool quick = quiet && how != NODE_POWER_LOST && files == FILES_KEPT && play_is_master(p, member);
+    quick = quick && !(p->crew && cluster_checks_is_unfit(p->crew, member)); /* It has asked to be replaced. */
     note_fault(p, member, m->boot_at);
     note_noise(p, m->boot_at);
     if (quick)
@@ -267,7 +276,8 @@ static void crash(struct nemesis *n, int member, enum node_death how, enum files
         node_wipe(m->data);
     if (files == FILES_RESTORED)
         node_restore(m->data);
-    msec_t load = down != FOREVER && node_holds(m->data) && world_chance(n->w, n->load_percent) ? duration(n) : 0;
+    bool loads = down != FOREVER && node_holds(m->data) && world_chance(n->w, n->load_percent);
+    msec_t load = loads ? duration(n) : n->load_ms;
     node_set_load_time(m->data, load);
     if (load && m->boot_at + load > p->faults_until)
         p->faults_until = m->boot_at + load;
@@ -341,6 +351,12 @@ void nemesis_restart(struct play *p, int member, enum node_death how)
 {
     struct nemesis n = { .p = p, .w = p->w };
     crash(&n, member, how, FILES_KEPT, between(&n, 0, 300));
+}
+
+void nemesis_stop(struct play *p, int member, enum node_death how, msec_t down_ms, msec_t load_ms)
+{
+    struct nemesis n = { .p = p, .w = p->w, .load_ms = load_ms };
+    crash(&n, member, how, FILES_KEPT, down_ms);
 }
 
 void nemesis_freeze(struct play *p, int member, msec_t ms)
@@ -417,6 +433,11 @@ static void before_fault(struct nemesis *n)
     p->faults++;
 }
 
+void nemesis_begin_fault(struct play *p)
+{
+    before_fault(&(struct nemesis){ .p = p, .w = p->w });
+}
+
 static int member_at(const struct play *p, int host)
 {
     for (int i = 0; i < p->n; i++)
@@ -430,6 +451,8 @@ static void strike(struct nemesis *n, int a, int b)
 {
     msec_t dice = between(n, 0, 99);
     before_fault(n);
+    if (n->p->stress && world_chance(n->w, 30))
+        stress_inject(n->p, a);
     if (dice < 45)
         crash_and_restart(n, a, world_chance(n->w, 70) ? NODE_POWER_LOST : NODE_KILLED);
     else if (dice < 55)
@@ -479,6 +502,17 @@ static void overlap(struct nemesis *n)
             inject(n, CRASH, MASTERS);
     }
     play_for(p, gap(n));
+}
+
+/* The master of shard 0 becomes unfit, and further faults strike when a replica is about to replace it. */
+static void disturb_handover(struct nemesis *n)
+{
+    struct nemesis eager = *n;
+    eager.ambush_percent = 100;
+    before_fault(n);
+    stress_make_unfit(n->p, aimed_member(n, MASTERS, 100));
+    play_for(n->p, n->p->timeout / 2);
+    pause_between_faults(&eager);
 }
 
 void nemesis_lose_together(struct play *p, uint32_t members)
@@ -531,7 +565,10 @@ void nemesis_run(struct play *p)
     int count = (int)between(&n, !one_stays_dead, world_chance(p->w, 80) ? 5 : 10);
     if (p->strong)
         count += 2;
-    if (p->config.persistence == NODE_AOF_EVERYSEC && world_chance(p->w, 25)) {
+    if (p->stress && p->crew && world_chance(p->w, 35)) {
+        disturb_handover(&n);
+        count /= 2;
+    } else if (p->config.persistence == NODE_AOF_EVERYSEC && world_chance(p->w, 25)) {
         before_fault(&n);
         boot_staggered(&n);
         play_for(p, p->faults_until - world_now(p->w));
@@ -546,7 +583,9 @@ void nemesis_run(struct play *p)
         while (dice >= n.weights[fault])
             dice -= n.weights[fault++];
         before_fault(&n);
-        if (p->strong && world_chance(p->w, 50))
+        if (p->stress && world_chance(p->w, 50))
+            stress_inject(p, aimed_member(&n, world_chance(p->w, 60) ? MASTERS : ANY_ROLE, 90));
+        else if (p->strong && world_chance(p->w, 50))
             strong_faults_inject(p, aimed_member(&n, ANY_ROLE, 90));
         else
             inject(&n, (enum fault)fault, n.aims[fault]);

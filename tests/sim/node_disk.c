@@ -12,6 +12,12 @@ static bool has_aof(const struct node *n)
     return n->config.persistence >= NODE_AOF_EVERYSEC;
 }
 
+/* Whether the append-only file has every write that the process has executed. */
+static bool aof_is_current(const struct node *n)
+{
+    return !n->disk.rewriting && n->disk.state == NODE_DISK_WORKS;
+}
+
 static void after(struct node *n, enum tag tag, msec_t min, msec_t max)
 {
     msec_t at = world_now(n->w) + (msec_t)world_between(n->w, (uint64_t)min, (uint64_t)max);
@@ -42,7 +48,7 @@ static void forget_position(struct files *f)
 
 static bool can_save(const struct node *n)
 {
-    return n->repl && !n->loading && !ring_count(&n->events);
+    return n->repl && !n->loading && !ring_count(&n->events) && n->disk.state == NODE_DISK_WORKS;
 }
 
 /* ---- while the node runs ---- */
@@ -90,7 +96,7 @@ void disk_turn(struct node *n)
 {
     struct disk *d = &n->disk;
     strong_driver_report_durable(n);
-    if (!has_aof(n) || d->rewriting || d->fsync_due)
+    if (!has_aof(n) || !aof_is_current(n) || d->fsync_due)
         return;
     bool dirty = needs_sync(n);
     if (dirty && n->config.persistence == NODE_AOF_EVERYSEC) {
@@ -130,7 +136,7 @@ void disk_replacing(struct node *n)
     struct disk *d = &n->disk;
     if (!has_aof(n))
         return;
-    if (!d->rewriting) {
+    if (aof_is_current(n)) {
         capture(n, &d->files);
         make_durable(n, &d->files);
     }
@@ -154,6 +160,8 @@ void disk_timer(struct node *n, uint64_t tag)
     struct disk *d = &n->disk;
     if (tag >> 32 != d->generation)
         return;
+    if (d->state != NODE_DISK_WORKS && (tag & 0xff) != TAG_FSYNCED)
+        return after(n, (enum tag)(tag & 0xff), 500, 1000);
     switch (tag & 0xff) {
     case TAG_SNAPSHOT:
         (void)node_save(n);
@@ -193,11 +201,29 @@ enum node_persistence node_persistence(const struct node *n)
     return n->config.persistence;
 }
 
+void node_set_persistence(struct node *n, enum node_persistence persistence)
+{
+    n->config.persistence = persistence;
+    n->config.repl.append_fsync_known = has_aof(n);
+}
+
+void node_set_disk_state(struct node *n, enum node_disk_state state)
+{
+    if (has_aof(n) && n->started && aof_is_current(n))
+        capture(n, &n->disk.files);
+    n->disk.state = state;
+}
+
+enum node_disk_state node_disk_state(const struct node *n)
+{
+    return n->disk.state;
+}
+
 bool node_persist(struct node *n)
 {
     if (!has_aof(n))
         return node_save(n);
-    if (n->disk.rewriting)
+    if (!aof_is_current(n))
         return false;
     sync_all(n);
     return true;
@@ -233,7 +259,7 @@ void node_dying(struct node *n, enum node_death how)
         shut_down(n);
     if (!has_aof(n) || !n->repl)
         return;
-    if (!d->rewriting)
+    if (aof_is_current(n))
         capture(n, &d->files);
     if (how == NODE_POWER_LOST && world_chance(n->w, 70)) {
         d->files = d->synced;

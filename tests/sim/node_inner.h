@@ -69,6 +69,7 @@ struct disk {
     struct files syncing; /* what the running fsync covers, up to syncing_offset */
     int64_t syncing_offset, told_offset;
     bool fsync_due, rewriting;
+    enum node_disk_state state;
     uint32_t generation; /* timers from before the last rewrite are ignored */
     uint64_t files_id;   /* changes when the files are deleted or replaced */
 };
@@ -130,6 +131,8 @@ struct node { /* NOLINT(clang-analyzer-optin.performance.Padding): grouped by to
     struct conn conns[CONNS_MAX];
     int conns_n; /* entries from here on are free */
     struct buf text;
+    size_t value_size;
+    uint64_t rejected_bytes;
 
     uint64_t link_peer, link_end;
     int link_host;

@@ -5,12 +5,14 @@
 #include "tests/sim/addresses.h"
 #include "tests/sim/excuses.h"
 #include "tests/sim/map_checks.h"
+#include "tests/sim/stress.h"
 #include "tests/sim/strong_play.h"
+#include "tests/sim/trials.h"
 
 enum { RECOVERY_MS = 150 * 1000, LOOK_MS = 250 };
 
 enum play_mode play_mode;
-bool play_with_map = true, play_mixed, play_seats, play_slow_disks;
+bool play_with_map = true, play_mixed, play_seats, play_slow_disks, play_stress;
 
 static struct node_config random_config(struct world *w)
 {
@@ -45,6 +47,10 @@ void play_init(struct play *p, uint64_t seed, const struct topology *topology)
     p->config = random_config(p->w);
     p->timeout = (msec_t)world_between(p->w, 1000, 3000);
     p->write_gap = world_chance(p->w, 20) ? 100 : 800;
+    if (play_stress)
+        stress_configure(p);
+    if (play_stress && topology->has_trials && seed % 2)
+        trials_choose(p, seed / 2);
     world_trace(p->w, -1, "timeout %lld ms, persistence: %s", (long long)p->timeout, modes[p->config.persistence]);
     if (play_mode != PLAY_PLAIN)
         strong_play_init(p);
@@ -65,7 +71,8 @@ struct member *play_add_server(struct play *p, const char *name, int shard)
     if (!p->topology->shards_change)
         node_observe(data, (struct node_observer){ promises_observe, p });
     if (shard == p->shards_n)
-        p->shards[p->shards_n++] = (struct shard){ .writer = p->n, .death.member = NO_MEMBER };
+        p->shards[p->shards_n++] =
+            (struct shard){ .writer = p->n, .acks = BUF_INIT(BUF_UNLIMITED), .death.member = NO_MEMBER };
     p->members[p->n] = (struct member){ .hosts = { node_host(data) }, .hosts_n = 1, .data = data, .shard = shard };
     return &p->members[p->n++];
 }
@@ -135,7 +142,7 @@ bool play_has_successor(const struct play *p, int dead)
 
 void play_wait(struct play *p, int member)
 {
-    uint64_t last = p->config.persistence >= NODE_AOF_EVERYSEC ? NODE_WAITAOF_LOCAL : NODE_WAIT;
+    uint64_t last = node_persistence(p->members[member].data) >= NODE_AOF_EVERYSEC ? NODE_WAITAOF_LOCAL : NODE_WAIT;
     if (!world_chance(p->w, 20))
         return;
     int replicas = (int)world_between(p->w, 1, 2);
@@ -258,6 +265,8 @@ void play_await_agreement(struct play *p, const char *kind)
             problem = addresses_problem(p->crew->addresses);
         if (!problem && p->crew)
             problem = map_checks_problem(p->crew->map);
+        if (!problem && p->stress)
+            problem = stress_problem(p);
         if (!problem && p->strong)
             problem = strong_play_problem(p, since);
         if (!problem)
@@ -317,15 +326,24 @@ static msec_t outage(struct play *p)
 
 void play_through(struct play *p)
 {
+    if (play_stress)
+        stress_configure_members(p);
     warm_up(p);
-    p->idle = world_chance(p->w, 10);
     p->faults_from = world_now(p->w);
-    (p->topology->faults ? p->topology->faults : nemesis_run)(p);
+    if (play_stress)
+        stress_begin(p);
+    if (p->trial)
+        trials_run(p);
+    p->idle = world_chance(p->w, 10);
+    if (!p->trial || world_chance(p->w, 25))
+        (p->topology->faults ? p->topology->faults : nemesis_run)(p);
     play_for(p, p->faults_until > world_now(p->w) ? p->faults_until - world_now(p->w) : 0);
     for (int i = 0; i < p->n; i++) /* A freeze prolongs a load. */
         while (p->members[i].data && node_is_starting(p->members[i].data))
             play_for(p, LOOK_MS);
     p->faults_over = true;
+    if (p->stress)
+        stress_heal(p);
     if (p->strong)
         strong_play_heal(p);
     world_trace(p->w, -1, "the faults have ended");
@@ -362,6 +380,10 @@ struct run_result play_end(struct play *p)
         result.partial += v.sync_partial_ok;
     }
     world_free(p->w);
+    if (p->stress)
+        stress_free(p);
+    for (int s = 0; s < p->shards_n; s++)
+        buf_done(&p->shards[s].acks);
     if (p->strong) {
         result.replies = strong_checks_replies(p->strong->checks);
         result.forced = strong_recovery_forced(p->strong->recovery);

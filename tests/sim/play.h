@@ -5,8 +5,11 @@
  *                                                   -> the dead member returns -> all agree */
 #pragma once
 
+#include "common/buf.h"
 #include "tests/sim/checks.h"
 #include "tests/sim/run.h"
+
+#define FOREVER ((msec_t)1 << 40) /* as the duration of a fault */
 
 enum { MEMBERS_MAX = 24, SHARDS_MAX = 12, NO_SHARD = -1, NO_MEMBER = -1 };
 
@@ -29,6 +32,7 @@ struct quick_death {
     int member;
     msec_t at;
     uint32_t stale; /* a bit for each member whose link had been down for a while */
+    uint32_t slow;  /* the same for those whose link had a limited bandwidth */
 };
 
 struct shard {
@@ -39,6 +43,7 @@ struct shard {
     int writer;            /* the member that acknowledged it */
     msec_t written_at;
     bool lost_writes;      /* an acknowledged write is missing from a later one */
+    struct buf acks;       /* struct ack (promises.c): when each write was acknowledged */
     bool restored;         /* a member has started from a copy of an append-only file */
     bool disturbed;
     struct quick_death death;
@@ -62,6 +67,7 @@ struct topology {
     const char *(*disagreement)(struct play *, msec_t waited);
     /* Data and members move between shards, so the guarantees of promises.c do not apply. */
     bool shards_change;
+    bool has_trials; /* with --stress */
 
     /* Only for strong mode runs (strong_play.h). A cluster sets these; otherwise they are NULL. */
     void (*begin_turn)(struct play *, int member);                 /* before a client's request */
@@ -81,6 +87,8 @@ struct play {
     const struct topology *topology;
     struct crew *crew;          /* NULL without a cluster */
     struct strong_play *strong; /* NULL without --strong */
+    struct stress *stress;      /* NULL without --stress, and until the faults begin */
+    const struct trial *trial;  /* with which the faults begin, or NULL */
     struct node_config config;
     msec_t timeout; /* cluster-node-timeout or down-after-milliseconds */
     struct member members[MEMBERS_MAX];
@@ -102,6 +110,7 @@ struct play {
     msec_t trouble_until; /* the same for all faults except the late boots after a power failure */
     msec_t ordered_at;    /* the last failover that an operator ordered, or 0 */
     bool faults_over;     /* no further fault begins */
+    bool mixes_persistence; /* some replicas of shard 0 began with less persistence than `config` has */
     bool master_hurt;     /* a fault has hit something other than a replica */
 };
 
@@ -127,19 +136,24 @@ struct run_result play_end(struct play *); /* frees the world; the caller frees 
 /* nemesis.c */
 void nemesis_run(struct play *);
 void nemesis_reconnect(struct play *, int member); /* the machine of a dead member answers again */
+void nemesis_begin_fault(struct play *);
+void nemesis_note_fault(struct play *, int member, msec_t until);
 void nemesis_note_noise(struct play *, msec_t until); /* a fault that does not only concern a replication link */
 /* These members, a bit for each, are killed or lose power at the same moment. They stay down until the second call. */
 void nemesis_lose_together(struct play *, uint32_t members);
 void nemesis_bring_back(struct play *, uint32_t members);
-/* Single faults, for strong_faults.c. */
+/* Single faults, for strong_faults.c and trials.c. */
 void nemesis_cut(struct play *, int a, int b, msec_t ms);
 void nemesis_delay(struct play *, int from, int to, msec_t delay, msec_t ms); /* on the client port */
 void nemesis_freeze(struct play *, int member, msec_t ms);
 void nemesis_restart(struct play *, int member, enum node_death); /* it returns soon, with its files */
+void nemesis_stop(struct play *, int member, enum node_death, msec_t down_ms, msec_t load_ms); /* It keeps its files. */
 
 /* promises.c */
 void promises_observe(void *play, struct node *, enum node_news);
 void promises_advance(struct play *, int shard);             /* before a fault */
 void promises_after_crash(struct play *, int member);        /* when its files are final */
 void promises_give_up(struct play *, int shard, write_id kept); /* an operator has decided to keep only this data */
+/* The time between the first acknowledged write that `data` lacks and the shard's last write. */
+msec_t promises_missed_ms(const struct play *, int shard, write_id data);
 void promises_check_service(const struct play *);

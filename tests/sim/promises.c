@@ -5,6 +5,14 @@
 #include "common/lineage.h"
 #include "tests/sim/excuses.h"
 #include "tests/sim/play.h"
+#include "tests/sim/rules.h"
+
+enum { PRECISION_MS = 1500 }; /* of the start of a tail */
+
+struct ack {
+    write_id write;
+    msec_t at;
+};
 
 static int member_of(const struct play *p, const struct node *data)
 {
@@ -65,7 +73,7 @@ void promises_after_crash(struct play *p, int member)
     write_id files = node_holds(m->data);
     release(p, m->shard, surviving(p, m->shard), "a fault destroyed the last copy of replicated data");
     if (s->death.member == member && !ledger_contains(p->ledger, files, s->acknowledged))
-        s->death.stale = 0; /* the master returns without writes, so even a stale replica may have more */
+        s->death.stale = s->death.slow = 0; /* The master returns without writes, so any replica may have more. */
     m->restored = node_position_unknown(m->data);
     s->restored |= m->restored;
     if (files && m->restored)
@@ -120,7 +128,6 @@ static bool outweighs(const struct play *p, write_id master, write_id replica)
  * ledger does not know them, so it only requires that the replica has accepted writes. */
 static bool gives_up_a_tail(const struct play *p, int member)
 {
-    enum { PRECISION_MS = 1500 };
     const struct member *m = &p->members[member];
     const struct shard *s = &p->shards[m->shard];
     struct node_age age = node_age_beyond(m->data, m->replaced, node_holds(m->data));
@@ -133,6 +140,18 @@ static bool gives_up_a_tail(const struct play *p, int member)
             (may_outweigh || age.in_one_run <= LINEAGE_TAIL_MS + PRECISION_MS))
             return true;
     }
+    return false;
+}
+
+/* The member has given up only a tail, and min-replicas-to-write has rejected writes in its shard. */
+static bool ends_an_outage(const struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    if (node_age_beyond(m->data, m->replaced, node_holds(m->data)).in_one_run > LINEAGE_TAIL_MS + PRECISION_MS)
+        return false;
+    for (int i = 0; i < p->n; i++)
+        if (p->members[i].shard == m->shard && node_rejected_bytes(p->members[i].data))
+            return true;
     return false;
 }
 
@@ -154,7 +173,7 @@ static void check_tail(const struct play *p, int member, int master, msec_t limi
     const struct node *ours = p->members[member].data, *theirs = p->members[master].data;
     const struct shard *s = &p->shards[p->members[member].shard];
     msec_t open_ms = node_facts(theirs)->open_ms;
-    if (!uses_tails(p) || !play_is_master(p, master) || open_ms <= limit_ms ||
+    if (!uses_tails(p) || p->mixes_persistence || !play_is_master(p, master) || open_ms <= limit_ms ||
         !ledger_common(p->ledger, node_holds(theirs), node_holds(ours)))
         return;
     struct node_age age = node_age_beyond(ours, node_holds(ours), node_holds(theirs));
@@ -218,6 +237,10 @@ static void replaced(struct play *p, int member)
         return release(p, m->shard, left, "a replica gave up a replicated tail");
     if (is_outweighed(p, member))
         return release(p, m->shard, left, "a late replica gave up fewer writes than its master had accepted since");
+    if (ends_an_outage(p, member)) {
+        rules_reach(p->w, "A master wins against a tail after rejecting writes.");
+        return release(p, m->shard, left, "a replica gave up a tail because its master rejected writes");
+    }
     world_fail(p->w, kind_of_loss(p, member, master), "%s had the last copy of replicated data and copies %s: "
                "%u of %u writes are left (%u are from before the faults)", play_name(p, member), play_name(p, master),
                ledger_count(p->ledger, left), ledger_count(p->ledger, s->promised),
@@ -233,8 +256,20 @@ static void wrote(struct play *p, int member)
     s->writer = member;
     s->written_at = world_now(p->w);
     p->writes++;
+    (void)buf_append(&s->acks, bytes_of(&(struct ack){ s->acknowledged, s->written_at }, sizeof(struct ack)));
     for (int i = 0; i < p->n; i++)
         node_inherit_service(p->members[i].data, m->data);
+}
+
+msec_t promises_missed_ms(const struct play *p, int shard, write_id data)
+{
+    const struct shard *s = &p->shards[shard];
+    const struct ack *acks = (const void *)s->acks.p;
+    for (size_t i = 0; i < s->acks.n / sizeof(*acks); i++)
+        if (!ledger_contains(p->ledger, data, acks[i].write) &&
+            ledger_contains(p->ledger, s->acknowledged, acks[i].write))
+            return s->written_at - acks[i].at;
+    return 0;
 }
 
 static void promoted(struct play *p, int member)

@@ -11,6 +11,7 @@
 #include "common/num.h"
 #include "common/text.h"
 #include "tests/sim/checks.h"
+#include "tests/sim/rules.h"
 
 /* An event that waits, with the memory of its bytes. */
 struct waiting {
@@ -107,6 +108,7 @@ static struct repl_env env_of(struct node *n)
         .below_floor = n->in_cluster.below_floor,
         .handover_ms = n->in_cluster.handover_ms,
         .wall = node_wall(n),
+        .rejected_bytes = n->rejected_bytes,
     };
 }
 
@@ -662,7 +664,10 @@ static void act_on(struct node *n, const struct repl_action *a)
     case REPL_STRONG_CLOSE_HELD:
     case REPL_WITNESS_ASK: strong_driver_act(n, a); break;
     case REPL_NOTE:
-    case REPL_TRACE: world_trace(n->w, n->host, "%s", a->text.p); break;
+    case REPL_TRACE:
+        rules_note(a->text.p);
+        world_trace(n->w, n->host, "%s", a->text.p);
+        break;
     }
 }
 
@@ -1001,7 +1006,8 @@ static void written(struct node *n, const struct buf *b)
 
 bool node_is_writable(const struct node *n)
 {
-    return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading && !repl_is_held(n->repl);
+    return n->repl && !repl_is_replica(n->repl) && !is_paused(n) && !n->loading && !repl_is_held(n->repl) &&
+           n->disk.state == NODE_DISK_WORKS;
 }
 
 static void turn(struct node *n)
@@ -1018,20 +1024,46 @@ void node_propagate(struct node *n, struct bytes command, bool is_message)
     turn(n);
 }
 
+static void write_cell(struct node *n, size_t pad)
+{
+    uint64_t cell = world_between(n->w, 0, CELLS - 1), x = world_between(n->w, 1, 1000000);
+    struct buf b = BUF_INIT(BUF_UNLIMITED);
+    add(n, &n->data, cell, x);
+    put(&b, BYTES("ADD"), cell, x, pad + n->value_size);
+    written(n, &b);
+    buf_done(&b);
+}
+
 bool node_write(struct node *n, unsigned count, size_t pad)
 {
+    enum { COMMAND_BYTES = 40 }; /* without the padding */
     if (!node_is_writable(n))
         return false;
-    for (unsigned i = 0; i < count; i++) {
-        uint64_t cell = world_between(n->w, 0, CELLS - 1), x = world_between(n->w, 1, 1000000);
-        struct buf b = BUF_INIT(BUF_UNLIMITED);
-        add(n, &n->data, cell, x);
-        put(&b, BYTES("ADD"), cell, x, pad);
-        written(n, &b);
-        buf_done(&b);
+    if (!repl_writes_allowed(n->repl, node_now(n))) {
+        n->rejected_bytes += count * (COMMAND_BYTES + pad + n->value_size);
+        return false;
     }
+    for (unsigned i = 0; i < count; i++)
+        write_cell(n, pad);
     turn(n);
     return true;
+}
+
+void node_finish_script(struct node *n)
+{
+    ASSERT(!repl_is_replica(n->repl));
+    write_cell(n, 0);
+    turn(n);
+}
+
+void node_set_value_size(struct node *n, size_t size)
+{
+    n->value_size = size;
+}
+
+uint64_t node_rejected_bytes(const struct node *n)
+{
+    return n->rejected_bytes;
 }
 
 uint64_t node_key(const struct node *n, int key)
@@ -1057,7 +1089,7 @@ void node_apply(struct node *n, int key, uint64_t value)
     ASSERT(!repl_is_replica(n->repl));
     struct buf b = BUF_INIT(BUF_UNLIMITED);
     put_key(n, &n->data, (uint64_t)key, value);
-    put(&b, BYTES("PUT"), (uint64_t)key, value, 0);
+    put(&b, BYTES("PUT"), (uint64_t)key, value, n->value_size);
     written(n, &b);
     buf_done(&b);
     turn(n);

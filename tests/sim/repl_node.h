@@ -51,6 +51,9 @@ void node_wait(struct node *, int replicas, msec_t ms, enum node_wait_for); /* f
 void node_rewrite_config(struct node *);                                    /* saves whom it follows */
 void node_child(struct node *, bool runs);                                  /* a BGSAVE of its own */
 void node_configure(struct node *, const struct repl_config *);             /* names, ports and `strong` stay */
+void node_set_value_size(struct node *, size_t);                            /* added to the size of each write */
+void node_finish_script(struct node *);        /* A master acknowledges the writes of a script, even during a pause. */
+uint64_t node_rejected_bytes(const struct node *); /* by min-replicas-to-write, in all of its processes */
 void node_calm(struct node *);                                              /* sets fail_percent to 0 */
 
 /* ---- files ---- */
@@ -65,6 +68,12 @@ void node_wipe(struct node *);                   /* deletes the data files */
 bool node_persist(struct node *);                /* saves or syncs all of its data; false if it cannot now */
 bool node_would_keep(const struct node *, write_id); /* through a power failure; true if it has no persistence */
 enum node_persistence node_persistence(const struct node *);
+void node_set_persistence(struct node *, enum node_persistence); /* before its first boot */
+/* With either fault, the data files stay as they are, and a master rejects writes. A replica reports an error only if
+ * its disk is failing. On a full one, it merely finds that there is no space. */
+enum node_disk_state { NODE_DISK_WORKS, NODE_DISK_FULL, NODE_DISK_FAILING };
+void node_set_disk_state(struct node *, enum node_disk_state);
+enum node_disk_state node_disk_state(const struct node *);
 void node_back_up(struct node *);
 void node_restore(struct node *);                /* replaces the files with the last backup, if there is one */
 bool node_position_unknown(const struct node *); /* The files of a node that is down are a copy without a position. */

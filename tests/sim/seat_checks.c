@@ -2,6 +2,7 @@
 #include "tests/sim/seat_checks.h"
 
 #include "cluster/machine.h"
+#include "tests/sim/excuses.h"
 
 int seat_checks_masters(struct world *w)
 {
@@ -10,7 +11,7 @@ int seat_checks_masters(struct world *w)
 
 void seat_checks_init(struct seat_checks *k, struct play *p)
 {
-    *k = (struct seat_checks){ .p = p, .disagrees = play_seats && world_chance(p->w, 15) };
+    *k = (struct seat_checks){ .p = p, .disagrees = play_seats && world_chance(p->w, 15) && !p->trial };
     for (int i = 0; i < p->crew->n; i++)
         p->crew->is_willing[i] = play_seats;
 }
@@ -45,6 +46,15 @@ void seat_checks_committed(struct seat_checks *k, const struct ownership_map *ol
     }
 }
 
+/* Whether another node has been unable to open a bus connection to this one since `since`. */
+static bool was_out_of_reach(const struct seat_checks *k, int node, msec_t since)
+{
+    for (int i = 0; i < k->p->n; i++)
+        if (world_path(k->p->w, k->p->members[i].hosts[1], k->p->members[node].hosts[1])->ignoring_until > since)
+            return true;
+    return false;
+}
+
 /* FENCED. A voter that has accepted the successor may not know the outcome, and reveals it only after a round.
  * That round may need the old master's vote, so the time counts from when it last asked for a new lease. */
 static void check_fenced(const struct seat_checks *k, int node, const struct cluster *c)
@@ -57,7 +67,10 @@ static void check_fenced(const struct seat_checks *k, int node, const struct clu
         limit += 8 * k->p->crew->slow_disk_ms[i];
     bool has_new_clock = k->p->members[node].boot_at >= at;
     msec_t own_time = c->now - max_ms(c->lease.since, has_new_clock ? 0 : k->replaced[node].own_at);
-    if (!c->ownership.live || min_ms(world_now(k->p->w) - at, own_time) > limit)
+    if (c->ownership.live && min_ms(world_now(k->p->w) - at, own_time) <= limit)
+        return;
+    if (!is_known_failure(k->p->w, c->ownership.live && was_out_of_reach(k, node, at),
+                          "a replaced master kept its lease because a voter could not connect to it"))
         world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
                    (long long)(world_now(k->p->w) - at));
 }

@@ -9,6 +9,7 @@
 #include "common/text.h"
 #include "sentinel/inner.h"
 #include "tests/sim/clock.h"
+#include "tests/sim/rules.h"
 #include "tests/sim/witness_disk.h"
 
 enum { SOCKETS_MAX = 64, LINES_MAX = 64 };
@@ -180,8 +181,10 @@ static void perform(struct sentinel_node *s, const struct sentinel_action *a)
         world_close(s->w, k->end);
         socket_forget(k);
     } else if (a->kind == SENTINEL_LOG) {
+        rules_note(a->text.p);
         world_trace(s->w, s->host, "%s", a->text.p);
     } else if (a->kind == SENTINEL_EVENT) {
+        rules_note(a->name);
         world_trace(s->w, s->host, "%s %s", a->name, a->text.p);
         if (strcmp(a->name, "+vote-for-leader") == 0)
             check_vote(s);

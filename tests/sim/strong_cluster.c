@@ -145,6 +145,7 @@ static const struct topology topology = {
     .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
+    .has_trials = true,
     .begin_turn = crew_play_begin_turn,
     .routes = crew_play_routes,
     .promote = promote,

@@ -127,12 +127,12 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
     if (ledger_contains(p->ledger, node_holds(p->members[node].data), node_facts(old)->acknowledged))
         return;
     const struct cluster *winner = bus_node_machine(c->crew.nodes[node]);
-    bool has_restarted = p->members[master].boot_at >= c->asked_at[node] ||
-                         p->members[node].boot_at >= c->asked_at[node] ||
+    msec_t asked_at = max_ms(c->asked_at[node], cluster_checks_handover_at(c->crew.checks, node));
+    bool has_restarted = p->members[master].boot_at >= asked_at || p->members[node].boot_at >= asked_at ||
                          (winner->ownership.live && !ownership_in_term(winner));
     /* The winner may hear of its election only after it has been replaced again. */
     bool is_overtaken = !play_is_master(p, master) ||
-                        (c->promoted_at[master] > c->asked_at[node] &&
+                        (c->promoted_at[master] > asked_at &&
                          bus_node_epoch(c->crew.nodes[master]) > bus_node_epoch(c->crew.nodes[node]));
     if (!excused(p->w, has_restarted || is_overtaken, "CLUSTER FAILOVER lost writes after a crash or another failover"))
         world_fail(p->w, "failover-loses-writes", "CLUSTER FAILOVER promotes node %d without writes that node %d has "
@@ -141,11 +141,15 @@ static void check_plain_failover(const struct cluster_play *c, int node, int mas
 
 static void check_stale_replica(const struct play *p, int node, int master)
 {
-    const struct shard *s = &p->shards[p->members[node].shard];
-    if (s->death.member != master || !(s->death.stale >> node & 1) ||
-        !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
-        return;
+    enum { LAG_MS = 2500 };
+    int shard = p->members[node].shard;
+    const struct shard *s = &p->shards[shard];
     const struct node *winner = p->members[node].data;
+    if (s->death.member != master || !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
+        return;
+    bool lags = s->death.slow >> node & 1 && promises_missed_ms(p, shard, node_holds(winner)) > LAG_MS;
+    if (!lags && !(s->death.stale >> node & 1))
+        return;
     bool has_more = node_facts(winner)->refused &&
                     ledger_count(p->ledger, node_holds(winner)) > ledger_count(p->ledger, s->acknowledged);
     msec_t soon = s->death.at + p->timeout / 2;
@@ -307,6 +311,7 @@ static const struct topology topology = {
     .resync = resync,
     .can_recover = can_recover,
     .disagreement = disagreement,
+    .has_trials = true,
 };
 
 static void build(struct cluster_play *c)
@@ -316,6 +321,10 @@ static void build(struct cluster_play *c)
     crew->w = p->w;
     crew->masters = world_chance(p->w, 80) ? 3 : 2 * (int)world_between(p->w, 1, 2);
     crew->n = 2 * crew->masters + (int)world_between(p->w, 0, 1); /* shard 0 has one replica or two */
+    if (play_stress && crew->masters == 2) { /* Two masters cannot replace each other. */
+        crew->masters++;
+        crew->n += 2;
+    }
     if (play_seats) {
         crew->masters = seat_checks_masters(p->w);
         crew->n = (2 * crew->masters) + (crew->masters == 1) + world_chance(p->w, 30);
@@ -327,7 +336,7 @@ static void build(struct cluster_play *c)
     crew->repl_ping_period = p->config.repl.ping_period_ms;
     crew->checks = cluster_checks_new(crew, (struct promotion_observer){ promoted, c });
     crew_play_build(p, crew);
-    c->moves = world_chance(p->w, 15) && crew->masters > 1;
+    c->moves = world_chance(p->w, 15) && crew->masters > 1 && !play_stress;
     c->travel.crew = crew;
     for (int k = 0; k < crew->masters; k++)
         c->travel.keys[k].promised = true;

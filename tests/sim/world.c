@@ -11,7 +11,7 @@
 #include "common/heap.h"
 #include "common/list.h"
 
-enum { STEPS_AT_ONCE_MAX = 20000, RETRANSMIT_MS = 200 };
+enum { STEPS_AT_ONCE_MAX = 20000, RETRANSMIT_MS = 200, SYN_RETRANSMIT_MS = 1000 };
 
 enum piece_kind { PIECE_SYN, PIECE_UP, PIECE_BYTES, PIECE_END };
 
@@ -35,6 +35,7 @@ struct direction {
     struct due due; /* first */
     struct connection *connection;
     struct list queue;
+    const struct path *path;
     size_t queued;
     msec_t free_at, last_at; /* the path is busy until then; the last piece arrives then */
 };
@@ -52,6 +53,7 @@ struct timer {
     struct list_node in_list;
     int host;
     uint64_t tag;
+    uint64_t sent_end; /* If this is set, the timer only reports what was sent while the host stood still. */
 };
 
 struct host {
@@ -221,7 +223,7 @@ static void drain(struct world *w, struct direction *d)
 static void put(struct world *w, struct connection *c, int side, enum piece_kind kind, struct bytes b)
 {
     struct direction *d = &c->to[side];
-    const struct path *p = &w->paths[c->host[!side]][c->host[side]];
+    const struct path *p = d->path;
     struct piece *piece = mem_alloc(sizeof(*piece) + b.n);
     msec_t begin = w->now > d->free_at ? w->now : d->free_at;
     d->free_at = begin + (p->bytes_per_s ? (msec_t)(b.n * 1000 / p->bytes_per_s) : 0);
@@ -239,6 +241,11 @@ static void put(struct world *w, struct connection *c, int side, enum piece_kind
 
 uint64_t world_connect(struct world *w, int from, int to)
 {
+    return world_connect_via(w, from, from, to);
+}
+
+uint64_t world_connect_via(struct world *w, int from, int via, int to)
+{
     struct connection *c = mem_zalloc(sizeof(*c));
     c->number = ++w->connection_number;
     if (c->number >= w->by_number_cap) {
@@ -249,6 +256,8 @@ uint64_t world_connect(struct world *w, int from, int to)
     c->host[0] = from;
     c->host[1] = to;
     c->open[0] = true;
+    c->to[0].path = &w->paths[to][via];
+    c->to[1].path = &w->paths[via][to];
     for (int i = 0; i < 2; i++) {
         list_init(&c->to[i].queue);
         c->to[i].due.kind = DUE_PIECE;
@@ -378,15 +387,20 @@ void world_stall(struct world *w, int host, msec_t ms)
     w->hosts[host].stalled_until = w->now + ms;
 }
 
-void world_timer(struct world *w, int host, msec_t at, uint64_t tag)
+static struct timer *timer_add(struct world *w, int host, msec_t at)
 {
     ASSERT(w->hosts[host].up);
     struct timer *t = mem_zalloc(sizeof(*t));
     t->due.kind = DUE_TIMER;
     t->host = host;
-    t->tag = tag;
     list_push_back(&w->timers, &t->in_list);
     heap_set(&w->due, &t->due.in_heap, at > w->now ? at : w->now);
+    return t;
+}
+
+void world_timer(struct world *w, int host, msec_t at, uint64_t tag)
+{
+    timer_add(w, host, at)->tag = tag;
 }
 
 void world_free(struct world *w)
@@ -436,7 +450,7 @@ static void arrive(struct world *w, struct connection *c, int side, const struct
     struct host *h = &w->hosts[c->host[side]];
     uint64_t end = end_of(c, side);
     if (p->kind == PIECE_SYN) {
-        if (!h->up || w->now < w->paths[c->host[!side]][c->host[side]].rejecting_until) {
+        if (!h->up || w->now < c->to[side].path->rejecting_until) {
             put(w, c, !side, PIECE_END, BYTES(""));
             return;
         }
@@ -464,8 +478,22 @@ static void tell_sent(struct world *w, uint64_t end)
     if (!c || !c->open[end & 1])
         return;
     struct host *h = &w->hosts[c->host[end & 1]];
-    if (h->up && h->stalled_until <= w->now)
+    if (!h->up || !h->ops->sent)
+        return;
+    if (h->stalled_until <= w->now)
         h->ops->sent(h->self, end, world_queued(w, end));
+    else if (!world_queued(w, end)) /* No later piece would tell the sender that its window is open again. */
+        timer_add(w, c->host[end & 1], h->stalled_until)->sent_end = end;
+}
+
+/* The connecting end repeats its SYN until it is closed. */
+static void ignore_syn(struct world *w, struct direction *d)
+{
+    struct connection *c = d->connection;
+    if (c->open[0])
+        return heap_set(&w->due, &d->due.in_heap, w->now + SYN_RETRANSMIT_MS);
+    drain(w, d);
+    reap(w, c);
 }
 
 static void piece_due(struct world *w, struct direction *d)
@@ -473,13 +501,15 @@ static void piece_due(struct world *w, struct direction *d)
     struct connection *c = d->connection;
     int side = d == &c->to[1];
     const struct host *to = &w->hosts[c->host[side]];
-    const struct path *path = &w->paths[c->host[!side]][c->host[side]];
+    const struct path *path = d->path;
     if (w->now < path->dropping_until) {
         msec_t left = path->dropping_until - w->now; /* looked at again, because the fault may be ended early */
         msec_t wait = (left < 2000 ? left : 2000) + (msec_t)world_between(w, 0, RETRANSMIT_MS);
         heap_set(&w->due, &d->due.in_heap, w->now + wait);
         return;
     }
+    if (w->now < path->ignoring_until && LIST_ITEM(list_first(&d->queue), struct piece, in_queue)->kind == PIECE_SYN)
+        return ignore_syn(w, d);
     if (path->cut || to->stalled_until > w->now) {
         msec_t again = w->now + 20;
         heap_set(&w->due, &d->due.in_heap, to->stalled_until > again ? to->stalled_until : again);
@@ -505,11 +535,14 @@ static void timer_due(struct world *w, struct timer *t)
         heap_set(&w->due, &t->due.in_heap, h->stalled_until);
         return;
     }
-    uint64_t tag = t->tag;
+    uint64_t tag = t->tag, sent_end = t->sent_end;
     heap_remove(&w->due, &t->due.in_heap);
     list_remove(&t->in_list);
     mem_free(t);
-    h->ops->timer(h->self, tag);
+    if (sent_end)
+        tell_sent(w, sent_end);
+    else
+        h->ops->timer(h->self, tag);
 }
 
 void world_set_ambush(struct world *w, struct ambush *ambush)

@@ -25,18 +25,19 @@ struct host_ops {
     void (*accepted)(void *self, uint64_t end, int from);       /* somebody connected to us */
     void (*up)(void *self, uint64_t end);                       /* world_connect worked */
     void (*bytes)(void *self, uint64_t end, struct bytes);
-    void (*sent)(void *self, uint64_t end, size_t queued);      /* fewer bytes than before are on their way */
+    void (*sent)(void *self, uint64_t end, size_t queued);      /* fewer bytes are on their way; may be NULL */
     void (*down)(void *self, uint64_t end);                     /* gone; last call for this end */
     void (*timer)(void *self, uint64_t tag);
 };
 
 struct path {
     msec_t delay_min, delay_max; /* of a piece, one way */
-    uint64_t bytes_per_s;        /* 0 = as fast as you like */
+    uint64_t bytes_per_s;        /* of each connection, whose pieces queue behind each other; 0 means no limit */
     bool cut;                    /* nothing gets through, nobody is told */
     /* Faults that end by themselves, at these times: */
     msec_t dropping_until;       /* as `cut`; what was held up arrives after a retransmission delay */
     msec_t rejecting_until;      /* new connections are refused */
+    msec_t ignoring_until;       /* new connections get no answer, but the established ones work */
     msec_t lagging_until;        /* each piece takes lag_ms longer */
     msec_t lag_ms;
 };
@@ -61,6 +62,7 @@ void world_stall(struct world *, int host, msec_t ms);    /* SIGSTOP: nothing ha
 struct path *world_path(struct world *, int from, int to); /* to be changed at will */
 bool world_reaches(const struct world *, int from, int to);
 uint64_t world_connect(struct world *, int from, int to);  /* `up` or `down` follow */
+uint64_t world_connect_via(struct world *, int from, int via, int to); /* It uses the paths of the host `via`. */
 void world_send(struct world *, uint64_t end, struct bytes);
 void world_close(struct world *, uint64_t end);            /* now: what is under way may be lost; no `down` for us */
 void world_close_sent(struct world *, uint64_t end);       /* behind what was sent */
