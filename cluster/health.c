@@ -45,6 +45,8 @@ static const struct symptom {
       "raise its maxmemory, delete keys, or set an eviction policy" },
     { SYMPTOM_NOREPLICAS, "noreplicas", "rejects writes, because too few replicas are up to date (NOREPLICAS)",
       "start its replicas, or lower its min-replicas-to-write" },
+    { SYMPTOM_CLIENTS_FULL, "clients-full", "rejects new clients, because it has reached maxclients",
+      "raise the limit with 'ouro-slots config NODE set maxclients N', or find leaked connections with CLIENT LIST" },
     { SYMPTOM_LAGGING, "lagging", "is more than 10 seconds behind its master", "run REPLICATION LAG on its master" },
     { SYMPTOM_INELIGIBLE, "ineligible", "will not replace its master",
       "restart the master; cluster_failover_refusal in CLUSTER INFO on the replica gives the reason" },

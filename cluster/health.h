@@ -32,6 +32,7 @@ enum health_symptom {
     SYMPTOM_SUSPECTED = 1 << 17, /* It answers the observer, but other nodes flag it as failed. */
     SYMPTOM_NO_LOGIN = 1 << 18,  /* It rejects the observer, and may well be serving its clients. */
     SYMPTOM_BUSY = 1 << 19,      /* It answers BUSY. */
+    SYMPTOM_CLIENTS_FULL = 1 << 20, /* It has reached maxclients, and may well be serving the clients that it has. */
 };
 enum { HEALTH_LAG_MS = 10000, HEALTH_ADDRESS = 280 };
 

@@ -156,7 +156,7 @@ static bool read_field(struct bytes word, char ret_field[static PROOF_FIELD_MAX]
 
 void proof_dialer_begin(struct buf *out)
 {
-    (void)buf_append_str(out, "AUTH CLUSTER-SECRET CHALLENGE 1\r\n");
+    (void)buf_append_str(out, PROOF_FIRST_REQUEST);
 }
 
 static enum proof_status refuse(struct proof_dialer *d, enum proof_status status, struct bytes why)

@@ -13,6 +13,7 @@
 
 enum { PROOF_NONCE_BYTES = 32, PROOF_FIELD_MAX = 64, PROOF_WORDS_MAX = 10, PROOF_LINE_MAX = 1024 };
 #define PROOF_UNKNOWN "-" /* a field without a value */
+#define PROOF_FIRST_REQUEST "AUTH CLUSTER-SECRET CHALLENGE 1\r\n"
 
 enum proof_kind {
     PROOF_BUS,

@@ -125,7 +125,6 @@ int listener_mark(struct listener *, uint32_t mark); /* SO_MARK, of its connecti
 void listener_close(struct listener *); /* a unix socket's path is unlinked */
 /* A suspended TCP listener refuses connections, but keeps its port from other processes. Returns 0 or -errno. */
 int listener_suspend(struct listener *, bool suspend);
-bool listener_is_unix(const struct listener *);
 /* A number for the owner, initially 0. It stays valid for a TLS handshake that ends after the listener was closed. */
 void listener_set_tag(struct listener *, int tag);
 int listener_tag(const struct listener *);
@@ -272,6 +271,7 @@ void conn_recv_bulk(struct conn *, char *dst, size_t n);
 
 void conn_close(struct conn *);             /* now: queued output is dropped */
 void conn_abort(struct conn *);             /* also drops the output that the kernel has yet to deliver */
+void conn_close_refused(struct conn *);      /* like conn_close_after_output, but without waiting for the peer's end */
 void conn_close_after_output(struct conn *); /* reads no more; closes when all output is sent (or after 10 s) */
 bool conn_is_closing(const struct conn *);
 

@@ -165,8 +165,8 @@ static void *on_opened(void *ctx, struct conn *conn, struct listener *l)
     if (kind == PORT_HTTP)
         return http_accept(n->http, conn);
     if ((kind == PORT_GATEWAY || kind == PORT_GATEWAY_TLS) && n->gateway)
-        return gateway_accept(n->gateway, conn, l);
-    return clients_opened(n->clients, conn, l, &client_kind_normal);
+        return gateway_accept(n->gateway, conn);
+    return clients_opened(n->clients, conn, &client_kind_normal);
 }
 
 static void on_input(void *owner, struct bytes in)

@@ -8,9 +8,11 @@
 #include "common/assert.h"
 #include "common/hash.h"
 #include "common/log.h"
+#include "common/reserve_request.h"
 #include "common/table/table.h"
 #include "server/clients/acl.h"
 #include "server/clients/acl_log.h"
+#include "server/clients/reserve.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
@@ -26,6 +28,7 @@ struct clients {
     msec_t peak_period;
     struct clients_stats stats;
     struct libraries libraries;
+    struct reserve *reserve;
     bool warned_of_nopass;
     struct writer_buf stray; /* catches replies to replicas, which must not be sent */
 };
@@ -48,6 +51,7 @@ struct clients *clients_new(struct node *node, const struct clients_hooks *hooks
     all->node = node;
     all->hooks = *hooks;
     all->next_id = 1;
+    all->reserve = reserve_new(all);
     all->peak_period = CLIENTS_PEAK_PERIOD;
     list_init(&all->all);
     list_init(&all->later);
@@ -63,6 +67,7 @@ void clients_free(struct clients *all)
     while (!list_empty(&all->all))
         client_closed(LIST_ITEM(list_first(&all->all), struct client, all), 0);
     table_done(&all->by_id);
+    reserve_free(all->reserve);
     writer_buf_done(&all->stray);
     mem_free(all);
 }
@@ -75,6 +80,11 @@ const struct call *clients_running(struct clients *all)
 struct node *clients_node(struct clients *all)
 {
     return all->node;
+}
+
+struct reserve *clients_reserve(struct clients *all)
+{
+    return all->reserve;
 }
 
 struct list *clients_later(struct clients *all)
@@ -173,17 +183,17 @@ static const char protected_text[] =
     "<password>' on the server's host, or put requirepass in its configuration file. If a firewall already keeps "
     "untrusted hosts away from this port, you can set protected-mode to no instead.";
 
-/* Returns the error that rejects a new connection, or NULL. */
-static const char *refusal(struct clients *all, struct conn *conn)
+const char *clients_full_text(const struct clients *all)
 {
-    const struct options *o = node_options(all->node);
-    uint64_t n = clients_connections(all);
-    if (n >= (uint64_t)o->net.maxclients || !all->hooks.has_room(all->hooks.ctx, n))
-        return node_cluster(all->node) ? "ERR max number of clients + cluster connections reached"
-                       : "ERR max number of clients reached";
-    if (o->net.protected_mode && acl_default_is_open(node_acl(all->node)) && !conn_is_loopback(conn))
-        return protected_text;
-    return NULL;
+    return node_cluster(all->node) ? RESERVE_REFUSAL " + cluster connections reached" : RESERVE_REFUSAL " reached";
+}
+
+void clients_reject(struct clients *all, struct conn *conn, const char *error)
+{
+    all->stats.rejected++;
+    char line[2048];
+    int n = snprintf(line, sizeof(line), "-%s\r\n", error);
+    writer_append(conn_writer(conn, 2), bytes_of(line, (size_t)n));
 }
 
 /* Removing the password must not lock out the other nodes, so protected mode then waits for the first request. */
@@ -235,20 +245,30 @@ static void log_in_by_certificate(struct client *c)
     buf_done(&first);
 }
 
-void *clients_opened(struct clients *all, struct conn *conn, struct listener *listener, const struct client_kind *kind)
+void *clients_opened(struct clients *all, struct conn *conn, const struct client_kind *kind)
 {
-    const char *why = refusal(all, conn);
-    bool must_prove = why == protected_text && may_be_node(all, kind);
-    if (why && !must_prove) {
-        all->stats.rejected++;
-        char line[2048];
-        int n = snprintf(line, sizeof(line), "-%s\r\n", why);
-        writer_append(conn_writer(conn, 2), bytes_of(line, (size_t)n));
+    uint64_t n = clients_connections(all);
+    if (n < (uint64_t)node_options(all->node)->net.maxclients && all->hooks.has_room(all->hooks.ctx, n)) {
+        reserve_clear(all->reserve);
+        return clients_admit(all, conn, kind);
+    }
+    void *owner = kind == &client_kind_normal ? reserve_wait(all->reserve, conn) : NULL;
+    if (!owner)
+        clients_reject(all, conn, clients_full_text(all));
+    return owner;
+}
+
+struct client *clients_admit(struct clients *all, struct conn *conn, const struct client_kind *kind)
+{
+    bool must_prove = node_options(all->node)->net.protected_mode && acl_default_is_open(node_acl(all->node)) &&
+                      !conn_is_loopback(conn);
+    if (must_prove && !may_be_node(all, kind)) {
+        clients_reject(all, conn, protected_text);
         return NULL;
     }
     struct client *c = enroll(all, conn, kind);
     conn_set_client(conn, true);
-    if (listener_is_unix(listener))
+    if (conn_is_unix(conn))
         c->flags |= CLIENT_UNIX;
     else
         conn_keepalive(conn, node_options(all->node)->net.tcp_keepalive);
@@ -453,6 +473,7 @@ void clients_cron(struct clients *all, msec_t now, int hz)
 {
     int timeout_s = node_options(all->node)->net.timeout;
     all->stats.memory_kept = 0;
+    reserve_cron(all->reserve, now);
     for (size_t n = clients_cron_share(all->count + all->sessions, hz); n > 0; n--) {
         if (!all->cron_next)
             all->cron_next = list_first(&all->all);

@@ -37,8 +37,14 @@ void clients_disconnect_stray(struct clients *, struct client *, const char *com
 
 /* io_handler's opened and closed. */
 void client_deny_unproven(struct client *); /* with CLIENT_MUST_PROVE: sends the error of protected mode, and closes */
-void *clients_opened(struct clients *, struct conn *, struct listener *, const struct client_kind *);
+/* Returns the connection's owner, or NULL after an error. Only for the normal kind can the owner be no client. */
+void *clients_opened(struct clients *, struct conn *, const struct client_kind *);
 void client_closed(struct client *, int err);
+/* For reserve.c. clients_admit ignores maxclients, and returns NULL after the error of protected mode. */
+struct reserve *clients_reserve(struct clients *);
+struct client *clients_admit(struct clients *, struct conn *, const struct client_kind *);
+void clients_reject(struct clients *, struct conn *, const char *error); /* The caller closes the connection. */
+const char *clients_full_text(const struct clients *);
 /* The client of a master's stream: obeyed, not answered, on a connection that we opened and whose bytes come by
  * client_input_stream. */
 struct client *clients_add_master(struct clients *, struct conn *, struct db *, const struct client_kind *);

@@ -155,9 +155,9 @@ static void on_input(void *client, struct bytes in)
         dispatch_offer(node_dispatch(c->node), c, bundles_early);
 }
 
-void *gateway_accept(struct gateway *g, struct conn *conn, struct listener *listener)
+void *gateway_accept(struct gateway *g, struct conn *conn)
 {
-    struct client *c = clients_opened(node_clients(g->node), conn, listener, &front_kind);
+    struct client *c = clients_opened(node_clients(g->node), conn, &front_kind);
     if (!c)
         return NULL;
     client_set_id(c, gateway_new_client_id(g->node));

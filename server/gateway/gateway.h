@@ -14,8 +14,8 @@ struct gateway *gateway_new(struct node *);
 void gateway_free(struct gateway *);     /* after clients_free */
 void gateway_shutdown(struct gateway *); /* No further request will run. Tells the other gateways. */
 
-void *gateway_accept(struct gateway *, struct conn *, struct listener *); /* io_handler.opened */
-void gateway_accept_link(struct call *);                                  /* CLUSTER GATEWAY */
+void *gateway_accept(struct gateway *, struct conn *); /* io_handler.opened */
+void gateway_accept_link(struct call *);               /* CLUSTER GATEWAY */
 bool gateway_keeps(const struct client *); /* Its connection has failed, but its requests must still be forwarded. */
 void gateway_client_leaves(struct client *, bool closed); /* any client closes or runs RESET */
 

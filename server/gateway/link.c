@@ -12,6 +12,7 @@
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "common/xxh3.h"
+#include "common/reserve_request.h"
 #include "server/clients/acl.h"
 #include "server/drivers/peer/peer_link.h"
 #include "server/drivers/peer/secret_link.h"
@@ -337,6 +338,8 @@ static bool send_login(struct gateway_link *l)
 
 static void greet(struct gateway_link *l)
 {
+    if (strstr(l->error, RESERVE_REFUSED)) /* Without a password, the link has not asked yet. */
+        writer_append(conn_writer(l->conn, 2), BYTES(RESERVE_REQUEST));
     l->greetings = 1 + (!secret_link_is_proven(l->proof) && send_login(l));
     offer_version(l, FRAME_VERSION);
 }
@@ -347,7 +350,7 @@ static void read_proof(struct gateway_link *l, struct bytes in)
     if (verdict == SECRET_ADMITTED)
         greet(l);
     else if (verdict == SECRET_REJECTED)
-        link_fail(l, SECRET_ERROR);
+        link_fail(l, peer_link_error(secret_link_errno(l->proof)).p);
 }
 
 static void read_greetings(struct gateway_link *l, struct bytes in)
@@ -358,6 +361,10 @@ static void read_greetings(struct gateway_link *l, struct bytes in)
         enum resp_read_status status = resp_read(buf_bytes(&l->partial), 0, &t);
         if (status == RESP_READ_MORE)
             return;
+        if (status == RESP_READ_TOKEN && t.kind == '-' && reserve_is_refusal(t.text)) {
+            link_fail(l, RESERVE_REFUSED);
+            return;
+        }
         if (status == RESP_READ_TOKEN && t.kind == '-' && l->greetings == 1 && l->version > 1) {
             buf_clear(&l->partial);
             offer_version(l, l->version - 1);

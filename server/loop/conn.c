@@ -215,6 +215,12 @@ void conn_close_after_output(struct conn *c)
         finish(c);
 }
 
+void conn_close_refused(struct conn *c)
+{
+    c->flags |= CONN_CLOSE_DELAY;
+    conn_close_after_output(c);
+}
+
 bool conn_is_closing(const struct conn *c)
 {
     return c->flags & (CONN_CLOSING | CONN_FINISHING);

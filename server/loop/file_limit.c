@@ -28,10 +28,24 @@ static bool request(rlim_t total, rlim_t hard)
     return setrlimit(RLIMIT_NOFILE, &(struct rlimit){ total < hard ? total : hard, hard }) == 0;
 }
 
+static rlim_t total_files(int maxclients, bool cluster, bool http)
+{
+    return (rlim_t)maxclients + RESERVED + (cluster ? FOR_NODES : 0) + (http ? PROCESS_HTTP_CONNS_MAX : 0);
+}
+
+bool process_spare_files(int maxclients, bool cluster, bool http, int spare)
+{
+    const rlim_t total = total_files(maxclients, cluster, http) + (rlim_t)spare;
+    struct rlimit limit = current_limit();
+    if (limit.rlim_cur < total && limit.rlim_cur < limit.rlim_max && request(total, limit.rlim_max))
+        limit = current_limit();
+    return limit.rlim_cur >= (rlim_t)maxclients + RESERVED + (rlim_t)spare;
+}
+
 int process_raise_file_limit(int maxclients, bool cluster, bool http)
 {
     const rlim_t needed = (rlim_t)maxclients + RESERVED;
-    const rlim_t total = needed + (cluster ? FOR_NODES : 0) + (http ? PROCESS_HTTP_CONNS_MAX : 0);
+    const rlim_t total = total_files(maxclients, cluster, http);
     const struct rlimit before = current_limit();
     bool raised_hard = before.rlim_max < needed && request(total, needed); /* This needs privileges. */
     if (!raised_hard && before.rlim_cur < total)

@@ -251,11 +251,6 @@ int listener_suspend(struct listener *l, bool suspend)
     return 0;
 }
 
-bool listener_is_unix(const struct listener *l)
-{
-    return l->is_unix;
-}
-
 void listener_set_tag(struct listener *l, int tag)
 {
     l->tag = tag;

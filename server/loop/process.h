@@ -21,6 +21,8 @@ bool process_notify_upstart(void);                 /* raises SIGSTOP as upstart 
  * limit permits it, it also makes room for the links of the cluster bus and for the connections of the HTTP port. */
 int process_raise_file_limit(int maxclients, bool cluster, bool http);
 enum { PROCESS_HTTP_CONNS_MAX = 2048 };
+/* Raises that limit for `spare` more connections, as far as the hard limit allows. Returns true if they fit. */
+bool process_spare_files(int maxclients, bool cluster, bool http, int spare);
 int process_clients_within(uint64_t file_limit, int maxclients); /* how many of them that limit allows */
 struct buf;
 /* Appends the absolute path of a directory, without symbolic links. Returns 0 or -errno. */

@@ -45,7 +45,10 @@ def test_the_errors_of_a_server(make, cause, program):
                 ("NO_CONFIG_FILE", "CONFIG", "REWRITE"), ("NO_ACL_FILE", "ACL", "SAVE"), ("NOT_A_CLUSTER", "CLUSTER", "NODES"),
                 ("OTHER", "GET"), ("OTHER", "CONFIG", "SET", "already not found NOPERM", "1")]:
             assert cause(reply := c.cmd(*command)) == expected, reply
-        assert c.cmd("AUTH", "few", "x") == b"OK"
+        assert c.cmd("CONFIG", "SET", "maxclients", 1) == b"OK"
+        with node.raw() as refused:
+            assert cause(refused.cmd("PING")) == "TOO_MANY_CLIENTS"
+        assert c.cmd("CONFIG", "SET", "maxclients", 100) == c.cmd("AUTH", "few", "x") == b"OK"
         assert cause(c.cmd("SET", "a", 1)) == "COMMAND_FORBIDDEN" != cause(c.cmd("GET", "to run"))
 
 

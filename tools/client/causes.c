@@ -15,6 +15,7 @@ static const struct {
     { "ERR syntax error*", CAUSE_SYNTAX },
     { "NOPERM *has no permissions to access *", CAUSE_OTHER },
     { "NOPERM *has no permissions to run the *", CAUSE_COMMAND_FORBIDDEN },
+    { "ERR max number of clients*", CAUSE_TOO_MANY_CLIENTS },
     { "ERR DISCARD without MULTI", CAUSE_NO_TRANSACTION },
     { "ERR no such key", CAUSE_NO_KEY },
     { "NOGROUP *", CAUSE_NO_KEY },

@@ -9,6 +9,7 @@ enum cause {
     CAUSE_UNKNOWN_SUBCOMMAND,
     CAUSE_SYNTAX,
     CAUSE_COMMAND_FORBIDDEN, /* by an ACL rule for the command, and not for a key or a channel */
+    CAUSE_TOO_MANY_CLIENTS,
     CAUSE_NO_TRANSACTION,
     CAUSE_NO_KEY,
     CAUSE_NO_LIBRARY,

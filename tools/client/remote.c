@@ -17,8 +17,9 @@
 #include "common/memory/alloc.h"
 #include "common/proof.h"
 #include "common/num.h"
+#include "common/reserve_request.h"
 
-enum { POLL_MS = 100 };
+enum { POLL_MS = 100, RETRIED_BYTES_MAX = 65536 };
 
 static double now(void)
 {
@@ -141,7 +142,8 @@ struct remote *remote_open(struct dialer *d, const char *host, int port, double 
     c->port = port;
     c->timeout = timeout;
     c->wire.fd = -1;
-    c->out = c->in = BUF_INIT(BUF_UNLIMITED);
+    c->out = c->in = c->sent = BUF_INIT(BUF_UNLIMITED);
+    c->may_retry = !d->avoids_reserve;
     (void)snprintf(c->address, sizeof(c->address), port ? "%s:%d" : "%s", host, port);
     struct buf why = BUF_INIT(BUF_UNLIMITED);
     if (!load_tls(d, &why))
@@ -164,6 +166,7 @@ void remote_close(struct remote *c)
         freeaddrinfo(c->addresses);
     buf_done(&c->out);
     buf_done(&c->in);
+    buf_done(&c->sent);
     mem_free(c->proof);
     mem_free(c);
 }
@@ -261,6 +264,9 @@ void remote_flush(struct remote *c)
     int error = 0;
     if (c->state == REMOTE_READY && c->out.n) {
         error = wire_put(&c->wire, buf_bytes(&c->out));
+        c->may_retry &= c->sent.n + c->out.n <= RETRIED_BYTES_MAX;
+        if (c->may_retry)
+            (void)buf_append(&c->sent, buf_bytes(&c->out));
         buf_clear(&c->out);
         c->active_at = now();
     }
@@ -348,6 +354,8 @@ static void continue_proof(struct remote *c)
         put_before_queue(c, &text);
     } else if (status == PROOF_PROVEN) {
         c->state = REMOTE_READY;
+    } else if (reserve_is_refusal(bytes_of_str(c->proof->refusal))) {
+        c->fault = fault_of_error(c->address, bytes_of_str(c->proof->refusal));
     } else {
         (void)buf_printf(&text, "WRONGPASS the login with the cluster secret has failed: %s", c->proof->refusal);
         c->fault = fault_of_error(c->address, buf_bytes(&text));
@@ -362,6 +370,11 @@ static void start_login(struct remote *c)
     if (o && o->secrets) {
         start_proof(c, o->secrets);
         return;
+    }
+    if (c->is_retry) {
+        struct buf request = BUF_INIT(BUF_UNLIMITED);
+        (void)buf_append_str(&request, RESERVE_REQUEST);
+        put_before_queue(c, &request);
     }
     c->state = o && o->password ? REMOTE_LOGGING_IN : REMOTE_READY;
     if (c->state == REMOTE_READY)
@@ -387,6 +400,10 @@ static void continue_login(struct remote *c)
     (void)resp_read_own(take(c), &t);
     if (t.kind != '-') {
         c->state = REMOTE_READY;
+        return;
+    }
+    if (reserve_is_refusal(t.text)) {
+        c->fault = fault_of_error(c->address, t.text);
         return;
     }
     if (!c->login_fault.kind) {
@@ -427,6 +444,36 @@ static void receive(struct remote *c)
         fail_transfer(c, error);
 }
 
+/* A server at maxclients has run nothing, so the commands can be sent again. The first attempt does not ask for the
+ * reserve, because a proxy might not accept that request. */
+static void retry_in_reserve(struct remote *c)
+{
+    (void)buf_append(&c->sent, buf_bytes(&c->out));
+    buf_clear(&c->out);
+    (void)buf_append(&c->out, buf_bytes(&c->sent));
+    buf_clear(&c->in);
+    mem_free(c->proof);
+    c->proof = NULL;
+    c->fault = (struct fault){ 0 };
+    c->state = REMOTE_CONNECTING;
+    c->is_retry = true;
+    c->answered = false;
+    if (!c->port) {
+        dial(c, c->address);
+        return;
+    }
+    c->tried--;
+    try_next_address(c, EHOSTUNREACH);
+}
+
+static void review_first_reply(struct remote *c)
+{
+    if (reserve_is_refusal(buf_bytes(&c->in)))
+        retry_in_reserve(c);
+    c->may_retry = false;
+    buf_done(&c->sent);
+}
+
 static void advance(struct remote *c)
 {
     c->active_at = now();
@@ -434,6 +481,8 @@ static void advance(struct remote *c)
         finish_connecting(c);
     else
         receive(c);
+    if (c->may_retry && c->in.n)
+        review_first_reply(c);
     if (c->state == REMOTE_SECURING && !c->wire.shaking && !c->fault.kind)
         start_login(c);
     if (c->state == REMOTE_LOGGING_IN && has_reply(c))

@@ -14,6 +14,7 @@ struct dialer {
     const struct connection_options *options; /* NULL for neither TLS nor a login; the address in it is not used */
     struct tls_side *side;                    /* loaded when needed; free it with tls_side_free */
     bool allows_anonymous; /* A failed login is no error on a server that needs none, such as one without users yet. */
+    bool avoids_reserve;   /* A server at maxclients refuses the connection, as it would an ordinary client's. */
     uint64_t files_version; /* of the TLS files that `side` was loaded from; 0 if the caller has provided it */
 };
 
@@ -38,6 +39,8 @@ struct remote {
     struct fault login_fault;
     struct proof_dialer *proof;
     bool answered;
+    bool may_retry, is_retry; /* see retry_in_reserve */
+    struct buf sent;          /* all queued commands that were sent while may_retry was set */
     double active_at;
 };
 

@@ -5,6 +5,7 @@
 #include "server/clients/acl_log.h"
 #include "server/base/call.h"
 #include "server/clients/client.h"
+#include "server/clients/reserve.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/version.h"
@@ -15,16 +16,19 @@
 
 static const char wrong_pass[] = "WRONGPASS invalid username-password pair or user is disabled.";
 
+/* Returns false after an error reply. */
 static bool authenticate(struct call *c, struct bytes name, struct bytes pass)
 {
     if (secret_auth_supervised(c->client, name, pass))
-        return true;
+        return reserve_review_login(c->client);
     struct acl_user *u = acl_authenticate(node_acl(c->node), name, pass);
-    if (u)
-        acl_log_in(c->client, u);
-    else
+    if (!u) {
         acl_log_add(node_acl_log(c->node), c->client, ACL_NO_LOGIN, ACL_TOPLEVEL, c->argv[0], name);
-    return u != NULL;
+        reply_error(c, wrong_pass);
+        return false;
+    }
+    acl_log_in(c->client, u);
+    return reserve_review_login(c->client);
 }
 
 static void cmd_auth(struct call *c)
@@ -47,8 +51,6 @@ static void cmd_auth(struct call *c)
     struct bytes user = c->argc == 3 ? c->argv[1] : BYTES("default");
     if (authenticate(c, user, c->argv[c->argc - 1]))
         reply_ok(c);
-    else
-        reply_error(c, wrong_pass);
 }
 
 struct hello {
@@ -101,10 +103,8 @@ static void cmd_hello(struct call *c)
     struct hello h = { 0 };
     if (!parse_hello(c, &h))
         return;
-    if (h.auth && !authenticate(c, h.user, h.pass)) {
-        reply_error(c, wrong_pass);
+    if (h.auth && !authenticate(c, h.user, h.pass))
         return;
-    }
     if (!(c->client->flags & CLIENT_AUTHENTICATED)) {
         reply_error(c, "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> "
                        "AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol "

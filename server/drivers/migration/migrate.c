@@ -398,6 +398,10 @@ static void on_down(void *user, int err, size_t unsent)
         fail(m, MIGRATE_SECRET_ERROR);
         return;
     }
+    if (err == PEER_FULL_ERRNO) {
+        fail(m, MIGRATE_FULL_ERROR);
+        return;
+    }
     /* A link out of the store may have been dead for long: once more over a new one, unless keys were answered for. */
     if (reused && m->rounds <= 1 && m->round_at == 0) {
         m->rounds = 0;

@@ -44,6 +44,7 @@ bool migrations_deleting(const struct migrations *);
 uint64_t migrations_sockets(const struct migrations *); /* open connections to other servers */
 
 /* ---- what both ways share ---- */
+#define MIGRATE_FULL_ERROR "IOERR the target node has reached maxclients"
 #define MIGRATE_SECRET_ERROR "IOERR the target node has no cluster secret in common with this node"
 struct writer;
 struct buf;

@@ -5,8 +5,10 @@
 #include <stdio.h>
 
 #include "common/memory/alloc.h"
+#include "common/reserve_request.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/drivers/peer/secret_link.h"
 #include "server/persist/rdb_format.h"
 
 struct migrate_links {
@@ -145,6 +147,8 @@ int migrate_link_open(struct migrate_links *all, const struct migrate_destinatio
         mem_free(l);
         return r;
     }
+    if (!to->proof->target[0] && secret_node_at(all->node, addresses, to->port)) /* a node, but without a secret */
+        writer_append(peer_link_writer(l->peer), BYTES(RESERVE_REQUEST));
     all->all_n++;
     *ret_link = l;
     return 0;

@@ -9,6 +9,7 @@
 #include "common/clock.h"
 #include "common/num.h"
 #include "common/resp/read.h"
+#include "common/reserve_request.h"
 #include "server/request/dispatch.h"
 #include "server/clients/guard.h"
 #include "server/drivers/migration/migrate.h"
@@ -138,6 +139,10 @@ static bool prove(struct moving *m)
     }
     m->unsent = BYTES("");
     buf_done(&out);
+    if (status == PROOF_REFUSED && reserve_is_refusal(bytes_of_str(dialer.refusal))) {
+        (void)buf_append_str(&m->error, MIGRATE_FULL_ERROR);
+        return false;
+    }
     bool is_admitted = status == PROOF_PROVEN || (status == PROOF_REFUSED && !secret_is_required(m->c->node));
     if (!is_admitted && m->error.n == 0)
         (void)buf_append_str(&m->error, MIGRATE_SECRET_ERROR);

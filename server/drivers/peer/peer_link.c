@@ -6,6 +6,7 @@
 
 #include "common/memory/alloc.h"
 #include "common/buf.h"
+#include "common/reserve_request.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/drivers/peer/secret_link.h"
@@ -18,7 +19,7 @@ struct peer_link {
     const struct peer_link_events *events; /* NULL: closed, only waits for its connection to end */
     void *owner;
     struct buf rest; /* of a token that was cut */
-    int err;         /* EPROTO, SECRET_ERRNO, or 0: the connection's */
+    int err;         /* EPROTO, that of secret_link_errno, or 0: the connection's */
     struct secret_link *proof;
     struct writer_buf login, held; /* what waits while the proof is pending */
 };
@@ -54,7 +55,7 @@ static bool passes_proof(struct peer_link *l, struct bytes *in)
 {
     enum secret_verdict verdict = secret_link_input(l->proof, in);
     if (verdict == SECRET_REJECTED) {
-        l->err = SECRET_ERRNO;
+        l->err = secret_link_errno(l->proof);
         conn_close(l->conn);
     }
     if (verdict != SECRET_ADMITTED)
@@ -227,5 +228,7 @@ struct bytes peer_link_error(int err)
 {
     if (err == SECRET_ERRNO)
         return BYTES(SECRET_ERROR);
+    if (err == PEER_FULL_ERRNO)
+        return BYTES(RESERVE_REFUSED);
     return bytes_of_str(err ? strerror(err) : "it closed the connection");
 }

@@ -30,11 +30,6 @@ bool secret_is_required(const struct node *node)
     return node->secret && secret_set_is_required(&node->secret->set);
 }
 
-bool secret_client_is_proven(const struct client *c)
-{
-    return c->node->secret && c->user == c->node->secret->node_user;
-}
-
 msec_t secret_now(const struct secret *s)
 {
     return io_now_monotonic(node_io(s->node)) / 1000;

@@ -14,8 +14,6 @@ struct stat_out;
 
 bool secret_is_set(const struct node *);      /* The node has at least one secret. */
 bool secret_is_required(const struct node *); /* It has one, and not the word `none`. */
-/* The client is a link of another node that has proven the secret. It has all permissions, and no ACL user. */
-bool secret_client_is_proven(const struct client *);
 
 void secret_write_info(struct node *, struct stat_out *); /* its rows in the Cluster section */
 

@@ -15,6 +15,7 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/acl.h"
+#include "server/clients/reserve.h"
 #include "server/clients/client.h"
 #include "server/loop/supervisor.h"
 
@@ -65,6 +66,7 @@ static struct secret_link *log_in(struct client *c, const struct attempt *a)
     l->number = c->id;
     c->flags &= ~(unsigned)CLIENT_MUST_PROVE;
     acl_log_in(c, l->kind == PROOF_NODE ? s->node_user : s->operator_user);
+    (void)reserve_review_login(c); /* Both users have all permissions. */
     return l;
 }
 

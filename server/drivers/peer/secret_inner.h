@@ -36,6 +36,7 @@ struct secret_link {
     bool accepted;
     bool pending;
     bool ended;                 /* It has been rejected or revoked. */
+    bool peer_is_full;          /* It was rejected because of the peer's maxclients. */
     struct conn *conn;          /* NULL until it is connected, and for the link of a client */
     struct secret_set proven;   /* Some of these may no longer be in effect. */
     char peer[PROOF_FIELD_MAX]; /* a node ID, or PROOF_UNKNOWN */

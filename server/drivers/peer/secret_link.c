@@ -8,9 +8,11 @@
 #include "cluster/cluster.h"
 #include "common/log.h"
 #include "common/memory/alloc.h"
+#include "common/reserve_request.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/clients/client.h"
+#include "server/drivers/peer/peer_link.h"
 #include "server/request/published.h"
 
 enum {
@@ -183,6 +185,11 @@ static void postpone_renewal(struct secret_link *l)
     l->renew_at = secret_now(l->secret) + l->backoff_ms;
 }
 
+static bool logs_in_to_member(const struct secret_link *l)
+{
+    return l->kind != PROOF_BUS && strcmp(l->peer, PROOF_UNKNOWN) != 0 && peer_login_of(l->secret->node).password.n;
+}
+
 void secret_link_connected(struct secret_link *l, struct conn *conn)
 {
     if (!l)
@@ -192,6 +199,8 @@ void secret_link_connected(struct secret_link *l, struct conn *conn)
         conn_close(conn);
     else if (l->pending)
         begin_proof(l, conn, PROOF_UNKNOWN);
+    else if (logs_in_to_member(l)) /* A proof would ask for the reserve too. */
+        writer_append(conn_writer(conn, 2), BYTES(RESERVE_REQUEST));
 }
 
 static enum secret_verdict reject(struct secret_link *l, const char *why)
@@ -211,6 +220,11 @@ enum secret_verdict secret_link_input(struct secret_link *l, struct bytes *in)
     enum proof_status status = continue_proof(l, l->conn, in);
     if (status == PROOF_MORE)
         return SECRET_PENDING;
+    if (status == PROOF_REFUSED && reserve_is_refusal(bytes_of_str(l->dialer->refusal))) {
+        l->ended = l->peer_is_full = true; /* This says nothing about its secret. */
+        end_proof(l);
+        return SECRET_REJECTED;
+    }
     bool may_go_on = status == PROOF_REFUSED && !secret_is_required(l->secret->node);
     if (status != PROOF_PROVEN && !may_go_on)
         return reject(l, l->dialer->refusal[0] ? l->dialer->refusal : "its secret has just been removed here");
@@ -222,6 +236,11 @@ enum secret_verdict secret_link_input(struct secret_link *l, struct bytes *in)
     postpone_renewal(l);
     l->pending = false;
     return SECRET_ADMITTED;
+}
+
+int secret_link_errno(const struct secret_link *l)
+{
+    return l->peer_is_full ? PEER_FULL_ERRNO : SECRET_ERRNO;
 }
 
 bool secret_link_interrupted(struct secret_link *l)

@@ -19,6 +19,7 @@ struct node;
 struct secret_link;
 
 #define SECRET_ERRNO EKEYREJECTED /* for owners that report a failed proof as an errno */
+#define PEER_FULL_ERRNO EUSERS    /* The peer has reached maxclients, and did not look at the proof. */
 #define SECRET_ERROR "it has no cluster secret in common with this node"
 
 /* Returns the ID of the known node that has this client address, or NULL. It is valid until the cluster's next step. */
@@ -29,7 +30,7 @@ const char *secret_node_at(struct node *, const char *host, int port);
  * Outside of cluster mode the result is NULL, which all functions accept as a link that needs no proof. */
 struct secret_link *secret_link_dial(struct node *, enum proof_kind, const char *target, void (*revoke)(void *),
                                      void *owner);
-void secret_link_connected(struct secret_link *, struct conn *); /* begins the proof, if it is pending */
+void secret_link_connected(struct secret_link *, struct conn *); /* begins the proof, or asks for the reserve */
 /* For a connection to the bus port. */
 struct secret_link *secret_link_accept(struct node *, struct conn *, void (*revoke)(void *), void *owner);
 void secret_link_free(struct secret_link *); /* before its connection is freed */
@@ -40,9 +41,10 @@ bool secret_link_is_proven(const struct secret_link *);
 enum secret_verdict {
     SECRET_PENDING,
     SECRET_ADMITTED, /* The peer has proven a secret, or this node requires none. The rest of `in` is the link's. */
-    SECRET_REJECTED, /* It has been logged. The owner closes the connection, after its output. */
+    SECRET_REJECTED, /* A failed proof has been logged. The owner closes the connection, after its output. */
 };
 enum secret_verdict secret_link_input(struct secret_link *, struct bytes *in);
+int secret_link_errno(const struct secret_link *); /* why a dialed link was rejected, for peer_link_error */
 /* The connection has ended during the proof, which is how a bus without the secret refuses it. Returns true if the link
  * may continue without a proof on a new connection, which secret_link_connected must name. */
 bool secret_link_interrupted(struct secret_link *);

@@ -13,6 +13,7 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/log.h"
+#include "common/reserve_request.h"
 #include "replication/strong.h"
 #include "server/disk/aof.h"
 #include "server/disk/stray_keys.h"
@@ -20,6 +21,7 @@
 #include "server/clients/clients.h"
 #include "server/request/dispatch.h"
 #include "server/request/propagate.h"
+#include "server/drivers/peer/peer_link.h"
 #include "server/drivers/peer/secret_link.h"
 #include "server/drivers/replication/replication_inner.h"
 #include "server/clients/multi.h"
@@ -35,6 +37,7 @@ struct master_link {
     struct conn *conn;
     struct client *client; /* of its stream; NULL: it has not begun */
     bool closing;          /* the machine knows */
+    bool has_input;
     bool impatient;        /* see set_patience */
     const char *aborted;   /* the reason that upstream_abort was given, or NULL */
     struct secret_link *proof;
@@ -82,7 +85,7 @@ static void prove(struct master_link *l, struct bytes in)
         tell_up(l);
     if (verdict != SECRET_REJECTED)
         return;
-    l->aborted = SECRET_ERROR;
+    l->aborted = peer_link_error(secret_link_errno(l->proof)).p;
     conn_close(l->conn);
 }
 
@@ -96,6 +99,9 @@ static void on_connected(void *owner, int err)
     conn_keepalive(l->conn, node_options(n)->net.tcp_keepalive);
     set_patience(l, false);
     secret_link_connected(l->proof, l->conn);
+    /* It asks only after a refusal, because a proxy might not accept the request. */
+    if (l->r->master_was_full && !secret_link_is_pending(l->proof))
+        writer_append(conn_writer(l->conn, 2), BYTES(RESERVE_REQUEST));
     if (!secret_link_is_pending(l->proof))
         tell_up(l);
 }
@@ -108,6 +114,9 @@ static void on_input(void *owner, struct bytes in)
         return;
     if (!l->client && secret_link_is_pending(l->proof))
         return prove(l, in);
+    if (!l->has_input)
+        r->master_was_full = reserve_is_refusal(in);
+    l->has_input = true;
     set_patience(l, l->client != NULL);
     r->input = in;
     repl_heard(r, &(struct repl_event){ .kind = REPL_PEER_BYTES, .peer = l->peer, .bytes = in });

@@ -11,6 +11,7 @@
 #include "common/assert.h"
 #include "common/list.h"
 #include "common/log.h"
+#include "common/reserve_request.h"
 #include "sentinel/sentinel.h"
 #include "server/loop/process.h"
 #include "server/base/events.h"
@@ -28,6 +29,7 @@ struct sentinel_driver {
     struct sentinel_event *heard; /* while actions are performed */
     size_t heard_n, heard_cap;
     bool performing;
+    msec_t asks_for_reserve_until; /* monotonic; see note_refusal */
 };
 
 struct sentinel_link { /* a connection of the machine's */
@@ -38,6 +40,7 @@ struct sentinel_link { /* a connection of the machine's */
     int port;
     struct conn *conn;
     struct buf early; /* written before there is a connection */
+    bool has_input;
     bool ended;       /* the machine hears no more of it */
 };
 
@@ -107,9 +110,20 @@ static void on_connected(void *owner, int err)
                                         .local = conn_name_host(conn_local_name(l->conn)) });
 }
 
+/* A master that is merely full must not look dead. All links ask for the reserve for a while, because the machine opens
+ * several to each server, and a server with room ignores the request. */
+static void note_refusal(struct sentinel_link *l, struct bytes in)
+{
+    enum { ASKING_MS = 60000 };
+    if (!l->has_input && reserve_is_refusal(in))
+        l->d->asks_for_reserve_until = env_now(l->d).now + ASKING_MS;
+    l->has_input = true;
+}
+
 static void on_input(void *owner, struct bytes in)
 {
     struct sentinel_link *l = owner;
+    note_refusal(l, in);
     if (!l->ended)
         hear(l->d, (struct sentinel_event){ .kind = SENTINEL_INPUT, .conn = l->id, .bytes = in });
 }
@@ -147,6 +161,8 @@ static void link_connect(struct sentinel_link *l, const char *ip)
     }
     conn_set_handler(l->conn, &link_handler);
     conn_nodelay(l->conn, true);
+    if (env_now(l->d).now < l->d->asks_for_reserve_until)
+        writer_append(conn_writer(l->conn, 2), BYTES(RESERVE_REQUEST));
     if (l->early.n)
         writer_append(conn_writer(l->conn, 2), buf_bytes(&l->early));
     buf_done(&l->early);

@@ -184,7 +184,7 @@ struct fault settings_try_login(const struct member *m, struct bytes user, struc
     struct connection_options anonymous = m->fleet->o->server;
     anonymous.password = NULL;
     anonymous.secrets = NULL;
-    struct dialer dialer = { &anonymous, m->fleet->dialer.side };
+    struct dialer dialer = { &anonymous, m->fleet->dialer.side, .avoids_reserve = true };
     struct remote *c = remote_open(&dialer, m->ip, m->c->port, PROBE_TIMEOUT_S);
     if (!password.n)
         remote_send(c, "PING");

@@ -101,6 +101,15 @@ static unsigned own_symptoms(struct member *m)
     return set;
 }
 
+/* This tool's own connection is then one of the reserve. */
+static bool exceeds_maxclients(const struct member *m)
+{
+    double limit = info_number(m->info, "maxclients");
+    double open = info_number(m->info, "connected_clients") + info_number(m->info, "connected_slaves") +
+                  info_number(m->info, "cluster_connections");
+    return limit > 0 && open > limit;
+}
+
 static unsigned examine(struct status_row *row)
 {
     struct member *m = row->node;
@@ -108,9 +117,12 @@ static unsigned examine(struct status_row *row)
         return SYMPTOM_LOADING;
     if (!m->reachable && member_replied(m, "BUSY"))
         return SYMPTOM_BUSY;
+    if (!m->reachable && m->cause == CAUSE_TOO_MANY_CLIENTS && !m->failing)
+        return SYMPTOM_CLIENTS_FULL;
     if (!m->reachable)
         return m->refuses && !m->failing ? SYMPTOM_NO_LOGIN : SYMPTOM_UNREACHABLE;
-    return own_symptoms(m) | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);
+    unsigned own = own_symptoms(m) | (exceeds_maxclients(m) ? SYMPTOM_CLIENTS_FULL : 0);
+    return own | (m->failing ? SYMPTOM_SUSPECTED : 0) | (m->replica ? examine_link(row) : 0);
 }
 
 static int row_of(const struct status *s, const struct member *m)

@@ -290,8 +290,6 @@ BOTH(loop, a_unix_socket_has_its_permissions_and_goes_with_its_listener)
     struct stat st;
     cr_assert_eq(stat(w->path, &st), 0);
     cr_assert_eq(st.st_mode & 0777, 0700);
-    cr_assert(listener_is_unix(w->unix_listener));
-    cr_assert_not(listener_is_unix(w->listener));
     /* A stale path is replaced; a file that holds something is not touched. */
     char other[96];
     (void)snprintf(other, sizeof other, "%s.2", w->path);
