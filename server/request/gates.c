@@ -207,12 +207,10 @@ static bool memory_passes(struct client *client, struct command_entry *cmd)
         client_flush_pushes(client); /* of evicted keys: before the reply, as in Redis */
     if (!lacks)
         return true;
-    bool deny = cmd->row->flags & CMD_DENY_OOM;
-    if (command_is_exec(cmd))
-        deny = multi_needs(client).flags & CMD_DENY_OOM;
-    else if (client->flags & CLIENT_MULTI) /* queueing would take memory without bound */
-        deny = command_is_queued(cmd);
-    return !deny || refuse(client, cmd, oom_text);
+    /* Other commands may also be queued, so that transactions can drain a full server. client-query-buffer-limit and
+     * maxmemory-clients bound the queue. */
+    unsigned flags = command_is_exec(cmd) ? multi_needs(client).flags : cmd->row->flags;
+    return !(flags & CMD_DENY_OOM) || refuse(client, cmd, oom_text);
 }
 
 /* The command, or one of those that EXEC runs, has one of the flags. */

@@ -299,15 +299,15 @@ def functions(rng):
 
 SESSION = lines("""MULTI;MULTI;MULTI;EXEC;EXEC;EXEC;DISCARD;WATCH a;WATCH b a;UNWATCH;SET a 1;INCR b;GET a;DEL a;LPUSH a x;PING
     PEXPIREAT a 1;FLUSHDB;SWAPDB 0 1;SELECT 1;NOSUCH;GET;EXEC now;SAVE;PUBLISH c m;EVAL return(1) 0;CLIENT INFO;RESET;HELLO 9
-    CLIENT REPLY SKIP;CLIENT REPLY SKIP;CLIENT REPLY OFF;CLIENT REPLY ON;CLIENT REPLY ON;CLIENT REPLY maybe;CONFIG SET maxmemory 1
-    CONFIG SET maxmemory 0;CONFIG SET min-replicas-to-write 1;CONFIG SET min-replicas-to-write 0""") + [b"\r\n", b"*0\r\n"]
+    CLIENT REPLY SKIP;CLIENT REPLY SKIP;CLIENT REPLY OFF;CLIENT REPLY ON;CLIENT REPLY ON;CLIENT REPLY maybe
+    CONFIG SET min-replicas-to-write 1;CONFIG SET min-replicas-to-write 0""") + [b"\r\n", b"*0\r\n"]
 
 
 def transactions(rng):
     out = []
     for _ in range(10):
         out += some(rng, [request for request in SESSION if request != [b"SAVE"] or rng.random() < 0.02], 25)
-        out += lines("RESET;CONFIG SET maxmemory 0 min-replicas-to-write 0;DEBUG DIGEST")
+        out += lines("RESET;CONFIG SET min-replicas-to-write 0;DEBUG DIGEST")
     return out
 
 

@@ -284,6 +284,7 @@ def test_a_full_shard_refuses_the_whole_request(cluster, c):
         assert run(c, "MSET A 2 B 2").startswith("OOM ")
         assert run(c, "MULTI; INCR A; INCR B; EXEC").startswith("EXECABORT Transaction discarded because of: OOM ")
         assert run(c, "MGET A B") == [b"1", b"1"]
+        assert run(c, "MULTI; GET B; PERSIST B; EXEC") == [b"1", 0]
         assert run(c, "MSET A 3 C 3") == b"OK"
         assert run(c, "DEL A B") == 2
     finally:

@@ -4,7 +4,9 @@ import time
 
 import pytest
 
-from harness import Error, encode, pass_time, wait_until
+from cluster import NEWEST_PEERS
+from harness import BINARY, Error, encode, pass_time, wait_until
+from replication_harness import Redis
 
 
 def test_queue_and_run(raw):
@@ -254,3 +256,26 @@ def test_subscriptions_inside_a_transaction(raw):
         "ERR Can't execute 'multi': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
         "are "
                                 "allowed in this context")
+
+
+@pytest.mark.ouro_only
+@pytest.mark.parametrize("program", [pytest.param(BINARY, id="ouro"), *NEWEST_PEERS])
+def test_a_transaction_that_adds_nothing_runs_at_maxmemory(program):
+    """Redis 7.2 rejects every queued command. Valkey and Redis 8 behave like this."""
+    def outcome(*requests):
+        return [reply.split()[0] if isinstance(reply, Error) else reply for reply in [c.cmd(*request) for request in requests]]
+
+    def transaction(*requests):
+        return outcome(["MULTI"], *requests, ["EXEC"])[1:]
+    server, queued = Redis([], program).start(), b"QUEUED"
+    try:
+        with server.raw() as c:
+            assert outcome(["RPUSH", "l", 1, 2, 3], ["SET", "k", "v"], ["CONFIG", "SET", "maxmemory", 1]) == [3, b"OK", b"OK"]
+            assert transaction(["GET", "k"], ["LPOP", "l"], ["DEL", "k"]) == [queued, queued, queued, [b"v", b"1", 1]]
+            assert transaction(["EVAL", "return redis.call('LPOP', 'l')", 0]) == [queued, [b"2"]]
+            assert transaction(["LPOP", "l"], ["SET", "k", 1], ["GET", "k"]) == [queued, "OOM", queued, "EXECABORT"]
+            assert transaction(["EVAL", "#!lua\nreturn 1", 0]) == ["OOM", "EXECABORT"]
+            popped, refused = transaction(["LPOP", "l"], ["EVAL", "return redis.call('SET', 'k', 1)", 0])[-1]
+            assert popped == b"3" and refused.startswith("OOM") and c.cmd("DBSIZE") == 0
+    finally:
+        server.finish()
