@@ -2,7 +2,7 @@
  * repeatedly would fill the disk.
  *
  * A user's file may have a similar name. So a file is kept if it is the one to load, if this server could not have
- * chosen its name, or if it is a complete snapshot that did not come from a full sync.
+ * chosen its name, or if it is a complete snapshot named temp-<pid>.rdb, which is a likely name for a copy.
  *
  * A replica that is killed while loading leaves a complete snapshot of its master, which may be the newest copy in
  * existence. The newest such file is also kept, until the file to load is newer.
@@ -93,16 +93,26 @@ static void find_newest(DIR *d, const char *loaded, char ret_name[NAME_MAX_BYTES
     rewinddir(d);
 }
 
+static bool is_worthless(int fd, const char *name, int pid, bool synced)
+{
+    bool walked = strncmp(name, "temp-walk-", strlen("temp-walk-")) == 0; /* No user chooses such a name. */
+    if (walked && !is_whole(fd))
+        return true; /* A zombie or an unrelated process may have the PID. The lease shows whether it has a writer. */
+    if (is_alive(pid))
+        return false; /* Its writer may have closed it, and be about to rename it. */
+    return walked || synced || !is_whole(fd);
+}
+
 static bool is_left(int folder, const char *name)
 {
     bool synced;
     int pid = writer_of(name, &synced);
-    if (!pid || is_alive(pid))
+    if (!pid)
         return false;
     int fd = openat(folder, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
     if (fd < 0)
         return false;
-    bool left = (synced || !is_whole(fd)) && fcntl(fd, F_SETLEASE, F_WRLCK) == 0;
+    bool left = is_worthless(fd, name, pid, synced) && fcntl(fd, F_SETLEASE, F_WRLCK) == 0;
     (void)close(fd);
     return left;
 }

@@ -409,6 +409,24 @@ def test_files_of_a_user_are_not_taken_for_leftovers(start):
 
 
 @pytest.mark.ouro_only
+def test_a_leftover_goes_although_its_pid_is_in_use_or_only_its_rename_was_missing(start):
+    s = start()
+    with s.raw() as c:
+        assert c.cmd("SAVE") == b"OK"
+    with open(rdb(s), "rb") as f:
+        whole = f.read()
+    left = {"temp-walk-%d.rdb" % os.getpid(): whole[:-20], "temp-walk-%d.rdb" % ended_pid(): whole}
+    kept = {"temp-walk-%d.rdb" % os.getppid(): whole}
+    for name, text in {**left, **kept}.items():
+        with open(os.path.join(s.dir, name), "wb") as f:
+            f.write(text)
+    s.stop()
+    again(s)
+    wait_until(lambda: not set(left) & set(os.listdir(s.dir)))
+    assert set(kept) <= set(os.listdir(s.dir))
+
+
+@pytest.mark.ouro_only
 def test_the_newest_snapshot_of_a_lost_master_stays(start):
     """A replica was killed while it loaded: nobody else may have these data."""
     s = start()
