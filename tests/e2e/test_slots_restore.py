@@ -153,6 +153,15 @@ def test_nothing_is_flushed_unless_every_master_permits_the_restore(make, saved)
         assert contents(target) == expected
 
 
+def test_the_advice_for_a_target_without_flushall_works(make, saved):
+    target = make(0, "--rename-command", "FLUSHALL", "")
+    write(target, [("SET", "extra", 1)])
+    restore = ("restore", saved[1], address(target), "--flush", "--allow-mismatch")
+    assert "add --match '*'" in slots(*restore, code=1)
+    slots(*restore, "--match", "*")
+    assert contents(target) == {**contents(saved[0]), "libraries": []}
+
+
 def test_a_half_migrated_slot_is_saved_and_restored(make, tmp_path):
     cluster, slot = make(2), key_slot("b")
     owner, importer = cluster.nodes

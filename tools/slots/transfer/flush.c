@@ -18,6 +18,8 @@
 #define MARK_CODE "#!lua name=" MARK "\nredis.register_function('" MARK "', function() return 1 end)\n-- "
 #define UNCHANGED "Nothing was changed. Check that this is the right source and that no file is missing"
 #define OVERRIDE  ". To delete the target's keys anyway, add --allow-mismatch"
+#define WITHOUT_FLUSH                                                                                                  \
+    ". To delete the keys one by one instead, add --match '*'. The function libraries then stay as they are"
 
 enum { FEW_KEYS = 100 };
 
@@ -25,25 +27,35 @@ static struct buf undo_command;
 
 /* ---- Permissions ---- */
 
+static bool is_disabled(const struct member *m)
+{
+    return m->cause == CAUSE_COMMAND_FORBIDDEN || m->cause == CAUSE_UNKNOWN_COMMAND;
+}
+
 /* The flush ends an OOM error, and the key of the check can be redirected or forbidden, so those do not count. */
 static bool prevents_restore(const struct member *m)
 {
-    return m->cause == CAUSE_COMMAND_FORBIDDEN || m->cause == CAUSE_UNKNOWN_COMMAND || member_replied(m, "MISCONF") ||
-           member_replied(m, "NOREPLICAS");
+    return is_disabled(m) || member_replied(m, "MISCONF") || member_replied(m, "NOREPLICAS");
 }
 
 /* Queuing a command checks that the server would accept it, without running it. */
 static bool may_flush_and_write(struct member *m, bool is_selection)
 {
-    const char *const commands[] = { is_selection ? "SCAN 0" : "FUNCTION FLUSH",
-                                     is_selection ? "UNLINK key" : "FLUSHALL SYNC", "SET key 0", "RESTORE key 0 0" };
+    const char *const remedy = is_selection ? "" : WITHOUT_FLUSH;
+    const struct {
+        const char *command, *remedy;
+    } checks[] = { { is_selection ? "SCAN 0" : "FUNCTION FLUSH", remedy },
+                   { is_selection ? "UNLINK key" : "FLUSHALL SYNC", remedy },
+                   { "SET key 0", "" },
+                   { "RESTORE key 0 0", "" } };
     if (!member_try(m, "DISCARD") && m->cause != CAUSE_NO_TRANSACTION)
         return true; /* The transaction could not be ended. */
     if (!member_try(m, "MULTI"))
         return true;
-    for (size_t i = 0; i < sizeof(commands) / sizeof(*commands); i++)
-        if (!member_try(m, commands[i]) && prevents_restore(m))
-            (void)fleet_fail(m->fleet, "no key was deleted, because a required command is rejected: %s", m->error);
+    for (size_t i = 0; i < sizeof(checks) / sizeof(*checks); i++)
+        if (!member_try(m, checks[i].command) && prevents_restore(m))
+            (void)fleet_fail(m->fleet, "no key was deleted, because a required command is rejected: %s%s", m->error,
+                             is_disabled(m) ? checks[i].remedy : "");
     return member_do(m, "DISCARD") && !fleet_error(m->fleet);
 }
 
