@@ -502,8 +502,11 @@ static int read_users(const char *path, struct acl *set, struct buf *ret_error)
                              "performed");
         return -EINVAL;
     }
-    if (!acl_find(set, BYTES("default")))
-        (void)put_in(set, new_default());
+    if (acl_find(set, BYTES("default")))
+        return 0;
+    struct acl_user *implied = new_default(); /* Without the password, it would give everyone all permissions. */
+    acl_user_set_password(implied, node_options(set->node)->client.requirepass);
+    (void)put_in(set, implied);
     return 0;
 }
 
@@ -824,11 +827,19 @@ static void warn_of_disabled(const struct acl *a)
                         log_user_text(a->users[i]->name));
 }
 
+static void warn_of_ignored_password(const struct acl *a)
+{
+    if (node_options(a->node)->client.requirepass.n && acl_default_is_open(a))
+        log_warning("WARNING: requirepass has no effect, because the user default is defined with nopass. Clients "
+                    "need no password. Replace that rule with a password.");
+}
+
 int acl_start(struct acl *a)
 {
     if (!file_of(a)[0]) {
         int n = start_with_lines(a, false);
         warn_of_disabled(a);
+        warn_of_ignored_password(a);
         return n < 0 ? n : 0;
     }
     if (start_with_lines(a, true) > 0) {
@@ -842,6 +853,8 @@ int acl_start(struct acl *a)
     int r = load_from(a, is_restart ? RUNNING_USERS : file_of(a), &error);
     if (r < 0)
         log_warning("Aborting startup because of ACL errors: %s", buf_cstr(&error));
+    else
+        warn_of_ignored_password(a);
     buf_done(&error);
     return r;
 }

@@ -220,6 +220,28 @@ def test_rewrite_keeps_the_users(start):
         assert c.cmd("AUTH", "q") == b"OK" and c.cmd("ACL", "LIST") == users
 
 
+@pytest.mark.ouro_only
+def test_a_file_without_the_default_user_keeps_requirepass(start, tmp_path):
+    path = tmp_path / "users.acl"
+    path.write_text("user app on >p ~* +get\n")
+    s = start(["--aclfile", path, "--requirepass", "p"])
+    with login(s, "default") as admin:
+        for command in ["PING"], ["ACL", "LOAD"]:
+            assert not isinstance(admin.cmd(*command), Error)
+            with s.raw() as c:
+                assert c.cmd("GET", "key").startswith("NOAUTH") and c.cmd("AUTH", "p") == b"OK"
+    assert "requirepass has no effect" not in s.log()
+
+
+@pytest.mark.ouro_only
+def test_a_default_user_that_overrides_requirepass_gets_a_warning(start, tmp_path):
+    path = tmp_path / "users.acl"
+    path.write_text("user default on nopass ~* +@all\n")
+    for args in ["--aclfile", path], ["--user", "default", "on", "nopass", "+@all"]:
+        s = start([*args, "--requirepass", "p"])
+        wait_until(lambda: "requirepass has no effect" in s.log())
+
+
 def test_the_file_of_users(start, tmp_path):
     path = tmp_path / "users.acl"
     path.write_text("user a on nopass +@all\nuser b on nopass\n")
