@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "common/log.h"
+#include "replication/repl.h"
 #include "server/base/options.h"
 #include "server/disk/aof.h"
 #include "server/disk/loading.h"
@@ -17,6 +18,7 @@
 #include "server/loop/process.h"
 #include "server/snapshot/snapshot.h"
 #include "server/request/dispatch.h"
+#include "server/request/published.h"
 #include "server/request/scripting.h"
 
 /* SIGUSR1, which `ouro-slots serve` sends to all of its nodes before SIGTERM. It begins the same shutdown, but the node
@@ -61,6 +63,14 @@ static bool signal_must_wait(struct node *n, unsigned flags)
         log_warning("The initial append-only file is still being written; shutting down when it is complete");
     s->signal_waits = s->ends_by_signal = true;
     return true;
+}
+
+/* A replica that follows its master has no data of its own, so refusing a signal would save nothing. A service manager
+ * that waits without a limit would wait until someone repairs the disk. */
+static bool may_stop_unsaved(struct node *n)
+{
+    bool disk_fails = aof_is_failing(n->aof) || (node_gates(n) & GATE_MISCONF);
+    return disk_fails && node_is_read_only(n) && repl_link_up(n->published->repl);
 }
 
 static bool refuses_as_unsafe(struct node *n, unsigned flags)
@@ -156,6 +166,8 @@ void shutdown_check_signal(struct node *n)
         return;
     const struct process_config *p = &n->options->process;
     unsigned flags = signo == 2 ? p->shutdown_on_sigint : p->shutdown_on_sigterm;
+    if (may_stop_unsaved(n))
+        flags |= SHUTDOWN_FORCE;
     /* A client's SHUTDOWN may still fail, so the signal stays pending until that has ended. */
     if (signo == SIGNAL_DRAIN && (s->stopping || (ending_waits(n->ending) && !s->ends_by_signal)))
         return;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "common/memory/alloc.h"
+#include "common/assert.h"
 #include "common/log.h"
 #include "common/stat_rows.h"
 #include "server/disk/upcalls.h"
@@ -123,7 +124,9 @@ int aof_turn_page(struct aof *a, int64_t seq, const char *when)
 void aof_close_tail(struct aof *a)
 {
     end_tail(a);
-    buf_clear(&a->pending);
+    buf_done(&a->pending);
+    a->last_write_failed = false;
+    a->pending_at_error = 0;
     listen_to_effects(a, false);
     if (a->state == AOF_BEGINS && a->rewrite.early)
         aof_files_drop_early(&a->files);
@@ -187,7 +190,7 @@ int aof_start(struct aof *a)
     return r;
 }
 
-static void kill_child(struct aof *a)
+void aof_cancel_rewrite(struct aof *a)
 {
     struct snapshots *images = node_snapshots(a->node);
     if (a->rewrite.complete) {
@@ -204,7 +207,7 @@ static void stop(struct aof *a)
     if (a->state == AOF_OFF)
         return;
     if (a->rewrite.running)
-        kill_child(a);
+        aof_cancel_rewrite(a);
     if (a->rewrite.scheduled)
         log_notice("AOF was disabled but there is a scheduled AOF background, cancel it.");
     a->rewrite.scheduled = false;
@@ -212,9 +215,27 @@ static void stop(struct aof *a)
     if (a->tail)
         aof_close_tail(a);
     a->state = AOF_OFF;
-    a->recovery.needed = false;
+    a->recovery.needed = a->recovery.dropped_changes = false;
     aof_tell_offset(a, 0);
     aof_note_error(a, 0, "");
+}
+
+/* After a failure, the first rewrite stays scheduled. */
+static int begin(struct aof *a)
+{
+    a->state = AOF_BEGINS;
+    if (a->rewrite.running) { /* it lacks what has changed since it began */
+        log_notice("AOF was enabled but there is already an AOF rewriting in background. Stopping background AOF and "
+                   "starting a rewrite now.");
+        aof_cancel_rewrite(a);
+    }
+    int r = aof_rewrite(a);
+    if (r == -EBUSY) {
+        log_notice("AOF was enabled but there is already another background operation. An AOF background was scheduled "
+                   "to start when possible.");
+        return 0;
+    }
+    return r;
 }
 
 int aof_switch(struct aof *a, bool on)
@@ -225,23 +246,23 @@ int aof_switch(struct aof *a, bool on)
         stop(a);
         return 0;
     }
-    a->state = AOF_BEGINS;
-    if (a->rewrite.running) { /* it lacks what has changed since it began */
-        log_notice("AOF was enabled but there is already an AOF rewriting in background. Stopping background AOF and "
-                   "starting a rewrite now.");
-        kill_child(a);
-    }
-    int r = aof_rewrite(a);
-    if (r == -EBUSY) {
-        log_notice("AOF was enabled but there is already another background operation. An AOF background was scheduled "
-                   "to start when possible.");
-        return 0;
-    }
+    int r = begin(a);
     if (r < 0) {
         a->rewrite.scheduled = false;
         stop(a);
     }
     return r;
+}
+
+void aof_resume(struct aof *a)
+{
+    ASSERT(a->state == AOF_OFF);
+    (void)begin(a);
+}
+
+bool aof_is_failing(const struct aof *a)
+{
+    return a->error || (a->state == AOF_BEGINS && !a->rewrite.last_ok);
 }
 
 bool aof_is_on(const struct aof *a)
@@ -260,6 +281,10 @@ static int sync_for_the_last_time(struct aof *a)
         return r;
     aof_leave_spoilt_file(a); /* the new manifest does not list it, and the event loop may still run */
     r = save_base_now(a, "server shutdown");
+    if (r < 0 && a->recovery.dropped_changes) {
+        log_warning("The append-only file lacks the latest changes, and cannot be rewritten: %s", strerror(-r));
+        return r;
+    }
     if (r < 0)
         log_warning("Fail to fsync the AOF file: %s. Exit anyway.", strerror(-r));
     return 0;
@@ -279,7 +304,7 @@ int aof_at_shutdown(struct aof *a, bool force)
     }
     if (a->rewrite.running) {
         log_warning("There is a child rewriting the AOF. Killing it!");
-        kill_child(a);
+        aof_cancel_rewrite(a);
     }
     return a->state == AOF_OFF ? 0 : sync_for_the_last_time(a);
 }

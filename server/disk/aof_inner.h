@@ -45,6 +45,7 @@ struct aof {
     int64_t told_second; /* aof-timestamp-enabled: the last that was noted in it */
     int error;           /* of writing, or of the last sync: negative errno */
     bool last_write_failed; /* Only the end of an iteration tries again, and sets `error`. */
+    size_t pending_at_error; /* the size of the buffer when a failed write was reported; 0 once a write succeeds */
     bool writes_promptly;   /* see aof_write_promptly */
     usec_t synced_at, postponed_at, retry_at, mark_retry_at;
     struct { /* under way, or done and not told */
@@ -70,8 +71,9 @@ struct aof {
         uint64_t settles; /* size of the file that is synced beside, before a rewrite that can wait; 0: none */
     } rewrite;
     struct rdb_replication base_history; /* of the base that is requested */
-    struct { /* from a sync that failed: see "a spoilt file" */
+    struct { /* from a sync that failed or a buffer that was dropped: see "a spoilt file" */
         bool needed;
+        bool dropped_changes; /* They exist only in the keyspace. */
         struct backoff backoff;
     } recovery;
     struct {
@@ -87,6 +89,7 @@ struct aof {
 /* Changes go to a new file from now on. 0 or -errno, logged. `when`: for the log. */
 int aof_turn_page(struct aof *, int64_t seq, const char *when);
 void aof_close_tail(struct aof *); /* nothing is appended any more */
+void aof_cancel_rewrite(struct aof *); /* One must be running. */
 
 /* ---- aof_checkpoint.c ---- */
 void aof_checkpoint_start(struct aof *);
@@ -118,6 +121,8 @@ void aof_finish_rewrite(struct aof *); /* Installs a complete base file, unless 
 void aof_fill_base_request(struct aof *, struct snapshot_request *ret); /* rewrite.seq and .as_commands are set */
 /* If a sync has failed, abandons that file and continues as if the append-only file had just been enabled. */
 void aof_leave_spoilt_file(struct aof *);
+/* Drops the changes that cannot be written. Nothing more is appended to that file, and a rewrite replaces it. */
+void aof_drop_pending(struct aof *);
 int aof_rewrite_now(struct aof *); /* 0, or -EBUSY: it is scheduled, or -errno */
 
 /* ---- aof_write.c ---- */
@@ -134,5 +139,4 @@ void aof_tell_offset(struct aof *, int64_t offset);
 void aof_note_error(struct aof *, int r, const char *doing); /* r: -errno, or 0: it is over */
 _Noreturn void aof_give_up(struct aof *, int r, const char *doing); /* ends the process */
 void aof_spoil(struct aof *, int r); /* a sync has failed */
-void aof_recovery_failed(struct aof *);
 void aof_recovery_done(struct aof *);

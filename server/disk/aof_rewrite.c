@@ -20,15 +20,29 @@ static void rest(struct aof *a)
                 minutes);
 }
 
+/* No file receives the changes until a rewrite succeeds. An operator who frees disk space expects that within seconds,
+ * however long the disk has been full. */
+static void retry_soon(struct backoff *backoff, int error)
+{
+    enum { FULL_DISK_WAITS = 2 }; /* The pause stops growing at 4 seconds. */
+    if (saving_lacks_space(error) && backoff->waits > FULL_DISK_WAITS)
+        backoff->waits = FULL_DISK_WAITS;
+    int seconds = backoff_wait(backoff, 1000000, clock_monotonic_us());
+    log_warning("The append-only file is incomplete. Retrying the rewrite in %d seconds.", seconds);
+}
+
 /* If the first base file failed, schedules a retry and stops appending, because an incremental file is useless
  * alone. */
-static void rewrite_failed(struct aof *a)
+static void rewrite_failed(struct aof *a, int error)
 {
     a->rewrite.last_ok = false;
     a->rewrite.failures++;
+    bool rests = a->rewrite.failures >= FAILURES_BEFORE_REST;
     if (a->recovery.needed)
-        aof_recovery_failed(a);
-    else if (a->rewrite.failures >= FAILURES_BEFORE_REST)
+        retry_soon(&a->recovery.backoff, error);
+    else if (rests && a->state == AOF_BEGINS && saving_lacks_space(error))
+        retry_soon(&a->rewrite.backoff, error);
+    else if (rests)
         rest(a);
     if (a->state != AOF_BEGINS)
         return;
@@ -79,7 +93,7 @@ void aof_finish_rewrite(struct aof *a)
             log_warning("Background AOF rewrite terminated by signal %d", result->signo);
         else
             log_warning("Background AOF rewrite terminated with error: %s", strerror(-r));
-        rewrite_failed(a);
+        rewrite_failed(a, r);
         a->rewrite.scheduled |= result->retries;
         return;
     }
@@ -154,6 +168,20 @@ void aof_leave_spoilt_file(struct aof *a)
     a->state = AOF_BEGINS;
 }
 
+void aof_drop_pending(struct aof *a)
+{
+    log_warning("Dropping %zu bytes that could not be appended to the append-only file. The data is still in memory, "
+                "and the file will be rewritten from it.", a->pending.n);
+    if (a->rewrite.running)
+        aof_cancel_rewrite(a);
+    if (a->state == AOF_BEGINS)
+        return rewrite_failed(a, a->error);
+    aof_spoil(a, a->error);
+    a->recovery.dropped_changes = true;
+    aof_close_tail(a);
+    a->state = AOF_BEGINS;
+}
+
 int aof_rewrite_now(struct aof *a)
 {
     if (!snapshot_may_start(node_snapshots(a->node))) {
@@ -168,7 +196,7 @@ int aof_rewrite_now(struct aof *a)
     if (r == 0)
         r = begin_base(a, seq);
     if (r < 0)
-        rewrite_failed(a);
+        rewrite_failed(a, r);
     return r;
 }
 

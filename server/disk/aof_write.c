@@ -6,6 +6,8 @@
 #include <stdlib.h>
 
 #include "common/log.h"
+#include "common/memory/alloc.h"
+#include "common/sizes.h"
 #include "replication/repl.h"
 #include "server/disk/upcalls.h"
 #include "server/base/latency.h"
@@ -20,6 +22,7 @@
 #define RETRY_EVERY_US ((usec_t)1000000) /* of a write that failed */
 #define AT_ONCE_MIN    ((size_t)128 * 1024) /* Copying fewer bytes costs less than another system call. */
 #define BUDGET_MIN     ((size_t)256 * 1024) /* see budget */
+#define BUDGET_SHARE   64
 
 void aof_note_error(struct aof *a, int r, const char *doing)
 {
@@ -109,7 +112,10 @@ void aof_hurry(struct aof *a)
  *
  * After a failed fsync the kernel has dropped pages of the file, and nobody can tell which. The file is not synced
  * again, and nothing of it is reported as synced. Writes are refused until a new base, made from memory, and a new incr
- * have replaced it; the old files stay until then. A disk that stays full is tried with growing pauses. */
+ * have replaced it; the old files stay until then.
+ *
+ * The same repair follows if the changes that wait for a full disk are dropped (aof_drop_pending). The old files then
+ * end at an earlier state of the data, which their last mark describes. They never get a gap. */
 
 void aof_spoil(struct aof *a, int r)
 {
@@ -122,12 +128,6 @@ void aof_spoil(struct aof *a, int r)
     a->sync.size = 0;
 }
 
-void aof_recovery_failed(struct aof *a)
-{
-    int seconds = backoff_wait(&a->recovery.backoff, 1000000, clock_monotonic_us());
-    log_warning("Writes are still rejected. Retrying the rewrite of the append-only file in %d seconds.", seconds);
-}
-
 /* The new files are complete, unless the new incr was spoilt as well. */
 void aof_recovery_done(struct aof *a)
 {
@@ -136,7 +136,7 @@ void aof_recovery_done(struct aof *a)
     if (!a->recovery.needed)
         return;
     (void)io_tail_synced(a->tail, &busy, &error);
-    a->recovery.needed = false;
+    a->recovery.needed = a->recovery.dropped_changes = false;
     if (error < 0)
         aof_spoil(a, error);
     else
@@ -241,11 +241,20 @@ static bool postpone(struct aof *a, usec_t now)
  * and a half times the content, which still fits into the 5% that compaction leaves for such buffers. */
 static size_t budget(const struct aof *a)
 {
-    enum { SHARE = 64 };
     uint64_t limit = ks_config(node_keyspace(a->node))->maxmemory;
     if (!limit)
         return SIZE_MAX;
-    return limit / SHARE > BUDGET_MIN ? limit / SHARE : BUDGET_MIN;
+    return limit / BUDGET_SHARE > BUDGET_MIN ? limit / BUDGET_SHARE : BUDGET_MIN;
+}
+
+/* Appending the buffer later needs less disk space than a rewrite, so it is kept through a failure, but not at any
+ * price. A master rejects writes meanwhile, but a replica keeps applying those of its master. */
+static bool is_worth_keeping(const struct aof *a)
+{
+    size_t data = excess(mem_used(), a->pending.cap), growth = excess(a->pending.n, a->pending_at_error);
+    if (a->pending.n > data)
+        return false; /* A rewrite needs less space. */
+    return growth <= BUDGET_MIN || growth <= data / BUDGET_SHARE;
 }
 
 bool aof_should_write_at_once(struct aof *a, size_t n, size_t uncopied)
@@ -253,7 +262,7 @@ bool aof_should_write_at_once(struct aof *a, size_t n, size_t uncopied)
     size_t total = a->pending.n + n;
     bool saves_copy = uncopied >= AT_ONCE_MIN && a->pending.n < AT_ONCE_MIN; /* Later, it would not save much. */
     bool overflows = total > BUDGET_MIN && total > budget(a);
-    if ((!saves_copy && !overflows) || a->error || a->last_write_failed)
+    if ((!saves_copy && !overflows) || a->last_write_failed)
         return false;
     bool prefers_to_wait = postpone(a, io_now_monotonic(node_io(a->node))); /* This also reports a slow fsync. */
     return overflows || !prefers_to_wait;
@@ -279,6 +288,7 @@ static int write_parts(struct aof *a, size_t at, struct bytes more, bool needs_s
         if (a->pending.n > a->pending.cap / 4)
             a->filled_at = began;
         buf_clear(&a->pending);
+        a->pending_at_error = 0;
         if (a->error && !a->recovery.needed) /* here: while writes are refused nothing else may ever be written */
             aof_note_error(a, 0, "");
         return 0;
@@ -360,15 +370,19 @@ static void write_and_sync(struct aof *a)
     bool is_new_file = io_tail_size(a->tail) == 0;
     if (!a->pending.n) {
         mark_if_idle(a, now);
-    } else if (!(a->error && now < a->retry_at) && !postpone(a, now)) {
+    } else if (!(a->pending_at_error && now < a->retry_at) && !postpone(a, now)) {
         int r = write_marked(a, now, true);
         if (r < 0 && a->config->appendfsync == AOF_FSYNC_ALWAYS)
             aof_give_up(a, r, "writing");
         if (r < 0)
             aof_note_error(a, r, "writing");
+        if (r < 0 && !a->pending_at_error)
+            a->pending_at_error = a->pending.n;
         a->retry_at = now + RETRY_EVERY_US;
     }
     a->writes_promptly = false;
+    if (a->pending_at_error && !is_worth_keeping(a))
+        return aof_drop_pending(a);
     trim_pending(a, now);
     if (is_new_file && a->marks.first_end) /* See secure_first_mark in aof_rewrite.c. */
         aof_start_sync(a);
@@ -399,6 +413,8 @@ enum aof_safety aof_safety(const struct aof *a, int64_t *ret_sequence)
 
 int aof_sync(struct aof *a)
 {
+    if (a->recovery.dropped_changes)
+        return a->error;
     if (!a->tail)
         return 0;
     int r = aof_write_pending(a);

@@ -37,6 +37,7 @@ struct saving {
     uint64_t saved_dirty; /* the keyspace's count of changes that the last image has */
     msec_t last_save, last_try; /* wall */
     bool last_ok, scheduled;
+    bool lacks_space; /* The last background save has failed for that reason. */
     uint64_t saves;
     struct io_keep *received; /* a file on its way to the disk; NULL: none */
     /* the background save under way */
@@ -139,6 +140,11 @@ static void look_at_received(struct saving *s)
 
 /* ---- saving ---- */
 
+bool saving_lacks_space(int error)
+{
+    return error == -ENOSPC || error == -EDQUOT;
+}
+
 void saving_note(struct node *n, const char *what, const struct snapshot_result *r)
 {
     char size[TEXT_MEMORY_MAX], copied[TEXT_MEMORY_MAX];
@@ -159,6 +165,7 @@ void saving_note(struct node *n, const char *what, const struct snapshot_result 
 static void note_result(struct saving *s, bool ok)
 {
     s->last_ok = ok;
+    s->lacks_space = false;
     saving_configured(s);
 }
 
@@ -212,6 +219,7 @@ static void background_done(void *ctx, const struct snapshot_result *r)
     } else {
         log_warning("Background saving error");
         note_result(s, false);
+        s->lacks_space = saving_lacks_space(r->error);
     }
     if (s->done)
         s->done(s->done_ctx, r);
@@ -281,7 +289,9 @@ static void save_if_due(void *ctx)
     const struct save_point *due = NULL;
     for (int i = 0; i < s->config->save_n && !due && !s->running; i++)
         due = point_is_due(s, &s->config->save[i]) ? &s->config->save[i] : NULL;
-    if ((!due && !s->scheduled) || !may_try(s) || !snapshot_take_turn(s->snapshots, &s->ticket))
+    /* While writes are rejected, no save point may ever become due. */
+    bool repeats = s->lacks_space && !s->running && (node_gates(s->node) & GATE_MISCONF);
+    if ((!due && !s->scheduled && !repeats) || !may_try(s) || !snapshot_take_turn(s->snapshots, &s->ticket))
         return;
     if (due)
         log_notice("%" PRId64 " changes in %" PRId64 " seconds. Saving...", due->changes, due->seconds);

@@ -36,6 +36,7 @@ void saving_fill_request(struct saving *, int version, struct snapshot_request *
 void saving_set_identity(struct saving *, void (*identity)(void *ctx, struct rdb_replication *ret), void *ctx);
 
 const char *saving_path(const struct saving *); /* dbfilename */
+bool saving_lacks_space(int error); /* The negative errno means that a disk or a quota is full. */
 bool saving_has_points(const struct saving *);
 /* Before the process ends: a child is killed; the data are saved if flags (enum shutdown_flags) or
  * save points say so, and the result is then 1. Negative: they could not be, and there was no SHUTDOWN_FORCE. */

@@ -21,7 +21,7 @@ BACKEND_INDEPENDENT = """
     memory_bound memory_figures newer_commands newer_files old_files payloads renamed repair
     replication_generations replication_vectors restore sizes lazyfree maxmemory_percent slots* traces
     data_edges generated_commands huge_page* large_strings largest_values steady_memory cluster_moves
-    acl cluster_routing data disk_full fixed_files full_disk_votes guards migration_data newer_config observe power_loss relocation
+    acl cluster_routing data disk_full fixed_files full_disk_* guards migration_data newer_config observe power_loss relocation
     replication_halts replication_log replication_mixed script_state text_files tls_certificates tls_rules tls_tools
     unfit_masters failed_changes returning_nodes script_isolation
     gateway_differential gateway_direct gateway_mixed gateway_reports planned_* tool_options transactions walk_random

@@ -33,11 +33,20 @@ class SmallDisk:
                 f.write(b"x" * 4096)
         assert error.value.errno == errno.ENOSPC
 
+    def free(self):
+        (self.view / "filler").unlink()
+
 
 @pytest.fixture(name="disk")
 def _disk(tmp_path):
-    script = 'mount -t tmpfs -o size=1m none "$0" && echo mounted && exec cat'
-    with subprocess.Popen(["unshare", "-m", "sh", "-c", script, tmp_path], stdin=subprocess.PIPE,
+    with small_disk(tmp_path, "1m") as disk:
+        yield disk
+
+
+@contextlib.contextmanager
+def small_disk(tmp_path, size):
+    script = 'mount -t tmpfs -o size=$1 none "$0" && echo mounted && exec cat'
+    with subprocess.Popen(["unshare", "-m", "sh", "-c", script, tmp_path, size], stdin=subprocess.PIPE,
                           stdout=subprocess.PIPE, stderr=subprocess.DEVNULL) as holder:
         if not holder.stdout.readline():
             pytest.skip("needs the right to mount")
