@@ -25,6 +25,11 @@ msec_t cluster_answered_at(const struct cluster_node *n)
     return n->data_received;
 }
 
+msec_t cluster_awake_since(const struct cluster *c)
+{
+    return c->awake_since;
+}
+
 bool cluster_node_has_exited(const struct cluster_node *n)
 {
     return n->absent_at > n->data_received && !(n->to && n->to->up);

@@ -7,6 +7,7 @@
 bool cluster_has_majority(const struct cluster *);
 bool cluster_is_cut_off(const struct cluster *); /* No majority of the voters has answered for a node timeout. */
 msec_t cluster_answered_at(const struct cluster_node *); /* when it last answered on the bus, or 0 */
+msec_t cluster_awake_since(const struct cluster *);      /* when this process last resumed after a stall, or 0 */
 bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refused the latest connection. */
 /* How many times this node has found that messages of PUBLISH did not reach it. It grows before a later message of the
  * same sender is delivered. */

@@ -54,10 +54,16 @@ void *wait_in_call(struct call *c, const struct wait_kind *kind)
     return w;
 }
 
+static const struct wait_kind queued = { .size = sizeof(struct wait), .counted = true };
+
 void wait_in_queue(struct client *c, struct list *queue)
 {
-    static const struct wait_kind queued = { .size = sizeof(struct wait), .counted = true };
     list_push_back(queue, &begin(c, &queued)->in_queue);
+}
+
+bool wait_is_queued(const struct client *c)
+{
+    return wait_of(c, &queued) != NULL;
 }
 
 void wait_hold(struct client *c)
@@ -75,9 +81,17 @@ void wait_yield(struct client *c, struct list *queue)
     client_set_behind(c, true);
 }
 
+static const struct wait_kind stalled = { .size = sizeof(struct wait), .counted = true };
+
+void wait_after_stall(struct client *c, struct list *queue)
+{
+    list_push_back(queue, &begin(c, &stalled)->in_queue);
+    client_set_behind(c, true);
+}
+
 bool wait_is_yield(const struct client *c)
 {
-    return wait_of(c, &yielded) != NULL;
+    return wait_of(c, &yielded) || wait_of(c, &stalled);
 }
 
 /* ---- waiting ---- */

@@ -55,12 +55,14 @@ struct wait_kind {
 void *wait_in_call(struct call *, const struct wait_kind *);
 /* Holds a client between two commands until wait_end_queue. It counts as blocked. */
 void wait_in_queue(struct client *, struct list *queue);
+bool wait_is_queued(const struct client *);
 /* Holds a client until wait_end, unless it already waits. It does not count as blocked. */
 void wait_hold(struct client *);
 /* Holds a client until wait_end, for its time budget or for a snapshot. It does not count as blocked, and the requests
  * that have arrived run even if it disconnects. */
 void wait_yield(struct client *, struct list *queue);
-bool wait_is_yield(const struct client *);
+void wait_after_stall(struct client *, struct list *queue); /* Like wait_yield, but it counts as blocked. */
+bool wait_is_yield(const struct client *);                  /* either of these two */
 
 /* ---- waiting ---- */
 static inline void *wait_of(const struct client *c, const struct wait_kind *kind) /* NULL: no wait of this kind */

@@ -13,6 +13,7 @@
 #include "server/clients/wait.h"
 #include "server/drivers/replication/replication.h"
 #include "server/request/propagate.h"
+#include "server/gateway/outage.h"
 #include "server/gateway/program/instruction.h"
 #include "server/gateway/tokens.h"
 
@@ -559,13 +560,15 @@ static void on_finish(struct forward *f, struct forward_request *take, enum forw
 /* ---- clients that have left ---- */
 
 enum { REVIEW_MS = 100 };
-enum { PREPARING_MS = 1000 }; /* replaces OVERDUE_MS for a new link, and for the commit of the client's last write */
+/* The pauses after this many refusals add up to OVERDUE_MS. Unlike the time, their number does not grow during a slow
+ * command on either node. */
+enum { OVERDUE_REFUSALS = 12 };
 
 static void channel_abandon(struct gateway_channel *ch)
 {
     struct client *c = ch->client;
     channel_close(ch);
-    front_abandon(c);
+    gateway_abandon(c);
 }
 
 static msec_t time_without_progress(const struct gateway_channel *ch)
@@ -574,10 +577,29 @@ static msec_t time_without_progress(const struct gateway_channel *ch)
     return gateway_now(ch->gateway) - (f->first->arrived > f->replied_at ? f->first->arrived : f->replied_at);
 }
 
-static bool is_preparing(const struct gateway_channel *ch)
+/* For a channel with nothing in flight. */
+static bool waits_for_outage(const struct gateway_channel *ch)
 {
-    const struct gateway_peer *p = ((const struct request *)ch->queue.first)->peer;
-    return list_linked(&ch->in_committing) || (p && p->requests.state != LINK_UP && !p->requests.error[0]);
+    const struct request *r = (const struct request *)ch->queue.first;
+    struct node *node = ch->gateway->node;
+    if (r->forward.flags & FORWARD_MERGEABLE)
+        return false; /* The next tick tries to send it for the first time. */
+    if (time_without_progress(ch) < OVERDUE_MS)
+        return false;
+    if (list_linked(&ch->in_committing))
+        return outage_affects(node, OUTAGE_NODES); /* The replicas have not confirmed the client's last write. */
+    const struct gateway_peer *owner = r->peer ? r->peer : peer_by_slot(ch->gateway, r->forward.slot);
+    if (!owner)
+        return true; /* No node serves the slot. */
+    if (ch->gateway->draining && (r->forward.flags & FORWARD_WRITES))
+        return true; /* This node is shutting down. */
+    if (outage_cuts_off(owner))
+        return true;
+    if (r->forward.attempts < OVERDUE_REFUSALS)
+        return false;
+    if (r->refusal)
+        return true; /* The owner keeps saying that it is down or loading. */
+    return outage_affects(node, OUTAGE_MASTERS); /* Otherwise it only waits for a slot that is moving. */
 }
 
 /* Only the owner can tell a request that waits from one that is slow, so the sessions decide about those in flight. */
@@ -586,9 +608,7 @@ void channel_review(struct gateway_channel *ch)
     if (!ch || !ch->client || !ch->queue.first)
         return;
     ch->deserted = true;
-    msec_t waited = time_without_progress(ch);
-    bool lingers = ch->queue.first->flags & FORWARD_MERGEABLE; /* The next tick tries to send it. */
-    bool is_stuck = !ch->queue.in_flight && !lingers && waited >= (is_preparing(ch) ? PREPARING_MS : OVERDUE_MS);
+    bool is_stuck = !ch->queue.in_flight && waits_for_outage(ch);
     for (int i = 0; i < ch->contacts_n; i++) {
         struct lane *lane = ch->contacts[i].lane;
         if (!lane || !lane->queue.first)

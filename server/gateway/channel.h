@@ -11,7 +11,7 @@
 
 struct gateway_channel;
 
-/* A request whose client has left still runs after a shorter wait, such as for another transaction or a handover. */
+/* A request whose client has left still runs after a shorter outage, such as a handover. See outage.h. */
 enum { OVERDUE_MS = 250 };
 
 enum gateway_outcome {
@@ -55,6 +55,8 @@ void gateway_cancel(struct gateway_channel *, const void *ctx);
 
 /* The channel that carries the ordinary requests of a client of the gateway port. */
 struct gateway_channel *gateway_channel_of(struct client *);
+/* Drops the requests of a client that has closed its sending side (see outage.h). It gets one error, and is closed. */
+void gateway_abandon(struct client *);
 bool gateway_input_ended(const struct client *); /* Such a client has closed its sending side, and may have gone. */
 
 /* Both functions may be NULL. */

@@ -16,6 +16,7 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/sharing.h"
 #include "server/gateway/direct.h"
+#include "server/gateway/outage.h"
 #include "server/gateway/outside_replicas.h"
 #include "server/loop/supervisor.h"
 #include "server/request/ahead.h"
@@ -48,9 +49,19 @@ static void begin_leaving(struct front *f)
     channel_review(f->channel);
 }
 
-void front_abandon(struct client *c)
+/* A command that blocks by itself, such as BLPOP, ends without a reply, as on a single server. */
+static bool is_blocked(const struct client *c)
 {
+    return c->wait && !wait_is_queued(c) && (c->wait->kind->counted || c->wait->kind->consumes);
+}
+
+void gateway_abandon(struct client *c)
+{
+    static const char error[] = "ERR The requests without a reply were dropped, because the client closed its side of "
+                                "the connection during an outage or a pause. Some of them may have run";
     struct front *f = client_extra(c);
+    if (client_has_peer(c) && !client_is_closing(c) && !is_blocked(c))
+        client_error_now(c, bytes_of_str(error));
     f->abandoned = true;
     client_close_after_reply(c);
     begin_leaving(f);
@@ -63,7 +74,7 @@ static bool awaits_owner(const struct client *c)
 }
 
 /* As on one server, the requests that have arrived still run, even if their replies cannot be sent, unless one of them
- * has to wait. The client may have timed out and sent them again on another connection. */
+ * waits for an outage to end. The client may then have timed out and sent them again on another connection. */
 static void on_input_ended(void *client)
 {
     struct front *f = client_extra(client);
@@ -88,22 +99,27 @@ static bool has_work(const struct client *c)
         return false;
     if (!client_has_peer(c))
         return awaits_owner(c);
-    if (client_is_closing(c) || (c->wait && (c->wait->kind->counted || c->wait->kind->consumes)))
+    if (client_is_closing(c) || is_blocked(c))
         return false;
     return (c->flags & CLIENT_FORWARDING) || c->wait || c->stash_first || c->unparsed;
 }
 
-static bool is_overdue_for_mirrors(const struct gateway *g, const struct front *f)
+/* channel_review decides about the requests that are forwarded. */
+static bool waits_here_for_outage(const struct gateway *g, const struct front *f)
 {
+    if (wait_is_queued(f->client))
+        return outage_holds(f->client);
     msec_t since = f->left_at > f->client->last_active ? f->left_at : f->client->last_active;
-    return gateway_awaits_mirrors(f->client) && gateway_now(g) - since >= OVERDUE_MS;
+    return gateway_awaits_mirrors(f->client) && gateway_now(g) - since >= OVERDUE_MS &&
+           outage_affects(g->node, OUTAGE_NODES);
 }
 
 void fronts_close_finished(struct gateway *g)
 {
     LIST_EACH_SAFE(&g->leaving, at) {
         struct front *f = LIST_ITEM(at, struct front, in_leaving);
-        f->abandoned |= is_overdue_for_mirrors(g, f);
+        if (!f->abandoned && waits_here_for_outage(g, f))
+            gateway_abandon(f->client);
         bool works = has_work(f->client);
         if (client_has_peer(f->client))
             conn_set_behind(f->conn, works);

@@ -84,6 +84,10 @@ struct gateway {
         msec_t due, reached_at;
         bool has_joined, lacks_master, hands_over;
     } health;
+    struct {
+        msec_t due;      /* of the next survey */
+        unsigned scopes; /* enum outage_scope: those that cannot be reached */
+    } outage;
 
     struct gateway_peer **peers;
     int peers_n;
@@ -184,7 +188,7 @@ struct front {
     uint32_t watches_n;
     const struct command_entry *publisher; /* PUBLISH or SPUBLISH, if its pipeline may contain one */
     bool watches_in_multi;                 /* The previous request found both. */
-    bool abandoned;                        /* see front_abandon */
+    bool abandoned;                        /* see gateway_abandon */
     enum { FRONT_RUNS, FRONT_AWAITS_ROOM, FRONT_AWAITS_REPLIES } state;
 };
 
@@ -194,7 +198,6 @@ void front_relayed(struct client *); /* The replies of a bundle have been writte
 bool front_may_pipeline(const struct client *, const struct gateway_request *);
 bool front_exempts(const struct client *, const struct gateway_answer *); /* from the fence of this node */
 void front_leaves(struct client *, bool closed);
-void front_abandon(struct client *); /* It has left while a request was waiting, so no further request may run. */
 void fronts_close_finished(struct gateway *);
 bool front_is_relaxed(const struct client *);
 bool front_may_write(const struct command_entry *);

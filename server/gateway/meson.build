@@ -32,6 +32,7 @@ gateway_sources = files(
   'link.c',
   'merge.c',
   'merge_info.c',
+  'outage.c',
   'outside_replicas.c',
   'program/borrowed.c',
   'program/codec.c',

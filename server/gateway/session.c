@@ -15,6 +15,7 @@
 #include "server/clients/wait.h"
 #include "server/clients/watch.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/outage.h"
 #include "server/request/client_input.h"
 #include "server/request/dispatch.h"
 #include "server/request/gates.h"
@@ -536,13 +537,17 @@ static bool receive_credit(struct session *s, struct bytes payload)
     return true;
 }
 
-/* The time counts from the request's arrival here, because a slow node is not a reason to drop it. */
 static bool ends_with_client(const struct client *c)
 {
-    if (!c->wait || !(c->wait->kind->counted || gateway_program_awaits_start(c)))
+    if (!c->wait)
         return false;
+    if (wait_is_queued(c) || gateway_program_awaits_start(c))
+        return outage_holds(c);
+    if (!c->wait->kind->counted)
+        return false;
+    /* The command itself blocks, which ends with its client on a single server too. */
     return gateway_now(node_gateway(c->node)) - c->last_active >= OVERDUE_MS ||
-           (c->wait->kind->counted && dispatch_is_paused_by_command(node_dispatch(c->node)));
+           dispatch_is_paused_by_command(node_dispatch(c->node));
 }
 
 bool session_receive(struct session *s, const struct link_frame *f)

@@ -449,6 +449,14 @@ static inline bool requests_may_wait(const struct dispatch *d)
            (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY | GATE_BEHIND));
 }
 
+/* After a slow command, a cluster master pauses all commands until it knows that it has not been replaced. That must
+ * not drop the requests of a client that has closed its sending side meanwhile. The gateway has its own rule. */
+static bool follows_stall(const struct dispatch *d, const struct client *client)
+{
+    return d->pauses[PAUSE_FOR_FAILOVER].kind == PAUSE_ALL && !dispatch_is_paused_by_command(d) &&
+           client->kind->gates == CLIENT_GATES_ALL;
+}
+
 /* Makes the client wait if one of those reasons applies. False: the request was refused instead, and has ended. */
 static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct request *r)
 {
@@ -457,7 +465,7 @@ static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct 
     if (dispatch_pause_applies(d, r)) {
         if (!route_awaits_failover(client, r->cmd) && !may_wait(d, r))
             return false;
-        wait_in_queue(client, &d->paused);
+        (follows_stall(d, client) ? wait_after_stall : wait_in_queue)(client, &d->paused);
     } else if (guard_is_active(d->guard) &&
                (guard_stops(d->guard, client, r->cmd, argc, r->argv) || dispatch_migration_holds(d, r))) {
         client->last_cmd = r->cmd;

@@ -96,6 +96,24 @@ def test_requests_that_wait_for_a_master_end_with_their_clients():
         assert ask(master, "LRANGE", "jobs", 0, -1) == [b"patient"]
 
 
+@pytest.mark.parametrize("index", [0, 1], ids=["master", "replica"])
+def test_a_client_that_still_reads_gets_an_error_long_before_the_node_timeout(index):
+    """The master only pauses its writes at first. The retries of a client must not pile up behind that pause."""
+    with three_nodes(15000) as (network, nodes):
+        node = nodes[index]
+        assert ask(node, "RPUSH", "jobs", "first") == 1
+        isolate(network, node, nodes)
+        if node is nodes[0]:
+            wait_until(lambda: node.info()["paused_actions"] == "write", 30)
+        for _ in range(3):
+            with node.gateway() as c:
+                c.send(encode(["RPUSH", "jobs", "retry"]) * 2)
+                c.socket.shutdown(socket.SHUT_WR)
+                assert c.read().startswith("ERR The requests without a reply were dropped") and c.is_closed()
+        network.heal()
+        assert ask(node, "RPUSH", "jobs", "last") == 2
+
+
 @pytest.mark.parametrize("request_", [["RPUSH", "jobs", "late"], ["BLPOP", "jobs", 0]], ids=["push", "pop"])
 def test_a_dead_link_does_not_deliver_the_requests_of_clients_that_have_left(request_):
     with three_nodes(NO_FAILOVER) as (network, nodes):

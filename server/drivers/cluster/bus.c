@@ -394,6 +394,12 @@ void bus_release(struct bus *b, bool send)
 
 /* ---- figures ---- */
 
+bool bus_link_retransmits(const struct bus *b, cluster_link_id id)
+{
+    const struct bus_link *l = find(b, id);
+    return l && l->conn && conn_retransmissions(l->conn) > 0;
+}
+
 uint64_t bus_links(const struct bus *b)
 {
     return b->by_id.count;

@@ -28,6 +28,7 @@ void bus_hold(struct bus *);               /* what is sent from now on waits for
 void bus_release(struct bus *, bool send); /* or it is thrown away */
 void bus_fail(struct bus *, cluster_link_id, enum cluster_down); /* closes it; down is called at the turn's end */
 bool bus_drop_stranger(struct bus *);      /* closes the oldest link that no known node uses; false: there is none */
+bool bus_link_retransmits(const struct bus *, cluster_link_id); /* The other host does not acknowledge its output. */
 uint64_t bus_links(const struct bus *);
 size_t bus_memory(const struct bus *);
 size_t bus_link_queued(const struct bus *, cluster_link_id);

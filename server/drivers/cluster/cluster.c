@@ -783,6 +783,11 @@ struct bus_figures cluster_driver_figures(const struct cluster_driver *d)
     return (struct bus_figures){ bus_links(d->bus), bus_memory(d->bus) };
 }
 
+bool cluster_driver_retransmits(const struct cluster_driver *d, cluster_link_id id)
+{
+    return bus_link_retransmits(d->bus, id);
+}
+
 void cluster_driver_link(const struct cluster_driver *d, cluster_link_id id, size_t *ret_used, size_t *ret_allocated)
 {
     *ret_used = bus_link_queued(d->bus, id);

@@ -37,6 +37,7 @@ struct bus_figures {
 struct bus_figures cluster_driver_figures(const struct cluster_driver *);
 /* Of one link: bytes of output waiting, room for them. */
 void cluster_driver_link(const struct cluster_driver *, cluster_link_id, size_t *ret_used, size_t *ret_allocated);
+bool cluster_driver_retransmits(const struct cluster_driver *, cluster_link_id); /* see bus_link_retransmits */
 /* Sends a message of the shared table, which bypasses the cluster machine. Returns false if the link is gone. */
 bool cluster_driver_send_shared(struct cluster_driver *, cluster_link_id, struct bytes);
 void cluster_driver_kill_link(struct cluster_driver *, cluster_link_id); /* DEBUG CLUSTERLINK KILL */

@@ -7,6 +7,7 @@
 #include "common/keyslot.h"
 #include "common/memory/alloc.h"
 #include "server/base/config.h"
+#include "server/gateway/outage.h"
 
 struct fanout {
     struct list_node in_all;
@@ -183,7 +184,7 @@ static bool is_deserted(const struct fanout *r)
 {
     const struct client *c = r->client;
     return classes_now(c->node) - r->began >= (usec_t)OVERDUE_MS * 1000 && c->input_paused && c->conn &&
-           conn_peer_has_closed(c->conn);
+           conn_peer_has_closed(c->conn) && outage_affects(c->node, OUTAGE_MASTERS);
 }
 
 static void tick(struct fanout *r)
@@ -206,7 +207,7 @@ static void tick(struct fanout *r)
     else if (!r->open && late)
         r->request.done(r->client, NULL, 0);
     else if (!r->open && is_deserted(r))
-        client_close(r->client); /* Its later requests would otherwise run when the slots are served again. */
+        gateway_abandon(r->client); /* Its later requests would otherwise run when the slots are served again. */
     else if (!r->open)
         send_all(r);
 }

@@ -1,0 +1,99 @@
+"""A slow command drops no request of a client that has closed only its sending side, as `nc -N` does."""
+
+import contextlib
+import socket
+
+import pytest
+
+from gateway_harness import gateway_cluster, key_on
+from harness import encode, pass_time, wait_until
+from strong_harness import kill
+from test_gateway_partitions import three_nodes
+
+pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
+DROPPED = "ERR The requests without a reply were dropped"
+
+
+@contextlib.contextmanager
+def slow_command(node, seconds):
+    with node.raw() as c:
+        c.send(encode(["DEBUG", "SLEEP", seconds]))
+        pass_time(0.1)
+        yield
+        assert c.read() == b"OK"
+
+
+def send_and_close(c, requests):
+    c.send(b"".join(map(encode, requests)))
+    c.socket.shutdown(socket.SHUT_WR)
+    return c
+
+
+def assert_all_answered(c, count):
+    with c:
+        replies = [c.read() for _ in range(count)]
+        assert not [reply for reply in replies if isinstance(reply, str)] and c.is_closed()
+
+
+@pytest.mark.parametrize("slow", [0, 1], ids=["gateway", "owner"])
+def test_a_load_runs_behind_a_slow_shard(slow):
+    """The first round also has to open the link. With two shards, the other one loses its majority for a while."""
+    keys = [key_on(shard, shards=2) for shard in (0, 1)]
+    with gateway_cluster(shards=2) as cluster:
+        for done in (1, 2):
+            with slow_command(cluster.nodes[slow], 1.5):
+                clients = [send_and_close(cluster.nodes[0].gateway(), [["INCR", key] for key in keys] * 250)]
+                pass_time(0.9)
+                clients.append(send_and_close(cluster.nodes[0].gateway(), [["INCR", key] for key in keys] * 250))
+            for c in clients:
+                assert_all_answered(c, 500)
+            assert [node.cmd("GET", key) for node, key in zip(cluster.nodes, keys)] == [b"%d" % (500 * done)] * 2
+
+
+@pytest.mark.parametrize("one_down", [False, True])
+def test_the_pause_of_a_master_after_its_slow_command_drops_nothing(one_down):
+    with three_nodes(5000) as (_, (master, replica, third)):
+        if one_down:
+            kill(third)
+        with slow_command(master, 1.5):
+            clients = [send_and_close(connect(), [["RPUSH", "jobs", i] for i in range(5)])
+                       for connect in (master.gateway, replica.gateway, master.raw)]
+        for c in clients:
+            assert_all_answered(c, 5)
+        assert master.cmd("LLEN", "jobs") == 15 and "Process stalled" in master.log()
+
+
+def test_a_request_waits_for_the_locks_of_a_transaction_with_a_slow_shard():
+    keys = [key_on(0), key_on(1)]
+    with gateway_cluster() as cluster, cluster.nodes[0].gateway() as first:
+        assert first.cmd("MSET", keys[0], 0, keys[1], 0) == b"OK"
+        with slow_command(cluster.nodes[1], 1):
+            first.send(encode(["MSET", keys[0], 1, keys[1], 1]))
+            pass_time(0.1)
+            clients = [send_and_close(node.gateway(), [["INCR", keys[0]], ["MSET", keys[0], 2, keys[1], 2]])
+                       for node in (cluster.nodes[0], cluster.nodes[2])]
+        assert first.read() == b"OK"
+        for c in clients:
+            assert_all_answered(c, 2)
+
+
+@pytest.mark.parametrize("fault", ["dead owner", "pause"])
+def test_a_dropped_request_gets_an_error(fault):
+    local, remote = key_on(0), key_on(1)
+    with gateway_cluster() as cluster:
+        gateway, owner, _ = cluster.nodes
+        if fault == "pause":
+            assert owner.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"
+        else:
+            kill(owner)
+        with send_and_close(gateway.gateway(), [["PING"], ["INCR", remote], ["PING"], ["INCR", local]]) as c:
+            assert c.read() == b"PONG" and c.read().startswith(DROPPED) and c.is_closed()
+        wait_until(lambda: gateway.info("gateway")["gateway_clients"] == "0")
+        assert gateway.info("keyspace").get("db0") is None
+
+
+def test_a_blocking_command_ends_without_a_reply_as_on_one_server():
+    with gateway_cluster(shards=2) as cluster:
+        for shard in (0, 1):
+            with send_and_close(cluster.nodes[0].gateway(), [["BLPOP", key_on(shard, shards=2), 0]]) as c:
+                assert c.read_all() == b""
