@@ -47,6 +47,32 @@ static bool leave(struct node *n, unsigned flags)
     return (saves || aof_is_on(n->aof)) && ending_leave(n->ending, flags, saves);
 }
 
+/* While another node is down, the master keeps its majority only as long as this voter answers on the bus. A master
+ * with slots must not keep answering, because that would prevent its failover. */
+static bool is_needed_as_voter(struct node *n)
+{
+    struct cluster_pulse pulse;
+    if (!n->cluster || n->options->cluster.voter == CLUSTER_VOTER_NO)
+        return false;
+    cluster_pulse(cluster_driver_machine(n->cluster), &pulse);
+    return pulse.slots == 0;
+}
+
+/* Returns true if the shutdown waits for the final snapshot. Otherwise keep_data does whatever remains. */
+static bool save_in_background(struct node *n, unsigned flags)
+{
+    if (!ending_has_left(n->ending) || !saving_is_due_at_shutdown(n->saving, flags) || !is_needed_as_voter(n))
+        return false;
+    if (aof_begins(n->aof) || aof_is_failing(n->aof))
+        return false; /* keep_data must deal with that file first. */
+    if (!saving_begin_final(n->saving))
+        return false;
+    aof_start_sync(n->aof); /* The last fsync then has little to do. */
+    gateway_close_inbound(n->gateway);
+    ending_await_snapshot(n->ending, flags);
+    return true;
+}
+
 static void log_failed_signal(int signo)
 {
     log_warning("%s received but errors trying to shut down the server, check the logs for more information",
@@ -110,6 +136,8 @@ int node_shutdown(struct node *n, unsigned flags)
     enum supervised_mode supervised = node_options(n)->process.supervised;
     if (supervised == SUPERVISED_SYSTEMD || supervised == SUPERVISED_AUTO)
         (void)process_notify_systemd("STOPPING=1\n"); /* now that it cannot be aborted; saving may take long */
+    if (save_in_background(n, flags))
+        return 1;
     int r = keep_data(n, flags);
     if (r < 0 && !(flags & SHUTDOWN_FORCE)) {
         ending_failed(n->ending);

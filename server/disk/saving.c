@@ -24,6 +24,8 @@
 
 #define RETRY_MS 5000
 
+enum final_state { FINAL_NONE, FINAL_RUNNING, FINAL_SAVED, FINAL_FAILED, FINAL_INTERRUPTED };
+
 struct saving {
     struct node *node;
     const struct persist_config *config;
@@ -45,6 +47,12 @@ struct saving {
     uint64_t dirty_at_start;
     void (*done)(void *ctx, const struct snapshot_result *);
     void *done_ctx;
+    struct { /* see saving_begin_final */
+        enum final_state state;
+        int error;
+        uint64_t dirty; /* These two are from its start. */
+        int64_t offset;
+    } final;
 };
 
 static msec_t now_ms(void)
@@ -352,19 +360,96 @@ bool saving_is_due_at_shutdown(const struct saving *s, unsigned flags)
     return (flags & SHUTDOWN_SAVE) || (saving_has_points(s) && !(flags & SHUTDOWN_NOSAVE));
 }
 
+static void cancel_background_save(struct saving *s)
+{
+    if (!s->running)
+        return;
+    log_warning("There is a child saving an .rdb. Killing it!");
+    snapshot_cancel_and_wait(s->snapshots);
+}
+
+static int64_t replication_offset(struct saving *s)
+{
+    struct rdb_replication position = { 0 };
+    if (s->identity)
+        s->identity(s->identity_ctx, &position);
+    return position.offset;
+}
+
+/* Like a blocking save, it leaves rdb_last_bgsave_status alone if it fails. */
+static void final_done(void *ctx, const struct snapshot_result *r)
+{
+    struct saving *s = ctx;
+    saving_note(s->node, "SAVE", r);
+    s->final.error = r->error;
+    if (r->error == 0) {
+        s->final.state = FINAL_SAVED;
+        note_saved(s, s->final.dirty);
+    } else if (r->killed || r->signo || r->retries) {
+        s->final.state = FINAL_INTERRUPTED;
+    } else {
+        s->final.state = FINAL_FAILED;
+    }
+}
+
+bool saving_begin_final(struct saving *s)
+{
+    if (s->final.state != FINAL_NONE)
+        return s->final.state == FINAL_RUNNING;
+    cancel_background_save(s);
+    snapshot_cancel_and_wait(s->snapshots);
+    if (!snapshot_may_start(s->snapshots))
+        return false;
+    struct snapshot_request req;
+    drop_received(s);
+    s->final.offset = replication_offset(s);
+    s->final.dirty = take_changes(s);
+    saving_fill_request(s, 0, &req);
+    req.purpose = SNAPSHOT_SAVE;
+    req.path = saving_path(s);
+    req.done = final_done;
+    req.ctx = s;
+    if (snapshot_start(s->snapshots, &req) < 0)
+        return false;
+    log_notice("Saving the final RDB snapshot before exiting. This node keeps voting until it is complete.");
+    s->final.state = FINAL_RUNNING;
+    return true;
+}
+
+bool saving_final_is_running(const struct saving *s)
+{
+    return s->final.state == FINAL_RUNNING;
+}
+
+void saving_forget_final(struct saving *s)
+{
+    if (s->final.state == FINAL_RUNNING)
+        snapshot_cancel_and_wait(s->snapshots);
+    s->final.state = FINAL_NONE;
+}
+
+/* The file must have all of the data, so any change since the start of a background snapshot makes that useless. */
+static int save_final(struct saving *s)
+{
+    if (s->final.state == FINAL_FAILED)
+        return s->final.error;
+    if (s->final.state == FINAL_SAVED && s->final.dirty == total_dirty(s) && s->final.offset == replication_offset(s))
+        return 0;
+    log_notice("Saving the final RDB snapshot before exiting.");
+    return saving_now(s);
+}
+
 int saving_at_shutdown(struct saving *s, unsigned flags)
 {
-    if (s->running) {
-        log_warning("There is a child saving an .rdb. Killing it!");
+    cancel_background_save(s);
+    if (s->final.state == FINAL_RUNNING)
         snapshot_cancel_and_wait(s->snapshots);
-    }
     bool wanted = saving_is_due_at_shutdown(s, flags);
     if (!wanted && s->received)
         io_keep_finish(s->received);
     if (!wanted)
         return 0;
-    log_notice("Saving the final RDB snapshot before exiting.");
-    int r = saving_now(s);
+    int r = save_final(s);
     if (r == 0)
         return 1;
     if (flags & SHUTDOWN_FORCE) {

@@ -42,6 +42,11 @@ bool saving_has_points(const struct saving *);
  * save points say so, and the result is then 1. Negative: they could not be, and there was no SHUTDOWN_FORCE. */
 int saving_at_shutdown(struct saving *, unsigned flags);
 bool saving_is_due_at_shutdown(const struct saving *, unsigned flags); /* That call would take a snapshot. */
+/* Takes that snapshot in the background, so that saving_at_shutdown need not block. It cancels any other snapshot. Only
+ * the first call starts one. Returns true while it is running. */
+bool saving_begin_final(struct saving *);
+bool saving_final_is_running(const struct saving *);
+void saving_forget_final(struct saving *); /* The shutdown has failed or was aborted. */
 /* A full sync by file is over, here or at the replica: the file goes if rdb-del-sync-files says so
  * and nothing else asks for it. */
 void saving_sync_file_used(struct saving *);

@@ -13,6 +13,7 @@ struct gateway;
 struct gateway *gateway_new(struct node *);
 void gateway_free(struct gateway *);     /* after clients_free */
 void gateway_shutdown(struct gateway *); /* No further request will run. Tells the other gateways. */
+void gateway_close_inbound(struct gateway *); /* Tells them the same, but this gateway can serve again later. */
 
 void *gateway_accept(struct gateway *, struct conn *); /* io_handler.opened */
 void gateway_accept_link(struct call *);               /* CLUSTER GATEWAY */

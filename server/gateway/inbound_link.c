@@ -224,6 +224,13 @@ void inbound_links_shutdown(struct gateway *g)
     dispatch_retarget(node_dispatch(g->node));
 }
 
+void gateway_close_inbound(struct gateway *g)
+{
+    inbound_links_shutdown(g);
+    LIST_EACH(&g->inbound_links, at)
+        client_close_after_reply(LIST_ITEM(at, struct inbound_link, in_gateway)->client);
+}
+
 void inbound_links_free(struct gateway *g)
 {
     LIST_EACH_SAFE(&g->inbound_links, at) {

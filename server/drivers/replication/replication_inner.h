@@ -25,6 +25,7 @@ struct replication {
     bool replica, started, ended;
     bool role_by_sentinel; /* who asked last for another role was a Sentinel */
     bool master_was_full;  /* The last link was refused because of maxclients. */
+    bool stays_disconnected; /* see replication_stay_disconnected */
     bool demotes_waits;    /* waiting clients have not been told of the new master yet */
     bool may_differ;       /* since its last full sync, this replica has been allowed to write or to evict keys */
     msec_t gap_told_at;    /* when stream_gap.c last disconnected clients; 0 outside of a gap */

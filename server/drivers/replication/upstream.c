@@ -168,8 +168,21 @@ static const char *master_id(struct node *n)
     return v.name;
 }
 
+static const char shutting_down[] = "this node is shutting down";
+
+void replication_stay_disconnected(struct replication *r, bool on)
+{
+    r->stays_disconnected = on;
+    if (on)
+        upstream_abort(r, shutting_down);
+}
+
 static void open_link(struct replication *r, uint64_t peer, const char *ip, int port)
 {
+    if (r->stays_disconnected) {
+        connect_failed(r, peer, shutting_down);
+        return;
+    }
     struct master_link *l = mem_zalloc(sizeof(*l));
     l->r = r;
     l->peer = peer;

@@ -9,6 +9,7 @@
 #include "server/clients/clients.h"
 #include "server/clients/listeners.h"
 #include "server/clients/wait.h"
+#include "server/disk/saving.h"
 #include "server/request/dispatch.h"
 #include "server/drivers/shutdown/handover.h"
 #include "server/drivers/migration/migrate.h"
@@ -31,6 +32,7 @@ struct ending {
     bool has_left;
     msec_t closing_at; /* monotonic: when ending_leave last had a client to close; 0 outside of that wait */
     bool sends_away;   /* That wait closes the clients. Otherwise, it only sends their replies. */
+    bool awaits_snapshot; /* see ending_await_snapshot */
     struct cutoff *cutoff; /* during the final snapshot, or NULL */
     unsigned flags;
     msec_t until;     /* monotonic */
@@ -231,6 +233,13 @@ void ending_saves(struct ending *e, bool on)
     e->cutoff = NULL;
 }
 
+void ending_await_snapshot(struct ending *e, unsigned flags)
+{
+    replication_stay_disconnected(node_replication(e->node), true);
+    e->flags = flags;
+    e->awaits_snapshot = e->waits = true;
+}
+
 bool ending_has_left(const struct ending *e)
 {
     return e->has_left;
@@ -304,9 +313,18 @@ static bool stages_are_over(struct ending *e)
     return true;
 }
 
+static bool wait_continues(struct ending *e)
+{
+    if (e->awaits_snapshot)
+        return saving_final_is_running(node_saving(e->node));
+    if (e->closing_at)
+        return closing_continues(e);
+    return !stages_are_over(e);
+}
+
 bool ending_is_over(struct ending *e, unsigned *ret_flags)
 {
-    if (!e->waits || (e->closing_at ? closing_continues(e) : !stages_are_over(e)))
+    if (!e->waits || wait_continues(e))
         return false;
     e->closing_at = 0;
     e->waits = false;
@@ -329,11 +347,13 @@ void ending_failed(struct ending *e)
     struct dispatch *d = node_dispatch(e->node);
     end_handover(e);
     e->drain_until = e->closing_at = 0;
+    saving_forget_final(node_saving(e->node));
+    replication_stay_disconnected(node_replication(e->node), false);
     if (e->has_left)
         tell_replication(e, false);
     listeners_suspend(node_listeners(e->node), false);
     supervisor_set_stopping(false);
-    e->waits = e->lingers = e->reported = e->has_left = false;
+    e->waits = e->lingers = e->reported = e->has_left = e->awaits_snapshot = false;
     DRIVERS_NOTIFY(e->node, shutdown_drains, false);
     dispatch_unpause(d, PAUSE_FOR_SHUTDOWN);
     LIST_EACH_SAFE(&e->waiting, n) {
@@ -369,5 +389,5 @@ usec_t ending_deadline(const struct ending *e)
     if (!e->waits)
         return INT64_MAX;
     msec_t next = now(e) + LOOK_MS;
-    return (next < e->until ? next : e->until) * 1000;
+    return (next < e->until || e->awaits_snapshot ? next : e->until) * 1000;
 }

@@ -5,8 +5,9 @@
  *     the remaining time. It precedes the pause, which would stop the forwarded writes that run on this node.
  *  3. A master pauses writes until its replicas have all of them.
  *
- * The final snapshot then blocks the process, so clients that can use another node are sent away (ending_leave). Those
- * of a standalone master are disconnected only if it takes long (ending_saves). */
+ * No command runs during the final snapshot, so clients that can use another node are sent away (ending_leave). Those
+ * of a standalone master are disconnected only if it takes long (ending_saves). The snapshot blocks the process, except
+ * on a voter without slots (ending_await_snapshot). */
 #pragma once
 
 #include "server/clients/client.h"
@@ -22,6 +23,9 @@ bool ending_begin(struct ending *, unsigned flags);
  * true if it waits for that, which takes at most 400 ms. It acts only once for each shutdown. */
 bool ending_leave(struct ending *, unsigned flags, bool saves);
 void ending_saves(struct ending *, bool on); /* Call it before and after the final snapshot. */
+/* Waits without a time limit for the snapshot of saving_begin_final. A replica stays disconnected from its master, so
+ * that its data cannot change. */
+void ending_await_snapshot(struct ending *, unsigned flags);
 bool ending_has_left(const struct ending *);
 bool ending_waits(const struct ending *);
 void ending_skip_handover(struct ending *);
