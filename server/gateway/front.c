@@ -49,7 +49,7 @@ static void begin_leaving(struct front *f)
     channel_review(f->channel);
 }
 
-/* A command that blocks by itself, such as BLPOP, ends without a reply, as on a single server. */
+/* A blocking command, such as BLPOP, ends without a reply, as on a single server. */
 static bool is_blocked(const struct client *c)
 {
     return c->wait && !wait_is_queued(c) && (c->wait->kind->counted || c->wait->kind->consumes);
