@@ -13,6 +13,7 @@ from replication_harness import FAST, Redis, of_master
 from secret_harness import PASSWORD, SECRET, secret_cluster
 from slots_tool import TOOL, form, slots
 from test_sentinel import Sentinel
+from tls_harness import TlsRaw, at, start_tls
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
 ASK, FULL, PLACES = b"*0\r\n", "ERR max number of clients", 64
@@ -98,12 +99,21 @@ def test_a_replica_and_the_tool_connect_to_a_full_server(start, login):
     master = start([*FAST, *["--requirepass", *login] * bool(login)])
     with full(master, *login) as c:
         assert c.cmd("SET", "key", 1) == b"OK"
-        replica = start([*of_master(master.port), *["--masterauth", *login, "--requirepass", *login] * bool(login)])
+        start([*of_master(master.port), *["--masterauth", *login, "--requirepass", *login] * bool(login)])
         wait_until(lambda: b"state=online" in c.cmd("INFO", "replication"), 30, what="the replica is in sync")
         address, options = "127.0.0.1:%d" % master.port, ["-a", *login] * bool(login)
         assert "reached maxclients" in slots("status", address, *options, code=3)
         slots("config", address, "set", "maxclients", 100, *options)
         assert c.cmd("CONFIG", "GET", "maxclients")[1] == b"100"
+
+
+def test_the_reserve_works_with_tls(start):
+    server = start_tls(start)
+    with full(server):
+        with TlsRaw(server.tls_port) as c:
+            assert c.cmd("PING").startswith(FULL)
+        tls = ["--tls", "--cacert", at("ca.crt"), "--cert", at("client.crt"), "--key", at("client.key")]
+        assert "reached maxclients" in slots("status", "127.0.0.1:%d" % server.tls_port, *tls, code=3)
 
 
 def test_a_sentinel_connects_to_a_full_master(start):
