@@ -12,7 +12,7 @@
 #include "tests/sim/addresses.h"
 #include "tests/sim/cluster_checks.h"
 #include "tests/sim/map_checks.h"
-#include "tests/sim/messages.h"
+#include "tests/sim/pubsub.h"
 #include "tests/sim/migration_node.h"
 #include "tests/sim/node_strong.h"
 #include "tests/sim/rules.h"
@@ -388,7 +388,7 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
     case CLUSTER_REFUSE_START:
         world_fail(b->w, "bad-config-file", "%s: nodes.conf: %s", b->host_name, a->error);
     case CLUSTER_PUBLISH:
-        messages_deliver(b->crew->messages, b->i, a->publish.message);
+        pubsub_deliver(b->crew->pubsub, b->i, a->publish.message);
         break;
     case CLUSTER_TRACE:
         trace(b, a->trace.text);
@@ -443,8 +443,8 @@ static void step(struct bus_node *b, struct cluster_event *e)
     cluster_checks_step(b->crew->checks, b->i, b->machine, e, &b->actions);
     if (b->script != BUS_NO_SCRIPT && cluster_is_replica(b->machine))
         b->script = BUS_NO_SCRIPT;
-    if (b->crew->messages)
-        messages_step(b->crew->messages, b->i);
+    if (b->crew->pubsub)
+        pubsub_step(b->crew->pubsub, b->i);
     tell_replication(b);
     for (size_t i = 0; i < b->actions.n; i++)
         act_on(b, &b->actions.v[i]);
@@ -618,8 +618,8 @@ static void on_crashed(void *self)
         map_checks_crashed(b->crew->map, b->i);
         migration_node_crashed(b->migrations);
     }
-    if (b->machine && b->crew->messages)
-        messages_crashed(b->crew->messages, b->i);
+    if (b->machine && b->crew->pubsub)
+        pubsub_crashed(b->crew->pubsub, b->i);
     b->script = BUS_NO_SCRIPT;
     if (b->saving.n || b->lacks_save)
         cluster_checks_unsaved(b->crew->checks, b->i);

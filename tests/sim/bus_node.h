@@ -30,7 +30,7 @@ struct crew {
     bool keeps_no_records[CREW_MAX]; /* Its frames look like those of Ouro 0.3.0, which reports no outdated replica. */
     bool saves_fail[CREW_MAX];       /* of nodes.conf */
     bool exposes_checks;             /* The start of a port check is a moment for an ambush. */
-    struct messages *messages;       /* NULL if no client publishes */
+    struct pubsub *pubsub;           /* NULL if no client publishes */
 
     /* Only with --places (places_play.c). */
     const char *hosts[CREW_MAX], *zones[CREW_MAX]; /* IP addresses, which never change; availability-zone or NULL */

@@ -4,7 +4,7 @@
 #include "cluster/machine.h"
 #include "common/memory/alloc.h"
 #include "tests/sim/bus_node.h"
-#include "tests/sim/messages.h"
+#include "tests/sim/pubsub.h"
 #include "tests/sim/trials.h"
 
 enum { POLL_MS = 10 }; /* of a client that waits for a node */
@@ -214,7 +214,7 @@ void stress_flood(struct play *p, int member, size_t bytes)
     enum { MESSAGES = 8 };
     world_trace(p->w, -1, "FAULT: %s publishes %zu bytes", play_name(p, member), bytes);
     for (int i = 0; i < MESSAGES; i++)
-        (void)messages_publish(p->crew->messages, member, bytes / MESSAGES);
+        (void)pubsub_publish(p->crew->pubsub, member, bytes / MESSAGES);
 }
 
 /* Most faults hit shard 0, so most messages are published there. */
@@ -223,7 +223,7 @@ static void publish(struct play *p)
     int member = world_chance(p->w, 60) ? p->shards[0].writer : (int)between(p, 0, p->n - 1);
     if (p->faults_over)
         return;
-    (void)messages_publish(p->crew->messages, member, 0);
+    (void)pubsub_publish(p->crew->pubsub, member, 0);
     after(p, between(p, 1, 1000), TAG_PUBLISH, 0);
 }
 
@@ -264,7 +264,7 @@ static void overload_bus(struct play *p, int member)
     for (int i = 0; i < p->n; i++)
         if (others >> i & 1)
             stress_limit_link(p, member, i, STRESS_BUS_PORT, bytes_per_s, ms);
-    if (p->crew->messages)
+    if (p->crew->pubsub)
         stress_flood(p, member, bytes_per_s * (uint64_t)between(p, 100, 2 * p->timeout) / 1000);
 }
 
@@ -419,10 +419,10 @@ void stress_configure_members(struct play *p)
         weaken_persistence(p);
     bool has_old_nodes = !play_seats && world_chance(p->w, 25);
     if (world_chance(p->w, 35))
-        p->crew->messages = messages_new(p->crew);
+        p->crew->pubsub = pubsub_new(p->crew);
     for (int i = 0; i < p->n; i++) {
         p->crew->keeps_no_records[i] = has_old_nodes && p->members[i].shard != 0 && world_chance(p->w, 70);
-        p->crew->has_gateway[i] = p->crew->messages && world_chance(p->w, 70);
+        p->crew->has_gateway[i] = p->crew->pubsub && world_chance(p->w, 70);
     }
 }
 
@@ -432,10 +432,10 @@ void stress_begin(struct play *p)
     p->stress = mem_zalloc(sizeof(*p->stress));
     p->stress->host = world_host(p->w, "load", &ops, p);
     world_boot(p->w, p->stress->host);
-    if (!p->crew || !p->crew->messages || p->trial)
+    if (!p->crew || !p->crew->pubsub || p->trial)
         return;
     for (int i = 0; i < p->n; i++) /* This starts the subscribers. */
-        (void)messages_publish(p->crew->messages, i, 0);
+        (void)pubsub_publish(p->crew->pubsub, i, 0);
     publish(p);
 }
 
@@ -460,14 +460,14 @@ const char *stress_problem(const struct play *p)
     for (int i = 0; i < p->n && p->crew && p->faults_over && p->dead == NO_MEMBER; i++)
         if (bus_node_machine(p->crew->nodes[i])->fitness.checks_ports)
             return "a voter still checks a client port";
-    return p->crew && p->crew->messages ? messages_problem(p->crew->messages) : NULL;
+    return p->crew && p->crew->pubsub ? pubsub_problem(p->crew->pubsub) : NULL;
 }
 
 void stress_free(struct play *p)
 {
-    if (p->crew && p->crew->messages) {
-        messages_free(p->crew->messages);
-        p->crew->messages = NULL;
+    if (p->crew && p->crew->pubsub) {
+        pubsub_free(p->crew->pubsub);
+        p->crew->pubsub = NULL;
     }
     mem_free(p->stress);
 }

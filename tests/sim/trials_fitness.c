@@ -2,7 +2,7 @@
  * are those of "A master that cannot serve" in docs/reference/voters.md. */
 #include "cluster/contact.h"
 #include "cluster/machine.h"
-#include "tests/sim/messages.h"
+#include "tests/sim/pubsub.h"
 #include "tests/sim/rules.h"
 #include "tests/sim/stress.h"
 #include "tests/sim/trials.h"
@@ -308,7 +308,7 @@ static void strong_lost_replica(struct verdict *v)
 
 static void add_gateways(struct play *p)
 {
-    p->crew->messages = messages_new(p->crew);
+    p->crew->pubsub = pubsub_new(p->crew);
     for (int i = 0; i < p->n; i++)
         p->crew->has_gateway[i] = true;
 }
@@ -344,10 +344,10 @@ static void blocked_publisher(struct verdict *v)
     struct play *p = v->p;
     int gateway = (int)trial_between(v, 1, p->n - 1);
     enum { ARRIVES, ARRIVES_DURING_STALL, STAYS_BLOCKED, DIES_WITH_PUBLISHER } fate = (int)trial_between(v, 0, 3);
-    (void)messages_publish(p->crew->messages, v->master, 0);
+    (void)pubsub_publish(p->crew->pubsub, v->master, 0);
     trial_pass(v, trial_between(v, 200, 1000));
     nemesis_cut(p, v->master, gateway, fate == STAYS_BLOCKED ? 2 * p->timeout : NOTICE_MS);
-    (void)messages_publish(p->crew->messages, v->master, 0);
+    (void)pubsub_publish(p->crew->pubsub, v->master, 0);
     trial_pass(v, NOTICE_MS - 1);
     if (!cluster_awaits_messages(machine_of(v, gateway)))
         trial_fail(v, "a gateway does not wait for a message that the other nodes have");
@@ -361,7 +361,7 @@ static void blocked_publisher(struct verdict *v)
     trial_pass(v, p->timeout);
     if (fate == ARRIVES || fate == ARRIVES_DURING_STALL)
         return expect_no_gap(v);
-    if (messages_are_missing(p->crew->messages, gateway, v->master) || cluster_awaits_messages(machine_of(v, gateway)))
+    if (pubsub_are_missing(p->crew->pubsub, gateway, v->master) || cluster_awaits_messages(machine_of(v, gateway)))
         trial_fail(v, "a gateway has not given up a message after a node timeout");
 }
 
@@ -370,12 +370,12 @@ static void unsaved_publisher(struct verdict *v)
 {
     struct play *p = v->p;
     msec_t ms = trial_between(v, 20, 60);
-    (void)messages_publish(p->crew->messages, v->master, 0);
+    (void)pubsub_publish(p->crew->pubsub, v->master, 0);
     trial_pass(v, 200);
     stress_fail_saves(p, v->master, ms);
     bus_node_reconfigure(p->crew->nodes[v->master]);
     for (msec_t passed = 0; passed < ms + 50; passed += 5, trial_pass(v, 5))
-        (void)messages_publish(p->crew->messages, v->master, 0);
+        (void)pubsub_publish(p->crew->pubsub, v->master, 0);
 }
 
 enum { PLAIN = TRIAL_MASTERS | TRIAL_SEATS, STRONG = TRIAL_STRONG_SEATS };

@@ -1,5 +1,5 @@
-/* See messages.h. */
-#include "tests/sim/messages.h"
+/* See pubsub.h. */
+#include "tests/sim/pubsub.h"
 
 #include "cluster/contact.h"
 #include "common/assert.h"
@@ -21,24 +21,24 @@ struct endpoint {
     msec_t gap_at;
 };
 
-struct messages {
+struct pubsub {
     struct crew *crew;
     struct endpoint nodes[CREW_MAX];
 };
 
-struct messages *messages_new(struct crew *crew)
+struct pubsub *pubsub_new(struct crew *crew)
 {
-    struct messages *m = mem_zalloc(sizeof(*m));
+    struct pubsub *m = mem_zalloc(sizeof(*m));
     m->crew = crew;
     return m;
 }
 
-void messages_free(struct messages *m)
+void pubsub_free(struct pubsub *m)
 {
     mem_free(m);
 }
 
-bool messages_publish(struct messages *m, int node, size_t size)
+bool pubsub_publish(struct pubsub *m, int node, size_t size)
 {
     struct endpoint *e = &m->nodes[node];
     struct label *label = &e->published;
@@ -61,7 +61,7 @@ bool messages_publish(struct messages *m, int node, size_t size)
     return true;
 }
 
-void messages_step(struct messages *m, int node)
+void pubsub_step(struct pubsub *m, int node)
 {
     struct endpoint *e = &m->nodes[node];
     uint64_t gaps = cluster_message_gaps(bus_node_machine(m->crew->nodes[node]));
@@ -72,7 +72,7 @@ void messages_step(struct messages *m, int node)
     world_trace(m->crew->w, bus_node_host(m->crew->nodes[node]), "reports a gap in the messages");
 }
 
-void messages_deliver(struct messages *m, int node, struct bytes message)
+void pubsub_deliver(struct pubsub *m, int node, struct bytes message)
 {
     struct endpoint *e = &m->nodes[node];
     struct label label;
@@ -92,12 +92,12 @@ void messages_deliver(struct messages *m, int node, struct bytes message)
     *last = label;
 }
 
-void messages_crashed(struct messages *m, int node)
+void pubsub_crashed(struct pubsub *m, int node)
 {
     m->nodes[node] = (struct endpoint){ .published = m->nodes[node].published, .has_crashed = true };
 }
 
-bool messages_are_missing(const struct messages *m, int node, int publisher)
+bool pubsub_are_missing(const struct pubsub *m, int node, int publisher)
 {
     const struct label *published = &m->nodes[publisher].published, *received = &m->nodes[node].received[publisher];
     return received->process == published->process && received->number < published->number &&
@@ -105,7 +105,7 @@ bool messages_are_missing(const struct messages *m, int node, int publisher)
 }
 
 /* The last messages of a process that has crashed may be known to no other node. */
-const char *messages_problem(const struct messages *m)
+const char *pubsub_problem(const struct pubsub *m)
 {
     for (int i = 0; i < m->crew->n; i++) {
         const struct cluster *c = bus_node_machine(m->crew->nodes[i]);
@@ -114,7 +114,7 @@ const char *messages_problem(const struct messages *m)
         if (cluster_awaits_messages(c))
             return "a gateway still waits for messages";
         for (int publisher = 0; publisher < m->crew->n; publisher++)
-            if (!m->nodes[publisher].has_crashed && messages_are_missing(m, i, publisher))
+            if (!m->nodes[publisher].has_crashed && pubsub_are_missing(m, i, publisher))
                 return "a gateway has not noticed a lost message";
     }
     return NULL;
