@@ -48,8 +48,8 @@ Test(slab_ready, nothing_is_ready_before_somebody_wants_it)
 Test(slab_ready, a_chunk_that_is_wanted_comes_with_its_first_page_touched)
 {
     for (int i = 0; i < 5; i++) {
-        chunk_want_ready();
-        chunk_want_ready(); /* is under way: no second one */
+        chunk_want_ready(1);
+        chunk_want_ready(1); /* is under way: no second one */
         char *p = await_ready();
         unsigned char there = 0;
         cr_assert_eq(mincore(p, 4096, &there), 0);
@@ -63,29 +63,39 @@ Test(slab_ready, a_chunk_that_is_wanted_comes_with_its_first_page_touched)
 Test(slab_ready, what_waits_can_be_given_back)
 {
     size_t dropped = 0;
-    chunk_want_ready();
+    chunk_want_ready(1);
     while (dropped == 0)
         dropped = chunk_drop_ready();
     cr_expect_eq(dropped, CHUNK_BYTES);
     cr_expect_null(chunk_take_ready());
 }
 
+Test(slab_ready, a_load_gets_several_chunks_at_once)
+{
+    size_t dropped = 0;
+    chunk_want_ready(4);
+    while (dropped < 4 * CHUNK_BYTES)
+        dropped += chunk_drop_ready();
+    cr_expect_eq(dropped, 4 * CHUNK_BYTES);
+    cr_expect_null(chunk_take_ready());
+}
+
 Test(slab_ready, what_nobody_takes_goes_back_by_itself)
 {
-    chunk_want_ready();
+    chunk_want_ready(1);
     nanosleep(&(struct timespec){ .tv_sec = 3 }, NULL);
     cr_expect_null(chunk_take_ready());
-    chunk_want_ready(); /* and another one comes when it is wanted */
+    chunk_want_ready(1); /* and another one comes when it is wanted */
     chunk_release(await_ready());
 }
 
 Test(slab_ready, a_forked_child_has_no_thread_and_does_not_wait_for_it)
 {
-    chunk_want_ready();
+    chunk_want_ready(1);
     chunk_release(await_ready());
     pid_t pid = fork();
     if (pid == 0) {
-        chunk_want_ready();
+        chunk_want_ready(1);
         _exit(chunk_take_ready() == NULL ? 0 : 1);
     }
     int status;
