@@ -189,6 +189,12 @@ void zset_expect(struct value_ref *zset, uint64_t n, size_t member_max,
         become_table(zset, n);
 }
 
+struct members *zset_members(struct value_ref zset)
+{
+    ASSERT(zset.enc == ENC_SKIPLIST);
+    return ((struct zset *)zset.object)->members;
+}
+
 void zset_reserve(struct value_ref zset, uint64_t more)
 {
     if (zset.enc == ENC_SKIPLIST)

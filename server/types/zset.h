@@ -34,6 +34,7 @@ static inline void zset_free(struct value_ref zset)
  * (so does Redis, and it shows). */
 void zset_expect(struct value_ref *, uint64_t n, size_t member_max, const struct types_limits *);
 
+struct members *zset_members(struct value_ref); /* of ENC_SKIPLIST, for presizing and prefetching */
 /* Makes room for members that are likely to be new. The encoding does not change. */
 void zset_reserve(struct value_ref, uint64_t more);
 

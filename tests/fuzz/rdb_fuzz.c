@@ -56,22 +56,42 @@ static ssize_t read_bytes(void *ctx, void *dst, size_t n)
     return (ssize_t)n;
 }
 
+/* The reader's buffer then never holds a whole key, so the fast paths are not used. */
+static ssize_t read_one_byte(void *ctx, void *dst, size_t n)
+{
+    (void)n;
+    return read_bytes(ctx, dst, 1);
+}
+
 static int append(void *ctx, struct bytes b)
 {
     return buf_append(ctx, b);
 }
 
-static enum rdb_failure load(struct keyspace *ks, struct bytes file, bool sized)
+static struct rdb_load_report load_with(struct keyspace *ks, struct bytes file, bool sized,
+                                        ssize_t (*read)(void *, void *, size_t))
 {
     const struct rdb_load_options o = { .limits = &limits, .now = NOW, .skip_foreign = file.n % 3 == 0 };
-    struct rdb_source source = { read_bytes, &file, sized ? file.n : RDB_SIZE_UNKNOWN };
+    struct rdb_source source = { read, &file, sized ? file.n : RDB_SIZE_UNKNOWN };
     struct rdb_load_report report;
     struct rdb_reader r;
     rdb_reader_init(&r, &source, true);
     enum rdb_failure f = rdb_load(&r, ks, &o, &report);
     ASSERT(f == report.error.failure && (f == RDB_FINE) == (report.error.reason[0] == '\0'));
     rdb_reader_done(&r);
-    return f;
+    return report;
+}
+
+static enum rdb_failure load(struct keyspace *ks, struct bytes file, bool sized)
+{
+    struct keyspace *other = keyspace();
+    struct rdb_load_report fast = load_with(ks, file, sized, read_bytes);
+    struct rdb_load_report ordinary = load_with(other, file, sized, read_one_byte);
+    ASSERT(strcmp(fast.error.reason, ordinary.error.reason) == 0);
+    ASSERT(fast.keys == ordinary.keys);
+    ASSERT(fast.error.failure != RDB_FINE || fast.bytes == ordinary.bytes);
+    ks_free(other);
+    return fast.error.failure;
 }
 
 static uint64_t keys_of(struct keyspace *ks)
