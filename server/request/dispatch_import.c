@@ -2,7 +2,9 @@
  * expiring keys. Unlike a master, the source is an ordinary user, and it may only write keys of the job's slots. */
 #include "common/buf.h"
 #include "server/base/parts.h"
+#include "server/base/stats.h"
 #include "server/clients/acl_log.h"
+#include "server/keyspace/bulk.h"
 #include "server/request/dispatch_inner.h"
 #include "server/request/gates.h"
 #include "server/request/route.h"
@@ -67,11 +69,15 @@ static void run(struct dispatch *d, const struct request *r, const uint8_t *slot
         return;
     }
     client->last_cmd = r->cmd;
+    if (command_is(r->cmd, "mset")) /* The source copies strings in batches from one slot. */
+        db_expect_beside(client->db, r->argv[1], r->argc / 2);
     dispatch_know_key(d, r);
     struct call c = dispatch_make_call(d, client, r->cmd, (int)r->argc, r->argv, r->blobs,
                                        CALL_FROM_MASTER | CALL_DENY_BLOCKING, dispatch_frame(r));
     ks_set_expire_blind(d->ks, true);
+    uint64_t nsec_before = r->cmd->stats->nsec;
     dispatch_run_call(d, &c);
+    node_stats(d->node)->imported_nsec += r->cmd->stats->nsec - nsec_before;
     ks_set_expire_blind(d->ks, false);
 }
 

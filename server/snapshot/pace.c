@@ -8,13 +8,24 @@
 enum {
     IDLE_SLICE_US = 200,
     ACTIVE_SLICE_US = 100, /* each slice costs a send and wakes the target, which is as much work as 30 keys */
-    /* A request waits for half a slice on average. The work rests a little longer for each one, so a client that sends
-     * its next request at once soon drives the rest to its maximum. */
-    REST_PER_COMMAND_US = 75,
+    REQUEST_US = 4,    /* Receiving a request and sending its reply take about this long. */
+    REST_PER_WORK = 3, /* Clients get three times what they have used, so their load can grow. */
+    REST_PER_COMMAND_MAX_US = 75, /* A slice runs between two slow commands anyway, and is short beside them. */
     CREDIT_US = 1000, /* epoll sleeps whole milliseconds, so slices may catch up this much */
     WINDOW_US = 20000,
     ACTIVE_COMMANDS = 10, /* per window; a tool that polls for progress sends fewer */
 };
+
+/* Returns the share of the time that is left to clients which have just needed `handlers_us` for `commands`. */
+static int rest_for(int64_t commands, usec_t handlers_us, usec_t elapsed)
+{
+    if (commands < 0 || handlers_us < 0)
+        return 0; /* The statistics were reset. */
+    usec_t rest = REST_PER_WORK * (commands * REQUEST_US + handlers_us);
+    if (rest > commands * REST_PER_COMMAND_MAX_US)
+        rest = commands * REST_PER_COMMAND_MAX_US;
+    return rest * 1000 / elapsed < PACE_REST_MAX_PERMILLE ? (int)(rest * 1000 / elapsed) : PACE_REST_MAX_PERMILLE;
+}
 
 bool pace_clients_active(struct pace *p)
 {
@@ -23,8 +34,9 @@ bool pace_clients_active(struct pace *p)
     if (elapsed < WINDOW_US)
         return p->clients_active;
     p->clients_active = (int64_t)(commands - p->commands) >= ACTIVE_COMMANDS * elapsed / WINDOW_US;
-    int64_t rest = (int64_t)(commands - p->commands) * REST_PER_COMMAND_US * 1000 / elapsed;
-    p->rest_permille = rest < 0 ? 0 : rest < PACE_REST_MAX_PERMILLE ? (int)rest : PACE_REST_MAX_PERMILLE;
+    uint64_t nsec = commands_nsec() - node_stats(p->node)->imported_nsec;
+    p->rest_permille = rest_for((int64_t)(commands - p->commands), (int64_t)(nsec - p->nsec) / 1000, elapsed);
+    p->nsec = nsec;
     p->commands = commands;
     p->window_at = now;
     return p->clients_active;

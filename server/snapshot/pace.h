@@ -1,9 +1,9 @@
 /* Decides when a snapshot's walk and the copy or deletion of slots may run, and for how long.
  *
  * They run in slices between two polls for requests. While clients are active, the slices are short, and the rests
- * between them grow with the request rate, up to three quarters of the time. In a migration, the target's work counts
- * too, because storing a small key takes five times as long as sending it. The target never slows its link down,
- * because forwarded writes would pile up. It asks the source to yield instead. */
+ * between them grow with the time that the clients use, up to three quarters of the time. In a migration, the target's
+ * work counts too, because storing a small key takes three times as long as sending it. The target never slows its link
+ * down, because forwarded writes would pile up. It tells the source how long to rest instead. */
 #pragma once
 
 #include <stdbool.h>
@@ -20,6 +20,7 @@ struct pace {
     int rest_permille; /* the share of the time that is left to them */
     usec_t window_at;
     uint64_t commands; /* that clients had sent at window_at */
+    uint64_t nsec;     /* that those had taken */
 };
 
 struct pace_slice {

@@ -452,8 +452,9 @@ def test_a_target_with_active_clients_asks_the_source_to_yield(cluster):
             client.send(encode(["PING"]) * 500)
             assert [client.read() for _ in range(500)] == [b"PONG"] * 500
             link.write(["SET", "{b}x", 1], ["CLUSTER", "SYNCSLOTS", "ACK"])
-            return select.select([link.socket], [], [], 0.01)[0] and link.read()[-1] == b"ouro-busy"
-        wait_until(asked)
+            return select.select([link.socket], [], [], 0.01)[0] and (message := link.read())[-2] == b"ouro-rest" and message
+        assert 0 <= int(wait_until(asked)[-1]) <= 750
+        assert link.read()[-1] == b"ouro-busy"
 
 
 def test_flushall_waits_for_the_handover(cluster, tap):
