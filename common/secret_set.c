@@ -1,6 +1,7 @@
 /* Parses lists of cluster secrets (see secret_set.h). */
 #include "common/secret_set.h"
 
+#include <ctype.h>
 #include <string.h>
 
 #include "common/textfile.h"
@@ -38,6 +39,33 @@ bool secret_set_equal(const struct secret_set *a, const struct secret_set *b)
     return a->n == b->n && a->none == b->none && memcmp(a->keys, b->keys, (size_t)a->n * SHA256_BYTES) == 0;
 }
 
+static struct bytes without_ends(struct bytes text, const char *start, const char *end)
+{
+    size_t around = strlen(start) + strlen(end);
+    bool matches = text.n > around && memcmp(text.p, start, strlen(start)) == 0 &&
+                   memcmp(text.p + text.n - strlen(end), end, strlen(end)) == 0;
+    return matches ? bytes_of(text.p + strlen(start), text.n - around) : text;
+}
+
+static bool is_placeholder(struct bytes secret)
+{
+    static const char *const variables[][2] = { { "{{", "}}" }, { "${", "}" }, { "<", ">" }, { "$", "" } };
+    secret = without_ends(without_ends(secret, "\"", "\""), "'", "'");
+    for (size_t i = 0; i < sizeof(variables) / sizeof(*variables); i++) {
+        struct bytes name = without_ends(secret, variables[i][0], variables[i][1]);
+        bool is_name = name.n < secret.n;
+        bool has_separator = false; /* A random secret is unlikely to have one, and only letters besides. */
+        for (size_t k = 0; k < name.n; k++) {
+            bool is_separator = name.p[k] == '_' || name.p[k] == '-' || name.p[k] == '.';
+            is_name &= is_separator || isalpha((unsigned char)name.p[k]);
+            has_separator |= is_separator;
+        }
+        if (is_name && (has_separator || variables[i][1][0]))
+            return true;
+    }
+    return bytes_is(secret, "LONG-CLUSTER-SECRET");
+}
+
 const char *secret_set_add(struct secret_set *s, struct bytes secret)
 {
     if (bytes_is(secret, "none")) {
@@ -53,6 +81,7 @@ const char *secret_set_add(struct secret_set *s, struct bytes secret)
     if (s->n == SECRETS_MAX)
         return "a node can have at most 8 cluster secrets";
     memcpy(s->keys[s->n++], key, sizeof(key));
+    s->has_placeholder |= is_placeholder(secret);
     return NULL;
 }
 

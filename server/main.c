@@ -14,7 +14,6 @@
 #include "server/base/config.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
-#include "server/drivers/peer/secret.h"
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/drivers/shared/shared.h"
 #include "server/observe/info.h"
@@ -228,7 +227,7 @@ static void announce(struct options *o)
     check_data_folder(o);
     log_warning("Server initialized");
     doctor_warn_of_system(o->net.tcp_backlog, o->process.ignore_warnings);
-    doctor_warn_of_open_bus(o, secret_is_required(node));
+    doctor_warn_of_access(node);
     uint64_t maxmemory = o->keyspace.maxmemory;
     if (maxmemory > 0 && maxmemory < 1024 * 1024)
         log_warning("WARNING: You specified a maxmemory value that is less than 1MB (%llu bytes). A number without "

@@ -66,5 +66,5 @@ bool doctor_cause(const struct history_image *, const struct events *, uint64_t 
 /* ---- system settings; these need no running server (doctor_system.c) ---- */
 /* Logs the startup warnings, except those named in `ignored`. */
 void doctor_warn_of_system(int backlog, const char *ignored);
-void doctor_warn_of_open_bus(const struct options *, bool requires_secret); /* doctor_clients.c */
+void doctor_warn_of_access(struct node *); /* doctor_collect_peers.c */
 bool doctor_check_system(void); /* prints the results of --check-system; false if there is a warning */

@@ -172,14 +172,29 @@ static enum doctor_state open_bus(const struct doctor_facts *f, struct doctor_wo
                            "receive masterauth, because the bus requires neither a secret nor a certificate.");
 }
 
-void doctor_warn_of_open_bus(const struct options *o, bool requires_secret)
+/* The manual's own examples run on loopback addresses with its passwords. */
+static enum doctor_state placeholder(const struct doctor_facts *f, struct doctor_words *w)
 {
-    const struct doctor_facts facts = { .options = o,
-                                        .cluster = o->cluster.enabled,
-                                        .requires_secret = requires_secret };
+    if (f->secret_is_placeholder) {
+        doctor_fix(w,
+                   "ouro-slots config NODE set cluster-secret NEW");
+        return doctor_found(w, "The cluster secret is a placeholder that is easy to guess, and it grants all "
+                               "permissions.");
+    }
+    if (!f->example_user || !listens_beyond_loopback(&f->options->net))
+        return DOCTOR_FINE;
+    doctor_fix(w, "give that user a random password, such as the output of ACL GENPASS");
+    return doctor_found(w, "The password of the user %s is a placeholder from the manual.", f->example_user);
+}
+
+void doctor_log_access(const struct doctor_facts *facts)
+{
+    const struct options *o = facts->options;
     struct doctor_words words;
-    if (open_bus(&facts, &words) == DOCTOR_FOUND && !doctor_is_ignored("open-bus", o->process.ignore_warnings))
+    if (open_bus(facts, &words) == DOCTOR_FOUND && !doctor_is_ignored("open-bus", o->process.ignore_warnings))
         log_warning("WARNING: %s Restrict that port with a firewall, or %s.", words.say, words.fix);
+    if (placeholder(facts, &words) == DOCTOR_FOUND && !doctor_is_ignored("placeholder", o->process.ignore_warnings))
+        log_warning("WARNING: %s Remedy: %s", words.say, words.fix);
 }
 
 static enum doctor_state certificate(const struct doctor_facts *f, struct doctor_words *w)
@@ -223,6 +238,8 @@ const struct doctor_check doctor_security_checks[SECURITY_CHECKS] = {
       "other hosts can connect without a password or client certificate, and protected mode is off" },
     { "open-bus", DOCTOR_WARNING, open_bus,
       "the cluster bus listens on a non-loopback address, and requires neither a secret nor a certificate" },
+    { "placeholder", DOCTOR_WARNING, placeholder,
+      "the cluster secret is a placeholder, or a server that other hosts can reach has a password from this manual" },
     { "certificate", DOCTOR_WARNING, certificate,
       "the certificate expires within 21 days or its file has changed; an error if it is not valid" },
     { "wrong-password", DOCTOR_WARNING, wrong_password, "20 logins as the same user fail, at most a minute apart" },

@@ -61,13 +61,42 @@ static const char *try_own_login(struct node *node, struct doctor_facts *f)
     return forwards && !acl_user_is_full(user) ? "the gateway needs a user with all permissions" : NULL;
 }
 
+static const char *find_example_user(const struct acl *acl)
+{
+    static const char *const examples[][2] = {
+        { "default", "ADMIN-PASSWORD" },   { "default", "PASSWORD" },         { "default", "YOUR-PASSWORD" },
+        { "admin", "ADMIN-PASSWORD" },     { "app", "APP-PASSWORD" },         { "copy", "COPY-PASSWORD" },
+        { "metrics", "METRICS-PASSWORD" }, { "reports", "REPORTS-PASSWORD" }, { "ouro-node", "NODE-PASSWORD" },
+    };
+    for (size_t i = 0; i < sizeof(examples) / sizeof(*examples); i++) {
+        const struct acl_user *user = acl_find(acl, bytes_of_str(examples[i][0]));
+        if (user && user->on && !user->nopass && acl_user_has_password(user, bytes_of_str(examples[i][1])))
+            return examples[i][0];
+    }
+    return NULL;
+}
+
+static void collect_credentials(struct node *node, struct doctor_facts *f)
+{
+    f->requires_secret = secret_is_required(node);
+    f->secret_is_placeholder = secret_is_placeholder(node);
+    f->example_user = find_example_user(node_acl(node));
+}
+
+void doctor_warn_of_access(struct node *node)
+{
+    struct doctor_facts facts = { .options = node_options(node), .cluster = node_options(node)->cluster.enabled };
+    collect_credentials(node, &facts);
+    doctor_log_access(&facts);
+}
+
 void collect_peers(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     (void)now;
+    collect_credentials(l->node, f);
     if (!f->cluster)
         return;
     f->users_differ = agreement_symptoms(doctor_agreement(node_doctor(l->node))) & SYMPTOM_USERS;
-    f->requires_secret = secret_is_required(l->node);
     f->login.failure = try_own_login(l->node, f);
     find_other_limit(cluster_driver_machine(node_cluster(l->node)), f);
 }

@@ -218,6 +218,8 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     /* ---- security ---- */
     bool open;              /* the default user has no password */
     bool requires_secret;   /* see secret_is_required */
+    bool secret_is_placeholder;
+    const char *example_user; /* one with a password from the manual, or NULL */
     bool clients_from_afar; /* a client has connected from another machine since startup */
     int64_t certificate_s;  /* seconds until it expires; INT64_MAX without a certificate */
     int64_t certificate_early_s; /* seconds until it becomes valid, or 0 */
@@ -262,7 +264,7 @@ enum {
     GATEWAY_CHECKS = 5,
     SHARED_CHECKS = 2,
     CLIENT_CHECKS = 4,
-    SECURITY_CHECKS = 4,
+    SECURITY_CHECKS = 5,
     SENTINEL_CHECKS = 1
 };
 extern const struct doctor_check doctor_system_checks[SYSTEM_CHECKS], doctor_memory_checks[MEMORY_CHECKS],
@@ -310,3 +312,4 @@ struct doctor_text doctor_size(double bytes);  /* "11.2 GB" */
 struct doctor_text doctor_count(double n);     /* "1,204", "8.1 M" */
 struct doctor_text doctor_time(double s);      /* "6.5 s", "5 h" */
 struct doctor_text doctor_limit(double bytes); /* rounded down, for a directive: "11gb", "716mb" */
+void doctor_log_access(const struct doctor_facts *); /* doctor_clients.c: the warnings of a start */

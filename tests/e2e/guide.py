@@ -41,6 +41,11 @@ def permissions(role):
     return re.search(r"(?m)^\| %s \| `(.*?)`" % re.escape(role), table)[1].replace("\\|", "|")
 
 
+def with_secret(text):
+    """Replaces the manual's placeholder, with which a new node does not start."""
+    return text.replace("LONG-CLUSTER-SECRET", "7c1d0e5b9a3f48d2b6e4c8a1")
+
+
 def own_ports(*of_page):
     """A free port for each port of a page, and what Shell needs to exchange them. redis-cli alone gets the first."""
     first = free_ports(len(of_page))
@@ -75,7 +80,7 @@ class Shell:
 
     def __call__(self, line, seconds=60):
         """Runs a line and returns its output. Servers that it started in the background keep running."""
-        line = re.sub(*self.port_of, line)
+        line = with_secret(re.sub(*self.port_of, line))
         if harness.BACKEND:
             line = line.replace("ouro-server --port", "ouro-server --io-backend %s --port" % harness.BACKEND)
         (self.folder / "in").write_text("yes\n")       # for who asks

@@ -18,6 +18,7 @@ from gateway_harness import key_on
 from harness import Error, Server, encode, free_port, run_once, wait_until
 from migration_harness import VALKEY91, form, jobs
 from secret_harness import OTHER, PASSWORD, SECRET, Writers, make_proof, prove, say, secret_cluster, start, tag
+from slots_tool import slots
 from tls_harness import tls_args
 
 OLD = [releases.server("5864cac1"), pytest.param(VALKEY91, id="valkey91", marks=pytest.mark.skipif(not VALKEY91, reason="no VALKEY91"))]
@@ -372,6 +373,9 @@ def test_a_rewrite_does_not_uncover_the_old_secret_of_an_included_file(tmp_path)
     (["--cluster-secret-file", "secret"], "# Ansible managed\n", "only comments"),
     (["--cluster-secret-file", "secret"], "; Managed by a template\n" + SECRET, "cannot contain spaces"),
     (["--cluster-secret-file", "secret"], SECRET + " # since March\n", "cannot contain spaces"),
+    (["--cluster-secret", "LONG-CLUSTER-SECRET"], None, "is a placeholder"),
+    (["--cluster-secret", SECRET, "${CLUSTER_SECRET}"], None, "is a placeholder"),
+    (["--cluster-secret-file", "secret"], "{{cluster_secret}}\n", "is a placeholder"),
     (["--cluster-secret-file", "/dev/zero"], None, "cannot use cluster-secret-file"),
     (["--cluster-bus-port-protected-mode", "yes"], None, "nothing protects the cluster bus"),
     (["--cluster-bus-port-protected-mode", "yes", "--cluster-secret", SECRET, "none"], None, "nothing protects the cluster bus"),
@@ -383,6 +387,37 @@ def test_a_node_does_not_start_with_an_unusable_secret(tmp_path, args, content, 
                               *args, cwd=tmp_path)
     text = str(out + err)
     assert code == 1 and error in text and "short-secret" not in text and SECRET not in text, text
+    assert not (tmp_path / "nodes.conf").exists(), "the next start must fail too"
+
+
+def test_a_cluster_with_the_placeholder_keeps_starting_and_can_change_it():
+    with secret_cluster(2, password=None) as cluster:
+        master = cluster.nodes[0]
+        assert "is a placeholder" in master.cmd("CONFIG", "SET", "cluster-secret", "*** LONG-CLUSTER-SECRET")
+        for node in reversed(cluster.nodes):
+            node.stop()
+            pathlib.Path(node.conf_path).write_text("cluster-secret LONG-CLUSTER-SECRET\n")
+        for node in cluster.nodes:
+            assert "The cluster secret is a placeholder" in node.start().log()
+        slots("fix", master.address, "--await-ok")
+        wait_until(lambda: "secret is a placeholder" in slots("status", master.address), 30)
+        assert b"placeholder" in master.cmd("DOCTOR")
+        slots("config", master.address, "set", "cluster-secret", OTHER)
+        cluster.nodes[1].stop()
+        assert cluster.nodes[1].start().log().count("WARNING: The cluster secret is a placeholder") == 1
+
+
+def test_slowlog_shows_no_secret_of_a_malformed_command():
+    with secret_cluster(2, lines=["slowlog-log-slower-than 0", "slowlog-max-len 10000"]) as cluster:
+        for connect in (cluster.nodes[0].raw, cluster.nodes[0].gateway, cluster.nodes[1].gateway):
+            for words in (["cluster-secret", SECRET, OTHER], ["cluster-secret", SECRET, OTHER, OTHER], ["cluster-secrte", OTHER],
+                          ["hz", "cluster-secret", OTHER], [OTHER, "cluster-secret"], ["cluster-secret=" + OTHER, "none"],
+                          ["hz", 10, "masterauth", "two", OTHER]):
+                with connect() as c:
+                    assert isinstance(c.cmd("CONFIG", "SET", *words), Error)
+                    c.atomically(("CONFIG", "SET", *words))
+        log = repr([node.cmd("SLOWLOG", "GET", -1) for node in cluster.nodes])
+        assert log.count("(redacted)") > 20 and SECRET not in log and OTHER not in log
 
 
 def test_a_comment_is_not_a_secret(tmp_path):

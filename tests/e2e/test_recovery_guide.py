@@ -9,7 +9,7 @@ import time
 
 import pytest
 
-from guide import Shell, blocks, page, section
+from guide import Shell, blocks, page, section, with_secret
 from harness import Error, Raw, free_ports, wait_until
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
@@ -71,7 +71,7 @@ class Deployment:
         self.own_port = {"7001": first, "6379": self.standalone, "/var/lib/ouro-archive": directory / "archive"}
         self.shell = Shell(directory, (r"\b(700[178]|6379)\b|/var/lib/ouro-archive", lambda match: str(self.own_port[match[0]])))
         self.shell.env["REDISCLI_AUTH"] = PASSWORD
-        conf = blocks("docs/production-cluster.md", "2. Write the configuration", "conf")[0]
+        conf = with_secret(blocks("docs/production-cluster.md", "2. Write the configuration", "conf")[0])
         (directory / "cluster.conf").write_text(conf + "bind 127.0.0.1\ncluster-voter no\ncluster-databases 2\nrepl-diskless-sync-delay 0\n")
 
     def start(self, port, options):

@@ -3,7 +3,7 @@
 
 #include "common/log.h"
 #include "server/base/call.h"
-#include "server/base/config.h"
+#include "server/base/config_secrets.h"
 #include "server/clients/client.h"
 #include "server/drivers/replication/strong.h"
 #include "server/io.h"
@@ -76,19 +76,6 @@ static void cmd_config_get(struct call *c)
     resp_later_map(c->w, m, g.n);
 }
 
-static void hide_secrets(struct call *c)
-{
-    bool follows_list = false; /* Several secrets that lack quotes look like further directives. */
-    for (int i = 2; i < c->argc; i += 2) {
-        const struct config_row *row = config_find(node_config(c->node), c->argv[i]);
-        if (!row && follows_list)
-            call_redact(c, i);
-        if (i + 1 < c->argc && (row ? row->flags & CONFIG_SENSITIVE : follows_list))
-            call_redact(c, i + 1);
-        follows_list |= row && (row->flags & CONFIG_SENSITIVE) && (row->flags & CONFIG_WORDS);
-    }
-}
-
 /* One of the directives has to wait until the data are loaded; others may be wrong, which is said first. */
 static bool must_wait_for_load(struct call *c, bool may_set_protected)
 {
@@ -114,7 +101,7 @@ static bool sets_dir(const struct call *c)
 
 static void cmd_config_set(struct call *c)
 {
-    hide_secrets(c);
+    c->redacted |= config_secret_arguments(node_config(c->node), c->argc, c->argv);
     if (c->argc % 2) {
         reply_syntax_error(c);
         return;

@@ -30,6 +30,11 @@ bool secret_is_required(const struct node *node)
     return node->secret && secret_set_is_required(&node->secret->set);
 }
 
+bool secret_is_placeholder(const struct node *node)
+{
+    return node->secret && node->secret->set.has_placeholder;
+}
+
 msec_t secret_now(const struct secret *s)
 {
     return io_now_monotonic(node_io(s->node)) / 1000;
@@ -120,9 +125,11 @@ static bool opens_protected_bus(const struct options *o, const struct secret_set
     return o->cluster.enabled && o->cluster.bus_protected_mode && !o->tls.cluster && !secret_set_is_required(set);
 }
 
-int secret_prepare(struct node *node, struct call *call, const char **ret_error)
+static const char placeholder_error[] = "the cluster secret is a placeholder that is easy to guess. Replace it with "
+                                        "the output of 'openssl rand -hex 32'";
+
+static int read_secrets(struct node *node, bool allows_placeholder, const char **ret_error)
 {
-    (void)call;
     const struct options *o = node_options(node);
     struct buf content = BUF_INIT(BUF_UNLIMITED);
     int result = o->cluster.secret_file[0] ? read_file(o->cluster.secret_file, &content) : 0;
@@ -138,8 +145,19 @@ int secret_prepare(struct node *node, struct call *call, const char **ret_error)
                      "without the word none, or set tls-cluster yes";
         return -EINVAL;
     }
+    if (o->cluster.enabled && set.has_placeholder && !allows_placeholder) {
+        *ret_error = placeholder_error;
+        return -EINVAL;
+    }
     node->secret->next = set;
     return 0;
+}
+
+/* A node that has a placeholder may keep it, because it needs it while the cluster changes to a real secret. */
+int secret_prepare(struct node *node, struct call *call, const char **ret_error)
+{
+    (void)call;
+    return read_secrets(node, secret_is_placeholder(node), ret_error);
 }
 
 static void put_in_effect(struct secret *s)
@@ -188,6 +206,8 @@ static void reading_done(void *arg)
     const char *error = combine(o, r->result, buf_bytes(&r->content), &set);
     if (!error && opens_protected_bus(o, &set))
         error = "cluster-bus-port-protected-mode does not allow the word none";
+    if (!error && set.has_placeholder && !s->set.has_placeholder)
+        error = placeholder_error;
     if (error && !s->file_error)
         log_warning("Cannot use cluster-secret-file %s: %s. The previous secrets stay in effect.", r->path, error);
     s->file_error = error;
@@ -251,7 +271,8 @@ int secret_new(struct node *node, struct secret **ret_secret)
     list_init(&s->links);
     clock_random(s->seed, sizeof(s->seed));
     const char *error = NULL;
-    if (secret_prepare(node, NULL, &error) < 0) {
+    bool has_run_before = io_file_kind(node_options(node)->cluster.config_file) == IO_FILE_REGULAR;
+    if (read_secrets(node, has_run_before, &error) < 0) {
         log_warning("Aborting startup: %s", error);
         return -EINVAL;
     }

@@ -14,6 +14,7 @@ struct stat_out;
 
 bool secret_is_set(const struct node *);      /* The node has at least one secret. */
 bool secret_is_required(const struct node *); /* It has one, and not the word `none`. */
+bool secret_is_placeholder(const struct node *); /* One of its secrets is not secret. */
 
 void secret_write_info(struct node *, struct stat_out *); /* its rows in the Cluster section */
 

@@ -6,7 +6,7 @@
 
 #include "common/glob.h"
 #include "common/memory/alloc.h"
-#include "server/base/config.h"
+#include "server/base/config_secrets.h"
 #include "server/base/options.h"
 #include "server/drivers/shared/shared.h"
 #include "server/gateway/health.h"
@@ -177,12 +177,10 @@ static bool rejects_directives(struct call *c)
 /* The command's own handler, which knows where the passwords are, does not run on this call. */
 static void hide_secrets(struct call *c)
 {
-    bool config = is_named(c->cmd, "config|set"), acl = c->cmd->parent && command_is(c->cmd->parent, "acl");
-    for (int i = 2; i < c->argc && (config || acl); i++) {
-        const struct config_row *row = config && i % 2 ? config_find(node_config(c->node), c->argv[i - 1]) : NULL;
-        if (acl || (row && (row->flags & CONFIG_SENSITIVE)))
-            call_redact(c, i);
-    }
+    if (is_named(c->cmd, "config|set"))
+        c->redacted |= config_secret_arguments(node_config(c->node), c->argc, c->argv);
+    for (int i = 2; i < c->argc && c->cmd->parent && command_is(c->cmd->parent, "acl"); i++)
+        call_redact(c, i);
 }
 
 void gateway_run_own_part(struct call *c)

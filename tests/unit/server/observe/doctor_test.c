@@ -320,6 +320,10 @@ MAKE(open_bus)
 {
     f->requires_secret = false;
 }
+MAKE(placeholder)
+{
+    f->secret_is_placeholder = true;
+}
 MAKE(node_login)
 {
     strcpy(f->login.user, "copy"), f->login.failure = "that user is disabled";
@@ -503,6 +507,7 @@ static const struct {
     { "unread-replies", unread_replies, "Client feed does not read its replies: 296 MB", "CLIENT KILL ID 4" },
     { "open-door", open_door, "port 6379", "CONFIG SET protected-mode yes" },
     { "open-bus", open_bus, "can join the cluster", "cluster-secret" },
+    { "placeholder", placeholder, "easy to guess", "cluster-secret" },
     { "certificate", certificate, "expires in 5 days", "renew" },
     { "wrong-password", wrong_password, "as user shop failed 1,204 times, most recently from 10.0.0.7",
       "the right password" },
