@@ -124,7 +124,7 @@ void peers_send(struct shared *);
 struct status peers_status_for(const struct shared *, const struct peer *);
 bool peer_is_covered(const struct shared *, const struct peer *); /* This node has all that the peer had last. */
 bool peers_all_override(const struct shared *, const struct shared_entry *);
-void peers_leave_old_cluster(struct shared *);
+void peers_leave_old_cluster(struct shared *, bool even_if_alone);
 msec_t peer_lease_ms(const struct shared *, bool has_slots);
 
 /* change.c */

@@ -161,9 +161,9 @@ static void attach(struct shared *s)
 
 /* A table belongs to one cluster, and this node cannot tell that one from a copy of it. It therefore begins a new run
  * with an empty table, because the others assume that the clock of a run never goes back. */
-void peers_leave_old_cluster(struct shared *s)
+void peers_leave_old_cluster(struct shared *s, bool even_if_alone)
 {
-    if (!s->detached || s->peers_n == 1)
+    if (!s->detached || (s->peers_n == 1 && !even_if_alone))
         return;
     attach(s);
     (void)shared_act(s, SHARED_DISCARD, BYTES(""));

@@ -152,7 +152,7 @@ static void detach(struct shared *s)
 {
     s->detached = s->table.runs_n > 0;
     s->file.must_replace |= s->detached;
-    peers_leave_old_cluster(s);
+    peers_leave_old_cluster(s, false);
 }
 
 /* A file that another node has written was copied here, or has outlived this node's identity. */
@@ -166,7 +166,7 @@ static void take_members(struct shared *s, const struct shared_event *e)
     peers_set(s, e->members.v, e->members.n);
     if (is_first && s->peers_n > 1 && s->file.owner && s->file.owner != journal_owner(s))
         detach(s);
-    peers_leave_old_cluster(s);
+    peers_leave_old_cluster(s, false);
 }
 
 void shared_step(struct shared *s, const struct shared_event *e, struct shared_actions *out)
@@ -204,6 +204,9 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
     case SHARED_FLUSH:
         s->file.retry_at = 0;
         journal_tick(s);
+        break;
+    case SHARED_FORGET:
+        peers_leave_old_cluster(s, true);
         break;
     case SHARED_DETACH:
         detach(s);

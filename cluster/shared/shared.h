@@ -41,6 +41,7 @@ enum shared_event_kind {
     SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
     SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
     SHARED_FLUSH,         /* Save what is unsaved now, even just after a failure. */
+    SHARED_FORGET,        /* It discards its table now, if it has left its cluster. */
     SHARED_DETACH,        /* This node has left its cluster. It discards its table when it meets another node. */
 };
 

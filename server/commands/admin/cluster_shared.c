@@ -161,6 +161,16 @@ static void run_reset(struct call *c)
         shared_driver_call(c, is_user ? SHARED_ACL_RESET : SHARED_CONFIG_RESET, c->argc - 4, c->argv + 4);
 }
 
+static void run_discard(struct call *c)
+{
+    if (c->client->flags & CLIENT_RESTRICTED)
+        reply_error(c, "NOPERM Discarding the shared users and settings requires +@all ~* &*");
+    else if (!shared_driver_discard(c->node))
+        reply_error(c, "ERR Only a node with a cluster secret, and without peers and slots, can discard its table");
+    else
+        reply_ok(c);
+}
+
 void cmd_cluster_shared(struct call *c)
 {
     for (int i = 4; i < c->argc; i++)
@@ -171,6 +181,8 @@ void cmd_cluster_shared(struct call *c)
         reply_status(c);
     else if (c->argc == 3 && arg_is(c, 2, "entries"))
         reply_entries(c);
+    else if (c->argc == 3 && arg_is(c, 2, "discard"))
+        run_discard(c);
     else if (!shared_driver_is_active(c->node))
         reply_error(c, "ERR The cluster shares users and settings only while all its nodes require a cluster-secret");
     else if (arg_is(c, 2, "reset"))

@@ -341,7 +341,7 @@ static void apply_keys(struct shared_driver *d, struct bytes keys, bool is_start
     bool saves = false;
     while (frame_take_prefix(&keys, &key)) {
         clear_failure(d, key);
-        bool is_current = driver_is_current(d);
+        bool is_current = driver_is_current(d) || d->is_alone;
         /* The table that replaces this node's own may have a missing key too, and a save must get all changes. */
         if (key.p[0] == KEY_SAVE ? !is_current || d->unapplied.n
                                  : !is_current && !shared_table_find(shared_table(d->machine), key))

@@ -399,6 +399,19 @@ bool shared_driver_is_active(struct node *node)
     return d && d->runs && !d->is_alone && shared_is_active(d->machine);
 }
 
+bool shared_driver_discard(struct node *node)
+{
+    struct shared_driver *d = node->shared;
+    if (!d || !d->runs)
+        return false;
+    survey(d);
+    if (!d->is_alone)
+        return false;
+    driver_give(d, (struct shared_event){ .kind = SHARED_FORGET });
+    apply_pending(d);
+    return true;
+}
+
 static void count_entry(void *n, const struct shared_entry *e)
 {
     *(uint64_t *)n += e->key.p[0] != KEY_REVOKED && e->key.p[0] != KEY_REPLACED;

@@ -78,7 +78,7 @@ static bool is_edit(struct bytes key, const struct baseline *b, uint64_t digest)
     if (b->arrival == UNKNOWN || digest == UNKNOWN || digest == b->saved)
         return false;
     if (digest == FILES_ABSENT && is_password)
-        return false; /* A missing line must not open the node to everybody. */
+        return false; /* A missing line must not open the node to every client. */
     if (digest == FILES_ABSENT && key.p[0] == KEY_USER && b->saved != UNKNOWN)
         return true; /* The line that the node had saved has been deleted. */
     return digest != b->arrival;

@@ -127,5 +127,5 @@ void table_file_retire(struct shared_driver *d)
 
 void table_file_discard(struct shared_driver *d)
 {
-    put_aside(d, "This node has joined another cluster, so it drops the users and settings of its earlier one.");
+    put_aside(d, "This node is joining another cluster, so it drops the users and settings of its earlier one.");
 }

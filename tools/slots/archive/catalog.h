@@ -104,7 +104,7 @@ struct point {
     struct shard *shards;
     size_t n;
     uint64_t layout; /* changes when the shards or their slots may have changed */
-    struct keyset users;
+    struct keyset users, entries; /* as in struct archive */
     struct contacts contacts;
     bool has_all_owners; /* Every slot has a shard, whether it is selected or not. */
     const char *flaw; /* why some selected slot cannot be restored, or NULL */

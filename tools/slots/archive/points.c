@@ -10,6 +10,7 @@
 #include "common/crc64.h"
 #include "common/memory/alloc.h"
 #include "common/text.h"
+#include "tools/slots/transfer/entries.h"
 #include "tools/slots/transfer/arguments.h"
 
 enum { FILE_MAX = 1 << 30, CHECKSUM_DIGITS = 16, SHARD_WORDS = 10 };
@@ -120,6 +121,9 @@ static void read_line(struct reader *r, const struct bytes *words, size_t n)
         r->gap = string_of(r, words[1]);
     } else if (bytes_is(words[0], "users")) {
         keyset_clear(&p->users);
+        keyset_clear(&p->entries);
+    } else if (bytes_is(words[0], "shared")) {
+        entries_parse_line(words, n, &p->entries);
     } else if (bytes_is(words[0], "user") && n >= 3) {
         keyset_add(&p->users, 0, words[1])->text = arena_copy(&r->arena, words[2]);
     } else if (bytes_is(words[0], "flush") && n >= 3 && num_parse_i64(words[1], &number) && (size_t)number < p->n) {
@@ -261,6 +265,7 @@ bool points_read(struct catalog *c, size_t file, void (*visit)(void *, const str
     mem_free(text);
     mem_free(r.point.shards);
     keyset_clear(&r.point.users);
+    keyset_clear(&r.point.entries);
     keyset_clear(&r.point.contacts.addresses);
     arena_done(&r.arena);
     return !c->error[0];

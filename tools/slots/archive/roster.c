@@ -5,6 +5,7 @@
 #include "common/gateway_id.h"
 #include "common/text.h"
 #include "recorder.h"
+#include "tools/slots/transfer/entries.h"
 #include "tools/slots/transfer/users.h"
 
 enum { REFRESH_S = 10, ADDRESS_SIZE = 300 };
@@ -211,12 +212,21 @@ static void format_contacts(const struct roster *roster, struct buf *text)
             format_contact(text, "sentinel", before->addresses.items[i].key, 0);
 }
 
+/* A user without the permission gets an archive without the shared table. Any other failure keeps the last one. */
+static bool read_users(struct member *m, struct keyset *ret_users, struct keyset *ret_entries)
+{
+    keyset_clear(ret_users);
+    return users_read(m, ret_users) &&
+           (entries_read(m, ret_entries) || member_replied(m, "NOPERM") || member_replied(m, "ERR"));
+}
+
 static void publish(struct roster *roster)
 {
     struct fleet *f = roster->fleet;
     const struct member *leader = f->group ? leader_choose(&roster->succession, f) : NULL;
     struct buf addresses = BUF_INIT(BUF_UNLIMITED);
     struct keyset users = { 0 };
+    struct keyset entries = { 0 };
     bool has_users = false;
     EACH_MEMBER(f, m) {
         struct address at = { .port = m->c ? m->c->port : m->port, .may_lead = !f->group || m == leader };
@@ -228,7 +238,7 @@ static void publish(struct roster *roster)
         if (!m->outside && at.host[0] && !id_is_gateway(m->id))
             (void)buf_append(&addresses, bytes_of(&at, sizeof(at)));
         if (!has_users && !m->outside && m->reachable && (f->group ? m == leader : m->slots > 0))
-            has_users = users_read(m, &users);
+            has_users = read_users(m, &users, &entries);
     }
     (void)pthread_mutex_lock(&roster->mutex);
     buf_done(&roster->addresses);
@@ -240,8 +250,10 @@ static void publish(struct roster *roster)
         buf_clear(&roster->users);
     for (size_t i = 0; has_users && i < users.n; i++)
         keyset_format_item(&users.items[i], "user", &roster->users);
+    entries_format(&entries, &roster->users);
     (void)pthread_mutex_unlock(&roster->mutex);
     keyset_clear(&users);
+    keyset_clear(&entries);
 }
 
 static void *discover(void *context)
@@ -270,6 +282,9 @@ void roster_start(struct roster *roster)
     publish(roster);
     if (!roster->users.n)
         progress_warn("the ACL users are not archived, because ACL LIST has failed");
+    struct keyset entries = { 0 };
+    entries_collect(roster->fleet, &entries); /* for its warning */
+    keyset_clear(&entries);
     if (pthread_create(&roster->thread, NULL, discover, roster) != 0)
         progress_warn("cannot start a thread, so nodes that are added will not be archived");
 }

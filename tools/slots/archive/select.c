@@ -6,6 +6,7 @@
 
 #include "catalog.h"
 #include "common/memory/alloc.h"
+#include "tools/slots/transfer/entries.h"
 
 enum { AHEAD_FILES = 3, AHEAD_BYTES = 64 << 20, SAME_ACCIDENT_MS = 600 * 1000 };
 
@@ -258,6 +259,7 @@ static void add_point(void *context, const struct point *p)
     if (p->number != s->wanted.number)
         return;
     a->time = point_second(p->time_ms) * 1000;
+    entries_copy(&p->entries, &a->entries);
     keyset_clear(&a->users);
     for (const struct keyset_item *user = p->users.items; user < p->users.items + p->users.n; user++)
         keyset_add(&a->users, 0, user->key)->text = arena_copy(&a->arena, user->text);

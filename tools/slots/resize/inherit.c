@@ -4,12 +4,14 @@
 #include <stdlib.h>
 
 #include "tools/slots/settings/drift.h"
+#include "tools/slots/transfer/entries.h"
 #include "tools/slots/settings/secrets.h"
 
 #define KEEP_ADVICE "To add the node as it is, use --keep-settings"
 
 struct inheritance {
     struct survey directives, users;
+    struct keyset entries; /* of the shared table */
     int typical; /* the index of the master whose settings a new shard gets */
 };
 
@@ -99,26 +101,47 @@ static void save_or_warn(struct member *m, enum setting_kind kind)
     m->fleet->error[0] = '\0';
 }
 
+/* Copies either the settings that are in the shared table or the others, and counts the changes of each kind. */
+static bool copy_settings(struct member *m, const struct inheritance *h, int source, bool shared, int changes[])
+{
+    const struct keyset *directives = &h->directives.of[source];
+    const struct keyset *users = &h->users.of[source];
+    struct keyset wanted = { 0 };
+    for (const struct keyset_item *d = directives->items; d < directives->items + directives->n; d++)
+        if (is_inherited(m, d) && shared == (keyset_find(&h->entries, ENTRY_DIRECTIVE, d->key) != NULL))
+            settings_put(&wanted, d->key, settings_adapt(m, d->key, d->text));
+    m->may_vote |= m->knows_seats && settings_value(&wanted, "cluster-voter").n;
+    bool ok = settings_set_directives(m, &wanted, &changes[SETTING_DIRECTIVE]);
+    keyset_clear(&wanted);
+    for (const struct keyset_item *u = users->items; u < users->items + users->n; u++) {
+        const struct keyset_item *entry = keyset_find(&h->entries, ENTRY_USER, u->key);
+        if (shared == (entry && entry->number == ENTRY_SET))
+            settings_put(&wanted, u->key, u->text);
+    }
+    ok = ok && settings_set_users(m, &wanted, false, &changes[SETTING_USER]);
+    keyset_clear(&wanted);
+    return ok;
+}
+
+/* The shared values are not saved, so that the node's files keep saying what the operator wrote. Nor may a save keep
+ * the values of an earlier cluster. A node without those, or of version 0.5.0, rejects the first command. */
 static bool inherit(struct member *m, const struct inheritance *h, int source)
 {
-    const struct keyset *all = &h->directives.of[source];
-    struct keyset wanted = { 0 };
-    for (size_t i = 0; i < all->n; i++)
-        if (is_inherited(m, &all->items[i]))
-            settings_put(&wanted, all->items[i].key, settings_adapt(m, all->items[i].key, all->items[i].text));
-    m->may_vote |= m->knows_seats && settings_value(&wanted, "cluster-voter").n;
+    if (secrets_are_set(m) && !m->peers && !m->fleet->o->dry_run && member_try(m, "CLUSTER SHARED DISCARD"))
+        (void)member_update_info(m);
     /* An interrupted run may have copied settings without saving them. */
     char unsaved[sizeof("user")];
     info_copy(m->info, "config_unsaved", unsaved, sizeof(unsaved));
-    int directives = unsaved[0] != '\0', users = strcmp(unsaved, "user") == 0;
-    bool ok =
-        settings_set_directives(m, &wanted, &directives) && settings_set_users(m, &h->users.of[source], false, &users);
-    if (ok && directives)
+    int changes[SETTING_KINDS] = {
+        [SETTING_DIRECTIVE] = unsaved[0] != '\0', [SETTING_USER] = strcmp(unsaved, "user") == 0
+    };
+    if (!copy_settings(m, h, source, false, changes))
+        return false;
+    if (changes[SETTING_DIRECTIVE])
         save_or_warn(m, SETTING_DIRECTIVE);
-    if (ok && users)
+    if (changes[SETTING_USER])
         save_or_warn(m, SETTING_USER);
-    keyset_clear(&wanted);
-    return ok && member_update_info(m);
+    return (!h->entries.n || copy_settings(m, h, source, true, changes)) && member_update_info(m);
 }
 
 bool inherit_settings(struct fleet *f, const struct seat *seats)
@@ -127,10 +150,11 @@ bool inherit_settings(struct fleet *f, const struct seat *seats)
         return inherit_check_logins(f, seats);
     if (!secrets_allow_joining(f))
         return false;
-    struct inheritance h;
+    struct inheritance h = { 0 };
     survey_take(&h.directives, f, SETTING_DIRECTIVE);
     survey_take(&h.users, f, SETTING_USER);
     h.typical = most_typical(f, &h);
+    (void)entries_read(f->members[h.typical], &h.entries);
     bool ok = true;
     for (int i = 0; ok && i < f->n; i++)
         ok = !is_new(f->members[i]) || can_inherit(f->members[i], &h, source_of(f, &h, &seats[i]));
@@ -138,6 +162,7 @@ bool inherit_settings(struct fleet *f, const struct seat *seats)
         ok = !is_new(f->members[i]) || inherit(f->members[i], &h, source_of(f, &h, &seats[i]));
     survey_done(&h.directives);
     survey_done(&h.users);
+    keyset_clear(&h.entries);
     return ok && (f->o->dry_run || inherit_check_logins(f, seats));
 }
 

@@ -4,6 +4,7 @@
 #include "cluster/placement.h"
 #include "common/memory/alloc.h"
 #include "tools/slots/settings/secrets.h"
+#include "tools/slots/settings/sharing.h"
 #include "tools/slots/transfer/function_libraries.h"
 #include "tools/slots/transfer/import.h"
 
@@ -197,9 +198,17 @@ bool join_meet(struct fleet *f, struct member *via)
     if (!secrets_allow_joining(f))
         return false;
     import_record_new_nodes(f);
-    EACH_MEMBER(f, m)
+    struct member *new_nodes[FLEET_MAX];
+    int n = 0;
+    EACH_MEMBER(f, m) {
         m->outside &= !m->named;
-    return send_meets(f, &meeting) && fleet_wait(f, f->o->wait_s, all_met, &meeting);
+        if (m->named && m != via && !m->peers && (via->peers || via->slots))
+            new_nodes[n++] = m;
+    }
+    if (!send_meets(f, &meeting) || !fleet_wait(f, f->o->wait_s, all_met, &meeting))
+        return false;
+    sharing_warn_of_overrides(new_nodes, n);
+    return true;
 }
 
 static bool is_unused(const struct member *m)

@@ -13,10 +13,14 @@ static const struct {
     const char *config, *acl; /* the action's name in each command */
     int min, max;             /* arguments */
 } actions[] = {
-    [ACTION_DIFF] = { "diff", "diff", 0, NODES_MAX },  [ACTION_SHOW] = { "get", "list", 0, NODES_MAX },
-    [ACTION_SET] = { "set", "setuser", 1, NODES_MAX }, [ACTION_DELETE] = { NULL, "deluser", 1, NODES_MAX },
-    [ACTION_SYNC] = { "sync", "sync", 0, 0 },          [ACTION_SAVE] = { "save", "save", 0, 0 },
+    [ACTION_DIFF] = { "diff", "diff", 0, NODES_MAX },
+    [ACTION_SHOW] = { "get", "list", 0, NODES_MAX },
+    [ACTION_SET] = { "set", "setuser", 1, NODES_MAX },
+    [ACTION_DELETE] = { NULL, "deluser", 1, NODES_MAX },
+    [ACTION_SYNC] = { "sync", "sync", 0, 0 },
+    [ACTION_SAVE] = { "save", "save", 0, 0 },
     [ACTION_RESET] = { "reset", "reset", 1, NODES_MAX },
+    [ACTION_EXPLAIN] = { "explain", "explain", 0, NODES_MAX },
 };
 
 enum cli_result settings_take_secrets(struct options *o, const struct cli *cli)
@@ -74,7 +78,7 @@ enum cli_result settings_take_action(struct options *o, const struct cli *cli)
             return cli_error(cli, "wrong number of arguments for '%s'", name);
         return o->which == COMMAND_CONFIG && o->action == ACTION_SET ? hide_new_secret(o, cli) : CLI_RUN;
     }
-    return cli_error(cli, "unknown action '%s'; use diff, %s, reset, sync or save", o->nodes[0],
+    return cli_error(cli, "unknown action '%s'; use diff, explain, %s, reset, sync or save", o->nodes[0],
                      o->which == COMMAND_ACL ? "list, setuser, deluser" : "get, set");
 }
 

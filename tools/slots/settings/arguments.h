@@ -3,7 +3,16 @@
 
 #include "tools/cli/cli.h"
 
-enum settings_action { ACTION_DIFF, ACTION_SHOW, ACTION_SET, ACTION_DELETE, ACTION_SYNC, ACTION_SAVE, ACTION_RESET };
+enum settings_action {
+    ACTION_DIFF,
+    ACTION_SHOW,
+    ACTION_SET,
+    ACTION_DELETE,
+    ACTION_SYNC,
+    ACTION_SAVE,
+    ACTION_RESET,
+    ACTION_EXPLAIN,
+};
 
 struct options;
 /* Takes the action from `nodes`, which then has only the action's arguments. */

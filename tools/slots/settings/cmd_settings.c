@@ -3,6 +3,7 @@
  * A change is saved only after every node has accepted it. If one rejects it, or if nodes then refuse
  * connections or their replicas' logins, all get their old values back. harm.c refuses what can be foreseen. */
 #include "common/glob.h"
+#include "explain.h"
 #include "harm.h"
 #include "secrets.h"
 #include "sharing.h"
@@ -405,11 +406,21 @@ static int run(const struct survey *s, const struct sharing *sharing, bool reads
     return progress_finish(fleet_error(f), "Done. The cluster shares this change with all its nodes.");
 }
 
+static int explain(const struct options *o)
+{
+    struct fleet *f = fleet_new(o);
+    int code = fleet_open_any(f) ? explain_entries(f) : progress_finish(fleet_error(f), "Failed.");
+    fleet_free(f);
+    return code;
+}
+
 int cmd_settings(const struct options *o)
 {
     progress_start(o, true);
     if (o->which == COMMAND_CONFIG && o->action == ACTION_SET && bytes_is(bytes_of_str(o->nodes[0]), "cluster-secret"))
         return set_secret(o);
+    if (o->action == ACTION_EXPLAIN)
+        return explain(o);
     struct fleet *f = fleet_new(o);
     struct survey s = { 0 };
     struct sharing sharing = { 0 };

@@ -120,3 +120,35 @@ void sharing_print_findings(struct fleet *f, enum setting_kind kind, struct json
         reply_free(status);
     }
 }
+
+static void warn_of_findings(const struct member *m, const struct reply *findings)
+{
+    for (size_t i = 0; findings && i < findings->elements; i++)
+        if (findings->element[i]->str)
+            progress_warn("%s: %s", m->address, printable(findings->element[i]->str));
+}
+
+void sharing_warn_of_overrides(struct member *const *members, int n)
+{
+    enum { WAIT_S = 10 };
+    double end = progress_now() + WAIT_S;
+    for (struct member *const *m = members; m < members + n; m++) {
+        struct reply *status = secrets_are_set(*m) ? member_ask(*m, "CLUSTER SHARED") : NULL;
+        while (status && strcmp(reply_text(status, "state"), "behind") == 0 && progress_now() < end &&
+               !progress_interrupted()) {
+            progress_sleep(0.02);
+            reply_free(status);
+            status = member_ask(*m, "CLUSTER SHARED");
+        }
+        if (status && strcmp(reply_text(status, "state"), "behind") == 0)
+            progress_warn("%s does not have the shared users and settings yet. To see the lines that they override, "
+                          "run 'ouro-slots config %s explain'",
+                          (*m)->address, (*m)->address);
+        if (!status)
+            continue;
+        warn_of_findings(*m, reply_field(status, "overridden-directives"));
+        warn_of_findings(*m, reply_field(status, "overridden-users"));
+        warn_of_findings(*m, reply_field(status, "failures"));
+        reply_free(status);
+    }
+}

@@ -22,3 +22,5 @@ bool sharing_copy(const struct sharing *, const struct survey *, int from, struc
 
 /* Lists the lines of all nodes' files that are overridden, and what a node could not apply. `j` may be NULL. */
 void sharing_print_findings(struct fleet *, enum setting_kind, struct json *j);
+/* Waits briefly until these new nodes have the cluster's table, and warns about each line that it overrides. */
+void sharing_warn_of_overrides(struct member *const *, int n);

@@ -27,6 +27,7 @@ void archive_free(struct archive *a)
 {
     keyset_clear(&a->libraries);
     keyset_clear(&a->users);
+    keyset_clear(&a->entries);
     keyset_clear(&a->identity);
     keyset_clear(&a->names);
     buf_done(&a->moves);

@@ -31,6 +31,7 @@ struct archive {
     struct keyset identity; /* of the deployment; see masters_identify */
     struct keyset libraries;
     struct keyset users; /* An item's key is the name, and its text is the line of ACL LIST. */
+    struct keyset entries; /* of the shared table (entries.h) */
     uint64_t keys;       /* after a walk */
     int walks;
     bool cut_at_time;   /* --until has excluded some writes. */

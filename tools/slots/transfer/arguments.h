@@ -16,7 +16,7 @@ struct database_map {
 };
 
 struct transfer_options {
-    bool verify, users, skip_unsupported, before_flush, follow, cutover, scan;
+    bool verify, users, settings, skip_unsupported, before_flush, follow, cutover, scan;
     bool keep, replace, flush, allow_partial, allow_mismatch, no_undo, yes, from_replicas;
     enum existing existing;
     const char *match, *slots;
@@ -40,7 +40,7 @@ struct transfer_options {
         { "match", 0, CLI_TEXT, &(t)->match }, { "db", 0, CLI_CUSTOM, &(t)->databases, .parse = database_map_parse },  \
         { "slots", 0, CLI_TEXT, &(t)->slots }, { "until", 0, CLI_TEXT, &(t)->until_text },                             \
         { "keep", 0, CLI_CUSTOM, &(t)->keep_s, .parse = duration_parse }, { "list", 0, CLI_FLAG, &(t)->list },         \
-        { "before-flush", 0, CLI_FLAG, &(t)->before_flush },                                                           \
+        { "before-flush", 0, CLI_FLAG, &(t)->before_flush }, { "settings", 0, CLI_FLAG, &(t)->settings },              \
         { "skip-flushes", 0, CLI_INT, &(t)->skip_flushes, 0, 1e6 },                                                    \
         { "allow-partial", 0, CLI_FLAG, &(t)->allow_partial },                                                         \
         { "allow-mismatch", 0, CLI_FLAG, &(t)->allow_mismatch }, { "no-undo", 0, CLI_FLAG, &(t)->no_undo },            \

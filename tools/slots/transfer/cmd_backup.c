@@ -19,6 +19,7 @@
 #include "common/text.h"
 #include "moment.h"
 #include "tools/slots/commands.h"
+#include "entries.h"
 #include "users.h"
 
 struct backup {
@@ -152,6 +153,7 @@ static bool save(struct backup *b)
     if (!claim_directory(b))
         return false;
     users_collect(f, &b->archive->users);
+    entries_collect(f, &b->archive->entries);
     if (!moment_capture(f, &b->moment))
         return false;
     masters_identify(f, &b->archive->identity);

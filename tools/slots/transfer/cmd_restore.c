@@ -17,7 +17,7 @@
 #include "loader.h"
 #include "restore.h"
 #include "tools/slots/commands.h"
-#include "tools/slots/settings/missing_users.h"
+#include "tools/slots/settings/recovery.h"
 
 enum {
     ATTEMPTS = 4,
@@ -691,7 +691,7 @@ int cmd_restore(const struct options *o)
     } else if (target_open(f) && read_sources(r) && check_target(r)) {
         show_plan(r);
         if (o->dry_run || write_all(r))
-            (void)users_restore(f, &r->archive->users, o->transfer.users);
+            (void)recovery_restore(f, &r->archive->users, &r->archive->entries);
         else if (r->existing == EXISTING_FLUSH)
             progress_warn("the restore is unfinished. Run it again%s%s",
                           flush_undo_command()[0] ? ", or undo it with: " : "", flush_undo_command());

@@ -4,6 +4,7 @@
 #include "archive.h"
 #include "common/crc64.h"
 #include "common/text.h"
+#include "entries.h"
 
 enum { SHARD_WORDS = 14 };
 
@@ -38,6 +39,7 @@ void manifest_format(const struct archive *a, struct buf *ret_text)
         (void)buf_append_char(ret_text, '\n');
     }
     put_items(ret_text, "user", &a->users);
+    entries_format(&a->entries, ret_text);
     put_items(ret_text, "library", &a->libraries);
     (void)buf_printf(ret_text, "end %" PRIu64 "\n", crc64(0, buf_bytes(ret_text)));
 }
@@ -72,6 +74,7 @@ static bool read_line(struct archive *a, const char *directory, const struct byt
         (void)keyset_add(&a->identity, 0, words[1]);
     if (bytes_is(words[0], "user") && n >= 3)
         keyset_add(&a->users, 0, words[1])->text = arena_copy(&a->arena, words[2]);
+    entries_parse_line(words, n, &a->entries);
     return true;
 }
 
