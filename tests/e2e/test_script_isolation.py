@@ -147,5 +147,5 @@ def test_a_migration_that_ends_during_a_script_neither_hides_nor_shows_keys(side
             tap.release()
             pass_time(0.5)
             kill_script(node, c)
-        assert ended(source)["state"] == ended(target)["state"] == "success"
-        wait_until(lambda: (source.cmd("DBSIZE"), target.cmd("DBSIZE")) == (0, 1))
+        has_moved = ended(source)["state"] == "success"     # The job times out if the script takes too long.
+        wait_until(lambda: (source.cmd("DBSIZE"), target.cmd("DBSIZE")) == ((0, 1) if has_moved else (1, 0)))
