@@ -37,13 +37,14 @@ static void send_auth(struct repl *r)
 /* A master ignores the capabilities that it does not know. */
 static void send_capabilities(struct repl *r)
 {
-    enum { WORDS = 10 };
+    enum { WORDS = 11 };
     struct bytes ledger = r->env.node_id.n ? BYTES("ouro-tx") : BYTES(""); /* Only a cluster node keeps it. */
     struct bytes ledger_2 = ledger.n ? BYTES("ouro-tx2") : BYTES("");
-    struct bytes words[WORDS] = { BYTES("eof"),       BYTES("psync2"),          BYTES("ouro"),
-                                  BYTES("lineage"),   guard_position(r),        ledger,
-                                  ledger_2,           strong_committed_word(r), member_handshake(r),
-                                  member_veto_word(r) };
+    struct bytes dialect = r->config.strong ? BYTES("") : BYTES("ouro-dialect"); /* Valkey has no strong mode. */
+    struct bytes words[WORDS] = { BYTES("eof"),        BYTES("psync2"),    BYTES("ouro"),
+                                  BYTES("lineage"),    dialect,            guard_position(r),
+                                  ledger,              ledger_2,           strong_committed_word(r),
+                                  member_handshake(r), member_veto_word(r) };
     struct bytes argv[3 + 2 * WORDS] = { BYTES("REPLCONF") };
     int n = 1;
     if (r->link.node_id.hex[0]) { /* first, so that another node refuses before it acts on the other words */
@@ -177,6 +178,7 @@ static void on_capa(struct repl *r, struct bytes line)
         l->master_age = age;
     member_heard_answer(r, rest);
     guard_heard_answer(r, rest);
+    relay_heard_answer(r, line);
     if (!num_parse_i64(number, &stamp) || stamp < 0 || stamp > OFFSET_MAX)
         return;
     l->master_is_ouro = true;

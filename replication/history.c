@@ -250,6 +250,7 @@ void history_new_id(struct repl *r, bool keep_old, enum lineage_end how)
 void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
 {
     replica_drop_all(r, "the dataset was replaced");
+    r->valkey_rules_end = 0;
     struct lineage past = { .origin = LINEAGE_ORIGIN_FOREIGN, .accepted = r->link.guard_off };
     (void)guard_inherit(r, id, offset, &past);
     r->past = past;

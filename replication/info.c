@@ -13,7 +13,9 @@ bool repl_has_synced(const struct repl *r)
 
 enum repl_product repl_master_product(const struct repl *r)
 {
-    return r->link.master_is_ouro ? REPL_OURO : r->link.master_takes_version ? REPL_VALKEY : REPL_REDIS;
+    if (r->link.master_is_ouro)
+        return r->link.master_relays_valkey ? REPL_VALKEY : REPL_OURO;
+    return r->link.master_takes_version ? REPL_VALKEY : REPL_REDIS;
 }
 
 bool repl_link_up(const struct repl *r)

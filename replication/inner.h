@@ -74,6 +74,7 @@ enum replica_capa {
     CAPA_NO_DELAY = 1 << 9,  /* a backup, which pauses writes until its snapshot has begun */
     CAPA_LEDGER = 1 << 10,   /* It keeps the records of transactions across shards. */
     CAPA_LEDGER_2 = 1 << 11, /* It also knows shared slots and programs of version 2. */
+    CAPA_DIALECT = 1 << 15,  /* It can be told that the stream comes from Valkey (relay.c). */
     CAPA_RDB_CHANNEL = 8,    /* Redis 8.0 or later, which names no version */
 };
 
@@ -91,6 +92,7 @@ struct replica {
     bool sync_only;              /* came with SYNC: acknowledges a mark, if anything */
     bool hold_for_ack;           /* after a payload with a mark: no byte before its first ACK */
     bool acked_once;
+    bool expects_valkey;         /* It has been told that the stream comes from Valkey. */
     bool known;                  /* what it has is of our history, though too far back to go on from there */
     int version;                 /* REPLCONF version, of Valkey and Ouro: major * 100 + minor; 0 = it named none.
                                   * With CAPA_RDB_CHANNEL it decides which image it gets (snapshot.c, version_for) */
@@ -297,6 +299,7 @@ struct link {
     msec_t attempt_at;
 
     bool master_is_ouro, master_is_replica;
+    bool master_relays_valkey; /* It is an Ouro replica, and has said that its stream comes from Valkey. */
     bool master_takes_version; /* It has accepted REPLCONF version, which Redis does not know. */
     msec_t master_age;           /* of its process, when it said so; -1 = it did not */
     msec_t clock_asked_at;
@@ -470,6 +473,7 @@ struct repl {
     struct served served;
     struct tail tail;
     struct catch_up catch_up;
+    int64_t valkey_rules_end; /* No JSON write by Valkey's rules begins at this position or later (relay.c). */
     struct freshness fresh;
     struct waits waits;
     struct failover failover;
@@ -717,6 +721,12 @@ size_t fresh_input(struct repl *, struct bytes); /* separates answers from the s
 void fresh_applied(struct repl *);          /* our offset advanced */
 void fresh_polled(struct repl *, const struct repl_event *);
 msec_t fresh_probe_interval(const struct repl *); /* on an idle link */
+
+/* ---- relay.c ---- */
+const char *relay_answer(const struct repl *, struct replica *); /* a part of "+OK ouro"; may be empty */
+void relay_heard_answer(struct repl *, struct bytes answer);
+bool relay_answer_is_outdated(const struct repl *, const struct replica *);
+bool relay_can_resume(const struct repl *, const struct replica *, int64_t position);
 
 /* ---- catch_up.c ---- */
 void catch_up_forget(struct repl *);    /* The data was replaced, or this node has become a master. */

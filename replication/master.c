@@ -217,6 +217,8 @@ static void set_capa(struct repl *r, struct replica *p, struct bytes word)
         p->capa |= CAPA_LEDGER;
     else if (bytes_is(word, "ouro-tx2"))
         p->capa |= CAPA_LEDGER_2;
+    else if (bytes_is(word, "ouro-dialect"))
+        p->capa |= CAPA_DIALECT;
     else if (bytes_is(word, "rdb-channel-repl"))
         p->capa |= CAPA_RDB_CHANNEL;
     else if (field_skip(&word, STRONG_LINE_PREFIX))
@@ -356,9 +358,10 @@ static void replconf(struct repl *r, const struct repl_event *e)
     if (p && p->observer && r->started && !r->replica) /* so that it can begin with a partial sync */
         ensure_backlog(r, p, 0);
     if (ouro) /* one of us: it learns our time, which is that of the master at the top of the chain, our role and age */
-        send_text(r, e->peer, "+OK ouro %lld %s %lld%s%s\r\n",
+        send_text(r, e->peer, "+OK ouro %lld %s %lld%s%s%s\r\n",
                   (long long)(r->env.stamp + (r->replica ? r->link.clock_ahead : 0)), r->replica ? "replica" : "master",
-                  (long long)(r->env.now - r->started_at), term_answer(r, p).p, guard_answer(r, p).p);
+                  (long long)(r->env.now - r->started_at), term_answer(r, p).p, relay_answer(r, p),
+                  guard_answer(r, p).p);
     else
         send_bytes(r, e->peer, BYTES("+OK\r\n"));
 }
@@ -523,6 +526,11 @@ static void psync(struct repl *r, struct replica *p, const struct repl_command *
     };
     enum psync_answer answer = psync_decide(&h, c->argv[1], offset);
     repl_trace(r, REPL_NOTICE, "Replica %s asks for synchronization", p->name);
+    if (answer == PSYNC_CONTINUE && !relay_can_resume(r, p, offset - 1)) {
+        repl_trace(r, REPL_NOTICE, "Replica %s lacks JSON writes from Valkey, which it would apply differently",
+                   p->name);
+        answer = PSYNC_TOO_OLD;
+    }
     if (answer == PSYNC_CONTINUE && !p->rdb_only) {
         accept_partial(r, p, offset);
         return;
@@ -560,6 +568,10 @@ static void sync_command(struct repl *r, const struct repl_event *e, bool plain)
         p = replica_new(r, e->peer, c->ip);
     if (p->filter && !(p->capa & CAPA_EOF)) {
         reply_error(r, e->peer, "ERR Filtered replica requires EOF capability");
+        return;
+    }
+    if (relay_answer_is_outdated(r, p)) {
+        reply_error(r, e->peer, "NOMASTERLINK Can't SYNC, the origin of the stream has changed since the handshake");
         return;
     }
     if (failover) {

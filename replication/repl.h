@@ -391,7 +391,9 @@ bool repl_defers_role_change(const struct repl *); /* a snapshot is being loaded
 bool repl_has_synced(const struct repl *);    /* with the master that was named last, at some time since */
 bool repl_link_up(const struct repl *);       /* connected to our master, in its stream */
 enum repl_product { REPL_OURO, REPL_REDIS, REPL_VALKEY };
-enum repl_product repl_master_product(const struct repl *); /* while the link is up */
+enum repl_product repl_master_product(const struct repl *); /* the origin of the stream, while the link is up */
+/* Returns whether the JSON write at this position of the stream may be applied by Valkey's rules (relay.c). */
+bool repl_try_valkey_rules(struct repl *, int64_t position);
 bool repl_streams(const struct repl *);       /* appended bytes are kept (REPL_STREAM on) */
 int64_t repl_offset(const struct repl *);     /* of the stream: produced as master, applied as replica */
 /* Our data are whole up to here: no command failed before it. 0: a full sync runs or failed. */

@@ -545,8 +545,10 @@ static void send_peer(struct node *n, uint64_t peer, struct bytes b)
     if (peer == n->link_peer && n->link_is_misrouted && memmem(b.p, b.n, "PSYNC", 5))
         world_fail(n->w, "wrong-master", "%s asks another server than its master for data", world_name(n->w, n->host));
     if (at) {
-        size_t before = (size_t)(at - b.p), header = b.p[1] == '9' ? 4 : 5;
-        world_send(n->w, end_of_peer(n, peer), header == 4 ? BYTES("*5\r\n") : BYTES("*7\r\n"));
+        size_t before = (size_t)(at - b.p), header = strcspn(b.p, "\n") + 1;
+        char count[32];
+        snprintf(count, sizeof(count), "*%ld\r\n", strtol(b.p + 1, NULL, 10) - 4);
+        world_send(n->w, end_of_peer(n, peer), bytes_of_str(count));
         world_send(n->w, end_of_peer(n, peer), bytes_of(b.p + header, before - header));
         world_send(n->w, end_of_peer(n, peer), bytes_of(at + sizeof(word) - 1, b.n - before - (sizeof(word) - 1)));
         return;
