@@ -5,6 +5,8 @@
  * them, unless it has already copied STEP_BYTES. The remaining collections are finished before the next keys. */
 #include "common/memory/relocate.h"
 #include "server/keyspace/inner.h"
+#include "server/keyspace/json.h"
+#include "server/types/doc_index.h"
 
 #define STEP_BYTES ((uint64_t)256 * 1024)
 
@@ -17,6 +19,12 @@ static bool relocate_value(struct entry *e, struct value_position *at)
             memcpy(value_at(e), (const void *)&b, sizeof(struct blob *));
         return true;
     }
+    if (head_form(e) == FORM_LARGE_JSON) {
+        struct doc_large *large = doc_large_relocate(entry_large_json(e));
+        if (large != entry_large_json(e))
+            memcpy(value_at(e), (const void *)&large, sizeof(struct doc_large *));
+        return true;
+    }
     struct value_ref value = entry_collection(e);
     bool done = value_ops(head_type(e))->relocate(&value, at);
     entry_set_collection(e, value);
@@ -27,7 +35,7 @@ static void begin_value(struct db *db, struct entry *e, bool is_step_over)
 {
     struct defrag_round *round = &db->ks->defrag;
     struct value_position at = { 0 };
-    bool waits = is_step_over && head_form(e) != FORM_BLOB;
+    bool waits = is_step_over && !value_is_bytes(head_type(e));
     if (waits || !relocate_value(e, &at))
         round->large[round->large_n++] = (struct defrag_large){ entry_hash(db, e), e, head_type(e), at };
 }

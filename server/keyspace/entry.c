@@ -5,11 +5,13 @@
 #include "common/copy.h"
 #include "common/num.h"
 #include "common/memory/relocate.h"
+#include "server/keyspace/json.h"
+#include "server/types/doc_index.h"
 
 #define TYPES_OF(form)                                                                                                 \
     (form) >= ENC_LISTPACK && (form) < ENCODINGS_N ? TYPE_HASH : TYPE_STRING,                                          \
         (form) == ENC_STREAM ? TYPE_STREAM : TYPE_LIST,                                                                \
-        (form) == ENC_RAW || (form) == FORM_BLOB ? TYPE_JSON : TYPE_SET, TYPE_ZSET
+        (form) == ENC_RAW || (form) == FORM_BLOB || (form) == FORM_LARGE_JSON ? TYPE_JSON : TYPE_SET, TYPE_ZSET
 #define TYPES_FROM(form) TYPES_OF(form), TYPES_OF((form) + 1), TYPES_OF((form) + 2), TYPES_OF((form) + 3)
 const uint8_t head_types[HEAD_KIND + 1] = { TYPES_FROM(0), TYPES_FROM(4), TYPES_FROM(8), TYPES_FROM(12) };
 
@@ -236,7 +238,7 @@ bool entry_is_plain_hash(const struct entry *e)
 enum value_encoding entry_encoding(const struct entry *e)
 {
     unsigned form = head_form(e);
-    if (form == FORM_BLOB)
+    if (form == FORM_BLOB || form == FORM_LARGE_JSON)
         return ENC_RAW;
     return form_is_int(form) ? ENC_INT : (enum value_encoding)form;
 }
@@ -246,9 +248,21 @@ msec_t entry_expire(const struct entry *e)
     return expiry_get(e);
 }
 
+static __attribute__((noinline)) struct bytes json_text(const struct entry *e)
+{
+    ASSERT(head_type(e) == TYPE_JSON);
+    return entry_has_pointer(e) ? blob_bytes(entry_json_blob(e)) : short_at(value_at(e));
+}
+
+static __attribute__((noinline)) size_t json_length(const struct entry *e)
+{
+    return head_form(e) == FORM_LARGE_JSON ? entry_large_json(e)->store.blob->n : json_text(e).n;
+}
+
 struct bytes entry_string(const struct entry *e, char scratch[static 24])
 {
-    ASSERT(value_is_bytes(head_type(e)));
+    if (__builtin_expect(head_type(e) != TYPE_STRING, 0))
+        return json_text(e);
     const uint8_t *value = value_at(e);
     unsigned form = head_form(e);
     if (form_is_short(form))
@@ -260,7 +274,8 @@ struct bytes entry_string(const struct entry *e, char scratch[static 24])
 
 size_t entry_string_len(const struct entry *e)
 {
-    ASSERT(value_is_bytes(head_type(e)));
+    if (__builtin_expect(head_type(e) != TYPE_STRING, 0))
+        return json_length(e);
     const uint8_t *value = value_at(e);
     unsigned form = head_form(e);
     if (form_is_short(form))
@@ -318,13 +333,17 @@ void entry_set_encoding(struct entry *e, enum value_encoding encoding)
         ASSERT(form_is_short(form)); /* raw and embstr have the same layout, the others have not */
         ASSERT(form_is_short((unsigned)encoding));
     }
-    e->head = (e->head & ~(15u << HEAD_FORM_SHIFT)) | (uint32_t)encoding << HEAD_FORM_SHIFT;
+    head_set_form(e, (unsigned)encoding);
 }
 
 size_t entry_own_bytes(const struct entry *e)
 {
     size_t n = class_of(entry_size(e));
-    return head_form(e) == FORM_BLOB ? n + blob_allocated(entry_blob(e)) : n;
+    if (!entry_has_pointer(e))
+        return n;
+    if (head_form(e) == FORM_BLOB)
+        return n + blob_allocated(entry_blob(e));
+    return head_form(e) == FORM_LARGE_JSON ? n + entry_large_json(e)->counted_bytes : n;
 }
 
 size_t entry_memory(const struct entry *e, uint64_t samples)
@@ -333,6 +352,8 @@ size_t entry_memory(const struct entry *e, uint64_t samples)
     size_t n = class_of(entry_size(e)) + TABLE_SHARE;
     if (head_form(e) == FORM_BLOB)
         return n + blob_allocated(entry_blob(e));
+    if (head_form(e) == FORM_LARGE_JSON)
+        return n + doc_large_memory(entry_large_json(e));
     if (value_is_bytes(head_type(e)))
         return n;
     return n + value_ops(head_type(e))->memory(entry_object(e), entry_encoding(e), samples);

@@ -23,6 +23,7 @@ struct entry {
 /* Encodings of values, and those that only the entry knows. */
 enum entry_form {
     FORM_BLOB = ENCODINGS_N, /* a raw string that is in a blob */
+    FORM_LARGE_JSON,         /* a pointer to a struct doc_large (json.h) */
     FORM_INT16,
     FORM_INT32,
 };
@@ -78,6 +79,11 @@ static inline enum value_type head_type(const struct entry *e)
 static inline unsigned head_form(const struct entry *e)
 {
     return e->head >> HEAD_FORM_SHIFT & 15;
+}
+
+static inline void head_set_form(struct entry *e, unsigned form)
+{
+    e->head = (e->head & ~(15u << HEAD_FORM_SHIFT)) | form << HEAD_FORM_SHIFT;
 }
 
 static inline uint32_t head_access(const struct entry *e)
@@ -186,10 +192,10 @@ static inline bool form_is_int(unsigned form)
     return form == ENC_INT || form == FORM_INT16 || form == FORM_INT32;
 }
 
-static inline bool entry_has_pointer(const struct entry *e) /* to a blob or an object */
+static inline bool entry_has_pointer(const struct entry *e) /* to a blob, a large document or an object */
 {
     unsigned form = head_form(e);
-    return form >= ENC_LISTPACK && form <= FORM_BLOB;
+    return form >= ENC_LISTPACK && form <= FORM_LARGE_JSON;
 }
 
 static inline struct bytes short_at(const uint8_t *value)

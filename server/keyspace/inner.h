@@ -112,6 +112,7 @@ struct keyspace {
     bool expire_passive; /* replica || paused */
     bool expire_by_deletion;
     bool replica, paused, expire_blind, expire_own, active_expire;
+    bool scans_json; /* Documents get no indexes; see ks_set_json_index. */
     int databases;
     uint32_t mark; /* 0 or HEAD_MARK, for new entries */
     uint64_t keys; /* in all databases, expired or not */

@@ -10,6 +10,7 @@
 #include "common/memory/alloc.h"
 #include "server/keyspace/huge.h"
 #include "server/keyspace/inner.h"
+#include "server/keyspace/json.h"
 #include "server/types/hash.h"
 
 #define SECONDS_MASK 0xFFFFFFu
@@ -565,6 +566,9 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
         v.pointer = value_ops(v.type)->copy(pointer_at(value), entry_encoding(e));
     } else if (form == FORM_BLOB) {
         v.pointer = blob_copy_or_ref(pointer_at(value));
+    } else if (form == FORM_LARGE_JSON) { /* The copy gets its own indexes when it needs them. */
+        v.form = FORM_BLOB;
+        v.pointer = blob_copy_or_ref(entry_json_blob(e));
     } else if (form_is_int(form)) {
         v.i = int_at(value, form);
     } else {

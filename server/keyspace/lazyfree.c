@@ -7,6 +7,8 @@
 #include "common/memory/free_later.h"
 #include "server/keyspace/by_address.h"
 #include "server/keyspace/inner.h"
+#include "server/keyspace/json.h"
+#include "server/types/doc_index.h"
 
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */
 #define BLOCKS_PER_MS  4096 /* that KS_DEL_AUTO frees at once, in about 0.3 ms */
@@ -113,6 +115,8 @@ static void add_cost(void *ctx, struct entry *e)
     cost->keys++;
     if (head_form(e) == FORM_BLOB)
         cost->blocks += blob_allocated(entry_blob(e)) >= LARGE_BLOCK ? LARGE_COST : 1;
+    else if (head_form(e) == FORM_LARGE_JSON)
+        cost->blocks += (uint64_t)2 * LARGE_COST; /* the text and its indexes */
     else if (blocks > LAZY_MIN || blocks <= 1)
         cost->blocks++;
     else
@@ -139,6 +143,8 @@ static void free_now(struct entry *e)
 {
     if (head_form(e) == FORM_BLOB)
         blob_unref(entry_blob(e));
+    else if (head_form(e) == FORM_LARGE_JSON)
+        doc_large_free(entry_large_json(e));
     else if (!value_is_bytes(head_type(e)))
         value_ops(head_type(e))->free(entry_object(e), entry_encoding(e));
 }

@@ -498,7 +498,7 @@ static bool stream_piece(struct value_copy *v, const struct entry *e)
     return v->stream.in_groups && v->stream.group_at == names->n;
 }
 
-/* ---- JSON documents, which are one piece because any write to them costs as much ---- */
+/* ---- JSON documents, which are sent in one piece ---- */
 
 static bool json_piece(struct value_copy *v, const struct entry *e)
 {

@@ -1,8 +1,8 @@
-/* JSON documents. A document is stored as its normalized text, and is read by scanning that text.
+/* JSON documents. A document is stored as its normalized text. Large ones also get indexes (doc_index.h).
  *
  * Normalized text has no whitespace and no repeated member names, and each string and number has one spelling. Equal
- * names and equal scalars therefore have equal bytes. Only doc_parse and doc_from_cbor accept other input; every other
- * function trusts its text. */
+ * names and equal scalars therefore have equal bytes. The exception is a number that has kept its digits (doc_digits).
+ * Only doc_parse and doc_from_cbor accept other input; every other function trusts its text. */
 #pragma once
 
 #include "common/buf.h"
@@ -29,10 +29,20 @@ void doc_put_string(struct doc_text *, struct bytes); /* adds quotes and escapes
 
 /* ---- input ---- */
 
+/* Valkey stores numbers with any number of digits. This says which of them keep their text if a double would change
+ * their value. */
+enum doc_digits {
+    DOC_KEEP_NONE,
+    DOC_KEEP_LONG, /* those with more digits than a double needs, and those that would become zero */
+    DOC_KEEP_ALL,
+};
+
 struct doc_parsing {
     unsigned depth_max; /* at most DOC_DEPTH_MAX */
     bool any_bytes;     /* Strings need not be UTF-8, as in Valkey's documents. */
+    enum doc_digits digits;
     /* results */
+    bool has_kept_digits;
     unsigned depth;
     size_t offset; /* of an error */
 };
@@ -86,7 +96,7 @@ bool doc_next(struct bytes text, struct doc_node parent, struct doc_node *child)
 bool doc_enter(struct bytes text, struct doc_node parent, struct doc_node *child);
 int64_t doc_count(struct bytes container);
 
-bool doc_is_integer(struct bytes number);
+bool doc_is_integer(struct bytes number); /* from -2^63 to 2^64-1 */
 double doc_double(struct bytes number);
 char doc_string_next(const char **p); /* decodes one byte of a string's contents, and advances */
 size_t doc_string_length(struct bytes string);

@@ -2,6 +2,7 @@
 #include "server/types/doc.h"
 
 #include "common/num.h"
+#include "common/num_digits.h"
 
 struct parser {
     const char *p, *end;
@@ -217,6 +218,30 @@ static bool is_normal_fraction(struct bytes digits, size_t whole)
     return digits.n <= EXACT_DIGITS + 1 && !is_tiny && (digits.p[digits.n - 1] != '0' || digits.n == whole + 2);
 }
 
+/* Returns whether a number must keep its text instead of becoming the double `v`. `digits` has no sign. A double is
+ * printed with its shortest digits, and a number with those same digits also has the same exponent. */
+static bool keeps_digits(enum doc_digits rule, struct bytes digits, bool is_whole, double v)
+{
+    if (rule == DOC_KEEP_NONE)
+        return false;
+    struct decimal shortest = v == 0 ? (struct decimal){ 0 } : num_shortest(v);
+    size_t seen = 0, significant = 0;
+    bool differs = false;
+    for (size_t i = 0; i < digits.n && (digits.p[i] | 0x20) != 'e'; i++) {
+        char ch = digits.p[i];
+        if (ch == '.' || (ch == '0' && seen == 0))
+            continue;
+        differs |= ch != (seen < (size_t)shortest.n ? shortest.digits[seen] : '0');
+        seen++;
+        significant = ch == '0' ? significant : seen;
+    }
+    if (significant == 0)
+        return false;
+    if (is_whole || v == 0)
+        return true;
+    return (differs || seen < (size_t)shortest.n) && (rule == DOC_KEEP_ALL || significant > NUM_DIGITS_MAX);
+}
+
 static bool parse_number(struct parser *s)
 {
     const char *first = s->p;
@@ -242,7 +267,12 @@ static bool parse_number(struct parser *s)
     double v = 0;
     if (!num_parse_double(digits, &v) && magnitude_of(digits, whole) >= 0)
         return fail(s, "number out of range");
-    doc_put_double(s->out, negative ? -v : v);
+    if (keeps_digits(s->o->digits, digits, !has_point && !has_exponent, v)) {
+        s->o->has_kept_digits = true;
+        doc_put(s->out, text);
+    } else {
+        doc_put_double(s->out, negative ? -v : v);
+    }
     return true;
 }
 

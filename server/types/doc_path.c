@@ -237,10 +237,12 @@ const char *doc_path_parse(struct bytes text, struct arena *arena, struct doc_pa
     *ret = (struct doc_path){ .is_legacy = true, .is_static = true };
     if (parse_path(&s)) {
         for (struct doc_step *step = ret->steps; step; step = step->next) {
-            ret->is_static &= step->kind <= STEP_INDEX && !step->descends && !step->choices->next;
+            ret->is_static &= doc_step_is_static(step);
             ret->last = step;
         }
     }
+    if (s.error)
+        ret->may_be_valid = s.nesting > 0 || text.n > DOC_PATH_BYTES_MAX || is_next(&s, "(+-*/%");
     ret->error_offset = text.n - s.rest.n;
     buf_done(&s.scratch.buf);
     return s.error;

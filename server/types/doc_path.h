@@ -26,6 +26,12 @@ struct doc_step {
     struct doc_test *test;
 };
 
+/* It is one name or one index. */
+static inline bool doc_step_is_static(const struct doc_step *step)
+{
+    return step->kind <= STEP_INDEX && !step->descends && !step->choices->next;
+}
+
 struct doc_operand {
     struct bytes literal; /* normalized; empty for a path */
     struct doc_step *steps;
@@ -50,6 +56,7 @@ struct doc_path {
     bool is_legacy;
     bool is_static;        /* Each step is one name or one index. */
     bool has_dollar_name;  /* It starts like `$name`, which Valkey reads as `$.name`. */
+    bool may_be_valid;     /* after an error: Redis may accept it, because it is beyond a limit or has an expression */
     size_t error_offset;
 };
 

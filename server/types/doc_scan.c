@@ -137,7 +137,9 @@ int64_t doc_count(struct bytes container)
 
 bool doc_is_integer(struct bytes number)
 {
-    return !memchr(number.p, '.', number.n) && !memchr(number.p, 'e', number.n);
+    int64_t i;
+    uint64_t u;
+    return num_parse_i64(number, &i) || num_parse_u64(number, &u);
 }
 
 double doc_double(struct bytes number)
@@ -160,9 +162,12 @@ char doc_string_next(const char **p)
 
 size_t doc_string_length(struct bytes string)
 {
-    size_t n = 0;
-    for (const char *p = string.p + 1; p < string.p + string.n - 1; n++)
+    size_t n = string.n - 2;
+    for (const char *p = string.p, *end = p + string.n; (p = memchr(p, '\\', (size_t)(end - p)));) {
+        const char *escape = p;
         (void)doc_string_next(&p);
+        n -= (size_t)(p - escape) - 1;
+    }
     return n;
 }
 
@@ -184,10 +189,19 @@ static uint64_t hash_node(struct bytes text, struct doc_node *node)
     return sum;
 }
 
+/* A number that has kept its digits equals the double that results when a client sends the same digits. */
+static bool is_kept_spelling(struct bytes a, struct bytes b)
+{
+    enum { KEPT_MIN = 16 }; /* bytes; a double preserves any 15 digits */
+    if ((a.n < KEPT_MIN && b.n < KEPT_MIN) || !doc_is_number(a.p[0]) || !doc_is_number(b.p[0]))
+        return false;
+    return !doc_is_integer(a) && !doc_is_integer(b) && doc_double(a) == doc_double(b);
+}
+
 /* Comparing keyed 64-bit hashes takes one pass and no memory, however the members are ordered. */
 bool doc_equal(struct bytes a, struct bytes b)
 {
-    if (bytes_eq(a, b))
+    if (bytes_eq(a, b) || is_kept_spelling(a, b))
         return true;
     struct doc_node x = doc_root(a), y = doc_root(b);
     return a.n == b.n && doc_is_container(a.p[0]) && a.p[0] == b.p[0] && hash_node(a, &x) == hash_node(b, &y);

@@ -2,17 +2,16 @@
 
 import itertools
 import json
-import os
 import pathlib
 
 import pytest
 import redis
 
 from gateway_harness import gateway_cluster, key_on
-from harness import Error, run_once, wait_until
+from harness import Error, run_once
 from json_harness import ENABLED, compact
 from migration_harness import ended, jobs, make_cluster, start as start_migration
-from replication_harness import Redis, caught_up, of_master
+from replication_harness import FAST, RawReplica, caught_up, of_master
 from test_doctor import findings, found, gone, hurry
 from test_slots_import import cut_over, following
 from transfer_harness import contents, make_fixture, pipeline, write  # noqa: F401
@@ -120,31 +119,80 @@ def test_an_ordinary_filter_works_on_a_long_array_of_digits(c):
 
 
 def test_the_paths_of_one_command_share_a_limit(c):
-    """Each path is far below the limit of a single path."""
+    """Each path is far below the limit of a single path, but it scans the whole document."""
     assert c.cmd("JSON.SET", "k", "$", '{"text":"%s"}' % ("x" * 4000000)) == b"OK"
 
     def requests(n):
-        paths = ["$.m%d" % i for i in range(n)]
-        return [("JSON.GET", "k", *paths), ("JSON.MSET", *(word for path in paths for word in ("k", path, 1)))]
+        paths = ["$..m%d" % i for i in range(n)]
+        return [("JSON.GET", "k", *paths), ("JSON.MSET", *(word for path in paths for word in ("k", path[:1] + path[2:], 1, "k", path, 2)))]
 
     assert all("too many paths" in str(reply) for reply in pipeline(c, requests(1000))) and c.cmd("JSON.OBJLEN", "k") == 1
     assert not any(isinstance(reply, Error) for reply in pipeline(c, requests(50))) and c.cmd("JSON.OBJLEN", "k") == 51
+
+
+def test_the_keys_of_mget_share_a_limit(c):
+    assert c.cmd("JSON.SET", "k", "$", '{"text":"%s"}' % ("x" * 4000000)) == c.cmd("JSON.SET", "j", "$", '{"m":1}') == b"OK"
+    reply = c.cmd("JSON.MGET", *["k"] * 1000, "$..m")
+    assert isinstance(reply, Error) and "too many paths or keys" in reply
+    assert c.cmd("JSON.MGET", *["k", "j", "missing"] * 50, "$..m") == [b"[]", b"[1]", None] * 50
+
+
+def peak_kb(server):
+    return int(pathlib.Path("/proc", server.info("server")["process_id"], "status").read_text().split("VmHWM:")[1].split()[0])
+
+
+@pytest.mark.plain_build
+def test_a_result_that_is_too_large_for_maxmemory_is_refused_before_it_is_built(start):
+    server, large = start([*ENABLED, "--maxmemory", "100mb"]), '"%s"' % ("x" * 20000)
+    with server.raw() as c:
+        for key, value in [("zeros", [0] * 10000), ("arrays", [[]] * 10000), ("strings", [""] * 10000), ("few", [0] * 500),
+                           ("text", ["x" * 2000000])]:
+            assert c.cmd("JSON.SET", key, "$", compact(value)) == b"OK"
+        digest, before, repeated = c.cmd("DEBUG", "DIGEST"), peak_kb(server), "$[%s]" % ",".join("0" * 60)
+        for request in [("JSON.SET", "zeros", "$[*]", large), ("JSON.ARRAPPEND", "arrays", "$[*]", large),
+                        ("JSON.ARRINSERT", "arrays", "$[*]", 0, large), ("JSON.STRAPPEND", "strings", "$[*]", large),
+                        ("JSON.MSET", "few", "$[0]", 1, "zeros", "$[*]", large), ("JSON.GET", "text", repeated),
+                        ("JSON.MGET", "text", repeated), ("JSON.RESP", "text", repeated)]:
+            reply = c.cmd(*request)
+            assert isinstance(reply, Error) and reply.startswith("OOM"), request[:2]
+        assert peak_kb(server) - before < 20000 and c.cmd("DEBUG", "DIGEST") == digest
+        assert c.cmd("JSON.SET", "few", "$[*]", large) == b"OK"
+
+
+def test_the_results_of_one_command_share_the_room_below_maxmemory(start):
+    with start([*ENABLED, "--maxmemory", "12mb"]).raw() as c:
+        keys, large = ["k%d" % i for i in range(20)], '"%s"' % ("x" * 10000)
+        assert c.cmd("JSON.MSET", *(word for key in keys for word in (key, "$", compact([0] * 100)))) == b"OK"
+        digest = c.cmd("DEBUG", "DIGEST")
+        assert str(c.cmd("JSON.MSET", *(word for key in keys for word in (key, "$[*]", large)))).startswith("OOM")
+        assert str(c.cmd("JSON.MERGE", "k0", "$[*]", '"%s"' % ("x" * 200000))).startswith("OOM") and c.cmd("DEBUG", "DIGEST") == digest
+        assert c.cmd("JSON.SET", "k0", "$[*]", large) == b"OK"
+        assert str(c.cmd("JSON.MGET", *["k0"] * 20, "$")).startswith("OOM")
+        assert c.cmd("CONFIG", "SET", "maxmemory", 1) == b"OK"      # Ordinary reads work on a full server.
+        assert len(c.cmd("JSON.GET", "k0", "INDENT", " ", "NEWLINE", "\n", "$")) > 1000000 and len(c.cmd("JSON.MGET", *keys, "$")) == 20
+
+
+@pytest.mark.plain_build
+@pytest.mark.parametrize("indexes", [0, 1])
+def test_reading_the_last_element_does_not_list_the_others(start, indexes):
+    server = start(ENABLED)
+    with server.raw() as c:
+        c.cmd("DEBUG", "JSON-INDEX", indexes)
+        assert c.cmd("JSON.SET", "k", "$", "[%s7]" % ("0," * 2000000)) == b"OK"
+        before = peak_kb(server)
+        assert c.cmd("JSON.GET", "k", "$[-1]") == b"[7]" and c.cmd("JSON.GET", "k", "$[-2:]") == b"[0,7]"
+        assert peak_kb(server) - before < 10000
 
 
 @pytest.mark.plain_build
 def test_nested_matches_share_the_size_limit(start):
     """Each of the 120 levels grows by less than proto-max-bulk-len."""
     server = start([*ENABLED, "--proto-max-bulk-len", "1mb"])
-    status = pathlib.Path("/proc", server.info("server")["process_id"], "status")
-
-    def peak_kb():
-        return int(status.read_text().split("VmHWM:")[1].split()[0])
-
     with server.raw() as c:
         assert c.cmd("JSON.SET", "k", "$", ("[" + "[]," * 9) * 120 + "1" + "]" * 120) == b"OK"
-        before = peak_kb()
+        before = peak_kb(server)
         assert "proto-max-bulk-len" in c.cmd("JSON.ARRAPPEND", "k", "$..*", '"%s"' % ("x" * 100000))
-        assert peak_kb() - before < 30000
+        assert peak_kb(server) - before < 30000
 
 
 @pytest.mark.plain_build
@@ -155,6 +203,48 @@ def test_a_document_of_424_bytes_takes_at_most_520(start):
         for first in range(0, 20000, 500):
             pipeline(c, [("JSON.SET", "document:%07d" % i, "$", text) for i in range(first, first + 500)])
     assert len(text) == 424 and (int(server.info("memory")["used_memory"]) - before) / 20000 <= 520
+
+
+# ---- replies that must not mislead ----
+
+def test_mget_rejects_a_path_that_only_redis_understands(c):
+    assert c.cmd("JSON.SET", "k", "$", '[{"a":"x"}]') == b"OK"
+    for path in '$[?(@.a=~"x")]', "$[?(!@.b)]", "$[0].a.length()", "$" + ".a" * 40000:
+        assert "invalid JSON path" in str(c.cmd("JSON.MGET", "k", path))
+    assert c.cmd("JSON.MGET", "k", "$.[") == [None]
+
+
+def test_mset_replies_null_if_it_skips_a_path(c):
+    assert c.cmd("JSON.MSET", "a", "$", "{}", "b", "$", "{}") == b"OK"
+    assert c.cmd("JSON.MSET", "a", "$.x", 4, "b", "$.p.q", 4) is None
+    assert c.cmd("JSON.MGET", "a", "b", ".") == [b'{"x":4}', b"{}"]
+
+
+def test_setting_an_index_of_another_type_is_an_error(c):
+    assert c.cmd("JSON.SET", "k", "$", '{"n":1}') == b"OK"
+    for request in ("JSON.SET", "k", "$[3]", 1), ("JSON.SET", "k", "$.n[0]", 1, "NX"), ("JSON.MSET", "k", "$.n", 2, "k", "$[0]", 1):
+        assert "not an array" in str(c.cmd(*request))
+    assert c.cmd("JSON.SET", "k", "$[3]", 1, "XX") is None and c.cmd("JSON.GET", "k") == b'{"n":1}'
+
+
+def test_sums_above_the_signed_range_are_exact_everywhere(start):
+    """The stream has the results, because Redis and earlier versions would round the same commands."""
+    master = start([*ENABLED, *FAST, "--appendonly", "yes"])
+    replica, stream = start([*ENABLED, *of_master(master.port)]), RawReplica(master)
+    caught_up(master, replica)
+    with master.raw() as c, replica.raw() as r:
+        assert c.cmd("JSON.SET", "k", "$", compact([2 ** 63 + 1, 1])) == b"OK" and c.cmd("PEXPIREAT", "k", 4000000000000) == 1
+        assert c.cmd("JSON.NUMINCRBY", "k", "$[0]", 1) == b"[%d]" % (2 ** 63 + 2)
+        assert c.cmd("JSON.NUMINCRBY", "k", "$[*]", 2) == b"[%d,3]" % (2 ** 63 + 4)
+        assert c.cmd("JSON.NUMINCRBY", "k", "[1]", 2 ** 64 - 4) == b"%d" % (2 ** 64 - 1)
+        caught_up(master, replica)
+        assert c.cmd("DEBUG", "LOADAOF") == b"OK"
+        for node in c, r:
+            assert json.loads(node.cmd("JSON.GET", "k")) == [2 ** 63 + 4, 2 ** 64 - 1] and node.cmd("PEXPIRETIME", "k") == 4000000000000
+    names = (stream.c.read()[0] for _ in range(100))
+    assert list(itertools.islice((name for name in names if name not in (b"PING", b"SELECT", b"REPLCONF")), 5)) == \
+        [b"JSON.SET", b"PEXPIREAT", b"JSON.SET", b"RESTORE", b"JSON.SET"]
+    stream.close()
 
 
 # ---- other features ----
@@ -255,7 +345,7 @@ def test_mset_across_shards_copies_each_document_once():
 
 @pytest.mark.slow
 def test_a_migration_between_ouro_nodes_forwards_every_write():
-    """Replacing a document that has a TTL would end a migration from Valkey."""
+    """In a migration from Valkey, replacing a document would remove its TTL."""
     with make_cluster([None, None], 2, ENABLED) as cluster, cluster.nodes[0].raw() as c:
         keys, (source, target), last = ["{b}%d" % i for i in range(40)], cluster.nodes, {}
         for key in keys:
@@ -268,21 +358,6 @@ def test_a_migration_between_ouro_nodes_forwards_every_write():
             assert n % 100 or jobs(source)[0]["state"] != "failed"
         assert ended(source)["state"] == ended(target)["state"] == "success"
         assert last and {key: target.cmd("JSON.GET", key) for key in last} == last and target.cmd("TTL", keys[0]) > 0
-
-
-@pytest.mark.skipif(not os.environ.get("VALKEY91"), reason="Valkey is not installed")
-def test_a_replica_of_valkey_stops_at_a_command_with_another_meaning(start):
-    master = Redis(program=os.environ["VALKEY91"]).start()
-    try:
-        replica = start([*ENABLED, *of_master(master.port), "--replica-on-unknown-command", "stop"])
-        caught_up(master, replica)
-        with master.raw() as m, replica.raw() as c:
-            for command in "JSON.SET k $ 1", "JSON.SET k $ 2", "PEXPIREAT k 4000000000000", "JSON.SET k $ 3":
-                m.cmd("DEBUG", "REPLICATE", *command.split())
-            halt = wait_until(lambda: replica.info("replication").get("repl_halt"))
-            assert "Valkey may have another result for replacing a document that has a TTL" in halt and c.cmd("JSON.GET", "k") == b"2"
-    finally:
-        master.finish()
 
 
 @pytest.mark.slow

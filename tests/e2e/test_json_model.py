@@ -105,7 +105,7 @@ def play_set(model, steps, places, value, merges):
         return Error
     key = steps[-1][1][2][0]
     for parent in model.match(steps[:-1]):
-        if isinstance(model.get(parent), list) and isinstance(key, int):
+        if isinstance(key, int):
             return Error
         if isinstance(model.get(parent), dict) and isinstance(key, str):
             model.put(parent + (key,), value)

@@ -32,6 +32,8 @@ def expected(case):
         return {**case, "after": {}}
     if "=~" in path or "FORMAT" in request or request[0] == "JSON.NUMPOWBY" or "numeric overflow" in newer.get("resp2", ""):
         return {**case, **refused}
+    if request[0] == "JSON.MSET" and newer.get("resp2") == "$-1\r\n":
+        return {**case, "resp2": newer["resp2"]}
     if "FPHA" in request:
         return {**case, **newer, "events": ["json.set k"], "stream": True}
     if path == "$[0,0]":
@@ -134,9 +136,9 @@ def test_a_replica_either_has_the_result_of_its_master_or_reports_a_failure(star
 
 
 def by_value(text):
-    """Valkey keeps the spelling of a number, and does not limit its digits."""
+    """Valkey keeps the spelling of a number."""
     text = text.decode("latin-1") if isinstance(text, bytes) else text
-    return text and [json.loads(text, parse_int=lambda digits: int(digits) if -2 ** 63 <= int(digits) < 2 ** 64 else float(digits))]
+    return text and [json.loads(text)]
 
 
 def assert_has_value(c, dump):

@@ -9,7 +9,8 @@ enum { FUZZ_TEXT_MAX = 1 << 20 };
 static inline void assert_normalized(struct bytes text)
 {
     struct doc_text again = DOC_TEXT(DOC_BYTES_MAX);
-    ASSERT(!doc_parse(text, &(struct doc_parsing){ .depth_max = DOC_DEPTH_MAX, .any_bytes = true }, &again));
+    struct doc_parsing as_loaded = { .depth_max = DOC_DEPTH_MAX, .any_bytes = true, .digits = DOC_KEEP_ALL };
+    ASSERT(!doc_parse(text, &as_loaded, &again));
     ASSERT(bytes_eq(text, buf_bytes(&again.buf)));
     ASSERT(doc_skip(text, 0) == text.n);
     buf_done(&again.buf);

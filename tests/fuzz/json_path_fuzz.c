@@ -4,33 +4,39 @@
  * Input: a path, and optionally a newline and a document. */
 #include "common/arena.h"
 #include "json_fuzz.h"
-#include "server/types/doc_query.h"
+#include "server/types/doc_edit.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 static const char sample[] =
     "{\"a\":[1,2.5,\"x\\\\\",[true,null],{\"a\":{},\"b\":[]}],\"b\":{\"a\":-3,\"\\\"\":\"]\"}}";
 
-static void merge(void *query, size_t match, struct bytes old, struct doc_text *out)
+static void merge(void *unused, struct doc_editing *e, size_t match, struct doc_node node)
 {
-    (void)match;
-    doc_put_merged(query, old, BYTES("{\"a\":null,\"b\":{\"c\":1}}"), out);
+    (void)unused, (void)match;
+    doc_merge(e, node, BYTES("{\"a\":null,\"b\":{\"c\":1}}"));
+}
+
+static void remove_match(void *unused, struct doc_editing *e, size_t match, struct doc_node node)
+{
+    (void)unused, (void)match;
+    doc_remove(e, node);
 }
 
 static void check_matches(struct doc_query *q, const struct doc_path *path)
 {
-    struct doc_text merged = DOC_TEXT(FUZZ_TEXT_MAX), rest = DOC_TEXT(FUZZ_TEXT_MAX);
+    struct doc_editing merged = DOC_EDITING(q, FUZZ_TEXT_MAX), rest = DOC_EDITING(q, FUZZ_TEXT_MAX);
     ASSERT(!path->is_static || q->matches.n <= 1);
     for (size_t i = 0; i < q->matches.n; i++)
         assert_normalized(doc_value(q->text, q->matches.v[i]));
-    if (doc_sort(q) && doc_edit(q, merge, q, &merged)) {
-        assert_normalized(buf_bytes(&merged.buf));
+    if (doc_sort(q) && doc_edit(&merged, merge, NULL)) {
+        assert_normalized(buf_bytes(&merged.out.buf));
         doc_drop_inner(q);
-        if (path->steps && doc_delete(q, &rest))
-            assert_normalized(buf_bytes(&rest.buf));
+        if (path->steps && doc_edit(&rest, remove_match, NULL))
+            assert_normalized(buf_bytes(&rest.out.buf));
     }
-    buf_done(&merged.buf);
-    buf_done(&rest.buf);
+    doc_editing_done(&merged);
+    doc_editing_done(&rest);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -5,8 +5,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
-    for (int any_bytes = 0; any_bytes < 2; any_bytes++) {
-        struct doc_parsing parsing = { .depth_max = DOC_DEPTH_MAX, .any_bytes = any_bytes };
+    for (enum doc_digits digits = DOC_KEEP_NONE; digits <= DOC_KEEP_ALL; digits++) {
+        struct doc_parsing parsing = { DOC_DEPTH_MAX, .any_bytes = digits != DOC_KEEP_NONE, .digits = digits };
         struct doc_text text = DOC_TEXT(FUZZ_TEXT_MAX), small = DOC_TEXT(size / 2);
         const char *error = doc_parse(bytes_of(data, size), &parsing, &text);
         ASSERT(parsing.offset <= size);

@@ -15,6 +15,7 @@ fuzz_drivers = {
   'json_text': types_dep,
   'json_path': types_dep,
   'json_cbor': types_dep,
+  'json_index': types_dep,
   'stream': persist_dep,
   'cluster_wire': cluster_dep,
   'gateway_bundle': cluster_dep,

@@ -18,6 +18,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/io.h"
+#include "server/keyspace/json.h"
 #include "server/disk/loading.h"
 #include "server/loop/process.h"
 #include "server/node.h"
@@ -177,6 +178,12 @@ static void debug_populate(struct call *c)
 static void debug_set_active_expire(struct call *c)
 {
     ks_set_active_expire(c->ks, atoi(arena_printf(c->arena, "%.*s", (int)c->argv[2].n, c->argv[2].p).p));
+    reply_ok(c);
+}
+
+static void debug_json_index(struct call *c)
+{
+    ks_set_json_index(c->ks, !arg_is(c, 2, "0"));
     reply_ok(c);
 }
 
@@ -460,6 +467,7 @@ static const struct sub {
     { "history-file", debug_history_file, 2, 2 },
     { "htstats", debug_htstats, 3, 4 },
     { "htstats-key", debug_htstats_key, 3, 4 },
+    { "json-index", debug_json_index, 3, 3 },
     { "leak", debug_leak, 3, 3 },
     { "listpack", debug_listpack, 3, 3 },
     { "log", debug_log, 3, 3 },

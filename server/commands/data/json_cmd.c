@@ -1,7 +1,60 @@
-/* See json_cmd.h. */
+/* The limits, arguments and queries of the JSON commands (see json_cmd.h). */
 #include "server/commands/data/json_cmd.h"
 
-enum { VALUE_DEPTH_MAX = 127 }; /* of a client's value, as in Redis */
+#include "common/memory/alloc.h"
+#include "common/sizes.h"
+#include "server/keyspace/json.h"
+
+/* ---- the budget ---- */
+
+#define ROOM_UNLIMITED ((size_t)1 << 48)
+
+/* A cache is always full, and reads must keep working on any full server, so there is some room even then. */
+static size_t room_for(const struct call *c)
+{
+    enum { FULL_SHARE = 4, ROOM_MIN = 1 << 20 };
+    size_t maxmemory = least(ks_config(c->ks)->maxmemory, ROOM_UNLIMITED);
+    if (maxmemory == 0 || (c->flags & CALL_FROM_MASTER))
+        return ROOM_UNLIMITED;
+    size_t unused = maxmemory - least(mem_used(), maxmemory);
+    size_t room = unused > maxmemory / FULL_SHARE ? unused : maxmemory / FULL_SHARE;
+    return room > ROOM_MIN ? room : ROOM_MIN;
+}
+
+void json_budget_init(struct json_budget *b, struct call *c)
+{
+    *b = (struct json_budget){ .c = c, .room = room_for(c) };
+}
+
+const char *json_charge(struct json_budget *b, int64_t work)
+{
+    enum { COMMAND_WORK_EXTRA = 1 << 30 };
+    b->work_done += work;
+    if (b->work_done <= (int64_t)b->input_bytes * DOC_WORK_FACTOR + COMMAND_WORK_EXTRA)
+        return NULL;
+    return b->c->flags & CALL_FROM_MASTER ? NULL : "too many paths or keys in one command; use several commands";
+}
+
+size_t json_size_limit(struct json_budget *b, size_t limit, size_t given)
+{
+    b->lacks_room = given + b->room < limit;
+    return b->lacks_room ? given + b->room : limit;
+}
+
+void json_reply_error(const struct json_budget *b, const char *error)
+{
+    if (error == doc_too_large && b->lacks_room)
+        reply_error(b->c, "OOM the result of this command is too large for 'maxmemory'");
+    else
+        resp_errorf(b->c->w, "ERR %s", error);
+}
+
+/* ---- arguments ---- */
+
+static unsigned dialect_of(const struct call *c)
+{
+    return c->flags & CALL_FROM_MASTER ? call_json_dialect(c) : 0;
+}
 
 bool json_parse_path(struct call *c, struct bytes text, struct doc_path *ret)
 {
@@ -11,15 +64,20 @@ bool json_parse_path(struct call *c, struct bytes text, struct doc_path *ret)
     return !error;
 }
 
-/* Another server has already accepted what it replicates. */
-bool json_parse_value(struct call *c, struct bytes text, struct doc_text *out, unsigned *ret_depth)
+/* Another server has already accepted what it replicates. A write that keeps digits is replicated as a whole document,
+ * which would be too costly for the floats that many clients print with 17 digits. */
+bool json_parse_value(struct call *c, struct bytes text, struct doc_text *out, struct doc_parsing *ret_facts)
 {
-    bool is_replicated = c->flags & CALL_FROM_MASTER;
-    struct doc_parsing o = { .depth_max = is_replicated ? DOC_DEPTH_MAX : VALUE_DEPTH_MAX, .any_bytes = is_replicated };
-    const char *error = doc_parse(text, &o, out);
+    enum { VALUE_DEPTH_MAX = 127 }; /* of a client's value, as in Redis */
+    *ret_facts = (struct doc_parsing){ .depth_max = VALUE_DEPTH_MAX };
+    if (c->flags & CALL_FROM_MASTER) {
+        ret_facts->depth_max = DOC_DEPTH_MAX;
+        ret_facts->any_bytes = true;
+        ret_facts->digits = dialect_of(c) & DOC_VALKEY ? DOC_KEEP_LONG : DOC_KEEP_NONE;
+    }
+    const char *error = doc_parse(text, ret_facts, out);
     if (error)
-        resp_errorf(c->w, "ERR invalid JSON at byte %zu: %s", o.offset, error);
-    *ret_depth = o.depth;
+        resp_errorf(c->w, "ERR invalid JSON at byte %zu: %s", ret_facts->offset, error);
     return !error;
 }
 
@@ -34,81 +92,79 @@ bool json_find_key(struct call *c, struct bytes key, struct entry **ret_entry)
     return true;
 }
 
-bool json_check(struct call *c, const struct doc_query *q)
+/* ---- queries ---- */
+
+/* Reads can create indexes, so without this check they could take a server far beyond maxmemory. */
+static bool may_index(const struct call *c, size_t document_bytes)
 {
-    if (q->error)
-        resp_errorf(c->w, "ERR %s", q->error);
-    return !q->error;
+    enum { INDEX_SHARE = 4 }; /* of a document, at most */
+    const struct ks_config *config = ks_config(c->ks);
+    if (config->maxmemory == 0 || (c->flags & CALL_FROM_MASTER))
+        return true;
+    size_t needed = config->maxmemory_policy == POLICY_NOEVICTION ? document_bytes / INDEX_SHARE : 0;
+    return mem_used() + needed <= config->maxmemory;
 }
 
-void json_begin_query(const struct call *c, struct doc_query *q, struct bytes text)
+void json_begin_query(const struct json_budget *b, struct doc_query *q, struct entry *e, struct bytes text)
 {
-    doc_query_init(q, text, !(c->flags & CALL_FROM_MASTER));
+    enum { MATCH_BYTES = 32 }; /* what a command needs for each match, on average */
+    struct call *c = b->c;
+    char unused[ELEMENT_SCRATCH]; /* A document is never stored as an integer. */
+    bool is_limited = !(c->flags & CALL_FROM_MASTER);
+    struct doc_large *large = e ? entry_large_json(e) : NULL;
+    if (e && !large)
+        text = entry_string(e, unused);
+    bool indexes = false;
+    if (large || (e && text.n >= DOC_INDEXED_MIN)) {
+        indexes = may_index(c, entry_string_len(e));
+        large = ks_json_open(c->db, e, indexes);
+        text = large ? text : entry_string(e, unused);
+    }
+    if (large)
+        doc_query_init_large(q, large, is_limited);
+    else
+        doc_query_init(q, text, is_limited);
+    q->may_index = indexes;
+    q->matches_max = least(q->matches_max, (q->text.n + b->room) / MATCH_BYTES);
+    q->dialect = dialect_of(c);
 }
 
-const char *json_charge(const struct call *c, struct json_budget *b, int64_t work)
+void json_end_query(const struct call *c, struct doc_query *q, struct entry *e)
 {
-    enum { COMMAND_WORK_EXTRA = 1 << 30 };
-    b->work_done += work;
-    bool is_within = b->work_done <= (int64_t)b->input_bytes * DOC_WORK_FACTOR + COMMAND_WORK_EXTRA;
-    return is_within || (c->flags & CALL_FROM_MASTER) ? NULL : "too many paths in one command; use several commands";
+    if (e && q->text.n >= BLOB_MIN)
+        ks_json_recount(c->db, e);
+    doc_query_done(q);
 }
 
-struct bytes json_text_of(const struct entry *e)
+bool json_check(const struct json_budget *b, const struct doc_query *q)
 {
-    static char unused[ELEMENT_SCRATCH]; /* A document is never stored as an integer. */
-    return entry_string(e, unused);
+    if (q->error) {
+        json_reply_error(b, q->error);
+        return false;
+    }
+    if (q->difference) {
+        resp_errorf(b->c->w, "ERR %s may have another result for %s; use ouro-slots import --follow instead",
+                    q->dialect & DOC_VALKEY ? "Valkey" : "Redis", q->difference);
+        return false;
+    }
+    return true;
 }
 
 bool json_open(struct json_target *t, struct call *c, int path_at)
 {
-    *t = (struct json_target){ .c = c };
+    *t = (struct json_target){ 0 };
+    json_budget_init(&t->budget, c);
     if (!json_parse_path(c, path_at && path_at < c->argc ? c->argv[path_at] : BYTES("."), &t->path) ||
         !json_find_key(c, c->argv[c->cmd->row->keys.first], &t->entry))
         return false;
     if (t->entry) {
-        json_begin_query(c, &t->query, json_text_of(t->entry));
+        json_begin_query(&t->budget, &t->query, t->entry, BYTES(""));
         (void)doc_match(&t->query, &t->path, NULL);
     }
-    return json_check(c, &t->query);
+    return json_check(&t->budget, &t->query);
 }
 
-/* A document that was loaded can be above the limit. It may still change if it does not grow. */
-struct doc_text json_new_document(const struct call *c, size_t old_size)
+void json_close(struct json_target *t)
 {
-    size_t max = call_bulk_max(c) > old_size ? call_bulk_max(c) : old_size;
-    return DOC_TEXT(max < DOC_BYTES_MAX ? max : DOC_BYTES_MAX);
-}
-
-bool json_has_same_meaning(struct call *c, const struct doc_query *q)
-{
-    unsigned dialect = c->flags & CALL_FROM_MASTER ? call_json_dialect(c) : 0;
-    if (q->difference[dialect])
-        resp_errorf(c->w, "ERR %s may have another result for %s", dialect == DOC_VALKEY ? "Valkey" : "Redis",
-                    q->difference[dialect]);
-    return !q->difference[dialect];
-}
-
-bool json_sort(struct doc_query *q, unsigned dialects)
-{
-    bool ok = doc_sort(q);
-    if (q->is_nested)
-        doc_note_difference(q, dialects, "a match within another match");
-    return ok;
-}
-
-bool json_fits_depth(struct doc_query *q, size_t match, unsigned levels)
-{
-    return q->matches.v[match].depth + levels <= DOC_DEPTH_MAX ||
-           doc_fail(q, "the document would have more than 256 levels of nesting");
-}
-
-bool json_store(struct json_target *t, const struct doc_text *text, const char *event)
-{
-    struct call *c = t->c;
-    if (!call_could_have(c, text->buf.n))
-        return false;
-    t->entry = ks_set_json(c->db, c->argv[1], buf_bytes(&text->buf), KS_KEEP_TTL, NO_EXPIRE);
-    ks_changed(c->db, c->argv[1], NOTIFY_MODULE, event);
-    return true;
+    json_end_query(t->budget.c, &t->query, t->entry);
 }

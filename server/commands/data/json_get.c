@@ -1,6 +1,8 @@
 /* JSON.GET and JSON.MGET, which reply with JSON text. */
 #include "common/arena.h"
+#include "common/hash.h"
 #include "server/commands/data/json_cmd.h"
+#include "server/keyspace/json.h"
 
 struct layout {
     struct bytes indent, newline, space;
@@ -30,40 +32,58 @@ static void put_laid_out(struct bytes text, const struct layout *l, struct doc_t
     }
 }
 
-/* The limit leaves room for a document that was loaded although it is above proto-max-bulk-len. */
-static struct doc_text new_reply(const struct call *c, const struct entry *e)
+/* The limit leaves room for a document that was loaded although it is above proto-max-bulk-len. `earlier` is the size
+ * of the results for other keys. */
+static size_t reply_limit(struct json_budget *b, const struct entry *e, size_t earlier)
 {
-    return DOC_TEXT(call_bulk_max(c) + entry_string_len(e));
+    return json_size_limit(b, earlier + call_bulk_max(b->c) + entry_string_len(e), b->input_bytes);
 }
 
 static const char no_match[] = "Path does not exist";
 
-/* Appends the array of matches, or only the first match. Returns an error or NULL. `ret_work` may be NULL. */
-static const char *put_matches(struct call *c, const struct entry *e, const struct doc_path *path, bool as_array,
-                               struct doc_text *out, int64_t *ret_work)
+/* It finds the size first, so that a result above the limit takes no memory. */
+static void put_values(struct doc_query *q, bool as_array, struct doc_text *out)
+{
+    size_t n = as_array ? q->matches.n : 1, bytes = as_array ? n + 1 + (n == 0) : 0;
+    for (size_t i = 0; i < n; i++)
+        bytes += q->matches.v[i].end - q->matches.v[i].start;
+    if (out->failed || out->buf.n + bytes > out->buf.max || buf_reserve(&out->buf, bytes) < 0) {
+        (void)doc_fail(q, doc_too_large);
+        return;
+    }
+    if (q->work_done < (int64_t)bytes) /* An index has found a large value at little cost. */
+        q->work_done = (int64_t)bytes;
+    if (as_array)
+        doc_put_char(out, '[');
+    for (size_t i = 0; i < n; i++) {
+        if (i > 0)
+            doc_put_char(out, ',');
+        doc_put(out, doc_read(q, q->matches.v[i]));
+    }
+    if (as_array)
+        doc_put_char(out, ']');
+}
+
+/* Appends the array of matches, or only the first match. Returns an error or NULL. The caller checks the budget. */
+static const char *put_matches(struct json_budget *b, struct entry *e, const struct doc_path *path, bool as_array,
+                               struct doc_text *out)
 {
     struct doc_query q;
-    json_begin_query(c, &q, json_text_of(e));
+    json_begin_query(b, &q, e, BYTES(""));
     if (doc_match(&q, path, NULL) && !as_array && q.matches.n == 0)
         (void)doc_fail(&q, no_match);
-    if (!q.error && q.matches.n)
-        (void)buf_reserve(&out->buf, doc_value(q.text, q.matches.v[0]).n + 2);
-    doc_put(out, bytes_of("[", as_array));
-    for (size_t i = 0; !q.error && i < (as_array ? q.matches.n : 1); i++) {
-        doc_put(out, bytes_of(",", i > 0));
-        doc_put(out, doc_value(q.text, q.matches.v[i]));
-    }
-    doc_put(out, bytes_of("]", as_array));
-    if (ret_work)
-        *ret_work = q.work_done;
-    doc_query_done(&q);
-    return q.error ? q.error : out->failed ? doc_too_large : NULL;
+    if (!q.error)
+        put_values(&q, as_array, out);
+    b->work_done += q.work_done;
+    json_end_query(b->c, &q, e);
+    return q.error;
 }
 
 /* Appends an object with a member for each distinct path. The paths are valid. */
-static const char *put_object(struct call *c, const struct entry *e, const struct bytes *paths, size_t n, bool as_array,
-                              struct doc_text *out)
+static const char *put_object(struct json_budget *b, struct entry *e, const struct bytes *paths, size_t n,
+                              bool as_array, struct doc_text *out)
 {
+    struct call *c = b->c;
     struct doc_text quoted = DOC_TEXT(DOC_BYTES_MAX);
     struct doc_node *members = arena_array(c->arena, n, sizeof(*members));
     for (size_t i = 0; i < n; i++) {
@@ -71,7 +91,6 @@ static const char *put_object(struct call *c, const struct entry *e, const struc
         doc_put_string(&quoted, paths[i]);
         members[i].start = (uint32_t)quoted.buf.n + 1;
     }
-    struct json_budget budget = { .input_bytes = entry_string_len(e) };
     struct doc_names names = { 0 };
     bool ok = !quoted.failed && doc_names_init(&names, buf_bytes(&quoted.buf), members, n);
     const char *error = ok ? NULL : doc_too_large;
@@ -83,10 +102,9 @@ static const char *put_object(struct call *c, const struct entry *e, const struc
         doc_put_char(out, ':');
         struct arena_mark mark = arena_mark(c->arena);
         struct doc_path path;
-        int64_t work = 0;
         error = doc_path_parse(paths[i], c->arena, &path);
-        error = error ? error : put_matches(c, e, &path, as_array, out, &work);
-        error = error ? error : json_charge(c, &budget, work);
+        error = error ? error : put_matches(b, e, &path, as_array, out);
+        error = error ? error : json_charge(b, 0);
         arena_release(c->arena, mark);
     }
     doc_put_char(out, '}');
@@ -95,7 +113,7 @@ static const char *put_object(struct call *c, const struct entry *e, const struc
     return error;
 }
 
-static void reply_text(struct call *c, const char *error, struct doc_text *take, const struct layout *l)
+static void reply_text(const struct json_budget *b, const char *error, struct doc_text *take, const struct layout *l)
 {
     if (!error && !take->failed && (l->indent.n || l->newline.n || l->space.n)) {
         struct doc_text laid_out = DOC_TEXT(take->buf.max);
@@ -104,9 +122,9 @@ static void reply_text(struct call *c, const char *error, struct doc_text *take,
         *take = laid_out;
     }
     if (error || take->failed)
-        resp_errorf(c->w, "ERR %s", error ? error : doc_too_large);
-    else if (call_could_have(c, take->buf.n))
-        reply_bulk(c, buf_bytes(&take->buf));
+        json_reply_error(b, error ? error : doc_too_large);
+    else if (call_could_have(b->c, take->buf.n))
+        reply_bulk(b->c, buf_bytes(&take->buf));
     buf_done(&take->buf);
 }
 
@@ -135,6 +153,16 @@ static int read_arguments(struct call *c, struct layout *l, struct bytes *paths)
     return n;
 }
 
+static void reply_document(struct call *c, const struct entry *e)
+{
+    char unused[ELEMENT_SCRATCH];
+    struct blob *text = entry_json_blob(e);
+    if (text)
+        resp_bulk_blob(c->w, text);
+    else
+        reply_bulk(c, entry_string(e, unused));
+}
+
 static void cmd_json_get(struct call *c)
 {
     struct layout layout = { 0 };
@@ -156,38 +184,92 @@ static void cmd_json_get(struct call *c)
     if (!e) {
         reply_null(c);
     } else if (c->argc <= 3 && !path.steps && !as_array) {
-        if (entry_blob(e))
-            resp_bulk_blob(c->w, entry_blob(e));
-        else
-            reply_bulk(c, json_text_of(e));
+        reply_document(c, e);
     } else {
-        struct doc_text out = new_reply(c, e);
-        const char *error = n > 1 ? put_object(c, e, paths, (size_t)n, as_array, &out)
-                                  : put_matches(c, e, &path, as_array, &out, NULL);
-        reply_text(c, error, &out, &layout);
+        struct json_budget budget;
+        json_budget_init(&budget, c);
+        budget.input_bytes = entry_string_len(e);
+        struct doc_text out = DOC_TEXT(reply_limit(&budget, e, 0));
+        const char *error = n > 1 ? put_object(&budget, e, paths, (size_t)n, as_array, &out)
+                                  : put_matches(&budget, e, &path, as_array, &out);
+        reply_text(&budget, error, &out, &layout);
     }
 }
 
-/* As in Redis, an invalid path gives nulls instead of an error. */
+/* ---- JSON.MGET, which finds all results before it replies, so that exceeding its budget is one error ---- */
+
+struct key_result {
+    size_t start, end; /* in the text; equal for a null */
+    const char *error;
+};
+
+struct mget {
+    struct json_budget budget;
+    struct doc_path path;
+    struct doc_text text;
+    const struct entry **seen; /* a hash table of the documents that count as input; they are only compared */
+    unsigned seen_bits;
+};
+
+static bool is_first_visit(struct mget *m, const struct entry *e)
+{
+    size_t mask = ((size_t)1 << m->seen_bits) - 1, i = hash_u64((uintptr_t)e) & mask;
+    while (m->seen[i] && m->seen[i] != e)
+        i = (i + 1) & mask;
+    bool is_first = !m->seen[i];
+    m->seen[i] = e;
+    return is_first;
+}
+
+/* Returns an error that ends the command, or NULL. */
+static const char *get_from_key(struct mget *m, struct entry *e, struct key_result *r)
+{
+    if (is_first_visit(m, e))
+        m->budget.input_bytes += entry_string_len(e);
+    m->text.buf.max = reply_limit(&m->budget, e, m->text.buf.n);
+    r->start = m->text.buf.n;
+    r->error = put_matches(&m->budget, e, &m->path, !m->path.is_legacy, &m->text);
+    r->end = m->text.buf.n;
+    if (r->error == doc_too_large && m->budget.lacks_room)
+        return r->error;
+    return json_charge(&m->budget, 0);
+}
+
+static void reply_results(struct call *c, const struct key_result *results, int n, struct bytes text)
+{
+    reply_array(c, n);
+    for (const struct key_result *r = results; r < results + n; r++) {
+        if (r->error && r->error != no_match)
+            resp_errorf(c->w, "ERR %s", r->error);
+        else if (r->end > r->start)
+            reply_bulk(c, bytes_of(text.p + r->start, r->end - r->start));
+        else
+            reply_null(c);
+    }
+}
+
+/* As in Redis, an invalid path gives nulls. For a path that Redis may accept, they would be a wrong answer. */
 static void cmd_json_mget(struct call *c)
 {
-    struct doc_path path;
-    bool is_valid = !doc_path_parse(c->argv[c->argc - 1], c->arena, &path);
-    reply_array(c, c->argc - 2);
-    for (int i = 1; i < c->argc - 1; i++) {
-        const struct entry *e = ks_read(c->db, c->argv[i]);
-        if (!is_valid || !e || entry_type(e) != TYPE_JSON) {
-            reply_null(c);
-            continue;
-        }
-        struct doc_text out = new_reply(c, e);
-        const char *error = put_matches(c, e, &path, !path.is_legacy, &out, NULL);
-        if (error == no_match)
-            reply_null(c);
-        else
-            reply_text(c, error, &out, &(struct layout){ 0 });
-        buf_done(&out.buf);
+    int n = c->argc - 2;
+    struct mget m = { .seen_bits = 33 - (unsigned)__builtin_clz((unsigned)n) };
+    bool is_valid = !doc_path_parse(c->argv[n + 1], c->arena, &m.path);
+    if (m.path.may_be_valid && !json_parse_path(c, c->argv[n + 1], &m.path))
+        return;
+    json_budget_init(&m.budget, c);
+    m.seen = (const struct entry **)arena_zalloc(c->arena, sizeof(*m.seen) << m.seen_bits);
+    struct key_result *results = arena_zalloc(c->arena, (size_t)n * sizeof(*results));
+    const char *error = NULL;
+    for (int i = 0; i < n && !error; i++) {
+        struct entry *e = ks_read(c->db, c->argv[i + 1]);
+        if (is_valid && e && entry_type(e) == TYPE_JSON)
+            error = get_from_key(&m, e, &results[i]);
     }
+    if (error)
+        json_reply_error(&m.budget, error);
+    else if (call_could_have(c, m.text.buf.n))
+        reply_results(c, results, n, buf_bytes(&m.text.buf));
+    buf_done(&m.text.buf);
 }
 
 const struct command json_get_commands[] = {

@@ -4,15 +4,28 @@
 
 struct reading {
     char type; /* the first byte of the values that it applies to, or 0 for all */
-    void (*reply)(struct call *, struct bytes value, const void *ctx);
+    void (*reply)(struct json_target *, struct doc_node, const void *ctx);
     const char *wrong_type; /* the error for a legacy path */
     const char *no_key;     /* the error for a JSONPath, or NULL for a null reply */
     bool no_match_is_null;
+    bool has_contents; /* The reply grows with the matches. */
 };
+
+/* Nested or repeated matches can be many times as large as their document. */
+static bool contents_fit(struct json_target *t)
+{
+    size_t bytes = 0;
+    for (size_t i = 0; i < t->query.matches.n; i++)
+        bytes += t->query.matches.v[i].end - t->query.matches.v[i].start;
+    if (bytes <= json_size_limit(&t->budget, SIZE_MAX, t->query.text.n))
+        return true;
+    json_reply_error(&t->budget, doc_too_large);
+    return false;
+}
 
 static void reply_matches(struct json_target *t, const struct reading *r, const void *ctx)
 {
-    struct call *c = t->c;
+    struct call *c = t->budget.c;
     const struct doc_nodes *matches = &t->query.matches;
     bool is_legacy = t->path.is_legacy;
     if (!t->entry || (is_legacy && matches->n == 0)) {
@@ -23,12 +36,13 @@ static void reply_matches(struct json_target *t, const struct reading *r, const 
             reply_null(c);
         return;
     }
+    if (r->has_contents && !is_legacy && !contents_fit(t))
+        return;
     if (!is_legacy)
         reply_array(c, (int64_t)matches->n);
     for (size_t i = 0; i < (is_legacy ? 1 : matches->n); i++) {
-        struct bytes value = doc_value(t->query.text, matches->v[i]);
-        if (!r->type || value.p[0] == r->type)
-            r->reply(c, value, ctx);
+        if (!r->type || doc_first_byte(&t->query, matches->v[i]) == r->type)
+            r->reply(t, matches->v[i], ctx);
         else if (is_legacy)
             reply_error(c, r->wrong_type);
         else
@@ -41,18 +55,21 @@ static void read_matches(struct call *c, const struct reading *r)
     struct json_target t;
     if (json_open(&t, c, 2))
         reply_matches(&t, r, NULL);
-    doc_query_done(&t.query);
+    json_close(&t);
 }
 
 /* ---- types and lengths ---- */
 
-static void reply_type(struct call *c, struct bytes value, const void *unused)
+static void reply_type(struct json_target *t, struct doc_node node, const void *unused)
 {
     (void)unused;
     static const char firsts[] = "{[\"tfn";
     static const char *const names[] = { "object", "array", "string", "boolean", "boolean", "null" };
-    const char *first = strchr(firsts, value.p[0]);
-    resp_bulk_str(c->w, first ? names[first - firsts] : doc_is_integer(value) ? "integer" : "number");
+    const char *first = strchr(firsts, doc_first_byte(&t->query, node));
+    if (first)
+        resp_bulk_str(t->budget.c->w, names[first - firsts]);
+    else
+        resp_bulk_str(t->budget.c->w, doc_is_integer(doc_read(&t->query, node)) ? "integer" : "number");
 }
 
 static void cmd_json_type(struct call *c)
@@ -63,13 +80,16 @@ static void cmd_json_type(struct call *c)
             reply_array(c, 1);
         reply_matches(&t, &(struct reading){ .reply = reply_type, .no_match_is_null = true }, NULL);
     }
-    doc_query_done(&t.query);
+    json_close(&t);
 }
 
-static void reply_length(struct call *c, struct bytes value, const void *unused)
+static void reply_length(struct json_target *t, struct doc_node node, const void *unused)
 {
     (void)unused;
-    reply_int(c, value.p[0] == '"' ? (int64_t)doc_string_length(value) : doc_count(value));
+    if (doc_first_byte(&t->query, node) == '"')
+        reply_int(t->budget.c, (int64_t)doc_string_length(doc_read(&t->query, node)));
+    else
+        reply_int(t->budget.c, doc_length(&t->query, node));
 }
 
 static void cmd_json_strlen(struct call *c)
@@ -88,10 +108,10 @@ static void cmd_json_arrlen(struct call *c)
     read_matches(c, &(struct reading){ '[', reply_length, JSON_NO_PATH " or is not an array", JSON_NO_KEY });
 }
 
-static void reply_size(struct call *c, struct bytes value, const void *unused)
+static void reply_size(struct json_target *t, struct doc_node node, const void *unused)
 {
     (void)unused;
-    reply_int(c, (int64_t)value.n);
+    reply_int(t->budget.c, node.end - node.start);
 }
 
 static void cmd_json_debug_memory(struct call *c)
@@ -105,7 +125,7 @@ static void cmd_json_debug_memory(struct call *c)
         else
             reply_array(c, 0);
     }
-    doc_query_done(&t.query);
+    json_close(&t);
 }
 
 /* ---- contents ---- */
@@ -121,9 +141,11 @@ static void reply_string(struct call *c, struct bytes string)
     writer_append(c->w, BYTES("\r\n"));
 }
 
-static void reply_names(struct call *c, struct bytes object, const void *unused)
+static void reply_names(struct json_target *t, struct doc_node node, const void *unused)
 {
     (void)unused;
+    struct call *c = t->budget.c;
+    struct bytes object = doc_read(&t->query, node);
     reply_array(c, doc_count(object));
     for (struct doc_node member = { 0 }; doc_next(object, doc_root(object), &member);)
         reply_string(c, doc_name(object, member));
@@ -131,7 +153,8 @@ static void reply_names(struct call *c, struct bytes object, const void *unused)
 
 static void cmd_json_objkeys(struct call *c)
 {
-    read_matches(c, &(struct reading){ '{', reply_names, JSON_NO_PATH " or is not an object", JSON_NO_KEY, true });
+    read_matches(c, &(struct reading){ '{', reply_names, JSON_NO_PATH " or is not an object", JSON_NO_KEY,
+                                       .no_match_is_null = true, .has_contents = true });
 }
 
 static void reply_scalar(struct call *c, struct bytes value)
@@ -171,15 +194,16 @@ static uint32_t reply_node(struct call *c, struct bytes text, struct doc_node no
     return child.end + 1;
 }
 
-static void reply_as_resp(struct call *c, struct bytes value, const void *unused)
+static void reply_as_resp(struct json_target *t, struct doc_node node, const void *unused)
 {
     (void)unused;
-    (void)reply_node(c, value, doc_root(value));
+    struct bytes value = doc_read(&t->query, node);
+    (void)reply_node(t->budget.c, value, doc_root(value));
 }
 
 static void cmd_json_resp(struct call *c)
 {
-    read_matches(c, &(struct reading){ .reply = reply_as_resp });
+    read_matches(c, &(struct reading){ .reply = reply_as_resp, .has_contents = true });
 }
 
 struct search {
@@ -188,36 +212,43 @@ struct search {
 };
 
 /* A start beyond the end means the last element, and a stop of 0 means the end. */
-static void reply_index(struct call *c, struct bytes array, const void *ctx)
+static void reply_index(struct json_target *t, struct doc_node array, const void *ctx)
 {
     const struct search *s = ctx;
-    int64_t n = s->start || s->stop < 0 ? doc_count(array) : INT64_MAX, i = 0;
+    struct doc_query *q = &t->query;
+    int64_t n = s->start || s->stop < 0 ? doc_length(q, array) : INT64_MAX, i = 0;
     int64_t start = s->start < 0 ? s->start + n : s->start < n ? s->start : n - 1;
     int64_t stop = s->stop < 0 ? s->stop + n : s->stop ? s->stop : n;
-    for (struct doc_node element = { 0 }; i < stop && doc_next(array, doc_root(array), &element); i++) {
-        if (i >= start && doc_equal(doc_value(array, element), buf_bytes(&s->value.buf))) {
-            reply_int(c, i);
+    struct doc_node element = { 0 };
+    if (start > 0) {
+        element = doc_element(q, array, start - 1);
+        i = start;
+    }
+    doc_view(q, array);
+    for (; i < stop && doc_next(q->text, array, &element); i++) {
+        if (doc_equal(doc_value(q->text, element), buf_bytes(&s->value.buf))) {
+            reply_int(t->budget.c, i);
             return;
         }
     }
-    reply_int(c, -1);
+    reply_int(t->budget.c, -1);
 }
 
 static void cmd_json_arrindex(struct call *c)
 {
     struct search s = { DOC_TEXT(DOC_BYTES_MAX) };
     struct json_target t = { 0 };
-    unsigned depth;
+    struct doc_parsing facts;
     if (c->argc > 6) {
         reply_arity_error(c);
-    } else if (json_parse_value(c, c->argv[3], &s.value, &depth) && (c->argc < 5 || arg_i64(c, 4, &s.start)) &&
+    } else if (json_parse_value(c, c->argv[3], &s.value, &facts) && (c->argc < 5 || arg_i64(c, 4, &s.start)) &&
                (c->argc < 6 || arg_i64(c, 5, &s.stop)) && json_open(&t, c, 2)) {
         if (t.entry)
             reply_matches(&t, &(struct reading){ '[', reply_index, "WRONGTYPE The value is not an array" }, &s);
         else
             reply_error(c, JSON_NO_PATH);
     }
-    doc_query_done(&t.query);
+    json_close(&t);
     buf_done(&s.value.buf);
 }
 

@@ -523,8 +523,10 @@ static void on_protocol_error(struct client *client, const char *why)
 
 static unsigned json_dialect(struct client *client)
 {
-    enum repl_product product = node_replication(client->node)->stream_product;
-    return product == REPL_OURO ? 0 : product == REPL_VALKEY ? DOC_VALKEY : DOC_REDIS;
+    struct replication *r = node_replication(client->node);
+    if (r->stream_product != REPL_VALKEY)
+        return r->stream_product == REPL_OURO ? 0 : DOC_REDIS;
+    return repl_try_valkey_rules(r->machine, r->applied) ? DOC_VALKEY : DOC_VALKEY | DOC_OWN_RULES_ONLY;
 }
 
 static const struct client_kind master_kind = {
