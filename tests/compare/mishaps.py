@@ -175,6 +175,13 @@ class Mishaps:
         note("a firewall blocks the connections from " + member.name)
         return self.absence([member], network.block_connections(member.host, False, LISTENING_PORTS))
 
+    def limit_bandwidth(self, mbits, member):
+        """Limits what the member receives. A scenario can call this once, and only without the condition `delay`."""
+        note("%s receives at most %g Mbit/s" % (member.name, mbits))
+        network.prepare_bandwidth_limits([other.host for other in self.members])
+        network.limit_bandwidth(member.host, "in", mbits)
+        return lambda: network.limit_bandwidth(member.host, "in", None)
+
     def lose_packets(self, percent, member, others=None, both_ways=True):
         others = others or [other for other in self.members if other is not member]
         note("%d%% of the packets from %s to %s are lost" % (percent, member.name, names(others)))

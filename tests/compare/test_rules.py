@@ -26,7 +26,8 @@ ROWS = {
     "The replica returns within 60 seconds": "sentinel-late-replica-with-newer-snapshot",
     "The replica returns later": "sentinel-very-late-replica-with-newer-snapshot",
     "All hosts lose power": "sentinel-master-never-boots shard-master-never-boots",
-    "The same in a cluster": "shard-stale-copy-boots-first shard-copy-with-weaker-persistence-boots-first cluster-late-master-with-newer-snapshot",
+    "The same in a cluster": "shard-stale-copy-boots-first shard-copy-with-weaker-persistence-boots-first cluster-late-master-with-newer-snapshot "
+                             "shard-only-replica-catches-up",
     "You force a failover": "cluster-master-never-boots shard-two-hosts-lost",
 }
 

@@ -256,6 +256,21 @@ def lagging_only_replica(w):
     w.power_failure(*w.h1, risk=18)
 
 
+@scenario(Shard, {"repl-backlog-size": "64mb"}, replicas=1, only="aof small loopback async")
+def only_replica_catches_up(w):
+    """The only replica has restarted, and is still catching up over a slow link when the master's host loses power for 12 seconds."""
+    w.stop(w.r1)
+    w.write(w.new_keys("large", 200), b"x" * 50000)
+    w.write(w.new_keys("later", 300), b"later")
+    repair = w.limit_bandwidth(2, w.r1)
+    w.start(w.r1)
+    w.wait(2)
+    w.power_failure(*w.h1)
+    repair()
+    w.wait(12)
+    w.start(*w.h1)
+
+
 @scenario(Shard)
 def second_failure(w):
     """The new master crashes as soon as the old one has become its replica."""
