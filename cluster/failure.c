@@ -240,6 +240,7 @@ static void maybe_back(struct cluster *c, struct cluster_node *n)
 void failure_heard(struct cluster *c, struct cluster_node *n)
 {
     n->dropped_at = n->refused_at = n->absent_at = 0;
+    n->drops = 0;
     failure_clear(c, n, CLUSTER_NODE_PFAIL);
     if (node_is(n, CLUSTER_NODE_FAIL))
         maybe_back(c, n);

@@ -349,10 +349,19 @@ void pings_unsent(struct cluster *c)
     }
 }
 
+/* A node that could not connect back in time has forgotten this one, and only a MEET makes it try again. Once it has
+ * known this node, it forgets it only on an operator's order, which must stand. */
+static bool needs_another_meet(const struct cluster *c, const struct cluster_node *n)
+{
+    return n->awaits_meet && !n->from && c->now - n->created > c->config.node_timeout_ms;
+}
+
 static void ping_with(struct cluster *c, struct cluster_node *n, enum wire_type type, struct news news)
 {
     if (!n->to || !n->to->up || n->n_probes == PROBES)
         return;
+    if (needs_another_meet(c, n))
+        type = WIRE_MEET;
     note_ping(c, n);
     news.counts_messages = true;
     node_send(c, n, ping_frame(c, n, type, news), type);

@@ -165,6 +165,19 @@ static void note_refusal(struct cluster *c, struct cluster_node *n)
         n->connect_at = min_ms(c->now + CRON_MS, n->refused_at + wait);
 }
 
+/* A new connection shows at once whether the process has exited. A dying process may still accept that one, so it is
+ * repeated. A peer that closes every connection, such as a node without the secret, then gets one for each tick. */
+static void note_drop(struct cluster *c, struct cluster_node *n)
+{
+    enum { IMMEDIATE_ATTEMPTS = 2 };
+    n->dropped_at = c->now;
+    n->refused_at = 0;
+    if (n->drops == IMMEDIATE_ATTEMPTS)
+        return;
+    n->drops++;
+    node_connect(c, n);
+}
+
 /* Ten attempts per second for each absent node take much of the CPU time of a large cluster. A node that starts
  * connects to this one, which ends the delay (recv.c). */
 static void delay_next_attempt(struct cluster *c, struct cluster_node *n)
@@ -190,9 +203,7 @@ void link_down(struct cluster *c, const struct cluster_event *ev)
     if (!n || !to)
         return;
     if (was_up && (ev->link.reason == CLUSTER_DOWN_RESET || ev->link.reason == CLUSTER_DOWN_EOF)) {
-        n->dropped_at = c->now;
-        n->refused_at = 0;
-        node_connect(c, n); /* at once: is there still somebody? */
+        note_drop(c, n);
     } else if (ev->link.reason == CLUSTER_DOWN_REFUSED) {
         note_refusal(c, n);
         delay_next_attempt(c, n);

@@ -135,6 +135,7 @@ struct cluster_node {
     msec_t served_until;     /* strong mode: when it was last known to serve, or 0 */
     bool calls_us_outdated;  /* in its last answer */
     msec_t created, fail_at, voted_at, orphaned_at;
+    unsigned drops;          /* links that it has closed since it last answered */
     msec_t dropped_at;       /* a link that was up ended; 0 once it is up again */
     msec_t absent_at;        /* the last refused connection since it answered; 0 = none */
     msec_t refused_at;       /* first refusal since then; 0 = none */

@@ -58,6 +58,16 @@ static struct cluster_node *handshake_done(struct cluster *c, struct cluster_lin
     return n;
 }
 
+/* The node has connected to this one. An Ouro node shows that its handshake is complete by echoing the secret. */
+static void note_meet_answered(struct cluster *c, struct cluster_node *n)
+{
+    bool is_ouro = n->protection != 0;
+    if (!n->awaits_meet || (is_ouro && !n->proves))
+        return;
+    n->awaits_meet = false;
+    save_now(c); /* After a restart, another MEET would undo a CLUSTER FORGET or RESET on that node. */
+}
+
 /* ---- what a frame says of its sender ---- */
 
 static void take_role(struct cluster *c, struct cluster_node *n, const struct frame *f)
@@ -432,7 +442,7 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
         trust_note(c, l, sender, &f);
         if (!sender->from || trusted(l, sender) || !sender->to || !sender->to->up)
             link_bind(c, l, sender);
-        sender->awaits_meet &= sender->protection && !sender->proves; /* Only Ouro shows that it knows this node. */
+        note_meet_answered(c, sender);
     }
     if (f.type == WIRE_PING || f.type == WIRE_PONG || f.type == WIRE_MEET) {
         recv_ping(c, l, sender, &f);

@@ -216,13 +216,6 @@ void cluster_free(struct cluster *c)
 
 /* ---- ten times a second ---- */
 
-/* A node that could not connect back in time has forgotten this one, and only a MEET makes it try again. Once it has
- * known this node, it forgets it only on an operator's order, which must stand. */
-static bool needs_another_meet(const struct cluster *c, const struct cluster_node *n)
-{
-    return n->awaits_meet && !n->from && c->now - n->created > c->config.node_timeout_ms;
-}
-
 static void cron_node(struct cluster *c, struct cluster_node *n)
 {
     msec_t timeout = c->config.node_timeout_ms;
@@ -239,7 +232,7 @@ static void cron_node(struct cluster *c, struct cluster_node *n)
     if (!n->to && !node_is(n, CLUSTER_NODE_NOADDR) && n->bus_port && c->now >= n->connect_at)
         node_connect(c, n);
     if (n->to && n->to->up && (n->ping_sent ? n->n_probes == 0 : ping_due(c, n)))
-        send_ping(c, n, needs_another_meet(c, n) ? WIRE_MEET : WIRE_PING);
+        send_ping(c, n, WIRE_PING);
     if (c->manual.as_master.heir == n)
         send_report(c, n); /* with our offset, until it takes over */
     if (n->ping_sent && n->late_at != n->ping_sent && c->now - n->ping_sent >= patience(c, n) &&
