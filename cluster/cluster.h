@@ -100,6 +100,7 @@ enum cluster_event_kind {
     CLUSTER_COMMAND,    /* command; the answer is actions->reply */
     CLUSTER_LINK_UP,    /* link: an outgoing one is connected, or one was accepted */
     CLUSTER_LINK_DOWN,  /* link: failed to connect, or ended; not for links that a CLOSE action ended */
+    CLUSTER_LINK_ACTIVE, /* link: bytes of messages are arriving on it, even if no frame is complete yet */
     CLUSTER_PACKET,     /* packet: one whole frame, cut by cluster_frame_size */
     CLUSTER_SAVED,      /* saved: all SAVEs until now are done, or none and nothing after them was sent */
     CLUSTER_REPL,       /* repl (below) changed: give it when the link to the master comes or goes, and, while
@@ -116,7 +117,7 @@ enum cluster_down {
     CLUSTER_DOWN_RESET,   /* ECONNRESET, EPIPE */
     CLUSTER_DOWN_REFUSED, /* connect: ECONNREFUSED: no process listens there */
     CLUSTER_DOWN_TIMEOUT, /* connect: no answer, no route, anything else */
-    CLUSTER_DOWN_LIMIT,   /* its output passed cluster-link-sendbuf-limit and the driver closed it */
+    CLUSTER_DOWN_LIMIT,   /* too much output was queued for it, and the driver closed it */
     CLUSTER_DOWN_FRAMING, /* cluster_frame_size refused its bytes and the driver closed it */
 };
 
@@ -345,6 +346,7 @@ struct cluster_action {
         struct {
             cluster_link_id id;
             struct bytes bytes;
+            bool is_bulk; /* Such frames keep their order, but other frames may overtake them (messages.c). */
         } send;
         struct {
             struct bytes bytes;
@@ -435,6 +437,9 @@ int64_t cluster_frame_size(const struct cluster *, cluster_link_id, struct bytes
 bool cluster_link_known(const struct cluster *, cluster_link_id);
 /* The ID of the node that an outgoing link is meant for, or NULL if that is not known yet, as after CLUSTER MEET. */
 const char *cluster_link_target(const struct cluster *, cluster_link_id);
+/* Whether the peer of an outgoing link accepts bulk frames on a second connection. Its first answer says so. */
+enum cluster_bulk { CLUSTER_BULK_UNKNOWN, CLUSTER_BULK_SHARES_LINK, CLUSTER_BULK_SEPARATE };
+enum cluster_bulk cluster_link_bulk(const struct cluster *, cluster_link_id);
 
 /* ---- routing ---- */
 

@@ -241,6 +241,7 @@ void failure_heard(struct cluster *c, struct cluster_node *n)
 {
     n->dropped_at = n->refused_at = n->absent_at = 0;
     n->drops = 0;
+    n->messages.has_overflowed = false;
     failure_clear(c, n, CLUSTER_NODE_PFAIL);
     if (node_is(n, CLUSTER_NODE_FAIL))
         maybe_back(c, n);

@@ -132,6 +132,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .bus_port = c->config.bus_port,
         .flags = (uint16_t)(c->me->flags | CLUSTER_NODE_EXTENSIONS | WIRE_TAKES_SHORT),
         .state = !c->ok,
+        .mflags[1] = WIRE_TAKES_BULK,
         .current_epoch = c->current_epoch,
         .config_epoch = of->config_epoch,
         .offset = (uint64_t)data_offset(c),

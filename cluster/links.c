@@ -34,6 +34,7 @@ static struct cluster_link *link_new(struct cluster *c, cluster_link_id id)
     struct cluster_link *l = mem_zalloc(sizeof *l);
     l->id = id;
     l->index = c->n_links;
+    l->step = c->steps;
     l->created = c->now;
     l->created_wall = c->wall;
     c->links[c->n_links++] = l;
@@ -202,6 +203,7 @@ void link_down(struct cluster *c, const struct cluster_event *ev)
         port_check_ended(c, n, false);
     if (!n || !to)
         return;
+    n->messages.has_overflowed |= ev->link.reason == CLUSTER_DOWN_LIMIT;
     if (was_up && (ev->link.reason == CLUSTER_DOWN_RESET || ev->link.reason == CLUSTER_DOWN_EOF)) {
         note_drop(c, n);
     } else if (ev->link.reason == CLUSTER_DOWN_REFUSED) {
@@ -217,6 +219,7 @@ void link_send(struct cluster *c, struct cluster_link *l, struct bytes bytes, en
     struct cluster_action *a = act(c, CLUSTER_SEND);
     a->send.id = l->id;
     a->send.bytes = bytes;
+    a->send.is_bulk = (type == WIRE_PUBLISH || type == WIRE_PUBLISHSHARD) && link_has_bulk(l);
     c->sent[type]++;
 }
 

@@ -171,6 +171,8 @@ struct cluster_node {
         msec_t waited_ms, checked_at;
         bool is_stalled; /* Its messages are outstanding, and none has arrived since the last notice or tick. */
         bool wants_notices;
+        bool has_overflowed; /* A link to it was closed for its queue, and it has not answered on a new one. */
+        cluster_link_id link; /* that has delivered its last message */
     } messages;
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
@@ -195,6 +197,10 @@ struct cluster_link {
     bool proved;                /* accepted: it is the node's indeed (trust.c) */
     uint64_t proved_for;        /* ... the one with this secret */
     bool takes_short;           /* opened: the node has said on this link that it accepts the short header */
+    bool takes_bulk;            /* opened: likewise, that it accepts a second connection for bulk frames */
+    bool has_skipped;           /* opened: messages were dropped since the last one that it has carried */
+    uint64_t message_bytes;     /* opened: the size of the messages that it was given */
+    uint64_t step;              /* in which it was created */
     uint64_t messages;          /* of PUBLISH that it has carried */
     uint64_t noticed;           /* cluster.messages.version at its last notice */
     msec_t published_at;        /* opened: when it last carried a message with the full header */
@@ -644,6 +650,13 @@ msec_t patience(const struct cluster *, const struct cluster_node *); /* an answ
 bool shares_late_answers(const struct cluster *, const struct cluster_node *); /* of that node, with all masters */
 void late_answer(struct cluster *, struct cluster_node *);
 
+/* ---- messages.c ---- */
+
+void messages_publish(struct cluster *, const struct cluster_event *);
+void messages_receive(struct cluster *, const struct cluster_link *, struct cluster_node *sender, const struct frame *);
+void messages_deliver(struct cluster *, const struct frame *);
+bool link_has_bulk(const struct cluster_link *); /* Its messages may be overtaken by other frames. */
+
 /* ---- message_counts.c ---- */
 
 void message_counts_extend(struct cluster *, struct frame *,
@@ -652,6 +665,7 @@ void message_counts_offer(struct cluster *, struct cluster_node *to); /* before 
 void message_counts_published(struct cluster *);                      /* after it was offered to all nodes */
 void message_counts_unsent(struct cluster *);                         /* Frames were dropped after a failed save. */
 void message_counts_receive(struct cluster *, struct cluster_node *sender);
+void message_counts_progress(struct cluster *, cluster_link_id);
 void message_counts_take_ping(struct cluster *, const struct cluster_link *, struct cluster_node *sender,
                               const struct frame *);
 bool message_counts_take_notice(struct cluster *, const struct cluster_link *, struct bytes); /* false: it is none */

@@ -2,7 +2,8 @@
  *
  * The bus drops the messages of PUBLISH while a link is down, and those that are queued on a link that is replaced.
  * Each PING therefore says how many messages its sender has had for the receiver. It follows them on the same link, and
- * it is the first frame on a new one, so a receiver that has counted fewer has lost some.
+ * it is the first frame on a new one, so a receiver that has counted fewer has lost some. Once PINGs can overtake the
+ * messages of a link (messages.c), the count leaves the PING, and travels among the messages as a notice.
  *
  * A blocked link carries no PING either, and the publisher may meanwhile continue on another node. So a node's
  * *position*, the number of messages that it has published, also takes every other path. It travels in *notices* on
@@ -96,20 +97,39 @@ static struct counts counts_for(struct cluster *c, const struct cluster_node *to
                             htobe64(own->run), htobe64(flags) };
 }
 
+static bool is_reported(const struct cluster *c, const struct cluster_node *n)
+{
+    return n != c->me && n->messages.run && (c->n_nodes <= SMALL_CLUSTER || is_failing(n));
+}
+
+static void send_reports(struct cluster *c, const struct cluster_node *to, struct cluster_link *l,
+                         struct notice *notice, size_t reports_n)
+{
+    size_t size = offsetof(struct notice, reports) + (reports_n * sizeof(struct position_report));
+    memcpy(notice->header, notice_header, sizeof(notice_header));
+    memcpy(notice->header + 4, &(uint32_t){ htobe32((uint32_t)size) }, sizeof(uint32_t));
+    notice->counts = counts_for(c, to);
+    struct cluster_action *a = act(c, CLUSTER_SEND);
+    a->send.id = l->id;
+    a->send.bytes = arena_copy(&c->out->arena, bytes_of(notice, size));
+    a->send.is_bulk = link_has_bulk(l);
+}
+
 /* Only Ouro nodes send a secret to echo. Redis 7.0 would log the unknown extension. */
 void message_counts_extend(struct cluster *c, struct frame *f, const struct cluster_node *to)
 {
     if (!to->echo || !f->extensions ||
         !(c->me->messages.offered || c->config.has_gateway || to->messages.wants_notices))
         return;
+    if (link_has_bulk(to->to)) {
+        struct notice notice;
+        if (to->messages.run) /* It has sent counts itself, so it knows notices. */
+            send_reports(c, to, to->to, &notice, 0);
+        return;
+    }
     struct counts counts = counts_for(c, to);
     frame_add_extension(c, f,
                         &(struct wire_ext){ .type = WIRE_EXT_MESSAGES, .text = bytes_of(&counts, sizeof(counts)) });
-}
-
-static bool is_reported(const struct cluster *c, const struct cluster_node *n)
-{
-    return n != c->me && n->messages.run && (c->n_nodes <= SMALL_CLUSTER || is_failing(n));
 }
 
 /* Sends what has changed since the link's last notice. */
@@ -130,15 +150,8 @@ static void send_notice(struct cluster *c, const struct cluster_node *to, struct
     }
     bool is_news = end > notice.reports || c->me->messages.changed > l->noticed;
     l->noticed = c->messages.version;
-    if (!is_news)
-        return;
-    size_t size = (size_t)((char *)end - (char *)&notice);
-    memcpy(notice.header, notice_header, sizeof(notice_header));
-    memcpy(notice.header + 4, &(uint32_t){ htobe32((uint32_t)size) }, sizeof(uint32_t));
-    notice.counts = counts_for(c, to);
-    struct cluster_action *a = act(c, CLUSTER_SEND);
-    a->send.id = l->id;
-    a->send.bytes = arena_copy(&c->out->arena, bytes_of(&notice, size));
+    if (is_news)
+        send_reports(c, to, l, &notice, (size_t)(end - notice.reports));
 }
 
 /* The number of notices that one message causes is quadratic in the number of nodes. */
@@ -215,6 +228,14 @@ void message_counts_receive(struct cluster *c, struct cluster_node *sender)
     sender->messages.taken++;
     end_wait(c, sender);
     learn_position(c, sender, sender->messages.earlier + sender->messages.taken);
+}
+
+/* One large message, or the shard messages ahead of it, can take longer than a receiver waits. */
+void message_counts_progress(struct cluster *c, cluster_link_id id)
+{
+    const struct cluster_link *l = link_find(c, id);
+    if (l && l->node && l->node->from == l)
+        l->node->messages.waited_ms = 0;
 }
 
 /* The node counts from zero again, and the messages that it still owed will never come. */

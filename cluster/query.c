@@ -204,7 +204,7 @@ void cluster_info(const struct cluster *c, struct stat_out *out)
     info_messages(c->received, "received", out);
     GAUGE("cluster_stats_messages_received", NUM, ONE, "redis_cluster_messages_received_total",
           "Cluster bus messages received (exposed as a gauge)", received);
-    FIELD("total_cluster_links_buffer_limit_exceeded", NUM, ONE, "Links closed by cluster-link-sendbuf-limit",
+    FIELD("total_cluster_links_buffer_limit_exceeded", NUM, ONE, "Links closed for their send buffers",
           c->limit_exceeded);
     if (c->config.ownership_map || c->ownership.live) {
         const char *why_none = c->ownership.live ? NULL : founding_obstacle(c);

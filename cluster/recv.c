@@ -330,6 +330,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         manual_master_unpaused(c, l); /* also on a link that is not verified yet, because this is the safe side */
     if (l->to) {
         l->takes_short = f->flags & WIRE_TAKES_SHORT;
+        l->takes_bulk = f->protection && (f->mflags[1] & WIRE_TAKES_BULK);
         take_proved(c, l, sender, f);
     } else {
         address_claimed(c, sender, l, f);
@@ -349,14 +350,6 @@ static void recv_fail(struct cluster *c, struct cluster_node *sender, const stru
         failure_told(c, n, sender, counts);
 }
 
-static void recv_publish(struct cluster *c, const struct frame *f)
-{
-    struct cluster_action *a = act(c, CLUSTER_PUBLISH);
-    a->publish.channel = arena_copy(&c->out->arena, f->publish.channel);
-    a->publish.message = arena_copy(&c->out->arena, f->publish.message);
-    a->publish.sharded = f->type == WIRE_PUBLISHSHARD;
-}
-
 static void recv_message(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = trusted(l, sender);
@@ -370,10 +363,8 @@ static void recv_message(struct cluster *c, struct cluster_link *l, struct clust
         break;
     case WIRE_PUBLISH:
     case WIRE_PUBLISHSHARD:
-        if (counts && f->type == WIRE_PUBLISH)
-            message_counts_receive(c, sender);
         if (counts)
-            recv_publish(c, f);
+            messages_receive(c, l, sender, f);
         break;
     case WIRE_UPDATE:
         claims_update(c, f, counts);
@@ -451,5 +442,5 @@ void recv_packet(struct cluster *c, struct cluster_link *l, struct bytes bytes)
     if (sender)
         recv_message(c, l, sender, &f);
     else if (f.type == WIRE_PUBLISH && l->proved && nodes_blacklisted(c, f.sender)) /* See node_remove. */
-        recv_publish(c, &f);
+        messages_deliver(c, &f);
 }

@@ -332,51 +332,6 @@ static void loaded(struct cluster *c, const uint8_t *slots, bool foreign)
         check_replica_keys(c, slots);
 }
 
-/* Ouro takes the sender from the link's last full header. Other servers may do so only if they knew this node at that
- * time, which they do soon after they have connected to it. */
-static bool may_shorten(const struct cluster_node *n)
-{
-    return n->to->takes_short && (n->proves || (n->from && n->to->published_at > n->from->created + LATE_MS));
-}
-
-/* `frames` has the message with the full header and with the short one. Each is encoded when it is first needed. */
-static void publish_to(struct cluster *c, struct cluster_node *n, const struct cluster_event *ev,
-                       struct bytes frames[static 2])
-{
-    if (!ev->publish.sharded && !node_is(n, CLUSTER_NODE_MYSELF | CLUSTER_NODE_HANDSHAKE))
-        message_counts_offer(c, n);
-    if (!n->to || !n->to->up || node_is(n, CLUSTER_NODE_HANDSHAKE))
-        return;
-    enum wire_type type = ev->publish.sharded ? WIRE_PUBLISHSHARD : WIRE_PUBLISH;
-    bool is_short = may_shorten(n);
-    if (!frames[is_short].n) {
-        struct frame f = frame_begin(c, type);
-        f.is_short = is_short;
-        f.publish.channel = ev->publish.channel;
-        f.publish.message = ev->publish.message;
-        frames[is_short] = frame_end(c, &f);
-    }
-    if (!is_short)
-        n->to->published_at = c->now;
-    n->to->messages += type == WIRE_PUBLISH;
-    link_send(c, n->to, frames[is_short], type);
-}
-
-static void published(struct cluster *c, const struct cluster_event *ev)
-{
-    struct bytes frames[2] = { 0 };
-    if (!ev->publish.sharded) {
-        for (size_t i = 0; i < c->n_nodes; i++)
-            publish_to(c, c->nodes[i], ev, frames);
-        message_counts_published(c);
-        return;
-    }
-    struct cluster_node *m = c->me->master ? c->me->master : c->me;
-    publish_to(c, m, ev, frames);
-    LIST_EACH(&m->replicas, r)
-        publish_to(c, LIST_ITEM(r, struct cluster_node, in_master), ev, frames);
-}
-
 static void take_event(struct cluster *c, const struct cluster_event *ev)
 {
     struct cluster_link *l;
@@ -403,6 +358,9 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
     case CLUSTER_LINK_DOWN:
         link_down(c, ev);
         break;
+    case CLUSTER_LINK_ACTIVE:
+        message_counts_progress(c, ev->link.id);
+        break;
     case CLUSTER_PACKET:
         l = link_find(c, ev->packet.id);
         if (l)
@@ -428,7 +386,7 @@ static void take_event(struct cluster *c, const struct cluster_event *ev)
         manual_nominate(c, ev->successor);
         break;
     case CLUSTER_PUBLISHED:
-        published(c, ev);
+        messages_publish(c, ev);
         break;
     case CLUSTER_MIGRATION:
         cluster_jobs_event(c, ev->migration);

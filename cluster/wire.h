@@ -43,6 +43,7 @@ enum wire_type {
 
 enum { WIRE_TAKES_SHORT = 2048 }; /* of flags: the sender accepts the short header */
 enum { WIRE_PAUSED = 1, WIRE_FORCEACK = 2, WIRE_EXT_DATA = 4 }; /* of mflags[0] */
+enum { WIRE_TAKES_BULK = 128 }; /* of mflags[1], from Ouro nodes: see cluster_link_bulk */
 enum { WIRE_EXT_HOSTNAME, WIRE_EXT_NODENAME, WIRE_EXT_FORGOTTEN, WIRE_EXT_SHARD };
 #define WIRE_EXT_ZONE 8         /* of Valkey 9.1: the availability zone */
 #define WIRE_EXT_FIGURES 0x4f75 /* of Ouro only, far from the numbers that others give */

@@ -201,6 +201,7 @@ struct writer *io_null_writer(struct io *, int resp); /* accepts everything, kee
 size_t conn_out_bytes(const struct conn *);  /* queued and not yet accepted by the kernel */
 /* Of these the bytes that were written since the connection's writer stood at `at`, in this turn. 0: it never did. */
 size_t conn_out_since(const struct conn *, const char *at);
+size_t conn_untransmitted(const struct conn *); /* Also counts what waits in the socket buffer. A system call. */
 size_t conn_out_blocks(const struct conn *); /* pieces the queue consists of */
 /* What the output of a connection is and takes, for CLIENT LIST. */
 struct conn_output {

@@ -150,6 +150,8 @@ int node_shutdown(struct node *n, unsigned flags)
     if (n->gateway)
         gateway_shutdown(n->gateway);
     strong_driver_shutdown(n->strong, r > 0);
+    if (n->cluster)
+        cluster_driver_stop(n->cluster);
     io_stop(n->io);
     return 0;
 }

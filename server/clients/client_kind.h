@@ -24,6 +24,7 @@ enum client_gates {
 struct client_transport {
     struct writer *(*push_writer)(struct client *);
     size_t (*output_bytes)(const struct client *);
+    size_t (*backlog)(const struct client *); /* the output that the other node has not acknowledged yet */
     bool (*is_loopback)(const struct client *);
     void (*exempt_output)(struct client *);
     void (*request_ended)(struct client *); /* The reply is complete. */

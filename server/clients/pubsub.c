@@ -17,6 +17,7 @@ enum { KINDS = 3 };
 
 struct subscriptions { /* of a client */
     struct relation_side side[KINDS];
+    struct laggard lag[LAG_SOURCES];
 };
 
 struct pubsub {
@@ -31,6 +32,10 @@ struct pubsub {
     bool has_sessions;          /* These are such tables. */
     enum pubsub_audience audience; /* of the current message */
     void (*before_delivery)(struct client *);
+    struct pubsub *root;               /* the tables of the node's own clients, which have the following fields */
+    struct list laggards[LAG_SOURCES];
+    bool is_expiring;
+    usec_t remote_lag_until; /* see pubsub_note_remote_lag */
 };
 
 static struct relation_name *find_name(const struct pubsub *p, enum pubsub_kind kind, struct bytes text)
@@ -44,6 +49,9 @@ struct pubsub *pubsub_new(void)
     for (int i = 0; i < KINDS; i++)
         relation_init(&p->names[i]);
     p->patterns = glob_index_new();
+    p->root = p;
+    for (int i = 0; i < LAG_SOURCES; i++)
+        list_init(&p->laggards[i]);
     return p;
 }
 
@@ -64,6 +72,7 @@ static struct pubsub *tables_of(struct pubsub *p, const struct client *c)
     if (client_is_session(c) && !p->of_sessions) {
         p->of_sessions = pubsub_new();
         p->of_sessions->has_sessions = true;
+        p->of_sessions->root = p;
     }
     return client_is_session(c) ? p->of_sessions : p;
 }
@@ -91,6 +100,8 @@ static void update_client(struct pubsub *p, struct client *c)
         return;
     }
     c->flags &= ~(unsigned)CLIENT_PUBSUB;
+    for (int i = 0; i < LAG_SOURCES; i++)
+        list_remove(&c->subs->lag[i].in_source);
     mem_free(c->subs);
     c->subs = NULL;
     p->clients--;
@@ -107,7 +118,7 @@ bool pubsub_add(struct pubsub *p, struct client *c, enum pubsub_kind kind, struc
 {
     p = tables_of(p, c);
     if (!c->subs) {
-        c->subs = mem_alloc(sizeof(*c->subs));
+        c->subs = mem_zalloc(sizeof(*c->subs));
         p->clients++;
         for (int i = 0; i < KINDS; i++)
             relation_side_init(&c->subs->side[i]);
@@ -176,6 +187,33 @@ void pubsub_forget(struct pubsub *p, struct client *c)
     update_client(p, c);
 }
 
+/* ---- subscribers that fall behind ---- */
+
+void pubsub_set_expiring(struct pubsub *p, bool on)
+{
+    p->is_expiring = on;
+}
+
+void pubsub_note_lag(struct pubsub *p, struct client *c, enum lag_source source)
+{
+    laggard_note(&p->root->laggards[source], source, &c->subs->lag[source], c);
+}
+
+unsigned pubsub_laggards(struct pubsub *p, enum lag_source source)
+{
+    return list_empty(&p->laggards[source]) ? 0 : laggards_review(&p->laggards[source], source);
+}
+
+void pubsub_note_remote_lag(struct pubsub *p, usec_t until)
+{
+    p->remote_lag_until = until;
+}
+
+bool pubsub_slows_expiration(struct pubsub *p, usec_t now)
+{
+    return now < p->remote_lag_until || pubsub_laggards(p, LAG_EXPIRATION);
+}
+
 /* ---- publishing ---- */
 
 /* A link's mark counts the further clients that a shared session stands for. */
@@ -234,6 +272,10 @@ static uint64_t send_all(const struct pubsub *p, struct relation_name *name, con
         send_message(l->owner, kind, pattern, channel, message, shared);
         if (exempt)
             (void)client_exempt_output(l->owner, mark);
+        if (p->root->is_expiring)
+            pubsub_note_lag(p->root, l->owner, LAG_EXPIRATION);
+        else if (p->has_sessions && name->space == PUBSUB_SHARD)
+            pubsub_note_lag(p->root, l->owner, LAG_SHARD_MESSAGES);
     }
     blob_unref(shared);
     return subscribers_of(name, p->has_sessions);

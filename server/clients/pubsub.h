@@ -2,6 +2,7 @@
 #pragma once
 
 #include "server/clients/client.h"
+#include "server/clients/laggards.h"
 
 struct pubsub;
 
@@ -47,3 +48,10 @@ size_t pubsub_client_memory(const struct client *);
 /* The keyspace's notify hook: publishes __keyspace@db__:key and __keyevent@db__:event as flags ask. */
 void pubsub_keyspace_event(struct pubsub *, enum pubsub_audience, unsigned notify_flags, int db, const char *event,
                            struct bytes key);
+
+/* ---- subscribers that fall behind (laggards.h) ---- */
+void pubsub_set_expiring(struct pubsub *, bool); /* While it is set, all messages come from active expiration. */
+void pubsub_note_lag(struct pubsub *, struct client *subscriber, enum lag_source); /* after a relayed message */
+unsigned pubsub_laggards(struct pubsub *, enum lag_source);                        /* see laggards_review */
+void pubsub_note_remote_lag(struct pubsub *, usec_t until); /* Another node's gateway has a laggard of expiration. */
+bool pubsub_slows_expiration(struct pubsub *, usec_t now);

@@ -24,6 +24,7 @@ bool gateway_is_used(const struct gateway *); /* It has had a client or a link. 
 bool gateway_reaches_all(const struct gateway *); /* This node serves, and expects masters and gateways to answer. */
 void gateway_execute(struct gateway *); /* after clients_execute: runs timers and the requests for this node itself */
 usec_t gateway_before_wait(struct gateway *); /* sends the links' output, and returns the next monotonic deadline */
+size_t gateway_link_output(const struct gateway *); /* the memory of the output for other gateways */
 
 struct gateway_stats {
     uint64_t clients, sessions, links; /* current numbers; `links` counts the outgoing ones that are up */

@@ -207,6 +207,14 @@ void gateway_accept_link(struct call *c)
     conn_set_owner(in->conn, in);
 }
 
+size_t gateway_link_output(const struct gateway *g)
+{
+    size_t n = 0;
+    LIST_EACH(&g->inbound_links, at)
+        n += conn_output(LIST_ITEM(at, struct inbound_link, in_gateway)->conn).memory;
+    return n;
+}
+
 void inbound_links_shutdown(struct gateway *g)
 {
     LIST_EACH(&g->inbound_links, at) {

@@ -62,6 +62,11 @@ static size_t output_bytes(const struct client *c)
     return excess(writer_buf_bytes(&session_of(c)->reply).n, session_of(c)->earlier_replies);
 }
 
+static size_t backlog(const struct client *c)
+{
+    return session_of(c)->unacknowledged + writer_buf_bytes(&session_of(c)->pushes).n;
+}
+
 static bool is_loopback(const struct client *c)
 {
     const struct session *s = session_of(c);
@@ -322,7 +327,7 @@ void gateway_session_close_channel(struct client *c)
 struct session *session_new(struct inbound_link *in, uint32_t number)
 {
     static const struct client_transport transport = {
-        push_writer, output_bytes, is_loopback, exempt_output, request_ended, attend,
+        push_writer, output_bytes, backlog, is_loopback, exempt_output, request_ended, attend,
     };
     static const struct client_kind kind = {
         .writer = reply_writer,

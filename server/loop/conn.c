@@ -779,6 +779,14 @@ int conn_retransmissions(const struct conn *c)
     return conn_out_bytes(c) || ioctl(c->fd, SIOCOUTQ, &queued) < 0 || queued ? 0 : -1;
 }
 
+size_t conn_untransmitted(const struct conn *c)
+{
+    int in_kernel = 0;
+    if (ioctl(c->fd, c->flags & CONN_UNIX ? SIOCOUTQ : SIOCOUTQNSD, &in_kernel) < 0)
+        in_kernel = 0;
+    return conn_out_bytes(c) + (size_t)in_kernel;
+}
+
 bool conn_peer_has_closed(const struct conn *c)
 {
     struct pollfd p = { .fd = c->fd, .events = POLLRDHUP };

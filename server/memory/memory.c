@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/migration/migrations.h"
+#include "server/gateway/gateway.h"
 #include "server/memory/footprint.h"
 #include "server/request/functions.h"
 #include "server/loop/process.h"
@@ -32,11 +33,19 @@ static size_t snapshot_buffers(struct node *n)
     return p.buffer_bytes;
 }
 
+/* Evicting keys would not shorten these queues, which have their own limits. */
+static size_t cluster_buffers(struct node *n)
+{
+    if (!node_cluster(n) || !node_gateway(n))
+        return 0;
+    return cluster_driver_message_memory(node_cluster(n)) + gateway_link_output(node_gateway(n));
+}
+
 size_t memory_not_counted(struct node *n)
 {
     struct memory_buffers b = memory_buffers(n);
     return b.replicas + b.aof + clients_stats(node_clients(n))->memory_closing + io_idle_output(node_io(n)) +
-           slot_jobs_figures(n).export_memory + snapshot_buffers(n);
+           slot_jobs_figures(n).export_memory + snapshot_buffers(n) + cluster_buffers(n);
 }
 
 size_t memory_counted(struct node *n)

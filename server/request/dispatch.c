@@ -39,6 +39,7 @@ struct dispatch *dispatch_new(struct node *node)
     list_init(&d->paused);
     list_init(&d->guarded);
     list_init(&d->unserved);
+    list_init(&d->publishers);
     list_init(&d->budget.yielded);
     list_init(&d->walk.waiting);
     d->guard = guard_new();
@@ -445,7 +446,7 @@ static inline __attribute__((always_inline)) void run_request(struct dispatch *d
  * run_series both ask only this, so a reason that is missing here has no effect on either. */
 static inline bool requests_may_wait(const struct dispatch *d)
 {
-    return d->pause != PAUSE_NONE || guard_is_active(d->guard) || blocked_turn_guard(d->node) ||
+    return d->pause != PAUSE_NONE || d->pressure || guard_is_active(d->guard) || blocked_turn_guard(d->node) ||
            (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY | GATE_BEHIND));
 }
 
@@ -473,6 +474,9 @@ static __attribute__((noinline)) bool hold_if_needed(struct dispatch *d, struct 
     } else if (gate_awaits_shard(client, r->cmd, argc, r->argv)) {
         client->last_cmd = r->cmd;
         wait_in_queue(client, &d->unserved);
+    } else if (publishers_must_wait(d, r)) {
+        client->last_cmd = r->cmd;
+        wait_yield(client, &d->publishers);
     } else if (blocked_turn_guard(d->node)) {
         blocked_turn_guard(d->node)(client, r->cmd, argc, r->argv);
     }
@@ -538,6 +542,7 @@ static __attribute__((noinline)) bool would_wait(struct dispatch *d, const struc
     struct client *client = r->client;
     int argc = (int)r->argc;
     if (dispatch_pause_applies(d, r) || (node_gates(d->node) & (GATE_STRONG | GATE_EXPIRY)) ||
+        publishers_must_wait(d, r) ||
         (guard_is_active(d->guard) &&
          (guard_stops(d->guard, client, r->cmd, argc, r->argv) || dispatch_migration_holds(d, r))))
         return true;

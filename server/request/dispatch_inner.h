@@ -18,6 +18,7 @@
 #include "server/clients/wait.h"
 #include "server/loop/process.h"
 #include "server/request/dispatch.h"
+#include "server/request/publishers.h"
 #include "server/base/options.h"
 
 struct aside;
@@ -77,6 +78,7 @@ struct dispatch {
     uint64_t clock_ticks;  /* when the loop's clock was read, or a little later */
     uint64_t ticks;        /* when it ended, if nothing but the way to the next came since; else 0 */
     enum pause_kind pause; /* the strictest of those below */
+    enum publish_pressure pressure;
     enum pause_kind pause_of_streams; /* of CLIENT PAUSE alone */
     struct {
         enum pause_kind kind;
@@ -87,6 +89,7 @@ struct dispatch {
     struct command_entry *ping, *replconf;
     struct list guarded; /* clients held by a key under way */
     struct list unserved; /* clients that wait until this node can serve in strong mode */
+    struct list publishers; /* clients that wait for the pressure to fall */
     struct guard *guard;
     void (*direct_handler)(struct call *);
     struct slot_locks *locks; /* NULL unless this node takes part in a transaction across shards */
@@ -189,6 +192,9 @@ void dispatch_run_streamed(struct dispatch *, struct request *);
 /* ---- dispatch_pause.c ---- */
 bool dispatch_pause_applies(const struct dispatch *, const struct request *);
 bool dispatch_migration_holds(struct dispatch *, const struct request *); /* it must wait for a slot migration */
+
+/* ---- publishers.c ---- */
+bool publishers_must_wait(struct dispatch *, const struct request *);
 
 /* ---- dispatch_walk.c; for the commands in walk.commands ---- */
 bool dispatch_walk_may_hold(struct dispatch *, const struct request *); /* a quick check that may err toward true */

@@ -1,4 +1,4 @@
-"""A private network namespace for a test, in which links between loopback addresses can be cut."""
+"""A private network namespace for a test, in which links between loopback addresses can be cut or slowed down."""
 
 import contextlib
 import ctypes
@@ -16,11 +16,15 @@ def ip(*lines):
     subprocess.run(["ip", "-batch", "-"], input="\n".join(lines) + "\n", text=True, check=True)
 
 
+def tc(*lines):
+    subprocess.run(["tc", "-batch", "-"], input="\n".join(lines) + "\n", text=True, check=True)
+
+
 class Network:
     """A cut is a routing rule. Open connections lose their packets silently, and new connections fail."""
 
     def __init__(self):
-        self.cuts = set()
+        self.cuts, self.limits = set(), {}
         # The rules of a cut must come before the local table. A short retransmission timeout makes healing quick.
         ip("link set lo up", "rule add pref 1000 lookup local", "rule del pref 0",
            "route change table local local 127.0.0.0/8 dev lo src 127.0.0.1 rto_min 20ms")
@@ -30,6 +34,26 @@ class Network:
         rules = {"pref 1 from %s to %s unreachable" % pair for pair in pairs} - self.cuts
         ip(*("rule add " + rule for rule in rules))
         self.cuts |= rules
+
+    def limit(self, address, rate, queue="100ms"):
+        """Limits what an address sends to the other addresses in 127.0.1.0/24. A second call changes the rate."""
+        if not shutil.which("tc"):
+            pytest.skip("needs tc")
+        if not self.limits:
+            ip("link set lo mtu 1500")
+            tc("qdisc add dev lo root handle 1: htb")
+        if address not in self.limits:
+            n = self.limits[address] = len(self.limits) + 2
+            tc(f"class add dev lo parent 1: classid 1:{n} htb rate 100gbit quantum 60000",
+               f"filter add dev lo parent 1: protocol ip u32 match ip src {address}/32 match ip dst 127.0.1.0/24 flowid 1:{n}")
+        n = self.limits[address]
+        tc(f"qdisc replace dev lo parent 1:{n} handle {n}: tbf rate {rate} burst 32kb latency {queue}")
+
+    def local_ports(self, address, peer_port):
+        """Returns the ports of the established connections from an address to a port."""
+        run = subprocess.run(["ss", "-Htn", "state", "established", "src", address, "dport", f":{peer_port}"],
+                             text=True, check=True, stdout=subprocess.PIPE)
+        return {int(line.split()[2].rpartition(":")[2]) for line in run.stdout.splitlines()}
 
     def heal(self):
         ip(*("rule del " + rule for rule in self.cuts))

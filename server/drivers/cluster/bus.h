@@ -3,6 +3,7 @@
 
 #include "cluster/cluster.h"
 #include "server/io.h"
+#include "server/request/publishers.h"
 
 struct bus;
 struct node;
@@ -11,6 +12,7 @@ struct bus_handler {
     void (*up)(void *ctx, cluster_link_id, const char *peer_ip, const char *local_ip);
     void (*down)(void *ctx, cluster_link_id, enum cluster_down);
     void (*frame)(void *ctx, cluster_link_id, struct bytes); /* one whole frame; may close the link */
+    void (*active)(void *ctx, cluster_link_id);              /* see CLUSTER_LINK_ACTIVE */
     void *ctx;
 };
 
@@ -29,6 +31,14 @@ void bus_release(struct bus *, bool send); /* or it is thrown away */
 void bus_fail(struct bus *, cluster_link_id, enum cluster_down); /* closes it; down is called at the turn's end */
 bool bus_drop_stranger(struct bus *);      /* closes the oldest link that no known node uses; false: there is none */
 bool bus_link_retransmits(const struct bus *, cluster_link_id); /* The other host does not acknowledge its output. */
+
+/* ---- bulk frames, which all other frames may overtake ---- */
+size_t bus_send_bulk(struct bus *, cluster_link_id, struct bytes); /* like bus_send */
+usec_t bus_advance_queues(struct bus *); /* Call it at the end of each iteration. Returns when the next one is due. */
+void bus_stop(struct bus *);             /* This iteration is the last, so it sends all frames that still wait. */
+enum publish_pressure bus_pressure(const struct bus *);
+size_t bus_bulk_memory(const struct bus *); /* of the frames that are queued, or have partly arrived */
+
 uint64_t bus_links(const struct bus *);
 size_t bus_memory(const struct bus *);
 size_t bus_link_queued(const struct bus *, cluster_link_id);

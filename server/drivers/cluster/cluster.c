@@ -163,7 +163,7 @@ static void do_connect(struct cluster_driver *d, const struct cluster_action *a)
 
 static void do_send(struct cluster_driver *d, const struct cluster_action *a)
 {
-    size_t waiting = bus_send(d->bus, a->send.id, a->send.bytes);
+    size_t waiting = (a->send.is_bulk ? bus_send_bulk : bus_send)(d->bus, a->send.id, a->send.bytes);
     uint64_t limit = d->settings->link_sendbuf_limit;
     if (limit && waiting > limit) {
         log_warning("Freeing outbound cluster link exceeding the send buffer limit of %llu bytes (it has %zu)",
@@ -407,6 +407,18 @@ static void on_down(void *ctx, cluster_link_id id, enum cluster_down why)
     give(ctx, &e);
 }
 
+static void on_active(void *ctx, cluster_link_id id)
+{
+    give(ctx, &(struct cluster_event){ .kind = CLUSTER_LINK_ACTIVE, .link.id = id });
+}
+
+/* The actions have a copy of the message, which would count toward maxmemory until the next step. */
+static void give_message(struct cluster_driver *d, struct cluster_event *e)
+{
+    give(d, e);
+    cluster_actions_clear(&d->actions);
+}
+
 /* The short header of cluster/wire.h, with a type of its own. The length is at offset 4. */
 static const char shared_header[] = { 'R', 'C', 'm', 'b', 0, 0, 0, 0, 0, 1, 0, 0, '\xcf', '\x53', 0, 0 };
 
@@ -430,7 +442,7 @@ static void on_frame(void *ctx, cluster_link_id id, struct bytes frame)
         return;
     }
     struct cluster_event e = { .kind = CLUSTER_PACKET, .packet = { .id = id, .frame = frame } };
-    give(ctx, &e);
+    give_message(ctx, &e);
 }
 
 void cluster_driver_after_wait(struct cluster_driver *d)
@@ -504,10 +516,21 @@ static void configure_bus(struct cluster_driver *d)
     configure_machine(d);
 }
 
+/* Shard messages also travel on the links of gateways, which drop their subscribers if too many are queued. */
+static void update_pressure(struct cluster_driver *d)
+{
+    enum publish_pressure pressure = bus_pressure(d->bus);
+    if (pressure < PRESSURE_PUBLISHERS && pubsub_laggards(node_pubsub(d->node), LAG_SHARD_MESSAGES))
+        pressure = PRESSURE_PUBLISHERS;
+    publishers_set_pressure(node_dispatch(d->node), pressure);
+}
+
 static void send_message(void *ctx, struct bytes channel, struct bytes message, bool sharded)
 {
+    struct cluster_driver *d = ctx;
     struct cluster_event e = { .kind = CLUSTER_PUBLISHED, .publish = { channel, message, sharded } };
-    give(ctx, &e);
+    give_message(d, &e);
+    update_pressure(d);
 }
 
 void cluster_driver_replication_changed(struct cluster_driver *d)
@@ -537,6 +560,9 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
         (void)save(d);
         look_for_hole(d); /* the disk may have taken long, and the turn's replies have not left yet */
     }
+    usec_t queues = bus_advance_queues(d->bus);
+    jobs = queues < jobs ? queues : jobs;
+    update_pressure(d);
     if (d->replies_first) {
         d->replies_first = false;
         pause_commands(d);
@@ -788,6 +814,16 @@ bool cluster_driver_retransmits(const struct cluster_driver *d, cluster_link_id 
     return bus_link_retransmits(d->bus, id);
 }
 
+size_t cluster_driver_message_memory(const struct cluster_driver *d)
+{
+    return bus_bulk_memory(d->bus);
+}
+
+void cluster_driver_stop(struct cluster_driver *d)
+{
+    bus_stop(d->bus);
+}
+
 void cluster_driver_link(const struct cluster_driver *d, cluster_link_id id, size_t *ret_used, size_t *ret_allocated)
 {
     *ret_used = bus_link_queued(d->bus, id);
@@ -849,7 +885,7 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     d->machine = cluster_new(&config, seeds[0]);
     cluster_set_secret(d->machine, seeds[1]);
     lookups_set_fallback(d->io, reached_at, d->machine);
-    d->bus = bus_new(node, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, d });
+    d->bus = bus_new(node, d->machine, &(struct bus_handler){ on_up, on_down, on_frame, on_active, d });
     d->stepped_at = now_ms(d);
     stray_keys_note_slot_map(d->settings->config_file);
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);

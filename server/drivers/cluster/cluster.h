@@ -35,6 +35,8 @@ struct bus_figures {
     size_t memory; /* bytes */
 };
 struct bus_figures cluster_driver_figures(const struct cluster_driver *);
+size_t cluster_driver_message_memory(const struct cluster_driver *); /* of Pub/Sub messages to and from other nodes */
+void cluster_driver_stop(struct cluster_driver *); /* This iteration is the last, so no message may wait any longer. */
 /* Of one link: bytes of output waiting, room for them. */
 void cluster_driver_link(const struct cluster_driver *, cluster_link_id, size_t *ret_used, size_t *ret_allocated);
 bool cluster_driver_retransmits(const struct cluster_driver *, cluster_link_id); /* see bus_link_retransmits */

@@ -66,6 +66,20 @@ Test(trust, a_short_header_counts_only_on_a_link_whose_sender_is_trusted)
     end();
 }
 
+Test(trust, a_replaced_link_delivers_no_message_after_a_later_one)
+{
+    begin(THREE_MASTERS);
+    uint64_t secret = secret_for(B);
+    cluster_link_id old = proved_link(B, secret, 77), new = proved_link(B, secret, 77);
+    cr_assert(is_heard(B, old));
+    cr_assert(is_heard(B, new));
+    cr_assert_not(is_heard(B, old));
+    cr_assert(is_heard(B, new));
+    link_event(CLUSTER_LINK_DOWN, new, CLUSTER_DOWN_EOF);
+    cr_assert(is_heard(B, old), "a link that has ended must not silence the node forever");
+    end();
+}
+
 Test(trust, each_node_gets_a_secret_of_its_own)
 {
     begin(THREE_MASTERS);

@@ -44,6 +44,7 @@ server_tests = [
   ['request/route', node_harness, [server_dep, thread_dep]],
   ['drivers/cluster/cluster_clients', node_harness, [server_dep, thread_dep]],
   ['drivers/cluster/bus', node_harness, [server_dep, thread_dep]],
+  ['drivers/cluster/bus_backlog', [], [server_dep, thread_dep]],
   ['drivers/cluster/nodes_file', [], [server_dep, thread_dep]],
   ['listeners', node_harness, [server_dep, thread_dep]],
   ['scaling', node_harness, [server_dep, thread_dep]],

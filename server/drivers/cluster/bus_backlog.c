@@ -1,0 +1,118 @@
+/* See bus_backlog.h. */
+#include "server/drivers/cluster/bus_backlog.h"
+
+#include "common/sizes.h"
+
+enum {
+    WINDOW_MS = 25,
+    WINDOW_MIN = 16 * 1024,
+    WINDOW_MAX = 8 * 1024 * 1024,
+    LIMIT_MIN = 256 * 1024, /* Such a burst slows no publisher down. */
+    STALL_MS = 250,         /* TCP retransmits a lost packet after about 200 ms. */
+    PATIENCE_MS_MIN = 1000,
+    PATIENCE_MS_MAX = 3000,
+    ALLOWANCE = 32 * 1024 * 1024, /* for all stalled links together */
+};
+
+void bus_backlog_init(struct bus_backlog *b)
+{
+    *b = (struct bus_backlog){ .window = WINDOW_MIN };
+}
+
+void bus_backlog_resume(struct bus_backlog *b, msec_t now)
+{
+    b->measured_at = now;
+    b->stalled_ms = 0;
+    b->timed = 0;
+}
+
+size_t bus_backlog_limit(const struct bus_backlog *b, const struct bus_backlog_limits *limits)
+{
+    size_t limit = b->window > LIMIT_MIN ? b->window : LIMIT_MIN;
+    return limits->configured ? least(limit, limits->configured / 4) : limit;
+}
+
+void bus_backlog_add(struct bus_backlog *b, const struct bus_backlog_limits *limits, size_t bytes)
+{
+    if (b->bytes > bus_backlog_limit(b, limits))
+        b->excess += bytes;
+    if (b->was_full)
+        b->escaped += bytes;
+    b->bytes += bytes;
+}
+
+/* A late measurement may follow a slow command of this node, so only bytes that are still there make a link slow. */
+static void adapt_window(struct bus_backlog *b, size_t transmitted, msec_t now)
+{
+    if (b->timed && transmitted >= b->timed) {
+        b->window = least(2 * b->window, WINDOW_MAX);
+        b->timed = 0;
+    } else if (b->timed && now - b->timed_since > WINDOW_MS) {
+        b->window = b->window / 2 > WINDOW_MIN ? b->window / 2 : WINDOW_MIN;
+        b->timed = 0;
+    } else if (b->timed) {
+        b->timed -= transmitted;
+    }
+    if (!b->timed && b->bytes > b->window) {
+        b->timed = b->window;
+        b->timed_since = now;
+    }
+}
+
+void bus_backlog_measure(struct bus_backlog *b, const struct bus_backlog_limits *limits, size_t bytes, msec_t now)
+{
+    size_t transmitted = excess(b->bytes, bytes);
+    b->stalled_ms = transmitted || !bytes ? 0 : b->stalled_ms + bus_elapsed_ms(b->measured_at, now);
+    b->measured_at = now;
+    b->bytes = bytes;
+    adapt_window(b, transmitted, now);
+    if (bytes <= bus_backlog_limit(b, limits))
+        b->excess = b->escaped = 0;
+    b->was_full = bus_backlog_pressure(b, limits) >= PRESSURE_PUBLISHERS;
+}
+
+bool bus_backlog_is_stalled(const struct bus_backlog *b)
+{
+    return b->stalled_ms > STALL_MS;
+}
+
+/* The machine replaces a silent link after half of the node timeout, which also drops its messages. */
+static msec_t patience_ms(const struct bus_backlog_limits *limits)
+{
+    msec_t half = limits->node_timeout_ms / 2;
+    if (half < PATIENCE_MS_MIN)
+        return PATIENCE_MS_MIN;
+    return half < PATIENCE_MS_MAX ? half : PATIENCE_MS_MAX;
+}
+
+/* A stalled peer may be dead, or just busy with a slow command. Its allowance is therefore released bit by bit until
+ * the patience ends. Meanwhile, publishers keep going and no message is lost. The release starts slowly, because a very
+ * slow link also has short stalls, and its publishers then have to wait until it has transmitted what was released. */
+static size_t allowance(const struct bus_backlog *b, const struct bus_backlog_limits *limits)
+{
+    size_t all = ALLOWANCE / (limits->stalled_links ? limits->stalled_links : 1);
+    if (limits->configured)
+        all = least(all, limits->configured / 2);
+    if (b->stalled_ms >= patience_ms(limits))
+        return all;
+    size_t passed = (size_t)(b->stalled_ms - STALL_MS), total = (size_t)(patience_ms(limits) - STALL_MS);
+    return all * passed / total * passed / total;
+}
+
+/* The message that has crossed the limit does not count as excess. However large it is, small ones can follow it. */
+enum publish_pressure bus_backlog_pressure(const struct bus_backlog *b, const struct bus_backlog_limits *limits)
+{
+    size_t limit = bus_backlog_limit(b, limits);
+    if (b->bytes <= limit)
+        return PRESSURE_NONE;
+    if (bus_backlog_is_stalled(b) && b->excess <= allowance(b, limits))
+        return PRESSURE_NONE;
+    if (b->escaped > ALLOWANCE)
+        return PRESSURE_SCRIPTS;
+    return b->excess > limit ? PRESSURE_PUBLISHERS : PRESSURE_LARGE;
+}
+
+bool bus_backlog_has_overflowed(const struct bus_backlog *b, const struct bus_backlog_limits *limits)
+{
+    return b->stalled_ms >= patience_ms(limits) && b->excess > allowance(b, limits);
+}
