@@ -25,6 +25,10 @@ struct node_state {
     uint64_t cron_ns_per_client; /* the estimated time of one visit, for dynamic-hz */
     bool cron_paused;  /* DEBUG PAUSE-CRON */
     bool cron_ran;     /* in this turn */
+    struct {
+        usec_t since;    /* when subscribers first slowed the current wave of expirations down, or 0 */
+        usec_t batch_at; /* when the next keys expire nevertheless */
+    } slowed_expiration;
     struct turns turns;
     struct load_meter load; /* cluster mode */
     struct auto_placement placement;

@@ -121,6 +121,8 @@ void classes_execute(struct gateway_classes *all)
         waiters_pass_turns(all);
     if (classes_now(all->node) >= all->tick_at || all->slots_changed)
         tick(all);
+    if (all->mirrors_n)
+        mirrors_report_lag(all);
     if (all->mirrors_due)
         mirrors_execute(all);
 }

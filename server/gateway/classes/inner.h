@@ -40,6 +40,7 @@ struct gateway_classes {
     struct list early;            /* tracking clients whose change has not reached all nodes */
     bool mirrors_due;
     usec_t opened_at, needed_at;
+    usec_t lag_report_at; /* the earliest time for the next MIRROR_SLOW_DOWN */
     size_t reachable; /* nodes, at the last tick */
     bool awaits_last_events; /* of a node that has lost its slots */
 
@@ -171,6 +172,7 @@ enum mirror_op {
     MIRROR_FORGET,       /* the keys that the client with this ID has read */
     MIRROR_CONFIRM,      /* The reply waits until this number of messages has arrived from the named node. */
     MIRROR_CONFIRM_MARK, /* It also waits until that node has pushed the mark with this number. */
+    MIRROR_SLOW_DOWN,    /* A subscriber lags behind the events of expired keys. It lasts for this many milliseconds. */
 };
 enum { MIRROR_OP_BITS = 8, MIRROR_OP_MASK = (1 << MIRROR_OP_BITS) - 1 };
 #define MIRROR_PUSH_MARK "mark" /* a number */
@@ -206,6 +208,7 @@ void mirrors_await(struct client *, void (*resume)(struct client *));
 bool mirror_has(struct gateway_classes *, const char *node, uint64_t change);
 bool mirror_awaits_mark(struct gateway_classes *, const char *node, uint64_t number);
 void mirrors_execute(struct gateway_classes *); /* if mirrors_due */
+void mirrors_report_lag(struct gateway_classes *); /* in every iteration */
 void mirrors_tick(struct gateway_classes *);
 void mirrors_slots_changed(struct gateway_classes *);
 void mirrors_close(struct gateway_classes *);

@@ -161,6 +161,8 @@ static void apply(struct client *session, int op, uint64_t number, struct bytes 
         tracking_forget(tracking, session);
     } else if (op == MIRROR_FORGET) {
         tracking_forget_remote(tracking, number);
+    } else if (op == MIRROR_SLOW_DOWN) {
+        pubsub_note_remote_lag(node_pubsub(node), classes_now(node) + ((usec_t)least(number, PATIENCE_MS) * 1000));
     } else if (op == MIRROR_SHARE) {
         s->is_shared = true;
         session->flags |= CLIENT_NO_EVICT; /* Its clients are evicted on their gateway. */

@@ -158,10 +158,26 @@ static void relay_all(struct gateway_classes *all, int op, struct bytes name, st
 {
     struct relation_name *interest = relation_find(&all->interests, op, name);
     int64_t elements = op == MIRROR_MONITOR ? 0 : token_take(&push).n;
-    EACH_INTERESTED(interest, c)
-        if (op == MIRROR_MONITOR ? (c->flags & CLIENT_MONITOR) != 0
-                                 : pubsub_has(node_pubsub(all->node), c, (enum pubsub_kind)op, name))
-            relay(c, elements, push);
+    bool is_expiration = op <= PUBSUB_PATTERN && memmem(push.p, push.n, "expired\r\n", strlen("expired\r\n"));
+    EACH_INTERESTED(interest, c) {
+        if (op == MIRROR_MONITOR ? !(c->flags & CLIENT_MONITOR)
+                                 : !pubsub_has(node_pubsub(all->node), c, (enum pubsub_kind)op, name))
+            continue;
+        relay(c, elements, push);
+        if (is_expiration)
+            pubsub_note_lag(node_pubsub(all->node), c, LAG_EXPIRATION);
+    }
+}
+
+/* The other nodes cannot see the output of this gateway's subscribers. */
+void mirrors_report_lag(struct gateway_classes *all)
+{
+    enum { INTERVAL_US = 50 * 1000, LASTS_MS = 250 };
+    if (classes_now(all->node) < all->lag_report_at ||
+        !(pubsub_laggards(node_pubsub(all->node), LAG_EXPIRATION) & LAGGARD_OF_GATEWAY))
+        return;
+    all->lag_report_at = classes_now(all->node) + INTERVAL_US;
+    mirrors_send(all, NULL, mirror_op(MIRROR_SLOW_DOWN, LASTS_MS), BYTES(""));
 }
 
 /* The node has stopped serving an interest. It gets it again for the sake of the clients that come next. */
