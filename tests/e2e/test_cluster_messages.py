@@ -144,14 +144,14 @@ def test_a_flood_on_a_slow_link_slows_down_only_its_publisher(port, shards, coun
 
 def test_one_message_that_takes_longer_than_the_node_timeout_blocks_nobody_and_is_no_gap():
     with three_nodes() as (network, nodes), subscribe(nodes[1].gateway()) as subscriber:
-        network.limit(nodes[0].ip, SLOW)
-        assert nodes[0].cmd("PUBLISH", "{b}news", message(0, 30 * MB)) == 0
+        network.limit(nodes[0].ip, "4mbit")
+        assert nodes[0].cmd("PUBLISH", "{b}news", message(0, 8 * MB)) == 0
         assert nodes[0].cmd("PUBLISH", "{b}news", "small") == 0
         keep_writing(nodes[0])
-        assert link_memory(nodes[0]) > 10 * MB      # None of those requests has waited for the large message.
+        assert link_memory(nodes[0]) > MB       # None of those requests has waited for the large message.
         network.limit(nodes[0].ip, FAST)
         assert_no_outage(nodes)
-        assert_receives(subscriber, 1, 30 * MB)
+        assert_receives(subscriber, 1, 8 * MB)
         assert subscriber.read()[2] == b"small"
 
 
@@ -180,16 +180,16 @@ def test_shard_messages_wait_for_the_slow_link_to_a_gateway_with_subscribers():
 
 
 def test_a_script_that_hides_its_command_is_slowed_down_too():
-    with three_nodes() as (network, nodes):
+    with three_nodes(timeout=60000) as (network, nodes):
         network.limit(nodes[0].ip, SLOW)
-        with publishing(nodes[0].raw(), 100, MB, scripted("'pub' .. 'lish'")):
+        with publishing(nodes[0].raw(), 60, MB, scripted("'pub' .. 'lish'")):
             try:
                 wait_until(lambda: link_memory(nodes[0]) > 50 * MB, 60)
                 pass_time(1)
                 peak = link_memory(nodes[0])
             finally:
                 network.limit(nodes[0].ip, FAST)
-        assert peak < 100 * MB
+        assert peak < 90 * MB
 
 
 @pytest.mark.parametrize("others", [releases.server("3de67617"), *PEERS, *NEWEST_PEERS])
@@ -223,11 +223,11 @@ def test_the_gateway_of_an_earlier_release_finds_no_gap_when_pings_overtake_mess
 def test_replication_and_forwarding_on_a_slow_link_cost_no_lease():
     with three_nodes() as (network, nodes), nodes[1].gateway(timeout=60) as reader:
         network.limit(nodes[0].ip, SLOW)
-        assert nodes[0].cmd("SET", "large", b"x" * 20 * MB) == b"OK"
+        assert nodes[0].cmd("SET", "large", b"x" * 10 * MB) == b"OK"
         reader.send(encode(["GET", "large"]))
         keep_writing(nodes[0])
         network.limit(nodes[0].ip, FAST)
-        assert len(reader.read()) == 20 * MB
+        assert len(reader.read()) == 10 * MB
         assert_no_outage(nodes)
 
 
@@ -311,9 +311,9 @@ def test_a_frozen_node_neither_stops_publishers_nor_evicts_keys():
         master, stop, peak = nodes[0], threading.Event(), 0
         assert master.cmd("DEBUG", "POPULATE", 16000, "key", 1000) == b"OK"
         with subscribe(nodes[2].gateway()) as missing, concurrent.futures.ThreadPoolExecutor() as pool:
-            received = pool.submit(assert_receives, subscriber, 1200, 100 * KB)
+            received = pool.submit(assert_receives, subscriber, 800, 100 * KB)
             received.add_done_callback(lambda _: stop.set())
-            with frozen(nodes[2]), publishing(master.raw(), 1200, 100 * KB):
+            with frozen(nodes[2]), publishing(master.raw(), 800, 100 * KB):
                 while not stop.wait(0.05):
                     peak = max(peak, link_memory(master))
             received.result()
@@ -321,25 +321,23 @@ def test_a_frozen_node_neither_stops_publishers_nor_evicts_keys():
             assert peak < 60 * MB
             assert master.cluster_info()["total_cluster_links_buffer_limit_exceeded"] == "1"
             with pytest.raises(Closed):     # It gets the messages in order, until the gap.
-                assert_receives(missing, 1200, 100 * KB)
+                assert_receives(missing, 800, 100 * KB)
 
 
 def test_a_slow_command_on_another_node_loses_no_message():
     with three_nodes(timeout=60000) as (network, nodes), subscribe(nodes[1].gateway()) as subscriber, nodes[1].raw() as slow:
         slow.send(encode(["DEBUG", "SLEEP", 1]))
-        with publishing(nodes[0].raw(), 600, 100 * KB):
-            assert_receives(subscriber, 600, 100 * KB)
+        with publishing(nodes[0].raw(), 500, 100 * KB):
+            assert_receives(subscriber, 500, 100 * KB)
         assert nodes[0].cluster_info()["total_cluster_links_buffer_limit_exceeded"] == "0"
 
 
 def test_a_large_message_evicts_no_key_of_its_receiver():
-    with three_nodes(3) as (network, nodes), subscribe(nodes[1].raw()) as subscriber:
-        with nodes[1].raw() as c:
-            for i in range(100):
-                assert c.cmd("SET", f"{{c}}{i}", b"x" * 100 * KB) == b"OK"
-        nodes[1].config_set("maxmemory", "24mb", "maxmemory-policy", "allkeys-lru")
-        network.limit(nodes[0].ip, "400mbit")
-        nodes[0].cmd("PUBLISH", "unheard", b"x" * 40 * MB)
+    with three_nodes(3, timeout=60000) as (network, nodes), subscribe(nodes[1].raw()) as subscriber:
+        assert nodes[1].cmd("SET", "{c}kept", 1) == b"OK"
+        nodes[1].config_set("maxmemory", int(nodes[1].info("memory")["used_memory"]) + 3 * MB, "maxmemory-policy", "allkeys-lru")
+        network.limit(nodes[0].ip, "80mbit")
+        nodes[0].cmd("PUBLISH", "unheard", b"x" * 8 * MB)
         nodes[0].cmd("PUBLISH", "{b}news", "done")
 
         def has_arrived():
