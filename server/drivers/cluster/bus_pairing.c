@@ -74,7 +74,7 @@ bool bus_pairing_take(struct bus_link *l, struct bytes frame)
     uint8_t type = (uint8_t)frame.p[TYPE_AT];
     const char *token = frame.p + HEADER_BYTES;
     bool is_accepted_link = !l->host && !l->first && !l->is_draining;
-    if (type == PAIRED && awaits(l, PAIRED, token)) {
+    if (type == PAIRED && l->first && awaits(l, PAIRED, token)) {
         l->pairing.awaited = 0;
         bus_queue_paired(l->first->queue);
     } else if (is_accepted_link && (type == OFFER || type == JOIN)) {

@@ -30,6 +30,7 @@ struct bus_queue {
     struct list_node in_bus;
     enum queue_state state;
     struct list chunks;
+    struct chunk *newest;   /* valid while `waiting` is not 0 */
     size_t waiting, memory; /* of the chunks */
     bool has_large_frame;   /* One has waited here since the queue was last empty. */
     struct bus_backlog backlog;
@@ -57,10 +58,10 @@ static void keep_frame(struct bus_queue *q, struct bytes frame)
 {
     enum { CHUNK_BYTES = (16 * 1024) - sizeof(struct chunk), LARGE_FRAME_BYTES = 256 * 1024 };
     q->has_large_frame = (q->waiting && q->has_large_frame) || frame.n > LARGE_FRAME_BYTES;
-    struct chunk *c = list_empty(&q->chunks) ? NULL : LIST_ITEM(list_last(&q->chunks), struct chunk, in_queue);
+    struct chunk *c = q->waiting ? q->newest : NULL;
     if (!c || c->cap - c->n < frame.n) {
         size_t cap = frame.n > CHUNK_BYTES / 4 ? frame.n : CHUNK_BYTES;
-        c = mem_alloc(sizeof(*c) + cap);
+        c = q->newest = mem_alloc(sizeof(*c) + cap);
         *c = (struct chunk){ .cap = cap };
         list_push_back(&q->chunks, &c->in_queue);
         q->memory += sizeof(*c) + cap;
