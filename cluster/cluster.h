@@ -230,6 +230,14 @@ struct cluster_repl {
 
 enum { CLUSTER_DIGEST_SETTINGS, CLUSTER_DIGEST_USERS, CLUSTER_DIGESTS };
 
+/* The ports that a node offers to Sentinel clients and to readers. A port is 0 if the node has none. */
+struct cluster_discovery {
+    uint16_t port, tls_port, replica_port, replica_tls_port;
+    uint32_t name_digest; /* of discovery-name; 0 without a discovery port */
+    bool has_password;
+    bool is_replica; /* The symptoms were measured in that role. */
+};
+
 /* What a node has to do, as it tells the others. */
 struct cluster_figures {
     double busy;             /* share of the time in which its loop had the processor, 0 to 1 */
@@ -251,6 +259,7 @@ struct cluster_figures {
     uint8_t witnesses_n;     /* see cluster_witnesses */
     uint16_t min_replicas;   /* min-replicas-to-write, if it is in effect */
     uint64_t witnesses[CLUSTER_WITNESSES];
+    struct cluster_discovery discovery; /* all zeros from a node without these ports, and from earlier releases */
     bool on_change;          /* the node sends and expects extra frames only after a significant change */
     bool lacks_disk_space;   /* not sent: the next write to the data files is bound to fail */
     bool watched;            /* not sent: a client has called CLUSTER LOAD since the last measurement */

@@ -20,6 +20,16 @@ bool cluster_is_cut_off(const struct cluster *c)
     return c->lease.minority || (c->voters && heard < quorum(c));
 }
 
+bool cluster_can_elect(const struct cluster *c, const struct cluster_node *master)
+{
+    unsigned available = 0;
+    for (size_t i = 0; i < c->n_nodes; i++) {
+        const struct cluster_node *n = c->nodes[i];
+        available += n != master && node_votes(n) && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+    }
+    return available >= quorum(c);
+}
+
 msec_t cluster_answered_at(const struct cluster_node *n)
 {
     return n->data_received;
@@ -33,4 +43,15 @@ msec_t cluster_awake_since(const struct cluster *c)
 bool cluster_node_has_exited(const struct cluster_node *n)
 {
     return n->absent_at > n->data_received && !(n->to && n->to->up);
+}
+
+bool cluster_has_copy_of_all(const struct cluster *c)
+{
+    if (!c->me->master || c->me->master->n_slots != CLUSTER_SLOTS)
+        return false;
+    if (!c->repl.synced || c->repl.is_catching_up)
+        return false;
+    if (cluster_next_move(c, 0) != CLUSTER_SLOTS || migration_running(c))
+        return false; /* Some keys may be on another shard already. */
+    return ownership_member_may_read_all(c);
 }

@@ -6,6 +6,8 @@
 /* Whether this node has loaded its data and reaches a majority of the voters. A master must also hold its lease. */
 bool cluster_has_majority(const struct cluster *);
 bool cluster_is_cut_off(const struct cluster *); /* No majority of the voters has answered for a node timeout. */
+/* Whether the reachable voters other than this master are a majority, which its successor needs. */
+bool cluster_can_elect(const struct cluster *, const struct cluster_node *master);
 msec_t cluster_answered_at(const struct cluster_node *); /* when it last answered on the bus, or 0 */
 msec_t cluster_awake_since(const struct cluster *);      /* when this process last resumed after a stall, or 0 */
 bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refused the latest connection. */
@@ -14,3 +16,5 @@ bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refus
 uint64_t cluster_message_gaps(const struct cluster *);
 /* Whether another node has published messages that have not arrived. They either arrive or become a gap. */
 bool cluster_awaits_messages(const struct cluster *);
+/* Whether this replica may answer reads of any slot from its own data. That includes the time of an election. */
+bool cluster_has_copy_of_all(const struct cluster *);

@@ -22,6 +22,15 @@ static bool differs(double a, double b, double fraction, double at_least)
     return fabs(a - b) > fmax(fmax(a, b) * fraction, at_least);
 }
 
+static bool discovery_differs(const struct cluster_discovery *a, const struct cluster_discovery *b)
+{
+    if (a->port != b->port || a->tls_port != b->tls_port)
+        return true;
+    if (a->replica_port != b->replica_port || a->replica_tls_port != b->replica_tls_port)
+        return true;
+    return a->name_digest != b->name_digest || a->has_password != b->has_password || a->is_replica != b->is_replica;
+}
+
 static bool is_significant(const struct cluster_figures *a, const struct cluster_figures *b)
 {
     if (a->maxmemory != b->maxmemory || a->http_port != b->http_port || a->migrating != b->migrating ||
@@ -29,6 +38,8 @@ static bool is_significant(const struct cluster_figures *a, const struct cluster
         memcmp(a->digests, b->digests, sizeof(a->digests)) != 0)
         return true;
     if (a->gateway_port != b->gateway_port || a->gateway_tls_port != b->gateway_tls_port)
+        return true;
+    if (discovery_differs(&a->discovery, &b->discovery))
         return true;
     if (a->min_replicas != b->min_replicas || a->witnesses_n != b->witnesses_n ||
         memcmp(a->witnesses, b->witnesses, sizeof(a->witnesses)) != 0)

@@ -264,11 +264,16 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
  *   64 the first 8 bytes of each witness's node ID
  *   (earlier releases send only the first 40 or 56 bytes)
  *
+ * A node with a discovery port or a replica port appends:
+ *
+ *   0 discovery port  2 its TLS port  4 replica port  6 its TLS port  8 digest of the name  12 flags
+ *
  * Shares are in 1/10000; all bits set: there is none. A later version may be longer; one that changes what is here has
  * another number. */
 enum { FIGURES_SIZE_MIN = 40, FIGURES_DIGESTS_AT = 48, FIGURES_NEEDS_AT = 56, FIGURES_WITNESSES_AT = 64 };
 enum { FIGURES_VERSION = 1, WHOLE = 10000 };
 enum { FIGURES_GATEWAY_AT = 60 }; /* Earlier releases send zeros, so a node without either port sets all bits. */
+enum { DISCOVERY_SIZE = 16, DISCOVERY_HAS_PASSWORD = 1, DISCOVERY_IS_REPLICA = 2 };
 
 static double get_share(const char *p)
 {
@@ -279,6 +284,34 @@ static double get_share(const char *p)
 static void put_share(char *p, double share)
 {
     put16(p, share <= 0 ? 0 : share >= 1 ? WHOLE : (uint16_t)(share * WHOLE + 0.5));
+}
+
+static size_t discovery_size(const struct cluster_discovery *d)
+{
+    return d->port || d->tls_port || d->replica_port || d->replica_tls_port ? DISCOVERY_SIZE : 0;
+}
+
+static struct cluster_discovery get_discovery(const char *p)
+{
+    return (struct cluster_discovery){
+        .port = get16(p),
+        .tls_port = get16(p + 2),
+        .replica_port = get16(p + 4),
+        .replica_tls_port = get16(p + 6),
+        .name_digest = get32(p + 8),
+        .has_password = get16(p + 12) & DISCOVERY_HAS_PASSWORD,
+        .is_replica = get16(p + 12) & DISCOVERY_IS_REPLICA,
+    };
+}
+
+static void put_discovery(char *p, const struct cluster_discovery *d)
+{
+    put16(p, d->port);
+    put16(p + 2, d->tls_port);
+    put16(p + 4, d->replica_port);
+    put16(p + 6, d->replica_tls_port);
+    put32(p + 8, d->name_digest);
+    put16(p + 12, (uint16_t)(d->has_password * DISCOVERY_HAS_PASSWORD | d->is_replica * DISCOVERY_IS_REPLICA));
 }
 
 static bool get_figures(struct bytes data, struct cluster_figures *f)
@@ -319,6 +352,9 @@ static bool get_figures(struct bytes data, struct cluster_figures *f)
     f->gateway_tls_port = ports == UINT32_MAX ? 0 : (uint16_t)ports;
     for (size_t i = 0; i < witnesses; i++)
         f->witnesses[i] = get64(data.p + FIGURES_WITNESSES_AT + 8 * i);
+    size_t discovery_at = FIGURES_WITNESSES_AT + 8 * witnesses;
+    if (data.n >= discovery_at + DISCOVERY_SIZE)
+        f->discovery = get_discovery(data.p + discovery_at);
     return true;
 }
 
@@ -347,6 +383,8 @@ static void put_figures(char *p, const struct cluster_figures *f)
     put32(p + FIGURES_GATEWAY_AT, ports || !f->tells_gateway ? ports : UINT32_MAX);
     for (size_t i = 0; i < f->witnesses_n; i++)
         put64(p + FIGURES_WITNESSES_AT + 8 * i, f->witnesses[i]);
+    if (discovery_size(&f->discovery))
+        put_discovery(p + FIGURES_WITNESSES_AT + 8 * (size_t)f->witnesses_n, &f->discovery);
 }
 
 /*   0 kind   1 flags   8 witness ID   16 first incarnation ID   24 second incarnation ID */
@@ -444,7 +482,7 @@ static size_t extension_size(const struct wire_ext *x)
     case WIRE_EXT_FORGOTTEN:
         return CLUSTER_NAME + 8;
     case WIRE_EXT_FIGURES:
-        return FIGURES_WITNESSES_AT + 8 * (size_t)x->figures.witnesses_n;
+        return FIGURES_WITNESSES_AT + 8 * (size_t)x->figures.witnesses_n + discovery_size(&x->figures.discovery);
     case WIRE_EXT_WITNESS:
         return WITNESS_SIZE;
     default:

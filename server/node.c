@@ -18,6 +18,7 @@
 #include "server/drivers/migration/migrations.h"
 #include "server/clients/guard.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/discovery/discovery.h"
 #include "server/gateway/gateway.h"
 #include "server/http/http.h"
 #include "server/base/events.h"
@@ -164,8 +165,10 @@ static void *on_opened(void *ctx, struct conn *conn, struct listener *l)
         return cluster_driver_accept(n->cluster, conn);
     if (kind == PORT_HTTP)
         return http_accept(n->http, conn);
-    if ((kind == PORT_GATEWAY || kind == PORT_GATEWAY_TLS) && n->gateway)
-        return gateway_accept(n->gateway, conn);
+    if (kind == PORT_DISCOVERY || kind == PORT_DISCOVERY_TLS)
+        return discovery_accept(n->discovery, conn);
+    if (kind >= PORT_GATEWAY && kind <= PORT_REPLICA_TLS && n->gateway)
+        return gateway_accept(n->gateway, conn, kind >= PORT_REPLICA);
     return clients_opened(n->clients, conn, &client_kind_normal);
 }
 

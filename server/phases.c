@@ -37,6 +37,7 @@
 #include "server/drivers/shared/shared.h"
 #include "server/drivers/shutdown/ending.h"
 #include "server/gateway/classes/classes.h"
+#include "server/gateway/discovery/discovery.h"
 #include "server/gateway/gateway.h"
 #include "server/gateway/program/program.h"
 #include "server/gateway/tx/driver.h"
@@ -329,6 +330,11 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
         ON(DEADLINE)   if (p->transactions) due_at(p, programs_deadline(n->programs));
         ON(DEADLINE)   if (p->transactions) due_at(p, tx_driver_deadline(n));
         ON(STOP)       { programs_free(n->programs); n->programs = NULL; }
+    }
+    PART_IF(discovery, o->cluster.enabled) { /* It reports what the BUS phase has decided. */
+        ON(START)      n->discovery = discovery_new(n);
+        ON(SEND)       discovery_before_wait(n->discovery);
+        ON(DISCONNECT) { discovery_free(n->discovery); n->discovery = NULL; }
     }
     PART(http) {
         ON(START)      n->http = http_new(n);

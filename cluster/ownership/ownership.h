@@ -213,6 +213,7 @@ void ownership_tell_members(struct cluster *);                                  
 bool ownership_can_commit(const struct cluster *); /* always true outside strong mode */
 bool ownership_is_settled(const struct cluster *); /* likewise; the members know which slots may leave */
 bool ownership_member_may_read(const struct cluster *, unsigned slot);
+bool ownership_member_may_read_all(const struct cluster *);
 
 /* ---- founding.c, orders.c, handoff.c ---- */
 bool founding_admits(struct cluster *, const struct ownership_map *); /* as this node's first map */

@@ -68,14 +68,30 @@ static void write_line(struct cluster *c, struct buf *b)
     map_write_slots(listed, b);
 }
 
-bool ownership_member_may_read(const struct cluster *c, unsigned slot)
+static bool member_is_current(const struct cluster *c)
 {
     const struct ownership_strong *s = &c->ownership.strong;
     const struct ownership_map *m = c->ownership.map;
+    return s->id == NO_MAP || (c->ownership.live && s->id == m->id && m->version >= s->version);
+}
+
+bool ownership_member_may_read(const struct cluster *c, unsigned slot)
+{
+    const struct ownership_strong *s = &c->ownership.strong;
     if (!c->repl.strong.on)
         return true;
-    bool is_current = s->id == NO_MAP || (c->ownership.live && s->id == m->id && m->version >= s->version);
+    bool is_current = member_is_current(c);
     return is_current && !c->repl.strong.refuses && !bit_get(s->listed, slot) && !move_get(&c->migrating, slot);
+}
+
+bool ownership_member_may_read_all(const struct cluster *c)
+{
+    static const uint8_t none[WIRE_SLOTS];
+    if (!c->repl.strong.on)
+        return true;
+    if (!member_is_current(c) || c->repl.strong.refuses)
+        return false;
+    return c->migrating.n == 0 && memcmp(c->ownership.strong.listed, none, sizeof(none)) == 0;
 }
 
 void ownership_tell_members(struct cluster *c)

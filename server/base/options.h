@@ -212,13 +212,16 @@ struct gateway_config {
     int open_scripts; /* GATEWAY_OPEN_* */
     bool reuse_port;
     uint64_t transfer_limit; /* bytes */
+    int replica_port, discovery_port; /* 0: none */
+    char *discovery_name;
+    struct bytes discovery_password; /* empty: none */
 };
 
 enum { TLS_AUTH_NO, TLS_AUTH_YES, TLS_AUTH_OPTIONAL }; /* as enum tls_ask */
 enum { TLS_USER_OFF, TLS_USER_CN, TLS_USER_URI };
 /* server/clients/certificates.c, server/clients/listeners.c */
 struct tls_config {
-    int port, gateway_port; /* 0: none */
+    int port, gateway_port, replica_port, discovery_port; /* 0: none */
     int session_cache_size, session_cache_timeout /* s */, auth_clients; /* TLS_AUTH_* */
     int auth_clients_user;    /* TLS_USER_* */
     int auto_reload_interval; /* s; 0: never */
@@ -257,6 +260,16 @@ static inline int options_peer_port(const struct options *o)
 static inline bool options_have_gateway(const struct options *o)
 {
     return o->gateway.port || o->tls.gateway_port || o->gateway.unixsocket[0];
+}
+
+static inline bool options_have_discovery(const struct options *o)
+{
+    return o->gateway.discovery_port || o->tls.discovery_port;
+}
+
+static inline bool options_have_replica_port(const struct options *o)
+{
+    return o->gateway.replica_port || o->tls.replica_port;
 }
 
 static inline const char *maxmemory_policy_name(const struct options *o)

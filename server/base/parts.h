@@ -23,6 +23,7 @@ struct clients;
 struct cluster_driver;
 struct config;
 struct defrag;
+struct discovery;
 struct dispatch;
 struct doctor;
 struct ending;
@@ -136,6 +137,7 @@ struct node {
     /* The parts of server/gateway, which are NULL outside of cluster mode. */
     struct gateway *gateway;
     struct gateway_classes *classes;
+    struct discovery *discovery;
     struct programs *programs;
     struct tx_driver *tx;
     struct changes *changes; /* NULL until a read across shards has used this node */

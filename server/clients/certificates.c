@@ -58,7 +58,7 @@ static bool is_set(const char *text)
 
 static bool is_wanted(const struct tls_config *t)
 {
-    return t->port || t->gateway_port || t->replication || t->cluster;
+    return t->port || t->gateway_port || t->replica_port || t->discovery_port || t->replication || t->cluster;
 }
 
 static struct tls_rules rules_of(const struct tls_config *t, enum tls_role role)

@@ -41,6 +41,7 @@ enum client_flags {
     CLIENT_MONITOR = 1 << 7,
     CLIENT_MUTED = 1 << 8,       /* The reply to the current request is dropped; see `reply_mode`. */
     CLIENT_MOVED_SLOT = 1 << 9,  /* Its MIGRATE has moved a whole slot, and it has sent no SETSLOT since. */
+    CLIENT_REPLICA_PORT = 1 << 10, /* It came through gateway-replica-port, or stands in for such a client. */
     CLIENT_READONLY = 1 << 11,
     CLIENT_ASKING = 1 << 12,
     CLIENT_NO_EVICT = 1 << 13,

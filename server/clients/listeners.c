@@ -20,6 +20,7 @@ struct port {
     int number;      /* 0: disabled */
     char *addresses; /* separated by spaces; NULL if this struct is unused */
     bool suspended;  /* closed by listeners_prepare */
+    bool refuses;    /* Its sockets keep the number, but do not listen. */
     int n;
     struct listener *v[BIND_MAX];
 };
@@ -28,6 +29,7 @@ struct listeners {
     struct node *node;
     struct port open[PORTS], prepared[PORTS], former_bus;
     bool secure_bus, gateway_suspended, suspended;
+    bool withheld[PORTS];
     struct listener *unix_socket, *gateway_socket;
 };
 
@@ -38,7 +40,16 @@ static struct port port_wanted(const struct listeners *ls, enum port_kind kind)
 {
     const struct options *o = node_options(ls->node);
     const int numbers[PORTS] = {
-        o->net.port, o->tls.port, o->gateway.port, o->tls.gateway_port, o->net.http_port, ls->open[PORT_BUS].number,
+        [PORT_TCP] = o->net.port,
+        [PORT_TLS] = o->tls.port,
+        [PORT_GATEWAY] = o->gateway.port,
+        [PORT_GATEWAY_TLS] = o->tls.gateway_port,
+        [PORT_REPLICA] = o->gateway.replica_port,
+        [PORT_REPLICA_TLS] = o->tls.replica_port,
+        [PORT_DISCOVERY] = o->gateway.discovery_port,
+        [PORT_DISCOVERY_TLS] = o->tls.discovery_port,
+        [PORT_HTTP] = o->net.http_port,
+        [PORT_BUS] = ls->open[PORT_BUS].number,
     };
     struct buf bind = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < o->net.bind_n; i++)
@@ -52,6 +63,21 @@ static void port_close(struct port *p)
 {
     while (p->n)
         listener_close(p->v[--p->n]);
+    p->refuses = false;
+}
+
+/* Makes the sockets refuse or accept connections, as listeners_suspend and listeners_withhold have asked. */
+static void port_update(const struct listeners *ls, enum port_kind kind, struct port *p)
+{
+    bool refuses = kind != PORT_BUS && (ls->suspended || ls->withheld[kind]);
+    if (refuses == p->refuses)
+        return;
+    p->refuses = refuses;
+    for (int i = 0; i < p->n; i++) {
+        int r = listener_suspend(p->v[i], refuses);
+        if (r < 0 && !refuses)
+            log_warning("Can't listen on port %d again: %s", p->number, strerror(-r));
+    }
 }
 
 static void port_free(struct port *p)
@@ -84,13 +110,18 @@ static bool may_skip(enum port_kind kind, const char *addr, int number, bool opt
            (r == -EADDRNOTAVAIL || r == -EAFNOSUPPORT || r == -EPROTONOSUPPORT || r == -ENOPROTOOPT || r == -EINVAL);
 }
 
+static bool is_for_tls(enum port_kind kind)
+{
+    return kind == PORT_TLS || kind == PORT_GATEWAY_TLS || kind == PORT_REPLICA_TLS || kind == PORT_DISCOVERY_TLS;
+}
+
 static void configure(const struct listeners *ls, enum port_kind kind, struct listener *l)
 {
     int64_t mark = node_options(ls->node)->net.socket_mark_id;
     int r = mark && kind < PORT_HTTP ? listener_mark(l, (uint32_t)mark) : 0;
     if (r < 0) /* without the permission to set it the server still serves, as Redis does */
         log_warning("Can't mark the listening socket with socket-mark-id: %s", strerror(-r));
-    if (kind == PORT_TLS || kind == PORT_GATEWAY_TLS || (kind == PORT_BUS && ls->secure_bus))
+    if (is_for_tls(kind) || (kind == PORT_BUS && ls->secure_bus))
         listener_secure(l, kind == PORT_BUS);
     listener_set_tag(l, (int)kind);
 }
@@ -117,8 +148,22 @@ static int port_open(const struct listeners *ls, enum port_kind kind, struct por
     }
     if (r < 0)
         port_close(p);
+    else
+        port_update(ls, kind, p);
     mem_free(words);
     return r;
+}
+
+/* Returns NULL if the ports that the options ask for make sense together. */
+static const char *find_conflict(const struct options *o)
+{
+    if (!options_have_discovery(o) && !options_have_replica_port(o))
+        return NULL;
+    if (!o->cluster.enabled)
+        return "discovery-port and gateway-replica-port require cluster-enabled yes";
+    if (!o->gateway.port && !o->tls.gateway_port)
+        return "discovery-port and gateway-replica-port require gateway-port or gateway-tls-port";
+    return NULL;
 }
 
 /* ---- startup and shutdown ---- */
@@ -171,6 +216,10 @@ static int open_all(struct listeners *ls)
 {
     const struct options *o = node_options(ls->node);
     const struct net_config *net = &o->net;
+    if (find_conflict(o)) {
+        log_warning("%s, exiting.", find_conflict(o));
+        return -EINVAL;
+    }
     int r = open_wanted(ls, PORT_TCP);
     if (r < 0) {
         log_warning("Failed listening on port %d (tcp), aborting.", net->port);
@@ -183,7 +232,7 @@ static int open_all(struct listeners *ls)
         r = open_wanted(ls, kind);
         if (r < 0) {
             log_warning("Failed listening on port %d (%s), aborting.", ls->open[kind].number,
-                        kind == PORT_TLS ? "tls" : "gateway");
+                        kind == PORT_TLS ? "tls" : kind >= PORT_DISCOVERY ? "discovery" : "gateway");
             return r;
         }
     }
@@ -199,6 +248,7 @@ int listeners_new(struct node *node, struct listeners **ret_listeners)
 {
     struct listeners *ls = mem_zalloc(sizeof(*ls));
     ls->node = node;
+    ls->withheld[PORT_DISCOVERY] = ls->withheld[PORT_DISCOVERY_TLS] = true;
     int r = open_all(ls);
     if (r < 0) {
         listeners_close(ls);
@@ -224,17 +274,20 @@ void listeners_suspend(struct listeners *ls, bool suspend)
     if (suspend == ls->suspended)
         return;
     ls->suspended = suspend;
-    for (enum port_kind kind = PORT_TCP; kind < PORT_BUS; kind++) {
-        for (int i = 0; i < ls->open[kind].n; i++) {
-            int r = listener_suspend(ls->open[kind].v[i], suspend);
-            if (r < 0 && !suspend)
-                log_warning("Can't listen on port %d again: %s", ls->open[kind].number, strerror(-r));
-        }
-    }
+    for (enum port_kind kind = PORT_TCP; kind < PORT_BUS; kind++)
+        port_update(ls, kind, &ls->open[kind]);
     if (suspend)
         close_unix_sockets(ls);
     else
         (void)open_unix_sockets(ls);
+}
+
+void listeners_withhold(struct listeners *ls, enum port_kind first, enum port_kind last, bool withhold)
+{
+    for (enum port_kind kind = first; kind <= last; kind++) {
+        ls->withheld[kind] = withhold;
+        port_update(ls, kind, &ls->open[kind]);
+    }
 }
 
 /* ---- CONFIG SET ---- */
@@ -251,6 +304,10 @@ static bool is_changing(const struct listeners *ls, enum port_kind kind)
 int listeners_prepare(struct node *n, enum port_kind kind, const char **ret_error)
 {
     struct listeners *ls = node_listeners(n);
+    if (find_conflict(node_options(n))) {
+        *ret_error = find_conflict(node_options(n));
+        return -EINVAL;
+    }
     if (!is_changing(ls, kind))
         return 0;
     struct port *next = &ls->prepared[kind];

@@ -1,4 +1,4 @@
-/* All sockets that the node listens on: for clients, the gateway, HTTP and the cluster bus. */
+/* All sockets that the node listens on: for clients, the gateway, discovery, HTTP and the cluster bus. */
 #pragma once
 
 #include <stdbool.h>
@@ -8,7 +8,18 @@ struct listeners;
 struct node;
 
 /* The tag of each listener (listener_tag). The Unix socket is PORT_TCP. */
-enum port_kind { PORT_TCP, PORT_TLS, PORT_GATEWAY, PORT_GATEWAY_TLS, PORT_HTTP, PORT_BUS };
+enum port_kind {
+    PORT_TCP,
+    PORT_TLS,
+    PORT_GATEWAY,
+    PORT_GATEWAY_TLS,
+    PORT_REPLICA,
+    PORT_REPLICA_TLS,
+    PORT_DISCOVERY,
+    PORT_DISCOVERY_TLS,
+    PORT_HTTP,
+    PORT_BUS,
+};
 
 /* Opens all but the bus; addresses with a leading '-' are optional. Logs failures, and returns 0 or -errno. A failure
  * of the HTTP port is only logged, because the server must still serve its data. */
@@ -26,6 +37,9 @@ void listeners_suspend_gateway(struct listeners *, bool suspend);
 
 /* Refuses new connections on everything but the bus, or accepts them again. Logs failures. */
 void listeners_suspend(struct listeners *, bool suspend);
+
+/* The same for the TCP ports from `first` to `last`. The discovery ports begin by refusing connections. */
+void listeners_withhold(struct listeners *, enum port_kind first, enum port_kind last, bool withhold);
 
 /* Opens the bus on another port, at the addresses of `bind`. Returns 0, or -errno with nothing changed. The previous
  * port stays open until the next move, because other nodes connect to it until they learn the new one. */

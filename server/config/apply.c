@@ -124,6 +124,15 @@ PREPARE_PORT(prepare_gateway_port, PORT_GATEWAY)
 PREPARE_PORT(prepare_gateway_tls_port, PORT_GATEWAY_TLS)
 PREPARE_PORT(prepare_bus_port, PORT_BUS)
 
+static int prepare_discovery_ports(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    int r = 0;
+    for (enum port_kind kind = PORT_REPLICA; r == 0 && kind <= PORT_DISCOVERY_TLS; kind++)
+        r = listeners_prepare(n, kind, ret_error);
+    return r;
+}
+
 static int prepare_http_port(struct node *n, struct call *call, const char **ret_error)
 {
     int r = prepare_maxclients(n, call, ret_error); /* Its connections need file descriptors too. */
@@ -280,6 +289,7 @@ static const struct config_effect effects[] = {
     { APPLY_TLS_PORT, listeners_commit, prepare_tls_port, listeners_abort },
     { APPLY_GATEWAY_PORT, listeners_commit, prepare_gateway_port, listeners_abort },
     { APPLY_GATEWAY_TLS_PORT, listeners_commit, prepare_gateway_tls_port, listeners_abort },
+    { APPLY_DISCOVERY_PORTS, listeners_commit, prepare_discovery_ports, listeners_abort },
     { APPLY_HTTP_PORT, listeners_commit, prepare_http_port, listeners_abort },
     { APPLY_BUS_PORT, listeners_commit, prepare_bus_port, listeners_abort },
     { APPLY_APPENDONLY, commit_appendonly, prepare_appendonly, NULL, .irreversible = true },

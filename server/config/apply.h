@@ -36,6 +36,7 @@ enum apply {
     APPLY_GATEWAY_PORT = 1 << 26,
     APPLY_GATEWAY_TLS_PORT = 1 << 27,
     APPLY_SECRET = 1 << 28,
+    APPLY_DISCOVERY_PORTS = 1 << 30, /* and the replica ports */
 };
 
 void node_owner_init(struct options *, struct config *); /* before config_load: attaches the rows and the effects */

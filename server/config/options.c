@@ -51,7 +51,8 @@ static const char *check_zone(void *base)
 #define BASE net_config
 static const struct config_row net_rows[] = {
     SPECIAL("bind", special_bind, "* -::*", .flags = CONFIG_PER_NODE | CONFIG_WORDS,
-            .apply = APPLY_TCP_PORT | APPLY_TLS_PORT | APPLY_GATEWAY_PORT | APPLY_GATEWAY_TLS_PORT | APPLY_BUS_PORT),
+            .apply = APPLY_TCP_PORT | APPLY_TLS_PORT | APPLY_GATEWAY_PORT | APPLY_GATEWAY_TLS_PORT | APPLY_BUS_PORT |
+                     APPLY_DISCOVERY_PORTS),
     STRING_OR_NULL("bind-source-addr", bind_source_addr, PER_NODE),
     INT("port", port, "6379", 0, 65535,
         .apply = APPLY_TCP_PORT | APPLY_TITLE | APPLY_HISTORY | APPLY_REPLICATION | APPLY_CLUSTER, PER_NODE),

@@ -1,4 +1,4 @@
-/* Directives of the gateway: rows over struct gateway_config. gateway-tls-port is in options_tls.c. */
+/* Directives of the gateway: rows over struct gateway_config. The TLS ports are in options_tls.c. */
 #include <limits.h>
 
 #include "server/config/apply.h"
@@ -19,6 +19,21 @@ static const struct config_word open_words[] = {
     { NULL },
 };
 
+/* The name is a word in the payload of events, and a value in a line of INFO. */
+static const char *check_discovery_name(void *base)
+{
+    enum { NAME_MAX_BYTES = 256 };
+    const char *name = ((const struct gateway_config *)base)->discovery_name;
+    size_t n = 0;
+    while ((unsigned char)name[n] > ' ' && name[n] != ',')
+        n++;
+    if (n == 0 || n > NAME_MAX_BYTES || name[n])
+        return "discovery-name must have 1 to 256 bytes, without spaces, commas or control characters";
+    return NULL;
+}
+
+#define EXTRA_PORT .apply = APPLY_DISCOVERY_PORTS, .flags = CONFIG_PER_NODE | CONFIG_DROP_DEFAULT
+
 const struct config_row gateway_rows[] = {
     INT("gateway-port", port, "0", 0, 65535, .apply = APPLY_GATEWAY_PORT | APPLY_CLUSTER, PER_NODE),
     STRING("gateway-unixsocket", unixsocket, "", .apply = APPLY_STARTUP_ONLY, PER_NODE),
@@ -27,5 +42,9 @@ const struct config_row gateway_rows[] = {
     ENUM("gateway-consistency", consistency, "strict", consistency_words),
     ENUM("gateway-open-scripts", open_scripts, "auto", open_words),
     MEMORY("gateway-transfer-limit", transfer_limit, "64mb", 0, 0),
+    INT("gateway-replica-port", replica_port, "0", 0, 65535, EXTRA_PORT),
+    INT("discovery-port", discovery_port, "0", 0, 65535, EXTRA_PORT),
+    STRING("discovery-name", discovery_name, "mymaster", .flags = CONFIG_DROP_DEFAULT, .check = check_discovery_name),
+    SECRET("discovery-password", discovery_password, "", .flags = CONFIG_SENSITIVE | CONFIG_DROP_DEFAULT),
     CONFIG_ROWS_END,
 };

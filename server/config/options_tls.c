@@ -12,9 +12,12 @@
 enum { SWITCH_EFFECTS = APPLY_CERTIFICATES | APPLY_TLS_PORT | APPLY_TITLE | APPLY_REPLICATION | APPLY_CLUSTER };
 #define SWITCH .apply = (SWITCH_EFFECTS | (int)APPLY_SECRET), PER_NODE
 #define GATEWAY_SWITCH .apply = (APPLY_CERTIFICATES | APPLY_GATEWAY_TLS_PORT | APPLY_CLUSTER), PER_NODE
+#define EXTRA_SWITCH                                                                                                   \
+    .apply = (APPLY_CERTIFICATES | APPLY_DISCOVERY_PORTS), .flags = CONFIG_PER_NODE | CONFIG_DROP_DEFAULT
 #else
 #define SWITCH .flags = CONFIG_DEFAULT_ONLY | CONFIG_PER_NODE
 #define GATEWAY_SWITCH SWITCH
+#define EXTRA_SWITCH SWITCH
 #endif
 /* Whether a rule works depends on a node's own files, and a node cannot start with one that does not. */
 #define RULE .apply = APPLY_CERTIFICATES, PER_NODE
@@ -32,6 +35,8 @@ static const struct config_word user_words[] = {
 const struct config_row tls_rows[] = {
     INT("tls-port", port, "0", 0, 65535, SWITCH),
     INT("gateway-tls-port", gateway_port, "0", 0, 65535, GATEWAY_SWITCH),
+    INT("gateway-replica-tls-port", replica_port, "0", 0, 65535, EXTRA_SWITCH),
+    INT("discovery-tls-port", discovery_port, "0", 0, 65535, EXTRA_SWITCH),
     BOOL("tls-replication", replication, "no", SWITCH),
     BOOL("tls-cluster", cluster, "no", SWITCH),
     ENUM("tls-auth-clients", auth_clients, "yes", auth_words, RULE),

@@ -1,6 +1,7 @@
 /* The direct path (see direct.h). */
 #include "server/gateway/direct.h"
 
+#include "cluster/contact.h"
 #include "cluster/migration/migration.h"
 #include "server/clients/blocked.h"
 #include "server/clients/multi.h"
@@ -9,6 +10,7 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/classes/upcalls.h"
 #include "server/gateway/merge.h"
+#include "server/gateway/replica_port.h"
 #include "server/keyspace/locks.h"
 #include "server/request/dispatch.h"
 #include "server/request/published.h"
@@ -38,6 +40,7 @@ void direct_refresh(struct gateway *g)
 {
     const uint8_t *served = cluster_served(g->cluster);
     g->serves_all = served[0] == UINT8_MAX && memcmp(served, served + 1, (CLUSTER_SLOTS / 8) - 1) == 0;
+    g->has_copy = options_have_replica_port(node_options(g->node)) && cluster_has_copy_of_all(g->cluster);
     direct_update_clients(g);
 }
 
@@ -104,8 +107,14 @@ static void run_scan(struct call *c)
     gateway_scan_run(c, &scan);
 }
 
-static void run_info(struct call *c)
+void direct_run_info(struct call *c)
 {
+    struct merge_info info = { .n = 1, .port = node_options(c->node)->gateway.port };
+    char role[REPLICA_PORT_ROLE_MAX];
+    if (c->client->flags & CLIENT_REPLICA_PORT) {
+        info.port = node_options(c->node)->gateway.replica_port;
+        info.role = replica_port_describe_role(c->client, role);
+    }
     struct writer_buf own;
     writer_buf_init(&own, c->w->resp);
     struct call captured = *c;
@@ -113,7 +122,8 @@ static void run_info(struct call *c)
     c->cmd->row->handler(&captured);
     struct bytes reply = writer_buf_bytes(&own);
     struct buf merged = BUF_INIT(BUF_UNLIMITED);
-    merge_info(&(struct merge_info){ .replies = &reply, .n = 1, .port = node_options(c->node)->gateway.port }, &merged);
+    info.replies = &reply;
+    merge_info(&info, &merged);
     writer_append(c->w, buf_bytes(&merged));
     buf_done(&merged);
     writer_buf_done(&own);
@@ -144,7 +154,7 @@ static gateway_handler *find_handler(const struct command_entry *cmd)
     case ROUTING_CURSOR:
         return run_scan;
     case ROUTING_ALL_SHARDS:
-        return command_is(cmd, "info") ? run_info : NULL;
+        return command_is(cmd, "info") ? direct_run_info : NULL;
     case ROUTING_ALL_NODES:
         return gateway_run_own_part;
     case ROUTING_LOCAL:

@@ -16,3 +16,4 @@ bool direct_is_whole(const struct gateway *);
 bool direct_takes_request(struct client *, const struct gateway_request *);
 /* For a session's request without a note. Returns true if the session now waits for the node to become whole. */
 bool direct_holds_session(struct client *);
+void direct_run_info(struct call *); /* This node's own INFO, as that of a standalone server. */

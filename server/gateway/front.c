@@ -18,6 +18,7 @@
 #include "server/gateway/direct.h"
 #include "server/gateway/outage.h"
 #include "server/gateway/outside_replicas.h"
+#include "server/gateway/replica_port.h"
 #include "server/loop/supervisor.h"
 #include "server/request/ahead.h"
 #include "server/request/client_input.h"
@@ -156,6 +157,8 @@ static bool may_become_bundle(struct client *c, const struct gateway_request *r)
 static bool bundles_early(struct client *c, const struct gateway_request *r)
 {
     const struct front *f = client_extra(c);
+    if (c->flags & CLIENT_REPLICA_PORT) /* This node may have a copy of the keys. */
+        return false;
     if (f->watches_in_multi || !may_become_bundle(c, r) || !channel_has_room(gateway_channel_of(c), false) ||
         !front_bundle(c, r))
         return false;
@@ -171,11 +174,13 @@ static void on_input(void *client, struct bytes in)
         dispatch_offer(node_dispatch(c->node), c, bundles_early);
 }
 
-void *gateway_accept(struct gateway *g, struct conn *conn)
+void *gateway_accept(struct gateway *g, struct conn *conn, bool is_replica_port)
 {
     struct client *c = clients_opened(node_clients(g->node), conn, &front_kind);
     if (!c)
         return NULL;
+    if (is_replica_port)
+        c->flags |= CLIENT_REPLICA_PORT;
     client_set_id(c, gateway_new_client_id(g->node));
     *(struct front *)client_extra(c) = (struct front){ .client = c, .conn = conn };
     g->front_handler = *conn_handler(conn);
@@ -381,6 +386,8 @@ bool front_may_pipeline(const struct client *c, const struct gateway_request *r)
         return false;
     if (gate_hides(c->node, r->cmd))
         return false;
+    if ((c->flags & CLIENT_REPLICA_PORT) && (r->cmd->row->flags & CMD_WRITE))
+        return false;
     return !(c->flags & CLIENT_RESTRICTED) ||
            acl_check(c->user, db_id(c->db), r->cmd, r->argc, r->argv, &at) == ACL_ALLOWED;
 }
@@ -458,6 +465,8 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
             return (struct gateway_plan){ GATEWAY_ELSEWHERE, reject };
     }
     if (direct_is_whole(node_gateway(c->node)) && direct_takes_request(c, r))
+        return plan_direct(c);
+    if ((c->flags & CLIENT_REPLICA_PORT) && replica_port_reads_here(c, r))
         return plan_direct(c);
     gateway_handler *handler = r->cmd ? choose_handler(c, r) : NULL;
     if (f->publisher && r->cmd && r->cmd != f->publisher && (r->cmd->row->flags & (CMD_SCRIPT | CMD_PUBSUB))) {

@@ -38,6 +38,15 @@ static void dismiss_clients(struct gateway *g)
     }
 }
 
+void gateway_disconnect_tcp_clients(struct gateway *g)
+{
+    LIST_EACH_SAFE(clients_list(node_clients(g->node)), at) {
+        struct client *c = LIST_ITEM(at, struct client, all);
+        if (client_is_gateway(c) && !client_is_session(c) && !(c->flags & CLIENT_UNIX))
+            client_close(c);
+    }
+}
+
 static void on_cluster_action(struct node *node, const struct cluster_action *action)
 {
     struct gateway *g = node_gateway(node);

@@ -15,10 +15,11 @@ void gateway_free(struct gateway *);     /* after clients_free */
 void gateway_shutdown(struct gateway *); /* No further request will run. Tells the other gateways. */
 void gateway_close_inbound(struct gateway *); /* Tells them the same, but this gateway can serve again later. */
 
-void *gateway_accept(struct gateway *, struct conn *); /* io_handler.opened */
-void gateway_accept_link(struct call *);               /* CLUSTER GATEWAY */
+void *gateway_accept(struct gateway *, struct conn *, bool is_replica_port); /* io_handler.opened */
+void gateway_accept_link(struct call *);                                     /* CLUSTER GATEWAY */
 bool gateway_keeps(const struct client *); /* Its connection has failed, but its requests must still be forwarded. */
 void gateway_client_leaves(struct client *, bool closed); /* any client closes or runs RESET */
+void gateway_disconnect_tcp_clients(struct gateway *);
 
 bool gateway_is_used(const struct gateway *); /* It has had a client or a link. */
 bool gateway_reaches_all(const struct gateway *); /* This node serves, and expects masters and gateways to answer. */

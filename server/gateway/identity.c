@@ -13,6 +13,7 @@
 #include "server/clients/tracking.h"
 
 enum { USES_RESP3 = 1 << 0, NO_TOUCH = 1 << 1, TRACKS = 1 << 2, LOOPBACK = 1 << 3, NO_EVICT = 1 << 4, TLS = 1 << 5 };
+enum { REPLICA_PORT = 1 << 6 };
 
 static bool tracks_next_read(const struct client *c)
 {
@@ -22,12 +23,16 @@ static bool tracks_next_read(const struct client *c)
     return !t->o.bcast && (t->o.optin ? t->caching : !(t->o.optout && t->caching));
 }
 
-static void write_rules(const struct acl_user *user, struct buf *out)
+/* Earlier releases ignore REPLICA_PORT, so the rules must keep the scripts of such a client from writing. */
+static void write_rules(const struct client *c, struct buf *out)
 {
+    const struct acl_user *user = c->user;
     struct buf text = BUF_INIT(BUF_UNLIMITED);
     for (size_t i = 0; i < user->rights_n; i++) {
         buf_clear(&text);
         acl_rights_text(&user->rights[i], &text);
+        if (c->flags & CLIENT_REPLICA_PORT)
+            buf_append_str(&text, " -@write");
         frame_put_prefix(out, buf_bytes(&text));
     }
     buf_done(&text);
@@ -45,14 +50,15 @@ void gateway_identity_write(const struct client *c, struct buf *out)
     const struct gateway_identity *copied = c->kind->peer_name == gateway_identity_address ? client_extra(c) : NULL;
     frame_put_number(out, (c->resp == 3 ? USES_RESP3 : 0) | (c->flags & CLIENT_NO_TOUCH ? NO_TOUCH : 0) |
                               (tracks_next_read(c) ? TRACKS : 0) | (client_is_loopback(c) ? LOOPBACK : 0) |
-                              (c->flags & CLIENT_NO_EVICT ? NO_EVICT : 0) | (gateway_identity_is_secure(c) ? TLS : 0));
+                              (c->flags & CLIENT_NO_EVICT ? NO_EVICT : 0) | (gateway_identity_is_secure(c) ? TLS : 0) |
+                              (c->flags & CLIENT_REPLICA_PORT ? REPLICA_PORT : 0));
     frame_put_number(out, (uint64_t)db_id(c->db));
     frame_put_number(out, copied ? copied->origin : c->id);
     frame_put_prefix(out, bytes_of_str(client_peer_name(c)));
     frame_put_prefix(out, bytes_of_str(c->name ? c->name : ""));
     frame_put_prefix(out, bytes_of_str(c->user->name));
-    if (c->flags & CLIENT_RESTRICTED)
-        write_rules(c->user, out);
+    if (c->flags & (CLIENT_RESTRICTED | CLIENT_REPLICA_PORT))
+        write_rules(c, out);
 }
 
 static bool apply_rules(struct acl_rights *rights, struct bytes text)
@@ -119,7 +125,8 @@ bool gateway_identity_apply(struct client *c, struct bytes in)
     identity->secure = flags & TLS;
     c->db = ks_db(ks, has_db ? (int)db : 0);
     c->resp = flags & USES_RESP3 ? 3 : 2;
-    c->flags &= ~(unsigned)(CLIENT_NO_TOUCH | CLIENT_TRACKING | CLIENT_NO_EVICT);
+    c->flags &= ~(unsigned)(CLIENT_NO_TOUCH | CLIENT_TRACKING | CLIENT_NO_EVICT | CLIENT_REPLICA_PORT);
+    c->flags |= flags & REPLICA_PORT ? CLIENT_REPLICA_PORT : 0;
     c->flags |= flags & NO_EVICT ? CLIENT_NO_EVICT : 0;
     c->flags |= (flags & NO_TOUCH ? CLIENT_NO_TOUCH : 0) | ((flags & TRACKS) || c->tracking ? CLIENT_TRACKING : 0);
     return true;

@@ -76,6 +76,7 @@ struct gateway {
     bool stopped, is_member;
     bool dismisses;  /* The node has left the cluster, and has yet to disconnect its clients. */
     bool serves_all; /* cluster_served has all slots. */
+    bool has_copy;   /* The node has a replica port, and cluster_has_copy_of_all. */
     bool draining;   /* The node is shutting down, so the writes of its own clients are not sent. */
     struct node *node;
     const struct cluster *cluster;

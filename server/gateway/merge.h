@@ -20,6 +20,7 @@ struct merge_info {
     int port;                /* for tcp_port; 0 keeps the first node's */
     size_t others;           /* replies that follow the first `n`; their nodes contribute only their clients */
     bool lacks_master;       /* The role is then that of a replica without its link. */
+    const char *role;        /* If not NULL, this replaces the role and the fields about a replica's master. */
 };
 void merge_info(const struct merge_info *, struct buf *out);
 

@@ -118,11 +118,18 @@ static void put_run_id(struct section *s, struct bytes own)
     (void)buf_printf(s->out, "\r\ngateway_node_run_id:%.*s", (int)own.n, own.p);
 }
 
+static bool is_replaced(const struct merge_info *m, struct bytes name)
+{
+    if (bytes_is(name, "master_link_status"))
+        return m->role || m->lacks_master;
+    return m->role && (bytes_is(name, "master_host") || bytes_is(name, "master_port"));
+}
+
 /* Writes a line of one node, unless an earlier node has the same field. */
 static void put_field(struct section *s, size_t node, struct bytes line)
 {
     struct bytes name = cut(&line, ":");
-    if (!line.p || (s->info->lacks_master && bytes_is(name, "master_link_status")))
+    if (!line.p || is_replaced(s->info, name))
         return;
     for (size_t i = 0; i < s->n; i++) {
         s->values[i] = find(s->texts[i], bytes_of(name.p, name.n + 1), "\r\n");
@@ -140,6 +147,8 @@ static void put_field(struct section *s, size_t node, struct bytes line)
         (void)buf_append_str(s->out, "standalone");
     else if (bytes_is(name, "run_id"))
         put_run_id(s, line);
+    else if (bytes_is(name, "role") && s->info->role)
+        (void)buf_append_str(s->out, s->info->role);
     else if (bytes_is(name, "role"))
         (void)buf_append_str(s->out, s->info->lacks_master ? "slave\r\nmaster_link_status:down" : "master");
     else if (rule == STAT_ZERO)

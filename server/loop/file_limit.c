@@ -42,6 +42,18 @@ bool process_spare_files(int maxclients, bool cluster, bool http, int spare)
     return limit.rlim_cur >= (rlim_t)maxclients + RESERVED + (rlim_t)spare;
 }
 
+int process_reserve_files(int maxclients, bool http, int wanted)
+{
+    const rlim_t taken = total_files(maxclients, true, http);
+    const struct rlimit before = current_limit();
+    if (before.rlim_cur < taken + (rlim_t)wanted)
+        (void)request(taken + (rlim_t)wanted, before.rlim_max);
+    const rlim_t granted = current_limit().rlim_cur;
+    if (granted <= taken)
+        return 0;
+    return granted - taken < (rlim_t)wanted ? (int)(granted - taken) : wanted;
+}
+
 int process_raise_file_limit(int maxclients, bool cluster, bool http)
 {
     const rlim_t needed = (rlim_t)maxclients + RESERVED;

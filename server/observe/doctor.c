@@ -187,7 +187,7 @@ static void judge_all(struct doctor *d, usec_t now)
 static collect_fn *const parts[] = {
     collect_node,     collect_system,  collect_history,  collect_data,      collect_moves,    collect_clients,
     collect_replicas, collect_strong,  collect_security, collect_sentinels, collect_slow_log, collect_nodes,
-    collect_loads,    collect_gateway, collect_health,   collect_peers,     collect_shared,
+    collect_loads,    collect_gateway, collect_health,   collect_peers,     collect_shared,   collect_discovery,
 };
 enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
 

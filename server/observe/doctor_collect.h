@@ -91,6 +91,10 @@ struct doctor_collector {
     struct data_state data;
     struct cluster_tracking cluster;
     struct gateway_tracking gateway;
+    struct {
+        uint64_t rejected;
+        usec_t rejected_at; /* when that counter last grew */
+    } discovery;
     struct slow_command before;
 };
 
@@ -99,7 +103,7 @@ collect_fn collect_node, collect_system, collect_history, collect_data, collect_
 collect_fn collect_strong;                                                                /* doctor_collect.c */
 collect_fn collect_nodes, collect_moves, collect_loads, collect_health;                   /* doctor_collect_cluster.c */
 collect_fn collect_clients, collect_slow_log, collect_security, collect_sentinels;        /* doctor_collect_clients.c */
-collect_fn collect_gateway;                                                               /* doctor_collect_gateway.c */
+collect_fn collect_gateway, collect_discovery;                                            /* doctor_collect_gateway.c */
 collect_fn collect_peers;                                                                 /* doctor_collect_peers.c */
 collect_fn collect_shared;                                                                /* doctor_collect_shared.c */
 void collect_done(struct doctor_collector *);

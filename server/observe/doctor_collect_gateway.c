@@ -3,9 +3,13 @@
 
 #include <stdio.h>
 
+#include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/gateway/discovery/addresses.h"
+#include "server/gateway/discovery/discovery.h"
 #include "server/gateway/tx/driver.h"
 #include "server/observe/gateway_report.h"
+#include "server/request/published.h"
 
 enum { MINUTE_US = 60 * 1000000 };
 
@@ -64,4 +68,57 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
     find_taggable(r.programs.escapes, &f->gateway.escape);
     doctor_copy_name(f->gateway.open_script, bytes_of_str(r.programs.last_open_script));
     find_taggable(r.programs.cross_shard_stats, &f->gateway.cross_shard);
+}
+
+/* Returns where to note the problem that this node causes for Sentinel clients, or NULL if there is none. */
+static char *find_discovery_problem(struct doctor_facts *f, const struct cluster_discovery *own,
+                                    const struct cluster_figures *other, bool has_data)
+{
+    const struct cluster_discovery *d = &other->discovery;
+    if (has_data && !other->gateway_port && !other->gateway_tls_port)
+        return f->discovery.without_gateway;
+    if (!d->port && !d->tls_port)
+        return has_data ? f->discovery.without_port : NULL;
+    if (d->name_digest != own->name_digest)
+        return f->discovery.other_name;
+    if (d->has_password != own->has_password)
+        return f->discovery.other_login;
+    if (has_data && (own->replica_port || own->replica_tls_port) && !d->replica_port && !d->replica_tls_port)
+        return f->discovery.without_replica_port;
+    return NULL;
+}
+
+static void compare_discovery_ports(struct node *node, struct doctor_facts *f)
+{
+    const struct cluster *c = node_published(node)->cluster;
+    const struct cluster_discovery own = discovery_own_figures(node);
+    for (size_t i = 0; i < cluster_size(c); i++) {
+        struct cluster_node_view v;
+        struct cluster_figures figures;
+        cluster_view(c, cluster_at(c, i), &v);
+        bool has_told = cluster_figures(c, cluster_at(c, i), &figures) != 0;
+        if ((v.flags & (CLUSTER_NODE_MYSELF | CLUSTER_NODE_HANDSHAKE)) || !v.connected)
+            continue;
+        if (!has_told && v.knows_seats) /* It runs Ouro, and its metrics are on their way. */
+            continue;
+        char *problem = find_discovery_problem(f, &own, &figures, v.slots || v.master);
+        if (problem)
+            (void)snprintf(problem, HEALTH_ADDRESS, "%s:%d", v.ip, v.port ? v.port : v.tls_port);
+    }
+}
+
+void collect_discovery(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
+{
+    memset(&f->discovery, 0, sizeof(f->discovery));
+    if (!l->node->discovery || !options_have_discovery(node_options(l->node)))
+        return;
+    const struct discovery_status *s = discovery_status(l->node->discovery);
+    if (s->rejected != l->discovery.rejected)
+        l->discovery.rejected_at = now;
+    l->discovery.rejected = s->rejected;
+    f->discovery.is_full = s->rejected && now - l->discovery.rejected_at < MINUTE_US;
+    f->discovery.limit = s->connections_max;
+    f->discovery.closed = discovery_state_reason(s->state);
+    f->discovery.bars_gateway = s->bars_gateway;
+    compare_discovery_ports(l->node, f);
 }

@@ -186,6 +186,15 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         struct cross_shard_kind
             cross_shard; /* the most frequent one that a hash tag avoids; `command` is NULL if there is none */
     } gateway;
+    struct {
+        const char *closed; /* why the discovery port refuses connections, or NULL */
+        bool bars_gateway;
+        bool is_full; /* It has rejected a connection in the last minute. */
+        int limit;
+        /* The address of one node with each problem, or "". */
+        char without_gateway[HEALTH_ADDRESS], without_port[HEALTH_ADDRESS], other_name[HEALTH_ADDRESS];
+        char other_login[HEALTH_ADDRESS], without_replica_port[HEALTH_ADDRESS];
+    } discovery;
 
     /* ---- shared users and settings ---- */
     struct {
@@ -261,7 +270,7 @@ enum {
     REPLICATION_CHECKS = 7,
     STRONG_CHECKS = 7,
     CLUSTER_CHECKS = 17,
-    GATEWAY_CHECKS = 5,
+    GATEWAY_CHECKS = 8,
     SHARED_CHECKS = 2,
     CLIENT_CHECKS = 4,
     SECURITY_CHECKS = 5,

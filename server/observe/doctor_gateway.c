@@ -88,6 +88,52 @@ static enum doctor_state missing_tags(const struct doctor_facts *f, struct docto
         doctor_count((double)f->gateway.spanning).s, 100 * c->share, c->command, c->keys[0], c->keys[1]);
 }
 
+static enum doctor_state discovery_closed(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->discovery.closed)
+        return DOCTOR_FINE;
+    doctor_fix(w, "run ouro-slots status; the port opens as soon as the node reaches a master with a gateway port");
+    return doctor_found(w, "The discovery port refuses connections, because %s.%s", f->discovery.closed,
+                        f->discovery.bars_gateway ? " So do the gateway ports, to make Sentinel clients leave." : "");
+}
+
+static enum doctor_state discovery_differs(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (f->discovery.without_gateway[0]) {
+        doctor_fix(w, "set gateway-port and discovery-port on %s", f->discovery.without_gateway);
+        return doctor_found(w, "%s has no gateway port, so Sentinel clients find no master while it has slot 0.",
+                            f->discovery.without_gateway);
+    }
+    if (f->discovery.other_name[0]) {
+        doctor_fix(w, "set the same discovery-name on all nodes");
+        return doctor_found(w, "%s has another discovery-name, so it does not know the master '%s'.",
+                            f->discovery.other_name, f->options->gateway.discovery_name);
+    }
+    if (f->discovery.other_login[0]) {
+        doctor_fix(w, "set the same discovery-password on all nodes");
+        return doctor_found(w, "Only one of this node and %s has a discovery-password.", f->discovery.other_login);
+    }
+    if (f->discovery.without_port[0]) {
+        doctor_fix(w, "set discovery-port on %s", f->discovery.without_port);
+        return doctor_found(w, "%s has no discovery port, so Sentinel clients would stay there if it were isolated.",
+                            f->discovery.without_port);
+    }
+    if (f->discovery.without_replica_port[0]) {
+        doctor_fix(w, "set gateway-replica-port on %s", f->discovery.without_replica_port);
+        return doctor_found(w, "%s has no replica port, so Sentinel clients cannot read from it.",
+                            f->discovery.without_replica_port);
+    }
+    return DOCTOR_FINE;
+}
+
+static enum doctor_state discovery_full(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!f->discovery.is_full)
+        return DOCTOR_FINE;
+    doctor_fix(w, "raise maxclients and the open file limit, or find the client that leaks connections");
+    return doctor_found(w, "The discovery port has reached its limit of %d connections.", f->discovery.limit);
+}
+
 const struct doctor_check doctor_gateway_checks[GATEWAY_CHECKS] = {
     { "gateway-link", DOCTOR_ERROR, link_rejected, "another node rejects this node's gateway link" },
     { "gateway-lock", DOCTOR_ERROR, old_lock, "a transaction across shards has held its locks for 5 s" },
@@ -95,4 +141,9 @@ const struct doctor_check doctor_gateway_checks[GATEWAY_CHECKS] = {
       "a transaction or script across shards has ended early since the last DOCTOR RESET" },
     { "gateway-scripts", DOCTOR_NOTE, open_scripts, "100 scripts per minute may use undeclared keys" },
     { "gateway-tags", DOCTOR_NOTE, missing_tags, "one hash tag would keep 100 requests per minute on one shard" },
+    { "discovery-closed", DOCTOR_WARNING, discovery_closed, "the discovery port refuses connections" },
+    { "discovery-nodes", DOCTOR_WARNING, discovery_differs,
+      "another node lacks a port that Sentinel clients need, or has another name or login" },
+    { "discovery-clients", DOCTOR_WARNING, discovery_full,
+      "the discovery port has reached its connection limit in the last minute" },
 };

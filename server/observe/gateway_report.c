@@ -5,6 +5,7 @@
 #include "common/stat_rows.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/gateway/discovery/discovery.h"
 #include "server/gateway/tx/driver.h"
 #include "server/observe/info.h"
 
@@ -86,12 +87,38 @@ bool gateway_report_read(struct node *n, struct gateway_report *r)
     return options_have_gateway(o) || activity.value > 0;
 }
 
+static void info_discovery(struct node *n, struct stat_out *out)
+{
+    const struct options *o = node_options(n);
+    const struct discovery_status *s = discovery_status(n->discovery);
+    FIELD("discovery_status", TEXT, ONE,
+          "`open`, or why the discovery port refuses connections. Only nodes with that port have these fields.",
+          discovery_state_name(s->state));
+    FIELD("discovery_name", TEXT, ONE, "The master's name for Sentinel clients", o->gateway.discovery_name);
+    FIELD("discovery_port", NUM, ONE, "The discovery port, or 0", o->gateway.discovery_port);
+    FIELD("discovery_tls_port", NUM, ONE, "The same with TLS", o->tls.discovery_port);
+    GAUGE("discovery_clients", NUM, SUM, "ouro_*", "Connections to the discovery port", s->connections);
+    COUNTER("discovery_rejected_connections", NUM, SUM, "ouro_*_total",
+            "Connections that the discovery port closed or refused at its limit", s->rejected);
+}
+
+static void info_replica_ports(const struct options *o, struct stat_out *out)
+{
+    FIELD("gateway_replica_port", NUM, ONE, "The replica port, or 0. Only nodes with such a port have these fields.",
+          o->gateway.replica_port);
+    FIELD("gateway_replica_tls_port", NUM, ONE, "The same with TLS", o->tls.replica_port);
+}
+
 void info_gateway(struct node *n, struct stat_out *out)
 {
     struct gateway_report r;
     if (!gateway_report_read(n, &r))
         return;
     info_counters(&r, out);
+    if (options_have_replica_port(node_options(n)))
+        info_replica_ports(node_options(n), out);
+    if (n->discovery && options_have_discovery(node_options(n)))
+        info_discovery(n, out);
     if (log_hides_user_data()) /* A crash report includes INFO. */
         return;
     if (!LINES("gateway_crossing[0-9]*",

@@ -9,6 +9,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/migration/migrations.h"
+#include "server/gateway/discovery/addresses.h"
 #include "server/loop/process.h"
 #include "server/observe/agreement.h"
 #include "server/observe/checkup.h"
@@ -88,6 +89,7 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
         .tells_gateway = true,
         .gateway_port = (uint16_t)node_options(n)->gateway.port,
         .gateway_tls_port = (uint16_t)node_options(n)->tls.gateway_port,
+        .discovery = discovery_own_figures(n),
         .own_lag_ms = own_lag(replication_machine(node_replication(n)), now / 1000),
         .symptoms = (uint16_t)checkup_symptoms(n),
         .min_replicas = checkup_min_replicas(n),

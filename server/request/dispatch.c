@@ -252,7 +252,8 @@ static void serve_others(struct dispatch *d)
  * request passes every check of gates_pass, except possibly the one for maxmemory. */
 static inline bool is_ordinary(const struct dispatch *d, const struct request *r, int slot)
 {
-    const unsigned asked = CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_RESTRICTED;
+    const unsigned asked = CLIENT_AUTHENTICATED | CLIENT_MULTI | CLIENT_MONITOR | CLIENT_PUBSUB | CLIENT_RESTRICTED |
+                           CLIENT_REPLICA_PORT;
     return r->cmd && !(r->cmd->row->flags & (CMD_CONTAINER | CMD_PROTECTED | CMD_JSON)) && !r->client->kind->is_link &&
            command_arity_ok(r->cmd->row, (int)r->argc) && (r->client->flags & asked) == CLIENT_AUTHENTICATED &&
            (slot >= 0 || !node_served(d->node)) && node_gates(d->node) == 0 && r->bytes < d->large_request;

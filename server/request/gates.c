@@ -35,6 +35,7 @@ static const char misconf_text[] =
     "error.";
 static const char masterdown_text[] =
     "MASTERDOWN Link with MASTER is down and replica-serve-stale-data is set to 'no'.";
+static const char read_only_text[] = "READONLY You can't write against a read only replica.";
 static const char oom_text[] = "OOM command not allowed when used memory > 'maxmemory'.";
 
 /* Refuses with `text`. The refusal of EXEC itself ends its transaction, unless a script asked for it. */
@@ -156,6 +157,12 @@ int gate_forbids(struct client *client, struct db *db, const struct command_entr
     return v;
 }
 
+static bool port_passes(struct client *client, struct command_entry *cmd)
+{
+    return !(client->flags & CLIENT_REPLICA_PORT) || !(cmd->row->flags & CMD_WRITE) ||
+           refuse(client, cmd, read_only_text);
+}
+
 static bool user_passes(struct client *client, struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if (__builtin_expect(!(client->flags & CLIENT_RESTRICTED), 1))
@@ -236,7 +243,7 @@ static bool disk_passes(struct client *client, struct command_entry *cmd, unsign
 
 static const char *read_only_obstacle(struct node *node)
 {
-    return node_is_read_only(node) ? "READONLY You can't write against a read only replica." : NULL;
+    return node_is_read_only(node) ? read_only_text : NULL;
 }
 
 /* Why no data may be changed here and now, or NULL: too few good replicas, or a replica's read-only data. */
@@ -551,7 +558,8 @@ static inline bool client_passes(struct client *client, struct command_entry *cm
         return false;
     if (!(client->flags & CLIENT_AUTHENTICATED) && !stranger_passes(client, cmd, argc, argv))
         return false;
-    if (!user_passes(client, cmd, argc, argv))
+    if (__builtin_expect(client->flags & (CLIENT_RESTRICTED | CLIENT_REPLICA_PORT), 0) &&
+        !(port_passes(client, cmd) && user_passes(client, cmd, argc, argv)))
         return false;
     if ((client->flags & CLIENT_MULTI) && (flags & CMD_NO_MULTI))
         return refuse(client, cmd, "ERR Command not allowed inside a transaction");
@@ -710,7 +718,7 @@ bool gate_is_for_scripts(struct client *inner, struct command_entry *cmd, int ar
         return refuse(inner, NULL, "ERR Unknown Redis command called from script " JSON_HINT);
     const char *obstacle = call_obstacle(cmd, argc, s);
     bool unknown = !cmd || ((cmd->row->flags & CMD_CONTAINER) && argc > 1); /* a subcommand: counts for none */
-    return !obstacle || refuse(inner, unknown ? NULL : cmd, obstacle);
+    return obstacle ? refuse(inner, unknown ? NULL : cmd, obstacle) : port_passes(inner, cmd);
 }
 
 bool gates_pass_scripted(struct client *inner, struct command_entry *cmd, int argc, const struct bytes *argv,

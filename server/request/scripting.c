@@ -730,7 +730,7 @@ void scripting_show(const struct call *c)
 
 static void begin(struct scripting *s, struct call *c, const struct program *p)
 {
-    const unsigned inherited = CLIENT_READONLY | CLIENT_ASKING | CLIENT_DIRECT;
+    const unsigned inherited = CLIENT_READONLY | CLIENT_ASKING | CLIENT_DIRECT | CLIENT_REPLICA_PORT;
     s->caller = c;
     s->used_blobs = 0;
     s->name = p->name;

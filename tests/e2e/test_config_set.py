@@ -84,7 +84,8 @@ def test_no_directive_changes_anything_together_with_one_that_fails(start, tmp_p
                 assert state() == before, (name, value, reply)
         assert tried > 150
         # No new value is valid for these.
-        assert sorted(without_value) == ["gateway-reuse-port", "gateway-unixsocket", "io-backend", "strong-config-file", "tls-dh-params-file"]
+        assert sorted(without_value) == ["discovery-port", "discovery-tls-port", "gateway-replica-port", "gateway-replica-tls-port",
+                                         "gateway-reuse-port", "gateway-unixsocket", "io-backend", "strong-config-file", "tls-dh-params-file"]
         assert tracker.cmd("PING") == b"PONG", "it got no invalidation and is still connected"
     with server.raw() as plain, TlsRaw(server.tls_port) as secure:
         assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"

@@ -71,6 +71,8 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "cluster-auto-balance-threshold", "cluster-auto-balance-window", "cluster-balance-rate", "cluster-slot-migration-evict",
               "gateway-consistency", "gateway-open-scripts", "gateway-port", "gateway-reuse-port", "gateway-timeout",
               "gateway-tls-port", "gateway-transfer-limit", "gateway-unixsocket", "cluster-busy-timeout", "json-enabled",
+              "discovery-port", "discovery-tls-port", "discovery-name", "discovery-password",
+              "gateway-replica-port", "gateway-replica-tls-port",
               "snapshot-method", "strong", "strong-bootstrap", "strong-timeout", "strong-config-file"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",

@@ -60,7 +60,8 @@ static void cmd_config_get(struct call *c)
     struct get_reply g = { .w = c->w };
     if (gateway_origin(c->client)) {
         g.gateway_databases = ks_databases(c->ks);
-        g.gateway_port = node_options(c->node)->gateway.port;
+        g.gateway_port = c->client->flags & CLIENT_REPLICA_PORT ? node_options(c->node)->gateway.replica_port
+                                                                : node_options(c->node)->gateway.port;
         g.master_port = supervisor_runs_gateway() ? supervisor_only_master() : 0;
         g.hides_dir = !g.master_port && !gateway_owns_all_slots(c->node);
     }

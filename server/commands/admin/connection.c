@@ -132,7 +132,7 @@ static void cmd_hello(struct call *c)
         resp_bulk_str(c->w, "role");
         bool replica = client_is_gateway(c->client) ? gateway_lacks_master(c->node)
                                                     : replication_is_replica(node_replication(c->node));
-        resp_bulk_str(c->w, replica ? "replica" : "master");
+        resp_bulk_str(c->w, replica || (c->client->flags & CLIENT_REPLICA_PORT) ? "replica" : "master");
     }
     resp_bulk_str(c->w, "modules");
     reply_modules(c);

@@ -19,6 +19,7 @@
 #include "server/base/options.h"
 #include "server/base/stats.h"
 #include "server/drivers/replication/waiting.h"
+#include "server/gateway/replica_port.h"
 #include "server/gateway/replicas.h"
 #include "server/gateway/outside_replicas.h"
 
@@ -97,6 +98,10 @@ static void cmd_role(struct call *c)
 {
     if (node_sentinel(c->node)) {
         sentinel_driver_role(node_sentinel(c->node), c);
+        return;
+    }
+    if (c->client->flags & CLIENT_REPLICA_PORT) {
+        replica_port_write_role(c->client, c->w);
         return;
     }
     const struct replication *rep = node_replication(c->node);

@@ -2,6 +2,7 @@
 #include "server/gateway/classes/inner.h"
 
 #include "server/gateway/classes/fanout.h"
+#include "server/gateway/direct.h"
 #include "server/gateway/health.h"
 #include "server/gateway/merge.h"
 #include "server/gateway/outside_replicas.h"
@@ -72,6 +73,10 @@ gateway_handler *gateway_classify(struct client *c, const struct command_entry *
 {
     if (gateway_is_isolated(c->node) && fails_in_isolation(cmd))
         return reject_isolated;
+    if ((c->flags & CLIENT_REPLICA_PORT) && command_is(cmd, "role"))
+        return NULL;
+    if ((c->flags & CLIENT_REPLICA_PORT) && command_is(cmd, "info"))
+        return direct_run_info;
     gateway_handler *mirrored = subscriptions_handler(cmd);
     if (mirrored)
         return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;

@@ -18,7 +18,7 @@ static const char *const patterns[] = {
                                     "cluster-auto-* cluster-balance-rate cluster-ownership-map cluster-voter gateway-* "
                                     "json-enabled error-hints busy-reply-threshold cluster-busy-timeout "
                                     "cluster-replica-validity-factor replica-empty-master-guard* "
-                                    "hide-user-data-from-log",
+                                    "hide-user-data-from-log discovery-*",
     [DIRECTIVE_GUARANTEE] = HEALTH_GUARANTEES,
     [DIRECTIVE_SAFEGUARD] = "strong appendonly masteruser masterauth cluster-voter hide-user-data-from-log",
     [DIRECTIVE_DATA] = "cluster-voter strong append* aof-* save stop-writes-* maxmemory maxmemory-policy "
@@ -30,7 +30,7 @@ static const char *const patterns[] = {
     [DIRECTIVE_IDENTITY] = IDENTITIES,
     [DIRECTIVE_STARTUP] = "port tls-port tls-cluster tls-replication bind dir dbfilename requirepass strong "
                           "cluster-secret*",
-    [DIRECTIVE_SECRET] = "requirepass masterauth primaryauth *-pass *secret",
+    [DIRECTIVE_SECRET] = "requirepass masterauth primaryauth *-pass *secret discovery-password",
     [DIRECTIVE_ALIAS] = "*slave* *ziplist* primaryauth primaryuser lua-time-limit *-cpulist commandlog-*execution*",
 };
 

@@ -369,6 +369,18 @@ MAKE(json_hidden)
 {
     f->json_keys = 3;
 }
+MAKE(discovery_closed)
+{
+    f->discovery.closed = "this node cannot reach any master", f->discovery.bars_gateway = true;
+}
+MAKE(discovery_nodes)
+{
+    strcpy(f->discovery.without_port, "10.0.0.2:7000");
+}
+MAKE(discovery_clients)
+{
+    f->discovery.is_full = true, f->discovery.limit = 20;
+}
 MAKE(gateway_link)
 {
     strcpy(f->gateway.link_error, "NOAUTH");
@@ -498,6 +510,9 @@ static const struct {
     { "gateway-partial", gateway_partial, "restart: 3;", "strong mode" },
     { "gateway-scripts", gateway_scripts, "expire_all, which may use undeclared keys, run 1,204 times", "KEYS" },
     { "gateway-tags", gateway_tags, "50% of them are 'mset'", "a:{*} and b:{*}" },
+    { "discovery-closed", discovery_closed, "any master. So do the gateway ports", "ouro-slots status" },
+    { "discovery-nodes", discovery_nodes, "10.0.0.2:7000 has no discovery port", "set discovery-port" },
+    { "discovery-clients", discovery_clients, "limit of 20 connections", "maxclients" },
     { "shared-failure", shared_failure, "setting appendonly.", "repeat the change" },
     { "shared-override", shared_override, "line 3. CLUSTER SHARED lists 8 more", "reset" },
     { "clients-full", clients_full, "9,500 of 10,000 connections", "CONFIG SET maxclients 20000" },

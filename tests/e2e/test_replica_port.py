@@ -1,0 +1,171 @@
+"""The replica port looks like a replica of a standalone server, on any node."""
+
+import pytest
+
+import releases
+from discovery_harness import DiscoveryCluster, discovery_cluster, follow, meet, wait_listed, wait_named
+from gateway_harness import frozen, key_on
+from harness import Error, encode, free_port, wait_until
+
+pytestmark = pytest.mark.ouro_only
+
+WRITING_SCRIPT = "return redis.call('SET', KEYS[1], 'changed')"
+
+
+@pytest.fixture(scope="module")
+def nodes():
+    with discovery_cluster(["--cluster-databases", 16]) as cluster:
+        with cluster.nodes[0].gateway() as c:
+            assert c.cmd("MSET", "a", 1, "b", 2) == b"OK" and c.cmd("XADD", "stream", "1-1", "f", "v") and c.cmd("WAIT", 2, 0) == 2
+        yield list(cluster.nodes)
+
+
+def hits(node):
+    return int(node.info("stats")["keyspace_hits"])
+
+
+def assert_rejects_writes(c, a="a", b="b"):
+    c.send(b"".join(map(encode, [["GET", a], ["GET", b], ["SET", a, 9], ["SET", b, 9], ["GET", a], ["DEL", a, b], ["GET", b]])))
+    assert [reply[:8] for reply in (c.read() for _ in range(7))] == [b"1", b"2", "READONLY", "READONLY", b"1", "READONLY", b"2"]
+    for words in ["FLUSHALL"], ["BLPOP", a, 0], ["MSET", a, 9, b, 9], ["SWAPDB", 0, 1], ["FUNCTION", "FLUSH"]:
+        assert c.cmd(*words).startswith("READONLY"), words
+    assert c.cmd("MULTI") == b"OK" and c.cmd("SET", a, 9).startswith("READONLY") and c.cmd("EXEC").startswith("EXECABORT")
+    for keys in [a], [b], [a, b]:
+        assert isinstance(c.cmd("EVAL", WRITING_SCRIPT, len(keys), *keys), Error)
+        assert isinstance(c.atomically(["GET", b], ["EVAL", WRITING_SCRIPT, len(keys), *keys])[1], Error)
+    assert c.cmd("MGET", a, b) == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("index", [0, 1], ids=["master", "replica"])
+def test_it_reports_the_role_of_a_replica_and_rejects_writes(nodes, index):
+    master = nodes[0]
+    with nodes[index].reader() as c:
+        assert c.cmd("ROLE")[:4] == [b"slave", b"127.0.0.1", master.gateway_port, b"connected"]
+        info = [line for line in c.cmd("INFO").decode().split() if line.startswith(("role", "master_host", "master_port", "master_link_status", "redis_mode"))]
+        assert info == ["redis_mode:standalone", "role:slave", "master_host:127.0.0.1", "master_port:%d" % master.gateway_port,
+                        "master_link_status:up"]
+        assert_rejects_writes(c)
+        assert c.cmd("EVAL", WRITING_SCRIPT, 1, "a").startswith("READONLY")
+        assert c.cmd("RESET") == b"RESET" and c.cmd("SET", "a", 9).startswith("READONLY")
+        assert c.cmd("HELLO", 3)[b"role"] == b"replica"
+
+
+def test_a_replica_serves_reads_without_its_master(nodes):
+    master, replica, _ = nodes
+    with replica.reader() as c, frozen(master):
+        assert c.cmd("GET", "a") == b"1" and c.cmd("MGET", "a", "b") == [b"1", b"2"] and c.cmd("DBSIZE") == 3
+        assert c.atomically(["GET", "a"], ["GET", "b"]) == [b"1", b"2"]
+        assert c.cmd("EVAL", "return redis.call('MGET', 'a', 'b')", 0) == [b"1", b"2"]
+        assert sorted(c.cmd("SCAN", 0, "COUNT", 100)[1]) == sorted(c.cmd("KEYS", "*")) == [b"a", b"b", b"stream"]
+        assert c.cmd("XREAD", "STREAMS", "stream", 0)[0][0] == b"stream"
+        assert b"role:slave" in c.cmd("INFO") and c.cmd("ROLE")[0] == b"slave" and c.cmd("PING") == b"PONG"
+        assert c.cmd("SELECT", 1) == b"OK" and c.cmd("GET", "a") is None
+
+
+def test_reads_that_wait_or_are_cached_go_to_the_master(nodes):
+    master, replica, _ = nodes
+    with replica.reader() as c, master.gateway() as writer:
+        c.send(encode(["XREAD", "BLOCK", 0, "STREAMS", "stream", "1-1"]))
+        assert writer.cmd("XADD", "stream", "2-1", "f", "v") and c.read()[0][1][0][0] == b"2-1"
+        c.cmd("HELLO", 3)
+        assert c.cmd("CLIENT", "TRACKING", "ON", "OPTIN") == b"OK"
+        before = hits(master)
+        assert c.cmd("GET", "a") == b"1" and hits(master) == before
+        assert c.cmd("CLIENT", "CACHING", "YES") == b"OK" and c.cmd("GET", "a") == b"1" and hits(master) == before + 1
+        assert writer.cmd("SET", "a", 1) == b"OK" and c.read() == [b"invalidate", [b"a"]]
+
+
+def test_permissions_apply(nodes):
+    for node in nodes:
+        assert node.cmd("ACL", "SETUSER", "limited", "on", ">p", "~a", "+@all", "(~stream +@all)") == b"OK"
+    for node in nodes[:2]:
+        with node.reader() as c:
+            assert c.cmd("AUTH", "limited", "p") == b"OK" and c.cmd("GET", "a") == b"1" and c.cmd("GET", "b").startswith("NOPERM")
+            assert c.cmd("EVAL", WRITING_SCRIPT, 1, "stream").startswith("READONLY")
+
+
+def test_a_replica_beyond_the_staleness_limit_asks_its_master(nodes):
+    master, replica, _ = nodes
+    replica.config_set("replica-max-staleness-ms", 500)
+    try:
+        with replica.reader() as c:
+            with frozen(master):
+                wait_until(lambda: str(replica.cmd("DBSIZE")).startswith("STALE"))
+                c.send(encode(["GET", "a"]))
+                c.quiet(0.2)
+            assert c.read() == b"1"
+    finally:
+        replica.config_set("replica-max-staleness-ms", 0)
+
+
+def test_a_replica_is_neither_listed_nor_read_before_it_has_caught_up():
+    with DiscoveryCluster(["--cluster-node-timeout", 60000]) as cluster:
+        master, replica = cluster.add(args=["--repl-diskless-sync-delay", 1000]), cluster.add()
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        meet(cluster, replica)
+        assert master.cmd("SET", "a", 1) == replica.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
+        wait_named(cluster.nodes, master)
+        wait_until(lambda: master.listed("SENTINELS") and "sync" in str(master.cmd("DOCTOR")).lower(), 30, 0.1)
+        with replica.reader() as c:
+            assert c.cmd("GET", "a") == b"1" and master.listed("REPLICAS") == replica.listed("REPLICAS") == {}
+            master.config_set("repl-diskless-sync-delay", 0)
+            wait_listed(cluster.nodes, [replica])
+            before = hits(master)
+            assert c.cmd("GET", "a") == b"1" and hits(master) == before
+
+
+def test_reads_continue_during_an_election():
+    with discovery_cluster(["--cluster-replica-no-failover", "yes"], timeout_ms=20000) as cluster:
+        master, replica, other = cluster.nodes
+        with master.gateway() as writer:
+            assert writer.cmd("SET", "a", 1) == b"OK" and writer.cmd("WAIT", 2, 0) == 2
+        master.crash()
+        wait_until(lambda: replica.cluster_info()["cluster_state"] == "fail", 60)
+        with replica.reader() as c:
+            assert c.cmd("GET", "a") == b"1"
+        assert b"s_down,master" in replica.sentinel("MASTER", "mymaster") and len(replica.listed("REPLICAS")) == 2
+        wait_named([replica, other], master)
+
+
+def test_reads_in_strong_mode_see_every_acknowledged_write():
+    with discovery_cluster(["--strong", "yes"]) as cluster:
+        master, replica, _ = cluster.nodes
+        with master.gateway() as writer, replica.reader() as c:
+            for n in range(1, 200):
+                assert writer.cmd("INCR", "n") == n and c.cmd("GET", "n") == b"%d" % n
+            assert hits(replica) > 0
+
+
+def test_with_a_second_shard_it_forwards_and_discovery_follows_slot_0():
+    with discovery_cluster(["--cluster-databases", 16]) as cluster:
+        master, replica, _ = cluster.nodes
+        a, b = key_on(0, shards=2), key_on(1, shards=2)
+        with master.gateway() as writer, replica.reader() as c, master.reader() as on_master:
+            assert writer.cmd("MSET", a, 1, b, 2) == b"OK" and writer.cmd("WAIT", 2, 0) == 2 and c.cmd("GET", a) == b"1"
+            second = cluster.add()
+            meet(cluster, second)
+            cluster.wait_map()
+            assert master.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", 0, 8191, "NODE", second.id()) == b"OK"
+            wait_named(cluster.nodes, second)
+            wait_listed(cluster.nodes, [])
+            for reader in c, on_master:
+                assert_rejects_writes(reader, a, b)
+                assert reader.cmd("DBSIZE") == 2 and reader.cmd("ROLE")[2] == second.gateway_port
+
+
+@releases.needs("3de67617")
+def test_a_master_of_0_5_0_is_named_and_takes_no_write_from_the_replica_port():
+    with DiscoveryCluster([]) as cluster:
+        gateway_port = free_port()
+        master = cluster.add(releases.program("3de67617"), ["--gateway-port", gateway_port])
+        master.gateway_port = gateway_port
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        node = cluster.add()
+        meet(cluster, node)
+        wait_named([node], master)
+        assert master.cmd("SET", "a", 1) == master.cmd("SET", "b", 2) == b"OK"
+        with node.reader() as c:
+            assert_rejects_writes(c)
+            follow(cluster, node, master)
+            wait_listed([node], [node])
+            assert_rejects_writes(c)
