@@ -247,6 +247,16 @@ def test_the_overview_shows_the_restorable_period(listen, tab, clustered):
     assert re.fullmatch(r"Last backup1\d\smin agoRestorable.+ to .+Gaps in the last day3\smin", text)
 
 
+def test_the_overview_shows_the_ports_for_sentinel_clients_and_readers(listen, tab):
+    discovery, replica = free_port(), free_port()
+    server = listen(["--cluster-enabled", "yes", "--gateway-port", free_port(), "--discovery-port", discovery, "--gateway-replica-port", replica])
+    with server.raw() as c:
+        assert c.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+    tab.open(server.page)
+    text = tab.wait("[...document.querySelectorAll('.facts')].map(row => row.textContent).find(text => text.includes(': open'))", 60)
+    assert text == "Discovery port%d: openReplica port%d" % (discovery, replica)
+
+
 def test_unassigned_slots_are_an_outage_on_every_view(listen, tab):
     server = listen(["--cluster-enabled", "yes"])
     tab.open(server.page)

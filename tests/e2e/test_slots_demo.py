@@ -41,6 +41,9 @@ def test_a_demo_serves_load_and_leaves_nothing_behind(tmp_path, topology, roles,
             with opener.open("http://127.0.0.1:%d/" % servers[0]["http_port"]) as page:
                 assert b"<html" in page.read()
             if topology == "shard":
+                wait_until(lambda: all(listens(s["discovery_port"]) for s in servers), 30)
+                assert ask(servers[1]["discovery_port"], "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "mymaster")[1] == b"%d" % ready["gateway_port"]
+                assert ask(servers[1]["replica_port"], "ROLE")[0] == b"slave"
                 os.kill(servers[0]["pid"], signal.SIGKILL)
                 wait_until(lambda: any(ask(s["port"], "ROLE")[0] == b"master" for s in servers[1:]), 60)
                 assert ask(ready["gateway_port"], "MSET", "a", 1, "b", 2) == b"OK"

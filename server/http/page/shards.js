@@ -164,17 +164,26 @@ function shardsTable(cluster) {
     ({ shard, node }) => node === shard.master ? "shard" : "member");
 }
 
+/** The discovery port and the replica port of the shown node, from INFO gateway. */
+function clientPortFacts(now) {
+    const ports = name => [now[name + "_port"], now[name + "_tls_port"]].filter(Number).join(", ");
+    const state = now.discovery_status, reads = ports("gateway_replica");
+    const rows = [state && ["Discovery port", ports("discovery") + ": " + state, state !== "open"],
+        reads && ["Replica port", reads]].filter(Boolean);
+    return rows.length > 0 ? facts(rows) : null;
+}
+
 async function clusterOverview(view) {
     const age = view.every - 100, cluster = await askCluster(age);
     const onlyVotes = cluster.nodes.some(node => node.id === cluster.me && node.role === "voter");
     const [state, migrations, now, lists, keys, trends, backups] = await Promise.all([askClusterState(),
-        askMigrations(cluster, age), onlyVotes ? {} : info(age, "replication"), askAllFindings(cluster),
+        askMigrations(cluster, age), onlyVotes ? {} : info(age, "replication", "gateway"), askAllFindings(cluster),
         askEach(cluster, cluster.nodes, 2900, KEYS, asReadable), askTrends(cluster),
         askEach(cluster, slotOwners(cluster), 4900, PERSISTENCE, asText)]);
     const findings = mergeFindings(lists);
     view.every = cluster.nodes.length > 32 ? 5000 : 1000;
     return [clusterStatus(cluster, state, migrations, findings, now), totals(cluster), strongFacts(now),
-        backupFacts(backups),
+        clientPortFacts(now), backupFacts(backups),
         el("section", {}, el("h2", {}, "Slots"), slotStrip(cluster, migrations.ranges),
             el("small", {}, stripCaption(cluster, migrations.ranges))),
         el("section", { hidden: migrations.rows.length === 0 }, el("h2", {}, "Migrations"),

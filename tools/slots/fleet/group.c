@@ -189,6 +189,31 @@ static bool open_behind_gateway(struct fleet *f, const struct member *gateway)
     return fleet_fail(f, "%s is a gateway port; give the normal port of a node", gateway->address);
 }
 
+/* A discovery port is not a Sentinel, and names a gateway. This frees `probe`. */
+static bool open_behind_discovery(struct fleet *f, struct fleet *probe, struct member *port)
+{
+    struct reply *r = member_ask(port, "SENTINEL MASTERS");
+    bool is_named = r && r->elements == 1;
+    if (is_named) {
+        struct options *o = fleet_edit_options(f);
+        (void)snprintf(o->server.host, sizeof(o->server.host), "%s", reply_text(r->element[0], "ip"));
+        o->server.port = listed_port(r->element[0]);
+    } else {
+        (void)fleet_fail(f, "%s is a discovery port; give the normal port of a node", port->address);
+    }
+    reply_free(r);
+    fleet_free(probe);
+    if (!is_named)
+        return false;
+    probe = fleet_new(f->o);
+    probe->group = true;
+    const struct member *gateway = group_server(probe, f->o->server.host, f->o->server.port);
+    bool opened = gateway && gateway->reachable ? open_behind_gateway(f, gateway)
+                                                : fleet_fail(f, "%s", gateway ? gateway->error : "no master is named");
+    fleet_free(probe);
+    return opened;
+}
+
 bool fleet_open_any(struct fleet *f)
 {
     struct fleet *probe = fleet_new(f->o);
@@ -209,6 +234,8 @@ bool fleet_open_any(struct fleet *f)
         return opened;
     }
     bool sentinel = first && info_find(first->info, "sentinel_masters");
+    if (sentinel && info_find(first->info, "discovery_status"))
+        return open_behind_discovery(f, probe, first);
     f->group = sentinel || (first && first->reachable && !info_is(first->info, "cluster_enabled", "1"));
     if (sentinel)
         f->sentinels = probe;

@@ -6,6 +6,7 @@
 
 /* These are added to a server's port. */
 enum { SENTINEL_OFFSET = 10, GATEWAY_OFFSET = 10, HTTP_OFFSET = 20, BUS_OFFSET = 30, PORTS_USED = 36 };
+enum { DISCOVERY_OFFSET = 13, REPLICA_OFFSET = 16 };
 
 static bool lay_out(struct demo *d, const struct options *o)
 {
@@ -17,6 +18,10 @@ static bool lay_out(struct demo *d, const struct options *o)
                                                    .http_port = first + HTTP_OFFSET + i,
                                                    .bus_port = cluster ? first + BUS_OFFSET + i : 0,
                                                    .master_port = cluster || i == 0 ? 0 : first };
+    for (int i = 0; d->one_shard && i < d->n; i++) {
+        d->servers[i].discovery_port = first + DISCOVERY_OFFSET + i;
+        d->servers[i].replica_port = first + REPLICA_OFFSET + i;
+    }
     for (int i = 0; sentinel && i < 3; i++)
         d->servers[d->n++] =
             (struct demo_server){ .port = first + SENTINEL_OFFSET + i, .master_port = first, .sentinel = true };
@@ -69,6 +74,10 @@ static void print_json(const struct demo *d, bool started)
         json_int(&j, "port", s->port);
         if (s->http_port)
             json_int(&j, "http_port", s->http_port);
+        if (s->discovery_port) {
+            json_int(&j, "discovery_port", s->discovery_port);
+            json_int(&j, "replica_port", s->replica_port);
+        }
         if (s->pid)
             json_int(&j, "pid", s->pid);
         json_end_object(&j);
@@ -95,6 +104,11 @@ static void print_text(const struct demo *d, bool started)
     if (d->gateway_port)
         printf("    redis-cli -p %d MSET a 1 b 2    # on this port, the cluster looks like one server\n",
                d->gateway_port);
+    if (last->discovery_port) {
+        printf("    redis-cli -p %d GET greeting    # this port reads from a replica\n", last->replica_port);
+        printf("    redis-cli -p %d SENTINEL GET-MASTER-ADDR-BY-NAME mymaster    # for Sentinel clients\n",
+               last->discovery_port);
+    }
     printf("    %s 127.0.0.1:%d\n", first->bus_port ? "ouro-slots status" : "ouro-lag", first->port);
     if (d->strong)
         printf("    redis-cli -p %d INFO replication    # shows the members and witnesses\n", first->port);

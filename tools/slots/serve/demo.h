@@ -12,6 +12,7 @@ enum { DEMO_SERVERS_MAX = 6 };
 
 struct demo_server {
     int port, http_port, bus_port; /* The last two are 0 if they are not used. */
+    int discovery_port, replica_port; /* likewise */
     int master_port;               /* of the master that it replicates or monitors, or 0 */
     bool sentinel;
     pid_t pid; /* 0 if it is not running */

@@ -54,6 +54,8 @@ static bool write_config(struct demo *d, const struct demo_server *s, const char
         (void)fprintf(f, "cluster-voter yes\n");
     if (d->gateway_port)
         (void)fprintf(f, "gateway-port %d\ngateway-reuse-port yes\ncluster-databases 16\n", d->gateway_port);
+    if (s->discovery_port)
+        (void)fprintf(f, "discovery-port %d\ngateway-replica-port %d\n", s->discovery_port, s->replica_port);
     if (s->master_port && !s->sentinel)
         (void)fprintf(f, "replicaof 127.0.0.1 %d\n", s->master_port);
     return fclose(f) == 0 || FAIL(d, "%s: %s", path, strerror(errno));
@@ -129,7 +131,8 @@ static bool await_servers(struct demo *d, int from, int to, double end, info_con
 bool demo_start(struct demo *d, double seconds)
 {
     for (const struct demo_server *s = d->servers; s < d->servers + d->n; s++)
-        if (!port_is_free(d, s->port) || !port_is_free(d, s->http_port) || !port_is_free(d, s->bus_port))
+        if (!port_is_free(d, s->port) || !port_is_free(d, s->http_port) || !port_is_free(d, s->bus_port) ||
+            !port_is_free(d, s->discovery_port) || !port_is_free(d, s->replica_port))
             return false;
     if (!port_is_free(d, d->gateway_port) || !make_directory(d))
         return false;

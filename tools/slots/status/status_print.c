@@ -205,11 +205,42 @@ static void print_coverage(const struct coverage *c)
     printf("\n");
 }
 
+static const char *const discovery_ports[] = { "discovery_port", "discovery_tls_port" };
+static const char *const replica_ports[] = { "gateway_replica_port", "gateway_replica_tls_port" };
+
+/* Lists the addresses at which the nodes have one of these two ports. Returns false if none has. */
+static bool print_ports(const struct status *s, const char *label, const char *const fields[static 2])
+{
+    int listed = 0;
+    for (int i = 0; i < s->rows_n; i++) {
+        const struct member *m = s->rows[i].node;
+        for (int is_tls = 0; is_tls < 2; is_tls++) {
+            int port = (int)info_number(m->info, fields[is_tls]);
+            if (port)
+                printf("%-*s%s:%d%s", listed ? 2 : 10, listed ? "," : label, m->host, port, is_tls ? " (TLS)" : "");
+            listed += port != 0;
+        }
+    }
+    return listed > 0;
+}
+
+static void print_client_ports(const struct status *s)
+{
+    char name[257] = "";
+    for (int i = 0; i < s->rows_n && !name[0]; i++)
+        info_copy(s->rows[i].node->info, "discovery_name", name, sizeof(name));
+    if (print_ports(s, "discovery", discovery_ports))
+        printf(" (Sentinel clients ask for %s)\n", printable(name));
+    if (print_ports(s, "reads", replica_ports))
+        printf(" (replica ports)\n");
+}
+
 void status_print_text(const struct status *s)
 {
     static const char *const kinds[] = { "outage", "problem", "error", "migration", "warning", "note" };
     print_headline(s);
     print_table(s);
+    print_client_ports(s);
     struct coverage backup = backup_coverage(s);
     if (backup.newest || s->notes_n || s->hot.n || s->large.n || s->scanning)
         printf("\n");
@@ -221,6 +252,21 @@ void status_print_text(const struct status *s)
     print_keys(&s->large, false);
     if (s->scanning)
         printf("%-10sThe search for large keys continues in the background; run status again to see them.\n", "note");
+}
+
+static void json_client_ports(struct json *j, const struct member *m)
+{
+    static const char *const texts[] = { "discovery_status", "discovery_name" };
+    const char *const ports[] = { discovery_ports[0], discovery_ports[1], replica_ports[0], replica_ports[1] };
+    for (size_t i = 0; i < sizeof(ports) / sizeof(*ports); i++)
+        if (info_number(m->info, ports[i]) > 0)
+            json_int(j, ports[i], (int)info_number(m->info, ports[i]));
+    for (size_t i = 0; i < sizeof(texts) / sizeof(*texts); i++) {
+        char text[257];
+        info_copy(m->info, texts[i], text, sizeof(text));
+        if (text[0])
+            json_str(j, texts[i], text);
+    }
 }
 
 static void json_row(struct json *j, const struct status_row *row)
@@ -244,6 +290,7 @@ static void json_row(struct json *j, const struct status_row *row)
     info_copy(m->info, "strong_state", strong, sizeof(strong));
     if (strong[0])
         json_str(j, "strong_state", strong);
+    json_client_ports(j, m);
     json_int(j, "slots", m->slots);
     json_number(j, "keys", m->reachable ? info_keys(m->info) : NAN);
     for (size_t i = 0; i < sizeof(fields) / sizeof(*fields); i++)
