@@ -41,7 +41,7 @@ RUN meson setup /build /src --prefix /usr/local -Dtests=disabled -Dredis-names=t
 FROM runtime
 COPY --from=build /image /
 COPY tools/docker/entrypoint tools/docker/healthy /usr/local/bin/
-COPY tools/docker/cluster.conf /etc/ouro/
+COPY tools/docker/cluster.conf tools/install/cluster-defaults.conf /etc/ouro/
 # Charts for Valkey start the same programs by its names. Probes may call redis-cli where the official image has it.
 RUN cd /usr/local/bin && ln -s entrypoint docker-entrypoint.sh && ln -s /usr/bin/redis-cli /usr/bin/redis-benchmark . && \
     for name in server sentinel check-rdb check-aof cli benchmark; do ln -s "$(command -v redis-$name)" valkey-$name || exit; done

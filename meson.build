@@ -61,6 +61,7 @@ check_aof = executable('ouro-check-aof', 'tools/repair/check_aof.c', dependencie
 check_rdb = executable('ouro-check-rdb', 'tools/repair/check_rdb.c', dependencies: repair_dep, install: true)
 lag = executable('ouro-lag', 'tools/lag/main.c', dependencies: [lag_dep, remote_dep], install: true)
 slots = executable('ouro-slots', slots_sources, dependencies: [slots_dep, repair_dep, remote_dep], install: true)
+configure_file(input: 'tools/install/cluster-defaults.conf', output: 'cluster-defaults.conf', copy: true)
 subdir('tools/install')
 install_subdir('docs', install_dir: doc_dir)
 

@@ -30,7 +30,8 @@ endif
 
 if get_option('service')
   unit_dir = get_option('prefix') / 'lib/systemd/system'
-  install_data('ouro.conf', 'sentinel.conf', 'create-config', install_dir: get_option('datadir') / 'ouro')
+  install_data('ouro.conf', 'sentinel.conf', 'cluster-defaults.conf', 'create-config',
+               install_dir: get_option('datadir') / 'ouro')
   meson.add_install_script('create-config', meson.current_source_dir(), etc_dir)
   units = ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service', 'ouro-cluster.service',
            'ouro-archive.service']

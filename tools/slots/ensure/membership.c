@@ -378,6 +378,26 @@ static uint64_t sum_of_views(struct fleet *f)
     return sum;
 }
 
+static bool lists_voters_singly(const struct work *w)
+{
+    EACH_LISTED(w->r, l)
+        if (!l->member || !l->member->may_vote || l->votes_only)
+            return false;
+    return w->r->shards > 1 && w->r->shards == w->r->n;
+}
+
+/* `create` makes one shard of the same arguments, and running `ensure` again with commas does not merge shards. */
+static void warn_of_single_nodes(const struct work *w)
+{
+    struct buf list = BUF_INIT(BUF_UNLIMITED);
+    EACH_LISTED(w->r, l)
+        (void)buf_printf(&list, "%s%s", list.n ? "," : "", l->probe.address);
+    progress_warn("this creates %d shards without replicas, so losing any node loses its keys. For one shard with "
+                  "replicas, reset the nodes and separate them with commas: ouro-slots ensure %s",
+                  w->r->shards, buf_cstr(&list));
+    buf_done(&list);
+}
+
 static enum outcome run(struct work *w)
 {
     struct fleet *f = w->f;
@@ -395,6 +415,8 @@ static enum outcome run(struct work *w)
         }
         if (!plan(w))
             return OUTCOME_WAIT;
+        if (w->founding && lists_voters_singly(w))
+            warn_of_single_nodes(w);
         (void)describe(w, true);
         return !act(w) ? OUTCOME_WAIT : f->o->dry_run ? OUTCOME_DONE : OUTCOME_PROGRESS;
     }
