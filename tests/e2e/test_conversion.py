@@ -174,7 +174,7 @@ def test_the_printed_steps_convert_a_full_deployment_without_losing_a_write(host
                 load.enter_context(writer(*client))
             await_writes([client for client in acknowledged if client[0] is master])
             files = [pathlib.Path(host.conf_path).read_text() for host in servers]
-            printed = slots("preflight", master.address, *login, "--node-port", hosts.node_port)
+            printed = slots("preflight", master.address, *login, "--node-port", hosts.node_port, "--no-discovery")
             assert files == [pathlib.Path(host.conf_path).read_text() for host in servers] and not re.search("(?<!cluster-)secret", printed)
             assert printed.count("cluster-secret 'SECRET'") == 3 and "masterauth" not in printed
             said = follow_steps(printed, tmp_path, servers, {"YOUR-PASSWORD": "secret"})
@@ -379,6 +379,34 @@ def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts, program):
     wait_until(lambda: b"name=sentinel-" not in master.cmd("CLIENT", "LIST"), 60)
     assert "%s, which is still a standalone master" % replica.address in slots("ensure", hosts.nodes(master), code=1)
     assert master.cmd("DBSIZE") >= 16384
+
+
+@pytest.mark.parametrize("program", [None, REDIS_SERVER], ids=["ouro", "redis"])
+def test_the_nodes_take_over_the_name_and_the_password_of_the_sentinels(hosts, tmp_path, program):
+    master = hosts(1)
+    servers = [master, *(hosts(i, follows(master)) for i in (2, 3))]
+    assert master.cmd("SET", "a", 1) == b"OK"
+    await_copies(*servers)
+    sentinels = start_sentinels(hosts, master, 2, "requirepass hidden\n", program)
+    for sentinel in sentinels:
+        sentinel.password, sentinel.may_die = ["hidden"], True
+    wait_until(lambda: all(len(s.cmd("SENTINEL", "REPLICAS", "main")) == 2 for s in sentinels), 60)
+    arguments = ["preflight", master.address, "--node-port", hosts.node_port]
+    printed = slots(*arguments)
+    assert "give --sentinel-pass" in printed and "SENTINEL REMOVE" in printed and "discovery-port" not in printed
+    arguments += ["--sentinel-pass", "hidden"]
+    assert sentinels[1].cmd("SENTINEL", "MONITOR", "second", servers[2].ip, hosts.node_port + 1, 2) == b"OK"
+    assert "monitors 2 masters" in slots(*arguments)
+    assert sentinels[1].cmd("SENTINEL", "REMOVE", "second") == b"OK"
+
+    printed = slots(*arguments)
+    assert "hidden" not in printed and "replica-port" not in printed
+    assert "in each application: %s:%d." % (servers[2].ip, sentinels[0].port) in printed
+    assert "CLUSTER OK" in follow_steps(printed, tmp_path, servers, {"SENTINEL-PASSWORD": "hidden"})
+    for server in servers:
+        with Raw((server.ip, sentinels[0].port)) as c:
+            assert c.cmd("PING").startswith("NOAUTH") and c.cmd("AUTH", "hidden") == b"OK"
+            assert c.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main") == [master.ip.encode(), b"%d" % hosts.port]
 
 
 def test_a_sentinel_that_the_new_password_locks_out_is_named(hosts):

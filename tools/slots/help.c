@@ -241,9 +241,11 @@ static const char help_preflight[] =
     "\n"
     "The replicas become the other nodes. If there are fewer than two, name the hosts for new ones. Every port and\n"
     "Unix socket becomes a gateway, so clients keep their addresses. Passwords appear only as placeholders.\n"
+    "The nodes also take over the ports of the Sentinels, so that Sentinel clients keep running.\n"
     "\n"
     "Options:\n"
     "      --node-port PORT      First of the new ports for the nodes themselves (default: 7000).\n"
+    "      --no-discovery        Retire the Sentinels without replacing them. Their clients need a plain address.\n"
     SENTINEL_HELP;
 
 static const char help_ensure[] =

@@ -241,6 +241,7 @@ int options_parse(int argc, char **argv, struct options *o, int *ret_exit)
         { "shards", 0, CLI_INT, &o->shards, 1, SERVE_SHARDS_MAX },
         { "gateways", 0, CLI_INT, &o->gateways, 0, SERVE_GATEWAYS_MAX },
         { "node-port", 0, CLI_INT, &o->node_port, 1, 65535 },
+        { "no-discovery", 0, CLI_FLAG, &o->no_discovery },
         { "config", 0, CLI_TEXT, &o->config },
         { "master-name", 0, CLI_TEXT, &o->master_name },
         { "sentinel-user", 0, CLI_TEXT, &o->sentinel_user },

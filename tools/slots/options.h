@@ -62,7 +62,7 @@ struct options {
     enum prefer prefer;
     bool await_ok;
     enum settings_action action;
-    bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels, force;
+    bool keep_settings, keep_roles, discard_unsaved, skip_unreachable, sentinels, force, no_discovery;
     bool takeover, empty;
     bool drain, cache;
     const char *node; /* the only one that `ensure` brings into place */

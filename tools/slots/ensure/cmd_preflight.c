@@ -1,7 +1,8 @@
 /* ouro-slots preflight: prints the steps that turn a running server and its replicas into one shard (see preflight.h).
  *
- * The order keeps two masters from ever accepting writes. The Sentinels go first, so that nothing promotes a replica.
- * The replicas follow, and serve nothing until they have joined. The master restarts last. */
+ * The order keeps two masters from ever accepting writes. The Sentinels first lose their quorum or their master, so
+ * that nothing promotes a replica. The replicas follow, and serve nothing until they have joined. The master restarts
+ * last. */
 #include <limits.h>
 #include <stdarg.h>
 #include <stdlib.h>
@@ -11,9 +12,12 @@
 #include "tools/slots/commands.h"
 #include "tools/slots/settings/drift.h"
 
+enum { QUORUM_BEYOND_REACH = 1000 }; /* also if some Sentinels are unknown */
+
 struct script {
     struct sites sites;
     struct keyset sentinels;
+    struct discovery_plan discovery;
     struct json json;
     struct buf commands; /* of the step that is being written */
     int steps;
@@ -124,24 +128,33 @@ static void prepare_settings(struct script *k)
     }
 }
 
+/* ---- The Sentinels ---- */
+
+static void add_sentinel_cli(struct script *k, const char *host, int port)
+{
+    struct connection_options login = k->sites.fleet->o->server;
+    login.user = k->sites.fleet->o->sentinel_user;
+    (void)buf_append_str(&k->commands, "redis-cli -h");
+    add_word(k, bytes_of_str(host));
+    (void)buf_printf(&k->commands, " -p %d", port);
+    connection_append_options(&k->commands, &login);
+}
+
 static void remove_sentinels(struct script *k)
 {
     const struct site *master = k->sites.v;
-    struct connection_options login = k->sites.fleet->o->server;
     if (!k->sentinels.n)
         return;
     step(k, NULL,
          "Make the applications that ask Sentinel connect to %s:%d, or to an address that reaches every "
          "node. The Sentinels will no longer name a master.",
          master->host, master->server->port);
-    login.user = k->sites.fleet->o->sentinel_user;
     for (const struct keyset_item *s = k->sentinels.items; s < k->sentinels.items + k->sentinels.n; s++) {
-        const char *colon = memrchr(s->key.p, ':', s->key.n);
-        (void)buf_append_str(&k->commands, "redis-cli -h");
-        add_word(k, bytes_of(s->key.p, (size_t)(colon - s->key.p)));
-        (void)buf_append_str(&k->commands, " -p");
-        add_word(k, bytes_of(colon + 1, (size_t)(s->key.p + s->key.n - colon - 1)));
-        connection_append_options(&k->commands, &login);
+        char host[300];
+        (void)snprintf(host, sizeof(host), "%.*s", SHOW(s->key));
+        char *port = strrchr(host, ':');
+        *port++ = '\0';
+        add_sentinel_cli(k, host, (int)strtol(port, NULL, 10));
         (void)buf_append_str(&k->commands, " SENTINEL REMOVE");
         add_word(k, s->text);
         (void)buf_append_char(&k->commands, '\n');
@@ -150,6 +163,104 @@ static void remove_sentinels(struct script *k)
          "Remove the master from every Sentinel, including any that is down now. Add a Sentinel's password "
          "with -a. If they have failed over meanwhile, run preflight again. Do not skip this step: a "
          "Sentinel can promote a second master during the restarts, and acknowledged writes are then lost.");
+}
+
+static void begin_sentinel_command(struct script *k, const struct member *sentinel, const char *words)
+{
+    add_sentinel_cli(k, sentinel->host, sentinel->port);
+    if (k->discovery.has_password)
+        (void)buf_append_str(&k->commands, " --no-auth-warning -a 'SENTINEL-PASSWORD'");
+    (void)buf_printf(&k->commands, " %s", words);
+}
+
+static void list_new_addresses(struct script *k)
+{
+    struct buf list = BUF_INIT(BUF_UNLIMITED);
+    EACH_SITE(&k->sites, s)
+        if (!s->sentinel)
+            (void)buf_printf(&list, "%s%s:%d", list.n ? ", " : "", s->host, s->discovery_port);
+    if (list.n)
+        step(k, NULL,
+             "Add these addresses to the list of Sentinels in each application: %s. Only the nodes will answer "
+             "Sentinel clients.",
+             buf_cstr(&list));
+    buf_done(&list);
+}
+
+/* Unlike SENTINEL REMOVE, this leaves the Sentinels answering their clients. */
+static void raise_quorum(struct script *k)
+{
+    EACH_MEMBER(k->discovery.sentinels, sentinel) {
+        begin_sentinel_command(k, sentinel, "SENTINEL SET");
+        add_word(k, bytes_of_str(k->discovery.name));
+        (void)buf_printf(&k->commands, " quorum %d\n", QUORUM_BEYOND_REACH);
+    }
+    step(k, NULL,
+         "Prevent failovers on every Sentinel, including any that is down now. If they have failed over meanwhile, "
+         "run preflight again. Do not skip this step: a Sentinel can promote a second master during the restarts, "
+         "and acknowledged writes are then lost.");
+}
+
+/* The sites are converted from the last to the first. */
+static bool outlives(const struct script *k, const struct member *sentinel, const struct site *converted)
+{
+    const struct site *heir = sites_find_heir(&k->sites, sentinel);
+    return !heir || heir < converted;
+}
+
+static void stop_sentinel(struct script *k, const struct member *sentinel)
+{
+    if (info_is(sentinel->info, "config_file", "/etc/ouro/sentinel.conf")) {
+        (void)buf_append_str(&k->commands, "sudo systemctl disable --now ouro-sentinel\n");
+        step(k, NULL, "Stop the Sentinel %s by running this on its host.", sentinel->address);
+        return;
+    }
+    begin_sentinel_command(k, sentinel, "SHUTDOWN\n");
+    step(k, NULL, "Stop the Sentinel %s for good. If a service manager runs it, disable that service instead.",
+         sentinel->address);
+}
+
+static void stop_sentinels_before(struct script *k, const struct site *s)
+{
+    EACH_MEMBER(k->discovery.sentinels, sentinel)
+        if (s == k->sites.v && !sites_find_heir(&k->sites, sentinel))
+            stop_sentinel(k, sentinel);
+    if (s->sentinel)
+        stop_sentinel(k, s->sentinel);
+}
+
+/* The Sentinels of Redis and Valkey can only forget all replicas, and then find the remaining ones again. */
+static void forget_replica(struct script *k, const struct site *s)
+{
+    EACH_MEMBER(k->discovery.sentinels, sentinel) {
+        if (!outlives(k, sentinel, s))
+            continue;
+        bool is_ouro = info_find(sentinel->info, "ouro_version");
+        begin_sentinel_command(k, sentinel, is_ouro ? "SENTINEL FORGET-REPLICA" : "SENTINEL RESET");
+        add_word(k, bytes_of_str(k->discovery.name));
+        if (is_ouro) {
+            add_word(k, bytes_of_str(s->server->host));
+            (void)buf_printf(&k->commands, " %d", s->server->port);
+        }
+        (void)buf_append_char(&k->commands, '\n');
+    }
+    if (k->commands.n)
+        step(k, NULL, "Keep the remaining Sentinels from sending readers to %s, which has not joined yet.",
+             s->server->address);
+}
+
+/* ---- The firewall ---- */
+
+static void open_client_ports(struct script *k)
+{
+    struct buf list = BUF_INIT(BUF_UNLIMITED);
+    EACH_SITE(&k->sites, s) {
+        (void)buf_printf(&list, "%s%s: %d", list.n ? "; " : "", s->host, s->discovery_port);
+        if (s->replica_port)
+            (void)buf_printf(&list, " %d", s->replica_port);
+    }
+    step(k, NULL, "Let the applications also reach these ports: %s.", buf_cstr(&list));
+    buf_done(&list);
 }
 
 static void open_ports(struct script *k)
@@ -283,9 +394,46 @@ static void warn(struct sites *all)
         progress_warn("the nodes verify each other's certificates, so they also need tls-ca-cert-file");
 }
 
+static void warn_of_discovery(const struct discovery_plan *p)
+{
+    if (p->has_password)
+        progress_warn("replace SENTINEL-PASSWORD with the password that the applications give the Sentinels");
+    if (p->has_scripts)
+        progress_warn("the notification and reconfiguration scripts of the Sentinels will no longer run");
+    if (p->has_readers)
+        progress_warn("clients that insist on a replica fail from the last replica's restart until the nodes join");
+    if (p->names_hosts)
+        progress_warn("the Sentinels name hosts, but the nodes will name IP addresses unless you set "
+                      "cluster-announce-hostname and 'cluster-preferred-endpoint-type hostname'");
+}
+
+static void convert_with_discovery(struct script *k)
+{
+    open_client_ports(k);
+    list_new_addresses(k);
+    raise_quorum(k);
+    for (int i = k->sites.n - 1; i >= 0; i--) {
+        struct site *s = &k->sites.v[i];
+        stop_sentinels_before(k, s);
+        convert(k, s);
+        if (i > 0 && s->server)
+            forget_replica(k, s);
+    }
+}
+
+static void convert_without_discovery(struct script *k)
+{
+    remove_sentinels(k);
+    for (int i = k->sites.n - 1; i >= 0; i--)
+        convert(k, &k->sites.v[i]);
+}
+
 static void write_steps(struct script *k)
 {
+    discovery_plan(&k->discovery, &k->sites, &k->sentinels);
     warn(&k->sites);
+    if (k->discovery.is_used)
+        warn_of_discovery(&k->discovery);
     if (k->sites.fleet->o->json) {
         progress_result(&k->json, "done");
         json_array(&k->json, "steps");
@@ -293,9 +441,7 @@ static void write_steps(struct script *k)
     export_password(k);
     prepare_settings(k);
     open_ports(k);
-    remove_sentinels(k);
-    for (int i = k->sites.n - 1; i >= 0; i--)
-        convert(k, &k->sites.v[i]);
+    (k->discovery.is_used ? convert_with_discovery : convert_without_discovery)(k);
     join(k);
     if (k->sites.fleet->o->json) {
         json_end_array(&k->json);
@@ -333,6 +479,7 @@ int cmd_preflight(const struct options *o)
         code = progress_finish(fleet_error(k->sites.fleet), "Nothing was changed.");
     sites_done(&k->sites);
     keyset_clear(&k->sentinels);
+    fleet_free(k->discovery.sentinels);
     buf_done(&k->commands);
     fleet_free(k->sites.fleet);
     mem_free(k);

@@ -16,7 +16,7 @@ const char *site_directive(struct site *s, const char *name)
     return arena_printf(&s->directives.arena, "%.*s", SHOW(value)).p;
 }
 
-static int number(struct site *s, const char *name)
+int site_number(struct site *s, const char *name)
 {
     return (int)strtol(site_directive(s, name), NULL, 10);
 }
@@ -129,11 +129,11 @@ static bool list_sites(struct sites *all)
 
 /* ---- Ports ---- */
 
-static bool is_taken(struct sites *all, const struct site *wanted, int port)
+bool site_port_is_taken(struct sites *all, const struct site *wanted, int port)
 {
     EACH_SITE(all, s) {
-        const int used[] = { number(s, "port"), number(s, "tls-port"), number(s, "http-port"),
-                             s->port,           s->tls_port,           s->bus_port };
+        const int used[] = { site_number(s, "port"), site_number(s, "tls-port"), site_number(s, "http-port"),
+                             s->port, s->tls_port, s->bus_port, s->discovery_port, s->replica_port };
         for (size_t i = 0; strcmp(s->host, wanted->host) == 0 && i < sizeof(used) / sizeof(*used); i++)
             if (used[i] == port)
                 return true;
@@ -144,7 +144,7 @@ static bool is_taken(struct sites *all, const struct site *wanted, int port)
 static int next_port(struct sites *all, const struct site *s)
 {
     int port = all->fleet->o->node_port ? all->fleet->o->node_port : DEFAULT_NODE_PORT;
-    while (is_taken(all, s, port) || is_taken(all, s, port + BUS_OFFSET))
+    while (site_port_is_taken(all, s, port) || site_port_is_taken(all, s, port + BUS_OFFSET))
         port++;
     return port;
 }
@@ -152,13 +152,13 @@ static int next_port(struct sites *all, const struct site *s)
 static bool choose_ports(struct sites *all, struct site *s)
 {
     bool needs_tls = all->uses_tls || all->fleet->o->server.tls;
-    if (needs_tls ? !number(s, "tls-port") : !number(s, "port"))
+    if (needs_tls ? !site_number(s, "tls-port") : !site_number(s, "port"))
         return fleet_fail(all->fleet, "%s has no %s, unlike the master", s->server->address,
                           needs_tls ? "tls-port" : "port");
     int *main_port = all->uses_tls ? &s->tls_port : &s->port, *other = all->uses_tls ? &s->port : &s->tls_port;
     *main_port = next_port(all, s);
     s->bus_port = *main_port + BUS_OFFSET;
-    if (number(s, all->uses_tls ? "port" : "tls-port"))
+    if (site_number(s, all->uses_tls ? "port" : "tls-port"))
         *other = next_port(all, s);
     return s->bus_port <= UINT16_MAX ||
            fleet_fail(all->fleet, "--node-port is too high, because the cluster bus needs that port + %d", BUS_OFFSET);
@@ -218,7 +218,7 @@ static void choose_link_user(struct sites *all)
 
 /* ---- Directives ---- */
 
-static void add_text(struct site *s, const char *name, const char *value)
+void site_add_text(struct site *s, const char *name, const char *value)
 {
     (void)buf_printf(&s->added, "%s ", name);
     if (value[0] && !value[strspn(value, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789./:_-")])
@@ -236,16 +236,16 @@ static void add_listeners(struct sites *all, struct site *s)
     else if (!is_bound(s))
         (void)buf_printf(&s->added, "bind %s %s\n", s->host, s->server ? bind : "127.0.0.1");
     if (s->port)
-        (void)buf_printf(&s->added, "port %d\ngateway-port %d\n", s->port, number(s, "port"));
+        (void)buf_printf(&s->added, "port %d\ngateway-port %d\n", s->port, site_number(s, "port"));
     if (s->tls_port)
-        (void)buf_printf(&s->added, "tls-port %d\ngateway-tls-port %d\n", s->tls_port, number(s, "tls-port"));
+        (void)buf_printf(&s->added, "tls-port %d\ngateway-tls-port %d\n", s->tls_port, site_number(s, "tls-port"));
     if (all->uses_tls)
         (void)buf_append_str(&s->added, "tls-cluster yes\ntls-replication yes\n");
     if (!is(s, "unixsocket", ""))
-        add_text(s, "gateway-unixsocket", site_directive(s, "unixsocket"));
-    if (number(s, "replica-announce-port"))
+        site_add_text(s, "gateway-unixsocket", site_directive(s, "unixsocket"));
+    if (site_number(s, "replica-announce-port"))
         (void)buf_append_str(&s->added, "replica-announce-port 0\n");
-    if (number(s, "cluster-port"))
+    if (site_number(s, "cluster-port"))
         (void)buf_append_str(&s->added, "cluster-port 0\n");
 }
 
@@ -257,7 +257,7 @@ static void replace_copied_addresses(struct site *s)
         (void)buf_printf(&s->added, "http-bind %s%s\n", s->host, is_loopback(s->host) ? "" : " 127.0.0.1");
     for (size_t i = 0; i < sizeof(names) / sizeof(*names); i++)
         if (!is(s, names[i], ""))
-            add_text(s, names[i], s->host);
+            site_add_text(s, names[i], s->host);
 }
 
 static void add_users(struct sites *all, struct site *s)
@@ -288,7 +288,7 @@ static void add_login(struct sites *all, struct site *s)
     if (all->uses_secret)
         return;
     if (!has_user)
-        add_text(s, "masteruser", is_default ? "" : all->link_user);
+        site_add_text(s, "masteruser", is_default ? "" : all->link_user);
     if (!has_user || all->adds_password || (all->link_needs_password && is(s, "masterauth", "")))
         (void)buf_printf(&s->added, "masterauth '%s'\n",
                          !all->link_needs_password ? ""
@@ -310,7 +310,7 @@ static void add_role(struct sites *all, struct site *s)
         (void)buf_append_str(&s->added, "save 3600 1\n");
     (void)buf_printf(&s->added,
                      "cluster-enabled yes\ncluster-voter yes\ncluster-databases %d\ncluster-node-timeout 5000\n",
-                     number(master, "databases"));
+                     site_number(master, "databases"));
     if (is(s, "cluster-busy-timeout", "0"))
         (void)buf_append_str(&s->added, "cluster-busy-timeout 10000\n");
 }
@@ -320,7 +320,7 @@ bool sites_plan(struct sites *all)
     if (!list_sites(all))
         return false;
     EACH_SITE(all, s)
-        all->uses_tls |= !number(s, "port") || is(s, "tls-replication", "yes");
+        all->uses_tls |= !site_number(s, "port") || is(s, "tls-replication", "yes");
     choose_link_user(all);
     EACH_SITE(all, s) {
         if (!choose_ports(all, s))
