@@ -119,6 +119,16 @@ def test_one_value_turns_on_the_cluster_secret(values, name):
     assert len(base64.b64decode(generated["data"]["secret"])) >= 32 if name == "ouro-cluster-secret" else not generated
 
 
+def test_the_ports_for_sentinel_clients_and_readers_are_optional():
+    def ports(values):
+        found = render(values)
+        return ({port["port"] for port in found["Service", "ouro"]["spec"]["ports"]},
+                {port["port"] for port in found["NetworkPolicy", "ouro"]["spec"]["ingress"][0]["ports"]})
+    assert ports("shards=3") == ({6379}, {6379, 7000, 9121})
+    assert ports("discovery=true,replicaReads=true") == ({6379, 6380, 26379}, {6379, 6380, 7000, 9121, 26379})
+    assert "discovery-port 26379" in str(render("discovery=true,replicaReads=true")) and "discovery-port" not in str(render("shards=3"))
+
+
 def test_every_long_running_container_sees_changes_of_the_password():
     pods = [item["spec"]["template"]["spec"] for (kind, _), item in render(EVERYTHING).items() if kind == "StatefulSet"]
     for pod in pods:

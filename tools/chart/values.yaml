@@ -25,6 +25,10 @@ replicas: 1
 allowNoFailover: false
 # Strong mode acknowledges a write only when a failover cannot lose it. It needs replicas and volumes.
 strong: false
+# Sentinel clients can find the master "mymaster" on port 26379 of the Service and of each pod.
+discovery: false
+# Port 6380 of the Service and of each pod rejects writes. With one shard, replicas answer its reads themselves.
+replicaReads: false
 
 # The secret with which the servers authenticate each other, and which lets them share users and settings. Set this to
 # true to generate one, or to the name of a Secret whose key "secret" has at least 16 characters and no spaces.

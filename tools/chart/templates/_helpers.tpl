@@ -185,6 +185,12 @@ tls-cluster {{ ternary "yes" "no" (eq $cluster "true") }}
 {{ $tls }}port {{ include "ouro.port" . }}
 {{- if $cluster }}
 gateway-{{ $tls }}port 6379
+{{- if .Values.discovery }}
+discovery-{{ $tls }}port 26379
+{{- end }}
+{{- if .Values.replicaReads }}
+gateway-replica-{{ $tls }}port 6380
+{{- end }}
 cluster-enabled yes
 cluster-databases {{ include "ouro.directive" (list "databases" (toString .Values.config)) | atoi | max 16 }}
 cluster-node-timeout 5000

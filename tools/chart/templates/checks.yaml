@@ -9,6 +9,9 @@
 {{- if and .Values.strong (or (eq $pods 1) (not .Values.persistence.enabled)) }}
 {{- fail "Strong mode needs cluster mode, replicas and persistence." }}
 {{- end }}
+{{- if and (or .Values.discovery .Values.replicaReads) (not (include "ouro.cluster" .)) }}
+{{- fail "discovery and replicaReads need cluster mode." }}
+{{- end }}
 {{- if and (not (include "ouro.auth" .)) (or $auth.password $auth.secret $auth.alsoAccept) }}
 {{- fail "With auth.enabled=false, leave auth.password, auth.secret and auth.alsoAccept empty." }}
 {{- end }}

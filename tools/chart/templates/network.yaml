@@ -15,7 +15,9 @@ spec:
   {{- with $service.loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
-  ports: [{name: redis, port: 6379{{ with $service.nodePort }}, nodePort: {{ . }}{{ end }}}]
+  ports: [{name: redis, port: 6379{{ with $service.nodePort }}, nodePort: {{ . }}{{ end }}}
+    {{- if .Values.discovery }}, {name: discovery, port: 26379}{{ end }}
+    {{- if .Values.replicaReads }}, {name: replica, port: 6380}{{ end }}]
 ---
 # Each pod has a name for cluster clients and for the other pods, which need it before the pod is ready.
 apiVersion: v1
@@ -40,7 +42,9 @@ spec:
     matchLabels: {{- include "ouro.servers" . | nindent 6 }}
   policyTypes: [Ingress]
   ingress:
-    - ports: [{port: 6379}, {port: 7000}, {port: 9121}]
+    - ports: [{port: 6379}, {port: 7000}, {port: 9121}
+      {{- if .Values.discovery }}, {port: 26379}{{ end }}
+      {{- if .Values.replicaReads }}, {port: 6380}{{ end }}]
       {{- with .Values.networkPolicyClients }}
       from:
         - podSelector:
