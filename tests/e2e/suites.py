@@ -12,7 +12,7 @@ import os
 WITHOUT_SERVER = "build_help entrypoint gauges lint manual_examples manual_log package_versions references".split()
 
 # These files check the manual, the web page or the dashboards against a server. Other files test the same server code.
-RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides crash_detection manual_tables monitoring page retries samples".split()
+RUN_ONCE = WITHOUT_SERVER + "*_guide *_guides cluster_defaults crash_detection discovery_clients manual_tables monitoring page retries samples".split()
 
 # These files test command semantics, file formats or tools, which do not depend on the I/O backend.
 BACKEND_INDEPENDENT = """
@@ -26,14 +26,14 @@ BACKEND_INDEPENDENT = """
     unfit_masters failed_changes returning_nodes script_isolation
     gateway_differential gateway_direct gateway_mixed gateway_reports planned_* tool_options transactions walk_random
     backup_reports cluster_valkey_tools gateway_program_fuzz gateway_reads gateway_script* health* hot_keys own_text places
-    every_type json*
+    every_type json* replica_port
     loading_master restarted_replicas scan_cursors strong_expiry strong_reports strong_restarts tracking_memory unsynced_writes zero_tail""".split()
 
 # These files take long as a whole, so they start first.
 LONG = """
     *_guide *_guides bad_input bench conversion clients clocks cluster_balance cluster_databases cluster_load cluster_moves
     cluster_addresses cluster_ownership cluster_valkey_tools gateway_differential gateway_reports
-    cluster_replicas cluster_scan config_values data_edges defrag* disk_full doctor failover gauges generated_commands
+    cluster_replicas cluster_scan config_values data_edges defrag* discovery* disk_full doctor failover gauges generated_commands
     full_disk_votes guards handover history_* large_strings liburing lint memory_bound migrate migration* monitoring names newer_files
     overlapping_faults page planned_* power_loss renamed replicaof replication* samples script_debug sentinel_mode shutdown_states
     sizes slots* staleness steady_memory strong* suspend tls* wakeups walk""".split()
