@@ -80,17 +80,20 @@ void catch_up_connected(struct repl *r)
 void catch_up_heard(struct repl *r)
 {
     struct catch_up *u = &r->catch_up;
-    if (r->env.now - u->contact_at >= IDLE_MS)
+    if (r->env.now - u->contact_at >= IDLE_MS) {
+        u->idle_from = u->contact_at;
         u->idle_until = r->env.now;
+    }
     u->contact_at = r->env.now;
 }
 
-/* If the link was idle while the answer was due, no backlog has delayed it. The master was running a slow command, or
- * one of the nodes was waiting for its disk. */
+/* While the link was idle, no backlog delayed the answer. The master was running a slow command, or one of the nodes
+ * was waiting for its disk. The rest of the wait counts, because a congested link has pauses too. */
 void catch_up_answered(struct repl *r, int64_t offset, msec_t asked)
 {
-    msec_t idle_until = r->catch_up.idle_until;
-    add_goal(r, offset, idle_until > asked ? idle_until : asked);
+    const struct catch_up *u = &r->catch_up;
+    msec_t idle_ms = u->idle_until - (u->idle_from > asked ? u->idle_from : asked);
+    add_goal(r, offset, idle_ms > 0 ? asked + idle_ms : asked);
 }
 
 struct repl_progress repl_progress(const struct repl *r)

@@ -380,7 +380,7 @@ struct catch_up {
     bool is_known;       /* It has reached a goal, ... */
     msec_t complete_at;  /* ... whose time this is. */
     msec_t contact_at;   /* when the stream last arrived or was applied */
-    msec_t idle_until;   /* when the link's last idle period ended */
+    msec_t idle_from, idle_until;        /* the link's last idle period */
     struct catch_up_goal oldest, newest; /* not reached yet */
 };
 

@@ -118,6 +118,22 @@ Test(catch_up, an_answer_that_a_slow_command_has_delayed_still_counts)
     bench_done(&f.b);
 }
 
+Test(catch_up, a_pause_of_the_link_does_not_excuse_the_backlog_before_it)
+{
+    struct fixture f;
+    sync_with_master_at(&f, 200);
+    char old_probe[sizeof(f.probe)];
+    memcpy(old_probe, f.probe, sizeof(old_probe));
+    trickle_to(&f, 400); /* The answer waits behind these bytes for six seconds. */
+    f.b.env.now += 600;
+    memcpy(f.probe, old_probe, sizeof(old_probe));
+    answer(&f, 400, 0);
+    cr_assert_not(is_caught_up(&f));
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_CATCHING_UP);
+    cr_assert_eq(repl_progress(f.b.r).lag_ms, 6000);
+    bench_done(&f.b);
+}
+
 Test(catch_up, a_chained_replica_is_judged_by_its_own_master)
 {
     struct fixture f;
