@@ -92,7 +92,7 @@ static enum doctor_state discovery_closed(const struct doctor_facts *f, struct d
 {
     if (!f->discovery.closed)
         return DOCTOR_FINE;
-    doctor_fix(w, "run ouro-slots status; the port opens as soon as the node reaches a master with a gateway port");
+    doctor_fix(w, "run ouro-slots status; the port opens when the node reaches a master with a gateway");
     return doctor_found(w, "The discovery port refuses connections, because %s.%s", f->discovery.closed,
                         f->discovery.bars_gateway ? " So do the gateway ports, to make Sentinel clients leave." : "");
 }
