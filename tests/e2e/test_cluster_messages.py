@@ -13,9 +13,10 @@ import migration_harness
 import releases
 from cluster import NEWEST_PEERS, PEERS, key_slot
 from gateway_harness import GatewayCluster, frozen
-from harness import Closed, encode, pass_time, wait_until
+from harness import Closed, encode, free_port, pass_time, wait_until
 from network import ip, private_network
 from secret_harness import OTHER, SECRET
+from tls_harness import tls_args
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 
@@ -25,13 +26,14 @@ KB, MB = 1 << 10, 1 << 20
 
 
 @contextlib.contextmanager
-def three_nodes(shards=1, others=None, timeout=TIMEOUT, args=()):
+def three_nodes(shards=1, others=None, timeout=TIMEOUT, args=(), tls=False):
     """The first `shards` nodes are masters. All but the first run the program `others`. Each has its own address."""
     common = ["--cluster-node-timeout", timeout, "--shutdown-timeout", 1, "--client-output-buffer-limit", "pubsub 0 0 0"]
     with private_network() as network, GatewayCluster([*(["--cluster-voter", "yes"] if shards == 1 else []), *args]) as cluster:
         for i in range(3):
             address = f"127.0.1.{i + 1}"
-            node = cluster.add(others if i else None, [*common, "--bind", "127.0.0.1", address, "--protected-mode", "no",
+            secure = tls_args(free_port(), cluster="yes", replication="yes") if tls else []
+            node = cluster.add(others if i else None, [*common, *secure, "--bind", "127.0.0.1", address, "--protected-mode", "no",
                                                        "--bind-source-addr", address, "--cluster-announce-ip", address])
             node.ip = address
         network.limit("127.0.1.1", FAST)
@@ -262,6 +264,15 @@ def test_the_second_connection_proves_the_secret_and_survives_its_rotation():
         assert both <= network.local_ports(nodes[0].ip, nodes[1].bus_port)
 
 
+def test_the_second_connection_uses_tls():
+    with three_nodes(3, timeout=60000, tls=True) as (network, nodes), subscribe(nodes[1].raw()) as subscriber:
+        first = network.local_ports(nodes[0].ip, nodes[1].bus_port)
+        network.limit(nodes[0].ip, "80mbit")
+        with publishing(nodes[0].raw(), 50, 100 * KB):
+            assert_receives(subscriber, 50, 100 * KB)
+        assert len(network.local_ports(nodes[0].ip, nodes[1].bus_port) - first) == 1
+
+
 def test_messages_share_the_link_while_a_firewall_blocks_new_connections():
     with three_nodes() as (network, nodes), subscribe(nodes[1].gateway()) as subscriber:
         ports = sorted(network.local_ports(nodes[0].ip, nodes[1].bus_port))
@@ -333,12 +344,12 @@ def test_a_slow_command_on_another_node_loses_no_message():
 
 
 def test_a_large_message_evicts_no_key_of_its_receiver():
-    with three_nodes(3, timeout=60000) as (network, nodes), subscribe(nodes[1].raw()) as subscriber:
+    with three_nodes(3, timeout=60000) as (network, nodes), subscribe(nodes[1].raw()) as subscriber, \
+            nodes[0].raw() as publisher:
         assert nodes[1].cmd("SET", "{c}kept", 1) == b"OK"
         nodes[1].config_set("maxmemory", int(nodes[1].info("memory")["used_memory"]) + 3 * MB, "maxmemory-policy", "allkeys-lru")
         network.limit(nodes[0].ip, "80mbit")
-        nodes[0].cmd("PUBLISH", "unheard", b"x" * 8 * MB)
-        nodes[0].cmd("PUBLISH", "{b}news", "done")
+        publisher.send(encode(["PUBLISH", "unheard", b"x" * 8 * MB]) + encode(["PUBLISH", "{b}news", "done"]))
 
         def has_arrived():
             assert nodes[1].cmd("SET", "{c}more", 1) == b"OK"
