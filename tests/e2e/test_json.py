@@ -159,6 +159,19 @@ def test_a_result_that_is_too_large_for_maxmemory_is_refused_before_it_is_built(
         assert c.cmd("JSON.SET", "few", "$[*]", large) == b"OK"
 
 
+@pytest.mark.plain_build
+def test_mset_does_not_keep_every_version_of_a_document(start):
+    server = start(ENABLED)
+    with server.raw() as c:
+        values = ['"%010000d"' % i for i in range(61)]
+        assert c.cmd("JSON.SET", "k", "$", "[%s]" % ",".join([values[0]] * 200)) == b"OK"
+        before, digest = peak_kb(server), c.cmd("DEBUG", "DIGEST")
+        triples = [word for value in values[1:] for word in ("k", "$[*]", value)]
+        assert isinstance(c.cmd("JSON.MSET", *triples, "missing", "$.a", 1), Error) and c.cmd("DEBUG", "DIGEST") == digest
+        assert c.cmd("JSON.MSET", *triples) == b"OK" and c.cmd("JSON.GET", "k", "[-1]") == values[-1].encode()
+        assert peak_kb(server) - before < 60000
+
+
 def test_the_results_of_one_command_share_the_room_below_maxmemory(start):
     with start([*ENABLED, "--maxmemory", "12mb"]).raw() as c:
         keys, large = ["k%d" % i for i in range(20)], '"%s"' % ("x" * 10000)

@@ -22,7 +22,7 @@ struct triple {
 struct mset {
     struct json_budget budget;
     struct triple *triples, *end;
-    size_t largest_text;
+    size_t largest_text, undo_bytes;
     bool has_skipped, is_special;
 };
 
@@ -63,11 +63,30 @@ static bool keep_change(struct mset *m, struct triple *key, struct json_setting 
         m->largest_text = key->text.n > m->largest_text ? key->text.n : m->largest_text;
         return true;
     }
+    size_t logged = key->undo.n;
     if (!doc_apply(editing, &key->undo)) {
         reply_error(m->budget.c, err_no_memory);
         return false;
     }
+    m->undo_bytes += key->undo.n - logged;
     key->spliced = editing->large;
+    return true;
+}
+
+/* Paths that replace the same large values again and again would fill the undo logs with every version. Once the logs
+ * are larger than the command's input, a document continues as a copy. Returns false after an error reply. */
+static bool limit_undo(struct mset *m, struct triple *key)
+{
+    enum { RECORD_BYTES = 64 }; /* that each argument may add to the logs */
+    struct call *c = m->budget.c;
+    if (!key->spliced || key->text.n || m->undo_bytes <= m->budget.input_bytes + ((size_t)c->argc * RECORD_BYTES))
+        return true;
+    key->text = BUF_INIT(DOC_BYTES_MAX);
+    if (buf_append(&key->text, blob_bytes(doc_store_close(&key->spliced->store))) < 0) {
+        reply_error(c, err_no_memory);
+        return false;
+    }
+    m->largest_text = key->text.n > m->largest_text ? key->text.n : m->largest_text;
     return true;
 }
 
@@ -75,7 +94,7 @@ static bool run_triple(struct mset *m, struct triple *t)
 {
     struct call *c = m->budget.c;
     struct entry *e;
-    if (!json_find_key(c, t->argv[0], &e))
+    if (!json_find_key(c, t->argv[0], &e) || !limit_undo(m, t->first))
         return false;
     m->budget.input_bytes += t->argv[2].n + (e && t == t->first ? entry_string_len(e) : 0);
     struct json_setting s = { .budget = &m->budget, .is_one_of_several = true };
