@@ -288,7 +288,8 @@ static void log_splice(struct doc_large *large, const struct doc_splice *s, stru
 bool doc_apply(struct doc_editing *e, struct buf *undo)
 {
     size_t growth = 0, undo_bytes = 0;
-    for (const struct doc_splice *s = e->splices; s && s < e->splices + e->splices_n; s++) {
+    for (size_t i = 0; i < e->splices_n; i++) {
+        const struct doc_splice *s = &e->splices[i];
         size_t removed = s->range.end - s->range.start;
         growth += s->text.n > removed ? s->text.n - removed : 0;
         undo_bytes += s->range.end - s->range.name + strlen(",") + sizeof(struct undo_record);

@@ -173,6 +173,16 @@ static bool parse_brackets(struct parser *s, struct doc_step *step)
     return ok && (take(s, "]") || fail(s, "expected ']'"));
 }
 
+/* Nearly every path has such a name, so it is written straight into the arena, which is cheaper than the scratch. */
+static struct bytes quoted_name(struct parser *s, struct bytes name)
+{
+    enum { ESCAPE_MAX = 6, QUOTES = 2 }; /* bytes */
+    size_t size = (name.n * ESCAPE_MAX) + QUOTES;
+    struct doc_text quoted = { .buf = { .p = arena_alloc(s->arena, size), .cap = size, .max = size } };
+    doc_put_string(&quoted, name);
+    return buf_bytes(&quoted.buf);
+}
+
 /* Parses what follows the dots of a step. */
 static bool parse_selector(struct parser *s, struct doc_step *step)
 {
@@ -183,12 +193,11 @@ static bool parse_selector(struct parser *s, struct doc_step *step)
     const char *first = s->rest.p;
     while (s->rest.n && !is_next(s, ".[]()*?,<>=!&|\"' \t\r\n"))
         (void)advance(s, 1);
-    doc_put_string(&s->scratch, bytes_of(first, (size_t)(s->rest.p - first)));
-    if (s->rest.p == first || s->scratch.failed)
-        return fail(s, s->scratch.failed ? doc_too_large : "expected a name");
+    if (s->rest.p == first)
+        return fail(s, "expected a name");
     step->kind = STEP_NAME;
     step->choices = arena_zalloc(s->arena, sizeof(*step->choices));
-    step->choices->name = keep_scratch(s);
+    step->choices->name = quoted_name(s, bytes_of(first, (size_t)(s->rest.p - first)));
     return true;
 }
 

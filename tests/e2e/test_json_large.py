@@ -134,6 +134,15 @@ def test_indexes_change_nothing_during_a_migration(start, seed):
         assert during and texts(d) == texts(both.plain)
 
 
+def test_names_and_indexes_do_not_scan_the_document(start):
+    """Scanning it for each path would exceed the work that one command may do."""
+    with start(ENABLED).raw() as c:
+        assert c.cmd("JSON.SET", "k", "$", compact({"items": ["x" * 4000] * 1000, "last": {}})) == b"OK"
+        paths = ["$.last.m%d" % i for i in range(500)] + ["$.items[%d]" % -i for i in range(1, 501)]
+        assert c.cmd("JSON.MSET", *(word for path in paths for word in ("k", path, 1))) == b"OK"
+        assert json.loads(c.cmd("JSON.GET", "k", *paths)) == dict.fromkeys(paths, [1])
+
+
 # ---- sharing and failures ----
 
 def test_an_unsent_reply_and_a_copy_do_not_see_a_later_edit(start):
