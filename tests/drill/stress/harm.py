@@ -2,6 +2,7 @@
 
 import collections
 import math
+import re
 
 RESTARTS = ("master restart", "replica restart")
 FAILOVER_SECONDS = 10   # Two node timeouts: the consequences of a restart or a full disk can outlast it by this long.
@@ -13,6 +14,7 @@ CAUSES = {
     "ERR max number of clients": {"connections": NOTICE_SECONDS},
     "NOCONNECTION": {**NO_MASTER, "connections": NOTICE_SECONDS},
     "CLUSTERDOWN": NO_MASTER,
+    "ERR The requests without a reply were dropped": NO_MASTER,
     "MASTERDOWN": NO_MASTER,
     "LOADING": NO_MASTER,
     "TRYAGAIN": NO_MASTER,
@@ -99,11 +101,11 @@ def revoked_passwords(record):
         yield login.time, "%s accepted %s" % (login.node, login.password)
 
 
-def is_replaced(record, subject, value, time):
-    """Whether a later change had been confirmed by then. A change that was not confirmed can take effect at any time."""
+def is_replaced(record, subject, value):
+    """Whether a later change has been confirmed. A change that was not confirmed can take effect at any time."""
     changes = [change for change in record.changes if change.subject == subject]
     own = next((change for change in changes if change.value == value), None)
-    return not own or any(own.ended < change.begun and change.ended < time for change in changes)
+    return not own or any(own.ended < change.begun and change.ended < math.inf for change in changes)
 
 
 def has_edited(record, sighting):
@@ -127,7 +129,8 @@ def spread_files(record):
 
 
 def is_older(record, subject, value, other):
-    changes = {change.value: change for change in record.changes if change.subject == subject}
+    """Only confirmed changes count, because ouro-slots undoes a change that it cannot complete."""
+    changes = {change.value: change for change in record.changes if change.subject == subject and change.ended < math.inf}
     return value in changes and other in changes and changes[value].ended < changes[other].begun
 
 
@@ -137,7 +140,7 @@ def stale_settings(record):
         node, _, subject, value, time = sighting
         if any((edit.subject, edit.value) == (subject, value) for edit in record.edits):
             yield time, "%s keeps %s %r after the rollback" % (node, subject, value)
-        elif not has_edited(record, sighting) and is_replaced(record, subject, value, math.inf):
+        elif not has_edited(record, sighting) and is_replaced(record, subject, value):
             yield time, "%s ends with the replaced %s %r" % (node, subject, value)
 
 
@@ -148,6 +151,14 @@ STARVATION_EXPLAINS = {lost_writes, dropped_requests, dropped_messages, unexplai
 STARVATION_SECONDS = 15     # between starvation and its consequences
 
 
+def one_of_each(violations):
+    """Returns the first violation of each wording, so that a frequent or known one does not hide the others."""
+    first = {}
+    for time, text in violations:
+        first.setdefault(re.sub(r"\d+", "", text), (time, text))
+    return first.values()
+
+
 def judge(record):
     """Returns a failure for each check with violations. It is in doubt only if the machine was starved at the time of each."""
     failures = []
@@ -156,6 +167,6 @@ def judge(record):
             continue
         certain = [(time, text) for time, text in found
                    if check not in STARVATION_EXPLAINS or not any(p.overlaps(time, time, STARVATION_SECONDS) for p in record.starvation)]
-        examples = "; ".join("%s at %.1f s" % (text, time) for time, text in (certain or found)[:3])
+        examples = "; ".join("%s at %.1f s" % (text, time) for time, text in one_of_each(certain or found))
         failures.append({"check": check.__name__.replace("_", "-"), "text": "%d, such as %s" % (len(found), examples), "in_doubt": not certain})
     return failures

@@ -106,6 +106,9 @@ class Settings(unittest.TestCase):
         self.assertEqual(failed(changes=CHANGES, sightings=sightings("h1", "second", "first", "second")), [])
         self.assertEqual(failed(changes=CHANGES, sightings=sightings("h1", "second", "first", process=7)), ["spread-files"])
 
+    def test_a_change_that_was_not_confirmed_may_be_undone(self):
+        self.assertEqual(failed(changes=CHANGES, sightings=sightings("h1", "second", "unconfirmed", "second", process=7)), [])
+
     def test_all_nodes_end_with_the_last_change_or_their_own_files(self):
         for node, value, expected in [("h1", "second", []), ("h1", "unconfirmed", []), ("h2", "first", []), ("h1", "first", ["stale-settings"]),
                                       ("h2", "edited", ["stale-settings"]), ("h1", "unknown", ["stale-settings"])]:
@@ -143,6 +146,10 @@ class Verdicts(unittest.TestCase):
         self.assertEqual(verdict(failures(**promoted), entry, ["slow-commands", "strong"]), "failed")
         self.assertEqual(verdict(failures(promotions=[Promotion("h2", "h1", 15, 16)]), entry, ["slow-commands", "async"]), "failed")
         self.assertEqual(verdict(failures(**promoted, gaps=[Gap(1, 2, 3)]), entry, ["slow-commands", "async"]), "failed")
+
+    def test_a_frequent_violation_does_not_hide_another_one(self):
+        failure, = failures(refusals=[Refusal("writer%d" % i, i, i, "ERR frequent") for i in range(9)] + [Refusal("bulk", 20, 20, "ERR rare")])
+        self.assertEqual(failure["text"], "10, such as writer0 got ERR frequent at 0.0 s; bulk got ERR rare at 20.0 s")
 
     def test_the_known_failures_name_real_checks(self):
         entries = known.parse(pathlib.Path(__file__).with_name("known-failures.txt").read_text("utf-8"))

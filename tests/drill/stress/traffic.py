@@ -95,8 +95,15 @@ class Client:
         pushes = [(keys[serial % len(keys)], b"%s-%d" % (self.name.encode(), serial)) for serial in itertools.islice(SERIALS, count)]
         replies = self.send([("RPUSH", *push) for push in pushes], **options)
         for push, reply in itertools.zip_longest(pushes, replies) if replies is not None else ():
-            outcome = "unknown" if reply is None else "refused" if isinstance(reply, Error) else "ok"
-            self.run.record.writes.append(Write(*push, now(), outcome))
+            self.run.record.writes.append(Write(*push, now(), outcome_of(reply)))
+
+
+def outcome_of(reply):
+    if reply is None:
+        return "unknown"
+    if not isinstance(reply, Error):
+        return "ok"
+    return "unknown" if "may have run" in reply else "refused"
 
 
 def ledger_keys(run):
