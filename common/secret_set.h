@@ -13,6 +13,7 @@ enum { SECRET_BYTES_MIN = 16, SECRETS_MAX = 8, SECRET_FILE_BYTES_MAX = 64 * 1024
 struct secret_set { /* starts zeroed */
     int n;
     bool none;            /* The list has the word `none`. */
+    bool is_generated;    /* Its only secret comes from `ouro-slots serve`. */
     bool has_placeholder; /* A secret is the manual's example, or a variable that nothing has replaced. */
     unsigned char keys[SECRETS_MAX][SHA256_BYTES];
 };

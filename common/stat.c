@@ -56,7 +56,7 @@ static void put(struct stat_out *out, struct bytes text, double number)
     if (out->to == STAT_TO_INFO)
         put_line(out, BYTES(":"), text);
     else if (out->to == STAT_TO_METRICS)
-        put_metric(out, number);
+        put_metric(out, out->adjust ? out->adjust(out->row, number) : number);
     else
         out->value += number;
 }

@@ -47,6 +47,7 @@ struct stat_out {
     const char *wanted;         /* STAT_TO_VALUE adds up the rows whose names match this glob pattern. */
     double value;               /* their sum */
     const struct stat_row *row; /* the last row that was selected */
+    double (*adjust)(const struct stat_row *, double value); /* If it is set, it gives the value of each metric. */
 };
 
 const struct stat_row *stat_find(struct bytes field); /* NULL if no table describes this field of INFO */

@@ -21,7 +21,7 @@
 #include <stdint.h>
 
 /* "<ID of the System V segment> <index of the node>". Rename the variable whenever the layout changes. */
-#define SUPERVISION_VARIABLE "OURO_SUPERVISION_3"
+#define SUPERVISION_VARIABLE "OURO_SUPERVISION_4"
 
 /* These are in the parent of the nodes' directories. */
 #define CHECKPOINT_FILE  "checkpoint"
@@ -32,6 +32,10 @@
 #define RUNNING_CONFIG "running.conf" /* the configuration, with every change at run time */
 #define RUNNING_USERS  "running.acl"  /* the same for the users of an aclfile */
 #define SAVED_CONFIG   "saved.conf"   /* the result of CONFIG REWRITE */
+#define GENERATED      "serve.conf"   /* what the supervisor writes, which the first and the third include */
+#define MISSED_CHANGES "missed"       /* of a gateway, since its last start (server/gateway/missed.h) */
+
+#define GATEWAYS_DIRECTORY "gateways" /* It is beside the parent of the masters' directories. */
 
 /* In a cluster with gateways, the nodes log in to each other with this name and supervision.password. It is not an ACL
  * user, so no change of users or passwords can cut the gateways off from the data. */
@@ -49,6 +53,14 @@ struct file_end {
     char prefix[FILE_END_PREFIX_SIZE]; /* The file is "<prefix>.<sequence>.incr.aof". */
 };
 
+enum { SUPERVISION_FIGURES = 14, SUPERVISION_NAME_KINDS = 3, SUPERVISION_NAMES_MAX = 256 };
+
+/* The channels or patterns that a node's clients have subscribed to. */
+struct supervised_names {
+    _Atomic uint64_t count;
+    _Atomic uint64_t digests[SUPERVISION_NAMES_MAX]; /* only if all of them fit */
+};
+
 struct supervised_node {
     /* The node writes these. */
     _Alignas(64) _Atomic uint64_t version; /* of `end`; it is odd while that changes, and never goes back */
@@ -63,6 +75,11 @@ struct supervised_node {
     _Alignas(64) _Atomic int64_t durable_sequence, durable_offset;
     _Atomic uint64_t durable_version;
     _Atomic int64_t damaged_sequence; /* supervision_sync has failed for this file, so the node must replace it. */
+    _Atomic uint64_t missed_changes;  /* Other nodes count their additions to MISSED_CHANGES. */
+    /* The node writes these too. The last two are for server/observe/served_clients.h. */
+    _Alignas(64) _Atomic int64_t started_ms; /* monotonic */
+    _Atomic uint64_t figures[SUPERVISION_FIGURES];
+    struct supervised_names names[SUPERVISION_NAME_KINDS];
 };
 
 struct supervision {
@@ -70,6 +87,8 @@ struct supervision {
     uint64_t founder;            /* the process that created this memory */
     _Atomic uint64_t supervisor; /* that process, or the last one that adopted the nodes */
     char password[33];     /* random, or "" without gateways */
+    char bus_secret[33];   /* random, or "" if the cluster has nodes that the supervisor does not run */
+    _Atomic bool protects_bus; /* The bus of some node would be open to other hosts, so all nodes use `bus_secret`. */
     _Atomic bool stopping; /* A client of the shared port has sent SHUTDOWN, so the master must not be restarted. */
     _Atomic uint64_t withdrawals, replaced; /* These are equal while a checkpoint exists and is not being withdrawn. */
     struct supervised_node nodes[];         /* The `n` masters are followed by any gateways, which have no file. */

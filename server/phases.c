@@ -39,6 +39,7 @@
 #include "server/gateway/classes/classes.h"
 #include "server/gateway/discovery/discovery.h"
 #include "server/gateway/gateway.h"
+#include "server/gateway/missed.h"
 #include "server/gateway/program/program.h"
 #include "server/gateway/tx/driver.h"
 #include "server/http/http.h"
@@ -299,6 +300,7 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
         ON(START)      shared_driver_new(n);
         ON(WAKE)       if (shared_driver_runs(n->shared)) shared_driver_after_wait(n->shared);
         ON(CRON)       shared_driver_configured(n);
+        ON(RESUME)     missed_apply(n);
         ON(RESUME)     if (shared_driver_runs(n->shared)) shared_driver_turn(n->shared, false);
         ON(BUS)        if (p->busy && shared_driver_runs(n->shared)) shared_driver_turn(n->shared, true);
         ON(DEADLINE)   if (shared_driver_runs(n->shared)) due_at(p, shared_driver_deadline(n->shared));

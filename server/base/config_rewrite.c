@@ -420,10 +420,11 @@ static int rewrite(struct config *c, bool force_all, const char *copy)
         build(&w, &file);
         r = replace_file(c, buf_bytes(&file), mode);
     }
-    if (r >= 0)
-        note_rewritten(c);
-    if (r >= 0 && copy)
+    bool is_replaced = r >= 0;
+    if (is_replaced && copy)
         r = io_replace_file(copy, buf_bytes(&file), mode);
+    if (is_replaced)
+        note_rewritten(c);
     mem_free(w.old);
     mem_free(w.wanted);
     buf_done(&w.tail);

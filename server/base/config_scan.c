@@ -6,6 +6,7 @@
 #include <limits.h>
 
 #include "common/memory/alloc.h"
+#include "common/supervision.h"
 #include "common/text.h"
 #include "common/textfile.h"
 #include "server/base/config_private.h"
@@ -220,14 +221,26 @@ static void scan_file(struct scanner *s, struct place from)
     scan_text(s, from, add_input(s, from.file, false));
 }
 
+/* The main file of a node of `ouro-slots serve` has every change at run time, until the whole cluster starts again. */
+static void scan_saved_file(struct scanner *s)
+{
+    const char *path = anchor(s, bytes_of_str(s->config->saved_file));
+    (void)add_input(s, arena_printf(&s->scan->arena, "%s*", path).p, true); /* It may appear later. */
+    if (io_file_kind(path) == IO_FILE_REGULAR)
+        scan_file(s, (struct place){ .file = path });
+    else
+        scan_include(s, (struct place){ .file = path }, BYTES(GENERATED));
+}
+
 struct config_scan *config_scan_new(const struct config *c)
 {
     struct config_scan *scan = mem_zalloc(sizeof(*scan));
     struct scanner s = { .config = c, .scan = scan, .directory = c->start_directory ? c->start_directory : "." };
-    if (c->file)
+    if (c->saved_file)
+        scan_saved_file(&s);
+    else if (c->file)
         scan_file(&s, (struct place){ .file = c->file });
     scan_text(&s, (struct place){ 0 }, c->arguments);
-    scan->has_aclfile = s.aclfile != NULL;
     if (s.aclfile) /* A relative path is in the working directory, where ACL LOAD looks too. */
         scan_file(&s, (struct place){ .file = s.aclfile, .is_aclfile = true });
     return scan;

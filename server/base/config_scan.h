@@ -18,7 +18,6 @@ struct config_scan {
     size_t lines_n;
     struct config_input *inputs;
     size_t inputs_n;
-    bool has_aclfile;
     const char *error; /* NULL, or why the lines are incomplete */
     struct arena arena;
 };

@@ -21,6 +21,8 @@ struct merge_info {
     size_t others;           /* replies that follow the first `n`; their nodes contribute only their clients */
     bool lacks_master;       /* The role is then that of a replica without its link. */
     const char *role;        /* If not NULL, this replaces the role and the fields about a replica's master. */
+    /* If it is not NULL, it returns the number of distinct channels or patterns for such a field, or -1. */
+    int64_t (*count_names)(struct bytes field);
 };
 void merge_info(const struct merge_info *, struct buf *out);
 

@@ -2,6 +2,7 @@
  * section the fields of all nodes. The row of a field (common/stat.h) says how to merge it. */
 #include "server/gateway/merge.h"
 
+#include "common/glob.h"
 #include "common/memory/alloc.h"
 #include "common/num.h"
 #include "common/stat.h"
@@ -13,6 +14,7 @@ struct section {
     struct bytes *values; /* of the current field; `p` is NULL if a node lacks it */
     struct bytes *parts;  /* of the current part of a field such as "keys=1,expires=0" */
     size_t n;
+    size_t masters, all; /* In the section Stats, `n` is one of these for each field. Otherwise they are 0. */
     double previous; /* the last number written, which a *_human field repeats */
     struct buf *out;
 };
@@ -125,12 +127,27 @@ static bool is_replaced(const struct merge_info *m, struct bytes name)
     return m->role && (bytes_is(name, "master_host") || bytes_is(name, "master_port"));
 }
 
+/* The gateway of a client counts these. The other statistics would count a forwarded request twice. */
+static bool counts_clients(struct bytes field)
+{
+    static const char *const patterns[] = {
+        "total_connections_received", "rejected_connections",   "evicted_clients", "pubsub_channels", "pubsub_patterns",
+        "acl_access_denied_*",        "client_*_disconnections"
+    };
+    for (size_t i = 0; i < sizeof(patterns) / sizeof(*patterns); i++)
+        if (glob_match(bytes_of_str(patterns[i]), field))
+            return true;
+    return false;
+}
+
 /* Writes a line of one node, unless an earlier node has the same field. */
 static void put_field(struct section *s, size_t node, struct bytes line)
 {
     struct bytes name = cut(&line, ":");
     if (!line.p || is_replaced(s->info, name))
         return;
+    if (s->all > s->masters)
+        s->n = counts_clients(name) ? s->all : s->masters;
     for (size_t i = 0; i < s->n; i++) {
         s->values[i] = find(s->texts[i], bytes_of(name.p, name.n + 1), "\r\n");
         if (i < node && s->values[i].p)
@@ -141,6 +158,7 @@ static void put_field(struct section *s, size_t node, struct bytes line)
     if (!row && s->n > 1) /* A newer node has a field whose rule is unknown here. Any value could be wrong. */
         return;
     enum stat_merge rule = row ? row->merge[0] : STAT_ONE;
+    int64_t names = s->all && s->info->count_names ? s->info->count_names(name) : -1;
     char text[TEXT_MEMORY_MAX];
     (void)buf_append(s->out, bytes_of(name.p, name.n + 1));
     if (bytes_is(name, "redis_mode"))
@@ -151,6 +169,8 @@ static void put_field(struct section *s, size_t node, struct bytes line)
         (void)buf_append_str(s->out, s->info->role);
     else if (bytes_is(name, "role"))
         (void)buf_append_str(s->out, s->info->lacks_master ? "slave\r\nmaster_link_status:down" : "master");
+    else if (names >= 0)
+        (void)buf_printf(s->out, "%lld", (long long)names);
     else if (rule == STAT_ZERO)
         (void)buf_append_str(s->out, "0");
     else if (bytes_is(name, "tcp_port") && s->info->port)
@@ -202,6 +222,16 @@ static size_t choose_replication(const struct merge_info *m, size_t from)
     return from;
 }
 
+static void add_nodes_without_slots(struct section *s, struct bytes title, bool adds_first)
+{
+    const struct merge_info *m = s->info;
+    s->masters = s->all = s->n;
+    if (adds_first)
+        s->texts[s->all++] = find(merge_text_of(m->replies[0]), title, "\r\n\r\n");
+    for (size_t i = m->n; i < m->n + m->others; i++)
+        s->texts[s->all++] = find(merge_text_of(m->replies[i]), title, "\r\n\r\n");
+}
+
 static void put_section(struct section *s, struct bytes title)
 {
     const struct merge_info *m = s->info;
@@ -213,12 +243,15 @@ static void put_section(struct section *s, struct bytes title)
         from = choose_replication(m, from);
     for (size_t i = 0; i < s->n; i++)
         s->texts[i] = find(merge_text_of(m->replies[from + i]), title, "\r\n\r\n");
+    s->masters = s->all = 0;
+    if (bytes_is(title, "# Stats"))
+        add_nodes_without_slots(s, title, from > 0);
     (void)buf_printf(s->out, "%s%.*s\r\n", s->out->n ? "\r\n" : "", (int)title.n, title.p);
     if (bytes_is(title, "# Keyspace")) {
         put_databases(s);
         return;
     }
-    for (size_t i = 0; i < s->n; i++)
+    for (size_t i = 0, n = s->n; i < n; i++)
         for (struct bytes lines = s->texts[i]; lines.n;)
             put_field(s, i, cut(&lines, "\r\n"));
 }

@@ -38,6 +38,7 @@ gateway_sources = files(
   'link.c',
   'merge.c',
   'merge_info.c',
+  'missed.c',
   'outage.c',
   'outside_replicas.c',
   'program/borrowed.c',

@@ -9,7 +9,9 @@
 #include <sys/shm.h>
 #include <unistd.h>
 
+#include "common/clock.h"
 #include "common/log.h"
+#include "common/memory/alloc.h"
 #include "server/loop/process.h"
 
 #define ADOPTION_PATH "../../nodes/" ADOPTION_FILE
@@ -38,6 +40,7 @@ int supervisor_attach(void)
     own = &shared->nodes[index];
     atomic_store(&own->withdrawing, false); /* The previous process may have been killed during a withdrawal. */
     atomic_store(&own->exited_cleanly, false);
+    atomic_store(&own->started_ms, clock_monotonic_us() / 1000);
     /* Until the next supervisor can find this process, it must die with its parent. */
     atomic_store(&own->process, supervision_process(getpid()));
     outlives_supervisor = gateways && own->process && shared->supervisor && prctl(PR_SET_PDEATHSIG, 0) == 0;
@@ -108,6 +111,64 @@ bool supervisor_runs_node_at(const char *ip, int port)
 {
     return own && strcmp(ip, "127.0.0.1") == 0 && port >= shared->first_port &&
            port < shared->first_port + (2 * shared->n) + gateways;
+}
+
+int supervisor_gateway_number(const char *ip, int port)
+{
+    int number = supervisor_runs_node_at(ip, port) ? port - shared->first_port - (2 * shared->n) + 1 : 0;
+    return number > 0 ? number : 0;
+}
+
+struct supervised_node *supervisor_node(int index)
+{
+    return &shared->nodes[index];
+}
+
+static int compare_digests(const void *a, const void *b)
+{
+    return (*(const uint64_t *)a > *(const uint64_t *)b) - (*(const uint64_t *)a < *(const uint64_t *)b);
+}
+
+/* A node with too many names to list counts all of them, even those that others have too. */
+static int64_t count_names(int kind)
+{
+    int nodes = supervisor_nodes() + supervisor_gateways();
+    uint64_t *digests = mem_alloc((size_t)nodes * SUPERVISION_NAMES_MAX * sizeof(*digests));
+    uint64_t distinct = 0;
+    size_t n = 0;
+    for (int i = 0; i < nodes; i++) {
+        const struct supervised_names *names = &supervisor_node(i)->names[kind];
+        uint64_t count = names->count;
+        distinct += count > SUPERVISION_NAMES_MAX ? count : 0;
+        for (size_t k = 0; k < count && count <= SUPERVISION_NAMES_MAX; k++)
+            digests[n++] = names->digests[k];
+    }
+    qsort(digests, n, sizeof(*digests), compare_digests);
+    for (size_t k = 0; k < n; k++)
+        distinct += k == 0 || digests[k] != digests[k - 1];
+    mem_free(digests);
+    return (int64_t)distinct;
+}
+
+int64_t supervisor_count_names(struct bytes field)
+{
+    static const char *const fields[SUPERVISION_NAME_KINDS] = { "pubsub_channels", "pubsub_patterns",
+                                                                "pubsubshard_channels" };
+    for (int i = 0; i < SUPERVISION_NAME_KINDS && supervisor_gateways(); i++)
+        if (bytes_is(field, fields[i]))
+            return count_names(i);
+    return -1;
+}
+
+void supervisor_protect_bus(void)
+{
+    if (own)
+        atomic_store(&shared->protects_bus, true);
+}
+
+const char *supervisor_bus_secret(void)
+{
+    return own && atomic_load(&shared->protects_bus) ? shared->bus_secret : "";
 }
 
 void supervisor_set_stopping(bool stopping)

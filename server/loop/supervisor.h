@@ -1,6 +1,7 @@
 /* The connection of a node to `ouro-slots serve`, if that has started it (see common/supervision.h). */
 #pragma once
 
+#include "common/bytes.h"
 #include "common/supervision.h"
 
 /* Call this once at startup. Returns 0, also without a supervisor, or -errno. */
@@ -16,6 +17,12 @@ bool supervisor_runs_gateway(void); /* This node is one of those. */
 int supervisor_only_master(void);   /* Returns its port if there are gateways and exactly one master, or else 0. */
 const char *supervisor_password(void); /* of SUPERVISION_USER, or "" */
 bool supervisor_runs_node_at(const char *ip, int port);
+int supervisor_gateway_number(const char *ip, int port); /* from 1, or 0 if no gateway of the supervisor is there */
+struct supervised_node *supervisor_node(int index);      /* The gateways follow the masters. */
+void supervisor_protect_bus(void);                       /* This node's bus would be open to other hosts. */
+const char *supervisor_bus_secret(void);                 /* "" until some node has called that, or if it has none */
+/* If this field of INFO counts channels or patterns behind gateways, returns the distinct ones of all nodes, or -1. */
+int64_t supervisor_count_names(struct bytes field);
 void supervisor_set_stopping(bool); /* If this master then exits cleanly, the whole cluster stops. */
 void supervisor_wake(void);
 bool supervisor_has_checkpoint(void);

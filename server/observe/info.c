@@ -11,6 +11,7 @@
 #include "server/drivers/sentinel/sentinel.h"
 #include "server/loop/process.h"
 #include "server/base/parts.h"
+#include "server/observe/served_clients.h"
 
 enum { DEFAULT = 1, ALL = 2, EVERYTHING = 4, IN_SENTINEL = 8 /* and nothing else there */, OMITTED_IF_EMPTY = 16 };
 enum { SECTION_TABLES = 4 };
@@ -95,7 +96,7 @@ void info_write_metrics(struct node *node, info_table *table, struct buf *b)
     for (size_t i = 0; i < sizeof(sections) / sizeof(*sections); i++)
         for (int k = 0; k < SECTION_TABLES; k++)
             if (sections[i].tables[k] == table && exists(node, &sections[i]))
-                table(node, &(struct stat_out){ STAT_TO_METRICS, b });
+                table(node, &(struct stat_out){ STAT_TO_METRICS, b, .adjust = served_clients_adjust });
 }
 
 double info_value(struct node *node, info_table *table, const char *pattern)

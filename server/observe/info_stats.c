@@ -14,6 +14,7 @@
 #include "server/disk/saving.h"
 #include "server/base/stats.h"
 #include "server/clients/tracking.h"
+#include "server/observe/served_clients.h"
 
 /* Each key is one allocation, so the figures of keys and of allocations are the same. */
 static void info_defrag(struct node *n, struct stat_out *out)
@@ -82,6 +83,8 @@ void info_stats(struct node *n, struct stat_out *out)
     const struct stats *s = node_stats(n);
     const struct io_stats *io = io_stats(node_io(n));
     const struct clients_stats *cs = clients_stats(node_clients(n));
+    if (out->to == STAT_TO_INFO) /* The gateway that has asked reads them next. */
+        served_clients_publish(n);
     COUNTER("total_connections_received", NUM, SUM, "redis_connections_received_total", "Connections accepted",
             cs->total);
     COUNTER("total_commands_processed", NUM, SUM, "redis_commands_processed_total", "Commands processed", s->commands);
@@ -250,6 +253,7 @@ void stats_reset_all(struct node *n)
                                   .memory_closing = cs->memory_closing };
     if (ks_by_slot(node_keyspace(n)))
         ks_slots_reset_stats(node_keyspace(n));
+    served_clients_reset(n);
     rdb_reset_checks();
     latency_reset_commands();
     for (int i = 0; i < command_ids(); i++) {

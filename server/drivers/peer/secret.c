@@ -16,6 +16,7 @@
 #include "server/clients/acl_user.h"
 #include "server/clients/client.h"
 #include "server/loop/jobs.h"
+#include "server/loop/supervisor.h"
 #include "server/request/published.h"
 
 enum { READ_EVERY_MS = 500, LOG_EVERY_MS = 10000 };
@@ -23,6 +24,11 @@ enum { READ_EVERY_MS = 500, LOG_EVERY_MS = 10000 };
 bool secret_is_set(const struct node *node)
 {
     return node->secret && node->secret->set.n > 0;
+}
+
+bool secret_is_configured(const struct node *node)
+{
+    return secret_is_set(node) && !node->secret->set.is_generated;
 }
 
 bool secret_is_required(const struct node *node)
@@ -110,14 +116,38 @@ static int read_file(const char *path, struct buf *ret_content)
     return io_read_file(path, SECRET_FILE_BYTES_MAX, ret_content);
 }
 
+static bool binds_other_address(const struct net_config *net)
+{
+    for (int i = 0; i < net->bind_n; i++) {
+        const char *address = net->bind[i] + (net->bind[i][0] == '-');
+        if (strcmp(address, "127.0.0.1") != 0 && strcmp(address, "::1") != 0 && strcmp(address, "localhost") != 0)
+            return true;
+    }
+    return false;
+}
+
+/* `ouro-slots serve` has a secret for a bus that its operator has not protected, and has not opened with `none`. */
+static void add_generated(const struct options *o, struct secret_set *set)
+{
+    if (!set->n && !set->none && !o->tls.cluster && binds_other_address(&o->net))
+        supervisor_protect_bus();
+    if (!supervisor_bus_secret()[0])
+        return;
+    set->is_generated = !set->n;
+    (void)secret_set_add(set, bytes_of_str(supervisor_bus_secret()));
+}
+
 /* `result` and `content` come from read_file. Returns NULL, or what is wrong with the file. */
 static const char *combine(const struct options *o, int result, struct bytes content, struct secret_set *ret_set)
 {
     *ret_set = (struct secret_set){ 0 };
     (void)secret_set_add_words(ret_set, bytes_of_str(o->cluster.secret)); /* Its row has checked it. */
-    if (!o->cluster.secret_file[0])
-        return NULL;
-    return result < 0 ? strerror(-result) : secret_set_add_file(ret_set, content);
+    const char *error = NULL;
+    if (o->cluster.secret_file[0])
+        error = result < 0 ? strerror(-result) : secret_set_add_file(ret_set, content);
+    if (!error)
+        add_generated(o, ret_set);
+    return error;
 }
 
 static bool opens_protected_bus(const struct options *o, const struct secret_set *set)
@@ -244,8 +274,19 @@ void secret_commit(struct node *node)
     put_in_effect(node->secret);
 }
 
+/* Another node of `ouro-slots serve` may have begun to protect the bus, or `bind` may have changed. */
+static void follow_supervisor(struct secret *s)
+{
+    const struct options *o = node_options(s->node);
+    if (!supervisor_state() || o->cluster.secret_file[0])
+        return;
+    (void)combine(o, 0, BYTES(""), &s->next);
+    put_in_effect(s);
+}
+
 void secret_cron(struct secret *s)
 {
+    follow_supervisor(s);
     watch_file(s, secret_now(s));
     secret_links_review(s, secret_now(s));
 }

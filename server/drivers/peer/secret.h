@@ -13,6 +13,7 @@ struct secret;
 struct stat_out;
 
 bool secret_is_set(const struct node *);      /* The node has at least one secret. */
+bool secret_is_configured(const struct node *); /* It has one besides that of `ouro-slots serve`. */
 bool secret_is_required(const struct node *); /* It has one, and not the word `none`. */
 bool secret_is_placeholder(const struct node *); /* One of its secrets is not secret. */
 

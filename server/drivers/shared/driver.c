@@ -348,7 +348,7 @@ static void stop_sharing(struct shared_driver *d)
 void shared_driver_configured(struct node *node)
 {
     struct shared_driver *d = node->shared;
-    if (d && d->runs != secret_is_set(node))
+    if (d && d->runs != secret_is_configured(node))
         d->runs ? stop_sharing(d) : start(d, false);
     else if (d && d->runs && d->takes_part != secret_is_required(node))
         survey(d);
@@ -368,7 +368,7 @@ void shared_driver_new(struct node *node)
     table_file_path(node_options(node), &d->path);
     saves_init(d);
     drivers_observe(node, &observer);
-    if (secret_is_set(node))
+    if (secret_is_configured(node))
         start(d, true);
     else
         table_file_retire(d);

@@ -7,9 +7,11 @@
 #include "cluster/gateway/frame.h"
 #include "common/log.h"
 #include "common/xxh3.h"
+#include "server/base/config_scan.h"
 #include "server/base/options.h"
 #include "server/clients/acl.h"
 #include "server/io.h"
+#include "server/loop/supervisor.h"
 
 enum { READ_AGAIN_MS = 500 };
 enum { UNKNOWN = 0 }; /* in place of a digest */
@@ -66,10 +68,21 @@ static uint64_t digest_on_disk(struct shared_driver *d, struct bytes key)
     return v.is_valid ? v.digest : UNKNOWN;
 }
 
-static uint64_t digest_at_start(const struct config *config, const struct config_row *row)
+/* A node of `ouro-slots serve` that restarts by itself also loads the changes at run time, which are no edits. */
+static uint64_t digest_at_start(struct config *config, const struct config_row *row)
 {
     struct config_origin origin = config_origin(config, row);
-    return origin.is_given ? xxh3(origin.value) : FILES_ABSENT;
+    if (!supervisor_state())
+        return origin.is_given ? xxh3(origin.value) : FILES_ABSENT;
+    struct config_scan *scan = config_scan_new(config);
+    struct buf value = BUF_INIT(BUF_UNLIMITED);
+    const struct config_line *line = NULL;
+    uint64_t digest = UNKNOWN;
+    if (!scan->error && config_scan_value(scan, config, row, &value, &line))
+        digest = line ? xxh3(buf_bytes(&value)) : FILES_ABSENT;
+    buf_done(&value);
+    config_scan_free(scan);
+    return digest;
 }
 
 static bool is_edit(struct bytes key, const struct baseline *b, uint64_t digest)
@@ -227,7 +240,7 @@ static void convert_user_note(struct shared_driver *d, const struct shared_entry
 
 /* ---- when the files are loaded ---- */
 
-bool edits_override_directive(const struct config *config, const struct shared_entry *e)
+bool edits_override_directive(struct config *config, const struct shared_entry *e)
 {
     struct baseline b;
     if (!parse_baseline(e, &b) && (e->baseline.n || !convert_directive_note(config, e, &b)))
@@ -238,7 +251,7 @@ bool edits_override_directive(const struct config *config, const struct shared_e
 static void judge_directive(void *driver, const struct shared_entry *e)
 {
     struct shared_driver *d = driver;
-    const struct config *config = node_config(d->node);
+    struct config *config = node_config(d->node);
     struct baseline b;
     if (e->kind != SHARED_VALUE || !row_of_key(config, e->key))
         return;

@@ -174,18 +174,16 @@ static bool evaluate(const struct shared_driver *d, struct bytes name, int n, co
     return is_valid;
 }
 
-/* The user `default` exists without a line. An aclfile makes it ignore requirepass. */
+/* The user `default` exists without a line. */
 static void describe_default(const struct shared_driver *d, struct files *f, struct file_value *ret)
 {
     const struct known_directive *requirepass =
         find_directive(d, f, config_find(node_config(d->node), BYTES("requirepass")));
     struct buf password = BUF_INIT(BUF_UNLIMITED);
     (void)buf_append_char(&password, '>');
-    if (!f->scan->has_aclfile) {
-        (void)buf_append(&password, requirepass->value);
-        ret->line = requirepass->line;
-        ret->is_valid = requirepass->is_valid;
-    }
+    (void)buf_append(&password, requirepass->value);
+    ret->line = requirepass->line;
+    ret->is_valid = requirepass->is_valid;
     const struct bytes rules[] = { BYTES("on"), password.n > 1 ? buf_bytes(&password) : BYTES("nopass"), BYTES("~*"),
                                    BYTES("&*"), BYTES("+@all") };
     (void)evaluate(d, BYTES("default"), sizeof(rules) / sizeof(*rules), rules, true, &ret->value);

@@ -126,7 +126,7 @@ void files_append_hidden_logins(const struct shared_driver *, struct bytes name,
 void edits_note_arrival(struct shared_driver *, const struct shared_entry *); /* before the entry is applied */
 void edits_complete_baselines(struct shared_driver *, bool at_once);
 void edits_find(struct shared_driver *, bool of_directives); /* after the files are loaded, and before the table */
-bool edits_override_directive(const struct config *, const struct shared_entry *);           /* at startup */
+bool edits_override_directive(struct config *, const struct shared_entry *);                 /* at startup */
 bool edits_note_saved(struct shared_driver *, const struct shared_entry *, uint64_t digest); /* true if it is news */
 struct bytes edits_history(const struct shared_entry *);
 void edits_note_in_effect(struct shared_driver *, const struct shared_entry *, struct bytes value);

@@ -11,6 +11,8 @@
 #include "server/drivers/shared/shared.h"
 #include "server/gateway/health.h"
 #include "server/gateway/merge.h"
+#include "server/gateway/missed.h"
+#include "server/loop/supervisor.h"
 #include "server/request/gates.h"
 
 static bool is_named(const struct command_entry *cmd, const char *full_name)
@@ -64,7 +66,8 @@ static void merge_info_parts(struct node *node, const struct fanout_part *parts,
     struct merge_info m = { .replies = replies,
                             .first_has_no_slots = !parts[0].has_slots,
                             .port = node_options(node)->gateway.port,
-                            .lacks_master = gateway_lacks_master(node) };
+                            .lacks_master = gateway_lacks_master(node),
+                            .count_names = supervisor_count_names };
     for (size_t i = 0; i < n; i++) {
         if (i > 0 && has_failed(&parts[i]))
             m.missing += parts[i].has_slots;
@@ -104,17 +107,37 @@ static void merge_parts(struct node *node, const struct command_entry *cmd, cons
     mem_free(replies);
 }
 
+/* A restarting gateway of `ouro-slots serve` catches up with a change that the masters have made. */
+static bool may_catch_up(const struct command_entry *cmd, const struct fanout_part *parts, size_t n)
+{
+    if (!supervisor_gateways() || !missed_is_change(cmd) || !needs_every_reply(cmd))
+        return false;
+    for (const struct fanout_part *p = parts; p < parts + n; p++)
+        if (p->has_slots && has_failed(p))
+            return false;
+    return true;
+}
+
+static bool will_catch_up(struct node *node, const struct command_entry *cmd, const struct kept *request,
+                          const struct fanout_part *part)
+{
+    struct cluster_node_view v = classes_view(node, part->node);
+    return v.name && missed_record(v.ip, v.port, cmd, request);
+}
+
 void broadcast_merge(struct node *node, const struct command_entry *cmd, const struct kept *request,
                      const struct fanout_part *parts, size_t n, struct buf *out)
 {
-    if (!may_miss_nodes(node, cmd)) {
+    bool skips_absent = may_miss_nodes(node, cmd);
+    bool records = !skips_absent && may_catch_up(cmd, parts, n);
+    if (!skips_absent && !records) {
         merge_parts(node, cmd, request, parts, n, out);
         return;
     }
     struct fanout_part *replied = mem_alloc(n * sizeof(*replied));
     size_t used = 0;
     for (size_t i = 0; i < n; i++)
-        if (i == 0 || parts[i].replied)
+        if (i == 0 || parts[i].replied || (records && !will_catch_up(node, cmd, request, &parts[i])))
             replied[used++] = parts[i];
     merge_parts(node, cmd, request, replied, used, out);
     mem_free(replied);
@@ -218,7 +241,7 @@ static bool asks_about_clients(const struct call *c)
 {
     for (int i = 1; i < c->argc; i++)
         if (bytes_is(c->argv[i], "clients") || bytes_is(c->argv[i], "gateway") || bytes_is(c->argv[i], "default") ||
-            bytes_is(c->argv[i], "all") || bytes_is(c->argv[i], "everything"))
+            bytes_is(c->argv[i], "stats") || bytes_is(c->argv[i], "all") || bytes_is(c->argv[i], "everything"))
             return true;
     return c->argc == 1;
 }

@@ -47,8 +47,6 @@ struct served {
     char error[PATH_MAX + 512];
 };
 
-#define GENERATED          "serve.conf"
-#define GATEWAYS_DIRECTORY "gateways"
 #define RESIZE_USER        "ouro-slots-resize"
 #define SERVE_FAIL(s, ...) ((void)snprintf((s)->error, sizeof((s)->error), __VA_ARGS__), false)
 
@@ -100,6 +98,7 @@ bool serve_delete_file(struct served *, const struct served_node *, const char *
 /* ---- serve_gateways.c ---- */
 
 bool serve_choose_gateway_ids(struct served *);
+bool serve_has_outside_nodes(struct served *); /* A master knows a node that this command does not run. */
 bool serve_enroll_gateways(struct served *); /* The stopped masters then know exactly the gateways that will run. */
 bool serve_prepare_gateway(struct served *, const struct served_node *); /* Call it before each start of a gateway. */
 

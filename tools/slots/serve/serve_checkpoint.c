@@ -406,6 +406,11 @@ bool serve_checkpoints_start(struct served *s)
         clock_random(random, sizeof(random));
         text_hex(shared->password, random, sizeof(random));
     }
+    if (!serve_has_outside_nodes(s)) {
+        char random[sizeof(shared->bus_secret) / 2];
+        clock_random(random, sizeof(random));
+        text_hex(shared->bus_secret, random, sizeof(random));
+    }
     if (!recover(s))
         return false;
     begin(s);

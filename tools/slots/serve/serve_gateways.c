@@ -39,6 +39,22 @@ bool serve_choose_gateway_ids(struct served *s)
                   SERVE_FAIL(s, "%s/nodes.conf is damaged: it has no line for its own node", s->nodes[0].directory));
 }
 
+bool serve_has_outside_nodes(struct served *s)
+{
+    bool has_one = false;
+    for (int i = 0; i < s->n && !has_one; i++) {
+        struct buf table = BUF_INIT(BUF_UNLIMITED);
+        int masters = 0;
+        (void)read_table(s, &s->nodes[i], &table);
+        const char *next = buf_cstr(&table);
+        for (struct node_line line; node_line_next(&next, &line);)
+            masters += !id_is_gateway(line.id);
+        has_one = masters > s->n;
+        buf_done(&table);
+    }
+    return has_one;
+}
+
 static struct bytes whole_line(const char *start)
 {
     size_t n = strcspn(start, "\n");
@@ -152,6 +168,7 @@ bool serve_prepare_gateway(struct served *s, const struct served_node *gateway)
     if ((mkdir(GATEWAYS_DIRECTORY, 0700) < 0 && errno != EEXIST) ||
         (mkdir(gateway->directory, 0700) < 0 && errno != EEXIST))
         return SERVE_FAIL(s, "cannot create %s: %s", gateway->directory, strerror(errno));
-    return serve_write_generated(s, gateway) && copy_table(s, gateway) && copy_directives(s, gateway) &&
-           copy_users(s, gateway);
+    /* The missed changes go first, so that none falls between them and the copies. */
+    return serve_write_file(s, gateway, MISSED_CHANGES, &BUF_INIT(0)) && serve_write_generated(s, gateway) &&
+           copy_table(s, gateway) && copy_directives(s, gateway) && copy_users(s, gateway);
 }

@@ -206,7 +206,8 @@ static bool widen(struct member *m, const char *value, const struct secret_set *
     progress_step(wanted->n ? "Add the new cluster secret on %s" : "Admit nodes without a cluster secret on %s",
                   m->address);
     struct buf text = BUF_INIT(BUF_UNLIMITED);
-    (void)buf_printf(&text, "%s %s %s", value, secrets_are_set(m) ? SECRET_HIDDEN : "", admits_all ? "none" : "");
+    bool has_own = secrets_are_set(m) && !member_directive_is(m, "cluster-secret", ""); /* not just that of `serve` */
+    (void)buf_printf(&text, "%s %s %s", value, has_own ? SECRET_HIDDEN : "", admits_all ? "none" : "");
     bool ok = set_and_save(m, buf_cstr(&text));
     buf_done(&text);
     return ok;
