@@ -163,6 +163,17 @@ static void reply_document(struct call *c, const struct entry *e)
         reply_bulk(c, entry_string(e, unused));
 }
 
+/* Most clients read a whole document with the path $, which needs no query if the document is small. */
+static void reply_small_document_in_array(struct call *c, const struct entry *e)
+{
+    char unused[ELEMENT_SCRATCH], array[DOC_INDEXED_MIN + 2];
+    struct bytes text = entry_string(e, unused);
+    array[0] = '[';
+    memcpy(array + 1, text.p, text.n);
+    array[text.n + 1] = ']';
+    reply_bulk(c, bytes_of(array, text.n + 2));
+}
+
 static void cmd_json_get(struct call *c)
 {
     struct layout layout = { 0 };
@@ -185,6 +196,8 @@ static void cmd_json_get(struct call *c)
         reply_null(c);
     } else if (c->argc <= 3 && !path.steps && !as_array) {
         reply_document(c, e);
+    } else if (c->argc == 3 && !path.steps && entry_string_len(e) < DOC_INDEXED_MIN) {
+        reply_small_document_in_array(c, e);
     } else {
         struct json_budget budget;
         json_budget_init(&budget, c);
