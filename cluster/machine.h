@@ -173,6 +173,7 @@ struct cluster_node {
         bool wants_notices;
         bool has_overflowed; /* A link to it was closed for its queue, and it has not answered on a new one. */
         cluster_link_id link; /* that has delivered its last message */
+        cluster_link_id counted_link; /* the inbound one that has brought its last count */
     } messages;
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */
@@ -664,7 +665,7 @@ void message_counts_extend(struct cluster *, struct frame *,
 void message_counts_offer(struct cluster *, struct cluster_node *to); /* before a message is sent or dropped */
 void message_counts_published(struct cluster *);                      /* after it was offered to all nodes */
 void message_counts_unsent(struct cluster *);                         /* Frames were dropped after a failed save. */
-void message_counts_receive(struct cluster *, struct cluster_node *sender);
+void message_counts_receive(struct cluster *, const struct cluster_link *, struct cluster_node *sender);
 void message_counts_progress(struct cluster *, cluster_link_id);
 void message_counts_take_ping(struct cluster *, const struct cluster_link *, struct cluster_node *sender,
                               const struct frame *);

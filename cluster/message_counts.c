@@ -222,9 +222,21 @@ static void learn_position(struct cluster *c, struct cluster_node *n, uint64_t p
     set_stalled(c, n, is_behind(n));
 }
 
-/* A link that merely has a backlog keeps delivering, so each message ends the wait until the next notice or tick. */
-void message_counts_receive(struct cluster *c, struct cluster_node *sender)
+/* The count on a newer link includes the messages that are still arriving on this one. If they were counted again, the
+ * sender's position would run ahead, and the later messages up to it could be lost without a gap. */
+static bool is_superseded(const struct cluster *c, const struct cluster_link *l, const struct cluster_node *sender)
 {
+    if (l->to || l->id == sender->messages.counted_link)
+        return false;
+    const struct cluster_link *counted = link_find(c, sender->messages.counted_link);
+    return counted && counted->step > l->step;
+}
+
+/* A link that merely has a backlog keeps delivering, so each message ends the wait until the next notice or tick. */
+void message_counts_receive(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender)
+{
+    if (is_superseded(c, l, sender))
+        return;
     sender->messages.taken++;
     end_wait(c, sender);
     learn_position(c, sender, sender->messages.earlier + sender->messages.taken);
@@ -259,8 +271,10 @@ static void take_counts(struct cluster *c, const struct cluster_link *l, struct 
     m->wants_notices = flags & WANTS_NOTICES;
     if (!l->to || (flags & HAS_NO_LINK)) /* None of these messages is still on its way. */
         give_up(c, sender, m->earlier + offered);
-    if (!l->to)
+    if (!l->to) {
         m->taken = offered;
+        m->counted_link = l->id;
+    }
     learn_position(c, sender, m->earlier + offered);
     if (!is_behind(sender))
         end_wait(c, sender);
@@ -269,7 +283,7 @@ static void take_counts(struct cluster *c, const struct cluster_link *l, struct 
 void message_counts_take_ping(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender,
                               const struct frame *f)
 {
-    if (l != sender->from || f->type == WIRE_PONG)
+    if (l != sender->from || f->type == WIRE_PONG || is_superseded(c, l, sender))
         return;
     if (f->secret != sender->messages.secret) { /* It has restarted, possibly as another program. */
         sender->messages.secret = f->secret;
@@ -311,6 +325,8 @@ bool message_counts_take_notice(struct cluster *c, const struct cluster_link *l,
     struct cluster_node *sender = l->node;
     if (!sender || (l != sender->to && l != sender->from) || !trusted(l, sender) ||
         memcmp(l->sender, sender->name, CLUSTER_NAME) != 0)
+        return true;
+    if (is_superseded(c, l, sender))
         return true;
     struct notice notice;
     size_t size = frame.n < sizeof(notice) ? frame.n : sizeof(notice);

@@ -103,6 +103,6 @@ void messages_receive(struct cluster *c, const struct cluster_link *l, struct cl
         return; /* The sender has replaced this link, and a later message has been delivered. */
     sender->messages.link = l->id;
     if (f->type == WIRE_PUBLISH)
-        message_counts_receive(c, sender);
+        message_counts_receive(c, l, sender);
     messages_deliver(c, f);
 }
