@@ -20,7 +20,7 @@
 
 enum { PORT = BUS_NODE_PORT, BUS_PORT = 17000, LINKS_MAX = 2048, MEASURE_MS = 1000, SILENCE_MS = 50 };
 
-enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED, TAG_QUESTIONS };
+enum tag { TAG_DEADLINE = 1, TAG_REPLICATION, TAG_MEASURE, TAG_SAVED, TAG_QUESTIONS, TAG_BULK };
 
 struct link {
     uint64_t end; /* 0 = free */
@@ -29,11 +29,13 @@ struct link {
     int peer; /* the number of the node at the other end, or -1 */
     const char *peer_ip;
     struct buf in;
+    struct buf bulk; /* the frames that others may overtake, each behind its struct held */
 };
 
 struct held {
     cluster_link_id id;
     size_t size;
+    bool is_bulk;
 };
 
 struct bus_node {
@@ -57,6 +59,7 @@ struct bus_node {
     struct witness_disk witness;
     struct link links[LINKS_MAX];
     int links_n;    /* entries from here on are free */
+    bool polls_bulk; /* A timer will call send_bulk. */
     bool told_soon; /* a timer will tell the machine how replication stands */
     msec_t changed_at; /* when that timer was set */
     unsigned spins; /* consecutive ticks after which the deadline was still due */
@@ -109,13 +112,15 @@ static struct link *link_add(struct bus_node *b, uint64_t end, cluster_link_id i
         ASSERT(b->links_n < LINKS_MAX);
         l = &b->links[b->links_n++];
     }
-    *l = (struct link){ .end = end, .id = id, .peer = peer, .in = BUF_INIT(BUF_UNLIMITED) };
+    *l = (struct link){ .end = end, .id = id, .peer = peer, .in = BUF_INIT(BUF_UNLIMITED),
+                        .bulk = BUF_INIT(BUF_UNLIMITED) };
     return l;
 }
 
 static void link_forget(struct link *l)
 {
     buf_done(&l->in);
+    buf_done(&l->bulk);
     *l = (struct link){ 0 };
 }
 
@@ -275,19 +280,57 @@ static void send_without_records(struct bus_node *b, uint64_t end, struct bytes 
     mem_free(older);
 }
 
-static void send_frame(struct bus_node *b, cluster_link_id id, struct bytes frame)
+static void transmit(struct bus_node *b, const struct link *l, struct bytes frame)
 {
-    struct link *l = link_by_id(b, id);
+    cluster_checks_sent(b->crew->checks, b->i, l->peer, frame);
+    if (b->crew->keeps_no_records[b->i])
+        send_without_records(b, l->end, frame);
+    else
+        world_send(b->w, l->end, frame);
+}
+
+static void hold(struct buf *queue, struct held h, struct bytes frame)
+{
+    buf_append(queue, bytes_of(&h, sizeof(h)));
+    buf_append(queue, frame);
+}
+
+/* As for a peer without a second connection, bulk frames share the link, one window at a time. */
+static void send_bulk(struct bus_node *b)
+{
+    enum { WINDOW = 4096, POLL_MS = 10 };
+    bool has_more = false;
+    for (struct link *l = b->links; l < b->links + b->links_n; l++) {
+        while (l->bulk.n && world_queued(b->w, l->end) < WINDOW &&
+               cluster_link_bulk(b->machine, l->id) != CLUSTER_BULK_UNKNOWN) {
+            struct held h;
+            memcpy(&h, l->bulk.p, sizeof(h));
+            transmit(b, l, bytes_of(l->bulk.p + sizeof(h), h.size));
+            buf_consume(&l->bulk, sizeof(h) + h.size);
+        }
+        has_more |= l->bulk.n > 0;
+    }
+    if (has_more && !b->polls_bulk)
+        world_timer(b->w, b->host, world_now(b->w) + POLL_MS, TAG_BULK);
+    b->polls_bulk |= has_more;
+}
+
+static void poll_bulk(struct bus_node *b)
+{
+    b->polls_bulk = false;
+    send_bulk(b);
+}
+
+static void send_frame(struct bus_node *b, struct held h, struct bytes frame)
+{
+    struct link *l = link_by_id(b, h.id);
     if (l && b->saving.n) {
-        struct held h = { id, frame.n };
-        buf_append(&b->unsent, bytes_of(&h, sizeof(h)));
-        buf_append(&b->unsent, frame);
+        hold(&b->unsent, h, frame);
+    } else if (l && h.is_bulk) {
+        hold(&l->bulk, h, frame);
+        send_bulk(b);
     } else if (l) {
-        cluster_checks_sent(b->crew->checks, b->i, l->peer, frame);
-        if (b->crew->keeps_no_records[b->i])
-            send_without_records(b, l->end, frame);
-        else
-            world_send(b->w, l->end, frame);
+        transmit(b, l, frame);
     }
 }
 
@@ -313,7 +356,7 @@ static void saved(struct bus_node *b)
     struct held h;
     for (size_t at = 0; at < b->unsent.n; at += sizeof(h) + h.size) {
         memcpy(&h, b->unsent.p + at, sizeof(h));
-        send_frame(b, h.id, bytes_of(b->unsent.p + at + sizeof(h), h.size));
+        send_frame(b, h, bytes_of(b->unsent.p + at + sizeof(h), h.size));
     }
     buf_clear(&b->unsent);
     step(b, &(struct cluster_event){ .kind = CLUSTER_SAVED, .saved = { true, took_ms } });
@@ -370,7 +413,7 @@ static void act_on(struct bus_node *b, const struct cluster_action *a)
         }
         break;
     case CLUSTER_SEND:
-        send_frame(b, a->send.id, a->send.bytes);
+        send_frame(b, (struct held){ a->send.id, a->send.bytes.n, a->send.is_bulk }, a->send.bytes);
         break;
     case CLUSTER_MIGRATE:
         migration_node_act(b->migrations, a->migration);
@@ -526,6 +569,8 @@ static void on_timer(void *self, uint64_t tag)
         saved(b);
     else if (tag == TAG_QUESTIONS)
         ask_witnesses(b);
+    else if (tag == TAG_BULK)
+        poll_bulk(b);
     else if (tag >= MIGRATION_TIMER)
         migration_node_timer(b->migrations, tag);
     else if (b->armed <= world_now(b->w)) /* else an earlier timer has replaced this one */
@@ -604,7 +649,7 @@ static void on_booted(void *self)
     b->armed = -1;
     b->pause = CLUSTER_PAUSE_NOTHING;
     b->repl = (struct cluster_repl_memory){ 0 };
-    b->told_soon = false;
+    b->told_soon = b->polls_bulk = false;
     tick(b); /* as in server/start.c, the first step says whom to follow, and replication starts before LOADED */
     node_start(b->data);
     if (!b->migrations)

@@ -83,7 +83,7 @@ enum bus_script { BUS_NO_SCRIPT, BUS_SCRIPT_RUNS, BUS_SCRIPT_IS_OVERDUE };
 enum bus_script bus_node_script(const struct bus_node *);
 void bus_node_set_script(struct bus_node *, enum bus_script);
 bool bus_node_finish_script(struct bus_node *); /* Returns false if the script is suspended, or its reply must wait. */
-bool bus_node_attends(struct bus_node *); /* It begins a turn, and would execute a write command in it. */
+bool bus_node_attends(struct bus_node *); /* Returns true if it would execute a write command now. */
 
 /* ---- the keys that can move (travel.h, resharding.c) ---- */
 

@@ -168,7 +168,7 @@ static void check_candidate(const struct cluster_checks *k, int node, const stru
                    node);
 }
 
-/* The replica of an unfit master has started a CLUSTER FAILOVER by itself, with the guarantees of an ordered one. */
+/* The replica of an unfit master has started a CLUSTER FAILOVER, which has the guarantees of an ordered one. */
 static void note_handover(struct cluster_checks *k, int node, const struct cluster *c)
 {
     const struct bus_node *master = k->crew->nodes[c->me->master->port - BUS_NODE_PORT];

@@ -1,4 +1,4 @@
-/* See stress.h. The faults that end or repeat by themselves are driven by the timers of one more host. */
+/* See stress.h. The timers of one more host end and repeat the faults. */
 #include "tests/sim/stress.h"
 
 #include "cluster/machine.h"
@@ -211,7 +211,7 @@ static void send_slow_commands(struct play *p)
 
 void stress_flood(struct play *p, int member, size_t bytes)
 {
-    enum { MESSAGES = 8 };
+    enum { MESSAGES = 32 };
     world_trace(p->w, -1, "FAULT: %s publishes %zu bytes", play_name(p, member), bytes);
     for (int i = 0; i < MESSAGES; i++)
         (void)pubsub_publish(p->crew->pubsub, member, bytes / MESSAGES);

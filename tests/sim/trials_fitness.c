@@ -320,7 +320,7 @@ static void expect_no_gap(struct verdict *v)
             trial_fail(v, "a node reports a gap or waits, although it has every message");
 }
 
-/* Replicas lag by seconds, and frames queue behind messages for a fraction of the node timeout. */
+/* Replicas lag by seconds, and the messages that queue on the bus take longer than the node timeout. */
 static void slow_links(struct verdict *v)
 {
     enum { BYTES_PER_S = 100 * 1000 };
@@ -329,10 +329,8 @@ static void slow_links(struct verdict *v)
     for (int i = 0; i < p->n; i++)
         if (i != v->master)
             stress_limit_link(p, v->master, i, STRESS_BUS_PORT, BYTES_PER_S, FOREVER);
-    for (int i = 0; i < 3; i++) {
-        stress_flood(p, v->master, (size_t)(BYTES_PER_S * p->timeout / 5 / 1000));
-        trial_delay_replicas(v, p->timeout / 2);
-    }
+    stress_flood(p, v->master, (size_t)(BYTES_PER_S * p->timeout * 3 / 2 / 1000));
+    trial_delay_replicas(v, 2 * p->timeout);
     trial_pass(v, 1000);
     expect_no_gap(v);
 }
@@ -363,6 +361,25 @@ static void blocked_publisher(struct verdict *v)
         return expect_no_gap(v);
     if (pubsub_are_missing(p->crew->pubsub, gateway, v->master) || cluster_awaits_messages(machine_of(v, gateway)))
         trial_fail(v, "a gateway has not given up a message after a node timeout");
+}
+
+/* The messages on a link that has been replaced arrive after all. Counting them twice would make the other nodes wait
+ * for messages that were never published, and later hide the loss of real ones. */
+static void late_link(struct verdict *v)
+{
+    struct play *p = v->p;
+    int gateway = (int)trial_between(v, 1, p->n - 1);
+    (void)pubsub_publish(p->crew->pubsub, v->master, 0);
+    trial_pass(v, 200);
+    struct path *path = world_path(p->w, p->members[v->master].hosts[1], p->members[gateway].hosts[1]);
+    path->lag_ms = 2 * p->timeout;
+    path->lagging_until = world_now(p->w) + 1;
+    nemesis_note_fault(p, v->master, world_now(p->w) + path->lag_ms);
+    (void)pubsub_publish(p->crew->pubsub, v->master, 0);
+    trial_pass(v, 3 * p->timeout);
+    for (int i = 0; i < p->n; i++)
+        if (i != gateway && cluster_message_gaps(machine_of(v, i)))
+            trial_fail(v, "a node reports a gap, although it has every message");
 }
 
 /* The publisher's frames are dropped while it cannot save nodes.conf, although its links stay up. */
@@ -403,6 +420,7 @@ const struct trial trials_of_fitness[] = {
     { "strong-lost-replica", strong_lost_replica, .modes = STRONG },
     { "slow-links", slow_links, PLAIN, .configure = add_gateways },
     { "blocked-publisher", blocked_publisher, PLAIN, .timeout_min = 2000, 3000, .configure = add_gateways },
+    { "late-link", late_link, TRIAL_MASTERS, .timeout_min = 1500, 2000, .configure = add_gateways },
     { "unsaved-publisher", unsaved_publisher, TRIAL_MASTERS, .configure = add_gateways },
     { 0 },
 };
