@@ -403,8 +403,12 @@ def test_the_nodes_take_over_the_name_and_the_password_of_the_sentinels(hosts, t
     assert "hidden" not in printed and "replica-port" not in printed
     assert "in each application: %s:%d." % (servers[2].ip, sentinels[0].port) in printed
     assert "CLUSTER OK" in follow_steps(printed, tmp_path, servers, {"SENTINEL-PASSWORD": "hidden"})
+
+    def connect(server):
+        with contextlib.suppress(ConnectionRefusedError):     # until the bus has told it the master's gateway port
+            return Raw((server.ip, sentinels[0].port))
     for server in servers:
-        with Raw((server.ip, sentinels[0].port)) as c:
+        with wait_until(lambda: connect(server), 30, 0.1) as c:
             assert c.cmd("PING").startswith("NOAUTH") and c.cmd("AUTH", "hidden") == b"OK"
             assert c.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main") == [master.ip.encode(), b"%d" % hosts.port]
 
