@@ -377,6 +377,10 @@ void handshake_line(struct repl *r, struct bytes line, size_t bytes)
             l->expects = REPLY_PORT;
         break;
     case REPLY_PORT:
+        if (starts_with(line, "-NOAUTH")) { /* The master may close the connection before it has rejected PSYNC. */
+            link_fail(r, "it requires a password: %s", shown(r, line).p);
+            break;
+        }
         say_not_critical(r, "listening-port", line);
         l->expects = has(r->config.announce_ip) ? REPLY_IP : l->named ? REPLY_NODE_ID : REPLY_VERSION;
         break;
