@@ -201,7 +201,8 @@ def test_the_copies_of_one_transaction_have_a_limit(cluster, c):
 
 
 @pytest.mark.parametrize("killed", [False, True])
-def test_a_request_that_waits_for_its_locks_ends_with_its_client(cluster, killed):
+def test_a_request_that_waits_for_its_locks_ends_only_if_its_client_is_killed(cluster, killed):
+    """A client that has closed its sending side may still be reading, and a wait for locks is no outage."""
     home = cluster.nodes[0]
     wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
     home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 60000)
@@ -211,10 +212,16 @@ def test_a_request_that_waits_for_its_locks_ends_with_its_client(cluster, killed
             client.send(encode(["MSET", key_on(0), 1, key_on(1), 1]))
             wait_until(lambda: home.cmd("CLUSTER", "TRANSACTIONS"))
             assert not killed or home.cmd("CLIENT", "KILL", "ID", name) == 1
-        wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
+        if killed:
+            wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
+        else:
+            pass_time(1)
     finally:
         home.cmd("CLUSTER", "TRANSACTIONS", "HOLD", 0)
-    assert [node.cmd("DBSIZE") for node in cluster.nodes] == [0, 0, 0]
+    wait_until(lambda: not home.cmd("CLUSTER", "TRANSACTIONS"))
+    assert [node.cmd("DBSIZE") for node in cluster.nodes] == ([0, 0, 0] if killed else [1, 1, 0])
+    with home.gateway() as client:
+        client.cmd("DEL", key_on(0), key_on(1))
 
 
 def test_requests_for_all_slots_compete_for_locks_one_at_a_time(cluster):

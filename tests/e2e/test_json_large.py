@@ -106,6 +106,7 @@ def test_indexes_change_nothing_during_snapshots_full_syncs_and_compaction(start
         with replica.raw() as r, loader.raw() as loaded:
             assert texts(c) == texts(r) == texts(both.plain) and texts(loaded) == saved
         assert int(master.info("stats")["sync_full"]) == 1
+        both.send([("JSON.GET", KEYS[2], "$.items[-1]")] * 3)     # The last edit may have dropped the index.
         assert c.cmd("MEMORY", "USAGE", KEYS[2]) > both.plain.cmd("MEMORY", "USAGE", KEYS[2])    # Only one has used indexes.
         assert c.cmd("DEBUG", "LOADAOF") == b"OK" and texts(c) == texts(both.plain)
 

@@ -46,8 +46,9 @@ def test_info_and_the_metrics_of_the_master_count_the_clients_of_all_gateways(tm
                 with contextlib.suppress(Closed, ConnectionError):
                     accepted += not isinstance(c.cmd("SUBSCRIBE", "channel%d" % (i % 3)), Error)
             refused = 80 - accepted
-            assert refused and [stats()[name] for name in ("rejected_connections", "acl_access_denied_auth", "pubsub_channels")] == [
-                str(refused), "20", "3"]
+            assert refused
+            wait_until(lambda: [stats()[name] for name in ("rejected_connections", "acl_access_denied_auth", "pubsub_channels")] == [
+                str(refused), "20", "3"])   # The other gateway publishes its counters ten times a second.
             wait_until(lambda: metric(http, "redis_rejected_connections_total") == refused)
             assert metric(http, "redis_connected_clients") >= accepted + 2 and metric(http, "redis_pubsub_channels") == 3
         wait_until(lambda: stats()["pubsub_channels"] == "0")
