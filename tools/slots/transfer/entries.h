@@ -16,6 +16,9 @@ enum entry_state {
     ENTRY_STATES,
 };
 
+/* It skips a kind or a state that a later release has added. */
+void entries_add(struct keyset *, struct bytes kind, struct bytes name, struct bytes state, struct bytes value);
+
 /* Adds nothing for a node without a cluster secret. On failure, see the member's `error`. */
 bool entries_read(struct member *, struct keyset *ret_entries);
 void entries_collect(struct fleet *, struct keyset *ret_entries); /* from one node; it warns if it cannot */
