@@ -55,6 +55,12 @@ int io_file_mode(const char *path, unsigned *ret_mode)
     return 0;
 }
 
+enum io_file_kind io_file_kind(const char *path)
+{
+    (void)path;
+    return IO_FILE_REGULAR;
+}
+
 int io_chdir(const char *path)
 {
     return path[0] ? 0 : -ENOENT;
