@@ -36,6 +36,11 @@ class Guide:
         rest = re.search(r"(?m)^ *server \S+ %s(.*)" % re.escape(FIRST_HOST), text)[1]
         return re.sub(r"(?m)^ *server .*\n", "", text) + "".join("    server %s %s%s\n" % (host.name, host.ip, rest) for host in hosts)
 
+    def discovery_ports(self):
+        """Returns the ports for Sentinel clients by directive. A release without them has no such page."""
+        text = self.page("discovery.md") if (self.docs / "discovery.md").exists() else ""
+        return {name: int(port) for name, port in re.findall(r"(?m)^ *((?:discovery|gateway-replica)-port) (\d+)$", text)}
+
     def awaited_field(self, mode):
         """Returns the field of INFO, and its value, for which an operator waits after the restart of a replica."""
         paragraph = next(text for text in self.page("upgrade.md").split("\n\n") if text.startswith("After each restart"))

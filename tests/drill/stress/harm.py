@@ -61,7 +61,7 @@ def unexplained_errors(record):
             yield refusal.ended, "%s got %s" % (refusal.client, refusal.text)
 
 
-# ---- 2. Roles ----
+# ---- 2. Roles and ports ----
 
 def role_changes(record):
     """Each restart of a master, and each time that its disk is full, pays for one promotion."""
@@ -72,6 +72,16 @@ def role_changes(record):
             spent.append(reasons[0])
         else:
             yield promotion.ended, "%s replaced %s" % (promotion.new, promotion.old)
+
+
+def closed_ports(record):
+    """A node closes its discovery port only to stop. After its start, it needs a moment to reach the others and to learn their ports."""
+    for closure in record.closures:
+        restarts = [period for period in record.during(RESTARTS, closure.begun, closure.ended, FAILOVER_SECONDS) if period.node == closure.node]
+        if not any(period.begun <= closure.begun for period in restarts):
+            yield closure.begun, "%s closed its discovery port" % closure.node
+        elif closure.ended > (due := max(period.ended for period in restarts) + FAILOVER_SECONDS):
+            yield due, "%s kept its discovery port closed after a restart" % closure.node
 
 
 # ---- 3. Memory ----
@@ -144,10 +154,10 @@ def stale_settings(record):
             yield time, "%s ends with the replaced %s %r" % (node, subject, value)
 
 
-CHECKS = [lost_writes, phantom_writes, dropped_requests, dropped_messages, unexplained_errors, role_changes, needless_evictions,
-          excessive_memory, revoked_passwords, spread_files, stale_settings]
+CHECKS = [lost_writes, phantom_writes, dropped_requests, dropped_messages, unexplained_errors, role_changes, closed_ports,
+          needless_evictions, excessive_memory, revoked_passwords, spread_files, stale_settings]
 # A node that gets no CPU time looks like one that has failed, which can have these consequences, and no others.
-STARVATION_EXPLAINS = {lost_writes, dropped_requests, dropped_messages, unexplained_errors, role_changes}
+STARVATION_EXPLAINS = {lost_writes, dropped_requests, dropped_messages, unexplained_errors, role_changes, closed_ports}
 STARVATION_SECONDS = 15     # between starvation and its consequences
 
 

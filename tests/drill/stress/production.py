@@ -71,11 +71,12 @@ class Production:
         self.operator_host = Host("operator", 9, 1, 86400)
         self.template, self.files_lock = dict(FIRST_VALUES), threading.Lock()
         self.crashed_tools, self.proxy, self.tags = [], None, []
+        self.discovery = guide.discovery_ports()
 
     def write_files(self, node):
         """Renders the node's copy of cluster.conf, as a configuration management tool would."""
         with self.files_lock:
-            values = {**scaled_settings(self.layout), **self.template, **node.edits}
+            values = {**scaled_settings(self.layout), **self.discovery, **self.template, **node.edits}
             kept = [line for line in self.guide.shared_config() if line.startswith("user ") or line.partition(" ")[0] not in values]
             draft = node.host.etc / "cluster.conf.new"
             draft.write_text("\n".join(kept + [config_line(*pair) for pair in values.items()]) + "\n")

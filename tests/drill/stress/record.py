@@ -38,6 +38,7 @@ class Record:
         self.writes, self.drops, self.gaps, self.refusals, self.wrong_values = [], [], [], [], []
         self.lists = None       # the final contents of the keys in `writes`, unless they could not be read
         self.promotions, self.evictions = [], []
+        self.closures = []      # the periods in which a discovery port was closed
         self.peaks, self.memory_bound = {}, math.inf
         self.changes, self.edits, self.sightings, self.final_sightings, self.logins = [], [], [], [], []
 

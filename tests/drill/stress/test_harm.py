@@ -72,6 +72,18 @@ class Roles(unittest.TestCase):
         failure, = failures(promotions=promotions, periods=[Period("full disk", "h1", 5, 40), Period("master restart", "h2", 14, 17)])
         self.assertEqual(failure["text"], "1, such as h2 replaced h1 at 21.0 s")
 
+    def test_only_its_own_restart_closes_a_discovery_port_and_not_for_long(self):
+        for ended, periods, expected in [(25, [Period("replica restart", "h1", 9, 20)], []),
+                                         (50, [Period("replica restart", "h1", 9, 20), Period("replica restart", "h1", 22, 45)], []),
+                                         (11, [Period("replica restart", "h1", 8, 9)], []),
+                                         (11, [Period("replica restart", "h1", -5, -1)], ["closed-ports"]),
+                                         (35, [Period("replica restart", "h1", 9, 20)], ["closed-ports"]),
+                                         (math.inf, [Period("master restart", "h1", 9, 20)], ["closed-ports"]),
+                                         (25, [Period("replica restart", "h1", 12, 20)], ["closed-ports"]),
+                                         (11, [Period("master restart", "h2", 9, 20), Period("full disk", "h1", 9, 20)], ["closed-ports"])]:
+            with self.subTest(ended=ended, periods=periods):
+                self.assertEqual(failed(closures=[Period("closure", "h1", 10, ended)], periods=periods), expected)
+
 
 class Memory(unittest.TestCase):
     def test_evictions_and_oom_errors_need_a_full_memory(self):
@@ -186,6 +198,7 @@ class Inputs(unittest.TestCase):
         self.assertEqual(len(guide.awaited_field("async")), 2)
         self.assertRegex(guide.awaited_command("host:1"), "^ouro-slots .*host:1")
         self.assertGreater(guide.memory_bound(1 << 30), 1 << 30)
+        self.assertEqual(set(guide.discovery_ports()), {"discovery-port", "gateway-replica-port"})
 
 
 if __name__ == "__main__":

@@ -25,10 +25,21 @@ CHANNEL = "news"
 SERIALS = itertools.count(1)
 
 
+def reply_in(error):
+    return next((arg for arg in error.args if isinstance(arg, Error)), None)
+
+
 class Client:
     def __init__(self, run, name, login=APPLICATION):
         self.run, self.name, self.login = run, name, login
         self.connection, self.node, self.replied_at = None, None, 0
+
+    def open_connection(self):
+        """Returns a connection and the IP address of its node. The argument of an OSError is the error reply, if there was one."""
+        connection = Connection(PROXY, self.login, REPLY_SECONDS)
+        if isinstance(info := connection.call("CLIENT", "INFO"), Error):
+            raise ConnectionRefusedError(info)
+        return connection, re.search(r"laddr=([\d.]+)", info.decode())[1]
 
     def connect(self):
         """Returns whether there is a connection."""
@@ -36,17 +47,12 @@ class Client:
             return True
         begun = now()
         try:
-            connection = Connection(PROXY, self.login, REPLY_SECONDS)
-            info = connection.call("CLIENT", "INFO")
+            self.connection, ip = self.open_connection()
         except OSError as error:
-            reply = error.args[0] if error.args else None
-            info = reply if isinstance(reply, Error) else Error("NOCONNECTION %s" % error)
-        if isinstance(info, Error):
-            self.refuse(begun, info)
+            self.refuse(begun, reply_in(error) or Error("NOCONNECTION %s" % error))
             time.sleep(0.2)
             return False
-        self.node = self.run.production.find(re.search(r"laddr=([\d.]+)", info.decode())[1]).name
-        self.connection, self.replied_at = connection, now()
+        self.node, self.replied_at = self.run.production.find(ip).name, now()
         return True
 
     def close(self):

@@ -8,6 +8,7 @@ import threading
 import time
 import traceback
 
+import discovery
 import harm
 import traffic
 from base import Failure, note, now, spawn, wait_until_none
@@ -74,6 +75,8 @@ class Trial:
         self.observer.start()
         time.sleep(2)   # HAProxy uses all nodes until their first check.
         traffic.fill_cache(self)
+        if problem := wait_until_none(self.discovery_complaint, PATIENCE_SECONDS):
+            raise Failure("setup", problem)
         self.record.refusals.clear()
         self.activities.clear()
 
@@ -83,8 +86,21 @@ class Trial:
             KINDS[event.name].play(self, event)
         self.stress_ends = max(self.stress_ends, now())
 
+    def discovery_complaint(self):
+        """The first shard has slot 0."""
+        return self.production.discovery and discovery.disagreement(self.production, self.observer.masters[0])
+
+    def start_clients(self):
+        """Returns the threads that end when the run is calm."""
+        writers = [spawn(traffic.write_steadily, self, "writer%d" % number) for number in (1, 2, 3)]
+        if not self.production.discovery:
+            return writers
+        for node in self.production.nodes:
+            spawn(discovery.watch_port, self, node)
+        return [*writers, spawn(discovery.use_discovery, self)]
+
     def await_recovery(self):
-        if problem := wait_until_none(self.production.complaint, PATIENCE_SECONDS, 2):
+        if problem := wait_until_none(lambda: self.production.complaint() or self.discovery_complaint(), PATIENCE_SECONDS, 2):
             self.fail("recovery", "%d s after the stress, %s" % (PATIENCE_SECONDS, problem))
 
     def read_results(self):
@@ -100,7 +116,7 @@ class Trial:
     def play(self, events):
         self.set_up()
         self.stress_ends = now() + max(event.after + event.seconds for event in events)
-        writers = [spawn(traffic.write_steadily, self, "writer%d" % number) for number in (1, 2, 3)]
+        writers = self.start_clients()
         for thread in [spawn(self.play_event, event) for event in events]:
             thread.join()
         with self.activity("recovery"):
