@@ -16,7 +16,8 @@ packages_arm64= # the cross build
 packages_drill="nftables e2fsprogs mount util-linux"
 packages_chart="python3-yaml"
 packages_page="chromium" # the tests of the web page
-packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-redis php-cli php-predis" # the tests of the gateway
+packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-redis php-cli php-predis ruby-activesupport
+    php-illuminate-cache php-illuminate-redis" # the tests of the gateway and the production guide
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 # dpkg-buildpackage requires build-essential, although Build-Depends never lists it.
 packages_package="build-essential debhelper dpkg-dev fakeroot"

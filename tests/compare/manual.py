@@ -18,12 +18,12 @@ def directives(text):
 def three_nodes():
     """Returns the directives of the package, the scaling guide's three nodes, and HAProxy's health checks."""
     guide = next(found[1] for block in blocks("scaling.md", "Three nodes") if (found := re.search(r"(?s)<<END\n(.*?)\nEND", block.text)))
-    checks = next(block.text for block in blocks("reference/voters.md", "HAProxy") if block.language == "conf")
+    checks = next(block.text for block in blocks("production-cluster.md", "Starting from an existing server") if block.language == "conf")
     return directives("\n".join([(ROOT / "tools/install/ouro.conf").read_text("utf-8"), guide, checks]))
 
 
 def haproxy():
-    return next(block.text for block in blocks("reference/voters.md", "HAProxy") if block.language == "haproxy")
+    return next(block.text for block in blocks("production-cluster.md", "HAProxy") if block.language == "haproxy")
 
 
 def surviving_writes() -> list[str]:

@@ -8,10 +8,9 @@ import re
 
 import network
 import nodes
-from base import HERE
 from conditions import CLUSTER_SECRET, Conditions
-from examples import code_blocks
 from hosts import Host
+from production_guide import ProductionGuide
 from resp import CERTIFICATE, KEY, Error, make_certificate
 
 APPLICATION = ("app", "app-password")
@@ -52,19 +51,14 @@ class Layout:
                    appendfsync="always" if dice.random() < 0.2 and conditions.persistence == "aof" else "everysec")
 
 
-def guide_files():
-    page = (HERE.parents[1] / "docs/production-cluster.md").read_text("utf-8")
-    shared, own = [block.text for block in code_blocks(page) if block.language == "conf"][:2]
-    return re.sub(r"[A-Z]+-PASSWORD", lambda match: match[0].lower(), shared), own
-
-
 def shared_config(layout):
-    """The guide's cluster.conf, with the changes of docs/tls.md and docs/gateway.md, and smaller sizes and timeouts."""
-    text = re.sub(r"(?m)^cluster-secret .*", "user copy on >copy-password ~* &* +@all\nmasteruser copy\nmasterauth copy-password", guide_files()[0])
+    """The guide's directives and users, with the changes of docs/tls.md and docs/gateway.md, and smaller sizes and timeouts."""
+    lines = [line for line in ProductionGuide().common_lines() if not line.startswith(("cluster-secret ", "cluster-bus-port-protected-mode "))]
+    text = "\n".join(lines) + "\nuser copy on >copy-password ~* &* +@all\nmasteruser copy\nmasterauth copy-password\n"
     if layout.conditions.access == "password":
         text = re.sub(r"(?m)^(user|masteruser) .*", "", text) + "masterauth %s\n" % nodes.ADMIN[1]
     if layout.conditions.access == "secret":
-        text = re.sub(r"(?m)^(user copy|masteruser|masterauth|cluster-secret\S*) .*", "", text) + "cluster-secret %s\n" % CLUSTER_SECRET
+        text = re.sub(r"(?m)^(user copy|masteruser|masterauth) .*", "", text) + "cluster-secret %s\n" % CLUSTER_SECRET
     if layout.conditions.access == "tls":
         text += f"tls-cert-file {CERTIFICATE}\ntls-key-file {KEY}\ntls-ca-cert-file {CERTIFICATE}\ntls-cluster yes\ntls-replication yes\n"
     text += "".join("%s %s\n" % pair for pair in layout.conditions.settings(SLOW_TIMEOUT_SECONDS, 0).items())
@@ -85,10 +79,13 @@ def known_to(release: str, config: str) -> str:
 
 
 def own_config(layout, node):
+    """A host runs several nodes, so each has its own ports in place of those of the guide."""
     host = node.host
-    text = re.sub(r"(?m)^(gateway|http)-.*\n", "", guide_files()[1]).replace("/etc/ouro", str(host.etc)).replace("10.0.0.1", host.ip)
     ports = "port 0\ntls-port %d\ngateway-tls-port %d" if layout.conditions.access == "tls" else "port %d\ngateway-port %d"
-    return text.replace("port 7000", ports % (node.port, node.gateway[1])) + f"""
+    return f"""include {host.etc}/cluster.conf
+{ports % (node.port, node.gateway[1])}
+bind {host.ip}
+bind-source-addr {host.ip}
 availability-zone z{host.zone}
 {layout.names} {host.hostname}
 {"cluster-voter only" if node.only_votes else ""}

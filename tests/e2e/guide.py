@@ -43,7 +43,7 @@ def permissions(role):
 
 def with_secret(text):
     """Replaces the manual's placeholder, with which a new node does not start."""
-    return text.replace("LONG-CLUSTER-SECRET", "7c1d0e5b9a3f48d2b6e4c8a1")
+    return text.replace("cluster-secret SECRET", "cluster-secret 7c1d0e5b9a3f48d2b6e4c8a1")
 
 
 def own_ports(*of_page):

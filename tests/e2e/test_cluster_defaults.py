@@ -9,19 +9,17 @@ import sys
 import pytest
 
 from harness import ROOT, free_port, run_once, wait_until
-from secret_harness import SECRET
 from slots_tool import TOOL, slots, slots_json
 from test_conversion import hosts_fixture  # noqa: F401
 
 sys.path.insert(0, os.path.join(ROOT, "tests"))
 
-from examples import code_blocks  # noqa: E402
+from production_guide import CREDENTIALS, ProductionGuide  # noqa: E402
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
 
 DEFAULTS = pathlib.Path(ROOT, "tools/install/cluster-defaults.conf")
-BLOCKS = [block.text for block in code_blocks(pathlib.Path(ROOT, "docs/install.md").read_text())
-          if block.headings[-1] == "A cluster in three lines"]
+GUIDE = ProductionGuide(credentials={**CREDENTIALS, "ADMIN_PASSWORD": "admin"})
 # Installations include the file and expect these values from every later release.
 RELEASED = """bind * -::*, port 7000, gateway-port 6379, discovery-port 26379, http-port 9121, http-bind * -::*, cluster-enabled yes,
 cluster-bus-port-protected-mode yes, cluster-voter yes, cluster-databases 16, cluster-node-timeout 5000, cluster-busy-timeout 10000,
@@ -31,13 +29,12 @@ cluster-auto-placement yes, appendonly yes, aof-timestamp-enabled yes, maxmemory
 def start_host(hosts, number, discovery_port):
     """The ports and addresses of the file are replaced with those of the test."""
     own = "bind 127.0.1.%d\nport %d\ngateway-port %d\ndiscovery-port %d\nhttp-port 0\n" % (number, hosts.node_port, hosts.port, discovery_port)
-    lines = BLOCKS[0].replace("/etc/ouro", str(DEFAULTS.parent)).replace("SECRET", SECRET).replace("PASSWORD", "admin")
-    return hosts(number, lines + "\n" + own, hosts.node_port, password=["admin"])
+    return hosts(number, "\n".join([*GUIDE.host_lines(), own]), hosts.node_port, password=["admin"])
 
 
 def run_documented_ensure(nodes):
-    command = re.sub(r"10\.0\.0\.(\d):7000", lambda match: nodes[int(match[1]) - 1].address, BLOCKS[1])
-    done = subprocess.run(["bash", "-c", command.replace("PASSWORD", "admin").replace("ouro-slots", TOOL)], capture_output=True, text=True,
+    command = re.sub(r"10\.0\.0\.(\d):7000", lambda match: nodes[int(match[1]) - 1].address, *GUIDE.commands("ensure"))
+    done = subprocess.run(["bash", "-c", command.replace("ouro-slots", TOOL) + " -a admin"], capture_output=True, text=True,
                           timeout=180, check=False)
     assert done.returncode == 0, done
     return done.stdout + done.stderr

@@ -324,7 +324,7 @@ def test_the_printed_directives_have_each_host_s_own_address_and_those_of_the_gu
     assert {"bind 2001:db8::3 127.0.0.1", "http-bind 2001:db8::3 127.0.0.1", "bind-source-addr 2001:db8::3",
             "replica-announce-ip 2001:db8::3"} <= set(lines)
     guide = pathlib.Path(ROOT, "docs/scaling.md").read_text().split("<<END\n")[1].split("END")[0]
-    assert set(re.findall(r"(?m)^cluster-.*", guide.replace("LONG-CLUSTER-SECRET", "'SECRET'"))) <= set(lines)
+    assert set(re.findall(r"(?m)^cluster-.*", guide.replace("SECRET", "'SECRET'"))) <= set(lines)
 
 
 @releases.needs("5864cac1")

@@ -37,14 +37,14 @@ PRODUCERS = {"sidekiq": ["ruby", "sidekiq_app.rb"],
 
 
 class Applications(contextlib.ExitStack):
-    def __init__(self, port, logs):
+    def __init__(self, server, logs):
         super().__init__()
-        self.port, self.logs, self.rounds = port, logs, 0
+        self.server, self.logs, self.rounds = server, logs, 0
         self.workers = [self.start(name, "worker", argv) for name, argv in WORKERS.items()]
         self.producers = [self.start(name, "producer", argv) for name, argv in PRODUCERS.items()]
 
     def start(self, name, role, argv):
-        url = f"redis://127.0.0.1:{self.port}/{int(name == 'django')}"
+        url = f"redis://{self.server}/{int(name == 'django')}"
         path = self.logs / f"{name}-{role}.log"
         with open(path, "wb") as log:
             process = self.enter_context(subprocess.Popen(
@@ -85,7 +85,7 @@ def test_job_queues_and_a_cache_survive_resizing_and_failovers(tmp_path):
     options = ["--cluster-databases", 2, "--cluster-node-timeout", 15000, "--strong-timeout", 3000]
     with gateway_cluster(strong=True, args=options) as cluster:
         gateway, leaving, master, _, _, replica = cluster.nodes
-        with Applications(gateway.gateway_port, tmp_path) as applications:
+        with Applications(f"127.0.0.1:{gateway.gateway_port}", tmp_path) as applications:
             applications.play_round()
 
             added = [cluster.add(), cluster.add()]

@@ -40,7 +40,7 @@ def test_a_thousand_health_checks_that_arrive_during_a_stall_are_answered(start)
 @contextlib.contextmanager
 def haproxy(nodes, directory):
     """Runs the manual's configuration, and yields the process, a function that connects to it, and its log."""
-    (text,), port = blocks("docs/reference/voters.md", "HAProxy", "haproxy"), free_port()
+    (text,), port = blocks("docs/production-cluster.md", "HAProxy", "haproxy"), free_port()
     text = text.replace("127.0.0.1:6379", f"127.0.0.1:{port}")
     for i, node in enumerate(nodes):
         text = text.replace(f"10.0.0.{i + 1}:6379", f"{node.ip}:{node.gateway_port} addr 127.0.0.1 port {node.http}")

@@ -5,18 +5,23 @@ import os
 import re
 import shutil
 import signal
+import sys
 import time
 
 import pytest
 
-from guide import Shell, blocks, page, section, with_secret
-from harness import Error, Raw, free_ports, wait_until
+from guide import Shell, blocks, page, section
+from harness import ROOT, Error, Raw, free_ports, wait_until
+
+sys.path.insert(0, os.path.join(ROOT, "tests"))
+
+from production_guide import CREDENTIALS, ProductionGuide  # noqa: E402
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow,
               pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
 PAGE = "docs/recovery.md"
 REFERENCE = "docs/reference/backup.md"
-PASSWORD = "ADMIN-PASSWORD"
+PASSWORD = CREDENTIALS["ADMIN_PASSWORD"]
 LIBRARY = "#!lua name=library\nredis.register_function('one', function() return 1 end)"
 # Each row has a database, a write, and a read of the same key. A list shows whether a write was replayed twice.
 DATA = [(i % 2, ("RPUSH", "list:%d" % i, "a", i), ("LRANGE", "list:%d" % i, 0, -1)) for i in range(100)] + [
@@ -71,8 +76,8 @@ class Deployment:
         self.own_port = {"7001": first, "6379": self.standalone, "/var/lib/ouro-archive": directory / "archive"}
         self.shell = Shell(directory, (r"\b(700[178]|6379)\b|/var/lib/ouro-archive", lambda match: str(self.own_port[match[0]])))
         self.shell.env["REDISCLI_AUTH"] = PASSWORD
-        conf = with_secret(blocks("docs/production-cluster.md", "2. Write the configuration", "conf")[0])
-        (directory / "cluster.conf").write_text(conf + "bind 127.0.0.1\ncluster-voter no\ncluster-databases 2\nrepl-diskless-sync-delay 0\n")
+        conf = "".join(line + "\n" for line in ProductionGuide().common_lines())
+        (directory / "cluster.conf").write_text(conf + "bind 127.0.0.1\nmaxmemory 4gb\ncluster-voter no\ncluster-databases 2\nrepl-diskless-sync-delay 0\n")
 
     def start(self, port, options):
         (self.shell.folder / ("%d.conf" % port)).write_text("include %s/cluster.conf\n" % self.shell.folder)
@@ -152,7 +157,7 @@ class Deployment:
         for port in self.masters():
             wait_until(lambda: {b"aof_buffer_length:0", b"aof_rewrite_in_progress:0", b"aof_rewrite_scheduled:0"} <=
                        set(ask(port, "INFO", "persistence").split()))
-            self.shell(command.replace("ssh 10.0.0.1 sudo ", "").replace("/var/lib/ouro/7000", str(port)).replace("aof/1", "aof/%d" % port))
+            self.shell(command.replace("ssh 10.0.0.1 sudo ", "").replace("/var/lib/ouro", str(port)).replace("aof/1", "aof/%d" % port))
 
 
 @pytest.fixture

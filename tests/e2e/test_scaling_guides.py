@@ -13,6 +13,7 @@ from harness import ROOT, Raw, free_ports, wait_until
 from loads import go_build
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not shutil.which("redis-cli"), reason="no redis-cli")]
+PRODUCTION = "docs/production-cluster.md"
 HAPROXY = shutil.which("haproxy") or shutil.which("/usr/sbin/haproxy")
 
 
@@ -119,7 +120,7 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
              "/etc/ouro": ".", "/var/lib/ouro": ".", "sudo ": ""}
     shell = shell_on((r"10\.0\.0\.|\b(6379|7000|9121)\b|/(etc|var/lib)/ouro|sudo ", lambda match: local[match[0]]))
     configure, join = blocks("docs/scaling.md", "Three nodes")
-    (http,), (proxy,) = (blocks("docs/reference/voters.md", "HAProxy", language) for language in ("conf", "haproxy"))
+    (http,), (proxy,) = blocks(PRODUCTION, "Starting from an existing server", "conf"), blocks(PRODUCTION, "HAProxy", "haproxy")
     packaged = re.sub(*shell.port_of, pathlib.Path(ROOT, "tools/install/ouro.conf").read_text())
     systemd = """systemctl() {
         [ ! -f pid ] || kill "$(cat pid)"
@@ -138,7 +139,7 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
     # The guide's directives are those that the command prints for such a server.
     printed = shell(page("docs/scaling.md", "Three nodes")[0].replace("127.0.0.1", "10.0.0.1") + " --node-port 7000").splitlines()
     missing = [line for line in re.sub(*shell.port_of, configure).splitlines()[2:-2] if line not in printed]
-    assert missing == ["requirepass PASSWORD", "cluster-secret LONG-CLUSTER-SECRET"], "loopback addresses need neither"
+    assert missing == ["requirepass PASSWORD", "cluster-secret SECRET"], "loopback addresses need neither"
     for host in range(5, 0, -1):
         on_host(host, configure)
     assert "; safe to lose any one host" in shell.paste(join)
@@ -149,7 +150,7 @@ def test_a_server_becomes_three_nodes_behind_haproxy_and_gains_a_shard(shell_on,
     wait_until(lambda: all("node%d is stopping" % i in shell("cat haproxy.log || true") for i in (2, 3)), 30, 0.1)
     with Raw(("127.0.1.1", first)) as client:
         assert client.cmd("AUTH", "PASSWORD") == client.cmd("SELECT", 9) == b"OK"
-        resizes = blocks("docs/production-cluster.md", "9. Add capacity") + blocks("docs/scaling.md", "More shards")
+        resizes = blocks(PRODUCTION, "Adding a shard") + blocks("docs/scaling.md", "More shards")
         for block, nodes in zip(resizes, (5, 3), strict=True):
             assert "The cluster has %d nodes" % nodes in shell.paste(block)
             assert client.cmd("GET", "greeting") == b"hello"

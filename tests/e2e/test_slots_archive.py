@@ -330,9 +330,9 @@ def test_until_takes_each_listed_second_in_the_forms_of_history_even_if_it_is_ah
 
 def test_the_service_starts_with_the_file_of_the_production_guide(make, tmp_path):
     source, path = make(), tmp_path / "archive"
-    assert source.nodes[0].cmd("CONFIG", "SET", "requirepass", "ADMIN-PASSWORD") == b"OK"
+    assert source.nodes[0].cmd("CONFIG", "SET", "requirepass", "admin") == b"OK"
     guide = section("docs/production-cluster.md", "7. Back up, and rehearse a restore").replace("10.0.0.1:7000", address(source))
-    env = dict(re.findall(r"(?m)^    ([A-Z_]+)=(.*)", guide))
+    env = dict(re.findall(r"(?m)^([A-Z_]+)=(.*)", guide.replace("${ADMIN_PASSWORD:?}", "admin")))
     unit = pathlib.Path(ROOT, "tools/install/ouro-archive.service.in").read_text()
     node, directory, *options = string.Template(re.search(r"ExecStart=@bin@/ouro-slots archive (.*)", unit)[1]).substitute(env).split()
     assert "StateDirectory=%s\n" % directory.removeprefix("/var/lib/") in unit

@@ -420,7 +420,7 @@ def test_random_commands_get_the_replies_of_a_standalone_server(tmp_path, port, 
 @pytest.mark.slow
 @libraries.NEEDS_LIBRARIES
 def test_job_queues_and_a_cache_work(tmp_path, port):
-    with served(tmp_path, port, "--gateways", 3), libraries.Applications(port, tmp_path) as applications:
+    with served(tmp_path, port, "--gateways", 3), libraries.Applications(f"127.0.0.1:{port}", tmp_path) as applications:
         for _ in range(3 * len(differential.SEEDS)):
             applications.play_round()
         with Raw(("127.0.0.1", port)) as c:

@@ -5,7 +5,7 @@ FROM ${BASE}
 RUN apt-get update && \
     DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends systemd adduser meson redis-server \
         liburing2 libjemalloc2 libxxhash0 libnettle8 libssl3 libdouble-conversion3 \
-        openssh-server sudo procps curl && \
+        openssh-server sudo procps curl openssl && \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/* /usr/sbin/policy-rc.d /etc/dpkg/dpkg.cfg.d/docker && \
     systemctl disable redis-server ssh apt-daily.timer apt-daily-upgrade.timer && \
     systemctl mask getty.target

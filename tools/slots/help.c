@@ -181,7 +181,7 @@ static const char help_roll[] =
     "\n"
     "/bin/sh runs CMD on this host with the node in the environment variables OURO_HOST, OURO_PORT, OURO_ID and\n"
     "OURO_ROLE (master, replica, voter or sentinel). CMD must restart the node and return. For example:\n"
-    "  --exec 'ssh \"$OURO_HOST\" sudo systemctl restart \"ouro-server@$OURO_PORT\"'\n"
+    "  --exec 'ssh \"$OURO_HOST\" sudo systemctl restart ouro-server'\n"
     "\n"
     "Options:\n"
     "      --exec CMD            The command that restarts one node.\n"

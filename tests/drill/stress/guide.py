@@ -1,9 +1,11 @@
 """Reads the deployment, the procedures and the limits from the manual of the build under test."""
 
+import functools
 import re
 
 from conditions import CLUSTER_SECRET
 from examples import code_blocks
+from production_guide import CREDENTIALS, DEFAULTS, ProductionGuide
 
 FIRST_HOST = "10.0.0.1"
 
@@ -18,21 +20,35 @@ class Guide:
     def blocks(self, name, language):
         return [block.text for block in code_blocks(self.page(name)) if block.language == language]
 
+    @functools.cached_property
+    def production(self):
+        return ProductionGuide(self.docs, {**CREDENTIALS, "CLUSTER_SECRET": CLUSTER_SECRET})
+
+    @property
+    def has_defaults_file(self):
+        """The guides of 0.5.0 and earlier print two configuration files instead, and have no HAProxy configuration."""
+        return DEFAULTS in self.production.text
+
     def shared_config(self):
-        """Returns the lines of cluster.conf, with its placeholders filled in."""
+        """Returns the lines that all hosts have, with their credentials filled in."""
+        if self.has_defaults_file:
+            return self.production.host_lines()
         text = self.blocks("production-cluster.md", "conf")[0]
         text = re.sub(r"(?m)^cluster-secret .*", "cluster-secret " + CLUSTER_SECRET, text)
         return re.sub(r"[A-Z]+-PASSWORD", lambda match: match[0].lower(), text).splitlines()
 
     def own_config(self, host):
+        if self.has_defaults_file:
+            return "include %s/cluster.conf\n" % host.etc
         return self.blocks("production-cluster.md", "conf")[1].replace("/etc/ouro", str(host.etc)).replace(FIRST_HOST, host.ip)
 
-    def command(self, name):
-        """Returns the production guide's command line for this command of ouro-slots."""
-        return re.search(r"(?m)^ouro-slots %s .*" % name, self.page("production-cluster.md"))[0]
+    def setup_commands(self, shards):
+        """Returns the production guide's command lines that create the cluster, its users and any second shard."""
+        names = ["ensure", "acl", "add"] if shards > 1 else ["ensure", "acl"]
+        return [line for name in names for line in self.production.commands(name)]
 
     def haproxy(self, hosts):
-        text = self.blocks("reference/voters.md", "haproxy")[0]
+        text = self.blocks("production-cluster.md" if self.has_defaults_file else "reference/voters.md", "haproxy")[0]
         rest = re.search(r"(?m)^ *server \S+ %s(.*)" % re.escape(FIRST_HOST), text)[1]
         return re.sub(r"(?m)^ *server .*\n", "", text) + "".join("    server %s %s%s\n" % (host.name, host.ip, rest) for host in hosts)
 

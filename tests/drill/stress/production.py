@@ -96,8 +96,8 @@ class Production:
         nodes.start(self.nodes)
 
     def create(self):
-        for name in ["ensure", "add"][:self.layout.shards]:
-            if (result := tool.shell(self, self.guide.command(name))).code:
+        for line in self.guide.setup_commands(self.layout.shards):
+            if (result := tool.shell(self, line)).code:
                 raise Failure("setup", str(result))
         if problem := wait_until_none(self.complaint, SETUP_SECONDS, 1):
             raise Failure("setup", problem)

@@ -19,6 +19,10 @@ def play_round(n):
     assert cache.get_many(list(pages)) == {}
 
 
-if __name__ == "__main__":
+def configure():
     settings.configure(CACHES={"default": {"BACKEND": "django_redis.cache.RedisCache", "LOCATION": URL}})
+
+
+if __name__ == "__main__":
+    configure()
     serve(play_round)
