@@ -420,6 +420,21 @@ uint64_t pubsub_subscribers(const struct pubsub *p, enum pubsub_kind kind, struc
     return name ? name->links_n : 0;
 }
 
+uint64_t pubsub_remote_subscribers(const struct pubsub *p, enum pubsub_kind kind, struct bytes text,
+                                   bool (*counts)(struct client *session))
+{
+    const struct relation_name *name = p->of_sessions ? find_name(p->of_sessions, kind, text) : NULL;
+    if (!name)
+        return 0;
+    uint64_t n = 0;
+    LIST_EACH(&name->links, at) {
+        const struct relation_link *l = LIST_ITEM(at, struct relation_link, in_name);
+        if (counts(l->owner))
+            n += 1 + (uint64_t)l->mark;
+    }
+    return n;
+}
+
 struct visit {
     void (*visit)(void *ctx, struct bytes name);
     void *ctx;
@@ -447,6 +462,12 @@ void pubsub_each(struct pubsub *p, struct client *c, enum pubsub_kind kind, void
     do {
         cursor = table_scan(&p->names[kind].names, cursor, visit_name, &v);
     } while (cursor);
+}
+
+void pubsub_each_remote(struct pubsub *p, enum pubsub_kind kind, void (*visit)(void *ctx, struct bytes name), void *ctx)
+{
+    if (p->of_sessions)
+        pubsub_each(p->of_sessions, NULL, kind, visit, ctx);
 }
 
 size_t pubsub_client_memory(const struct client *c)

@@ -42,6 +42,11 @@ uint64_t pubsub_subscribers(const struct pubsub *, enum pubsub_kind, struct byte
 /* Calls for every name (of a client, or of all when client is NULL). */
 void pubsub_each(struct pubsub *, struct client *, enum pubsub_kind, void (*visit)(void *ctx, struct bytes name),
                  void *ctx);
+/* The same for the clients of other gateways. Only those behind the sessions that `counts` accepts are subscribers,
+ * but the names of all sessions are visited. */
+uint64_t pubsub_remote_subscribers(const struct pubsub *, enum pubsub_kind, struct bytes name,
+                                   bool (*counts)(struct client *session));
+void pubsub_each_remote(struct pubsub *, enum pubsub_kind, void (*visit)(void *ctx, struct bytes name), void *ctx);
 /* Unsubscribes all clients of the normal port from the name, and tells them. */
 void pubsub_end_channel(struct pubsub *, enum pubsub_kind, struct bytes name);
 size_t pubsub_client_memory(const struct client *);

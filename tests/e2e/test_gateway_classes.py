@@ -346,6 +346,27 @@ def test_a_group_gets_each_entry_once(connect):
 
 # ---- subscriptions and tracking ----
 
+@pytest.mark.parametrize("node", [0, REPLICA])
+def test_scripts_and_transactions_count_the_subscribers_of_all_gateways(connect, node):
+    c = connect(node)
+    for listener in (connect(0), connect(1), connect(1), connect(REPLICA)):
+        assert listener.cmd("SUBSCRIBE", "news")[2] == 1 and listener.cmd("SSUBSCRIBE", C)[2] == 1
+    assert listener.cmd("SUBSCRIBE", "rare")[2] == 2 and listener.cmd("PSUBSCRIBE", "r*")[2] == 3
+    assert connect(1).cmd("PSUBSCRIBE", "n*")[2] == 1
+    cases = [(["NUMSUB", "news", "rare", "none"], [b"news", 4, b"rare", 1, b"none", 0]), (["NUMPAT"], 2),
+             (["CHANNELS", "new*"], [b"news"]), (["CHANNELS", "rar*"], [b"rare"]),
+             (["SHARDNUMSUB", C], [C, 4]), (["SHARDCHANNELS"], [C])]
+    ask = "return redis.call('PUBSUB', unpack(ARGV))"
+    touch = "for _, key in ipairs(KEYS) do redis.call('INCR', key) end "
+    for args, expected in cases:
+        wait_until(lambda: c.cmd("PUBSUB", *args) == expected)
+        for keys in ([], [A], [B], [A, B]):
+            assert c.cmd("EVAL", touch + ask, len(keys), *keys, *args) == expected, (args, keys)
+            c.send(b"".join(map(encode, [["MULTI"], *[["INCR", key] for key in keys], ["PUBSUB", *args], ["EXEC"]])))
+            reply = [c.read() for _ in range(len(keys) + 3)][-1]
+            assert isinstance(reply, list) and reply[-1] == expected, (args, keys, reply)
+
+
 @pytest.mark.parametrize("node, resp", [(0, 2), (REPLICA, 3)])
 def test_each_message_arrives_once(connect, node, resp):
     c, listener = connect(1), connect(node, resp)

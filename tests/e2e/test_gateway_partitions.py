@@ -342,3 +342,17 @@ def test_a_gateway_whose_login_is_rejected_fails_its_health_checks():
         wait_until(lambda: ask(nodes[1], "PING") != b"PONG")
         nodes[1].config_set("masteruser", "", "masterauth", "")
         wait_until(lambda: ask(nodes[1], "PING") == b"PONG")
+
+
+def test_scripts_and_transactions_of_one_shard_count_the_subscribers_of_its_replicas():
+    ask = ["EVAL", "return {redis.call('PUBSUB', 'NUMSUB', 'news')[2], redis.call('PUBSUB', 'NUMPAT')}", 0]
+    with three_nodes() as (_, nodes), contextlib.ExitStack() as stack:
+        for node in nodes:
+            listener = stack.enter_context(node.gateway())
+            assert listener.cmd("SUBSCRIBE", "news")[2] == 1 and listener.cmd("PSUBSCRIBE", "n*")[2] == 2
+        for node in nodes:
+            with node.gateway() as c:
+                wait_until(lambda: c.cmd(*ask) == [3, 1])
+                assert c.cmd("PUBSUB", "NUMSUB", "news") == [b"news", 3]
+                assert [c.cmd(*request) for request in (["MULTI"], ["PUBSUB", "NUMSUB", "news"], ["EXEC"])][-1] == [[b"news", 3]]
+        assert nodes[0].cmd(*ask) == [1, 1], "the normal port counts only its own node"

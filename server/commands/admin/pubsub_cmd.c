@@ -119,7 +119,9 @@ static void cmd_spublish(struct call *c) { publish(c, true); }
 
 struct listing {
     struct call *c;
+    enum pubsub_kind kind;
     const struct bytes *pattern; /* NULL: all */
+    bool only_counts;
     int64_t n;
 };
 
@@ -128,8 +130,25 @@ static void list_one(void *ctx, struct bytes name)
     struct listing *l = ctx;
     if (l->pattern && !bytes_eq(*l->pattern, BYTES("*")) && !glob_match(*l->pattern, name))
         return;
-    resp_bulk(l->c->w, name);
+    if (!l->only_counts)
+        resp_bulk(l->c->w, name);
     l->n++;
+}
+
+static void list_remote(void *ctx, struct bytes name)
+{
+    struct listing *l = ctx;
+    const struct pubsub *p = node_pubsub(l->c->node);
+    if (pubsub_subscribers(p, l->kind, name))
+        return; /* It is already listed. */
+    if (pubsub_remote_subscribers(p, l->kind, name, gateway_mirrors_node_without_slots))
+        list_one(l, name);
+}
+
+static void list_remote_names(struct listing *l)
+{
+    if (gateway_answers_for_nodes_without_slots(l->c))
+        pubsub_each_remote(node_pubsub(l->c->node), l->kind, list_remote, l);
 }
 
 static void list_channels(struct call *c, enum pubsub_kind kind)
@@ -138,18 +157,24 @@ static void list_channels(struct call *c, enum pubsub_kind kind)
         reply_subcommand_error(c);
         return;
     }
-    struct listing l = { c, c->argc > 2 ? &c->argv[2] : NULL, 0 };
+    struct listing l = { .c = c, .kind = kind, .pattern = c->argc > 2 ? &c->argv[2] : NULL };
     struct writer_mark m = resp_later(c->w);
     pubsub_each(node_pubsub(c->node), NULL, kind, list_one, &l);
+    list_remote_names(&l);
     resp_later_array(c->w, m, l.n);
 }
 
 static void count_subscribers(struct call *c, enum pubsub_kind kind)
 {
+    const struct pubsub *p = node_pubsub(c->node);
+    bool adds_remote = gateway_answers_for_nodes_without_slots(c);
     reply_array(c, 2 * (c->argc - 2));
     for (int i = 2; i < c->argc; i++) {
+        uint64_t n = pubsub_subscribers(p, kind, c->argv[i]);
+        if (adds_remote)
+            n += pubsub_remote_subscribers(p, kind, c->argv[i], gateway_mirrors_node_without_slots);
         reply_bulk(c, c->argv[i]);
-        reply_int(c, (int64_t)pubsub_subscribers(node_pubsub(c->node), kind, c->argv[i]));
+        reply_int(c, (int64_t)n);
     }
 }
 
@@ -160,10 +185,13 @@ static void cmd_pubsub_shardnumsub(struct call *c) { count_subscribers(c, PUBSUB
 
 static void cmd_pubsub_numpat(struct call *c)
 {
-    if (gateway_runs_unseen(c->client)) /* The gateway counts the distinct patterns of all nodes. */
+    if (gateway_runs_unseen(c->client)) { /* The gateway counts the distinct patterns of all nodes. */
         list_channels(c, PUBSUB_PATTERN);
-    else
-        reply_int(c, (int64_t)pubsub_count(node_pubsub(c->node), PUBSUB_PATTERN));
+        return;
+    }
+    struct listing remote = { .c = c, .kind = PUBSUB_PATTERN, .only_counts = true };
+    list_remote_names(&remote);
+    reply_int(c, (int64_t)pubsub_count(node_pubsub(c->node), PUBSUB_PATTERN) + remote.n);
 }
 
 #define SUB (CMD_PUBSUB | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE)

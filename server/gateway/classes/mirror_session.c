@@ -9,6 +9,7 @@
 #include "server/base/options.h"
 #include "server/clients/monitor.h"
 #include "server/clients/tracking.h"
+#include "server/request/dispatch.h"
 
 /* A session is filed under the ID of its client or, if it is shared, under the prefix of all IDs of its gateway. Two
  * gateways can have the same prefix, and an older session may belong to a link that is broken. */
@@ -47,6 +48,30 @@ bool mirror_sessions_mark(struct node *node, const char *gateway, uint64_t numbe
         subscribes = true;
     }
     return subscribes;
+}
+
+/* ---- PUBSUB ---- */
+
+bool gateway_answers_for_nodes_without_slots(const struct call *c)
+{
+    if (!node_cluster(c->node) || !(c->flags & (CALL_IN_EXEC | CALL_SCRIPTED)))
+        return false;
+    if ((c->flags & (CALL_ALL_SLOTS | CALL_SCRIPTED)) == CALL_ALL_SLOTS)
+        return false; /* On the direct path, EXEC repeats the command on the other nodes (repeats.c). */
+    const struct client *actor = dispatch_actor(node_dispatch(c->node));
+    return actor && gateway_origin(actor) && classes_owns(c->node, 0);
+}
+
+bool gateway_mirrors_node_without_slots(struct client *session)
+{
+    const struct class_state *s = class_state(session);
+    if (!s->is_shared)
+        return false;
+    uint64_t prefix;
+    const struct relation_link *l = LIST_ITEM(list_first(&s->mirror.links), struct relation_link, in_side);
+    memcpy(&prefix, relation_text(l->name).p, sizeof(prefix));
+    const char *gateway = gateway_node_of_client(session->node, prefix << 32);
+    return gateway && !classes_view(session->node, gateway).slots;
 }
 
 /* ---- tracking ---- */
