@@ -587,7 +587,7 @@ static bool waits_for_outage(const struct gateway_channel *ch)
     if (time_without_progress(ch) < OVERDUE_MS)
         return false;
     if (list_linked(&ch->in_committing))
-        return outage_affects(node, OUTAGE_NODES); /* The replicas have not confirmed the client's last write. */
+        return outage_affects(node, OUTAGE_MEMBERS); /* The replicas have not confirmed the client's last write. */
     const struct gateway_peer *owner = r->peer ? r->peer : peer_by_slot(ch->gateway, r->forward.slot);
     if (!owner)
         return true; /* No node serves the slot. */

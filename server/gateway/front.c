@@ -111,8 +111,7 @@ static bool waits_here_for_outage(const struct gateway *g, const struct front *f
     if (wait_is_queued(f->client))
         return outage_holds(f->client);
     msec_t since = f->left_at > f->client->last_active ? f->left_at : f->client->last_active;
-    return gateway_awaits_mirrors(f->client) && gateway_now(g) - since >= OVERDUE_MS &&
-           outage_affects(g->node, OUTAGE_NODES);
+    return gateway_now(g) - since >= OVERDUE_MS && gateway_awaits_unreachable_mirror(f->client);
 }
 
 void fronts_close_finished(struct gateway *g)

@@ -33,7 +33,8 @@ void gateway_watch_gaps(
 void gateway_reset_stalled_subscribers(struct node *); /* those whose hosts do not acknowledge their messages */
 void gateway_disconnect_blocked(struct node *);        /* except for those whose request is running on a master */
 
-bool gateway_awaits_mirrors(struct client *); /* It waits until other nodes confirm a subscription or a message. */
+/* It waits until other nodes confirm a subscription or a message, and an outage affects one that it needs. */
+bool gateway_awaits_unreachable_mirror(struct client *);
 
 /* A pointer for the classes in each client of the gateway port and in each session. It starts as NULL. */
 void **gateway_class_state(struct client *);

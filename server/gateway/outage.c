@@ -2,9 +2,11 @@
 #include "server/gateway/outage.h"
 
 #include "cluster/contact.h"
+#include "replication/strong.h"
 #include "server/clients/wait.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/observer.h"
+#include "server/drivers/replication/replication.h"
 #include "server/gateway/inner.h"
 #include "server/request/dispatch.h"
 
@@ -24,23 +26,39 @@ static bool is_unreachable(struct gateway *g, const struct cluster_node *n, cons
     return cluster_driver_retransmits(node_cluster(g->node), cluster_link_of(g->cluster, n, true));
 }
 
+/* The cluster does not know which replicas are members, but it can tell that too few are left. */
+static bool lacks_member(struct gateway *g, unsigned reachable_in_shard)
+{
+    struct strong_view strong;
+    repl_strong_view(replication_machine(node_replication(g->node)), gateway_now(g), &strong);
+    return reachable_in_shard < (unsigned)(strong.members + strong.joining);
+}
+
 /* Returns the scopes that cannot be reached. */
 static unsigned survey(struct gateway *g)
 {
-    unsigned scopes = 0, voters = 0, unreachable_voters = 0;
+    struct cluster_node_view myself;
+    cluster_view(g->cluster, cluster_myself(g->cluster), &myself);
+    unsigned scopes = 0, voters = 0, unreachable_voters = 0, in_shard = 0, unreachable_in_shard = 0;
     for (size_t i = 0; i < cluster_size(g->cluster); i++) {
         struct cluster_node_view v;
         const struct cluster_node *n = cluster_at(g->cluster, i);
         cluster_view(g->cluster, n, &v);
         bool votes = v.slots || v.seat;
+        bool is_in_shard = strcmp(v.shard, myself.shard) == 0;
         voters += votes;
+        in_shard += is_in_shard;
         if (!is_unreachable(g, n, &v))
             continue;
         unreachable_voters += votes;
-        scopes |= OUTAGE_NODES;
+        unreachable_in_shard += is_in_shard;
         if (v.slots)
             scopes |= OUTAGE_MASTERS;
+        if (n == myself.master)
+            scopes |= OUTAGE_MEMBERS;
     }
+    if (unreachable_in_shard && lacks_member(g, in_shard - unreachable_in_shard))
+        scopes |= OUTAGE_MEMBERS;
     if (voters - unreachable_voters <= voters / 2)
         scopes |= OUTAGE_MAJORITY;
     return scopes;
@@ -56,6 +74,17 @@ bool outage_affects(struct node *node, enum outage_scope scope)
         g->outage.scopes = survey(g);
     }
     return g->outage.scopes & scope;
+}
+
+bool outage_affects_node(struct node *node, const char *id)
+{
+    struct gateway *g = node_gateway(node);
+    const struct cluster_node *n = cluster_find(g->cluster, bytes_of_str(id));
+    if (!n)
+        return false; /* It has been removed, so nothing waits for it any longer. */
+    struct cluster_node_view v;
+    cluster_view(g->cluster, n, &v);
+    return is_unreachable(g, n, &v);
 }
 
 /* A link whose handshake is merely unanswered leads to a slow node. */
@@ -93,7 +122,7 @@ bool outage_holds(const struct client *c)
     if (cluster_hands_over(node_gateway(node)->cluster) || drivers_activity(node).shutdown_pauses)
         return true; /* The shard has had no working master for that long. */
     if (node_gates(node) & GATE_STRONG)
-        return outage_affects(node, OUTAGE_NODES); /* The lease depends on replicas and witnesses. */
+        return outage_affects(node, OUTAGE_MEMBERS);
     if (dispatch_paused(dispatch) != PAUSE_NONE || (node_gates(node) & GATE_BEHIND))
         return outage_affects(node, OUTAGE_MAJORITY);
     return outage_affects(node, OUTAGE_MASTERS); /* It waits for locks, or for a slot that is moving. */

@@ -17,10 +17,11 @@ struct node;
 enum outage_scope {
     OUTAGE_MASTERS = 1 << 0,  /* every master with slots */
     OUTAGE_MAJORITY = 1 << 1, /* a majority of the voters */
-    OUTAGE_NODES = 1 << 2,    /* every node */
+    OUTAGE_MEMBERS = 1 << 2,  /* in strong mode, this node's master and every member of its shard */
 };
 
 bool outage_affects(struct node *, enum outage_scope); /* The cluster is down, or these nodes cannot be reached. */
+bool outage_affects_node(struct node *, const char *id);
 bool outage_cuts_off(const struct gateway_peer *);     /* Requests cannot reach this node. */
 /* A request of this client or session is held on this node before its start, and an outage or CLIENT PAUSE is the
  * reason. */

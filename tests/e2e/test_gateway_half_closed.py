@@ -97,3 +97,35 @@ def test_a_blocking_command_ends_without_a_reply_as_on_one_server():
         for shard in (0, 1):
             with send_and_close(cluster.nodes[0].gateway(), [["BLPOP", key_on(shard, shards=2), 0]]) as c:
                 assert c.read_all() == b""
+
+
+def test_a_stopped_replica_does_not_make_a_slow_commit_an_outage():
+    """The commit waits only for the slow replica, because the stopped one is not a member of this shard."""
+    local, remote = key_on(0), key_on(1)
+    with gateway_cluster(strong=True) as cluster:
+        master, _, _, replica, stopped, _ = cluster.nodes
+        kill(stopped)
+        with master.gateway() as c:
+            assert c.cmd("SET", remote, 0) == b"OK"
+        with slow_command(replica, 1.2):
+            c = send_and_close(master.gateway(), [["INCR", local], ["INCR", remote]])
+        assert_all_answered(c, 2)
+
+
+def test_a_commit_that_waits_for_a_dead_member_is_an_outage():
+    local, remote = key_on(0), key_on(1)
+    with gateway_cluster(strong=True) as cluster:
+        master, owner, _, replica, _, _ = cluster.nodes
+        kill(replica)
+        with send_and_close(master.gateway(timeout=30), [["INCR", local], ["INCR", remote]]) as c:
+            assert DROPPED.encode() in c.read_all()
+        assert owner.cmd("GET", remote) is None
+
+
+def test_a_stopped_node_does_not_make_a_slow_subscription_an_outage():
+    with three_nodes(3000) as (_, (master, slow, stopped)):
+        kill(stopped)
+        wait_until(lambda: b"fail" in master.cmd("CLUSTER", "NODES"), 30)
+        with slow_command(slow, 1):
+            c = send_and_close(master.gateway(), [["SUBSCRIBE", "news"], ["UNSUBSCRIBE"], ["INCR", "jobs"]])
+        assert_all_answered(c, 3)

@@ -14,6 +14,7 @@
 #include "common/memory/alloc.h"
 #include "server/clients/clients.h"
 #include "server/clients/tracking.h"
+#include "server/gateway/outage.h"
 
 enum { RECONNECT_US = 1000 * 1000 };
 
@@ -383,10 +384,21 @@ void mirrors_await(struct client *c, void (*resume)(struct client *))
     all->mirrors_due = true;
 }
 
-bool gateway_awaits_mirrors(struct client *c)
+/* A suspected node is awaited only if it has slots (see is_registered in subscriptions.c). */
+bool gateway_awaits_unreachable_mirror(struct client *c)
 {
     const struct class_state *s = *gateway_class_state(c);
-    return s && list_linked(&s->in_awaiting);
+    if (!s || !list_linked(&s->in_awaiting))
+        return false;
+    if (outage_affects(c->node, OUTAGE_MASTERS))
+        return true;
+    EACH_MIRROR(node_classes(c->node), m) {
+        uint64_t first = unanswered(m).first;
+        struct cluster_node_view v = classes_view(c->node, m->node);
+        if (first && first <= s->awaited && classes_is_reachable(&v) && outage_affects_node(c->node, m->node))
+            return true;
+    }
+    return false;
 }
 
 bool mirror_has(struct gateway_classes *all, const char *node, uint64_t change)
