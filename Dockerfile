@@ -7,20 +7,20 @@ ARG BASE=debian:bookworm-slim
 
 FROM ${BASE} AS tools
 RUN apt-get update && \
-    apt-get install -y --no-install-recommends gcc libc6-dev meson ninja-build pkg-config python3 nettle-dev \
+    apt-get install -y --no-install-recommends gcc libc6-dev make meson ninja-build pkg-config python3 \
         liburing-dev libjemalloc-dev libssl-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev \
         libdouble-conversion-dev
 
 FROM ${BASE} AS runtime
 # One user with three names: images made from this one and --user may say redis or valkey. redis-tools takes the user that is there.
-# The names of two packages depend on the version of Debian.
+# The name of OpenSSL's package depends on the version of Debian.
 RUN for name in ouro redis valkey; do \
         groupadd --non-unique --gid 6379 $name && \
         useradd --non-unique --uid 6379 --gid $name --home-dir /data --no-create-home --shell /usr/sbin/nologin $name || exit; \
     done && \
     apt-get update && \
     apt-get install -y --no-install-recommends liburing2 libjemalloc2 libxxhash0 libdouble-conversion3 redis-tools \
-        $(apt-cache search --names-only '^(libssl3|libnettle8)(t64)?$' | cut -d ' ' -f 1) && \
+        $(apt-cache search --names-only '^libssl3(t64)?$' | cut -d ' ' -f 1) && \
     rm -rf /var/lib/apt/lists/* /var/cache/apt/* /var/log/apt /var/log/dpkg.log && \
     install -d -o ouro -g ouro -m 0777 /data
 

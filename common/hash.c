@@ -18,8 +18,12 @@ static _Alignas(64) unsigned char secret[XXH3_SECRET_DEFAULT_SIZE];
 void hash_seed(uint64_t a, uint64_t b)
 {
     const uint64_t seed[] = { a, b };
+#if XXH_VERSION_NUMBER < 801
+    XXH3_generateSecret(secret, seed, sizeof seed);
+#else
     XXH_errorcode result = XXH3_generateSecret(secret, sizeof secret, seed, sizeof seed);
     ASSERT(result == XXH_OK);
+#endif
 }
 
 /* XXH3 distributes poorly with a secret of zeros. The priority runs this before ordinary constructors. */

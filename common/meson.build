@@ -79,11 +79,11 @@ common_lib = static_library('common',
     link_whole: value_heap_lib,
     c_args: jemalloc_dep.found() ? ['-DHAVE_JEMALLOC'] : [],
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, nettle_dep, double_conversion_dep],
+    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, crypto_dep, double_conversion_dep],
 )
 common_dep = declare_dependency(
     link_with: common_lib,
     include_directories: common_inc,
-    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, nettle_dep, double_conversion_dep],
+    dependencies: [jemalloc_dep, thread_dep, m_dep, xxhash_dep, crypto_dep, double_conversion_dep],
 )
 subdir('tls')

@@ -1,8 +1,6 @@
-/* The proof of the cluster secret (see proof.h), with Nettle's HMAC-SHA-256. */
+/* The proof of the cluster secret (see proof.h), with HMAC-SHA-256. */
 #include "common/proof.h"
 
-#include <nettle/hmac.h>
-#include <nettle/memops.h>
 #include <string.h>
 
 #include "common/text.h"
@@ -13,9 +11,9 @@ enum { KINDS = sizeof(kind_names) / sizeof(*kind_names), TAG_DIGITS = 2 * SHA256
 /* ---- tags ---- */
 
 /* The NUL separates the fields, so no two lists of fields give the same input. */
-static void mix_text(struct hmac_sha256_ctx *mac, const char *text)
+static void mix_text(struct hmac *mac, const char *text)
 {
-    hmac_sha256_update(mac, strlen(text) + 1, (const uint8_t *)text);
+    hmac_add(mac, bytes_of(text, strlen(text) + 1));
 }
 
 /* The dialer's tag has no grant. The two directions differ, so a tag cannot be reflected. */
@@ -23,21 +21,21 @@ static void make_tag(const unsigned char key[static SHA256_BYTES], const struct 
                      const struct proof_nonces *nonces, const struct proof_grant *grant,
                      unsigned char ret_tag[static SHA256_BYTES])
 {
-    struct hmac_sha256_ctx mac;
-    hmac_sha256_set_key(&mac, SHA256_BYTES, key);
+    struct hmac mac;
+    hmac_begin(&mac, key);
     mix_text(&mac, grant ? "ouro accept 1" : "ouro dial 1");
     mix_text(&mac, kind_names[claim->kind]);
     mix_text(&mac, claim->from);
     mix_text(&mac, claim->to);
     mix_text(&mac, claim->address);
     mix_text(&mac, claim->renews);
-    hmac_sha256_update(&mac, PROOF_NONCE_BYTES, nonces->dialer);
-    hmac_sha256_update(&mac, PROOF_NONCE_BYTES, nonces->acceptor);
+    hmac_add(&mac, bytes_of(nonces->dialer, PROOF_NONCE_BYTES));
+    hmac_add(&mac, bytes_of(nonces->acceptor, PROOF_NONCE_BYTES));
     if (grant) {
         mix_text(&mac, grant->id);
         mix_text(&mac, grant->number);
     }
-    hmac_sha256_digest(&mac, SHA256_BYTES, ret_tag);
+    hmac_end(&mac, ret_tag);
 }
 
 static void append_hex(struct buf *out, const unsigned char bytes[static SHA256_BYTES])
@@ -74,7 +72,7 @@ static bool find_common(const struct proof_offer *offer, const struct proof_gran
         make_tag(secrets->keys[i], &offer->claim, &offer->nonces, grant, tag);
         int matches = 0;
         for (int k = 0; k < offer->tags_n; k++)
-            matches |= memeql_sec(tag, offer->tags[k], SHA256_BYTES);
+            matches |= sha256_equal(tag, offer->tags[k]);
         if (matches)
             memcpy(ret_common->keys[ret_common->n++], secrets->keys[i], SHA256_BYTES);
     }
@@ -84,10 +82,10 @@ static bool find_common(const struct proof_offer *offer, const struct proof_gran
 static void derive(const unsigned char key[static SHA256_BYTES], struct bytes input,
                    unsigned char ret[static SHA256_BYTES])
 {
-    struct hmac_sha256_ctx mac;
-    hmac_sha256_set_key(&mac, SHA256_BYTES, key);
-    hmac_sha256_update(&mac, input.n, (const uint8_t *)input.p);
-    hmac_sha256_digest(&mac, SHA256_BYTES, ret);
+    struct hmac mac;
+    hmac_begin(&mac, key);
+    hmac_add(&mac, input);
+    hmac_end(&mac, ret);
 }
 
 void proof_derive_nonce(const unsigned char seed[static SHA256_BYTES], uint64_t number,

@@ -6,11 +6,12 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 say() { printf '==> %s\n' "$*"; }
 
 # Debian packages by what they are for.
-packages_build="gcc libc6-dev meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev
-                liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev nettle-dev libdouble-conversion-dev"
+packages_build="gcc libc6-dev make meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev
+                liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev libdouble-conversion-dev"
 packages_test="libcriterion-dev clang libclang-rt-dev clang-format redis-server redis-tools python3-redis python3-pytest
                python3-pytest-xdist golang-go libseccomp-dev openssl iproute2 procps ca-certificates curl restic
                libhiredis-dev haproxy iptables"
+packages_test+=" nettle-dev" # Releases up to 0.5.0 need it, and tests/get-releases builds them.
 packages_arm64= # the cross build
 [ "$(uname -m)" != x86_64 ] || packages_arm64="gcc-aarch64-linux-gnu libc6-dev-arm64-cross qemu-user"
 packages_drill="nftables e2fsprogs mount util-linux"

@@ -42,7 +42,7 @@ static void digest_users(struct agreement *a, const struct acl *acl)
         a->acl_version = acl_version(acl);
         a->acl_count = acl_count(acl);
         a->users_done = a->topics[CLUSTER_DIGEST_USERS].digest = 0;
-        sha256_init(&a->users_hash);
+        sha256_begin(&a->users_hash);
     }
     if (a->users_done == a->acl_count)
         return;
@@ -54,12 +54,12 @@ static void digest_users(struct agreement *a, const struct acl *acl)
         acl_user_text(&without_passwords, &text);
         (void)buf_printf(&text, " %zu\n", user->passwords_n);
     }
-    sha256_update(&a->users_hash, text.n, (const uint8_t *)text.p);
+    sha256_add(&a->users_hash, buf_bytes(&text));
     buf_done(&text);
     if (a->users_done < a->acl_count)
         return;
     unsigned char sum[SHA256_BYTES];
-    sha256_digest(&a->users_hash, sizeof(sum), sum);
+    sha256_end(&a->users_hash, sum);
     a->topics[CLUSTER_DIGEST_USERS].digest = shorten(sum);
 }
 

@@ -4,9 +4,8 @@
  * against a digest, so it covers the number of a user's passwords, but never the passwords or their hashes. */
 #pragma once
 
-#include <nettle/sha2.h>
-
 #include "cluster/cluster.h"
+#include "common/sha.h"
 
 struct node;
 
@@ -21,7 +20,7 @@ struct agreement {
     uint64_t acl_version; /* The digest of the users is cached for this version and count. */
     size_t acl_count;
     size_t users_done; /* how many of them `users_hash` covers */
-    struct sha256_ctx users_hash;
+    struct sha256 users_hash;
 };
 
 void agreement_check(struct agreement *, struct node *, usec_t now); /* about once per second */

@@ -510,7 +510,7 @@ def test_the_program_and_an_empty_server_are_small(start):
     assert int(text) + int(data) < 4.75 * MB
     memory = start().info("memory")
     assert int(memory["used_memory_startup"]) < 0.74 * MB
-    assert int(memory["used_memory_rss"]) < 11.75 * MB   # This includes OpenSSL and Nettle, which are shared with other programs
+    assert int(memory["used_memory_rss"]) < 11.75 * MB   # This includes OpenSSL, which is shared with other programs
 
 
 def _cpus_of_threads(s):

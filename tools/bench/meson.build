@@ -1,5 +1,5 @@
 # The benchmark's load generator. Without liburing it runs on epoll alone.
-bench_uring_dep = dependency('liburing', version: '>= 2.3', required: false)
+bench_uring_dep = liburing_dep
 bench_args = (bench_uring_dep.found() ? ['-DHAVE_LIBURING'] : [])
 
 bench_lib = static_library('bench',

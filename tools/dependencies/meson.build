@@ -1,14 +1,17 @@
 # Finds every library that Ouro needs. Nothing is required on its own, so that one error can name all that are missing.
-container_advice = 'The container image works on any Linux: see "Container" in docs/install.md.'
+container_advice = 'The tarball and the container image need no compiler on this system: see docs/install.md.'
 if host_machine.system() != 'linux' or cc.get_define('__GLIBC__', prefix: '#include <limits.h>') == ''
   error('Ouro builds only on Linux with glibc.\n' + container_advice)
 endif
 
 thread_dep = dependency('threads')
 m_dep = cc.find_library('m')
-liburing_dep = dependency('liburing', version: '>= 2.3', required: false)
-xxhash_dep = dependency('libxxhash', version: '>= 0.8.1', required: false)
-nettle_dep = dependency('nettle', required: false)
+
+# A portable program contains every library except those of glibc and OpenSSL, which must get the system's security updates.
+portable = get_option('portable')
+liburing_dep = dependency('liburing', version: '>= 2.3', static: portable, required: false)
+xxhash_dep = dependency('libxxhash', version: '>= 0.8.0', static: portable, required: false)
+crypto_dep = dependency('libcrypto', version: '>= 1.1', required: false)
 
 absent_dep = dependency('', required: false)
 openssl_dep = get_option('tls').disabled() ? absent_dep : dependency('openssl', version: '>= 3.0', required: false)
@@ -16,10 +19,13 @@ criterion_dep = get_option('tests').disabled() ? absent_dep : dependency('criter
 
 # A sanitizer sees every block only if it comes from the C library.
 sanitized = get_option('b_sanitize') != 'none'
-jemalloc_dep = sanitized ? absent_dep : dependency('jemalloc', required: false)
+jemalloc_dep = sanitized ? absent_dep : dependency('jemalloc', static: portable, required: false)
 
 # common/num_print.c calls one function of this C++ library by its mangled name, so no C++ compiler is needed.
 double_conversion_dep = cc.find_library('double-conversion', required: false)
+if portable and double_conversion_dep.found()
+  double_conversion_dep = declare_dependency(link_args: ['-l:libdouble-conversion.a', '-l:libstdc++.a'])
+endif
 double_conversion_links = double_conversion_dep.found() and cc.links('''
   void to_ascii(void) __asm__("_ZN17double_conversion23DoubleToStringConverter13DoubleToAsciiEdNS0_8DtoaModeEiPciPbPiS4_");
   int main(void) { to_ascii(); }''', dependencies: double_conversion_dep, name: 'DoubleToStringConverter::DoubleToAscii')
@@ -54,19 +60,22 @@ endforeach
 
 missing = []
 foreach need : [
-  [liburing_dep.found(), 'liburing 2.3 or later', 'liburing-dev'],
-  [jemalloc_dep.found() or sanitized, 'jemalloc', 'libjemalloc-dev'],
-  [xxhash_dep.found(), 'xxHash 0.8.1 or later', 'libxxhash-dev'],
-  [nettle_dep.found(), 'Nettle', 'nettle-dev'],
-  [double_conversion_links, 'double-conversion 3', 'libdouble-conversion-dev'],
-  [openssl_dep.found() or not get_option('tls').enabled(), 'OpenSSL 3.0 or later, unless you set -Dtls=disabled', 'libssl-dev'],
-  [shared_lua_deps[0].found(), 'Lua 5.1', 'liblua5.1-0-dev'],
-  [shared_lua_deps[1].found(), 'Lua CJSON for Lua 5.1, or cjson.so in -Dlua-module-dirs', 'lua-cjson-dev'],
-  [shared_lua_deps[2].found(), 'Lua BitOp for Lua 5.1, or bit.so in -Dlua-module-dirs', 'lua-bitop-dev'],
-  [criterion_dep.found() or not get_option('tests').enabled(), 'Criterion, for the unit tests', 'libcriterion-dev'],
+  [liburing_dep.found(), 'liburing 2.3 or later', 'liburing-dev', 'liburing-devel'],
+  [jemalloc_dep.found() or sanitized, 'jemalloc', 'libjemalloc-dev', 'jemalloc-devel'],
+  [xxhash_dep.found(), 'xxHash 0.8.0 or later', 'libxxhash-dev', 'xxhash-devel'],
+  [double_conversion_links, 'double-conversion 3', 'libdouble-conversion-dev', 'double-conversion-devel'],
+  [crypto_dep.found() and (openssl_dep.found() or not get_option('tls').enabled()),
+   'OpenSSL 3.0 or later, or 1.1 with -Dtls=disabled', 'libssl-dev', 'openssl-devel'],
+  [shared_lua_deps[0].found(), 'Lua 5.1', 'liblua5.1-0-dev', 'compat-lua-devel'],
+  [shared_lua_deps[1].found(), 'Lua CJSON for Lua 5.1, or cjson.so in -Dlua-module-dirs', 'lua-cjson-dev',
+   'lua-cjson from LuaRocks'],
+  [shared_lua_deps[2].found(), 'Lua BitOp for Lua 5.1, or bit.so in -Dlua-module-dirs', 'lua-bitop-dev',
+   'luabitop from LuaRocks'],
+  [criterion_dep.found() or not get_option('tests').enabled(), 'Criterion, for the unit tests', 'libcriterion-dev',
+   'build it from source'],
 ]
   if not need[0]
-    missing += '  @0@ (on Debian: @1@)'.format(need[1], need[2])
+    missing += '  @0@ (Debian: @1@; Fedora and RHEL: @2@)'.format(need[1], need[2], need[3])
   endif
 endforeach
 if missing.length() != 0

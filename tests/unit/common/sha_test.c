@@ -4,6 +4,8 @@
 #include <criterion/criterion.h>
 #include <stdlib.h>
 
+#include "common/text.h"
+
 static const struct {
     const char *text, *sha1, *sha256;
 } cases[] = {
@@ -38,4 +40,18 @@ Test(sha, a_million_times_a)
     sha256_hex(hex, bytes_of(text, 1000000));
     cr_assert_str_eq(hex, "cdc76e5c9914fb9281a1c7e284d73e67f1809a48a497200e046d39ccc7112cd0");
     free(text);
+}
+
+/* Test case 2 of RFC 4231. HMAC pads a short key with zeros. */
+Test(sha, hmac_of_an_input_in_two_pieces)
+{
+    unsigned char key[SHA256_BYTES] = "Jefe", tag[SHA256_BYTES];
+    struct hmac mac;
+    hmac_begin(&mac, key);
+    hmac_add(&mac, BYTES("what do ya want "));
+    hmac_add(&mac, BYTES("for nothing?"));
+    hmac_end(&mac, tag);
+    char hex[65] = { 0 };
+    text_hex(hex, tag, sizeof tag);
+    cr_assert_str_eq(hex, "5bdcc146bf60754e6a042426089575c75a003f089d2739839dec58b964ec3843");
 }
