@@ -1,7 +1,7 @@
 project('ouro', 'c',
   version: '0.5.0',
   license: 'BSD-3-Clause',
-  meson_version: '>=1.0',
+  meson_version: '>=0.61',
   default_options: ['c_std=gnu17', 'warning_level=2', 'buildtype=release', 'b_lto=true', 'b_ndebug=false',
                     'b_staticpic=false', 'b_pie=false'])
 
@@ -49,13 +49,15 @@ subdir('tools/slots')
 subdir('tools/lag')
 subdir('tools/repair')
 
+# Users do not run the simulators, so a build without tests makes them only on request: ninja -C build ouro-sim
+with_tests = criterion_dep.found()
 subdir('tests/sim')
 
 # Here, so that the binaries lie at the top of the build folder.
 server = executable('ouro-server', 'server/main.c', dependencies: [server_dep, m_dep], install: true)
-executable('ouro-sim', sim_src, dependencies: [sim_repl_dep, cluster_dep, sentinel_dep])
-executable('ouro-shared-sim', shared_sim_src, dependencies: shared_world_dep)
-executable('ouro-cluster-sim', cluster_sim_src, dependencies: cluster_world_dep)
+executable('ouro-sim', sim_src, dependencies: [sim_repl_dep, cluster_dep, sentinel_dep], build_by_default: with_tests)
+executable('ouro-shared-sim', shared_sim_src, dependencies: shared_world_dep, build_by_default: with_tests)
+executable('ouro-cluster-sim', cluster_sim_src, dependencies: cluster_world_dep, build_by_default: with_tests)
 bench = executable('ouro-bench', 'tools/bench/main.c', c_args: bench_args, dependencies: bench_dep, install: true)
 check_aof = executable('ouro-check-aof', 'tools/repair/check_aof.c', dependencies: repair_dep, install: true)
 check_rdb = executable('ouro-check-rdb', 'tools/repair/check_rdb.c', dependencies: repair_dep, install: true)
@@ -65,6 +67,6 @@ configure_file(input: 'tools/install/cluster-defaults.conf', output: 'cluster-de
 subdir('tools/install')
 install_subdir('docs', install_dir: doc_dir)
 
-if criterion_dep.found()
+if with_tests
   subdir('tests')
 endif

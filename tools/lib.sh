@@ -5,7 +5,7 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 
 say() { printf '==> %s\n' "$*"; }
 
-# Debian packages by what they are for.
+# Debian packages by what they are for. Without make, GCC optimizes a program on one core while it links.
 packages_build="gcc libc6-dev make meson ninja-build pkg-config python3 liburing-dev libjemalloc-dev libssl-dev
                 liblua5.1-0-dev lua-cjson-dev lua-bitop-dev libxxhash-dev libdouble-conversion-dev"
 packages_test="libcriterion-dev clang libclang-rt-dev clang-format redis-server redis-tools python3-redis python3-pytest
@@ -22,6 +22,7 @@ packages_applications="ruby-sidekiq python3-celery python3-rq python3-django-red
 packages_lint="git clang-tidy shellcheck flake8 mypy ninja-build meson"
 # dpkg-buildpackage requires build-essential, although Build-Depends never lists it.
 packages_package="build-essential debhelper dpkg-dev fakeroot"
+packages_tarball="libstdc++-12-dev" # double-conversion calls a few functions of the C++ runtime.
 # debootstrap makes the base image when none can be pulled.
 packages_compose="debootstrap jq"
 docker compose version >/dev/null 2>&1 || packages_compose="$packages_compose docker-compose"
@@ -36,6 +37,8 @@ as_root() {
         return 1
     fi
 }
+
+source_version() { sed -n "s/^  version: '\(.*\)',/\1/p" "$root/meson.build"; }
 
 has_apt() { command -v apt-get >/dev/null && command -v dpkg-query >/dev/null; }
 
@@ -62,6 +65,23 @@ ensure_packages() {
     fi
 }
 
+# Fails with the names of all build programs that are missing. Meson does the same for the libraries.
+require_build_programs() {
+    local missing=()
+    [ -n "${CC-}" ] || command -v cc gcc clang >/dev/null || missing+=("a C compiler (gcc or clang)")
+    command -v meson >/dev/null || missing+=("Meson 0.61 or later (meson)")
+    command -v ninja >/dev/null || missing+=("Ninja (ninja-build)")
+    command -v pkg-config >/dev/null || missing+=("pkg-config")
+    command -v python3 >/dev/null || missing+=("Python 3 (python3)")
+    [ ${#missing[@]} != 0 ] || return 0
+    {
+        echo "Install these programs, and run this command again to check the libraries:"
+        printf '  %s\n' "${missing[@]}"
+        echo 'docs/install.md lists all requirements. Its section "Tarball" installs Ouro without a compiler.'
+    } >&2
+    return 1
+}
+
 # configure_dir DIR [meson options]: configures the build directory if necessary.
 configure_dir() {
     local dir=$1 log
@@ -75,6 +95,32 @@ configure_dir() {
 
 # build_targets DIR [TARGET...]: builds the targets, or everything, and prints the output only after a failure.
 build_targets() { ninja -C "$@" >"$1/build.log" 2>&1 || { cat "$1/build.log" >&2; return 1; }; }
+
+# Reads Ninja's output, and reports how far it is every five seconds. The last steps are the links, which take the longest.
+show_build_progress() {
+    local line state="starting" begin=$SECONDS shown=$SECONDS
+    while :; do
+        if read -r -t 1 line; then
+            if [[ $line =~ ^\[([0-9]+)/([0-9]+)\] ]]; then
+                state="${BASH_REMATCH[1]} of ${BASH_REMATCH[2]} steps are done"
+                [ $((BASH_REMATCH[2] - BASH_REMATCH[1])) -gt 20 ] || state+="; the last ones optimize the programs and take longer"
+            fi
+        elif [ $? -le 128 ]; then
+            return 0 # This is the end of the output. A timeout gives a status above 128.
+        fi
+        if [ $((SECONDS - shown)) -ge 5 ]; then
+            shown=$SECONDS
+            printf '    %3d s: %s\n' $((SECONDS - begin)) "$state"
+        fi
+    done
+}
+
+# build_with_progress DIR: builds the programs for a user who is waiting.
+build_with_progress() {
+    NINJA_STATUS='[%f/%t] ' ninja -C "$1" 2>&1 | tee "$1/build.log" | show_build_progress && return
+    grep -av '^\[[0-9]*/[0-9]*\] ' "$1/build.log" >&2
+    return 1
+}
 
 # build_dir DIR [meson options]
 build_dir() { configure_dir "$@" && build_targets "$1"; }
