@@ -53,7 +53,7 @@ struct file_end {
     char prefix[FILE_END_PREFIX_SIZE]; /* The file is "<prefix>.<sequence>.incr.aof". */
 };
 
-enum { SUPERVISION_FIGURES = 14, SUPERVISION_NAME_KINDS = 3, SUPERVISION_NAMES_MAX = 256 };
+enum { SUPERVISION_FIGURES = 15, SUPERVISION_NAME_KINDS = 3, SUPERVISION_NAMES_MAX = 256 };
 
 /* The channels or patterns that a node's clients have subscribed to. */
 struct supervised_names {

@@ -127,12 +127,13 @@ static bool is_replaced(const struct merge_info *m, struct bytes name)
     return m->role && (bytes_is(name, "master_host") || bytes_is(name, "master_port"));
 }
 
-/* The gateway of a client counts these. The other statistics would count a forwarded request twice. */
+/* Only one node counts each of these, usually the client's gateway. The other statistics would count a forwarded
+ * request twice. */
 static bool counts_clients(struct bytes field)
 {
     static const char *const patterns[] = {
-        "total_connections_received", "rejected_connections",   "evicted_clients", "pubsub_channels", "pubsub_patterns",
-        "acl_access_denied_*",        "client_*_disconnections"
+        "total_connections_received", "rejected_connections", "evicted_clients",         "pubsub_channels",
+        "pubsub_patterns",            "acl_access_denied_*",  "client_*_disconnections", "total_error_replies",
     };
     for (size_t i = 0; i < sizeof(patterns) / sizeof(*patterns); i++)
         if (glob_match(bytes_of_str(patterns[i]), field))
@@ -236,7 +237,7 @@ static void put_section(struct section *s, struct bytes title)
 {
     const struct merge_info *m = s->info;
     bool of_process = bytes_is(title, "# Server") || bytes_is(title, "# TLS");
-    bool of_clients = bytes_is(title, "# Clients") || bytes_is(title, "# Gateway");
+    bool of_clients = bytes_is(title, "# Clients") || bytes_is(title, "# Gateway") || bytes_is(title, "# Errorstats");
     size_t from = m->first_has_no_slots && m->n > 1 && !of_process && !of_clients;
     s->n = of_process || bytes_is(title, "# Replication") ? 1 : m->n - from + (of_clients ? m->others : 0);
     if (bytes_is(title, "# Replication"))

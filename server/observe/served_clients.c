@@ -28,6 +28,7 @@ static const char *const fields[SUPERVISION_FIGURES] = {
     "acl_access_denied_key",
     "acl_access_denied_channel",
     "acl_access_denied_tls_cert",
+    "total_error_replies",
 };
 
 /* In the order of supervisor_count_names. */
@@ -56,6 +57,7 @@ static void read_figures(struct node *n, uint64_t ret[SUPERVISION_FIGURES])
         s->denied_key,
         s->denied_channel,
         s->denied_tls_cert,
+        s->errors,
     };
     memcpy(ret, figures, sizeof(figures));
 }

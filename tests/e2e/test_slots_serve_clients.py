@@ -39,6 +39,8 @@ def test_info_and_the_metrics_of_the_master_count_the_clients_of_all_gateways(tm
             return dict(line.split(":") for line in one.cmd("INFO", "stats").decode().split() if ":" in line)
         for c in (one, other):
             assert all(c.cmd("AUTH", "nobody", "wrong").startswith("WRONGPASS") for _ in range(10))
+        wait_until(lambda: b"errorstat_WRONGPASS:count=20" in one.cmd("INFO", "errorstats"))
+        wait_until(lambda: int(stats()["total_error_replies"]) >= 20 and metric(http, "redis_total_error_replies") >= 20)
         accepted = 0
         with contextlib.ExitStack() as stack:
             for i in range(80):

@@ -239,10 +239,13 @@ static bool masters_and_gateways(struct client *c, const struct cluster_node_vie
 
 static bool asks_about_clients(const struct call *c)
 {
+    static const char *const sections[] = {
+        "clients", "gateway", "stats", "errorstats", "default", "all", "everything"
+    };
     for (int i = 1; i < c->argc; i++)
-        if (bytes_is(c->argv[i], "clients") || bytes_is(c->argv[i], "gateway") || bytes_is(c->argv[i], "default") ||
-            bytes_is(c->argv[i], "stats") || bytes_is(c->argv[i], "all") || bytes_is(c->argv[i], "everything"))
-            return true;
+        for (size_t k = 0; k < sizeof(sections) / sizeof(*sections); k++)
+            if (bytes_is(c->argv[i], sections[k]))
+                return true;
     return c->argc == 1;
 }
 
