@@ -49,7 +49,9 @@ static struct bytes without_ends(struct bytes text, const char *start, const cha
 
 static bool is_placeholder(struct bytes secret)
 {
-    static const char *const variables[][2] = { { "{{", "}}" }, { "${", "}" }, { "<", ">" }, { "$", "" } };
+    static const char *const variables[][2] = {
+        { "{{", "}}" }, { "${", "}" }, { "${", ":?}" }, { "<", ">" }, { "$", "" },
+    };
     secret = without_ends(without_ends(secret, "\"", "\""), "'", "'");
     for (size_t i = 0; i < sizeof(variables) / sizeof(*variables); i++) {
         struct bytes name = without_ends(secret, variables[i][0], variables[i][1]);

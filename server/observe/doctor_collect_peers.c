@@ -64,9 +64,10 @@ static const char *try_own_login(struct node *node, struct doctor_facts *f)
 static const char *find_example_user(const struct acl *acl)
 {
     static const char *const examples[][2] = {
-        { "default", "ADMIN-PASSWORD" },   { "default", "PASSWORD" },         { "default", "YOUR-PASSWORD" },
-        { "admin", "ADMIN-PASSWORD" },     { "app", "APP-PASSWORD" },         { "copy", "COPY-PASSWORD" },
-        { "metrics", "METRICS-PASSWORD" }, { "reports", "REPORTS-PASSWORD" }, { "ouro-node", "NODE-PASSWORD" },
+        { "default", "ADMIN-PASSWORD" },        { "default", "${ADMIN_PASSWORD:?}" }, { "default", "PASSWORD" },
+        { "default", "YOUR-PASSWORD" },         { "admin", "ADMIN-PASSWORD" },        { "app", "APP-PASSWORD" },
+        { "app", "${APP_PASSWORD:?}" },         { "copy", "COPY-PASSWORD" },          { "metrics", "METRICS-PASSWORD" },
+        { "metrics", "${METRICS_PASSWORD:?}" }, { "reports", "REPORTS-PASSWORD" },    { "ouro-node", "NODE-PASSWORD" },
     };
     for (size_t i = 0; i < sizeof(examples) / sizeof(*examples); i++) {
         const struct acl_user *user = acl_find(acl, bytes_of_str(examples[i][0]));
