@@ -27,9 +27,9 @@ def haproxy():
 
 
 def surviving_writes() -> list[str]:
-    """Returns the situations in the replication guide's table of the writes that survive."""
-    table = (ROOT / "docs/replication.md").read_text("utf-8").partition("| Situation | Writes that survive |")[2].partition("\n\n")[0]
-    return re.findall(r"(?m)^\| (.*?) \|", table)
+    """Returns the situations in the replication guide's tables of the writes that survive."""
+    _, *tables = (ROOT / "docs/replication.md").read_text("utf-8").split("| Situation | Writes that survive |")
+    return [situation for table in tables for situation in re.findall(r"(?m)^\| (.*?) \|", table.partition("\n\n")[0])]
 
 
 def permissions(role):
