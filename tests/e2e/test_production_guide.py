@@ -16,6 +16,7 @@ import pytest
 import redis
 from redis.cluster import RedisCluster
 
+import releases
 from guide import Shell, blocks, page, section
 from harness import ROOT, Raw, free_ports, wait_until
 from test_gateway_libraries import DIRECTORY, NEEDS_LIBRARIES, Applications
@@ -173,6 +174,22 @@ def test_three_nodes_survive_the_loss_of_a_host_and_gain_a_shard(hosts):
 
     shell.paste(*blocks(PAGE, "Changing the settings"))
     assert hosts.ask(6, "CONFIG", "GET", "maxmemory-clients")[1] == b"5%"
+
+
+@releases.needs("3de67617")
+def test_the_nodes_roll_back_to_the_previous_release(hosts):
+    hosts.start(1, 2, 3)
+    hosts.create()
+    hosts.shell("ouro-slots config 10.0.0.1:7000 set discovery-name cache; redis-cli -h 10.0.0.1 -p 6379 SET greeting hello")
+    assert hosts.ask(2, "CONFIG", "REWRITE") == b"OK"
+    hosts.shell.install(releases.program("3de67617"))
+    for host in (3, 2, 1):
+        hosts.run(host, *blocks("docs/upgrade.md", "Rolling back to 0.5.0"))
+        hosts.run(host, "systemctl restart ouro-server")
+        hosts.shell("ouro-slots fix 10.0.0.%d:7000 --await-ok" % (host % 3 + 1), 180)
+    for host in (1, 2, 3):
+        assert hosts.ask(host, "CONFIG", "GET", "discovery-port") == []
+        assert hosts.shell("REDISCLI_AUTH=$APP_PASSWORD redis-cli -h 10.0.0.%d -p 6379 --user app GET greeting" % host) == "hello\n"
 
 
 def test_no_step_accepts_a_missing_credential(hosts):
