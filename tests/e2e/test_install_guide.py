@@ -64,9 +64,22 @@ def serves_the_page(port):
 def test_from_one_server_to_many_shards(shell):
     base = -(-free_ports(26) // 10)
     shell.port_of = (r"\b(700|638)(?=[1-5]\b|\{)", lambda match: str(base + (match[0] == "638")))
-    said = shell.paste(*blocks("README.md", "From one server to many shards"))
+    said = shell.paste(*blocks("docs/scaling.md", "Trying the steps on one machine"))
     assert "The cluster has 5 nodes" in said and said.endswith("hello\n") and "cannot fail over" not in said
     assert "stays uneven" not in said and "Could not connect" not in said
+
+
+@pytest.mark.slow
+def test_the_failover_of_the_demo(shell, checkout):
+    first = free_ports(36)
+    shell.port_of = (r"\b70[01]1\b", lambda match: str(first + int(match[0]) - 7001))
+    demo, write, stop, read = page("README.md", "Try a failover")
+    shell("TMPDIR=. %s -p %d >demo.log &" % (demo, first))
+    wait_until(lambda: "Ctrl-C" in shell("cat demo.log || true"), 60)
+    assert shell(write) == "OK\n"
+    shell(stop)
+    wait_until(lambda: "has exited" in shell("cat demo.log"), 60)
+    assert shell(read) == "hello\n"
 
 
 def test_the_web_page(shell, checkout):

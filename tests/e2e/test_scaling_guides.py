@@ -172,7 +172,7 @@ def test_the_users_of_the_security_page_have_only_their_permissions(shell_on):
             assert c.cmd(*command.split()).startswith("NOPERM"), command
         assert c.cmd("AUTH", "metrics", "METRICS-PASSWORD") == b"OK" and b"ouro_version" in c.cmd("INFO")
         assert c.cmd("GET", "app:1").startswith("NOPERM")
-        assert c.cmd("AUTH", "admin", "ADMIN-PASSWORD") == b"OK" and c.cmd("FLUSHALL") == b"OK"
+        assert c.cmd("AUTH", "default", "ADMIN-PASSWORD") == b"OK" and c.cmd("FLUSHALL") == b"OK"
 
 
 @pytest.mark.slow
