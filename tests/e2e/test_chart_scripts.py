@@ -153,6 +153,7 @@ def test_the_hook_refuses_a_configuration_that_the_server_rejects(chart):
     assert "at least 16" in upgrade("", code=3, CLUSTER_SECRET_NAME="s", CLUSTER_SECRET="short")
     assert "Create the Secret s" in upgrade("", code=3, CLUSTER_SECRET_NAME="s", OLD_CLUSTER_SECRET="other")
     upgrade("", CLUSTER_SECRET_NAME="s", CLUSTER_SECRET="0123456789abcdef\r\n", REDISCLI_AUTH="a")
+    upgrade("", CLUSTER_SECRET_NAME="s", CLUSTER_SECRET="# Managed by a template\n0123456789abcdef\n", REDISCLI_AUTH="a")
 
 
 def test_the_archiver_starts_while_the_first_pod_is_down(chart):

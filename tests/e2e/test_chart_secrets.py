@@ -217,6 +217,13 @@ def test_a_changed_value_wins_over_a_shared_setting(chart):
     for name, value in ("maxmemory", b"300000000"), ("slowlog-max-len", b"128"), ("hz", b"20"):
         everywhere(name, value)
 
+    # New pods have no earlier files, so their changed line would lose against the shared value.
+    config = base64.b64encode(chart.config.replace("dir /data", "hz 30").encode())
+    chart.run("drain", FIXED, 1, 3, CONFIG=config, REDISCLI_AUTH=OLD)
+    everywhere("hz", b"20")
+    chart.run("drain", FIXED, 2, 3, CONFIG=config, REDISCLI_AUTH=OLD)
+    everywhere("hz", b"10")
+
 
 def test_a_pod_drops_the_secret_of_an_upgrade_that_was_abandoned_after_its_hook(chart):
     release = Release(chart, names=())
