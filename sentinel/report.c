@@ -3,27 +3,9 @@
 #include <stdarg.h>
 
 #include "common/buf.h"
+#include "common/resp/fields.h"
 #include "common/stat_rows.h"
 #include "sentinel/inner.h"
-
-struct fields {
-    struct writer *w;
-    int n;
-};
-
-static void field(struct fields *f, const char *name, const char *value)
-{
-    resp_bulk_str(f->w, name);
-    resp_bulk_str(f->w, value ? value : "");
-    f->n++;
-}
-
-static void figure(struct fields *f, const char *name, int64_t v)
-{
-    resp_bulk_str(f->w, name);
-    resp_bulk_i64(f->w, v);
-    f->n++;
-}
 
 /* ---- flags ---- */
 
@@ -57,66 +39,66 @@ static msec_t ago(const struct sentinel *s, msec_t when)
     return when ? s->env.now - when : 0;
 }
 
-static void master_fields(const struct sentinel *s, struct master *m, struct fields *f)
+static void master_fields(const struct sentinel *s, struct master *m, struct resp_fields *f)
 {
     (void)s;
-    figure(f, "config-epoch", (int64_t)m->config_epoch);
-    figure(f, "num-slaves", instances(&m->replicas));
-    figure(f, "num-other-sentinels", instances(&m->peers));
-    figure(f, "quorum", m->quorum);
-    figure(f, "failover-timeout", m->failover_timeout);
-    figure(f, "parallel-syncs", m->parallel_syncs);
+    resp_field_i64(f, "config-epoch", (int64_t)m->config_epoch);
+    resp_field_i64(f, "num-slaves", instances(&m->replicas));
+    resp_field_i64(f, "num-other-sentinels", instances(&m->peers));
+    resp_field_i64(f, "quorum", m->quorum);
+    resp_field_i64(f, "failover-timeout", m->failover_timeout);
+    resp_field_i64(f, "parallel-syncs", m->parallel_syncs);
     if (m->notification_script)
-        field(f, "notification-script", m->notification_script);
+        resp_field(f, "notification-script", m->notification_script);
     if (m->reconfig_script)
-        field(f, "client-reconfig-script", m->reconfig_script);
+        resp_field(f, "client-reconfig-script", m->reconfig_script);
 }
 
-static void replica_fields(const struct replica *r, struct fields *f)
+static void replica_fields(const struct replica *r, struct resp_fields *f)
 {
-    figure(f, "master-link-down-time", r->link_down_ms);
-    field(f, "master-link-status", r->link_ok ? "ok" : "err");
-    field(f, "master-host", r->master_host[0] ? r->master_host : "?");
-    figure(f, "master-port", r->master_port);
-    figure(f, "slave-priority", r->priority);
-    figure(f, "slave-repl-offset", r->offset);
-    figure(f, "replica-announced", r->announced);
+    resp_field_i64(f, "master-link-down-time", r->link_down_ms);
+    resp_field(f, "master-link-status", r->link_ok ? "ok" : "err");
+    resp_field(f, "master-host", r->master_host[0] ? r->master_host : "?");
+    resp_field_i64(f, "master-port", r->master_port);
+    resp_field_i64(f, "slave-priority", r->priority);
+    resp_field_i64(f, "slave-repl-offset", r->offset);
+    resp_field_i64(f, "replica-announced", r->announced);
 }
 
-static void peer_fields(const struct sentinel *s, const struct peer *p, struct fields *f)
+static void peer_fields(const struct sentinel *s, const struct peer *p, struct resp_fields *f)
 {
-    figure(f, "last-hello-message", ago(s, p->heard_at));
-    field(f, "voted-leader", p->vote.candidate[0] && s->env.now <= p->reply_expires ? p->vote.candidate : "?");
-    figure(f, "voted-leader-epoch", (int64_t)p->vote.epoch);
+    resp_field_i64(f, "last-hello-message", ago(s, p->heard_at));
+    resp_field(f, "voted-leader", p->vote.candidate[0] && s->env.now <= p->reply_expires ? p->vote.candidate : "?");
+    resp_field_i64(f, "voted-leader-epoch", (int64_t)p->vote.epoch);
 }
 
-static void all_fields(const struct sentinel *s, struct instance *i, struct fields *f)
+static void all_fields(const struct sentinel *s, struct instance *i, struct resp_fields *f)
 {
     const struct link *l = i->link;
     struct buf words = BUF_INIT(BUF_UNLIMITED);
     flags(s, i, &words);
-    field(f, "name", i->name);
-    field(f, "ip", shown_host(s, &i->at));
-    figure(f, "port", i->at.port);
-    field(f, "runid", i->runid);
-    field(f, "flags", buf_cstr(&words));
+    resp_field(f, "name", i->name);
+    resp_field(f, "ip", shown_host(s, &i->at));
+    resp_field_i64(f, "port", i->at.port);
+    resp_field(f, "runid", i->runid);
+    resp_field(f, "flags", buf_cstr(&words));
     buf_done(&words);
-    figure(f, "link-pending-commands", l->waiting_n);
-    figure(f, "link-refcount", l->refs);
+    resp_field_i64(f, "link-pending-commands", l->waiting_n);
+    resp_field_i64(f, "link-refcount", l->refs);
     if (i->kind == MASTER && master_of(i)->state != FAILOVER_NONE)
-        field(f, "failover-state", failover_state_name(master_of(i)->state));
-    figure(f, "last-ping-sent", ago(s, l->awaited_since));
-    figure(f, "last-ok-ping-reply", ago(s, l->good_at));
-    figure(f, "last-ping-reply", ago(s, l->answered_at));
+        resp_field(f, "failover-state", failover_state_name(master_of(i)->state));
+    resp_field_i64(f, "last-ping-sent", ago(s, l->awaited_since));
+    resp_field_i64(f, "last-ok-ping-reply", ago(s, l->good_at));
+    resp_field_i64(f, "last-ping-reply", ago(s, l->answered_at));
     if (is_down(i))
-        figure(f, "s-down-time", ago(s, i->down_since));
+        resp_field_i64(f, "s-down-time", ago(s, i->down_since));
     if (i->kind == MASTER && is_odown(master_of(i)))
-        figure(f, "o-down-time", ago(s, master_of(i)->odown_since));
-    figure(f, "down-after-milliseconds", i->master->down_after);
+        resp_field_i64(f, "o-down-time", ago(s, master_of(i)->odown_since));
+    resp_field_i64(f, "down-after-milliseconds", i->master->down_after);
     if (i->kind != SENTINEL) {
-        figure(f, "info-refresh", ago(s, i->info_at));
-        field(f, "role-reported", kind_name(i->role));
-        figure(f, "role-reported-time", ago(s, i->role_since));
+        resp_field_i64(f, "info-refresh", ago(s, i->info_at));
+        resp_field(f, "role-reported", kind_name(i->role));
+        resp_field_i64(f, "role-reported-time", ago(s, i->role_since));
     }
     if (i->kind == MASTER)
         master_fields(s, master_of(i), f);
@@ -128,10 +110,9 @@ static void all_fields(const struct sentinel *s, struct instance *i, struct fiel
 
 void show_instance(const struct sentinel *s, struct instance *i, struct writer *w)
 {
-    struct writer_mark mark = resp_later(w);
-    struct fields f = { .w = w };
+    struct resp_fields f = resp_fields_begin(w);
     all_fields(s, i, &f);
-    resp_later_map(w, mark, f.n);
+    resp_fields_end(&f);
 }
 
 /* ---- INFO, ROLE ---- */

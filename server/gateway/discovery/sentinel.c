@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "cluster/contact.h"
+#include "common/resp/fields.h"
 #include "server/request/published.h"
 
 static const struct cluster *cluster_of(struct node *node)
@@ -31,29 +32,9 @@ int discovery_count_sentinels(const struct discovery *d, bool only_usable)
 
 /* ---- entries ---- */
 
-struct entry {
-    struct writer *w;
-    struct writer_mark mark;
-    int fields;
-};
-
-static void put_text(struct entry *e, const char *name, const char *value)
-{
-    resp_bulk_str(e->w, name);
-    resp_bulk_str(e->w, value);
-    e->fields++;
-}
-
-static void put_number(struct entry *e, const char *name, int64_t value)
-{
-    resp_bulk_str(e->w, name);
-    resp_bulk_i64(e->w, value);
-    e->fields++;
-}
-
 /* Predis reads the first fields by position. rueidis recognizes a failed replica by s-down-time alone. */
-static struct entry entry_begin(const struct discovery_request *r, const struct discovery_member *m,
-                                enum discovery_service service)
+static struct resp_fields entry_begin(const struct discovery_request *r, const struct discovery_member *m,
+                                      enum discovery_service service)
 {
     static const char *const flags[DISCOVERY_SERVICES][2] = {
         [DISCOVERY_GATEWAY] = { "master", "s_down,master" },
@@ -66,22 +47,17 @@ static struct entry entry_begin(const struct discovery_request *r, const struct 
         discovery_format_address(&a, name);
     else
         (void)snprintf(name, sizeof(name), "%s", service == DISCOVERY_GATEWAY ? discovery_name(r->node) : m->id);
-    struct entry e = { r->w, resp_later(r->w), 0 };
-    put_text(&e, "name", name);
-    put_text(&e, "ip", a.host);
-    put_number(&e, "port", a.port);
-    put_text(&e, "runid", m->id);
-    put_text(&e, "flags", flags[service][m->is_down]);
+    struct resp_fields e = resp_fields_begin(r->w);
+    resp_field(&e, "name", name);
+    resp_field(&e, "ip", a.host);
+    resp_field_i64(&e, "port", a.port);
+    resp_field(&e, "runid", m->id);
+    resp_field(&e, "flags", flags[service][m->is_down]);
     if (m->is_down) {
         msec_t answered_at = cluster_answered_at(m->node);
-        put_number(&e, "s-down-time", answered_at ? io_now_monotonic(node_io(r->node)) / 1000 - answered_at : 0);
+        resp_field_i64(&e, "s-down-time", answered_at ? io_now_monotonic(node_io(r->node)) / 1000 - answered_at : 0);
     }
     return e;
-}
-
-static void entry_end(const struct entry *e)
-{
-    resp_later_map(e->w, e->mark, e->fields);
 }
 
 /* ---- subcommands ---- */
@@ -92,12 +68,12 @@ static void run_master(const struct discovery_request *r)
     int sentinels = discovery_count_sentinels(d, false);
     struct cluster_node_view v;
     cluster_view(cluster_of(r->node), d->master.node, &v);
-    struct entry e = entry_begin(r, &d->master, DISCOVERY_GATEWAY);
-    put_number(&e, "config-epoch", (int64_t)v.config_epoch);
-    put_number(&e, "num-slaves", discovery_count_replicas(d));
-    put_number(&e, "num-other-sentinels", sentinels - 1);
-    put_number(&e, "quorum", sentinels / 2 + 1);
-    entry_end(&e);
+    struct resp_fields e = entry_begin(r, &d->master, DISCOVERY_GATEWAY);
+    resp_field_i64(&e, "config-epoch", (int64_t)v.config_epoch);
+    resp_field_i64(&e, "num-slaves", discovery_count_replicas(d));
+    resp_field_i64(&e, "num-other-sentinels", sentinels - 1);
+    resp_field_i64(&e, "quorum", sentinels / 2 + 1);
+    resp_fields_end(&e);
 }
 
 static void run_masters(const struct discovery_request *r)
@@ -127,12 +103,12 @@ static void run_replicas(const struct discovery_request *r)
     struct discovery_member m;
     resp_array(r->w, discovery_count_replicas(d));
     for (size_t cursor = 0; discovery_next_replica(r->node, &d->master, &cursor, &m);) {
-        struct entry e = entry_begin(r, &m, DISCOVERY_REPLICA);
-        put_text(&e, "master-link-status", d->master.is_down ? "err" : "ok");
-        put_text(&e, "master-host", master.host);
-        put_number(&e, "master-port", master.port);
-        put_number(&e, "slave-priority", PRIORITY);
-        entry_end(&e);
+        struct resp_fields e = entry_begin(r, &m, DISCOVERY_REPLICA);
+        resp_field(&e, "master-link-status", d->master.is_down ? "err" : "ok");
+        resp_field(&e, "master-host", master.host);
+        resp_field_i64(&e, "master-port", master.port);
+        resp_field_i64(&e, "slave-priority", PRIORITY);
+        resp_fields_end(&e);
     }
 }
 
@@ -141,8 +117,8 @@ static void run_sentinels(const struct discovery_request *r)
     struct discovery_member m;
     resp_array(r->w, discovery_count_sentinels(r->conn->discovery, false) - 1);
     for (size_t cursor = 0; discovery_next_sentinel(r->node, &cursor, &m);) {
-        struct entry e = entry_begin(r, &m, DISCOVERY_SENTINEL);
-        entry_end(&e);
+        struct resp_fields e = entry_begin(r, &m, DISCOVERY_SENTINEL);
+        resp_fields_end(&e);
     }
 }
 
@@ -211,7 +187,8 @@ void discovery_run_sentinel(const struct discovery_request *r)
         resp_error_str(r->w, "ERR The discovery port cannot start a failover. Run CLUSTER FAILOVER on the normal port "
                              "of the replica that should take over.");
     else
-        resp_errorf(r->w, "ERR unknown subcommand '%.*s'. The discovery port accepts SENTINEL MASTERS, MASTER, "
+        resp_errorf(r->w,
+                    "ERR unknown subcommand '%.*s'. The discovery port accepts SENTINEL MASTERS, MASTER, "
                     "GET-MASTER-ADDR-BY-NAME, REPLICAS, SENTINELS, CKQUORUM and MYID.",
                     name.n < QUOTED_MAX ? (int)name.n : QUOTED_MAX, name.p);
 }
