@@ -235,7 +235,7 @@ struct cluster_discovery {
     uint16_t port, tls_port, replica_port, replica_tls_port;
     uint32_t name_digest; /* of discovery-name; 0 without a discovery port */
     bool has_password;
-    bool is_replica; /* The symptoms were measured in that role. */
+    bool has_recent_copy; /* It is a replica whose replica port may be listed. */
 };
 
 /* What a node has to do, as it tells the others. */

@@ -28,7 +28,9 @@ static bool discovery_differs(const struct cluster_discovery *a, const struct cl
         return true;
     if (a->replica_port != b->replica_port || a->replica_tls_port != b->replica_tls_port)
         return true;
-    return a->name_digest != b->name_digest || a->has_password != b->has_password || a->is_replica != b->is_replica;
+    if (a->name_digest != b->name_digest || a->has_password != b->has_password)
+        return true;
+    return a->has_recent_copy != b->has_recent_copy;
 }
 
 static bool is_significant(const struct cluster_figures *a, const struct cluster_figures *b)

@@ -135,7 +135,7 @@ static bool decode_module(struct bytes body, struct frame *f)
 {
     if (body.n < 13 || get32(body.p + 8) != body.n - 13)
         return false;
-    memcpy(&f->module.id, body.p, 8);       /* opaque: as sent */
+    memcpy(&f->module.id, body.p, 8); /* opaque: as sent */
     f->module.type = (uint8_t)body.p[12];
     f->module.payload = bytes_of(body.p + 13, body.n - 13);
     return true;
@@ -273,7 +273,7 @@ void wire_gossip_put(char *p, const struct gossip_entry *e)
 enum { FIGURES_SIZE_MIN = 40, FIGURES_DIGESTS_AT = 48, FIGURES_NEEDS_AT = 56, FIGURES_WITNESSES_AT = 64 };
 enum { FIGURES_VERSION = 1, WHOLE = 10000 };
 enum { FIGURES_GATEWAY_AT = 60 }; /* Earlier releases send zeros, so a node without either port sets all bits. */
-enum { DISCOVERY_SIZE = 16, DISCOVERY_HAS_PASSWORD = 1, DISCOVERY_IS_REPLICA = 2 };
+enum { DISCOVERY_SIZE = 16, DISCOVERY_HAS_PASSWORD = 1, DISCOVERY_HAS_COPY = 2 };
 
 static double get_share(const char *p)
 {
@@ -300,7 +300,7 @@ static struct cluster_discovery get_discovery(const char *p)
         .replica_tls_port = get16(p + 6),
         .name_digest = get32(p + 8),
         .has_password = get16(p + 12) & DISCOVERY_HAS_PASSWORD,
-        .is_replica = get16(p + 12) & DISCOVERY_IS_REPLICA,
+        .has_recent_copy = get16(p + 12) & DISCOVERY_HAS_COPY,
     };
 }
 
@@ -311,7 +311,7 @@ static void put_discovery(char *p, const struct cluster_discovery *d)
     put16(p + 4, d->replica_port);
     put16(p + 6, d->replica_tls_port);
     put32(p + 8, d->name_digest);
-    put16(p + 12, (uint16_t)(d->has_password * DISCOVERY_HAS_PASSWORD | d->is_replica * DISCOVERY_IS_REPLICA));
+    put16(p + 12, (uint16_t)(d->has_password * DISCOVERY_HAS_PASSWORD | d->has_recent_copy * DISCOVERY_HAS_COPY));
 }
 
 static bool get_figures(struct bytes data, struct cluster_figures *f)

@@ -3,6 +3,8 @@
 
 #include <stdio.h>
 
+#include "cluster/contact.h"
+#include "cluster/health.h"
 #include "replication/repl.h"
 #include "server/clients/tracking.h"
 #include "server/gateway/direct.h"
@@ -10,6 +12,40 @@
 #include "server/gateway/health.h"
 #include "server/keyspace/locks.h"
 #include "server/request/published.h"
+
+/* ---- the copy ---- */
+
+/* Whether the master has kept serving for a node timeout since the replication link ended. The link also ends with the
+ * master, and this copy is then the best that readers can get. */
+static bool is_left_behind(struct node *node)
+{
+    const struct published *p = node_published(node);
+    if (repl_link_up(p->repl))
+        return false;
+    msec_t now = io_now_monotonic(node_io(node)) / 1000;
+    struct repl_view link;
+    struct cluster_node_view me;
+    repl_view(p->repl, now, &link);
+    cluster_view(p->cluster, cluster_myself(p->cluster), &me);
+    if (!me.master || link.down_ms < 0)
+        return true; /* It has never had a link. */
+    struct cluster_figures master;
+    (void)cluster_figures(p->cluster, me.master, &master);
+    if (master.symptoms & SYMPTOM_LOADING)
+        return false;
+    return cluster_answered_at(me.master) - (now - link.down_ms) > node_options(node)->cluster.node_timeout;
+}
+
+bool replica_port_has_recent_copy(struct node *node)
+{
+    const struct published *p = node_published(node);
+    if (!options_have_replica_port(node_options(node)) || !p->replica)
+        return false;
+    struct repl_progress progress = repl_progress(p->repl);
+    if (progress.state == REPL_CATCHING_UP || progress.lag_ms > HEALTH_LAG_MS)
+        return false;
+    return !is_left_behind(node);
+}
 
 /* ---- where a read runs ---- */
 
@@ -22,9 +58,11 @@ static bool may_read_copy(const struct gateway *g)
         return false;
     if (node_is_stale(node) || node_is_too_old(node))
         return false; /* The master can answer where this node would return an error. */
-    if (gateway_lacks_master(node) && !node_options(node)->cluster.allow_reads_when_down)
-        return false;
-    return !ks_locked_slots(node_keyspace(node)); /* Otherwise it may have only a part of a transaction. */
+    if (ks_locked_slots(node_keyspace(node)))
+        return false; /* It may have only a part of a transaction. */
+    if (gateway_lacks_master(node))
+        return node_options(node)->cluster.allow_reads_when_down;
+    return !is_left_behind(node);
 }
 
 /* Invalidations come from the master. They could overtake the stream, and the client would then cache an old value. */

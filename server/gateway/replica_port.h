@@ -6,7 +6,11 @@
 
 struct client;
 struct gateway_request;
+struct node;
 struct writer;
+
+/* Whether discovery may list this node. A failure of its master, or a short loss of the link, does not change this. */
+bool replica_port_has_recent_copy(struct node *);
 
 /* Whether the request may take the direct path on this replica. Otherwise it is forwarded as on the gateway port. */
 bool replica_port_reads_here(struct client *, const struct gateway_request *);

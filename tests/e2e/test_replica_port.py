@@ -3,9 +3,10 @@
 import pytest
 
 import releases
-from discovery_harness import DiscoveryCluster, discovery_cluster, follow, meet, wait_listed, wait_named
+from discovery_harness import NAME, DiscoveryCluster, discovery_cluster, fields, follow, meet, refuses, wait_listed, wait_named
 from gateway_harness import frozen, key_on
-from harness import Error, encode, free_port, wait_until
+from harness import Closed, Error, encode, free_port, wait_until
+from tls_harness import TlsRaw, context, tls_args
 
 pytestmark = pytest.mark.ouro_only
 
@@ -84,6 +85,47 @@ def test_permissions_apply(nodes):
             assert c.cmd("EVAL", WRITING_SCRIPT, 1, "stream").startswith("READONLY")
 
 
+def test_the_tls_port_serves_reads_and_is_named_only_to_tls_clients():
+    with DiscoveryCluster(["--cluster-node-timeout", 60000]) as cluster:
+        ports = [{name: free_port() for name in ("gateway", "gateway-replica", "discovery")} for _ in range(2)]
+        master, replica = (cluster.add(args=[*tls_args(free_port()), *(word for name in own for word in ("--%s-tls-port" % name, own[name]))])
+                           for own in ports)
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        follow(cluster, replica, master)
+        wait_listed(cluster.nodes, [replica])
+        with master.gateway() as writer, TlsRaw(ports[0]["discovery"]) as sentinel, TlsRaw(ports[1]["gateway-replica"]) as c:
+            entry, = map(fields, sentinel.cmd("SENTINEL", "REPLICAS", NAME))
+            assert [int(entry["port"]), int(entry["master-port"])] == [ports[1]["gateway-replica"], ports[0]["gateway"]]
+            assert c.cmd("ROLE")[:3] == [b"slave", b"127.0.0.1", ports[0]["gateway"]]
+            assert b"master_port:%d\r\n" % ports[0]["gateway"] in c.cmd("INFO", "replication")
+            assert writer.cmd("MSET", "a", 1, "b", 2) == b"OK" and writer.cmd("WAIT", 1, 0) == 1
+            assert_rejects_writes(c)
+            with frozen(master):
+                assert c.cmd("GET", "a") == b"1"
+        with pytest.raises((OSError, Closed)), TlsRaw(ports[1]["gateway-replica"], context(None)) as anonymous:
+            anonymous.cmd("GET", "a")
+        replica.config_set("gateway-replica-port", 0)
+        wait_until(lambda: set(master.listed("REPLICAS")) == {ports[1]["gateway-replica"]})
+
+
+def test_a_loading_node_forwards_reads_and_keeps_its_discovery_port_closed():
+    with discovery_cluster() as cluster:
+        master, replica, _ = cluster.nodes
+        with master.gateway() as writer:
+            assert writer.cmd("MSET", *(word for i in range(100) for word in (i, "x" * 2000))) == b"OK" and writer.cmd("WAIT", 2, 0) == 2
+            assert replica.cmd("CONFIG", "SET", "rdbcompression", "no") == replica.cmd("SAVE") == b"OK"
+            replica.stop()
+            assert writer.cmd("SET", 0, "new") == b"OK"
+        replica.args += ["--key-load-delay", "200000", "--loading-process-events-interval-bytes", "1024"]
+        replica.start(wait=False)
+        wait_until(lambda: not refuses(replica.replica_port))
+        with replica.reader() as c:
+            assert c.cmd("GET", 0) == b"new" and replica.cmd("PING").startswith("LOADING")
+        assert refuses(replica.discovery_port)
+        wait_listed([master], cluster.nodes[2:])
+        replica.crash()
+
+
 def test_a_replica_beyond_the_staleness_limit_asks_its_master(nodes):
     master, replica, _ = nodes
     replica.config_set("replica-max-staleness-ms", 500)
@@ -112,6 +154,31 @@ def test_a_replica_is_neither_listed_nor_read_before_it_has_caught_up():
             wait_listed(cluster.nodes, [replica])
             before = hits(master)
             assert c.cmd("GET", "a") == b"1" and hits(master) == before
+
+
+def test_a_replica_that_cannot_reconnect_to_its_live_master_is_neither_read_nor_listed_in_an_election():
+    with discovery_cluster(["--cluster-replica-no-failover", "yes"], timeout_ms=3000) as cluster:
+        master, broken, other = cluster.nodes
+        with master.gateway() as writer, broken.reader() as c:
+            assert writer.cmd("SET", "a", 1) == b"OK" and writer.cmd("WAIT", 2, 0) == 2
+            assert c.cmd("WATCH", "a") == c.cmd("UNWATCH") == b"OK"     # The gateway's own link logs in now.
+            assert broken.cmd("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong") == b"OK"
+            assert broken.cmd("CLIENT", "KILL", "TYPE", "master") == 1 and writer.cmd("SET", "a", 2) == b"OK"
+            wait_until(lambda: c.cmd("GET", "a") == b"2", 30, what="the port forwards")
+        wait_listed([other], [other])
+        master.crash()
+        seen = set()
+        wait_until(lambda: seen.update(other.listed("REPLICAS")) or refuses(other.discovery_port), 60)
+        assert seen == {other.replica_port}
+
+
+def test_a_replica_stays_listed_while_it_reconnects():
+    with discovery_cluster() as cluster:
+        master, replica, other = cluster.nodes
+        assert replica.cmd("CONFIG", "SET", "masteruser", "nobody", "masterauth", "wrong") == b"OK"
+        assert replica.cmd("CLIENT", "KILL", "TYPE", "master") == 1
+        wait_until(lambda: "disconnected" in str(master.cmd("DOCTOR", "HEALTH")), 30)
+        assert set(master.listed("REPLICAS")) == {replica.replica_port, other.replica_port}
 
 
 def test_reads_continue_during_an_election():

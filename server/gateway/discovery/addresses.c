@@ -7,6 +7,7 @@
 #include "common/xxh3.h"
 #include "server/base/options.h"
 #include "server/base/parts.h"
+#include "server/gateway/replica_port.h"
 #include "server/io.h"
 #include "server/request/published.h"
 
@@ -23,7 +24,7 @@ struct cluster_discovery discovery_own_figures(struct node *node)
         .tls_port = (uint16_t)o->tls.discovery_port,
         .replica_port = (uint16_t)o->gateway.replica_port,
         .replica_tls_port = (uint16_t)o->tls.replica_port,
-        .is_replica = options_have_replica_port(o) && node_published(node)->replica,
+        .has_recent_copy = replica_port_has_recent_copy(node),
     };
     if (options_have_discovery(o)) {
         d.name_digest = (uint32_t)xxh3(bytes_of_str(o->gateway.discovery_name));
@@ -95,13 +96,13 @@ bool discovery_find_master(struct node *node, struct discovery_member *ret)
 
 static bool has_caught_up(const struct cluster_figures *f, const struct discovery_member *master)
 {
-    if (!f->discovery.is_replica)
-        return false; /* Its symptoms are still those of a master. */
+    if (!f->discovery.has_recent_copy)
+        return false;
     if (f->symptoms & (SYMPTOM_SYNCING | SYMPTOM_LOADING | SYMPTOM_NONMEMBER))
         return false;
     if (master->is_down)
-        return true; /* No replica has a link during an election, and their readers must not go to the master. */
-    return !(f->symptoms & (SYMPTOM_DISCONNECTED | SYMPTOM_LAGGING));
+        return true; /* All copies age during an election, and their readers must not go to the master. */
+    return !(f->symptoms & SYMPTOM_LAGGING);
 }
 
 bool discovery_next_replica(struct node *node, const struct discovery_member *master, size_t *cursor,
