@@ -16,6 +16,7 @@ import pytest
 import releases
 from archive_harness import Archiver, listing, restore
 from cluster import REDIS_SERVER, VALKEY_SERVER
+from discovery_harness import fields
 from gateway_harness import frozen, gateway_cluster
 from guide import Shell
 from harness import BACKEND, ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
@@ -76,8 +77,8 @@ class Host(Server):
 def hosts_fixture():
     """hosts(...) starts a Host. All use the client port `hosts.port`, and have the ports from `hosts.node_port` on for the cluster."""
     with contextlib.ExitStack() as stack:
-        def make(number, conf="", port=None, base=BASE, **options):
-            host = Host(number, port or make.port, base + conf, **options)
+        def make(number, conf="", port=None, base=BASE, kind=Host, **options):
+            host = kind(number, port or make.port, base + conf, **options)
             stack.callback(host.finish)
             stack.callback(host.kill)
             return host.start()
@@ -411,6 +412,45 @@ def test_the_nodes_take_over_the_name_and_the_password_of_the_sentinels(hosts, t
         with wait_until(lambda: connect(server), 30, 0.1) as c:
             assert c.cmd("PING").startswith("NOAUTH") and c.cmd("AUTH", "hidden") == b"OK"
             assert c.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main") == [master.ip.encode(), b"%d" % hosts.port]
+
+
+class TlsHost(Host):
+    def raw(self, port=None, **options):
+        c = Raw((self.ip, port or self.port), **options)
+        c.socket = context().wrap_socket(c.socket, server_hostname="localhost")
+        return c
+
+
+@pytest.mark.parametrize("program", [None, REDIS_SERVER], ids=["ouro", "redis"])
+def test_the_nodes_take_over_the_tls_port_of_the_sentinels(hosts, tmp_path, program):
+    def tls(port):
+        return ("port 0\ntls-port %d\ntls-replication yes\ntls-cert-file %s\ntls-key-file %s\ntls-ca-cert-file %s\n"
+                % (port, at("server.crt"), at("server.key"), at("ca.crt")))
+    master, port = hosts(1, tls(hosts.port), kind=TlsHost), free_port()
+    servers = [master, *(hosts(i, tls(hosts.port) + follows(master), kind=TlsHost) for i in (2, 3))]
+    assert master.cmd("SET", "a", 1) == b"OK"
+    await_copies(*servers)
+    assert servers[1].cmd("GET", "a") == b"1"     # The replicas have readers.
+    monitor = "dir {dir}\nsentinel monitor main %s %d 2\n" % (master.ip, master.port)
+    sentinels = [hosts(i, tls(port) + monitor, port, "", kind=TlsHost, args=["--sentinel"], program=program) for i in (1, 2, 3)]
+    wait_until(lambda: all(len(s.cmd("SENTINEL", what, "main")) == 2 for s in sentinels for what in ("REPLICAS", "SENTINELS")), 60)
+    for sentinel in sentinels:
+        sentinel.may_die = True
+    login = ["--tls", "--insecure", "--cert", at("client.crt"), "--key", at("client.key")]
+    printed = slots("preflight", sentinels[0].address, *login, "--node-port", hosts.node_port)
+    assert printed.count("discovery-tls-port %d\ndiscovery-name main\ngateway-replica-tls-port" % port) == 3, printed
+    said = follow_steps(printed, tmp_path, servers)
+    assert "CLUSTER OK" in said and not any(sentinel.alive() for sentinel in sentinels), printed + said
+
+    def listed(server):
+        with contextlib.suppress(OSError, Closed):
+            return len(replicas := server.cmd("SENTINEL", "REPLICAS", "main", port=port)) == 2 and replicas
+    for server in servers:
+        replica = fields(wait_until(lambda: listed(server), 30, 0.1)[0])
+        assert server.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", "main", port=port) == [master.ip.encode(), b"%d" % hosts.port]
+        with next(s for s in servers if s.ip == replica["ip"]).raw(int(replica["port"])) as c:
+            assert c.cmd("ROLE")[0] == b"slave" and c.cmd("GET", "a") == b"1"
+    assert "CLUSTER OK" in slots("status", sentinels[1].address, *login)
 
 
 def test_a_sentinel_that_the_new_password_locks_out_is_named(hosts):

@@ -199,6 +199,22 @@ def test_directives_that_cannot_work_are_rejected(nodes, tmp_path):
 
 # ---- changes ----
 
+def test_a_gateway_sets_the_name_and_the_password_on_all_nodes_and_they_are_saved():
+    with DiscoveryCluster([]) as cluster:
+        master, replica = cluster.add(conf=""), cluster.add(conf="")
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        follow(cluster, replica, master)
+        with master.gateway() as c:
+            assert c.cmd("CONFIG", "SET", "discovery-name", "prod", "discovery-password", "two words") == c.cmd("CONFIG", "REWRITE") == b"OK"
+            for name in "discovery-port", "gateway-replica-port":
+                assert "identifies one node" in c.cmd("CONFIG", "SET", name, free_port())
+        replica.stop()
+        replica.start()
+        wait_until(lambda: replica.sentinel("MYID"), 30)
+        with replica.discovery() as c:
+            assert c.cmd("PING").startswith("NOAUTH") and c.cmd("AUTH", "two words") == b"OK" and c.cmd("ROLE")[1] == [b"prod"]
+
+
 def test_a_single_node_opens_the_port_once_it_has_slots_and_names_the_ports_of_tls():
     ports = {name: free_port() for name in ("gateway", "discovery")}
     with DiscoveryCluster([*tls_args(free_port()), *(word for name, port in ports.items() for word in ("--%s-tls-port" % name, port))]) as cluster:
@@ -285,6 +301,20 @@ def test_slow_commands_and_floods_close_no_port():
             for thread in threads:
                 thread.join()
             assert [c.cmd("PING") for c in held] == [b"PONG"] * 6
+
+
+def test_a_master_that_runs_a_slow_script_announces_its_successor_and_notices_its_isolation():
+    with discovery_cluster(["--busy-reply-threshold", 10], timeout_ms=3000) as cluster:
+        master, successor, other = cluster.nodes
+        with master.gateway() as script, master.discovery() as events:
+            events.cmd("SUBSCRIBE", "+switch-master")
+            script.send(encode(["EVAL", "while true do end", 0]))
+            wait_until(lambda: str(master.cmd("PING")).startswith("BUSY"))
+            assert successor.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
+            assert next_event(events, "+switch-master")[1].endswith(" %d" % successor.gateway_port)
+            with frozen(successor), frozen(other):
+                assert events.is_closed(60) and script.is_closed(60) and master.cmd("SCRIPT", "KILL") == b"OK"
+        wait_until(lambda: master.sentinel("MYID") and not refuses(master.gateway_port), 60)
 
 
 def test_a_node_that_is_shutting_down_closes_the_port_until_that_is_aborted():
