@@ -40,14 +40,14 @@ systemctl() {
 
 
 class Hosts:
-    def __init__(self, folder):
+    def __init__(self, directory):
         self.gateway, self.port, self.http, self.discovery = range(first := free_ports(4), first + 4)
         local = {"10.0.0.": "127.0.2.", "6379": self.gateway, "7000": self.port, "9121": self.http, "26379": self.discovery,
-                 "/etc/ouro": "etc", "/var/lib/ouro": ".", "/var/lib/ouro-archive": folder / "archive"}
-        self.shell = Shell(folder, (r"10\.0\.0\.|\b(2?6379|7000|9121)\b|/etc/ouro|/var/lib/ouro(-archive)?", lambda match: str(local[match[0]])))
-        self.folder = folder
+                 "/etc/ouro": "etc", "/var/lib/ouro": ".", "/var/lib/ouro-archive": directory / "archive"}
+        self.shell = Shell(directory, (r"10\.0\.0\.|\b(2?6379|7000|9121)\b|/etc/ouro|/var/lib/ouro(-archive)?", lambda match: str(local[match[0]])))
+        self.directory = directory
         self.shell(*blocks(PAGE, "2. Generate the credentials"))
-        self.credentials = dict(line.split("=") for line in (folder / "ouro-credentials").read_text().split())
+        self.credentials = dict(line.split("=") for line in (directory / "ouro-credentials").read_text().split())
         self.shell.env.update(self.credentials, REDISCLI_AUTH=self.credentials["ADMIN_PASSWORD"])
 
     def localize(self, text):
@@ -55,10 +55,10 @@ class Hosts:
 
     def install(self, host):
         """Creates an empty host with the package and the credentials."""
-        home = self.folder / str(host)
+        home = self.directory / str(host)
         shutil.rmtree(home, ignore_errors=True)
         (home / "etc").mkdir(parents=True)
-        shutil.copy(self.folder / "ouro-credentials", home)
+        shutil.copy(self.directory / "ouro-credentials", home)
         for name in ("ouro.conf", "cluster-defaults.conf"):
             (home / "etc" / name).write_text(self.localize(pathlib.Path(ROOT, "tools/install", name).read_text()))
 
@@ -94,7 +94,7 @@ class Hosts:
         """Waits until the examples for HAProxy and for discovery both work."""
         (write,), (program,) = blocks(PAGE, "HAProxy"), blocks(PAGE, "Discovery", "python")
         wait_until(lambda: self.shell(write.strip() + " GET || true") == "hello\n", 60, 0.1)
-        (self.folder / "example.py").write_text(self.localize(program) + "print(master.get('greeting'))\n")
+        (self.directory / "example.py").write_text(self.localize(program) + "print(master.get('greeting'))\n")
         wait_until(lambda: self.shell(sys.executable + " example.py || true") == "b'hello'\n", 60, 0.1)
 
     def ask(self, host, *command):
@@ -121,7 +121,7 @@ def back_up_and_rehearse(hosts):
     install, alert = blocks(PAGE, BACKUP)
     hosts.install(9)
     hosts.run(9, install)
-    service = dict(line.split("=") for line in (hosts.folder / "9/etc/archive.env").read_text().splitlines())
+    service = dict(line.split("=") for line in (hosts.directory / "9/etc/archive.env").read_text().splitlines())
     shell("REDISCLI_AUTH=%(REDISCLI_AUTH)s ouro-slots archive %(NODE)s /var/lib/ouro-archive %(OPTIONS)s >archive.log 2>&1 &" % service)
     wait_until(lambda: "can be restored" in shell("cat archive.log || true"), 60, 0.1)
     shell(alert)
@@ -164,6 +164,9 @@ def test_three_nodes_survive_the_loss_of_a_host_and_gain_a_shard(hosts):
         assert "The cluster has 5 nodes" in shell.paste(*blocks(PAGE, "Adding a shard"))
         assert client.cmd("GET", "greeting") == b"hello"
 
+    second_shard = re.search(r"here `(.*?)`", section(PAGE, "Adding a shard"))[1]
+    assert "Every listed node is in place" in shell(page(PAGE, "4. Create the cluster")[2] + " " + second_shard, 180)
+
     # The new host has another address.
     hosts.stop(5, "KILL")
     hosts.start(6)
@@ -194,11 +197,11 @@ def test_the_nodes_roll_back_to_the_previous_release(hosts):
 
 def test_no_step_accepts_a_missing_credential(hosts):
     hosts.install(1)
-    before = (hosts.folder / "1/etc/ouro.conf").read_text()
-    (hosts.folder / "1/ouro-credentials").write_text("".join(name + "=\n" for name in hosts.credentials))
+    before = (hosts.directory / "1/etc/ouro.conf").read_text()
+    (hosts.directory / "1/ouro-credentials").write_text("".join(name + "=\n" for name in hosts.credentials))
     with pytest.raises(AssertionError, match="CLUSTER_SECRET: parameter null or not set"):
         hosts.run(1, *blocks(PAGE, "3. Start the nodes"))
-    assert (hosts.folder / "1/etc/ouro.conf").read_text() == before
+    assert (hosts.directory / "1/etc/ouro.conf").read_text() == before
     used = re.findall(r"\$\{?[A-Z]+_(?:SECRET|PASSWORD)\S{0,2}", pathlib.Path(ROOT, PAGE).read_text())
     assert set(used) == {"${%s:?" % name for name in hosts.credentials}
 
@@ -210,7 +213,7 @@ def test_frameworks_work_as_the_application_user(hosts):
     hosts.create()
     master = hosts.master()
     server = "app:%s@127.0.2.%d:%d" % (hosts.credentials["APP_PASSWORD"], master, hosts.gateway)
-    with Applications(server, hosts.folder) as applications:
+    with Applications(server, hosts.directory) as applications:
         applications.play_round()
     django = "import django_app as app; app.configure(); app.cache.set('page', 1); app.cache.clear(); assert app.cache.get('page') is None"
     for program in (["ruby", "rails_cache.rb"], ["php", "laravel_cache.php"], [sys.executable, "-Bc", django]):
@@ -239,8 +242,8 @@ def test_the_variant_with_tls(hosts):
     wait_until(lambda: hosts.shell("unset REDISCLI_AUTH; " + ask).endswith("\n%d\n" % hosts.gateway), 30, 0.1)
 
     # Unlike redis-cli, many libraries compare the certificate with the address that they have connected to.
-    context = ssl.create_default_context(cafile=hosts.folder / "tls/ca.crt")
+    context = ssl.create_default_context(cafile=hosts.directory / "tls/ca.crt")
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT
-    context.load_cert_chain(hosts.folder / "tls/client.crt", hosts.folder / "tls/client.key")
+    context.load_cert_chain(hosts.directory / "tls/client.crt", hosts.directory / "tls/client.key")
     with context.wrap_socket(socket.create_connection(("127.0.0.1", hosts.gateway), 30), server_hostname="127.0.0.1") as tls:
         assert ("IP Address", "127.0.0.1") in tls.getpeercert()["subjectAltName"]
