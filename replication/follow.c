@@ -57,9 +57,9 @@ void follow_promote(struct repl *r)
     repl_link_close(r);
     /* Promoting a replica that has only its files is no ordinary failover, because other nodes may have more. A full
      * member in strong mode has proved that its append-only file is complete. */
-    bool is_behind = history_offset(r) < r->caught_up_at && !(r->from_aof && strong_is_full(r));
+    bool is_behind = history_offset(r) < r->restart_gap_end && !(r->from_aof && strong_is_full(r));
     history_new_id(r, known, is_behind ? LINEAGE_RESTARTED : LINEAGE_PROMOTED);
-    r->caught_up_at = 0;
+    r->restart_gap_end = 0;
     catch_up_forget(r);
     r->promoted_from_files = r->alone && (r->past.n || !r->env.keys);
     r->alone = false;

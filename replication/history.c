@@ -192,7 +192,7 @@ void history_restore(struct repl *r, const struct repl_event *e, bool has_id)
 {
     struct lineage *past = &r->past;
     lineage_parse(e->started.past, past);
-    r->caught_up_at = e->follow.host.n ? INT64_MAX : 0; /* Files can always lack later writes. */
+    r->restart_gap_end = e->follow.host.n ? INT64_MAX : 0; /* Files can always lack later writes. */
     if (e->started.unknown && r->env.keys == 0) { /* whatever the files held is gone */
         history_new_origin(r);
     } else if (e->started.unknown) { /* only the origin still holds for all of the data */
@@ -255,7 +255,7 @@ void history_adopt(struct repl *r, const struct repl_id *id, int64_t offset)
     (void)guard_inherit(r, id, offset, &past);
     r->past = past;
     r->id = *id;
-    r->caught_up_at = 0;
+    r->restart_gap_end = 0;
     forget_second(r);
     history_backlog_make(r, offset);
     tail_restart(r, &past);
@@ -268,8 +268,8 @@ void history_continue_as(struct repl *r, const struct repl_id *id)
     bool renamed = strcmp(id->hex, r->id.hex) != 0;
     const struct lineage *told = &r->link.report.lineage;
     struct lineage past = r->past;
-    if (r->caught_up_at == INT64_MAX)
-        r->caught_up_at = r->link.report.has_lineage && told->n ? told->v[told->n - 1].end : 0;
+    if (r->restart_gap_end == INT64_MAX)
+        r->restart_gap_end = r->link.report.has_lineage && told->n ? told->v[told->n - 1].end : 0;
     if (guard_inherit(r, id, history_offset(r), &past)) {
         int64_t missing = told->v[told->n - 1].end - history_offset(r);
         served_inherit(r, past.served, missing > 0 ? missing : 0);

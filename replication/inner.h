@@ -431,7 +431,7 @@ struct repl {
     struct repl_id id, id2;
     int64_t second_offset;       /* as on the wire; -1 = none */
     struct lineage past;         /* the IDs that ours continues; repl_history adds the current one */
-    int64_t caught_up_at;        /* a replica that has restarted is outdated below this offset */
+    int64_t restart_gap_end;     /* Below this offset, the promotion of a restarted replica counts as a restart. */
     bool has_backlog;
     bool stream_on;              /* as the driver was told */
     struct backlog backlog;      /* empty at its position when !has_backlog */

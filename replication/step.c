@@ -214,7 +214,7 @@ static void on_follow(struct repl *r, const struct repl_event *e)
     if (e->follow.other_shard)
         strong_leave_shard(r, "was moved to another shard");
     if (e->follow.ordered && e->follow.host.n == 0 && r->from_aof)
-        r->caught_up_at = 0; /* A forced failover gives up what other nodes have beyond our files. */
+        r->restart_gap_end = 0; /* A forced failover gives up what other nodes have beyond our files. */
     if (e->follow.handover && e->follow.host.n == 0 && strong_is_full(r))
         follow_promote(r);
     else
