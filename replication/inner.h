@@ -635,6 +635,7 @@ void tail_describe(const struct repl *, struct lineage *ret);
 void tail_note_restart(struct repl *);               /* The last ended segment ended with this node's restart. */
 void tail_watch(struct repl *);                      /* The history has changed. */
 void tail_note_catch_up(struct repl *);              /* The master has accepted a partial sync. */
+void tail_end_catch_up(struct repl *);               /* The stream of that sync has ended. */
 void tail_note_handshake(struct repl *, const struct replica *); /* It will judge our history. */
 void tail_settle(struct repl *);                     /* after every event */
 msec_t tail_deadline(const struct repl *);

@@ -92,6 +92,7 @@ static void leave(struct repl *r)
     if (l->state == REPL_LINK_CONNECTED) {
         l->down_since = r->env.now;
         backlog_take_back(&r->backlog);
+        tail_end_catch_up(r);
         repl_act(r, REPL_APPLY_RESET);
     }
     if (l->load_begun)

@@ -31,6 +31,13 @@ void tail_note_catch_up(struct repl *r)
         r->tail.old_until = m->lineage.tail_from;
 }
 
+/* The old writes that have not arrived never will, and a promoted replica puts new ones at their offsets. */
+void tail_end_catch_up(struct repl *r)
+{
+    struct tail *t = &r->tail;
+    t->old_until = t->old_until < t->seen ? t->old_until : t->seen;
+}
+
 static void note_writes(struct repl *r)
 {
     struct tail *t = &r->tail;
@@ -88,7 +95,7 @@ void tail_watch(struct repl *r)
     for (int i = 0; i < r->past.n; i++)
         t->pending |= r->past.v[i].tail == LINEAGE_TAIL_PENDING;
     t->open_ms = 0;
-    t->old_until = t->old_until < t->seen ? t->old_until : t->seen;
+    tail_end_catch_up(r);
     t->was_open = false;
 }
 

@@ -120,6 +120,19 @@ Test(tail, a_tail_is_the_last_five_seconds_of_writes)
     }
 }
 
+Test(tail, the_writes_of_a_replica_that_was_promoted_while_catching_up_are_a_tail)
+{
+    struct bench b = restarted(true, BYTES("m"));
+    cr_assert(syncs_with(&b, 1, ID_A ":9000 history:5000:5000:9000:1:o0 tail:9000:8000:0"));
+    hears(&b, LINK(1), "+CONTINUE " ID_A "\r\n");
+    cr_assert(repl_link_up(b.r));
+    bench_step(&b, &(struct repl_event){ .kind = REPL_FOLLOW, .follow.ordered = true });
+    appends(&b, 50);
+    cr_assert_eq(repl_offset(b.r), 150);
+    cr_assert_eq(repl_tail_from(b.r), 100);
+    bench_done(&b);
+}
+
 Test(tail, a_replica_asks_for_a_failover_until_the_master_has_resumed_service)
 {
     struct bench b = replica_after(1000, 0);
