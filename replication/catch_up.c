@@ -62,6 +62,12 @@ void catch_up_forget(struct repl *r)
     r->catch_up = (struct catch_up){ 0 };
 }
 
+/* A master without a backlog takes a new ID for its first replica, so its snapshot is newer than the handshake. */
+static bool took_new_id_for_sync(const struct repl *r)
+{
+    return r->link.report.lineage.changed == INT64_MAX && !r->link.master_is_replica;
+}
+
 void catch_up_connected(struct repl *r)
 {
     struct catch_up *u = &r->catch_up;
@@ -73,22 +79,35 @@ void catch_up_connected(struct repl *r)
     u->is_measured = u->is_catching_up = true;
     u->oldest.is_set = u->newest.is_set = false;
     u->contact_at = r->env.now;
-    if (told->n && strcmp(told->v[told->n - 1].id, r->id.hex) == 0)
+    if (!told->n)
+        return;
+    if (strcmp(told->v[told->n - 1].id, r->id.hex) == 0)
         add_goal(r, told->v[told->n - 1].end, r->link.clock_asked_at);
+    else if (took_new_id_for_sync(r))
+        add_goal(r, history_offset(r), r->link.clock_asked_at);
+}
+
+/* A running replica sends its probes on time. One that was frozen or blocked has not been reading, so its link only
+ * seemed idle, while the master kept writing. */
+void catch_up_step(struct repl *r)
+{
+    if (repl_link_up(r) && r->env.now - fresh_deadline(r) >= IDLE_MS)
+        r->catch_up.awake_since = r->env.now;
 }
 
 void catch_up_heard(struct repl *r)
 {
     struct catch_up *u = &r->catch_up;
-    if (r->env.now - u->contact_at >= IDLE_MS) {
-        u->idle_from = u->contact_at;
+    msec_t silent_since = u->contact_at > u->awake_since ? u->contact_at : u->awake_since;
+    if (r->env.now - silent_since >= IDLE_MS) {
+        u->idle_from = silent_since;
         u->idle_until = r->env.now;
     }
     u->contact_at = r->env.now;
 }
 
-/* While the link was idle, no backlog delayed the answer. The master was running a slow command, or one of the nodes
- * was waiting for its disk. The rest of the wait counts, because a congested link has pauses too. */
+/* While the link was idle, no backlog delayed the answer. The master was running a slow command or waiting for its
+ * disk. The rest of the wait counts, because a congested link has pauses too. */
 void catch_up_answered(struct repl *r, int64_t offset, msec_t asked)
 {
     const struct catch_up *u = &r->catch_up;

@@ -380,6 +380,7 @@ struct catch_up {
     bool is_known;       /* It has reached a goal, ... */
     msec_t complete_at;  /* ... whose time this is. */
     msec_t contact_at;   /* when the stream last arrived or was applied */
+    msec_t awake_since;  /* the end of this process's last stall */
     msec_t idle_from, idle_until;        /* the link's last idle period */
     struct catch_up_goal oldest, newest; /* not reached yet */
 };
@@ -732,6 +733,7 @@ bool relay_can_resume(const struct repl *, const struct replica *, int64_t posit
 /* ---- catch_up.c ---- */
 void catch_up_forget(struct repl *);    /* The data was replaced, or this node has become a master. */
 void catch_up_connected(struct repl *); /* The link has reached the stream. */
+void catch_up_step(struct repl *);      /* before every event of a replica */
 void catch_up_heard(struct repl *);     /* Bytes have arrived, or are still being applied. */
 void catch_up_answered(struct repl *, int64_t offset, msec_t asked); /* The master has answered a probe. */
 void catch_up_applied(struct repl *);   /* The offset has advanced. */

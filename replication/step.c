@@ -348,6 +348,8 @@ void repl_step(struct repl *r, const struct repl_event *e, struct repl_actions *
     r->out = out;
     r->env = e->env;
     forget_last(r);
+    if (r->replica)
+        catch_up_step(r);
     on_event(r, e);
     settle(r);
     r->out = NULL;

@@ -57,6 +57,13 @@ static void trickle_to(struct fixture *f, int offset)
     }
 }
 
+/* The replica keeps running while nothing arrives. */
+static void idle_for(struct fixture *f, msec_t ms)
+{
+    for (; ms > 0; ms -= 100)
+        at(&f->b, 100);
+}
+
 static bool is_caught_up(const struct fixture *f)
 {
     return repl_is_caught_up(f->b.r, f->b.env.now);
@@ -112,9 +119,38 @@ Test(catch_up, an_answer_that_a_slow_command_has_delayed_still_counts)
 {
     struct fixture f;
     sync_with_master_at(&f, 100);
-    f.b.env.now += 5000;
+    idle_for(&f, 5000);
     answer(&f, 100, 0);
     cr_assert(is_caught_up(&f));
+    bench_done(&f.b);
+}
+
+Test(catch_up, an_answer_that_has_waited_for_a_frozen_replica_is_old)
+{
+    for (int ticks_first = 0; ticks_first < 2; ticks_first++) {
+        struct fixture f;
+        sync_with_master_at(&f, 100);
+        f.b.env.now += 5000;
+        if (ticks_first)
+            at(&f.b, 0);
+        answer(&f, 100, 0);
+        cr_assert_not(is_caught_up(&f), "ticks first: %d", ticks_first);
+        cr_assert_eq(repl_progress(f.b.r).state, REPL_LAGGING);
+        at(&f.b, 250);
+        note_probe(&f);
+        answer(&f, 100, 0);
+        cr_assert(is_caught_up(&f));
+        bench_done(&f.b);
+    }
+}
+
+Test(catch_up, the_snapshot_for_the_first_replica_is_as_recent_as_the_handshake)
+{
+    struct fixture f;
+    sync_with(&f, "+OK ouro 1 master 1000 lineage 9000 " ID_B ":0 history:5000:5000:9223372036854775807:1:o0\r\n");
+    cr_assert(is_caught_up(&f));
+    simple(&f.b, REPL_PEER_DOWN, LINK(1));
+    cr_assert_eq(repl_progress(f.b.r).lag_ms, 0);
     bench_done(&f.b);
 }
 
@@ -125,7 +161,7 @@ Test(catch_up, a_pause_of_the_link_does_not_excuse_the_backlog_before_it)
     char old_probe[sizeof(f.probe)];
     memcpy(old_probe, f.probe, sizeof(old_probe));
     trickle_to(&f, 400); /* The answer waits behind these bytes for six seconds. */
-    f.b.env.now += 600;
+    idle_for(&f, 600);
     memcpy(f.probe, old_probe, sizeof(old_probe));
     answer(&f, 400, 0);
     cr_assert_not(is_caught_up(&f));
