@@ -173,7 +173,7 @@ struct cluster_node {
         bool wants_notices;
         bool has_overflowed; /* A link to it was closed for its queue, and it has not answered on a new one. */
         cluster_link_id link; /* that has delivered its last message */
-        cluster_link_id counted_link; /* the inbound one that has brought its last count */
+        cluster_link_id counted_link; /* the inbound one from whose count `taken` continues */
     } messages;
 
     uint64_t witness_id;     /* 0 = unknown, or it is no witness */

@@ -232,11 +232,25 @@ static bool is_superseded(const struct cluster *c, const struct cluster_link *l,
     return counted && counted->step > l->step;
 }
 
+/* An Ouro node sends counts only after it has received this node's secret, which it never does if this node has been
+ * unable to send since that one started. Nothing then tells what was published between two of its links. */
+static void note_uncounted_link(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender)
+{
+    struct message_counts *m = &sender->messages;
+    bool is_ouro = m->secret != 0;
+    if (!is_ouro || l->to || l->proved || l->id == m->counted_link)
+        return;
+    m->counted_link = l->id;
+    if (m->taken > 0) /* An earlier link of the same process has delivered messages. */
+        c->messages.gaps++;
+}
+
 /* A link that merely has a backlog keeps delivering, so each message ends the wait until the next notice or tick. */
 void message_counts_receive(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender)
 {
     if (is_superseded(c, l, sender))
         return;
+    note_uncounted_link(c, l, sender);
     sender->messages.taken++;
     end_wait(c, sender);
     learn_position(c, sender, sender->messages.earlier + sender->messages.taken);

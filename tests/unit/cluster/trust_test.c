@@ -1,4 +1,5 @@
 /* Whose word counts on links that others opened. */
+#include "cluster/contact.h"
 #include "tests/unit/cluster/harness.h"
 
 static cluster_link_id accepted_from(const char *ip)
@@ -78,6 +79,29 @@ Test(trust, a_replaced_link_delivers_no_message_after_a_later_one)
     link_event(CLUSTER_LINK_DOWN, new, CLUSTER_DOWN_EOF);
     cr_assert(is_heard(B, old), "a link that has ended must not silence the node forever");
     end();
+}
+
+Test(trust, a_message_on_a_new_link_of_a_node_that_cannot_send_counts_follows_a_gap)
+{
+    static const struct {
+        uint64_t first_secret, second_secret, gaps;
+    } cases[] = {
+        { 77, 77, 1 },
+        { 77, 79, 0 }, /* It has restarted. */
+        { 0, 0, 0 },   /* Redis and Valkey never count. */
+    };
+    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
+        begin(THREE_MASTERS);
+        for (int k = 0; k < 2; k++) {
+            cluster_link_id id = accepted_from("127.0.0.1");
+            struct frame ping = frame_of(B, WIRE_PING);
+            ping.secret = k ? cases[i].second_secret : cases[i].first_secret;
+            receive(id, &ping);
+            cr_assert(is_heard(B, id) && is_heard(B, id));
+            cr_assert_eq(cluster_message_gaps(m), k ? cases[i].gaps : 0, "case %zu, link %d", i, k);
+        }
+        end();
+    }
 }
 
 Test(trust, each_node_gets_a_secret_of_its_own)
