@@ -3,7 +3,7 @@
 
 #include "common/clock.h"
 
-enum { CLOCK_TRUE_SPEED = 1000 };
+enum { CLOCK_TRUE_SPEED = 1000, CLOCK_SKEW_MAX_MS = 1000 };
 
 struct sim_clock {
     msec_t since;   /* a world time; until then the clock is stopped */
@@ -34,7 +34,7 @@ static inline msec_t sim_clock_uptime(uint64_t random)
 /* Turns a random number into the error of a host's wall clock. */
 static inline msec_t sim_clock_skew(uint64_t random)
 {
-    return (msec_t)(random % 2001) - 1000;
+    return (msec_t)(random % ((2 * CLOCK_SKEW_MAX_MS) + 1)) - CLOCK_SKEW_MAX_MS;
 }
 
 /* At the world time `world`, the clock jumps ahead by `jump_ms` and then stops for `stop_ms`. */

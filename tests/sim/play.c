@@ -67,6 +67,8 @@ struct member *play_add_server(struct play *p, const char *name, int shard)
     ASSERT(shard < SHARDS_MAX);
     struct node_config config = p->config;
     config.skew_ms = play_skew(p);
+    /* The guard orders unrelated data sets by their origins, so the first one must be older than the clocks differ. */
+    config.founded_ms_ago = 2 * CLOCK_SKEW_MAX_MS;
     struct node *data = node_new(p->w, p->checks, name, &config);
     if (!p->topology->shards_change)
         node_observe(data, (struct node_observer){ promises_observe, p });
@@ -127,6 +129,14 @@ bool play_has_data(const struct play *p, int member)
            ledger_contains(p->ledger, data, s->baseline);
 }
 
+/* Old writes can keep arriving on a slow link, so a recent contact does not show that a replica has synced. */
+static bool is_far_from_caught_up(const struct play *p, int member)
+{
+    const struct member *m = &p->members[member];
+    return repl_progress(node_repl(m->data)).state == REPL_CATCHING_UP &&
+           promises_missed_ms(p, m->shard, node_holds(m->data)) > 2 * p->timeout;
+}
+
 /* Neither a cluster nor Sentinel promotes a replica that has been without its master for ten timeouts. */
 bool play_has_successor(const struct play *p, int dead)
 {
@@ -134,7 +144,7 @@ bool play_has_successor(const struct play *p, int dead)
     for (int i = 0; i < p->n; i++) {
         const struct node *data = p->members[i].data;
         if (data && play_has_data(p, i) && node_master(data) == host && node_facts(data)->master == host &&
-            world_now(p->w) - node_facts(data)->heard_at < 5 * p->timeout)
+            world_now(p->w) - node_facts(data)->heard_at < 5 * p->timeout && !is_far_from_caught_up(p, i))
             return true;
     }
     return false;

@@ -1231,7 +1231,8 @@ msec_t node_now(const struct node *n)
 
 msec_t node_wall(const struct node *n)
 {
-    return INT64_C(1700000000000) + world_now(n->w) + n->config.skew_ms;
+    msec_t now = world_now(n->w) ? world_now(n->w) : -n->config.founded_ms_ago;
+    return INT64_C(1700000000000) + now + n->config.skew_ms;
 }
 
 msec_t node_world_time(const struct node *n, msec_t reading)

@@ -27,6 +27,7 @@ struct node_config {
     bool read_only_config; /* CONFIG REWRITE has no effect */
     bool strong_run;       /* the driver does its duties for strong mode, whether that is on or not */
     msec_t skew_ms;        /* of its wall clock */
+    msec_t founded_ms_ago; /* That clock dates the first boot, at world time 0, so much earlier. */
     bool has_own_clock;    /* each boot starts a new monotonic clock; otherwise it shows the world time */
 };
 

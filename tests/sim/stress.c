@@ -15,6 +15,7 @@ struct strain {
     msec_t limited_until[MEMBERS_MAX][2]; /* its links to each member, by stress_port */
     msec_t bulk_until, disk_until, saves_fail_until;
     msec_t script_overdue_at, script_until;
+    msec_t command_until; /* the end of its last slow command */
 };
 
 struct stress {
@@ -203,9 +204,14 @@ static void send_slow_commands(struct play *p)
         s->slow_until = 0;
         return;
     }
-    for (int i = 0; i < p->n; i++)
-        if (s->slow_members >> i & 1 && play_is_master(p, i) && bus_node_attends(p->crew->nodes[i]))
-            nemesis_freeze(p, i, s->slow_command_ms);
+    for (int i = 0; i < p->n; i++) {
+        if (world_now(p->w) <= s->members[i].command_until)
+            continue; /* A server reads its sockets between two commands. */
+        if (!(s->slow_members >> i & 1) || !play_is_master(p, i) || !bus_node_attends(p->crew->nodes[i]))
+            continue;
+        s->members[i].command_until = world_now(p->w) + s->slow_command_ms;
+        nemesis_freeze(p, i, s->slow_command_ms);
+    }
     after(p, POLL_MS, TAG_SLOW_COMMAND, 0);
 }
 
