@@ -160,6 +160,7 @@ static void store(struct cluster *c, struct ownership_map *m, struct bytes text)
     o->named = map_naming(m, c->me->name);
     o->accepted_epoch = o->digest = 0;
     o->unsettled = false;
+    o->reported_at = 0;
     for (size_t i = 0; i < c->n_nodes; i++)
         c->nodes[i]->ownership.has_successor = false;
     round_stop(c);

@@ -115,6 +115,8 @@ static void heard_peer(struct cluster *c, struct cluster_node *n, const struct f
     if (f->type == WIRE_PONG && n->n_probes) {
         n->ownership.agreed_at = n->probes[0].at;
         n->ownership.has_successor = n->ownership.said.flags & NOTE_REPLACES;
+        if (n->ownership.has_successor && !c->ownership.reported_at)
+            c->ownership.reported_at = c->now;
     }
     if (n == c->me->master && n->ownership.said.term && f->type == WIRE_PONG && n->n_probes)
         cluster_jobs_master_answered(c, n->probes[0].at);

@@ -97,6 +97,7 @@ struct ownership {
     uint64_t accepted_epoch;
     bool unsettled;    /* this node's own proposal may still be committed */
     msec_t pending_at; /* when it last made or accepted a proposal */
+    msec_t reported_at;  /* when an answer first had NOTE_REPLACES in this version, or 0 */
     uint64_t voted_step; /* in which it last agreed with another proposer */
     struct ownership_round round;
     bool announcing, was_asked; /* the next PING carries `change`; the next PONG carries the following */

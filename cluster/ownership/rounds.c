@@ -234,15 +234,26 @@ static void enter(struct cluster *c, uint64_t request)
     ask_voters(c);
 }
 
+/* Whether this node must start a round to learn the outcome of a proposal. */
+static bool outcome_is_overdue(const struct cluster *c)
+{
+    const struct ownership *o = &c->ownership;
+    msec_t limit = OUTCOME_MS + save_times_commit_ms(c);
+    if (!c->loaded)
+        return false;
+    if (o->unsettled || o->accepted.n)
+        return c->now - o->pending_at >= limit;
+    /* This master may have been replaced. The voters that know the proposal may be unable to open connections, in which
+     * case they cannot complete it, while their answers keep renewing the lease. */
+    return c->me->n_slots && o->reported_at && c->now - o->reported_at >= limit;
+}
+
 /* Leaves the wanted lines in c->text. */
 static enum change_need need_of(struct cluster *c)
 {
-    const struct ownership *o = &c->ownership;
     buf_clear(&c->text);
     enum change_need need = change_write(c, &c->text);
-    bool is_overdue =
-        (o->unsettled || o->accepted.n) && c->now - o->pending_at >= OUTCOME_MS + save_times_commit_ms(c) && c->loaded;
-    return need == CHANGE_NONE && is_overdue ? CHANGE_SOON : need;
+    return need == CHANGE_NONE && outcome_is_overdue(c) ? CHANGE_SOON : need;
 }
 
 static uint64_t conditions_of(const struct cluster *c)

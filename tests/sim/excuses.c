@@ -16,14 +16,12 @@ enum { REASONS_MAX = 96, DEFAULT_CEILING = 4 };
 struct excuse {
     const char *reason;
     uint64_t runs, last_run, ceiling;
-    uint64_t first_seed;
-    bool is_bug;
 };
 
 struct excuse_table {
     struct excuse entries[REASONS_MAX];
     size_t n;
-    uint64_t run, seed;
+    uint64_t run;
 };
 
 static struct excuse_table *table; /* NULL in scenarios, which have no summary */
@@ -34,9 +32,8 @@ bool excuses_init(void)
     return table != MAP_FAILED;
 }
 
-void excuses_begin_run(uint64_t seed)
+void excuses_begin_run(void)
 {
-    table->seed = seed;
     table->run++;
 }
 
@@ -46,8 +43,7 @@ static struct excuse *entry_for(const char *reason)
         if (strcmp(table->entries[i].reason, reason) == 0)
             return &table->entries[i];
     ASSERT(table->n < REASONS_MAX);
-    table->entries[table->n] = (struct excuse){ .reason = reason, .ceiling = DEFAULT_CEILING,
-                                                .first_seed = table->seed };
+    table->entries[table->n] = (struct excuse){ .reason = reason, .ceiling = DEFAULT_CEILING };
     return &table->entries[table->n++];
 }
 
@@ -59,7 +55,7 @@ void excuse_run(struct world *w, const char *reason)
     e->last_run = table->run;
     e->runs++;
     if (w)
-        world_trace(w, -1, "%s: %s", e->is_bug ? "KNOWN FAILURE" : "EXCUSED", reason);
+        world_trace(w, -1, "EXCUSED: %s", reason);
 }
 
 bool excused(struct world *w, bool applies, const char *reason)
@@ -67,13 +63,6 @@ bool excused(struct world *w, bool applies, const char *reason)
     if (applies)
         excuse_run(w, reason);
     return applies;
-}
-
-bool is_known_failure(struct world *w, bool applies, const char *bug)
-{
-    if (applies && table)
-        entry_for(bug)->is_bug = true;
-    return excused(w, applies, bug);
 }
 
 static void read_ceiling(const char *line)
@@ -104,11 +93,6 @@ static int compare_reasons(const void *a, const void *b)
 void excuses_print(void)
 {
     qsort(table->entries, table->n, sizeof(*table->entries), compare_reasons);
-    for (const struct excuse *e = table->entries; e < table->entries + table->n; e++) {
-        if (e->is_bug)
-            printf("KNOWN FAILURE in %" PRIu64 " runs, first in seed %" PRIu64 ": %s\n", e->runs, e->first_seed,
-                   e->reason);
-        else
-            printf("excused in %" PRIu64 " runs: %s\n", e->runs, e->reason);
-    }
+    for (const struct excuse *e = table->entries; e < table->entries + table->n; e++)
+        printf("excused in %" PRIu64 " runs: %s\n", e->runs, e->reason);
 }

@@ -11,12 +11,9 @@ struct world;
 bool excused(struct world *w, bool applies, const char *reason);
 void excuse_run(struct world *w, const char *reason); /* `w` is NULL after the run has ended */
 
-/* Like `excused`, for a bug of the product that README.md describes. The summary names the first seed that met it. */
-bool is_known_failure(struct world *w, bool applies, const char *bug);
-
 /* The counts are shared with child processes. Returns false and sets errno on failure. */
 bool excuses_init(void);
-void excuses_begin_run(uint64_t seed);
+void excuses_begin_run(void);
 void excuses_print(void);
 
 /* Compares the counts with the section for `options` of a file like ceilings.txt, and prints each violation. */

@@ -134,7 +134,7 @@ static void run_remaining(const struct options *o)
     for (; progress->seed - o->seed < o->runs; progress->seed++) {
         if (o->keep_going) /* CPU time, because a run at low priority can wait for long */
             (void)setitimer(ITIMER_PROF, &(struct itimerval){ .it_value.tv_sec = RUN_SECONDS_MAX }, NULL);
-        excuses_begin_run(progress->seed);
+        excuses_begin_run();
         rules_begin_run();
         struct run_result one = o->run(progress->seed);
         count_excuses(&one);

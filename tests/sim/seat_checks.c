@@ -2,7 +2,6 @@
 #include "tests/sim/seat_checks.h"
 
 #include "cluster/machine.h"
-#include "tests/sim/excuses.h"
 
 int seat_checks_masters(struct world *w)
 {
@@ -46,15 +45,6 @@ void seat_checks_committed(struct seat_checks *k, const struct ownership_map *ol
     }
 }
 
-/* Whether another node has been unable to open a bus connection to this one since `since`. */
-static bool was_out_of_reach(const struct seat_checks *k, int node, msec_t since)
-{
-    for (int i = 0; i < k->p->n; i++)
-        if (world_path(k->p->w, k->p->members[i].hosts[1], k->p->members[node].hosts[1])->ignoring_until > since)
-            return true;
-    return false;
-}
-
 /* FENCED. A voter that has accepted the successor may not know the outcome, and reveals it only after a round.
  * That round may need the old master's vote, so the time counts from when it last asked for a new lease. */
 static void check_fenced(const struct seat_checks *k, int node, const struct cluster *c)
@@ -69,10 +59,8 @@ static void check_fenced(const struct seat_checks *k, int node, const struct clu
     msec_t own_time = c->now - max_ms(c->lease.since, has_new_clock ? 0 : k->replaced[node].own_at);
     if (c->ownership.live && min_ms(world_now(k->p->w) - at, own_time) <= limit)
         return;
-    if (!is_known_failure(k->p->w, c->ownership.live && was_out_of_reach(k, node, at),
-                          "a replaced master kept its lease because a voter could not connect to it"))
-        world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
-                   (long long)(world_now(k->p->w) - at));
+    world_fail(k->p->w, "replaced-master-serves", "node %d has a lease %lld ms after it was replaced", node,
+               (long long)(world_now(k->p->w) - at));
 }
 
 /* AGREED depends on these rules, but a run rarely turns their violation into two different maps. */

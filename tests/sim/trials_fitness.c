@@ -263,6 +263,34 @@ static void blocked_outgoing_bus(struct verdict *v)
     (void)trial_await_successor(v, 2 * decision_ms(v));
 }
 
+/* The successor dies as soon as it is elected, and no other node can open bus connections to tell the master. The
+ * master must then complete the proposal itself, because the answers of the voters keep renewing its lease. */
+static void orphaned_proposal(struct verdict *v)
+{
+    struct play *p = v->p;
+    int heir = trial_choose_heir(v);
+    const struct cluster *c = machine_of(v, heir);
+    for (int i = 0; i < p->n; i++)
+        if (i != v->master && i != heir)
+            stress_block_outgoing_bus(p, i, FOREVER);
+    nemesis_cut(p, v->master, heir, 1000);
+    p->ordered_at = world_now(p->w);
+    bus_node_failover(p->crew->nodes[heir], CLUSTER_FAILOVER_FORCE);
+    for (msec_t ms = 0; ms < 500 && c->me->master; ms++)
+        trial_pass(v, 1);
+    if (c->me->master)
+        return; /* A slow disk has delayed the election. */
+    uint64_t version = cluster_map_version(c);
+    nemesis_stop(p, heir, NODE_POWER_LOST, decision_ms(v), 0);
+    for (int i = 0; i < p->n; i++)
+        if (i != heir)
+            world_reset(p->w, p->members[heir].hosts[1], p->members[i].hosts[1]); /* This drops its announcement. */
+    trial_pass(v, decision_ms(v) - 1);
+    if (cluster_map_version(machine_of(v, v->master)) < version)
+        trial_fail(v, "the master has not noticed that it was replaced");
+    rules_reach(p->w, "A master learns of a successor that has died.");
+}
+
 /* If the witnesses let the master drop its replicas, no member would be left to replace it. */
 static void strong_closed_port(struct verdict *v)
 {
@@ -414,6 +442,7 @@ const struct trial trials_of_fitness[] = {
     { "closed-port-without-successor", closed_port_without_successor, TRIAL_SEATS, NODE_AOF_EVERYSEC,
       .timeout_min = 1000, 1500 },
     { "blocked-outgoing-bus", blocked_outgoing_bus, .modes = TRIAL_SEATS | STRONG },
+    { "orphaned-proposal", orphaned_proposal, .modes = TRIAL_SEATS },
     { "strong-closed-port", strong_closed_port, .modes = STRONG },
     { "strong-closed-ports", strong_closed_ports, .modes = STRONG },
     { "strong-closed-port-without-majority", strong_closed_port_without_majority, .modes = STRONG },
