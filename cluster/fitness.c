@@ -15,8 +15,9 @@
 #include "cluster/health.h"
 
 enum {
-    POLL_MS = 250,  /* between two PINGs while a master is unfit or a port is being checked */
-    VALID_MS = 2000 /* for the flags in a frame */
+    POLL_MS = 250,   /* between two PINGs while a master is unfit or a port is being checked */
+    VALID_MS = 2000, /* for the flags in a frame */
+    NOTICE_MS = 3000 /* that a master needs to find out that its port is closed */
 };
 
 /* ---- frames ---- */
@@ -33,8 +34,10 @@ void fitness_take(struct cluster *c, struct cluster_node *sender, const struct f
         return;
     sender->fitness.said = f->mflags[2];
     sender->fitness.said_at = c->now;
-    if (sender == c->me->master && !(f->mflags[2] & FITNESS_PROBLEM))
+    if (sender == c->me->master && !(f->mflags[2] & FITNESS_PROBLEM)) {
         c->fitness.ready_since = 0; /* Only an unbroken problem counts, and the next frame may report another. */
+        c->fitness.master_fit_at = c->now;
+    }
     if (f->mflags[2] & FITNESS_CHECK_PORT && node_votes(c->me))
         port_check_start(c, sender);
 }
@@ -165,6 +168,24 @@ static uint8_t examine_master(struct cluster *c)
 
 /* ---- the replica ---- */
 
+/* A master that is cut off cannot send anything more, so a failover discards what this replica lacks. That is accepted
+ * only for the writes since the port has closed, because the master is alive and keeps the older ones safe. */
+static bool lacks_older_writes(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (c->repl.strong.on)
+        return false; /* A full member has every acknowledged write. */
+    if (c->repl.offset >= m->offset - m->quiet)
+        return false;
+    if (c->repl.is_behind)
+        return true;
+    if (!m->synced)
+        return false; /* It has never had a link to this master, so election_bar decides. */
+    /* It may have lost its link long before the port has closed for the others. The limit is that of outdated.c. */
+    msec_t missed_since = max_ms(c->repl.heard, c->me->progress.since);
+    return c->fitness.master_fit_at - missed_since > NOTICE_MS + (2 * c->config.node_timeout_ms);
+}
+
 /* The master turns its clients away for a candidate, so only a replica that would be elected may call itself one. */
 static bool can_take_over(struct cluster *c, uint8_t problem)
 {
@@ -173,7 +194,7 @@ static bool can_take_over(struct cluster *c, uint8_t problem)
     if (has_disk_error(c) || c->me->figures.lacks_disk_space)
         return false; /* It would be unfit too. */
     if (problem == FITNESS_CUT_OFF)
-        return true; /* The master cannot send it anything more. */
+        return !lacks_older_writes(c);
     return c->repl.link_up && !c->repl.is_behind;
 }
 
@@ -206,6 +227,22 @@ static void replace_master(struct cluster *c, uint8_t problem)
     }
 }
 
+/* Logs once, at the time at which this replica would otherwise have taken over. */
+static void log_missing_writes(struct cluster *c, uint8_t problem)
+{
+    struct fitness *f = &c->fitness;
+    if (problem != FITNESS_CUT_OFF || !lacks_older_writes(c)) {
+        f->warn_at = 0;
+    } else if (!f->warn_at) {
+        f->warn_at = c->now + c->config.node_timeout_ms;
+    } else if (c->now >= f->warn_at) {
+        f->warn_at = INT64_MAX;
+        trace(c, CLUSTER_TRACE_WARNING,
+              "The master cannot serve, but this replica had fallen behind and does not take over. "
+              "Repair the master's network, or run CLUSTER FAILOVER FORCE to give up the missing writes.");
+    }
+}
+
 /* After a failed attempt, a replica stops calling itself a candidate, so that its siblings get their turn. */
 static uint8_t examine_replica(struct cluster *c)
 {
@@ -220,6 +257,7 @@ static uint8_t examine_replica(struct cluster *c)
         f->ready_since = 0;
     }
     f->has_failed &= problem != 0;
+    log_missing_writes(c, problem);
     bool is_willing = problem && can_take_over(c, problem);
     if (!is_willing || port_check_reports(c, FITNESS_PORT_OPEN) + node_votes(c->me) < quorum(c)) {
         f->ready_since = 0;

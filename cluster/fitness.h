@@ -39,6 +39,8 @@ struct fitness {
     const char *problem; /* why this master cannot serve, or NULL */
     msec_t poll_at;
     msec_t majority_at; /* the last step in which this node did not lack its majority */
+    msec_t master_fit_at; /* the last frame in which this replica's master reported no problem */
+    msec_t warn_at;       /* when this replica logs that it is too far behind to take over, or 0 */
     msec_t ready_since; /* since when a replica has been able to replace the unfit master, or 0 */
     bool hands_over;    /* This replica has started a planned failover. */
     bool has_failed;    /* One has ended without replacing the master. */

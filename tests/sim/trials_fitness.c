@@ -188,6 +188,34 @@ static void closed_port_with_lag(struct verdict *v)
     (void)trial_await_successor(v, decision_ms(v) + 3000);
 }
 
+/* The master has seconds of writes that it can no longer send, so it keeps its role. Once it is gone for good, a
+ * replica that merely lags must replace it after all. */
+static void closed_port_with_old_replicas(struct verdict *v)
+{
+    struct play *p = v->p;
+    v->keeps_all_writes = v->roles_stay = true;
+    trial_delay_replicas(v, trial_between(v, 3000, 4000));
+    close_port(v, v->master, UINT32_MAX, true);
+    v->master_serves = true;
+    trial_pass(v, decision_ms(v));
+    v->keeps_all_writes = v->roles_stay = v->master_serves = false;
+    nemesis_stop(p, v->master, NODE_POWER_LOST, decision_ms(v) + 1000, 0);
+    (void)trial_await_successor(v, decision_ms(v));
+}
+
+/* The only candidate has been without its link for long, although that does not bar it from an election yet. */
+static void closed_port_after_absence(struct verdict *v)
+{
+    struct play *p = v->p;
+    int heir = trial_choose_heir(v);
+    v->keeps_all_writes = v->roles_stay = true;
+    close_port(v, v->master, 1U << heir, true);
+    trial_pass(v, (2 * p->timeout) + 5000);
+    close_port(v, v->master, UINT32_MAX, true);
+    v->master_serves = true;
+    trial_pass(v, decision_ms(v));
+}
+
 /* The master is replaced only if most voters cannot connect to it. It pauses first, so that the loss is limited. */
 static void closed_port(struct verdict *v)
 {
@@ -439,6 +467,8 @@ const struct trial trials_of_fitness[] = {
     { "closed-port", closed_port, TRIAL_SEATS, .timeout_min = 2500, 3000 },
     { "port-closes-in-steps", port_closes_in_steps, TRIAL_SEATS, .timeout_min = 1500, 2500 },
     { "closed-port-with-lag", closed_port_with_lag, .modes = TRIAL_SEATS },
+    { "closed-port-with-old-replicas", closed_port_with_old_replicas, TRIAL_SEATS, .timeout_min = 1500, 2500 },
+    { "closed-port-after-absence", closed_port_after_absence, TRIAL_SEATS, .timeout_min = 1500, 2500 },
     { "closed-port-without-successor", closed_port_without_successor, TRIAL_SEATS, NODE_AOF_EVERYSEC,
       .timeout_min = 1000, 1500 },
     { "blocked-outgoing-bus", blocked_outgoing_bus, .modes = TRIAL_SEATS | STRONG },

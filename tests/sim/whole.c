@@ -147,8 +147,6 @@ static void check_stale_replica(const struct play *p, int node, int master)
     const struct node *winner = p->members[node].data;
     if (s->death.member != master || !ledger_contains(p->ledger, node_holds(p->members[master].data), s->acknowledged))
         return;
-    if (play_is_up(p, master) && cluster_checks_is_unfit(p->crew, master))
-        return; /* It has restarted, and a later fault has made it ask for a successor. */
     bool lags = s->death.slow >> node & 1 && promises_missed_ms(p, shard, node_holds(winner)) > LAG_MS;
     if (!lags && !(s->death.stale >> node & 1))
         return;

@@ -7,6 +7,7 @@ foreach name : [
     'commands',
     'edits',
     'failure',
+    'fitness',
     'health',
     'gateway/tx',
     'keyslot',
