@@ -127,7 +127,7 @@ def back_up_and_rehearse(hosts):
     shell(alert)
     verify, rehearse = (line.split(" ouro ", 1)[1].removesuffix(" >/dev/null") for line in page(PAGE, BACKUP) if " * * * " in line)
     wait_until(lambda: "Keys: 1," in shell(rehearse.replace("-5m", "-3s") + " || true"), 60, 0.5)
-    assert "restorable" in shell(verify)
+    assert "restorable  " in shell(verify)
 
 
 @needs_haproxy
