@@ -54,7 +54,7 @@ static bool may_read_copy(const struct gateway *g)
     struct node *node = g->node;
     if (!g->has_copy || !gateway_is_running(g) || !node_published(node)->replica)
         return false;
-    if (node_gates(node) & (GATE_LOADING | GATE_STRONG))
+    if (node_gates(node) & (GATE_LOADING | GATE_BUSY | GATE_STRONG))
         return false;
     if (node_is_stale(node) || node_is_too_old(node))
         return false; /* The master can answer where this node would return an error. */

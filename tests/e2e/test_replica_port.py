@@ -76,6 +76,21 @@ def test_reads_that_wait_or_are_cached_go_to_the_master(nodes):
         assert writer.cmd("SET", "a", 1) == b"OK" and c.read() == [b"invalidate", [b"a"]]
 
 
+@pytest.mark.parametrize("call, kill", [(["EVAL", "while true do end", 0], "SCRIPT"), (["FCALL_RO", "spin", 0], "FUNCTION")], ids=["script", "function"])
+def test_a_slow_script_blocks_no_other_reader_and_can_be_killed_on_the_same_port(nodes, call, kill):
+    master, replica, _ = nodes
+    library = "#!lua name=slow\nredis.register_function{function_name='spin', callback=function() while true do end end, flags={'no-writes'}}"
+    replica.config_set("busy-reply-threshold", 10)
+    with master.gateway() as writer, replica.reader() as script, replica.reader() as c:
+        assert writer.cmd("FUNCTION", "LOAD", "REPLACE", library) == b"slow" and writer.cmd("WAIT", 2, 0) == 2
+        script.send(encode(call))
+        wait_until(lambda: str(replica.cmd("PING")).startswith("BUSY"))
+        replies = [c.cmd("GET", "a"), c.cmd("MGET", "a", "b"), c.cmd(kill, "KILL")]
+        replica.cmd(kill, "KILL")   # The other tests share this node.
+        assert replies == [b"1", [b"1", b"2"], b"OK"] and isinstance(script.read(), Error)
+    replica.config_set("busy-reply-threshold", 5000)
+
+
 def test_permissions_apply(nodes):
     for node in nodes:
         assert node.cmd("ACL", "SETUSER", "limited", "on", ">p", "~a", "+@all", "(~stream +@all)") == b"OK"

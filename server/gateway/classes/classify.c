@@ -69,6 +69,14 @@ static void reject_isolated(struct call *c)
         client_close_after_reply(c->client);
 }
 
+/* A broadcast reaches only the masters, but the scripts of the replica port can run on a replica. */
+static bool kills_own_script(const struct client *c, const struct command_entry *cmd)
+{
+    if (!dispatch_is_busy(node_dispatch(c->node)))
+        return false;
+    return strcmp(cmd->full_name, "script|kill") == 0 || strcmp(cmd->full_name, "function|kill") == 0;
+}
+
 gateway_handler *gateway_classify(struct client *c, const struct command_entry *cmd, int argc, const struct bytes *argv)
 {
     if (gateway_is_isolated(c->node) && fails_in_isolation(cmd))
@@ -77,6 +85,8 @@ gateway_handler *gateway_classify(struct client *c, const struct command_entry *
         return NULL;
     if ((c->flags & CLIENT_REPLICA_PORT) && command_is(cmd, "info"))
         return direct_run_info;
+    if ((c->flags & CLIENT_REPLICA_PORT) && kills_own_script(c, cmd))
+        return NULL;
     gateway_handler *mirrored = subscriptions_handler(cmd);
     if (mirrored)
         return dispatch_is_busy(node_dispatch(c->node)) ? reject_busy : mirrored;
