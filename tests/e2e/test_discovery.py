@@ -10,7 +10,8 @@ from cluster import NEWEST_PEERS, PEERS
 from discovery_harness import (NAME, DiscoveryCluster, discovery_cluster, fields, follow, meet, refuses, wait_listed,
                                wait_named)
 from gateway_harness import frozen
-from harness import Error, Push, encode, free_port, run_once, wait_until
+from harness import Error, Push, Raw, encode, free_port, run_once, wait_until
+from network import ip, private_network
 from tls_harness import TlsRaw, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -152,6 +153,43 @@ def test_subscriptions_and_unread_replies_are_limited(nodes):
     with nodes[0].discovery(rcvbuf=4096) as c, pytest.raises(ConnectionError):
         for _ in range(10000):
             c.send(b"SENTINEL MASTERS\r\n" * 1000)
+
+
+@pytest.mark.plain_build
+@pytest.mark.parametrize("request_bytes", [b"*100000000\r\n" + b"$0\r\n\r\n" * 600, encode(["SUBSCRIBE", *range(64)]) + b"a" * 4000], ids=["arguments", "channels"])
+def test_a_connection_needs_little_memory(nodes, request_bytes):
+    node, count = nodes[0], 100
+    before = int(node.info("memory")["used_memory"])
+    with contextlib.ExitStack() as stack:
+        for _ in range(count):
+            stack.enter_context(node.discovery()).send(request_bytes)
+        wait_named([node], node)
+        assert int(node.info("gateway")["discovery_clients"]) >= count
+        assert int(node.info("memory")["used_memory"]) - before < count * 64 * 1024
+
+
+def test_a_full_table_of_clients_does_not_affect_discovery(nodes):
+    node = nodes[1]
+    with node.raw() as admin, contextlib.ExitStack() as stack:
+        stack.callback(admin.cmd, "CONFIG", "SET", "maxclients", node.config("maxclients"))
+        assert admin.cmd("CONFIG", "SET", "maxclients", 20) == b"OK"
+        held = [stack.enter_context(node.gateway()) for _ in range(20)]
+        assert held[-1].read().startswith("ERR max number of clients")
+        wait_named([node], nodes[0])
+
+
+def test_protected_mode_admits_other_hosts_only_if_there_is_a_password():
+    with private_network(), DiscoveryCluster(["--protected-mode", "yes"]) as cluster:
+        ip("address add 192.0.2.1/32 dev lo")
+        node = cluster.add()
+        assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        node.config_set("bind", "127.0.0.1 192.0.2.1")
+        wait_named([node], node)
+        with Raw(("192.0.2.1", node.discovery_port)) as c:
+            assert c.read().startswith("DENIED The discovery port is in protected mode") and c.is_closed()
+        node.config_set("discovery-password", "hidden")
+        with Raw(("192.0.2.1", node.discovery_port)) as c:
+            assert c.cmd("AUTH", "hidden") == b"OK" and c.cmd("SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME)[0] == b"192.0.2.1"
 
 
 def test_a_flood_of_connections_keeps_no_client_out(nodes):
