@@ -2,6 +2,7 @@
 
 A program gets the master's name and the Sentinels' addresses. Ten times a second, it increments the key that is named after its library,
 or enqueues a job that does, and reads from a replica. It prints "write", "read", "write-error TEXT" or "read-error TEXT" for each attempt.
+Except in PHP, a write that waits does not delay the reads.
 """
 
 import contextlib

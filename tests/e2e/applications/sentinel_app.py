@@ -2,6 +2,7 @@
 
 import os
 import sys
+import threading
 import time
 
 import redis.sentinel
@@ -24,11 +25,19 @@ if sys.argv[1:] != ["redis-py"]:
 
     steps = {"write": count.delay}
 
-while __name__ == "__main__":
-    for kind, step in steps.items():
+
+def repeat(kind, step):
+    while True:
         try:
             step()
-            print(kind, flush=True)
+            line = kind
         except Exception as error:
-            print(kind + "-error", repr(error), flush=True)
-    time.sleep(0.1)
+            line = "%s-error %r" % (kind, error)
+        os.write(sys.stdout.fileno(), line.encode() + b"\n")
+        time.sleep(0.1)
+
+
+if __name__ == "__main__":
+    if "read" in steps:
+        threading.Thread(target=repeat, args=("read", steps["read"]), daemon=True).start()
+    repeat("write", steps["write"])

@@ -21,13 +21,17 @@ Sidekiq.configure_client do |config|
   steps = {write: -> { master.incr("redis-rb") }, read: -> { replica.strlen("redis-rb") }}
   steps = {write: -> { Count.perform_async }} if ARGV[0] == "sidekiq"
   $stdout.sync = true
-  loop do
-    steps.each do |kind, step|
-      step.call
-      puts kind
-    rescue => error
-      puts "#{kind}-error #{error.inspect}"
+  threads = steps.map do |kind, step|
+    Thread.new do
+      loop do
+        step.call
+        print "#{kind}\n"
+      rescue => error
+        print "#{kind}-error #{error.inspect}\n"
+      ensure
+        sleep 0.1
+      end
     end
-    sleep 0.1
   end
+  threads.each(&:join)
 end
