@@ -188,7 +188,8 @@ void conn_keepalive(struct conn *, int seconds); /* 0 = off */
 /* Makes the connection fail if the peer's kernel does not acknowledge sent data for this long; 0 = off. */
 void conn_ack_timeout(struct conn *, int ms);
 /* How many times in a row the kernel has retransmitted data or a connection request without getting an answer, or -1 if
- * the peer's kernel has acknowledged all output. A peer that is merely slow causes no retransmission. */
+ * the peer's kernel has acknowledged all output. A peer that is merely slow causes no retransmission. Returns 0 if the
+ * kernel does not tell. */
 int conn_retransmissions(const struct conn *);
 bool conn_peer_has_closed(const struct conn *); /* A system call, which also works while input is paused. */
 void conn_nodelay(struct conn *, bool);
@@ -212,9 +213,11 @@ struct conn_output {
 };
 struct conn_output conn_output(const struct conn *);
 void conn_out_peak_anew(struct conn *);
-/* Since the peer sent something or, where output waits, took some of it: in the midst of a long transfer nothing else
- * tells. A system call: for a connection that is about to be given up. */
+/* Returns the time since the peer last sent input or, if output waits, took some of it. It makes a system call, so use
+ * it only before giving up on a connection. If the kernel does not report these times, as for a Unix socket or under
+ * gVisor, the result comes from conn_sample_progress, which the owner must call periodically. */
 msec_t conn_silence(const struct conn *);
+void conn_sample_progress(struct conn *, uint64_t bytes_received); /* makes no system call */
 void conn_send_first(struct conn *, bool first); /* replicas: handed to the kernel before the output of others */
 /* The owner does not wait for a small amount of output to leave, so a completed send need not end the loop's wait. */
 void conn_send_quietly(struct conn *, bool quietly);

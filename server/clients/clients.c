@@ -479,6 +479,8 @@ void clients_cron(struct clients *all, msec_t now, int hz)
             all->cron_next = list_first(&all->all);
         struct client *c = LIST_ITEM(all->cron_next, struct client, all);
         all->cron_next = list_next(&all->all, &c->all);
+        if (c->conn)
+            conn_sample_progress(c->conn, c->bytes_in);
         if (timed_out(c, now, timeout_s) && !in_transfer(c, now, timeout_s)) {
             log_verbose("Closing idle client");
             client_close(c);

@@ -65,12 +65,18 @@ static uint32_t slot_take(struct io *io)
     return io->n_slots++;
 }
 
+static uint32_t now_wrapping_ms(const struct conn *c)
+{
+    return (uint32_t)(c->io->now_monotonic / 1000);
+}
+
 struct conn *conn_new(struct io *io, int fd)
 {
     struct conn *c = mem_zalloc(sizeof *c);
     c->io = io;
     c->handler = &io->clients;
     c->fd = fd;
+    c->progress_at = now_wrapping_ms(c);
     out_conn_init(c);
     c->index = slot_take(io);
     struct slot *s = &io->slots[c->index];
@@ -754,17 +760,43 @@ void conn_ack_timeout(struct conn *c, int ms)
     set_tcp(c->fd, TCP_USER_TIMEOUT, ms);
 }
 
+/* gVisor answers TCP_INFO without an error, but leaves most fields zero. Linux always has a segment size. */
+static bool read_tcp_info(const struct conn *c, struct tcp_info *ret_info)
+{
+    *ret_info = (struct tcp_info){ 0 };
+    if (c->flags & CONN_UNIX)
+        return false;
+    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, ret_info, &(socklen_t){ sizeof(*ret_info) }) < 0)
+        return false;
+    return ret_info->tcpi_snd_mss != 0;
+}
+
+/* The first unsent byte moves whenever the kernel takes output, but not when more output is queued behind it. */
+void conn_sample_progress(struct conn *c, uint64_t bytes_received)
+{
+    const struct out_queue *q = &c->out;
+    uint32_t progress = (uint32_t)bytes_received;
+    if (q->head < q->n)
+        progress += q->base + q->head + (uint32_t)(uintptr_t)q->segs[q->head].p;
+    if (progress == c->progress)
+        return;
+    c->progress = progress;
+    c->progress_at = now_wrapping_ms(c);
+}
+
+/* The kernel's times are more precise than the samples, because it also sees a peer that slowly drains the socket
+ * buffer. An answer to a keepalive probe is an acknowledgment too, so those count only while output waits. */
 msec_t conn_silence(const struct conn *c)
 {
-    bool waits = conn_out_bytes(c) > 0;
-    if (c->flags & CONN_UNIX) /* the kernel does not tell; nor is such a peer ever lost without a word */
-        return waits || (c->flags & CONN_INTO_BUSY) ? 0 : INT64_MAX;
     struct tcp_info info;
-    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) < 0)
-        return INT64_MAX;
-    /* An answer to keepalive counts as an acknowledgement, too. */
-    return waits && info.tcpi_last_ack_recv < info.tcpi_last_data_recv ? info.tcpi_last_ack_recv
-                                                                       : info.tcpi_last_data_recv;
+    if (read_tcp_info(c, &info) && (info.tcpi_last_data_recv || info.tcpi_last_ack_recv || info.tcpi_last_data_sent)) {
+        if (conn_out_bytes(c) > 0 && info.tcpi_last_ack_recv < info.tcpi_last_data_recv)
+            return info.tcpi_last_ack_recv;
+        return info.tcpi_last_data_recv;
+    }
+    if (c->flags & CONN_INTO_BUSY)
+        return 0; /* io_uring reports nothing until it has received the whole piece of a large value. */
+    return now_wrapping_ms(c) - c->progress_at;
 }
 
 /* The kernel counts probes instead of retransmissions if it could not send the data at all, as without a route. */
@@ -772,7 +804,7 @@ int conn_retransmissions(const struct conn *c)
 {
     struct tcp_info info;
     int queued = 0;
-    if (getsockopt(c->fd, IPPROTO_TCP, TCP_INFO, &info, &(socklen_t){ sizeof(info) }) < 0)
+    if (!read_tcp_info(c, &info))
         return 0;
     if (info.tcpi_retransmits || info.tcpi_probes)
         return info.tcpi_retransmits > info.tcpi_probes ? info.tcpi_retransmits : info.tcpi_probes;

@@ -143,7 +143,8 @@ struct conn {
     char *behind;   /* uring: replaces `tail` in a batched receive; otherwise NULL */
     struct conn *timed_prev, *timed_next;
     usec_t deadline;
-    struct listener *listener; /* a unix listener's, for the name; counted */
+    uint32_t progress, progress_at; /* the last sample of conn_sample_progress, and when it changed */
+    struct listener *listener;      /* a unix listener's, for the name; counted */
     char *peer_name, *local_name;
     struct dial *dial; /* connecting: further addresses to try; or NULL */
 };

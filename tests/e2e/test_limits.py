@@ -1,6 +1,7 @@
 """Limits that protect the server: output and query buffers, idle time, number of clients,
 descriptors, and who may connect."""
 
+import contextlib
 import os
 import resource
 import socket
@@ -9,7 +10,7 @@ import time
 
 import pytest
 
-from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
+from harness import Closed, Error, Raw, encode, free_port, pass_time, preload, wait_until
 
 
 def _never_reads(s, size=1 << 20, times=400):
@@ -196,6 +197,33 @@ def test_who_is_waited_with_is_not_idle(start):
         assert reading.socket.recv(1 << 16)
         while b"\"RPUSH\"" not in watching.read():
             pass
+    s.config_set("timeout", 0)
+
+
+@pytest.mark.parametrize("answer", ["zeros", "error", "unix"])
+def test_the_idle_timeout_works_without_tcp_info(start, tmp_path, answer):
+    """Clients that are silent, or stalled in either direction, are closed. Slow transfers continue."""
+    path = str(tmp_path / "s")
+    s = start(["--timeout", "1", "--unixsocket", path], env={**preload("blank_tcp_info", tmp_path), "TCP_INFO_ANSWER": answer})
+    s.redis().set("long", b"x" * (64 << 20))
+    request = encode(["SET", "k", b"y" * 3500])
+    clients = {}
+    with contextlib.ExitStack() as stack:
+        for name in "idle", "stalled_sender", "stalled_reader", "sender", "reader":
+            c = clients[name] = stack.enter_context(socket.socket(socket.AF_UNIX if answer == "unix" else socket.AF_INET))
+            c.settimeout(30)
+            c.connect(path if answer == "unix" else ("127.0.0.1", s.port))
+            c.sendall(encode(["CLIENT", "SETNAME", name]))
+            assert c.recv(5) == b"+OK\r\n"
+        clients["stalled_sender"].sendall(request[:100])
+        for name in "stalled_reader", "reader":
+            clients[name].sendall(encode(["GET", "long"]))
+        replies = stack.enter_context(clients["reader"].makefile("rb"))
+        for i in range(0, len(request) - 100, 100):   # 35 pieces in 3 s
+            clients["sender"].sendall(request[i:i + 100])
+            assert len(replies.read(1 << 20)) == 1 << 20
+            pass_time(0.08)
+        assert {c["name"] for c in s.redis().client_list()} - {""} == {"sender", "reader"}
     s.config_set("timeout", 0)
 
 
