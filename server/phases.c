@@ -284,6 +284,7 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
     }
     PART(listeners) { /* The cluster driver adds the port of the bus to them. */
         ON(START)      p->error = listeners_new(n, &n->listeners);
+        ON(CRON)       listeners_cron(n->listeners);
         ON(CLOSE)      listeners_close(n->listeners);
     }
     PART_IF(cluster, o->cluster.enabled) { /* The slot jobs use its machine for as long as they exist. */

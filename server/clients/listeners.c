@@ -12,15 +12,21 @@
 #include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/io.h"
+#include "server/loop/process.h"
 
 enum { PORTS = PORT_BUS + 1 };
 
+/* By default, systemd gives up on a service after five starts within ten seconds. If each start waits this long for a
+ * missing address, that never happens, and systemd keeps trying. Every other failure still reaches the limit. */
+enum { ADDRESS_WAIT_MS = 3000, ADDRESS_POLL_MS = 100, HTTP_RETRY_MS = 1000 };
+
 /* One port number on several addresses. */
 struct port {
-    int number;      /* 0: disabled */
-    char *addresses; /* separated by spaces; NULL if this struct is unused */
-    bool suspended;  /* closed by listeners_prepare */
-    bool refuses;    /* Its sockets keep the number, but do not listen. */
+    int number;          /* 0: disabled */
+    char *addresses;     /* separated by spaces; NULL if this struct is unused */
+    bool suspended;      /* closed by listeners_prepare */
+    bool refuses;        /* Its sockets keep the number, but do not listen. */
+    bool awaits_address; /* listeners_cron tries again to open it. */
     int n;
     struct listener *v[BIND_MAX];
 };
@@ -31,6 +37,8 @@ struct listeners {
     bool secure_bus, gateway_suspended, suspended;
     bool withheld[PORTS];
     struct listener *unix_socket, *gateway_socket;
+    msec_t wait_left; /* for missing addresses; 0 after startup */
+    msec_t http_retry_at;
 };
 
 /* ---- one port ---- */
@@ -95,14 +103,16 @@ static int backlog_of(const struct options *o, enum port_kind kind)
 }
 
 /* Logs a failure to listen, and returns whether the port may do without this address. */
-static bool may_skip(enum port_kind kind, const char *addr, int number, bool optional, int r)
+static bool may_skip(enum port_kind kind, const struct port *p, const char *addr, bool optional, int r)
 {
+    int number = p->number;
     if (kind == PORT_BUS)
         return optional;
     if (kind == PORT_HTTP) {
         if (optional && r != -EADDRINUSE && r != -EACCES)
             return true;
-        log_warning("Can't listen for HTTP on %s, port %d: %s", addr, number, strerror(-r));
+        if (!p->awaits_address || r != -EADDRNOTAVAIL)
+            log_warning("Can't listen for HTTP on %s, port %d: %s", addr, number, strerror(-r));
         return false;
     }
     log_warning("Warning: Could not create server TCP listening socket %s:%d: %s", addr, number, strerror(-r));
@@ -126,8 +136,25 @@ static void configure(const struct listeners *ls, enum port_kind kind, struct li
     listener_set_tag(l, (int)kind);
 }
 
+/* Sleeps a little and returns true if the failure `r` may end once the network is up, and the time is not over. */
+static bool wait_for_address(struct listeners *ls, const char *addr, int r)
+{
+    bool is_missing = r == -EADDRNOTAVAIL || r == -EHOSTUNREACH; /* The latter is a name that does not resolve. */
+    if (!is_missing || ls->wait_left <= 0)
+        return false;
+    if (ls->wait_left == ADDRESS_WAIT_MS) {
+        struct buf status = BUF_INIT(BUF_UNLIMITED);
+        (void)buf_printf(&status, "STATUS=Waiting for the bind address %s, which this host does not have\n", addr);
+        (void)process_notify_systemd(buf_cstr(&status));
+        buf_done(&status);
+    }
+    process_sleep(ADDRESS_POLL_MS / 1000.0);
+    ls->wait_left -= ADDRESS_POLL_MS;
+    return true;
+}
+
 /* Returns 0, or -errno with no socket open. */
-static int port_open(const struct listeners *ls, enum port_kind kind, struct port *p)
+static int port_open(struct listeners *ls, enum port_kind kind, struct port *p)
 {
     const struct options *o = node_options(ls->node);
     bool shared = o->gateway.reuse_port && (kind == PORT_GATEWAY || kind == PORT_GATEWAY_TLS);
@@ -139,11 +166,13 @@ static int port_open(const struct listeners *ls, enum port_kind kind, struct por
         bool optional = word[0] == '-';
         if (!word[0])
             continue;
-        r = (shared ? io_listen_shared : io_listen_tcp)(node_io(ls->node), word + optional, p->number,
-                                                        backlog_of(o, kind), &p->v[p->n]);
+        do {
+            r = (shared ? io_listen_shared : io_listen_tcp)(node_io(ls->node), word + optional, p->number,
+                                                            backlog_of(o, kind), &p->v[p->n]);
+        } while (!optional && wait_for_address(ls, word, r));
         if (r == 0)
             configure(ls, kind, p->v[p->n++]);
-        else if (may_skip(kind, word + optional, p->number, optional, r))
+        else if (may_skip(kind, p, word + optional, optional, r))
             r = 0;
     }
     if (r < 0)
@@ -240,8 +269,15 @@ static int open_all(struct listeners *ls)
         log_warning("Configured to not listen anywhere, exiting.");
         return -EINVAL;
     }
-    (void)open_wanted(ls, PORT_HTTP);
     return 0;
+}
+
+/* Returns whether systemd restarts this process after a failure, directly or through `ouro-slots serve`. */
+static bool is_under_systemd(const struct options *o)
+{
+    if (o->process.supervised != SUPERVISED_SYSTEMD && o->process.supervised != SUPERVISED_AUTO)
+        return false;
+    return process_is_supervised();
 }
 
 int listeners_new(struct node *node, struct listeners **ret_listeners)
@@ -249,13 +285,32 @@ int listeners_new(struct node *node, struct listeners **ret_listeners)
     struct listeners *ls = mem_zalloc(sizeof(*ls));
     ls->node = node;
     ls->withheld[PORT_DISCOVERY] = ls->withheld[PORT_DISCOVERY_TLS] = true;
+    ls->wait_left = is_under_systemd(node_options(node)) ? ADDRESS_WAIT_MS : 0;
     int r = open_all(ls);
     if (r < 0) {
         listeners_close(ls);
         return r;
     }
+    if (ls->wait_left > 0 && ls->wait_left < ADDRESS_WAIT_MS)
+        (void)process_notify_systemd("STATUS=Ouro is loading...\n");
+    ls->wait_left = 0;
+    r = open_wanted(ls, PORT_HTTP);
+    ls->open[PORT_HTTP].awaits_address = r == -EADDRNOTAVAIL;
     *ret_listeners = ls;
     return 0;
+}
+
+void listeners_cron(struct listeners *ls)
+{
+    struct port *http = &ls->open[PORT_HTTP];
+    msec_t now = io_now_monotonic(node_io(ls->node)) / 1000;
+    if (!http->awaits_address || now < ls->http_retry_at)
+        return;
+    ls->http_retry_at = now + HTTP_RETRY_MS;
+    int r = port_open(ls, PORT_HTTP, http);
+    http->awaits_address = r == -EADDRNOTAVAIL;
+    if (r == 0)
+        log_notice("The address of http-bind has appeared. Listening for HTTP on port %d.", http->number);
 }
 
 void listeners_close(struct listeners *ls)

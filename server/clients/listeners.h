@@ -22,8 +22,10 @@ enum port_kind {
 };
 
 /* Opens all but the bus; addresses with a leading '-' are optional. Logs failures, and returns 0 or -errno. A failure
- * of the HTTP port is only logged, because the server must still serve its data. */
+ * of the HTTP port is only logged, because the server must still serve its data. Under systemd, it waits a few
+ * seconds for an address that the host does not have yet. */
 int listeners_new(struct node *, struct listeners **ret_listeners);
+void listeners_cron(struct listeners *); /* opens the HTTP port once its address appears */
 void listeners_close(struct listeners *);
 
 /* The two phases of CONFIG SET (struct config_effect). Prepare opens the port as the options now describe it. Commit
