@@ -2,14 +2,11 @@
  * results whose size overflows an int, compiled code, and a collector that finds the half of a chunk. The functions of
  * the libraries stay; in front of each stands one that looks first. */
 #include <lualib.h>
-#include <math.h>
 #include <string.h>
 
 #include "common/assert.h"
 #include "common/sizes.h"
 #include "server/script/inner.h"
-
-enum { TEXT_MAX = 1 << 30 }; /* bytes that the libraries can still count */
 
 int guard_call_original(lua_State *L)
 {
@@ -160,180 +157,19 @@ static int safe_tohex(lua_State *L)
     return guard_call_original(L);
 }
 
-/* ---- JSON ---- */
-
-struct json {
-    lua_State *L;
-    int64_t left; /* bytes that the text may still have: below 0 it is too large */
-    bool too_deep; /* which the library finds as well, and tells */
-};
-
-static void add_json(struct json *);
-
-static void add_string(struct json *j, int index)
-{
-    enum { ESCAPED = 6, AROUND = 4 };
-    j->left -= (int64_t)lua_objlen(j->L, index) * ESCAPED + AROUND;
-}
-
-/* An array has as many elements as its largest key says, unless the library finds that too many for what is in it:
- * cjson.encode_sparse_array() tells from where on. */
-static void add_holes(struct json *j, double length, double filled)
-{
-    enum { NULL_BYTES = 5 };
-    lua_State *L = j->L;
-    lua_pushvalue(L, lua_upvalueindex(GUARD_EXTRA));
-    lua_call(L, 0, 3);
-    lua_Integer ratio = lua_tointeger(L, -2), safe = lua_tointeger(L, -1);
-    lua_pop(L, 3);
-    int32_t allowed = (int32_t)((uint32_t)filled * (uint32_t)ratio); /* In cjson, the product wraps around. */
-    if (ratio <= 0 || (int)length <= allowed || (int)length <= safe)
-        j->left -= (int64_t)length * NULL_BYTES;
-}
-
-static void add_table(struct json *j)
-{
-    enum { NUMBER_BYTES = 32 };
-    lua_State *L = j->L;
-    int table = lua_gettop(L);
-    double length = 0, filled = 0;
-    if (!lua_checkstack(L, 4)) {
-        j->too_deep = true;
-        return;
-    }
-    lua_pushnil(L);
-    while (lua_next(L, table) && j->left >= 0 && !j->too_deep) {
-        engine_work(engine_of(L), L, 1);
-        add_json(j);
-        lua_pop(L, 1);
-        if (lua_type(L, -1) == LUA_TSTRING)
-            add_string(j, -1);
-        else
-            j->left -= NUMBER_BYTES;
-        if (lua_type(L, -1) == LUA_TNUMBER && lua_tonumber(L, -1) <= INT32_MAX)
-            length = fmax(length, lua_tonumber(L, -1));
-        filled++;
-    }
-    lua_settop(L, table);
-    if (length > filled)
-        add_holes(j, length, filled);
-}
-
-/* The most that the value on top can take. */
-static void add_json(struct json *j)
-{
-    enum { OTHERS = 32 };
-    int type = lua_type(j->L, -1);
-    if (type == LUA_TSTRING)
-        add_string(j, -1);
-    else
-        j->left -= OTHERS;
-    if (type == LUA_TTABLE)
-        add_table(j);
-}
-
-/* Whether Lua may reach its limit while it stores this many bytes. Its stack and string table can grow as well. */
-static bool may_reach_limit(const struct engine *e, size_t bytes)
-{
-    return bytes + e->bytes / 2 > engine_room(e);
-}
-
-/* cjson leaks its buffer if an allocation of Lua fails, so the limit is checked after the call instead. */
-static int go_on_past_limit(lua_State *L)
-{
-    struct engine *e = engine_of(L);
-    lua_pushvalue(L, lua_upvalueindex(GUARD_ORIGINAL));
-    lua_insert(L, 1);
-    e->limit_waived = true;
-    int failed = lua_pcall(L, 1, 1, 0);
-    e->limit_waived = false;
-    if (failed) {
-        luaL_where(L, 1);
-        lua_insert(L, -2);
-        lua_concat(L, 2);
-        return lua_error(L);
-    }
-    if (engine_room(e) == 0)
-        engine_collect(L);
-    return engine_room(e) == 0 ? engine_exceed_limit(L) : 1;
-}
-
-static int safe_encode(lua_State *L)
-{
-    struct json j = { .L = L, .left = TEXT_MAX };
-    if (lua_gettop(L) != 1)
-        return guard_call_original(L);
-    add_json(&j);
-    if (j.left < 0 && !j.too_deep)
-        return luaL_error(L, "Cannot serialise, text too large");
-    return may_reach_limit(engine_of(L), (size_t)(TEXT_MAX - j.left)) ? go_on_past_limit(L) : guard_call_original(L);
-}
-
-/* The memory that the tables of a JSON text need, without their strings and unused slots. */
-static size_t decoded_bytes(const char *text, size_t n)
-{
-    enum { TABLE_BYTES = 64, ELEMENT_BYTES = 16, KEY_BYTES = 24 };
-    size_t bytes = 0;
-    bool in_string = false;
-    for (size_t i = 0; i < n; i++) {
-        char c = text[i];
-        if (c == '"')
-            in_string = !in_string;
-        else if (in_string)
-            i += c == '\\';
-        else
-            bytes += c == '[' || c == '{' ? TABLE_BYTES : c == ',' ? ELEMENT_BYTES : c == ':' ? KEY_BYTES : 0;
-    }
-    return bytes;
-}
-
-enum { EXPANSION_MAX = 64 }; /* bytes of Lua values per byte of text */
-
-static int safe_decode(lua_State *L)
-{
-    struct engine *e = engine_of(L);
-    if (lua_gettop(L) != 1 || lua_type(L, 1) != LUA_TSTRING)
-        return guard_call_original(L);
-    size_t n = lua_objlen(L, 1);
-    if (n > TEXT_MAX)
-        return luaL_error(L, "JSON text too large");
-    if (!may_reach_limit(e, n * EXPANSION_MAX))
-        return guard_call_original(L);
-    engine_require_room(L, decoded_bytes(lua_tostring(L, 1), n));
-    return go_on_past_limit(L);
-}
-
-static void guard_json(lua_State *L);
-
-static int safe_new(lua_State *L)
-{
-    int n = guard_call_original(L);
-    guard_json(L);
-    return n;
-}
-
-/* The table on top: the library, or one that it made. */
-static void guard_json(lua_State *L)
-{
-    guard_field(L, "encode", safe_encode);
-    lua_getfield(L, -1, "encode");
-    lua_getfield(L, -2, "encode_sparse_array");
-    lua_setupvalue(L, -2, GUARD_EXTRA);
-    lua_pop(L, 1);
-    guard_field(L, "decode", safe_decode);
-    guard_field(L, "new", safe_new);
-}
-
 void guards_install(lua_State *L)
 {
+    static const char *const bit_names[] = { "arshift", "band", "bnot",   "bor",   "bswap", "bxor", "lshift",
+                                             "rol",     "ror",  "rshift", "tobit", "tohex", NULL };
     lua_register(L, "load", safe_load);
     lua_register(L, "loadstring", safe_loadstring);
     lua_pushvalue(L, LUA_GLOBALSINDEX);
     guard_field(L, "collectgarbage", safe_collectgarbage);
     guard_field(L, "unpack", safe_unpack);
     lua_getfield(L, -1, "bit");
+    sandbox_keep_only(L, bit_names);
     guard_field(L, "tohex", safe_tohex);
     lua_getfield(L, -2, "cjson");
-    guard_json(L);
+    cjson_guard_instance(L);
     lua_pop(L, 3);
 }

@@ -6,6 +6,7 @@
 #include "server/script/engine.h"
 #include "server/script/values.h"
 
+enum { TEXT_MAX = 1 << 30 }; /* bytes that Lua and cjson can count without an overflow */
 enum { BLOCK_STEP = 16, BLOCK_CLASSES = 40 };
 
 /* Free blocks, in a list for each size class (allocator.c). */
@@ -126,6 +127,7 @@ bool string_hash_start(void);   /* before the first state is created; returns wh
 void string_hash_restore(void); /* The allocator must call it before it fails a request. */
 
 /* ---- replacements of standard functions: installed when the libraries are open but not yet protected ---- */
+void conversions_install(lua_State *);
 void coroutine_lib_install(lua_State *);
 void string_lib_install(lua_State *);
 void table_lib_install(lua_State *);
@@ -136,7 +138,8 @@ void sandbox_open(lua_State *); /* libraries, globals; before the first script *
  * error. */
 void sandbox_restrict(lua_State *);
 void sandbox_forget(lua_State *, const char *const *names, size_t n); /* of the library on top, which it takes */
-void sandbox_set_version(lua_State *); /* in the `redis` that scripts have */
+void sandbox_keep_only(lua_State *, const char *const *names);        /* in the table on top; NULL ends the names */
+void sandbox_set_version(lua_State *);                                /* in the `redis` that scripts have */
 void sandbox_refuse_unknown(lua_State *); /* a name that is not in the table on top is an error */
 /* The value on top, a table, is replaced by one that shows the same and takes nothing. */
 void sandbox_protect(lua_State *);
@@ -153,6 +156,9 @@ int guard_call_original(lua_State *);
 void guards_install(lua_State *); /* once the libraries are open and nothing is protected yet */
 /* Compiles text: pushes the function and returns 0, or pushes the error. Compiled code is an error as well. */
 int guards_load(lua_State *, struct bytes text, const char *name);
+
+/* ---- cjson_guards.c ---- */
+void cjson_guard_instance(lua_State *); /* the table on top: the library, or a result of cjson.new */
 
 /* ---- debugger.c ---- */
 void debugger_watch(lua_State *);

@@ -2,6 +2,7 @@
  * its errors are Redis 7.2's. */
 #include "common/log.h"
 #include "common/sha.h"
+#include "server/script/conversions.h"
 #include "server/script/inner.h"
 #include "server/script/values.h"
 #include "server/base/version.h"
@@ -157,7 +158,7 @@ static int log_texts(lua_State *L)
         return throw_text(L, "redis.log() requires two arguments or more.");
     if (!lua_isnumber(L, 1))
         return throw_text(L, "First argument must be a number (log level).");
-    int level = (int)lua_tonumber(L, 1);
+    int level = script_to_int32(lua_tonumber(L, 1));
     if (level < LOG_LEVEL_DEBUG || level > LOG_LEVEL_WARNING)
         return throw_text(L, "Invalid debug level.");
     luaL_Buffer b;
@@ -179,7 +180,7 @@ static int setresp(lua_State *L)
 {
     if (lua_gettop(L) != 1)
         return throw_text(L, "redis.setresp() requires one argument.");
-    int resp = (int)lua_tonumber(L, 1);
+    int resp = script_to_int32(lua_tonumber(L, 1));
     if (resp != 2 && resp != 3)
         return throw_text(L, "RESP version must be 2 or 3.");
     engine_of(L)->resp = resp;
@@ -190,7 +191,7 @@ static int set_repl(lua_State *L)
 {
     if (lua_gettop(L) != 1)
         return throw_text(L, "redis.set_repl() requires two arguments.");
-    int flags = (int)lua_tonumber(L, 1);
+    int flags = script_to_int32(lua_tonumber(L, 1));
     if (flags & ~SCRIPT_REPL_ALL)
         return throw_text(L, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
     struct engine *e = engine_of(L);

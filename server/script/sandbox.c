@@ -6,6 +6,7 @@
  * there is an error. */
 #include <lualib.h>
 #include <math.h>
+#include <string.h>
 
 #include "common/assert.h"
 #include "common/clock.h"
@@ -246,6 +247,7 @@ static void open_libraries(lua_State *L)
         lua_setglobal(L, removed[i]);
     }
     guard_globals(L);
+    conversions_install(L);
     coroutine_lib_install(L);
     string_lib_install(L);
     table_lib_install(L);
@@ -294,6 +296,30 @@ void sandbox_forget(lua_State *L, const char *const *names, size_t n)
         lua_setfield(L, -2, names[i]);
     }
     lua_pop(L, 2);
+}
+
+static bool is_among(lua_State *L, int index, const char *const *names)
+{
+    if (lua_type(L, index) != LUA_TSTRING)
+        return false;
+    while (*names && strcmp(*names, lua_tostring(L, index)) != 0)
+        names++;
+    return *names != NULL;
+}
+
+/* Lua allows clearing a field during a traversal, and the order of the other fields does not change. */
+void sandbox_keep_only(lua_State *L, const char *const *names)
+{
+    int table = lua_gettop(L);
+    for (lua_pushnil(L); lua_next(L, table); lua_settop(L, table + 1)) {
+        if (is_among(L, -2, names))
+            continue;
+        lua_pushvalue(L, -2);
+        lua_pushnil(L);
+        lua_rawset(L, table);
+    }
+    lua_pushnil(L);
+    lua_setmetatable(L, table);
 }
 
 void sandbox_restrict(lua_State *L)

@@ -8,6 +8,7 @@
 #include <string.h>
 
 #include "common/sizes.h"
+#include "server/script/conversions.h"
 #include "server/script/inner.h"
 
 enum { FORMAT = 1, DATA = 2 }; /* stack positions of the arguments */
@@ -115,7 +116,7 @@ static size_t place_of_byte(const struct layout *l, size_t significance)
 static uint64_t to_word(const struct layout *l, double v)
 {
     if (l->kind != REAL)
-        return v < 0 ? (uint64_t)(int64_t)v : (uint64_t)v;
+        return script_to_uint64(v);
     return l->size == sizeof(float) ? (union half_word){ .real = (float)v }.bits : (union word){ .real = v }.bits;
 }
 

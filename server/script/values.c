@@ -5,6 +5,7 @@
 
 #include "common/num.h"
 #include "common/resp/read.h"
+#include "server/script/conversions.h"
 #include "server/script/inner.h"
 
 const char *const script_field_names[SCRIPT_FIELDS] = {
@@ -184,12 +185,6 @@ struct out {
 
 static void write_top(struct out *o);
 
-/* As a C cast does it on this machine: what does not fit is the smallest number. */
-static int64_t whole(double v)
-{
-    return v >= -9223372036854775808.0 && v < 9223372036854775808.0 ? (int64_t)v : INT64_MIN;
-}
-
 static bool wants_more(const struct out *o)
 {
     return !o->ended && !o->w->muted;
@@ -360,7 +355,7 @@ static void write_top(struct out *o)
     else if (type == LUA_TSTRING)
         resp_bulk(o->w, top_text(o));
     else if (type == LUA_TNUMBER)
-        resp_int(o->w, whole(lua_tonumber(L, -1)));
+        resp_int(o->w, script_to_int64(lua_tonumber(L, -1)));
     else if (type == LUA_TBOOLEAN && o->resp3)
         resp_bool(o->w, lua_toboolean(L, -1));
     else if (type == LUA_TBOOLEAN && lua_toboolean(L, -1))
@@ -382,8 +377,9 @@ bool script_argument(lua_State *L, int index, char room[SCRIPT_NUMBER_MAX], stru
 {
     if (lua_type(L, index) == LUA_TNUMBER) { /* lua_tolstring would change it in place, and print it short */
         double v = lua_tonumber(L, index);
-        bool exact = v == (double)whole(v) && whole(v) != INT64_MIN;
-        *ret_text = bytes_of(room, exact ? num_format_i64(room, whole(v)) : num_format_double(room, v));
+        int64_t whole = script_to_int64(v);
+        bool exact = v == (double)whole && whole != INT64_MIN;
+        *ret_text = bytes_of(room, exact ? num_format_i64(room, whole) : num_format_double(room, v));
         return true;
     }
     if (lua_type(L, index) != LUA_TSTRING)

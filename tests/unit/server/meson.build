@@ -99,6 +99,12 @@ foreach t : [['string_hash', script_dep, shared_lua], ['shared_lua', script_shar
     args: ['--short-filename', '-j1'])
 endforeach
 
+test('server/script/cjson_fork',
+  executable('server_script_cjson_fork_test', 'script/cjson_fork_test.c',
+    dependencies: [script_dep, criterion_dep, m_dep], link_args: '-Wl,--wrap=luaopen_cjson'),
+  suite: 'server',
+  args: ['--short-filename', '-j1'])
+
 # This test supplies the clock, so it links nothing else of the server.
 test('server/snapshot/pace',
   executable('snapshot_pace_test', 'snapshot/pace_test.c', '../../../server/snapshot/pace.c',

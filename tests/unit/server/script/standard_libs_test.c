@@ -211,6 +211,36 @@ Test(standard_libs, cjson_encodes_sparse_arrays_as_the_library_does, .timeout = 
             "log(pcall(cjson.encode, {[99] = 1})) ");
 }
 
+/* Large keys and metatables take the engine's own path through the tables. The library's result for a large key is only
+ * the reference on x86-64. */
+Test(standard_libs, cjson_encodes_unusual_tables_as_the_library_does, .timeout = 120)
+{
+#ifdef __x86_64__
+#define LARGE_KEYS "2^31, 1700000000000, 2^53, 1 / 0, "
+#else
+#define LARGE_KEYS ""
+#endif
+    compare(
+        "local function value(depth) "
+        "  if depth > 4 or random(3) == 1 then "
+        "    return pick{'a\"/\\0', 1.5, -7, 1e30, true, false, cjson.null, random(20) > 1 or pick{type, 1 / 0}} end "
+        "  local t = pick{{}, {}, {1, nil, 3}, {1, 2}} "
+        "  for k = 2, random(5) do "
+        "    t[random(4) > 1 and random(14) or pick{" LARGE_KEYS "0, 1.5, 'k\\n', random(9) > 1 and 'x' or true}] ="
+        "      value(depth + 1) end "
+        "  return random(3) == 1 and setmetatable(t, {__len = error, __index = error}) or t end "
+        "for i = 1, 5000 do "
+        "  if i % 20 == 0 then cjson.encode_sparse_array(random(4) > 1, pick{0, 1, 2, 2^31 - 1}, random(20) - 1) "
+        "    cjson.encode_max_depth(random(8) + 1) cjson.encode_invalid_numbers(pick{true, false, 'null'}) "
+        "    cjson.encode_number_precision(random(14)) end "
+        "  local v = value(1) "
+        "  log(pcall(function() local text = cjson.encode(v) return text end)) "
+        "end "
+        "local cycle = {} cycle[1] = cycle cjson.encode_max_depth(1000) log(pcall(cjson.encode, cycle)) "
+        "cjson.encode_sparse_array(false, 0) cjson.encode_max_depth(9000) "
+        "local deep = {} for i = 1, 5000 do deep = {deep} end log(cjson.encode(deep)) ");
+}
+
 Test(standard_libs, gsub_looks_up_replacements_as_in_lua)
 {
     compare("local text = ('ab'):rep(6000) .. ('c'):rep(20000) .. 'd' "
