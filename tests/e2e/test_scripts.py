@@ -186,7 +186,8 @@ BREAKERS = [
     ("string.find(string.rep('a', 300000), string.rep('a?', 300000))", "pattern too complex"),
     ("('a'):gsub(string.rep('a-', 1000000), '')", "pattern too complex"),
     ("cjson.encode((function() local t = {} for i = 1, 200 do t[i] = string.rep('\\1', 2^20) end return t end)())", "text too large"),
-    ("cjson.new().encode((function() local t = {} for i = 1, 60 do t = {t, t} end return t end)())", "text too large"),
+    pytest.param("cjson.new().encode((function() local t = {} for i = 1, 60 do t = {t, t} end return t end)())", "text too large",
+                 id="doubling"),
     ("(function() cjson.encode_sparse_array(false, 0, 0) return cjson.encode({[2^30] = 1}) end)()", "text too large"),
 ]
 
