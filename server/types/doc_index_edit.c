@@ -46,6 +46,19 @@ static bool find_run(struct doc_large *d, struct doc_index *ix, uint32_t offset,
     return true;
 }
 
+/* The members from `delimiter` on are new, and `block` has the first of them. Each later block starts a new group, or
+ * else batches of members would make one group grow without limit. */
+static void add_members(struct doc_large *d, struct doc_index *ix, uint32_t start, uint32_t block, uint32_t delimiter)
+{
+    for (uint32_t group = ix->marks[block].key; ix->groups && block < ix->blocks; block++, group++) {
+        uint32_t end = start + ix->marks[block + 1].offset;
+        ix->marks[block].key = group;
+        if (delimiter < end)
+            index_add_names(d, ix, (struct doc_range){ delimiter, end }, group);
+        delimiter = end;
+    }
+}
+
 static bool follow_insertion(const struct change *c, struct doc_index *ix, uint32_t start)
 {
     uint32_t at = c->splice->range.start, block;
@@ -53,9 +66,11 @@ static bool follow_insertion(const struct change *c, struct doc_index *ix, uint3
     if (!find_run(c->large, ix, delimiter - start, &block))
         return false;
     shift_marks(ix, block + 1, c->growth, c->splice->count);
+    if (block_size(ix, block) > RUN_MAX && !index_split(c->large, ix, start, block))
+        return false;
     if (ix->groups)
-        index_add_names(c->large, ix, (struct doc_range){ delimiter, delimiter + c->growth }, ix->marks[block].key);
-    return block_size(ix, block) <= RUN_MAX || index_split(c->large, ix, start, block);
+        add_members(c->large, ix, start, block, delimiter);
+    return true;
 }
 
 static bool follow_removal(const struct change *c, struct doc_index *ix, uint32_t start)

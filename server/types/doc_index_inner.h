@@ -11,7 +11,7 @@
  *
  * In an array, the key of a mark is the ordinal of the block's first element. In an object, it is the block's group,
  * which doc_groups.h finds by name. Members are only ever added at the end, so groups ascend. A block that is split
- * passes its group on to its parts, so no member has to be hashed again. */
+ * because its members have grown passes its group on to its parts, so no member has to be hashed again. */
 #pragma once
 
 #include "server/types/doc_groups.h"

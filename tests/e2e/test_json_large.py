@@ -144,6 +144,17 @@ def test_names_and_indexes_do_not_scan_the_document(start):
         assert json.loads(c.cmd("JSON.GET", "k", *paths)) == dict.fromkeys(paths, [1])
 
 
+def test_members_that_were_merged_in_batches_are_found_without_scanning_them_all(start):
+    def members(first, n):
+        return compact({"m%05d" % i: "x" * 300 for i in range(first, first + n)})
+
+    with start(ENABLED).raw() as c:
+        assert c.cmd("JSON.SET", "k", "$", members(0, 10001)) == b"OK"
+        assert set(pipeline(c, [("JSON.MERGE", "k", "$", members(first, 10)) for first in range(10001, 17001, 10)])) == {b"OK"}
+        paths = ["$.m%05d" % i for i in range(10001, 12001)]
+        assert json.loads(c.cmd("JSON.GET", "k", *paths)) == dict.fromkeys(paths, ["x" * 300])
+
+
 # ---- sharing and failures ----
 
 def test_an_unsent_reply_and_a_copy_do_not_see_a_later_edit(start):
