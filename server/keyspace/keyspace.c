@@ -564,11 +564,12 @@ struct entry *ks_copy(struct db *from, struct bytes key, struct db *to, struct b
     struct entry_value v = { .type = head_type(e), .form = form };
     if (!value_is_bytes(v.type)) {
         v.pointer = value_ops(v.type)->copy(pointer_at(value), entry_encoding(e));
+    } else if (v.type == TYPE_JSON && entry_has_pointer(e)) {
+        /* A shared text would be copied by the first JSON.DEL or JSON.ARRPOP, which maxmemory does not refuse. */
+        v.form = FORM_BLOB;
+        v.pointer = blob_copy_of(blob_bytes(entry_json_blob(e)));
     } else if (form == FORM_BLOB) {
         v.pointer = blob_copy_or_ref(pointer_at(value));
-    } else if (form == FORM_LARGE_JSON) { /* The copy gets its own indexes when it needs them. */
-        v.form = FORM_BLOB;
-        v.pointer = blob_copy_or_ref(entry_json_blob(e));
     } else if (form_is_int(form)) {
         v.i = int_at(value, form);
     } else {

@@ -222,6 +222,16 @@ def test_reads_build_no_indexes_beyond_maxmemory_and_eviction_frees_them(start):
         assert any(size and size > plain for size in read_all()) and int(server.info("stats")["evicted_keys"]) > 0
 
 
+@pytest.mark.plain_build
+def test_deleting_from_copies_does_not_exceed_maxmemory(start):
+    server = start([*ENABLED, "--maxmemory", "20mb"])
+    with server.raw() as c:
+        assert c.cmd("JSON.SET", "template", "$", compact({"items": ["x" * 100] * 10000, "draft": 1})) == b"OK"
+        copies = [i for i in range(60) if c.cmd("COPY", "template", i) == 1]
+        assert {c.cmd("JSON.DEL", i, "$.draft") for i in copies} == {1}
+        assert int(server.info("memory")["used_memory"]) < 25 << 20
+
+
 def test_the_memory_of_a_slot_follows_its_documents(start):
     with make_cluster([None], 1, ENABLED) as cluster, cluster.nodes[0].raw() as c:
         def slot_memory():

@@ -220,7 +220,7 @@ static void cmd_copy(struct call *c)
         return;
     }
     /* Large strings are shared. */
-    if (!value_is_bytes(entry_type(e)) && !call_could_have(c, entry_memory(e, COPY_SAMPLES)))
+    if (entry_type(e) != TYPE_STRING && !call_could_have(c, entry_memory(e, COPY_SAMPLES)))
         return;
     if (ks_write(a.to, to)) {
         if (!a.replace) {
