@@ -2,6 +2,7 @@
 
 import contextlib
 import signal
+import socket
 
 import pytest
 
@@ -104,6 +105,18 @@ def test_a_lagging_replica_replaces_a_master_that_is_gone():
         pass_time(2 * TIMEOUT_S)
         kill(master)
         proxy.cut()
+        assert writable([replica]).cmd("GET", "key") == b"kept"
+
+
+def test_a_lagging_replica_does_not_replace_a_live_master_behind_a_closed_port():
+    with shard_with_proxy() as (master, replica, proxy):
+        fall_behind(master, replica, proxy)
+        proxy.listener.shutdown(socket.SHUT_RDWR)     # A pending accept() would keep the port open.
+        proxy.close()
+        wait_until(lambda: replica.is_master() or "had fallen behind and does not take over" in replica.log(), 30)
+        pass_time(TIMEOUT_S)
+        assert not replica.is_master() and master.cmd("GET", "acknowledged") == b"yes"
+        assert replica.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
         assert writable([replica]).cmd("GET", "key") == b"kept"
 
 
