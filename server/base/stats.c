@@ -39,14 +39,6 @@ void stats_over_memory(struct stats *s, bool over, usec_t now)
     }
 }
 
-uint64_t commands_nsec(void)
-{
-    uint64_t nsec = 0;
-    for (int i = 0; i < command_ids(); i++)
-        nsec += command_by_id(i)->stats->nsec;
-    return nsec;
-}
-
 void stats_reset(struct stats *s)
 {
     struct error_codes *codes = s->error_codes;

@@ -21,7 +21,6 @@ struct stats_backup {
 
 struct stats {
     uint64_t commands;          /* total_commands_processed */
-    uint64_t imported_nsec;     /* the part of commands_nsec that slot imports have taken */
     uint64_t errors;            /* total_error_replies */
     uint64_t unexpected_errors;
     uint64_t evicted_scripts;
@@ -62,7 +61,6 @@ static inline void stats_at_most(uint64_t *worst, usec_t took)
 }
 /* The seconds since the last backup, or since `started` if none has been reported. */
 int64_t stats_backup_age(const struct stats *, msec_t started, msec_t now);
-uint64_t commands_nsec(void); /* the time in all command handlers since the last reset */
 void stats_reset(struct stats *);                        /* CONFIG RESETSTAT's part */
 void stats_error(struct stats *, struct bytes text);     /* counts the error by its first word (at most 128 kinds) */
 void stats_each_error(const struct stats *, void (*visit)(void *ctx, struct bytes code, uint64_t count), void *ctx);

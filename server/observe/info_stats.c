@@ -64,6 +64,14 @@ static void info_keyspace_stats(struct node *n, struct stat_out *out)
           ks_timed_hashes(node_keyspace(n)));
 }
 
+static uint64_t all_commands_us(void)
+{
+    uint64_t ns = 0;
+    for (int i = 0; i < command_ids(); i++)
+        ns += command_by_id(i)->stats->nsec;
+    return ns / 1000;
+}
+
 static void info_turns(const struct stats *s, struct stat_out *out)
 {
     uint64_t turns = recent_per_second(&s->rates, RATE_TURNS);
@@ -71,7 +79,7 @@ static void info_turns(const struct stats *s, struct stat_out *out)
     COUNTER("eventloop_duration_sum", USEC, SUM, "redis_*_usec_total", "Microseconds spent in the event loop",
             s->turn_us_sum);
     COUNTER("eventloop_duration_cmd_sum", USEC, SUM, "redis_*_usec_total", "Microseconds spent executing commands",
-            commands_nsec() / 1000);
+            all_commands_us());
     GAUGE("instantaneous_eventloop_cycles_per_sec", NUM, SUM, "redis_*", "Recent event loop iterations per second",
           turns);
     GAUGE("instantaneous_eventloop_duration_usec", USEC, MAX, "redis_*", "Recent duration of an event loop iteration",

@@ -2,7 +2,6 @@
  * expiring keys. Unlike a master, the source is an ordinary user, and it may only write keys of the job's slots. */
 #include "common/buf.h"
 #include "server/base/parts.h"
-#include "server/base/stats.h"
 #include "server/clients/acl_log.h"
 #include "server/keyspace/bulk.h"
 #include "server/request/dispatch_inner.h"
@@ -75,9 +74,7 @@ static void run(struct dispatch *d, const struct request *r, const uint8_t *slot
     struct call c = dispatch_make_call(d, client, r->cmd, (int)r->argc, r->argv, r->blobs,
                                        CALL_FROM_MASTER | CALL_DENY_BLOCKING, dispatch_frame(r));
     ks_set_expire_blind(d->ks, true);
-    uint64_t nsec_before = r->cmd->stats->nsec;
     dispatch_run_call(d, &c);
-    node_stats(d->node)->imported_nsec += r->cmd->stats->nsec - nsec_before;
     ks_set_expire_blind(d->ks, false);
 }
 
@@ -88,9 +85,12 @@ void dispatch_run_imported(struct dispatch *d, struct request *r)
     client->flags |= CLIENT_PROTECTED;
     client->last_active = d->monotonic_ms;
     client->commands++;
+    uint64_t began = clock_ticks();
     const uint8_t *slots = slot_import_admit(client);
     if (slots)
         run(d, r, slots);
     drop_blobs(r);
+    if (slot_import_ran(client, clock_elapsed_ns(began, clock_ticks())))
+        dispatch_yield_copy(d, client);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
 }

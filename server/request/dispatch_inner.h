@@ -202,6 +202,7 @@ void dispatch_hold_for_walk(struct dispatch *, const struct request *); /* makes
 
 /* ---- dispatch_budget.c ---- */
 void dispatch_enforce_budget(struct dispatch *, struct client *);
+void dispatch_yield_copy(struct dispatch *, struct client *); /* the smaller budget of a slot import's copy */
 
 /* Call before a request. The client may be held afterward. */
 static inline void budget_check(struct dispatch *d, struct client *client)

@@ -8,20 +8,24 @@
 enum {
     IDLE_SLICE_US = 200,
     ACTIVE_SLICE_US = 100, /* each slice costs a send and wakes the target, which is as much work as 30 keys */
-    REQUEST_US = 4,    /* Receiving a request and sending its reply take about this long. */
-    REST_PER_WORK = 3, /* Clients get three times what they have used, so their load can grow. */
+    REQUEST_MIN_US = 4,    /* Receiving a request and sending its reply take at least this long. */
+    /* Clients that wait for each reply send less while slices delay them. They get more time than they have used, so
+     * that the rest grows to its maximum if they would keep the node busy for more than half of the time. */
+    REST_PER_WORK = 2,
     REST_PER_COMMAND_MAX_US = 75, /* A slice runs between two slow commands anyway, and is short beside them. */
-    CREDIT_US = 1000, /* epoll sleeps whole milliseconds, so slices may catch up this much */
+    CREDIT_US = 1000,             /* epoll sleeps whole milliseconds, so slices may catch up this much */
     WINDOW_US = 20000,
     ACTIVE_COMMANDS = 10, /* per window; a tool that polls for progress sends fewer */
 };
 
-/* Returns the share of the time that is left to clients which have just needed `handlers_us` for `commands`. */
-static int rest_for(int64_t commands, usec_t handlers_us, usec_t elapsed)
+/* Returns the share of the time that is left to clients which have just needed `used_us` for `commands`. */
+static int rest_for(int64_t commands, usec_t used_us, usec_t elapsed)
 {
-    if (commands < 0 || handlers_us < 0)
+    if (commands < 0)
         return 0; /* The statistics were reset. */
-    usec_t rest = REST_PER_WORK * (commands * REQUEST_US + handlers_us);
+    if (used_us < commands * REQUEST_MIN_US)
+        used_us = commands * REQUEST_MIN_US; /* Slices during which the process was preempted are overestimated. */
+    usec_t rest = REST_PER_WORK * used_us;
     if (rest > commands * REST_PER_COMMAND_MAX_US)
         rest = commands * REST_PER_COMMAND_MAX_US;
     return rest * 1000 / elapsed < PACE_REST_MAX_PERMILLE ? (int)(rest * 1000 / elapsed) : PACE_REST_MAX_PERMILLE;
@@ -34,9 +38,10 @@ bool pace_clients_active(struct pace *p)
     if (elapsed < WINDOW_US)
         return p->clients_active;
     p->clients_active = (int64_t)(commands - p->commands) >= ACTIVE_COMMANDS * elapsed / WINDOW_US;
-    uint64_t nsec = commands_nsec() - node_stats(p->node)->imported_nsec;
-    p->rest_permille = rest_for((int64_t)(commands - p->commands), (int64_t)(nsec - p->nsec) / 1000, elapsed);
-    p->nsec = nsec;
+    /* The thread's CPU time includes what the kernel and TLS do for the clients, which can be most of their cost. */
+    usec_t used_us = clock_thread_cpu_us() - (usec_t)(p->background_ns / 1000);
+    p->rest_permille = rest_for((int64_t)(commands - p->commands), used_us - p->used_us, elapsed);
+    p->used_us = used_us;
     p->commands = commands;
     p->window_at = now;
     return p->clients_active;
@@ -60,14 +65,15 @@ bool pace_is_used_up(struct pace_slice slice)
     return clock_monotonic_us() + (slice.yields ? slice.target_us : 0) >= slice.end;
 }
 
-void pace_end(const struct pace *p, struct pace_slice slice, usec_t *rest_until)
+void pace_end(struct pace *p, struct pace_slice slice, usec_t *rest_until)
 {
-    if (!slice.yields)
-        return;
-    usec_t from = *rest_until > slice.began - CREDIT_US ? *rest_until : slice.began - CREDIT_US;
     usec_t took = clock_monotonic_us() - slice.began;
     if (took > CREDIT_US) /* the process was probably preempted */
         took = CREDIT_US;
+    p->background_ns += (uint64_t)took * 1000;
+    if (!slice.yields)
+        return;
+    usec_t from = *rest_until > slice.began - CREDIT_US ? *rest_until : slice.began - CREDIT_US;
     usec_t period = (took + slice.target_us) * 1000 / (1000 - slice.rest_permille);
     *rest_until = from + period * (p->copies ? p->copies : 1);
 }

@@ -314,7 +314,9 @@ static usec_t walk_turn(struct snapshot_run *run)
     check_scratch(w, w->encoder ? encoder_error(w->encoder) : 0);
     usec_t began = clock_monotonic_us();
     (w->file ? write_file : write_stream)(w);
-    w->output_us += clock_monotonic_us() - began;
+    usec_t output_us = clock_monotonic_us() - began;
+    w->output_us += output_us;
+    pace->background_ns += (uint64_t)output_us * 1000;
     if (w->child.process && w->result.error) { /* Waiting for its exit here would block the clients. */
         io_child_kill(w->child.process);
         return INT64_MAX;
