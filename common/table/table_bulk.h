@@ -32,5 +32,7 @@ static inline void table_fetch_lines(const struct table_lines *lines)
     table_fetch(lines->time);
 }
 
-/* For a scan of the whole table: if the cursor is at the start of a segment, this prefetches all of its items. */
-void table_fetch_segment(const struct table *, uint64_t cursor);
+/* For a scan of the whole table: if the cursor is at the start of a segment, this prefetches all of its items.
+ * Returns the number of items that it has prefetched and stored in `ret_items`. */
+enum { TABLE_SEGMENT_ITEMS = 512 };
+unsigned table_fetch_segment(const struct table *, uint64_t cursor, const void *ret_items[static TABLE_SEGMENT_ITEMS]);

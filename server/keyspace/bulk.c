@@ -135,10 +135,34 @@ void ks_fetch_made(const struct db *db, const struct ks_made *made, size_t n)
     }
 }
 
+/* Prefetches the beginnings of the values that are not stored in their entries, which is all of a small collection. */
+static void fetch_outside_values(const void **entries, unsigned n)
+{
+    enum { LINES = 4, LINE_BYTES = 64 };
+    unsigned outside = 0;
+    for (unsigned i = 0; i < n; i++)
+        if (entry_has_pointer(entries[i]))
+            entries[outside++] = pointer_at(value_at(entries[i]));
+    for (unsigned i = 0; i < outside; i++)
+        for (size_t line = 0; line < LINES; line++)
+            table_fetch((const char *)entries[i] + (line * LINE_BYTES));
+}
+
+static void fetch_segment(const struct table *t, uint64_t cursor)
+{
+    const void *entries[TABLE_SEGMENT_ITEMS];
+    fetch_outside_values(entries, table_fetch_segment(t, cursor, entries));
+}
+
+void db_fetch_for_slot_scan(const struct db *db, unsigned slot, uint64_t cursor)
+{
+    fetch_segment(&slots_at(db->slots, slot)->table, cursor);
+}
+
 void db_fetch_for_scan(const struct db *db, uint64_t cursor)
 {
     if (db->slots)
-        table_fetch_segment(&slots_at(db->slots, (unsigned)(cursor >> TABLE_CURSOR_BITS))->table, cursor);
+        db_fetch_for_slot_scan(db, (unsigned)(cursor >> TABLE_CURSOR_BITS), cursor);
     else
-        table_fetch_segment(&db->table, cursor);
+        fetch_segment(&db->table, cursor);
 }

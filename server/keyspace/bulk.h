@@ -18,5 +18,6 @@ void ks_fetch_made(const struct db *, const struct ks_made *, size_t n);
 /* Makes room for `n` new keys in the slot of `key`. It does nothing unless the database is kept by slot. */
 void db_expect_beside(struct db *, struct bytes key, uint64_t n);
 
-/* A scan of the whole database calls this before each db_scan. */
+/* A scan of a whole database or slot calls these before each db_scan or db_scan_slot. */
 void db_fetch_for_scan(const struct db *, uint64_t cursor);
+void db_fetch_for_slot_scan(const struct db *, unsigned slot, uint64_t cursor);

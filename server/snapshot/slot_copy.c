@@ -8,6 +8,7 @@
 #include "common/list.h"
 #include "common/table/table.h"
 #include "server/base/effect.h"
+#include "server/keyspace/bulk.h"
 #include "server/persist/rdb_format.h"
 #include "server/persist/rdb_load.h"
 #include "server/types/listpack.h"
@@ -187,6 +188,8 @@ static void visit(void *ctx, struct entry *e)
 static void scan_some(struct slot_copy *c)
 {
     struct db *db = ks_db(c->ks, c->db);
+    if (db_slot_size(db, c->slot))
+        db_fetch_for_slot_scan(db, c->slot, c->cursor);
     c->cursor = db_slot_size(db, c->slot) ? db_scan_slot(db, c->slot, c->cursor, visit, c) : 0;
     c->may_repeat = false;
     if (c->cursor == 0 || !list_empty(&c->queue))
