@@ -4,6 +4,8 @@
 
 #include "common/table/table.h"
 
+enum { TABLE_CACHED_MAX = 16384 }; /* A table of at most so many items stays in the CPU's cache. */
+
 /* The state of a table that grows toward a number of items that its input has announced. */
 struct table_growth {
     uint64_t announced;

@@ -23,8 +23,7 @@ void rdb_filling_look_ahead(struct rdb_filling *, const struct rdb_reader *, str
 /* Call this before each element. */
 static inline void rdb_filling_step(struct rdb_filling *f, const struct rdb_reader *r, struct members *m)
 {
-    enum { CACHED_MAX = 16384 }; /* A smaller table stays in the CPU's cache. */
-    if (f->growth.announced <= CACHED_MAX)
+    if (f->growth.announced <= TABLE_CACHED_MAX)
         return;
     if (f->fetched == 0)
         rdb_filling_look_ahead(f, r, m);

@@ -6,6 +6,7 @@
 #include "server/keyspace/bulk.h"
 #include "server/request/dispatch_inner.h"
 #include "server/request/gates.h"
+#include "server/request/import_filling.h"
 #include "server/request/route.h"
 #include "server/request/upcalls.h"
 
@@ -70,11 +71,16 @@ static void run(struct dispatch *d, const struct request *r, const uint8_t *slot
     client->last_cmd = r->cmd;
     if (command_is(r->cmd, "mset")) /* The source copies strings in batches from one slot. */
         db_expect_beside(client->db, r->argv[1], r->argc / 2);
+    struct import_filling *filling = import_filling_applies(r->cmd) ? slot_import_filling(client) : NULL;
+    if (filling)
+        import_filling_prefetch(client->db, r->argv, r->argc);
     dispatch_know_key(d, r);
     struct call c = dispatch_make_call(d, client, r->cmd, (int)r->argc, r->argv, r->blobs,
                                        CALL_FROM_MASTER | CALL_DENY_BLOCKING, dispatch_frame(r));
     ks_set_expire_blind(d->ks, true);
     dispatch_run_call(d, &c);
+    if (filling)
+        import_filling_grow(filling, client->db, r->argv[1]);
     ks_set_expire_blind(d->ks, false);
 }
 

@@ -38,6 +38,7 @@ bool strong_delays(struct strong_driver *, bool writes);
 /* ---- slot migration ---- */
 /* Returns the slots of an import if its next request may run, or NULL if it has failed or has no memory left. */
 const uint8_t *slot_import_admit(struct client *);
+struct import_filling *slot_import_filling(struct client *); /* for a request that was admitted */
 /* Reports the time of a request. Returns true if the link is still copying keys while clients are active. */
 bool slot_import_ran(struct client *, uint64_t ns);
 /* Cluster mode only. Fails every import that has run out of memory, and returns true if there is one. Its job ends with

@@ -187,12 +187,29 @@ static uint64_t scan_step(struct value_copy *v, const struct entry *e)
     return s.large_at + 1;
 }
 
+/* The target applies the number to the key of the next command. */
+static void announce_elements(struct value_copy *v, const struct entry *e)
+{
+    enum { ANNOUNCED_MIN = 4 * PIECE_ARGS }; /* A smaller table grows only a few times anyway. */
+    uint64_t n = value_ops(v->type)->elements(entry_object(e), entry_encoding(e));
+    if (!v->announces || n < ANNOUNCED_MIN)
+        return;
+    char text[NUM_I64_MAX];
+    resp_request(v->out, 5,
+                 (struct bytes[]){ BYTES("CLUSTER"), BYTES("SYNCSLOTS"), BYTES("CAPA"), BYTES("ouro-elements"),
+                                   bytes_of(text, num_format_u64(text, n)) });
+}
+
 static bool table_piece(struct value_copy *v, const struct entry *e)
 {
     int scans = 0;
     do {
         v->at = scan_step(v, e);
     } while (v->at && !piece_is_full(v) && ++scans < PIECE_SCANS);
+    if (!v->begun && v->args_n > 0) {
+        announce_elements(v, e);
+        v->begun = true;
+    }
     send_piece(v, v->type == TYPE_HASH ? "HSET" : v->type == TYPE_SET ? "SADD" : "ZADD", entry_key(e));
     return v->at == 0;
 }

@@ -14,11 +14,12 @@ struct effect;
 struct value_copy {
     struct writer *out;
     bool no_restore; /* the target would reject RESTORE */
+    bool announces;  /* The target imports a slot, so it is told the size of a large table. */
     bool keeps_pending; /* The first piece of a stream has all pending entries of deleted messages, at any cost. */
     enum value_type type;
     uint64_t at;     /* the scan cursor, or the number of list elements or string bytes on the target */
     uint64_t length; /* of a list on this node */
-    bool begun;      /* the target has the key (strings and streams) */
+    bool begun;      /* the target has the key (not used for lists) */
     struct {
         struct stream_id next;        /* the next entry, or the next pending entry of the first of `groups` */
         struct stream_id claims_from; /* the target may lack the pending entries from this ID on */

@@ -195,6 +195,12 @@ struct members *zset_members(struct value_ref zset)
     return ((struct zset *)zset.object)->members;
 }
 
+void zset_prefetch_scores(struct value_ref zset, const double *scores, unsigned n)
+{
+    ASSERT(zset.enc == ENC_SKIPLIST);
+    ztree_prefetch(&((const struct zset *)zset.object)->tree, scores, n);
+}
+
 void zset_reserve(struct value_ref zset, uint64_t more)
 {
     if (zset.enc == ENC_SKIPLIST)

@@ -35,6 +35,8 @@ static inline void zset_free(struct value_ref zset)
 void zset_expect(struct value_ref *, uint64_t n, size_t member_max, const struct types_limits *);
 
 struct members *zset_members(struct value_ref); /* of ENC_SKIPLIST, for presizing and prefetching */
+/* Of ENC_SKIPLIST. Prefetches the places of members that are about to be added with these scores. */
+void zset_prefetch_scores(struct value_ref, const double *scores, unsigned n);
 /* Makes room for members that are likely to be new. The encoding does not change. */
 void zset_reserve(struct value_ref, uint64_t more);
 

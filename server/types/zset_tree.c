@@ -314,6 +314,20 @@ uint64_t ztree_find(const struct ztree *t, const struct ztree_bound *b, struct z
     return rank + at.i;
 }
 
+/* The inner nodes are few enough to stay in the cache. Each search overlaps with the fetch of the previous leaf. */
+void ztree_prefetch(const struct ztree *t, const double *scores, unsigned n)
+{
+    enum { LINE_BYTES = 64 };
+    for (unsigned i = 0; i < n && t->height > 0; i++) {
+        const struct ztree_bound b = { .side = ZTREE_SCORE_UP_TO, .score = scores[i] };
+        const void *node = t->root;
+        for (unsigned l = 0; l < t->height; l++)
+            node = ((const struct zinner *)node)->child[inner_search(node, &b)];
+        for (size_t at = 0; at < zleaf_bytes(ZLEAF_MAX); at += LINE_BYTES)
+            table_fetch((const char *)node + at);
+    }
+}
+
 struct ztree_at ztree_seek(const struct ztree *t, uint64_t rank)
 {
     struct path p;

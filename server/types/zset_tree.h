@@ -82,6 +82,8 @@ void ztree_rescore(struct ztree *, double from, double to, void *item);
 /* How many elements lie before the bound; ret_at (unless NULL): the first that does not, maybe the
  * end. */
 uint64_t ztree_find(const struct ztree *, const struct ztree_bound *, struct ztree_at *ret_at);
+/* Prefetches the leaves in which these scores belong. */
+void ztree_prefetch(const struct ztree *, const double *scores, unsigned n);
 struct ztree_at ztree_seek(const struct ztree *, uint64_t rank); /* rank <= count */
 /* Relocates the leaf with this rank, the nodes above it and, through `move`, its items (common/memory/relocate.h).
  * Returns the rank at which the next leaf starts. rank < count. */

@@ -457,6 +457,29 @@ def test_a_target_with_active_clients_asks_the_source_to_yield(cluster):
         assert link.read()[-1] == b"ouro-busy"
 
 
+@pytest.mark.parametrize("command", ["HSET", "SADD", "ZADD"])
+def test_the_target_presizes_an_announced_collection_but_not_far_beyond_its_elements(cluster, command):
+    source, target = cluster.nodes[:2]
+
+    def growth(link, key, announced):
+        """A write to another key follows each piece, and the announcement does not apply to it."""
+        before, keys = int(target.info("memory")["used_memory"]), count(target)
+        link.write(["CLUSTER", "SYNCSLOTS", "CAPA", "ouro-elements", announced])
+        for first in range(0, elements, 125):
+            pairs = [(i * 7919 % 25013, i + 0.5) for i in range(first, first + 125)]
+            words = [word for pair in pairs for word in pair[command == "SADD":]]
+            link.write([command, key, *words], [command, key + "other", *words])
+        link.write(["SET", key + "done", 1])
+        wait_until(lambda: count(target) == keys + 3)
+        return int(target.info("memory")["used_memory"]) - before
+
+    elements, table_bytes_per_element = 25000, 10
+    with FakeSource(source, target) as link:
+        ordinary = growth(link, "{b}ordinary", "not a number")
+        excess = growth(link, "{b}false", 240000 * 16**10) - ordinary
+    assert 4 < excess / (elements * table_bytes_per_element) < 16
+
+
 def test_flushall_waits_for_the_handover(cluster, tap):
     source, target = cluster.nodes[:2]
     assert source.cmd("SET", "{b}x", 1) == b"OK"

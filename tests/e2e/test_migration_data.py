@@ -30,6 +30,19 @@ def pair(nodes):
     return nodes[:2] if nodes[0].cmd("EXISTS", "{b}") == 0 else nodes[1::-1]
 
 
+def test_large_collections_arrive_intact_in_presized_tables(pair):
+    source, target = pair
+    fill = ("for i = 1, 40000 do redis.call('HSET', KEYS[1], 'f' .. i, i) redis.call('SADD', KEYS[2], 'm' .. i) "
+            "redis.call('ZADD', KEYS[3], i % 30000, 'm' .. i) end redis.call('HEXPIRE', KEYS[1], 100000, 'FIELDS', 1, 'f1')")
+    keys = "{b}hash", "{b}set", "{b}zset"
+    assert source.cmd("EVAL", fill, 3, *keys) is None
+    digests, memory = source.cmd("DEBUG", "DIGEST-VALUE", *keys), [source.cmd("MEMORY", "USAGE", key) for key in keys]
+    move(source, target)
+    assert target.cmd("DEBUG", "DIGEST-VALUE", *keys) == digests
+    for key, before in zip(keys, memory):
+        assert target.cmd("MEMORY", "USAGE", key) < 1.1 * before, key
+
+
 def test_all_types_and_databases_reach_the_target_and_its_replica(nodes, pair):
     source, target = pair
     fill_slot(source)
