@@ -5,6 +5,7 @@ import os
 import random
 import re
 import struct
+from pathlib import Path
 
 import pytest
 
@@ -97,10 +98,11 @@ def outcome(server, path, data, *command):
 
 
 @releases.needs(RELEASE)
-def test_generated_and_damaged_snapshots_load_as_in_the_release():
+@pytest.mark.parametrize("cluster, seeds", [("no", SEEDS), ("yes", SEEDS // 5)])
+def test_generated_and_damaged_snapshots_load_as_in_the_release(cluster, seeds):
     replies = set()
-    with both_servers() as servers:
-        for seed in range(SEEDS):
+    with both_servers("--cluster-enabled", cluster) as servers:
+        for seed in range(seeds):
             rng = random.Random(seed)
             data = damage(rng, snapshot(rng, 70000 if seed == 0 else rng.choice([3, 30, 300]), 17000 if seed % 40 == 1 else 0))
             expected, actual = (outcome(server, "dump.rdb", data, "DEBUG", "RELOAD", "NOSAVE") for server in servers)
@@ -167,6 +169,29 @@ def test_giving_up_on_short_strings_keeps_the_file_small(percent):
                 assert c.cmd("SAVE") == b"OK"
             sizes.append(os.path.getsize(os.path.join(server.dir, "dump.rdb")))
     assert sizes[1] <= 1.01 * sizes[0]
+
+
+@pytest.mark.parametrize("name", ["REDIS70", "REDIS86", "VALKEY91"])
+def test_redis_and_valkey_load_a_snapshot_with_strings_that_were_not_compressed(start, name):
+    if not os.environ.get(name):
+        pytest.skip("no " + name)
+    rng = random.Random(1)
+    values = [b"x" * 200 if rng.randrange(300) == 0 else rng.randbytes(200) for _ in range(10000)]
+    server = start(["--rdb-save-version", 10 if name == "REDIS70" else "auto"])
+    with server.raw(timeout=60) as c:
+        assert c.cmd("MSET", *(word for i, value in enumerate(values) for word in (i, value))) == b"OK"
+        assert c.cmd("SAVE") == b"OK"
+    saved = Path(server.dir, "dump.rdb").read_bytes()
+    assert b"x" * 200 in saved
+    other = Redis(program=os.environ[name])
+    Path(other.dir, "dump.rdb").write_bytes(saved)
+    try:
+        other.start()
+        wait_until(lambda: other.info("persistence")["loading"] == "0")
+        with other.raw(timeout=60) as c:
+            assert c.cmd("MGET", *range(len(values))) == values
+    finally:
+        other.finish()
 
 
 @releases.needs(RELEASE)

@@ -10,6 +10,7 @@ fuzz_drivers = {
   'proof': common_dep,
   'conf': server_dep,
   'rdb': persist_dep,
+  'aof': persist_dep,
   'listpack': types_dep,
   'hll': types_dep,
   'json_text': types_dep,

@@ -85,6 +85,8 @@ static struct rdb_load_report load_with(struct keyspace *ks, struct bytes file, 
 static enum rdb_failure load(struct keyspace *ks, struct bytes file, bool sized)
 {
     struct keyspace *other = keyspace();
+    if (ks_by_slot(ks))
+        ks_keep_by_slot(other);
     struct rdb_load_report fast = load_with(ks, file, sized, read_bytes);
     struct rdb_load_report ordinary = load_with(other, file, sized, read_one_byte);
     ASSERT(strcmp(fast.error.reason, ordinary.error.reason) == 0);
@@ -122,7 +124,10 @@ static void check_again(struct keyspace *ks, int version)
 
 static void check_file(struct bytes file, bool sized)
 {
+    enum { BY_SLOT_EVERY = 16 }; /* A cluster's keyspace is presized differently, but takes long to create. */
     struct keyspace *ks = keyspace();
+    if (file.n % BY_SLOT_EVERY == 0)
+        ks_keep_by_slot(ks);
     if (load(ks, file, sized) == RDB_FINE) {
         check_again(ks, RDB_VERSION);
         check_again(ks, RDB_VERSION_7_0);
