@@ -154,7 +154,7 @@ static void note_link(struct node *n)
     bool up = repl_link_up(n->repl);
     if (up && !n->linked) {
         n->facts.master = n->link_host;
-        n->facts.heard_at = world_now(n->w);
+        n->facts.heard_at = n->facts.linked_at = world_now(n->w);
         n->facts.refused = false;
         disk_stream_begins(n);
     } else if (!up && n->linked) {

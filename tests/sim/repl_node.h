@@ -136,7 +136,8 @@ struct node_facts {
     write_id acknowledged; /* its last write since it became a master, or 0 */
     int master;            /* the host to which its link was last up, or -1 */
     msec_t heard_at;       /* when it last received bytes on a link that was up */
-    msec_t unlinked_at;    /* when that link went down */
+    msec_t linked_at;      /* when that link came up */
+    msec_t unlinked_at;    /* when it went down */
     bool refused;          /* since then it has refused a master in order to keep its data */
     msec_t refused_at;     /* when it first did so */
     msec_t dialed_at;      /* when it last began to connect to its master */
