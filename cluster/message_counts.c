@@ -280,6 +280,9 @@ static void take_counts(struct cluster *c, const struct cluster_link *l, struct 
     uint64_t offered = be64toh(counts->offered), flags = be64toh(counts->flags);
     if (m->run != be64toh(counts->run)) /* What other nodes have reported was about another run. */
         m->known = m->reported = m->given_up = 0;
+    if (m->is_presumed_old) /* Only this count tells how many of those messages were meant for this node. */
+        m->given_up = 0;
+    m->is_presumed_old = false;
     m->run = be64toh(counts->run);
     m->earlier = be64toh(counts->earlier);
     m->wants_notices = flags & WANTS_NOTICES;
@@ -322,6 +325,7 @@ static void take_report(struct cluster *c, const struct position_report *r)
     if (!n->messages.run) { /* These messages may be older than this process. */
         n->messages.run = run;
         n->messages.given_up = position;
+        n->messages.is_presumed_old = true;
     } else if (run > n->messages.run && !n->from) {
         begin_run(c, n, run);
     }

@@ -1,4 +1,6 @@
 /* Whose word counts on links that others opened. */
+#include <endian.h>
+
 #include "cluster/contact.h"
 #include "tests/unit/cluster/harness.h"
 
@@ -102,6 +104,35 @@ Test(trust, a_message_on_a_new_link_of_a_node_that_cannot_send_counts_follows_a_
         }
         end();
     }
+}
+
+/* A notice with the sender's own count, and with the position of B. Both have the run 5. */
+static void receive_notice(cluster_link_id id, uint64_t offered, uint64_t position_of_b)
+{
+    struct {
+        char header[WIRE_SHORT_HEADER];
+        uint64_t offered, earlier, run, flags;
+        char name[CLUSTER_NAME];
+        uint64_t its_run, its_position;
+    } notice = { .offered = htobe64(offered), .run = htobe64(5), .its_run = htobe64(5) };
+    memcpy(notice.header, "RCmb\0\0\0\x68\0\1\0\0\xcf\x54\0", WIRE_SHORT_HEADER);
+    memcpy(notice.name, B, CLUSTER_NAME);
+    notice.its_position = htobe64(position_of_b);
+    struct bytes frame = bytes_of(&notice, sizeof notice);
+    step((struct cluster_event){ .kind = CLUSTER_PACKET, .packet = { .id = id, .frame = frame } });
+}
+
+Test(trust, a_report_that_precedes_the_first_count_does_not_hide_lost_messages)
+{
+    begin(THREE_MASTERS);
+    cluster_link_id from_b = proved_link(B, secret_for(B), 77), from_c = proved_link(C, secret_for(C), 78);
+    receive_notice(from_c, 0, 2);
+    cr_assert_eq(cluster_message_gaps(m), 0, "those messages may be older than this process");
+    receive_notice(from_b, 2, 2);
+    cr_assert_eq(cluster_message_gaps(m), 1);
+    receive_notice(from_b, 2, 2);
+    cr_assert_eq(cluster_message_gaps(m), 1);
+    end();
 }
 
 Test(trust, each_node_gets_a_secret_of_its_own)
