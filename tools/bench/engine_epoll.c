@@ -6,6 +6,7 @@
 #include <string.h>
 #include <sys/epoll.h>
 #include <sys/socket.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
 #include "common/memory/alloc.h"
@@ -114,7 +115,8 @@ static int epoll_wait_turn(struct engine *e, nsec_t timeout)
             flush(e, e->queue[i], false);
     e->queue_n = 0;
     struct timespec t = { timeout / NSEC_PER_SEC, timeout % NSEC_PER_SEC };
-    e->ready = epoll_pwait2(e->fd, e->events, EVENTS, &t, NULL);
+    /* glibc has a function for this system call only since 2.35. */
+    e->ready = (int)syscall(SYS_epoll_pwait2, e->fd, e->events, EVENTS, &t, NULL, 0);
     if (e->ready < 0) {
         int r = -errno;
         e->ready = 0;
