@@ -165,7 +165,7 @@ static inline __attribute__((always_inline)) int run_rows(struct node *n, bool e
     PART(acl_log)   { ON(CREATE) n->acl_log = acl_log_new(n);           ON(FREE) acl_log_free(n->acl_log); }
     PART(ending) {
         ON(CREATE)     n->ending = ending_new(n);
-        ON(SETTLE)     shutdown_check_ending(n);
+        ON(SETTLE)     if (ending_waits(n->ending)) shutdown_check_ending(n);
         ON(DEADLINE)   due_at(p, ending_deadline(n->ending));
         ON(FREE)       ending_free(n->ending);
     }

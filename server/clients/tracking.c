@@ -650,7 +650,8 @@ void tracking_end_of_turn(struct tracking *t)
 {
     if (!list_empty(&t->changed))
         send_pending(t);
-    tracking_free_garbage(t);
+    if (tracking_has_garbage(t))
+        tracking_free_garbage(t);
     for (uint64_t left = trim_budget(t); left && is_over_limit(t); left--)
         invalidate(t, table_random(&t->keys.keys, &t->rng), 0);
     t->keys_after_trim = t->keys.keys.count;
