@@ -2,7 +2,7 @@
 
 A program gets the master's name and the Sentinels' addresses. Ten times a second, it increments the key that is named after its library,
 or enqueues a job that does, and reads from a replica. It prints "write", "read", "write-error TEXT" or "read-error TEXT" for each attempt.
-Except in PHP, a write that waits does not delay the reads.
+A write that waits does not delay the reads. PHP needs a second process for that, which appends to the same log.
 """
 
 import contextlib
@@ -41,7 +41,7 @@ class SentinelClients(contextlib.ExitStack):
         self.programs = {
             "redis-py": [sys.executable, "sentinel_app.py", "redis-py"], "celery": [sys.executable, "sentinel_app.py", "celery"],
             "redis-rb": ["ruby", "sentinel_app.rb", "redis-rb"], "sidekiq": ["ruby", "sentinel_app.rb", "sidekiq"],
-            "predis": ["php", "sentinel_app.php"],
+            "predis": ["php", "sentinel_app.php", "write"], "predis reader": ["php", "sentinel_app.php", "read"],
             "go-redis": [go_program, "go-redis", name, *sentinels], "rueidis": [go_program, "rueidis", name, *sentinels],
             "celery-worker": [sys.executable, "-m", "celery", "-A", "sentinel_app", "worker", "--pool", "solo", "--without-mingle",
                               "--without-gossip", "--without-heartbeat"],
@@ -50,7 +50,7 @@ class SentinelClients(contextlib.ExitStack):
 
     def __enter__(self):
         for name, argv in self.programs.items():
-            with open(self.logs / name, "wb") as out, open(self.logs / (name + ".err"), "wb") as err:
+            with open(self.logs / name.split()[0], "ab") as out, open(self.logs / (name + ".err"), "wb") as err:
                 self.processes[name] = self.enter_context(
                     subprocess.Popen(argv, cwd=DIRECTORY, env=self.env, stdout=out, stderr=err, preexec_fn=die_with_parent))
             self.callback(self.processes[name].kill)

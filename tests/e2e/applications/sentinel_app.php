@@ -10,14 +10,16 @@ function connect()
     return new Predis\Client($sentinels, ['replication' => 'sentinel', 'service' => getenv('MASTER_NAME')]);
 }
 
+$kind = $argv[1];
 for (;; usleep(100000)) {
-    $client = connect();
-    foreach (['read' => fn() => $client->strlen('predis'), 'write' => fn() => $client->incr('predis')] as $kind => $step) {
-        try {
-            $step();
-            echo "$kind\n";
-        } catch (Exception $error) {
-            echo "$kind-error ", json_encode($error->getMessage()), "\n";
+    try {
+        $client = connect();
+        $client->strlen('predis');
+        if ($kind == 'write') {
+            $client->incr('predis');
         }
+        echo "$kind\n";
+    } catch (Exception $error) {
+        echo "$kind-error " . json_encode($error->getMessage()) . "\n";
     }
 }
