@@ -21,7 +21,7 @@ static const char *marker_name(enum points_end end, const struct stored *s, char
 
 static bool parse_marker(const char *name, enum points_end end, struct stored *ret)
 {
-    char expected[NAME_MAX], *rest = strchr(name, '-');
+    char expected[NAME_MAX], *rest = (char *)strchr(name, '-'); /* strtoll() needs a pointer that is not const. */
     *ret = (struct stored){ STORED_POINTS, .fd = -1 };
     int64_t *const numbers[] = { &ret->hour, &ret->first, &ret->end };
     if (!rest)
