@@ -115,9 +115,9 @@ show_build_progress() {
     done
 }
 
-# build_with_progress DIR: builds the programs for a user who is waiting.
+# build_with_progress DIR [TARGET...]: builds the targets, or everything, for a user who is waiting.
 build_with_progress() {
-    NINJA_STATUS='[%f/%t] ' ninja -C "$1" 2>&1 | tee "$1/build.log" | show_build_progress && return
+    NINJA_STATUS='[%f/%t] ' ninja -C "$@" 2>&1 | tee "$1/build.log" | show_build_progress && return
     grep -av '^\[[0-9]*/[0-9]*\] ' "$1/build.log" >&2
     return 1
 }

@@ -5,11 +5,12 @@ doc_dir = get_option('datadir') / 'doc' / 'ouro'
 
 make_man = find_program('make-man')
 programs = [server, bench, lag, check_rdb, check_aof, slots]
-# A man page includes the output of --help, so a cross build has none.
-foreach program : meson.is_cross_build() ? [] : programs
+# A man page includes the output of --help, so a cross build has none unless its cross file names an emulator.
+emulator = meson.get_external_property('emulator', [])
+foreach program : meson.is_cross_build() and emulator.length() == 0 ? [] : programs
   name = program.name() + '.1'
   custom_target(name, input: 'man' / program.name() + '.txt', output: name, capture: true,
-                command: [make_man, program, '@INPUT@', meson.project_version(), etc_dir, get_option('prefix') / doc_dir],
+                command: [make_man, '@INPUT@', meson.project_version(), etc_dir, get_option('prefix') / doc_dir, emulator, program],
                 install: true, install_dir: get_option('mandir') / 'man1')
 endforeach
 
@@ -30,7 +31,7 @@ endif
 
 if get_option('service')
   unit_dir = get_option('prefix') / 'lib/systemd/system'
-  install_data('ouro.conf', 'sentinel.conf', 'cluster-defaults.conf', 'create-config',
+  install_data('ouro.conf', 'sentinel.conf', 'cluster-defaults.conf', 'create-config', 'services.sh',
                install_dir: get_option('datadir') / 'ouro')
   meson.add_install_script('create-config', meson.current_source_dir(), etc_dir)
   units = ['ouro-server.service', 'ouro-server@.service', 'ouro-sentinel.service', 'ouro-cluster.service',
