@@ -80,6 +80,19 @@ def test_without_apt_one_error_names_all_missing_programs(tmp_path):
     assert "Ninja" not in done.stderr and "not found" not in done.stderr
 
 
+@pytest.mark.parametrize("arguments, built, targets", [
+    ([], [], {"ouro-server"}),
+    (["demo", "shard"], [], {"ouro-server", "ouro-slots"}),
+    ([], ["ouro-check-aof"], {"ouro-server", "ouro-check-aof"}),
+])
+def test_run_builds_what_it_starts_and_the_tools_that_exist(tmp_path, arguments, built, targets):
+    (tmp_path / "build").mkdir()
+    for name in "build.ninja", *built:
+        (tmp_path / "build" / name).touch()
+    run_without_apt(tmp_path, ["run", *arguments], ninja='shift 2; echo "$@" >%s/targets; exit 1' % tmp_path)
+    assert set((tmp_path / "targets").read_text().split()) == targets
+
+
 def test_a_long_build_shows_progress_and_then_its_error(tmp_path):
     done = run_without_apt(tmp_path, ["run"], meson='mkdir "$2"', ninja="echo '[3/800] Compiling'; sleep 7; echo 'a.c: error'; exit 1")
     assert done.returncode == 1

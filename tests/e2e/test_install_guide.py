@@ -47,7 +47,7 @@ def checkout(shell):
     (shell.folder / "bin" / "dpkg-query").write_text("#!/bin/sh\necho install ok installed\n")
     (shell.folder / "bin" / "dpkg-query").chmod(0o755)
     (shell.folder / "build").mkdir()
-    (shell.folder / "build" / "build.ninja").write_text("build all: phony\n")
+    (shell.folder / "build" / "build.ninja").write_text("build ouro-server ouro-slots: phony\n")
     for name in ("ouro-server", "ouro-slots"):
         (shell.folder / "build" / name).symlink_to(os.path.realpath(shell.folder / "bin" / name))
 
