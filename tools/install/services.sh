@@ -22,7 +22,7 @@ port_6379_is_in_use() {
 may_enable_server() {
     other_server_is_enabled || port_6379_is_in_use || return 0
     echo "ouro: ouro-server.service is not enabled, because Redis, Valkey or another server on port 6379 is set up here."
-    echo "ouro: see 'Migrating from Redis' in /usr/share/doc/ouro/docs/migrate.md."
+    echo "ouro: see 'Migrating from Redis' in migrate.md, which is in /usr/share/doc/ouro/docs."
     return 1
 }
 
