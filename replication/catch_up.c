@@ -4,8 +4,8 @@
  *     A replica is caught up while its link is up and it lacks no write that is older than about a second.
  *
  * A link that is up proves nothing, because a partial sync can begin an hour behind. The evidence is a goal: an offset
- * that the master reported, with a time at which the master had no later write. The handshake gives the first goal of
- * a connection, and each answer to a lag probe gives another (freshness.c).
+ * that the master reported, with a time at which the master had no later write. The handshake or the snapshot gives
+ * the first goal of a connection, and each answer to a lag probe gives another (freshness.c).
  *
  *     connects ---> catching up ---> caught up <---> lagging
  *
@@ -62,9 +62,14 @@ void catch_up_forget(struct repl *r)
     r->catch_up = (struct catch_up){ 0 };
 }
 
-/* A master without a backlog takes a new ID for its first replica, so its snapshot is newer than the handshake. */
-static bool took_new_id_for_sync(const struct repl *r)
+/* Whether this replica has just loaded a snapshot that is newer than the handshake, which ended with `told`. */
+static bool has_new_snapshot(const struct repl *r, const struct lineage_segment *told)
 {
+    if (!r->link.snapshot_at)
+        return false;
+    if (strcmp(told->id, r->id.hex) == 0)
+        return history_offset(r) >= told->end; /* Otherwise it has joined a snapshot that was already running. */
+    /* A master without a backlog takes a new ID for its first replica. */
     return r->link.report.lineage.changed == INT64_MAX && !r->link.master_is_replica;
 }
 
@@ -81,10 +86,11 @@ void catch_up_connected(struct repl *r)
     u->contact_at = r->env.now;
     if (!told->n)
         return;
-    if (strcmp(told->v[told->n - 1].id, r->id.hex) == 0)
-        add_goal(r, told->v[told->n - 1].end, r->link.clock_asked_at);
-    else if (took_new_id_for_sync(r))
-        add_goal(r, history_offset(r), r->link.clock_asked_at);
+    const struct lineage_segment *last = &told->v[told->n - 1];
+    if (has_new_snapshot(r, last))
+        add_goal(r, history_offset(r), r->link.snapshot_at);
+    else if (strcmp(last->id, r->id.hex) == 0)
+        add_goal(r, last->end, r->link.clock_asked_at);
 }
 
 /* A running replica sends its probes on time. One that was frozen or blocked has not been reading, so its link only

@@ -89,6 +89,7 @@ static void send_introduction(struct repl *r, bool ping_was_denied)
     send_command(r, 3, version);
     send_capabilities(r);
     l->clock_asked_at = r->env.now;
+    l->snapshot_at = 0;
 }
 
 static void send_psync(struct repl *r)
@@ -281,6 +282,7 @@ static void on_full(struct repl *r, struct bytes rest)
     }
     l->full_id = id;
     l->full_offset = offset;
+    l->snapshot_at = l->prior_io; /* The master sends newlines until it begins. This line may have waited unread. */
     repl_trace(r, REPL_NOTICE, "Full resync from master: %s:%lld", id.hex, (long long)offset);
     if (guard_postpones(r))
         return;

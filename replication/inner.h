@@ -303,6 +303,8 @@ struct link {
     bool master_takes_version; /* It has accepted REPLCONF version, which Redis does not know. */
     msec_t master_age;           /* of its process, when it said so; -1 = it did not */
     msec_t clock_asked_at;
+    msec_t prior_io;             /* last_io before the latest bytes arrived */
+    msec_t snapshot_at;          /* when the master had not begun this attempt's snapshot; 0 without a full sync */
     msec_t clock_ahead;          /* stamp of the node at the top of the chain, less ours */
 };
 

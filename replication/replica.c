@@ -203,6 +203,7 @@ void link_bytes(struct repl *r, struct bytes in)
 {
     struct link *l = &r->link;
     uint64_t peer = l->peer;
+    l->prior_io = l->last_io;
     l->last_io = r->env.now;
     while (in.n && l->peer == peer) {
         size_t n = in.n;

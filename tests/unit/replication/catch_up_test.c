@@ -15,8 +15,8 @@ static void note_probe(struct fixture *f)
     cr_assert_eq(sscanf(sent, "PROBE\\r\\n$%*[0-9]\\r\\n%63[0-9a-f:]", f->probe), 1);
 }
 
-/* Completes a full sync at offset 100 from a master that answers the handshake with `introduction`. */
-static void sync_with(struct fixture *f, const char *introduction)
+/* The master answers the handshake with `introduction`. */
+static void shake_hands(struct fixture *f, const char *introduction)
 {
     struct repl_config c = bench_config();
     c.probe_ms = c.rare_probe_ms = 250;
@@ -25,8 +25,19 @@ static void sync_with(struct fixture *f, const char *introduction)
     simple(&f->b, REPL_PEER_UP, LINK(1));
     hears(&f->b, LINK(1), "+PONG\r\n+OK\r\n+OK\r\n");
     hears(&f->b, LINK(1), introduction);
+}
+
+static void load_snapshot(struct fixture *f)
+{
     hears(&f->b, LINK(1), "+FULLRESYNC " ID_A " 100\r\n$3\r\nrdb");
     simple(&f->b, REPL_LOADED, 0);
+}
+
+/* Completes a full sync at offset 100. */
+static void sync_with(struct fixture *f, const char *introduction)
+{
+    shake_hands(f, introduction);
+    load_snapshot(f);
 }
 
 static void sync_with_master_at(struct fixture *f, int offset)
@@ -152,6 +163,22 @@ Test(catch_up, the_snapshot_for_the_first_replica_is_as_recent_as_the_handshake)
     simple(&f.b, REPL_PEER_DOWN, LINK(1));
     cr_assert_eq(repl_progress(f.b.r).lag_ms, 0);
     bench_done(&f.b);
+}
+
+Test(catch_up, the_wait_for_a_snapshot_is_no_lag_unless_the_replica_was_frozen)
+{
+    for (int is_frozen = 0; is_frozen < 2; is_frozen++) {
+        struct fixture f;
+        shake_hands(&f, "+OK ouro 1 master 1000 lineage 9000 " ID_A ":50 history:5000:5000:50:1:o0\r\n");
+        for (int i = 0; i < 5; i++) {
+            f.b.env.now += 1000;
+            if (!is_frozen)
+                hears(&f.b, LINK(1), "\n");
+        }
+        load_snapshot(&f);
+        cr_assert_eq(repl_progress(f.b.r).lag_ms, is_frozen ? 5000 : 0);
+        bench_done(&f.b);
+    }
 }
 
 Test(catch_up, a_pause_of_the_link_does_not_excuse_the_backlog_before_it)
