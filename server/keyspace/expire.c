@@ -76,15 +76,23 @@ msec_t ks_first_due(struct keyspace *ks)
 }
 
 /* A replica leaves expiry to its master, but for the keys of its own clients. */
+static enum due_kind active_kind(const struct keyspace *ks)
+{
+    return ks->expire_passive ? DUE_OWN : DUE_KEYS;
+}
+
+msec_t ks_expire_due_at(struct keyspace *ks)
+{
+    return ks->active_expire ? next_removal(ks, active_kind(ks)) : INT64_MAX;
+}
+
 msec_t ks_expire_cycle(struct keyspace *ks, usec_t (*clock_us)(void), usec_t budget_us)
 {
-    enum due_kind kind = ks->expire_passive ? DUE_OWN : DUE_KEYS;
-    if (!ks->active_expire)
-        return INT64_MAX;
-    msec_t next = next_removal(ks, kind);
+    msec_t next = ks_expire_due_at(ks);
     if (next > ks->now)
         return next;
 
+    enum due_kind kind = active_kind(ks);
     usec_t start = clock_us(), spent = 0;
     struct db *db;
     while (spent < budget_us && (db = first_due(ks, kind, &next)) && next < ks->now) {

@@ -352,6 +352,7 @@ msec_t ks_first_due(struct keyspace *);
 /* Removes expired keys that are due; returns the time (ms) at which the next one may be due (INT64_MAX none).
  * Spends at most about budget_us; if there is more to do it returns now. `clock_us` reads a clock (monotonic us). */
 msec_t ks_expire_cycle(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
+msec_t ks_expire_due_at(struct keyspace *); /* when ks_expire_cycle has work; INT64_MAX for never */
 /* Frees memory until mem_used() minus `not_counted` is below maxmemory, by the policy. What the hooks take meanwhile
  * does not count: the amount to free does not grow by evicting. */
 enum evict_result { EVICT_OK, EVICT_RUNNING, EVICT_FAIL };
