@@ -5,7 +5,7 @@
 
 #include "cluster/contact.h"
 #include "cluster/health.h"
-#include "replication/repl.h"
+#include "replication/strong.h"
 #include "server/clients/tracking.h"
 #include "server/gateway/direct.h"
 #include "server/gateway/discovery/addresses.h"
@@ -49,6 +49,12 @@ bool replica_port_has_recent_copy(struct node *node)
 
 /* ---- where a read runs ---- */
 
+static bool lacks_strong_lease(struct node *node)
+{
+    struct strong_fence fence = repl_strong_fence(node_published(node)->repl);
+    return fence.on && fence.lease_until <= io_now_monotonic(node_io(node)) / 1000;
+}
+
 static bool may_read_copy(const struct gateway *g)
 {
     struct node *node = g->node;
@@ -56,6 +62,8 @@ static bool may_read_copy(const struct gateway *g)
         return false;
     if (node_gates(node) & (GATE_LOADING | GATE_BUSY | GATE_STRONG))
         return false;
+    if (lacks_strong_lease(node))
+        return false; /* The reply would be held, and its connection closed if the master drops this member. */
     if (node_is_stale(node) || node_is_too_old(node))
         return false; /* The master can answer where this node would return an error. */
     if (ks_locked_slots(node_keyspace(node)))

@@ -6,6 +6,7 @@ import releases
 from discovery_harness import NAME, DiscoveryCluster, discovery_cluster, fields, follow, meet, refuses, wait_listed, wait_named
 from gateway_harness import frozen, key_on
 from harness import Closed, Error, encode, free_port, wait_until
+from strong_harness import wait_serving
 from tls_harness import TlsRaw, context, tls_args
 
 pytestmark = pytest.mark.ouro_only
@@ -216,6 +217,18 @@ def test_reads_in_strong_mode_see_every_acknowledged_write():
             for n in range(1, 200):
                 assert writer.cmd("INCR", "n") == n and c.cmd("GET", "n") == b"%d" % n
             assert hits(replica) > 0
+
+
+def test_a_replica_without_a_lease_forwards_a_read_instead_of_holding_its_reply():
+    """A held reply would be discarded, with its connection, once the replica learns that the master has dropped it."""
+    with discovery_cluster(["--strong", "yes", "--strong-timeout", 1000, "--cluster-node-timeout", 15000]) as cluster:
+        master, replica, other = cluster.nodes
+        with master.gateway() as writer, replica.reader() as c:
+            wait_serving(master, replica, other)
+            assert writer.cmd("INCR", "n") == 1 and c.cmd("GET", "n") == b"1"
+            assert replica.cmd("CLIENT", "PAUSE", 60000, "WRITE") == b"OK"     # It applies no writes, as on a slow link.
+            assert writer.cmd("INCR", "n") == 2 and c.cmd("GET", "n") == b"2"
+            assert replica.cmd("CLIENT", "UNPAUSE") == b"OK"
 
 
 def test_with_a_second_shard_it_forwards_and_discovery_follows_slot_0():
