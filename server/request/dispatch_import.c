@@ -53,14 +53,14 @@ static bool is_forbidden(const struct request *r)
     return gate_forbids(c, c->db, r->cmd, argc, r->argv, ACL_TOPLEVEL, NULL);
 }
 
-static void run(struct dispatch *d, const struct request *r, const uint8_t *slots)
+static void run(struct dispatch *d, const struct request *r, struct import_admission admitted)
 {
     struct client *client = r->client;
     if (!r->cmd || (r->cmd->row->flags & CMD_CONTAINER) || !command_arity_ok(r->cmd->row, (int)r->argc)) {
         refuse(d, r, "Unknown command or wrong number of arguments");
         return;
     }
-    const char *obstacle = is_control(r->cmd) ? NULL : write_obstacle(r, slots);
+    const char *obstacle = is_control(r->cmd) ? NULL : write_obstacle(r, admitted.slots);
     if (!obstacle && (client->flags & CLIENT_RESTRICTED) && is_forbidden(r))
         obstacle = "NOPERM The source's user has no permission for the command or its keys";
     if (obstacle) {
@@ -71,7 +71,7 @@ static void run(struct dispatch *d, const struct request *r, const uint8_t *slot
     client->last_cmd = r->cmd;
     if (command_is(r->cmd, "mset")) /* The source copies strings in batches from one slot. */
         db_expect_beside(client->db, r->argv[1], r->argc / 2);
-    struct import_filling *filling = import_filling_applies(r->cmd) ? slot_import_filling(client) : NULL;
+    struct import_filling *filling = import_filling_applies(r->cmd) ? admitted.filling : NULL;
     if (filling)
         import_filling_prefetch(client->db, r->argv, r->argc);
     dispatch_know_key(d, r);
@@ -92,11 +92,11 @@ void dispatch_run_imported(struct dispatch *d, struct request *r)
     client->last_active = d->monotonic_ms;
     client->commands++;
     uint64_t began = clock_ticks();
-    const uint8_t *slots = slot_import_admit(client);
-    if (slots)
-        run(d, r, slots);
+    struct import_admission admitted = slot_import_admit(client);
+    if (admitted.slots)
+        run(d, r, admitted);
     drop_blobs(r);
-    if (slot_import_ran(client, clock_elapsed_ns(began, clock_ticks())))
+    if (client->kind->imported(client, clock_elapsed_ns(began, clock_ticks())))
         dispatch_yield_copy(d, client);
     client->flags &= ~(unsigned)CLIENT_PROTECTED;
 }

@@ -36,11 +36,11 @@ void replication_pausing(struct replication *, msec_t until);
 bool strong_delays(struct strong_driver *, bool writes);
 
 /* ---- slot migration ---- */
-/* Returns the slots of an import if its next request may run, or NULL if it has failed or has no memory left. */
-const uint8_t *slot_import_admit(struct client *);
-struct import_filling *slot_import_filling(struct client *); /* for a request that was admitted */
-/* Reports the time of a request. Returns true if the link is still copying keys while clients are active. */
-bool slot_import_ran(struct client *, uint64_t ns);
+struct import_admission {
+    const uint8_t *slots; /* NULL if the import has failed or has no memory left, so its next request must not run */
+    struct import_filling *filling;
+};
+struct import_admission slot_import_admit(struct client *);
 /* Cluster mode only. Fails every import that has run out of memory, and returns true if there is one. Its job ends with
  * this event loop iteration, and the copy cannot be deleted before, so writes have to wait. dispatch_guard_released
  * follows. */
