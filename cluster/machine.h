@@ -172,6 +172,7 @@ struct cluster_node {
         bool is_stalled; /* Its messages are outstanding, and none has arrived since the last notice or tick. */
         bool wants_notices;
         bool is_presumed_old; /* `given_up` began at another node's report, and no count has arrived since. */
+        bool has_uncounted;  /* An unproved link has delivered messages since its last count. */
         bool has_overflowed; /* A link to it was closed for its queue, and it has not answered on a new one. */
         cluster_link_id link; /* that has delivered its last message */
         cluster_link_id counted_link; /* the inbound one from whose count `taken` continues */

@@ -233,15 +233,19 @@ static bool is_superseded(const struct cluster *c, const struct cluster_link *l,
 }
 
 /* An Ouro node sends counts only after it has received this node's secret, which it never does if this node has been
- * unable to send since that one started. Nothing then tells what was published between two of its links. */
+ * unable to send since that one started. Nothing then tells what was published between two of its links. A new secret
+ * on the second link proves no restart, because this node may not have seen the secret on the first. */
 static void note_uncounted_link(struct cluster *c, const struct cluster_link *l, struct cluster_node *sender)
 {
     struct message_counts *m = &sender->messages;
-    bool is_ouro = m->secret != 0;
-    if (!is_ouro || l->to || l->proved || l->id == m->counted_link)
+    if (l->to || l->proved || l->id == m->counted_link)
         return;
+    bool follows_messages = m->taken > 0 || m->has_uncounted;
+    m->has_uncounted = true;
+    if (!m->secret)
+        return; /* Redis and Valkey never count. */
     m->counted_link = l->id;
-    if (m->taken > 0) /* An earlier link of the same process has delivered messages. */
+    if (follows_messages)
         c->messages.gaps++;
 }
 
@@ -282,7 +286,7 @@ static void take_counts(struct cluster *c, const struct cluster_link *l, struct 
         m->known = m->reported = m->given_up = 0;
     if (m->is_presumed_old) /* Only this count tells how many of those messages were meant for this node. */
         m->given_up = 0;
-    m->is_presumed_old = false;
+    m->is_presumed_old = m->has_uncounted = false;
     m->run = be64toh(counts->run);
     m->earlier = be64toh(counts->earlier);
     m->wants_notices = flags & WANTS_NOTICES;

@@ -89,7 +89,8 @@ Test(trust, a_message_on_a_new_link_of_a_node_that_cannot_send_counts_follows_a_
         uint64_t first_secret, second_secret, gaps;
     } cases[] = {
         { 77, 77, 1 },
-        { 77, 79, 0 }, /* It has restarted. */
+        { 77, 79, 1 }, /* It has restarted, or the first secret was that of its previous process. */
+        { 0, 77, 1 },  /* Its first PING had no secret. */
         { 0, 0, 0 },   /* Redis and Valkey never count. */
     };
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
