@@ -323,11 +323,16 @@ class TestOtherInstallations:
         with cache.writing(record):
             cache.upgrade("--set config='maxmemory 16mb'")
             cache.settle(6)
-            for _ in range(12):
+            for attempt in range(12):
                 sh(f"kubectl delete pod -l {other.selector}")
                 other.settle(3)
                 if addresses(other) & seen:
                     break
+                # Other pods may have taken all former addresses of the cache, so a replica gives up another one.
+                seen |= addresses(cache)
+                master = cache.master(attempt % 3)["metadata"]["name"]
+                sh(f"kubectl delete pod cache-ouro-{attempt % 3}-{1 - int(master[-1])}")
+                cache.settle(6)
         assert addresses(other) & seen
         cache.settle(6)
         assert (other.connect().dbsize(), cache.connect().get("owner")) == (1, None)
