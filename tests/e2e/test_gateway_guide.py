@@ -28,9 +28,11 @@ def test_the_quick_start_of_serve(tmp_path):
     shell = Shell(tmp_path, exchange)
     try:
         serve, write, read, status = page("docs/serve.md", "Quick start")
-        shell(serve + " -p 6379 --node-port 7401 >serve.log &")
+        shell(serve + " -p 6379 --node-port 7401 >serve.log & echo $! >serve.pid")
         wait_until(lambda: "Ready" in shell("cat serve.log || true"), 60, 0.1)
         assert shell(write) + shell(read) == "OK\n3\n12.50\n"
         wait_until(lambda: shell(status + " || true").startswith("CLUSTER OK: 1 shard, 5 nodes"), 30, 0.2)
     finally:
+        # The nodes outlive a supervisor that is killed, so it must stop them first.
+        shell("kill $(cat serve.pid); while ps -o stat= -p $(cat serve.pid) | grep -qv Z; do sleep 0.1; done")
         shell.finish()

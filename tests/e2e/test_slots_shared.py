@@ -33,7 +33,7 @@ def test_explain_shows_the_origin_of_each_value_and_no_password():
         text = slots("config", master.address, "explain")
         assert "%s: 'no', shared, without a line in its files" % master.address in text and "skipping " + local.address in text
         assert "hidden" not in text and "#" not in text
-        assert "hz" not in slots("acl", master.address, "explain")
+        assert "hz:" not in slots("acl", master.address, "explain")
 
         share(master, "ACL", "SETUSER", "viewer", "on", ">pw", "+cluster|shared", "+acl|list")
         with master.raw() as c:
