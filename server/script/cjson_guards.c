@@ -58,7 +58,7 @@ static void add_holes(struct json *j, double length, double filled)
         j->settings = read_settings(j->L);
     double allowed = filled * j->settings.sparse_ratio;
     if (length > INT32_MAX || allowed > INT32_MAX)
-        j->is_unusual = true; /* An int overflows in cjson, with a result that depends on the processor. */
+        j->is_unusual = true; /* An int overflows in cjson, with a result that depends on the CPU. */
     else if (allowed == 0 || length <= allowed || length <= j->settings.sparse_safe)
         j->left -= (int64_t)length * NULL_BYTES;
 }
