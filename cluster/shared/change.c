@@ -113,7 +113,7 @@ void proposer_write(struct shared *s, struct bytes key, struct bytes value, enum
 
 static bool has_slots(const struct peer *p)
 {
-    return p->member.has_slots || (p->said.flags & STATUS_HAS_SLOTS);
+    return p->member.slots || (p->said.flags & STATUS_HAS_SLOTS);
 }
 
 /* Its lease has ended, unless it still reaches other nodes. Those pass the change on to it. */

@@ -10,8 +10,15 @@
 
 #define MAGIC BYTES("OUROSHRD")
 enum { FORMAT_VERSION = 1, SLACK_BYTES = 16 * 1024, SAVE_RETRY_MS = 1000 };
-/* A record of baselines repeats stamps that the record before it has, so version 0.5.0 finds nothing new in it. */
-enum { RECORD_DETACHED = 1, RECORD_HAS_PROMISE = 2, RECORD_HAS_BASELINES = 4, RECORD_OWNER_SHIFT = 16 };
+/* Version 0.5.0 finds nothing new in a record of baselines, which repeats the stamps of the record before it, or in
+ * the record of the identity, which has no entries. */
+enum {
+    RECORD_DETACHED = 1,
+    RECORD_HAS_PROMISE = 2,
+    RECORD_HAS_BASELINES = 4,
+    RECORD_HAS_IDENTITY = 8, /* It takes the place of the owner. */
+    RECORD_OWNER_SHIFT = 64 - IDENTITY_BITS,
+};
 
 uint64_t journal_owner(const struct shared *s)
 {
@@ -31,7 +38,10 @@ static bool load_record(struct shared *s, struct bytes *in)
         return false;
     s->promise = promise;
     s->detached = flags & RECORD_DETACHED;
-    s->file.owner = flags >> (unsigned)RECORD_OWNER_SHIFT;
+    if (flags & RECORD_HAS_IDENTITY)
+        s->identity = flags >> (unsigned)RECORD_OWNER_SHIFT;
+    else
+        s->file.owner = flags >> (unsigned)RECORD_OWNER_SHIFT;
     return true;
 }
 
@@ -51,17 +61,16 @@ enum shared_file shared_load(struct shared *s, struct bytes in)
     return SHARED_FILE_INTACT;
 }
 
-static void put_record(struct shared *s, const struct shared_clock *base, enum shared_encoding encoding,
-                       struct buf *out)
+static void put_record(struct shared *s, const struct shared_clock *base, uint64_t kind, struct buf *out)
 {
+    uint64_t name = kind == RECORD_HAS_IDENTITY ? s->identity : journal_owner(s);
     uint64_t header[2] = { 0 };
     (void)buf_append(out, bytes_of(header, sizeof(header)));
     size_t start = out->n;
-    frame_put_number(out, RECORD_HAS_PROMISE | (s->detached ? RECORD_DETACHED : 0U) |
-                              (encoding == SHARED_BASELINES ? RECORD_HAS_BASELINES : 0U) |
-                              (journal_owner(s) << (unsigned)RECORD_OWNER_SHIFT));
+    frame_put_number(out, kind | RECORD_HAS_PROMISE | (s->detached ? RECORD_DETACHED : 0U) |
+                              (name << (unsigned)RECORD_OWNER_SHIFT));
     frame_put_number(out, s->promise);
-    shared_table_encode(&s->table, base, encoding, out);
+    shared_table_encode(&s->table, base, kind == RECORD_HAS_BASELINES ? SHARED_BASELINES : SHARED_WITH_NOTES, out);
     header[0] = htole64(xxh3(bytes_of(out->p + start, out->n - start)));
     header[1] = htole64(out->n - start);
     memcpy(out->p + start - sizeof(header), header, sizeof(header));
@@ -75,9 +84,14 @@ static void put_records(struct shared *s, bool appends, struct buf *out)
         base.v[i] = (struct shared_stamp){ t->runs[i]->id, t->runs[i]->saving };
         t->runs[i]->saving = t->runs[i]->count;
     }
-    put_record(s, appends ? &base : NULL, SHARED_WITH_NOTES, out);
+    put_record(s, appends ? &base : NULL, 0, out);
     if (t->local_bytes && (!appends || s->file.clock_digest != t->clock_digest))
-        put_record(s, appends ? &base : NULL, SHARED_BASELINES, out);
+        put_record(s, appends ? &base : NULL, RECORD_HAS_BASELINES, out);
+    if (s->identity && !appends) {
+        for (size_t i = 0; i < t->runs_n; i++)
+            base.v[i].count = t->runs[i]->count;
+        put_record(s, &base, RECORD_HAS_IDENTITY, out);
+    }
     mem_free(base.v);
 }
 

@@ -8,6 +8,7 @@ enum {
     RETRY_MS = 100,      /* between two questions to a node whose answer is needed */
     HOLD_MS = 1500,      /* how long a voter lets other proposers wait for the one that has its promise */
     OVERRIDES_MAX = 256, /* in a message; the others follow when these have been released */
+    IDENTITY_BITS = 48,  /* It shares a number with the flags of a record. */
 };
 
 enum status_flag {
@@ -18,12 +19,12 @@ enum status_flag {
     STATUS_HAS_SLOTS = 1 << 4,
     STATUS_VOUCHES = 1 << 5, /* It has slots, and a majority has confirmed its table. */
     STATUS_CANNOT_SAVE = 1 << 6,
-    STATUS_DETACHED = 1 << 7, /* Only version 0.5.0 keeps the table of another cluster while it has peers. */
+    STATUS_DETACHED = 1 << 7, /* Its table is another cluster's. Only version 0.5.0 says so itself. */
     STATUS_HAS_CLOCK = 1 << 8,
     STATUS_HAS_UNSAVED = 1 << 9,    /* Its file lacks a part of its clock. */
     STATUS_RECOVERS = 1 << 10,      /* It has just started, so its table does not count toward a majority yet. */
     STATUS_SAVES_PROMISE = 1 << 11, /* Its promise does not count yet. */
-    STATUS_HAS_OVERRIDES = 1 << 12, /* The message lists the values that its files override. */
+    STATUS_HAS_OVERRIDES = 1 << 12, /* The message has the values that its files override, and its identity. */
 };
 
 /* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
@@ -44,6 +45,7 @@ struct status {
 struct peer {
     struct shared_member member;
     struct status said, told;
+    uint64_t identity; /* of its cluster, or 0 */
     msec_t known_at, connected_at, exited_at, heard_at, told_at;
     struct shared_clock clock; /* at most what it has */
     uint64_t clock_digest;     /* of `clock`, which is exact if this equals the digest in `said` */
@@ -83,6 +85,7 @@ struct shared {
     size_t peers_n, voters, declining;
     bool takes_part, detached, has_recovered, has_heard_majority;
     msec_t node_timeout_ms;
+    uint64_t identity; /* of the cluster that the table belongs to; 0 until it has had all slots */
     uint64_t run, messages;
     msec_t current_until, majority_until;
     msec_t in_touch_since, in_touch_until; /* this node has been running and hearing a majority */
@@ -123,9 +126,16 @@ void peers_tick(struct shared *); /* renews the lease, and drops marks */
 void peers_send(struct shared *);
 struct status peers_status_for(const struct shared *, const struct peer *);
 bool peer_is_covered(const struct shared *, const struct peer *); /* This node has all that the peer had last. */
+bool peer_is_heard(const struct shared *, const struct peer *);   /* It has just reported a table of this cluster. */
 bool peers_all_override(const struct shared *, const struct shared_entry *);
+void peers_discard_table(struct shared *);
 void peers_leave_old_cluster(struct shared *, bool even_if_alone);
 msec_t peer_lease_ms(const struct shared *, bool has_slots);
+
+/* identity.c */
+void identity_set(struct shared *, uint64_t identity);
+void identity_tick(struct shared *);
+bool peer_is_foreign(const struct shared *, const struct peer *);
 
 /* change.c */
 void voter_start(struct shared *);

@@ -1,7 +1,7 @@
 /* The messages between nodes, and what follows from them: updates, and this node's lease.
  *
  *     the sender's node ID, the numbers of `struct status`, its clock as a prefix, an update as a prefix,
- *     the stamps of its overridden values as a prefix */
+ *     the stamps of its overridden values as a prefix, the identity of its cluster */
 #include "cluster/shared/machine.h"
 
 #include <stdlib.h>
@@ -83,6 +83,7 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
 struct message {
     struct status status;
     struct bytes clock, update, overrides;
+    uint64_t identity;
 };
 
 const char *shared_message_sender(struct bytes message)
@@ -100,9 +101,14 @@ static bool parse_message(struct bytes in, struct message *ret)
             return false;
     memcpy(&ret->status, numbers, sizeof(numbers));
     ret->overrides = BYTES("");
-    return frame_take_prefix(&in, &ret->clock) && frame_take_prefix(&in, &ret->update) &&
-           (!(ret->status.flags & STATUS_HAS_OVERRIDES) || frame_take_prefix(&in, &ret->overrides)) &&
-           ret->status.wanted < SHARED_NUMBER_MAX && ret->status.promise < SHARED_NUMBER_MAX;
+    ret->identity = 0;
+    if (!frame_take_prefix(&in, &ret->clock) || !frame_take_prefix(&in, &ret->update))
+        return false;
+    if ((ret->status.flags & STATUS_HAS_OVERRIDES) &&
+        (!frame_take_prefix(&in, &ret->overrides) || !frame_take_number(&in, &ret->identity)))
+        return false;
+    return ret->status.wanted < SHARED_NUMBER_MAX && ret->status.promise < SHARED_NUMBER_MAX &&
+           !(ret->identity >> (unsigned)IDENTITY_BITS);
 }
 
 static bool has_table(const struct peer *p)
@@ -159,21 +165,40 @@ static void attach(struct shared *s)
     s->file.must_replace = true;
 }
 
-/* A table belongs to one cluster, and this node cannot tell that one from a copy of it. It therefore begins a new run
- * with an empty table, because the others assume that the clock of a run never goes back. */
+/* The ballots, promises and confirmations of another cluster's node count for nothing here. */
+static struct status foreign_status(struct status said)
+{
+    return (struct status){
+        .flags = STATUS_DETACHED | (said.flags & STATUS_ASKS),
+        .run = said.run,
+        .number = said.number,
+    };
+}
+
+/* The node begins a new run, because the others assume that the clock of a run never goes back. */
+void peers_discard_table(struct shared *s)
+{
+    if (s->table.runs_n)
+        (void)shared_act(s, SHARED_DISCARD, BYTES(""));
+    s->current_until = s->majority_until = 0;
+    shared_table_clear(&s->table);
+    s->run = prng_u64(&s->random) | 1U;
+    for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
+        if (peer_is_foreign(s, p))
+            p->said = foreign_status(p->said);
+        p->said.echo = 0;
+        p->confirmed_at = 0;
+        p->next_flags |= STATUS_ASKS;
+    }
+}
+
+/* A node that has left its cluster cannot tell that one from a copy of it, so it keeps nothing. */
 void peers_leave_old_cluster(struct shared *s, bool even_if_alone)
 {
     if (!s->detached || (s->peers_n == 1 && !even_if_alone))
         return;
     attach(s);
-    (void)shared_act(s, SHARED_DISCARD, BYTES(""));
-    s->current_until = s->majority_until = 0;
-    shared_table_clear(&s->table);
-    s->run = prng_u64(&s->random) | 1U;
-    for (size_t i = 0; i < s->peers_n; i++) {
-        s->peers[i].said.echo = 0;
-        s->peers[i].next_flags |= STATUS_ASKS;
-    }
+    peers_discard_table(s);
 }
 
 /* Equal clocks with different entries are rare. One node must have dropped a mark before an older entry of its key
@@ -200,7 +225,10 @@ void peers_receive(struct shared *s, struct bytes bytes)
     }
     if (m.status.run == p->said.run && m.status.number <= p->said.number)
         return;
-    take_status(s, p, m.status);
+    p->identity = m.identity;
+    if (!s->identity)
+        identity_set(s, m.identity);
+    take_status(s, p, peer_is_foreign(s, p) ? foreign_status(m.status) : m.status);
     if (!has_table(p))
         return;
     buf_clear(&p->overrides);
@@ -228,7 +256,7 @@ static int compare_descending(const void *a, const void *b)
  * that too. Only a master keeps its lease then, as it does in the cluster. */
 static msec_t confirmed_until(const struct shared *s, const struct peer *p)
 {
-    bool with_slots = p->confirmed_with_slots && s->me->member.has_slots;
+    bool with_slots = p->confirmed_with_slots && s->me->member.slots;
     if (p == s->me)
         return INT64_MAX;
     bool is_same_link = p->member.connected && p->confirmed_at >= p->connected_at;
@@ -272,13 +300,13 @@ static void renew_lease(struct shared *s)
     for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
         if ((msec_t)p->said.echo > p->confirmed_at && !(p->said.flags & STATUS_RECOVERS) && peer_is_covered(s, p)) {
             p->confirmed_at = (msec_t)p->said.echo;
-            p->confirmed_with_slots = s->me->member.has_slots;
+            p->confirmed_with_slots = s->me->member.slots;
             p->vouched = p->said.flags & STATUS_VOUCHES;
         }
         msec_t until = confirmed_until(s, p);
         if (p->member.votes)
             times[n++] = until;
-        if (p != s->me && p->vouched && !s->me->member.has_slots && until > vouched_until)
+        if (p != s->me && p->vouched && !s->me->member.slots && until > vouched_until)
             vouched_until = until;
     }
     qsort(times, n, sizeof(*times), compare_descending);
@@ -307,17 +335,18 @@ static bool overrides(const struct peer *p, struct shared_stamp stamp)
     return false;
 }
 
+bool peer_is_heard(const struct shared *s, const struct peer *p)
+{
+    bool is_on_this_link = p->member.connected && p->heard_at >= p->connected_at;
+    return has_table(p) && is_on_this_link && s->now - p->heard_at < peer_lease_ms(s, false);
+}
+
 /* A node that is silent may have restarted with other files. */
 bool peers_all_override(const struct shared *s, const struct shared_entry *e)
 {
-    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
-        if (p == s->me)
-            continue;
-        bool is_heard =
-            p->member.connected && p->heard_at >= p->connected_at && s->now - p->heard_at < peer_lease_ms(s, false);
-        if (!is_heard || !has_table(p) || !overrides(p, e->stamp))
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        if (p != s->me && (!peer_is_heard(s, p) || !overrides(p, e->stamp)))
             return false;
-    }
     return true;
 }
 
@@ -348,7 +377,7 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
 {
     uint64_t to_run = p == s->me ? s->run : p->said.run;
     const struct shared_run *run = shared_table_run(&s->table, to_run);
-    bool has_slots = s->me->member.has_slots;
+    bool has_slots = s->me->member.slots;
     return (struct status){
         .flags = (has_slots ? STATUS_HAS_SLOTS : 0U) | (has_slots && s->now < s->majority_until ? STATUS_VOUCHES : 0U) |
                  (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | STATUS_HAS_OVERRIDES |
@@ -405,8 +434,10 @@ static void send_status(struct shared *s, struct peer *p, struct status status)
     (void)buf_append(&out, bytes_of(numbers, sizeof(numbers)));
     frame_put_prefix(&out, buf_bytes(&clock));
     frame_put_prefix(&out, buf_bytes(&update));
-    if (status.flags & STATUS_HAS_OVERRIDES)
+    if (status.flags & STATUS_HAS_OVERRIDES) {
         put_overrides(s, &out);
+        frame_put_number(&out, s->identity);
+    }
     shared_act(s, SHARED_SEND, buf_bytes(&out))->to = p->member.id;
     p->told = status;
     p->told_at = status.flags & STATUS_ASKS ? s->now : p->told_at;

@@ -140,6 +140,7 @@ static void review_marks(struct shared *s)
 static void tick(struct shared *s)
 {
     s->due = INT64_MAX;
+    identity_tick(s);
     check_new_marks(s);
     peers_tick(s);
     release_overridden(s);
@@ -150,6 +151,7 @@ static void tick(struct shared *s)
 
 static void detach(struct shared *s)
 {
+    identity_set(s, 0);
     s->detached = s->table.runs_n > 0;
     s->file.must_replace |= s->detached;
     peers_leave_old_cluster(s, false);

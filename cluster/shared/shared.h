@@ -25,7 +25,7 @@ struct shared;
 struct shared_member {
     char id[SHARED_ID];
     bool is_me, votes;
-    bool has_slots;
+    uint16_t slots;  /* how many it serves */
     bool connected;  /* Its link is up. */
     bool suspected;  /* The cluster has flagged it as failing. */
     bool has_exited; /* Its host refuses connections. */
@@ -119,6 +119,7 @@ void shared_set_overridden(struct shared *, struct bytes key, bool); /* Once all
 
 bool shared_has_older_peer(const struct shared *); /* A node runs version 0.5.0. */
 bool shared_is_active(const struct shared *);      /* This node takes part, and no other has said that it does not. */
+const char *shared_foreign_peer(const struct shared *); /* the ID of a node with another cluster's table, or NULL */
 /* Until this time, the table has every change whose OK did not wait for this node. It is 0 after the start. */
 msec_t shared_current_until(const struct shared *);
 /* Until it has been current once, the table may come from a restored file, and its values must not enter other files.

@@ -12,7 +12,7 @@ from harness import wait_until
 from secret_harness import Writers
 from shared_harness import TEMPLATE, add_template_node, settle, share, template_cluster, wait_entries
 from slots_tool import slots
-from test_shared_table import ALL, change, setting, shared_cluster, status, table_file, users, wait_current
+from test_shared_table import ALL, change, kill, setting, shared_cluster, status, table_file, users, wait_current
 
 pytestmark = pytest.mark.ouro_only
 
@@ -233,6 +233,75 @@ def test_a_node_of_another_cluster_contributes_nothing(how):
         wait_until(lambda: [(node.passwords("tester"), setting(node, "hz")) for node in nodes] == [(None, b"12")] * len(nodes), 30)
         wait_entries(nodes, 0)
         assert "drops the users and settings of its earlier one" in movers[0].log()
+
+
+def staging_values(nodes):
+    return [(node.passwords("tester"), setting(node, "hz")) for node in nodes]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("meets", ["production", "staging"])
+def test_a_node_that_was_not_reset_contributes_nothing(meets, restarts):
+    with template_cluster(1) as staging, template_cluster() as production:
+        stray, master = staging.nodes[0], production.nodes[0]
+        share(stray, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
+        share(stray, "CONFIG", "SET", "hz", 20)
+        if restarts:
+            share(master, "CONFIG", "SET", "maxmemory", "100mb")
+            for node in (stray, *production.nodes):
+                node.stop()
+            for node in (stray, *production.nodes):
+                node.start()
+        wait_current(stray, *production.nodes)
+        production.wait_ok()
+        successor = next(node for node in production.nodes if not node.is_master())
+        wait_until(successor.in_sync, 30)
+        assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"    # Its epoch is then above that of the stray node.
+        wait_until(successor.is_master, 30)
+        if meets == "production":
+            stray.meet(master)
+        else:
+            master.meet(stray)
+        nodes = [stray, *production.nodes]
+        wait_until(lambda: not stray.is_master() and all(len(node.nodes()) == 4 for node in nodes), 30)
+        settle(nodes)
+        assert staging_values(nodes) == [(None, b"12")] * 4
+        assert limits(nodes) == [100 if restarts else 200] * 4
+        assert ["drops the users and settings" in node.log() for node in nodes] == [True, False, False, False]
+
+
+def test_a_replica_of_a_cluster_that_is_down_contributes_nothing_and_is_reported():
+    with template_cluster() as staging, template_cluster() as production:
+        stray, master = staging.nodes[2], production.nodes[0]
+        share(stray, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
+        share(stray, "CONFIG", "SET", "hz", 20)
+        for node in staging.nodes[:2]:
+            kill(node)
+        stray.meet(master)
+        wait_until(lambda: stray.id().encode() in b"".join(status(master)["failures"]), 30)
+        settle(production.nodes)
+        assert staging_values(production.nodes) == [(None, b"12")] * 3
+
+        assert stray.cmd("CLUSTER", "RESET") == b"OK"
+        stray.meet(master)
+        nodes = [stray, *production.nodes]
+        wait_until(lambda: staging_values(nodes) == [(None, b"12")] * 4, 30)
+        wait_until(lambda: not any(status(node)["failures"] for node in nodes), 30)
+        assert not any("drops the users and settings" in node.log() for node in production.nodes)
+
+
+def test_clusters_that_each_keep_a_third_of_the_slots_agree_on_one_table():
+    with template_cluster(1) as first, template_cluster(1) as second, template_cluster(1) as third:
+        nodes = [first.nodes[0], second.nodes[0], third.nodes[0]]
+        for node, hz, foreign in zip(nodes, (20, 21, 22), ((5461, 16383), (0, 5460, 10923, 16383), (0, 10922))):
+            share(node, "CONFIG", "SET", "hz", hz)
+            assert node.cmd("CLUSTER", "DELSLOTSRANGE", *foreign) == b"OK"
+        for node in nodes[1:]:
+            node.meet(nodes[0])
+        wait_until(lambda: all(node.cluster_info()["cluster_slots_assigned"] == "16384" for node in nodes), 30)
+        wait_until(lambda: [setting(node, "hz") for node in nodes] == [b"21"] * 3, 30)  # That node has one more slot.
+        settle(nodes)
+        assert not any(status(node)["failures"] for node in nodes)
 
 
 # ---- version 0.5.0 ----

@@ -4,6 +4,7 @@
 #include <stdarg.h>
 #include <stdio.h>
 
+#include "common/keyslot.h"
 #include "common/memory/alloc.h"
 
 enum { START_MS = 100000, SURVEY_MS = 100, CHANGE_TIMEOUT_MS = 6000 };
@@ -119,6 +120,8 @@ static bool step(struct world_node *n, struct shared_event e)
             end_change(n, a->outcome);
             break;
         case SHARED_DISCARD:
+            if (e.kind != SHARED_DETACH)
+                world_fail(w, "node %d discards the table of its own cluster", n->index);
             break;
         }
     }
@@ -171,6 +174,15 @@ void world_begin_change(struct world_node *n, struct world_change c)
 
 /* ---- what the cluster machine would say ---- */
 
+/* The first master also has the remainder. */
+static uint16_t slots_of(const struct world_layout *layout, int node)
+{
+    if (!world_set_has(layout->masters, node))
+        return 0;
+    int masters = __builtin_popcount(layout->masters);
+    return (uint16_t)((KEY_SLOTS / masters) + (node == __builtin_ctz(layout->masters) ? KEY_SLOTS % masters : 0));
+}
+
 static struct shared_event describe_members(const struct world_node *n, struct shared_member ret[WORLD_NODES])
 {
     const struct shared_world *w = n->world;
@@ -184,7 +196,7 @@ static struct shared_event describe_members(const struct world_node *n, struct s
         memset(m->id, '0' + i, sizeof(m->id));
         m->is_me = i == n->index;
         m->votes = world_set_has(n->layout.voters, i);
-        m->has_slots = world_set_has(n->layout.masters, i);
+        m->slots = slots_of(&n->layout, i);
         m->connected = w->nodes[i].machine && !l->is_closed;
         m->has_exited = !w->nodes[i].machine && !l->is_cut;
         m->suspected =

@@ -93,8 +93,8 @@ static size_t list_members(const struct cluster *cluster, struct shared_member *
         struct shared_member *m = &ret[n++];
         memcpy(m->id, v.name, SHARED_ID);
         m->is_me = v.flags & CLUSTER_NODE_MYSELF;
-        m->has_slots = v.slots && (v.flags & CLUSTER_NODE_MASTER);
-        m->votes = m->has_slots || v.seat;
+        m->slots = v.flags & CLUSTER_NODE_MASTER ? (uint16_t)v.slots : 0;
+        m->votes = m->slots || v.seat;
         m->connected = v.connected;
         m->has_exited = cluster_node_has_exited(cluster_at(cluster, i));
         m->suspected = v.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL | CLUSTER_NODE_NOADDR);
@@ -138,7 +138,7 @@ static void survey(struct shared_driver *d)
     d->node_timeout_ms = timeout;
     driver_give(d, (struct shared_event){ .kind = SHARED_MEMBERS, .members = { members, n, takes_part, timeout } });
     bool was_alone = d->is_alone;
-    d->is_alone = n == 1 && !members->has_slots;
+    d->is_alone = n == 1 && !members->slots;
     d->joins |= d->is_alone;
     if (d->is_alone && !was_alone)
         driver_give(d, (struct shared_event){ .kind = SHARED_DETACH });
@@ -245,7 +245,7 @@ static void tick(struct shared_driver *d, bool script_is_suspended)
 static bool has_joined(const struct shared_driver *d)
 {
     for (size_t i = 0; i < d->members_n; i++)
-        if (d->members[i].has_slots)
+        if (d->members[i].slots)
             return driver_is_current(d) && !d->unapplied.n;
     return false;
 }

@@ -83,6 +83,16 @@ void shared_driver_findings(struct node *node, void (*emit)(void *ctx, enum shar
         emit(ctx, SHARED_FAILURE, buf_cstr(&text));
         buf_done(&text);
     }
+    const char *foreign = shared_foreign_peer(d->machine);
+    if (foreign) {
+        struct buf text = BUF_INIT(BUF_UNLIMITED);
+        (void)buf_printf(&text,
+                         "Node %.*s belongs to another cluster, so it shares no users or settings with this node. "
+                         "Run CLUSTER RESET on the one that was added",
+                         SHARED_ID, foreign);
+        emit(ctx, SHARED_FAILURE, buf_cstr(&text));
+        buf_done(&text);
+    }
     LIST_EACH(&d->failures, at)
         emit(ctx, SHARED_FAILURE, buf_cstr(&LIST_ITEM(at, struct failure, in_failures)->text));
     shared_table_each(shared_table(d->machine), examine, &(struct finder){ d, emit, ctx });

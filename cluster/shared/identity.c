@@ -1,0 +1,100 @@
+/* Which cluster a table belongs to.
+ *
+ * CLUSTER MEET can connect nodes of different clusters that have the same secret. A cluster therefore gets an identity
+ * when it first has all slots, and nodes with different identities exchange nothing. The table follows the data: the
+ * cluster that ends up with the most slots keeps its table, and the nodes of the other one discard theirs. */
+#include "cluster/shared/machine.h"
+
+#include "common/keyslot.h"
+#include "common/xxh3.h"
+
+bool peer_is_foreign(const struct shared *s, const struct peer *p)
+{
+    return s->identity && p->identity && p->identity != s->identity;
+}
+
+void identity_set(struct shared *s, uint64_t identity)
+{
+    if (s->identity == identity)
+        return;
+    s->identity = identity;
+    s->file.must_replace = true;
+    for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        p->needs_message |= s->takes_part;
+}
+
+/* Only one node may choose, and only if the cluster has no identity yet. */
+static bool may_choose(const struct shared *s)
+{
+    const struct peer *first_master = NULL;
+    size_t slots = 0;
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
+        if (p != s->me && !peer_is_heard(s, p))
+            return false; /* That node may have the identity. */
+        if (p->member.slots && !first_master)
+            first_master = p;
+        slots += p->member.slots;
+    }
+    if (slots < KEY_SLOTS)
+        return false; /* The cluster is still being formed, and its parts must be able to meet. */
+    return first_master == s->me;
+}
+
+/* It depends only on the members, so a replica chooses the same one if its master fails before it has told anyone. */
+static uint64_t identity_of_members(const struct shared *s)
+{
+    uint64_t digest = 0;
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        digest += xxh3(bytes_of(p->member.id, SHARED_ID));
+    return (digest >> (64U - IDENTITY_BITS)) | 1U;
+}
+
+/* A master that has not named another cluster counts for this node's, so that silence never discards a table. */
+static size_t slots_of(const struct shared *s, uint64_t identity)
+{
+    size_t slots = 0;
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        if (identity == (peer_is_foreign(s, p) ? p->identity : s->identity))
+            slots += p->member.slots;
+    return slots;
+}
+
+static uint64_t identity_with_most_slots(const struct shared *s)
+{
+    uint64_t best = s->identity;
+    size_t most = slots_of(s, best);
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {
+        if (!p->member.slots || !peer_is_foreign(s, p) || p->identity == best)
+            continue;
+        size_t slots = slots_of(s, p->identity);
+        if (slots > most || (slots == most && p->identity < best)) {
+            best = p->identity;
+            most = slots;
+        }
+    }
+    return best;
+}
+
+void identity_tick(struct shared *s)
+{
+    if (!s->takes_part || s->detached)
+        return;
+    if (!s->identity) {
+        if (may_choose(s))
+            identity_set(s, identity_of_members(s));
+        return;
+    }
+    uint64_t winner = identity_with_most_slots(s);
+    if (winner == s->identity || s->change.state != CHANGE_IDLE)
+        return;
+    identity_set(s, winner);
+    peers_discard_table(s);
+}
+
+const char *shared_foreign_peer(const struct shared *s)
+{
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        if (peer_is_foreign(s, p))
+            return p->member.id;
+    return NULL;
+}
