@@ -39,7 +39,7 @@ class Access:
         copy = [rule for rule in manual.permissions(role) if self.is_ouro or rule != "+cluster|balance"]
         return ["requirepass " + PASSWORD, "masteruser copy", "masterauth copy-password",
                 "user app on >app-password ~* &* +@all -@dangerous", "user copy on >copy-password " + " ".join(copy),
-                "user sentinel on >sentinel-password " + " ".join(manual.permissions("Sentinel"))]
+                "user sentinel on >sentinel-password " + " ".join(manual.permissions("Sentinel ("))]
 
     def sentinel_lines(self, group):
         if not self.has_users:

@@ -33,7 +33,7 @@ def surviving_writes() -> list[str]:
 
 
 def permissions(role):
-    """Returns the ACL rules in the row of the security guide's table that starts with these words."""
+    """Returns the ACL rules in the only row of the security guide's table that starts with these words."""
     table = (ROOT / "docs/security.md").read_text("utf-8").partition("| Role | Permissions |")[2]
-    row = re.search(r"(?m)^\| %s.*? \| `(.*?)`" % re.escape(role), table)
-    return row[1].replace("\\|", "|").split()
+    [rules] = re.findall(r"(?m)^\| %s.*? \| `(.*?)`" % re.escape(role), table.partition("\n\n")[0])
+    return rules.replace("\\|", "|").split()

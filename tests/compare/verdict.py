@@ -27,7 +27,8 @@ def excess(ours, theirs):
 def application_excess(ours, theirs):
     if "applications" in ours and "applications" in theirs:
         for kind, text in APPLICATION_DAMAGE.items():
-            if ours["applications"][kind] > LOSS_FACTOR * theirs["applications"][kind] + APPLICATION_MARGIN:
+            margin = APPLICATION_MARGIN + (ours.get("retry_margin", 0) if kind == "duplicated" else 0)
+            if ours["applications"][kind] > LOSS_FACTOR * theirs["applications"][kind] + margin:
                 yield text
 
 

@@ -246,6 +246,7 @@ def cli_inspection(w):
 def cli_reshard_on_slow_disks(w):
     """redis-cli moves three slots while each fsync takes 600 ms."""
     w.slow_disk(0.6, *w.servers)
+    w.risk_retries(3)   # Any server saves nodes.conf for each slot, which takes longer than the producers wait.
     w.reshard(w.m1, w.m2, 3)
 
 
@@ -286,6 +287,7 @@ def cli_fix_open_slot(w):
     # redis-cli gives the slot to the node with more keys, and then moves the other node's keys there. If those included the queue, a producer
     # could create it again meanwhile, and the move would fail on any server. So the source keeps the queue and most keys.
     w.write(["more:%s:%d" % (w.tags[0], i) for i in range(800)], b"more")
+    w.require(lambda: w.m1.ask("EXISTS", w.applications.queue) != 1 and "the queue does not exist")
     w.open_slot(0, w.m1, w.m2)
     w.move_keys(w.m1, w.m2, [key for key in w.m1.ask("CLUSTER", "GETKEYSINSLOT", 0, 100) if key.decode() != w.applications.queue])
     w.restart(w.m1)

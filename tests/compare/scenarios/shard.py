@@ -189,13 +189,24 @@ def failover_on_slow_disks(w):
     w.crash(w.m1)
 
 
-@scenario(Shard)
-def failover_with_one_full_disk(w):
-    """The master crashes while the disk of a replica is full for 10 seconds."""
-    make_room = w.fill_disk(w.r2)
+def crash_beside_full_disk(w, choose):
+    """Of two equal replicas, both servers promote the one with the lower ID."""
+    make_room = w.fill_disk(choose(w.r1, w.r2, key=lambda replica: replica.id or replica.fields("INFO", "server")["run_id"]))
     w.crash(w.m1)
     w.wait(10)
     make_room()
+
+
+@scenario(Shard)
+def failover_with_one_full_disk(w):
+    """The master crashes while the disk of the replica that is second in line is full for 10 seconds."""
+    crash_beside_full_disk(w, max)
+
+
+@scenario(Shard)
+def failover_to_a_full_disk(w):
+    """The master crashes while the disk of the replica that is first in line is full for 10 seconds."""
+    crash_beside_full_disk(w, min)
 
 
 @scenario(Shard)
