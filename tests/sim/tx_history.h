@@ -1,4 +1,4 @@
-/* The data of simulated transactions across shards, and the safety properties of their model (gateway.pml).
+/* The data of simulated transactions across shards, and the safety properties of tests/model/gateway.pml.
  *
  * Each key that can move has two accounts in the same slot. An operation appends to an account, so a value names the
  * account's whole history. ONCE is checked at each write, and the other properties at the end of a run. */
