@@ -127,11 +127,19 @@ static struct bytes behind(struct bytes b, size_t n)
 
 /* ---- the answers ---- */
 
+static bool allows_handshake(struct bytes ping_reply)
+{
+    if (ping_reply.p[0] == '+')
+        return true;
+    if (starts_with(ping_reply, "-MISCONF"))
+        return true; /* A master with a disk error can still sync, and it needs a connected replica to take over. */
+    return starts_with(ping_reply, "-NOAUTH") || starts_with(ping_reply, "-NOPERM") ||
+           starts_with(ping_reply, "-ERR operation not permitted");
+}
+
 static void on_ping(struct repl *r, struct bytes line)
 {
-    bool ok = line.p[0] == '+' || starts_with(line, "-NOAUTH") || starts_with(line, "-NOPERM") ||
-              starts_with(line, "-ERR operation not permitted");
-    if (!ok) {
+    if (!allows_handshake(line)) {
         link_fail(r, "Error reply to PING from master: '%s'", shown(r, line).p);
         return;
     }

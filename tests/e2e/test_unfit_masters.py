@@ -103,6 +103,17 @@ def test_a_master_whose_disk_rejects_every_write_is_replaced(strong, library, tm
         is_replaced(master, replicas)
 
 
+@in_both_modes
+def test_a_replica_that_was_elected_with_a_disk_error_hands_over(strong):
+    with three_hosts(*SNAPSHOTS, strong=strong) as (master, (broken, healthy), _):
+        fail_snapshot(broken)
+        healthy.config_set("cluster-replica-no-failover", "yes")
+        kill(master)
+        wait_until(broken.is_master, 30)
+        healthy.config_set("cluster-replica-no-failover", "no")
+        assert is_replaced(broken, [healthy]) is healthy
+
+
 def test_roles_stay_if_all_disks_are_full(disk):
     def prepare(node):
         node.args += ["--dir", disk.directory(str(node.port))]
