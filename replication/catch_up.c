@@ -62,13 +62,20 @@ void catch_up_forget(struct repl *r)
     r->catch_up = (struct catch_up){ 0 };
 }
 
+/* The master's stream may end with PINGs. A snapshot begins before them, and a replica that lacks them lacks no data. */
+static int64_t end_of_writes(const struct repl *r, const struct lineage_segment *told)
+{
+    int64_t changed = r->link.report.lineage.changed;
+    return changed < told->end ? changed : told->end;
+}
+
 /* Whether this replica has just loaded a snapshot that is newer than the handshake, which ended with `told`. */
 static bool has_new_snapshot(const struct repl *r, const struct lineage_segment *told)
 {
     if (!r->link.snapshot_at)
         return false;
     if (strcmp(told->id, r->id.hex) == 0)
-        return history_offset(r) >= told->end; /* Otherwise it has joined a snapshot that was already running. */
+        return history_offset(r) >= end_of_writes(r, told); /* Otherwise it has joined a running snapshot. */
     /* A master without a backlog takes a new ID for its first replica. */
     return r->link.report.lineage.changed == INT64_MAX && !r->link.master_is_replica;
 }
@@ -90,7 +97,7 @@ void catch_up_connected(struct repl *r)
     if (has_new_snapshot(r, last))
         add_goal(r, history_offset(r), r->link.snapshot_at);
     else if (strcmp(last->id, r->id.hex) == 0)
-        add_goal(r, last->end, r->link.clock_asked_at);
+        add_goal(r, end_of_writes(r, last), r->link.clock_asked_at);
 }
 
 /* A running replica sends its probes on time. One that was frozen or blocked has not been reading, so its link only

@@ -88,6 +88,21 @@ Test(catch_up, a_replica_without_a_gap_is_caught_up_as_soon_as_it_connects)
     bench_done(&f.b);
 }
 
+Test(catch_up, a_replica_that_lacks_only_pings_has_caught_up)
+{
+    struct fixture f;
+    shake_hands(&f, "+OK ouro 1 master 1000 lineage 9000 " ID_A ":114 history:5000:5000:100:1:o0\r\n");
+    for (int i = 0; i < 5; i++) {
+        f.b.env.now += 1000;
+        hears(&f.b, LINK(1), "\n");
+    }
+    load_snapshot(&f);
+    cr_assert(is_caught_up(&f));
+    simple(&f.b, REPL_PEER_DOWN, LINK(1));
+    cr_assert_eq(repl_progress(f.b.r).state, REPL_CAUGHT_UP);
+    bench_done(&f.b);
+}
+
 Test(catch_up, closing_the_gap_slowly_is_not_enough_while_later_writes_may_be_missing)
 {
     struct fixture f;
