@@ -62,7 +62,7 @@ void catch_up_forget(struct repl *r)
     r->catch_up = (struct catch_up){ 0 };
 }
 
-/* The master's stream may end with PINGs. A snapshot begins before them, and a replica that lacks them lacks no data. */
+/* The master's stream may end with PINGs, which contain no data. A snapshot begins before them. */
 static int64_t end_of_writes(const struct repl *r, const struct lineage_segment *told)
 {
     int64_t changed = r->link.report.lineage.changed;
