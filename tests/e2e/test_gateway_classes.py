@@ -560,12 +560,17 @@ def test_a_subscriber_gets_its_own_message_after_the_reply(connect, raw, name):
     assert replies(connect(0, 3)) == replies(raw)
 
 
-def test_a_pattern_counts_once_on_all_gateways(connect):
-    for node, pattern in enumerate(["a*", "a*", "b*"]):
-        connect(node).cmd("PSUBSCRIBE", pattern)
+@pytest.mark.parametrize("nodes", [(0, 1), (0, 1, 2), (0, REPLICA), (1, REPLICA), (2, REPLICA)], ids=str)
+def test_a_pattern_counts_once_on_all_gateways(connect, nodes):
     c = connect()
-    wait_until(lambda: c.cmd("PUBSUB", "NUMPAT") == 2)
-    assert c.cmd("EVAL", "return redis.call('PUBSUB', 'NUMPAT')", 0) >= 2
+    wait_until(lambda: c.cmd("PUBSUB", "NUMPAT") == 0)
+    for node in nodes:
+        connect(node).cmd("PSUBSCRIBE", "a*")
+    connect(2).cmd("PSUBSCRIBE", "b*")
+    assert c.cmd("PUBSUB", "NUMPAT") == 2
+    wait_until(lambda: c.cmd("EVAL", "return redis.call('PUBSUB', 'NUMPAT')", 0) == 2, 5)
+    c.send(b"".join(map(encode, [["MULTI"], ["PUBSUB", "NUMPAT"], ["EXEC"]])))
+    assert [c.read() for _ in range(3)][-1] == [2]
 
 
 def test_needless_unsubscribing_queues_nothing_for_a_frozen_node(cluster, connect):

@@ -121,7 +121,6 @@ struct listing {
     struct call *c;
     enum pubsub_kind kind;
     const struct bytes *pattern; /* NULL: all */
-    bool only_counts;
     int64_t n;
 };
 
@@ -130,8 +129,7 @@ static void list_one(void *ctx, struct bytes name)
     struct listing *l = ctx;
     if (l->pattern && !bytes_eq(*l->pattern, BYTES("*")) && !glob_match(*l->pattern, name))
         return;
-    if (!l->only_counts)
-        resp_bulk(l->c->w, name);
+    resp_bulk(l->c->w, name);
     l->n++;
 }
 
@@ -145,12 +143,6 @@ static void list_remote(void *ctx, struct bytes name)
         list_one(l, name);
 }
 
-static void list_remote_names(struct listing *l)
-{
-    if (gateway_answers_for_nodes_without_slots(l->c))
-        pubsub_each_remote(node_pubsub(l->c->node), l->kind, list_remote, l);
-}
-
 static void list_channels(struct call *c, enum pubsub_kind kind)
 {
     if (c->argc > 3) {
@@ -160,7 +152,8 @@ static void list_channels(struct call *c, enum pubsub_kind kind)
     struct listing l = { .c = c, .kind = kind, .pattern = c->argc > 2 ? &c->argv[2] : NULL };
     struct writer_mark m = resp_later(c->w);
     pubsub_each(node_pubsub(c->node), NULL, kind, list_one, &l);
-    list_remote_names(&l);
+    if (gateway_answers_for_nodes_without_slots(c))
+        pubsub_each_remote(node_pubsub(c->node), kind, list_remote, &l);
     resp_later_array(c->w, m, l.n);
 }
 
@@ -183,15 +176,47 @@ static void cmd_pubsub_shardchannels(struct call *c) { list_channels(c, PUBSUB_S
 static void cmd_pubsub_numsub(struct call *c) { count_subscribers(c, PUBSUB_CHANNEL); }
 static void cmd_pubsub_shardnumsub(struct call *c) { count_subscribers(c, PUBSUB_SHARD); }
 
+/* A transaction adds up the masters' numbers, so only one of them may count a pattern. The steps cannot return the
+ * patterns instead, because a node of an earlier release may have to merge or repeat them. */
+struct pattern_count {
+    const struct pubsub *pubsub;
+    int64_t n;
+};
+
+static void count_own_pattern(void *ctx, struct bytes name)
+{
+    struct pattern_count *count = ctx;
+    if (!pubsub_remote_subscribers(count->pubsub, PUBSUB_PATTERN, name, gateway_mirrors_master_with_lower_id))
+        count->n++;
+}
+
+static void count_remote_pattern(void *ctx, struct bytes name)
+{
+    struct pattern_count *count = ctx;
+    if (pubsub_subscribers(count->pubsub, PUBSUB_PATTERN, name))
+        return; /* It is one of this master's own patterns. */
+    if (pubsub_remote_subscribers(count->pubsub, PUBSUB_PATTERN, name, gateway_mirrors_master))
+        return; /* Another master counts it. */
+    if (pubsub_remote_subscribers(count->pubsub, PUBSUB_PATTERN, name, gateway_mirrors_node_without_slots))
+        count->n++;
+}
+
 static void cmd_pubsub_numpat(struct call *c)
 {
     if (gateway_runs_unseen(c->client)) { /* The gateway counts the distinct patterns of all nodes. */
         list_channels(c, PUBSUB_PATTERN);
         return;
     }
-    struct listing remote = { .c = c, .kind = PUBSUB_PATTERN, .only_counts = true };
-    list_remote_names(&remote);
-    reply_int(c, (int64_t)pubsub_count(node_pubsub(c->node), PUBSUB_PATTERN) + remote.n);
+    struct pubsub *p = node_pubsub(c->node);
+    if (!gateway_asks_all_masters(c)) {
+        reply_int(c, (int64_t)pubsub_count(p, PUBSUB_PATTERN));
+        return;
+    }
+    struct pattern_count count = { .pubsub = p };
+    pubsub_each(p, NULL, PUBSUB_PATTERN, count_own_pattern, &count);
+    if (gateway_answers_for_nodes_without_slots(c))
+        pubsub_each_remote(p, PUBSUB_PATTERN, count_remote_pattern, &count);
+    reply_int(c, count.n);
 }
 
 #define SUB (CMD_PUBSUB | CMD_NOSCRIPT | CMD_LOADING | CMD_STALE)

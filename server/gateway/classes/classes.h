@@ -38,8 +38,11 @@ bool gateway_respects_turns(const struct client *); /* False if the request is i
 bool gateway_slots_have_turn(struct node *, struct tx_slots, usec_t arrived);
 /* In a transaction or script of a gateway's client, PUBSUB runs only on the masters with slots. The owner of slot 0
  * then also answers for the gateways of the other nodes. */
+bool gateway_asks_all_masters(const struct call *);
 bool gateway_answers_for_nodes_without_slots(const struct call *);
 bool gateway_mirrors_node_without_slots(struct client *session);
+bool gateway_mirrors_master(struct client *session); /* one with slots */
+bool gateway_mirrors_master_with_lower_id(struct client *session);
 /* Sends the message of any PUBLISH or SPUBLISH in a cluster, and returns the number of its receivers. */
 uint64_t gateway_publish(struct call *, bool shard);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held

@@ -52,26 +52,49 @@ bool mirror_sessions_mark(struct node *node, const char *gateway, uint64_t numbe
 
 /* ---- PUBSUB ---- */
 
-bool gateway_answers_for_nodes_without_slots(const struct call *c)
+bool gateway_asks_all_masters(const struct call *c)
 {
     if (!node_cluster(c->node) || !(c->flags & (CALL_IN_EXEC | CALL_SCRIPTED)))
         return false;
     if ((c->flags & (CALL_ALL_SLOTS | CALL_SCRIPTED)) == CALL_ALL_SLOTS)
         return false; /* On the direct path, EXEC repeats the command on the other nodes (repeats.c). */
     const struct client *actor = dispatch_actor(node_dispatch(c->node));
-    return actor && gateway_origin(actor) && classes_owns(c->node, 0);
+    return actor && gateway_origin(actor);
+}
+
+bool gateway_answers_for_nodes_without_slots(const struct call *c)
+{
+    return gateway_asks_all_masters(c) && classes_owns(c->node, 0);
+}
+
+/* Returns the ID of the node whose subscriptions the session mirrors, or NULL. */
+static const char *mirrored_node(struct client *session)
+{
+    const struct class_state *s = class_state(session);
+    if (!s->is_shared)
+        return NULL;
+    uint64_t prefix;
+    const struct relation_link *l = LIST_ITEM(list_first(&s->mirror.links), struct relation_link, in_side);
+    memcpy(&prefix, relation_text(l->name).p, sizeof(prefix));
+    return gateway_node_of_client(session->node, prefix << 32);
 }
 
 bool gateway_mirrors_node_without_slots(struct client *session)
 {
-    const struct class_state *s = class_state(session);
-    if (!s->is_shared)
-        return false;
-    uint64_t prefix;
-    const struct relation_link *l = LIST_ITEM(list_first(&s->mirror.links), struct relation_link, in_side);
-    memcpy(&prefix, relation_text(l->name).p, sizeof(prefix));
-    const char *gateway = gateway_node_of_client(session->node, prefix << 32);
+    const char *gateway = mirrored_node(session);
     return gateway && !classes_view(session->node, gateway).slots;
+}
+
+bool gateway_mirrors_master(struct client *session)
+{
+    const char *gateway = mirrored_node(session);
+    return gateway && classes_view(session->node, gateway).slots;
+}
+
+bool gateway_mirrors_master_with_lower_id(struct client *session)
+{
+    const char *own_id = cluster_myid(classes_cluster(session->node));
+    return gateway_mirrors_master(session) && memcmp(mirrored_node(session), own_id, CLUSTER_NAME) < 0;
 }
 
 /* ---- tracking ---- */
