@@ -76,8 +76,9 @@ struct supervised_node {
     _Atomic uint64_t durable_version;
     _Atomic int64_t damaged_sequence; /* supervision_sync has failed for this file, so the node must replace it. */
     _Atomic uint64_t missed_changes;  /* Other nodes count their additions to MISSED_CHANGES. */
-    /* The node writes these too. The last two are for server/observe/served_clients.h. */
+    /* The node writes these too. The last three are for server/observe/served_clients.h. */
     _Alignas(64) _Atomic int64_t started_ms; /* monotonic */
+    _Atomic uint64_t maxclients;
     _Atomic uint64_t figures[SUPERVISION_FIGURES];
     struct supervised_names names[SUPERVISION_NAME_KINDS];
 };

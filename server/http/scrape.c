@@ -14,6 +14,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/replication/replication.h"
 #include "server/observe/info.h"
+#include "server/observe/served_clients.h"
 #include "server/io.h"
 #include "server/loop/process.h"
 #include "server/http/scrape_inner.h"
@@ -165,7 +166,8 @@ static bool configuration(struct scrape *s)
     if (node_sentinel(s->node))
         return false;
     scrape_one(s, "redis_config_io_threads", GAUGE, "Configured I/O threads", o->net.io_threads);
-    scrape_one(s, "redis_config_maxclients", GAUGE, "Value of maxclients", (double)o->net.maxclients);
+    scrape_one(s, "redis_config_maxclients", GAUGE, "Value of maxclients",
+               served_clients_limit((double)o->net.maxclients));
     scrape_one(s, "redis_config_maxmemory", GAUGE, "Value of maxmemory", (double)o->keyspace.maxmemory);
     scrape_one(s, "redis_config_repl_backlog_size", GAUGE, "Configured size of the replication backlog",
                (double)o->replication.repl_backlog_size);

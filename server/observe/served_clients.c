@@ -2,6 +2,7 @@
 #include "server/observe/served_clients.h"
 
 #include "common/xxh3.h"
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/base/stats.h"
 #include "server/clients/clients.h"
@@ -84,6 +85,7 @@ void served_clients_publish(struct node *n)
     for (int i = GAUGES; i < SUPERVISION_FIGURES && !has_inherited; i++)
         inherited[i] = own->figures[i];
     has_inherited = true;
+    own->maxclients = (uint64_t)node_options(n)->net.maxclients;
     for (int i = 0; i < SUPERVISION_FIGURES; i++)
         own->figures[i] = inherited[i] + figures[i];
     for (int i = 0; i < SUPERVISION_NAME_KINDS; i++) {
@@ -101,10 +103,28 @@ void served_clients_reset(struct node *n)
     served_clients_publish(n);
 }
 
+static bool reports_for_gateways(void)
+{
+    return supervisor_gateways() && supervisor_state() == supervisor_node(0);
+}
+
+/* The master's own limit is left out. Clients of the shared port cannot use it, so it would hide full gateways. */
+double served_clients_limit(double own)
+{
+    if (!reports_for_gateways())
+        return own;
+    double sum = 0;
+    for (int k = 0; k < supervisor_gateways(); k++)
+        sum += (double)supervisor_node(supervisor_nodes() + k)->maxclients;
+    return sum > 0 ? sum : own; /* No gateway may have started yet. */
+}
+
 double served_clients_adjust(const struct stat_row *row, double own)
 {
-    if (!supervisor_gateways() || supervisor_state() != supervisor_node(0))
+    if (!reports_for_gateways())
         return own;
+    if (strcmp(row->name, "maxclients") == 0)
+        return served_clients_limit(own);
     int64_t names = supervisor_count_names(bytes_of_str(row->name));
     if (names >= 0)
         return (double)names;

@@ -11,3 +11,5 @@ void served_clients_reset(struct node *); /* after CONFIG RESETSTAT */
 
 /* For a struct stat_out: on the first master, it adds the gateways' clients to a metric. */
 double served_clients_adjust(const struct stat_row *, double own);
+/* The limit that belongs to that number of clients: on the first master, the sum of the gateways' maxclients. */
+double served_clients_limit(double own);

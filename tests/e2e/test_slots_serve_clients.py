@@ -59,6 +59,26 @@ def test_info_and_the_metrics_of_the_master_count_the_clients_of_all_gateways(tm
         assert ask(port, "CONFIG", "RESETSTAT") == b"OK" and metric(http, "redis_acl_access_denied_auth_total") == 0
 
 
+def test_the_alert_about_maxclients_fires_only_when_the_gateways_are_full(tmp_path, port):
+    http = port + 11
+    with served(tmp_path, port, "--gateways", 2, directives="maxclients 100\nhttp-port %d\n" % http), contextlib.ExitStack() as stack:
+        def connect(n):
+            for _ in range(n):
+                with contextlib.suppress(Closed, ConnectionError):
+                    stack.enter_context(Raw(("127.0.0.1", port))).cmd("PING")
+
+        def share_in_use():
+            return metric(http, "redis_connected_clients") / metric(http, "redis_config_maxclients")
+        admin = stack.enter_context(Raw(("127.0.0.1", port)))
+        connect(110)
+        wait_until(lambda: metric(http, "redis_connected_clients") > 100)
+        assert share_in_use() < 0.9
+        connect(170)
+        wait_until(lambda: share_in_use() > 0.9)
+        assert admin.cmd("CONFIG", "SET", "maxclients", 150) == b"OK"
+        wait_until(lambda: metric(http, "redis_config_maxclients") == metric(http, "redis_max_clients") == 300)
+
+
 @pytest.mark.parametrize("place", ["config", "aclfile"])
 def test_users_that_are_deleted_while_a_gateway_restarts_stay_deleted(tmp_path, port, place):
     lines = "".join("user u%d on >pw ~* +@all\n" % i for i in range(1000))
