@@ -26,6 +26,8 @@ void identity_set(struct shared *s, uint64_t identity)
 /* Only one node may choose, and only if the cluster has no identity yet. */
 static bool may_choose(const struct shared *s)
 {
+    if (s->peers_n == 1 && !s->table.runs_n)
+        return false; /* This node may be about to replace a lost shard, whose cluster must keep its table. */
     const struct peer *first_master = NULL;
     size_t slots = 0;
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++) {

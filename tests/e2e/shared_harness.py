@@ -73,7 +73,8 @@ def share(node, *command):
 def settle(nodes):
     """Returns when every node has all that the others had, which a change of its own requires of a node."""
     for node in nodes:
-        assert change(node, "CONFIG", "SET", "slowlog-max-len", 100) == b"OK"
+        reply = change(node, "CONFIG", "SET", "slowlog-max-len", 100)
+        assert reply == b"OK", reply
     wait_current(*nodes)
 
 

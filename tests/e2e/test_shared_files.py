@@ -264,6 +264,7 @@ def test_a_node_that_was_not_reset_contributes_nothing(meets, restarts):
             master.meet(stray)
         nodes = [stray, *production.nodes]
         wait_until(lambda: not stray.is_master() and all(len(node.nodes()) == 4 for node in nodes), 30)
+        wait_until(lambda: "drops the users and settings" in stray.log(), 10)   # Until then, its changes lack a majority.
         settle(nodes)
         assert staging_values(nodes) == [(None, b"12")] * 4
         assert limits(nodes) == [100 if restarts else 200] * 4
@@ -288,6 +289,23 @@ def test_a_replica_of_a_cluster_that_is_down_contributes_nothing_and_is_reported
         wait_until(lambda: staging_values(nodes) == [(None, b"12")] * 4, 30)
         wait_until(lambda: not any(status(node)["failures"] for node in nodes), 30)
         assert not any("drops the users and settings" in node.log() for node in production.nodes)
+
+
+def test_a_new_node_that_takes_the_slots_of_a_lost_shard_before_it_joins_gets_the_table():
+    with template_cluster(1) as cluster, template_cluster(1) as replacement:
+        lost, new = cluster.nodes[0], replacement.nodes[0]
+        survivor, other = add_template_node(cluster, TEMPLATE), add_template_node(cluster, TEMPLATE)
+        lost_id = lost.id()
+        share(lost, "CONFIG", "SET", "hz", 20)
+        for node in (survivor, other):
+            node.meet(lost)
+        wait_until(lambda: all(setting(node, "hz") == b"20" and len(node.nodes()) == 3 for node in (survivor, other)), 10)
+        kill(lost)
+        for node in (survivor, other):
+            node.cmd("CLUSTER", "FORGET", lost_id)
+        new.meet(survivor)
+        wait_until(lambda: setting(new, "hz") == b"20", 10)
+        assert setting(survivor, "hz") == b"20" and "drops the users and settings" not in survivor.log()
 
 
 def test_clusters_that_each_keep_a_third_of_the_slots_agree_on_one_table():
