@@ -145,6 +145,19 @@ def test_an_announced_count_allocates_little(start, announced):
     assert int(server.info("memory")["used_memory_peak"]) < 32 << 20
 
 
+@pytest.mark.parametrize("options", [[], ["--cluster-enabled", "yes", "--cluster-databases", "16"]], ids=["standalone", "cluster"])
+def test_false_counts_of_many_databases_share_one_allowance(start, options):
+    """The long string at the end makes each count plausible by itself."""
+    server = start(options)
+    keys = b"".join(b"\x00" + plain(b"%d" % i) + plain(b"v") for i in range(15000))
+    body = b"".join(b"\xfe" + length(db) + b"\xfb" + length(2**31) + b"\x00" + keys for db in range(12))
+    body += b"\x00" + plain(b"long") + plain(bytes(16 << 20))
+    Path(server.dir, "dump.rdb").write_bytes(b"REDIS0011" + body + b"\xff" + bytes(8))
+    with server.raw(timeout=60) as c:
+        assert c.cmd("DEBUG", "RELOAD", "NOSAVE") == b"OK"
+    assert int(server.info("memory")["used_memory_peak"]) < 100 << 20
+
+
 def test_a_streamed_load_that_outgrows_its_first_table_is_complete(start):
     master = start()
     with master.raw(timeout=60) as c:
