@@ -5,6 +5,7 @@
  * them. Both happen within one command. */
 #include "server/clients/listeners.h"
 
+#include <ctype.h>
 #include <errno.h>
 
 #include "common/memory/alloc.h"
@@ -102,6 +103,13 @@ static int backlog_of(const struct options *o, enum port_kind kind)
     return kind == PORT_HTTP && o->net.tcp_backlog < HTTP_BACKLOG_MIN ? HTTP_BACKLOG_MIN : o->net.tcp_backlog;
 }
 
+static const char *reason_for(int r)
+{
+    if (r == -EHOSTUNREACH)
+        return "This is neither an IP address nor a host name that resolves";
+    return strerror(-r);
+}
+
 /* Logs a failure to listen, and returns whether the port may do without this address. */
 static bool may_skip(enum port_kind kind, const struct port *p, const char *addr, bool optional, int r)
 {
@@ -112,10 +120,10 @@ static bool may_skip(enum port_kind kind, const struct port *p, const char *addr
         if (optional && r != -EADDRINUSE && r != -EACCES)
             return true;
         if (!p->awaits_address || r != -EADDRNOTAVAIL)
-            log_warning("Can't listen for HTTP on %s, port %d: %s", addr, number, strerror(-r));
+            log_warning("Can't listen for HTTP on %s, port %d: %s", addr, number, reason_for(r));
         return false;
     }
-    log_warning("Warning: Could not create server TCP listening socket %s:%d: %s", addr, number, strerror(-r));
+    log_warning("Warning: Could not create server TCP listening socket %s:%d: %s", addr, number, reason_for(r));
     return optional &&
            (r == -EADDRNOTAVAIL || r == -EAFNOSUPPORT || r == -EPROTONOSUPPORT || r == -ENOPROTOOPT || r == -EINVAL);
 }
@@ -136,11 +144,24 @@ static void configure(const struct listeners *ls, enum port_kind kind, struct li
     listener_set_tag(l, (int)kind);
 }
 
-/* Sleeps a little and returns true if the failure `r` may end once the network is up, and the time is not over. */
+/* Returns true if the failure `r` may end once the network is up. */
+static bool may_appear(const char *addr, int r)
+{
+    if (r == -EADDRNOTAVAIL)
+        return true;
+    if (r != -EHOSTUNREACH)
+        return false;
+    /* The name does not resolve. It never will if it is a list with commas, a comment or an address with a port. */
+    for (const char *p = addr; *p; p++)
+        if (!isalnum((unsigned char)*p) && !strchr(".-_", *p))
+            return false;
+    return true;
+}
+
+/* Sleeps a little and returns true if the address may still appear, and the time is not over. */
 static bool wait_for_address(struct listeners *ls, const char *addr, int r)
 {
-    bool is_missing = r == -EADDRNOTAVAIL || r == -EHOSTUNREACH; /* The latter is a name that does not resolve. */
-    if (!is_missing || ls->wait_left <= 0)
+    if (!may_appear(addr, r) || ls->wait_left <= 0)
         return false;
     if (ls->wait_left == ADDRESS_WAIT_MS) {
         struct buf status = BUF_INIT(BUF_UNLIMITED);

@@ -37,6 +37,20 @@ def test_under_systemd_the_server_waits_a_while_for_its_address(start, late, tmp
             assert s.process.wait(30) == 1 and "Cannot assign requested address" in s.log()
 
 
+@pytest.mark.parametrize("typo", ["127.0.0.1,127.0.0.2", "127.0.0.1:6379", "127.0.0.1/8", "#"])
+def test_the_server_does_not_wait_for_what_cannot_be_an_address(start, tmp_path, typo):
+    """With a wait, systemd would restart the service forever instead of reporting that it has failed."""
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.bind(str(tmp_path / "notify"))
+        s = start(["--bind", typo, "--supervised", "systemd"], wait=False, env={"NOTIFY_SOCKET": str(tmp_path / "notify")})
+        s.may_die = True
+        assert s.process.wait(30) == 1
+        assert b"loading" in systemd.recv(999, socket.MSG_DONTWAIT)
+        with pytest.raises(BlockingIOError):
+            systemd.recv(999, socket.MSG_DONTWAIT)
+    assert "neither an IP address nor a host name" in s.log()
+
+
 def test_the_http_port_opens_when_its_address_appears(start, late):
     env, add_address = late
     port = free_port()
