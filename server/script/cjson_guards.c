@@ -37,7 +37,8 @@ static struct json_settings read_settings(lua_State *L)
 struct json {
     lua_State *L;
     int64_t left;                  /* bytes that the text may still have: below 0 it is too large */
-    bool is_unusual;               /* No bound is known. */
+    int64_t holes;                 /* array elements that are written as null although no table stores them */
+    bool is_unusual;               /* No bound is known, or cjson would work for long without interruption. */
     struct json_settings settings; /* `depth_max` is 0 until they have been read. */
 };
 
@@ -49,23 +50,32 @@ static void add_string(struct json *j, int index)
     j->left -= (int64_t)lua_objlen(j->L, index) * JSON_ESCAPED_MAX + AROUND;
 }
 
+/* Holes take no memory in Lua, so a tiny table could keep cjson busy for seconds and delay SCRIPT KILL. */
+static void add_nulls(struct json *j, int64_t length, int64_t filled)
+{
+    enum { NULL_BYTES = 5, UNINTERRUPTED_MAX = 100000 };
+    j->left -= length * NULL_BYTES;
+    j->holes += length - filled;
+    if (j->left >= 0 && j->holes > UNINTERRUPTED_MAX)
+        j->is_unusual = true;
+}
+
 /* An array has as many elements as its largest key says, unless the library finds that too many for what is in it:
  * cjson.encode_sparse_array() tells from where on. */
 static void add_holes(struct json *j, double length, double filled)
 {
-    enum { NULL_BYTES = 5 };
     if (j->settings.depth_max == 0)
         j->settings = read_settings(j->L);
     double allowed = filled * j->settings.sparse_ratio;
     if (length > INT32_MAX || allowed > INT32_MAX)
         j->is_unusual = true; /* An int overflows in cjson, with a result that depends on the CPU. */
     else if (allowed == 0 || length <= allowed || length <= j->settings.sparse_safe)
-        j->left -= (int64_t)length * NULL_BYTES;
+        add_nulls(j, (int64_t)length, (int64_t)filled);
 }
 
-static bool has_metatable(lua_State *L, int index)
+static bool has_length_metamethod(lua_State *L, int index)
 {
-    if (!lua_getmetatable(L, index))
+    if (!luaL_getmetafield(L, index, "__len"))
         return false;
     lua_pop(L, 1);
     return true;
@@ -82,7 +92,7 @@ static void add_table(struct json *j)
         j->is_unusual = true; /* cjson needs less stack for an array, so it can go deeper than this function. */
         return;
     }
-    if (has_metatable(L, table)) {
+    if (has_length_metamethod(L, table)) {
         j->is_unusual = true; /* OpenResty's cjson would take the length of an array from __len. */
         return;
     }

@@ -1,6 +1,9 @@
 """Scripts whose result would depend on the processor if it were left to C. The expected replies are those of Redis on x86-64.
 tests/arm64/run runs this file against the arm64 build too."""
 
+import re
+from pathlib import Path
+
 import pytest
 
 SMALLEST = b"-9223372036854775808"
@@ -53,3 +56,20 @@ def test_an_unusual_value_is_subject_to_the_memory_limit(start):
     script = "local t = {[2^31] = ('x'):rep(1000)} for i = 1, 60 do t = {t, t} end return cjson.encode(t)"
     with start(["--lua-memory-limit", "2mb"]).raw() as c:
         assert "not enough memory" in c.cmd("EVAL", script, 0)
+
+
+@pytest.mark.parametrize("value", ["{[4e7] = 1}", "(function() local t = {} for i = 1, 800 do t[i] = {[5e4] = 1} end return t end)()"],
+                         ids=["one array", "many arrays"])
+def test_the_holes_of_sparse_arrays_are_encoded_in_steps(start, value):
+    """Each step checks for SCRIPT KILL and for the memory limit. In one call, cjson would first write 200 MB."""
+    server = start(["--lua-memory-limit", "2mb"])
+
+    def peak_kb():
+        return int(re.search(r"VmHWM:\s*(\d+)", Path("/proc/%d/status" % server.process.pid).read_text())[1])
+
+    prepare = "local j = cjson.new() j.encode_sparse_array(false, 0) "
+    with server.raw(timeout=60) as c:
+        assert c.cmd("EVAL", prepare + "return j.encode({[110000] = 1})", 0) == b"[" + b"null," * 109999 + b"1]"
+        before = peak_kb()
+        assert "not enough memory" in c.cmd("EVAL", prepare + "return j.encode(%s)" % value, 0)
+    assert peak_kb() - before < 100_000
