@@ -237,7 +237,8 @@ void cluster_checks_step(struct cluster_checks *k, int node, struct cluster *c, 
     if (!master || c->me->master)
         return;
     k->promoted_at[node] = world_now(k->crew->w);
-    order |= master->master == c->me && !c->me->n_slots; /* it ends a cycle of replicas, and claims nothing */
+    if (!order && master->master == c->me && !c->me->n_slots) /* It ends a cycle of replicas. */
+        return k->observer.promoted(k->observer.ctx, node, master->port - BUS_NODE_PORT, PROMOTED_WITHOUT_SLOTS);
     if (!order && !had_map && !c->repl.strong.on) /* in strong mode, the votes were counted in an earlier step */
         check_majority(k, node, c->me->config_epoch, voters < c->size ? voters : c->size);
     enum promotion how = k->ordered[node] == CLUSTER_FAILOVER_DEFAULT ? PROMOTED_BY_FAILOVER : PROMOTED_BY_FORCE;

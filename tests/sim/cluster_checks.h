@@ -3,7 +3,7 @@
 
 #include "tests/sim/bus_node.h"
 
-enum promotion { PROMOTED_BY_FAILURE, PROMOTED_BY_FAILOVER, PROMOTED_BY_FORCE };
+enum promotion { PROMOTED_BY_FAILURE, PROMOTED_BY_FAILOVER, PROMOTED_BY_FORCE, PROMOTED_WITHOUT_SLOTS };
 
 /* Is told that `node` takes the place of `master`, before the actions of that step are performed. */
 struct promotion_observer {
