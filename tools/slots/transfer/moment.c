@@ -5,6 +5,8 @@
  * round trips, whose sizes do not depend on the number of nodes. */
 #include "moment.h"
 
+#include <math.h>
+
 #include "common/memory/alloc.h"
 #include "pause.h"
 #include "records.h"
@@ -238,7 +240,7 @@ static void read_offsets(const struct moment *m, bool of_masters, double *ret_of
             }
             struct reply *r = pass == 1 ? member_reply(node) : NULL;
             bool is_valid = r && (of_masters || info_is(r->str, "master_link_status", "up"));
-            ret_offsets[i] = is_valid ? info_number(r->str, "master_repl_offset") : of_masters ? INT64_MAX : -1;
+            ret_offsets[i] = is_valid ? info_number(r->str, "master_repl_offset") : of_masters ? INFINITY : -1;
             reply_free(r);
         }
     }
