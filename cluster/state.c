@@ -32,13 +32,21 @@ static bool is_voter(const struct cluster *c, const struct cluster_node *n)
     return n != c->me && node_votes(n);
 }
 
-/* Has a majority (we count) answered PINGs that were sent at `since` or later? A voter that is outside this
- * node's map, or has a map while this node has none, cannot report a successor, so it does not count. */
+static bool answers_count(const struct cluster_node *voter)
+{
+    if (voter->ownership.stray_since)
+        return false; /* It is outside this node's map, or only it has one, so it cannot report a successor. */
+    if (voter->ownership.has_successor && !voter->from)
+        return false; /* Without a link of its own, it may ignore the round that would reveal the outcome. */
+    return true;
+}
+
+/* Has a majority (we count) answered PINGs that were sent at `since` or later? */
 static bool majority_since(const struct cluster *c, msec_t since)
 {
     unsigned heard = 1;
     for (size_t i = 0; i < c->n_nodes; i++)
-        heard += is_voter(c, c->nodes[i]) && c->nodes[i]->proved_at >= since && !c->nodes[i]->ownership.stray_since;
+        heard += is_voter(c, c->nodes[i]) && c->nodes[i]->proved_at >= since && answers_count(c->nodes[i]);
     return heard >= quorum(c);
 }
 
