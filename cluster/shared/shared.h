@@ -29,6 +29,7 @@ struct shared_member {
     bool connected;  /* Its link is up. */
     bool suspected;  /* The cluster has flagged it as failing. */
     bool has_exited; /* Its host refuses connections. */
+    bool unused;     /* Drivers compare members with memcmp, so there must be no padding. */
 };
 
 enum shared_event_kind {
