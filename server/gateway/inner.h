@@ -21,6 +21,10 @@ enum { PEER_SELF = 0, GATEWAY_ERROR_MAX = 384 };
 struct peer_link;
 struct secret_link;
 
+/* Numbers of retransmissions. On a local network, the first four follow after 0.2, 0.6, 1.4 and 3 seconds. The first is
+ * no evidence of an outage, because a queue that fills on a slow link causes it too. */
+enum { RETRANSMISSIONS_DEAD = 2, RETRANSMISSIONS_SLOW = 3 };
+
 struct gateway_link {
     struct gateway_peer *peer;
     enum { LINK_DOWN, LINK_CONNECTING, LINK_UP } state;

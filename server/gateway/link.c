@@ -21,8 +21,6 @@
 #include "server/request/dispatch.h"
 
 enum { TICK_MS = 100, HANDSHAKE_MS = 10000, OUT_KEPT = 128 * 1024, UNSENT_MAX = 64 * 1024 * 1024 };
-/* Numbers of retransmissions. On a local network, the first four follow after 0.2, 0.6, 1.4 and 3 seconds. */
-enum { RETRANSMISSIONS_DEAD = 2, RETRANSMISSIONS_SLOW = 3 };
 enum { BUSY_REQUESTS = 6 }; /* in one iteration */
 
 /* ---- peers ---- */

@@ -23,7 +23,8 @@ static bool is_unreachable(struct gateway *g, const struct cluster_node *n, cons
         return false;
     if (is_suspected(v) || !v->connected)
         return true;
-    return cluster_driver_retransmits(node_cluster(g->node), cluster_link_of(g->cluster, n, true));
+    cluster_link_id link = cluster_link_of(g->cluster, n, true);
+    return cluster_driver_retransmissions(node_cluster(g->node), link) >= RETRANSMISSIONS_DEAD;
 }
 
 /* The cluster does not know which replicas are members, but it can tell that too few are left. */
@@ -91,9 +92,11 @@ bool outage_affects_node(struct node *node, const char *id)
 bool outage_cuts_off(const struct gateway_peer *p)
 {
     const struct gateway_link *l = &p->requests;
+    if (link_is_dead(l))
+        return true;
     if (l->state == LINK_UP)
-        return link_is_dead(l);
-    if (l->error[0] || l->retransmissions > 0)
+        return false;
+    if (l->error[0])
         return true;
     struct cluster_node_view v;
     const struct cluster_node *n = cluster_find(p->gateway->cluster, bytes_of_str(p->id));

@@ -509,10 +509,10 @@ void bus_release(struct bus *b, bool send)
 
 /* ---- figures ---- */
 
-bool bus_link_retransmits(const struct bus *b, cluster_link_id id)
+int bus_link_retransmissions(const struct bus *b, cluster_link_id id)
 {
     const struct bus_link *l = find(b, id);
-    return l && l->conn && conn_retransmissions(l->conn) > 0;
+    return l && l->conn ? conn_retransmissions(l->conn) : 0;
 }
 
 uint64_t bus_links(const struct bus *b)
