@@ -593,7 +593,8 @@ unsigned cluster_next_move(const struct cluster *, unsigned slot); /* from this 
 /* Whether this SETSLOT would succeed and affects the slots or migrations of this master, so its replicas must know. */
 bool cluster_setslot_changes_shard(const struct cluster *, const struct cluster_command *);
 bool cluster_hands_over(const struct cluster *); /* this master has paused writes for a replica's CLUSTER FAILOVER */
-/* The i-th replica that could take over from this master, or NULL. Ouro nodes, which accept NOMINATED, come first. */
+/* The i-th replica that could take over from this master, or NULL. Ouro nodes, which accept NOMINATED, come first.
+ * Replicas with a disk error come last. */
 const struct cluster_node *cluster_successor(const struct cluster *, size_t i, bool *ret_is_ouro);
 const char *cluster_handover_obstacle(const struct cluster *); /* why no replica can take over now, or NULL */
 /* The run of slots of one owner that begins at `first` (or behind, over slots of nobody). False: none is left. */

@@ -114,6 +114,17 @@ def test_a_replica_that_was_elected_with_a_disk_error_hands_over(strong):
         assert is_replaced(broken, [healthy]) is healthy
 
 
+@pytest.mark.parametrize("index", [0, 1])
+def test_a_master_that_shuts_down_prefers_a_replica_without_a_disk_error(index):
+    with three_hosts(*SNAPSHOTS, "--shutdown-on-sigterm", "failover") as (master, replicas, _):
+        broken, healthy = replicas[index], replicas[1 - index]
+        fail_snapshot(broken)
+        wait_until(lambda: "disk-error" in str(master.cmd("DOCTOR", "HEALTH")), 10)
+        master.stop()
+        master.start()
+        assert healthy.is_master() and not broken.is_master()
+
+
 def test_roles_stay_if_all_disks_are_full(disk):
     def prepare(node):
         node.args += ["--dir", disk.directory(str(node.port))]
