@@ -68,6 +68,7 @@ class Client:
         if not self.connect():
             return None
         begun, replies = now(), []
+        last_open = self.replied_at     # Later replies prove nothing, because they can wait in the socket after the node has closed it.
         try:
             self.connection.socket.sendall(b"".join(map(encode, commands)))
             if half_close:
@@ -80,7 +81,7 @@ class Client:
         except OSError as error:
             if not (replies and isinstance(replies[-1], Error)):    # An error before the end tells the client why.
                 text = "%d of %d requests got no reply (%s)" % (len(commands) - len(replies), len(commands), error)
-                self.run.record.drops.append(Drop(self.name, self.node, self.replied_at, now(), text))
+                self.run.record.drops.append(Drop(self.name, self.node, last_open, now(), text))
                 note("%s on %s: %s" % (self.name, self.node, text))
             self.close()
         for error in {reply for reply in replies if isinstance(reply, Error)}:
