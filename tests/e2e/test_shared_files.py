@@ -271,6 +271,20 @@ def test_a_node_that_was_not_reset_contributes_nothing(meets, restarts):
         assert ["drops the users and settings" in node.log() for node in nodes] == [True, False, False, False]
 
 
+def test_a_cluster_keeps_its_identity_through_a_restart_without_one_node():
+    with template_cluster() as staging, template_cluster() as production:
+        stray, (master, replica, _) = staging.nodes[2], production.nodes
+        share(stray, "CONFIG", "SET", "hz", 20)
+        settle(production.nodes)
+        for node in (*staging.nodes[:2], *production.nodes):
+            kill(node)
+        for node in (master, replica):
+            node.start()
+        stray.meet(master)
+        wait_until(lambda: stray.id().encode() in b"".join(status(master)["failures"]), 30)
+        assert staging_values([master, replica]) == [(None, b"12")] * 2
+
+
 def test_a_replica_of_a_cluster_that_is_down_contributes_nothing_and_is_reported():
     with template_cluster() as staging, template_cluster() as production:
         stray, master = staging.nodes[2], production.nodes[0]
