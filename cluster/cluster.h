@@ -516,6 +516,8 @@ uint64_t cluster_lineage(const char *replid);
 /* When a pause is over: may the replies to what was executed before it be sent? False: somebody else may have been
  * given our place while we were away. */
 bool cluster_may_answer(const struct cluster *);
+/* This master is earning its lease after a stall that was too short for a failover, and no answer is overdue yet. */
+bool cluster_has_just_woken(const struct cluster *);
 /* Like cluster_ok, but false on a master without a term, which does not know yet which slots it will have. */
 bool cluster_may_coordinate(const struct cluster *);
 /* Another node has this shard's slots. That also holds for a promoted replica until the ownership map names it. */

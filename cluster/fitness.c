@@ -79,6 +79,17 @@ static bool has_lost_majority(const struct cluster *c)
     return lacks_majority(c) && c->now - max_ms(c->fitness.majority_at, c->awake_since) >= POLL_MS;
 }
 
+bool cluster_has_just_woken(const struct cluster *c)
+{
+    if (!c->lease.earning || c->lease.starting || c->lease.minority)
+        return false;
+    if (c->now - c->awake_since >= POLL_MS)
+        return false; /* The voters have had time to answer. */
+    if (c->current_epoch != c->lease.epoch)
+        return false; /* There has been an election. */
+    return c->now - c->fitness.majority_at < c->config.node_timeout_ms;
+}
+
 void fitness_step(struct cluster *c)
 {
     if (!lacks_majority(c))

@@ -130,7 +130,10 @@ static const char *master_obstacle(struct node *n)
         cluster_view(cluster, cluster_myself(cluster), &me);
         if (!me.slots)
             return "noslots";
-        if (!cluster_may_coordinate(cluster) || !cluster_may_answer(cluster))
+        if (!cluster_may_coordinate(cluster))
+            return "down";
+        /* A check that arrives during a slow command is answered in the short pause that follows it. */
+        if (!cluster_may_answer(cluster) && !cluster_has_just_woken(cluster))
             return "down";
         /* Without a successor, a failed check would only disconnect the clients that this master can still serve. */
         const char *problem = cluster_handover_reason(cluster);

@@ -3,6 +3,7 @@
 import contextlib
 import itertools
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -212,6 +213,34 @@ def test_slow_commands_do_not_move_the_master():
             assert c.cmd("DEBUG", "SLEEP", 0.6) == b"OK"
         assert master.is_master() and master.me()["epoch"] == epoch
         assert not any("The master cannot serve" in replica.log() for replica in replicas)
+
+
+PATIENT = ["--enable-debug-command", "yes", "--cluster-node-timeout", 60000]
+
+
+def test_the_health_check_passes_in_the_pause_after_a_slow_command():
+    with three_hosts(*PATIENT) as (master, replicas, _), master.raw() as c:
+        def is_healthy_after_a_stall():
+            c.send(encode(["DEBUG", "SLEEP", 1.5]))
+            pass_time(0.3)
+            for replica in replicas:    # Their answers would end the pause.
+                replica.send_signal(signal.SIGSTOP)
+            reply = get(master, "/health/master")
+            for replica in replicas:
+                replica.send_signal(signal.SIGCONT)
+            assert c.read() == b"OK"
+            return reply == (200, "ok\n")
+        assert any(is_healthy_after_a_stall() for _ in range(3))    # A busy host can delay the check beyond the pause.
+
+
+def test_the_health_check_is_answered_between_two_slow_commands():
+    with three_hosts(*PATIENT) as (master, _, _), master.raw() as first, master.raw() as second:
+        assert first.cmd("PING") == second.cmd("PING") == b"PONG"
+        first.send(encode(["DEBUG", "SLEEP", 3]))
+        pass_time(0.5)
+        second.send(encode(["DEBUG", "SLEEP", 20]))
+        assert get(master, "/health/master") == (200, "ok\n")
+        assert not re.search(r"Process stalled for \d{5} ms", master.log())
 
 
 def test_a_master_without_outbound_links_learns_of_a_failover_that_it_has_missed(firewall):

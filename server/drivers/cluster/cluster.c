@@ -65,7 +65,7 @@ struct cluster_driver {
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
     enum cluster_pause pause; /* the machine's latest order */
     msec_t pause_until;
-    bool replies_first;       /* commands stay paused until the end of this turn; see do_pause */
+    int paused_turns;                /* Commands stay paused until this many turns have ended; see do_pause. */
     struct cluster_repl_memory repl; /* as the machine was told */
     bool load_watched;                 /* CLUSTER LOAD was called since the last measurement */
     struct writer_buf slots_replies[2][2]; /* by RESP version and TLS; see cluster_driver_slots_reply */
@@ -194,7 +194,7 @@ static void pause_commands(struct cluster_driver *d)
 {
     struct dispatch *dispatch = node_dispatch(d->node);
     dispatch_unpause(dispatch, PAUSE_FOR_FAILOVER);
-    if (d->replies_first)
+    if (d->paused_turns)
         dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, PAUSE_ALL, INT64_MAX);
     else if (d->pause != CLUSTER_PAUSE_NOTHING)
         dispatch_pause(dispatch, PAUSE_FOR_FAILOVER, d->pause == CLUSTER_PAUSE_ALL ? PAUSE_ALL : PAUSE_WRITE,
@@ -204,11 +204,12 @@ static void pause_commands(struct cluster_driver *d)
 /* A master that was stopped (SIGSTOP, a paused machine) may have been replaced. It must not acknowledge the writes of
  * the interrupted iteration until it knows.
  *
- * The held replies then leave one iteration before commands resume. Otherwise, a slow fsync of the next writes would
- * hold them again, for as long as writes keep arriving. */
+ * Commands resume two iterations later, because the next one may stall again. The held replies leave in the first. A
+ * health check that has connected during the stall is accepted by then, and answered in the second. */
 static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
 {
-    d->replies_first |= d->pause == CLUSTER_PAUSE_ALL;
+    if (d->pause == CLUSTER_PAUSE_ALL)
+        d->paused_turns = 2;
     d->pause = a->pause.what;
     d->pause_until = a->pause.until;
     pause_commands(d);
@@ -563,8 +564,8 @@ usec_t cluster_driver_before_wait(struct cluster_driver *d)
     usec_t queues = bus_advance_queues(d->bus);
     jobs = queues < jobs ? queues : jobs;
     update_pressure(d);
-    if (d->replies_first) {
-        d->replies_first = false;
+    if (d->paused_turns) {
+        d->paused_turns--;
         pause_commands(d);
         return 0;
     }
