@@ -225,3 +225,15 @@ Test(claims, a_source_corrects_a_candidate_whose_claim_is_older_than_its_grant)
     cr_assert(cluster_serves(f.update.slots, 5));
     cr_assert_not(cluster_serves(f.update.slots, 6));
 }
+
+Test(claims, a_source_no_longer_claims_the_slots_that_it_has_granted)
+{
+    serving(THREE_MASTERS);
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    struct frame f = frame_of(B, WIRE_PING);
+    receive(link_to(B), &f);
+    cr_assert_neq(place_of_send(link_to(B), WIRE_PONG, &f), SIZE_MAX);
+    cr_assert(cluster_serves(f.slots, 4));
+    cr_assert_not(cluster_serves(f.slots, 5));
+}

@@ -1,5 +1,6 @@
 /* The protocol of strong mode, on whole shards (shard.h). tests/sim explores random schedules. */
 #include "replication/inner.h"
+#include "replication/strong_inner.h"
 #include "tests/unit/replication/shard.h"
 
 TestSuite(founding, .init = shard_init, .fini = shard_done);
@@ -960,6 +961,21 @@ Test(witnesses, one_that_restarts_is_replaced_at_once)
     run(500);
     cr_assert(is_listed(witnesses[0].id) && !is_listed(old));
     cr_assert_eq(view(a).witnesses, 3);
+}
+
+/* The majorities of two consecutive lists overlap only if the lists differ in one witness. */
+Test(witnesses, one_membership_removes_a_witness_or_adds_one)
+{
+    found(2, 3);
+    uint64_t old = witnesses[0].id;
+    witness_done(&witnesses[0]);
+    witness_init(&witnesses[0], 99);
+    struct membership next = a->r->strong.membership;
+    run(500);
+    cr_assert(witnesses_review(a->r, &next));
+    cr_assert(membership_witness_index(&next, old) < 0 && next.witnesses_n == 2);
+    cr_assert(witnesses_review(a->r, &next));
+    cr_assert(membership_witness_index(&next, witnesses[0].id) >= 0 && next.witnesses_n == 3);
 }
 
 Test(witnesses, none_is_replaced_while_a_member_is_silent)

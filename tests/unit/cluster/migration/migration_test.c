@@ -182,6 +182,13 @@ Test(migration, the_target_serves_only_after_its_claim_is_saved)
     cr_assert_not(cluster_serves(migration_hidden(m), 16001));
 }
 
+Test(migration, a_replica_that_comes_online_learns_of_a_running_job)
+{
+    import_until_requested(true);
+    give(MIGRATION_REPLICA_ONLINE, "");
+    cr_assert_not_null(strstr(said(), "replicas: ESTABLISH"), "%s", said());
+}
+
 Test(migration, outdated_keys_in_the_slots_of_a_job_are_deleted_when_it_ends)
 {
     import_until_requested(true);

@@ -144,6 +144,20 @@ Test(shared, every_changed_byte_of_a_file_is_noticed)
     finish(&s);
 }
 
+Test(shared, a_node_has_been_current_only_once_a_majority_has_answered)
+{
+    struct solo s;
+    start(&s);
+    const struct shared_member members[] = { { .is_me = true, .votes = true }, { .id = "b", .votes = true } };
+    (void)give(&s, (struct shared_event){ .kind = SHARED_MEMBERS, .members = { members, 2, true, 1000 } }, SHARED_DONE);
+    (void)give(&s, (struct shared_event){ .kind = SHARED_TICK }, SHARED_DONE);
+    cr_assert_not(shared_has_been_current(s.machine));
+    (void)give(&s, (struct shared_event){ .kind = SHARED_MEMBERS, .members = { members, 1, true, 1000 } }, SHARED_DONE);
+    (void)give(&s, (struct shared_event){ .kind = SHARED_TICK }, SHARED_DONE);
+    cr_assert(shared_has_been_current(s.machine));
+    finish(&s);
+}
+
 /* ---- two tables ---- */
 
 static void send_all(const struct shared_table *from, struct shared_table *to)
