@@ -18,6 +18,8 @@ enum { IDLE_MS = 500 }; /* A link that has a backlog to deliver is not silent fo
 /* Redis, Valkey and the first two releases of Ouro answer no probes. */
 static bool master_reports_offsets(const struct repl *r)
 {
+    if (r->link.plain_sync)
+        return false; /* After SYNC, this replica sends no probes, and its offsets are not the master's. */
     return r->link.master_is_ouro && r->link.report.has_lineage;
 }
 

@@ -15,6 +15,20 @@ def becomes(node, word):
     wait_until(lambda: get(node, "/health/ready") == (200 if word == "ok" else 503, word + "\n"), 30, what=word)
 
 
+def test_a_replica_that_may_only_run_sync_becomes_ready():
+    with Cluster(0) as cluster:
+        for _ in range(2):
+            http = free_port()
+            cluster.add(args=["--http-port", http, "--repl-diskless-sync-delay", 0]).http = http
+        master, new = cluster.nodes
+        assert master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == master.cmd("ACL", "SETUSER", "default", "-psync") == b"OK"
+        new.cmd("CLUSTER", "MEET", "127.0.0.1", master.port, master.bus_port)
+        becomes(new, "ok")
+        assert new.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK"
+        wait_until(lambda: "Finished with success" in new.log(), 30)
+        becomes(new, "ok")
+
+
 def test_a_node_is_ready_from_joining_until_it_leaves():
     with Cluster(0) as cluster:
         for _ in range(4):
