@@ -331,9 +331,11 @@ def test_clusters_that_each_keep_a_third_of_the_slots_agree_on_one_table():
         for node in nodes[1:]:
             node.meet(nodes[0])
         wait_until(lambda: all(node.cluster_info()["cluster_slots_assigned"] == "16384" for node in nodes), 30)
-        wait_until(lambda: [setting(node, "hz") for node in nodes] == [b"21"] * 3, 30)  # That node has one more slot.
+        # The winner depends on the order in which they meet, because the first two together have more slots than the third.
+        wait_until(lambda: sum("drops the users and settings" in node.log() for node in nodes) >= 2, 30)
+        wait_until(lambda: len({setting(node, "hz") for node in nodes}) == 1 and not any(status(node)["failures"] for node in nodes), 30)
         settle(nodes)
-        assert not any(status(node)["failures"] for node in nodes)
+        assert {setting(node, "hz") for node in nodes} in ({b"20"}, {b"21"}, {b"22"})
 
 
 # ---- version 0.5.0 ----
