@@ -147,7 +147,7 @@ def test_an_announced_count_allocates_little(start, announced):
 
 @pytest.mark.parametrize("options", [[], ["--cluster-enabled", "yes", "--cluster-databases", "16"]], ids=["standalone", "cluster"])
 def test_false_counts_of_many_databases_share_one_allowance(start, options):
-    """The long string at the end makes each count plausible by itself."""
+    """The long string at the end makes each single count plausible."""
     server = start(options)
     keys = b"".join(b"\x00" + plain(b"%d" % i) + plain(b"v") for i in range(15000))
     body = b"".join(b"\xfe" + length(db) + b"\xfb" + length(2**31) + b"\x00" + keys for db in range(12))
