@@ -209,6 +209,7 @@ struct cluster_link {
     msec_t published_at;        /* opened: when it last carried a message with the full header */
     char sender[CLUSTER_NAME];  /* in the last full header that it has received; short headers have none */
     msec_t created, created_wall;
+    msec_t heard_at; /* when it last received a PING, PONG or MEET */
     char local_ip[CLUSTER_IP], peer_ip[CLUSTER_IP];
 };
 

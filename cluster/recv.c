@@ -278,6 +278,7 @@ static void connect_anew(struct cluster *c, const struct cluster_link *from, str
 void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *sender, const struct frame *f)
 {
     bool counts = sender && trusted(l, sender);
+    l->heard_at = c->now;
     address_learn_own(c, l, f, counts);
     if (counts) /* the latest frame decides, because an older server may have replaced the node */
         sender->extensions = understands_extensions(f);

@@ -32,11 +32,17 @@ static bool is_voter(const struct cluster *c, const struct cluster_node *n)
     return n != c->me && node_votes(n);
 }
 
+/* A link from before a power failure looks open for many seconds, but the restart has ended this node's own link. */
+static bool has_own_link(const struct cluster_node *n)
+{
+    return n->from && (!n->to || n->from->heard_at >= n->to->created);
+}
+
 static bool answers_count(const struct cluster_node *voter)
 {
     if (voter->ownership.stray_since)
         return false; /* It is outside this node's map, or only it has one, so it cannot report a successor. */
-    if (voter->ownership.has_successor && !voter->from)
+    if (voter->ownership.has_successor && !has_own_link(voter))
         return false; /* Without a link of its own, it may ignore the round that would reveal the outcome. */
     return true;
 }

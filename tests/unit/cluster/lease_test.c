@@ -1,4 +1,5 @@
 /* A master that lost time: what it holds back, and for how long (cluster/state.c). */
+#include "cluster/machine.h"
 #include "harness.h"
 
 #include "common/lineage.h"
@@ -418,5 +419,26 @@ Test(lease, a_manual_failover_starts_over_when_the_paused_master_restarts)
         receive(link_to(voters[i]), &f);
     }
     cr_assert(cluster_is_replica(m), "the master has forgotten its pause and may accept writes");
+    end();
+}
+
+Test(lease, a_voter_that_knows_of_a_successor_needs_a_link_that_has_survived_its_restart)
+{
+    begin_with_timeout(15000);
+    cluster_link_id from = accepted();
+    struct frame ping = frame_of(B, WIRE_PING);
+    receive(from, &ping);
+    ((struct cluster_node *)node_of(B))->ownership.has_successor = true;
+    link_event(CLUSTER_LINK_DOWN, link_to(B), CLUSTER_DOWN_RESET);
+    tick_after(700);
+    note_pause();
+    connect_to(B);
+    note_pause();
+    cr_assert_eq(paused, CLUSTER_PAUSE_ALL, "the voter's own link may be half open");
+    receive(from, &ping);
+    note_pause();
+    tick_after(100);
+    note_pause();
+    cr_assert_eq(paused, CLUSTER_PAUSE_NOTHING);
     end();
 }
