@@ -562,8 +562,10 @@ static bool answers_on_bus(const struct gateway_link *l, msec_t now)
 /* A reset disconnects the clients that have writes in flight, which is too high a price after a short interruption. */
 static bool is_worth_replacing(const struct gateway_link *l)
 {
+    if (l->state != LINK_UP && l->error[0])
+        return l->retransmissions > 0; /* An earlier attempt has failed, so this one began during an outage. */
     if (l->state != LINK_UP)
-        return l->retransmissions > 0;
+        return link_is_dead(l); /* A failed attempt counts as an outage, so it needs the same evidence. */
     return l->retransmissions >= RETRANSMISSIONS_SLOW && (l->was_suspected || !lanes_await_writes(l));
 }
 

@@ -1,7 +1,10 @@
 """A slow command drops no request of a client that has closed only its sending side, as `nc -N` does."""
 
 import contextlib
+import select
+import shutil
 import socket
+import subprocess
 
 import pytest
 
@@ -61,6 +64,22 @@ def test_the_pause_of_a_master_after_its_slow_command_drops_nothing(one_down):
         for c in clients:
             assert_all_answered(c, 5)
         assert master.cmd("LLEN", "jobs") == 15 and "Process stalled" in master.log()
+
+
+def lose_syn_packets(count, source, target):
+    rule = f"-A INPUT -p tcp --syn -s {source.ip} --dport {target.port} -m limit --limit 1/day --limit-burst {count} -j DROP"
+    subprocess.run(["iptables", *rule.split()], check=True)
+
+
+@pytest.mark.skipif(not shutil.which("iptables"), reason="needs iptables")
+def test_one_retransmission_of_a_new_link_drops_nothing():
+    """The first retransmission is lost too, so the link stays in that state for a second or two."""
+    with three_nodes(60000) as (_, (master, replica, _)):
+        lose_syn_packets(2, replica, master)
+        c = send_and_close(replica.gateway(timeout=30), [["RPUSH", "jobs", i] for i in range(5)])
+        while not select.select([c.socket], [], [], 0.05)[0]:
+            master.cmd("PUBLISH", "news", "The master answers on the cluster bus.")
+        assert_all_answered(c, 5)
 
 
 def test_a_request_waits_for_the_locks_of_a_transaction_with_a_slow_shard():
