@@ -261,7 +261,7 @@ struct cluster_figures {
     uint64_t witnesses[CLUSTER_WITNESSES];
     struct cluster_discovery discovery; /* all zeros from a node without these ports, and from earlier releases */
     bool on_change;          /* the node sends and expects extra frames only after a significant change */
-    bool lacks_disk_space;   /* not sent: the next write to the data files is bound to fail */
+    bool lacks_disk_space;   /* The next write to the data files is bound to fail. See FITNESS_BAD_DISK. */
     bool watched;            /* not sent: a client has called CLUSTER LOAD since the last measurement */
 };
 
@@ -516,8 +516,6 @@ uint64_t cluster_lineage(const char *replid);
 /* When a pause is over: may the replies to what was executed before it be sent? False: somebody else may have been
  * given our place while we were away. */
 bool cluster_may_answer(const struct cluster *);
-/* This master is earning its lease after a stall that was too short for a failover, and no answer is overdue yet. */
-bool cluster_has_just_woken(const struct cluster *);
 /* Like cluster_ok, but false on a master without a term, which does not know yet which slots it will have. */
 bool cluster_may_coordinate(const struct cluster *);
 /* Another node has this shard's slots. That also holds for a promoted replica until the ownership map names it. */
@@ -596,8 +594,8 @@ unsigned cluster_next_move(const struct cluster *, unsigned slot); /* from this 
 bool cluster_setslot_changes_shard(const struct cluster *, const struct cluster_command *);
 bool cluster_hands_over(const struct cluster *); /* this master has paused writes for a replica's CLUSTER FAILOVER */
 /* The i-th replica that could take over from this master, or NULL. Ouro nodes, which accept NOMINATED, come first.
- * Replicas with a disk error come last. */
-const struct cluster_node *cluster_successor(const struct cluster *, size_t i, bool *ret_is_ouro);
+ * `has_bad_disk` selects the replicas that would reject writes, or the others. */
+const struct cluster_node *cluster_successor(const struct cluster *, size_t i, bool has_bad_disk, bool *ret_is_ouro);
 const char *cluster_handover_obstacle(const struct cluster *); /* why no replica can take over now, or NULL */
 /* The run of slots of one owner that begins at `first` (or behind, over slots of nobody). False: none is left. */
 bool cluster_next_range(const struct cluster *, int first, struct cluster_range *ret,

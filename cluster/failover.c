@@ -13,8 +13,6 @@
  * Each role has its own state machine, in failover_replica.c and failover_master.c. At most one of them is active. */
 #include "cluster/machine.h"
 
-#include "cluster/health.h"
-
 bool manual_is_running(const struct cluster *c)
 {
     enum manual_replica_state state = c->manual.as_replica.state;
@@ -46,25 +44,17 @@ static bool is_reachable(const struct cluster_node *n)
     return n->to && n->to->up && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
 }
 
-enum preference { PREFERS_OURO, PREFERS_OTHER, PREFERS_LAST, PREFERENCES };
-
-static enum preference preference_for(const struct cluster_node *n)
+/* Redis and Valkey come last, because they need a login, and start the failover however far behind they are. */
+const struct cluster_node *cluster_successor(const struct cluster *c, size_t i, bool has_bad_disk, bool *ret_is_ouro)
 {
-    if (n->figures_at && (n->figures.symptoms & SYMPTOM_DISK))
-        return PREFERS_LAST; /* It would reject writes. */
-    if (!n->echo)
-        return PREFERS_OTHER; /* Redis and Valkey need a login, and start the failover however far behind they are. */
-    return PREFERS_OURO;
-}
-
-const struct cluster_node *cluster_successor(const struct cluster *c, size_t i, bool *ret_is_ouro)
-{
-    for (enum preference wanted = PREFERS_OURO; wanted < PREFERENCES; wanted++)
+    for (int ouro = 1; ouro >= 0; ouro--)
         LIST_EACH(&c->me->replicas, r) {
             const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
-            if (!is_reachable(n) || node_is(n, CLUSTER_NODE_NOFAILOVER) || preference_for(n) != wanted || i-- > 0)
+            if (!is_reachable(n) || node_is(n, CLUSTER_NODE_NOFAILOVER))
                 continue;
-            *ret_is_ouro = n->echo != 0;
+            if (fitness_has_bad_disk(c, n) != has_bad_disk || (n->echo != 0) != ouro || i-- > 0)
+                continue;
+            *ret_is_ouro = ouro;
             return n;
         }
     return NULL;
@@ -80,5 +70,7 @@ const char *cluster_handover_obstacle(const struct cluster *c)
     if (cluster_hands_over(c))
         return is_reachable(c->manual.as_master.heir) ? NULL : "the replica that was taking over is unreachable";
     bool is_ouro;
-    return cluster_successor(c, 0, &is_ouro) ? NULL : "no replica is reachable and allowed to fail over";
+    if (cluster_successor(c, 0, false, &is_ouro) || cluster_successor(c, 0, true, &is_ouro))
+        return NULL;
+    return "no replica is reachable and allowed to fail over";
 }

@@ -79,17 +79,6 @@ static bool has_lost_majority(const struct cluster *c)
     return lacks_majority(c) && c->now - max_ms(c->fitness.majority_at, c->awake_since) >= POLL_MS;
 }
 
-bool cluster_has_just_woken(const struct cluster *c)
-{
-    if (!c->lease.earning || c->lease.starting || c->lease.minority)
-        return false;
-    if (c->now - c->awake_since >= POLL_MS)
-        return false; /* The voters have had time to answer. */
-    if (c->current_epoch != c->lease.epoch)
-        return false; /* There has been an election. */
-    return c->now - c->fitness.majority_at < c->config.node_timeout_ms;
-}
-
 void fitness_step(struct cluster *c)
 {
     if (!lacks_majority(c))
@@ -179,6 +168,15 @@ static uint8_t examine_master(struct cluster *c)
 
 /* ---- the replica ---- */
 
+bool fitness_has_bad_disk(const struct cluster *c, const struct cluster_node *n)
+{
+    if (n->figures_at && (n->figures.symptoms & SYMPTOM_DISK))
+        return true;
+    if (n == c->me)
+        return n->figures.lacks_disk_space;
+    return n->fitness.said & FITNESS_BAD_DISK; /* A stall does not repair a disk, so the flag does not expire. */
+}
+
 /* A master that is cut off cannot send anything more, so a failover discards what this replica lacks. That is accepted
  * only for the writes since the port has closed, because the master is alive and keeps the older ones safe. */
 static bool lacks_older_writes(const struct cluster *c)
@@ -202,7 +200,7 @@ static bool can_take_over(struct cluster *c, uint8_t problem)
 {
     if (!c->loaded || c->repl.loading || node_is(c->me, CLUSTER_NODE_NOFAILOVER) || election_bar(c))
         return false;
-    if (has_disk_error(c) || c->me->figures.lacks_disk_space)
+    if (fitness_has_bad_disk(c, c->me))
         return false; /* It would be unfit too. */
     if (problem == FITNESS_CUT_OFF)
         return !lacks_older_writes(c);
@@ -298,6 +296,8 @@ void fitness_cron(struct cluster *c)
         *f = (struct fitness){ .master = m, .checks_ports = f->checks_ports, .majority_at = f->majority_at };
     if (takes_part)
         f->says = m ? examine_replica(c) : examine_master(c);
+    if (takes_part && m && fitness_has_bad_disk(c, c->me))
+        f->says |= FITNESS_BAD_DISK;
     /* A master without outbound links speaks only when it is asked, so its last word counts here at any age. */
     bool is_active = f->says || (m && m->fitness.said & FITNESS_PROBLEM);
     if (f->says != before || (is_active && c->now >= f->poll_at))

@@ -19,6 +19,7 @@ enum {
     FITNESS_CHECK_PORT = 16,  /* The sender asks the voters to connect to its client port. */
     FITNESS_PORT_OPEN = 32,   /* The sender could connect to the receiver's client port. */
     FITNESS_PORT_CLOSED = 64, /* It could not. */
+    FITNESS_BAD_DISK = 128,   /* This replica would reject writes as a master. */
 };
 
 struct fitness_peer {
@@ -54,6 +55,7 @@ void fitness_step(struct cluster *); /* at the end of each step */
 uint8_t fitness_flags_for(const struct cluster *, const struct cluster_node *to);
 void fitness_take(struct cluster *, struct cluster_node *sender, const struct frame *); /* from a trusted link */
 uint8_t fitness_said(const struct cluster *, const struct cluster_node *);              /* 0 if that is outdated */
+bool fitness_has_bad_disk(const struct cluster *, const struct cluster_node *replica);
 bool fitness_replaces_master(const struct cluster *);
 
 /* ---- port_checks.c ---- */

@@ -194,10 +194,20 @@ static usec_t idle_limit(const struct http_conn *c)
     return c->was_answered ? IDLE_US : HEAD_US;
 }
 
+static bool check_must_wait(struct http *h, const struct http_request *r, usec_t now)
+{
+    usec_t until = path_of(r->path) == SCRAPE_MASTER ? http_health_master_waits(h, now) : 0;
+    if (until)
+        h->checks_wait_until = until;
+    return until != 0;
+}
+
 static void read_request(struct http_conn *c, usec_t now, bool busy)
 {
     struct http_request r;
     int status = c->in.n ? http_parse(buf_bytes(&c->in), &r) : 0;
+    if (status == 200 && check_must_wait(c->http, &r, now))
+        return;
     if (status == 200 && c->http->ran && path_of(r.path) == SCRAPE_READS) {
         c->http->news = true; /* one command per iteration, so that regular clients run in between */
     } else if (status == 200) {
@@ -349,8 +359,9 @@ usec_t http_before_wait(struct http *h, usec_t now, bool busy)
         return INT64_MAX;
     if (h->scraping && !busy && !scrape_step(h->scrape))
         end_scrape(h, now);
-    if (h->news || now >= h->deadline) {
+    if (h->news || h->checks_wait_until || now >= h->deadline) {
         h->news = h->ran = false;
+        h->checks_wait_until = 0;
         h->deadline = INT64_MAX;
         LIST_EACH(&h->conns, i) {
             usec_t due = attend(LIST_ITEM(i, struct http_conn, in_list), now, busy);
@@ -358,6 +369,8 @@ usec_t http_before_wait(struct http *h, usec_t now, bool busy)
         }
         usec_t due = http_relays_expire(h, now);
         h->deadline = due < h->deadline ? due : h->deadline;
+        if (h->checks_wait_until && h->checks_wait_until < h->deadline)
+            h->deadline = h->checks_wait_until;
     }
     return h->news || (h->scraping && !busy) ? now : h->deadline;
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "cluster/cluster.h"
+#include "cluster/contact.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
 #include "server/drivers/cluster/cluster.h"
@@ -130,10 +131,7 @@ static const char *master_obstacle(struct node *n)
         cluster_view(cluster, cluster_myself(cluster), &me);
         if (!me.slots)
             return "noslots";
-        if (!cluster_may_coordinate(cluster))
-            return "down";
-        /* A check that arrives during a slow command is answered in the short pause that follows it. */
-        if (!cluster_may_answer(cluster) && !cluster_has_just_woken(cluster))
+        if (!cluster_may_coordinate(cluster) || !cluster_may_answer(cluster))
             return "down";
         /* Without a successor, a failed check would only disconnect the clients that this master can still serve. */
         const char *problem = cluster_handover_reason(cluster);
@@ -141,6 +139,21 @@ static const char *master_obstacle(struct node *n)
             return problem;
     }
     return node_gates(n) & GATE_STRONG ? "down" : NULL;
+}
+
+/* After a stall, a master does not know whether it has been replaced until the other nodes have answered. A check that
+ * arrived during a slow command would always fail in that moment. */
+usec_t http_health_master_waits(const struct http *h, usec_t now)
+{
+    enum { ANSWERS_MS = 1000 };
+    const struct cluster *cluster = machine_of(h->node);
+    if (!cluster || !cluster_awake_since(cluster) || lifecycle_obstacle(h->node))
+        return 0;
+    usec_t until = (cluster_awake_since(cluster) + ANSWERS_MS) * 1000;
+    if (now >= until)
+        return 0;
+    const char *obstacle = master_obstacle(h->node);
+    return obstacle && strcmp(obstacle, "down") == 0 ? until : 0;
 }
 
 /* With ?drain, a gateway that is not a master but still serves its clients answers 404. HAProxy then sends it no new

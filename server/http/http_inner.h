@@ -43,6 +43,7 @@ struct http {
     struct buf page_fields; /* see http_page.c */
     struct http_logins logins;
     char ready_in_shard[41]; /* the shard in which /health/ready last succeeded, or "" */
+    usec_t checks_wait_until; /* see http_health_master_waits; 0 if no check is waiting */
     usec_t master_until;     /* see http_health_master */
 };
 
@@ -83,5 +84,7 @@ void http_page(struct http_conn *, usec_t now);
 /* ---- http_health.c ---- */
 void http_health(struct http_conn *, usec_t now);
 void http_health_ready(struct http_conn *, usec_t now);
+/* Returns the time until which /health/master should wait for a verdict, or 0 if it can be answered now. */
+usec_t http_health_master_waits(const struct http *, usec_t now);
 void http_health_master(struct http_conn *, const struct http_request *, usec_t now);
 void http_health_cluster(struct http_conn *, usec_t now);

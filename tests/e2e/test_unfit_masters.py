@@ -7,6 +7,7 @@ import re
 import shutil
 import signal
 import subprocess
+from http.client import HTTPConnection
 
 import pytest
 
@@ -27,6 +28,7 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
 TIMEOUT_S = 1.5
 SNAPSHOTS = ["--save", "3600 1"]
 AOF = ["--appendonly", "yes"]
+PATIENT = ["--enable-debug-command", "yes", "--cluster-node-timeout", 60000]
 ENDLESS = "while true do end"
 WRITES = "redis.call('SET', KEYS[1], 'partial') " + ENDLESS
 
@@ -126,6 +128,32 @@ def test_a_master_that_shuts_down_prefers_a_replica_without_a_disk_error(index):
         assert healthy.is_master() and not broken.is_master()
 
 
+def restart_without(replica, master):
+    """Restarts the master while the replica is frozen, and returns the IDs of the replicas that it has asked."""
+    replica.send_signal(signal.SIGSTOP)
+    master.stop()
+    asked = re.findall(r"Asking replica (\w+)", master.log())
+    master.start()
+    return asked
+
+
+@pytest.mark.parametrize("has_tried", [True, False], ids=["failed-snapshot", "full-disk"])
+def test_a_master_that_shuts_down_asks_a_replica_with_a_bad_disk_only_as_a_last_resort(disk, has_tried):
+    def prepare(node):
+        if node.ip.endswith(".13"):
+            node.args += ["--dir", disk.directory(str(node.port))]
+            node.launcher = disk.launcher
+    with three_hosts(*SNAPSHOTS, *PATIENT, "--shutdown-on-sigterm", "failover", prepare=prepare) as (master, replicas, nodes):
+        broken = nodes[2]   # Only this one has the small disk.
+        healthy, = (node for node in replicas if node is not broken)
+        disk.fill()
+        if has_tried:
+            wait_until(lambda: broken.cmd("BGSAVE") and broken.info("persistence")["rdb_last_bgsave_status"] == "err", 30, 0.1)
+        pass_time(3)    # A node examines its disk once a second.
+        expected = [healthy.id()] * 4 + [broken.id()]
+        assert restart_without(healthy, master) == expected
+
+
 def test_roles_stay_if_all_disks_are_full(disk):
     def prepare(node):
         node.args += ["--dir", disk.directory(str(node.port))]
@@ -215,22 +243,50 @@ def test_slow_commands_do_not_move_the_master():
         assert not any("The master cannot serve" in replica.log() for replica in replicas)
 
 
-PATIENT = ["--enable-debug-command", "yes", "--cluster-node-timeout", 60000]
+def open_health_check(node):
+    """Returns a connection that the node has accepted, as a load balancer keeps it between checks."""
+    connection = HTTPConnection("127.0.0.1", node.http, timeout=60)
+    connection.request("GET", "/health")
+    connection.getresponse().read()
+    return contextlib.closing(connection)
 
 
-def test_the_health_check_passes_in_the_pause_after_a_slow_command():
-    with three_hosts(*PATIENT) as (master, replicas, _), master.raw() as c:
-        def is_healthy_after_a_stall():
-            c.send(encode(["DEBUG", "SLEEP", 1.5]))
-            pass_time(0.3)
-            for replica in replicas:    # Their answers would end the pause.
-                replica.send_signal(signal.SIGSTOP)
-            reply = get(master, "/health/master")
+def check_while_stopped(node, meanwhile):
+    wait_until(lambda: get(node, "/health/master") == (200, "ok\n"), 30)
+    with open_health_check(node) as connection:
+        node.send_signal(signal.SIGSTOP)
+        connection.request("GET", "/health/master")
+        meanwhile()
+        node.send_signal(signal.SIGCONT)
+        reply = connection.getresponse()
+        return reply.status, reply.read().decode()
+
+
+def test_the_health_check_passes_after_a_long_stall_of_an_elected_master():
+    """The stall is longer than half the node timeout, so the master also has to hear from its replicas."""
+    with three_hosts("--cluster-node-timeout", 3000) as (former, (master, other), _):
+        for node in (former, other):
+            node.config_set("cluster-node-timeout", 60000)
+        assert master.cmd("CLUSTER", "FAILOVER") == b"OK"
+        assert [check_while_stopped(master, lambda: pass_time(1.7)) for _ in range(2)] == [(200, "ok\n")] * 2
+
+
+def test_a_master_that_was_replaced_during_a_stall_fails_its_next_health_check():
+    with three_hosts(*PATIENT) as (master, (successor, _), _):
+        def replace():
+            assert successor.cmd("CLUSTER", "FAILOVER", "FORCE") == b"OK"
+            wait_until(successor.is_master, 30)
+            pass_time(0.6)
+        assert check_while_stopped(master, replace)[0] == 503
+
+
+def test_the_health_check_fails_if_no_voter_answers_after_a_stall():
+    with three_hosts(*PATIENT) as (master, replicas, _):
+        def stop_voters():
             for replica in replicas:
-                replica.send_signal(signal.SIGCONT)
-            assert c.read() == b"OK"
-            return reply == (200, "ok\n")
-        assert any(is_healthy_after_a_stall() for _ in range(3))    # A busy host can delay the check beyond the pause.
+                replica.send_signal(signal.SIGSTOP)
+            pass_time(0.7)
+        assert check_while_stopped(master, stop_voters) == (503, "down\n")
 
 
 def test_the_health_check_is_answered_between_two_slow_commands():

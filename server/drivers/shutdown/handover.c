@@ -105,10 +105,19 @@ static void send_failover_command(struct handover *h, const struct cluster_node 
         resp_request(peer_link_writer(h->link), 2, (struct bytes[]){ BYTES("CLUSTER"), BYTES("FAILOVER") });
 }
 
+/* A replica with a bad disk would reject writes until the next handover, but it still saves the last writes. */
+static bool accepts_bad_disk(const struct handover *h)
+{
+    bool is_ouro;
+    if (!cluster_successor(cluster_of(h), 0, false, &is_ouro))
+        return true; /* There is no other candidate. */
+    return h->requests == REQUESTS && cluster_successor(cluster_of(h), 0, true, &is_ouro);
+}
+
 static bool ask_replica(struct handover *h, size_t candidate)
 {
     bool is_ouro;
-    const struct cluster_node *replica = cluster_successor(cluster_of(h), candidate, &is_ouro);
+    const struct cluster_node *replica = cluster_successor(cluster_of(h), candidate, accepts_bad_disk(h), &is_ouro);
     if (!replica)
         return false;
     struct cluster_node_view v;
