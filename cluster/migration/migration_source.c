@@ -164,11 +164,23 @@ static bool speaks_for_target(const struct cluster *c, const struct job *j, cons
     return job_is_peer(j, n) && (!target || n->config_epoch >= target->config_epoch);
 }
 
-/* This node's epoch may have risen since the grant, so the claim of the target's shard counts with any epoch. */
+/* A target claims all slots of a job at once. If it claims only some, the others may have moved on, but then its epoch
+ * exceeds that of the grant. Otherwise, a power failure has brought back its claim from an earlier ownership. */
+static bool answers_grant(const struct job *j, const struct cluster_node *n, const uint8_t *slots)
+{
+    if (n->config_epoch > j->owner_epoch)
+        return bits_overlap(slots, j->slots);
+    JOB_EACH_SLOT(j, s)
+    if (!bit_get(slots, s))
+        return false;
+    return true;
+}
+
+/* This node's epoch may have risen since the grant, so the claim of the target's shard need not exceed it. */
 void cluster_jobs_claimed(struct cluster *c, struct cluster_node *n, const uint8_t *slots)
 {
     EACH_JOB(c, j)
-    if (job_withholds(j) && speaks_for_target(c, j, n) && n->proved_at >= j->since && bits_overlap(slots, j->slots))
+    if (job_withholds(j) && speaks_for_target(c, j, n) && n->proved_at >= j->since && answers_grant(j, n, slots))
         source_conclude(c, j, n);
 }
 

@@ -137,6 +137,43 @@ Test(migration, the_outdated_claim_of_a_former_master_of_the_target_does_not_end
     cr_assert_not(cluster_serves(deleted_slots, 5));
 }
 
+/* The target once owned slot 5, and a power failure has restored its nodes.conf of that time. */
+Test(migration, the_outdated_claim_of_a_restarted_target_does_not_end_a_grant)
+{
+    m->me->config_epoch = m->current_epoch = 4;
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    give(MIGRATION_FAILED, "");
+    for (int i = 0; i < 150; i++) {
+        pass(20, "bd");
+        hear(claim_of(C, 3, 5, 5));
+    }
+    cr_assert_eq(job().state, MIGRATION_STATE_FAILED);
+    cr_assert_eq(route(5, true), CLUSTER_ROUTE_SERVE);
+    cr_assert_eq(route(6, true), CLUSTER_ROUTE_SERVE);
+    cr_assert_eq(deleted_slots[0], 0);
+}
+
+Test(migration, a_new_claim_of_the_target_counts_even_if_some_slots_have_moved_on)
+{
+    export_until_paused(true);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    give(MIGRATION_FAILED, "");
+    pass(1200, "bd");
+    hear(claim_of(C, 4, 5, 5));
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+}
+
+Test(migration, a_claim_of_all_slots_counts_even_if_a_valkey_target_has_missed_the_epoch_of_the_source)
+{
+    m->me->config_epoch = m->current_epoch = 5;
+    export_until_paused(false);
+    give(MIGRATION_MESSAGE, "REQUEST-FAILOVER");
+    pass(1200, "bd");
+    hear(claim_of(C, 4, 5, 6));
+    cr_assert_eq(job().state, MIGRATION_STATE_SUCCESS);
+}
+
 Test(migration, a_grant_holds_while_another_master_could_commit_it_in_a_map)
 {
     export_until_paused(true);
