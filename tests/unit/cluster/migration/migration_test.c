@@ -219,6 +219,40 @@ Test(migration, the_target_serves_only_after_its_claim_is_saved)
     cr_assert_not(cluster_serves(migration_hidden(m), 16001));
 }
 
+/* The master is in strong mode, and its replication stream has the line that the members need. */
+static void tick_in_strong_mode(bool committed, bool leased)
+{
+    static char line[256];
+    repl.strong.on = repl.strong.has_committed = true;
+    repl.strong.committed = committed;
+    repl.leased = leased;
+    repl.incarnation = 7;
+    tick_after(1);
+    const struct cluster_action *a = find_action(CLUSTER_TELL_MEMBERS);
+    if (!a)
+        return;
+    snprintf(line, sizeof line, "%.*s", (int)a->map_line.n, a->map_line.p);
+    repl.map_line = bytes_of_str(line);
+    tick_after(1);
+}
+
+Test(migration, a_strong_source_hands_over_only_with_a_committed_membership_and_a_lease)
+{
+    cr_assert_str_eq(give(MIGRATION_START, "SLOTSRANGE 5 6 NODE " C " ALLOWWEAKER"), "OK");
+    give(MIGRATION_CONNECTED, "");
+    give(MIGRATION_REPLY, "+OK");
+    give(MIGRATION_MESSAGE, "CAPA ouro");
+    give(MIGRATION_COPIED, "");
+    give(MIGRATION_MESSAGE, "REQUEST-PAUSE");
+    tick_in_strong_mode(false, true);
+    give(MIGRATION_SYNCED, "");
+    cr_assert_null(action_of(MIGRATION_DRAIN), "the membership is not committed");
+    tick_in_strong_mode(true, false);
+    cr_assert_null(action_of(MIGRATION_DRAIN), "the master has no lease");
+    tick_in_strong_mode(true, true);
+    cr_assert_not_null(action_of(MIGRATION_DRAIN));
+}
+
 Test(migration, a_replica_that_comes_online_learns_of_a_running_job)
 {
     import_until_requested(true);
