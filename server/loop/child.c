@@ -231,7 +231,7 @@ int io_fork(struct io *io, const struct io_child_job *job, struct io_child **ret
     c->next = children;
     children = c;
     c->conn = conn_new(io, fds[0]);
-    c->conn->flags |= CONN_OWNED;
+    c->conn->flags |= CONN_OWNED | CONN_UNIX;
     conn_set_handler(c->conn, &hears);
     conn_set_owner(c->conn, c);
     conn_attend(c->conn);

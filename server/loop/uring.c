@@ -9,8 +9,9 @@
  *
  *     RECV_MULTI   the normal state
  *     RECV_ONE     one provided buffer, then ends: for connections that send large values, which
- *                  would have to cancel a multishot before each receive into place, and for paced ones,
- *                  whose input arrives faster than it is executed (conn_set_behind)
+ *                  would have to cancel a multishot before each receive into place, for paced ones,
+ *                  whose input arrives faster than it is executed (conn_set_behind), and for Unix sockets,
+ *                  where a multishot can miss an end of input that closely follows the last bytes
  *     RECV_INTO    straight into the owner's memory (conn_recv_into), until all of it came; a batched one
  *                  takes only what has arrived, including the first bytes behind the value
  *     a send       one piece as SEND, several as SENDMSG; short ones are continued
@@ -158,7 +159,7 @@ static enum recv_kind recv_wanted(const struct conn *c)
         return RECV_NONE;
     if (c->into_n && !c->secure && !conn_drops_input(c))
         return RECV_INTO;
-    return c->large || c->paced ? RECV_ONE : RECV_MULTI;
+    return c->large || c->paced || (c->flags & CONN_UNIX) ? RECV_ONE : RECV_MULTI;
 }
 
 static bool scratch_is_full(const struct uring *u)
@@ -351,6 +352,8 @@ static void on_input(struct conn *c, size_t n, const char *tail, unsigned cqe_fl
     } else if ((cqe_flags & IORING_CQE_F_SOCK_NONEMPTY) && (next == RECV_INTO || (into && next == RECV_ONE))) {
         if (next != RECV_INTO || !batch_large(c))
             receive_large(c);
+    } else if ((c->flags & CONN_UNIX) && !into && n >= LOOP_BUF_BYTES) {
+        (void)receive_paced(c); /* One buffer per iteration would slow down a full sync from a busy master. */
     }
 }
 

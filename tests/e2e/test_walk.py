@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 
-from harness import encode, preload, wait_until
+from harness import encode, pass_time, preload, wait_until
 from migration_harness import VALKEY91, run_all
 from replication_harness import FAST, REDIS, Load, Proxy, Redis, caught_up, contents, fill, linked, of_master
 from strong_harness import kill, start_shard, stopped, wait_serving
@@ -241,6 +241,26 @@ def test_a_replica_syncs_again_after_the_death_of_the_child(start):
         assert digest(replica) == digest(master) and master.info("stats")["sync_full"] == "2"
     finally:
         proxy.close()
+
+
+@pytest.mark.slow
+def test_the_exit_of_a_child_is_noticed_right_behind_its_last_output(start):
+    """A multishot receive of io_uring missed about one in a hundred of these exits, and the end mark was never sent."""
+    server = start([*PLAIN, "--rdbchecksum", "no", "--snapshot-method", "fork"])
+    populate(server, 5)
+    rng = random.Random(1)
+    for _ in range(300):
+        with server.raw() as c:
+            assert c.cmd("REPLCONF", "capa", "eof") == b"OK"
+            c.send(encode(["PSYNC", "?", -1]))
+            data = bytearray()
+            while not (mark := re.search(rb"\$EOF:(\w{40})", data[:200])) or not data.endswith(mark[1]):
+                data += (part := c.socket.recv(MB))
+                assert part
+                if rng.random() < 0.2:
+                    server.send_signal(signal.SIGSTOP)
+                    pass_time(rng.random() * 0.003)
+                    server.send_signal(signal.SIGCONT)
 
 
 def test_a_save_right_after_a_canceled_walk_is_complete(server):
