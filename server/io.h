@@ -303,6 +303,8 @@ usec_t io_child_fork_us(const struct io_child *); /* that the fork held the pare
 void *io_child_page(const struct io_child *);
 /* While paused its output is not read: it will wait in io_child_write. */
 void io_child_pause(struct io_child *, bool);
+/* Call this periodically. It ends the pause of each child that has exited, so that `ended` follows. */
+void io_resume_exited_children(void);
 /* As process 1, in a container, this process inherits the orphans of others: takes those that have ended. */
 void io_reap_orphans(void);
 void io_child_send(struct io_child *, struct bytes); /* for io_child_read */

@@ -26,7 +26,7 @@ struct io_child {
     void *page;
     struct conn *conn; /* the parent's */
     int fd;            /* the child's */
-    bool killed;
+    bool killed, exited;
     struct io_child *next; /* in the parent */
 };
 
@@ -261,7 +261,18 @@ void io_child_send(struct io_child *c, struct bytes b)
 
 void io_child_pause(struct io_child *c, bool pause)
 {
-    conn_pause_input(c->conn, pause && !c->killed);
+    conn_pause_input(c->conn, pause && !c->killed && !c->exited);
+}
+
+/* The remaining output of such a child is no larger than the buffer of its socket. */
+void io_resume_exited_children(void)
+{
+    for (struct io_child *c = children; c; c = c->next) {
+        if (!(c->conn->flags & CONN_PAUSED) || !conn_peer_has_closed(c->conn))
+            continue;
+        c->exited = true;
+        conn_pause_input(c->conn, false);
+    }
 }
 
 void io_child_kill(struct io_child *c)

@@ -194,9 +194,11 @@ def test_the_default_continues_in_a_child_rather_than_stall_a_command(start, wri
 
 
 def kill_the_child_of_a_walk(server, megabytes):
-    """The walk's output must be blocked, so that the child cannot finish first."""
+    """The walk's output must be blocked, so that the child cannot finish first. The child dies while the server, whose
+    buffer is full, does not read from it."""
     modify_all(server, megabytes)
     child, = re.findall(r"continues in child process (\d+)", server.log())
+    wait_until(lambda: int(field(server, "snapshot_buffer_bytes")) >= 4 * MB, 60, what="the buffer is full")
     os.kill(int(child), signal.SIGKILL)
 
 
