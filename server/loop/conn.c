@@ -19,6 +19,7 @@
 #include "server/loop/loop.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <linux/sockios.h>
 #include <netinet/tcp.h>
@@ -378,6 +379,25 @@ void conns_free(struct io *io)
 
 /* ---- how they begin ---- */
 
+/* A closed connection keeps its descriptor at least until the end of the iteration, so a burst of connections that
+ * displace each other can hold all descriptors. This moves *fd to the descriptor of one that no longer needs it. */
+static bool reuse_closed_fd(struct io *io, int *fd)
+{
+    const uint32_t in_use = CONN_CLIENT | CONN_SENDING | CONN_CONNECTING | CONN_INTO_BUSY | CONN_CLOSE_DELAY;
+    for (size_t i = 0; i < io->ending.n; i++) {
+        struct conn *c = io->ending.v[i];
+        if ((c->flags & (CONN_CLOSING | in_use)) != CONN_CLOSING || c->secure || c->fd < 0 || c->fd >= io->fd_end)
+            continue;
+        if (dup3(*fd, c->fd, O_CLOEXEC) < 0)
+            return false;
+        (void)close(*fd);
+        *fd = c->fd;
+        c->fd = -1;
+        return true;
+    }
+    return false;
+}
+
 /* The system gives out the lowest free descriptor, so a high one tells that few are left. The limit may have been
  * raised since it was last read. */
 static bool takes_reserve(struct io *io, int *fd)
@@ -386,7 +406,7 @@ static bool takes_reserve(struct io *io, int *fd)
     if (*fd < io->fd_end || getrlimit(RLIMIT_NOFILE, &limit) < 0)
         return false;
     io->fd_end = limit.rlim_cur < INT_MAX ? (int)limit.rlim_cur - LOOP_FILES : INT_MAX;
-    if (*fd < io->fd_end || close_delay_reuse_fd(io, fd))
+    if (*fd < io->fd_end || close_delay_reuse_fd(io, fd) || reuse_closed_fd(io, fd))
         return false;
     listener_log_error(io, EMFILE);
     return true;

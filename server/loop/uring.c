@@ -525,6 +525,8 @@ static void uring_unlisten(struct listener *l)
 static void accept_one(struct listener *l, int fd)
 {
     struct uring *u = l->io->backend;
+    if (fd >= l->io->fd_end && io_uring_sq_ready(&u->ring))
+        enter(l->io, 0, NULL); /* The socket may get the descriptor of another one, which a queued operation names. */
     struct conn *c = conn_accepted(l, fd);
     if (c && u->large_heirs > 0) {
         u->large_heirs--;

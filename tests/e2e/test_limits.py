@@ -4,6 +4,7 @@ descriptors, and who may connect."""
 import contextlib
 import os
 import resource
+import signal
 import socket
 import stat
 import time
@@ -303,16 +304,32 @@ def test_strangers_on_the_bus_take_nothing_from_clients_and_files(start):
     def limit():
         resource.setrlimit(resource.RLIMIT_NOFILE, (200, 200))
     s = start(["--maxclients", "50", "--cluster-enabled", "yes"], preexec=limit)
-    clients = [_only_client(s)]
-    strangers = [socket.create_connection(("127.0.0.1", s.port + 10000)) for _ in range(250)]
-    while len(clients) < 50:
-        clients.append(s.raw())
-        assert clients[-1].cmd("PING") == b"PONG"
-    strangers += [socket.create_connection(("127.0.0.1", s.port + 10000)) for _ in range(250)]
-    assert clients[0].cmd("SAVE") == b"OK"
-    assert clients[0].cmd("BGSAVE") == b"Background saving started"
-    for c in strangers + clients:
-        c.close()
+    with contextlib.ExitStack() as stack:
+        def add_strangers():
+            for _ in range(250):
+                stack.enter_context(socket.create_connection(("127.0.0.1", s.port + 10000)))
+        first = stack.enter_context(_only_client(s))
+        add_strangers()
+        for _ in range(49):
+            assert stack.enter_context(s.raw()).cmd("PING") == b"PONG"
+        add_strangers()
+        assert first.cmd("SAVE") == b"OK"
+        assert first.cmd("BGSAVE") == b"Background saving started"
+
+
+@pytest.mark.ouro_only
+def test_a_client_is_accepted_together_with_a_burst_of_strangers_on_the_bus(start):
+    """The burst leaves only the descriptors that are reserved for files."""
+    s = start(["--maxclients", "10", "--cluster-enabled", "yes"], preexec=lambda: resource.setrlimit(resource.RLIMIT_NOFILE, (70, 70)))
+    with _only_client(s), contextlib.ExitStack() as stack:
+        burst = 70 - 6 - _fds(s)
+        s.send_signal(signal.SIGSTOP)
+        os.waitid(os.P_PID, s.pid, os.WSTOPPED)
+        for _ in range(burst):
+            stack.enter_context(socket.create_connection(("127.0.0.1", s.port + 10000)))
+        c = stack.enter_context(s.raw())
+        s.send_signal(signal.SIGCONT)
+        assert c.cmd("PING") == b"PONG" and c.cmd("SAVE") == b"OK"
 
 
 @pytest.mark.ouro_only
