@@ -191,7 +191,9 @@ def test_an_index_counts_as_memory_and_stays_near_the_size_of_the_text(start, sh
     text = compact({"v": value})
 
     def used():
-        return int(server.info("memory")["used_memory_dataset"])
+        """The buffers of clients are subtracted as of their last periodic count, which can include a finished request."""
+        info = wait_until(lambda: int((memory := server.info("memory"))["mem_clients_normal"]) < len(text) / 10 and memory)
+        return int(info["used_memory_dataset"])
 
     with server.raw() as c:
         assert c.cmd("JSON.SET", "k", "$", text) == b"OK"

@@ -402,8 +402,9 @@ def test_very_many_blocked_clients_cost_nothing_while_they_wait(start):
     """20,000 of them, or OURO_TEST_BLOCKED; as many as the descriptors allow."""
     own, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     wanted = int(os.environ.get("OURO_TEST_BLOCKED", "20000"))
-    count = min(wanted, hard - 200)
-    resource.setrlimit(resource.RLIMIT_NOFILE, (max(own, count + 200), hard))
+    others = len(os.listdir("/proc/self/fd")) + 200     # Earlier tests of this process may have left some open.
+    count = min(wanted, hard - others)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (max(own, count + others), hard))
     s = start(["--maxclients", count + 50, "--unixsocket", "{dir}/u.sock", "--tcp-backlog", "4096"])
     conns = []
     try:

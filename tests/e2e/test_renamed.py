@@ -93,6 +93,7 @@ def test_a_replica_with_renamed_commands_follows(start, arities, seed):
     replica = start(of_master(master.port), conf=all_renamed(arities))
     with master.raw() as c, replica.raw() as r:
         wait_until(lambda: b"master_link_status:up" in r.cmd("info-new", "replication"), what="link up")
+        assert r.cmd("config-new", "RESETSTAT") == b"OK"    # The harness may have sent PING and INFO during the full sync.
         for args in random_commands(arities, seed, 1500):
             c.cmd(*args)
         c.cmd("SELECT", 3)
