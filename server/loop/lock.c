@@ -10,6 +10,9 @@
  * between two pages, and renaming a file that is not synced would risk the old one, too. So a thread replaces the
  * file with the latest text, as often as the disk permits.
  *
+ * A durable text of one page is also written in place, which takes one sync instead of two. Like the other writes in
+ * place, it relies on the disk to write a page as a whole.
+ *
  * A file that is a mount point (a single file mounted into a container), or whose folder is read-only, cannot be
  * replaced. It is written in place. Any other file is replaced by its spare if the disk is full (spare.h). */
 #include "server/loop/lock.h"
@@ -37,6 +40,7 @@ struct io_lock {
     struct io_lock *next;
     int fd, new_fd; /* new_fd: of the file that is about to take its place, or -1 */
     bool page;      /* the file is one page long */
+    bool listed;    /* this process has synced the file's directory entry */
     bool in_place;  /* the file could not be replaced (logged) */
     pthread_mutex_t lock; /* of what follows; while `busy` the thread has the fields above */
     pthread_cond_t idle;
@@ -159,6 +163,7 @@ static int replace(struct io_lock *l, struct bytes content)
     char beside[4096];
     if ((size_t)snprintf(beside, sizeof(beside), "%s.%ld.tmp", l->path, (long)getpid()) >= sizeof(beside))
         return -ENAMETOOLONG;
+    l->listed = false;
     (void)unlink(beside); /* left by a process of the same number that died while writing */
     l->new_fd = open(beside, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
     int r = l->new_fd < 0 ? -errno : fill_and_rename(l, beside, content);
@@ -177,7 +182,14 @@ static int replace(struct io_lock *l, struct bytes content)
     if (r < 0)
         return r;
     l->page = content.n == PAGE;
-    return r == DURABLE_UNSURE ? -EIO : 0;
+    l->listed = r != DURABLE_UNSURE;
+    return l->listed ? 0 : -EIO;
+}
+
+/* Returns false if the file has to be replaced instead, for example on a full copy-on-write file system. */
+static bool sync_in_place(struct io_lock *l, struct bytes page)
+{
+    return l->listed && still_named(l->fd, l->path) && overwrite(l, page) == 0 && durable_sync_data(l->fd) == 0;
 }
 
 /* ---- beside the loop ---- */
@@ -260,7 +272,11 @@ int io_lock_replace(struct io_lock *l, struct bytes text, bool durable)
         return 0;
     }
     settle(l, true);
-    return durable || !padded || !l->page ? replace(l, text) : overwrite(l, text);
+    if (!padded || !l->page)
+        return replace(l, text);
+    if (!durable)
+        return overwrite(l, text);
+    return sync_in_place(l, text) ? 0 : replace(l, text);
 }
 
 /* ---- overwriting in place ---- */

@@ -27,10 +27,6 @@ class Mishaps:
     def risk(self, seconds, members):
         self.margin += round(seconds * WRITES_PER_SECOND * min(len(members), len(self.tags)))
 
-    def risk_retries(self, stalls):
-        """A server that stalls still runs the jobs of the producers that have timed out meanwhile."""
-        self.retry_margin += stalls * len(self.applications.workers)
-
     # ---- Processes ----
 
     def start(self, *members):

@@ -27,8 +27,7 @@ def excess(ours, theirs):
 def application_excess(ours, theirs):
     if "applications" in ours and "applications" in theirs:
         for kind, text in APPLICATION_DAMAGE.items():
-            margin = APPLICATION_MARGIN + (ours.get("retry_margin", 0) if kind == "duplicated" else 0)
-            if ours["applications"][kind] > LOSS_FACTOR * theirs["applications"][kind] + margin:
+            if ours["applications"][kind] > LOSS_FACTOR * theirs["applications"][kind] + APPLICATION_MARGIN:
                 yield text
 
 

@@ -40,7 +40,7 @@ class World(Mishaps):
         self.ballast_tags = ["{ballast}"]
         self.spares = self.add_members("n", spares)
         self.load, self.steps, self.margin, self.rescue = Load(self.locate, self.access.connect, writer_timeout), {}, 0, None
-        self.applications, self.retry_margin = None, 0
+        self.applications = None
 
     def add_members(self, letter, count):
         for number in range(1, count + 1):
@@ -260,7 +260,7 @@ class World(Mishaps):
             note("---- the scenario begins")
             play(self)
             note("---- the scenario has ended")
-            result = {**self.measure(), "steps": self.steps, "margin": self.margin, "retry_margin": self.retry_margin}
+            result = {**self.measure(), "steps": self.steps, "margin": self.margin}
         except Failure as failure:
             result = {"error": str(failure)}
         except Exception:

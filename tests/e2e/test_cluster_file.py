@@ -1,6 +1,5 @@
 """nodes.conf: whose it is, when it is written, and what happens when it cannot be."""
 
-import ctypes
 import os
 
 import pytest
@@ -91,25 +90,10 @@ def test_a_broken_nodes_conf_stops_the_start(tmp_path):
     assert os.listdir(tmp_path) == ["nodes.conf"]
 
 
-def renames(folder):
-    """Counts from now on how often a file took its place in the folder: count = renames(folder); ...; count()."""
-    libc, moved_to, header = ctypes.CDLL(None, use_errno=True), 0x80, 16
-    fd = libc.inotify_init1(os.O_NONBLOCK)
-    assert fd >= 0 and libc.inotify_add_watch(fd, folder.encode(), moved_to) >= 0
-
-    def count():
-        n = 0
-        try:
-            while True:
-                events = os.read(fd, 1 << 16)
-                while events:
-                    events = events[header + int.from_bytes(events[12:16], "little"):]
-                    n += 1
-        except BlockingIOError:
-            return n
-        finally:
-            os.close(fd)
-    return count
+def pages_written(node):
+    """Each save of a small nodes.conf writes one page."""
+    with open("/proc/%s/io" % node.info("server")["process_id"], encoding="ascii") as f:
+        return int(dict(line.split(": ") for line in f)["wchar"]) // 4096
 
 
 def test_many_changes_of_a_turn_are_one_save():
@@ -117,10 +101,10 @@ def test_many_changes_of_a_turn_are_one_save():
     try:
         node.start()
         with node.raw() as c:
-            count = renames(node.dir)
+            before = pages_written(node)
             c.send(encode(["CLUSTER", "RESET"]) * 300)
             assert [c.read() for _ in range(300)] == [b"OK"] * 300
-            assert 1 <= count() <= 30       # as many as there were turns
+            assert 1 <= pages_written(node) - before <= 30       # as many as there were turns
     finally:
         node.finish()
 

@@ -6,6 +6,7 @@
 #include <string.h>
 
 #include "cluster/migration/migration_file.h"
+#include "common/durable.h"
 #include "common/memory/alloc.h"
 #include "common/log.h"
 #include "common/textfile.h"
@@ -119,7 +120,7 @@ int nodes_file_write(struct nodes_file *f)
     if (r == 0 && f->old_path.n) {
         (void)io_unlink(buf_cstr(&f->old_path));
         buf_clear(&f->old_path);
-        r = io_lock_replace(f->lock, buf_bytes(&f->text), true); /* This also syncs the directory. */
+        r = durable_sync_folder_of(f->path);
     }
     if (r < 0)
         log_warning("Could not save the cluster config file %s: %s", f->path, strerror(-r));

@@ -246,9 +246,6 @@ def cli_inspection(w):
 def cli_reshard_on_slow_disks(w):
     """redis-cli moves three slots while each fsync takes 600 ms."""
     w.slow_disk(0.6, *w.servers)
-    # Each save of nodes.conf outlasts the producers' timeout. The target saves three times per slot. Valkey also runs the jobs of the
-    # producers that have timed out, but its target saves only once, and it may give up the resharding with NOREPLICAS.
-    w.risk_retries(3)
     w.reshard(w.m1, w.m2, 3)
 
 

@@ -208,7 +208,7 @@ static void expect_padded(const char *text)
     buf_done(&b);
 }
 
-Test(files, a_page_of_lines_is_written_in_place_unless_it_must_survive_the_machine)
+Test(files, a_page_of_lines_is_written_in_place)
 {
     struct io_lock *l = NULL;
     cr_assert_eq(io_lock_file(path, &l), 0);
@@ -222,8 +222,24 @@ Test(files, a_page_of_lines_is_written_in_place_unless_it_must_survive_the_machi
     cr_assert_eq(inode(), before);
     cr_assert_eq(io_lock_replace(l, BYTES("kept\n"), true), 0);
     expect_padded("kept");
-    cr_assert_neq(inode(), before);
+    cr_assert_eq(inode(), before);
     cr_assert_eq(lock_elsewhere(), -EAGAIN);
+    io_lock_free(l);
+}
+
+Test(files, a_durable_page_is_replaced_unless_this_process_has_synced_its_name)
+{
+    struct io_lock *l = NULL;
+    cr_assert_eq(io_lock_file(path, &l), 0);
+    cr_assert_eq(io_lock_replace(l, BYTES("first\n"), true), 0);
+    io_lock_free(l);
+    cr_assert_eq(io_lock_file(path, &l), 0);
+    ino_t before = inode();
+    cr_assert_eq(io_lock_replace(l, BYTES("after a restart\n"), true), 0);
+    cr_assert_neq(inode(), before);
+    cr_assert_eq(unlink(path), 0);
+    cr_assert_eq(io_lock_replace(l, BYTES("after a deletion\n"), true), 0);
+    expect_padded("after a deletion");
     io_lock_free(l);
 }
 
