@@ -38,6 +38,7 @@ struct gateway_link {
     int greetings;         /* replies that the handshake still expects */
     bool wanted, rejected; /* `rejected`: the node has answered the last handshake with an error */
     msec_t until;          /* of the pause after a failure, or of the handshake */
+    msec_t ended_at;       /* when its last connection or attempt ended */
     bool awaits_ack;       /* The peer's kernel may not have all output yet. */
     bool has_orphans;      /* That output may contain a write whose client has left. */
     bool was_cut;          /* It was last ended by this node or by a timeout, so input may have been lost. */
@@ -146,6 +147,7 @@ void peers_forget_slots(struct gateway *);
 bool link_request(struct gateway_link *);
 bool link_check(struct gateway_peer *);         /* Returns false, and asks for a new link, if the last one failed. */
 bool link_is_dead(const struct gateway_link *); /* Its output does not reach the other host. */
+bool link_keeps_failing(const struct gateway_link *); /* It is not up, and has failed right before this attempt. */
 void link_note_orphans(struct gateway_link *);  /* It was given a write whose client has left. */
 void messages_lost(struct gateway *, const char *peer, const char *refusal); /* tells all listeners */
 void messages_progressed(struct gateway *, const char *peer);

@@ -183,6 +183,7 @@ static void link_end(struct gateway_link *l, bool orderly)
     l->login_test = NULL;
     l->conn = NULL;
     l->wanted = false;
+    l->ended_at = gateway_now(g);
     l->until = l->state == LINK_UP ? 0 : gateway_now(g) + TICK_MS;
     link_clear(l, orderly);
     channels_wake(g);
@@ -517,6 +518,16 @@ bool link_is_dead(const struct gateway_link *l)
     return l->retransmissions >= RETRANSMISSIONS_DEAD;
 }
 
+/* Nothing reopens an idle link, so its error can be from an outage that has long ended. */
+bool link_keeps_failing(const struct gateway_link *l)
+{
+    enum { RETRY_MS = 1000 };
+    if (l->state == LINK_UP || !l->error[0])
+        return false;
+    msec_t retried_at = l->state == LINK_CONNECTING ? l->until - HANDSHAKE_MS : gateway_now(l->peer->gateway);
+    return retried_at - l->ended_at <= RETRY_MS;
+}
+
 void link_note_orphans(struct gateway_link *l)
 {
     l->has_orphans = true;
@@ -562,8 +573,8 @@ static bool answers_on_bus(const struct gateway_link *l, msec_t now)
 /* A reset disconnects the clients that have writes in flight, which is too high a price after a short interruption. */
 static bool is_worth_replacing(const struct gateway_link *l)
 {
-    if (l->state != LINK_UP && l->error[0])
-        return l->retransmissions > 0; /* An earlier attempt has failed, so this one began during an outage. */
+    if (link_keeps_failing(l))
+        return l->retransmissions > 0; /* This attempt began during an outage. */
     if (l->state != LINK_UP)
         return link_is_dead(l); /* A failed attempt counts as an outage, so it needs the same evidence. */
     return l->retransmissions >= RETRANSMISSIONS_SLOW && (l->was_suspected || !lanes_await_writes(l));

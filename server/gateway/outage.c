@@ -96,7 +96,7 @@ bool outage_cuts_off(const struct gateway_peer *p)
         return true;
     if (l->state == LINK_UP)
         return false;
-    if (l->error[0])
+    if (link_keeps_failing(l))
         return true;
     struct cluster_node_view v;
     const struct cluster_node *n = cluster_find(p->gateway->cluster, bytes_of_str(p->id));

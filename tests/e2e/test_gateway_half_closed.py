@@ -66,6 +66,21 @@ def test_the_pause_of_a_master_after_its_slow_command_drops_nothing(one_down):
         assert master.cmd("LLEN", "jobs") == 15 and "Process stalled" in master.log()
 
 
+def test_an_earlier_restart_does_not_make_a_slow_shard_an_outage():
+    key = key_on(2)
+    with gateway_cluster() as cluster:
+        gateway, _, owner = cluster.nodes
+        with gateway.gateway() as c:
+            assert c.cmd("SET", key, 0) == b"OK"
+        owner.stop()
+        owner.start()
+        cluster.wait_ok()
+        pass_time(2)
+        with slow_command(owner, 1):
+            c = send_and_close(gateway.gateway(), [["INCR", key]] * 2)
+        assert_all_answered(c, 2)
+
+
 def lose_syn_packets(count, source, target):
     rule = f"-A INPUT -p tcp --syn -s {source.ip} --dport {target.port} -m limit --limit 1/day --limit-burst {count} -j DROP"
     subprocess.run(["iptables", *rule.split()], check=True)
