@@ -30,6 +30,8 @@ uint8_t fitness_flags_for(const struct cluster *c, const struct cluster_node *to
 
 void fitness_take(struct cluster *c, struct cluster_node *sender, const struct frame *f)
 {
+    if (!f->protection) /* Another server may have taken the place of an Ouro node. */
+        sender->fitness.said = 0;
     if (!f->protection || !(f->mflags[2] & FITNESS_PRESENT))
         return;
     sender->fitness.said = f->mflags[2];

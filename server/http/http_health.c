@@ -145,7 +145,7 @@ static const char *master_obstacle(struct node *n)
  * arrived during a slow command would always fail in that moment. */
 usec_t http_health_master_waits(const struct http *h, usec_t now)
 {
-    enum { ANSWERS_MS = 1000 };
+    enum { ANSWERS_MS = 500 }; /* Load balancers commonly give up after a second. */
     const struct cluster *cluster = machine_of(h->node);
     if (!cluster || !cluster_awake_since(cluster) || lifecycle_obstacle(h->node))
         return 0;

@@ -105,13 +105,20 @@ static void send_failover_command(struct handover *h, const struct cluster_node 
         resp_request(peer_link_writer(h->link), 2, (struct bytes[]){ BYTES("CLUSTER"), BYTES("FAILOVER") });
 }
 
+static bool is_last_request(const struct handover *h)
+{
+    if (h->requests == 1)
+        return false; /* The best candidate is always asked. */
+    return h->requests == REQUESTS || now_ms(h) + (2 * (msec_t)ASK_MS) - h->began >= h->timeout / 2;
+}
+
 /* A replica with a bad disk would reject writes until the next handover, but it still saves the last writes. */
 static bool accepts_bad_disk(const struct handover *h)
 {
     bool is_ouro;
     if (!cluster_successor(cluster_of(h), 0, false, &is_ouro))
         return true; /* There is no other candidate. */
-    return h->requests == REQUESTS && cluster_successor(cluster_of(h), 0, true, &is_ouro);
+    return is_last_request(h) && cluster_successor(cluster_of(h), 0, true, &is_ouro);
 }
 
 static bool ask_replica(struct handover *h, size_t candidate)
