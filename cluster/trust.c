@@ -41,3 +41,9 @@ bool trusted(const struct cluster_link *l, const struct cluster_node *n)
         return true;
     return !n->proves && (strcmp(l->peer_ip, address_ip(n)) == 0 || strcmp(l->peer_ip, n->from_ip) == 0);
 }
+
+bool cluster_link_is_verified(const struct cluster *c, cluster_link_id id, const struct cluster_node *n)
+{
+    const struct cluster_link *l = link_find(c, id);
+    return l && (l->to ? l->node == n : l->proved && l->proved_for == n->secret);
+}

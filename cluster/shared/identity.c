@@ -2,7 +2,10 @@
  *
  * CLUSTER MEET can connect nodes of different clusters that have the same secret. A cluster therefore gets an identity
  * when it first has all slots, and nodes with different identities exchange nothing. The table follows the data: the
- * cluster that ends up with the most slots keeps its table, and the nodes of the other one discard theirs. */
+ * cluster that ends up with the most slots keeps its table, and the nodes of the other one discard theirs.
+ *
+ * A copy of a cluster has the same identity. A complete cluster therefore also takes nothing from a newcomer until it
+ * has seen that the newcomer brings no entries of its own. */
 #include "cluster/shared/machine.h"
 
 #include "common/keyslot.h"
@@ -21,6 +24,69 @@ void identity_set(struct shared *s, uint64_t identity)
     s->file.must_replace = true;
     for (struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
         p->needs_message |= s->takes_part;
+}
+
+void identity_detach(struct shared *s)
+{
+    identity_set(s, 0);
+    s->origin = ORIGIN_JOINED;
+    s->detached = s->table.runs_n > 0;
+    s->file.must_replace |= s->detached;
+    peers_leave_old_cluster(s, false);
+}
+
+static size_t slots_heard(const struct shared *s)
+{
+    size_t slots = 0;
+    for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
+        if (p == s->me || peer_is_heard(s, p))
+            slots += p->member.slots;
+    return slots;
+}
+
+/* Such a cluster has all of its acknowledged changes, and has no lost shard that a new node could be replacing. */
+bool identity_is_complete(const struct shared *s)
+{
+    return s->identity && s->now < s->current_until && slots_heard(s) == KEY_SLOTS;
+}
+
+static bool was_foreign(const struct shared *s, const struct peer *p)
+{
+    return s->identity && p->last_identity && p->last_identity != s->identity;
+}
+
+uint64_t identity_flags_for(const struct shared *s, const struct peer *p)
+{
+    return (p->is_newcomer ? STATUS_TO_NEWCOMER : 0U) | (was_foreign(s, p) ? STATUS_TO_FOREIGNER : 0U) |
+           (p->member.slots ? 0U : STATUS_TO_SLOTLESS);
+}
+
+/* A node without an identity must not take one from such a sender. */
+static bool may_be_stray(const struct shared *s, uint64_t flags)
+{
+    if (s->origin == ORIGIN_MEMBER && (flags & STATUS_TO_FOREIGNER))
+        return true; /* This node had another identity before it lost its file. */
+    if (s->me->member.slots && (flags & STATUS_TO_SLOTLESS))
+        return true; /* The sender follows other masters, or has not heard of this node's slots yet. */
+    return false;
+}
+
+bool identity_hear(struct shared *s, struct peer *p, uint64_t flags, uint64_t identity)
+{
+    if (s->origin == ORIGIN_SURVIVOR && (flags & STATUS_TO_NEWCOMER) && s->change.state == CHANGE_IDLE)
+        identity_detach(s); /* It joins a cluster that does not need its table. */
+    if (!s->identity && identity) {
+        if (s->origin == ORIGIN_SOLE_MASTER && (flags & STATUS_TO_NEWCOMER))
+            identity_set(s, journal_owner(s)); /* It replaces no lost shard, so it is a cluster of its own. */
+        else if (may_be_stray(s, flags))
+            return false;
+        else
+            identity_set(s, identity);
+    }
+    p->identity = identity;
+    if (identity || !(flags & STATUS_HAS_OVERRIDES))
+        p->last_identity = identity;
+    return true;
 }
 
 /* Only one node may choose, and only if the cluster has no identity yet. */
@@ -86,6 +152,8 @@ void identity_tick(struct shared *s)
             identity_set(s, identity_of_members(s));
         return;
     }
+    if (s->origin == ORIGIN_SURVIVOR && identity_is_complete(s))
+        s->origin = ORIGIN_JOINED;
     uint64_t winner = identity_with_most_slots(s);
     if (winner == s->identity || s->change.state != CHANGE_IDLE)
         return;
@@ -93,10 +161,16 @@ void identity_tick(struct shared *s)
     peers_discard_table(s);
 }
 
+/* The entries of a real member arrive from the other nodes within that time. */
+static bool is_refused(const struct shared *s, const struct peer *p)
+{
+    return p->is_newcomer && p->said.echo && s->now - p->known_at > peer_lease_ms(s, false);
+}
+
 const char *shared_foreign_peer(const struct shared *s)
 {
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
-        if (peer_is_foreign(s, p))
+        if (was_foreign(s, p) || is_refused(s, p))
             return p->member.id;
     return NULL;
 }

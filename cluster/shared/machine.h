@@ -25,6 +25,9 @@ enum status_flag {
     STATUS_RECOVERS = 1 << 10,      /* It has just started, so its table does not count toward a majority yet. */
     STATUS_SAVES_PROMISE = 1 << 11, /* Its promise does not count yet. */
     STATUS_HAS_OVERRIDES = 1 << 12, /* The message has the values that its files override, and its identity. */
+    STATUS_TO_NEWCOMER = 1 << 13,   /* The receiver has met the sender's complete cluster, and is not admitted yet. */
+    STATUS_TO_FOREIGNER = 1 << 14,  /* The last identity that the receiver has named was another cluster's. */
+    STATUS_TO_SLOTLESS = 1 << 15,   /* The receiver has no slots in the sender's view. */
 };
 
 /* What one node tells another. Each message replaces the last, so a lost one needs no special handling. */
@@ -45,7 +48,9 @@ struct status {
 struct peer {
     struct shared_member member;
     struct status said, told;
-    uint64_t identity; /* of its cluster, or 0 */
+    uint64_t identity;      /* of its cluster, or 0 */
+    uint64_t last_identity; /* It stays when the peer loses its file. */
+    bool is_newcomer;       /* It has met this cluster when that was complete, and may have a table from elsewhere. */
     msec_t known_at, connected_at, exited_at, heard_at, told_at;
     struct shared_clock clock; /* at most what it has */
     uint64_t clock_digest;     /* of `clock`, which is exact if this equals the digest in `said` */
@@ -73,6 +78,14 @@ struct change {
     uint64_t count;         /* of the last write's stamp */
 };
 
+/* What this node was before it met its peers. */
+enum origin {
+    ORIGIN_JOINED,      /* nothing that still matters */
+    ORIGIN_MEMBER,      /* It had peers at its start. */
+    ORIGIN_SOLE_MASTER, /* It had all slots and no peers. */
+    ORIGIN_SURVIVOR,    /* It had no slots and no peers, but was not reset, and no master has its table yet. */
+};
+
 struct shared {
     struct shared_table table;
     struct prng random;
@@ -84,6 +97,7 @@ struct shared {
     struct peer *peers, *me; /* in the order of the IDs */
     size_t peers_n, voters, declining;
     bool takes_part, detached, has_recovered, has_heard_majority;
+    enum origin origin;
     msec_t node_timeout_ms;
     uint64_t identity; /* of the cluster that the table belongs to; 0 until it has had all slots */
     uint64_t run, messages;
@@ -135,6 +149,10 @@ msec_t peer_lease_ms(const struct shared *, bool has_slots);
 /* identity.c */
 void identity_set(struct shared *, uint64_t identity);
 void identity_tick(struct shared *);
+void identity_detach(struct shared *);
+bool identity_hear(struct shared *, struct peer *, uint64_t flags, uint64_t identity); /* false: ignore the message */
+uint64_t identity_flags_for(const struct shared *, const struct peer *);
+bool identity_is_complete(const struct shared *);
 bool peer_is_foreign(const struct shared *, const struct peer *);
 
 /* change.c */

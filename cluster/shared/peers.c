@@ -40,6 +40,7 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
 {
     struct peer *peers = mem_zalloc(n * sizeof(*peers));
     size_t voters = 0;
+    bool is_complete = identity_is_complete(s);
     for (size_t i = 0; i < n; i++) {
         struct peer *old = find_peer(s, members[i].id);
         if (old) {
@@ -48,6 +49,7 @@ void peers_set(struct shared *s, const struct shared_member *members, size_t n)
             old->overrides = BUF_INIT(0);
         } else {
             peers[i].overrides = BUF_INIT(BUF_UNLIMITED);
+            peers[i].is_newcomer = is_complete && !members[i].is_me;
         }
         if (members[i].connected && !peers[i].member.connected) {
             peers[i].next_flags |= STATUS_ASKS;
@@ -188,6 +190,7 @@ void peers_discard_table(struct shared *s)
             p->said = foreign_status(p->said);
         p->said.echo = 0;
         p->confirmed_at = 0;
+        p->is_newcomer = false;
         p->next_flags |= STATUS_ASKS;
     }
 }
@@ -213,6 +216,13 @@ static void fetch_if_needed(struct shared *s, struct peer *p)
     s->fetch_until = s->now + FETCH_MS;
 }
 
+/* The echo shows that the peer knows that it is a newcomer. A master cannot be left out, because it serves clients and
+ * a majority may need its vote. */
+static bool may_admit(const struct shared *s, const struct peer *p)
+{
+    return p->said.echo && (peer_is_covered(s, p) || p->member.slots);
+}
+
 void peers_receive(struct shared *s, struct bytes bytes)
 {
     struct peer *p = shared_message_sender(bytes) ? find_peer(s, bytes.p) : NULL;
@@ -225,21 +235,23 @@ void peers_receive(struct shared *s, struct bytes bytes)
     }
     if (m.status.run == p->said.run && m.status.number <= p->said.number)
         return;
-    p->identity = m.identity;
-    if (!s->identity)
-        identity_set(s, m.identity);
+    if (!identity_hear(s, p, m.status.flags, m.identity))
+        return;
     take_status(s, p, peer_is_foreign(s, p) ? foreign_status(m.status) : m.status);
     if (!has_table(p))
         return;
     buf_clear(&p->overrides);
     (void)buf_append(&p->overrides, m.overrides);
     take_clock(s, p, &m);
+    p->needs_update |= (m.status.flags & (STATUS_FETCHES | STATUS_FETCHES_ALL)) != 0;
+    p->needs_full_update |= (m.status.flags & STATUS_FETCHES_ALL) != 0;
+    p->is_newcomer = p->is_newcomer && !may_admit(s, p);
+    if (p->is_newcomer)
+        return;
     uint64_t before = s->table.clock_digest;
     if (m.update.n && m.status.to_run == s->run && shared_table_merge(&s->table, m.update) &&
         s->table.clock_digest != before)
         s->fetch_until = 0;
-    p->needs_update |= (m.status.flags & (STATUS_FETCHES | STATUS_FETCHES_ALL)) != 0;
-    p->needs_full_update |= (m.status.flags & STATUS_FETCHES_ALL) != 0;
     fetch_if_needed(s, p);
 }
 
@@ -382,7 +394,7 @@ struct status peers_status_for(const struct shared *s, const struct peer *p)
         .flags = (has_slots ? STATUS_HAS_SLOTS : 0U) | (has_slots && s->now < s->majority_until ? STATUS_VOUCHES : 0U) |
                  (s->file.has_failed ? STATUS_CANNOT_SAVE : 0U) | STATUS_HAS_OVERRIDES |
                  (journal_has_unsaved(s) ? STATUS_HAS_UNSAVED : 0U) | (s->has_recovered ? 0U : STATUS_RECOVERS) |
-                 (journal_saves_promise(s) ? STATUS_SAVES_PROMISE : 0U),
+                 (journal_saves_promise(s) ? STATUS_SAVES_PROMISE : 0U) | identity_flags_for(s, p),
         .run = s->run,
         .sent_at = (uint64_t)s->now,
         .clock_digest = s->table.clock_digest,

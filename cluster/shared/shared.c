@@ -1,6 +1,7 @@
 /* The entry points of the machine, and the life of deletion marks. */
 #include "cluster/shared/machine.h"
 
+#include "common/keyslot.h"
 #include "common/memory/alloc.h"
 
 struct shared_action *shared_act(struct shared *s, enum shared_action_kind kind, struct bytes bytes)
@@ -149,12 +150,13 @@ static void tick(struct shared *s)
     peers_send(s);
 }
 
-static void detach(struct shared *s)
+/* Without an identity, nothing would keep the table out of the next cluster that this node joins. */
+static void become_alone(struct shared *s)
 {
-    identity_set(s, 0);
-    s->detached = s->table.runs_n > 0;
-    s->file.must_replace |= s->detached;
-    peers_leave_old_cluster(s, false);
+    if (s->identity && s->table.runs_n)
+        s->origin = ORIGIN_SURVIVOR;
+    else
+        identity_detach(s);
 }
 
 /* A file that another node has written was copied here, or has outlived this node's identity. */
@@ -166,8 +168,13 @@ static void take_members(struct shared *s, const struct shared_event *e)
     s->takes_part = e->members.takes_part;
     s->node_timeout_ms = e->members.node_timeout_ms;
     peers_set(s, e->members.v, e->members.n);
-    if (is_first && s->peers_n > 1 && s->file.owner && s->file.owner != journal_owner(s))
-        detach(s);
+    bool has_own_file = !is_first || !s->file.owner || s->file.owner == journal_owner(s);
+    if (!has_own_file && (s->peers_n > 1 || !s->me->member.slots))
+        identity_detach(s);
+    if (is_first && s->peers_n > 1)
+        s->origin = ORIGIN_MEMBER;
+    else if (s->peers_n == 1 && s->me->member.slots)
+        s->origin = s->me->member.slots == KEY_SLOTS ? ORIGIN_SOLE_MASTER : ORIGIN_JOINED;
     peers_leave_old_cluster(s, false);
 }
 
@@ -208,10 +215,14 @@ void shared_step(struct shared *s, const struct shared_event *e, struct shared_a
         journal_tick(s);
         break;
     case SHARED_FORGET:
+        identity_detach(s);
         peers_leave_old_cluster(s, true);
         break;
     case SHARED_DETACH:
-        detach(s);
+        identity_detach(s);
+        break;
+    case SHARED_ALONE:
+        become_alone(s);
         break;
     }
     s->out = NULL;

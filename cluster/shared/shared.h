@@ -42,8 +42,9 @@ enum shared_event_kind {
     SHARED_AMEND,         /* edit: replaces an entry without a majority, and loses against every later change */
     SHARED_FILES_CHANGED, /* `in_files` may give other answers now */
     SHARED_FLUSH,         /* Save what is unsaved now, even just after a failure. */
-    SHARED_FORGET,        /* It discards its table now, if it has left its cluster. */
-    SHARED_DETACH,        /* This node has left its cluster. It discards its table when it meets another node. */
+    SHARED_FORGET,        /* This node is alone, and discards its table now. */
+    SHARED_DETACH,        /* This node has been reset. It discards its table when it meets another node. */
+    SHARED_ALONE,         /* This node has no peers and no slots. It may be the last one of its cluster. */
 };
 
 struct shared_event {

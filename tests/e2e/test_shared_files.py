@@ -8,11 +8,12 @@ import time
 import pytest
 
 import releases
-from harness import wait_until
+from cluster import Cluster
+from harness import pass_time, wait_until
 from secret_harness import Writers
 from shared_harness import TEMPLATE, add_template_node, settle, share, template_cluster, wait_entries
 from slots_tool import slots
-from test_shared_table import ALL, change, kill, setting, shared_cluster, status, table_file, users, wait_current
+from test_shared_table import ALL, change, kill, setting, shared_cluster, status, table_file, users, wait_current, wait_saved
 
 pytestmark = pytest.mark.ouro_only
 
@@ -273,7 +274,7 @@ def test_a_node_that_was_not_reset_contributes_nothing(meets, restarts):
 
 def test_a_cluster_keeps_its_identity_through_a_restart_without_one_node():
     with template_cluster() as staging, template_cluster() as production:
-        stray, (master, replica, _) = staging.nodes[2], production.nodes
+        stray, master, replica = staging.nodes[2], fail_over(production), production.nodes[0]
         share(stray, "CONFIG", "SET", "hz", 20)
         settle(production.nodes)
         for node in (*staging.nodes[:2], *production.nodes):
@@ -281,19 +282,19 @@ def test_a_cluster_keeps_its_identity_through_a_restart_without_one_node():
         for node in (master, replica):
             node.start()
         stray.meet(master)
-        wait_until(lambda: stray.id().encode() in b"".join(status(master)["failures"]), 30)
+        wait_until(lambda: is_reported(stray, master), 30)
         assert staging_values([master, replica]) == [(None, b"12")] * 2
 
 
 def test_a_replica_of_a_cluster_that_is_down_contributes_nothing_and_is_reported():
     with template_cluster() as staging, template_cluster() as production:
-        stray, master = staging.nodes[2], production.nodes[0]
+        stray, master = staging.nodes[2], fail_over(production)
         share(stray, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
         share(stray, "CONFIG", "SET", "hz", 20)
         for node in staging.nodes[:2]:
             kill(node)
         stray.meet(master)
-        wait_until(lambda: stray.id().encode() in b"".join(status(master)["failures"]), 30)
+        wait_until(lambda: is_reported(stray, master), 30)
         settle(production.nodes)
         assert staging_values(production.nodes) == [(None, b"12")] * 3
 
@@ -336,6 +337,122 @@ def test_clusters_that_each_keep_a_third_of_the_slots_agree_on_one_table():
         wait_until(lambda: len({setting(node, "hz") for node in nodes}) == 1 and not any(status(node)["failures"] for node in nodes), 30)
         settle(nodes)
         assert {setting(node, "hz") for node in nodes} in ({b"20"}, {b"21"}, {b"22"})
+
+
+def fail_over(cluster):
+    """Returns the new master, whose epoch is above that of a cluster that has had no failover."""
+    successor = next(node for node in cluster.nodes if not node.is_master())
+    assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"
+    wait_until(lambda: successor.is_master() and all(node is successor or node.in_sync() for node in cluster.nodes), 30)
+    return successor
+
+
+def is_reported(stray, node):
+    return stray.id().encode() in b"".join(status(node)["failures"])
+
+
+def copy_with_own_change(original, cluster, same_id=False):
+    """Starts a one-node cluster with a copy of the node's table, and makes a shared change in it."""
+    copy = add_template_node(cluster)
+    assert copy.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+    wait_saved(original, b"maxmemory")
+    own_id, nodes_conf = copy.id(), pathlib.Path(copy.dir, "nodes.conf")
+    copy.stop()
+    if same_id:
+        nodes_conf.write_text(nodes_conf.read_text().replace(own_id, original.id()))
+    shutil.copy(table_file(original), table_file(copy))
+    wait_current(copy.start())
+    share(copy, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
+    share(copy, "CONFIG", "SET", "hz", 20)
+    return copy
+
+
+def test_a_clone_of_a_node_contributes_nothing():
+    with template_cluster() as production, Cluster(0) as staging:
+        master, _, original = production.nodes
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        clone = copy_with_own_change(original, staging, same_id=True)
+        clone.stop()
+        shutil.copy(os.path.join(original.dir, "nodes.conf"), clone.dir)
+        clone.start()
+        pass_time(2)
+        assert staging_values([*production.nodes, clone]) == [(None, b"12")] * 3 + [({"first"}, b"20")]
+        kill(clone)
+
+
+@pytest.mark.parametrize("how", ["as it is", "without slots"])
+def test_a_node_of_a_copy_with_a_new_id_contributes_nothing(how):
+    with template_cluster() as production, Cluster(0) as staging:
+        share(production.nodes[0], "CONFIG", "SET", "maxmemory", "100mb")
+        master = fail_over(production)
+        stray = copy_with_own_change(master, staging)
+        settle(production.nodes)
+        if how == "without slots":
+            assert stray.cmd("CLUSTER", "FLUSHSLOTS") == b"OK"
+        stray.meet(master)
+        if how == "as it is":
+            wait_until(lambda: all(is_reported(stray, node) for node in production.nodes), 10)
+            assert staging_values(production.nodes) == [(None, b"12")] * 3
+            assert stray.cmd("CLUSTER", "RESET") == b"OK"
+            stray.meet(master)
+        nodes = [stray, *production.nodes]
+        wait_until(lambda: staging_values(nodes) == [(None, b"12")] * 4 and limits(nodes) == [100] * 4, 10)
+        wait_until(lambda: not any(status(node)["failures"] for node in nodes), 10)
+        kill(stray)
+
+
+def test_a_single_node_without_shared_changes_takes_nothing_from_a_running_cluster():
+    with template_cluster(1) as staging, Cluster(0) as production:
+        stray, master = staging.nodes[0], add_template_node(production)
+        assert master.cmd("CLUSTER", "SET-CONFIG-EPOCH", 5) == master.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        share(stray, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
+        share(stray, "CONFIG", "SET", "hz", 20)
+        stray.meet(master)
+        wait_until(lambda: staging_values([master, stray]) == [(None, b"12")] * 2, 10)
+        assert master.is_master()
+        kill(master)
+
+
+@pytest.mark.parametrize("stray_restarts", [False, True])
+def test_a_master_that_has_lost_its_file_takes_nothing_from_a_stray_node(stray_restarts):
+    with template_cluster() as staging, template_cluster() as production:
+        stray, master = staging.nodes[2], fail_over(production)
+        replicas = [node for node in production.nodes if node is not master]
+        share(stray, "CONFIG", "SET", "hz", 20)
+        share(master, "CONFIG", "SET", "maxmemory", "100mb")
+        for node in staging.nodes[:2]:
+            kill(node)
+        stray.meet(master)
+        wait_until(lambda: is_reported(stray, master) and status(stray)["failures"], 30)
+        for node in (*production.nodes, *[stray] * stray_restarts):
+            kill(node)
+        table_file(master).unlink()
+        for node in (*[stray] * stray_restarts, master):
+            node.start()
+        pass_time(1.5)
+        assert setting(master, "hz") == b"12"
+        for node in replicas:
+            node.start()
+        wait_current(*production.nodes)
+        assert limits(production.nodes) == [100] * 3 and staging_values(production.nodes) == [(None, b"12")] * 3
+
+
+@pytest.mark.parametrize("takes_slots", ["survivor", "new node"])
+def test_the_last_node_keeps_the_table_when_it_forgets_its_peers(takes_slots):
+    with template_cluster(1) as cluster:
+        lost, survivor, new = cluster.nodes[0], add_template_node(cluster), add_template_node(cluster)
+        lost_id = lost.id()
+        share(lost, "CONFIG", "SET", "hz", 20)
+        survivor.meet(lost)
+        wait_saved(survivor, b"dhz")
+        kill(lost)
+        wait_until(lambda: survivor.cmd("CLUSTER", "FORGET", lost_id) == b"OK", 10)
+        survivor.stop()
+        survivor.start()
+        assert (new if takes_slots == "new node" else survivor).cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == b"OK"
+        new.meet(survivor)
+        wait_until(lambda: setting(new, "hz") == b"20", 10)
+        assert setting(survivor, "hz") == b"20" and "drops the users and settings" not in survivor.log()
 
 
 # ---- version 0.5.0 ----

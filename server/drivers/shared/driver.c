@@ -118,7 +118,6 @@ static void take_members(struct shared_driver *d, struct shared_member *take, si
     d->members_n = n;
 }
 
-/* A node without peers or slots is new or has been reset. Its table must not enter the next cluster that it joins. */
 static void survey(struct shared_driver *d)
 {
     d->survey_at = driver_now(d) + SURVEY_MS;
@@ -141,7 +140,7 @@ static void survey(struct shared_driver *d)
     d->is_alone = n == 1 && !members->slots;
     d->joins |= d->is_alone;
     if (d->is_alone && !was_alone)
-        driver_give(d, (struct shared_event){ .kind = SHARED_DETACH });
+        driver_give(d, (struct shared_event){ .kind = SHARED_ALONE });
 }
 
 static void on_message(struct node *node, uint32_t link, struct bytes message)
@@ -153,7 +152,9 @@ static void on_message(struct node *node, uint32_t link, struct bytes message)
     if (d->takes_part != secret_is_required(node) || (d->cluster_has_stepped && d->members_n <= SMALL_CLUSTER))
         survey(d);
     struct return_path *path = path_of(d, shared_message_sender(message));
-    if (!path)
+    const struct cluster_node *sender = path ? cluster_find(cluster_of(d), bytes_of(path->id, SHARED_ID)) : NULL;
+    /* The nodes of a copy of this cluster have the same IDs and the same secret, and they dial the same addresses. */
+    if (!sender || !cluster_link_is_verified(cluster_of(d), link, sender))
         return;
     path->link = link;
     path->heard_at = driver_now(d);
@@ -163,6 +164,16 @@ static void on_message(struct node *node, uint32_t link, struct bytes message)
 static void on_cluster_stepped(struct node *node)
 {
     node->shared->cluster_has_stepped = true;
+}
+
+static void on_cluster_command(struct node *node, const struct cluster_command *command)
+{
+    struct shared_driver *d = node->shared;
+    if (!d->runs || command->kind != CLUSTER_RESET)
+        return;
+    survey(d);
+    if (d->is_alone)
+        driver_give(d, (struct shared_event){ .kind = SHARED_DETACH });
 }
 
 /* ---- the gate ---- */
@@ -357,7 +368,8 @@ void shared_driver_configured(struct node *node)
 void shared_driver_new(struct node *node)
 {
     static const struct driver_observer observer = { .shared_message = on_message,
-                                                     .cluster_stepped = on_cluster_stepped };
+                                                     .cluster_stepped = on_cluster_stepped,
+                                                     .cluster_command = on_cluster_command };
     struct shared_driver *d = mem_zalloc(sizeof(*d));
     d->node = node;
     node->shared = d;
