@@ -1,7 +1,8 @@
 """Loads the fixtures of fixtures.py, adds the option --suite, and writes the reports that tools/test asks for.
 
 OURO_FAILED_TESTS names a file that receives the names of failed tests. Those that must not be retried also go to that
-name with ".final" appended. OURO_DURATIONS names a file that receives the run time of each file and each test.
+name with ".final" appended. The name with ".details" gets each failure at once, while the other tests are still running.
+OURO_DURATIONS names a file that receives the run time of each file and each test.
 """
 
 import collections
@@ -64,6 +65,8 @@ def _note_failure(report):
         for name in [path] if getattr(report, "may_retry", False) else [path, path + ".final"]:
             with open(name, "a", encoding="utf-8") as f:
                 f.write("tests/e2e/%s\n" % report.nodeid.removeprefix("tests/e2e/"))
+        with open(path + ".details", "a", encoding="utf-8", errors="replace") as f:
+            f.write("==> %s\n%s\n" % (report.nodeid, report.longreprtext))
 
 
 def pytest_assertrepr_compare(op, left, right):
