@@ -217,10 +217,11 @@ static void fetch_if_needed(struct shared *s, struct peer *p)
 }
 
 /* The echo shows that the peer knows that it is a newcomer. A master cannot be left out, because it serves clients and
- * a majority may need its vote. */
+ * a majority may need its vote. Neither can a node with a seat, once this node has lost its lease without it. */
 static bool may_admit(const struct shared *s, const struct peer *p)
 {
-    return p->said.echo && (peer_is_covered(s, p) || p->member.slots);
+    bool is_needed = p->member.slots || (p->member.votes && s->now >= s->current_until);
+    return p->said.echo && (peer_is_covered(s, p) || is_needed);
 }
 
 void peers_receive(struct shared *s, struct bytes bytes)

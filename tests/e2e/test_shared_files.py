@@ -401,6 +401,22 @@ def test_a_node_of_a_copy_with_a_new_id_contributes_nothing(how):
         kill(stray)
 
 
+def test_a_master_keeps_serving_when_newcomers_with_own_changes_get_the_seats():
+    with template_cluster(1) as cluster:
+        master, first, second = cluster.nodes[0], add_template_node(cluster), add_template_node(cluster)
+        share(master, "CONFIG", "SET", "hz", 20)
+        first.meet(second)
+        wait_current(first, second)
+        share(first, "CONFIG", "SET", "maxmemory", "100mb")
+        wait_saved(second, b"maxmemory")
+        first.meet(master)
+        for node in (first, second):
+            wait_until(lambda node=node: node.cmd("CLUSTER", "REPLICATE", master.id()) == b"OK", 10)
+        wait_until(lambda: int(master.cluster_info()["cluster_voters"]) == 3, 30)
+        settle(cluster.nodes)
+        assert change(master, "SET", "key", 1) == b"OK"
+
+
 def test_a_single_node_without_shared_changes_takes_nothing_from_a_running_cluster():
     with template_cluster(1) as staging, Cluster(0) as production:
         stray, master = staging.nodes[0], add_template_node(production)
