@@ -4,6 +4,7 @@
 #include <errno.h>
 #include <stdio.h>
 
+#include "common/durable.h"
 #include "common/memory/alloc.h"
 #include "common/crc64.h"
 #include "common/textfile.h"
@@ -169,6 +170,8 @@ const char *strong_file_save(struct strong_file *f, struct bytes text)
     if (unlocked)
         return unlocked;
     int r = text.n ? marked_file_replace(f->path, label(f->this_boot), text) : io_unlink(f->path);
+    if (r == 0 && text.n == 0)
+        r = durable_sync_folder_of(f->path); /* A power failure must not bring the membership back. */
     if (r == 0 || (r == -ENOENT && text.n == 0))
         return NULL;
     (void)marked_file_revoke(f->path); /* It may claim that the data files are complete, which may be false now. */
