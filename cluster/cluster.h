@@ -615,8 +615,8 @@ bool cluster_link_view(const struct cluster *, const struct cluster_node *, bool
 /* For DEBUG CLUSTERLINK KILL: the link to (we opened it) or from a node; 0 = there is none. The driver closes the
  * connection and gives LINK_DOWN. */
 cluster_link_id cluster_link_of(const struct cluster *, const struct cluster_node *, bool to);
-/* Whether the link leads to the process at that node's address, and not to a clone with the same node ID. */
-bool cluster_link_is_verified(const struct cluster *, cluster_link_id, const struct cluster_node *);
+/* False if the link may belong to a clone with that node's ID. */
+bool cluster_link_speaks_for(const struct cluster *, cluster_link_id, const struct cluster_node *);
 void cluster_debug_drop(struct cluster *, int message_type); /* DEBUG DROP-CLUSTER-PACKET-FILTER; -1 = none */
 void cluster_debug_close(struct cluster *, bool); /* DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP */
 

@@ -42,8 +42,21 @@ bool trusted(const struct cluster_link *l, const struct cluster_node *n)
     return !n->proves && (strcmp(l->peer_ip, address_ip(n)) == 0 || strcmp(l->peer_ip, n->from_ip) == 0);
 }
 
-bool cluster_link_is_verified(const struct cluster *c, cluster_link_id id, const struct cluster_node *n)
+bool cluster_link_speaks_for(const struct cluster *c, cluster_link_id id, const struct cluster_node *n)
 {
+    enum { CONNECT_MS = 1000 };
     const struct cluster_link *l = link_find(c, id);
-    return l && (l->to ? l->node == n : l->proved && l->proved_for == n->secret);
+    int port;
+    if (!l)
+        return false;
+    if (l->to)
+        return l->node == n;
+    if (l->proved)
+        return l->proved_for == n->secret;
+    if (cluster_twin(c, n, &port))
+        return false; /* A clone is running, and this may be its link. */
+    if (n->to && n->to->up)
+        return false; /* The process at the node's address will verify its own link. */
+    /* A node behind a one-way firewall can never verify its link. */
+    return n->ping_sent && c->now - n->ping_sent >= CONNECT_MS;
 }

@@ -9,7 +9,7 @@ import pytest
 
 import releases
 from cluster import Cluster
-from harness import pass_time, wait_until
+from harness import free_port, pass_time, wait_until
 from secret_harness import Writers
 from shared_harness import TEMPLATE, add_template_node, settle, share, template_cluster, wait_entries
 from slots_tool import slots
@@ -365,6 +365,19 @@ def copy_with_own_change(original, cluster, same_id=False):
     share(copy, "ACL", "SETUSER", "tester", "on", ">first", *ALL)
     share(copy, "CONFIG", "SET", "hz", 20)
     return copy
+
+
+def test_a_member_that_no_node_can_dial_gets_changes_and_serves():
+    """A wrong announced port has the effect of a one-way firewall."""
+    with template_cluster() as cluster:
+        master, _, hidden = cluster.nodes
+        hidden.stop()
+        hidden.args += ["--cluster-port", str(free_port()), "--cluster-announce-bus-port", str(free_port())]
+        hidden.start()
+        wait_current(hidden)
+        assert change(master, "ACL", "SETUSER", "app", "resetpass", ">second") == b"OK"
+        wait_until(lambda: hidden.passwords() == {"second"})
+        assert change(hidden, "SET", "key", 1) == b"OK"
 
 
 def test_a_clone_of_a_node_contributes_nothing():

@@ -154,7 +154,7 @@ static void on_message(struct node *node, uint32_t link, struct bytes message)
     struct return_path *path = path_of(d, shared_message_sender(message));
     const struct cluster_node *sender = path ? cluster_find(cluster_of(d), bytes_of(path->id, SHARED_ID)) : NULL;
     /* The nodes of a copy of this cluster have the same IDs and the same secret, and they dial the same addresses. */
-    if (!sender || !cluster_link_is_verified(cluster_of(d), link, sender))
+    if (!sender || !cluster_link_speaks_for(cluster_of(d), link, sender))
         return;
     path->link = link;
     path->heard_at = driver_now(d);
