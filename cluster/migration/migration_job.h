@@ -35,6 +35,7 @@ struct job {
     bool requested;   /* source: REQUEST-FAILOVER has arrived */
     bool saving;      /* a durable save has not completed yet */
     bool persisting;  /* target: the copy is not on disk yet */
+    bool copy_saved;  /* replica: it has saved the slot at the end of the copy */
     bool needs_votes; /* target: REQUEST-PAUSE waits only for the votes for its move */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */
@@ -145,6 +146,8 @@ void job_send_grant(struct cluster *, struct job *);
 /* `kind` is MIGRATION_SEND or MIGRATION_REPLICATE. A failure carries job->message. */
 void job_tell_finish(struct cluster *, struct job *, enum migration_action_kind kind, bool success);
 void job_record(struct cluster *, struct job *); /* tells the replicas about the job */
+/* Tells the replicas that they have received the whole copy. */
+void job_record_copy_end(struct cluster *, struct job *);
 
 /* ---- migration_file.c ---- */
 

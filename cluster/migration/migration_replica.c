@@ -27,11 +27,22 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
     probe(c, c->me->master);
 }
 
+/* A slot file has no replication position, so a replica with a newer snapshot replaces its master after a power
+ * failure. It therefore needs its own file before it acknowledges the copy. */
+static void take_copy_end(struct cluster *c, struct job *j)
+{
+    if (!j->classic)
+        return;
+    cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
+    j->copy_saved = true;
+}
+
 /* A Valkey master relays all messages of its link, and earlier releases report exports. Those are ignored. */
 void replica_message(struct cluster *c, struct words w)
 {
     struct parts p;
-    bool begins = words_take(&w, "ESTABLISH"), known = begins || words_take(&w, "FINISH");
+    bool begins = words_take(&w, "ESTABLISH"), copied = !begins && words_take(&w, "SNAPSHOT-EOF");
+    bool known = begins || copied || words_take(&w, "FINISH");
     bool valid = known && c->me->master && words_take_parts(c, &w, false, &p) && p.name[0];
     c->out->reply = (struct cluster_reply){ 0 };
     if (!valid)
@@ -39,7 +50,9 @@ void replica_message(struct cluster *c, struct words w)
     struct job *j = job_named(c, bytes_of_str(p.name));
     if (j)
         j->history = c->repl.id;
-    if (j && !begins)
+    if (j && copied)
+        take_copy_end(c, j);
+    else if (j && !begins)
         take_finish(c, j, &p);
     else if (!j && begins && p.node[0] && p.ranges.n)
         take_import(c, &p);

@@ -85,7 +85,7 @@ void cluster_jobs_save_slot(struct cluster *c, unsigned slot)
 
 void target_finished(struct cluster *c, struct job *j, bool success)
 {
-    if (success && j->classic && c->me->master)
+    if (success && j->classic && c->me->master && !j->copy_saved)
         cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
     if (success && c->config.persistence == CLUSTER_PERSISTENCE_SNAPSHOTS)
         job_act(c, NULL, MIGRATION_PERSIST);
@@ -134,6 +134,8 @@ bool target_message(struct cluster *c, struct job *j, struct words w)
 {
     if (j->state == MIGRATION_STATE_RECEIVING && words_take(&w, "SNAPSHOT-EOF")) {
         job_enter(c, j, MIGRATION_STATE_WAITING_FOR_PAUSED);
+        if (j->classic && c->config.persistence == CLUSTER_PERSISTENCE_SNAPSHOTS)
+            job_record_copy_end(c, j);
         job_sync(c, j); /* the replicas catch up now, and not while writes are held */
         persist_if(c, j, CLUSTER_PERSISTENCE_SNAPSHOTS);
     } else if (j->state == MIGRATION_STATE_WAITING_FOR_PAUSED && words_take(&w, "PAUSED")) {

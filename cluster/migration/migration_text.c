@@ -250,3 +250,9 @@ void job_record(struct cluster *c, struct job *j)
         add_pair(&m, "CAPA", "classic");
     j->recorded = true;
 }
+
+void job_record_copy_end(struct cluster *c, struct job *j)
+{
+    struct message m = compose(c, j, MIGRATION_REPLICATE, "SNAPSHOT-EOF", 0);
+    add_pair(&m, "NAME", j->name);
+}

@@ -3,11 +3,12 @@ import contextlib
 import os
 import pathlib
 import signal
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from cluster import Cluster, key_slot
-from harness import Error, encode, wait_until
+from harness import Error, WaitTimeout, encode, wait_until
 from migration_harness import SLOT, Tap, count, data, ended, fill_slot, form, jobs, move, run_all, start
 from slots_tool import slots
 from strong_harness import force, kill, stopped, wait_serving
@@ -91,6 +92,24 @@ def slot_files(node):
     return list(pathlib.Path(node.dir).glob("slot-*.import"))
 
 
+def save_with_newest_replica(c):
+    """The snapshot of the target's replica is newer than that of the target, so it takes over after a power failure."""
+    for node in c.nodes:
+        run_all(c.nodes[1], [["SET", "a", 1], ["WAIT", 1, 0]])
+        assert node.cmd("SAVE") == b"OK"
+
+
+def wait_for_keys(c, expected):
+    _, target, _, replica = c.nodes
+    try:
+        wait_until(lambda: target.in_sync() or replica.in_sync(), 30)
+        wait_until(lambda: values(target) == values(replica) == expected, what="the target's shard has the keys")
+    except WaitTimeout:
+        for node in target, replica:
+            print(node.address, "has", count(node, key_slot(FIRST)), "keys and", os.listdir(node.dir), node.log())
+        raise
+
+
 @pytest.mark.parametrize("how", ["migrateslots", "redis-cli", "migrate"])
 def test_a_power_failure_right_after_a_migration_keeps_the_saved_keys(how):
     with cluster_of(2, 4, SNAPSHOTS) as c:
@@ -98,18 +117,35 @@ def test_a_power_failure_right_after_a_migration_keeps_the_saved_keys(how):
         fill_slot(source, FIRST, 30)
         run_all(source, [["HEXPIRE", "{%s}h3" % FIRST, 9999, "FIELDS", 1, "0.0"]])
         before = values(source)
-        for node in c.nodes:    # The replica's snapshot is newer than that of its master, so it takes over.
-            run_all(target, [["SET", "a", 1], ["WAIT", 1, 0]])
-            assert node.cmd("SAVE") == b"OK"
+        save_with_newest_replica(c)
         if how == "redis-cli":
             reshard(c, source, target)
             assert [(job["state"], job["message"]) for job in jobs(source)] == [("success", "")]
         else:
             (move if how == "migrateslots" else move_by_key)(source, target, key_slot(FIRST))
         lose_power(c)
-        wait_until(lambda: target.in_sync() or replica.in_sync(), 30)
-        wait_until(lambda: values(target) == values(replica) == before, what="the target's shard has the keys")
+        wait_for_keys(c, before)
         wait_until(lambda: not slot_files(target) and not slot_files(replica), what="a snapshot replaces the files")
+
+
+def test_a_replica_that_missed_the_end_of_a_reshard_has_the_keys_after_a_power_failure():
+    with cluster_of(2, 4, SNAPSHOTS) as c, Tap(c.nodes[1]) as tap, ThreadPoolExecutor() as pool:
+        source, target, _, replica = c.nodes
+        tap.announce(c)
+        fill_slot(source, FIRST, 30)
+        before = values(source)
+        save_with_newest_replica(c)
+        for node in target, replica:    # No later snapshot may replace the slot files.
+            node.config_set("rdb-key-save-delay", 10**9)
+        tap.stop_at("FAILOVER-GRANTED")
+        resharding = pool.submit(reshard, c, source, target)
+        tap.wait()
+        replica.send_signal(signal.SIGSTOP)
+        tap.release()
+        resharding.result()
+        assert [(job["state"], job["message"]) for job in jobs(source)] == [("success", "")]
+        lose_power(c)
+        wait_for_keys(c, before)
 
 
 def test_migrate_saves_each_key_before_the_source_deletes_it():

@@ -192,6 +192,8 @@ bool slot_files_write(struct slot_files *f, const struct cluster *c, unsigned sl
 {
     char path[PATH_BYTES];
     struct keyspace *ks = node_keyspace(f->node);
+    if (f->unloaded && find(f, slot))
+        return false; /* The file has keys that are not in memory yet. */
     if (!ks_slot_size(ks, slot) && !find(f, slot))
         return true;
     if (ks_slot_memory(ks, slot) > SLOT_BYTES_MAX)
