@@ -219,6 +219,17 @@ def wait_until(condition, timeout=15.0, step=None, what="condition"):
         time.sleep(min(max((time.monotonic() - begin) / 20, 0.01), 0.04) if step is None else step)
 
 
+def wait_no_snapshot(server):
+    """Waits until no background save, full sync snapshot or rewrite is running or scheduled.
+
+    A replica can be in sync before its master has ended the snapshot, so call this before SAVE, BGSAVE, BGREWRITEAOF or
+    DEBUG RELOAD on a master."""
+    def is_idle():
+        info = server.info("persistence")
+        return info["rdb_bgsave_in_progress"] == info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0"
+    wait_until(is_idle, 60, what="no snapshot is running")
+
+
 def check_exit_code(code, expected, output):
     """Raises WaitTimeout if ouro-slots failed because a step exceeded its time limit."""
     if code == 1 != expected and re.search(r"gave up after \d+ s", output):

@@ -11,7 +11,7 @@ import pytest
 import releases
 from cluster import REDIS_CLI, Cluster, Node, key_slot
 from gateway_harness import frozen
-from harness import Error, wait_until
+from harness import Error, wait_no_snapshot, wait_until
 from migration_harness import SLOT, count, form, move
 from slots_tool import TOOL
 from strong_harness import force, kill, wait_serving
@@ -133,6 +133,7 @@ def test_takeover_in_a_single_strong_shard_names_the_missing_witnesses():
 
 def save_and_stop(nodes):
     for node in nodes:
+        wait_no_snapshot(node)
         assert node.cmd("SAVE") == b"OK"
     for node in nodes:
         node.stop()

@@ -19,7 +19,7 @@ from cluster import REDIS_SERVER, VALKEY_SERVER
 from discovery_harness import fields
 from gateway_harness import frozen, gateway_cluster
 from guide import Shell
-from harness import BACKEND, ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_until
+from harness import BACKEND, ROOT, Closed, Raw, Server, encode, free_port, free_ports, wait_no_snapshot, wait_until
 from replication_harness import Proxy
 from secret_harness import SECRET
 from slots_tool import TOOL, slots, slots_json
@@ -365,6 +365,7 @@ def test_a_converted_master_stops_if_a_sentinel_has_replaced_it(hosts, program):
     replica = hosts(2, follows(master))
     fill_every_slot(master)
     await_copies(master, replica)
+    wait_no_snapshot(master)
     assert master.cmd("SAVE") == b"OK"
     sentinel, = start_sentinels(hosts, master, 1, program=program)
     wait_until(lambda: sentinel.cmd("SENTINEL", "REPLICAS", "main"), 60)

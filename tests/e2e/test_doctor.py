@@ -14,7 +14,7 @@ import pytest
 
 import harness
 from cluster import Cluster
-from harness import ROOT, pass_time, wait_until
+from harness import ROOT, pass_time, wait_no_snapshot, wait_until
 from ports import free_port
 from replication_harness import FAST, Proxy, linked
 from tls_harness import at, start_tls, tls_args
@@ -265,6 +265,7 @@ def test_data_that_were_loaded_are_no_writes(start):
     with master.raw() as c:
         for i in range(100):
             assert c.cmd("SET", "k%d" % i, "x" * 30000) == b"OK"
+        wait_no_snapshot(master)
         assert c.cmd("SAVE") == b"OK"
     master.stop()
     master.args += ["--hz", "500", "--key-load-delay", "5000"]      # 0.5 s, in which DOCTOR looks

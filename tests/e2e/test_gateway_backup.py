@@ -11,7 +11,7 @@ import pytest
 from archive_harness import Archiver, listing
 from cluster import key_slot
 from gateway_harness import gateway_cluster, key_on
-from harness import BINARY, die_with_parent, encode, wait_until
+from harness import BINARY, die_with_parent, encode, wait_no_snapshot, wait_until
 from slots_tool import TOOL, slots
 
 BENCH = os.environ.get("OURO_BENCH") or os.path.join(os.path.dirname(BINARY), "ouro-bench")
@@ -154,6 +154,7 @@ def test_a_missing_or_short_file_is_detected(server, tmp_path, script):
         cluster.nodes[0].config_set("gateway-open-scripts", "learned")
         assert client.cmd("EVAL", *script, *ACCOUNTS) == 1
         a, b, c = logs(cluster)
+        wait_no_snapshot(cluster.nodes[1])
         assert cluster.nodes[1].cmd("SAVE") == b"OK"
         snapshot = pathlib.Path(cluster.nodes[1].dir, "dump.rdb").read_bytes()
         for files in [a, b, c], [a, snapshot, c]:

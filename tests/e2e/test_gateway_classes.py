@@ -10,7 +10,7 @@ import pytest
 
 from cluster import key_slot
 from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wait_strong
-from harness import Error, Push, Raw, encode, free_port, pass_time, wait_until
+from harness import Error, Push, Raw, encode, free_port, pass_time, wait_no_snapshot, wait_until
 from migration_harness import Tap, form, move, start
 from test_gateway_forwarding import FIRST, OPEN, REFUSED, REQUEST, frame, open_link
 from tls_harness import TlsRaw, tls_args
@@ -740,6 +740,7 @@ def test_a_save_covers_every_shard_and_logs_that_one_file_is_no_backup(cluster, 
         return all(i["rdb_bgsave_in_progress"] == "0" for i in infos) and [int(i["rdb_saves"]) for i in infos]
     c = connect()
     before = warnings()
+    wait_no_snapshot(cluster.nodes[0])
     assert cluster.nodes[0].cmd("SAVE") == b"OK"
     saved = saves()
     fill(c, KEYS)

@@ -11,7 +11,7 @@ import pytest
 import releases
 from cluster import key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
-from harness import Error, Raw, encode, free_port, pass_time, wait_until
+from harness import Error, Raw, encode, free_port, pass_time, wait_no_snapshot, wait_until
 from migration_harness import form, move
 from replication_harness import Threads
 from tls_harness import TlsRaw, tls_args
@@ -147,6 +147,7 @@ def test_subscribers_do_not_hear_a_node_replay_its_append_only_file():
     with gateway_cluster(aof=True, args=["--notify-keyspace-events", "E$", "--cluster-node-timeout", 60000]) as cluster:
         gateway, owner = cluster.nodes[:2]
         assert owner.cmd("MSET", *(word for n in range(1000) for word in ("{%s}%d" % (TAGS[1], n), 1))) == b"OK"
+        wait_no_snapshot(owner)
         assert not isinstance(owner.cmd("BGREWRITEAOF"), Error)
         wait_until(lambda: owner.info("persistence")["aof_rewrite_in_progress"] == "0")
         assert owner.cmd("SET", key_on(1, "old"), 1) == b"OK"

@@ -15,7 +15,7 @@ import migration_harness
 import releases
 from cluster import PEERS, REDIS_SERVER, key_slot
 from gateway_harness import GatewayCluster, gateway_cluster, key_on
-from harness import Closed, Error, encode, pass_time, wait_until
+from harness import Closed, Error, encode, pass_time, wait_no_snapshot, wait_until
 from strong_harness import wait_serving
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, pytest.mark.sanitized]
@@ -95,9 +95,9 @@ def replace_master(master, replica):
 
 
 def save(node, command):
+    wait_no_snapshot(node)
     assert not isinstance(node.cmd(command), Error)
-    busy = "rdb_bgsave_in_progress", "aof_rewrite_in_progress", "aof_rewrite_scheduled"
-    wait_until(lambda: not any(int(node.info("persistence")[field]) for field in busy), what="the snapshot is saved")
+    wait_no_snapshot(node)
 
 
 def emptied(cluster):
@@ -284,6 +284,7 @@ def test_a_restarted_home_and_participant_finish_the_transaction(shared_clusters
 @pytest.mark.parametrize("victim", [0, 1], ids=["home", "participant"])
 def test_all_locks_end_if_a_node_loses_its_data(cluster, victim):
     node = cluster.nodes[victim]
+    wait_no_snapshot(node)
     assert node.cmd("SAVE") == b"OK"
     with halfway(*cluster.nodes) as client:
         kill(node)

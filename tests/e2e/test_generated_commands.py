@@ -15,7 +15,7 @@ import pytest
 
 from cluster import Cluster
 from command_generator import DATABASES, Generator, read_table
-from harness import Error, encode, wait_until
+from harness import Error, encode, wait_no_snapshot, wait_until
 from replication_harness import FAST, caught_up, of_master
 
 pytestmark = pytest.mark.ouro_only
@@ -101,7 +101,7 @@ def assert_same(expected, copy, what):
 
 def assert_files_have_the_data(start, master):
     """Loads copies of the append-only file and of a new RDB file into other servers."""
-    wait_until(lambda: {master.info("persistence")["aof_rewrite_" + state] for state in ("in_progress", "scheduled")} == {"0"})
+    wait_no_snapshot(master)
     expected = read_data(master)
     with master.raw() as c:
         assert c.cmd("SAVE") == b"OK"

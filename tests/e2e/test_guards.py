@@ -9,7 +9,7 @@ import pytest
 
 import harness
 from aof_harness import marked_offset
-from harness import wait_until
+from harness import wait_no_snapshot, wait_until
 from replication_harness import FAST, REDIS, Redis, caught_up, linked, of_master
 from strong_harness import stopped
 
@@ -65,6 +65,7 @@ def pairs(master_of, replica_of, signals=SIGNALS):
         for files, _, master, replica in found:
             caught_up(master, replica)
             if files == "RDB":
+                wait_no_snapshot(master)
                 master.redis().save()
             write(master, 10, KEYS - 10)
         for _, _, master, replica in found:
@@ -131,6 +132,7 @@ def test_a_replica_keeps_its_data_after_a_second_restart_from_one_snapshot(start
     write(master, 10)
     written = master.info("replication")["master_repl_offset"]
     wait_until(lambda: master.info("replication")["master_repl_offset"] != written, what="the stream ends in a PING")
+    wait_no_snapshot(master)
     master.redis().save()
     with stopped(replica):
         restart(master, signal.SIGKILL)
@@ -156,8 +158,9 @@ def test_after_a_rewrite_a_restart_still_goes_on_by_a_partial_sync(start):
     write(master, 20)
     replica = start(of_master(master.port))
     caught_up(master, replica)
+    wait_no_snapshot(master)
     master.redis().bgrewriteaof()
-    wait_until(lambda: master.info("persistence")["aof_rewrite_in_progress"] == "0", 15)
+    wait_no_snapshot(master)
     write(master, 10, 100)
     wait_until(lambda: master.info("persistence")["aof_buffer_length"] == "0")
     written = marked_offset(master)

@@ -8,7 +8,7 @@ import contextlib
 import pytest
 
 from cluster import Cluster
-from harness import BINARY, encode, pass_time, wait_until
+from harness import BINARY, encode, pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, caught_up, fill, linked, of_master
 from test_sentinel import Sentinel
 
@@ -98,6 +98,7 @@ def test_replication_and_persistence_work_with_the_largest_settings(start):
     for server in (master, replica):
         raise_all_directives(server)
     fill(master)
+    wait_no_snapshot(master)
     with master.raw() as c:
         assert c.cmd("EVAL", "return redis.call('INCR', 'n')", 0) == 1
         assert c.cmd("CLIENT", "KILL", "TYPE", "replica") == 1

@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import Error, encode, wait_until
+from harness import Error, encode, wait_no_snapshot, wait_until
 from replication_harness import FAST, caught_up, of_master
 
 pytestmark = pytest.mark.ouro_only
@@ -172,6 +172,7 @@ def test_removing_most_elements_reaches_subscribers_replicas_and_files(start, ca
     caught_up(master, replica)
     with master.raw() as c, master.raw() as subscriber, replica.raw() as r:
         c.cmd("EVAL", FILL_SOURCES, 0)
+        wait_no_snapshot(master)
         master.config_set("rdb-key-save-delay", 30000000)
         assert c.cmd("BGSAVE") == b"Background saving started"
         subscriber.cmd("SUBSCRIBE", "__keyspace@0__:k")

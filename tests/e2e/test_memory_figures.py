@@ -2,7 +2,7 @@
 
 import pytest
 
-from harness import encode, wait_until
+from harness import encode, wait_no_snapshot, wait_until
 
 MB = 1 << 20
 
@@ -136,6 +136,7 @@ def test_large_strings_take_no_more_memory_after_they_were_saved_or_replicated(s
         before = [m.cmd("MEMORY", "USAGE", size) for size in sizes]
         assert r.cmd("REPLICAOF", "127.0.0.1", master.port) == b"OK"
         wait_until(lambda: replica.info("replication")["master_link_status"] == "up", what="the replica has the data")
+        wait_no_snapshot(master)
         assert m.cmd("DEBUG", "RELOAD") == b"OK"
         for c in m, r:
             assert [c.cmd("MEMORY", "USAGE", size) for size in sizes] == before

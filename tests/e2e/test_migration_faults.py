@@ -7,7 +7,7 @@ import signal
 import pytest
 
 from cluster import key_slot
-from harness import Server, wait_until
+from harness import Server, wait_no_snapshot, wait_until
 from lossy_disk import lossy, lossy_library, put   # noqa: F401 (fixtures)
 from migration_harness import (OTHER, SLOT, FakeSource, Tap, Writers, assert_writes_fit, count, data, ended, fill_slot,
                                jobs, make_cluster, move, run_all, start)
@@ -131,6 +131,7 @@ def test_an_import_that_is_saved_halfway_stays_correct(mode):
                 wait_until(lambda: target.info("stats")["sync_full"] != syncs and replica.in_sync())
                 wait_until(lambda: count(replica) == len(before) and replica.cmd("DBSIZE") == 0)
             else:
+                wait_no_snapshot(target)
                 target.cmd("SAVE" if mode == "snapshot" else "BGREWRITEAOF")
                 wait_until(lambda: target.info("persistence")["aof_rewrite_in_progress"] == "0")
             if succeeds:

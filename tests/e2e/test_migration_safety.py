@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster import Cluster, key_slot
-from harness import Error, WaitTimeout, encode, wait_until
+from harness import Error, WaitTimeout, encode, wait_no_snapshot, wait_until
 from migration_harness import SLOT, Tap, count, data, ended, fill_slot, form, jobs, move, run_all, start
 from slots_tool import slots
 from strong_harness import force, kill, stopped, wait_serving
@@ -96,6 +96,7 @@ def save_with_newest_replica(c):
     """The snapshot of the target's replica is newer than that of the target, so it takes over after a power failure."""
     for node in c.nodes:
         run_all(c.nodes[1], [["SET", "a", 1], ["WAIT", 1, 0]])
+        wait_no_snapshot(node)
         assert node.cmd("SAVE") == b"OK"
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from aof_harness import lose_power, wait_marked
 from cluster import Cluster
-from harness import pass_time, wait_until
+from harness import pass_time, wait_no_snapshot, wait_until
 from migration_harness import form
 from replication_harness import FAST, Redis, caught_up, linked, of_master
 from strong_harness import kill
@@ -131,6 +131,7 @@ def test_a_delayed_failover_is_called_off_and_the_operator_can_still_order_it():
 def test_a_refusal_ends_early_only_for_a_tail(start, is_tail, seconds, ends_early):
     master, replica = pair(start, SNAPSHOTS)
     assert run(replica, "CONFIG", "SET", "replica-empty-master-guard-time", seconds) == b"OK"
+    wait_no_snapshot(master)
     assert run(master, "SET", "{b}saved", 1) == run(master, "SAVE") == b"OK"
     assert run(master, "SET", "{b}lost", 1) == b"OK"
     if not is_tail:
@@ -156,7 +157,8 @@ def test_the_log_announces_no_early_end_if_the_master_does_not_report_its_writes
         replica = start(of_master(master.port))
         linked(replica)
         assert run(master, "SET", "saved", 1) == b"OK"
-        wait_until(lambda: run(master, "SAVE") == b"OK")  # The snapshot of the sync may still be running.
+        wait_no_snapshot(master)
+        assert run(master, "SAVE") == b"OK"
         assert run(master, "SET", "lost", 1) == b"OK"
         wait_until(lambda: run(replica, "EXISTS", "lost") == 1)
         pass_time(1.5)  # The replica detects the restart from an uptime in whole seconds.

@@ -5,7 +5,7 @@ import signal
 
 import pytest
 
-from harness import Error, encode, pass_time, wait_until
+from harness import Error, encode, pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, caught_up, of_master
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -37,6 +37,7 @@ def pair_that_lost_writes(start, master_args=(), writes=1):
     caught_up(master, replica)
     with master.raw() as c:
         wait_until(lambda: c.cmd("SET", "saved", 1) == b"OK")
+        wait_no_snapshot(master)
         assert c.cmd("SAVE") == b"OK"
     master.redis().mset({"unsaved%d" % i: i for i in range(writes)})
     caught_up(master, replica)

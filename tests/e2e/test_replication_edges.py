@@ -7,7 +7,7 @@ import time
 import pytest
 
 import harness
-from harness import pass_time, wait_until
+from harness import pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, RawReplica, caught_up, linked, of_master
 
 
@@ -274,6 +274,7 @@ def test_who_was_away_for_longer_than_the_backlog_gets_the_restarted_masters_dat
         with master.raw() as m:
             m.cmd("CLIENT", "KILL", "TYPE", "replica")
             wait_until(lambda: replication(master)["repl_backlog_active"] == "0", 15)
+            wait_no_snapshot(master)
             assert m.cmd("SET", "k", 2) == b"OK" and m.cmd("SAVE") == b"OK"
         master.may_die = True
         master.process.kill()

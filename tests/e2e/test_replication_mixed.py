@@ -6,7 +6,7 @@ import random
 
 import pytest
 
-from harness import Error, pass_time, wait_until
+from harness import Error, pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, REDIS, Load, Redis, caught_up, contents, fill, linked, of_master
 
 VALKEY = os.environ.get("VALKEY81")
@@ -179,6 +179,7 @@ def test_functions_pass_through(start, genuine, program):
             caught_up(master, ouro, after)
             assert c.cmd("FCALL_RO", "later", 0) == 4
         ouro.config_set("save", "")
+    wait_no_snapshot(ouro)
     with ouro.raw() as c:                       # they are saved with the data, and can be removed here
         assert c.cmd("SAVE") == b"OK" and c.cmd("REPLICAOF", "NO", "ONE") == b"OK"
         with open(os.path.join(ouro.dir, "dump.rdb"), "rb") as f:

@@ -8,7 +8,7 @@ import pytest
 import releases
 from aof_harness import wait_marked
 from cluster import Cluster
-from harness import wait_until
+from harness import wait_no_snapshot, wait_until
 from replication_harness import caught_up
 from slots_tool import slots
 from strong_harness import kill
@@ -44,6 +44,7 @@ def wait_saved(replica, persistence):
 
 def save_and_kill(nodes):
     for node in nodes:
+        wait_no_snapshot(node)
         assert node.cmd("SAVE") == b"OK"
     for node in reversed(nodes):
         kill(node)
@@ -109,6 +110,7 @@ def test_a_stale_replica_waits_for_a_sibling_that_is_loading():
         for i in range(60):
             assert master.cmd("SET", "{b}%d" % i, str(list(range(300)))) == b"OK"
         caught_up(master, current)
+        wait_no_snapshot(current)
         current.redis().bgrewriteaof()      # Only the keys of a snapshot load slowly.
         wait_marked(current)
         for node in (current, master):

@@ -9,7 +9,7 @@ import select
 
 import pytest
 
-from harness import Error, Status, encode, wait_until
+from harness import Error, Status, encode, wait_no_snapshot, wait_until
 from random_commands import Commands
 from replication_harness import FAST, caught_up, of_master
 
@@ -121,6 +121,7 @@ def test_arguments_of_any_size_on_every_path(start, seed):
     want = digest(master)
     caught_up(master, replica)
     assert digest(replica) == want, "the replica differs"
+    wait_no_snapshot(master)
     with master.raw() as c:
         for what in ("LOADAOF", "RELOAD"):
             assert not isinstance(c.cmd("DEBUG", what), Error)

@@ -10,7 +10,7 @@ import pytest
 import releases
 from archive_harness import Archiver, files, listing, reported, restore
 from gateway_harness import gateway_cluster
-from harness import wait_until
+from harness import wait_no_snapshot, wait_until
 from slots_tool import TOOL, form, slots
 from tls_harness import at, start_tls
 from transfer_harness import address, contents, make_fixture, sample, write  # noqa: F401
@@ -99,6 +99,7 @@ def test_renamed_commands_are_replayed_even_if_their_names_change(make, tmp_path
         before = contents(source)
         write(source, [("wipe",), ("bump", "m")])
         archiver.mark()
+        wait_no_snapshot(node)
         assert node.cmd("SAVE") == b"OK"
         node.stop()
         node.args[node.args.index("INCR")] = "DECR"

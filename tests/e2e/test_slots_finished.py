@@ -11,7 +11,7 @@ import pytest
 
 from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import REDIS_CLI, Cluster
-from harness import pass_time, wait_until
+from harness import pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, of_master
 from slots_tool import TOOL, background, check, fill, form, roll, slots, slots_json, start_on
 from strong_harness import STRONG, kill, start_shard, wait_serving, wait_state
@@ -124,6 +124,7 @@ def save_in_order(nodes, write):
     """Each node's snapshot has one more write than the previous one."""
     for node in nodes:
         write()
+        wait_no_snapshot(node)
         with node.raw() as c:
             assert c.cmd("SAVE") == b"OK"
 

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 
 from cluster import REDIS_SERVER, Cluster
-from harness import BINARY, free_port, wait_until
+from harness import BINARY, free_port, wait_no_snapshot, wait_until
 from slots_tool import TOOL, background, check, fill, form, roll, roll_with, slots, slots_json
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(not os.access(TOOL, os.X_OK), reason="no ouro-slots")]
@@ -213,7 +213,11 @@ def test_roll_keeps_unsaved_settings_and_applies_edited_files(program):
         assert re.search("may lack .* ACL users, .*maxmemory 1073741824", slots("roll", node.address, "--exec", "false", code=1))
         if program:     # The restarted replica is in sync before the master has a bus link on which to send its vote.
             c.nodes[0].config_set("hz", 1)
-        assert "changed hz, which was '10'" in roll(c, "--settle", 0, before_restart=lambda n: n.cmd("SAVE"))[0]
+
+        def save(node):
+            wait_no_snapshot(node)
+            assert node.cmd("SAVE") == b"OK"
+        assert "changed hz, which was '10'" in roll(c, "--settle", 0, before_restart=save)[0]
         assert c.nodes[1].in_sync()
         for node in c.nodes:
             assert (node.config("maxmemory"), node.config("hz")) == (str(2 ** 30), "20")

@@ -9,7 +9,7 @@ from typing import Any, Callable
 
 import pytest
 
-from harness import Closed, Server, encode, preload, wait_until
+from harness import Closed, Server, encode, preload, wait_no_snapshot, wait_until
 from replication_harness import Counter, of_master
 from stalled_disk import stalled_disk
 from strong_harness import STRONG, Start, force, kill, start_shard, state, stopped, wait_serving, wait_state
@@ -64,6 +64,7 @@ def test_the_whole_shard_restarts(start: Start, args: list[str], end: Callable[[
 @pytest.mark.parametrize("args", [[], SNAPSHOT], ids=["none", "snapshot"])
 def test_a_member_replaces_a_master_that_lost_its_data(start: Start, args: list[str]) -> None:
     master, replica = start_shard(start, args=args)
+    wait_no_snapshot(master)
     assert cmd(master, "SAVE") == b"OK"
     assert cmd(master, "SET", "k", 1) == b"OK"
     kill(master)

@@ -9,7 +9,7 @@ import pytest
 
 import harness
 import releases
-from harness import pass_time, wait_until
+from harness import pass_time, wait_no_snapshot, wait_until
 from replication_harness import FAST, caught_up
 from strong_harness import force, kill, start_shard, state, stopped, wait_held, wait_serving, wait_state
 from test_sentinel import Sentinel
@@ -27,16 +27,12 @@ def make_snapshot(master, node):
     for first in range(0, 20000, 1000):     # One long script could outlast the master's lease.
         retry(lambda: command(master, "EVAL", FILL, 1, "{b}", first) is None, "the keys are written")
     wait_until(lambda: node.info("keyspace") == master.info("keyspace"), what="the node has the keys")
+    wait_no_snapshot(node)
     if node.config("appendonly") == "no":
         assert command(node, "SAVE") == b"OK"
         return
-
-    def idle():
-        info = node.info("persistence")
-        return info["aof_rewrite_in_progress"] == info["aof_rewrite_scheduled"] == "0"
-    wait_until(idle, what="no rewrite is running")
     command(node, "BGREWRITEAOF")
-    wait_until(idle, what="the rewrite has ended")
+    wait_no_snapshot(node)
 
 
 def start_slowly(node):

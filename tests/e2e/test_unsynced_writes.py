@@ -9,7 +9,7 @@ import pytest
 
 from aof_harness import incremental_file, kill_once_written, lose_power, marked_offset, wait_marked
 from cluster import Cluster
-from harness import encode, pass_time, wait_until
+from harness import encode, pass_time, wait_no_snapshot, wait_until
 from migration_harness import Tap, ended, form, start as start_job
 from replication_harness import FAST, caught_up, linked, of_master
 from stalled_disk import stalled_disk
@@ -78,6 +78,7 @@ def test_a_replica_keeps_what_a_power_failure_took_from_its_master(start, disk, 
     linked(replica)
     write(master, "synced")
     if rewrites:
+        wait_no_snapshot(master)
         master.redis().bgrewriteaof()
         wait_until(lambda: ".2." in incremental_file(master).name)
     size = write_synced(master, "synced")
@@ -308,6 +309,7 @@ def test_a_replica_keeps_what_its_master_lost_during_a_rewrite(start):
     replica = start(of_master(master.port))
     linked(replica)
     write_synced(master, "synced")
+    wait_no_snapshot(master)
     master.config_set("rdb-key-save-delay", 60_000_000)
     master.redis().bgrewriteaof()
     write(master, "lost")
