@@ -119,6 +119,21 @@ def test_older_servers_as_replicas_and_as_a_third_master(older):
 
 
 @pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
+@pytest.mark.parametrize("other", [OLDER[0], releases.server("3de67617"), pytest.param(VALKEY91, id="valkey91", marks=needs_valkey9)])
+def test_other_replicas_ignore_the_message_that_ends_the_copy_of_a_reshard(other):
+    """A target sends it only if it has save points and no append-only file."""
+    with make_cluster([None, None, None, other], 2, ["--save", "3600 1"]) as cluster:
+        source, target, _, replica = cluster.nodes
+        assert source.cmd("MSET", *(x for i in range(50) for x in (f"{{06S}}{i}", i))) == b"OK"
+        cluster.cli("reshard", source.address, "--cluster-from", source.id(), "--cluster-to", target.id(),
+                    "--cluster-slots", 1, "--cluster-yes")
+        caught_up(target, replica)
+        assert count(target, 0) == count(replica, 0) == 50
+        assert target.info("stats")["sync_partial_ok"] == "0" and target.info("stats")["sync_full"] == "1"
+        assert "CRITICAL" not in replica.log()
+
+
+@pytest.mark.skipif(not REDIS_CLI, reason="no redis-cli")
 @pytest.mark.parametrize("older", OLDER)
 def test_redis_cli_moves_keys_one_by_one_to_an_older_server(older):
     with make_cluster([None, older], 2) as cluster:
