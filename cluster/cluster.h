@@ -213,6 +213,7 @@ struct cluster_repl {
     msec_t heard;       /* replica: when the master's stream was last heard; 0 = never */
     msec_t fsync_ms;      /* the duration of the last fsync with appendfsync always, or 0 */
     uint64_t incarnation; /* strong mode: with which this node is a member of its shard; 0 = none */
+    bool holds_replies;   /* strong mode: this master has writes that some member has not acknowledged yet */
     bool leased;          /* strong mode: no other member can have replaced this node yet */
     struct bytes map_line; /* strong mode: what the master has told its members about the map; valid in the step */
     uint64_t map_line_version;

@@ -17,11 +17,25 @@ static void start_yielding(struct cluster *c, struct cluster_node *heir)
     trace(c, CLUSTER_TRACE_WARNING, "Manual failover requested by replica %.40s.", heir->name);
 }
 
+bool manual_heir_may_proceed(const struct cluster *c)
+{
+    enum { COMMIT_MS = 1000 }; /* A member that is slower may be dead, and the heir can drop it. */
+    if (!node_is(c->me, CLUSTER_NODE_MASTER) || !cluster_hands_over(c))
+        return false;
+    if (c->repl.writes_pending || c->migrations.n_running)
+        return false; /* The offset is not final. */
+    msec_t began = c->manual.as_master.deadline - MANUAL_FAILOVER_MS;
+    if (c->repl.holds_replies && c->now - began < COMMIT_MS)
+        return false; /* As a replica, this node would have to disconnect the clients that wait for those replies. */
+    return true;
+}
+
 /* A repeated request is answered again, but does not extend the pause. */
 void manual_yield(struct cluster *c, struct cluster_link *l, struct cluster_node *heir)
 {
     if (c->manual.as_master.heir != heir)
         start_yielding(c, heir);
+    c->manual.as_master.heir_waits = !manual_heir_may_proceed(c);
     struct frame f = frame_begin(c, WIRE_PING);
     if (c->ownership.live) {
         add_extensions(c, &f, NULL, NULL);
@@ -46,6 +60,11 @@ msec_t manual_master_deadline(const struct cluster *c)
 
 void manual_master_step(struct cluster *c)
 {
-    if (c->now >= manual_master_deadline(c))
+    struct manual_master *m = &c->manual.as_master;
+    if (c->now >= manual_master_deadline(c)) {
         manual_time_out(c);
+    } else if (m->heir_waits && manual_heir_may_proceed(c)) {
+        m->heir_waits = false;
+        probe(c, m->heir);
+    }
 }

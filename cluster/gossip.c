@@ -145,8 +145,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .master = c->me->master ? c->me->master->name : NULL,
     };
     memcpy(f.ip, c->announce_ip, CLUSTER_IP);
-    if (node_is(c->me, CLUSTER_NODE_MASTER) && cluster_hands_over(c) && !c->repl.writes_pending &&
-        !c->migrations.n_running)
+    if (manual_heir_may_proceed(c))
         f.mflags[0] |= WIRE_PAUSED;
     return f;
 }

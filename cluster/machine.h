@@ -297,6 +297,7 @@ struct manual_master {
     enum manual_master_state state;
     msec_t deadline;           /* yielding */
     struct cluster_node *heir; /* the replica that takes over, or NULL while serving */
+    bool heir_waits;           /* The answer to its last request did not let it proceed. */
 };
 
 struct manual {
@@ -840,6 +841,7 @@ msec_t manual_replica_deadline(const struct cluster *);
 /* The master's side. */
 void manual_nominate(struct cluster *, const struct cluster_node *replica);
 void manual_yield(struct cluster *, struct cluster_link *, struct cluster_node *heir);
+bool manual_heir_may_proceed(const struct cluster *); /* whether this master's frames have WIRE_PAUSED */
 void manual_master_step(struct cluster *);
 msec_t manual_master_deadline(const struct cluster *);
 /* Both sides. */

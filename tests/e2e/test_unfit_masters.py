@@ -17,7 +17,7 @@ from harness import Closed, Error, Raw, encode, free_port, pass_time, wait_until
 from network import private_network
 from replication_harness import caught_up
 from slots_tool import HostNode, slots
-from strong_harness import kill
+from strong_harness import kill, stopped, wait_held, wait_serving
 from test_disk_full import Disk, library  # noqa: F401 (a fixture)
 from test_full_disk_votes import _disk  # noqa: F401 (a fixture)
 from test_health import get, status
@@ -149,6 +149,35 @@ def test_a_master_that_shuts_down_asks_a_replica_with_a_bad_disk_only_as_a_last_
         master.start()
         assert asked[0] == "healthy" and asked[-1] == "broken"
         assert timeout == 3 or asked.count("healthy") == 4
+
+
+def hand_over_with_a_held_write(master, heir, slow, resumes):
+    """Returns the reply to a write that the slow member has not acknowledged when the handover begins."""
+    requests = master.log().count("Manual failover requested")
+    with master.raw() as c:
+        with stopped(slow):
+            c.send(encode(["INCR", "held"]))
+            wait_held(master, 1)
+            assert heir.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(lambda: master.log().count("Manual failover requested") > requests, 30, 0.01)
+            if resumes:
+                pass_time(0.15)
+            else:
+                wait_until(lambda: not master.is_master(), 30)
+        wait_until(heir.is_master, 30)
+        with contextlib.suppress(Closed):
+            return c.read()
+
+
+def test_a_handover_in_strong_mode_waits_briefly_for_the_slowest_member():
+    with three_hosts(*PATIENT, "--strong-timeout", 5000, strong=True) as (master, (heir, slow), _):
+        assert hand_over_with_a_held_write(master, heir, slow, resumes=False) is None
+        for _ in range(3):      # A busy host can delay the member for longer than the master waits.
+            master, heir = heir, master
+            wait_serving(master, heir, slow)
+            if hand_over_with_a_held_write(master, heir, slow, resumes=True):
+                return
+        pytest.fail("each handover has disconnected the client")
 
 
 def test_roles_stay_if_all_disks_are_full(disk):

@@ -64,6 +64,12 @@ static void note_progress(struct cluster_repl *s, const struct repl *repl, msec_
 }
 
 /* Other nodes send no clients to a replica whose offset is 0, and prefer any other replica in an election. */
+static bool holds_replies(const struct repl *repl)
+{
+    struct strong_fence fence = repl_strong_fence(repl);
+    return fence.on && fence.serving && !repl_is_replica(repl) && !repl_strong_committed(repl, repl_last_change(repl));
+}
+
 struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, const struct cluster *cluster,
                                         const struct repl *repl, uint64_t keys, msec_t now)
 {
@@ -86,6 +92,7 @@ struct cluster_repl cluster_repl_update(struct cluster_repl_memory *memory, cons
     struct strong_fence fence = repl_strong_fence(repl);
     s->incarnation = fence.incarnation;
     s->leased = fence.lease_until > now;
+    s->holds_replies = holds_replies(repl);
     s->map_line = record.map_line;
     s->map_line_version = record.version;
     s->strong_shard = (struct cluster_strong_shard){ record.shard, record.number };
@@ -115,6 +122,8 @@ bool cluster_repl_changed(const struct cluster_repl_memory *memory, const struct
     struct strong_record record = repl_strong_record(repl);
     struct cluster_strong strong = strong_state_of(repl, &record);
     bool loaded = memory->state.loading && !cluster_is_replica(cluster) && !repl_defers_role_change(repl);
+    if (cluster_hands_over(cluster) && holds_replies(repl) != memory->state.holds_replies)
+        return true;
     return moved || loaded || repl_link_up(repl) != memory->state.link_up ||
            repl_wants_failover(repl) != memory->state.master_lost ||
            record.version != memory->state.map_line_version ||
