@@ -38,13 +38,18 @@ static bool has_own_link(const struct cluster_node *n)
     return n->from && (!n->to || n->from->heard_at >= n->to->created);
 }
 
+/* It knows of a proposal that may have replaced this master. Without a link of its own, it may be unable to verify this
+ * node's link, and then it answers every PING but ignores the round that would reveal the outcome. */
+static bool may_hide_successor(const struct cluster_node *voter)
+{
+    return voter->ownership.has_successor && !has_own_link(voter);
+}
+
 static bool answers_count(const struct cluster_node *voter)
 {
     if (voter->ownership.stray_since)
         return false; /* It is outside this node's map, or only it has one, so it cannot report a successor. */
-    if (voter->ownership.has_successor && !has_own_link(voter))
-        return false; /* Without a link of its own, it may ignore the round that would reveal the outcome. */
-    return true;
+    return !may_hide_successor(voter);
 }
 
 /* Has a majority (we count) answered PINGs that were sent at `since` or later? */
@@ -98,7 +103,7 @@ static bool silence(const struct cluster *c)
     if (c->n_nodes <= SMALL_CLUSTER) {
         unsigned heard = 1;
         for (size_t i = 0; i < c->n_nodes; i++)
-            heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]);
+            heard += is_voter(c, c->nodes[i]) && heard_lately(c, c->nodes[i]) && !may_hide_successor(c->nodes[i]);
         return heard < quorum(c);
     }
     bool are_many = l->overdue >= 3 || l->overdue + quorum(c) > c->voters;
