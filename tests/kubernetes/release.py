@@ -121,8 +121,17 @@ class Release:
         if not hasattr(self, "address"):
             self.use_secret(self.secret)
             self.address = objects("service", self.name)["spec"]["clusterIP"]
+            if not pod:
+                self.await_route()
         host, port = (pod["status"]["podIP"], 7000) if pod else (self.address, 6379)
         return redis.Redis(host, port, password=self.password, socket_timeout=timeout, socket_connect_timeout=1, **self.tls)
+
+    def await_route(self):
+        """kube-proxy routes to a pod some time after Helm has seen it ready. A Service that stays closed fails the next command."""
+        for _ in range(40):
+            with contextlib.suppress(OSError), socket.create_connection((self.address, 6379), timeout=1):
+                return
+            time.sleep(0.25)
 
     def connect_to_cluster(self, timeout):
         nodes = [redis.cluster.ClusterNode(f"{name}.{self.name}-nodes.{pod['metadata']['namespace']}.svc.cluster.local", 7000)
