@@ -32,7 +32,7 @@ def reply_in(error):
 class Client:
     def __init__(self, run, name, login=APPLICATION):
         self.run, self.name, self.login = run, name, login
-        self.connection, self.node, self.replied_at = None, None, 0
+        self.connection, self.node, self.open_at = None, None, 0
 
     def open_connection(self):
         """Returns a connection and the IP address of its node. The argument of an OSError is the error reply, if there was one."""
@@ -52,7 +52,7 @@ class Client:
             self.refuse(begun, reply_in(error) or Error("NOCONNECTION %s" % error))
             time.sleep(0.2)
             return False
-        self.node, self.replied_at = self.run.production.find(ip).name, now()
+        self.node, self.open_at = self.run.production.find(ip).name, now()
         return True
 
     def close(self):
@@ -68,14 +68,14 @@ class Client:
         if not self.connect():
             return None
         begun, replies = now(), []
-        last_open = self.replied_at     # Later replies prove nothing, because they can wait in the socket after the node has closed it.
+        last_open = self.open_at
         try:
             self.connection.socket.sendall(b"".join(map(encode, commands)))
             if half_close:
                 self.connection.socket.shutdown(socket.SHUT_WR)
             for _ in commands:
                 replies.append(self.connection.read())
-                self.replied_at = now()
+                self.open_at = begun    # A reply can wait in the socket after the node has closed it, so it proves no later time.
                 if pause and not self.run.calm.is_set():
                     time.sleep(pause)
         except OSError as error:
