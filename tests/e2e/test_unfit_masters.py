@@ -29,6 +29,7 @@ TIMEOUT_S = 1.5
 SNAPSHOTS = ["--save", "3600 1"]
 AOF = ["--appendonly", "yes"]
 PATIENT = ["--enable-debug-command", "yes", "--cluster-node-timeout", 60000]
+AUTH_REQUEST = 5   # the type of a bus frame
 ENDLESS = "while true do end"
 WRITES = "redis.call('SET', KEYS[1], 'partial') " + ENDLESS
 
@@ -178,6 +179,19 @@ def test_a_handover_in_strong_mode_waits_briefly_for_the_slowest_member():
             if hand_over_with_a_held_write(master, heir, slow, resumes=True):
                 return
         pytest.fail("each handover has disconnected the client")
+
+
+def test_a_slow_command_during_a_handover_drops_no_reply():
+    """The heir is elected while its master runs the command, because the third node has held back its vote."""
+    with three_hosts(*PATIENT) as (master, (heir, third), _), master.raw() as c:
+        with stopped(third):
+            master.cmd("DEBUG", "DROP-CLUSTER-PACKET-FILTER", AUTH_REQUEST)
+            assert heir.cmd("CLUSTER", "FAILOVER") == b"OK"
+            wait_until(lambda: "manual failover can start" in heir.log(), 30, 0.01)
+            c.send(encode(["GET", "key"]) + encode(["DEBUG", "SLEEP", 2]))
+            pass_time(0.2)
+        wait_until(heir.is_master, 30)
+        assert [c.read(), c.read()] == [b"kept", b"OK"]
 
 
 def test_roles_stay_if_all_disks_are_full(disk):

@@ -62,6 +62,7 @@ struct cluster_driver {
     struct cluster_event *heard; /* arose during a step of this machine or of replication */
     size_t heard_n, heard_cap;
     msec_t stepped_at;  /* the last step */
+    int64_t handover_offset; /* of the last write, if this turn has begun during a handover; otherwise -1 */
     bool turn_begins;   /* all replies were given to the kernel: none is to be held */
     enum cluster_pause pause; /* the machine's latest order */
     msec_t pause_until;
@@ -201,6 +202,21 @@ static void pause_commands(struct cluster_driver *d)
                        d->pause_until);
 }
 
+static int64_t last_write(const struct cluster_driver *d)
+{
+    return repl_last_change(replication_machine(node_replication(d->node)));
+}
+
+static bool turn_may_have_written(const struct cluster_driver *d)
+{
+    if (d->turn_begins)
+        return false;
+    if (d->handover_offset < 0)
+        return true;
+    /* Writes are paused for the heir, unless the stall has outlasted that pause. */
+    return !propagate_is_settled(node_propagate(d->node)) || last_write(d) != d->handover_offset;
+}
+
 /* A master that was stopped (SIGSTOP, a paused machine) may have been replaced. It must not acknowledge the writes of
  * the interrupted iteration until it knows.
  *
@@ -215,7 +231,7 @@ static void do_pause(struct cluster_driver *d, const struct cluster_action *a)
     pause_commands(d);
     if (a->pause.what != CLUSTER_PAUSE_ALL)
         io_fence_resume(node_io(d->node), cluster_may_answer(d->machine));
-    else if (!d->turn_begins)
+    else if (turn_may_have_written(d))
         io_fence_suspend(node_io(d->node));
 }
 
@@ -449,6 +465,7 @@ static void on_frame(void *ctx, cluster_link_id id, struct bytes frame)
 void cluster_driver_after_wait(struct cluster_driver *d)
 {
     msec_t now = now_ms(d);
+    d->handover_offset = cluster_hands_over(d->machine) ? last_write(d) : -1;
     if (now < cluster_deadline(d->machine) && now - d->stepped_at < SILENCE_MS)
         return;
     struct cluster_event e = { .kind = CLUSTER_TICK };
@@ -870,6 +887,7 @@ static bool reached_at(void *machine, const char *host, struct buf *addresses)
 int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
 {
     struct cluster_driver *d = mem_zalloc(sizeof(*d));
+    d->handover_offset = -1;
     d->node = node;
     d->io = node_io(node);
     d->settings = &node_options(node)->cluster;
