@@ -117,12 +117,19 @@ static uint64_t identity_of_members(const struct shared *s)
     return (digest >> (64U - IDENTITY_BITS)) | 1U;
 }
 
-/* A master that has not named another cluster counts for this node's, so that silence never discards a table. */
+/* Another identity alone may come from a late message, which the peer sent before it lost its file. The flag shows that
+ * the peer has heard this node's identity, and still has a different one. */
+static bool confirms_conflict(const struct shared *s, const struct peer *p)
+{
+    return peer_is_foreign(s, p) && (p->said.flags & STATUS_TO_FOREIGNER);
+}
+
+/* Every other master counts for this node's cluster, so that silence never discards a table. */
 static size_t slots_of(const struct shared *s, uint64_t identity)
 {
     size_t slots = 0;
     for (const struct peer *p = s->peers; p < s->peers + s->peers_n; p++)
-        if (identity == (peer_is_foreign(s, p) ? p->identity : s->identity))
+        if (identity == (confirms_conflict(s, p) ? p->identity : s->identity))
             slots += p->member.slots;
     return slots;
 }

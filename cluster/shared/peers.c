@@ -171,7 +171,7 @@ static void attach(struct shared *s)
 static struct status foreign_status(struct status said)
 {
     return (struct status){
-        .flags = STATUS_DETACHED | (said.flags & STATUS_ASKS),
+        .flags = STATUS_DETACHED | (said.flags & (STATUS_ASKS | STATUS_TO_FOREIGNER)),
         .run = said.run,
         .number = said.number,
     };

@@ -18,6 +18,37 @@ Test(shared, the_guarantees_hold_under_random_faults)
     cr_assert_gt(commits, 1000);
 }
 
+static void start_without_tables(struct shared_world *w, unsigned members)
+{
+    w->layout = (struct world_layout){ w->layout.number + 1, members, .voters = 1, .masters = 1 };
+    for (struct world_node *n = w->nodes; n < w->nodes + WORLD_NODES; n++) {
+        if (n->machine)
+            world_crash(n);
+        buf_clear(&n->volume.table);
+        n->layout = w->layout;
+        if (world_set_has(members, n->index))
+            world_start(n);
+    }
+    world_survey(w);
+    world_run(w, 1000);
+}
+
+Test(shared, a_late_message_with_a_lost_identity_discards_nothing)
+{
+    static struct shared_world w;
+    world_init(&w, 1);
+    start_without_tables(&w, 0x3);
+    w.nodes[1].frozen_until = w.now + 5000; /* The master's messages arrive only then. */
+    world_run(&w, 1000);
+    start_without_tables(&w, 0x7); /* Other members give another identity. */
+    world_begin_change(&w.nodes[0], (struct world_change){ .kind = CHANGE_ADDS });
+    world_run(&w, 6000);
+    cr_assert_str_empty(w.failure, "%s", w.failure);
+    cr_assert_not_null(shared_table_find(shared_table(w.nodes[1].machine), world_key(0)));
+    cr_assert_null(shared_foreign_peer(w.nodes[1].machine));
+    world_done(&w);
+}
+
 /* ---- one node, which is its own majority ---- */
 
 struct solo {
