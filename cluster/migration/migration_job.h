@@ -35,7 +35,6 @@ struct job {
     bool requested;   /* source: REQUEST-FAILOVER has arrived */
     bool saving;      /* a durable save has not completed yet */
     bool persisting;  /* target: the copy is not on disk yet */
-    bool copy_saved;  /* replica: it has saved the slot at the end of the copy */
     bool needs_votes; /* target: REQUEST-PAUSE waits only for the votes for its move */
     bool may_weaken;  /* source: the operator has accepted a target that protects the data less */
     uint64_t ticket;  /* the SYNC that has not been answered yet, or 0 */

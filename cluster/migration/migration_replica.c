@@ -31,10 +31,8 @@ static void take_finish(struct cluster *c, struct job *j, const struct parts *p)
  * failure. It therefore needs its own file before it acknowledges the copy. */
 static void take_copy_end(struct cluster *c, struct job *j)
 {
-    if (!j->classic)
-        return;
-    cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
-    j->copy_saved = true;
+    if (j->classic)
+        cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
 }
 
 /* A Valkey master relays all messages of its link, and earlier releases report exports. Those are ignored. */

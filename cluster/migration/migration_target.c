@@ -85,7 +85,7 @@ void cluster_jobs_save_slot(struct cluster *c, unsigned slot)
 
 void target_finished(struct cluster *c, struct job *j, bool success)
 {
-    if (success && j->classic && c->me->master && !j->copy_saved)
+    if (success && j->classic && c->me->master)
         cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
     if (success && c->config.persistence == CLUSTER_PERSISTENCE_SNAPSHOTS)
         job_act(c, NULL, MIGRATION_PERSIST);

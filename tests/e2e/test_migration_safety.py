@@ -149,6 +149,29 @@ def test_a_replica_that_missed_the_end_of_a_reshard_has_the_keys_after_a_power_f
         wait_for_keys(c, before)
 
 
+def test_the_slot_file_of_a_replica_has_the_writes_that_follow_the_copy():
+    changed, deleted = "{%s}changed" % FIRST, "{%s}deleted" % FIRST
+    with cluster_of(2, 4, SNAPSHOTS) as c, Tap(c.nodes[1]) as tap, ThreadPoolExecutor() as pool:
+        source, target, _, replica = c.nodes
+        tap.announce(c)
+        assert source.cmd("MSET", changed, "before", deleted, "before") == b"OK"
+        save_with_newest_replica(c)
+        for node in target, replica:    # No later snapshot may replace the slot files.
+            node.config_set("rdb-key-save-delay", 10**9)
+        tap.stop_at("SNAPSHOT-EOF")
+        resharding = pool.submit(reshard, c, source, target)
+        tap.wait()
+        run_all(source, [["SET", changed, "afterward"], ["DEL", deleted]])
+        tap.release()
+        resharding.result()
+
+        def saved():
+            with contextlib.suppress(FileNotFoundError):
+                return b"".join(path.read_bytes() for path in slot_files(replica))
+        wait_until(lambda: b"afterward" in (saved() or b""), what="the replica has saved the last writes")
+        assert b"before" not in saved()
+
+
 def test_migrate_saves_each_key_before_the_source_deletes_it():
     with cluster_of(2, 2, SNAPSHOTS) as c:
         source, target = c.nodes
