@@ -19,7 +19,7 @@ static void start_yielding(struct cluster *c, struct cluster_node *heir)
 
 bool manual_heir_may_proceed(const struct cluster *c)
 {
-    enum { COMMIT_MS = 1000 }; /* A member that is slower may be dead, and the heir can drop it. */
+    enum { COMMIT_MS = 250 }; /* A member that is slower may be dead, and then this wait only delays its drop. */
     if (!node_is(c->me, CLUSTER_NODE_MASTER) || !cluster_hands_over(c))
         return false;
     if (c->repl.writes_pending || c->migrations.n_running)

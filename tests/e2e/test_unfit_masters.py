@@ -162,7 +162,7 @@ def hand_over_with_a_held_write(master, heir, slow, resumes):
             assert heir.cmd("CLUSTER", "FAILOVER") == b"OK"
             wait_until(lambda: master.log().count("Manual failover requested") > requests, 30, 0.01)
             if resumes:
-                pass_time(0.15)
+                pass_time(0.03)
             else:
                 wait_until(lambda: not master.is_master(), 30)
         wait_until(heir.is_master, 30)
@@ -173,7 +173,7 @@ def hand_over_with_a_held_write(master, heir, slow, resumes):
 def test_a_handover_in_strong_mode_waits_briefly_for_the_slowest_member():
     with three_hosts(*PATIENT, "--strong-timeout", 5000, strong=True) as (master, (heir, slow), _):
         assert hand_over_with_a_held_write(master, heir, slow, resumes=False) is None
-        for _ in range(3):      # A busy host can delay the member for longer than the master waits.
+        for _ in range(8):      # A busy host can delay the member for longer than the master waits.
             master, heir = heir, master
             wait_serving(master, heir, slow)
             if hand_over_with_a_held_write(master, heir, slow, resumes=True):
