@@ -172,6 +172,17 @@ static const char *refusal_after_restart(const struct cluster *c)
     return NULL;
 }
 
+/* A slow link can deliver data for seconds after the master has failed. The master served no writes in that time, so it
+ * is not part of the lag. While a replica is catching up, `heard` is the time at which its data was complete. */
+static msec_t lag_behind_served_writes(const struct cluster *c)
+{
+    const struct cluster_node *m = c->me->master;
+    if (!node_is(m, CLUSTER_NODE_FAIL))
+        return c->repl.lag_ms;
+    msec_t served_until = max_ms(m->fail_at, m->proved_at); /* The flag outlasts a master's return. */
+    return min_ms(c->repl.lag_ms, served_until - c->repl.heard);
+}
+
 /* A replica that has connected knows that its master served without it, so it needs no record of the voters. One that
  * had caught up on this connection merely lags, and this does not apply to it. */
 static bool is_too_far_from_caught_up(const struct cluster *c)
@@ -181,8 +192,8 @@ static bool is_too_far_from_caught_up(const struct cluster *c)
     if (c->repl.lag_ms < 0)
         return true; /* It lacks writes from before it connected, which can have any age. */
     if (c->has_caught_up)
-        return c->repl.lag_ms > max_age(c); /* The same limit applied while it was disconnected. */
-    return c->repl.lag_ms > 2 * c->config.node_timeout_ms;
+        return lag_behind_served_writes(c) > max_age(c); /* The same limit applied while it was disconnected. */
+    return lag_behind_served_writes(c) > 2 * c->config.node_timeout_ms;
 }
 
 const char *outdated_refusal(const struct cluster *c)
