@@ -191,6 +191,8 @@ void conn_ack_timeout(struct conn *, int ms);
  * the peer's kernel has acknowledged all output. A peer that is merely slow causes no retransmission. Returns 0 if the
  * kernel does not tell. */
 int conn_retransmissions(const struct conn *);
+/* How long the kernel waits for an answer to its latest transmission before it retransmits; 0 if it does not tell. */
+msec_t conn_retransmission_timeout(const struct conn *);
 bool conn_peer_has_closed(const struct conn *); /* A system call, which also works while input is paused. */
 void conn_nodelay(struct conn *, bool);
 

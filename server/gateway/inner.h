@@ -44,6 +44,7 @@ struct gateway_link {
     bool was_cut;          /* It was last ended by this node or by a timeout, so input may have been lost. */
     bool was_suspected;    /* The node has been flagged as failing during the current retransmissions. */
     int retransmissions;   /* at the last tick */
+    msec_t dead_at;        /* when the retransmission number RETRANSMISSIONS_DEAD counts as unanswered */
     uint64_t fence_resets; /* when the oldest message in `out` was written */
     uint64_t sent_once[8]; /* the hashes of the latest messages from gateway_send_once */
     struct lane **lanes;   /* by session number */

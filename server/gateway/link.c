@@ -513,9 +513,13 @@ bool link_check(struct gateway_peer *p)
     return false;
 }
 
+/* The decisive retransmission gets half of its timeout for an answer, because a queue that fills suddenly delays one
+ * for that long. The wait costs nothing, since the kernel sends nothing else before the whole timeout has passed. */
 bool link_is_dead(const struct gateway_link *l)
 {
-    return l->retransmissions >= RETRANSMISSIONS_DEAD;
+    if (l->retransmissions == RETRANSMISSIONS_DEAD)
+        return gateway_now(l->peer->gateway) >= l->dead_at;
+    return l->retransmissions > RETRANSMISSIONS_DEAD;
 }
 
 /* Nothing reopens an idle link, so its error can be from an outage that has long ended. */
@@ -587,6 +591,8 @@ static void check_delivery(struct gateway_link *l, bool is_suspected, msec_t now
     int retransmissions = conn_retransmissions(l->conn);
     l->awaits_ack = retransmissions >= 0;
     l->has_orphans &= l->awaits_ack;
+    if (retransmissions == RETRANSMISSIONS_DEAD && l->retransmissions != RETRANSMISSIONS_DEAD)
+        l->dead_at = now + (conn_retransmission_timeout(l->conn) / 2);
     l->retransmissions = retransmissions;
     l->was_suspected = retransmissions > 0 && (l->was_suspected || is_suspected);
     if (l->has_orphans && link_is_dead(l)) {

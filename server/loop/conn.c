@@ -831,6 +831,12 @@ int conn_retransmissions(const struct conn *c)
     return conn_out_bytes(c) || ioctl(c->fd, SIOCOUTQ, &queued) < 0 || queued ? 0 : -1;
 }
 
+msec_t conn_retransmission_timeout(const struct conn *c)
+{
+    struct tcp_info info;
+    return read_tcp_info(c, &info) ? info.tcpi_rto / 1000 : 0;
+}
+
 size_t conn_untransmitted(const struct conn *c)
 {
     int in_kernel = 0;

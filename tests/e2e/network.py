@@ -2,7 +2,9 @@
 
 import contextlib
 import ctypes
+import re
 import shutil
+import socket
 import subprocess
 
 import pytest
@@ -23,11 +25,11 @@ def tc(*lines):
 class Network:
     """A cut is a routing rule. Open connections lose their packets silently, and new connections fail."""
 
-    def __init__(self):
+    def __init__(self, rto_min):
         self.cuts, self.limits = set(), {}
         # The rules of a cut must come before the local table. A short retransmission timeout makes healing quick.
         ip("link set lo up", "rule add pref 1000 lookup local", "rule del pref 0",
-           "route change table local local 127.0.0.0/8 dev lo src 127.0.0.1 rto_min 20ms")
+           f"route change table local local 127.0.0.0/8 dev lo src 127.0.0.1 rto_min {rto_min}")
 
     def cut(self, pairs):
         """Drops the packets from the first to the second address of each pair."""
@@ -49,6 +51,26 @@ class Network:
         n = self.limits[address]
         tc(f"qdisc replace dev lo parent 1:{n} handle {n}: tbf rate {rate} burst 32kb latency {queue}")
 
+    @contextlib.contextmanager
+    def delayed(self, address):
+        """Queues what an address sends behind other traffic, and delivers all of it at the end of the block."""
+        self.limit(address, "8kbit", queue="120s")
+        with socket.socket(type=socket.SOCK_DGRAM) as other_traffic:
+            other_traffic.bind((address, 0))
+            for _ in range(64):
+                other_traffic.sendto(bytes(1000), ("127.0.1.254", 9))
+            try:
+                yield
+            finally:
+                self.limit(address, "1gbit")
+                other_traffic.sendto(b"wakes the queue", ("127.0.1.254", 9))
+
+    def retransmissions(self, address, peer_port):
+        """Returns how often all connections from an address to a port that await an answer have retransmitted."""
+        run = subprocess.run(["ss", "-Htno", "src", address, "dport", f":{peer_port}"],
+                             text=True, check=True, stdout=subprocess.PIPE)
+        return min(map(int, re.findall(r"timer:\(on,[^,]*,(\d+)\)", run.stdout)), default=0)
+
     def local_ports(self, address, peer_port):
         """Returns the ports of the established connections from an address to a port."""
         run = subprocess.run(["ss", "-Htn", "state", "established", "src", address, "dport", f":{peer_port}"],
@@ -61,7 +83,7 @@ class Network:
 
 
 @contextlib.contextmanager
-def private_network():
+def private_network(rto_min="20ms"):
     """Moves this thread, and the processes that it starts, into a network namespace that has only a loopback device."""
     libc = ctypes.CDLL(None)
     free_port()     # The block of ports is claimed here, where other processes see the claim.
@@ -70,6 +92,6 @@ def private_network():
         if not shutil.which("ip") or libc.setns(home.fileno(), CLONE_NEWNET) or libc.unshare(CLONE_NEWNET):
             pytest.skip("needs ip and the permission to create a network namespace")
         try:
-            yield Network()
+            yield Network(rto_min)
         finally:
             assert libc.setns(home.fileno(), CLONE_NEWNET) == 0

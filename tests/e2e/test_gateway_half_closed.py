@@ -97,6 +97,18 @@ def test_one_retransmission_of_a_new_link_drops_nothing():
         assert_all_answered(c, 5)
 
 
+def test_a_link_that_answers_soon_after_its_second_retransmission_drops_nothing():
+    """The long retransmission timeout leaves the test two seconds to end the delay."""
+    with three_nodes(60000, rto_min="1s") as (network, (master, replica, _)):
+        with replica.gateway(timeout=30) as c:
+            assert c.cmd("DEL", "jobs") == 0
+        with network.delayed(replica.ip):
+            c = send_and_close(replica.gateway(timeout=30), [["RPUSH", "jobs", i] for i in range(5)])
+            wait_until(lambda: network.retransmissions(replica.ip, master.port) >= 2, 30)
+            pass_time(0.4)
+        assert_all_answered(c, 5)
+
+
 def test_a_request_waits_for_the_locks_of_a_transaction_with_a_slow_shard():
     keys = [key_on(0), key_on(1)]
     with gateway_cluster() as cluster, cluster.nodes[0].gateway() as first:
