@@ -486,6 +486,8 @@ void gossip_take(struct cluster *c, struct cluster_node *sender, const struct fr
             continue;
         }
         bool failing = e.flags & (CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL);
+        if (!failing)
+            n->vouched_at = c->now;
         if (counts && node_may_report(sender) && n != sender)
             failure_report(c, n, sender, failing);
         else if (!counts && failing)

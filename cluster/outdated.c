@@ -179,7 +179,8 @@ static msec_t lag_behind_served_writes(const struct cluster *c)
     const struct cluster_node *m = c->me->master;
     if (!node_is(m, CLUSTER_NODE_FAIL))
         return c->repl.lag_ms;
-    msec_t served_until = max_ms(m->fail_at, m->proved_at); /* The flag outlasts a master's return. */
+    /* The flag outlasts a master's return, especially if that master cannot reach this node on the bus. */
+    msec_t served_until = max_ms(m->fail_at, max_ms(m->proved_at, m->vouched_at));
     return min_ms(c->repl.lag_ms, served_until - c->repl.heard);
 }
 

@@ -37,8 +37,14 @@ class Network:
         ip(*("rule add " + rule for rule in rules))
         self.cuts |= rules
 
-    def limit(self, address, rate, queue="100ms"):
-        """Limits what an address sends to the other addresses in 127.0.1.0/24. A second call changes the rate."""
+    def cut_port(self, address, port):
+        """Drops the packets from an address to a port."""
+        rule = f"pref 1 from {address} ipproto tcp dport {port} unreachable"
+        ip("rule add " + rule)
+        self.cuts.add(rule)
+
+    def limit(self, address, rate, queue="100ms", to="127.0.1.0/24"):
+        """Limits what an address sends to the other addresses. A second call changes the rate."""
         if not shutil.which("tc"):
             pytest.skip("needs tc")
         if not self.limits:
@@ -47,7 +53,7 @@ class Network:
         if address not in self.limits:
             n = self.limits[address] = len(self.limits) + 2
             tc(f"class add dev lo parent 1: classid 1:{n} htb rate 100gbit quantum 60000",
-               f"filter add dev lo parent 1: protocol ip u32 match ip src {address}/32 match ip dst 127.0.1.0/24 flowid 1:{n}")
+               f"filter add dev lo parent 1: protocol ip u32 match ip src {address}/32 match ip dst {to} flowid 1:{n}")
         n = self.limits[address]
         tc(f"qdisc replace dev lo parent 1:{n} handle {n}: tbf rate {rate} burst 32kb latency {queue}")
 

@@ -10,7 +10,8 @@ from aof_harness import wait_marked
 from harness import free_port, pass_time, wait_until
 from replication_harness import Proxy, caught_up, linked, of_master, write_much
 from slots_tool import slots
-from strong_harness import kill
+from strong_harness import kill, stopped
+from test_gateway_partitions import three_nodes
 from test_health import get, status
 from test_seats import one_shard, writable
 from test_strong_cluster import restart
@@ -139,3 +140,30 @@ def test_a_replica_catches_up_with_a_master_that_runs_only_slow_commands(start):
             wait_until(lambda: not says_caught_up(replica), 30)     # It cannot know what the silent master has done.
             assert c.read() == b"OK" and c.read() > 0
             wait_until(lambda: says_caught_up(replica), 30)
+
+
+def test_the_lag_keeps_growing_after_a_failed_master_has_returned():
+    """The replica cannot reach its master on the bus, so it keeps the flag from the first failure."""
+    with three_nodes(1000) as (network, (master, replica, third)):
+        name = master.id()
+        for node in replica, third:
+            node.config_set("cluster-replica-no-failover", "yes", "cluster-replica-validity-factor", 2, "repl-ping-replica-period", 1)
+        master.config_set("repl-backlog-size", "64mb")
+        network.cut_port(master.ip, replica.bus_port)
+        network.cut_port(replica.ip, master.bus_port)
+        with stopped(master):
+            wait_until(lambda: "fail" in replica.nodes()[name]["flags"], 30)
+        wait_until(lambda: master.cmd("SET", "key", 1) == b"OK", 30)
+        network.limit(master.ip, "400kbit", to=replica.ip)
+        with stopped(replica):
+            wait_until(lambda: master.cmd("SET", "large", bytes(10**7)) == b"OK", 30)
+            assert master.cmd("CLIENT", "KILL", "TYPE", "replica") >= 1
+        wait_until(lambda: replica.info("replication").get("master_catching_up") == "1", 30)
+        pass_time(6)    # The factor allows 4 seconds.
+        wait_until(lambda: "fail" not in third.nodes()[name]["flags"], 30)
+        kill(master)
+        replica.config_set("cluster-replica-no-failover", "no")
+        wait_until(lambda: "fail" in third.nodes()[name]["flags"], 30)
+        wait_until(lambda: "still catching up" in replica.log() or replica.is_master(), 30)
+        pass_time(3)
+        assert not replica.is_master()
