@@ -83,9 +83,15 @@ void cluster_jobs_save_slot(struct cluster *c, unsigned slot)
         job_act(c, NULL, MIGRATION_SAVE_SLOT)->slot = slot;
 }
 
+/* A full sync empties a replica's memory, and its slot file may then be the only saved copy. */
+static bool has_lost_data_to_sync(const struct cluster *c)
+{
+    return c->repl.loading || (!c->repl.link_up && !c->repl.lineage);
+}
+
 void target_finished(struct cluster *c, struct job *j, bool success)
 {
-    if (success && j->classic && c->me->master)
+    if (success && j->classic && c->me->master && !has_lost_data_to_sync(c))
         cluster_jobs_save_slot(c, (unsigned)j->ranges[0].first);
     if (success && c->config.persistence == CLUSTER_PERSISTENCE_SNAPSHOTS)
         job_act(c, NULL, MIGRATION_PERSIST);

@@ -172,6 +172,32 @@ def test_the_slot_file_of_a_replica_has_the_writes_that_follow_the_copy():
         assert b"before" not in saved()
 
 
+def test_a_replica_keeps_its_slot_file_if_the_job_succeeds_during_a_full_sync():
+    with cluster_of(2, 4, SNAPSHOTS) as c, Tap(c.nodes[1]) as tap, ThreadPoolExecutor() as pool:
+        source, target, _, replica = c.nodes
+        tap.announce(c)
+        run_all(source, [["SET", "{%s}%d" % (FIRST, i), os.urandom(2000)] for i in range(200)])
+        replica.config_set("rdb-key-save-delay", 10**9, "key-load-delay", 40000, "loading-process-events-interval-bytes", 1024)
+        target.config_set("repl-diskless-sync-delay", 0)
+        tap.stop_at("FAILOVER-GRANTED")
+        resharding = pool.submit(reshard, c, source, target)
+        tap.wait()
+        path, = wait_until(lambda: slot_files(replica))
+        saved = path.read_bytes()
+        run_all(target, [["DEBUG", "CHANGE-REPL-ID"], ["CLIENT", "KILL", "TYPE", "replica"]])
+        wait_until(lambda: replica.info("persistence")["loading"] == "1", 30, 0.01)
+        tap.release()
+        resharding.result()
+
+        def is_replaced_by_the_sync():
+            try:
+                assert len(path.read_bytes()) == len(saved)
+            except FileNotFoundError:
+                return True
+            return replica.in_sync()
+        wait_until(is_replaced_by_the_sync, 60)
+
+
 def test_migrate_saves_each_key_before_the_source_deletes_it():
     with cluster_of(2, 2, SNAPSHOTS) as c:
         source, target = c.nodes
