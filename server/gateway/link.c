@@ -514,12 +514,13 @@ bool link_check(struct gateway_peer *p)
 }
 
 /* The decisive retransmission gets half of its timeout for an answer, because a queue that fills suddenly delays one
- * for that long. The wait costs nothing, since the kernel sends nothing else before the whole timeout has passed. */
+ * for that long. The wait ends before the next retransmission could deliver an abandoned write. A connection request
+ * needs no such wait, because the kernel repeats it only after a second. */
 bool link_is_dead(const struct gateway_link *l)
 {
-    if (l->retransmissions == RETRANSMISSIONS_DEAD)
+    if (l->state == LINK_UP && l->retransmissions == RETRANSMISSIONS_DEAD)
         return gateway_now(l->peer->gateway) >= l->dead_at;
-    return l->retransmissions > RETRANSMISSIONS_DEAD;
+    return l->retransmissions >= RETRANSMISSIONS_DEAD;
 }
 
 /* Nothing reopens an idle link, so its error can be from an outage that has long ended. */
