@@ -98,6 +98,13 @@ def test_a_spare_replica_goes_to_a_master_without_one(make):
     assert [n.me()["master"] for n in spare if n is not went] == [a.id()]
 
 
+def test_a_spare_replica_stays_while_the_only_replica_of_another_master_is_slow(make):
+    c = make(3, (0, 0, 1), ["--cluster-node-timeout", "5000", "--enable-debug-command", "yes"])
+    for _ in range(8):      # A master without a working replica gets one after 5 s.
+        assert c.nodes[5].cmd("DEBUG", "SLEEP", 1) == b"OK"
+    assert [n.me()["master"] for n in c.nodes[3:5]] == [c.nodes[0].id()] * 2
+
+
 @pytest.mark.parametrize("allowed", ["yes", "no"])
 def test_a_master_without_a_slot_follows_who_took_the_last(make, allowed):
     c = make(3, (), ["--cluster-allow-replica-migration", allowed])
