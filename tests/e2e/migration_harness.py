@@ -67,8 +67,10 @@ def start(source, target, first=SLOT, last=None, rate=None):
 
 def ended(node, timeout=30):
     """Waits until no job runs on the node, and returns the newest."""
-    wait_until(lambda: all(job["state"] in ENDED for job in jobs(node)), timeout, what="the migration ends")
-    return next(iter(jobs(node)), None)
+    def newest_if_all_ended():
+        found = jobs(node)      # A second request could get LOADING from a source that has become a replica.
+        return all(job["state"] in ENDED for job in found) and (found or [None])
+    return wait_until(newest_if_all_ended, timeout, what="the migration ends")[0]
 
 
 def move(source, target, first=SLOT, last=None):
