@@ -153,3 +153,10 @@ class Deployment:
     def shards(self, witness=None):
         """One slot range of each shard."""
         return list({r.master: r for r in self.ranges(witness)}.values())
+
+    def complete_shards(self) -> list[Range]:
+        """The shards of a recovered cluster. Each replica names its own master, because CLUSTER SLOTS omits a new or restarted
+        replica until gossip has delivered its offset."""
+        infos = {node: node.fields("INFO", "replication") for node in self.nodes}
+        masters = {node: self.find(info["master_host"], info["master_port"]) for node, info in infos.items() if "master_host" in info}
+        return [shard._replace(replicas=[node for node in masters if masters[node] is shard.master]) for shard in self.shards()]

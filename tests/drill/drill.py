@@ -122,7 +122,7 @@ class Drill:
             self.report = checks.await_safety(self, self.report)
         self.note_stalls()
         pipelines.note_bundles(self)
-        self.shards = self.deployment.shards()
+        self.shards = self.deployment.complete_shards()
         for outage in self.outages:
             outage.ended = min(outage.ended, now())
 

@@ -1,4 +1,4 @@
-"""Tests the checks of write order with histories that a run produces only rarely."""
+"""Tests the drill's checks with histories and states that a run produces only rarely."""
 
 import pathlib
 import sys
@@ -11,6 +11,7 @@ import archive  # noqa: E402
 import data_checks  # noqa: E402
 import pipelines  # noqa: E402
 from clients import LISTS, Request  # noqa: E402
+from deployment import Deployment  # noqa: E402
 from faults import Outage  # noqa: E402
 
 
@@ -59,6 +60,26 @@ class PipelineOrder(unittest.TestCase):
 
     def test_a_read_that_misses_an_earlier_write_is_found(self):
         self.assertEqual(pipeline_violations([b"a", b"b"], [b"c"], (b"c", b"a")), [0, 1])
+
+
+class StubNode:
+    def __init__(self, port, master_port=None):
+        self.address = ("10.0.1.1", port)
+        self.info = {"master_host": "10.0.1.1", "master_port": str(master_port)} if master_port else {}
+
+    def ask(self, *_):
+        return [[0, 99, [b"10.0.1.1", 7000]], [100, 16383, [b"10.0.1.1", 7001]]]
+
+    def fields(self, *_):
+        return self.info
+
+
+class Shards(unittest.TestCase):
+    def test_a_replica_that_cluster_slots_omits_belongs_to_its_shard(self):
+        first, second, replica, voter = StubNode(7000), StubNode(7001), StubNode(7002, master_port=7001), StubNode(7003)
+        deployment = Deployment.__new__(Deployment)
+        deployment.nodes, deployment.former_nodes, deployment.dns = [first, second, replica, voter], [], SimpleNamespace(addresses={})
+        self.assertEqual([(shard.master, shard.replicas) for shard in deployment.complete_shards()], [(first, []), (second, [replica])])
 
 
 if __name__ == "__main__":
