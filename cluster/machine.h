@@ -100,7 +100,7 @@ struct cluster_node {
     msec_t took_ms;          /* its last answer */
     msec_t connect_at;       /* not before */
     msec_t fail_told_at;     /* somebody said FAIL and we did not believe it yet */
-    msec_t vouched_at;       /* when gossip last told that another node does not suspect it */
+    msec_t vouched_at;       /* when gossip last called it healthy, or this node was cut off from gossip */
     msec_t suspected_at;     /* when this node last set PFAIL for it */
     msec_t gave_us_up_at;    /* it said FAIL of us; 0 = it did not */
     struct cluster_node *master;

@@ -7,6 +7,7 @@
 
 #include <inttypes.h>
 
+#include "cluster/contact.h"
 #include "common/num.h"
 
 static bool has_seats(const struct cluster *c)
@@ -88,9 +89,18 @@ static void note_master_persistence(struct cluster *c)
         save_durable(c);
 }
 
+/* A replica that is cut off would not hear that its failed master serves again. */
+static void note_isolation(struct cluster *c)
+{
+    struct cluster_node *m = c->me->master;
+    if (m && node_is(m, CLUSTER_NODE_FAIL) && cluster_is_cut_off(c))
+        m->vouched_at = c->now;
+}
+
 void outdated_cron(struct cluster *c)
 {
     note_master_persistence(c);
+    note_isolation(c);
     for (size_t i = 0; i < c->n_nodes && c->loaded; i++) {
         struct cluster_node *n = c->nodes[i];
         const struct cluster_node *master = n == c->me || node_votes(c->me) ? master_of(c, n) : NULL;

@@ -167,3 +167,32 @@ def test_the_lag_keeps_growing_after_a_failed_master_has_returned():
         wait_until(lambda: "still catching up" in replica.log() or replica.is_master(), 30)
         pass_time(3)
         assert not replica.is_master()
+
+
+def test_the_lag_keeps_growing_while_a_replica_cannot_hear_that_its_master_has_returned() -> None:
+    with three_nodes(1000) as (network, (master, replica, third)):
+        name = master.id()
+        for node in replica, third:
+            node.config_set("cluster-replica-no-failover", "yes")
+        master.config_set("repl-backlog-size", "64mb")
+        assert master.cmd("SET", "key", 0) == b"OK" and master.cmd("WAIT", 2, 0) == 2 and replica.cmd("SAVE") == b"OK"
+        network.cut_port(master.ip, replica.bus_port)
+        network.cut_port(replica.ip, master.bus_port)
+        with stopped(master):
+            wait_until(lambda: "fail" in replica.nodes()[name]["flags"], 30)
+            network.cut([(third.ip, replica.ip), (replica.ip, third.ip)])
+            assert replica.cmd("CLUSTER", "SAVECONFIG") == b"OK"
+            kill(replica)
+        wait_until(lambda: master.cmd("SET", "gap", bytes(150_000)) == b"OK", 30)
+        network.limit(master.ip, "400kbit", to=replica.ip)
+        restart(replica)
+        wait_until(lambda: replica.info("replication")["master_link_status"] == "up", 30)
+        wait_until(lambda: master.cmd("SET", "large", bytes(10**7)) == b"OK", 30)
+        wait_until(lambda: int(replica.info("replication")["slave_lag_ms"]) > 5000, 30)     # The limit is two node timeouts.
+        kill(master)
+        wait_until(lambda: {"fail", "fail?"} & set(third.nodes()[name]["flags"]), 30)
+        network.heal()
+        wait_until(lambda: "fail" in third.nodes()[name]["flags"], 30)
+        wait_until(lambda: "still catching up" in replica.cluster_info().get("cluster_failover_refusal", "") or replica.is_master(), 30)
+        pass_time(3)
+        assert not replica.is_master()
