@@ -136,6 +136,11 @@ void saving_take_file(struct saving *s, struct io_file *take, const char *path)
     s->received = io_keep_begin(take, path, saving_path(s));
 }
 
+bool saving_is_taking_file(const struct saving *s)
+{
+    return s->received != NULL;
+}
+
 static void look_at_received(struct saving *s)
 {
     int r = s->received ? io_keep_result(s->received) : -EINPROGRESS;

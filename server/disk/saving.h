@@ -52,6 +52,7 @@ void saving_forget_final(struct saving *); /* The shutdown has failed or was abo
 void saving_sync_file_used(struct saving *);
 /* Here, too: it becomes ours in a while, if nothing is saved before. */
 void saving_take_file(struct saving *, struct io_file *take, const char *path);
+bool saving_is_taking_file(const struct saving *); /* Whether that is under way. A diskless load leaves no file. */
 bool saving_drops_sync_files(const struct saving *); /* rdb-del-sync-files, and nothing else is saved */
 void saving_replaced(struct saving *); /* the data are about to be replaced by a master's: the child is stopped */
 /* An event of the history: how what was begun has ended. */

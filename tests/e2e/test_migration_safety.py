@@ -198,6 +198,33 @@ def test_a_replica_keeps_its_slot_file_if_the_job_succeeds_during_a_full_sync():
         wait_until(is_replaced_by_the_sync, 60)
 
 
+@pytest.mark.parametrize("load", ["disabled", "swapdb"])
+@pytest.mark.parametrize("snapshot_ends", [False, True])
+def test_a_full_sync_removes_a_slot_file_only_if_a_snapshot_has_the_keys(load, snapshot_ends):
+    with cluster_of(2, 4, SNAPSHOTS) as c:
+        source, target, _, replica = c.nodes
+        fill_slot(source, FIRST, 30)
+        before = values(source)
+        save_with_newest_replica(c)
+        replica.config_set("rdb-key-save-delay", 10**9, "repl-diskless-load", load)
+        target.config_set("repl-diskless-sync-delay", 0, "repl-backlog-size", "64kb")
+        reshard(c, source, target)
+        assert slot_files(replica)
+        syncs = replica.log().count("Finished with success")
+        stop_replication(replica)
+        run_all(target, [["SET", "a", bytes(100_000)]] * 30)
+        replica.config_set("masteruser", "", "masterauth", "", "rdb-key-save-delay", 0 if snapshot_ends else 10**9)
+        wait_until(lambda: replica.log().count("Finished with success") > syncs and replica.in_sync(), 30)
+        if snapshot_ends or load == "disabled":
+            wait_until(lambda: not slot_files(replica), 30)
+            wait_until(lambda: FIRST.encode() in pathlib.Path(replica.dir, "dump.rdb").read_bytes(), 30)
+        else:
+            wait_until(lambda: replica.info("persistence")["rdb_bgsave_in_progress"] == "1" or not slot_files(replica), 30)
+            assert slot_files(replica)
+        lose_power(c)
+        wait_for_keys(c, before)
+
+
 def test_migrate_saves_each_key_before_the_source_deletes_it():
     with cluster_of(2, 2, SNAPSHOTS) as c:
         source, target = c.nodes

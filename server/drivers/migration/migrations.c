@@ -510,7 +510,7 @@ static void resume_import(struct node *node, struct bytes *argv, size_t argc)
 
 void slot_jobs_loaded(struct node *node, const char *imports)
 {
-    slot_files_remove(&slot_jobs_of(node)->durability.files, UINT64_MAX);
+    slot_durability_synced(slot_jobs_of(node));
     struct bytes *argv = mem_alloc((strlen(imports) + 6) * sizeof(*argv));
     for (size_t argc = 5; *imports;) {
         size_t n = strcspn(imports, " \n");

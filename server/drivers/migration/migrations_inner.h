@@ -176,6 +176,7 @@ void slot_durability_init(struct slot_jobs *);
 void slot_durability_done(struct slot_jobs *);
 void slot_durability_perform(struct slot_jobs *, struct slot_link *, const struct migration_action *);
 void slot_durability_after_step(struct slot_jobs *);
+void slot_durability_synced(struct slot_jobs *); /* A full sync has replaced the data in memory. */
 usec_t slot_durability_turn(struct slot_jobs *); /* returns when to call it again */
 
 /* ---- slot_finish.c ---- */

@@ -244,6 +244,18 @@ void slot_durability_after_step(struct slot_jobs *j)
     plan_snapshot(j);
 }
 
+/* After a diskless load, the snapshot on disk is still the old one, which needs the slot files. */
+void slot_durability_synced(struct slot_jobs *j)
+{
+    struct slot_files *files = &j->durability.files;
+    if (!files->n || !relies_on_snapshots(j->node) || saving_is_taking_file(node_saving(j->node))) {
+        slot_files_remove(files, UINT64_MAX);
+    } else {
+        slot_files_await_snapshot(files);
+        plan_snapshot(j);
+    }
+}
+
 void slot_durability_init(struct slot_jobs *j)
 {
     j->durability.senders = BUF_INIT(BUF_UNLIMITED);

@@ -336,6 +336,13 @@ static uint64_t load_file(struct slot_files *f, const struct cluster *c, unsigne
     return keys;
 }
 
+void slot_files_await_snapshot(struct slot_files *f)
+{
+    for (size_t i = 0; i < f->n; i++)
+        f->v[i].changes = ++ks_stats(node_keyspace(f->node))->dirty;
+    end_unloaded(f);
+}
+
 void slot_files_load(struct slot_files *f, const struct cluster *c)
 {
     uint64_t keys = 0;
@@ -343,10 +350,9 @@ void slot_files_load(struct slot_files *f, const struct cluster *c)
         unsigned slot = f->v[i].slot;
         if (is_log(slot) ? !cluster_is_replica(c) : cluster_owner(c, slot) == cluster_myself(c))
             keys += load_file(f, c, slot);
-        f->v[i].changes = ++ks_stats(node_keyspace(f->node))->dirty;
     }
     (void)aof_sync(node_aof(f->node)); /* After a failure, that file is rewritten from memory. */
-    end_unloaded(f);
+    slot_files_await_snapshot(f);
     if (keys)
         log_notice("Loaded %llu keys of slots that were imported after the last snapshot", (unsigned long long)keys);
 }

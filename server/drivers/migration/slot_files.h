@@ -40,4 +40,6 @@ void slot_files_append(struct slot_files *, const struct cluster *, int db, stru
 int slot_files_sync(struct slot_files *); /* 0 if all keys that were appended since the last call are on disk */
 /* Replaces the keys of the slots that this node owns, and propagates that. A replica only stops waiting for that. */
 void slot_files_load(struct slot_files *, const struct cluster *);
+/* Memory has their keys or newer ones. The files stay until a snapshot that begins after this call replaces them. */
+void slot_files_await_snapshot(struct slot_files *);
 void slot_files_remove(struct slot_files *, uint64_t saved_changes); /* those that a snapshot has replaced */
