@@ -6,10 +6,11 @@
 #include "common/resp/parse.h"
 #include "common/sizes.h"
 #include "common/memory/slab.h"
+#include "common/memory/slab_ready.h"
 #include "common/memory/value_heap.h"
 #include "server/loop/process.h"
 
-/* Assumes that all padding and all pages that are being purged are resident. */
+/* Assumes that all padding and all pages that are being purged or released are resident. */
 static struct footprint estimate(size_t *ret_purging)
 {
     struct mem_stats heap;
@@ -17,7 +18,8 @@ static struct footprint estimate(size_t *ret_purging)
     mem_stats_read(&heap);
     slab_stats_get(&slabs);
     struct value_heap_stats values = value_heap_stats();
-    size_t own = slabs.slab_bytes + slabs.reserve_bytes + values.active + values.idle;
+    size_t leaving = chunks_leaving();
+    size_t own = slabs.slab_bytes + slabs.reserve_bytes + leaving + values.active + values.idle;
     *ret_purging = heap_purge_pending();
     size_t heap_idle = heap.dirty + *ret_purging;
     struct footprint f = {
@@ -26,7 +28,7 @@ static struct footprint estimate(size_t *ret_purging)
         .own_holes = excess(slabs.active_bytes, slabs.used_bytes + slabs.current_bytes) +
                      excess(values.active, values.used + values.metadata),
         .heap_holes = excess(heap.active, heap.allocated + heap.padding),
-        .own_idle = slabs.slab_bytes - slabs.active_bytes + values.idle,
+        .own_idle = slabs.slab_bytes - slabs.active_bytes + leaving + values.idle,
         .heap_idle = heap_idle,
         .spare = heap.spare,
         .padding = heap.padding,
@@ -68,6 +70,9 @@ struct footprint footprint_read(const struct footprint_baseline *empty)
 
 size_t footprint_release_own(size_t bytes)
 {
+    size_t released = chunks_release_leaving(bytes);
+    if (released)
+        return released;
     struct slab_stats slabs;
     slab_stats_get(&slabs);
     if (value_heap_stats().idle > slabs.slab_bytes - slabs.active_bytes)

@@ -1,5 +1,6 @@
 """Consecutive data commands take a fast path. A change of state in the middle of a pipeline applies to the rest of it."""
 
+import os
 from pathlib import Path
 from typing import Any
 
@@ -84,13 +85,27 @@ def test_repeated_writes_exceed_maxmemory_by_at_most_one_value(server: Server, p
     assert writes.count(size) == (existing if policy == "noeviction" else len(keys))
 
 
+def starve_thread(server: Server, name: str) -> None:
+    """The thread then runs only while the event loop waits."""
+    tasks = Path(f"/proc/{server.pid}/task")
+    thread, = wait_until(lambda: [int(comm.parent.name) for comm in tasks.glob("*/comm") if comm.read_text().strip() == name])
+    for task in server.pid, thread:
+        os.sched_setaffinity(task, {min(os.sched_getaffinity(0))})
+    os.sched_setscheduler(thread, os.SCHED_IDLE, os.sched_param(0))
+
+
 @pytest.mark.plain_build
-def test_the_allocator_keeps_the_bound_during_a_series_below_maxmemory(start: Start, tmp_path: Path) -> None:
+@pytest.mark.parametrize("lacks_cpu", [False, True])
+def test_the_allocator_keeps_the_bound_during_a_series_below_maxmemory(start: Start, tmp_path: Path, lacks_cpu: bool) -> None:
     """Large values replace small ones whose slabs stay partly used, so only compaction between requests makes room."""
     limit, small, large = 32 * MB, 130000, 15
     s = start(cache(limit), env=preload("stopped_clock", tmp_path))
     empty = resident(s)
     with s.raw() as c:
+        if lacks_cpu:   # The thread that releases empty chunks starts with the first one.
+            each(c, small // 2, "redis.call('SET', i, ('v'):rep(200))")
+            each(c, small // 2, "redis.call('DEL', i)")
+            starve_thread(s, "slab_ready")
         assert c.cmd("SET", "source", b"v" * (limit // 28)) == b"OK"
         each(c, small, "redis.call('SET', i, ('v'):rep(200))")
         each(c, small, "if i % 4 > 0 then redis.call('DEL', i) end")
