@@ -1,6 +1,7 @@
 """What eviction must not take for use of the data set: invalidations it causes itself, the output of clients that
 maxmemory-clients closes first, the stream that a stalled replica has not read. Also when eviction must wait."""
 
+import re
 import signal
 from concurrent.futures import ThreadPoolExecutor
 
@@ -81,7 +82,7 @@ def test_a_client_that_is_closed_while_it_sends_a_large_value_evicts_no_keys(sta
         fill(c, range(50), 100000)
         limit = used(s) + 1000000
         sender.send(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$3000000\r\n" + b"x" * 2000000)
-        wait_until(lambda: int(s.info("stats")["total_net_input_bytes"]) > 6000000, what="the value is arriving")
+        wait_until(lambda: max(map(int, re.findall(rb"tot-mem=(\d+)", c.cmd("CLIENT", "LIST")))) > 2000000, what="the value is arriving")
         # The kernel gives the buffer back in the next iteration, which must not evict for it either.
         c.send(encode(["CONFIG", "SET", "maxmemory", limit, "maxmemory-clients", "500kb"]) + encode(["PING"]) * 5000)
         for _ in range(5001):
