@@ -41,6 +41,8 @@ def all_disks_full(w):
     """All disks are full for three timeouts, so no failover can help."""
     repair = fill_disks(w, w.servers)
     w.wait(15)
+    # A slow snapshot first writes after about that time, and would otherwise race with the repair.
+    w.expect("the master's snapshot fails", lambda: w.m1.fields("INFO", "persistence").get("rdb_last_bgsave_status") == "err")
     repair()
 
 
