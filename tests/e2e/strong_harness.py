@@ -5,7 +5,7 @@ import signal
 import socket
 from typing import Any, Callable, Iterator, Sequence
 
-from harness import Raw, Server, WaitTimeout, encode, wait_until
+from harness import Closed, Raw, Server, WaitTimeout, encode, wait_until
 from replication_harness import FAST, of_master
 
 Start = Callable[..., Server]
@@ -35,6 +35,13 @@ def wait_serving(master: Server, *replicas: Server, timeout: float = 30) -> None
         infos = [node.info("replication") for node in nodes]
         return all(int(i["strong_members"]) == len(nodes) and int(i["strong_lease_ms"]) > 0 for i in infos)
     wait_until(serving, timeout, what="all members have a lease")
+
+
+def accepts_write(server: Server, key: str) -> bool:
+    """For polling a shard that is stopped or changes its members, which disconnects the clients whose replies it holds."""
+    with contextlib.suppress(Closed), server.raw() as c:
+        return bool(c.cmd("SET", key, 1) == b"OK")
+    return False
 
 
 def force(server: Server) -> None:

@@ -16,7 +16,7 @@ from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import Cluster
 from harness import pass_time, wait_until
 from slots_tool import slots, start_on
-from strong_harness import kill, state, stopped, wait_serving
+from strong_harness import accepts_write, kill, state, stopped, wait_serving
 from test_doctor import found, hurry
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -72,7 +72,7 @@ def restart(*nodes):
 
 def wait_resumed(nodes):
     def serving():
-        return [node for node in nodes if node.is_master() and node.cmd("SET", "resumed", 1) == b"OK"]
+        return [node for node in nodes if node.is_master() and accepts_write(node, "resumed")]
     master, = wait_until(serving, 90, 0.1, "a master accepts writes")
     wait_serving(master, *(node for node in nodes if node is not master), timeout=60)
     return master
