@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from harness import BACKEND, BINARY, encode, pass_time, preload, wait_until
+from procfs import open_files
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.skipif(BACKEND == "epoll", reason="epoll is forced by the environment")]
 
@@ -78,7 +79,7 @@ def test_a_waiting_load_generator_causes_no_io_pressure(server, kernel, cgroup):
 def test_the_sleep_without_the_flag_does_not_depend_on_an_eventfd(server):
     """Some kernels signal a ring's eventfd only after an RCU grace period, which would add 10 ms to each request. The one
     eventfd of the server is for its threads."""
-    links = [os.readlink(fd) for fd in Path(f"/proc/{server.pid}/fd").iterdir() if fd.is_symlink() and fd.exists()]
+    links = [name for name, _ in open_files(server.pid)]
     assert links.count("anon_inode:[eventfd]") == 1
 
 

@@ -9,6 +9,7 @@ import time
 import pytest
 
 from harness import BINARY, Error, encode, pass_time, wait_until
+from procfs import threads_of
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
@@ -540,14 +541,7 @@ def test_renamed_and_removed_commands(start):
 
 
 def thread_names(pid):
-    names = []
-    for tid in os.listdir(f"/proc/{pid}/task"):
-        try:
-            with open(f"/proc/{pid}/task/{tid}/comm", encoding="ascii") as f:
-                names.append(f.read().strip())
-        except OSError:  # it ended in between
-            pass
-    return names
+    return list(threads_of(pid).values())
 
 
 @pytest.mark.plain_build

@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 
 from harness import Raw, Server, encode, free_port, preload, wait_until
+from procfs import threads_of
 from strong_harness import Start
 from test_defrag import MB, each, peak_resident, resident
 from test_full_cache import cache
@@ -92,8 +93,7 @@ def test_repeated_writes_exceed_maxmemory_by_at_most_one_value(server: Server, p
 
 def starve_thread(server: Server, name: str) -> None:
     """The thread then runs only while the event loop waits."""
-    tasks = Path(f"/proc/{server.pid}/task")
-    thread, = wait_until(lambda: [int(comm.parent.name) for comm in tasks.glob("*/comm") if comm.read_text().strip() == name])
+    thread, = wait_until(lambda: [task for task, its_name in threads_of(server.pid).items() if its_name == name])
     for task in server.pid, thread:
         os.sched_setaffinity(task, {min(os.sched_getaffinity(0))})
     os.sched_setscheduler(thread, os.SCHED_IDLE, os.sched_param(0))

@@ -7,6 +7,7 @@ import pytest
 import migration_harness as migration
 import strong_harness
 from harness import Error, encode, wait_until
+from procfs import open_files
 from replication_harness import FAST, RawReplica, linked, of_master, write_much
 
 pytestmark = pytest.mark.ouro_only
@@ -33,8 +34,7 @@ def number(server, field):
 
 
 def spill_file_bytes(server):
-    paths = [entry.path for entry in os.scandir(f"/proc/{server.pid}/fd") if "spill-" in os.readlink(entry.path)]
-    return sum(os.stat(path).st_blocks * 512 for path in paths)
+    return sum(status.st_blocks * 512 for name, status in open_files(server.pid) if "spill-" in name)
 
 
 def test_an_observer_never_counts_as_a_replica(start):

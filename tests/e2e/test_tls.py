@@ -14,6 +14,7 @@ import pytest
 from fixtures import FACTS
 from harness import Closed, Raw, encode, run_once, wait_until
 from ports import free_port
+from procfs import threads_of
 from tls_harness import TlsRaw, at, context, start_tls, tls_args
 
 
@@ -299,11 +300,7 @@ def test_the_first_certificates_are_loaded_twice_at_once(start):
 
 
 def threads(server):
-    names = []
-    for path in pathlib.Path("/proc/%d/task" % server.pid).glob("*/comm"):
-        with contextlib.suppress(OSError):      # it has ended
-            names.append(path.read_text().strip())
-    return names
+    return list(threads_of(server.pid).values())
 
 
 def test_the_thread_begins_with_the_first_handshake(start):

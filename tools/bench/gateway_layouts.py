@@ -4,14 +4,15 @@ import asyncio
 import contextlib
 import itertools
 import json
-import pathlib
 import subprocess
 import threading
+import time
 from binascii import crc_hqx
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from compare_servers import cpu_clock
 from replication_servers import Server, free_port
 
 KEYS, SLOTS = 100000, 16384
@@ -67,8 +68,7 @@ class Service:
     slot_owners: list[Endpoint] = field(default_factory=list)   # as a cluster client uses them
 
     def cpu_us(self) -> list[float]:
-        threads = [pathlib.Path(f"/proc/{node.process.pid}/task").glob("*/schedstat") for node in self.nodes]
-        return [sum(int(path.read_text().split()[0]) for path in paths) / 1000 for paths in threads]
+        return [time.clock_gettime_ns(cpu_clock(node.process.pid)) / 1000 for node in self.nodes]
 
     def prepare(self, workload: Workload) -> list[Endpoint]:
         """Returns the endpoints for this workload."""
