@@ -22,17 +22,14 @@ int backoff_wait(struct backoff *, usec_t unit_us, usec_t now);
  * `memory` measures less often. */
 uint64_t pacing_cow_stride(uint64_t bytes, usec_t took_us, size_t memory);
 
-/* The cron visits every client once per second. Returns the lowest multiple of `configured_hz` at which the visits of
- * one run fit in a short time slice, within the limit of the `hz` directive. */
-int pacing_cron_hz(int configured_hz, uint64_t clients, uint64_t ns_per_client);
-
 /* ---- background work; request/background.h takes the measurements ---- */
 
 /* The kinds differ only in their share of a saturated node. */
 enum work_kind {
     WORK_UPKEEP, /* It gets as much time as the requests, or twice that if none is free, up to 1 ms per iteration. */
-    WORK_COPY,   /* It gets a third as much as the requests, which is a quarter of the time. */
+    WORK_COPY,   /* A copy or a scan gets a third as much as the requests, which is a quarter of the time. */
     WORK_IMPORT, /* It gets as much as the requests, up to 10 ms, because writes queue behind it on another node. */
+    WORK_SYNC,   /* It gets as much as the requests, or eight times that, up to 5 ms, because their data is stale. */
     WORK_URGENT, /* It gets 1 ms in every iteration, because clients wait for it or have outrun it. */
     WORK_KINDS,
 };

@@ -141,9 +141,10 @@ struct clients_stats *clients_stats(struct clients *);
 struct libraries *clients_libraries(struct clients *);
 struct list *clients_list(struct clients *);      /* of struct client by `all` */
 struct client *client_by_id(struct clients *, uint64_t id); /* NULL */
-/* Timeouts, limits. Called `hz` times a second, it looks at each client about once a second: idle ones cost next to
- * nothing, however many they are. */
+/* Timeouts, limits. Called `hz` times a second, it schedules a visit of each client about once a second: idle ones cost
+ * next to nothing, however many they are. */
 void clients_cron(struct clients *, msec_t now, int hz);
+bool clients_visit(struct clients *, msec_t now); /* makes a few of those visits; true if more are due */
 static inline size_t clients_cron_share(size_t clients, int hz) /* clients that one call looks at */
 {
     enum { AT_LEAST = 50 };

@@ -9,6 +9,7 @@
 #include "common/hash.h"
 #include "common/log.h"
 #include "common/reserve_request.h"
+#include "common/sizes.h"
 #include "common/table/table.h"
 #include "server/clients/acl.h"
 #include "server/clients/acl_log.h"
@@ -26,7 +27,8 @@ struct clients {
     struct list later;  /* linked through client.later */
     struct table by_id;
     uint64_t count, sessions, next_id;
-    struct list_node *cron_next; /* where clients_cron continues; NULL for the start */
+    struct list_node *cron_next; /* where clients_visit continues; NULL for the start */
+    size_t visits_due;
     msec_t peak_period;
     struct clients_stats stats;
     struct libraries libraries;
@@ -505,10 +507,17 @@ static void renew_peak(const struct clients *all, struct client *c, msec_t now)
 
 void clients_cron(struct clients *all, msec_t now, int hz)
 {
-    int timeout_s = node_options(all->node)->net.timeout;
     all->stats.memory_kept = 0;
     reserve_cron(all->reserve, now);
-    for (size_t n = clients_cron_share(all->count + all->sessions, hz); n > 0; n--) {
+    all->visits_due += clients_cron_share(all->count + all->sessions, hz);
+}
+
+bool clients_visit(struct clients *all, msec_t now)
+{
+    enum { STEP_CLIENTS = 16 };
+    int timeout_s = node_options(all->node)->net.timeout;
+    all->visits_due = least(all->visits_due, all->count + all->sessions);
+    for (size_t n = least(all->visits_due, STEP_CLIENTS); n > 0; n--, all->visits_due--) {
         if (!all->cron_next)
             all->cron_next = list_first(&all->all);
         struct client *c = LIST_ITEM(all->cron_next, struct client, all);
@@ -527,4 +536,5 @@ void clients_cron(struct clients *all, msec_t now, int hz)
             usage_settle(c);
         }
     }
+    return all->visits_due > 0;
 }

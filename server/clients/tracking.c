@@ -8,6 +8,7 @@
 #include <stdlib.h>
 
 #include "common/memory/alloc.h"
+#include "common/sizes.h"
 #include "common/assert.h"
 #include "common/keyslot.h"
 #include "common/prng.h"
@@ -17,7 +18,7 @@
 #include "server/base/parts.h"
 #include "server/clients/tracked_keys.h"
 
-#define FREE_STEP 1024 /* obsolete pairs; about 0.2 ms */
+#define FREE_STEP 32 /* obsolete pairs; about 6 us */
 
 struct change { /* of a key under a prefix, this turn */
     struct change *next;
@@ -44,6 +45,7 @@ struct tracking {
     struct relation_side all_remote;
     struct list changed;      /* the prefixes that have changes */
     uint64_t keys_after_trim; /* the size of `keys` at the end of the previous event loop iteration */
+    bool has_new_garbage;
     struct prng rng;
     uint8_t foreign_slots[KEY_SLOTS / 8];
 };
@@ -52,6 +54,7 @@ static void detach_keys(struct tracking *t, struct tracking_reader *r)
 {
     if (r->keys)
         tracked_keys_retire(&t->keys, r->keys);
+    t->has_new_garbage |= r->keys != NULL;
     r->keys = NULL;
 }
 
@@ -635,24 +638,44 @@ static bool is_over_limit(const struct tracking *t)
     return (max && keys > t->keys.obsolete_pairs && keys - t->keys.obsolete_pairs > max) || takes_too_much_memory(t);
 }
 
-/* Returns how many keys one event loop iteration may invalidate. Each costs about as much as the read that added it, so
- * an iteration can afford as many as it added, and readers never outrun the trimming. An older excess, left by a
- * lowered limit, gets about a millisecond at a microsecond per key. A very large table gets a fixed share instead,
- * which halves it in 90 iterations. */
-static uint64_t trim_budget(const struct tracking *t)
+static void trim(struct tracking *t, uint64_t most)
 {
-    enum { KEYS_PER_MS = 1000, SHARE = 128 };
-    uint64_t keys = t->keys.keys.count, added = keys > t->keys_after_trim ? keys - t->keys_after_trim : 0;
-    return added + (keys / SHARE > KEYS_PER_MS ? keys / SHARE : KEYS_PER_MS);
+    for (; most && is_over_limit(t); most--)
+        invalidate(t, table_random(&t->keys.keys, &t->rng), 0);
+    t->keys_after_trim = t->keys.keys.count;
 }
 
+bool tracking_has_upkeep(const struct tracking *t)
+{
+    return tracking_has_garbage(t) || (t->keys.keys.count && is_over_limit(t));
+}
+
+bool tracking_upkeep_step(struct tracking *t)
+{
+    enum { STEP_KEYS = 8 };
+    if (tracking_has_garbage(t))
+        tracking_free_garbage(t);
+    trim(t, STEP_KEYS);
+    return tracking_has_upkeep(t);
+}
+
+void tracking_limit_changed(struct tracking *t)
+{
+    enum { AT_ONCE = 1000 }; /* A small table is within its new limit when the client gets its reply. */
+    tracking_end_of_turn(t);
+    trim(t, AT_ONCE);
+}
+
+/* Invalidating a key costs about as much as the read that added it. An iteration therefore invalidates as many keys as
+ * it has added, and readers never outrun the trimming. */
 void tracking_end_of_turn(struct tracking *t)
 {
     if (!list_empty(&t->changed))
         send_pending(t);
-    if (tracking_has_garbage(t))
+    if (t->has_new_garbage) { /* A few keys go at once, so that the next INFO does not count them. */
+        t->has_new_garbage = false;
         tracking_free_garbage(t);
-    for (uint64_t left = trim_budget(t); left && is_over_limit(t); left--)
-        invalidate(t, table_random(&t->keys.keys, &t->rng), 0);
-    t->keys_after_trim = t->keys.keys.count;
+    }
+    if (t->keys.keys.count != t->keys_after_trim)
+        trim(t, excess(t->keys.keys.count, t->keys_after_trim));
 }

@@ -47,9 +47,13 @@ void tracking_remember_key(struct tracking *, struct client *, struct bytes key)
 void tracking_touched(struct tracking *, struct db *, struct bytes key, struct client *by, bool scripted);
 /* CACHING is good for one command or transaction; those about the client itself do not count. cmd: NULL if unknown. */
 void tracking_end_of_request(struct client *, const struct command_entry *cmd);
-void tracking_end_of_turn(struct tracking *);  /* sends broadcasts, trims the table to tracking-table-max-keys */
+void tracking_end_of_turn(struct tracking *);   /* sends broadcasts, and trims what this iteration has added */
+void tracking_limit_changed(struct tracking *); /* Call it after a change of tracking-table-max-keys. */
+/* The background work: freeing garbage, and trimming an older excess. A step returns whether any is left. */
+bool tracking_has_upkeep(const struct tracking *);
+bool tracking_upkeep_step(struct tracking *);
 /* Garbage is the keys that were tracked before a flush, or by a client that has stopped tracking. Each call of
- * tracking_free_garbage or tracking_end_of_turn frees a part of it. */
+ * tracking_free_garbage frees a part of it. */
 bool tracking_has_garbage(const struct tracking *);
 void tracking_free_garbage(struct tracking *);
 

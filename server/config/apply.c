@@ -250,7 +250,7 @@ static void commit_slowlog(struct node *n)
 
 static void commit_tracking(struct node *n)
 {
-    tracking_end_of_turn(node_tracking(n));
+    tracking_limit_changed(node_tracking(n));
     dispatch_retarget(node_dispatch(n)); /* invalidations were written to other clients during the command */
 }
 

@@ -57,7 +57,8 @@ void loading_set_replaying(struct loading *, bool);
 void loading_extend_timeout(struct loading *);
 enum loading_state loading_state(const struct loading *);
 bool loading_reads_snapshot(const struct loading *); /* false while commands are replayed */
-bool loading_step(struct loading *); /* before_wait: true when there is more to do now */
+bool loading_step(struct loading *); /* true when there is more to do now */
+bool loading_turn(struct loading *); /* the same for each iteration; background work while the old data is served */
 
 /* Of the last file that was loaded whole: what it says of replication (has_replication, repl_id,
  * repl_offset, repl_stream_db), and how many keys. All zero when there was none. */

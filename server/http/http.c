@@ -350,6 +350,11 @@ void *http_accept(struct http *h, struct conn *conn)
     return c;
 }
 
+static bool continue_scrape(void *scrape)
+{
+    return scrape_step(scrape);
+}
+
 static void end_scrape(struct http *h, usec_t now)
 {
     h->scraping = false;
@@ -367,7 +372,7 @@ usec_t http_before_wait(struct http *h, usec_t now, bool busy)
 {
     if (__builtin_expect(h->conns_n == 0, 1))
         return INT64_MAX;
-    if (h->scraping && !busy && !scrape_step(h->scrape))
+    if (h->scraping && !busy && !background_run(h->node, &h->scrape_work, WORK_COPY, continue_scrape, h->scrape))
         end_scrape(h, now);
     if (h->news || h->checks_wait_until || now >= h->deadline) {
         h->news = h->ran = false;

@@ -8,6 +8,7 @@
 #include "server/http/http_logins.h"
 #include "server/io.h"
 #include "server/http/scrape.h"
+#include "server/request/background.h"
 
 struct acl_user;
 struct node;
@@ -36,6 +37,7 @@ struct http {
     struct list relays; /* see http_relay.c */
     int relays_n;
     struct scrape *scrape;
+    struct background_work scrape_work;
     bool scraping, has_text;
     usec_t text_at, deadline;
     bool news; /* a connection needs attention */

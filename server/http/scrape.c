@@ -46,9 +46,8 @@ struct metrics_label scrape_number_label(const char *name, char *room, int64_t n
 
 bool scrape_each(struct scrape *s, int families, int items, scrape_item_fn *item)
 {
-    enum { BETWEEN_CLOCK_READS = 8, BUDGET_US = 100 };
-    usec_t end = clock_monotonic_us() + BUDGET_US;
-    for (int i = 1; s->family < families && (i % BETWEEN_CLOCK_READS || clock_monotonic_us() < end); i++) {
+    enum { STEP_ITEMS = 8 };
+    for (int i = 0; s->family < families && i < STEP_ITEMS; i++) {
         if (s->item < items)
             item(s, s->family, s->item++);
         if (s->item < items)

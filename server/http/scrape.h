@@ -1,6 +1,6 @@
 /* Builds the response of /metrics: INFO fields under the names that redis_exporter uses, and Ouro-specific metrics.
  *
- * The work is split into steps, one per event loop iteration, so that it does not delay clients. */
+ * The work is split into short steps, which run as background work (request/background.h). */
 #pragma once
 
 #include "common/buf.h"

@@ -21,7 +21,6 @@
 #include "common/memory/alloc.h"
 #include "common/work.h"
 #include "server/keyspace/inner.h"
-#include "server/keyspace/slices.h"
 
 #define SAMPLES_MAX 64
 #define VOLATILE_BUCKETS                                                                           \

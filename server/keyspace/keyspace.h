@@ -373,6 +373,8 @@ msec_t ks_expire_due_at(struct keyspace *); /* when ks_expire_cycle has work; IN
  * does not count: the amount to free does not grow by evicting. */
 enum evict_result { EVICT_OK, EVICT_RUNNING, EVICT_FAIL };
 enum evict_result ks_evict(struct keyspace *, size_t not_counted, usec_t (*clock_us)(void));
+/* The same, but with the default maxmemory-eviction-tenacity, it takes no longer than about `slice_us`. */
+enum evict_result ks_evict_within(struct keyspace *, size_t not_counted, usec_t (*clock_us)(void), usec_t slice_us);
 /* Call it when an eviction that returned EVICT_RUNNING is not continued. Otherwise the next one would remove all growth
  * since then in a single slice. */
 void ks_evict_stop(struct keyspace *);
@@ -392,6 +394,8 @@ void ks_discard_table(struct keyspace *, struct table *, enum ks_del how);
 /* Lazy free: does about budget_us of freeing; true while there is more. */
 bool ks_lazyfree_step(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);
 bool ks_has_garbage(const struct keyspace *); /* ks_lazyfree_step has work */
+/* Much more has been allocated since the last ks_lazyfree_step than has been freed. */
+bool ks_lazyfree_is_behind(const struct keyspace *);
 uint64_t ks_lazyfree_pending(const struct keyspace *);
 /* Incremental housekeeping (table shrinking, empty slabs): call from cron. */
 void ks_housekeep(struct keyspace *, usec_t (*clock_us)(void), usec_t budget_us);

@@ -8,7 +8,6 @@
 #include "server/keyspace/by_address.h"
 #include "server/keyspace/inner.h"
 #include "server/keyspace/json.h"
-#include "server/keyspace/slices.h"
 #include "server/types/doc_index.h"
 
 #define LAZY_MIN       64 /* blocks of memory: below, freeing costs less than queueing */

@@ -11,7 +11,6 @@
 #include "server/drivers/replication/replication.h"
 #include "server/drivers/migration/migrations.h"
 #include "server/io.h"
-#include "server/keyspace/slices.h"
 #include "server/memory/defrag.h"
 #include "server/memory/memory.h"
 #include "server/request/background.h"

@@ -8,6 +8,7 @@
 #include "server/base/parts.h"
 #include "server/observe/agreement.h"
 #include "server/observe/doctor_collect.h"
+#include "server/request/background.h"
 
 enum { HOLD_S = 10, LINGER_S = 60, SECOND_US = 1000000 };
 
@@ -52,6 +53,7 @@ struct doctor {
     size_t part;      /* the next part of the facts to collect */
     usec_t next;      /* when the next round starts */
     usec_t real, own; /* `own` advances `pace` times as fast as `real`; see doctor_set_pace */
+    struct background_work work;
     int pace;
     int findings;
     bool caught_up; /* The last evaluation had the facts about the system and the data. */
@@ -189,7 +191,7 @@ static collect_fn *const parts[] = {
     collect_replicas, collect_strong,  collect_security, collect_sentinels, collect_slow_log, collect_nodes,
     collect_loads,    collect_gateway, collect_health,   collect_peers,     collect_shared,   collect_discovery,
 };
-enum { PARTS = sizeof(parts) / sizeof(*parts), ENOUGH_US = 50 };
+enum { PARTS = sizeof(parts) / sizeof(*parts) };
 
 void doctor_catch_up(struct doctor *d)
 {
@@ -206,17 +208,25 @@ void doctor_cron(struct doctor *d, usec_t now)
 {
     d->own += d->real ? (now - d->real) * d->pace : now;
     d->real = now;
-    if (d->part == 0 && d->own < d->next)
-        return;
-    if (d->part == PARTS) {
-        agreement_check(&d->agreement, d->node, d->own);
-        judge_all(d, d->own);
-        d->part = 0;
-        d->next = d->own + SECOND_US;
-        return;
-    }
-    for (usec_t began = clock_monotonic_us(); d->part < PARTS && clock_monotonic_us() - began < ENOUGH_US;)
+}
+
+static bool continue_round(void *doctor)
+{
+    struct doctor *d = doctor;
+    if (d->part < PARTS) {
         parts[d->part++](&d->collector, &d->facts, d->own);
+        return true;
+    }
+    agreement_check(&d->agreement, d->node, d->own);
+    judge_all(d, d->own);
+    d->part = 0;
+    d->next = d->own + SECOND_US;
+    return false;
+}
+
+bool doctor_turn(struct doctor *d)
+{
+    return d->own >= d->next && background_run(d->node, &d->work, WORK_COPY, continue_round, d);
 }
 
 /* ---- queries ---- */

@@ -17,13 +17,13 @@ extern const char *const doctor_severity_names[];
 
 struct doctor *doctor_new(struct node *);
 void doctor_free(struct doctor *); /* NULL is fine */
-/* Call several times per second. Each call collects some of the facts and takes less than 0.25 ms. */
-void doctor_cron(struct doctor *, usec_t now);
-/* Right after startup or loading, this runs the checks at once, so that a query need not wait for doctor_cron. */
+void doctor_cron(struct doctor *, usec_t now); /* Call it several times per second. It schedules the checks. */
+bool doctor_turn(struct doctor *);             /* runs them as background work; true if it needs another iteration */
+/* Right after startup or loading, this runs the checks at once, so that a query need not wait for doctor_turn. */
 void doctor_catch_up(struct doctor *);
 
 struct doctor_finding {
-    const char *id, *group, *say, *fix; /* valid until the next doctor_cron */
+    const char *id, *group, *say, *fix; /* valid until the next doctor_turn */
     enum doctor_severity severity;
     msec_t since; /* Unix ms */
     bool ended;   /* the condition no longer holds */

@@ -8,12 +8,11 @@
 #include "server/base/parts.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/io.h"
+#include "server/request/background.h"
 
 enum {
-    STEP_SLOTS = 1024,
-    STEP_US = 150,   /* time limit, which shortens steps when there are many databases */
-    STEP_CHECK = 16, /* slots between clock reads */
-    STEP_CRONS = 2,  /* cron calls per step */
+    STEP_SLOTS = 64,
+    CRON_STEPS = 16, /* that every second call of the cron schedules */
     SPAN_MS = 300000,
     SPANS_US = 700000000, /* more CPU time than one core can use in two spans */
 };
@@ -31,7 +30,8 @@ struct heavy_slots {
         struct slot_ranking ranking, last;                                  /* over the last one to two spans */
     } lately;
     msec_t began_at, last_began_at; /* monotonic; last_began_at is 0 until a round completes */
-    unsigned crons;
+    unsigned crons, steps_due;
+    struct background_work work;
 };
 
 struct heavy_slots *heavy_slots_new(struct node *n)
@@ -174,12 +174,8 @@ bool heavy_slots_step(struct heavy_slots *h)
     const struct keyspace *ks = node_keyspace(h->node);
     if (h->next == 0)
         heavy_slots_begin(h);
-    usec_t began = clock_monotonic_us();
-    for (unsigned end = h->next + STEP_SLOTS; h->next < end && h->next < KEY_SLOTS; h->next++) {
-        if (h->next % STEP_CHECK == 0 && clock_monotonic_us() - began > STEP_US)
-            return true;
+    for (unsigned end = h->next + STEP_SLOTS; h->next < end; h->next++)
         scan_slot(h, ks, h->next, cluster_owner(c, h->next) == owner);
-    }
     if (h->next < KEY_SLOTS)
         return true;
     end_round(h);
@@ -188,8 +184,20 @@ bool heavy_slots_step(struct heavy_slots *h)
 
 void heavy_slots_cron(struct heavy_slots *h)
 {
-    if (h->crons++ % STEP_CRONS == 0)
-        (void)heavy_slots_step(h);
+    if (h->crons++ % 2 == 0)
+        h->steps_due = CRON_STEPS;
+}
+
+static bool take_due_step(void *heavy_slots)
+{
+    struct heavy_slots *h = heavy_slots;
+    h->steps_due = heavy_slots_step(h) ? h->steps_due - 1 : 0;
+    return h->steps_due > 0;
+}
+
+bool heavy_slots_turn(struct heavy_slots *h)
+{
+    return h->steps_due && background_run(h->node, &h->work, WORK_COPY, take_due_step, h);
 }
 
 /* ---- queries ---- */

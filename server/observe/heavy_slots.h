@@ -1,7 +1,6 @@
 /* Ranks this node's hash slots by CPU time, memory, keys, reads and writes. Cluster mode only.
  *
- * The slots are scanned in rounds of 16 steps, each of which takes at most 0.25 ms. A round takes 3 s, and queries use
- * the last complete one. */
+ * The slots are scanned as background work. A round takes 3 s, and queries use the last complete one. */
 #pragma once
 
 #include <stdbool.h>
@@ -32,6 +31,7 @@ struct slot_ranking {
 struct heavy_slots *heavy_slots_new(struct node *);
 void heavy_slots_free(struct heavy_slots *);
 void heavy_slots_cron(struct heavy_slots *); /* call ten times per second */
+bool heavy_slots_turn(struct heavy_slots *); /* scans what that has scheduled; true if it needs another iteration */
 
 /* Returns the top slot's share of this node's total, from 0 to 1, and the slot in *ret_slot. SLOT_CPU_NS covers only
  * the last 5 to 10 minutes, so that the result improves soon after a hot hash tag is split. Without load, or if `h` is

@@ -5,21 +5,25 @@
 #include <string.h>
 
 #include "common/memory/alloc.h"
+#include "server/base/options.h"
 #include "server/base/parts.h"
 #include "server/disk/loading.h"
+#include "server/request/background.h"
 
 enum {
     BYTES_MIN = 64 * 1024,
     ELEMENT_SAMPLES = 16,
-    STEP_US = 200,
-    STEP_EVERY_US = 10000,
+    FIRST_US = 200,        /* A query scans this long itself, so that a small data set gets a complete answer. */
+    US_PER_SECOND = 20000, /* The rest may take 2% of a CPU. */
     REST_FACTOR = 10,
     RECENT_US = 60000000,
 };
 
 struct large_keys {
     struct node *node;
-    usec_t step_at; /* INT64_MAX between scans */
+    bool is_scanning;
+    struct background_work work;
+    usec_t allowed_us; /* until the next run of the cron */
     usec_t began_at, rests_until;
     uint64_t scan, cursor, visited;
     int db, n;
@@ -30,7 +34,6 @@ struct large_keys *large_keys_new(struct node *n)
 {
     struct large_keys *l = mem_zalloc(sizeof(*l));
     l->node = n;
-    l->step_at = INT64_MAX;
     return l;
 }
 
@@ -71,29 +74,43 @@ static void visit(void *ctx, struct entry *e)
     measure(l, l->db, e);
 }
 
-static void step(struct large_keys *l, usec_t now)
+static bool may_scan(const struct large_keys *l)
+{
+    return l->is_scanning && loading_state(node_loading(l->node)) == LOADING_NONE;
+}
+
+static void scan_for(struct large_keys *l, usec_t us)
 {
     struct keyspace *ks = node_keyspace(l->node);
-    l->step_at = now + STEP_EVERY_US;
-    if (loading_state(node_loading(l->node)) != LOADING_NONE)
-        return;
-    usec_t end = clock_monotonic_us() + STEP_US;
+    usec_t now = clock_monotonic_us();
     do {
         struct db *db = ks_db(ks, l->db);
         l->cursor = db_size(db) ? db_scan_visible(db, l->cursor, visit, l) : 0;
         l->db += l->cursor == 0;
-    } while (l->db < ks_databases(ks) && clock_monotonic_us() < end);
+    } while (l->db < ks_databases(ks) && clock_monotonic_us() < now + us);
     if (l->db < ks_databases(ks))
         return;
-    l->step_at = INT64_MAX;
+    l->is_scanning = false;
     l->rests_until = now + REST_FACTOR * (now - l->began_at);
 }
 
-usec_t large_keys_turn(struct large_keys *l, usec_t now)
+void large_keys_cron(struct large_keys *l)
 {
-    if (__builtin_expect(now >= l->step_at, 0))
-        step(l, now);
-    return l->step_at;
+    l->allowed_us = US_PER_SECOND / node_options(l->node)->process.hz;
+}
+
+bool large_keys_turn(struct large_keys *l)
+{
+    if (l->allowed_us <= 0 || !may_scan(l))
+        return false;
+    usec_t slice_us = background_begin(l->node, &l->work, WORK_COPY, 1);
+    if (!slice_us)
+        return true;
+    scan_for(l, slice_us < l->allowed_us ? slice_us : l->allowed_us);
+    l->allowed_us -= clock_monotonic_us() - l->work.began;
+    bool continues = l->is_scanning && l->allowed_us > 0;
+    (void)background_end(l->node, &l->work, continues);
+    return continues;
 }
 
 /* A key whose name was cut cannot be looked up, so it stays until a whole scan has missed it. */
@@ -105,7 +122,7 @@ static void measure_again(struct large_keys *l)
     l->n = 0;
     for (const struct large_key *key = old; key < old + n; key++) {
         if (key->name.length > TOP_KEY_NAME) {
-            if (key->seen_in + (l->step_at != INT64_MAX) >= l->scan)
+            if (key->seen_in + l->is_scanning >= l->scan)
                 insert(l, key);
             continue;
         }
@@ -121,12 +138,14 @@ int large_keys_top(struct large_keys *l, struct large_key ret_keys[static TOP_KE
     if (loading_state(node_loading(l->node)) == LOADING_BLOCKING)
         l->n = 0;
     measure_again(l);
-    if (l->step_at == INT64_MAX && now >= l->rests_until) {
+    if (!l->is_scanning && now >= l->rests_until) {
         l->scan++;
         l->began_at = now;
         l->visited = 0;
         l->db = 0;
-        step(l, now);
+        l->is_scanning = true;
+        if (may_scan(l))
+            scan_for(l, FIRST_US);
     }
     memcpy(ret_keys, l->top, sizeof(l->top));
     return l->n;
@@ -134,7 +153,7 @@ int large_keys_top(struct large_keys *l, struct large_key ret_keys[static TOP_KE
 
 double large_keys_progress(const struct large_keys *l)
 {
-    if (l->step_at == INT64_MAX || (l->rests_until && l->began_at - l->rests_until < RECENT_US))
+    if (!l->is_scanning || (l->rests_until && l->began_at - l->rests_until < RECENT_US))
         return 1;
     return fmin(0.99, (double)l->visited / (double)(ks_keys(node_keyspace(l->node)) + 1));
 }

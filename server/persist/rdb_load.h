@@ -104,6 +104,7 @@ struct rdb_load_options {
      * (RDB_FOREIGN). */
     bool skip_foreign;
     bool frees_lazily; /* Values that are dropped go to the keyspace's queue, which the caller works off. */
+    bool is_smooth;    /* Keys go into the table a few at a time, because clients wait for each step. */
     bool keys_only; /* values are checked and dropped: each key gets an empty string */
     /* With `onto`: nothing is loaded. Values are passed over, not read: it is known then that this server has their
      * types, and all databases and libraries of functions. */

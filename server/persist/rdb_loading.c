@@ -13,6 +13,7 @@
 #define READ_MAX    ((size_t)1024 * 1024) /* of a file, between two looks at the slice */
 #define LOOK_BYTES  ((uint64_t)64 * 1024)
 #define SLICE_US    5000
+#define LOOK_BESIDE ((uint64_t)2048) /* The slices are short while clients read the old data. */
 
 struct rdb_loading {
     struct keyspace *ks;    /* where the data shall be */
@@ -117,9 +118,9 @@ static void load(void *ctx)
     o.progress = progress;
     o.keys_only = l->o.trial;
     o.frees_lazily = true;
-    o.progress_bytes = l->o.key_delay_us               ? 1
-                       : l->o.slice_bytes < LOOK_BYTES ? l->o.slice_bytes
-                                                       : LOOK_BYTES;
+    o.is_smooth = l->o.beside;
+    uint64_t look_bytes = l->o.beside ? LOOK_BESIDE : LOOK_BYTES;
+    o.progress_bytes = l->o.key_delay_us ? 1 : l->o.slice_bytes < look_bytes ? l->o.slice_bytes : look_bytes;
     o.ctx = l;
     bool fine = rdb_load(&l->reader, l->fresh ? l->fresh : l->ks, &o, &l->report) == RDB_FINE;
     l->keys = l->report.keys;
@@ -179,10 +180,10 @@ static void settle(struct rdb_loading *l)
     l->fresh = NULL;
 }
 
-static void go_on(struct rdb_loading *l)
+static void go_on(struct rdb_loading *l, usec_t slice_us)
 {
     l->slice_bytes_end = l->bytes + l->o.slice_bytes;
-    l->slice_us_end = clock_monotonic_us() + SLICE_US;
+    l->slice_us_end = clock_monotonic_us() + slice_us;
     if (!l->fiber) {
         l->report.error = (struct rdb_error){ .failure = RDB_NO_MEMORY, .reason = "no address space for a stack" };
         l->state = RDB_LOADING_FAILED;
@@ -197,7 +198,7 @@ void rdb_loading_free(struct rdb_loading *l)
         return;
     l->cancelled = true;
     while (!finished(l)) /* it sees that it was cancelled, and gives back what it has */
-        go_on(l);
+        go_on(l, SLICE_US);
     fiber_free(l->fiber);
     rdb_reader_done(&l->reader);
     (void)io_file_close(l->file);
@@ -221,14 +222,19 @@ static struct keyspace *must_free_first(const struct rdb_loading *l)
 
 enum rdb_loading_state rdb_loading_step(struct rdb_loading *l)
 {
+    return rdb_loading_step_for(l, SLICE_US);
+}
+
+enum rdb_loading_state rdb_loading_step_for(struct rdb_loading *l, usec_t slice_us)
+{
     ASSERT(l->file || l->state != RDB_LOADING_HUNGRY);
     if (finished(l))
         return l->state;
     struct keyspace *crowded = must_free_first(l);
     if (crowded)
-        (void)ks_lazyfree_step(crowded, clock_monotonic_us, SLICE_US);
+        (void)ks_lazyfree_step(crowded, clock_monotonic_us, slice_us);
     else
-        go_on(l);
+        go_on(l, slice_us);
     return l->state;
 }
 
@@ -237,7 +243,7 @@ enum rdb_loading_state rdb_loading_push(struct rdb_loading *l, struct bytes b, s
     ASSERT(!l->file);
     ASSERT(l->state == RDB_LOADING_HUNGRY);
     l->pushed = b;
-    go_on(l);
+    go_on(l, SLICE_US);
     *ret_used = b.n;
     if (l->state == RDB_LOADING_DONE) /* what it has read too much is of this push, as it asks for
                                          more only when all is used */
@@ -249,7 +255,7 @@ enum rdb_loading_state rdb_loading_push_end(struct rdb_loading *l)
 {
     l->pushed_all = true;
     if (!finished(l))
-        go_on(l);
+        go_on(l, SLICE_US);
     return l->state;
 }
 

@@ -46,6 +46,7 @@ void rdb_loading_set_delay(struct rdb_loading *, int us); /* key_delay_us, from 
 
 /* Of a file, or, while it is MORE, of what was pushed: loads a slice. */
 enum rdb_loading_state rdb_loading_step(struct rdb_loading *);
+enum rdb_loading_state rdb_loading_step_for(struct rdb_loading *, usec_t slice_us);
 /* While it is HUNGRY: takes bytes, loads what they say. With a delay it may be MORE behind a part of them: then they
  * stay borrowed until rdb_loading_step has made it HUNGRY again. *ret_used of them belong to the file (less than b.n
  * only when it ended in this call). */

@@ -73,9 +73,23 @@ usec_t background_end(struct node *n, struct background_work *w, bool continues)
     node_dispatch(n)->background.spent_us += took;
     w->left_us = took < w->left_us ? w->left_us - took : 0;
     w->continues = continues;
+    if (!continues) /* The time until periodic work next asks includes the cron, which its slices do not cause. */
+        w->account.overhead_us = 0;
     /* Work that has caught up in free time needs no more of it. Its debt would only delay the next requests. */
     background_charge(w, continues || w->is_owed ? took : w->account.owed_us);
     return took;
+}
+
+bool background_run(struct node *n, struct background_work *w, enum work_kind kind, bool (*step)(void *ctx), void *ctx)
+{
+    if (!background_begin(n, w, kind, 1))
+        return true;
+    bool continues;
+    do
+        continues = step(ctx);
+    while (continues && !background_is_over(w, 0));
+    (void)background_end(n, w, continues);
+    return continues;
 }
 
 usec_t background_spent_us(struct node *n)

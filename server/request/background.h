@@ -3,9 +3,7 @@
  * Work that has something to do asks for a slice in each event loop iteration, and keeps the loop from sleeping until
  * it is done. pacing_background (base/pacing.h) decides how long the slice is. Without such work, this costs nothing.
  *
- *     usec_t slice_us = background_begin(node, &x->work, WORK_UPKEEP, 1);
- *     if (slice_us)
- *         background_end(node, &x->work, do_some(x, slice_us)); */
+ * Most work needs only background_run. Work that watches the clock itself calls background_begin and background_end. */
 #pragma once
 
 #include <stdbool.h>
@@ -40,6 +38,9 @@ struct background {
 /* Returns the time that the work may take now. If that is 0, the caller must ask again in the next iteration, without
  * letting the loop sleep. A second call in one iteration returns the rest of the slice. For `effort`, see pacing.h. */
 usec_t background_begin(struct node *, struct background_work *, enum work_kind, int effort);
+/* Takes a slice, and calls `step` until it is over or `step` returns false. A step should take a few microseconds.
+ * Returns true if work is left, and the caller must then call again in the next iteration. */
+bool background_run(struct node *, struct background_work *, enum work_kind, bool (*step)(void *ctx), void *ctx);
 /* `extra_us` is work that the slice has caused elsewhere. It counts only while replies are waiting. */
 bool background_is_over(const struct background_work *, usec_t extra_us);
 /* Ends a slice that was not 0, and returns its length. `continues` says that the work wants another one at once. */

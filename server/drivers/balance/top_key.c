@@ -7,12 +7,13 @@
 #include "common/hash.h"
 #include "server/base/parts.h"
 #include "server/clients/monitor.h"
+#include "server/request/background.h"
 #include "server/request/route.h"
 
 enum {
     SEARCH_MS = 250,
     RESULT_MS = 10000,
-    STEP_US = 500,
+    SCAN_US = 125000, /* in all slices */
     CANDIDATES = 16,
     MEMORY_SAMPLES = 64,
 };
@@ -34,6 +35,8 @@ struct top_key {
     bool searching;
     int db;
     uint64_t cursor;
+    struct background_work work;
+    usec_t scanned_us;
     double total;
     struct tally keys, tags;
     struct balance_key result;
@@ -124,27 +127,32 @@ struct balance_key top_key_ask(struct top_key *t, unsigned slot, enum balance_me
     return last;
 }
 
-/* Returns true when all databases have been scanned. */
+/* Returns true if the scan needs another iteration. */
 static bool scan(struct top_key *t)
 {
     struct keyspace *ks = node_keyspace(t->node);
-    for (usec_t end = clock_monotonic_us() + STEP_US; t->db < ks_databases(ks) && clock_monotonic_us() < end;) {
+    if (!background_begin(t->node, &t->work, WORK_UPKEEP, 1))
+        return true;
+    do {
         t->cursor = db_scan_slot(ks_db(ks, t->db), t->slot, t->cursor, on_entry, t);
         t->db += t->cursor == 0;
-    }
-    return t->db == ks_databases(ks);
+    } while (t->db < ks_databases(ks) && !background_is_over(&t->work, 0));
+    bool continues = t->db < ks_databases(ks) && t->scanned_us < SCAN_US;
+    t->scanned_us += background_end(t->node, &t->work, continues);
+    return continues;
 }
 
 msec_t top_key_step(struct top_key *t, msec_t now)
 {
     if (!t->searching)
         return INT64_MAX;
-    bool complete = !watches_commands(t) && scan(t);
-    if (!complete && now < t->began_at + SEARCH_MS)
-        return watches_commands(t) ? t->began_at + SEARCH_MS : now + 1;
+    if (watches_commands(t) && now < t->began_at + SEARCH_MS)
+        return t->began_at + SEARCH_MS;
+    if (!watches_commands(t) && scan(t))
+        return now;
 
     /* An incomplete scan is a fair sample of the tags, but a key must be compared with the whole slot. */
-    bool partial = t->by == BALANCE_MEMORY && !complete;
+    bool partial = t->by == BALANCE_MEMORY && t->db < ks_databases(node_keyspace(t->node));
     t->result = tally_majority(&t->keys, partial ? (double)ks_slot_memory(node_keyspace(t->node), t->slot) : t->total);
     if (!t->result.found)
         t->result = tally_majority(&t->tags, t->total);

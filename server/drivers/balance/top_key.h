@@ -1,7 +1,8 @@
 /* Finds the key or hash tag that causes most of one slot's load, for CLUSTER BALANCE. It costs nothing between
  * searches.
  *
- * For memory and key counts it scans the slot in steps. For CPU time and requests it watches commands for 250 ms. */
+ * For memory and key counts it scans the slot as background work. For CPU time and requests it watches commands for
+ * 250 ms. */
 #pragma once
 
 #include "cluster/balance/balance_message.h"

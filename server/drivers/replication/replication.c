@@ -467,6 +467,7 @@ usec_t replication_before_wait(struct replication *r)
         ASSERT(node_published(r->node)->replica == r->replica);
     downstream_look(r);
     bool looking = upstream_poll_lookup(r);
+    bool is_receiving = r->load_queue.bytes.n && loader_turn(r);
     if (r->appended) {
         r->appended = false;
         repl_heard_kind(r, REPL_APPENDED);
@@ -478,7 +479,7 @@ usec_t replication_before_wait(struct replication *r)
     }
     if (r->apply.n || r->held.n) /* saves the call in nearly every iteration */
         upstream_run(r);
-    msec_t next = repl_next_tick(r);
+    msec_t next = is_receiving ? replication_now(r) : repl_next_tick(r);
     (void)looking; /* the lookup wakes the loop */
     if (r->replica || r->polling) {
         msec_t poll = master_poll_turn(r->poll);
@@ -718,7 +719,7 @@ struct replication *replication_new(struct node *node)
     r->sink = r->counter = -1;
     r->sync_offset = -1;
     r->poll = master_poll_new(r);
-    r->held = BUF_INIT(BUF_UNLIMITED);
+    r->held = r->load_queue.bytes = BUF_INIT(BUF_UNLIMITED);
     list_init(&r->attached);
     list_init(&r->images);
     unsigned char seed[REPL_SEED_BYTES];

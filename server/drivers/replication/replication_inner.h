@@ -15,6 +15,7 @@
 #include "server/io.h"
 #include "server/persist/rdb_check.h"
 #include "server/persist/rdb_load.h"
+#include "server/request/background.h"
 #include "server/snapshot/snapshot.h"
 
 struct propagate;
@@ -112,6 +113,12 @@ struct replication {
     struct rdb_check load_check;
     struct skim *load_skim;   /* whether what is in the file can be loaded here */
     size_t load_unpushed;     /* bytes of it that the kernel was not asked yet to write */
+    struct {                  /* what has arrived while the old data is served; see loader_turn */
+        struct buf bytes;
+        size_t used;
+        bool is_full, has_end;
+        struct background_work work;
+    } load_queue;
 };
 
 /* One step of the machine, and its actions. Heard in the middle of that, an event waits for its turn; bytes cannot
@@ -126,6 +133,7 @@ void upstream_connect(struct replication *, const struct repl_action *);
 void upstream_close(struct replication *, uint64_t peer, bool after_output);
 bool upstream_send(struct replication *, uint64_t peer, struct bytes); /* false: it is none */
 void upstream_pause(struct replication *, uint64_t peer, bool);
+void upstream_set_behind(struct replication *, bool); /* conn_set_behind, also for a link that is closing */
 void upstream_apply(struct replication *, struct bytes);
 void upstream_apply_reset(struct replication *);
 void upstream_settle(struct replication *); /* after a step: the stream's client is there when the link is up */
@@ -175,4 +183,5 @@ void stream_gap_check(struct replication *); /* after the steps of a replica, an
 void loader_begin(struct replication *, const struct repl_action *);
 void loader_chunk(struct replication *, struct bytes);
 void loader_end(struct replication *);
+bool loader_turn(struct replication *); /* Call it while `load_queue` has bytes. True: it needs another iteration. */
 void loader_abort(struct replication *);

@@ -297,6 +297,12 @@ void upstream_pause(struct replication *r, uint64_t peer, bool pause)
         conn_pause_input(l->conn, pause);
 }
 
+void upstream_set_behind(struct replication *r, bool behind)
+{
+    if (r->link)
+        conn_set_behind(r->link->conn, behind);
+}
+
 /* ---- the stream ---- */
 
 static const struct client_kind master_kind;

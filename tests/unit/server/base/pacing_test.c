@@ -44,19 +44,6 @@ Test(pacing, a_burst_does_not_postpone_the_next_measurement_for_long)
     cr_expect_geq(pacing_cow_stride(0, 1000000000, 0), 1);
 }
 
-Test(pacing, the_cron_speeds_up_only_if_the_visits_take_long)
-{
-    static const struct {
-        uint64_t clients, ns;
-        int configured, expected;
-    } cases[] = {
-        { 0, 0, 10, 10 },         { 10000, 100, 10, 10 },     { 10000, 250, 10, 10 },     { 10000, 251, 10, 20 },
-        { 100000, 200, 10, 80 },  { 1000000, 1000, 10, 500 }, { 1000000, 1000, 300, 300 }, { 10000, 100, 1, 4 },
-    };
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++)
-        cr_expect_eq(pacing_cron_hz(cases[i].configured, cases[i].clients, cases[i].ns), cases[i].expected, "%zu", i);
-}
-
 /* ---- background work ---- */
 
 /* A loop that repeats one iteration with requests and then some without, while the work never ends. */
@@ -127,6 +114,8 @@ Test(pacing, each_kind_of_work_gets_its_share_of_a_saturated_node)
         { { WORK_UPKEEP, 500, .effort = 10 }, 20 },
         { { WORK_UPKEEP, 1000, .askers = 2 }, 0.5 },
         { { WORK_UPKEEP, 150, .free_turns = 1 }, 1 }, /* A single free iteration does not cancel the debt. */
+        { { WORK_SYNC, 100 }, 8 },
+        { { WORK_SYNC, 1000 }, 5 },
         { { WORK_COPY, 30 }, 1.0 / 3 },
         { { WORK_COPY, 90000 }, 1.0 / 3 },
         { { WORK_COPY, 30000, .free_turns = 50 }, 1.0 / 3 }, /* Free time counts toward the share. */

@@ -291,7 +291,7 @@ Test(tracking, a_flush_frees_many_keys_in_steps_and_reports_none_of_them_again)
     cr_expect_str_eq(peer_hear(t), ">['invalidate' nil]");
     cr_expect_str_eq(peer_hear_soon(t), SILENCE);
     bool has_garbage = true;
-    for (int i = 0; i < 1000 && has_garbage; i++)
+    for (int i = 0; i < KEYS && has_garbage; i++)
         node_probe(&h, look_for_garbage, &has_garbage);
     cr_expect(!has_garbage);
 }
@@ -350,16 +350,15 @@ Test(tracking, readers_do_not_outrun_the_trimming)
     cr_expect_eq(figures().keys, 10);
 }
 
-Test(tracking, a_table_far_above_a_lowered_limit_is_trimmed_in_several_turns)
+Test(tracking, a_table_far_above_a_lowered_limit_is_trimmed_in_the_background)
 {
-    enum { KEYS = 20000, TURNS = 30 };
+    enum { KEYS = 20000 };
     ask(t, "CLIENT TRACKING on");
     read_keys(KEYS);
     ask(p, "CONFIG SET tracking-table-max-keys 10");
-    int turns = 0;
-    while (turns < TURNS && figures().keys > 10)
+    for (int turns = 0; turns < KEYS && figures().keys > 10;)
         turns++;
-    cr_expect_lt(turns, TURNS);
+    cr_expect_eq(figures().keys, 10);
 }
 
 Test(tracking, a_client_that_leaves_takes_its_keys_with_it)
