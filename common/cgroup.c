@@ -1,9 +1,11 @@
 /* See cgroup.h. */
 #include "common/cgroup.h"
 
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "common/durable.h"
 
@@ -83,4 +85,29 @@ void cgroup_each(const char *root, const char *controller, void (*visit)(const s
             return;
         *last = '\0';
     }
+}
+
+/* Without a limit, the quota is "max" or -1. */
+static void take_cpu_quota(const struct cgroup *g, void *ctx)
+{
+    int64_t *cpus = ctx, quota = 0, period = 0;
+    char text[64], *rest;
+    if (g->old) {
+        quota = cgroup_number(g, "cpu.cfs_quota_us", "");
+        period = cgroup_number(g, "cpu.cfs_period_us", "");
+    } else if (cgroup_read(g, "cpu.max", text, sizeof(text))) {
+        quota = strtoll(text, &rest, 10);
+        period = strtoll(rest, NULL, 10);
+    }
+    if (quota > 0 && period > 0 && quota / period < *cpus)
+        *cpus = quota / period;
+}
+
+int cgroup_usable_cpus(const char *root)
+{
+    cpu_set_t set;
+    bool has_mask = sched_getaffinity(getpid(), sizeof(set), &set) == 0;
+    int64_t cpus = has_mask ? CPU_COUNT(&set) : sysconf(_SC_NPROCESSORS_ONLN);
+    cgroup_each(root, "cpu", take_cpu_quota, &cpus);
+    return cpus > 1 ? (int)cpus : 1;
 }

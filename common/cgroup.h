@@ -22,3 +22,7 @@ void cgroup_each(const char *root, const char *controller, void (*visit)(const s
 bool cgroup_read(const struct cgroup *, const char *name, char *text, size_t size);
 /* Returns the number after `word` in the file, or -1. The value "max" is read as 0. */
 int64_t cgroup_number(const struct cgroup *, const char *name, const char *word);
+
+/* Returns the number of threads that can run all the time, which is at least 1: the CPUs in the main thread's affinity
+ * mask, or the whole CPUs in the lowest quota of the cgroups if those are fewer. Any thread may call it. */
+int cgroup_usable_cpus(const char *root);

@@ -4,6 +4,7 @@
 
 #include <pthread.h>
 #include <signal.h>
+#include <stdio.h>
 #include <stdlib.h>
 #include <sys/prctl.h>
 #include <sys/resource.h>
@@ -52,9 +53,10 @@ void thread_at_begin(void (*run)(void))
 }
 
 struct beginning {
-    const char *name;
+    char name[16]; /* the kernel's limit */
     void (*run)(void *arg);
     void *arg;
+    bool is_peer;
 };
 
 static void *begin(void *p)
@@ -62,13 +64,14 @@ static void *begin(void *p)
     struct beginning b = *(struct beginning *)p;
     free(p);
     (void)prctl(PR_SET_NAME, b.name);
-    if (at_begin)
+    if (at_begin && !b.is_peer)
         at_begin();
     b.run(b.arg);
     return NULL;
 }
 
-static bool create_detached(struct beginning *take)
+/* The thread is detached if ret_thread is NULL. */
+static bool create(struct beginning *take, pthread_t *ret_thread)
 {
     pthread_attr_t attr;
     pthread_t thread;
@@ -76,26 +79,27 @@ static bool create_detached(struct beginning *take)
     if (pthread_attr_init(&attr) != 0)
         return false;
     (void)pthread_attr_setstacksize(&attr, STACK_BYTES);
-    (void)pthread_attr_setdetachstate(&attr, PTHREAD_CREATE_DETACHED);
+    (void)pthread_attr_setdetachstate(&attr, ret_thread ? PTHREAD_CREATE_JOINABLE : PTHREAD_CREATE_DETACHED);
     (void)sigfillset(&all);
     (void)sigdelset(&all, THREAD_FREEZE);
     (void)pthread_sigmask(SIG_SETMASK, &all, &before); /* inherited: none gets in between */
-    bool ok = pthread_create(&thread, &attr, begin, take) == 0;
+    bool ok = pthread_create(ret_thread ? ret_thread : &thread, &attr, begin, take) == 0;
     (void)pthread_sigmask(SIG_SETMASK, &before, NULL);
     (void)pthread_attr_destroy(&attr);
     return ok;
 }
 
 /* The caller has checked that there is enough address space. */
-static bool start(const char *name, void (*run)(void *arg), void *arg)
+static bool start(const char *name, void (*run)(void *arg), void *arg, pthread_t *ret_peer)
 {
     (void)pthread_once(&once, watch_forks);
     /* libc's memory: ours is counted as data, and a thread that begins in its own time would blur that. */
     struct beginning *b = impossible ? NULL : malloc(sizeof *b);
     if (!b)
         return false;
-    *b = (struct beginning){ name, run, arg };
-    bool ok = create_detached(b);
+    *b = (struct beginning){ .run = run, .arg = arg, .is_peer = ret_peer != NULL };
+    (void)snprintf(b->name, sizeof(b->name), "%s", name);
+    bool ok = create(b, ret_peer);
     if (!ok)
         free(b);
     return ok;
@@ -103,7 +107,12 @@ static bool start(const char *name, void (*run)(void *arg), void *arg)
 
 bool thread_start(const char *name, void (*run)(void *arg), void *arg)
 {
-    return mem_could_map(ADDRESS_SPACE_MIN) && start(name, run, arg);
+    return mem_could_map(ADDRESS_SPACE_MIN) && start(name, run, arg, NULL);
+}
+
+bool thread_start_peer(const char *name, void (*run)(void *arg), void *arg, pthread_t *ret_thread)
+{
+    return mem_could_map(ADDRESS_SPACE_MIN) && start(name, run, arg, ret_thread);
 }
 
 static void run_helper(void *h)
@@ -117,7 +126,7 @@ bool helper_start(struct helper *h)
         return h->state == HELPER_RUNS;
     if (!mem_could_map(ADDRESS_SPACE_MIN))
         return false; /* A later call tries again. */
-    if (!start(h->name, run_helper, h)) {
+    if (!start(h->name, run_helper, h, NULL)) {
         h->state = HELPER_IMPOSSIBLE;
         return false;
     }

@@ -1,6 +1,7 @@
 /* The face of the event loop: what the node asks of the outside world, and what it hears from it.
  *
- * Implemented by server/loop (io_uring or epoll). One thread; nothing here blocks but io_run's wait and the file verbs.
+ * Implemented by server/loop (io_uring or epoll). All calls and handlers run in one thread, also if I/O threads help
+ * with the sockets. Nothing here blocks but io_run's wait and the file verbs.
  *
  * A turn: wait for events -> `input` of every connection that has bytes (the node gathers whole commands) ->
  * `execute` (the node runs what it gathered; input bytes stay valid until it returns) -> `before_wait` (timers,
@@ -99,16 +100,33 @@ void io_prefer_large_batches(struct io *);
 /* Keeps the receive buffers that all connections share from growing beyond this size. 0 restores the default. */
 void io_limit_receive_buffers(struct io *, size_t bytes);
 
+/* ---- I/O threads ----
+ * While the loop is saturated, further threads receive, send and encrypt for some clients. Owners notice nothing. */
+/* `threads` includes the loop's own. Returns how many of them the CPUs of this process allow. `always_active` is for
+ * tests: it ignores that limit and the load, and lends every ordinary client. */
+int io_set_threads(struct io *, int threads, bool always_active);
+struct io_thread_stats {
+    int threads;      /* the last result of io_set_threads */
+    unsigned clients; /* that are lent now */
+};
+struct io_thread_stats io_thread_stats(const struct io *);
+double io_thread_active_s(const struct io *, int thread); /* its CPU time; from 1 to `threads` - 1 */
+/* A counter that grows by 1 per second when the node can serve no more requests. With one thread, it grows like the
+ * loop's CPU time, which the caller passes. Otherwise see lending_utilization. */
+double io_capacity_used_s(struct io *, double loop_active_s);
+
 struct io_stats {
     uint64_t turns, syscalls;          /* turns done; io_uring_enter or epoll_wait+recv+send calls */
     uint64_t read_events, write_events;
     uint64_t bytes_in, bytes_out;
+    uint64_t threaded_reads, threaded_writes; /* the events that I/O threads have handled */
+    uint64_t lent;                            /* times that a client moved to one of them */
     uint64_t accepted, accept_errors;
     uint64_t fence_resets;             /* calls of io_fence_reset */
     size_t out_bytes;                  /* queued output over all connections */
     size_t out_borrowed;               /* the part of it that is sent from a blob, without a copy */
     uint64_t reply_expands, reply_shrinks; /* own blocks of slow connections: made or enlarged; given back */
-    size_t buffer_bytes;               /* memory of receive rings and output blocks */
+    size_t buffer_bytes;               /* memory of receive rings, output blocks and the queues of I/O threads */
 };
 const struct io_stats *io_stats(const struct io *);
 /* Memory for output that nobody waits for: blocks kept for the next replies, and what closed connections had queued,
@@ -214,7 +232,9 @@ struct writer *io_null_writer(struct io *, int resp); /* accepts everything, kee
 /* What is queued now; a position to which conn_rewind drops what was written since (within the turn). */
 uint64_t conn_bytes_sent(const struct conn *); /* that the kernel has accepted, before any encryption */
 size_t conn_out_bytes(const struct conn *);  /* queued and not yet accepted by the kernel */
-/* Of these the bytes that were written since the connection's writer stood at `at`, in this turn. 0: it never did. */
+/* For limits: the same without the bytes that are queued only because an I/O thread has the connection. */
+size_t conn_backlog_bytes(const struct conn *);
+/* The queued bytes that were written since the connection's writer stood at `at`, in this turn; 0 if never. */
 size_t conn_out_since(const struct conn *, const char *at);
 size_t conn_untransmitted(const struct conn *); /* Also counts what waits in the socket buffer. A system call. */
 size_t conn_out_blocks(const struct conn *); /* pieces the queue consists of */

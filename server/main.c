@@ -205,6 +205,7 @@ static const char *become(struct options *o, bool configured)
     process_unlimit_core();
     pin(p);
     o->net.maxclients_wanted = o->net.maxclients;
+    process_reserve_thread_files(o->net.io_threads);
     o->net.maxclients = process_raise_file_limit((int)o->net.maxclients, o->cluster.enabled, o->net.http_port != 0);
     install_crash_report(o, pidfile);
     return pidfile;

@@ -30,8 +30,9 @@ struct net_config {
     int64_t maxclients, maxclients_wanted; /* wanted: at the start, before the limit of open files lowered it */
     int timeout;    /* s, 0 = never */
     int io_backend; /* enum io_backend */
-    int io_threads; /* kept, without effect: one loop serves all */
-    bool io_threads_do_reads;
+    int io_threads; /* including the event loop's own */
+    bool io_threads_do_reads; /* without effect: they always read */
+    bool io_threads_always_active;
     int64_t socket_mark_id; /* 0 = none */
     char *availability_zone; /* "" = not told */
     int http_port;                /* 0 = none */

@@ -29,7 +29,7 @@ struct stats {
     uint64_t startup_memory;
     msec_t peak_memory_at;
     msec_t reset_at;
-    uint64_t base_shrinks, base_expands;
+    uint64_t base_shrinks, base_expands, base_threaded_reads, base_threaded_writes, base_lent;
     uint64_t base_bytes_in, base_bytes_out, base_reads, base_writes; /* the loop's counters at the last reset */
     struct {
         uint64_t full, partial_ok, partial_err, input, output;

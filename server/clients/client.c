@@ -207,6 +207,8 @@ static bool over_output_limit(struct client *c)
     enum { BYTES_FREE = 16 * 1024 };
     const struct output_limit *limit = &node_options(c->node)->client.output_limit[client_class(c)];
     size_t bytes = conn_out_bytes(c->conn);
+    if (bytes > BYTES_FREE)
+        bytes = conn_backlog_bytes(c->conn);
     if (limit->hard && bytes > limit->hard && bytes > BYTES_FREE)
         return true;
     if (!limit->soft || bytes <= BYTES_FREE || bytes <= limit->soft) {

@@ -31,6 +31,7 @@
 #include "server/drivers/shared/shared.h"
 #include "server/io.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 #include "server/memory/eviction.h"
 #include "server/memory/memory.h"
 #include "server/observe/history.h"
@@ -65,6 +66,31 @@ static int prepare_maxclients(struct node *n, struct call *call, const char **re
 static void commit_maxclients(struct node *n)
 {
     node_options(n)->net.maxclients_wanted = node_options(n)->net.maxclients;
+}
+
+static int prepare_io_threads(struct node *n, struct call *call, const char **ret_error)
+{
+    (void)call;
+    const struct options *o = node_options(n);
+    *ret_error = "the open file limit leaves no descriptors for more threads; lower maxclients by two for each";
+    bool fits = process_thread_files_fit((int)o->net.maxclients, o->cluster.enabled, o->net.http_port != 0,
+                                         o->net.io_threads);
+    return fits ? 0 : -EMFILE;
+}
+
+/* The supervisor already runs as many processes as there should be busy CPUs. */
+static void commit_io_threads(struct node *n)
+{
+    const struct net_config *net = &node_options(n)->net;
+    bool is_supervised = supervisor_state() && !net->io_threads_always_active;
+    int threads = io_set_threads(node_io(n), is_supervised ? 1 : net->io_threads, net->io_threads_always_active);
+    process_reserve_thread_files(net->io_threads);
+    if (net->io_threads > 1 && is_supervised)
+        log_notice("The directive 'io-threads %d' has no effect under 'ouro-slots serve', which runs one thread per "
+                   "process. To handle connections on more CPUs, use its option --gateways.", net->io_threads);
+    else if (threads < net->io_threads)
+        log_warning("'io-threads %d' is limited to %d, which is the number of CPUs that this process may use.",
+                    net->io_threads, threads);
 }
 
 /* The version that scripts see and the OOM score can only be tested by setting them, so abort sets them back. */
@@ -283,6 +309,7 @@ static const struct config_effect effects[] = {
     { APPLY_STRONG, commit_strong, prepare_strong, abort_strong },
     { APPLY_CERTIFICATES, certificates_commit, certificates_prepare, certificates_abort },
     { APPLY_MAXCLIENTS, commit_maxclients, prepare_maxclients, NULL },
+    { APPLY_IO_THREADS, commit_io_threads, prepare_io_threads, NULL },
     { APPLY_VERSION, NULL, prepare_version, restore_version },
     { APPLY_OOM_SCORE, NULL, prepare_oom_score, set_oom_score },
     { APPLY_TCP_PORT, listeners_commit, prepare_tcp_port, listeners_abort },
@@ -340,5 +367,6 @@ void apply_to_process(struct node *n)
     set_oom_score(n);
     commit_allocator(n);
     limit_receive_buffers(n);
+    commit_io_threads(n);
     commit_title(n);
 }

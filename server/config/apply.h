@@ -36,6 +36,7 @@ enum apply {
     APPLY_GATEWAY_PORT = 1 << 26,
     APPLY_GATEWAY_TLS_PORT = 1 << 27,
     APPLY_SECRET = 1 << 28,
+    APPLY_IO_THREADS = 1 << 29,
     APPLY_DISCOVERY_PORTS = 1 << 30, /* and the replica ports */
 };
 

@@ -11,7 +11,6 @@
 #include "common/log.h"
 #include "server/config/options_private.h"
 #include "server/config/options_rows.h"
-#include "server/loop/supervisor.h"
 
 enum { ROWS_MAX = 80, FIRST_SLOT = __COUNTER__ + 1 };
 
@@ -55,7 +54,6 @@ const struct config_row newer_rows[] = {
     UNSET_PORT("rdma-port"),
     /* Connections and threads */
     NUMBER("events-per-io-thread", "2", 0, INT_MAX),
-    SWITCH("io-threads-always-active", "no"),
     NUMBER("lookahead", "16", 1, INT_MAX),
     NUMBER("max-new-connections-per-cycle", "10", 1, 1000),
     NUMBER("max-new-tls-connections-per-cycle", "1", 1, 1000),
@@ -138,10 +136,6 @@ void newer_log_if_ignored(const struct config *config, const struct config_row *
     const char *value = buf_cstr(&text);
     if (strcmp(row->name, "cluster-slot-stats-enabled") == 0 && strcmp(value, row->def) != 0)
         log_notice("The directive %s is not needed: slot statistics are always collected", row->name);
-    else if (strcmp(row->name, "io-threads") == 0 && strcmp(value, row->def) != 0 && !supervisor_gateways())
-        log_warning("The directive 'io-threads %s' has no effect. To handle connections on several CPUs, run "
-                    "'ouro-slots serve DIR --gateways N'",
-                    value);
     else if (is_newer(row) && strcmp(value, row->def) != 0)
         log_warning("The directive '%s %s' is accepted for compatibility but has no effect", row->name, value);
     for (size_t i = 0; i < sizeof(newer_words) / sizeof(*newer_words); i++)

@@ -36,7 +36,10 @@ struct backend_ops {
     void (*attend)(struct conn *);
     /* All were attended to. Those that need it once more have asked for it again. */
     void (*submit)(struct io *);
-    /* The connection is CONN_CLOSING: takes back what is in the kernel, until c->inflight is 0. */
+    /* Hands the sends so far to the kernel now, if `submit` would leave them to the wait. May be NULL. */
+    void (*flush)(struct io *);
+    /* The connection is CONN_CLOSING: takes back what is in the kernel, until c->inflight is 0. It is also
+     * called for a connection that leaves for a lane, when c->inflight is 0 already. */
     void (*cancel)(struct conn *);
 };
 

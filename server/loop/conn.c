@@ -32,6 +32,7 @@
 #include "common/assert.h"
 #include "common/sizes.h"
 #include "server/loop/backend.h"
+#include "server/loop/lanes.h"
 #include "server/loop/secure.h"
 
 #define SLOT_NONE       UINT32_MAX
@@ -293,7 +294,7 @@ static void output_finished(struct conn *c)
 
 static bool has_finished(const struct conn *c)
 {
-    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING | CONN_BEHIND;
+    const uint32_t busy = CONN_LINGERING | CONN_CLOSING | CONN_SENDING | CONN_CONNECTING | CONN_BEHIND | CONN_AWAY;
     return (c->flags & CONN_FINISHING) && !(c->flags & busy) && conn_out_bytes(c) == 0 &&
            (!c->secure || secure_is_idle(c));
 }
@@ -304,12 +305,30 @@ static bool owner_needs_time(const struct conn *c)
     return (c->flags & CONN_BEHIND) && c->err != 0 && c->err != ECONNABORTED;
 }
 
+static bool needs_cancel(const struct conn *c)
+{
+    return (c->flags & (CONN_CLOSING | CONN_CANCELLED | CONN_AWAY)) == CONN_CLOSING;
+}
+
+void conn_returned(struct conn *c)
+{
+    conn_attend(c);
+    if (c->flags & CONN_FINISHING)
+        ending_push(c);
+    if (c->secure)
+        secure_returned(c);
+}
+
 static bool settle(struct conn *c)
 {
     if (has_finished(c))
         output_finished(c);
     bool told = false;
-    if (c->secure && (c->flags & CONN_CLOSING))
+    if (c->flags & CONN_AWAY)
+        visit_recall(c);
+    else if (c->lane && (c->flags & CONN_CLOSING))
+        visit_end(c);
+    if (c->secure && (c->flags & (CONN_CLOSING | CONN_AWAY)) == CONN_CLOSING)
         secure_closing(c);
     if ((c->flags & CONN_OWNED) && (c->flags & (CONN_CLOSING | CONN_LINGERING)) &&
         !(c->flags & CONN_INTO_BUSY) && !owner_needs_time(c)) {
@@ -318,7 +337,7 @@ static bool settle(struct conn *c)
         c->owner = NULL;
         told = true;
     }
-    if ((c->flags & (CONN_CLOSING | CONN_CANCELLED)) == CONN_CLOSING) {
+    if (needs_cancel(c)) {
         c->flags |= CONN_CANCELLED;
         c->io->ops->cancel(c);
     }
@@ -353,8 +372,7 @@ bool conns_sweep(struct io *io)
     bool due = false;
     for (size_t i = 0; i < io->ending.n; i++) {
         struct conn *c = io->ending.v[i];
-        bool is_due =
-            has_finished(c) || (c->flags & (CONN_CLOSING | CONN_CANCELLED)) == CONN_CLOSING;
+        bool is_due = has_finished(c) || needs_cancel(c) || ((c->flags & CONN_AWAY) && !visit_is_ending(c));
         bool unheard = (c->flags & CONN_LINGERING) && (c->flags & CONN_OWNED);
         due |= is_due;
         if ((c->flags & CONN_CANCELLED) && c->inflight == 0 && !(c->flags & CONN_OWNED)) {
@@ -403,7 +421,8 @@ void conns_free(struct io *io)
  * displace each other can hold all descriptors. This moves *fd to the descriptor of one that no longer needs it. */
 static bool reuse_closed_fd(struct io *io, int *fd)
 {
-    const uint32_t in_use = CONN_CLIENT | CONN_SENDING | CONN_CONNECTING | CONN_INTO_BUSY | CONN_CLOSE_DELAY;
+    const uint32_t in_use = CONN_CLIENT | CONN_SENDING | CONN_CONNECTING | CONN_INTO_BUSY | CONN_CLOSE_DELAY |
+                            CONN_AWAY;
     for (size_t i = 0; i < io->ending.n; i++) {
         struct conn *c = io->ending.v[i];
         if ((c->flags & (CONN_CLOSING | in_use)) != CONN_CLOSING || c->secure || c->fd < 0 || c->fd >= io->fd_end)
@@ -606,14 +625,18 @@ void conn_count_input(struct io *io, size_t n)
     io->gathered += n;
 }
 
-bool conn_deliver(struct conn *c, const char *p, size_t n)
+bool conn_deliver_plain(struct conn *c, const char *p, size_t n)
 {
-    if (c->secure) {
-        secure_deliver(c, p, n);
-        return false;
-    }
     conn_count_input(c->io, n);
     return conn_drops_input(c) ? false : hand_out(c, p, n);
+}
+
+bool conn_deliver(struct conn *c, const char *p, size_t n)
+{
+    if (!c->secure)
+        return conn_deliver_plain(c, p, n);
+    secure_deliver(c, p, n);
+    return false;
 }
 
 bool conn_placed(struct conn *c, size_t n, const char *tail)
@@ -650,6 +673,7 @@ static void receive_into(struct conn *c, char *dst, size_t n, uint8_t tail_n)
     if (n == 0 || conn_drops_input(c))
         return;
     widen_window(c, n);
+    c->calm = LANES_UNSETTLED; /* A lane would add two copies. */
     c->into = dst;
     c->into_n = n;
     c->tail_n = tail_n;
@@ -696,6 +720,8 @@ void conn_send_first(struct conn *c, bool first)
         c->flags |= CONN_FIRST;
     else
         c->flags &= ~(uint32_t)CONN_FIRST;
+    if (first && (c->flags & CONN_AWAY))
+        visit_hold_replies(c);
 }
 
 void conn_send_quietly(struct conn *c, bool quietly)
@@ -850,11 +876,22 @@ msec_t conn_idle_time(const struct conn *c)
     return c->flags & CONN_INTO_BUSY ? 0 : (msec_t)idle;
 }
 
+static size_t delayed_bytes(const struct conn *c)
+{
+    return c->lane ? visit_delayed_bytes(c) : 0;
+}
+
+size_t conn_backlog_bytes(const struct conn *c)
+{
+    return excess(conn_out_bytes(c), delayed_bytes(c));
+}
+
 size_t conn_unread_bytes(const struct conn *c)
 {
     if (c->flags & (CONN_CLOSING | CONN_WITHHELD))
         return 0;
-    return c->flags & CONN_FENCED ? least(conn_out_bytes(c), c->fence.cleared) : conn_out_bytes(c);
+    size_t bytes = c->flags & CONN_FENCED ? least(conn_out_bytes(c), c->fence.cleared) : conn_out_bytes(c);
+    return excess(bytes, delayed_bytes(c));
 }
 
 /* The kernel does not tell since when it has been waiting, but that follows from its timeouts. They begin at a base,

@@ -10,9 +10,21 @@ enum { RESERVED = 32, FOR_NODES = 1000 }; /* log, config, listeners, ring, files
 
 static const char advice[] = "raise it with LimitNOFILE (systemd), --ulimit nofile (Docker) or ulimit -n.";
 
+static rlim_t reserved = RESERVED;
+
+static rlim_t reserved_with(int io_threads)
+{
+    return RESERVED + (2 * ((rlim_t)io_threads - 1)); /* Each further thread has an epoll set and an eventfd. */
+}
+
+void process_reserve_thread_files(int io_threads)
+{
+    reserved = reserved_with(io_threads);
+}
+
 int process_clients_within(uint64_t file_limit, int maxclients)
 {
-    uint64_t room = file_limit > RESERVED ? file_limit - RESERVED : 0;
+    uint64_t room = file_limit > reserved ? file_limit - reserved : 0;
     return room < (uint64_t)maxclients ? (int)room : maxclients;
 }
 
@@ -30,7 +42,7 @@ static bool request(rlim_t total, rlim_t hard)
 
 static rlim_t total_files(int maxclients, bool cluster, bool http)
 {
-    return (rlim_t)maxclients + RESERVED + (cluster ? FOR_NODES : 0) + (http ? PROCESS_HTTP_CONNS_MAX : 0);
+    return (rlim_t)maxclients + reserved + (cluster ? FOR_NODES : 0) + (http ? PROCESS_HTTP_CONNS_MAX : 0);
 }
 
 bool process_spare_files(int maxclients, bool cluster, bool http, int spare)
@@ -39,7 +51,13 @@ bool process_spare_files(int maxclients, bool cluster, bool http, int spare)
     struct rlimit limit = current_limit();
     if (limit.rlim_cur < total && limit.rlim_cur < limit.rlim_max && request(total, limit.rlim_max))
         limit = current_limit();
-    return limit.rlim_cur >= (rlim_t)maxclients + RESERVED + (rlim_t)spare;
+    return limit.rlim_cur >= (rlim_t)maxclients + reserved + (rlim_t)spare;
+}
+
+bool process_thread_files_fit(int maxclients, bool cluster, bool http, int io_threads)
+{
+    const rlim_t wanted = reserved_with(io_threads);
+    return wanted <= reserved || process_spare_files(maxclients, cluster, http, (int)(wanted - reserved));
 }
 
 int process_reserve_files(int maxclients, bool http, int wanted)
@@ -56,7 +74,7 @@ int process_reserve_files(int maxclients, bool http, int wanted)
 
 int process_raise_file_limit(int maxclients, bool cluster, bool http)
 {
-    const rlim_t needed = (rlim_t)maxclients + RESERVED;
+    const rlim_t needed = (rlim_t)maxclients + reserved;
     const rlim_t total = total_files(maxclients, cluster, http);
     const struct rlimit before = current_limit();
     bool raised_hard = before.rlim_max < needed && request(total, needed); /* This needs privileges. */

@@ -16,6 +16,7 @@
 #include "common/assert.h"
 #include "common/log.h"
 #include "server/loop/backend.h"
+#include "server/loop/lanes.h"
 #include "server/loop/secure.h"
 
 /* ---- birth and death ---- */
@@ -73,12 +74,15 @@ int io_new(const struct io_config *config, const struct io_handler *handler, str
         mem_free(io);
         return r;
     }
+    (void)io_set_threads(io, 1, false); /* for OURO_LANES */
     *ret_io = io;
     return 0;
 }
 
 void io_take_back(struct io *io)
 {
+    if (io->lanes)
+        lanes_stop(io);
     io->ops->take_back(io);
 }
 
@@ -86,6 +90,8 @@ void io_free(struct io *io)
 {
     if (!io)
         return;
+    if (io->lanes)
+        lanes_stop(io);
     lookups_free(io);
     jobs_detach(io);
     out_release_window(io);
@@ -93,6 +99,8 @@ void io_free(struct io *io)
     io->ops->stop(io); /* from here on the kernel has nothing of ours */
     secures_stop(io);
     conns_free(io);
+    if (io->lanes)
+        lanes_free(io);
     fence_done(&io->fence.queue);
     close_delay_drop(io);
     secures_free(io);
@@ -104,6 +112,8 @@ void io_free(struct io *io)
 void io_child_close(struct io *io, const struct conn *keep)
 {
     io->ops->forked(io);
+    if (io->lanes)
+        lanes_forked(io);
     locks_child_close();
     (void)close(io->wake_fd);
     for (uint32_t i = 0; i < io->n_listeners; i++) {
@@ -162,13 +172,39 @@ void io_prefer_large_batches(struct io *io)
 void io_limit_receive_buffers(struct io *io, size_t bytes)
 {
     io->receive_limit = bytes;
+    if (io->lanes)
+        lanes_resize(io);
+}
+
+/* The lanes get their orders only here, so no reply leaves before the iteration has written the append-only file. */
+static inline void wait_for_events(struct io *io, usec_t timeout)
+{
+    io->ops->wait(io, io->lanes ? lanes_before_wait(io, timeout) : timeout);
+    loop_read_clocks(io);
+    if (io->lanes)
+        lanes_after_wait(io);
+}
+
+/* The lanes come first, so that the commands of this iteration see which output has left. */
+static inline void collect(struct io *io)
+{
+    if (io->lanes)
+        lanes_collect(io);
+    io->ops->collect(io);
+}
+
+static inline void release_input(struct io *io)
+{
+    io->ops->executed(io);
+    if (io->lanes)
+        lanes_executed(io);
 }
 
 void loop_execute(struct io *io)
 {
     io->gathered = 0;
     io->handler.execute(io->handler.ctx);
-    io->ops->executed(io);
+    release_input(io);
     if (io->secures) {
         secures_executed(io);
         secures_hand_out(io);
@@ -180,10 +216,18 @@ static void attend_all(struct io *io, struct conn_vec *v)
     for (size_t i = 0; i < v->n; i++) {
         struct conn *c = v->v[i];
         c->flags &= ~(uint32_t)CONN_ATTENTION;
-        if (!(c->flags & CONN_CLOSING))
+        if (!(c->flags & CONN_CLOSING) && !(io->lanes && visit_attend(c)))
             io->ops->attend(c);
     }
     v->n = 0;
+}
+
+/* The lanes get their orders before the wait would submit the stream, so their replies could overtake it. */
+static void feed_replicas(struct io *io)
+{
+    attend_all(io, &io->attention_first);
+    if (io->lanes && io->ops->flush && lanes_may_send(io))
+        io->ops->flush(io);
 }
 
 /* Carries out what the turn decided. True when the next turn must not wait. */
@@ -193,7 +237,8 @@ static bool carry_out(struct io *io)
     if (io->fence.state)
         fence_end_turn(io);
     do {
-        attend_all(io, &io->attention_first);
+        if (io->attention_first.n)
+            feed_replicas(io);
         attend_all(io, &io->attention);
         io->ops->submit(io);
     } while (io->attention_first.n || io->attention.n);
@@ -244,9 +289,8 @@ static usec_t end_turn(struct io *io)
 
 static void begin_turn(struct io *io, usec_t timeout)
 {
-    io->ops->wait(io, timeout);
+    wait_for_events(io, timeout);
     io->stats.turns++;
-    loop_read_clocks(io);
     if (io->now_monotonic >= io->out.trim_at)
         out_trim(io);
     io->handler.after_wait(io->handler.ctx);
@@ -286,10 +330,9 @@ static void flush_at_stop(struct io *io)
         (void)carry_out(io);
         usec_t now = clock_monotonic_us();
         bool pending = output_pending(io) && now < until;
-        io->ops->wait(io, pending ? min_time(until - now, poll_us) : 0); /* at least once, to submit */
-        loop_read_clocks(io);
-        io->ops->collect(io);
-        io->ops->executed(io);
+        wait_for_events(io, pending ? min_time(until - now, poll_us) : 0); /* at least once, to submit */
+        collect(io);
+        release_input(io);
         (void)conns_settle(io);
         if (!pending)
             break;
@@ -302,7 +345,7 @@ void io_run(struct io *io)
     usec_t timeout = end_turn(io);
     while (!atomic_load_explicit(&io->stop, memory_order_relaxed)) {
         begin_turn(io, timeout);
-        io->ops->collect(io);
+        collect(io);
         loop_execute(io);
         timeout = end_turn(io);
     }

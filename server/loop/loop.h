@@ -109,6 +109,8 @@ enum conn_flag {
     CONN_UNANSWERED = 1 << 25,  /* conn_note_unanswered was called in this iteration */
     CONN_QUIET = 1 << 26,       /* conn_send_quietly */
     CONN_WITHHELD = 1 << 27,    /* conn_withhold_output */
+    CONN_LEAVING = 1 << 28,     /* it goes to a lane as soon as the backend has ended its receive */
+    CONN_AWAY = 1 << 29,        /* a lane has its socket and its TLS state */
 };
 
 struct conn {
@@ -123,13 +125,17 @@ struct conn {
     uint8_t recv_kind;      /* uring: enum recv_kind of the receive in the kernel */
     uint8_t recv_cancelled; /* uring: its cancel was submitted */
     uint8_t large;          /* uring: one-shot receives left before going back to multishot */
-    uint8_t inflight;       /* uring: operations in the kernel; a step of its handshake */
+    uint8_t inflight;       /* uring: operations in the kernel; a step of its handshake; a lane that has it */
     uint8_t paced;          /* uring: receives are limited until so many have emptied the socket; always in epoll */
     uint8_t limit;          /* enum conn_limit; not the backend's */
+    int8_t calm;            /* visits.c: counts its events since it opened, or since LANES_UNSETTLED */
+    uint8_t period;         /* visits.c: the last period of the lending rule in which it was active */
     union {
         uint32_t events;      /* epoll: what the kernel watches for */
         uint32_t quiet_bytes; /* uring: the length of its quiet send, or 0 */
     };
+    uint8_t lane;           /* visits.c: the lane of its visit, from 1; 0 if it has none */
+    uint16_t seat;
     struct secure *secure;  /* secure.c; NULL: without TLS */
 
     struct fence_output fence;
@@ -184,6 +190,7 @@ struct listener {
 struct io {
     const struct backend_ops *ops;
     void *backend;
+    struct lanes *lanes; /* lanes.c; NULL: there is only one thread */
     struct io_handler handler;
     struct conn_handler clients; /* its verbs of the same names */
     struct io_stats stats;
@@ -219,6 +226,8 @@ struct io {
     struct lookups *lookups; /* NULL until a name is resolved */
     usec_t accept_logged_at;
     struct secures *secures; /* secure.c; NULL: TLS was never used */
+    usec_t spare_us;         /* see io_capacity_used_s: by how much the loop's CPU time exceeds that */
+    double capacity_used_s;  /* its last result */
     char reason[160];
 };
 
@@ -270,6 +279,8 @@ void conn_place_told(struct conn *, size_t n); /* n bytes, at most into_n, are w
 void conn_sent_plain(struct conn *, size_t n); /* n bytes of the queue have left */
 /* Input of n bytes. True when they were lent to the node: they must stay until loop_execute. */
 bool conn_deliver(struct conn *, const char *p, size_t n);
+bool conn_deliver_plain(struct conn *, const char *p, size_t n); /* the same, after any decryption */
+void conn_returned(struct conn *);                               /* from a lane */
 /* n bytes were received straight into place; those past into_n lie at `tail`. True when some of
  * these were lent. */
 bool conn_placed(struct conn *, size_t n, const char *tail);
@@ -280,7 +291,7 @@ bool conns_sweep(struct io *); /* frees what the kernel let go; true when some a
 void conns_free(struct io *);
 static inline bool conn_reads(const struct conn *c) /* bytes are wanted from the kernel */
 {
-    return !(c->flags & (CONN_CLOSING | CONN_EOF | CONN_CONNECTING)) &&
+    return !(c->flags & (CONN_CLOSING | CONN_EOF | CONN_CONNECTING | CONN_LEAVING)) &&
            (!(c->flags & (CONN_PAUSED | CONN_THROTTLED | CONN_BEHIND)) ||
             (c->flags & (CONN_FINISHING | CONN_LINGERING)));
 }

@@ -23,6 +23,9 @@ int process_raise_file_limit(int maxclients, bool cluster, bool http);
 enum { PROCESS_HTTP_CONNS_MAX = 2048 };
 /* Raises that limit for `spare` more connections, as far as the hard limit allows. Returns true if they fit. */
 bool process_spare_files(int maxclients, bool cluster, bool http, int spare);
+/* The same for the descriptors of this many I/O threads. Once they are reserved, all these functions count them. */
+bool process_thread_files_fit(int maxclients, bool cluster, bool http, int io_threads);
+void process_reserve_thread_files(int io_threads);
 /* Raises the limit of a cluster node for `wanted` further descriptors, and returns how many of them it allows. */
 int process_reserve_files(int maxclients, bool http, int wanted);
 int process_clients_within(uint64_t file_limit, int maxclients); /* how many of them that limit allows */

@@ -248,6 +248,11 @@ void secure_deliver(struct conn *c, const char *p, size_t n)
     take_all(s);
 }
 
+void secure_returned(struct conn *c)
+{
+    take_all(c->secure);
+}
+
 void secure_shaken(struct secure *s)
 {
     struct conn *c = s->conn;

@@ -18,6 +18,7 @@ void secure_deliver(struct conn *, const char *p, size_t n);
 /* For conn_sends: returns true if there is ciphertext to send. Encrypts the next block if none is in flight. */
 bool secure_sends(struct conn *);
 unsigned secure_block(const struct conn *, struct iovec *ret_iov); /* for conn_iovec */
+void secure_returned(struct conn *); /* from a lane, which leaves failures and close_notify to the loop */
 void secure_sent(struct conn *, size_t n);
 bool secure_is_idle(const struct conn *); /* all ciphertext was sent */
 

@@ -474,6 +474,13 @@ static void uring_submit(struct io *io)
     (void)io; /* the call that waits does */
 }
 
+static void uring_flush(struct io *io)
+{
+    struct uring *u = io->backend;
+    if (io_uring_sq_ready(&u->ring))
+        enter(io, 0, NULL);
+}
+
 /* ---- beginning and ending ---- */
 
 static int uring_connect(struct conn *c, const struct sockaddr *addr, socklen_t n)
@@ -830,5 +837,6 @@ const struct backend_ops uring_backend = {
     .connect = uring_connect,
     .attend = uring_attend,
     .submit = uring_submit,
+    .flush = uring_flush,
     .cancel = uring_cancel,
 };

@@ -72,7 +72,8 @@ void info_server(struct node *n, struct stat_out *out)
     FIELD("executable", TEXT, ONE, "Path of the program", process_executable());
     FIELD("config_file", TEXT, ONE, "Path of the configuration file",
           config_file(node_config(n)) ? config_file(node_config(n)) : "");
-    GAUGE("io_threads_active", NUM, ONE, "redis_*", "1 while I/O threads are active", 0);
+    GAUGE("io_threads_active", NUM, ONE, "redis_*", "1 while I/O threads serve clients",
+          io_thread_stats(node_io(n)).clients > 0);
     if (*o->net.availability_zone)
         FIELD("availability_zone", TEXT, ONE, "The zone, if one is configured", o->net.availability_zone);
     if (ending_waits(node_ending(n)))
@@ -320,6 +321,28 @@ void info_cpu(struct node *n, struct stat_out *out)
     process_load_get(&load);
     COUNTER("used_active_time_main_thread", SEC, SUM, "redis_active_time_main_thread_seconds_total",
             "Time that the event loop was active; rate() gives its utilization", load.active_s);
+    const int threads = io_thread_stats(node_io(n)).threads;
+    for (int i = 1; i < threads; i++)
+        if (LINES("used_active_time_io_thread_[0-9]*", "Time that an I/O thread was active", STAT_SUM))
+            buf_printf(out->text, "used_active_time_io_thread_%d:%.6f\r\n", i, io_thread_active_s(node_io(n), i));
+}
+
+static void info_io_threads(struct node *n, struct stat_out *out, double loop_active_s)
+{
+    struct io *io = node_io(n);
+    const struct io_thread_stats now = io_thread_stats(io);
+    COUNTER("used_capacity_time", SEC, SUM, "ouro_capacity_used_seconds_total",
+            "Grows by 1 per second on a saturated node, with any number of I/O threads",
+            io_capacity_used_s(io, loop_active_s));
+    GAUGE("io_threads_usable", NUM, MAX, "ouro_*", "The value of io-threads, limited to the usable CPUs", now.threads);
+    GAUGE("io_threaded_clients", NUM, SUM, "ouro_*", "Clients that I/O threads serve now", now.clients);
+    COUNTER("io_threaded_handovers", NUM, SUM, "ouro_*_total", "Times that a client moved to an I/O thread",
+            io_stats(io)->lent - node_stats(n)->base_lent);
+    double active_s = 0;
+    for (int i = 1; i < now.threads; i++)
+        active_s += io_thread_active_s(io, i);
+    COUNTER("io_threads_active_time", SEC, SUM, "ouro_io_threads_active_seconds_total",
+            "Time that the I/O threads were active, in total", active_s);
 }
 
 void info_cpu_wait(struct node *n, struct stat_out *out)
@@ -330,6 +353,7 @@ void info_cpu_wait(struct node *n, struct stat_out *out)
             "Time that the event loop was runnable but waiting for a CPU", load.wait_s);
     COUNTER("cpu_throttled", SEC, SUM, "ouro_*_seconds_total",
             "Time that the process was throttled by the container's CPU limit", load.throttled_s);
+    info_io_threads(n, out, load.active_s);
 }
 
 void info_modules(struct node *n, struct stat_out *out)

@@ -155,8 +155,10 @@ void info_stats(struct node *n, struct stat_out *out)
     COUNTER("dump_payload_sanitizations", NUM, SUM, "redis_*", "Deep validations of serialized payloads", rdb_checks());
     COUNTER("total_reads_processed", NUM, SUM, "redis_*", "Read events", io->read_events - s->base_reads);
     COUNTER("total_writes_processed", NUM, SUM, "redis_*", "Write events", io->write_events - s->base_writes);
-    COUNTER("io_threaded_reads_processed", NUM, SUM, "redis_*", "Events processed by I/O threads", 0);
-    COUNTER("io_threaded_writes_processed", NUM, SUM, "redis_*", "Events processed by I/O threads", 0);
+    COUNTER("io_threaded_reads_processed", NUM, SUM, "redis_*", "Read events that I/O threads handled",
+            io->threaded_reads - s->base_threaded_reads);
+    COUNTER("io_threaded_writes_processed", NUM, SUM, "redis_*", "Write events that I/O threads handled",
+            io->threaded_writes - s->base_threaded_writes);
     COUNTER("reply_buffer_shrinks", NUM, SUM, "redis_*_total", "Reply buffer shrinks",
             io->reply_shrinks - s->base_shrinks);
     COUNTER("reply_buffer_expands", NUM, SUM, "redis_*_total", "Reply buffer expansions",
@@ -246,6 +248,9 @@ void stats_reset_all(struct node *n)
     s->base_bytes_out = io->bytes_out;
     s->base_reads = io->read_events;
     s->base_writes = io->write_events;
+    s->base_threaded_reads = io->threaded_reads;
+    s->base_threaded_writes = io->threaded_writes;
+    s->base_lent = io->lent;
     s->base_shrinks = io->reply_shrinks;
     s->base_expands = io->reply_expands;
     struct repl_view v;

@@ -77,7 +77,7 @@ void load_meter_cron(struct load_meter *m, struct node *n, usec_t now)
     if (now - m->at < EVERY_US)
         return;
     /* Thread CPU time includes the kernel's work for sends, which the iteration durations miss. */
-    usec_t cpu = clock_thread_cpu_us();
+    usec_t cpu = (usec_t)(1e6 * io_capacity_used_s(node_io(n), (double)clock_thread_cpu_us() / 1e6));
     struct cluster_figures f = {
         .busy = (double)(cpu - m->cpu) / (double)(now - m->at),
         .memory = mem_used(),

@@ -62,7 +62,7 @@ static void take_loop(struct sampler *s)
     struct stats *stats = node_stats(s->node);
     struct process_pulse p;
     process_pulse_get(s->files, &p);
-    sample_count(s, SERIES_LOOP_BUSY, p.active_s);
+    sample_count(s, SERIES_LOOP_BUSY, io_capacity_used_s(node_io(s->node), p.active_s));
     sample_count(s, SERIES_LOOP_WAIT, p.wait_s);
     dispatch_set_crowded(node_dispatch(s->node), is_crowded(s, p.wait_s));
     sample_value(s, SERIES_TURN_MAX, seconds(stats->worst.turn));

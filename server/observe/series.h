@@ -6,7 +6,7 @@
 /* X(id, name, unit, kind, text)
  * GAUGE is the value at the end of the second, RATE a counter's increase per second, and MAX the second's maximum. */
 #define SERIES_ROWS(X)                                                                                                 \
-    X(LOOP_BUSY, "loop_busy", "ratio", GAUGE, "CPU utilization of the event loop thread")                              \
+    X(LOOP_BUSY, "loop_busy", "ratio", GAUGE, "CPU utilization of the event loop, or of the capacity with I/O threads")\
     X(LOOP_WAIT, "loop_wait", "ratio", GAUGE, "fraction of time that the event loop waited for a CPU")                 \
     X(TURN_MAX, "turn_max", "seconds", MAX, "longest event loop iteration")                                            \
     X(CPU_THROTTLED, "cpu_throttled", "ratio", GAUGE, "fraction of time throttled by the container's CPU limit")       \

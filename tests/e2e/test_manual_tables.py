@@ -67,7 +67,7 @@ def fields(server):
     names = {line.split(":")[0] for line in shown.split("\r\n") if ":" in line}
     names = {re.sub(r"^(cmdstat|errorstat|latency_percentiles_usec|userstat|written|limited|password|database)_.*", r"\1_*", name)
              for name in names}
-    return {re.sub(r"^(slave|db|listener|replica)\d+", r"\1*", name) for name in names}
+    return {re.sub(r"^(slave|db|listener|replica|used_active_time_io_thread_)\d+", r"\1*", name) for name in names}
 
 
 def without_a_row(info):
@@ -81,7 +81,7 @@ def without_a_row(info):
 
 
 def test_info_fields(start):
-    master = start(["--repl-diskless-sync-delay", 0, "--appendonly", "yes"])
+    master = start(["--repl-diskless-sync-delay", 0, "--appendonly", "yes", "--io-threads", 2, "--io-threads-always-active", "yes"])
     replica = start(["--replicaof", "127.0.0.1 %d" % master.port])
     wait_until(lambda: "state=online" in master.info("replication").get("slave0", ""), what="the replica is online")
     with master.raw() as c:

@@ -394,11 +394,6 @@ def test_a_directory_of_a_release_gets_gateways_and_goes_back(tmp_path, port):
     assert with_release("MGET", "a", "b") == [b"1", b"2"]
 
 
-def test_io_threads_points_to_gateways(start):
-    server = start(["--io-threads", 4])
-    assert "ouro-slots serve DIR --gateways N" in server.log()
-
-
 @pytest.mark.parametrize("seed", differential.SEEDS)
 def test_random_commands_get_the_replies_of_a_standalone_server(tmp_path, port, start, monkeypatch, seed):
     for name, value in preload("stopped_clock", tmp_path).items():
