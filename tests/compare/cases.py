@@ -37,14 +37,17 @@ def draw(dice, scenario, names):
 def choose(scenario, seed):
     """Returns the cases of one scenario, which do not depend on the other scenarios.
 
-    A restart is played with both kinds of persistence. Valkey has no strong mode, so a case in that mode is an additional one."""
+    A restart is played with both kinds of persistence. Valkey has no strong mode, so a case in that mode is an additional one.
+    So is one in the default mode, which differs from the asynchronous mode only with an append-only file."""
     dice, modes = random.Random("%d %s" % (seed, scenario.name)), scenario.allowed["mode"]
     snapshots = [value for value in scenario.allowed["persistence"] if value != "aof"]
     variants = [[modes[0]]]
     if scenario.restarts and snapshots and permits(scenario, ["aof"]):
         variants = [[modes[0], "aof"], [modes[0], dice.choice(snapshots)]]
-    if len(modes) > 1 and dice.random() < STRONG_SHARE:
+    if "strong" in modes and dice.random() < STRONG_SHARE:
         variants.append(["strong"])
+    if modes[0] != "default" and permits(scenario, ["default", "aof"]):
+        variants.append(["default", "aof"])
     return [draw(dice, scenario, names) for names in variants]
 
 

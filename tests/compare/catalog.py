@@ -30,8 +30,10 @@ class Scenario:
 
     @property
     def allowed(self):
+        """`only` can exclude `strong yes`, but not the default mode, which must cope with whatever an asynchronous shard does."""
         allowed = conditions.allowed_by(conditions.parse(self.only))
-        return allowed if self.options.get("replicas", self.topology.default_replicas) else {**allowed, "mode": ["async"]}
+        modes = self.topology.modes if self.options.get("replicas", self.topology.default_replicas) else ["async"]
+        return {**allowed, "mode": [mode for mode in modes if mode in allowed["mode"] or mode == "default"]}
 
     @property
     def restarts(self):

@@ -49,6 +49,9 @@ class Member(nodes.Node):
     def role(self):
         return self.fields("INFO", "replication").get("role")
 
+    def key_count(self):
+        return self.fields("INFO", "keyspace").get("db0", "").partition(",")[0]
+
     def view(self):
         """The lines of CLUSTER NODES, by node ID."""
         rows = [line.split() for line in text_of(self.ask("CLUSTER", "NODES")).splitlines()]

@@ -4,6 +4,7 @@ import pathlib
 
 import manual
 import proxy
+from conditions import RESUMED
 from resp import SLOTS
 from topologies import Cluster, Sentinel
 from world import is_ouro
@@ -18,6 +19,7 @@ class Shard:
     The writers give up on a silent server quickly, so that their own timeout does not hide the time of a failover."""
 
     default_replicas = 2
+    modes = ("async", "strong", "default")
 
     def __new__(cls, program, conditions, settings, replicas=2, writer_timeout=0.5):
         guide = manual.three_nodes()
@@ -62,7 +64,7 @@ class WithSeats(Cluster):
         super().__init__(program, conditions, settings, replicas, slots=(SLOTS,), **options)
         self.voters = self.add_members("v", 2 - replicas)
         self.h1, self.h2, self.h3 = ([member] for member in self.members)
-        self.is_set_up = False
+        self.is_set_up = self.is_strong = False
 
     def live_servers(self):
         return [member for member in self.members if member.is_up()]
@@ -71,13 +73,49 @@ class WithSeats(Cluster):
         return self.tool("ouro-slots " + command, pathlib.Path(self.program).with_name("ouro-slots"), command, *words)
 
     def form(self):
-        super().form()
         for voter in self.voters:
             voter.configure({**self.settings, "cluster-voter": "only"})
+        (self.form_with_ensure if self.conditions.mode == "default" else self.form_with_commands)()
+        self.require(lambda: any(member.fields("CLUSTER", "INFO").get("cluster_voters") != "3" for member in self.members) and "there are no seats")
+
+    def form_with_commands(self):
+        super().form()
+        for voter in self.voters:
             self.start_or_give_up([voter])
             for server in self.servers:
                 server.ask("CLUSTER", "MEET", *voter.address)
-        self.require(lambda: any(member.fields("CLUSTER", "INFO").get("cluster_voters") != "3" for member in self.members) and "there are no seats")
+
+    def form_with_ensure(self):
+        self.start_or_give_up(self.members)
+        self.require(lambda: not self.slots_tool("ensure", self.roster()) and "ouro-slots ensure fails")
+        self.require(lambda: (self.m1.role() != "master" and "m1 is not the master") or self.replication_problem() or self.disagreement())
+        if self.voters and self.conditions.persistence == "aof":
+            for member in self.members:     # Two copies are strong by default only beside another shard. Earlier releases reject this.
+                member.ask("CLUSTER", "DEFAULTS", "SET", "strong")
+        self.is_strong = self.m1.fields("INFO", "replication").get("strong_state") != "off"
+        self.require(lambda: self.is_strong and self.incomplete_membership())
+
+    def incomplete_membership(self):
+        infos = [server.fields("INFO", "replication") for server in self.servers]
+        found = [(info.get("strong_serving"), info.get("strong_members"), info.get("strong_witnesses")) for info in infos]
+        return set(found) != {("1", str(len(infos)), "3/3")} and "the servers are not all members with three witnesses: %s" % found
+
+    def roster(self):
+        return ",".join(member.endpoint for member in self.members)
+
+    def has_logged(self, *texts):
+        return any(text in member.log.read_text(errors="replace") for member in self.members for text in texts)
+
+    def judge(self, result):
+        """The default mode must also keep its own promise, whatever the other servers do."""
+        if self.conditions.mode != "default":
+            return {}
+        broken = []
+        if not self.is_strong and self.conditions.persistence == "aof":
+            broken.append("is not strong by default")
+        if self.is_strong and any(result.get("keys", {}).values()) and not self.has_logged(RESUMED, "REPLICATION FORCE made"):
+            broken.append("loses writes without reporting it")
+        return {"broken_promises": broken, "awaited_member": self.has_logged(RESUMED, "compares it with the other members")}
 
     def set_up(self):
         super().set_up()
@@ -100,7 +138,7 @@ class WithSeats(Cluster):
 
     def rejoin(self, member):
         """A node without files has a new identity."""
-        self.slots_tool("ensure", ",".join(each.endpoint for each in self.members), "--node", member.endpoint)
+        self.slots_tool("ensure", self.roster(), "--node", member.endpoint)
 
     def take_over(self, survivor):
         self.slots_tool("replace", survivor.endpoint, "--takeover")

@@ -1,5 +1,7 @@
 """Formats the results as a table."""
 
+import verdict
+
 COLUMNS = ["scenario", "server", "lost", "returned", "resumed", "replicas", "steps", "no writes", "duplicated", "late", "missed", "result"]
 NUMERIC = {"lost", "returned", "no writes", "duplicated", "late", "missed"}
 
@@ -26,6 +28,17 @@ def table(comparisons):
     widths = [max(map(len, column)) for column in zip(*rows)]
     return ["  ".join(cell.rjust(width) if title in NUMERIC else cell.ljust(width)
                       for title, width, cell in zip(COLUMNS, widths, row)).rstrip() for row in rows]
+
+
+def longer_outages(comparisons, name, release):
+    """Lists the cases in which the median outage of the named program is longer than that of the release, the longest first."""
+    rows = []
+    for comparison in comparisons:
+        pair = [verdict.median_run(comparison["runs"].get(program, [])) for program in (name, release)]
+        if None not in pair and verdict.is_noticeably_longer(*(run["seconds_without_writes"] for run in pair)):
+            texts = ["%7s, %3s lost" % (row["no writes"], row["lost"]) for row in (dict(zip(COLUMNS[2:], cells(run))) for run in pair)]
+            rows.append((pair[0]["seconds_without_writes"], "  %-50s %s   against %s   %s" % (comparison["scenario"], *texts, comparison["conditions"])))
+    return ["%d of %d outages are longer than with %s" % (len(rows), len(comparisons), release), *(text for _, text in sorted(rows, reverse=True))]
 
 
 def explanation(comparison, replay, with_logs):

@@ -14,6 +14,7 @@ import cases  # noqa: E402
 import catalog  # noqa: E402
 import downtimes  # noqa: E402
 import manual  # noqa: E402
+import report  # noqa: E402
 import verdict  # noqa: E402
 from runner import Program, Runner  # noqa: E402
 
@@ -76,6 +77,17 @@ class Downtimes(unittest.TestCase):
         for line in "pair-late-master aof 20 accepted:", "pair-late-master aof 20", "pair-late-master quick 20 0.4.0":
             self.assertRaises(ValueError, downtimes.parse, line)
 
+    def test_only_a_shard_that_has_awaited_a_member_gets_the_time_for_that(self):
+        for down, has_awaited, is_too_long in (36, True, False), (46, True, True), (36, False, True):
+            self.assertEqual(verdict.is_down_longer([{**run(down), "awaited_member": has_awaited}], [run(6)]), is_too_long)
+
+    def test_each_noticeably_longer_outage_is_listed(self):
+        outages = {"same": (5.9, 5), "brief": (0.6, 0.2), "stall": (1.3, 0.2), "wait": (36, 6), "shorter": (1, 6)}
+        comparisons = [{"scenario": name, "conditions": "", "runs": {"build": [run(ours)], "release": [run(theirs)]}}
+                       for name, (ours, theirs) in outages.items()]
+        self.assertEqual([line.split()[:2] for line in report.longer_outages(comparisons, "build", "release")],
+                         [["2", "of"], ["wait", "36.0"], ["stall", "1.3"]])
+
     def test_only_a_better_median_without_damage_is_recorded(self):
         def recorded(text, *runs):
             return [(record.seconds, record.source) for record in downtimes.parse(downtimes.updated(text, "0.6.0", [(self.CASE, runs)]))]
@@ -98,6 +110,11 @@ class Verdicts(unittest.TestCase):
             self.assertTrue(verdict.is_confirmed([bad, run(), run()], [run()] * 3), bad)
         self.assertFalse(verdict.is_confirmed([run(lost=100), run(), run()], [run()] * 3))
         self.assertFalse(verdict.is_confirmed([run(lost_settled=1), run(), run()], [run(), run(lost_settled=1), run()]))
+
+    def test_a_broken_promise_fails_even_if_the_other_server_is_no_better(self):
+        broken = {**run(lost=1), "broken_promises": ["loses writes without reporting it"]}
+        self.assertEqual(verdict.differences(broken, run(lost=20)), {"loses writes without reporting it"})
+        self.assertTrue(verdict.is_confirmed([broken, run(), run()], [run(lost=20)] * 3))
 
     def test_staying_down_fails_unless_the_scenario_allows_it_and_it_saves_data(self):
         down = {**run(), "served_after": None, "replicated_after": None}
@@ -125,6 +142,10 @@ class Cases(unittest.TestCase):
             for name in "pair-late-master", "shard-master-never-boots-with-two-copies", "cluster-rolling-restart":
                 kinds = {case.conditions.persistence == "aof" for case in chosen if (case.scenario.name, case.conditions.mode) == (name, "async")}
                 self.assertEqual(kinds, {True, False}, name)
+
+    def test_every_scenario_of_one_shard_and_no_other_has_the_default_mode(self):
+        for name, each in catalog.load().items():
+            self.assertEqual(cases.permits(each, ["default"]), name.startswith("shard-"), name)
 
     def test_each_scenario_that_may_stay_down_is_listed_with_its_reason(self):
         section = (TESTS / "compare" / "README.md").read_text().partition("### Outages without an end")[2].partition("\n#")[0]

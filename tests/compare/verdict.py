@@ -1,10 +1,13 @@
 """Decides from the results of two runs whether one is clearly worse. README.md explains the rules."""
 
+from conditions import RESUME_SECONDS
+
 # Every run gets the longer time to recover, and only a recovery within the shorter one is held against another run. The gap
 # keeps two servers that need about the same time from falling on different sides of a limit.
 PROMPT_SECONDS, PATIENCE_SECONDS = 40, 60
 LOSS_FACTOR = 1.5
 DOWNTIME_FACTOR, DOWNTIME_MARGIN_SECONDS = 2, 3
+NOTICEABLE_FACTOR, NOTICEABLE_SECONDS = 1.2, 0.5    # A smaller difference between two outages is noise.
 APPLICATION_MARGIN = 10     # Any fault can cost each client the request or message that is on its way.
 KEY_DAMAGE = {"lost": "loses more writes", "returned": "brings back more deleted keys"}
 APPLICATION_DAMAGE = {"duplicated": "duplicates more jobs", "late": "runs more writes after their clients have left",
@@ -38,8 +41,15 @@ def median_run(runs):
 
 
 def is_down_longer_than(our_runs, seconds):
-    ours = median_run(our_runs)
-    return ours is not None and ours["seconds_without_writes"] > DOWNTIME_FACTOR * seconds + DOWNTIME_MARGIN_SECONDS
+    """A shard that is strong by default may also wait for a member that could have later writes."""
+    if (ours := median_run(our_runs)) is None:
+        return False
+    wait = RESUME_SECONDS if ours.get("awaited_member") else 0
+    return ours["seconds_without_writes"] > DOWNTIME_FACTOR * seconds + DOWNTIME_MARGIN_SECONDS + wait
+
+
+def is_noticeably_longer(our_seconds, their_seconds):
+    return our_seconds > max(NOTICEABLE_FACTOR * their_seconds, their_seconds + NOTICEABLE_SECONDS)
 
 
 def is_down_longer(our_runs, their_runs):
@@ -57,6 +67,8 @@ def differences(ours, theirs):
     """Returns the set of ways in which `ours` is worse, apart from the length of its outage."""
     if ours.get("crashes"):
         return {"crashes"}
+    if ours.get("broken_promises"):
+        return set(ours["broken_promises"])
     if "error" in theirs:
         return set()
     if "error" in ours:
@@ -81,8 +93,9 @@ def damages_settled_keys(run):
 
 
 def is_confirmed(our_runs, their_runs):
-    """Whether each of our runs is worse than each of theirs. One run is enough if it crashes, or if only we ever damage settled keys."""
-    if any(run.get("crashes") for run in our_runs):
+    """Whether each of our runs is worse than each of theirs. One run is enough if it crashes or breaks a promise, or if only we
+    ever damage settled keys."""
+    if any(run.get("crashes") or run.get("broken_promises") for run in our_runs):
         return True
     if any(map(damages_settled_keys, our_runs)) and all(damages_settled_keys(run) is False for run in their_runs):
         return True

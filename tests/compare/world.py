@@ -30,12 +30,15 @@ class World(Mishaps):
     """The base of the topologies. Members are attributes that are named after their first role, such as m1 and r1."""
 
     default_replicas = 1    # for each master
+    modes = ("async", "strong")
 
     def __init__(self, program, conditions, settings, timeout_ms=0, spares=0, writer_timeout=TIMEOUT_SECONDS, round_trip_us=network.ROUND_TRIP_US):
         """`timeout_ms` is the time after which a silent master is replaced."""
         self.access, self.saves, self.crashed_tools = Access(conditions.access, is_ouro(program), program), 0, []
         self.program, self.conditions, self.timeout_ms, self.round_trip_us = program, conditions, timeout_ms, round_trip_us
         self.settings = {**SETTINGS, **conditions.settings(max(timeout_ms // 1000, FAILOVER_TIMEOUT_SECONDS), SETTLED_KEYS // 3), **settings}
+        if not is_ouro(program):
+            self.settings.pop("strong", None)
         self.members, self.masters, self.replicas, self.tags = [], [], [], ["{0}"]
         self.ballast_tags = ["{ballast}"]
         self.spares = self.add_members("n", spares)
@@ -72,6 +75,10 @@ class World(Mishaps):
 
     def application_addresses(self):
         return [member.address for member in self.servers]
+
+    def judge(self, result):
+        """Returns what the topology adds to the measurements."""
+        return {}
 
     # ---- The steps of a scenario ----
 
@@ -170,7 +177,11 @@ class World(Mishaps):
         by_ip = {member.host.ip: member for member in self.members}
         for replica in self.live_servers():
             if master := by_ip.get(replica.fields("INFO", "replication").get("master_host")):
-                if isinstance(keys := replica.ask("KEYS", "*"), Error) or set(keys) != set(master.ask("KEYS", "*")):
+                if replica.fields("INFO", "replication").get("strong_state") == "outside":   # It is too slow to serve reads.
+                    differs = replica.key_count() != master.key_count()
+                else:
+                    differs = isinstance(keys := replica.ask("KEYS", "*"), Error) or set(keys) != set(master.ask("KEYS", "*"))
+                if differs:
                     return "%s and its master %s have different keys" % (replica.name, master.name)
         return None
 
@@ -262,6 +273,7 @@ class World(Mishaps):
             play(self)
             note("---- the scenario has ended")
             result = {**self.measure(), "steps": self.steps, "margin": self.margin}
+            result.update(self.judge(result))
         except Failure as failure:
             result = {"error": str(failure)}
         except Exception:

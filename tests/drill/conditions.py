@@ -8,11 +8,15 @@ VALUES = {
     "size": ("small", "slow", "collections"),
     "boot": ("long-uptime", "short-uptime"),
     "network": ("loopback", "delay"),
-    "mode": ("async", "strong"),
+    "mode": ("async", "strong", "default"),
 }
 SUBJECTS = {value: subject for subject, values in VALUES.items() for value in values}
 UPTIME_SECONDS = {"long-uptime": 86400, "short-uptime": 10}
 CLUSTER_SECRET = "secret-of-the-cluster"
+# In the default mode, ouro-slots decides when it creates the cluster.
+MODE_SETTINGS = {"async": {"strong": "no"}, "strong": {"strong": "yes"}, "default": {}}
+RESUME_SECONDS = 30     # strong-resume-after of a cluster that is strong by default
+RESUMED = "the shard resumes"   # in the log of a node that has continued although writes may be lost
 BALLAST_KEYS = 5000     # for each shard, so that a slow save or load consists of many short steps
 
 
@@ -49,7 +53,7 @@ class Conditions(collections.namedtuple("Conditions", VALUES, defaults=[values[0
             delay_us = int((timeout_seconds + 2) * 1e6 / (keys + BALLAST_KEYS))
             settings.update({"key-load-delay": delay_us, "rdb-key-save-delay": delay_us, "loading-process-events-interval-bytes": 1024,
                              "repl-timeout": timeout_seconds, "repl-ping-replica-period": 1})
-        return {**settings, "strong": "yes"} if self.mode == "strong" else settings
+        return {**settings, **MODE_SETTINGS[self.mode]}
 
     def ballast(self, tag, collection_size=50000):
         """Yields the commands that give the shard with this hash tag its size."""

@@ -1,5 +1,6 @@
 """Scenarios for one shard on three hosts, which Ouro runs with seats and Valkey with Sentinel."""
 
+from base import spawn
 from catalog import scenario
 from one_shard import Shard
 
@@ -187,6 +188,47 @@ def failover_on_slow_disks(w):
     """The master crashes while each fsync takes 600 ms on all hosts."""
     w.slow_disk(0.6, *w.members)
     w.crash(w.m1)
+
+
+@scenario(Shard, only="aof small default", writer_timeout=5)
+def rewrites_on_very_slow_disks(w):
+    """All servers rewrite their append-only files while each fsync takes 1.5 seconds."""
+    w.slow_disk(1.5, *w.members)
+    w.wait(5)
+    for server in w.servers:
+        spawn(server.ask, "BGREWRITEAOF")
+    w.wait(25)
+    w.record("m1 is still the master", w.m1.role() == "master")
+
+
+@scenario(Shard, only="aof small default")
+def master_disk_hangs(w):
+    """The master's disk becomes slow, and then hangs during a rewrite of the append-only file."""
+    w.slow_disk(1.5, w.m1)
+    w.wait(5)
+    w.slow_disk(600, w.m1)
+    spawn(w.m1.ask, "BGREWRITEAOF")
+    w.wait(15)
+    w.expect_writes("with a hanging disk")
+    w.crash(w.m1)
+
+
+@scenario(Shard, only="aof small default", writer_timeout=5)
+def switchover_from_slow_disk(w):
+    """The operator replaces the master, because each fsync takes 1.5 seconds on its host alone."""
+    w.slow_disk(1.5, w.m1)
+    w.wait(5)
+    w.switch_over()
+    w.wait(15)
+
+
+@scenario(Shard, only="aof small default", writer_timeout=5)
+def master_rewrites_on_slow_disk(w):
+    """The master rewrites its append-only file while each fsync takes 3 seconds on its host alone."""
+    w.slow_disk(3, w.m1)
+    w.wait(5)
+    spawn(w.m1.ask, "BGREWRITEAOF")
+    w.wait(25)
 
 
 def crash_beside_full_disk(w, choose):
