@@ -134,8 +134,9 @@ def restored_lists_that_never_existed(restored):
     """Apart from the writes that a failover has lost or replayed since then, each list is the start of the final one."""
     history = restored.history
     replayed = {write.value for write in history.writes if history.may_be_replayed(write)}
+    safe = {write.value for write in history.writes if history.strong and not history.may_be_lost(write)}
     for key, values in restored.lists.items():
-        lasting = values if history.strong else [value for value in values if value in history.positions[key]]
+        lasting = [value for value in values if value in safe or value in history.positions[key]]
         lasting, final = ([value for value in part if value not in replayed] for part in (lasting, history.lists[key]))
         if lasting != final[:len(lasting)]:
             yield key

@@ -59,7 +59,7 @@ def unrecovered(deployment):
             return "%s has no link to its master" % node.name
         if info.get("role") != "slave" and (node not in masters or info.get("connected_slaves", "0") == "0"):
             return "%s is unreachable, or a master without slots or replicas" % node.name
-        if deployment.layout.mode == "strong" and (info.get("strong_serving") != "1" or info.get("strong_members") == "1"):
+        if deployment.layout.is_strong and (info.get("strong_serving") != "1" or info.get("strong_members") == "1"):
             return "%s does not serve in a complete shard: %s" % (node.name, info.get("strong_reason", info.get("strong_state")))
     return missing_seats(deployment, len(masters))
 

@@ -48,7 +48,7 @@ def read_cluster(deployment, commands):
 
 class History:
     def __init__(self, drill, data):
-        self.drill, self.data, self.strong = drill, data, drill.layout.mode == "strong"
+        self.drill, self.data, self.strong = drill, data, drill.layout.is_strong
         self.writes, self.reads = drill.load.writes, drill.load.reads
         self.lists = {key: [unpadded(value) for value in data[key]] for key in LISTS}
         self.positions = {key: {value: at for at, value in enumerate(values)} for key, values in self.lists.items()}
@@ -60,16 +60,25 @@ class History:
     def copies(self, write):
         return sum(write.value in self.positions[key] for key in write.keys)
 
+    def permits(self, write):
+        """Returns the faults in which a shard that is strong by default may have lost this write, and has said so."""
+        return [each for each in self.drill.permits if each.reported_keys.intersection(write.keys) and
+                each.begun - LAG_SECONDS <= write.ended and write.begun <= each.struck]
+
     def may_be_lost(self, write):
         """Asynchronous replication can lose the last writes of a master that fails, unless its replicas have confirmed them.
         With serve, the same holds for the writes that have not been synced."""
         layout = self.drill.layout
-        return not self.strong and (layout.mode, layout.appendfsync) != ("serve", "always") and any(
+        if self.strong:
+            return bool(self.permits(write))
+        return (layout.mode, layout.appendfsync) != ("serve", "always") and any(
             (outage.begun - LAG_SECONDS <= write.ended or set(write.keys) & set(outage.lost_keys)) and write.begun <= outage.ended and
             (outage.compound or (not write.confirmed and (write.by_gateway or write.node in outage.nodes)))
             for outage in self.drill.outages)
 
     def may_be_split(self, write):
+        if self.strong:
+            return any(each.may_split for each in self.permits(write))
         return self.drill.layout.mode == "async" and self.may_be_lost(write)
 
     def may_be_replayed(self, write):
@@ -111,12 +120,13 @@ def reordered_writes(history):
 
 def stale_or_dirty_reads(history):
     """In strong mode, a read sees every write that was acknowledged before it began, and none that is undone later."""
+    undone = {write.value for write in history.writes if history.may_be_lost(write) and history.copies(write) < len(write.keys)}
     for key in LISTS if history.strong else ():
         positions = {None: -1, **history.positions[key]}
         writes = sorted((write.ended, positions.get(write.value, -1)) for write in history.acknowledged if key in write.keys)
         required = [-1, *itertools.accumulate((position for _, position in writes), max)]
         for read in history.reads:
-            if read.keys == [key] and read.outcome == "ok":
+            if read.keys == [key] and read.outcome == "ok" and read.value not in undone:
                 if positions.get(read.value, -2) < required[bisect.bisect_left(writes, (read.begun,))]:
                     yield read
 

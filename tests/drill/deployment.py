@@ -40,6 +40,15 @@ class Layout:
     def nodes(self):
         return self.shards * (1 + self.replicas)
 
+    @property
+    def is_strong(self):
+        return self.mode in ("strong", "default")
+
+    @property
+    def survives_power_failure(self):
+        """`strong yes` alone stops by design if all members of a shard lose unsynced writes."""
+        return self.mode != "strong" or self.appendfsync == "always"
+
     @classmethod
     def choose(cls, dice, mode, shards, voter, conditions):
         drawn = dice.randint(3, 12) if voter == "no" else dice.choice([1, 1, 2, 4] if voter == "yes" else [1])

@@ -15,6 +15,7 @@ import clients
 import data_checks
 import hosts
 import pipelines
+import resumptions
 import schedule
 import tool
 from base import Failure, note, now, spawn, wait_until_none
@@ -39,6 +40,7 @@ class Drill:
         self.round, self.threads, self.command_started = "setup", [], threading.Event()
         self.round_begun, self.stall_offsets = 0, {}
         self.repairs = []       # functions that end the faults that last for the whole round
+        self.permits = []       # see resumptions.py
         self.saves = []         # the times of the snapshots that all nodes have taken
         self.bundled = {}       # by process: the requests that it has received in bundles
         self.finished = threading.Event()
@@ -140,6 +142,7 @@ class Drill:
         note("%s %s has ended" % (event.name, event.target or "event"))
 
     def play_round(self, events):
+        log_offsets = {node: node.log.stat().st_size for node in self.deployment.nodes + self.deployment.former_nodes}
         self.command_started = threading.Event()
         if all(EVENTS[event.name].places for event in events):
             self.command_started.set()
@@ -148,6 +151,8 @@ class Drill:
             thread.start()
         self.await_other_events()
         self.settle()
+        if self.layout.mode == "default":
+            resumptions.review_round(self, log_offsets)
         while self.repairs:
             self.repairs.pop()()
 

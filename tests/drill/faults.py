@@ -1,5 +1,6 @@
 """Events that break something, keep it broken for a while, and repair it."""
 
+import contextlib
 import dataclasses
 import math
 import re
@@ -10,9 +11,11 @@ import time
 import checks
 import network
 import nodes
+import resumptions
 from base import WORK, Failure, now, wait_until_none
 from clients import LISTS, owner
 from commands import require, roster
+from conditions import RESUME_SECONDS
 from deployment import NODE_TIMEOUT_SECONDS
 from resp import Error, slot_tags
 
@@ -33,11 +36,15 @@ class Outage:
     lost_keys: tuple = ()       # Every copy of them was destroyed.
 
 
+def shard_of(drill, event):
+    return drill.shards[(int(event.target[1:]) - 1) % len(drill.shards)]
+
+
 def begin_outage(drill, event):
     deployment, target = drill.deployment, event.target
     kind = {"m": "node", "r": "node", "h": "host", "z": "zone", "a": "all"}[target[0]]
     if kind == "node":
-        shard = drill.shards[(int(target[1:]) - 1) % len(drill.shards)]
+        shard = shard_of(drill, event)
         hosts, victims = [], [shard.master if target[0] == "m" else shard.replicas[0]]
     else:
         hosts = [host for host in deployment.hosts if target in ("all", host.name, "z%d" % host.zone)]
@@ -87,7 +94,8 @@ def partition(drill, event):
 
 
 def cut_power(drill, outage):
-    reconnect = nodes.cut_power(outage.hosts, outage.nodes)
+    with resumptions.permitted(drill, outage) if outage.kind == "all" else contextlib.nullcontext():
+        reconnect = nodes.cut_power(outage.hosts, outage.nodes)
     drill.counts["files that ended in zeros"] += sum(path.read_bytes().endswith(b"\0") for node in outage.nodes
                                                      for path in node.dir.glob("appendonlydir/*.incr.aof"))
     return reconnect
@@ -120,6 +128,26 @@ def staggered_boot(drill, event):
             drill.counts["recoveries before the last boot"] += 1
 
     nodes.boot_staggered(dict(zip(drill.dice.sample(outage.hosts, len(outage.hosts)), delays)), boot, watch)
+
+
+def lose_last_member(drill, event):
+    """The shard's replicas stop, so that the master is its only member, and start again just after the master has crashed."""
+    shard, outage = shard_of(drill, event), begin_outage(drill, event)
+    outage.nodes, outage.compound = [shard.master, *shard.replicas], True
+    returns_in_time = event.seconds is not None and event.seconds < RESUME_SECONDS / 2
+    with contextlib.nullcontext() if returns_in_time else resumptions.permitted(drill, outage):
+        for replica in shard.replicas:
+            replica.terminate()
+        time.sleep(0.5)
+        nodes.kill([shard.master])
+    nodes.start(shard.replicas)
+    if event.seconds is not None:
+        time.sleep(event.seconds)
+    elif problem := wait_until_none(lambda: checks.unserved(drill.deployment, [shard.master]), RESUME_SECONDS + checks.FAILOVER_SECONDS):
+        drill.fail("resumption", "The shard does not resume without %s: %s." % (shard.master.name, problem))
+    else:
+        time.sleep(1)   # The master's return must not undo the writes of this second.
+    nodes.start([shard.master])
 
 
 def slow_disk(drill, event):
@@ -210,7 +238,7 @@ def lose_majority(drill, event):
     deployment, backup = drill.deployment, WORK / ("before-loss-%d" % len(drill.outages))
     require(drill, "backup", deployment.endpoint(deployment.nodes[0]), backup)
     outage = begin_outage(drill, event)
-    spared = [node for shard in drill.shards for node in shard.replicas if (drill.layout.mode, drill.layout.voter) == ("strong", "no")]
+    spared = [node for shard in drill.shards for node in shard.replicas if drill.layout.is_strong and drill.layout.voter == "no"]
     outage.nodes = [node for node in deployment.nodes if node not in outage.nodes + spared]
     outage.target, outage.compound, ranges = "all but " + outage.target, True, deployment.ranges()
     lost = [shard.master for shard in drill.shards if {shard.master, *shard.replicas} <= set(outage.nodes)]

@@ -49,8 +49,7 @@ def parse(text):
 
 
 def choose_target(dice, layout, places, zone):
-    # Strong mode stops by design if all members of a shard lose unsynced writes.
-    place = dice.choice([p for p in places if p != "all" or layout.mode == "async" or layout.appendfsync == "always"])
+    place = dice.choice([p for p in places if p != "all" or layout.survives_power_failure])
     if place == "node":
         return dice.choice("mmr") + str(dice.randint(1, layout.shards))
     return {"host": "h%d" % (zone + 3 * dice.randrange(layout.hosts // 3)), "zone": "z%d" % zone, "all": "all"}[place]

@@ -99,7 +99,7 @@ def use_discovery(run: Any) -> None:
 def read_back(run: Any, writer: SentinelClient, reader: ReplicaClient) -> None:
     """Only strong mode promises that a replica shows an acknowledged write."""
     written, read = writer.send([("INCR", COUNTER)]), reader.send([("GET", COUNTER)])
-    if run.production.layout.mode != "strong" or not written or not read:
+    if run.production.layout.mode == "async" or not written or not read:
         return
     if isinstance(written[0], Error) or isinstance(read[0], Error):
         return

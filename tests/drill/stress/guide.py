@@ -47,6 +47,10 @@ class Guide:
         names = ["ensure", "acl", "add"] if shards > 1 else ["ensure", "acl"]
         return [line for name in names for line in self.production.commands(name)]
 
+    def second_shard_size(self):
+        """The first address of `add` is that of a node in the cluster."""
+        return sum(len(re.findall(r"\d:\d+", line)) - 1 for line in self.production.commands("add"))
+
     def haproxy(self, hosts):
         text = self.blocks("production-cluster.md" if self.has_defaults_file else "reference/voters.md", "haproxy")[0]
         rest = re.search(r"(?m)^ *server \S+ %s(.*)" % re.escape(FIRST_HOST), text)[1]
@@ -60,7 +64,7 @@ class Guide:
     def awaited_field(self, mode):
         """Returns the field of INFO, and its value, for which an operator waits after the restart of a replica."""
         paragraph = next(text for text in self.page("upgrade.md").split("\n\n") if text.startswith("After each restart"))
-        for_strong = mode == "strong" and re.search(r"`(\w+):(\w+)`\s+in\s+strong\s+mode", paragraph)
+        for_strong = mode != "async" and re.search(r"`(\w+):(\w+)`\s+in\s+strong\s+mode", paragraph)
         return (for_strong or re.search(r"`(\w+):(\w+)`", paragraph)).groups()
 
     def awaited_command(self, endpoint):

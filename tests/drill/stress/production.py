@@ -8,6 +8,7 @@ import network
 import nodes
 import tool
 from base import LOGS, Failure, now, sh, wait_until_none
+from conditions import MODE_SETTINGS
 from hosts import Host
 from resp import SLOTS, slot_tags
 
@@ -40,9 +41,10 @@ def scaled_settings(layout):
         "repl-diskless-sync-delay": 0,
         "backup-max-age": 0,            # There is no continuous backup.
         "enable-debug-command": "yes",  # DEBUG SLEEP is a slow command that needs no CPU time.
+        **MODE_SETTINGS[layout.mode],
     }
     if layout.mode == "strong":     # The manual asks for a timeout well above the slowest command.
-        settings.update({"strong": "yes", "strong-timeout": 5000})
+        settings["strong-timeout"] = 5000
     return settings
 
 
@@ -65,7 +67,7 @@ class Server(nodes.Node):
 class Production:
     def __init__(self, layout, build, guide):
         self.layout, self.build, self.guide = layout, build, guide
-        shards = [0, 0, 0] + [1, 1] * (layout.shards - 1)
+        shards = [0, 0, 0] + [1] * guide.second_shard_size() * (layout.shards - 1)
         # Hosts in zone 0 get the guide's own addresses.
         self.nodes = [Server(build / "ouro-server", Host("h%d" % i, 0, i, 86400), shard) for i, shard in enumerate(shards, 1)]
         self.operator_host = Host("operator", 9, 1, 86400)
@@ -101,6 +103,8 @@ class Production:
                 raise Failure("setup", str(result))
         if problem := wait_until_none(self.complaint, SETUP_SECONDS, 1):
             raise Failure("setup", problem)
+        if self.layout.mode == "default" and any(node.fields("INFO", "replication").get("strong_state") == "off" for node in self.nodes):
+            raise Failure("setup", "The cluster is not strong by default.")
         ranges = self.nodes[0].ask("CLUSTER", "SLOTS")
         owners = {self.find(row[2][0].decode()).shard: row[0] for row in ranges}
         assert sum(row[1] - row[0] + 1 for row in ranges) == SLOTS

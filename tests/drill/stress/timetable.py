@@ -79,7 +79,7 @@ def parse(text, shards):
 
 def choose_layout(seed, mode, shards, policy):
     """Odd seeds have one shard. Strong mode requires noeviction."""
-    chosen = "noeviction" if mode == "strong" else random.Random("policy %d" % seed).choice(["volatile-lru", "noeviction"])
+    chosen = "noeviction" if mode != "async" else random.Random("policy %d" % seed).choice(["volatile-lru", "noeviction"])
     return Layout(mode, shards or 2 - seed % 2, policy or chosen)
 
 
