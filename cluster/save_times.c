@@ -54,6 +54,11 @@ msec_t save_times_commit_ms(const struct cluster *c)
     return SAVES_PER_COMMIT * max_ms(save_times_own(c), slowest_heard(c));
 }
 
+msec_t save_times_shared_ms(const struct cluster *c)
+{
+    return min_ms(save_times_own(c), slowest_heard(c));
+}
+
 /* A stable cluster has no recent saves, so a migration also estimates their duration from the append-only file. */
 msec_t save_times_move_ms(const struct cluster *c)
 {

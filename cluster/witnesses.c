@@ -61,6 +61,7 @@ static void take_line(struct cluster *c, struct cluster_node *sender, const stru
 {
     struct witness_line answer;
     if (line->kind == WITNESS_ASK) {
+        round_heard_candidate(c, sender);
         if (!port_check_delays_vote(c, sender) && witness_answer(&c->witnesses.own, line, &answer))
             witnesses_send(c, sender, answer);
         return;

@@ -257,7 +257,7 @@ void repl_replica_at(const struct repl *r, int i, msec_t now, struct repl_replic
         .rdb_only = p->rdb_only,
         .ouro = p->capa & CAPA_OURO,
         .strong = p->strong.enabled,
-        .too_slow = now < p->strong.rests_until,
+        .too_slow = now < p->strong.rests_until || (p->strong.saves_slowly && p->strong.join),
         .member = strong_member_of(r, p),
     };
 }

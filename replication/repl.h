@@ -110,6 +110,7 @@ struct repl_env {
     bool closed;         /* the cluster rejects data commands */
     bool below_floor;    /* this master restarted without keys that its shard has imported */
     msec_t handover_ms;  /* what slow disks add to a cluster failover that replaces or promotes this node, or 0 */
+    msec_t save_ms;      /* how long a save is expected to take both here and on another node of the cluster, or 0 */
     uint64_t spill_room; /* bytes by which the spill file could still grow at its last write; 0 = not known */
     uint64_t data_bytes; /* an upper estimate of the disk space that a snapshot needs; only read with spill_room */
     uint64_t rejected_bytes; /* of all writes that min-replicas-to-write has rejected */
@@ -550,7 +551,7 @@ struct repl_replica_view {
     bool rdb_only;
     bool ouro;                       /* it named itself so: capa ouro */
     bool strong;                     /* strong mode is on there */
-    bool too_slow;                   /* strong mode has recently asked it to leave */
+    bool too_slow;                   /* strong mode has recently asked it to leave, or its disk is slow */
     enum repl_member member;
 };
 /* i < view.replicas, in the order in which they came. */

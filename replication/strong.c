@@ -140,7 +140,8 @@ static void forget_incarnation(struct repl *r)
     s->confirmed = s->restarted = s->lost = false;
     s->refuses = NULL;
     s->commit = -1;
-    s->membership_end = s->lease_until = 0;
+    s->membership_end = s->lease_until = s->link.leaving_since = 0;
+    s->link.asked_to_leave = false;
     store_changed(r, true);
 }
 
@@ -185,7 +186,7 @@ static void note_committed(struct repl *r)
     s->committed = s->membership;
     s->membership_end = 0;
     if (!same)
-        store_changed(r, false);
+        store_changed_without_hurry(r);
 }
 
 struct bytes strong_committed_word(struct repl *r)

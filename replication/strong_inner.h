@@ -3,7 +3,7 @@
  *   strong.c           turning the mode on and off, incarnations, role changes, the candidate, FORCE
  *   strong_master.c    the commit offset, membership changes, heartbeats, founding a shard
  *   strong_replica.c   the handshake, whom a member follows, joining, acknowledgments, the lease
- *   strong_pace.c      asking a slow member to leave
+ *   strong_pace.c      keeping a slow replica out of the shard
  *   strong_resume.c    the doubt after a reboot, and continuing without a member that has every write
  *   strong_witness.c   choosing witnesses, asking them and counting their votes
  *   strong_store.c     saving the state and restoring it at a start; strong_file.c has the format
@@ -35,7 +35,10 @@ struct votes {
 struct pace {
     int64_t lacks;      /* the end of such a write; 0 = none */
     msec_t behind_since;
-    msec_t forgiven_at; /* when its delays so far will have been forgiven */
+    msec_t forgiven_at; /* when its long delays so far will have been forgiven */
+    msec_t queueing_forgiven_at; /* the same for the short ones that its distance does not explain */
+    int64_t timed_to;   /* the end of the last heartbeat that it has acknowledged; 0 = none */
+    msec_t round_trip_ms; /* the shortest that a heartbeat has taken */
     bool asked_to_leave;
 };
 
@@ -59,6 +62,7 @@ struct strong_peer {
     bool misinformed;   /* our role or mode has changed since we answered its handshake */
     bool told_stalled;  /* that answer said that we cannot serve */
     bool acked;         /* as a member, on this connection */
+    bool saves_slowly;  /* much more so than we do, according to its last offer to join */
     uint64_t id;        /* its incarnation; 0 = none */
     uint64_t join;      /* the incarnation with which it wants to join; 0 = none */
     uint64_t relayed;   /* a retired incarnation to name in the answer to its handshake; 0 = none */
@@ -87,6 +91,10 @@ struct strong_term {
     int64_t write_end;          /* changes after this offset are only expirations, messages and memberships */
     bool exclusive;             /* no other member can take over, so the lease needs no heartbeats */
     msec_t replay_until;        /* the members may be busy with this master's last slow command until then */
+    struct {
+        int64_t lacks;          /* the end of a write that no member has yet; 0 = none */
+        msec_t since, took_ms;  /* The second is how long the fastest member needed for the previous one. */
+    } lead;
     msec_t stalled_told_at;
     msec_t review_at;           /* the next review of the witnesses */
 };
@@ -105,6 +113,9 @@ struct strong_link {
     int64_t acked;              /* as a member; -1 = nothing yet */
     msec_t heartbeats[2];       /* when the last two were applied, the older first */
     int heartbeats_n;
+    bool asked_to_leave;
+    msec_t leaving_since;       /* it refuses reads from its next acknowledgment on; 0 = it does not */
+    int64_t leave_after;        /* no held output depends on a later offset */
 };
 
 struct heard_witness {
@@ -127,6 +138,7 @@ struct strong_store {
     uint64_t written;           /* its file_id */
     struct clean_stop clean;
     msec_t retry_at;
+    msec_t dirty_at;            /* a change that can wait is saved then, unless another save comes first; 0 = none */
     msec_t began_at, took_ms;   /* of the last save */
     struct save_time own, reported; /* the second is the slowest that a replica has reported */
     char failure[160];          /* of the last save; "" = none */
@@ -282,6 +294,10 @@ void member_stopping(struct repl *);
 /* ---- strong_pace.c ---- */
 void pace_watch(struct repl *);
 bool pace_delays_join(const struct repl *, const struct replica *);
+void pace_heard_save_time(struct repl *, struct replica *, msec_t ms); /* with each offer to join; 0 = fast */
+void pace_acknowledged(struct repl *);
+void pace_leave_if_drained(struct repl *);          /* before a line of the stream takes effect */
+void pace_measure_again(struct repl *);
 
 /* ---- strong_resume.c ---- */
 /* Returns true if this node must retire in favor of a full member whose doubt is `other`. */
@@ -310,10 +326,12 @@ bool witnesses_review(const struct repl *, struct membership *); /* adds or remo
 void store_restore(struct repl *, const struct repl_event *started);
 /* Marks the state as unsaved. With `required`, nothing is acknowledged or committed until it has been saved. */
 void store_changed(struct repl *, bool required);
+void store_changed_without_hurry(struct repl *); /* With slow disks, the change waits for the next save for a while. */
 /* Returns true if nothing may be acknowledged or committed: a required change is unsaved, or the node has stopped. */
 bool store_blocks(const struct repl *);
 msec_t store_slow_save_ms(const struct repl *); /* how long a save takes on this node, or 0 if the timeout covers it */
 void store_heard_save_time(struct repl *, msec_t ms); /* a replica's store_slow_save_ms */
+msec_t store_expected_save_ms(const struct repl *); /* the same, also if only the cluster expects it to be slow */
 msec_t store_allowance_ms(const struct repl *); /* what slow disks add to a wait for another node; never to a lease */
 /* Emits STRONG_SAVE if the state has changed, no save is running, and any retry delay has passed. */
 void store_flush(struct repl *);

@@ -802,8 +802,10 @@ static void hear_member(struct repl *r, struct replica *p, uint64_t id, int64_t 
     p->strong.id = id;
     if (!f || p->state != ONLINE || offset > history_offset(r))
         return;
-    if (!p->strong.acked)
+    if (!p->strong.acked) {
         r->strong.term.eager = LEASE_HEARTBEATS;
+        f->pace.asked_to_leave = false; /* The request ends with its connection. */
+    }
     p->strong.acked = true;
     if (f->acked >= 0 && f->acked < r->quiet_from && offset > f->acked && !is_late(r, f))
         start_wait(r, f); /* It is still applying writes, and the fence slows the writers to its pace. */
@@ -816,24 +818,26 @@ void term_heard_ack(struct repl *r, struct replica *p, int64_t offset, const str
 {
     if (!r->strong.on && !p->strong.enabled)
         return;
+    int64_t save_ms = 0;
     p->strong.join = 0;
     for (int i = 3; i + 1 < c->argc; i += 2) {
         struct bytes value = c->argv[i + 1];
         uint64_t id;
-        int64_t ms;
         if (bytes_is(c->argv[i], "member") && field_take_id(&value, &id)) {
             hear_member(r, p, id, offset);
         } else if (bytes_is(c->argv[i], "join") && field_take_id(&value, &id)) {
             p->strong.join = id;
             p->strong.enabled = true;
             p->strong.acked = false;
-        } else if (bytes_is(c->argv[i], "savetime") && field_take_number(&value, 0, INT32_MAX, &ms)) {
-            store_heard_save_time(r, ms);
+        } else if (bytes_is(c->argv[i], "savetime")) {
+            (void)field_take_number(&value, 0, INT32_MAX, &save_ms);
         } else if (bytes_is(c->argv[i], "retired")) {
             p->strong.enabled = false; /* unless JOIN follows */
             hear_retired(r, value);
         }
     }
+    if (p->strong.join)
+        pace_heard_save_time(r, p, save_ms);
 }
 
 /* ---- steps ---- */

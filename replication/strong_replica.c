@@ -298,6 +298,7 @@ void member_applied(struct repl *r, struct bytes line)
         return;
     struct bytes kind = field_take(&line, ':');
     s->master_is_strong = !bytes_is(kind, "off");
+    pace_leave_if_drained(r);
     if (bytes_is(kind, "commit")) {
         apply_commit(r, line);
     } else if (bytes_is(kind, "stalled")) {
@@ -315,8 +316,8 @@ void member_applied(struct repl *r, struct bytes line)
         strong_set_map_line(r, field_take(&line, ':'));
         r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "leave")) {
-        if (s->id && field_take_id(&line, &id) && id == s->id && membership_count_full(&s->membership) > 2)
-            strong_retire(r, "was much slower than another member");
+        if (s->id && field_take_id(&line, &id) && id == s->id)
+            s->link.asked_to_leave = true;
     } else if (bytes_is(kind, "renew")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
             s->contested = CONTESTED_SEVERAL;
@@ -377,10 +378,12 @@ int member_ack(struct repl *r, struct bytes argv[6])
     }
     if (wants_to_join(r))
         s->link.join = strong_new_id(r);
-    if (may_acknowledge(r))
+    if (may_acknowledge(r)) {
         s->link.acked = history_offset(r);
-    else if (!s->link.join)
+        pace_acknowledged(r);
+    } else if (!s->link.join) {
         return n;
+    }
     argv[n++] = s->id ? BYTES("MEMBER") : BYTES("JOIN");
     argv[n++] = arena_printf(&r->arena, "%" PRIx64, s->id ? s->id : s->link.join);
     if (!s->id && store_slow_save_ms(r)) {
@@ -408,6 +411,7 @@ void member_settle(struct repl *r)
     bool pair = s->membership.n == 2 && s->link.id != s->id && membership_find(&s->membership, s->link.id);
     if (pair && may_acknowledge(r) && repl_link_up(r))
         strong_commit(r, history_offset(r));
+    pace_measure_again(r);
     if (!must_tell_retired(r))
         return;
     if (r->link.state == REPL_LINK_HANDSHAKE && s->link.stalled) {

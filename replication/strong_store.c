@@ -45,9 +45,17 @@ void store_heard_save_time(struct repl *r, msec_t ms)
         st->reported = (struct save_time){ ms, r->env.now + SAVE_TIME_VALID_MS };
 }
 
+/* A stable shard has no recent saves, but a member is also silent while it finishes a rewrite of its append-only file.
+ * If this node's disk is just as slow, dropping that member would take longer than waiting for it. */
+msec_t store_expected_save_ms(const struct repl *r)
+{
+    msec_t own = store_slow_save_ms(r), shared = if_slow(r, (struct save_time){ r->env.save_ms, REPL_NEVER });
+    return own > shared ? own : shared;
+}
+
 msec_t store_allowance_ms(const struct repl *r)
 {
-    msec_t own = store_slow_save_ms(r), reported = if_slow(r, r->strong.store.reported);
+    msec_t own = store_expected_save_ms(r), reported = if_slow(r, r->strong.store.reported);
     return SAVES_PER_WAIT * (own > reported ? own : reported);
 }
 
@@ -57,6 +65,16 @@ void store_changed(struct repl *r, bool required)
 {
     r->strong.store.dirty = true;
     r->strong.store.required |= required;
+}
+
+void store_changed_without_hurry(struct repl *r)
+{
+    struct strong_store *st = &r->strong.store;
+    msec_t allowance = store_allowance_ms(r);
+    if (!allowance)
+        store_changed(r, false);
+    else if (!st->dirty_at)
+        st->dirty_at = r->env.now + allowance;
 }
 
 bool store_blocks(const struct repl *r)
@@ -101,8 +119,10 @@ static bool must_sync_data(const struct repl *r)
 void store_flush(struct repl *r)
 {
     struct strong_store *st = &r->strong.store;
+    st->dirty |= st->dirty_at && r->env.now >= st->dirty_at;
     if (!st->dirty || st->saving || r->env.now < st->retry_at)
         return;
+    st->dirty_at = 0;
     st->saving = true;
     st->began_at = r->env.now;
     st->saving_required = st->required;

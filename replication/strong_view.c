@@ -74,6 +74,15 @@ static const char *void_reason(struct repl *r)
 static const char in_doubt[] =
     STRONG_SAYS "this member may have lost its last writes in a reboot, and waits for the other members";
 
+static const char leaving[] =
+    STRONG_SAYS "this replica is leaving its shard, because it is slower than another member. Read from the master";
+
+/* A member that is leaving still sends the replies to the reads that it has accepted. */
+static bool may_send_held(const char *refusal)
+{
+    return !refusal || refusal == leaving;
+}
+
 static const char *master_refusal(struct repl *r)
 {
     const struct strong *s = &r->strong;
@@ -103,7 +112,7 @@ static const char *member_refusal(struct repl *r)
     if (repl_link_up(r) ? gives_up_waiting(r) : r->env.now >= s->lease_until)
         return STRONG_SAYS "this replica has no lease from its master, so its data may be stale. Retry, or read from "
                            "the master";
-    return NULL;
+    return s->link.leaving_since ? leaving : NULL;
 }
 
 static const char *outside_reason(struct repl *r)
@@ -154,7 +163,7 @@ void strong_update_gate(struct repl *r)
     struct strong *s = &r->strong;
     const char *before = s->refusal;
     s->refusal = refusal(r);
-    if (s->refusal && !before && s->id)
+    if (!may_send_held(s->refusal) && may_send_held(before) && s->id)
         strong_close_held(r, s->refusal);
     if (r->replica || s->refusal == before)
         return;
@@ -177,7 +186,7 @@ struct strong_fence repl_strong_fence(const struct repl *r)
     const struct strong *s = &r->strong;
     return (struct strong_fence){
         .on = s->on && !s->founding_open,
-        .serving = !s->refusal,
+        .serving = may_send_held(s->refusal),
         .incarnation = s->id,
         .commit = s->term.exclusive ? history_offset(r) : s->on ? s->commit : -1,
         .lease_until = s->term.exclusive ? REPL_NEVER : strong_is_full(r) ? s->lease_until : 0,
@@ -207,7 +216,7 @@ msec_t repl_strong_current_at(const struct repl *r)
 static bool lacks_member(const struct repl *r)
 {
     const struct strong *s = &r->strong;
-    if (!s->refusal || !(s->membership.shard || s->shard_seen) || s->master_of_other_shard)
+    if (may_send_held(s->refusal) || !(s->membership.shard || s->shard_seen) || s->master_of_other_shard)
         return false;
     return !s->store.failure[0] && !term_is_blocked(r);
 }

@@ -108,18 +108,29 @@ bool votes_are_tied(const struct repl *r, uint64_t other, const struct votes *v)
            !votes_are_majority(r, v->won) && votes_are_majority(r, v->won | abstaining);
 }
 
+static bool is_local(const struct repl *r, uint64_t id)
+{
+    const struct heard_witness *w = find(r, id);
+    return w && w->local;
+}
+
+/* Nothing leaves this node while it saves. With slow disks, the other witnesses therefore get the question before this
+ * node saves its own vote or the contested pair, so that all of them save at the same time. */
 void votes_request(struct repl *r, uint64_t other, struct votes *v)
 {
     struct strong *s = &r->strong;
     const struct membership *m = &s->membership;
     if (r->env.now < v->ask_at || votes_are_majority(r, v->won) || votes_are_majority(r, v->lost))
         return;
+    bool others_first = !v->ask_at && store_allowance_ms(r);
     v->ask_at = r->env.now + STRONG_ASK_MS / 2; /* the regular tick repeats it */
     int own = membership_witness_index(m, s->id);
     if (own >= 0)
         v->won |= 1u << own;
     for (int i = 0; i < m->witnesses_n; i++) {
         if (((v->won | v->lost) >> i & 1) || membership_find(m, m->witnesses[i]))
+            continue;
+        if (others_first && is_local(r, m->witnesses[i]))
             continue;
         struct repl_action *a = repl_act(r, REPL_WITNESS_ASK);
         a->ask.witness = m->witnesses[i];
@@ -129,7 +140,7 @@ void votes_request(struct repl *r, uint64_t other, struct votes *v)
     }
     if (v->asked && s->contested != other && s->contested != CONTESTED_SEVERAL) {
         s->contested = s->contested ? CONTESTED_SEVERAL : other;
-        store_changed(r, false);
+        store_changed_without_hurry(r);
     }
 }
 
@@ -198,12 +209,6 @@ static void choose_silent(const struct repl *r, struct choice *c)
         if (kept && !is_chosen(c, id) && !membership_find(m, id) && id != s->retired.id && !strong_is_released(r, id))
             c->ids[c->n++] = id;
     }
-}
-
-static bool is_local(const struct repl *r, uint64_t id)
-{
-    const struct heard_witness *w = find(r, id);
-    return w && w->local;
 }
 
 /* During FAILOVER the tie-breaker moves to the target, which would otherwise be unable to drop a member. From then

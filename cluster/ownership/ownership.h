@@ -147,6 +147,7 @@ bool round_delays_lease(const struct cluster *);
 void round_answer(struct cluster *, struct cluster_node *asker, const struct frame *, struct bytes proposal);
 void round_heard(struct cluster *, struct cluster_node *voter, struct bytes accepted);
 void round_stop(struct cluster *);
+void round_heard_candidate(struct cluster *, const struct cluster_node *); /* It is asking the witnesses. */
 void round_step(struct cluster *);
 msec_t ownership_deadline(const struct cluster *);
 

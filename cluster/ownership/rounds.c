@@ -90,6 +90,16 @@ static bool is_committed_to_rival(const struct cluster *c, const struct cluster_
            memcmp(c->last_vote_for, asker->name, CLUSTER_NAME) != 0;
 }
 
+/* In strong mode, a replica that has won the votes proposes only after the witnesses and the replica itself have saved
+ * again. A sibling that stood meanwhile would be promoted too, and one of the two would then need a full sync. */
+void round_heard_candidate(struct cluster *c, const struct cluster_node *n)
+{
+    struct ownership_round *r = &c->ownership.round;
+    bool has_our_vote = r->yielded_at && memcmp(c->last_vote_for, n->name, CLUSTER_NAME) == 0;
+    if (has_our_vote && n->master && save_times_commit_ms(c) > ASK_AGAIN_MS)
+        r->yielded_at = c->now;
+}
+
 void round_answer(struct cluster *c, struct cluster_node *n, const struct frame *f, struct bytes proposal)
 {
     struct ownership *o = &c->ownership;

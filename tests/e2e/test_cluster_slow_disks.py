@@ -9,7 +9,7 @@ import time
 import pytest
 
 from cluster import Cluster
-from harness import wait_until
+from harness import pass_time, wait_until
 from migration_harness import SLOT, count, form, jobs, start
 from slots_tool import slots
 from slow_disks import SlowDisks
@@ -177,6 +177,23 @@ def test_a_rewrite_causes_no_failover_if_all_disks_are_slow(tmp_path, strong):
                    "rewrite finished successfully" in nodes[0].output()[logged[0]:], 90, 0.2)
         assert isinstance(c.cmd("INCR", "k"), int)
         assert not [node for node, at in zip(nodes, logged) if "as failing" in node.output()[at:]]
+
+
+def test_in_strong_mode_equally_slow_disks_cost_no_healthy_replica_its_membership(tmp_path):
+    """The replica blocks for several saves at the end of its rewrite, and so does each node during the failover."""
+    with three_voters(tmp_path, "yes") as ((master, *replicas), disks), master.raw(timeout=90) as c:
+        disks.set([master, *replicas], 1500)
+        write_until_synced(master, [master, *replicas])
+        pass_time(3)    # The next PING of each node reports that.
+        logged = [len(node.output()) for node in replicas]
+        replicas[0].cmd("BGREWRITEAOF")
+        wait_until(lambda: isinstance(c.cmd("INCR", "k"), int) and
+                   "rewrite finished successfully" in replicas[0].output()[logged[0]:], 90, 0.2)
+        assert isinstance(c.cmd("INCR", "k"), int)
+        kill(master)
+        wait_until(lambda: any("continuing without member" in node.output()[at:] for node, at in zip(replicas, logged)), 90, 0.5)
+        logs = "".join(node.output()[at:] for node, at in zip(replicas, logged))
+        assert logs.count("MASTER MODE enabled") == 1 and "no longer a member" not in logs
 
 
 def test_a_master_whose_disk_alone_hangs_is_replaced(tmp_path):

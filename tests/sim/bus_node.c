@@ -470,6 +470,7 @@ static void tell_replication(struct bus_node *b)
                                  .is_down = !cluster_ok(b->machine),
                                  .below_floor = cluster_started_below_floor(b->machine),
                                  .handover_ms = save_times_handover_ms(b->machine),
+                                 .save_ms = save_times_shared_ms(b->machine),
                              });
 }
 

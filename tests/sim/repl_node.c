@@ -107,6 +107,7 @@ static struct repl_env env_of(struct node *n)
         .closed = n->in_cluster.holds_back || n->in_cluster.is_down,
         .below_floor = n->in_cluster.below_floor,
         .handover_ms = n->in_cluster.handover_ms,
+        .save_ms = n->in_cluster.save_ms,
         .wall = node_wall(n),
         .rejected_bytes = n->rejected_bytes,
     };

@@ -87,7 +87,7 @@ struct node_cluster_state {
     msec_t paused_until; /* world time */
     bool holds_back;     /* PSYNC is answered with LOADING */
     bool is_down, below_floor;
-    msec_t handover_ms;
+    msec_t handover_ms, save_ms;
 };
 void node_start(struct node *);
 /* In a cluster, an address may lead to another host than the master. */

@@ -136,6 +136,7 @@ static struct repl_env environment(struct replication *r)
         .closed = cluster && (cluster_holds_back(cluster) || !cluster_ok(cluster)),
         .below_floor = cluster && cluster_started_below_floor(cluster),
         .handover_ms = cluster ? save_times_handover_ms(cluster) : 0,
+        .save_ms = cluster ? save_times_shared_ms(cluster) : 0,
         .spill_room = r->spill_room,
         .data_bytes = r->spill_room ? mem_used() : 0,
         .rejected_bytes = node_stats(r->node)->noreplicas_bytes,

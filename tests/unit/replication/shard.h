@@ -29,10 +29,13 @@ struct node {
     uint64_t link, client;
     struct buf up, down; /* bytes in transit to and from the master */
 
+    msec_t round_trip_ms, up_due; /* Its bytes for the master wait until it has added none for this long. */
+    size_t up_seen;
     bool paused;         /* it takes no steps */
     bool cut;            /* its replication links deliver nothing */
     bool no_witnesses;   /* it cannot reach any witness */
     bool disk_full;
+    msec_t shared_save_ms;    /* as in struct repl_env */
     msec_t save_ms, saved_at; /* It is paused for this long in each save. */
 };
 
@@ -150,7 +153,8 @@ static inline void perform(struct node *n, const struct repl_action *act)
 
 static inline void step_once(struct node *n, struct repl_event e)
 {
-    e.env = (struct repl_env){ .now = now, .stamp = now, .wall = 1700000000000 + now, .keys = (uint64_t)n->value };
+    e.env = (struct repl_env){ .now = now, .stamp = now, .wall = 1700000000000 + now, .keys = (uint64_t)n->value,
+                               .save_ms = n->shared_save_ms };
     repl_step(n->r, &e, &n->actions);
     for (size_t i = 0; i < n->actions.n; i++)
         perform(n, &n->actions.v[i]);
@@ -240,7 +244,9 @@ static inline bool progress(struct node *n)
         event(n, REPL_STRONG_SAVED, 0);
     }
     bool open = n->master && !n->cut && !n->master->cut;
-    if (open && n->up.n && !n->master->paused && !n->master->later_n) {
+    n->up_due = n->up.n > n->up_seen ? now + n->round_trip_ms : n->up_due;
+    n->up_seen = n->up.n;
+    if (open && n->up.n && now >= n->up_due && !n->master->paused && !n->master->later_n) {
         deliver_up(n);
         return true;
     }

@@ -400,6 +400,28 @@ Test(commit, a_slow_member_leaves_and_joins_again_later)
     cr_assert(answers(c));
 }
 
+Test(commit, a_member_that_leaves_first_answers_the_reads_that_it_has_accepted)
+{
+    found_in_cluster();
+    while (!repl_strong_refusal(c->r))
+        write_with_delay(c, 80, 1);
+    struct strong_fence fence = repl_strong_fence(c->r);
+    cr_assert(fence.serving && fence.commit >= repl_last_change(c->r) && fence.lease_until > now);
+    cr_assert_eq(c->closes, 0);
+    run(TIMEOUT / 5);
+    is_in(c, "outside");
+}
+
+Test(commit, a_member_that_is_leaving_stays_if_its_master_fails)
+{
+    found_in_cluster();
+    while (!repl_strong_refusal(c->r))
+        write_with_delay(c, 80, 1);
+    crash(a);
+    run((msec_t)5 * TIMEOUT);
+    is_in(c, "member");
+}
+
 Test(commit, a_member_that_has_left_joins_at_once_when_the_other_one_fails)
 {
     a->config.min_replicas = 1;
@@ -416,11 +438,51 @@ Test(commit, a_member_that_has_left_joins_at_once_when_the_other_one_fails)
 Test(commit, short_or_rare_delays_make_no_member_leave)
 {
     found_in_cluster();
-    write_with_delay(c, 8, 5000);
+    write_with_delay(c, 1, 5000);
+    for (int i = 0; i < 500; i++) {
+        write_with_delay(c, 8, 1);
+        run(8);
+    }
     for (int i = 0; i < 10; i++) {
         write_with_delay(c, 800, 1);
         run(2000);
     }
+    cr_assert_eq(view(a).drops, 0);
+}
+
+Test(commit, a_member_whose_link_is_saturated_leaves_although_each_wait_is_short)
+{
+    found_in_cluster();
+    write_with_delay(c, 4, 5000);
+    is_in(c, "outside");
+}
+
+/* One client writes for ten seconds. */
+static void write_in_turn(void)
+{
+    for (msec_t end = now + 10000; now < end; run(1))
+        if (answers(a))
+            write_to(a);
+}
+
+Test(commit, short_waits_count_only_if_they_double_the_time_of_a_write)
+{
+    found_in_cluster();
+    b->round_trip_ms = 6;
+    c->round_trip_ms = 11;
+    write_in_turn();
+    cr_assert_eq(view(a).drops, 0);
+}
+
+Test(commit, a_distant_member_stays)
+{
+    a->config.node_timeout_ms = NODE_TIMEOUT;
+    c->round_trip_ms = 4;
+    witnesses_up = 3;
+    start(a, NULL), start(b, a), start(c, a);
+    run(4000);
+    write_in_turn();
+    cr_assert_eq(view(a).members, 3);
     cr_assert_eq(view(a).drops, 0);
 }
 
@@ -469,6 +531,71 @@ Test(commit, a_replica_joins_although_its_master_saves_slowly_too)
 {
     expect_lasting_join(1400, 1400);
     cr_assert_eq(a->closes, 0, "the waiting clients stay connected");
+}
+
+static void offer_slow_disk(msec_t shared_save_ms)
+{
+    a->config.node_timeout_ms = b->config.node_timeout_ms = c->config.node_timeout_ms = NODE_TIMEOUT;
+    found(2, 3);
+    a->shared_save_ms = shared_save_ms;
+    c->save_ms = 2400;
+    start(c, a);
+}
+
+Test(commit, in_a_cluster_a_third_member_whose_disk_alone_is_slow_joins_only_when_that_has_recovered)
+{
+    offer_slow_disk(0);
+    for (int i = 0; i < 200; i++) {
+        write_to(a);
+        run(0);
+        cr_assert(answers(a));
+        run(TIMEOUT / 2);
+    }
+    cr_assert_leq(c->saves, 8);
+    c->save_ms = 0;
+    run((msec_t)25 * TIMEOUT);
+    cr_assert(answers(c));
+}
+
+Test(commit, a_replica_with_a_slow_disk_joins_when_the_other_one_fails)
+{
+    offer_slow_disk(0);
+    run((msec_t)10 * TIMEOUT);
+    crash(b);
+    run((msec_t)20 * TIMEOUT);
+    cr_assert(answers(a) && answers(c));
+}
+
+Test(commit, a_replica_with_a_slow_disk_joins_if_the_disk_of_its_master_is_slow_too)
+{
+    offer_slow_disk(2400);
+    run((msec_t)20 * TIMEOUT);
+    cr_assert(answers(c));
+}
+
+Test(commit, with_slow_disks_everywhere_a_member_may_be_silent_for_four_saves_but_not_forever)
+{
+    found_in_cluster();
+    a->shared_save_ms = 2500;
+    pause_for(c, c, 10000);
+    run(TIMEOUT);
+    cr_assert_eq(view(a).drops, 0);
+    pause_for(c, c, 11500);
+    cr_assert_eq(view(a).drops, 1);
+}
+
+Test(failover, with_slow_disks_the_question_to_the_witnesses_waits_for_no_save)
+{
+    found(2, 3);
+    crash(a);
+    b->shared_save_ms = 2500;
+    b->no_witnesses = true;
+    int saves = b->saves;
+    command(b, "REPLICAOF NO ONE");
+    run(TIMEOUT);
+    cr_assert_eq(b->saves, saves);
+    run((msec_t)10 * TIMEOUT);
+    contains(buf_cstr(&b->file), "contested");
 }
 
 Test(commit, one_hang_of_a_disk_delays_a_drop_by_at_most_eight_timeouts)
