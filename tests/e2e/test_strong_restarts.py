@@ -14,6 +14,7 @@ from replication_harness import Counter, of_master
 from stalled_disk import stalled_disk
 from strong_harness import STRONG, Start, force, kill, start_shard, state, stopped, wait_serving, wait_state
 from test_disk_full import Disk
+from test_strong_resuming import shard as resuming_shard
 
 pytestmark = pytest.mark.ouro_only
 
@@ -339,3 +340,14 @@ def test_a_blocked_disk_holds_the_reply_to_a_large_write(start: Start, tmp_path:
     replica.start()
     wait_until(lambda: cmd(survivor, "REPLICAOF", "NO", "ONE") == b"OK")
     wait_until(lambda: cmd(survivor, "MGET", *range(len(values))) == values, what="all values are served")
+
+
+@pytest.mark.slow
+def test_a_master_that_may_resume_syncs_its_file_before_it_drops_a_member() -> None:
+    """After a reboot, it would not ask that member for the writes that its own disk has lost."""
+    with resuming_shard(30, "--appendfsync", "no") as (master, replica, lost), master.raw(timeout=60) as c:
+        wait_aof(master)
+        assert c.cmd("SET", "key", "value") == b"OK"
+        kill(lost)
+        wait_serving(master, replica)
+        assert c.cmd("WAITAOF", 1, 0, 1)[0] == 1
