@@ -201,6 +201,12 @@ static void list_cluster(struct checkup *k, const struct cluster *c, bool tls)
         int port = v->tls_port && (tls || !v->port) ? v->tls_port : v->port;
         (void)snprintf(node->address, sizeof(node->address), "%s:%d", node->host, port);
     }
+    for (int i = 0; i < k->n; i++) { /* A dead replica keeps naming the master that it had before a failover. */
+        struct health_node *node = &k->nodes[i];
+        int successor = node->master >= 0 ? k->nodes[node->master].master : -1;
+        if (node->symptoms & SYMPTOM_UNREACHABLE && successor >= 0 && successor != i)
+            node->master = successor;
+    }
     if (cluster_map_is_blocked(c))
         rule_out_seats(k);
 }

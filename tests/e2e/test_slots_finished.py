@@ -196,7 +196,7 @@ def test_status_does_not_advise_discarding_the_writes_of_a_replica_outside_stron
         node.start()
         wait_state(node, "void", "outside")
     text = slots("status", "127.0.0.1:%d" % plain.port, code=1)
-    assert "run: redis-cli" not in text
+    assert not force_commands("127.0.0.1:%d" % plain.port) and "-p %d CONFIG SET strong yes" % plain.port in text
     assert "127.0.0.1:%d is not in strong mode but may have later writes" % plain.port in text
 
 
@@ -210,6 +210,7 @@ def test_status_advises_force_only_if_no_member_is_left(start):
     master.start()
     wait_state(master, "void")
     assert not force_commands("127.0.0.1:%d" % replica.port)
+    assert "-p %d REPLICAOF NO ONE" % replica.port in slots("status", "127.0.0.1:%d" % replica.port, code=1)
     kill(replica)
     replica.start()
     wait_state(replica, "outside")

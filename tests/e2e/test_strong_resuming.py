@@ -50,8 +50,8 @@ def write(nodes):
         wait_marked(node)
 
 
-def power_failure(nodes, kept, directory):
-    """Each append-only file keeps that many writes, and the start of the next one."""
+def reboot_with(nodes, directory):
+    """Stops the nodes, and gives their next start another boot ID."""
     (directory / "boot_id").write_text(f"{uuid.uuid4()}\n")
     next_boot = ["unshare", "--mount", "--propagation", "private", "sh", "-c",
                  'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', str(directory / "boot_id")]
@@ -59,9 +59,14 @@ def power_failure(nodes, kept, directory):
         pytest.skip("a mount namespace needs root")
     for node in nodes:
         node.send_signal(signal.SIGSTOP)    # No node may see another one fail.
+        node.launcher = next_boot
+
+
+def power_failure(nodes, kept, directory):
+    """Each append-only file keeps that many writes, and the start of the next one."""
+    reboot_with(nodes, directory)
     for node, count in zip(nodes, kept):
         lose_power(node, [m.start() for m in re.finditer(VALUE, incremental_file(node).read_bytes())][count])
-        node.launcher = next_boot
 
 
 def restart(*nodes):
@@ -82,11 +87,13 @@ def status(node):
     return slots("status", node.address, code=1)
 
 
-def test_after_a_power_failure_the_best_disk_resumes_and_reports_it(tmp_path):
+@pytest.mark.parametrize("kept", [[10, 5, 15], [5, 10, 15]], ids=["master-stays", "replica-is-promoted"])
+def test_after_a_power_failure_the_best_disk_resumes_and_reports_it(kept, tmp_path):
     with shard(3600) as nodes:
         write(nodes)
-        power_failure(nodes, [10, 5, 15], tmp_path)
+        power_failure(nodes, kept, tmp_path)
         restart(*nodes[:2])
+        wait_until(nodes[kept.index(10)].is_master, 60, 0.1)
         advice = f"the shard waits for {nodes[2].address}, .* strong-resume-after ends this wait in .* REPLICATION FORCE"
         wait_until(lambda: re.search(advice, status(nodes[1])), 60, 0.5)
         restart(nodes[2])

@@ -320,6 +320,9 @@ void fleet_refresh(struct fleet *f)
             m->master = former;
         }
     }
+    EACH_MEMBER(f, m) /* A dead replica keeps naming the master that it had before a failover. */
+        if (!m->reachable && m->master && m->master->master && m->master->master != m)
+            m->master = m->master->master;
     for (int i = 0; i < f->marks_n; i++)
         if (f->marks[i].peer)
             f->marks[i].peer = member_shard(f->marks[i].peer);

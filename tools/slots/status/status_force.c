@@ -16,6 +16,7 @@ struct survey {
     int strong;                   /* reachable nodes in strong mode */
     bool may_continue;            /* One of them is loading, or is a member that may still get to serve. */
     const struct member *missing; /* an unreachable node, preferably the master */
+    const struct member *member;  /* a reachable replica that is still a full member */
     double resumes_in_ms;         /* by strong-resume-after; negative if no node is waiting for that */
 };
 
@@ -34,14 +35,17 @@ static bool may_continue(const struct member *m, bool lacks_nodes)
 static struct survey survey_shard(struct member *master)
 {
     struct survey s = { .missing = master->reachable ? NULL : master, .resumes_in_ms = -1 };
-    EACH_MEMBER(master->fleet, m)
+    EACH_MEMBER(master->fleet, m) {
         if (member_shard(m) == master && !m->reachable && !s.missing)
             s.missing = m;
+        if (m->master == master && m->reachable && (is_in_state(m, "member") || is_in_state(m, "candidate")))
+            s.member = m;
+    }
     EACH_MEMBER(master->fleet, m) {
         if (member_shard(m) != master || !m->reachable)
             continue;
         s.strong += is_strong(m);
-        s.may_continue |= may_continue(m, s.missing != NULL);
+        s.may_continue |= may_continue(m, s.missing || !s.member); /* A missing member may have been forgotten. */
         double left = info_find(m->info, "strong_resumes_in_ms") ? info_number(m->info, "strong_resumes_in_ms") : -1;
         if (left >= 0 && (s.resumes_in_ms < 0 || left < s.resumes_in_ms))
             s.resumes_in_ms = left;
@@ -155,21 +159,32 @@ static void append_command(struct buf *b, const struct member *m, const char *co
     (void)buf_printf(b, " %s", command);
 }
 
+/* Prefers the master in a tie. */
+static const struct member *most_keys(struct member *master)
+{
+    const struct member *most = is_strong(master) ? master : NULL;
+    EACH_MEMBER(master->fleet, m)
+        if (m->master == master && is_strong(m) && (!most || info_keys(m->info) > info_keys(most->info)))
+            most = m;
+    return most;
+}
+
 static void append_choice(struct buf *b, struct member *master)
 {
     const struct member *best = best_node(master), *plain = richer_plain_replica(master, best);
     const struct member *last = best ? NULL : last_to_stop(master);
     if (plain) {
         (void)buf_printf(b,
-                         "%s is not in strong mode but may have later writes, so back it up, find the node with the "
-                         "latest data, as docs/strong.md describes, and run REPLICATION FORCE on it",
-                         plain->address);
+                         "%s is not in strong mode but may have later writes, so back it up. To make it a candidate "
+                         "for the next status, ", plain->address);
+        append_command(b, plain, "CONFIG SET strong yes");
     } else if (best || last) {
         (void)buf_printf(b, "To continue from the %s, ", best ? "highest known offset" : "newest membership");
         append_command(b, best ? best : last, "REPLICATION FORCE");
     } else {
-        (void)buf_append_str(b, "Their offsets cannot be compared, so find the node with the latest data, as "
-                                "docs/strong.md describes, and run REPLICATION FORCE on it");
+        (void)buf_append_str(b, "Their offsets cannot be compared, so look for the latest data as docs/strong.md "
+                                "describes. To continue from the node with the most keys, ");
+        append_command(b, most_keys(master), "REPLICATION FORCE");
     }
 }
 
@@ -190,7 +205,18 @@ static bool advise(struct buf *b, struct member *master, const char *general)
         append_command(b, master, "CONFIG SET min-replicas-to-write 0");
         return false;
     }
-    if (!s.strong || s.may_continue || strstr(reason, "can't save"))
+    if (strstr(reason, "can't save")) {
+        (void)buf_printf(b, "free up space in the data directory of %s, or fix its permissions. The shard then resumes",
+                         master->address);
+        return false;
+    }
+    if (master->fleet->group && !master->fleet->sentinels && s.member && is_strong(master) &&
+        is_in_state(master, "void")) {
+        (void)buf_append_str(b, "a replica has every write. Unless a Sentinel promotes it, ");
+        append_command(b, s.member, "REPLICAOF NO ONE");
+        return false;
+    }
+    if (!s.strong || s.may_continue)
         return false;
     if (s.missing)
         (void)buf_printf(b, "%s. In strong mode, the shard waits for %s, which may have later writes. ",
