@@ -139,6 +139,7 @@ enum cluster_command_kind {
     CLUSTER_FAILOVER,         /* failover */
     CLUSTER_RESET,            /* hard, dataset_empty */
     CLUSTER_PROBE_SHARD,      /* sends the PINGs that cluster_force_awaits_answers waits for */
+    CLUSTER_DEFAULTS,         /* defaults, declined */
 };
 
 enum cluster_failover { CLUSTER_FAILOVER_DEFAULT, CLUSTER_FAILOVER_FORCE, CLUSTER_FAILOVER_TAKEOVER };
@@ -166,6 +167,8 @@ struct cluster_command {
     bool allow_weaker;     /* SETSLOT MIGRATING: the target may protect the data less than this node does */
     bool from_tool;        /* SETSLOT: sent by ouro-slots, which repairs an open slot before it moves it */
     bool from_master;        /* SETSLOT: in the stream of ours */
+    uint8_t defaults;      /* the new record; see defaults.h */
+    uint8_t declined;      /* the defaults that this node's own directives turn off */
 };
 
 #define CLUSTER_NO_LINEAGE 1 /* a true one is greater */

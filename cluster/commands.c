@@ -342,6 +342,7 @@ static void reset(struct cluster *c, const struct cluster_command *cmd)
     ownership_clear(&c->ownership); /* It may forget its votes; see founding_admits. */
     c->ownership.left = left;
     leave_shard(c);
+    defaults_reset(c);
     while (c->n_nodes > 1)
         node_remove(c, c->nodes[c->n_nodes - 1] == c->me ? c->nodes[c->n_nodes - 2] : c->nodes[c->n_nodes - 1]);
     slots_drop_all(c, c->me);
@@ -398,5 +399,7 @@ void command_run(struct cluster *c, const struct cluster_command *cmd)
         return reset(c, cmd);
     case CLUSTER_PROBE_SHARD:
         return strong_probe_shard(c);
+    case CLUSTER_DEFAULTS:
+        return defaults_command(c, cmd);
     }
 }

@@ -139,6 +139,7 @@ struct frame frame_begin(struct cluster *c, enum wire_type type)
         .lineage = data_lineage(c),
         .quiet = (uint32_t)c->repl.quiet,
         .protection = (uint8_t)cluster_protection(c),
+        .defaults = (uint8_t)c->defaults.record,
         .ownership = ownership_support(c) | WIRE_MAP_SEATS,
         .sender = c->me->name,
         .slots = c->header_slots,

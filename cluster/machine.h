@@ -497,6 +497,10 @@ struct cluster {
     } witnesses;
     struct cluster_strong_shard strong_shard; /* as saved in nodes.conf */
     struct {
+        unsigned record, declined;
+        bool has_joined; /* The record is that of this node's cluster. */
+    } defaults;
+    struct {
         msec_t died_at;       /* the end of the bus link, if the replication link ended with it; otherwise 0 */
         msec_t loading_since; /* 0 unless it is loading */
         msec_t loading_at;    /* when it last said so, or 0 */
@@ -843,6 +847,14 @@ bool claim_is_known(const struct cluster *, const struct cluster_node *, const s
 void claims_transfer(struct cluster *, unsigned slot, struct cluster_node *to); /* slot_assign and its consequences */
 struct cluster_node *claims_shard_owner(const struct cluster *, const struct cluster_node *); /* not itself */
 void claims_cron(struct cluster *);
+
+/* ---- defaults.c ---- */
+
+void defaults_command(struct cluster *, const struct cluster_command *);
+void defaults_take(struct cluster *, const struct frame *); /* from a verified link */
+void defaults_reset(struct cluster *);
+void defaults_write(const struct cluster *, struct buf *);                   /* a variable of nodes.conf */
+bool defaults_read(struct cluster *, struct bytes name, struct bytes value); /* false: the value is malformed */
 
 /* ---- departures.c ---- */
 

@@ -178,6 +178,7 @@ void nodes_conf_write(const struct cluster *c, struct buf *b)
     cluster_jobs_write(c, b);
     departures_write(c, b);
     outdated_write(c, b);
+    defaults_write(c, b);
     for (size_t i = 0; i < c->n_nodes; i++)
         if (c->nodes[i]->awaits_meet)
             (void)buf_printf(b, "vars awaitsMeet %s\n", c->nodes[i]->name);
@@ -389,6 +390,8 @@ static bool read_vars(struct reader *r)
             return broken(r, "invalid ownership map", value);
         if (!cluster_jobs_read(r->c, name, value) || !departures_read(r->c, name, value))
             return broken(r, "invalid slot migration", value);
+        if (!defaults_read(r->c, name, value))
+            return broken(r, "invalid record of defaults", value);
         outdated_read(r->c, name, value);
         if (bytes_is(name, "awaitsMeet") && value.n == CLUSTER_NAME && node_find(r->c, value.p))
             node_find(r->c, value.p)->awaits_meet = true;

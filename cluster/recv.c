@@ -344,6 +344,7 @@ void recv_ping(struct cluster *c, struct cluster_link *l, struct cluster_node *s
         sender->serves = f->state == 0;
         load_gossip_take(c, sender, f);
         fitness_take(c, sender, f);
+        defaults_take(c, f);
         missed_writes_take(c, l, sender, f);
         witnesses_take(c, l, sender, f);
     }

@@ -206,7 +206,8 @@ bool wire_decode(struct bytes b, struct frame *f)
         .echo = get64(b.p + AT_ECHO),
         .lineage = get64(b.p + AT_LINEAGE),
         .quiet = get32(b.p + AT_QUIET),
-        .protection = (uint8_t)b.p[AT_PROTECTION],
+        .protection = (uint8_t)b.p[AT_PROTECTION] & 15,
+        .defaults = (uint8_t)b.p[AT_PROTECTION] >> 4,
         .ownership = (uint8_t)b.p[AT_OWNERSHIP],
         .sender = b.p + AT_SENDER,
         .slots = (const uint8_t *)b.p + AT_SLOTS,
@@ -602,7 +603,7 @@ void wire_encode(const struct frame *f, char *p)
     put64(p + AT_ECHO, f->echo);
     put64(p + AT_LINEAGE, f->lineage);
     put32(p + AT_QUIET, f->quiet);
-    p[AT_PROTECTION] = (char)f->protection;
+    p[AT_PROTECTION] = (char)(f->protection | f->defaults << 4);
     p[AT_OWNERSHIP] = (char)f->ownership;
     memcpy(p + AT_SENDER, f->sender, CLUSTER_NAME);
     memcpy(p + AT_SLOTS, f->slots, WIRE_SLOTS);

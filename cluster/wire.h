@@ -75,6 +75,7 @@ struct frame {
     uint64_t lineage;       /* of the offset (struct cluster_repl); 0: not said */
     uint32_t quiet;
     uint8_t protection;     /* see cluster_protection; 0: unknown */
+    uint8_t defaults;       /* see defaults.h; the upper half of the same byte */
     uint8_t ownership;      /* the WIRE_MAP_ flags */
     const char *sender;
     const uint8_t *slots;   /* WIRE_SLOTS bytes */

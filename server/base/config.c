@@ -390,6 +390,7 @@ static void tell_changes(const struct config *c, int n, const struct setting *se
     struct buf now = BUF_INIT(BUF_UNLIMITED);
     for (int i = 0; i < n; i++) {
         const struct setting *s = &settings[i];
+        s->e->is_chosen = true;
         buf_clear(&now);
         config_entry_text(s->e, &now);
         if (bytes_cmp(buf_bytes(&now), buf_bytes(&s->old)) == 0) /* CONFIG_APPLY_SAME */
@@ -458,7 +459,46 @@ bool config_preset(struct config *c, const struct config_row *row, struct bytes 
     bool ok = store_settings(1, &s, &error) == 0;
     if (!ok)
         restore_settings(1, &s);
+    s.e->is_chosen |= ok;
     buf_done(&s.old);
     buf_done(&error);
     return ok;
+}
+
+/* ---- defaults that change ---- */
+
+bool config_is_explicit(const struct config *c, const struct config_row *row)
+{
+    const struct config_entry *e = entry_of(c, row);
+    return e->origin.is_given || e->is_chosen;
+}
+
+void config_set_chosen(struct config *c, const struct config_row *row, bool chosen)
+{
+    entry_of(c, row)->is_chosen = chosen;
+}
+
+int config_imply(struct config *c, const struct config_row *row, const char *text, struct buf *error)
+{
+    struct config_entry *e = entry_of(c, row);
+    struct bytes pair[] = { bytes_of_str(row->name), bytes_of_str(text) };
+    char *old_default = e->default_text;
+    e->default_text = mem_strdup(text);
+    e->is_implied = true;
+    if (!config_is_explicit(c, row) && !config_entry_is_default(e)) {
+        if (!error) {
+            config_entry_restore(e, pair[1]);
+        } else if (config_set(c, 2, pair, false, NULL, error) < 0) {
+            mem_free(e->default_text);
+            e->default_text = old_default;
+            return -EINVAL;
+        }
+        e->is_chosen = e->unsaved = false;
+    }
+    mem_free(old_default);
+    if (!e->origin.is_given) {
+        mem_free((char *)e->origin.value.p);
+        e->origin.value = bytes_of_str(mem_strdup(text));
+    }
+    return 0;
 }

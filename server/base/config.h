@@ -47,6 +47,7 @@ enum config_flag {
     CONFIG_APPLY_SAME = 1 << 11,  /* CONFIG SET applies it also when the value stays the same */
     CONFIG_DROP_DEFAULT = 1 << 15, /* CONFIG REWRITE removes its line at the default, so that older releases start */
     CONFIG_SOME_WORDS = 1 << 9,   /* with CONFIG_WORDS: a line without any is refused, though that is the default */
+    CONFIG_KEEP_CHOICE = 1 << 13, /* If its default can change (config_imply), a chosen value is always written. */
     CONFIG_PER_NODE = 1 << 12,    /* belongs to one node, so a cluster never shares it */
 };
 
@@ -163,6 +164,14 @@ int config_check(struct config *, int argc, const struct bytes *pairs, bool may_
                  void (*emit)(void *ctx, const struct config_row *, struct bytes value), void *ctx, struct buf *error);
 /* Stores a value without its effects, as a file does. Returns false if it is invalid. Only for the start. */
 bool config_preset(struct config *, const struct config_row *, struct bytes value);
+
+/* Changes a directive's default at any time, and its value too unless that is explicit. The change counts as saved, and
+ * CONFIG REWRITE does not write it. With a NULL `error`, it has no effects, which suits only the start. Returns 0, or
+ * -EINVAL as config_set does. */
+int config_imply(struct config *, const struct config_row *, const char *text, struct buf *error);
+/* Returns true if a line, an option, CONFIG SET or config_preset has given the directive its value. */
+bool config_is_explicit(const struct config *, const struct config_row *);
+void config_set_chosen(struct config *, const struct config_row *, bool chosen); /* overrides the last two */
 
 /* What the files and the command line say about a directive, as of the start or the last rewrite. */
 struct config_origin {

@@ -14,6 +14,8 @@ struct config_entry {
     bool in_include;    /* the last such line was in an included file */
     bool any_include;   /* an included file has such a line, even if a later one overrides it */
     bool unsaved;       /* CONFIG SET has changed it since the start or the last rewrite */
+    bool is_chosen;     /* CONFIG SET or a shared value has set it, even if to the value that it had */
+    bool is_implied;    /* config_imply decides its default */
     struct config_origin origin; /* it owns the value */
 };
 

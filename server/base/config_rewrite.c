@@ -249,7 +249,8 @@ static void want_lines(struct config *c, const struct config_entry *e, struct by
     struct buf value = BUF_INIT(BUF_UNLIMITED);
     append_value(e, text, &value);
     bool is_default = config_entry_is_default(e);
-    config_rewrite_line(c, e->row, buf_bytes(&value), !is_default);
+    bool keeps_choice = (e->row->flags & CONFIG_KEEP_CHOICE) && e->is_implied && e->is_chosen;
+    config_rewrite_line(c, e->row, buf_bytes(&value), !is_default || keeps_choice);
     buf_done(&value);
 }
 

@@ -152,7 +152,7 @@ const struct config_row replication_rows[] = {
     INT("min-replicas-max-lag", min_replicas_max_lag, "10", 0, INT_MAX, OLD_NAME("min-slaves-max-lag"), TELLS),
     I64("min-replicas-max-staleness-ms", min_replicas_max_staleness_ms, "0", 0, INT64_MAX, TELLS),
     /* strong mode */
-    BOOL("strong", strong, "no", .flags = CONFIG_PER_NODE | CONFIG_NOT_LOADING,
+    BOOL("strong", strong, "no", .flags = CONFIG_PER_NODE | CONFIG_NOT_LOADING | CONFIG_KEEP_CHOICE,
          .apply = APPLY_STRONG | APPLY_REPLICATION),
     INT("strong-timeout", strong_timeout, "1000", STRONG_TIMEOUT_MIN_MS, STRONG_TIMEOUT_MAX_MS, TELLS),
     SPECIAL("strong-resume-after", special_resume_after, "never", TELLS),

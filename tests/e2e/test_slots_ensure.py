@@ -227,7 +227,7 @@ def test_a_voter_without_data_can_be_listed_anywhere_and_is_replaced(pods):
 def test_a_cache_heals_after_most_voters_have_returned_empty(pods, shards, waves, sizes):
     pods.args = VOTER
     pods.start(*names(shards))
-    ends(pods.ensure(shards, "--replicas", 0))
+    ends(pods.ensure(shards, "--cache"))
     write(pods)
     ends(pods.ensure(shards))       # This waits for the replicas.
     for wave in map(str.split, waves):

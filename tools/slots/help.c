@@ -109,6 +109,12 @@ static const char help_serve[] =
     "      --node-port PORT      First port of a new cluster's nodes, which use two ports each (default: 7401).\n"
     DRY_RUN_HELP;
 
+#define NEW_CLUSTER_HELP \
+    "A new cluster gets strong mode if every shard has three nodes with 'appendonly yes', or if a gateway spans\n" \
+    "several shards with replicas. The command prints its decision. To prevent it, give the nodes 'strong no'.\n"
+#define SECOND_SHARD_HELP \
+    "A cluster with a gateway gets strong mode and appendonly with its second shard, unless they are set explicitly.\n"
+
 static const char help_create[] =
     "Usage: ouro-slots create HOST:PORT... [OPTION]...\n"
     "Creates a cluster with equal slot ranges. It spreads the masters, and the nodes of each shard, across hosts and\n"
@@ -118,6 +124,8 @@ static const char help_create[] =
     "\n"
     "One or two shards fail over if at least three nodes have 'cluster-voter yes'. The command then waits until they\n"
     "can. A node with 'cluster-voter only' joins without data, and does not count as a master or replica.\n"
+    "\n"
+    NEW_CLUSTER_HELP
     "\n"
     "Options:\n"
     "      --replicas N          Replicas per master (default: 1, but 0 for three nodes without strong mode or\n"
@@ -146,6 +154,7 @@ static const char help_add[] =
     "sync, the shard receives its share of the load, as far as its maxmemory allows.\n"
     "The nodes first get the cluster's users, function libraries, and the directives that affect data or clients.\n"
     "A node with 'cluster-voter only' joins without data.\n"
+    SECOND_SHARD_HELP
     "\n"
     "Options:\n"
     "      --replicas N          Form as many shards as possible, with N replicas each.\n"
@@ -261,6 +270,8 @@ static const char help_ensure[] =
     "empty or are its former replicas, and no Sentinel monitors them. Former replicas are emptied and sync again.\n"
     "A node with 'cluster-voter only' can be listed anywhere, and joins without data. A node that has an ACL user\n"
     "named ouro-slots-leaving is neither added nor given slots.\n"
+    "\n"
+    NEW_CLUSTER_HELP SECOND_SHARD_HELP
     "\n"
     "Options:\n"
     "      --replicas 0          Confirm that nodes with 'cluster-voter yes' are to form shards without replicas.\n"

@@ -27,6 +27,7 @@ slots_sources = files(
   'replace/casualties.c', 'replace/cmd_replace.c', 'replace/replicas.c', 'replace/takeover.c',
   'resize/addresses.c',
   'resize/cmd_add.c', 'resize/cmd_balance.c', 'resize/cmd_create.c', 'resize/cmd_fix.c', 'resize/cmd_remove.c',
+  'resize/durability.c',
   'resize/cmd_run.c', 'resize/inherit.c', 'resize/join.c', 'resize/move_atomic.c', 'resize/move_keys.c',
   'resize/mover.c', 'resize/rebalance.c', 'resize/repair.c',
   'roll/cmd_roll.c', 'roll/roll_journal.c',

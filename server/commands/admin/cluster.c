@@ -434,6 +434,7 @@ static const struct command cluster_subs[] = {
     { "cancelslotmigrations", cmd_cluster_cancelslotmigrations, -2, ADMIN, NO_KEYS, NULL },
     { "count-failure-reports", cmd_count_failure_reports, 3, CMD_ADMIN | CMD_STALE, NO_KEYS, NULL },
     { "countkeysinslot", cmd_countkeysinslot, 3, CMD_STALE | CMD_UNNAMED_KEYS, NO_KEYS, NULL },
+    { "defaults", cmd_cluster_defaults, -2, ADMIN | CMD_NOSCRIPT | CMD_NO_MULTI, NO_KEYS, NULL },
     { "delslots", cmd_delslots, -3, ADMIN, NO_KEYS, NULL },
     { "delslotsrange", cmd_delslotsrange, -4, ADMIN, NO_KEYS, NULL },
     { "explain", cmd_cluster_explain, -3, CMD_STALE, NO_KEYS, NULL },

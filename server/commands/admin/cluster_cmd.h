@@ -12,6 +12,8 @@ const struct cluster_node *arg_node(struct call *, int i);
 
 /* cluster_balance.c */
 void cmd_cluster_balance(struct call *);
+/* cluster_defaults.c */
+void cmd_cluster_defaults(struct call *);
 /* cluster_show.c */
 void cmd_cluster_flushslot(struct call *);
 void cmd_cluster_slots(struct call *);

@@ -26,6 +26,7 @@
 #include "server/drivers/cluster/cluster_admission.h"
 #include "server/drivers/cluster/cluster_clients.h"
 #include "server/drivers/cluster/cluster_repl.h"
+#include "server/drivers/cluster/defaults.h"
 #include "server/drivers/cluster/loaded_keys.h"
 #include "server/loop/lookup.h"
 #include "server/request/dispatch.h"
@@ -75,6 +76,7 @@ struct cluster_driver {
     struct list committing; /* the waits of commands that change the ownership map */
     bool ordered;           /* such a command has run in this turn */
     struct loaded_keys loaded;
+    struct node_defaults defaults;
     struct buf withheld;    /* the IDs of clients that have sent such commands in a transaction or script */
 };
 
@@ -485,16 +487,30 @@ static void on_frame(void *ctx, cluster_link_id id, struct bytes frame)
     give_message(ctx, &e);
 }
 
+static struct cluster_command defaults_of(const struct cluster_driver *d, unsigned record)
+{
+    return (struct cluster_command){ .kind = CLUSTER_DEFAULTS, .defaults = (uint8_t)record,
+                                     .declined = (uint8_t)d->defaults.declined };
+}
+
+static void follow_defaults(struct cluster_driver *d)
+{
+    if (!defaults_turn(&d->defaults, d->node, d->machine, now_ms(d)))
+        return;
+    give(d, &(struct cluster_event){ .kind = CLUSTER_COMMAND,
+                                     .command = defaults_of(d, cluster_defaults(d->machine)) });
+}
+
 void cluster_driver_after_wait(struct cluster_driver *d)
 {
     msec_t now = now_ms(d);
     d->handover_offset = cluster_hands_over(d->machine) ? last_write(d) : -1;
-    if (now < cluster_deadline(d->machine) && now - d->stepped_at < SILENCE_MS)
-        return;
-    struct cluster_event e = { .kind = CLUSTER_TICK };
-    d->turn_begins = true;
-    give(d, &e);
-    d->turn_begins = false;
+    if (now >= cluster_deadline(d->machine) || now - d->stepped_at >= SILENCE_MS) {
+        d->turn_begins = true;
+        give(d, &(struct cluster_event){ .kind = CLUSTER_TICK });
+        d->turn_begins = false;
+    }
+    follow_defaults(d);
 }
 
 /* Were we stopped in the middle of the turn? Then its replies are not sent (the machine pauses us: do_pause). */
@@ -750,6 +766,8 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
     d->ordered |= pending;
     if (!error)
         DRIVERS_NOTIFY(d->node, cluster_command, command);
+    if (!error && command->kind == CLUSTER_RESET)
+        defaults_note_reset(&d->defaults);
     if (!pending) /* Another step could report the outcome before the client waits for it. */
         settle(d);
     if (error && command->kind == CLUSTER_FORGET && waits_for_proof(d, c, command->name))
@@ -766,6 +784,22 @@ void cluster_driver_command(struct cluster_driver *d, struct call *c, struct clu
         resp_error(c->w, text);
     else
         resp_simple(c->w, text);
+}
+
+void cluster_driver_set_defaults(struct cluster_driver *d, struct call *c, unsigned record)
+{
+    struct buf error = BUF_INIT(BUF_UNLIMITED);
+    struct cluster_command command = defaults_of(d, record);
+    if (defaults_apply(&d->defaults, d->node, record, &error))
+        cluster_driver_command(d, c, &command);
+    else
+        resp_error(client_writer(c->client), buf_bytes(&error));
+    buf_done(&error);
+}
+
+const struct node_defaults *cluster_driver_defaults(const struct cluster_driver *d)
+{
+    return &d->defaults;
 }
 
 void cluster_driver_close_slot(struct cluster_driver *d, unsigned slot)
@@ -945,6 +979,8 @@ int cluster_driver_new(struct node *node, struct cluster_driver **ret_driver)
     int r = nodes_file_open(d->settings->config_file, &d->nodes_conf);
     if (r == 0)
         r = nodes_file_load(d->nodes_conf, d->machine, now_ms(d), io_now_wall(d->io) / 1000);
+    if (r == 0)
+        r = defaults_start(&d->defaults, node, d->machine);
     if (r == 0)
         r = listen_on_bus(d);
     if (r < 0) {

@@ -7,6 +7,7 @@
 #include "server/clients/client.h"
 
 struct cluster_driver;
+struct node_defaults;
 
 /* Locks and reads nodes.conf, makes the machine, listens on the bus. 0, or -errno, logged. */
 int cluster_driver_new(struct node *, struct cluster_driver **ret_driver);
@@ -53,6 +54,8 @@ struct writer_buf *cluster_driver_slots_reply(struct cluster_driver *, int resp,
 /* ---- commands ---- */
 /* Gives it to the machine and writes its answer. */
 void cluster_driver_command(struct cluster_driver *, struct call *, struct cluster_command *);
+void cluster_driver_set_defaults(struct cluster_driver *, struct call *, unsigned record); /* likewise */
+const struct node_defaults *cluster_driver_defaults(const struct cluster_driver *);
 /* For REPLICATION FORCE. Returns true if the command waits for the other nodes of the shard, and will run again. */
 bool cluster_driver_awaits_shard(struct cluster_driver *, struct call *);
 /* Runs CLUSTER SETSLOT STABLE right after the current step of the machine. */

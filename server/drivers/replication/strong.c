@@ -413,6 +413,20 @@ const char *strong_driver_force(struct strong_driver *s)
     return refusal;
 }
 
+int strong_driver_start(struct strong_driver *s)
+{
+    if (s->enabled || !s->config->strong)
+        return 0;
+    s->enabled = true;
+    warn_of_eviction(s);
+    const char *error = strong_file_lock(s->file);
+    if (error)
+        log_warning("Can't start in strong mode: %s", error);
+    else
+        s->notice = loading_notice_new(s->node, strong_file_peek(s->file));
+    return error ? -EINVAL : 0;
+}
+
 int strong_driver_new(struct node *node, struct strong_driver **ret_driver)
 {
     struct strong_driver *s = *ret_driver = mem_zalloc(sizeof(*s));
@@ -420,14 +434,7 @@ int strong_driver_new(struct node *node, struct strong_driver **ret_driver)
     s->config = &node_options(node)->replication;
     s->file = strong_file_new(node);
     held_messages_init(&s->messages);
-    s->enabled = s->config->strong;
-    warn_of_eviction(s);
-    const char *error = s->enabled ? strong_file_lock(s->file) : NULL;
-    if (error)
-        log_warning("Can't start in strong mode: %s", error);
-    else if (s->enabled)
-        s->notice = loading_notice_new(node, strong_file_peek(s->file));
-    return error ? -EINVAL : 0;
+    return strong_driver_start(s);
 }
 
 void strong_driver_free(struct strong_driver *s)

@@ -9,6 +9,7 @@
 #include "server/request/upcalls.h"
 
 int strong_driver_new(struct node *, struct strong_driver **ret_driver); /* 0, or -errno (logged) */
+int strong_driver_start(struct strong_driver *); /* likewise, if `strong` has changed since then but before the load */
 void strong_driver_free(struct strong_driver *);
 
 /* ---- for drivers/replication/replication.c ---- */

@@ -288,12 +288,14 @@ static bool apply_directive(struct shared_driver *d, struct bytes key, bool is_s
         note_in_effect(d, row, key);
         return true;
     }
+    config_set_chosen(node_config(d->node), row, is_shared);
     if (is_shared)
         return set_directive(d, key, e->value, is_startup, is_last_try);
     (void)files_read(d);
     struct file_value v = files_value(d, key);
     struct bytes own = v.is_valid && !is_startup ? buf_bytes(&v.value) : config_origin(node_config(d->node), row).value;
     bool ok = set_directive(d, key, own, is_startup, is_last_try);
+    config_set_chosen(node_config(d->node), row, v.line != NULL);
     buf_done(&v.value);
     return ok;
 }

@@ -9,7 +9,7 @@
 enum { RETRY_S = 1 };
 
 struct tally {
-    bool changed;
+    bool changed, converts;
     int slots, unlisted, skipped;
     struct keyset warnings; /* of earlier passes */
 };
@@ -94,6 +94,8 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
     }
     t->unlisted = f->o->drain ? 0 : unlisted;
     if (f->o->dry_run) {
+        if (n && r->shards > 1)
+            (void)membership_ensure_defaults(r, f);
         for (int i = 0; i < n; i++)
             progress_step("Move a share of the slots to %s", filled[i]->address);
         return !unlisted || !f->o->drain || n || remove_named(v) ? OUTCOME_DONE : OUTCOME_REFUSED;
@@ -113,6 +115,8 @@ static enum outcome ensure_slots(const struct roster *r, struct mover *v, struct
         return OUTCOME_PROGRESS;
     EACH_MEMBER(f, m)
         m->named = !n && m->named;
+    if (n && r->shards > 1 && !membership_ensure_defaults(r, f))
+        return OUTCOME_WAIT;
     if (!(n ? fill(v, filled) : remove_named(v)))
         return OUTCOME_REFUSED;
     t->slots += v->done;
@@ -138,6 +142,7 @@ static enum outcome pass(struct fleet *f, struct tally *t)
                            : roster_survey(&r, f) ? conversion_ensure(&r, f)
                            : r.is_refused         ? OUTCOME_REFUSED
                                                   : OUTCOME_WAIT;
+    t->converts |= outcome != OUTCOME_REFUSED && conversion_is_pending(f);
     if (outcome == OUTCOME_DONE && !r.only)
         omissions_find(f, warn_once, t);
     if (outcome == OUTCOME_DONE)
@@ -192,6 +197,8 @@ int cmd_ensure(const struct options *o)
     }
     if (t.changed && !o->node)
         fleet_await_doctor(f);
+    if (t.converts && outcome == OUTCOME_DONE && !o->dry_run)
+        conversion_suggest_strong(f);
     if (t.unlisted)
         progress_warn("%d unlisted node%s in the cluster; add --drain to remove such nodes", t.unlisted,
                       t.unlisted == 1 ? " stays" : "s stay");

@@ -98,10 +98,32 @@ static bool empty_former_replicas(const struct roster *r, const struct fleet *f)
     return true;
 }
 
+bool conversion_is_pending(const struct fleet *f)
+{
+    struct member *m = f->members[0];
+    return f->n == 1 && m->reachable && info_keys(m->info) > 0 && member_has_never_joined(m);
+}
+
+/* The applications of a converted server expect its latency, so only the operator may change that. */
+void conversion_suggest_strong(struct fleet *f)
+{
+    const struct member *m = f->members[0];
+    if (f->n < 3 || f->o->cache || !m->reachable || info_find(m->info, "strong_serving") ||
+        !info_is(m->info, "maxmemory_policy", "noeviction"))
+        return;
+    struct buf options = BUF_INIT(BUF_UNLIMITED);
+    connection_append_options(&options, &f->o->server);
+    progress_step("Strong mode stays off, because this is a converted server. To make sure that a failover loses no "
+                  "acknowledged write, at the cost of a round trip for each, run: ouro-slots config %s set %sstrong "
+                  "yes strong-resume-after 30%s",
+                  m->address, info_is(m->info, "aof_enabled", "1") ? "" : "appendonly yes ", buf_cstr(&options));
+    buf_done(&options);
+}
+
 enum outcome conversion_ensure(const struct roster *r, struct fleet *f)
 {
     struct member *m = f->members[0];
-    bool is_converted = f->n == 1 && m->reachable && info_keys(m->info) > 0 && member_has_never_joined(m);
+    bool is_converted = conversion_is_pending(f);
     bool lacks_slots = is_converted && m->slots < SLOTS, has_copies = false;
     EACH_LISTED(r, l)
         has_copies |= l->original != NULL;

@@ -62,6 +62,8 @@ bool former_replica_empty(struct listed *); /* deletes its keys and slots; false
 /* These return OUTCOME_DONE if they have nothing to do. */
 enum outcome conversion_ensure(const struct roster *, struct fleet *);
 enum outcome cache_promote(struct roster *, struct fleet *);
+bool conversion_is_pending(const struct fleet *); /* The cluster is still one former standalone server. */
+void conversion_suggest_strong(struct fleet *);   /* when a conversion is complete */
 
 /* ---- fitness.c ---- */
 
@@ -77,3 +79,5 @@ bool fitness_equip(struct member *, struct member *master);
 enum outcome membership_ensure(struct roster *, struct fleet *);
 /* The master of a listed shard, which may be dead or have no slots yet; NULL if none of its nodes has joined. */
 struct member *membership_master(const struct roster *, int shard);
+/* Plans the record of defaults for the listed shards, and applies it (resize/durability.h). */
+bool membership_ensure_defaults(const struct roster *, struct fleet *);

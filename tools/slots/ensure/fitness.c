@@ -2,6 +2,7 @@
  * they need for that (see ensure.h). */
 #include "common/num.h"
 #include "ensure.h"
+#include "tools/slots/resize/durability.h"
 #include "tools/slots/resize/mover.h"
 #include "tools/slots/settings/settings.h"
 #include "tools/slots/transfer/entries.h"
@@ -98,7 +99,8 @@ bool fitness_equip(struct member *m, struct member *master)
     (void)entries_read(master, &shared); /* The node gets those as it joins. */
     for (size_t i = 0; is_known && i < sizeof(needs) / sizeof(*needs); i++) {
         const struct keyset_item *wanted = keyset_find(&of_master, 0, bytes_of_str(needs[i].name));
-        if (wanted && !keyset_find(&shared, ENTRY_DIRECTIVE, wanted->key) && lacks(m, &own, wanted, needs[i].need))
+        if (wanted && !keyset_find(&shared, ENTRY_DIRECTIVE, wanted->key) && lacks(m, &own, wanted, needs[i].need) &&
+            !durability_is_inherited(m, master, wanted->key))
             settings_put(&missing, wanted->key, wanted->text);
     }
     int changes = 0;

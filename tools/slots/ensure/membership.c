@@ -4,6 +4,7 @@
 #include "common/memory/alloc.h"
 #include "ensure.h"
 #include "tools/slots/replace/replace.h"
+#include "tools/slots/resize/durability.h"
 #include "tools/slots/resize/join.h"
 #include "tools/slots/resize/mover.h"
 
@@ -313,6 +314,14 @@ static bool meet(const struct work *w)
     return join_meet(f, via);
 }
 
+static bool has_slots(struct fleet *f)
+{
+    EACH_MEMBER(f, m)
+        if (m->slots)
+            return true;
+    return false;
+}
+
 /* This precedes the meeting, after which a repeated run would no longer see that the node is new. */
 static bool equip_new_nodes(const struct work *w)
 {
@@ -332,10 +341,26 @@ static bool equip_new_nodes(const struct work *w)
     return true;
 }
 
+bool membership_ensure_defaults(const struct roster *r, struct fleet *f)
+{
+    struct seat *seats = join_seats(f);
+    EACH_LISTED(r, l) {
+        const struct member *master = membership_master(r, l->shard);
+        if (!l->member || l->votes_only || !master)
+            continue;
+        struct seat *seat = &seats[member_index(l->member)];
+        seat->role = l->member == master ? SEAT_MASTER : SEAT_REPLICA;
+        seat->master = l->member == master ? -1 : member_index(master);
+    }
+    bool ok = durability_apply(f, durability_plan(f, seats));
+    mem_free(seats);
+    return ok;
+}
+
 static bool act(const struct work *w)
 {
     struct fleet *f = w->f;
-    if (!equip_new_nodes(w))
+    if (!equip_new_nodes(w) || (w->founding && !has_slots(f) && !membership_ensure_defaults(w->r, f)))
         return false;
     if (!f->o->dry_run && !meet(w))
         return false;

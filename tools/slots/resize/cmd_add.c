@@ -2,6 +2,7 @@
  *
  * Nodes that have joined already keep their roles, so running the command again continues an interrupted run. */
 #include "common/memory/alloc.h"
+#include "durability.h"
 #include "inherit.h"
 #include "join.h"
 #include "mover.h"
@@ -129,9 +130,11 @@ static bool add(struct fleet *f, struct mover *v, const struct seat *seats)
     }
     if (ok) {
         join_describe(f, seats);
+        struct durability durability = n ? durability_plan(f, seats) : (struct durability){ 0 };
         rebalance_describe(v, list, n);
         join_warn_of_risk(f, seats);
-        ok = f->o->dry_run || (join_and_sync(f, seats) && mover_run(v, list, n) && fleet_await_witnesses(f));
+        ok = f->o->dry_run || (join_and_sync(f, seats) && durability_apply(f, durability) && mover_run(v, list, n) &&
+                               fleet_await_witnesses(f));
     }
     mem_free(list);
     return ok;

@@ -3,6 +3,7 @@
  * Every step is safe to repeat: slots that have an owner stay with it, and a replica stays a replica. The command can
  * therefore run at every start of the nodes, as in docker-compose.yml, and twice at the same time. */
 #include "common/memory/alloc.h"
+#include "durability.h"
 #include "inherit.h"
 #include "join.h"
 #include "tools/slots/commands.h"
@@ -196,7 +197,8 @@ static bool form(struct fleet *f, struct member *via, bool quiet, bool *ret_chan
         join_warn_of_risk(f, seats);
         drift_warn(f);
     }
-    bool ok = inherit_check_logins(f, seats) && (f->o->dry_run || assigned || assign_slots(f, seats, masters));
+    bool ok = inherit_check_logins(f, seats) && (assigned || durability_apply(f, durability_plan(f, seats))) &&
+              (f->o->dry_run || assigned || assign_slots(f, seats, masters));
     if (ok && !f->o->dry_run) {
         progress_bar(1, 3, "introducing the nodes");
         ok = join_meet(f, via);

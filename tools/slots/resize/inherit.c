@@ -3,6 +3,7 @@
 
 #include <stdlib.h>
 
+#include "durability.h"
 #include "tools/slots/settings/drift.h"
 #include "tools/slots/transfer/entries.h"
 #include "tools/slots/settings/secrets.h"
@@ -108,7 +109,8 @@ static bool copy_settings(struct member *m, const struct inheritance *h, int sou
     const struct keyset *users = &h->users.of[source];
     struct keyset wanted = { 0 };
     for (const struct keyset_item *d = directives->items; d < directives->items + directives->n; d++)
-        if (is_inherited(m, d) && shared == (keyset_find(&h->entries, ENTRY_DIRECTIVE, d->key) != NULL))
+        if (is_inherited(m, d) && shared == (keyset_find(&h->entries, ENTRY_DIRECTIVE, d->key) != NULL) &&
+            !durability_is_inherited(m, m->fleet->members[source], d->key))
             settings_put(&wanted, d->key, settings_adapt(m, d->key, d->text));
     m->may_vote |= m->knows_seats && settings_value(&wanted, "cluster-voter").n;
     bool ok = settings_set_directives(m, &wanted, &changes[SETTING_DIRECTIVE]);

@@ -1,0 +1,312 @@
+"""New clusters are strong by default, and no existing cluster changes its mode (CLUSTER DEFAULTS)."""
+
+import contextlib
+import pathlib
+import re
+import shutil
+import subprocess
+
+import pytest
+
+import releases
+from cluster import Cluster
+from gateway_harness import GatewayCluster
+from harness import Closed, Error, wait_until
+from slots_tool import TOOL, slots
+from strong_harness import kill, wait_serving
+
+pytestmark = pytest.mark.ouro_only
+
+VOTER = ["--cluster-voter", "yes"]
+DURABLE = [*VOTER, "--appendonly", "yes"]
+SAVES = ["--save", "3600 1"]
+OLD = releases.program(releases.LATEST)
+IMPLIED = {"strong": "yes", "strong-resume-after": "30", "gateway-sync-transactions": "yes"}
+
+
+def ensure(*shards, options=()):
+    return slots("ensure", *(",".join(node.address for node in shard) for shard in shards), *options)
+
+
+def status(node):
+    return subprocess.run([TOOL, "status", node.address], capture_output=True, text=True, timeout=180, check=False).stdout
+
+
+def defaults(node):
+    reply = [word.decode() for word in node.cmd("CLUSTER", "DEFAULTS")]
+    return dict(zip(reply[::2], reply[1::2]))
+
+
+def modes(nodes):
+    return {node.config("strong") for node in nodes}
+
+
+def by_role(nodes):
+    return sorted(nodes, key=lambda node: not node.is_master())
+
+
+def wait_shard(nodes):
+    """Waits until all the nodes are members of a strong shard, and returns them with the master first."""
+    def states():
+        with contextlib.suppress(Closed):
+            return sorted(node.info("replication").get("strong_state", "off") for node in nodes)
+    wait_until(lambda: states() == ["master"] + ["member"] * (len(nodes) - 1), 90, 0.1, "all nodes are members")
+    nodes = sorted(nodes, key=lambda node: node.info("replication")["strong_state"])
+    wait_serving(*nodes, timeout=60)
+    return nodes
+
+
+@contextlib.contextmanager
+def started(count, args=DURABLE, program=None, kind=Cluster):
+    """Every node has a configuration file without directives."""
+    with (Cluster(0) if kind is Cluster else kind()) as cluster:
+        try:
+            for _ in range(count):
+                cluster.add(program, args, conf="# empty\n")
+            yield cluster
+        finally:
+            for node in cluster.alive():
+                kill(node)
+
+
+def restart(*nodes):
+    for node in nodes:
+        if node.alive():
+            node.stop()
+    for node in nodes:
+        node.may_die = False
+        node.start()
+
+
+def replace_host(node, program=None):
+    kill(node)
+    for path in pathlib.Path(node.dir).iterdir():
+        if path.name != "stdout":
+            shutil.rmtree(path) if path.is_dir() else path.unlink()
+    node.program, node.starts = program, 0
+    restart(node)
+
+
+def conf_of(node):
+    return pathlib.Path(node.conf_path).read_text()
+
+
+def redeploy(nodes):
+    for node in nodes:
+        pathlib.Path(node.conf_path).write_text("# empty\n")
+
+
+# ---- New clusters ----
+
+@pytest.mark.parametrize("command", ["ensure", "create"])
+def test_a_new_shard_of_three_nodes_is_strong_without_a_line_in_any_file(command):
+    with started(3) as cluster:
+        nodes = cluster.nodes
+        addresses = [node.address for node in nodes]
+        run = ["ensure", ",".join(addresses)] if command == "ensure" else ["create", *addresses, "--replicas", 2]
+        assert "Turn on strong mode" in slots(*run, "--dry-run") and modes(nodes) == {"no"}
+        said = slots(*run)
+        assert re.search(r"Turn on strong mode.* round trip .*\d ms.*ouro-slots config \S+ set strong no", said), said
+        assert "has stopped" not in said and "REPLICATION FORCE" not in said
+        assert {node.info("replication")["strong_members"] for node in nodes} == {"3"}
+        assert "trong mode" not in slots(*run)
+        for node in nodes:
+            assert node.cmd("CONFIG", "REWRITE") == b"OK" and not re.search("strong|gateway-sync", conf_of(node))
+        assert by_role(nodes)[0].cmd("SET", "a", 1) == b"OK"
+        restart(*nodes)
+        assert wait_shard(nodes)[0].cmd("GET", "a") == b"1"
+        for node in nodes:
+            assert {name: node.config(name) for name in IMPLIED} == IMPLIED
+            assert defaults(node) == {"record": "strong", **dict.fromkeys(IMPLIED, "record"), "appendonly": "explicit"}
+            assert not node.info().get("config_unsaved")
+
+
+@pytest.mark.parametrize("count, args, last, reason", [
+    (3, DURABLE, ["--strong", "no"], "has 'strong no'"),
+    (3, VOTER, ["--appendonly", "yes"], "does not have 'appendonly yes'"),
+    (3, DURABLE, ["--maxmemory-policy", "allkeys-lru"], "evicts keys"),
+    (3, ["--appendonly", "yes"], [], "three nodes with 'cluster-voter yes'"),
+    (3, DURABLE, ["--cluster-voter", "only"], "fewer than three nodes"),
+], ids=["explicit", "no-aof", "cache", "no-witnesses", "two-copies"])
+def test_the_tool_says_why_the_mode_stays_off(count, args, last, reason):
+    with started(count - 1, args) as cluster:
+        cluster.add(None, [*args, *last])
+        assert re.search("Strong mode stays off, because .*" + reason, ensure(cluster.nodes))
+        assert modes(cluster.nodes) == {"no"} and defaults(cluster.nodes[0])["record"] == ""
+
+
+@releases.needs(releases.LATEST)
+def test_a_new_cluster_with_a_node_of_the_last_release_stays_asynchronous():
+    with started(2) as cluster:
+        old = cluster.add(OLD, DURABLE)
+        assert f"Strong mode stays off, because {old.address} does not support" in ensure(cluster.nodes)
+        assert modes(cluster.nodes) == {"no"}
+
+
+def test_nodes_in_one_directory_stay_asynchronous(tmp_path):
+    with started(0) as cluster:
+        for i in range(3):
+            cluster.add(None, [*DURABLE, "--dir", tmp_path, "--cluster-config-file", f"{i}.conf", "--appendfilename", f"{i}.aof",
+                               "--dbfilename", f"{i}.rdb"])
+        assert "have the same dir and strong-config-file" in ensure(cluster.nodes)
+        assert cluster.nodes[0].cmd("CLUSTER", "DEFAULTS", "SET", "strong") == b"OK"
+        refusal = cluster.nodes[1].cmd("CLUSTER", "DEFAULTS", "SET", "appendonly", "strong")
+        assert isinstance(refusal, Error) and "another server uses strong.conf" in str(refusal)
+        assert cluster.nodes[1].config("strong") == "no"
+
+
+@pytest.mark.parametrize("count, record", [(3, "strong"), (2, "")])
+def test_a_run_after_an_interrupted_one_decides_again(count, record):
+    with started(count) as cluster:
+        assert cluster.nodes[1].cmd("CLUSTER", "DEFAULTS", "SET", "strong") == b"OK"
+        assert cluster.nodes[1].cmd("CLUSTER", "DEFAULTS", "SET", "weak") == Error("ERR syntax error")
+        restart(cluster.nodes[1])
+        ensure(cluster.nodes)
+        assert {defaults(node)["record"] for node in cluster.nodes} == {record}
+        assert modes(cluster.nodes) == {"yes" if record else "no"}
+        assert by_role(cluster.nodes)[0].cmd("SET", "a", 1) == b"OK"
+
+
+def test_shards_without_replicas_get_persistence_and_synced_transactions():
+    with started(2, [*VOTER, *SAVES], kind=GatewayCluster) as cluster:
+        said = ensure(*([node] for node in cluster.nodes), options=["--replicas", 0])
+        assert "Turn on appendonly" in said and "Turn on gateway-sync-transactions" in said and "a shard has no replica" in said
+        with cluster.nodes[0].gateway() as c:
+            wait_until(lambda: all(node.info("persistence")["aof_rewrite_in_progress"] == "0" for node in cluster.nodes))
+            assert c.cmd("MSET", "a", 1, "b", 2) == b"OK"
+        for node in cluster.nodes:
+            kill(node)
+        restart(*cluster.nodes)
+        cluster.wait_ok()
+        assert [node.cmd("DBSIZE") for node in cluster.nodes] == [1, 1]
+        assert {node.config(name) for node in cluster.nodes for name in ("appendonly", "gateway-sync-transactions")} == {"yes"}
+
+
+# ---- The life of a cluster ----
+
+def test_a_new_or_replaced_node_takes_the_mode_and_a_reset_one_drops_it():
+    with started(3) as cluster:
+        nodes = list(cluster.nodes)
+        ensure(nodes)
+        master = wait_shard(nodes)[0]
+        assert master.cmd("SET", "a", 1) == b"OK"
+        replace_host(master)
+        ensure(nodes)
+        extra = cluster.add(None, DURABLE, conf="# empty\n")
+        assert "strong" not in slots("add", nodes[1].address, extra.address, "--replica-of", "auto")
+        assert wait_shard(cluster.nodes)[0].cmd("GET", "a") == b"1"
+        for node in master, extra:
+            assert defaults(node)["strong"] == "record" and not re.search("strong|gateway-sync", conf_of(node))
+        slots("remove", nodes[1].address, extra.address)
+        wait_until(lambda: extra.config("strong") == "no")
+        assert defaults(extra)["record"] == "" and extra.config("strong-resume-after") == "never"
+
+
+def test_a_node_with_a_record_does_not_change_the_cluster_that_it_joins():
+    with started(2) as cluster:
+        master = cluster.nodes[0]
+        ensure(cluster.nodes)
+        stray = cluster.add(None, DURABLE)
+        assert stray.cmd("CLUSTER", "DEFAULTS", "SET", "strong") == b"OK"
+        restart(stray)
+        assert "trong mode" not in ensure(cluster.nodes)
+        assert modes(cluster.nodes) == {"no"} and {defaults(node)["record"] for node in cluster.nodes} == {""}
+        assert master.cmd("SET", "a", 1) == b"OK"
+
+
+def test_a_cache_is_told_to_leave_the_mode_and_stays_out_of_it():
+    with started(3, [*DURABLE, "--maxmemory", "100mb"]) as cluster:
+        nodes = cluster.nodes
+        ensure(nodes)
+        slots("config", nodes[0].address, "set", "maxmemory-policy", "allkeys-lru")
+        wait_until(lambda: "set strong no" in status(nodes[0]), 30, 0.3)
+        assert "noeviction" not in status(nodes[0])
+        slots("config", nodes[0].address, "set", "strong", "no")
+        assert all("strong no" in conf_of(node) for node in nodes)
+        wait_until(lambda: {defaults(node)["record"] for node in nodes} == {""})
+        redeploy(nodes)
+        restart(*nodes)
+        replace_host(nodes[2])
+        ensure(nodes)
+        assert modes(nodes) == {"no"}
+
+
+def test_a_mode_that_was_turned_on_by_hand_survives_redeployed_files():
+    with started(3, VOTER) as cluster:
+        nodes = cluster.nodes
+        ensure(nodes)
+        slots("config", nodes[0].address, "set", "strong", "yes")
+        wait_shard(nodes)
+        redeploy(nodes)
+        for node in by_role(nodes)[::-1]:
+            restart(node)
+            wait_shard(nodes)
+            assert defaults(node)["strong"] == "directory" and node.config("strong-resume-after") == "never"
+        replica = by_role(nodes)[1]
+        replica.args += ["--strong", "no"]
+        restart(replica)
+        assert replica.config("strong") == "no"
+
+
+@pytest.mark.slow
+@releases.needs(releases.LATEST)
+def test_an_upgrade_another_ensure_and_a_replaced_host_keep_a_cluster_asynchronous():
+    with started(3, program=OLD) as cluster:
+        nodes = cluster.nodes
+        ensure(nodes)
+        for node in by_role(nodes)[::-1]:       # The cluster is empty, like a new one.
+            node.program = None
+            restart(node)
+            assert "trong mode" not in ensure(nodes)
+        replace_host(nodes[0])
+        assert "trong mode" not in ensure(nodes)
+        assert modes(nodes) == {"no"} and {defaults(node)["record"] for node in nodes} == {""}
+
+
+@pytest.mark.slow
+@releases.needs(releases.LATEST)
+def test_a_rollback_and_another_upgrade_keep_the_defaults():
+    with started(3) as cluster:
+        nodes = cluster.nodes
+        ensure(nodes)
+        assert wait_shard(nodes)[0].cmd("SET", "a", 1) == b"OK"
+        slots("config", nodes[0].address, "set", "strong", "yes")
+        for program in OLD, None:
+            for node in by_role(nodes)[::-1]:
+                node.program = program
+                restart(node)
+                master = wait_shard(nodes)[0]
+            assert master.cmd("GET", "a") == b"1"
+        wait_until(lambda: all(node.config(name) == value for node in nodes for name, value in IMPLIED.items()))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("command", ["add", "ensure"])
+def test_the_second_shard_behind_a_gateway_turns_the_mode_on(command):
+    args = [*VOTER, *SAVES]
+    with started(5, args, kind=GatewayCluster) as cluster:
+        first, second = cluster.nodes[:3], cluster.nodes[3:]
+        assert "does not have 'appendonly yes'" in ensure(first)
+        with first[0].gateway() as c:
+            assert c.cmd("MSET", "a", 1, "b", 2) == b"OK"
+
+        def grow(*options):
+            if command == "ensure":
+                return ensure(first, second, options=options)
+            return slots("add", first[0].address, *(node.address for node in second), *options)
+        for said in grow("--dry-run"), modes(cluster.nodes) == {"no"} and grow():
+            assert "Turn on appendonly" in said and "Turn on strong mode" in said
+        wait_shard(first)
+        wait_shard(second)
+        assert {defaults(node)["record"] for node in cluster.nodes} == {"strong appendonly"}
+        assert not any(re.search("strong|appendonly", conf_of(node)) for node in cluster.nodes)
+        with second[0].gateway() as c:
+            assert c.cmd("MGET", "a", "b") == [b"1", b"2"]
+
+
+@pytest.mark.parametrize("kind, args", [(Cluster, DURABLE), (GatewayCluster, [*DURABLE, "--strong", "no"])], ids=["no-gateway", "explicit"])
+def test_otherwise_a_second_shard_changes_nothing(kind, args):
+    with started(4, args, kind=kind) as cluster:
+        ensure(cluster.nodes[:2])
+        assert "Turn on" not in ensure(cluster.nodes[:2], cluster.nodes[2:])
+        assert modes(cluster.nodes) == {"no"}
