@@ -5,9 +5,10 @@
  * therefore start early and finish before the process reaches 1.25 times maxmemory.
  *
  * Pressure is the resident memory above maxmemory that cannot simply be released, in thousandths of maxmemory. From
- * PRESSURE_START on, each newly allocated byte incurs a debt of compaction time, which commands pay before they run.
- * The rate doubles with each PRESSURE_DOUBLING, so it finds the level that the data and the machine need. Without
- * pressure, or if it comes from lowering maxmemory, rounds run in the background with a share of the CPU.
+ * PRESSURE_START on, each newly allocated byte incurs a debt of compaction time, which the iterations that allocate
+ * pay first. What they leave is background work. The rate doubles with each PRESSURE_DOUBLING, so it finds the level
+ * that the data and the machine need. Without pressure, or if it comes from lowering maxmemory, rounds run in the
+ * background with a share of the CPU.
  *
  * Time slices achieve little when the process lacks CPU or a command writes megabytes. From PRESSURE_CRITICAL on, work
  * is therefore counted instead of timed: a command that makes the process grow visits its share of all blocks, so that
@@ -71,6 +72,7 @@ enum {
 #define HOLES_MIN      MIB        /* for a round without pressure, which also needs a fifth of the used memory */
 #define RELEASE_FACTOR 2 /* bytes that are released per allocated byte, if the process is close to the bound */
 #define DEBT_START_NS  4 /* per byte */
+#define GROWTH_MIN     ((uint64_t)32 * 1024) /* Commands that have allocated less do not look at the pressure. */
 
 enum stage { STAGE_NONE, STAGE_PLAN, STAGE_MOVE };
 
@@ -384,20 +386,23 @@ static bool has_urgent_work(const struct defrag *d)
            (d->stage != STAGE_NONE || ks_has_garbage(node_keyspace(d->node)));
 }
 
-static void charge(struct defrag *d, uint64_t bytes)
+/* Returns the debt that this has added. */
+static usec_t charge(struct defrag *d, uint64_t bytes)
 {
     enum { DOUBLINGS_MAX = 8 };
     size_t doublings = (d->pressure - PRESSURE_START) / PRESSURE_DOUBLING;
     uint64_t ns = (uint64_t)DEBT_START_NS << least(doublings, DOUBLINGS_MAX);
+    usec_t before = d->debt;
     d->debt += (usec_t)(bytes * ns / 1000);
     d->debt = d->debt < DEBT_MAX_US ? d->debt : DEBT_MAX_US;
+    return d->debt - before;
 }
 
 /* Values that wait to be freed come first, because they pin memory that compaction cannot reach. */
-static void pay(struct defrag *d)
+static void pay(struct defrag *d, usec_t most)
 {
     struct keyspace *ks = node_keyspace(d->node);
-    usec_t budget = slice_length(d, d->debt);
+    usec_t budget = slice_length(d, d->debt < most ? d->debt : most);
     if (budget <= 0)
         return;
     usec_t start = clock_monotonic_us();
@@ -457,6 +462,15 @@ static void make_room(struct defrag *d, uint64_t growth, uint64_t grown)
     footprint_await_purge(grown);
 }
 
+/* Relocation allocates, too. `since` is mem_growth_bound before it. */
+static void excuse_growth(struct defrag *d, uint64_t since)
+{
+    uint64_t own = mem_growth_bound() - since;
+    d->charged_to += own;
+    if (d->next_look)
+        d->next_look += own;
+}
+
 static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth)
 {
     uint64_t limit = options_of(d)->auto_compaction ? ks_config(node_keyspace(d->node))->maxmemory : 0;
@@ -466,24 +480,22 @@ static __attribute__((noinline)) void catch_up(struct defrag *d, uint64_t growth
     if (limit && growth >= d->next_look)
         look(d, growth, grown);
     if (d->has_grown && has_urgent_work(d)) {
-        charge(d, grown);
-        pay(d);
+        usec_t added = charge(d, grown);
+        pay(d, grown >= GROWTH_MIN ? d->debt : added);
     } else {
         d->debt = 0;
     }
     if (limit && (d->overrun || d->is_close))
         make_room(d, growth, grown);
-    d->charged_to = mem_growth_bound(); /* Relocation allocates, too. */
-    if (d->next_look)
-        d->next_look += d->charged_to - growth;
+    d->charged_to = growth;
+    excuse_growth(d, growth);
 }
 
 void defrag_keep_up(struct defrag *d)
 {
-    enum { GROWTH_MIN = 32 * 1024 };
     slab_yield_to_heap();
     uint64_t growth = mem_growth_bound();
-    if (growth - d->charged_to >= GROWTH_MIN || d->debt)
+    if (growth - d->charged_to >= GROWTH_MIN)
         catch_up(d, growth);
 }
 
@@ -566,6 +578,22 @@ static void compact_in_background(struct defrag *d, usec_t now)
         continue_burst(d, now);
 }
 
+/* Requests that allocate nothing do not wait for the debt of an earlier write. */
+static void pay_in_background(struct defrag *d)
+{
+    if (!has_urgent_work(d)) {
+        d->debt = 0;
+        return;
+    }
+    usec_t slice_us = background_begin(d->node, &d->compaction, WORK_UPKEEP, 1);
+    if (!slice_us)
+        return;
+    uint64_t before = mem_growth_bound();
+    pay(d, slice_us);
+    (void)background_end(d->node, &d->compaction, d->debt > 0);
+    excuse_growth(d, before);
+}
+
 static bool release_step(const struct defrag *d, usec_t now)
 {
     return (slab_has_surplus() && !ks_has_garbage(node_keyspace(d->node)) && slab_trim()) || value_heap_trim(now);
@@ -604,6 +632,8 @@ usec_t defrag_turn(struct defrag *d, usec_t now)
     } else if (d->limit) {
         defrag_keep_up(d);
     }
+    if (d->debt)
+        pay_in_background(d);
     release_free_pages(d, now);
     d->paid_in_turn = 0;
     if (d->is_releasing || d->debt)

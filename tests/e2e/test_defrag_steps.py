@@ -71,16 +71,30 @@ def test_lowering_maxmemory_leaves_compaction_to_short_background_slices(start, 
     assert longest < BUDGET_US
 
 
+def start_round(c):
+    """Returns the limit with the lowest pressure that starts a round."""
+    c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
+    delete(c, 600000, "i % 2 == 0")
+    c.cmd("MEMORY", "PURGE")
+    limit = number(c, "allocator_active")
+    while number(c, "active_defrag_running") == 0:
+        limit *= 0.995
+        run_all(c, *set_limit(limit))
+    return limit
+
+
+def test_requests_that_allocate_nothing_do_not_pay_for_the_compaction_that_a_write_has_caused(start, stepped):
+    """The client yields after each SLEEP, so the statistics are reset a few iterations after the write."""
+    sleeps = [["DEBUG", "SLEEP", 0.0011]] * 3
+    with start_quiet(start, stepped).raw() as c:
+        write = zeros("new", int(start_round(c) / 30))
+        assert longest_iteration(c, write, *sleeps, ["CONFIG", "RESETSTAT"], *sleeps) < BUDGET_US
+        assert visits(c) > 0
+
+
 def test_background_slices_and_paced_compaction_share_one_budget(start, stepped):
-    s = start_quiet(start, stepped)
-    with s.raw() as c:
-        c.cmd("DEBUG", "POPULATE", 600000, "key", 100)
-        delete(c, 600000, "i % 2 == 0")
-        c.cmd("MEMORY", "PURGE")
-        limit = number(c, "allocator_active")
-        while number(c, "active_defrag_running") == 0:  # finds the lowest pressure that starts a round
-            limit *= 0.995
-            run_all(c, *set_limit(limit))
+    with start_quiet(start, stepped).raw() as c:
+        limit = start_round(c)
         longest = longest_iteration(c, zeros("new", int(limit / 40)), ["PING"])
     assert BUDGET_US <= longest <= BUDGET_US + OVERHEAD_US
 
