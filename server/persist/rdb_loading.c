@@ -13,7 +13,7 @@
 #define READ_MAX    ((size_t)1024 * 1024) /* of a file, between two looks at the slice */
 #define LOOK_BYTES  ((uint64_t)64 * 1024)
 #define SLICE_US    5000
-#define LOOK_BESIDE ((uint64_t)2048) /* The slices are short while clients read the old data. */
+#define LOOK_BESIDE ((uint64_t)512) /* The slices are short while clients read the old data. */
 
 struct rdb_loading {
     struct keyspace *ks;    /* where the data shall be */
