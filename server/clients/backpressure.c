@@ -197,7 +197,7 @@ void backpressure_hold(struct client *c)
     keep_open(c);
 }
 
-void backpressure_resume(struct clients *all)
+static __attribute__((noinline)) void resume_readers(struct clients *all)
 {
     forget_settled(clients_backpressure(all));
     LIST_EACH_SAFE(&clients_backpressure(all)->waiting, at)
@@ -212,6 +212,13 @@ void backpressure_resume(struct clients *all)
             wait_end(c);
         }
     }
+}
+
+void backpressure_resume(struct clients *all)
+{
+    const struct backpressure *b = clients_backpressure(all);
+    if (b->n_in_arrears || !list_empty(&b->waiting))
+        resume_readers(all);
 }
 
 /* The loop does not report that output has left, so this polls: quickly for a client that has just been held, and

@@ -594,7 +594,7 @@ static void pay_in_background(struct defrag *d)
     excuse_growth(d, before);
 }
 
-static bool release_step(const struct defrag *d, usec_t now)
+static inline __attribute__((always_inline)) bool release_step(const struct defrag *d, usec_t now)
 {
     return (slab_has_surplus() && !ks_has_garbage(node_keyspace(d->node)) && slab_trim()) || value_heap_trim(now);
 }

@@ -805,7 +805,8 @@ static __attribute__((noinline)) void count_writes(const struct request *first, 
     uint64_t bytes = 0;
     for (const struct request *r = first; r <= last; r++)
         if (r->cmd->row->flags & CMD_DENY_OOM)
-            bytes += usage_argument_bytes((int)r->argc, r->argv);
+            bytes += r->argc == 3 ? usage_argument_bytes(3, r->argv) /* A plain SET then needs no loop. */
+                                  : usage_argument_bytes((int)r->argc, r->argv);
     usage_count_write(first->client->usage.user, db_id(first->client->db), bytes);
 }
 
