@@ -34,7 +34,7 @@ struct pubsub {
     void (*before_delivery)(struct client *);
     struct pubsub *root;               /* the tables of the node's own clients, which have the following fields */
     struct list laggards[LAG_SOURCES];
-    bool is_expiring;
+    bool is_expiring, is_relaying;
     usec_t remote_lag_until; /* see pubsub_note_remote_lag */
 };
 
@@ -259,8 +259,9 @@ static struct blob *share(struct bytes message, uint64_t subscribers)
 static uint64_t send_all(const struct pubsub *p, struct relation_name *name, const char *kind,
                          const struct bytes *pattern, struct bytes channel, struct bytes message)
 {
-    /* In strong mode, Sentinels must hear each other and this server even while nothing can be committed. */
-    bool exempt = bytes_eq(channel, BYTES("__sentinel__:hello"));
+    /* In strong mode, Sentinels must hear each other and this server even while nothing can be committed. A
+     * message from the cluster bus reveals nothing about this node's data, and its sender has waited for the commit. */
+    bool exempt = p->root->is_relaying || bytes_eq(channel, BYTES("__sentinel__:hello"));
     struct blob *shared = share(message, name->links_n);
     LIST_EACH(&name->links, n) {
         struct relation_link *l = LIST_ITEM(n, struct relation_link, in_name);
@@ -333,9 +334,11 @@ uint64_t pubsub_publish_to_shard(struct pubsub *p, struct bytes channel, struct 
     return publish(p, PUBSUB_ALL_GATEWAYS, channel, message, true);
 }
 
-void pubsub_publish_late(struct pubsub *p, struct bytes channel, struct bytes message)
+void pubsub_relay(struct pubsub *p, struct bytes channel, struct bytes message, bool shard, bool is_late)
 {
-    (void)publish(p, PUBSUB_NORMAL_PORT, channel, message, false);
+    p->is_relaying = true;
+    (void)publish(p, shard || is_late ? PUBSUB_NORMAL_PORT : PUBSUB_THIS_NODE, channel, message, shard);
+    p->is_relaying = false;
 }
 
 static void publish_event(struct pubsub *p, enum pubsub_audience to, const char *kind, int db, struct bytes tail,

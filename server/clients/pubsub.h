@@ -29,10 +29,11 @@ uint64_t pubsub_client_count(const struct client *, enum pubsub_kind);
 /* Channels + patterns: RESP2 subscriber mode while > 0 (or shard). */
 uint64_t pubsub_client_total(const struct client *);
 uint64_t pubsub_publish(struct pubsub *, struct bytes channel, struct bytes message, bool shard); /* receivers */
-/* For SPUBLISH on this node. pubsub_publish is for the shard messages that arrive on the cluster bus. */
+/* For SPUBLISH on a cluster node. */
 uint64_t pubsub_publish_to_shard(struct pubsub *, struct bytes channel, struct bytes message);
-/* For a message of PUBLISH that was counted as lost. A subscriber of the gateway would get it ahead of a gap. */
-void pubsub_publish_late(struct pubsub *, struct bytes channel, struct bytes message);
+/* For a message from the cluster bus. A late one was counted as lost, and a subscriber of the gateway would get it
+ * ahead of a gap. */
+void pubsub_relay(struct pubsub *, struct bytes channel, struct bytes message, bool shard, bool is_late);
 /* The subscribers that would get a message, among this node's own clients and among those of other gateways. */
 uint64_t pubsub_receivers(struct pubsub *, struct bytes channel, bool shard);
 uint64_t pubsub_remote_receivers(struct pubsub *, struct bytes channel, bool shard);

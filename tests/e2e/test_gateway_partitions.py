@@ -19,10 +19,10 @@ ISOLATED = Error("CLUSTERDOWN The gateway cannot reach any master")
 
 
 @contextlib.contextmanager
-def three_nodes(timeout=2000, shards=1, **network_options):
+def three_nodes(timeout=2000, shards=1, args=(), **network_options):
     """Yields the network and the nodes, of which the first `shards` are masters. Each node has its own address."""
     args = ["--cluster-voter", "yes", "--cluster-node-timeout", timeout, "--shutdown-timeout", 1,
-            "--notify-keyspace-events", "KA"]
+            "--notify-keyspace-events", "KA", *args]
     with private_network(**network_options) as network, GatewayCluster(args) as cluster:
         for i in range(3):
             ip, http = f"127.0.1.{i + 1}", free_port()

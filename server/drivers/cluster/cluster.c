@@ -369,10 +369,8 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
             cluster_clients_slots_changed(d->node);
         break;
     case CLUSTER_PUBLISH:
-        if (a->publish.is_late)
-            pubsub_publish_late(node_pubsub(d->node), a->publish.channel, a->publish.message);
-        else
-            (void)pubsub_publish(node_pubsub(d->node), a->publish.channel, a->publish.message, a->publish.sharded);
+        pubsub_relay(node_pubsub(d->node), a->publish.channel, a->publish.message, a->publish.sharded,
+                     a->publish.is_late);
         break;
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
