@@ -69,6 +69,15 @@ struct strong_peer {
     msec_t rests_until; /* it was asked to leave, and does not join before then unless it is needed */
 };
 
+/* The last line that has told the members the commit offset. */
+struct commit_line {
+    int64_t offset;
+    int64_t last_change; /* of the stream, as of the previous step */
+    msec_t sent_at;
+    msec_t due;          /* of the next one, which is waiting; 0 = none */
+    int streak;          /* of lines that have followed each other closely */
+};
+
 /* A master's term. It is zero unless this node is a master with a valid incarnation. */
 struct strong_term {
     bool active;
@@ -83,7 +92,7 @@ struct strong_term {
     int followers_n;
     struct follower followers[STRONG_MEMBERS_MAX];
     int64_t membership_end, heartbeat_end; /* offsets of the newest of each */
-    int64_t commit_told;
+    struct commit_line commit_line;
     msec_t heartbeat_at;
     int eager;                  /* heartbeats to send without the usual pause, because a member has no lease */
     bool writable;              /* min-replicas-to-write is met */

@@ -11,6 +11,8 @@
 #define FOUNDING_MS     2000 /* long enough for every running replica and Sentinel to reconnect */
 #define HOPELESS        10   /* timeouts. Another member may know of a retirement that we have missed */
 #define LEASE_HEARTBEATS 3   /* a replica has a lease after this many */
+#define COMMIT_PAUSE_MS 2    /* for which a commit line waits for a write, after this many close ones: */
+#define COMMIT_STREAK   16
 #define OWES_CONNECTION INT64_MAX /* as follower.owed */
 
 void term_append_line(struct repl *r, struct bytes line)
@@ -204,7 +206,7 @@ void term_begin(struct repl *r)
         history_new_id(r, false, LINEAGE_RENAMED);
         history_backlog_make(r, history_offset(r));
     }
-    s->term = (struct strong_term){ .active = true, .write_end = r->quiet_from, .commit_told = -1 };
+    s->term = (struct strong_term){ .active = true, .write_end = r->quiet_from, .commit_line.offset = -1 };
     s->confirmed = true;
     s->waiting_since = r->env.now;
     list_followers(r, false);
@@ -302,14 +304,30 @@ static void advance_commit(struct repl *r)
     t->number_committed = s->membership.number;
 }
 
-/* In a membership of two, the replica knows that both members have whatever it applies. */
+/* In a membership of two, the replica knows that both members have whatever it applies.
+ *
+ * A line that travels alone costs each replica as many packets and wakeups as a write. While writes follow each other
+ * closely, it therefore waits briefly for the next one. */
 static void tell_commit(struct repl *r)
 {
     struct strong *s = &r->strong;
-    struct strong_term *t = &s->term;
-    if (s->membership.n < 3 || s->commit <= t->commit_told || t->commit_told >= r->quiet_from)
+    struct commit_line *line = &s->term.commit_line;
+    bool has_company = r->quiet_from != line->last_change;
+    line->last_change = r->quiet_from;
+    if (s->membership.n < 3 || s->commit <= line->offset || line->offset >= r->quiet_from) {
+        line->due = 0;
         return;
-    t->commit_told = s->commit;
+    }
+    bool waits = line->streak == COMMIT_STREAK && !has_company;
+    if (waits && !line->due)
+        line->due = r->env.now + COMMIT_PAUSE_MS;
+    if (waits && r->env.now < line->due)
+        return;
+    bool is_close = !waits && r->env.now - line->sent_at <= COMMIT_PAUSE_MS;
+    line->streak = is_close ? line->streak + (line->streak < COMMIT_STREAK) : 0;
+    line->offset = s->commit;
+    line->sent_at = r->env.now;
+    line->due = 0;
     term_append_line(r, arena_printf(&r->arena, STRONG_LINE_PREFIX "commit:%lld", (long long)s->commit));
 }
 
@@ -880,6 +898,8 @@ msec_t term_deadline(const struct repl *r)
 {
     const struct strong *s = &r->strong;
     msec_t t = heartbeat_due(r);
+    if (s->term.commit_line.due > r->env.now)
+        t = sooner(t, s->term.commit_line.due);
     for (int i = 0; i < s->term.followers_n; i++) {
         const struct follower *f = &s->term.followers[i];
         msec_t at = is_late(r, f) ? s->drop_after : f->owed_since + strong_timeout(r);

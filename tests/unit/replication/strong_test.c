@@ -161,6 +161,26 @@ Test(commit, nobody_shows_a_write_before_all_members_have_it)
     cr_assert_eq(a->closes + b->closes + c->closes, 0);
 }
 
+Test(commit, in_a_series_of_writes_the_commit_travels_with_the_next_one_or_after_two_milliseconds)
+{
+    found(3, 0);
+    for (int i = 0; i < 20; i++) {
+        run(1);
+        write_to(a);
+        run(0);
+    }
+    cr_assert(answers(a) && !answers(b));
+    int64_t committed = view(a).commit;
+    write_to(a);
+    run(0);
+    cr_assert_eq(view(b).commit, committed);
+    run(2);
+    cr_assert(answers(b));
+    write_to(a);
+    run(0);
+    cr_assert(answers(b), "a client that reads each write from a replica does not wait every time");
+}
+
 Test(commit, a_master_drops_a_joining_member_that_it_has_added_without_witnesses)
 {
     found(2, 3);
