@@ -141,7 +141,6 @@ static void forget_incarnation(struct repl *r)
     s->refuses = NULL;
     s->commit = -1;
     s->membership_end = s->lease_until = s->link.leaving_since = 0;
-    s->link.asked_to_leave = false;
     store_changed(r, true);
 }
 

@@ -122,9 +122,9 @@ struct strong_link {
     int64_t acked;              /* as a member; -1 = nothing yet */
     msec_t heartbeats[2];       /* when the last two were applied, the older first */
     int heartbeats_n;
-    bool asked_to_leave;
-    msec_t leaving_since;       /* it refuses reads from its next acknowledgment on; 0 = it does not */
-    int64_t leave_after;        /* no held output depends on a later offset */
+    msec_t leaving_since;       /* the master has asked this member to leave; 0 = it has not */
+    int64_t asked_at;           /* the offset of that request */
+    int64_t leave_after;        /* no held output depends on a later offset; 0 = not known yet */
 };
 
 struct heard_witness {
@@ -304,7 +304,7 @@ void member_stopping(struct repl *);
 void pace_watch(struct repl *);
 bool pace_delays_join(const struct repl *, const struct replica *);
 void pace_heard_save_time(struct repl *, struct replica *, msec_t ms); /* with each offer to join; 0 = fast */
-void pace_acknowledged(struct repl *);
+void pace_heard_leave(struct repl *);
 void pace_leave_if_drained(struct repl *);          /* before a line of the stream takes effect */
 void pace_measure_again(struct repl *);
 

@@ -173,24 +173,26 @@ void pace_watch(struct repl *r)
 /* ---- the replica ---- */
 
 /* A retirement discards the held output. So the member first refuses new reads, and stays until the earlier ones have
- * their commit and their lease. That begins with an acknowledgment, which ends an event loop iteration. */
-void pace_acknowledged(struct repl *r)
+ * their commit and their lease. */
+void pace_heard_leave(struct repl *r)
 {
     struct strong_link *l = &r->strong.link;
-    if (!l->asked_to_leave)
-        return;
-    l->asked_to_leave = false;
     l->leaving_since = r->env.now;
-    l->leave_after = l->acked;
+    l->asked_at = history_offset(r);
+    l->leave_after = 0;
 }
 
+/* The reads of an event loop iteration wait for all writes that it applies, even those after the request. The commit of
+ * the request itself arrives in a later iteration. */
 void pace_leave_if_drained(struct repl *r)
 {
     struct strong *s = &r->strong;
     struct strong_link *l = &s->link;
     if (!l->leaving_since)
         return;
-    bool is_drained = s->commit >= l->leave_after && s->lease_until > l->leaving_since + SLACK_MS;
+    if (!l->leave_after && s->commit >= l->asked_at)
+        l->leave_after = r->quiet_from;
+    bool is_drained = l->leave_after && s->commit >= l->leave_after && s->lease_until > l->leaving_since + SLACK_MS;
     if (!is_drained && r->env.now - l->leaving_since < 2 * strong_timeout(r))
         return;
     l->leaving_since = 0;

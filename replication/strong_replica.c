@@ -317,7 +317,7 @@ void member_applied(struct repl *r, struct bytes line)
         r->quiet_from = history_offset(r);
     } else if (bytes_is(kind, "leave")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
-            s->link.asked_to_leave = true;
+            pace_heard_leave(r);
     } else if (bytes_is(kind, "renew")) {
         if (s->id && field_take_id(&line, &id) && id == s->id)
             s->contested = CONTESTED_SEVERAL;
@@ -378,12 +378,10 @@ int member_ack(struct repl *r, struct bytes argv[6])
     }
     if (wants_to_join(r))
         s->link.join = strong_new_id(r);
-    if (may_acknowledge(r)) {
+    if (may_acknowledge(r))
         s->link.acked = history_offset(r);
-        pace_acknowledged(r);
-    } else if (!s->link.join) {
+    else if (!s->link.join)
         return n;
-    }
     argv[n++] = s->id ? BYTES("MEMBER") : BYTES("JOIN");
     argv[n++] = arena_printf(&r->arena, "%" PRIx64, s->id ? s->id : s->link.join);
     if (!s->id && store_slow_save_ms(r)) {

@@ -187,7 +187,7 @@ enum cluster_route route_decide(struct client *client, const struct command_entr
     };
     bool locked = q.slot >= 0 && !q.shard_pubsub && ks_slot_is_locked(node_keyspace(client->node), (unsigned)q.slot);
     q.readonly &= !locked; /* A replica may have a part of the transaction, so it redirects to its master. */
-    q.readonly &= !(node_gates(client->node) & GATE_FIRST_SYNC);
+    q.readonly &= !(node_gates(client->node) & (GATE_FIRST_SYNC | GATE_STRONG));
     enum cluster_route answer = cluster_route(machine, &q, ret);
     if (locked && (answer == CLUSTER_ROUTE_SERVE || answer == CLUSTER_ROUTE_COUNT_KEYS))
         return CLUSTER_ROUTE_HOLD;

@@ -428,7 +428,7 @@ Test(commit, a_member_that_leaves_first_answers_the_reads_that_it_has_accepted)
     struct strong_fence fence = repl_strong_fence(c->r);
     cr_assert(fence.serving && fence.commit >= repl_last_change(c->r) && fence.lease_until > now);
     cr_assert_eq(c->closes, 0);
-    run(TIMEOUT / 5);
+    run(TIMEOUT / 2);
     is_in(c, "outside");
 }
 
