@@ -48,7 +48,8 @@ static enum doctor_state resumed(const struct doctor_facts *f, struct doctor_wor
 static enum doctor_state single_copy(const struct doctor_facts *f, struct doctor_words *w)
 {
     const struct strong_view *v = &f->strong.view;
-    if ((v->state != STRONG_MASTER && v->state != STRONG_FOUNDING) || f->strong.refusal[0] || v->members > 1)
+    if ((v->state != STRONG_MASTER && v->state != STRONG_FOUNDING) || f->strong.refusal[0] || v->members > 1 ||
+        f->only_votes)
         return DOCTOR_FINE;
     if (f->options->replication.min_replicas_to_write > 0) /* Writes are rejected, which replicas-few reports. */
         return DOCTOR_FINE;

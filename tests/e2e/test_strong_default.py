@@ -9,11 +9,12 @@ import subprocess
 import pytest
 
 import releases
-from cluster import Cluster
+from cluster import Cluster, key_slot
 from gateway_harness import GatewayCluster
-from harness import Closed, Error, wait_until
+from harness import Closed, Error, pass_time, wait_until
 from slots_tool import TOOL, slots
-from strong_harness import kill, wait_serving
+from strong_harness import accepts_write, kill, wait_serving
+from test_doctor import findings, hurry
 
 pytestmark = pytest.mark.ouro_only
 
@@ -200,6 +201,50 @@ def test_a_new_or_replaced_node_takes_the_mode_and_a_reset_one_drops_it():
         slots("remove", nodes[1].address, extra.address)
         wait_until(lambda: extra.config("strong") == "no")
         assert defaults(extra)["record"] == "" and extra.config("strong-resume-after") == "never"
+
+
+def test_a_new_cluster_takes_an_import_and_a_restore(start, tmp_path):
+    source = start()
+    with source.raw() as c:
+        assert c.cmd("SET", "a", 1) == b"OK"
+    with started(3) as cluster:
+        nodes = list(cluster.nodes)
+        voter = cluster.add(None, ["--cluster-voter", "only"])
+        assert "Turn on strong mode" in ensure(cluster.nodes)
+        slots("import", f"127.0.0.1:{source.port}", nodes[0].address)
+        slots("backup", nodes[0].address, tmp_path / "backup")
+        assert wait_shard(nodes)[0].cmd("FLUSHALL") == b"OK"
+        slots("restore", tmp_path / "backup", nodes[0].address)
+        assert wait_shard(nodes)[0].cmd("GET", "a") == b"1"
+        wait_until(lambda: status(voter).startswith("CLUSTER OK"), 30, 0.3)
+        hurry(voter)
+        pass_time(1)
+        assert defaults(voter)["strong"] == "record" and not [check for check in findings(voter) if check.startswith("strong")]
+
+
+def test_a_converted_server_stays_asynchronous_until_the_printed_command_is_run():
+    with started(3, [*VOTER, "--cluster-secret", "s" * 64]) as cluster:
+        nodes = cluster.nodes
+        assert nodes[0].cmd("CLUSTER", "ADDSLOTS", key_slot("a")) == b"OK"
+        nodes[0].config_set("cluster-require-full-coverage", "no")
+        wait_until(lambda: accepts_write(nodes[0], "a"))
+        command = re.search(r"Strong mode stays off, because this is a converted server.* run: ouro-slots (.*)", ensure(nodes))[1]
+        assert modes(nodes) == {"no"} and "trong mode" not in ensure(nodes)
+        for part in command.split(" && ouro-slots "):
+            slots(*part.split())
+        assert wait_shard(nodes)[0].cmd("GET", "a") == b"1"
+        wait_until(lambda: all((node.config("appendonly"), node.config("strong-resume-after")) == ("yes", "30") for node in nodes))
+
+
+def test_a_shard_without_a_replica_can_be_added():
+    with started(4) as cluster:
+        *nodes, single = cluster.nodes
+        ensure(nodes)
+        assert wait_shard(nodes)[0].cmd("MSET", "{a}1", 1, "{a}2", 2) == b"OK"
+        assert "has no replica, so its keys have a single copy" in slots("add", nodes[0].address, single.address)
+        restart(single)
+        wait_shard([single])
+        assert single.me()["slots"] and single.cmd("DBSIZE") + wait_shard(nodes)[0].cmd("DBSIZE") == 2
 
 
 def test_a_node_with_a_record_does_not_change_the_cluster_that_it_joins():

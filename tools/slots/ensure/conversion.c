@@ -114,9 +114,10 @@ void conversion_suggest_strong(struct fleet *f)
     struct buf options = BUF_INIT(BUF_UNLIMITED);
     connection_append_options(&options, &f->o->server);
     progress_step("Strong mode stays off, because this is a converted server. To make sure that a failover loses no "
-                  "acknowledged write, at the cost of a round trip for each, run: ouro-slots config %s set %sstrong "
-                  "yes strong-resume-after 30%s",
-                  m->address, info_is(m->info, "aof_enabled", "1") ? "" : "appendonly yes ", buf_cstr(&options));
+                  "acknowledged write, at the cost of a round trip for each, run: ouro-slots config %s set "
+                  "%sstrong-resume-after 30%s && ouro-slots config %s set strong yes%s",
+                  m->address, info_is(m->info, "aof_enabled", "1") ? "" : "appendonly yes ", buf_cstr(&options),
+                  m->address, buf_cstr(&options));
     buf_done(&options);
 }
 

@@ -282,9 +282,39 @@ static bool resumes_after_failover(struct mover *v, struct transfer *list, int n
     return true;
 }
 
+/* In strong mode, a master commits nothing until its first replica has joined, so it could never finish an import. An
+ * operator who has not chosen that mode expects a shard of one node to work, and an empty node has nothing to lose. */
+static bool found_if_alone(struct member *m)
+{
+    if (!m->reachable || m->slots || m->replica || member_replicas(m) || info_keys(m->info) > 0 ||
+        !info_is(m->info, "strong_state", "founding"))
+        return true;
+    struct reply *sources = member_ask(m, "CLUSTER DEFAULTS");
+    bool is_default = sources && strcmp(reply_text(sources, "strong"), "record") == 0;
+    reply_free(sources);
+    if (!is_default)
+        return true;
+    progress_warn("%s has no replica, so its keys have a single copy, although the cluster is in strong mode",
+                  m->address);
+    return member_do(m, "REPLICATION FORCE");
+}
+
+static bool found_lone_targets(struct fleet *f, const struct transfer *list, int n)
+{
+    bool is_target[FLEET_MAX] = { false };
+    for (int i = 0; i < n; i++)
+        is_target[member_index(list[i].to)] = true;
+    for (int i = 0; i < f->n; i++)
+        if (is_target[i] && !found_if_alone(f->members[i]))
+            return false;
+    return true;
+}
+
 bool mover_run(struct mover *v, const struct transfer *list, int n)
 {
     struct fleet *f = v->fleet;
+    if (!found_lone_targets(f, list, n))
+        return false;
     bool *moved = mem_zalloc(SLOTS * sizeof(*moved));
     struct transfer *current = mem_alloc(((size_t)n + 1) * sizeof(*current));
     for (int i = 0; i < n; i++)
