@@ -63,7 +63,7 @@ void ks_drop_made(struct db *db, struct entry *take)
 
 static void expect_in_slot(struct db *db, unsigned slot, uint64_t keys)
 {
-    struct table *t = &slots_make(db->slots, slot)->table;
+    struct table *t = &db_make_slot(db, slot)->table;
     table_reserve(t, keys);
     table_expect(t, &entry_kind, keys);
 }

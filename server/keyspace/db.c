@@ -2,6 +2,8 @@
  * their tables. */
 #include "server/keyspace/inner.h"
 
+#include "common/memory/alloc.h"
+
 static const struct bytes whole_db = { NULL, 0 }; /* instead of a key */
 
 uint64_t db_size(const struct db *db)
@@ -264,6 +266,22 @@ bool ks_by_slot(const struct keyspace *ks)
 bool ks_is_single(const struct keyspace *ks)
 {
     return ks_by_slot(ks) && ks->databases == 1;
+}
+
+/* Evicting keys frees no page, so pages may take only a small part of the room that is left. */
+static bool has_room_for_pages(const struct db *db)
+{
+    enum { SHARE = 8 };
+    size_t added = slots_paging_bytes(db->slots);
+    uint64_t limit = db->ks->config->maxmemory;
+    return !limit || !added || mem_used() + (SHARE * added) <= limit;
+}
+
+struct slot *db_make_slot(struct db *db, unsigned slot)
+{
+    if (!db->slots->is_paged && (db->id == 0 || db->slots->count >= SPARSE_KEYS_MAX) && has_room_for_pages(db))
+        slots_use_pages(db->slots);
+    return slots_make(db->slots, slot);
 }
 
 uint64_t db_slot_size(const struct db *db, unsigned slot)

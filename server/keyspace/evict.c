@@ -489,6 +489,17 @@ bool ks_can_evict(const struct keyspace *ks)
     return count_all_candidates(ks, policy_is_allkeys(policy)) > 0;
 }
 
+/* An empty slot of a sparse database takes as much memory as a small key, so it would cause further evictions. */
+static void evict(const struct victim *v)
+{
+    ASSERT(!is_protected(v->db));
+    struct slots *slots = v->db->slots;
+    unsigned sparse_slot = slots && slots->sparse ? slot_of_table(v->at.table)->number : KEY_SLOTS;
+    db_drop(v->db, v->entry, &v->at, NOTIFY_EVICTED);
+    if (sparse_slot < KEY_SLOTS)
+        (void)slots_free_if_unused(slots, sparse_slot);
+}
+
 /* Frees until below the limit, or the time is over. Writes are accepted while eviction is running, so there is no time
  * limit if only pending memory can make room: the caller must know whether it is enough. */
 static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, usec_t (*clock_us)(void), usec_t limit)
@@ -511,10 +522,8 @@ static enum evict_result evict_until(struct keyspace *ks, size_t not_counted, us
         if (search == SEARCH_FAILED)
             return EVICT_FAIL;
         steps += SEARCH_RETRIES - ks->evict_retries;
-        if (search == SEARCH_FOUND) {
-            ASSERT(!is_protected(v.db));
-            db_drop(v.db, v.entry, &v.at, NOTIFY_EVICTED);
-        }
+        if (search == SEARCH_FOUND)
+            evict(&v);
     }
     return EVICT_OK;
 }

@@ -210,6 +210,8 @@ static inline __attribute__((always_inline)) uint64_t db_hash(const struct db *d
     return __builtin_expect(db->slots != NULL, 0) ? key_slot_hash(key) : hash_bytes(key);
 }
 
+struct slot *db_make_slot(struct db *, unsigned slot); /* for a new key; it may move all slots to pages */
+
 /* The table of a key's hash; the hash becomes the table's. */
 static inline __attribute__((always_inline)) struct table *db_table(const struct db *db, uint64_t *hash)
 {

@@ -216,7 +216,9 @@ struct entry *db_add(struct db *db, uint64_t hash, struct entry *e)
     msec_t expire = expiry_raw(e);
     e->head = (e->head & ~HEAD_MARK) | db->ks->mark;
     if (__builtin_expect(db->slots != NULL, 0)) {
-        struct slot *s = slots_make(db->slots, ks_hash_slot(hash));
+        struct slot *s = slots_in_page(db->slots, ks_hash_slot(hash));
+        if (__builtin_expect(!s, 0))
+            s = db_make_slot(db, ks_hash_slot(hash));
         table_insert(&s->table, &entry_kind, hash << (64 - SLOT_HASH_BITS), e, due_of(e, expire));
         slots_counted(db->slots, s, 1);
         db_weigh(db, &s->table, e, 1);

@@ -4,22 +4,23 @@
 #include "common/memory/alloc.h"
 #include "common/assert.h"
 #include "common/prng.h"
+#include "common/sizes.h"
 
 /* Of all slots that never had a key. Lookups find empty tables in it; nothing writes to it after it
  * was set up. */
-static struct slot_page empty_page __attribute__((aligned(64)));
+struct slot_page slots_empty_page __attribute__((aligned(64))) = { 0 };
 
 /* Of databases that never had a key: they cost nothing. Zeros send lookups to the pages; nothing writes to it. */
 static struct slot_head no_heads[KEY_SLOTS];
 
 struct slots *slots_new(void)
 {
-    if (!empty_page.slots[0].table.dir)
+    if (!slots_empty_page.slots[0].table.dir)
         for (unsigned i = 0; i < SLOT_PAGE; i++)
-            table_init(&empty_page.slots[i].table);
+            table_init(&slots_empty_page.slots[i].table);
     struct slots *s = mem_zalloc(sizeof(*s));
     for (unsigned i = 0; i < SLOT_PAGES; i++)
-        s->pages[i] = &empty_page;
+        s->pages[i] = &slots_empty_page;
     s->heads = no_heads;
     return s;
 }
@@ -50,7 +51,7 @@ static struct sparse_slot *sparse_find(const struct slots *s, unsigned slot)
 struct slot *slots_at_sparse(const struct slots *s, unsigned slot)
 {
     struct sparse_slot *found = sparse_find(s, slot);
-    return found ? &found->slot : &empty_page.slots[0];
+    return found ? &found->slot : &slots_empty_page.slots[0];
 }
 
 /* Returns the first slot from this one on that has been allocated, or KEY_SLOTS. */
@@ -101,8 +102,23 @@ static void sparse_remove(struct slots *s, struct sparse_slots *sparse, unsigned
     sparse->bytes -= sizeof(**group);
 }
 
+static bool has_past(const struct slot *slot)
+{
+    return slot->past.reads || slot->past.writes || slot->past.bytes_in || slot->past.bytes_out || slot->past.cpu_ns;
+}
+
+bool slots_free_if_unused(struct slots *s, unsigned slot)
+{
+    const struct sparse_slot *found = s->sparse ? sparse_find(s, slot) : NULL;
+    if (!found || found->slot.table.count || has_past(&found->slot))
+        return false;
+    sparse_remove(s, s->sparse, slot);
+    return true;
+}
+
 static void move_slot(struct slots *s, struct slot *to, struct slot *from)
 {
+    to->past = from->past;
     to->bytes = from->bytes;
     to->collections_bytes = from->collections_bytes;
     to->collections = from->collections;
@@ -110,14 +126,14 @@ static void move_slot(struct slots *s, struct slot *to, struct slot *from)
     slots_note_due(s, to);
 }
 
-/* Moves the slots with keys to pages, which requires the heads. */
+/* Frees the sparse slots. If the database is paged, their contents move there. */
 static void end_sparse(struct slots *s)
 {
     struct sparse_slots *sparse = s->sparse;
     s->sparse = NULL;
     for (unsigned slot = 0; sparse && (slot = sparse_next(sparse, slot)) < KEY_SLOTS; slot++) {
         struct slot *old = &sparse->groups[slot / SLOT_GROUP]->slots[slot % SLOT_GROUP]->slot;
-        if (old->table.count)
+        if (s->is_paged && (old->table.count || has_past(old)))
             move_slot(s, slots_make(s, slot), old);
         sparse_remove(s, sparse, slot);
     }
@@ -128,11 +144,23 @@ static void end_sparse(struct slots *s)
 
 void slots_own_heads(struct slots *s)
 {
-    if (s->heads != no_heads)
-        return;
-    s->heads = mem_zalloc(KEY_SLOTS * sizeof(*s->heads));
+    if (s->heads == no_heads)
+        s->heads = mem_zalloc(KEY_SLOTS * sizeof(*s->heads));
+}
+
+size_t slots_paging_bytes(const struct slots *s)
+{
+    size_t paged = (SLOT_PAGES * sizeof(struct slot_page)) + (s->heads == no_heads ? sizeof(no_heads) : 0);
+    return excess(paged, s->sparse ? s->sparse->bytes : 0);
+}
+
+void slots_use_pages(struct slots *s)
+{
+    ASSERT(!s->is_paged);
+    s->is_paged = true;
+    slots_own_heads(s);
     for (unsigned i = 0; i < KEY_SLOTS; i++)
-        s->heads[i].small[0] = empty_page.slots[0].table.dir[0];
+        s->heads[i].small[0] = slots_empty_page.slots[0].table.dir[0];
     end_sparse(s);
 }
 
@@ -154,7 +182,7 @@ void slots_free(struct slots *s)
     end_sparse(s);
     heap_done(&s->due);
     for (unsigned i = 0; i < SLOT_PAGES; i++) {
-        if (s->pages[i] == &empty_page)
+        if (s->pages[i] == &slots_empty_page)
             continue;
         for (unsigned j = 0; j < SLOT_PAGE; j++)
             table_done(&s->pages[i]->slots[j].table);
@@ -178,21 +206,13 @@ static void page_make(struct slots *s, unsigned page)
     s->pages[page] = p;
 }
 
-/* This runs only for a sparse database or once per page, so it is kept out of the way of requests. */
-static __attribute__((noinline)) struct slot *make_without_page(struct slots *s, unsigned slot)
-{
-    if (s->heads == no_heads && s->count < SPARSE_KEYS_MAX)
-        return sparse_make(s, slot);
-    slots_own_heads(s);
-    if (s->pages[slot / SLOT_PAGE] == &empty_page)
-        page_make(s, slot / SLOT_PAGE);
-    return slots_at(s, slot);
-}
-
 struct slot *slots_make(struct slots *s, unsigned slot)
 {
-    struct slot_page *page = s->pages[slot / SLOT_PAGE];
-    return __builtin_expect(page == &empty_page, 0) ? make_without_page(s, slot) : &page->slots[slot % SLOT_PAGE];
+    if (!s->is_paged)
+        return sparse_make(s, slot);
+    if (!slots_in_page(s, slot))
+        page_make(s, slot / SLOT_PAGE);
+    return slots_at(s, slot);
 }
 
 static void add(struct ks_slot_stats *to, const struct ks_slot_stats *more)
@@ -227,7 +247,7 @@ void slots_reset_stats(struct slots *s, unsigned slot)
 {
     slots_own_heads(s);
     s->heads[slot].use = (struct slot_use){ 0 };
-    if (s->pages[slot / SLOT_PAGE] != &empty_page)
+    if (has_past(slots_at(s, slot)))
         slots_at(s, slot)->past = (struct ks_slot_stats){ 0 };
 }
 
@@ -237,11 +257,8 @@ void slots_copy_stats(struct slots *to, const struct slots *from)
     to->pages_with_past |= from->pages_with_past;
     for (unsigned i = 0; i < KEY_SLOTS; i++) {
         to->heads[i].use = from->heads[i].use;
-        if (!(from->pages_with_past >> i / SLOT_PAGE & 1))
-            continue;
-        struct ks_slot_stats past = slots_at(from, i)->past;
-        if (past.reads + past.writes + past.bytes_in)
-            slots_make(to, i)->past = past;
+        if ((from->pages_with_past >> i / SLOT_PAGE & 1) && has_past(slots_at(from, i)))
+            slots_make(to, i)->past = slots_at(from, i)->past;
     }
 }
 
@@ -319,7 +336,7 @@ static unsigned next_made(const struct slots *s, unsigned slot)
 {
     if (s->sparse)
         return sparse_next(s->sparse, slot);
-    while (slot < KEY_SLOTS && s->pages[slot / SLOT_PAGE] == &empty_page)
+    while (slot < KEY_SLOTS && s->pages[slot / SLOT_PAGE] == &slots_empty_page)
         slot = (slot / SLOT_PAGE + 1) * SLOT_PAGE;
     return slot;
 }
@@ -336,8 +353,8 @@ void slots_tidy(struct slots *s, uint64_t *pos, unsigned segments)
         slot = next;
         if (slot == KEY_SLOTS)
             break;
-        if (s->sparse && slots_at(s, slot)->table.count == 0) {
-            sparse_remove(s, s->sparse, slot++);
+        if (slots_free_if_unused(s, slot)) {
+            slot++;
             in_table = 0;
             continue;
         }
@@ -454,10 +471,10 @@ uint64_t slots_table_slots(const struct slots *s)
 size_t slots_directory_bytes(const struct slots *s)
 {
     size_t n = s->due.cap * sizeof(*s->due.slots);
-    if (s->heads == no_heads)
+    if (!s->is_paged)
         return n + (s->sparse ? sizeof(*s->sparse) + s->sparse->bytes : 0);
     for (unsigned i = 0; i < SLOT_PAGES; i++)
-        n += s->pages[i] != &empty_page ? sizeof(**s->pages) : 0;
+        n += s->pages[i] != &slots_empty_page ? sizeof(**s->pages) : 0;
     return n;
 }
 

@@ -10,9 +10,10 @@
  * counts the requests of all databases. The table itself is for keys that come and go. Pages and buckets are in the
  * (huge) pages of the slabs.
  *
- * Heads and pages take 2.5 MB, and milliseconds to set up. The other databases therefore start *sparse*: each slot with
- * keys is an allocation of its own, which is found through its group. At SPARSE_KEYS_MAX keys, the slots move to pages.
- * A pointer to a slot or its table is thus valid only until a key is added to the database, or slots_tidy runs. */
+ * Heads and pages take 2.5 MB, and milliseconds to set up. A database therefore starts *sparse*: each slot with keys is
+ * an allocation of its own, which is found through its group. The slots move to pages with the first key of database 0,
+ * and at SPARSE_KEYS_MAX keys in the others. Near maxmemory, that would evict keys, so it waits until it costs little.
+ * A pointer to a slot or its table is thus valid only until a key is added or evicted, or slots_tidy runs. */
 #pragma once
 
 #include "common/heap.h"
@@ -72,11 +73,14 @@ struct slots {
     uint64_t group_count[SLOT_GROUPS];   /* keys */
     struct slot_head *heads;             /* KEY_SLOTS */
     uint32_t pages_with_past;            /* a bit for each page in which slot.past may be in use */
+    bool is_paged;                       /* It is no longer sparse. */
 };
 STATIC_ASSERT(SLOT_PAGES <= 32, "pages_with_past");
 
 struct slots *slots_new(void);
-void slots_own_heads(struct slots *); /* before requests are counted; the database is then no longer sparse */
+void slots_own_heads(struct slots *); /* before requests are counted */
+void slots_use_pages(struct slots *);
+size_t slots_paging_bytes(const struct slots *); /* the most that slots_use_pages adds to a sparse database */
 void slots_free(struct slots *); /* without the keys, which must have gone */
 bool slots_untouched(const struct slots *); /* never had a key nor counted a request */
 bool slots_as_new(const struct slots *);    /* no keys, and no table that has kept memory of earlier ones */
@@ -90,6 +94,15 @@ static inline struct slot *slots_at(const struct slots *s, unsigned slot)
     if (__builtin_expect(s->sparse != NULL, 0))
         return slots_at_sparse(s, slot);
     return &s->pages[slot / SLOT_PAGE]->slots[slot % SLOT_PAGE];
+}
+
+extern struct slot_page slots_empty_page;
+
+/* Returns NULL if the slot has no page, so that it must be made before a write. */
+static inline struct slot *slots_in_page(const struct slots *s, unsigned slot)
+{
+    struct slot_page *page = s->pages[slot / SLOT_PAGE];
+    return page == &slots_empty_page ? NULL : &page->slots[slot % SLOT_PAGE];
 }
 
 /* The slot of a table that is known to be in one. */
@@ -126,6 +139,7 @@ uint64_t slots_scan(const struct slots *, uint64_t cursor, void (*visit)(void *c
  * it was seen whole. *pos counts on, 0 at the end of a round. */
 void slots_measure(struct slots *, uint64_t *pos, unsigned buckets, uint64_t (*weigh)(void *ctx, const void *item),
                    void *ctx);
+bool slots_free_if_unused(struct slots *, unsigned slot); /* only in a sparse database */
 /* Shrinks some tables; *pos counts through the slots, 0 at the end of a round. */
 void slots_tidy(struct slots *, uint64_t *pos, unsigned segments);
 /* These three skip the `hidden` slots and drop them from the heap; slots_note_due brings one back. */

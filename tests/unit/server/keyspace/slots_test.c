@@ -305,6 +305,37 @@ Test(slots, a_sparse_database_keeps_its_keys_and_their_times_when_it_gets_pages)
     cr_expect_eq(db_size(db), SPARSE_KEYS_MAX / 2 + 1);
 }
 
+Test(slots, near_maxmemory_a_growing_database_takes_no_large_step)
+{
+    char buf[64];
+    fx.config.maxmemory = mem_used() + (4 << 20);
+    for (int id = 0; id <= 2; id += 2) {
+        struct db *db = ks_db(fx.ks, id);
+        size_t largest = 0;
+        for (unsigned i = 0; i < 2 * SPARSE_KEYS_MAX; i++) {
+            size_t before = db_slot_bytes(db);
+            ks_set_string(db, numbered(buf, i), BYTES("v"), 0, NO_EXPIRE);
+            largest = db_slot_bytes(db) - before > largest ? db_slot_bytes(db) - before : largest;
+        }
+        cr_expect_lt(largest, 16 * 1024);
+    }
+}
+
+Test(slots, a_sparse_database_0_keeps_the_counters_of_slots_without_keys)
+{
+    fx.config.maxmemory = 1;
+    ks_set_string(fx.db, BYTES("bar"), BYTES("v"), 0, NO_EXPIRE);
+    ks_slot_count(fx.ks, SLOT_FOO, KS_USE_READ, 0, 0, (uint64_t)1 << 40);
+    for (int i = 0; i < 200; i++)
+        ks_housekeep(fx.ks, stopped_clock, 1000);
+    cr_assert_not_null(fx.db->slots->sparse);
+    fx.config.maxmemory = 0;
+    ks_set_string(fx.db, BYTES("baz"), BYTES("v"), 0, NO_EXPIRE);
+    cr_assert_null(fx.db->slots->sparse);
+    cr_expect_not_null(ks_find(fx.db, BYTES("bar"), KS_ASIDE));
+    cr_expect_eq(ks_slot_stats(fx.ks, SLOT_FOO).bytes_out, (uint64_t)1 << 40);
+}
+
 Test(slots, a_sparse_database_frees_the_slots_whose_keys_have_gone)
 {
     char buf[64];
