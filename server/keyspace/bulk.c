@@ -154,6 +154,11 @@ static void fetch_segment(const struct table *t, uint64_t cursor)
     fetch_outside_values(entries, table_fetch_segment(t, cursor, entries));
 }
 
+unsigned db_next_slot(const struct db *db, unsigned slot)
+{
+    return slots_next(db->slots, slot);
+}
+
 void db_fetch_for_slot_scan(const struct db *db, unsigned slot, uint64_t cursor)
 {
     fetch_segment(&slots_at(db->slots, slot)->table, cursor);

@@ -21,3 +21,4 @@ void db_expect_beside(struct db *, struct bytes key, uint64_t n);
 /* A scan of a whole database or slot calls these before each db_scan or db_scan_slot. */
 void db_fetch_for_scan(const struct db *, uint64_t cursor);
 void db_fetch_for_slot_scan(const struct db *, unsigned slot, uint64_t cursor);
+unsigned db_next_slot(const struct db *, unsigned slot); /* the first with keys from this one on, or KEY_SLOTS */

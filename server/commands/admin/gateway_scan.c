@@ -3,8 +3,10 @@
 
 #include "common/keyslot.h"
 #include "common/num.h"
+#include "common/sizes.h"
 #include "server/commands/data/cursor.h"
 #include "server/commands/data/scan.h"
+#include "server/keyspace/bulk.h"
 
 enum {
     TABLE_POSITION_BITS = 48, /* see table_scan */
@@ -55,7 +57,8 @@ void gateway_scan_run(struct call *c, const struct gateway_scan *range)
     while (slot < range->end_slot && (more || !cursor_can_hold(position))) {
         bool has_keys = db_slot_size(c->db, slot) > 0;
         position = has_keys ? db_scan_slot(c->db, slot, position, key_scan_visit, &walk) : 0;
-        slot += position == 0;
+        if (position == 0)
+            slot = has_keys ? slot + 1 : (unsigned)least(db_next_slot(c->db, slot), range->end_slot);
         more = !has_keys || (key_scan_may_continue(&walk) && (walk.seen < range->count || walk.n < range->matches));
     }
     uint64_t cursor = ((uint64_t)slot * FINGERPRINTS + fingerprint) * POSITIONS + position / POSITION_UNIT;
