@@ -11,7 +11,7 @@ import threading
 
 import pytest
 
-from attached_clients import TIMEOUT_S, attached
+from attached_clients import TIMEOUT_S, attached, await_steps
 from cluster import Cluster, key_slot
 from discovery_harness import NAME, DiscoveryNode
 from harness import Closed, Raw, WaitTimeout, free_port, wait_until
@@ -26,6 +26,8 @@ pytestmark = [pytest.mark.ouro_only, pytest.mark.slow, needs_haproxy,
 ARGS = ["--cluster-secret", "s" * 64, "--cluster-voter", "yes", "--cluster-node-timeout", 30000, "--strong-timeout", 30000,
         "--cluster-auto-placement", "yes", "--appendonly", "yes", "--shutdown-on-sigterm", "failover", "--shutdown-timeout", 60,
         "--appendfsync", "always", "--protected-mode", "no"]
+ROUTES = ["discovery", "haproxy"]
+LIBRARY = "#!lua name=reports\nredis.register_function('count', function() return 1 end)"
 WARNING = "clients use the gateway or discovery address of "
 
 
@@ -53,6 +55,7 @@ class Deployment:
         self.members, self.spares = cluster.nodes[:3], cluster.nodes[3:]
         slots("ensure", ",".join(addresses(self.members)))
         self.await_health()
+        assert {node.cmd("CONFIG", "GET", "strong")[1] for node in self.members} == {strong.encode()}
 
     def slots(self, command, *args):
         return slots(command, self.members[0].address, *args)
@@ -86,7 +89,7 @@ class Deployment:
     def applications(self, replicas):
         """Both routes know all six hosts, as they do between the `add` and the `remove` of a move."""
         with haproxy(self.cluster.nodes, self.directory) as (_, connect, _), \
-                attached({"discovery": self.discover, "haproxy": connect}, self.cluster.nodes, replicas) as clients:
+                attached(dict(zip(ROUTES, (self.discover, connect))), self.cluster.nodes, replicas) as clients:
             yield clients
 
 
@@ -128,6 +131,7 @@ def test_changing_settings_and_handing_over_disconnect_nobody(d):
         d.slots("config", "set", "maxmemory", "1gb")
         d.slots("acl", "setuser", "reports", "on", ">secret", "~*", "+@read")
         slots("ensure", ",".join(addresses(d.members)))
+        assert d.master().cmd("FUNCTION", "LOAD", "REPLACE", LIBRARY) == b"reports"
         d.slots("fix")
         d.hand_over(d.replica())
         d.hand_over(d.replica())
@@ -155,21 +159,85 @@ def test_a_rolling_restart(d):
         roll_with(restart, d.members[0].address)
 
 
-def test_adding_a_shard_moving_slots_and_removing_the_shard(d):
-    with d.master().gateway() as c:
-        assert c.cmd("MSET", *[word for n in range(500) for word in (f"key:{n}", n)]) == b"OK"
+def test_shutdown_failover(d):
+    with d.applications(replicas=1):
+        master = d.master()
+        with contextlib.suppress(ConnectionError, Closed):
+            master.cmd("SHUTDOWN", "FAILOVER")
+        master.stop()
+        master.start()
+
+
+class TwoShards:
+    """The slots of the jobs have nearly all keys, so every way of balancing moves one of them."""
+
+    def __init__(self, d, first, second):
+        self.d, self.first, self.second = d, first, second
+        self.slots = [key_slot(route) for route in ROUTES]
+        with first.gateway() as c:
+            for route in ROUTES:
+                assert c.cmd("MSET", *[word for n in range(1000) for word in (f"{{{route}}}ballast:{n}", n)]) == b"OK"
+
+    def owner(self, slot):
+        return next((node for node in (self.first, self.second) if self.d.cluster.owner(slot) is node), None)
+
+    def move(self, slot, target):
+        source = self.second if target is self.first else self.first
+        if self.owner(slot) is not target:
+            assert source.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", target.id()) == b"OK"
+            wait_until(lambda: self.owner(slot) is target, TIMEOUT_S)
+        self.d.await_health()
+
+    @contextlib.contextmanager
+    def uneven(self):
+        for slot in self.slots:
+            self.move(slot, self.first)
+        yield
+        wait_until(lambda: {self.owner(slot) for slot in self.slots} == {self.first, self.second}, TIMEOUT_S)
+        wait_until(lambda: self.balancer_state() not in (b"planning", b"running"), TIMEOUT_S)
+        self.d.await_health()
+
+    def balancer_state(self):
+        status = self.first.cmd("CLUSTER", "BALANCE", "STATUS")
+        return status[status.index(b"state") + 1]
+
+    def balance_in_every_way(self):
+        d, plan = self.d, self.d.directory / "plan.txt"
+        with self.uneven():
+            d.slots("balance", "--by", "keys")
+        with self.uneven():
+            d.slots("plan", "--by", "keys", "--out", plan)
+            slots("run", plan, "--key-by-key")
+        with self.uneven():
+            wait_until(lambda: self.first.cmd("CLUSTER", "BALANCE", "RUN", "BY", "keys") == b"OK", TIMEOUT_S, 0.1)
+        with self.uneven():
+            d.slots("config", "set", "cluster-auto-balance-by", "keys", "cluster-auto-balance-interval", 100,
+                    "cluster-auto-balance-cooldown", 0, "cluster-auto-balance", "yes")
+        d.slots("config", "set", "cluster-auto-balance", "no")
+
+    def interrupt_a_migration(self):
+        slot, source, target = self.slots[0], self.first, self.second
+        self.move(slot, source)
+        assert target.cmd("CLUSTER", "SETSLOT", slot, "IMPORTING", source.id()) == b"OK"
+        assert source.cmd("CLUSTER", "SETSLOT", slot, "MIGRATING", target.id()) == b"OK"
+        keys = [f"{{{ROUTES[0]}}}ballast:{n}" for n in range(500)]
+        assert source.cmd("MIGRATE", target.ip, target.port, "", 0, TIMEOUT_S * 1000, "KEYS", *keys) == b"OK"
+
+
+def test_adding_a_shard_moving_slots_in_every_way_and_removing_the_shard(d):
     first, new = d.master(), d.spares[:2]
-    with d.applications(replicas=1):
+    with d.applications(replicas=1) as clients:
         d.slots("add", *addresses(new))
-        second = next(node for node in new if node.is_master())
-        d.slots("balance", "--by", "keys")
-        for slot in (0, key_slot("discovery"), key_slot("haproxy")):    # Discovery then leads to the new shard.
-            if d.cluster.owner(slot) is not second:
-                assert first.cmd("CLUSTER", "MIGRATESLOTS", "SLOTSRANGE", slot, slot, "NODE", second.id()) == b"OK"
-                wait_until(lambda slot=slot: d.cluster.owner(slot) is second, TIMEOUT_S)
-    d.await_health()
+        shards = TwoShards(d, first, next(node for node in new if node.is_master()))
+        shards.balance_in_every_way()
+        shards.interrupt_a_migration()
+        await_steps(clients)
+        d.slots("fix")
+        for slot in (0, *shards.slots):     # Discovery then leads to the new shard.
+            shards.move(slot, shards.second)
+    assert {client.connections for client in clients} == {1}
     with d.applications(replicas=1):
-        assert WARNING + second.address in d.slots("remove", second.address, "--shard", "--settle", 0.5)
+        assert WARNING + shards.second.address in d.slots("remove", shards.second.address, "--shard", "--settle", 0.5)
 
 
 def test_draining_a_former_master_that_has_clients(d):
