@@ -9,6 +9,7 @@
  *     -DFAULTS=3                                                        64,402   106,638
  *     -DFAULTS=2 -DASYNC       722,341    150,537    97,845   261,694                      7,243    316,438   738,981
  * With -DFAULTS=2, case 10 has 124,519 states, and case 11 has 62,885.
+ * With power failures (-DPOWER=7), tests/model/run lists the searches. The largest has 148,434 states.
  *
  * Planted bugs (-DBUG=n -DFAULTS=1), with the case that finds each and the property that fails:
  *      1  The home's requests bypass the fence.                       1  ISOLATED
@@ -33,6 +34,14 @@
  *     20  A batch shares a slot with a script.                       11  ISOLATED
  *     21  An unlock does not count as a change (-DREADER).            4  SNAPSHOT
  *     22  A read never takes a second round (-DREADER).               1  SNAPSHOT
+ * With -DPOWER=7, these violate ISOLATED, ONCE or ENDS:
+ *     23  GRANTED, 24 STEP, 25 REPLY or 26 RELEASE is not held.       1
+ *     28  A script leaves its home with a provisional lock.          12
+ *     29  The release of a provisional lock marks the ID as ended.   12
+ *     30  That release also ends a lock that was confirmed since.    12
+ *     31  A script at home waits for slot 0's disk (-DHUNG=1).       13
+ *     32  A shard resumes without its best disk (-DRESUME=1).         2
+ *     33  A master drops a member without a sync (-DRESUME=1).        2
  *
  * Properties. With -DASYNC, only ONCE and ENDS are checked; -DASYNC -DCLAIM_ALL shows that the others do not hold.
  *     ONCE      The data of a shard never contains a step twice.
@@ -42,6 +51,8 @@
  *               counts as earlier than its lender, although it sees the lender's earlier writes.
  *     SNAPSHOT  A read without locks sees all of a transaction or none of it.
  *     PAUSED    A lender runs no step until its borrower has run all of its own.
+ * With -DPOWER, an acknowledged transaction may vanish if its home has not synced, and PAUSED is not checked, because a
+ * provisional lock of slot 0 can be lost. With -DHUNG=1, ENDS shows that no transaction of the case needs a sync.
  *
  * Abstractions, which are argued here and not checked:
  *   - A shard has one slot. Each step writes and returns the number of earlier writes to its slot. A script passes each
@@ -58,10 +69,13 @@
  *     silences OLD, which is assumed here.
  *   - A reader knows each shard's count of changes from the moment when it begins. An older count, or a change of another
  *     key in the same group, only causes a second round or a conflict. A read that conflicts never ends.
+ *   - A disk begins to lag at any moment, and a power failure returns the shard to that moment. A held message would have
+ *     moved that moment, so none leaves meanwhile. In a strong shard (-DRESUME=1), the lagging disk may be a replica's. The
+ *     master's is then ahead, until a failover and the drop of that master leave only the replica's. No sync is overdue.
  *   - A slot handoff is one action that is never undone.
  *   - A retry has a new ID, so it is another transaction. Every action makes progress, so ENDS is checked in final states.
  * Not modeled: forwarding, blocking commands, WATCH, probes, lock queues and starvation, a script's calls before it becomes
- * a transaction, expiration, the compression of ended IDs, the files, and older nodes, which stop a late script instead. */
+ * a transaction, expiration, the compression of ended IDs, and older nodes, which stop a late script instead. */
 
 #ifndef CASE
 #define CASE 1
@@ -71,6 +85,19 @@
 #endif
 #ifndef BUG
 #define BUG 0
+#endif
+
+#ifndef POWER
+#define POWER 0         /* the set of shards that can lose power */
+#endif
+#ifndef RESUME
+#define RESUME 0        /* 1: they are strong shards, which resume with the best disk of their members */
+#endif
+#ifndef HUNG
+#define HUNG 0          /* 1: no sync ever finishes */
+#endif
+#ifndef LOOSE
+#define LOOSE 0         /* the set of transactions that are pipelines, which never wait and need not be atomic */
 #endif
 
 #define S 3             /* shards; node s is the current master of shard s */
@@ -105,7 +132,9 @@ typedef Entry {
     byte saved[K];                  /* 16 * argument + reply */
     byte effects;                   /* the data: the steps that it contains */
     bool hashed;                    /* in the participant's memory: it knows the holder's key */
-    byte offered                    /* in the participant's memory: the transactions that may borrow the slot */
+    byte offered;                   /* in the participant's memory: the transactions that may borrow the slot */
+    bool firm;                      /* in the home's memory: it has locked slot 0 again, with a sync */
+    bool provisional                /* in the participant's memory: it has granted the lock only without a sync */
 };
 typedef Node { Entry e[T]; byte writes };
 
@@ -121,6 +150,14 @@ bool reading, must_confirm;
 byte read_from, confirmed;          /* the shards that have answered the reader's first and second round */
 byte changed;                       /* the shards that have changed since the read began, or since they answered it */
 byte saw, missed;                   /* the transactions of which the reader has seen a step, or has missed one */
+#if POWER
+Node disk[S];                       /* what a shard in `lagging` would have after a power failure */
+#endif
+byte lagging;                       /* the shards whose disk has stopped at an earlier state */
+byte ahead;                         /* of those, the strong ones in which another member's disk has more */
+byte promoted;                      /* of those, the ones whose master has the lagging disk */
+byte sent_release;                  /* the transactions whose release of a provisional lock can still arrive */
+byte abandoned;                     /* the attempts that have ended before BEGIN, whose release waits for no sync */
 hidden byte i, j, result;
 
 #define BIT(x) (1 << (x))
@@ -141,7 +178,12 @@ hidden byte i, j, result;
 #define NEXT_AT(h, t, k, s) (p[t].at[k] == s && NEXT(h, t, k))
 #define NEEDS(h, t, s) (!HAS(E(h, t).granted, s) && (NEXT_AT(h, t, 0, s) || NEXT_AT(h, t, 1, s) || NEXT_AT(h, t, 2, s)))
 #define LATE(h, t) (p[t].kind == SCRIPT && !HAS(E(h, t).granted, 0) && (NEEDS(h, t, 0) || NEEDS(h, t, 1) || NEEDS(h, t, 2)))
-#define WANTS(h, t, s) (LATE(h, t) && BUG != 18 -> s == 0 : NEEDS(h, t, s) || !HAS(E(h, t).granted, s) && \
+/* A script that has declared only its home locks slot 0 provisionally, and again before it uses another shard. */
+#define LOCAL(t) (POWER && p[t].home != 0 && p[t].kind != BATCH && (p[t].declared | 1) == (BIT(p[t].home) | 1) && BUG != 31)
+#define LEAVES_AT(h, t, k) (NEXT(h, t, k) && p[t].at[k] != p[t].home)
+#define RELOCKS(h, t) (LOCAL(t) && HAS(E(h, t).granted, 0) && !E(h, t).firm && BUG != 28 && \
+                       (LEAVES_AT(h, t, 0) || LEAVES_AT(h, t, 1) || LEAVES_AT(h, t, 2)))
+#define WANTS(h, t, s) (LATE(h, t) && BUG != 18 -> s == 0 : s == 0 && RELOCKS(h, t) || NEEDS(h, t, s) || !HAS(E(h, t).granted, s) && \
                         (E(h, t).phase == LOCKING && HAS(p[t].declared, s) || \
                          E(h, t).phase == TENTATIVE && p[t].kind == OPEN && STEPS_AT(t, s)))
 #define WAITS(h, t) (WANTS(h, t, 0) || WANTS(h, t, 1) || WANTS(h, t, 2))
@@ -152,6 +194,15 @@ hidden byte i, j, result;
 #define LINK(h, n) (ALIVE(h) && ALIVE(n) && (h == n || SHARD(h) != SHARD(n) && \
                     (h != OLD || OLD_SENDS) && (n != OLD || OLD_REPLIES)))
 
+/* Whether a message waits for the sender's disk. The planted bug with this number omits the wait. */
+#define HOLDS(from, to, t, bug) (HAS(lagging, from) && from != to && !HAS(LOOSE, t) && BUG != bug)
+/* A held message leaves only after a sync, which a lagging disk does not get. That of a strong shard may be a replica's. */
+#define LEAVES(from, to, t, bug) (!HOLDS(from, to, t, bug) || RESUME && !HAS(promoted, from))
+
+inline note_sync(from, to, t, bug) {
+    ahead = ahead | (HOLDS(from, to, t, bug) -> BIT(from) : 0)
+}
+
 /* ---- the participant ---- */
 
 inline note_change(n, happened) {
@@ -161,13 +212,14 @@ inline note_change(n, happened) {
 inline forget(n, t, next) {
     note_change(n, E(n, t).state == HELD && BUG != 21);     /* An unlock counts as a change. */
     E(n, t).state = next; E(n, t).done = 0; E(n, t).saved[0] = 0; E(n, t).saved[1] = 0; E(n, t).saved[2] = 0;
-    E(n, t).offered = 0; E(n, t).hashed = false
+    E(n, t).offered = 0; E(n, t).hashed = false; E(n, t).provisional = false
 }
 
-inline grant(n, t) {
+inline grant(n, t, provisionally) {
     for (i : 0 .. T - 1) {
         lenders[t] = lenders[t] | (STRONG && !E(n, t).state && E(n, i).state == HELD && !p[t].key -> BIT(i) : 0)
     };
+    E(n, t).provisional = provisionally && (!E(n, t).state || E(n, t).provisional);
     E(n, t).hashed = E(n, t).hashed || !E(n, t).state && p[t].key;
     E(n, t).state = (E(n, t).state == KEPT -> KEPT : HELD)
 }
@@ -181,8 +233,8 @@ inline run_step(n, t, k, argument) {
         assert(!HAS(E(n, t).effects, k) && !(CASE == 7 && HAS(E(n, 1 - t).effects, k)) || !ONCE);
         for (i : 0 .. T - 1) {
             after[t] = after[t] | (STRONG && n != OLD && i != t && E(n, i).effects && !HAS(lenders[t], i) &&
-                                   !DISJOINT(t, i) -> BIT(i) : 0);
-            assert(n == OLD || !HAS(lenders[i], t) || EFFECTS(i) == p[i].all || !PAUSED)
+                                   !DISJOINT(t, i) && !HAS(lagging, n) && !(LOOSE & (BIT(t) | BIT(i))) -> BIT(i) : 0);
+            assert(n == OLD || POWER || !HAS(lenders[i], t) || EFFECTS(i) == p[i].all || !PAUSED)
         };
         result = (p[t].key -> 0 : node[n].writes);
         node[n].writes++; note_change(n, true);
@@ -197,7 +249,8 @@ inline run_step(n, t, k, argument) {
 /* ---- the home ---- */
 
 inline enter(h, t, next) {
-    E(h, t).phase = next; E(h, t).answered = 0; E(h, t).last = 0;
+    abandoned = abandoned | (POWER && E(h, t).phase && E(h, t).phase != STARTED && !(next) -> BIT(t) : 0);
+    E(h, t).phase = next; E(h, t).answered = 0; E(h, t).last = 0; E(h, t).firm = false;
     E(h, t).granted = (E(h, t).phase == STARTED || E(h, t).phase == TENTATIVE -> p[t].declared : 0)
 }
 
@@ -205,7 +258,8 @@ inline note_requests(h, t) {
     for (j : 0 .. S - 1) {          /* j is a shard in the first statement and a step in the second */
         sent_lock[t] = sent_lock[t] | (j != p[t].home && LINK(h, j) && WANTS(h, t, j) -> BIT(j) : 0);
         if
-        :: NEXT(h, t, j) && p[t].at[j] != p[t].home && HAS(E(h, t).granted, p[t].at[j]) && (h != OLD || OLD_SENDS) ->
+        :: NEXT(h, t, j) && p[t].at[j] != p[t].home && HAS(E(h, t).granted, p[t].at[j]) && (h != OLD || OLD_SENDS) &&
+           !HOLDS(h, NO, t, 24) && !RELOCKS(h, t) ->
             sent_step[t * K + j] = 1 + E(h, t).last
         :: else
         fi
@@ -213,13 +267,20 @@ inline note_requests(h, t) {
     skip
 }
 
+#define PROVISIONAL(h, t, n) (n == 0 && LOCAL(t) && !RELOCKS(h, t))
 inline call_lock(h, t, n) {
     d_step {
-        E(h, t).phase && LINK(h, n) && WANTS(h, t, SHARD(n)) && (E(n, t).state || AVAILABLE(n, t)) ->
+        E(h, t).phase && LINK(h, n) && WANTS(h, t, SHARD(n)) && (E(n, t).state || AVAILABLE(n, t)) &&
+        (PROVISIONAL(h, t, n) || LEAVES(n, h, t, 23)) ->
+        result = PROVISIONAL(h, t, n);
+        if
+        :: !result -> note_sync(n, h, t, 23); E(h, t).firm = E(h, t).firm || n == 0 && LOCAL(t)
+        :: else
+        fi;
         if
         :: E(n, t).state == ENDED -> enter(h, t, 0)
         :: else ->
-            grant(n, t);
+            grant(n, t, result);
             E(h, t).granted = E(h, t).granted | BIT(SHARD(n)); note_requests(h, t)
         fi
     }
@@ -227,7 +288,9 @@ inline call_lock(h, t, n) {
 
 inline call_step(h, t, k, n) {
     d_step {
-        NEXT(h, t, k) && LINK(h, n) && SHARD(n) == p[t].at[k] && HAS(E(h, t).granted, p[t].at[k]) ->
+        NEXT(h, t, k) && LINK(h, n) && SHARD(n) == p[t].at[k] && HAS(E(h, t).granted, p[t].at[k]) &&
+        !RELOCKS(h, t) && LEAVES(h, n, t, 24) && LEAVES(n, h, t, 25) ->
+        note_sync(h, n, t, 24); note_sync(n, h, t, 25);
         run_step(n, t, k, E(h, t).last);
         if
         :: result == 255 -> enter(h, t, 0)
@@ -243,7 +306,8 @@ inline call_step(h, t, k, n) {
 inline answer_ask(h, t, n) {
     d_step {
         (E(n, t).state == HELD || E(n, t).state == KEPT) && SHARD(h) == p[t].home && LINK(h, n) &&
-        (!E(h, t).phase || BUG == 7 && E(h, t).phase == LOCKING || BUG == 6 && !calm) ->
+        (!E(h, t).phase || BUG == 7 && E(h, t).phase == LOCKING || BUG == 6 && !calm) && LEAVES(h, n, t, 26) ->
+        note_sync(h, n, t, 26);
         forget(n, t, (BUG == 8 -> 0 : ENDED))
     }
 }
@@ -262,7 +326,8 @@ inline give_way(h, t, u) {
 inline offer(h, t, u, n) {
     d_step {
         n != OLD && YIELDS(h, t, u) && BLOCKS(t, u, n) && !HAS(E(n, t).offered, u) && IS_OPEN(p[u].home, u) &&
-        E(p[u].home, u).phase != LOCKING && E(h, t).phase != LOCKING && (WAITS(h, t) || BUG == 17) ->
+        E(p[u].home, u).phase != LOCKING && E(h, t).phase != LOCKING && (WAITS(h, t) || BUG == 17) && LEAVES(h, n, t, 255) ->
+        note_sync(h, n, t, 255);
         if
         :: E(p[u].home, u).phase == TENTATIVE -> j = p[u].home; enter(j, u, 0)
         :: else -> E(n, t).offered = E(n, t).offered | BIT(u)
@@ -272,6 +337,10 @@ inline offer(h, t, u, n) {
 
 /* The names of the properties appear in the message of a failed assertion. */
 hidden byte ONCE = 1, ENDS = 1, ATOMIC = 1, ISOLATED = 1, SNAPSHOT = 1, PAUSED = 1;
+
+inline finish(h, t) {
+    sent_release = sent_release | (LOCAL(t) && !E(h, t).firm -> BIT(t) : 0); enter(h, t, 0)
+}
 
 proctype drive(byte h, t) {
 end:
@@ -285,7 +354,10 @@ end:
                 E(h, t).phase = STARTED; note_requests(h, t) }
     :: d_step { E(h, t).phase == TENTATIVE && ALIVE(h) && faults -> faults--; restarted = CASE == 7; enter(h, t, 0) }
     :: d_step { E(h, t).phase == STARTED && E(h, t).answered == p[t].all && ALIVE(h) ->                       /* END */
-                acknowledged = acknowledged | (STRONG && h != OLD -> BIT(t) : 0); enter(h, t, 0) }
+                acknowledged = acknowledged | (STRONG && h != OLD && !HAS(lagging, h) -> BIT(t) : 0); finish(h, t) }
+    :: d_step { /* A script ends early because of data that a power failure will take, so its next run goes further. */
+                CASE == 12 && t == 0 && HAS(lagging, h) && !RESUME && E(h, t).answered == 1 && EFFECTS(t) == 1 &&
+                !E(h, t).firm && !sent_step[1] -> finish(h, t) }
     :: d_step { BUG == 16 && lenders[t] && E(0, t).state == HELD -> E(0, t).state = KEPT }
     :: give_way(h, t, (t + 1) % T)
     :: give_way(h, t, (t + 2) % T)
@@ -310,9 +382,35 @@ end:
 proctype stray(byte t, k) {         /* k is a shard in the first action and a step in the second */
 end:
     do
-    :: d_step { !calm && HAS(sent_lock[t], k) && !E(k, t).state && AVAILABLE(k, t) -> grant(k, t) }
+    :: d_step { !calm && HAS(sent_lock[t], k) && !E(k, t).state && AVAILABLE(k, t) -> grant(k, t, (k == 0 && LOCAL(t))) }
+    :: d_step { HAS(abandoned, t) && E(k, t).state == HELD -> forget(k, t, 0) }
+    :: d_step { k == 0 && HAS(sent_release, t) && E(0, t).state == HELD && (E(0, t).provisional || BUG == 30) ->
+                forget(0, t, (BUG == 29 -> ENDED : 0)) }
     :: d_step { !calm && sent_step[t * K + k] -> run_step(p[t].at[k], t, k, (sent_step[t * K + k] - 1)) }
     od
+}
+
+inline copy(to, from) {             /* what is in the stream */
+    to.writes = from.writes;
+    for (i : 0 .. T - 1) {
+        to.e[i].phase = (from.e[i].phase == STARTED -> STARTED : 0); to.e[i].state = from.e[i].state;
+        to.e[i].done = from.e[i].done; to.e[i].effects = from.e[i].effects;
+        for (j : 0 .. K - 1) { to.e[i].saved[j] = from.e[i].saved[j] }
+    }
+}
+
+inline lose_memory(s) {
+    for (i : 0 .. T - 1) {
+        enter(s, i, (E(s, i).phase == STARTED || BUG == 15 && E(s, i).phase == TENTATIVE -> STARTED : 0));
+        E(s, i).state = (BUG == 3 && E(s, i).state == HELD && !E(s, i).done -> 0 : E(s, i).state);
+        E(s, i).done = (BUG == 4 -> 0 : E(s, i).done); E(s, i).offered = 0; E(s, i).hashed = false;
+        E(s, i).provisional = false
+    };
+    skip
+}
+
+inline catch_up(s) {                /* Node OLD is empty in these searches. */
+    copy(disk[s], node[OLD]); lagging = lagging & ~BIT(s); ahead = ahead & ~BIT(s); promoted = promoted & ~BIT(s)
 }
 
 #define NAMED(s, t) (E(s, t).phase || E(s, t).state == HELD || E(s, t).state == KEPT)
@@ -332,14 +430,21 @@ end:
             }
         :: else
         fi;
-        for (i : 0 .. T - 1) {
-            enter(s, i, (E(s, i).phase == STARTED || BUG == 15 && E(s, i).phase == TENTATIVE -> STARTED : 0));
-            E(s, i).state = (BUG == 3 && E(s, i).state == HELD && !E(s, i).done -> 0 : E(s, i).state);
-            E(s, i).done = (BUG == 4 -> 0 : E(s, i).done); E(s, i).offered = 0; E(s, i).hashed = false
-        };
-        skip }
+        promoted = promoted | ahead & BIT(s); lose_memory(s) }
+#if POWER
+    :: d_step { HAS(POWER, s) && !HAS(lagging, s) && faults -> faults--; copy(disk[s], node[s]); lagging = lagging | BIT(s) }
+    :: d_step {                     /* a power failure; a disk that is ahead makes it equal to a later one */
+        HAS(lagging, s) && !HUNG && (!HAS(ahead, s) || BUG == 32) -> copy(node[s], disk[s]); catch_up(s); lose_memory(s) }
+    :: d_step { HAS(ahead, s) -> catch_up(s) }
+    :: d_step {                     /* The new master drops the old one, after it has synced its own file. */
+        HAS(promoted & ahead, s) ->
+        if
+        :: BUG == 33 -> ahead = ahead & ~BIT(s)
+        :: else -> catch_up(s)
+        fi }
+#endif
     :: d_step {                     /* slot handoff: the new owner gets the data and the ended IDs */
-        faults && (BUG == 12 -> FREE(s) : !NAMED(s, 0) && !NAMED(s, 1) && !NAMED(s, 2)) -> faults--; note_change(s, true);
+        faults && !HAS(lagging, s) && (BUG == 12 -> FREE(s) : !NAMED(s, 0) && !NAMED(s, 1) && !NAMED(s, 2)) -> faults--; note_change(s, true);
         for (i : 0 .. T - 1) { enter(s, i, 0); forget(s, i, (E(s, i).state == ENDED && BUG != 13 -> ENDED : 0)) };
         skip }
 #ifdef READER
@@ -375,7 +480,7 @@ inline program(t, its_kind, its_home, its_declared, a, b, c) {
 proctype observer(byte t) {
 end:
     atomic {
-        STRONG && ((PART(0) || PART(1) || PART(2)) && (GAP(0) || GAP(1) || GAP(2)) ||
+        STRONG && !lagging && !HAS(LOOSE, t) && ((PART(0) || PART(1) || PART(2)) && (GAP(0) || GAP(1) || GAP(2)) ||
                    AFTER(t, (t + 1) % T) && AFTER((t + 1) % T, t) ||
                    AFTER(0, 1) && AFTER(1, 2) && AFTER(2, 0) || AFTER(0, 2) && AFTER(2, 1) && AFTER(1, 0)) ->
         assert(!ISOLATED)
@@ -411,7 +516,12 @@ init {
 #elif CASE == 11                    /* two batches that share slots, and a late script that needs those slots */
         program(0, BATCH, 1, 6, 1, 2, NO); program(1, SCRIPT, 2, 4, 2, 1, NO); program(2, BATCH, 2, 6, 1, 2, NO);
         p[0].key = 1; p[2].key = 2;
+#elif CASE == 12                    /* an open script that writes at home and then in slot 0, and one that stays at home */
+        program(0, OPEN, 1, 2, 1, 0, 0); program(1, OPEN, 2, 4, 2, 2, NO);
+#elif CASE == 13                    /* two open scripts that stay at home, and a batch in their slots */
+        program(0, OPEN, 1, 2, 1, 1, NO); program(1, BATCH, 1, 7, 0, 1, 2); program(2, OPEN, 2, 4, 2, NO, NO);
 #endif
+        lagging = (HUNG -> ALL : 0);
         for (n : 0 .. S - 1) { run shard(n) };
         for (t : 0 .. (p[2].kind -> 2 : 1)) {
             run observer(t); run drive(p[t].home, t);
@@ -425,6 +535,7 @@ init {
         }
     };
     d_step {                        /* Faults stop at an arbitrary moment. */
+        !lagging || HUNG;
         for (i : 0 .. T - 1) {
             enter(OLD, i, 0); forget(OLD, i, 0); E(OLD, i).effects = 0
         };
@@ -434,7 +545,7 @@ init {
     d_step {
         for (i : 0 .. T - 1) {
             assert(!NAMED(0, i) && !NAMED(1, i) && !NAMED(2, i) || !ENDS);
-            assert(!STRONG || EFFECTS(i) == p[i].all || !EFFECTS(i) && !HAS(acknowledged, i) || !ATOMIC)
+            assert(!STRONG || HAS(LOOSE, i) || EFFECTS(i) == p[i].all || !EFFECTS(i) && !HAS(acknowledged, i) || !ATOMIC)
         };
         skip
     }
