@@ -556,6 +556,7 @@ void become_master(struct cluster *c)
         return;
     bool is_forced = c->ownership.takeover || manual_is_forced(c);
     bool replaces_unreachable = fitness_replaces_unreachable_master(c);
+    bool is_handover = manual_relies_on_pause(c) || c->pause_ended_step == c->steps;
     node_set_master(c, c->me, NULL);
     election_stop(c);
     manual_cancel(c);
@@ -563,6 +564,7 @@ void become_master(struct cluster *c)
     c->todo_served = true;
     struct cluster_action *a = act(c, CLUSTER_BECOME_MASTER);
     a->follow.ordered = is_forced;
+    a->follow.is_handover = is_handover;
     a->follow.replaces_unreachable = replaces_unreachable;
     save_durable(c);
 }

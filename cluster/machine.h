@@ -457,6 +457,7 @@ struct cluster {
     struct ownership ownership;
     struct election election;
     struct manual manual;
+    uint64_t pause_ended_step; /* the last step in which a new term ended the pause for which this replica waited */
     bool has_handed_over; /* see cluster_has_handed_over */
     struct lease lease;
     struct fitness fitness;

@@ -51,6 +51,11 @@ struct tx_host {
     bool (*is_awaited)(void *ctx, unsigned slot);
     /* Called repeatedly while a script needs this TX_MOVING_KEYS slot and blocks another migration. May be NULL. */
     void (*finish_migration)(void *ctx, unsigned slot);
+    /* Whether transactions must stay atomic through a power failure (tx_unsynced.c). If this is NULL, so may be the
+     * next two. */
+    bool (*syncs)(void *ctx);
+    int64_t (*position)(void *ctx); /* in the stream, after the last change or record */
+    bool (*has_synced)(void *ctx, int64_t position);
 };
 
 enum tx_mode {
@@ -72,6 +77,10 @@ void tx_link_lost(struct tx_machine *, const struct tx_peer *, const char *refus
 /* A large message is moving to or from the peer. The waits for its steps start again, so that none is sent twice. */
 void tx_link_progressed(struct tx_machine *, const struct tx_peer *, msec_t now);
 void tx_turn_ended(struct tx_machine *); /* The answer of the hook `has_turn` may have changed. */
+bool tx_syncs(const struct tx_machine *); /* the answer of the host */
+/* If so, the driver must sync the stream as soon as it is written, and then check tx_deadline again. */
+bool tx_awaits_sync(const struct tx_machine *);
+enum { TX_SYNC_WAIT_MS = 500 }; /* After this time, the sync is overdue. */
 
 /* ---- the ledger; each `records` is a sequence of any length ---- */
 
@@ -80,7 +89,10 @@ bool tx_replay(struct tx_machine *, struct bytes records); /* from a master or a
 void tx_clear(struct tx_machine *);                        /* The data set is being replaced. */
 void tx_reset(struct tx_machine *); /* The node has left its cluster: records the end of every transaction. */
 void tx_save(const struct tx_machine *, struct buf *ret_records);
+bool tx_was_used(const struct tx_machine *); /* The shard has taken part in a transaction, at any time. */
 bool tx_is_locked(const struct tx_machine *, unsigned slot);
+/* For a key in a locked slot. If tx_syncs, the keys that no holder has named are free for other requests. */
+bool tx_key_is_locked(const struct tx_machine *, unsigned slot, struct bytes key);
 bool tx_step_has_lock(const struct tx_machine *, unsigned slot); /* false outside of the hook `step` */
 
 /* ---- slot handoffs ---- */
@@ -99,6 +111,9 @@ struct tx_stats {
     uint64_t running;                                        /* programs that have started and not ended */
     uint64_t locked_slots, entries;                          /* as a participant; one entry per transaction */
     uint64_t loans;                                          /* that this participant has granted */
+    uint64_t sync_waits, overdue_syncs;                      /* batches of messages; waits that were given up */
+    bool is_sync_overdue;
+    msec_t overdue_at; /* the wall time at which a wait was last given up */
 };
 const struct tx_stats *tx_stats(const struct tx_machine *);
 

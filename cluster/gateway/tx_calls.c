@@ -108,6 +108,40 @@ void tx_call_lock(struct tx *tx, struct tx_slots take, bool probes)
         tx_slots_done(&take);
 }
 
+static bool is_here(const struct tx *tx, unsigned slot)
+{
+    struct tx_peer owner;
+    return tx_locate(tx->machine, slot, &owner) == TX_HERE;
+}
+
+static bool leaves_home(const struct tx *tx, const struct tx_call *call)
+{
+    for (size_t i = 0; i < call->slots.n; i++)
+        if (call->slots.v[i] != 0 && !is_here(tx, call->slots.v[i]))
+            return true;
+    return call->slots.n == 0 && call->shard != 0;
+}
+
+/* A script that stays in its own shard is atomic without any sync, so it has got slot 0 without one. That lock may have
+ * been lost since. The script therefore asks for it again, together with its first lock or before its first step
+ * elsewhere. */
+void tx_calls_leave_home(struct tx *tx)
+{
+    if (!tx->stays_home || tx->probes)
+        return;
+    LIST_EACH(&tx->calls, at) {
+        tx->stays_home &= !leaves_home(tx, call_at(at));
+    }
+    if (tx->stays_home)
+        return;
+    if (!tx_awaits_lock(tx) || call_at(list_first(&tx->calls))->sent) {
+        struct tx_call *lock = add_call(tx);
+        list_remove(&lock->in_calls);
+        list_push_front(&tx->calls, &lock->in_calls);
+    }
+    tx_slots_add(&call_at(list_first(&tx->calls))->slots, (struct tx_slots){ &(uint16_t){ 0 }, 1 });
+}
+
 /* The obstacle is usually a whole shard. One slot of it is then enough, and is much cheaper to probe than thousands. */
 void tx_calls_note_awaited(struct tx *tx)
 {
@@ -144,10 +178,12 @@ void tx_lock(struct tx *tx, const uint16_t *slots, size_t slots_n)
     if (!begin_calling(tx, false))
         return;
     ASSERT(list_empty(&tx->calls));
-    ASSERT(!tx->keys.n); /* It could not use other keys in the slots that it already shares. */
+    /* It could not use other keys in the slots that it already shares. A wrong proof must not crash the node. */
+    ASSERT(!tx->keys.n || (tx->flags & TX_SCRIPT));
     bool is_late = (tx->flags & (TX_LOANS | TX_OPEN)) == TX_LOANS && !tx->has_escaped;
     tx->has_escaped = true;
     if (is_late) {
+        tx->stays_home = tx_syncs(tx->machine) && tx->shards_n == 1 && tx_shard_of(tx, 0) < 0;
         tx->deferred = tx_slots_of(slots, slots_n);
         tx_call_lock(tx, tx_slots_of(&(uint16_t){ 0 }, 1), false);
     } else {
@@ -237,6 +273,7 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
     call->interval = call->interval < TX_RESEND_MAX_MS ? 2 * call->interval : TX_RESEND_MAX_MS;
     if (call->slots.n) {
         unsigned flags = tx->flags | (tx->locks_all ? TX_ALL_SLOTS : 0) | (tx->probes ? TX_PROBE : 0);
+        flags |= tx->stays_home ? TX_UNSYNCED : 0;
         if (tx_has_written(tx))
             flags |= TX_READ_ONLY; /* In a LOCK, this flag only makes the participant skip its gates. */
         else if (tx_has_begun(tx))
@@ -254,9 +291,10 @@ static void send_call(struct tx *tx, struct tx_call *call, const struct tx_peer 
         return;
     }
     const struct tx_shard *s = &tx->shards[call->shard];
-    tx_send(m, to,
-            &(struct tx_message){ TX_STEP, tx->item.id, .tag = call->tag, .anchor = s->anchor, .count = s->steps,
-                                  .locks = s->slots.n, .last = s->last, .data = buf_bytes(&s->data) });
+    const struct tx_message step = { TX_STEP, tx->item.id, .tag = call->tag, .anchor = s->anchor, .count = s->steps,
+                                     .flags = tx->flags & TX_UNSYNCED, .locks = s->slots.n, .last = s->last,
+                                     .data = buf_bytes(&s->data) };
+    (tx_needs_syncs(tx) ? tx_send_synced : tx_send)(m, to, &step);
 }
 
 /* A started transaction cannot return single locks, so it asks for none of these unless it could get all. */
@@ -270,6 +308,8 @@ void tx_calls_send(struct tx *tx)
     tx_note_waiting(tx);
     LIST_EACH(&tx->calls, at) {
         struct tx_call *call = call_at(at);
+        if (call->slots.n == 0 && tx_awaits_lock(tx)) /* see tx_calls_leave_home */
+            return;
         struct tx_peer owner;
         unsigned slot = call->slots.n ? call->slots.v[0] : tx->shards[call->shard].anchor;
         enum tx_location location = tx_locate(tx->machine, slot, &owner);
@@ -350,7 +390,10 @@ static void complete(struct tx *tx, struct tx_call *call, const struct tx_messag
         tx->recorded_bytes += STEP_RECORD_BYTES + answer->data.n;
     }
     tx_note_completed(tx->machine, &call->peer);
+    bool was_lock = call->slots.n;
     drop_call(call);
+    if (was_lock && !tx_awaits_lock(tx)) /* Steps may have waited for it. */
+        tx_wake(tx);
     if (!list_empty(&tx->calls))
         return;
     number_shards(tx);

@@ -13,6 +13,9 @@ enum {
     BACKOFF_SLOTS_PER_MS = 32, /* Many restarted scripts can wait for all slots, and each attempt looks them up. */
     PROMPT_RECOVERIES = 3,
     RECOVERY_DELAY_MAX_MS = 60000,
+    /* Transactions with TX_UNSYNCED have this bit of the term inverted. Their RELEASE leaves before a sync, so it must
+     * not report the end of the others. */
+    UNSYNCED_TERM = 2,
 };
 
 /* ---- creating and freeing ---- */
@@ -66,7 +69,7 @@ static struct tx *create(struct tx_machine *m)
 static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
 {
     ASSERT(q->slots_n > 0);
-    ASSERT(!q->keys_n || !(q->flags & (TX_SCRIPT | TX_ALL_SLOTS)));
+    ASSERT(!q->keys_n || !(q->flags & (TX_OPEN | TX_ALL_SLOTS)));
     struct tx *tx = create(m);
     tx->flags = q->flags;
     tx->coordinator_slot = q->slots[0];
@@ -85,8 +88,8 @@ static struct tx *create_from(struct tx_machine *m, const struct tx_request *q)
 static void take_id(struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
-    m->last_id.number++;
-    tx_index_add(&m->attempts, &tx->item, m->last_id);
+    struct tx_id id = { m->last_id.term ^ (tx->flags & TX_UNSYNCED ? UNSYNCED_TERM : 0), ++m->last_id.number };
+    tx_index_add(&m->attempts, &tx->item, id);
 }
 
 static void forget_attempt(struct tx *tx)
@@ -117,12 +120,17 @@ static void destroy(struct tx *tx)
 
 /* ---- releasing ---- */
 
+static bool is_own_term(const struct tx_machine *m, uint64_t term)
+{
+    return term == m->last_id.term || term == (m->last_id.term ^ UNSYNCED_TERM);
+}
+
 /* A participant takes part in only some transactions. Telling it about all earlier ones keeps its list of ended IDs
  * short. This node knows that only for its own term. */
 static struct tx_message release_of(const struct tx_machine *m, struct tx_id id)
 {
     struct tx_message release = { .kind = TX_RELEASE, .id = id };
-    uint64_t first = id.term == m->last_id.term ? 0 : id.number;
+    uint64_t first = is_own_term(m, id.term) ? 0 : id.number;
     LIST_EACH(&m->attempts.order, at) {
         struct tx_id active = ((const struct tx_item *)tx_item_at(at))->id;
         if (active.term != id.term || active.number < first)
@@ -137,18 +145,33 @@ static struct tx_message release_of(const struct tx_machine *m, struct tx_id id)
     return release;
 }
 
+/* If the participant has run no step that writes, its locks end without a sync. It then learns of no ended ID, because
+ * a power failure can still undo an END, and that transaction may need further locks when it runs again. */
+static void send_release(const struct tx *tx, const struct tx_peer *to, const struct tx_message *release)
+{
+    struct tx_machine *m = tx->machine;
+    if (!to->id[0] || !tx_syncs(m) || (tx->flags & TX_UNSYNCED))
+        tx_send(m, to, release);
+    else if (tx_needs_syncs(tx))
+        tx_send_synced(m, to, release);
+    else
+        tx_send(m, to, &(struct tx_message){ TX_RELEASE, release->id, .flags = tx->stays_home ? TX_UNSYNCED : 0 });
+}
+
 static void release_attempt(struct tx *tx)
 {
     struct tx_machine *m = tx->machine;
     if (!tx->item.id.number)
         return;
     struct tx_message release = release_of(m, tx->item.id);
+    struct tx_peer owner;
     for (unsigned i = 0; i < tx->shards_n; i++)
-        (void)tx_send_to_owner(m, tx->shards[i].anchor, &release);
+        if (tx_locate(m, tx->shards[i].anchor, &owner) != TX_UNREACHABLE)
+            send_release(tx, &owner, &release);
     LIST_EACH(&tx->calls, at) {
         const struct tx_call *call = LIST_ITEM(at, struct tx_call, in_calls);
         if (call->sent && call->slots.n)
-            tx_send(m, &call->peer, &release);
+            send_release(tx, &call->peer, &release);
     }
     tx_message_done(&release);
     forget_attempt(tx);
@@ -164,13 +187,17 @@ void tx_coordinator_ask(struct tx_machine *m, const struct tx_peer *from, const 
         tx_send(m, from, &(struct tx_message){ .kind = TX_BUSY, .id = ask->id });
     if (!m->last_id.term || tx)
         return;
-    bool is_own = ask->id.term == m->last_id.term;
+    bool is_own = is_own_term(m, ask->id.term);
     if (!is_own && !(tx_may_write(m) && m->host.service(m->host.ctx, (unsigned)ask->slot) == TX_SERVED))
         return;
     if (!is_own)
         tx_prove_mastership(m);
+    if ((ask->flags & TX_UNSYNCED) && tx_syncs(m)) { /* It has only a provisional lock; see send_release. */
+        tx_send(m, from, &(struct tx_message){ TX_RELEASE, ask->id, .flags = TX_UNSYNCED });
+        return;
+    }
     struct tx_message release = release_of(m, ask->id);
-    tx_send(m, from, &release);
+    (ask->id.term == (m->last_id.term ^ UNSYNCED_TERM) ? tx_send : tx_send_synced)(m, from, &release);
     tx_message_done(&release);
 }
 
@@ -278,7 +305,7 @@ void tx_coordinator_yield(struct tx_machine *m, const struct tx_peer *from, cons
     if (tx->state == TX_LOCKING_COORDINATOR || (tx->state == TX_LOCKING && tx_awaits_lock(tx)))
         rest(tx, 0);
     else if (is_blocked && lends && yield->rank.level == TX_LEVEL_OPEN)
-        tx_send(m, from, &(struct tx_message){ TX_OFFER, yield->id, .rank = yield->rank });
+        tx_send_synced(m, from, &(struct tx_message){ TX_OFFER, yield->id, .rank = yield->rank });
     else if (is_blocked && !lends && is_deadlocked(tx))
         tx_fail(tx, TX_STOPPED, BYTES("it reached an undeclared key after a write and blocked another script"));
 }
@@ -355,6 +382,8 @@ static struct tx *restore(struct tx_machine *m, struct bytes record)
     for (; !shard.last && tx_message_read(&r.data, &shard); tx_message_done(&shard))
         tx_add_shard(tx, (unsigned)shard.anchor, shard.slots);
     tx->numbered = tx->shards_n;
+    tx->stays_home = tx_syncs(m) && (tx->flags & TX_OPEN) && tx->shards_n == 2 && tx->shards[1].slots.n == 1 &&
+                     tx->shards[1].anchor == 0;
     keep_first_shards(tx);
     (void)buf_append(&tx->program, r.data);
     tx_message_done(&r);
@@ -386,6 +415,8 @@ static void recover(struct tx *tx)
 void tx_coordinator_begin_term(struct tx_machine *m)
 {
     m->last_id = (struct tx_id){ prng_u64(&m->prng) | 1, 0 };
+    if (tx_syncs(m) && (m->stats.entries || m->stats.running))
+        tx_prove_mastership(m); /* The previous process may not have synced its records, so this one must sync. */
     LIST_EACH(&m->begun.order, at) {
         const struct tx_begun *b = tx_item_at(at);
         recover(restore(m, buf_bytes(&b->record)));
@@ -466,6 +497,8 @@ static void attempt(struct tx *tx)
     } else {
         admit(tx, TX_LOCKING_COORDINATOR);
         take_id(tx);
+        tx->stays_home = tx_syncs(tx->machine) && (tx->flags & TX_OPEN) && !tx_slots_has(local, 0) &&
+                         local.n + 1 == tx->declared.n;
         tx_call_lock(tx, local, false);
         tx_calls_send(tx);
         return;
@@ -554,13 +587,16 @@ static void advance_started(struct tx *tx)
         tx->state = TX_RUNNING;
         m->hooks.resume(m->hooks.ctx, tx);
     } else if (tx->state == TX_FAILING) {
-        *(tx->failure == TX_BROKEN ? &m->stats.broken : &m->stats.stopped) += 1;
+        m->stats.broken += tx->failure == TX_BROKEN && !(tx->flags & TX_UNSYNCED);
+        m->stats.stopped += tx->failure != TX_BROKEN;
         report(tx, tx->failure, buf_bytes(&tx->check));
     }
     if (tx->state == TX_CALLING && tx->tentative && tx->commits)
         commit(tx);
-    if (tx->state == TX_CALLING && is_on_coordinator(tx))
+    if (tx->state == TX_CALLING && is_on_coordinator(tx)) {
+        tx_calls_leave_home(tx);
         tx_calls_send(tx);
+    }
     if (tx->state == TX_CALLING && tx->tentative && !list_empty(&tx->calls) && tx_loses_patience(tx))
         tx_restart(tx);
     else if (tx->state == TX_ENDING)

@@ -61,6 +61,7 @@ struct tx_entry {
     msec_t ask_at, yield_at;
     msec_t stalls_at;      /* unless the coordinator reports progress */
     bool blocks_migration; /* since the last ASK */
+    bool is_provisional;   /* Each of its LOCKs had TX_UNSYNCED. */
     unsigned foreign_asks; /* consecutive ASKs for which the coordinator was TX_FOREIGN */
 };
 
@@ -128,6 +129,7 @@ struct tx {
     bool probes, has_probed; /* The current calls are probes; they were answered since the last obstacle. */
     bool locks_all;          /* This run has asked for all slots. */
     bool has_escaped;        /* This run has called tx_lock. */
+    bool stays_home;         /* This script has used no other shard, except for a provisional lock of slot 0. */
     unsigned flags, coordinator_slot, restarts;
     struct tx_slots declared;
     struct tx_ranges keys;    /* in those slots; see tx_request */
@@ -159,8 +161,12 @@ struct tx_machine {
     struct tx_stats stats;
     enum tx_mode mode;
     msec_t now, tick_at;
-    struct buf inbox, reading; /* each a sequence of a struct tx_peer, a size_t and that many bytes */
+    struct buf inbox, reading; /* see tx_envelope_put */
     struct buf scratch;
+
+    struct list unsynced;  /* batches of messages that wait for a sync, the oldest first */
+    struct buf next_batch; /* only during tx_run */
+    int64_t overdue_position;
 
     struct tx_index entries, begun, terms;
     struct tx_hold **holds;          /* by slot; NULL until the first lock */
@@ -206,17 +212,33 @@ static inline bool tx_has_begun(const struct tx *tx)
     return tx->state >= TX_RECOVERING;
 }
 
+/* Whether another shard relies on this coordinator's BEGIN and END. */
+static inline bool tx_needs_syncs(const struct tx *tx)
+{
+    return tx_has_written(tx) && !tx->stays_home && !(tx->flags & TX_UNSYNCED);
+}
+
 static inline bool tx_awaits_lock(const struct tx *tx)
 {
     return !list_empty(&tx->calls) && LIST_ITEM(list_first(&tx->calls), struct tx_call, in_calls)->slots.n;
 }
 
 /* tx_machine.c */
+/* Appends a message and its peer to a sequence of them. */
+void tx_envelope_put(struct buf *, const struct tx_peer *, struct bytes message);
+const struct tx_peer *tx_envelope_take(struct bytes *sequence, struct bytes *ret_message);
 enum tx_location tx_locate(const struct tx_machine *, unsigned slot, struct tx_peer *ret);
 bool tx_any_unreachable(const struct tx_machine *, struct tx_slots);
 void tx_send(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
 enum tx_location tx_send_to_owner(struct tx_machine *, unsigned slot, const struct tx_message *);
 void tx_tick_by(struct tx_machine *, msec_t);
+
+/* tx_unsynced.c */
+/* Like tx_send, but if tx_syncs, a message for another node waits until all changes so far are on the disk. */
+void tx_send_synced(struct tx_machine *, const struct tx_peer *, const struct tx_message *);
+void tx_unsynced_send(struct tx_machine *); /* at the end of tx_run */
+void tx_unsynced_discard(struct tx_machine *);
+msec_t tx_unsynced_deadline(const struct tx_machine *);
 
 /* tx_ledger.c */
 void tx_record(struct tx_machine *, const struct tx_message *); /* applies the record and passes it to the host */
@@ -263,6 +285,7 @@ bool tx_loses_patience(struct tx *);
 
 /* tx_calls.c */
 void tx_call_lock(struct tx *, struct tx_slots take, bool probes);
+void tx_calls_leave_home(struct tx *); /* before new calls of a started transaction are sent */
 void tx_calls_note_awaited(struct tx *);
 void tx_calls_send(struct tx *); /* those that are due */
 void tx_calls_answered(struct tx_machine *, const struct tx_message *);

@@ -21,9 +21,25 @@ struct tx_hold *tx_holds(const struct tx_machine *m, unsigned slot)
     return m->holds ? m->holds[slot] : NULL;
 }
 
+bool tx_was_used(const struct tx_machine *m)
+{
+    return m->stats.entries || !list_empty(&m->terms.order);
+}
+
 bool tx_is_locked(const struct tx_machine *m, unsigned slot)
 {
     return tx_holds(m, slot) != NULL;
+}
+
+bool tx_key_is_locked(const struct tx_machine *m, unsigned slot, struct bytes key)
+{
+    if (!tx_syncs(m))
+        return true;
+    struct tx_range only = { tx_key(slot, key), tx_key(slot, key) };
+    for (const struct tx_hold *h = tx_holds(m, slot); h; h = h->next)
+        if (tx_keys_conflict(&h->entry->keys, &(struct tx_ranges){ &only, 1, 1 }, slot))
+            return true;
+    return false;
 }
 
 bool tx_step_has_lock(const struct tx_machine *m, unsigned slot)

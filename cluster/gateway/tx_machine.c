@@ -69,11 +69,27 @@ bool tx_any_unreachable(const struct tx_machine *m, struct tx_slots slots)
     return false;
 }
 
+void tx_envelope_put(struct buf *sequence, const struct tx_peer *peer, struct bytes message)
+{
+    (void)buf_append(sequence, bytes_of(peer, sizeof(*peer)));
+    (void)buf_append(sequence, bytes_of(&message.n, sizeof(message.n)));
+    (void)buf_append(sequence, message);
+}
+
+const struct tx_peer *tx_envelope_take(struct bytes *sequence, struct bytes *ret_message)
+{
+    const size_t head = sizeof(struct tx_peer) + sizeof(size_t);
+    const struct tx_peer *peer = (const struct tx_peer *)sequence->p;
+    size_t n;
+    memcpy(&n, peer + 1, sizeof(n));
+    *ret_message = bytes_of(sequence->p + head, n);
+    *sequence = bytes_of(sequence->p + head + n, sequence->n - head - n);
+    return peer;
+}
+
 void tx_received(struct tx_machine *m, const struct tx_peer *from, struct bytes message)
 {
-    (void)buf_append(&m->inbox, bytes_of(from, sizeof(*from)));
-    (void)buf_append(&m->inbox, bytes_of(&message.n, sizeof(message.n)));
-    (void)buf_append(&m->inbox, message);
+    tx_envelope_put(&m->inbox, from, message);
 }
 
 void tx_send(struct tx_machine *m, const struct tx_peer *to, const struct tx_message *message)
@@ -140,11 +156,8 @@ static void read_inbox(struct tx_machine *m)
     struct buf full = m->inbox;
     m->inbox = m->reading;
     m->reading = full;
-    for (size_t at = 0; at < full.n;) {
-        const struct tx_peer *from = (const struct tx_peer *)(full.p + at);
-        struct bytes in = { .p = full.p + at + sizeof(*from) + sizeof(size_t) };
-        memcpy(&in.n, from + 1, sizeof(in.n));
-        at = (size_t)(in.p - full.p) + in.n;
+    for (struct bytes rest = buf_bytes(&full), in; rest.n;) {
+        const struct tx_peer *from = tx_envelope_take(&rest, &in);
         for (struct tx_message message; in.n && tx_message_read(&in, &message); tx_message_done(&message))
             handle(m, from, &message);
     }
@@ -164,6 +177,8 @@ static void enter_mode(struct tx_machine *m, enum tx_mode mode)
     if (mode != m->mode)
         m->tick_at = 0;
     m->mode = mode;
+    if (mode == TX_FOLLOWING || m->replaced) /* The positions, and perhaps the records, are of another history. */
+        tx_unsynced_discard(m);
     if (m->last_id.term && (mode == TX_FOLLOWING || m->replaced))
         tx_coordinator_end_term(m);
     m->replaced = false;
@@ -200,6 +215,8 @@ void tx_run(struct tx_machine *m, enum tx_mode mode, msec_t now)
         read_inbox(m);
         advance_ready(m);
     }
+    if (!m->replaced)
+        tx_unsynced_send(m);
     m->clients_first = false;
     recycle(&m->scratch);
     if (!list_empty(&m->active) || !list_empty(&m->waiters) || m->vacating_periods ||
@@ -209,7 +226,10 @@ void tx_run(struct tx_machine *m, enum tx_mode mode, msec_t now)
 
 msec_t tx_deadline(const struct tx_machine *m)
 {
-    return has_work(m) || m->may_grant || (m->replaced && m->last_id.term) ? 0 : m->tick_at;
+    if (has_work(m) || m->may_grant || (m->replaced && m->last_id.term))
+        return 0;
+    msec_t synced_at = tx_unsynced_deadline(m);
+    return synced_at < m->tick_at ? synced_at : m->tick_at;
 }
 
 struct tx_machine *tx_machine_new(const struct tx_host *host, const struct tx_hooks *hooks, uint64_t seed)
@@ -217,7 +237,7 @@ struct tx_machine *tx_machine_new(const struct tx_host *host, const struct tx_ho
     struct tx_machine *m = mem_zalloc(sizeof(*m));
     m->host = *host;
     m->hooks = *hooks;
-    m->inbox = m->reading = m->scratch = BUF_INIT(BUF_UNLIMITED);
+    m->inbox = m->reading = m->scratch = m->next_batch = BUF_INIT(BUF_UNLIMITED);
     prng_init(&m->prng, seed);
     m->last_tag = prng_u64(&m->prng) >> 16; /* An answer to an earlier process must not match a call. */
     m->last_tie = prng_u64(&m->prng) >> 16;
@@ -225,6 +245,7 @@ struct tx_machine *tx_machine_new(const struct tx_host *host, const struct tx_ho
     index_init(&m->begun);
     index_init(&m->terms);
     index_init(&m->attempts);
+    list_init(&m->unsynced);
     list_init(&m->waiters);
     list_init(&m->queued);
     list_init(&m->active);
@@ -239,6 +260,7 @@ void tx_machine_free(struct tx_machine *m)
     while (!list_empty(&m->active)) /* The hook `failed` may start the transaction that was next in its own queue. */
         tx_coordinator_end_term(m);
     tx_participant_drop_waiters(m);
+    tx_unsynced_discard(m);
     tx_clear(m);
     table_done(&m->entries.table);
     table_done(&m->begun.table);

@@ -17,8 +17,8 @@ enum tx_kind {
     TX_RECORD_ENDED, /* ended; also a message to the new owner of a slot */
     /* from the coordinator */
     TX_LOCK = 16, /* tag, slot, flags, rank, slots, keys, data (check, or held slots once it has started) */
-    TX_STEP,      /* tag, anchor, count, locks, data (request), last */
-    TX_RELEASE,   /* ended */
+    TX_STEP,      /* tag, anchor, count, locks, flags, data (request), last */
+    TX_RELEASE,   /* ended, flags */
     /* answers, which repeat the tag */
     TX_GRANTED, /* anchor */
     TX_REPLY,   /* data */
@@ -26,7 +26,7 @@ enum tx_kind {
     TX_RETRY,   /* data ("-" and an error if a gate is closed), flags */
     TX_LOST,    /* The request contradicts the participant's ledger. */
     /* from a participant */
-    TX_ASK,   /* slot */
+    TX_ASK,   /* slot, flags (TX_UNSYNCED for a provisional lock without steps) */
     TX_YIELD, /* rank (of the waiter), flags (TX_LOANS if the holder need not stop) */
     /* the answer to ASK if the transaction is making progress */
     TX_BUSY,
@@ -37,7 +37,7 @@ enum tx_kind {
 /* These share the field `flags` with enum tx_flags. */
 enum {
     TX_TENTATIVE = 1 << 5, /* In a LOCK, the script can still start again. In RETRY, it must do so. */
-    TX_SHARED = 1 << 6,    /* The slots of this record may have other holders. */
+    TX_SHARED = 1 << 6,    /* Only in a LOCK record, whose slots may have other holders. */
     /* A LOCK with this flag locks nothing. GRANTED then means that a real one would not have to wait long. */
     TX_PROBE = 1 << 7,
 };

@@ -48,12 +48,23 @@ struct waiter {
 
 enum verdict { ANSWERED, WAITS_IN_LINE, WAITS_ASIDE };
 
+/* For an answer that tells the coordinator what the ledger has. */
+static void confirm(struct tx_machine *m, const struct tx_peer *to, const struct tx_message *request,
+                    const struct tx_message *response)
+{
+    (request->flags & TX_UNSYNCED ? tx_send : tx_send_synced)(m, to, response);
+}
+
 static void answer(struct tx_machine *m, const struct tx_peer *to, const struct tx_message *request, enum tx_kind kind,
                    struct bytes data)
 {
+    const struct tx_message response = { kind, request->id, .tag = request->tag, .data = data };
     if (kind == TX_LOST)
         tx_prove_mastership(m);
-    tx_send(m, to, &(struct tx_message){ kind, request->id, .tag = request->tag, .data = data });
+    if (kind == TX_LOST || kind == TX_REPLY)
+        confirm(m, to, request, &response);
+    else
+        tx_send(m, to, &response);
 }
 
 /* ---- the queue ---- */
@@ -377,6 +388,7 @@ static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const u
     }
     if (lock->flags & TX_PROBE)
         return serve_probe(m, w);
+    bool is_provisional = (lock->flags & TX_UNSYNCED) && (!e || e->is_provisional);
     if (!e || lock->slots.n) {
         if (lock->slots.n == 0 || (e && e->unlocked) || tx_has_ended(m, lock->id)) {
             answer(m, &w->from, lock, TX_LOST, BYTES(""));
@@ -390,7 +402,8 @@ static enum verdict serve_waiter(struct tx_machine *m, struct waiter *w, const u
             return ANSWERED;
         e = record_lock(m, lock);
     }
-    tx_send(m, &w->from, &(struct tx_message){ TX_GRANTED, lock->id, .tag = lock->tag, .anchor = e->anchor });
+    e->is_provisional = is_provisional;
+    confirm(m, &w->from, lock, &(struct tx_message){ TX_GRANTED, lock->id, .tag = lock->tag, .anchor = e->anchor });
     return ANSWERED;
 }
 
@@ -471,7 +484,8 @@ void tx_participant_step(struct tx_machine *m, const struct tx_peer *from, const
 
 /* ---- the end of a transaction ---- */
 
-/* A node that cannot write now sends ASK later. */
+/* A node that cannot write now sends ASK later. So does one that ignores the release of a provisional lock, because a
+ * power failure may have taken the END, and the recovered script may rely on the lock by now. */
 void tx_participant_release(struct tx_machine *m, const struct tx_message *release)
 {
     LIST_EACH_SAFE(&m->waiters, at) {
@@ -480,7 +494,8 @@ void tx_participant_release(struct tx_machine *m, const struct tx_message *relea
         drop_waiter(waiter_at(at));
         m->may_grant = true;
     }
-    if (tx_may_write(m) && tx_index_find(&m->entries, release->id))
+    const struct tx_entry *e = tx_index_find(&m->entries, release->id);
+    if (tx_may_write(m) && e && (e->is_provisional || !(release->flags & TX_UNSYNCED)))
         tx_record(m, &(struct tx_message){ TX_RECORD_RELEASE, release->id, .ended = release->ended });
 }
 
@@ -501,6 +516,7 @@ static void ask_coordinator(struct tx_machine *m, struct tx_entry *e)
     struct tx_id id = e->item.id;
     e->ask_at = m->now + TX_ASK_MS;
     struct tx_message ask = { TX_ASK, id, .slot = e->coordinator_slot,
+                              .flags = e->is_provisional && !tx_entry_steps(e) ? TX_UNSYNCED : 0,
                               .blocks_migration = e->blocks_migration || holds_awaited_open_slot(m, e) };
     e->blocks_migration = false;
     enum tx_location coordinator = tx_send_to_owner(m, e->coordinator_slot, &ask);

@@ -24,6 +24,9 @@ enum tx_flags {
     /* Unless it is open, it locks slot 0 before any further slot. It then lends or borrows slots instead of losing a
      * deadlock. Set this only if every possible successor understands it. */
     TX_LOANS = 1 << 4,
+    /* It need not be atomic through a power failure, so its messages wait for no sync, and it never counts as broken.
+     * In a LOCK or STEP, the answer does not wait. In a RELEASE, only a provisional lock ends. */
+    TX_UNSYNCED = 1 << 6,
 };
 
 struct tx_request {
@@ -36,7 +39,7 @@ struct tx_request {
     msec_t timeout_ms; /* for getting the locks */
     void *owner;       /* see tx_owner */
     /* All keys that it will use, from tx_key, or none to lock whole slots. Transactions with different keys can share
-     * a slot. A script must name none. */
+     * a slot. An open script must name none. */
     const uint64_t *keys;
     size_t keys_n;
 };

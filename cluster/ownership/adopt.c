@@ -243,8 +243,10 @@ void ownership_adopt(struct cluster *c, struct ownership_map *m, struct bytes te
         memset(c->unclaimed, 0, WIRE_SLOTS);
     for (size_t i = 0; i < c->n_nodes && is_first; i++)
         c->nodes[i]->ownership.stray_since = 0;
-    if (c->me->master && manual_relies_on_pause(c) && old_line && (!line || line->term != old_line->term))
+    if (c->me->master && manual_relies_on_pause(c) && old_line && (!line || line->term != old_line->term)) {
+        c->pause_ended_step = c->steps;
         manual_cancel(c); /* The master's pause holds only in the term in which it began. */
+    }
     /* Two members can be promoted at once. The one that has not committed yields. */
     if (old_line && line && line->term != old_line->term && line->term != o->next_term && !ownership_can_commit(c))
         o->takeover = o->strong.promoted = false;

@@ -214,7 +214,7 @@ struct gateway_config {
     int64_t timeout_ms;
     int consistency;  /* GATEWAY_STRICT or GATEWAY_RELAXED */
     int open_scripts; /* GATEWAY_OPEN_* */
-    bool reuse_port;
+    bool reuse_port, sync_transactions;
     uint64_t transfer_limit; /* bytes */
     int replica_port, discovery_port; /* 0: none */
     char *discovery_name;

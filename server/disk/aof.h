@@ -47,6 +47,9 @@ void aof_hurry(struct aof *); /* appendfsync everysec: somebody waits for the ne
 /* Makes this event loop iteration write its changes before its output leaves, even during an fsync. */
 void aof_write_promptly(struct aof *);
 void aof_start_sync(struct aof *); /* in the background, whatever the directives say, unless one is running */
+void aof_request_sync(struct aof *); /* the same, after this iteration has written its changes */
+/* If this is true, the node's own fsync makes nothing durable, because the file may be truncated to a checkpoint. */
+bool aof_uses_checkpoints(const struct aof *);
 msec_t aof_blocking_fsync_ms(const struct aof *); /* the duration of the last fsync with appendfsync always, or 0 */
 msec_t aof_recent_fsync_ms(const struct aof *);   /* the same under any policy; 0 if there was none for a minute */
 

@@ -82,6 +82,7 @@ struct aof {
     } memory;
     struct whole_copy copy; /* for the next rewrite that starts automatically */
     bool writes_promptly;   /* see aof_write_promptly */
+    bool is_sync_requested; /* see aof_request_sync */
     usec_t synced_at, postponed_at, retry_at, mark_retry_at;
     struct { /* under way, or done and not told */
         uint64_t size; /* of the file; 0: none */
@@ -129,8 +130,6 @@ void aof_cancel_rewrite(struct aof *); /* One must be running. */
 /* ---- aof_checkpoint.c ---- */
 void aof_checkpoint_start(struct aof *);
 void aof_checkpoint_turn(struct aof *, usec_t now, bool wrote_records); /* only if checkpoint.shared is set */
-/* If this is true, the node's own fsync makes nothing durable, because the file may be truncated to a checkpoint. */
-bool aof_uses_checkpoints(const struct aof *);
 void aof_checkpoint_request(struct aof *);  /* Asks for a checkpoint at the end of this iteration. */
 void aof_checkpoint_withdraw(struct aof *); /* Ensures that the file is never truncated below its current size. */
 void aof_checkpoint_forget(struct aof *);   /* Ignores the offsets that have been published so far. */

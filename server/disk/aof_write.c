@@ -114,6 +114,11 @@ void aof_write_promptly(struct aof *a)
     a->writes_promptly = true;
 }
 
+void aof_request_sync(struct aof *a)
+{
+    a->is_sync_requested = true;
+}
+
 void aof_hurry(struct aof *a)
 {
     a->synced_at = 0;
@@ -474,7 +479,10 @@ static void write_and_sync(struct aof *a)
         enlarge_early(a);
     trim_pending(a, now);
     if (is_new_file && a->marks.first_end) /* See secure_first_mark in aof_rewrite.c. */
+        a->is_sync_requested = true;
+    if (a->is_sync_requested)
         aof_start_sync(a);
+    a->is_sync_requested = false;
     if (!a->error)
         sync_by_policy(a, now);
     tell_idle(a);

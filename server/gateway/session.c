@@ -255,6 +255,21 @@ void gateway_session_refuse(struct client *c)
     session_refuse(session_of(c), FORWARD_LATER, NULL);
 }
 
+void gateway_session_ask_owner(struct client *c, unsigned slot)
+{
+    const struct cluster *cluster = node_gateway(c->node)->cluster;
+    const struct cluster_node *owner = cluster_owner(cluster, slot);
+    struct cluster_node_view v;
+    if (owner)
+        cluster_view(cluster, owner, &v);
+    session_refuse(session_of(c), owner ? FORWARD_ASK : FORWARD_LATER, owner ? v.name : NULL);
+}
+
+bool gateway_session_is_asking(const struct client *c)
+{
+    return session_of(c)->flags & FRAME_ASKING;
+}
+
 void gateway_session_strayed(struct client *c)
 {
     session_of(c)->strayed = true;

@@ -12,6 +12,8 @@ struct gateway_channel;
 /* Call this instead of replying if the current request has changed nothing, and then return from the handler or call
  * wait_finish. The gateway sends the request again, to the node that owns its slot by then. */
 void gateway_session_refuse(struct client *session);
+void gateway_session_ask_owner(struct client *session, unsigned slot); /* the same, to the owner of another slot */
+bool gateway_session_is_asking(const struct client *session);          /* The request was sent here in that way. */
 void gateway_session_strayed(struct client *session); /* A script has written to a slot that it did not declare. */
 /* Like writing the whole reply to client_writer, but a large one is not copied. It leaves the buffer empty. */
 void gateway_session_take_reply(struct client *session, struct buf *reply);

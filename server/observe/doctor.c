@@ -109,6 +109,7 @@ void doctor_reset(struct doctor *d)
     }
     d->collector.before = (struct slow_command){ .known = true };
     d->facts.gateway.broken_at_reset = d->facts.gateway.broken;
+    d->facts.gateway.reset_at = d->facts.now;
     d->facts.gateway.stopped_at_reset = d->facts.gateway.stopped;
 }
 

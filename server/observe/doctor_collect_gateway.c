@@ -8,10 +8,12 @@
 #include "server/gateway/discovery/addresses.h"
 #include "server/gateway/discovery/discovery.h"
 #include "server/gateway/tx/driver.h"
+#include "server/loop/supervisor.h"
 #include "server/observe/gateway_report.h"
+#include "server/observe/history.h"
 #include "server/request/published.h"
 
-enum { MINUTE_US = 60 * 1000000 };
+enum { MINUTE_US = 60 * 1000000, RESTART_MS = 3600 * 1000 /* enough for any load */ };
 
 static void keep_oldest_script(void *context, const struct tx_view *view)
 {
@@ -43,6 +45,56 @@ static void find_taggable(const struct cross_shard_stats *cross_shard_stats, str
             *ret = c;
 }
 
+/* Returns the start of this process if the previous one did not exit, and a time at which that one was running. */
+static const struct event *find_restart_after_crash(struct node *node, msec_t *ret_alive_at)
+{
+    const struct events *events = history_events(node_history(node));
+    for (uint64_t n = events->next; n > 1 && events->next - n < EVENTS_KEPT - 1; n--) {
+        const struct event *e = &events->ring[(n - 1) % EVENTS_KEPT];
+        if (e->kind != EVENT_START)
+            continue;
+        *ret_alive_at = (msec_t)events->ring[(n - 2) % EVENTS_KEPT].at_ms;
+        return strstr(e->text, "killed or crashed") ? e : NULL;
+    }
+    return NULL;
+}
+
+static void note_doubt(struct doctor_facts *f, enum doctor_doubt doubt, msec_t at)
+{
+    if (at <= f->gateway.doubt_at)
+        return;
+    f->gateway.doubt = doubt;
+    f->gateway.doubt_at = at;
+}
+
+/* Without a file, even the ledger that would show the use of transactions may be lost. */
+static void collect_restart(struct node *node, struct doctor_facts *f)
+{
+    const struct options *o = node_options(node);
+    const struct tx_machine *machine = tx_driver_machine(node);
+    msec_t alive_at, booted_at = (io_now_wall(node_io(node)) - io_now_monotonic(node_io(node))) / 1000;
+    const struct event *start = find_restart_after_crash(node, &alive_at);
+    if (start && !o->persist.appendonly && o->gateway.port)
+        note_doubt(f, DOUBT_CRASH, (msec_t)start->at_ms);
+    else if (start && booted_at > alive_at && tx_was_used(machine) && !tx_syncs(machine) &&
+             o->persist.appendfsync != AOF_FSYNC_ALWAYS)
+        note_doubt(f, DOUBT_REBOOT, (msec_t)start->at_ms);
+}
+
+/* Finds the latest failure through which transactions are not promised to be atomic. `serve` has its own recovery. */
+static void collect_doubt(struct node *node, struct doctor_facts *f)
+{
+    const struct tx_machine *machine = tx_driver_machine(node);
+    const struct strong_resumption *resumed = &f->strong.view.resumed;
+    if (f->masters < 2 || f->replica || supervisor_state())
+        return;
+    note_doubt(f, DOUBT_FAILOVER, tx_driver_lossy_promotion(node));
+    if (tx_was_used(machine) && (resumed->absent[0] || !tx_syncs(machine)))
+        note_doubt(f, DOUBT_RESUMPTION, resumed->at);
+    if (!node_options(node)->replication.strong && !f->gateway.doubt && f->now - f->started < RESTART_MS)
+        collect_restart(node, f);
+}
+
 void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct gateway_tracking *t = &l->gateway;
@@ -58,6 +110,8 @@ void collect_gateway(struct doctor_collector *l, struct doctor_facts *f, usec_t 
     collect_oldest_script(l->node, f);
     f->gateway.broken = r.transactions.broken;
     f->gateway.stopped = r.programs.stopped_scripts;
+    f->gateway.overdue_at = r.transactions.is_sync_overdue ? f->now : r.transactions.overdue_at;
+    collect_doubt(l->node, f);
     if (now - t->since < MINUTE_US)
         return;
     f->gateway.spanning = r.forwarding.spanning - t->spanning;

@@ -187,6 +187,10 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
         char script[DOCTOR_NAME], script_id[DOCTOR_NAME]; /* the oldest running script of this coordinator, or "" */
         double script_s;                                  /* its age */
         uint64_t broken, stopped, broken_at_reset, stopped_at_reset; /* transactions and scripts */
+        enum doctor_doubt { DOUBT_NONE, DOUBT_FAILOVER, DOUBT_RESUMPTION, DOUBT_CRASH, DOUBT_REBOOT } doubt;
+        msec_t doubt_at;   /* Unix time of that failure, which may have left transactions partly applied */
+        msec_t overdue_at; /* when transactions last gave up waiting for a sync, or 0 */
+        msec_t reset_at;   /* of DOCTOR RESET */
         uint64_t spanning, open_runs;                                /* in the last minute */
         uint64_t contained_runs; /* the open runs that `learned` would have avoided */
         char open_script[DOCTOR_NAME], escaped_script[DOCTOR_NAME]; /* The second has needed an undeclared slot. */

@@ -3,7 +3,7 @@
 
 #include "server/base/options.h"
 
-enum { OLD_LOCK_S = 5, OFTEN_PER_MINUTE = 100, NEARLY_ALL_PERCENT = 95 };
+enum { OLD_LOCK_S = 5, OFTEN_PER_MINUTE = 100, NEARLY_ALL_PERCENT = 95, HOUR_MS = 3600 * 1000, DAY_MS = 24 * HOUR_MS };
 
 static enum doctor_state link_rejected(const struct doctor_facts *f, struct doctor_words *w)
 {
@@ -31,12 +31,46 @@ static enum doctor_state old_lock(const struct doctor_facts *f, struct doctor_wo
                         doctor_time(f->gateway.lock_s).s);
 }
 
+static bool is_recent(const struct doctor_facts *f, msec_t at, msec_t period_ms)
+{
+    return at > f->gateway.reset_at && f->now - at < period_ms;
+}
+
+/* A shard can lose every record of a transaction, so the counter of broken ones proves nothing by staying at zero. */
+static enum doctor_state doubtful(const struct doctor_facts *f, struct doctor_words *w)
+{
+    static const struct {
+        const char *event, *fix;
+    } doubts[] = {
+        [DOUBT_FAILOVER] = { "This node replaced its master without strong mode", "turn on strong mode, " },
+        [DOUBT_RESUMPTION] = { "The shard resumed without all of its writes", "" },
+        [DOUBT_CRASH] = { "This node restarted after a crash without an append-only file", "set appendonly yes, " },
+        [DOUBT_REBOOT] = { "This node restarted after a power failure", "set gateway-sync-transactions yes, " },
+    };
+    if (!f->gateway.doubt || !is_recent(f, f->gateway.doubt_at, DAY_MS))
+        return DOCTOR_FINE;
+    doctor_fix(w, "check the data, %sand run DOCTOR RESET", doubts[f->gateway.doubt].fix);
+    return doctor_found(w, "%s %s ago. Transactions across shards from just before that may be partly applied.",
+                        doubts[f->gateway.doubt].event, doctor_time((double)(f->now - f->gateway.doubt_at) / 1000).s);
+}
+
+static enum doctor_state overdue(const struct doctor_facts *f, struct doctor_words *w)
+{
+    if (!is_recent(f, f->gateway.overdue_at, HOUR_MS))
+        return doubtful(f, w);
+    doctor_fix(w, "find what slows down the disk of the append-only file, and run DOCTOR RESET");
+    return doctor_found(w,
+                        "A sync of the append-only file was overdue %s ago, so transactions across shards continued "
+                        "without it after 500 ms. A power failure at such a time can leave them partly applied.",
+                        doctor_time((double)(f->now - f->gateway.overdue_at) / 1000).s);
+}
+
 static enum doctor_state partial(const struct doctor_facts *f, struct doctor_words *w)
 {
     uint64_t broken = f->gateway.broken - f->gateway.broken_at_reset;
     uint64_t stopped = f->gateway.stopped - f->gateway.stopped_at_reset;
     if (!broken && !stopped)
-        return DOCTOR_FINE;
+        return overdue(f, w);
     doctor_fix(w, "check the data, %s, and run DOCTOR RESET",
                broken ? "turn on strong mode" : "look up the script's error");
     return doctor_found(w,
@@ -138,7 +172,7 @@ const struct doctor_check doctor_gateway_checks[GATEWAY_CHECKS] = {
     { "gateway-link", DOCTOR_ERROR, link_rejected, "another node rejects this node's gateway link" },
     { "gateway-lock", DOCTOR_ERROR, old_lock, "a transaction across shards has held its locks for 5 s" },
     { "gateway-partial", DOCTOR_WARNING, partial,
-      "a transaction or script across shards has ended early since the last DOCTOR RESET" },
+      "since the last DOCTOR RESET, a request across shards may have been partly applied, or its sync was overdue" },
     { "gateway-scripts", DOCTOR_NOTE, open_scripts, "100 scripts per minute may use undeclared keys" },
     { "gateway-tags", DOCTOR_NOTE, missing_tags, "one hash tag would keep 100 requests per minute on one shard" },
     { "discovery-closed", DOCTOR_WARNING, discovery_closed, "the discovery port refuses connections" },

@@ -49,6 +49,13 @@ static void info_counters(const struct gateway_report *r, struct stat_out *out)
             "Transactions resumed after a failover or restart", r->transactions.recovered);
     COUNTER("gateway_broken_transactions", NUM, SUM, "ouro_*_total",
             "Transactions that lost writes have left partly applied", r->transactions.broken);
+    COUNTER("gateway_sync_waits", NUM, SUM, "ouro_*_total",
+            "Times that transactions across shards waited for a sync of the append-only file",
+            r->transactions.sync_waits);
+    COUNTER("gateway_overdue_syncs", NUM, SUM, "ouro_*_total",
+            "Syncs for which transactions stopped waiting after 500 ms", r->transactions.overdue_syncs);
+    GAUGE("gateway_sync_overdue", NUM, SUM, "ouro_*", "1 until such a sync has finished",
+          r->transactions.is_sync_overdue);
     GAUGE("gateway_locked_slots", NUM, SUM, "ouro_*", "Slots that transactions have locked",
           r->transactions.locked_slots);
     COUNTER("gateway_open_script_runs", NUM, SUM, "ouro_*_total", "Runs of scripts that use undeclared keys",

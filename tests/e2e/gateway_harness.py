@@ -35,11 +35,13 @@ class GatewayCluster(Cluster):
         self.args = list(args)
         super().__init__(0)
 
-    def add(self, program: Optional[str] = None, args: Sequence[Any] = (), conf: Optional[str] = None) -> Any:
+    def add(self, program: Optional[str] = None, args: Sequence[Any] = (), conf: Optional[str] = None,
+            env: Optional[dict[str, str]] = None) -> Any:
         """Starts a node that has not joined yet. Another program gets neither a gateway nor the cluster's arguments."""
         if program:
             return super().add(program, args, conf)
         self.nodes.append(GatewayNode([*self.args, *args], conf))
+        self.nodes[-1].env.update(env or {})
         return self.nodes[-1].start()
 
     def masters(self) -> list[Any]:

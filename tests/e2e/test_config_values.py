@@ -72,7 +72,7 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "gateway-consistency", "gateway-open-scripts", "gateway-port", "gateway-reuse-port", "gateway-timeout",
               "gateway-tls-port", "gateway-transfer-limit", "gateway-unixsocket", "cluster-busy-timeout", "json-enabled",
               "discovery-port", "discovery-tls-port", "discovery-name", "discovery-password",
-              "gateway-replica-port", "gateway-replica-tls-port",
+              "gateway-replica-port", "gateway-replica-tls-port", "gateway-sync-transactions",
               "snapshot-method", "strong", "strong-bootstrap", "strong-timeout", "strong-config-file", "strong-resume-after"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",

@@ -104,6 +104,7 @@ static struct run_result run_standalone(uint64_t seed)
 static struct run_result run_gateway(uint64_t seed)
 {
     run_forwarding(seed);
+    run_power_failures(seed);
     enum play_mode chosen = play_mode;
     if (chosen == PLAY_PLAIN && seed % 2 && play_with_map)
         play_mode = PLAY_STRONG;

@@ -12,7 +12,7 @@ sim_src = files('main.c', 'random.c', 'scenario.c', 'bus_node.c', 'travel.c', 'w
   'addresses.c', 'map_checks.c', 'map_history.c', 'seat_checks.c', 'resharding.c', 'migration_node.c',
   'strong_play.c', 'strong_clients.c', 'strong_checks.c', 'strong_faults.c', 'strong_recovery.c',
   'strong_invariants.c', 'strong_standing.c', 'strong_standalone.c', 'strong_cluster.c',
-  'tx_play.c', 'tx_node.c', 'tx_programs.c', 'tx_history.c', 'forward_play.c',
+  'tx_play.c', 'tx_node.c', 'tx_programs.c', 'tx_history.c', 'tx_power.c', 'forward_play.c',
   'stress.c', 'trials.c', 'trials_fitness.c', 'trials_data.c', 'trials_resuming.c', 'pubsub.c',
   'group.c', 'sentinel_node.c', 'play.c', 'nemesis.c', 'promises.c', '../../server/drivers/cluster/cluster_repl.c')
 # Cluster nodes have a world of their own: thousands of nodes, whole frames, no byte streams.

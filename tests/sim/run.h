@@ -36,6 +36,7 @@ struct run_result run_resharding(uint64_t seed); /* a cluster with atomic migrat
 struct run_result run_transactions(uint64_t seed); /* the same with transactions across shards (tx_play.h) */
 struct run_result run_group(uint64_t seed);  /* a master with replicas and Sentinels (group.c) */
 void run_forwarding(uint64_t seed);          /* gateway clients, against a model of the shards (forward_play.c) */
+void run_power_failures(uint64_t seed); /* of shards with transactions (tx_power.c) */
 /* These two need a strong play_mode. run_resharding and run_group work in every mode. */
 struct run_result run_strong_standalone(uint64_t seed);
 struct run_result run_strong_cluster(uint64_t seed);

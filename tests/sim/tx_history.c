@@ -191,15 +191,21 @@ static void check_snapshots(const struct tx_history *h)
     }
 }
 
-unsigned tx_history_check(struct tx_history *h, const account_value final[ACCOUNTS])
+unsigned tx_history_check_outcomes(struct tx_history *h, const account_value final[ACCOUNTS])
 {
     struct presence all = { 0 };
     for (int a = 0; a < ACCOUNTS; a++)
         look_at(h, a, final[a], &all);
     for (int p = 0; p < h->programs_n; p++)
         check_outcome(h, p, all);
+    return (unsigned)__builtin_popcountll(all.present);
+}
+
+unsigned tx_history_check(struct tx_history *h, const account_value final[ACCOUNTS])
+{
+    unsigned applied = tx_history_check_outcomes(h, final);
     check_order(h, final);
     check_snapshots(h);
     check_reads(h);
-    return (unsigned)__builtin_popcountll(all.present);
+    return applied;
 }

@@ -55,3 +55,4 @@ void tx_history_snapshot(struct tx_history *, const struct account_read[2]); /* 
 
 /* For a run in which no shard may have lost a write. Returns the number of programs that took effect. */
 unsigned tx_history_check(struct tx_history *, const account_value final[ACCOUNTS]);
+unsigned tx_history_check_outcomes(struct tx_history *, const account_value final[ACCOUNTS]); /* only atomicity */

@@ -19,6 +19,7 @@ enum run_outcome {
     RUN_CONFLICT,  /* A lock-free read has to be repeated. */
     RUN_TOO_LARGE, /* The replies to a lock-free read exceed the limits of its client. */
     RUN_REOPEN,    /* Nothing has been written, and the task has to run again as an open script. */
+    RUN_ELSEWHERE, /* Nothing has been written, and the task has to run again on the owner of `first_slot`. */
     RUN_STOPPED,   /* `error` is the reply. */
     RUN_LOST,      /* The outcome is unknown. */
 };
@@ -53,6 +54,8 @@ struct run {
     struct bytes pending_error; /* see TASK_HAS_PENDING_ERROR */
     size_t script_reply_max;
     bool has_written;
+    bool has_used_key; /* in a script */
+    unsigned first_slot;
     bool has_strayed; /* see gateway_session_strayed */
     uint64_t scripts_begun;
     uint64_t scan_cursor, scan_count; /* the result and the COUNT of the latest SCAN */

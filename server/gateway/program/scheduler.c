@@ -61,6 +61,59 @@ static void submit_again(struct programs *p, struct list *tasks, unsigned more_f
     }
 }
 
+/* ---- syncs ---- */
+
+/* What keeps a task atomic through a power failure. Only tasks of one kind are merged, so that none waits for the syncs
+ * of another, or depends on a shard that it does not use. */
+enum atomicity {
+    ATOMIC_IN_ONE_FILE,
+    ATOMIC_IN_EACH_STEP, /* a read, or a pipeline none of whose writes spans shards */
+    ATOMIC_WITH_SYNCS,
+    ATOMICITIES,
+};
+
+static bool needs_only_atomic_steps(const struct task *task)
+{
+    return task->flags & TASK_BATCH ? !task->has_spanning_write : !(task->flags & (TASK_WRITES | TASK_MAY_WRITE));
+}
+
+static bool is_own_slot(struct node *node, unsigned slot)
+{
+    const struct cluster *machine = cluster_driver_machine(node_cluster(node));
+    return cluster_owner(machine, slot) == cluster_myself(machine);
+}
+
+static enum atomicity atomicity_of(const struct task *task)
+{
+    bool is_local = true;
+    for (size_t i = 0; is_local && i < slot_list_size(&task->slots); i++)
+        is_local = is_own_slot(task->programs->node, slot_list_items(&task->slots)[i]);
+    if (is_local)
+        return ATOMIC_IN_ONE_FILE;
+    return needs_only_atomic_steps(task) ? ATOMIC_IN_EACH_STEP : ATOMIC_WITH_SYNCS;
+}
+
+static bool is_unsynced(const struct run *r)
+{
+    bool is_unsynced = true;
+    LIST_EACH(&r->tasks, at)
+        is_unsynced &= needs_only_atomic_steps(LIST_ITEM(at, struct task, in_queue));
+    return is_unsynced;
+}
+
+/* A script without declared keys starts on any master. It would need syncs there even if all of its keys are on one
+ * other shard, so it starts again on the owner of its first key, but only once. */
+void scheduler_note_first_key(struct run *r, unsigned slot)
+{
+    const struct task *task = list_empty(&r->tasks) ? NULL : first_task(&r->tasks);
+    if (r->outcome != RUN_OK || !task || !task->session || task->first_key.p || task->check.n || r->has_written ||
+        (task->flags & TASK_ALL_SLOTS) || gateway_session_is_asking(task->session) || is_unsynced(r) ||
+        is_own_slot(r->node, slot) || !tx_syncs(tx_driver_machine(r->node)))
+        return;
+    r->first_slot = slot;
+    run_fail(r, RUN_ELSEWHERE);
+}
+
 /* ---- starting ---- */
 
 static void add_task(struct run *r, struct task *task)
@@ -81,15 +134,14 @@ static void add_task(struct run *r, struct task *task)
 /* The first slot of a transaction names its coordinator. A request without local keys takes any slot of this node. */
 static uint16_t find_coordinator_slot(const struct run *r)
 {
-    const struct cluster *machine = cluster_driver_machine(node_cluster(r->node));
     for (size_t i = 0; i < slot_list_size(&r->slots); i++)
-        if (cluster_owner(machine, slot_list_items(&r->slots)[i]) == cluster_myself(machine))
+        if (is_own_slot(r->node, slot_list_items(&r->slots)[i]))
             return slot_list_items(&r->slots)[i];
     uint16_t owned = 0;
     for (uint16_t slot = 0; slot < KEY_SLOTS; slot++) {
         if (cluster_serves(node_served(r->node), slot))
             return slot;
-        if (cluster_owner(machine, slot) == cluster_myself(machine))
+        if (is_own_slot(r->node, slot))
             owned = slot;
     }
     return owned;
@@ -172,6 +224,7 @@ static void start_transaction(struct run *r)
         (void)buf_append(&check, buf_bytes(&LIST_ITEM(at, struct task, in_queue)->check));
     request.check = buf_bytes(&check);
     request.tentative = flags & TASK_SCRIPT;
+    request.flags |= is_unsynced(r) ? TX_UNSYNCED : 0;
     struct buf keys = collect_keys(r);
     request.keys = (const uint64_t *)(const void *)keys.p;
     request.keys_n = keys.n / sizeof(*request.keys);
@@ -257,6 +310,19 @@ static void start_merged(struct programs *p, struct list *tasks)
     start_transaction(r);
 }
 
+static void start_followers(struct programs *p, struct list *tasks)
+{
+    struct list kinds[ATOMICITIES];
+    bool syncs = tx_syncs(tx_driver_machine(p->node));
+    for (int i = 0; i < ATOMICITIES; i++)
+        list_init(&kinds[i]);
+    for (struct task *task; (task = task_pop(tasks));)
+        list_push_back(&kinds[syncs ? atomicity_of(task) : 0], &task->in_queue);
+    for (int i = 0; i < ATOMICITIES; i++)
+        if (!list_empty(&kinds[i]))
+            start_merged(p, &kinds[i]);
+}
+
 static usec_t followers_deadline(const struct programs *p)
 {
     if (list_empty(&p->leaders))
@@ -312,7 +378,7 @@ static void retire(struct run *r)
     if (p->stopping)
         submit_again(p, &r->followers, 0);
     else if (!list_empty(&r->followers))
-        start_merged(p, &r->followers);
+        start_followers(p, &r->followers);
     run_free(r);
 }
 
@@ -341,6 +407,9 @@ static void end_task(struct run *r, struct task *task)
     case RUN_REOPEN:
         task->flags |= TASK_OPEN;
         scheduler_submit(p, task);
+        break;
+    case RUN_ELSEWHERE:
+        task_redirect(task, r->first_slot);
         break;
     case RUN_STOPPED:
         task_reply(task, buf_bytes(&r->error));

@@ -36,5 +36,6 @@ void scheduler_submit(struct programs *, struct task *); /* It starts in program
 /* Locks the task's local slots at once, inside the script that has written to them. */
 void scheduler_submit_late(struct programs *, struct task *);
 void scheduler_orphan(struct task *);   /* Its session has closed. This may free the task. */
+void scheduler_note_first_key(struct run *, unsigned slot); /* of its scripts; this may fail the run */
 void scheduler_run_ended(struct run *); /* frees the run */
 void scheduler_lacks_stack(struct run *); /* It has not started. This may free the run. */

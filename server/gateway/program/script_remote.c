@@ -332,6 +332,9 @@ static void call_in_steps(struct remote_script *s, const struct script_call *cal
 {
     struct run *r = s->run;
     suspend_clock(s);
+    if (in->keys_n && !r->has_used_key)
+        scheduler_note_first_key(r, in->keys[0].slot);
+    r->has_used_key |= in->keys_n > 0;
     lock_undeclared(s, in, 1);
     r->has_strayed = r->has_strayed || strays(s, in);
     const struct result *result = check_database(s, in);

@@ -15,6 +15,7 @@
 #include "server/drivers/cluster/cluster.h"
 #include "server/gateway/hooks.h"
 #include "server/gateway/program/scheduler.h"
+#include "server/gateway/tx/driver.h"
 #include "server/request/functions.h"
 #include "server/request/scripting.h"
 #include "server/request/upcalls.h"
@@ -149,6 +150,16 @@ bool scripts_is_open(struct programs *p, const struct instruction *in, struct by
         return false;
     scripts_name(in, p->stats.last_open_script);
     return true;
+}
+
+/* Locks last much longer if transactions wait for syncs, so only then is this worth relying on the proof. */
+bool scripts_locks_keys(struct programs *p, const struct instruction *in, struct bytes source)
+{
+    if (!source.n || !tx_syncs(tx_driver_machine(p->node)))
+        return false;
+    bool is_library = scripting_kind_of(in->cmd) == SCRIPTING_FUNCTION;
+    struct script_proof proof = find_proof(&p->scripts, scripts_fingerprint(in, source), source, is_library);
+    return !proof.needs_tagged_keys && !proof.tagged_arguments && proof_applies(p->node, proof, in);
 }
 
 struct open_script *scripts_mark_open(struct programs *p, const struct instruction *in, struct bytes source)

@@ -47,6 +47,8 @@ bool scripts_find_source(struct node *, const struct instruction *, struct bytes
 uint64_t scripts_fingerprint(const struct instruction *, struct bytes source); /* never 0 */
 void scripts_name(const struct instruction *, char ret_name[static SCRIPT_NAME_SIZE]);
 bool scripts_is_open(struct programs *, const struct instruction *, struct bytes source, bool in_transaction);
+/* Whether it can lock its declared keys instead of their slots, because it uses no others. */
+bool scripts_locks_keys(struct programs *, const struct instruction *, struct bytes source);
 /* These results are valid until the next script is marked. */
 struct open_script *scripts_find_open(const struct scripts *, uint64_t fingerprint); /* or NULL */
 struct open_script *scripts_mark_open(struct programs *, const struct instruction *, struct bytes source);

@@ -63,6 +63,8 @@ static struct bytes add_script(struct task *task, struct node *node, const struc
     (void)scripts_find_source(node, in, &source);
     if (scripts_is_open(node->programs, in, source, task->flags & TASK_EXEC))
         task->flags |= TASK_OPEN;
+    if ((task->flags & TASK_OPEN) || !scripts_locks_keys(node->programs, in, source))
+        task->flags |= TASK_WHOLE_SLOTS;
     task->script = scripts_fingerprint(in, source);
     const struct open_script *open = scripts_find_open(&node->programs->scripts, task->script);
     task->checks_full_slot = open && open->full_slot >= 0;
@@ -176,7 +178,9 @@ static bool add_batch(struct task *task, struct call *c)
         task->first_key.p = NULL; /* In the advice on hash tags, each part is a request of its own. */
         task->crosses_slots = false;
         add_command(task, c, cmd, (int)argc, argv);
-        task->spanning_parts += task->crosses_slots && gateway_slots_of(c->client, cmd, (int)argc, argv).several_shards;
+        bool spans = task->crosses_slots && gateway_slots_of(c->client, cmd, (int)argc, argv).several_shards;
+        task->spanning_parts += spans;
+        task->has_spanning_write |= spans && (cmd->row->flags & CMD_WRITE);
     }
     return true;
 }
@@ -277,6 +281,15 @@ void task_reroute(struct task *task)
     task_free(task);
 }
 
+void task_redirect(struct task *task, unsigned slot)
+{
+    if (task->session) {
+        gateway_session_ask_owner(task->session, slot);
+        wait_finish(task->session->wait, false);
+    }
+    task_free(task);
+}
+
 void task_abandon(struct task *task)
 {
     struct client *session = task->session;
@@ -311,6 +324,8 @@ static void handle_script(struct call *c, bool spans)
 {
     struct instruction in = instruction_of(c->arena, c->cmd, c->argc, c->argv);
     struct bytes source;
+    if (in.keys_n == 0) /* scheduler_note_first_key has sent it here, and not the source of a migration. */
+        c->client->flags &= ~(unsigned)CLIENT_ASKING;
     if (!scripts_find_source(c->node, &in, &source)) {
         c->cmd->row->handler(c); /* It replies with the error. */
     } else if (spans || scripts_is_open(c->node->programs, &in, source, false)) {

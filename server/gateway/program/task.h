@@ -41,10 +41,11 @@ struct task {
     uint64_t script;        /* the fingerprint of its last script, or 0 */
     size_t size;            /* of its text, which moves into the transaction */
     bool checks_full_slot;  /* see struct open_script */
-    struct bytes first_key; /* only while the task is being built */
+    struct bytes first_key; /* Its bytes are valid only while the task is being built. */
     uint16_t first_slot;
     bool crosses_slots;
     unsigned spanning_parts; /* of a batch, those that span shards by themselves */
+    bool has_spanning_write; /* among those */
     unsigned read_attempts;
     usec_t arrived;     /* monotonic */
     usec_t yielded;     /* when it first met a woken client, or 0 */
@@ -55,10 +56,11 @@ struct task {
     struct buf reply;   /* of a program that has succeeded */
 };
 
-/* Suspends the call. The task lives until one of the three functions below ends it. */
+/* Suspends the call. The task lives until one of the four functions below ends it. */
 struct task *task_new(struct call *, struct bytes journal);
 void task_reply(struct task *, struct bytes reply); /* REPLY_TOO_LARGE disconnects the client. */
 void task_reroute(struct task *); /* Nothing has changed, and the gateway sends the request again. */
+void task_redirect(struct task *, unsigned slot); /* the same, to the owner of this slot */
 void task_abandon(struct task *); /* The outcome is unknown, so the client is disconnected. */
 
 static inline struct task *task_pop(struct list *queue)
@@ -74,7 +76,7 @@ static inline struct task *task_pop(struct list *queue)
 static inline size_t task_keys(const struct task *task, const uint64_t **ret_keys)
 {
     *ret_keys = (const uint64_t *)(const void *)task->keys.p;
-    return task->flags & (TASK_WHOLE_SLOTS | TASK_SCRIPT | TASK_ALL_SLOTS) ? 0 : task->keys.n / sizeof(uint64_t);
+    return task->flags & (TASK_WHOLE_SLOTS | TASK_OPEN | TASK_ALL_SLOTS) ? 0 : task->keys.n / sizeof(uint64_t);
 }
 
 /* ---- a buffer as a list of slots ---- */

@@ -6,6 +6,7 @@
 #include "common/log.h"
 #include "common/memory/alloc.h"
 #include "replication/strong.h"
+#include "server/disk/aof.h"
 #include "server/drivers/cluster/cluster.h"
 #include "server/drivers/migration/migrations.h"
 #include "server/drivers/observer.h"
@@ -154,6 +155,26 @@ static void finish_migration(void *ctx, unsigned slot)
     slot_jobs_finish(d->node, slot);
 }
 
+/* The checkpoints of `ouro-slots serve` already cut all files at one moment. */
+static bool syncs(void *ctx)
+{
+    const struct tx_driver *d = ctx;
+    const struct aof *aof = node_aof(d->node);
+    return node_options(d->node)->gateway.sync_transactions && aof_is_on(aof) && !aof_uses_checkpoints(aof);
+}
+
+static int64_t position(void *ctx)
+{
+    const struct tx_driver *d = ctx;
+    return repl_last_change(replication_machine(node_replication(d->node)));
+}
+
+static bool has_synced(void *ctx, int64_t offset)
+{
+    const struct tx_driver *d = ctx;
+    return aof_has_synced(node_aof(d->node), offset);
+}
+
 static void warn(void *ctx, const char *text)
 {
     log_warning("%s", text);
@@ -165,6 +186,15 @@ static void on_cluster_action(struct node *node, const struct cluster_action *a)
 {
     if (node->tx && a->kind == CLUSTER_SLOTS_CHANGED)
         slot_locks_resume_all(node->tx->locks);
+    /* A strong member has every write, even if an operator has ordered its promotion. */
+    if (node->tx && a->kind == CLUSTER_BECOME_MASTER && !a->follow.is_handover &&
+        !node_options(node)->replication.strong && tx_was_used(node->tx->machine))
+        node->tx->promoted_at = io_now_wall(node_io(node)) / 1000;
+}
+
+msec_t tx_driver_lossy_promotion(struct node *node)
+{
+    return node->tx->promoted_at;
 }
 
 static void on_cluster_stepped(struct node *node)
@@ -213,7 +243,10 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
                             .set_locked = set_locked,
                             .warn = warn,
                             .is_awaited = is_awaited,
-                            .finish_migration = finish_migration };
+                            .finish_migration = finish_migration,
+                            .syncs = syncs,
+                            .position = position,
+                            .has_synced = has_synced };
     uint64_t seed;
     clock_random(&seed, sizeof(seed));
     d->node = node;

@@ -22,5 +22,8 @@ void tx_driver_turn(struct node *);         /* in each event loop iteration, bef
 usec_t tx_driver_deadline(struct node *);   /* monotonic */
 void tx_driver_hold(struct node *, msec_t); /* No transaction starts here for this long; 0 ends that. */
 
+/* The wall time of the last promotion of this node that may have lost writes, or 0. */
+msec_t tx_driver_lossy_promotion(struct node *);
+
 /* For a PING with one argument from a master or the append-only file. Returns false if it has a damaged record. */
 bool tx_driver_replay(struct call *);

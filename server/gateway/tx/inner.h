@@ -17,6 +17,8 @@ struct tx_driver {
     bool running;       /* inside tx_run */
     msec_t hold_until;  /* monotonic */
     msec_t drain_until; /* 0 unless a planned failover or a shutdown has paused the clients */
+    msec_t quiet_until; /* monotonic; see report_overdue_sync */
+    msec_t promoted_at; /* see tx_driver_lossy_promotion */
     msec_t wall;        /* the keyspace's time before the current step */
     struct {
         struct tx_peer peer;

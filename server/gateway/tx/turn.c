@@ -4,6 +4,8 @@
 
 #include "cluster/cluster.h"
 #include "cluster/migration/migration.h"
+#include "common/log.h"
+#include "server/disk/aof.h"
 #include "server/gateway/gateway.h"
 #include "server/request/dispatch.h"
 #include "server/request/slot_locks.h"
@@ -12,6 +14,7 @@
 enum {
     DRAIN_MS = 1000, /* After this time, a planned failover leaves the remaining transactions to the successor. */
     TEXT_KEPT = 16 * 1024,
+    QUIET_MS = 60000, /* between two warnings about the disk */
 };
 
 /* A planned failover or a shutdown has paused the clients, but treats the stream as final only when this is false. */
@@ -53,9 +56,9 @@ bool tx_driver_is_awake(struct node *node)
     return d->awake;
 }
 
-void tx_driver_turn(struct node *node)
+static void run_machine(struct tx_driver *d)
 {
-    struct tx_driver *d = node->tx;
+    struct node *node = d->node;
     enum tx_mode mode = current_mode(d);
     if (d->text.cap > TEXT_KEPT)
         buf_done(&d->text);
@@ -70,6 +73,24 @@ void tx_driver_turn(struct node *node)
     tx_run(d->machine, mode, tx_driver_now(d));
     d->running = false;
     slot_locks_turn(d->locks, tx_stats(d->machine)->entries > 0, tx_driver_now(d));
+}
+
+static void report_overdue_sync(struct tx_driver *d)
+{
+    if (!tx_stats(d->machine)->is_sync_overdue || tx_driver_now(d) < d->quiet_until)
+        return;
+    d->quiet_until = tx_driver_now(d) + QUIET_MS;
+    log_warning("A sync of the append-only file is overdue. Transactions across shards continue without it after %d "
+                "ms, so a power failure could leave them partly applied.",
+                TX_SYNC_WAIT_MS);
+}
+
+void tx_driver_turn(struct node *node)
+{
+    run_machine(node->tx);
+    report_overdue_sync(node->tx);
+    if (tx_awaits_sync(node->tx->machine))
+        aof_request_sync(node_aof(node));
 }
 
 usec_t tx_driver_deadline(struct node *node)

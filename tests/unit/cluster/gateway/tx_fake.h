@@ -15,6 +15,8 @@ struct fake {
     enum tx_location remote;
     unsigned handing_off;    /* The slots below this one are owned, but not served. */
     bool moves_keys, has_waiting_request, has_turn;
+    bool syncs;
+    int64_t synced;          /* bytes of the stream */
     struct buf sent, stream; /* the last message, and all records */
     struct tx *running;      /* the last program that got control */
     unsigned steps, runs, failures[TX_REPLACED + 1];
@@ -76,6 +78,21 @@ static bool fake_is_awaited(void *ctx, unsigned slot)
     return ((struct fake *)ctx)->has_waiting_request;
 }
 
+static bool fake_syncs(void *ctx)
+{
+    return ((struct fake *)ctx)->syncs;
+}
+
+static int64_t fake_position(void *ctx)
+{
+    return (int64_t)((struct fake *)ctx)->stream.n;
+}
+
+static bool fake_has_synced(void *ctx, int64_t position)
+{
+    return ((struct fake *)ctx)->synced >= position;
+}
+
 static bool fake_has_turn(void *ctx, struct tx_slots wanted, struct tx_slots held, msec_t since)
 {
     return ((struct fake *)ctx)->has_turn && !tx_slots_has(held, POP_DESTINATION);
@@ -129,6 +146,9 @@ static void fake_init(struct fake *f)
     struct tx_host host = { f,           fake_wall,        fake_locate,    fake_service,    fake_obstacle, fake_send,
                             fake_record, fake_step_begins, fake_step_ends, fake_set_locked };
     host.is_awaited = fake_is_awaited;
+    host.syncs = fake_syncs;
+    host.position = fake_position;
+    host.has_synced = fake_has_synced;
     struct tx_hooks hooks = { f, fake_admit, fake_step, fake_run, fake_resume, fake_restart, fake_failed };
     hooks.has_turn = fake_has_turn;
     *f = (struct fake){ tx_machine_new(&host, &hooks, 1), .now = 1000, .remote = TX_REMOTE };

@@ -626,3 +626,157 @@ Test(tx, a_slot_is_not_shared_with_a_waiting_request_or_a_recovered_holder)
     cr_assert_eq(tx_stats(f.machine)->entries, 2);
     cr_assert(!gets_key(5, "c"));
 }
+
+/* ---- syncs ---- */
+
+/* Returns the last message that has waited for the sync. */
+static enum tx_kind sync_disk(void)
+{
+    buf_clear(&f.sent);
+    f.synced = (int64_t)f.stream.n;
+    fake_pass(&f, 0);
+    return last_sent().kind;
+}
+
+static enum tx_kind lock_unsynced(uint64_t term, uint16_t slot)
+{
+    return ask((struct tx_message){ TX_LOCK, { term, 1 }, .slot = REMOTE_SLOT, .flags = TX_UNSYNCED,
+                                    .slots = { &slot, 1 } });
+}
+
+/* Returns the message that follows, which is none if it waits. */
+static enum tx_kind run_step(unsigned shard)
+{
+    buf_clear(&f.sent);
+    tx_commit(f.running);
+    tx_step(f.running, shard, BYTES("step"), false);
+    fake_pass(&f, 0);
+    return last_sent().kind;
+}
+
+static enum tx_kind finish(void)
+{
+    buf_clear(&f.sent);
+    tx_finish(f.running);
+    fake_pass(&f, 0);
+    return last_sent().kind;
+}
+
+Test(tx, a_participant_confirms_only_what_is_on_its_disk)
+{
+    f.syncs = true;
+    struct tx_message step = { TX_STEP, { 7, 1 }, .anchor = 5, .locks = 1 };
+    cr_assert_eq(ask(step), 0);
+    cr_assert_eq(sync_disk(), TX_LOST);
+    cr_assert_eq(lock(7, 5), 0);
+    cr_assert(tx_awaits_sync(f.machine));
+    cr_assert_eq(sync_disk(), TX_GRANTED);
+    cr_assert_eq(ask(step), 0);
+    cr_assert_eq(sync_disk(), TX_REPLY);
+    cr_assert(!tx_awaits_sync(f.machine));
+    cr_assert_eq(lock_unsynced(8, 6), TX_GRANTED);
+}
+
+Test(tx, a_coordinator_syncs_its_begin_and_its_end)
+{
+    f.syncs = true;
+    start(1, REMOTE_SLOT, 0);
+    respond(TX_GRANTED);
+    cr_assert_eq(run_step(1), 0);
+    cr_assert_eq(sync_disk(), TX_STEP);
+    respond(TX_REPLY);
+    cr_assert_eq(finish(), 0);
+    cr_assert_eq(sync_disk(), TX_RELEASE);
+}
+
+Test(tx, a_pipeline_waits_for_no_sync_and_reports_only_the_ends_of_pipelines)
+{
+    f.syncs = true;
+    start(2, REMOTE_SLOT + 1, 0);
+    struct tx_id other = last_sent().id;
+    start(1, REMOTE_SLOT, TX_UNSYNCED);
+    cr_assert(last_sent().flags & TX_UNSYNCED);
+    respond(TX_GRANTED);
+    cr_assert_eq(run_step(1), TX_STEP);
+    cr_assert(last_sent().flags & TX_UNSYNCED);
+    respond(TX_LOST);
+    cr_assert_eq(last_sent().kind, TX_RELEASE);
+    cr_assert_neq(last_sent().id.term, other.term);
+    cr_assert_eq(f.failures[TX_BROKEN], 1);
+    cr_assert_eq(tx_stats(f.machine)->broken + tx_stats(f.machine)->sync_waits, 0);
+}
+
+Test(tx, nothing_waits_from_500_ms_until_the_overdue_sync_has_finished)
+{
+    f.syncs = true;
+    cr_assert_eq(lock(7, 5), 0);
+    fake_pass(&f, TX_SYNC_WAIT_MS - 1);
+    cr_assert_neq(last_sent().kind, TX_GRANTED);
+    cr_assert_eq(tx_stats(f.machine)->overdue_syncs, 0);
+    fake_pass(&f, 1);
+    cr_assert_eq(last_sent().kind, TX_GRANTED);
+    cr_assert_eq(lock(8, 6), TX_GRANTED);
+    cr_assert(tx_stats(f.machine)->is_sync_overdue && tx_awaits_sync(f.machine));
+    (void)sync_disk();
+    cr_assert(!tx_stats(f.machine)->is_sync_overdue);
+    cr_assert_eq(lock(9, 7), 0);
+    cr_assert_eq(tx_stats(f.machine)->overdue_syncs, 1);
+}
+
+Test(tx, a_role_change_discards_the_messages_that_wait)
+{
+    f.syncs = true;
+    cr_assert_eq(lock(7, 5), 0);
+    tx_run(f.machine, TX_FOLLOWING, f.now);
+    cr_assert(!tx_awaits_sync(f.machine));
+    cr_assert_neq(sync_disk(), TX_GRANTED);
+}
+
+Test(tx, a_restarted_participant_syncs_before_it_repeats_an_answer)
+{
+    f.syncs = true;
+    cr_assert_eq(lock(7, 5), 0);
+    f.synced = (int64_t)f.stream.n; /* A new process cannot tell. */
+    (void)restart();
+    cr_assert_eq(lock(7, 5), 0);
+    cr_assert_eq(sync_disk(), TX_GRANTED);
+}
+
+Test(tx, an_unsynced_release_ends_only_a_provisional_lock)
+{
+    f.syncs = true;
+    const struct tx_message unsynced = { TX_RELEASE, { 7, 1 }, .flags = TX_UNSYNCED };
+    cr_assert_eq(lock_unsynced(7, 0), TX_GRANTED);
+    (void)ask(unsynced);
+    cr_assert(!tx_is_locked(f.machine, 0));
+    cr_assert_eq(lock_unsynced(7, 0), TX_GRANTED); /* The script may run again. */
+    cr_assert_eq(lock(7, 0), 0);
+    (void)ask(unsynced);
+    cr_assert(tx_is_locked(f.machine, 0));
+}
+
+Test(tx, a_script_that_has_not_written_ends_without_a_sync_and_reports_no_ended_id)
+{
+    f.syncs = true;
+    start_tentative(1, REMOTE_SLOT);
+    respond(TX_GRANTED);
+    cr_assert_eq(finish(), TX_RELEASE);
+    struct tx_message m;
+    struct bytes sent = buf_bytes(&f.sent);
+    cr_assert(tx_message_read(&sent, &m));
+    cr_assert_eq(m.ended.n, 0);
+    tx_message_done(&m);
+}
+
+Test(tx, only_with_syncs_are_the_other_keys_of_a_locked_slot_free)
+{
+    uint64_t key = tx_key(5, BYTES("mine"));
+    (void)ask((struct tx_message){ TX_LOCK, { 7, 1 }, .slots = { &(uint16_t){ 5 }, 1 },
+                                   .keys = { &(struct tx_range){ key, key }, 1 } });
+    cr_assert(tx_key_is_locked(f.machine, 5, BYTES("other")));
+    f.syncs = true;
+    cr_assert(!tx_key_is_locked(f.machine, 5, BYTES("other")));
+    cr_assert(tx_key_is_locked(f.machine, 5, BYTES("mine")));
+    (void)restart();
+    cr_assert(tx_key_is_locked(f.machine, 5, BYTES("other")));
+}

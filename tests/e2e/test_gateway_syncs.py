@@ -1,0 +1,263 @@
+"""gateway-sync-transactions: transactions across shards survive power failures, and other requests wait for no sync."""
+
+import contextlib
+import pathlib
+import random
+import signal
+import subprocess
+import threading
+import uuid
+
+import pytest
+
+from aof_harness import lose_power
+from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
+from harness import Closed, Error, encode, wait_until
+from migration_harness import form
+from stalled_disk import stalled_disk
+from strong_harness import kill
+from test_doctor import findings, found, gone, hurry
+
+pytestmark = [pytest.mark.ouro_only]
+
+SHARDS = 3
+OPTIONS = ["--appendonly", "yes", "--gateway-sync-transactions", "yes", "--auto-aof-rewrite-percentage", 0,
+           "--save", "", "--shutdown-timeout", 1, "--cluster-node-timeout", 60000]
+TRANSFER = "redis.call('DECRBY', KEYS[1], ARGV[1]) return redis.call('INCRBY', KEYS[2], ARGV[1])"
+OPEN_TRANSFER = "redis.call('DECRBY', ARGV[2], ARGV[1]) return redis.call('INCRBY', ARGV[3], ARGV[1])"
+ACCOUNTS = [key_on(shard, f"account{n}") for shard in range(SHARDS) for n in range(4)]
+
+
+@contextlib.contextmanager
+def with_disks(directory, *args, replicas=False):
+    """Each node has the controls of its disk in `disk`."""
+    with GatewayCluster([*OPTIONS, *args]) as cluster:
+        for i in range(SHARDS * (1 + replicas)):
+            (directory / str(i)).mkdir()
+            disk, env = stalled_disk(directory / str(i))
+            cluster.add(env=env).disk = disk
+        form(cluster, SHARDS)
+        try:
+            yield cluster
+        finally:
+            for node in cluster.alive():
+                kill(node)
+
+
+@pytest.fixture(scope="module")
+def shared(tmp_path_factory):
+    with with_disks(tmp_path_factory.mktemp("disks")) as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def cluster(shared):
+    yield shared
+    for node in shared.nodes:
+        node.disk.holds_fsync = False
+    wait_settled(shared)
+
+
+def total(cluster, field):
+    return sum(int(node.info("gateway")[field]) for node in cluster.alive())
+
+
+def wait_settled(cluster):
+    wait_until(lambda: not any(node.cmd("CLUSTER", "TRANSACTIONS") for node in cluster.alive()), 60)
+    wait_until(lambda: total(cluster, "gateway_sync_overdue") == 0)
+
+
+def transfer(c, rng):
+    source, target = rng.sample(ACCOUNTS, 2)
+    amount, kind = rng.randrange(1, 100), rng.randrange(4)
+    if kind == 0:
+        return c.cmd("EVAL", TRANSFER, 2, source, target, amount)
+    if kind == 1:
+        return c.cmd("EVAL", OPEN_TRANSFER, 0, amount, source, target)
+    commands = [["MULTI"], ["DECRBY", source, amount], ["INCRBY", target, amount], ["EXEC"]]
+    c.send(b"".join(map(encode, commands)))
+    return [c.read() for _ in commands][-1]
+
+
+@contextlib.contextmanager
+def transfers(nodes, seed):
+    """Yields a list that grows with each transfer. A client ends when it is disconnected."""
+    done, ends = [], threading.Event()
+
+    def client(node, rng):
+        with contextlib.suppress(Closed, OSError), node.gateway(timeout=60) as c:
+            while not ends.is_set():
+                if not isinstance(transfer(c, rng), Error):
+                    done.append(1)
+
+    threads = [threading.Thread(target=client, args=(node, random.Random(seed + i))) for i, node in enumerate(2 * nodes)]
+    for thread in threads:
+        thread.start()
+    try:
+        yield done
+    finally:
+        ends.set()
+        for thread in threads:
+            thread.join()
+
+
+def balances(cluster):
+    def read():
+        with contextlib.suppress(Closed, OSError), cluster.nodes[0].gateway(timeout=60) as c:
+            reply = c.cmd("MGET", *ACCOUNTS)
+            return isinstance(reply, list) and [int(value or 0) for value in reply]
+    return wait_until(read, 90)
+
+
+def fail_during_transfers(cluster, seed, victims, loses_power=True):
+    """A power failure leaves only the synced part of each append-only file."""
+    with transfers(cluster.nodes[:SHARDS], seed) as done:
+        wait_until(lambda: len(done) >= 30, 60)
+        for node in victims:
+            node.send_signal(signal.SIGSTOP)    # No victim may see another one fail.
+        for node in victims:
+            kill(node)
+            if loses_power:
+                lose_power(node, node.disk.synced_size)
+        for node in victims:
+            node.may_die = False
+            node.start()
+
+
+def assert_balanced(cluster):
+    values = balances(cluster)
+    assert sum(values) == 0 and any(values), values
+    assert total(cluster, "gateway_broken_transactions") == 0
+
+
+@pytest.mark.slow
+def test_the_sum_of_transfers_survives_crashes_and_power_failures(tmp_path):
+    seed = random.randrange(10**9)
+    print("seed", seed)
+    with with_disks(tmp_path) as cluster:
+        nodes = cluster.nodes
+        for victims, loses_power in (nodes, True), (nodes[:1], True), (nodes[1:], False), (nodes[1:], True):
+            fail_during_transfers(cluster, seed, victims, loses_power)
+            assert_balanced(cluster)
+
+
+@pytest.mark.slow
+def test_the_sum_of_transfers_survives_the_resumption_of_strong_shards(tmp_path):
+    (tmp_path / "boot_id").write_text(f"{uuid.uuid4()}\n")
+    next_boot = ["unshare", "--mount", "--propagation", "private", "sh", "-c",
+                 'mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"', str(tmp_path / "boot_id")]
+    if subprocess.run([*next_boot, "true"], capture_output=True, check=False).returncode:
+        pytest.skip("a mount namespace needs root")
+    seed = random.randrange(10**9)
+    print("seed", seed)
+    with with_disks(tmp_path, "--strong", "yes", "--strong-resume-after", 3600, "--strong-timeout", 3000,
+                    "--cluster-node-timeout", 5000, replicas=True) as cluster:
+        for i in range(SHARDS):
+            wait_strong(cluster.nodes[i], cluster.nodes[SHARDS + i])
+        for node in cluster.nodes:
+            wait_until(lambda: node.disk.synced_size)
+            node.launcher = next_boot
+        fail_during_transfers(cluster, seed, cluster.nodes)
+        assert_balanced(cluster)
+        assert any(int(node.info("replication")["strong_resumed_time"]) for node in cluster.nodes)
+
+
+def test_a_sync_that_never_comes_is_reported_and_stops_nothing(cluster):
+    stuck = hurry(cluster.nodes[1])
+    before = int(stuck.info("gateway")["gateway_overdue_syncs"])
+    stuck.disk.holds_fsync = True
+    with cluster.nodes[0].gateway() as c:
+        for n in range(20):
+            assert c.cmd("MSET", key_on(n % 2), n, key_on(1 - n % 2), n) == b"OK"
+        info = stuck.info("gateway")
+        assert (info["gateway_overdue_syncs"], info["gateway_sync_overdue"]) == (str(before + 1), "1")
+        finding = found(stuck, "gateway-partial")
+        assert "overdue" in finding["say"] and "without it after 500 ms" in stuck.output()
+
+        stuck.disk.holds_fsync = False
+        wait_settled(cluster)
+        waits = int(stuck.info("gateway")["gateway_sync_waits"])
+        assert c.cmd("MSET", key_on(0), 1, key_on(1), 1) == b"OK"
+        assert int(stuck.info("gateway")["gateway_sync_waits"]) > waits
+    wait_until(lambda: stuck.cmd("DOCTOR", "RESET") and "gateway-partial" not in findings(stuck))
+
+
+def test_a_working_disk_is_never_overdue(cluster):
+    before = total(cluster, "gateway_overdue_syncs")
+    for node in cluster.nodes:
+        node.config_set("appendfsync", "no")    # Transactions ask for their own syncs.
+    with transfers(cluster.nodes, 1) as done:
+        wait_until(lambda: len(done) >= 200, 120)
+    for node in cluster.nodes:
+        node.config_set("appendfsync", "everysec")
+    assert total(cluster, "gateway_overdue_syncs") == before
+
+
+@pytest.mark.parametrize("gateway", range(SHARDS))
+def test_pipelines_and_requests_within_one_shard_wait_for_no_sync(cluster, gateway):
+    """A request that waited would end only as an overdue sync, and so before its reply."""
+    with cluster.nodes[gateway].gateway() as c:
+        for shard in range(SHARDS):     # No message of an earlier test may still be waiting.
+            assert c.cmd("SET", key_on(shard), 1) == b"OK"
+        assert c.cmd("WAITAOF", 1, 0, 0)[0] == 1
+        before = total(cluster, "gateway_overdue_syncs")
+
+        def assert_prompt(*commands):
+            for node in cluster.nodes:
+                node.disk.holds_fsync = True
+            c.send(b"".join(map(encode, commands)))
+            replies = [c.read() for _ in commands]
+            assert not any(isinstance(reply, Error) for reply in replies), replies
+            assert total(cluster, "gateway_overdue_syncs") == before, commands
+
+        for shard in range(SHARDS):
+            a, b = key_on(shard, "a"), key_on(shard, "b")
+            assert_prompt(["MSET", a, 1, b, 2])
+            assert_prompt(["MULTI"], ["INCR", a], ["DECR", b], ["EXEC"])
+            assert_prompt(["EVAL", TRANSFER, 2, a, b, 1])
+            assert_prompt(["EVAL", OPEN_TRANSFER, 1, a, 1, a, b])
+            assert_prompt(["EVAL", OPEN_TRANSFER, 0, 1, a, b])
+            assert_prompt(["MULTI"], ["EVAL", OPEN_TRANSFER, 0, 1, a, b], ["EXEC"])
+        keys = [key_on(n % SHARDS, f"pipelined{n}") for n in range(60)]
+        transactions = total(cluster, "gateway_transactions")
+        assert_prompt(*(["SET", key, 1] for key in keys), ["MGET", *keys[:3]])
+        assert total(cluster, "gateway_transactions") > transactions
+
+
+def test_a_write_across_shards_waits_even_in_a_pipeline(cluster):
+    before = total(cluster, "gateway_sync_waits")
+    commands = [["SET", key_on(n % SHARDS, f"pipelined{n}"), 1] for n in range(30)]
+    commands.insert(15, ["MSET", key_on(0), 1, key_on(1), 1])
+    with cluster.nodes[0].gateway() as c:
+        c.send(b"".join(map(encode, commands)))
+        assert [c.read() for _ in commands] == [b"OK"] * len(commands)
+    assert total(cluster, "gateway_sync_waits") > before
+
+
+def test_doctor_reports_a_failover_that_may_have_lost_writes_but_not_a_handover():
+    with gateway_cluster(replicas=True, args=["--cluster-node-timeout", 2000]) as cluster:
+        master, replica = cluster.nodes[1], hurry(cluster.nodes[SHARDS + 1])
+        with master.gateway() as c:
+            assert c.cmd("MSET", key_on(0), 1, key_on(1), 1) == b"OK"
+        assert replica.cmd("CLUSTER", "FAILOVER") == b"OK"
+        wait_until(lambda: replica.me()["slots"] and master.in_sync(), 30)
+        assert "gateway-partial" not in findings(replica)
+        kill(replica)
+        finding = found_within(hurry(master), 60)
+        assert "may be partly applied" in finding["say"] and "strong mode" in finding["do"]
+        assert master.cmd("DOCTOR", "RESET") == b"OK"
+        gone(master, finding)
+
+
+def found_within(node, seconds):
+    return wait_until(lambda: findings(node).get("gateway-partial"), seconds)
+
+
+def test_doctor_reports_a_crash_without_an_append_only_file():
+    with gateway_cluster() as cluster:
+        node = cluster.nodes[1]
+        assert node.cmd("DEBUG", "HISTORY-FILE") == b"OK"
+        wait_until(lambda: list(pathlib.Path(node.dir).glob("*.ouro")))
+        kill(node)
+        node.may_die = False
+        assert "appendonly yes" in found_within(hurry(node.start()), 30)["do"]
