@@ -270,6 +270,7 @@ def test_server_cpu_and_memory_are_read(server):
     assert of["pid"] == server.process.pid
     assert 0 < of["cpu_us"] < result["seconds"] * 1e6 * os.cpu_count()
     assert of["cpu_us_per_request"] == pytest.approx(of["cpu_us"] / result["requests"], rel=0.01)
+    assert 0 < of["main_thread_cpu_us"] < 2 * of["cpu_us"]
     assert of["rss_after"] > of["rss_before"] + 1_000_000
 
 
@@ -396,8 +397,43 @@ def test_background_reports_every_kind_of_work():
     assert out.returncode == 0, out.stderr
     rows = {kind: programs[server] for kind, programs in json.loads(out.stdout).items()}
     assert {"expiration", "lazy freeing", "BGSAVE", "eviction", "compaction", "release of pages", "import"} < set(rows)
-    assert all(row["cpu_ms"] > 0 for row in rows.values()), rows
+    assert {"receiving a full sync", "end of tracking", "scan for large keys", "checks of clients", "metrics"} < set(rows)
+    assert rows["expiration"]["cpu_ms"] > 0 and all(row["cpu_ms"] >= 0 for row in rows.values()), rows
     assert all(0 < row["median_us"] <= row["p90_us"] for row in rows.values() if row["samples"]), rows
+
+
+def bench_script(name, *args):
+    out = subprocess.run([ROOT / "tools/bench" / name, "--server", program("OURO_SERVER", ROOT / "build/ouro-server"),
+                          "--bench", program("OURO_BENCH", ROOT / "build/ouro-bench"), "--rounds", "1", "--seconds", "0.05",
+                          "--connections", "10", *args], capture_output=True, text=True, timeout=300, check=False)
+    assert out.returncode == 0, out.stderr
+    return out
+
+
+@pytest.mark.slow
+@pytest.mark.ouro_only
+def test_threads_reports_every_row_and_meets_the_targets_that_count_reads_or_replies():
+    """The share of the reads at saturation depends on a free core, so it has no bound here."""
+    out = bench_script("threads", "--writes", "20", "--json")
+    rows = {row["measure"]: row for row in json.loads(out.stdout)}
+    timed = [row for name, row in rows.items() if name.endswith(("(us)", "(% of a core)"))]
+    assert len(timed) == 15 and all(set(row["values"]) == {"Ouro", "threads"} and row["result"] >= 0 for row in timed), rows
+    assert [row["result"] for name, row in rows.items() if name.startswith("Replies")] == [0, 0, 0], rows
+    assert rows["Reads by threads at 1,000 requests per second (%)"]["result"] <= 1, rows
+    assert rows["Reads by threads afterward (%)"]["result"] <= 5, rows
+    assert "Reads by threads while scripts saturate (%)" in rows and "instructions are skipped" in out.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.ouro_only
+def test_thread_scaling_skips_the_counts_that_lack_cores():
+    """One core stands in for four, and Ouro for Valkey."""
+    core = str(min(os.sched_getaffinity(0)))
+    out = bench_script("thread-scaling", "--cores", ",".join([core] * 4), "--valkey", program("OURO_SERVER", ROOT / "build/ouro-server"))
+    rows = [line.split(" | ") for line in out.stdout.splitlines() if line.startswith(("| GET", "| SET"))]
+    assert [row[1] for row in rows] == ["1"] * 4 + ["2"] * 4 and all(float(row[-1].rstrip("| ")) >= 0 for row in rows), out.stdout
+    assert out.stdout.count("times Valkey's best") == 4
+    assert "io-threads 4 is skipped" in out.stderr and "io-threads 8 is skipped" in out.stderr
 
 
 @pytest.mark.slow

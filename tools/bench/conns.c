@@ -11,6 +11,7 @@
 
 #define GROUP 100 /* below every server's backlog */
 #define TIMEOUT_S        10
+#define TLS_TIMEOUT_S    60 /* A busy server can postpone a group of handshakes for long. */
 #define FILES_SPARE 64
 #define OUTPUT_BYTES_MAX ((uint64_t)8 << 30)
 
@@ -20,7 +21,7 @@ static struct remote *greet(const struct options *o, struct connection_options *
     *login = o->server;
     login->user = login->user ? login->user : "default";
     struct remote *c = remote_open(&(struct dialer){ login, o->side }, o->socket ? o->socket : login->host,
-                                   o->socket ? 0 : login->port, TIMEOUT_S);
+                                   o->socket ? 0 : login->port, o->side ? TLS_TIMEOUT_S : TIMEOUT_S);
     if (o->resp3)
         remote_send(c, "HELLO 3");
     if (login->db)

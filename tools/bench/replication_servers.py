@@ -4,6 +4,7 @@ Only the standard library is used.
 """
 
 import atexit
+import contextlib
 import json
 import os
 import pathlib
@@ -15,6 +16,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterator
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -30,6 +32,11 @@ def free_port():
     with socket.socket() as s:
         s.bind(("127.0.0.1", 0))
         return s.getsockname()[1]
+
+
+def program_path(text: str) -> str:
+    """A server runs in its own directory, so a relative path would not work. A bare name is looked up in PATH."""
+    return os.path.abspath(text) if os.sep in text else text
 
 
 class Server:
@@ -96,6 +103,21 @@ class Server:
 
 def follow(replica, master):
     replica.ask("REPLICAOF", "127.0.0.1", str(master.port))
+
+
+def is_ready(replica: Server) -> bool:
+    state = replica.field("strong_state") or "off"
+    return bool(replica.up() and (state == "off" or state == "member" and replica.field("strong_serving") == "1"))
+
+
+@contextlib.contextmanager
+def pair(program: str, options: tuple[str, ...], launcher: tuple[str, ...] = ()) -> Iterator[tuple[Server, Server]]:
+    master, replica = Server(program, options, launcher), Server(program, options)
+    follow(replica, master)
+    replica.wait(lambda: is_ready(replica))
+    yield master, replica
+    master.stop()
+    replica.stop()
 
 
 def load(master, bench, *args):

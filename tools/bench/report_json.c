@@ -32,6 +32,7 @@ static void server(struct json *j, const struct options *o, const struct run_res
     json_int(j, "pid", r->target.pid);
     microseconds(j, "cpu_us", r->server_known ? (double)r->server_cpu_ns : NAN);
     json_fixed(j, "cpu_us_per_request", r->server_known ? report_server_cpu_us(r) : NAN, 4);
+    microseconds(j, "main_thread_cpu_us", r->main_cpu_ns ? (double)r->main_cpu_ns : NAN);
     json_uint(j, "rss_before", r->rss_before);
     json_uint(j, "rss_after", r->rss_after);
     json_end_object(j);

@@ -297,6 +297,7 @@ static void window_end(struct run *r)
     target_sample(&out->target, &s);
     out->server_known = s.ok && r->sample_before.ok && s.cpu_ns >= r->sample_before.cpu_ns;
     out->server_cpu_ns = out->server_known ? s.cpu_ns - r->sample_before.cpu_ns : 0;
+    out->main_cpu_ns = out->server_known && s.main_cpu_ns ? s.main_cpu_ns - r->sample_before.main_cpu_ns : 0;
     out->rss_after = s.rss_bytes;
     out->requests = r->replied - r->replied_before;
     for (uint32_t i = 0; i < out->commands_n; i++)

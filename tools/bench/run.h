@@ -37,6 +37,7 @@ struct run_result {
                           client */
     bool server_known; /* the next three are there */
     uint64_t server_cpu_ns; /* used within the window */
+    uint64_t main_cpu_ns;   /* the part of its main thread; 0 if that is unknown */
     uint64_t rss_before,
         rss_after; /* bytes: before the connections were opened, at the end of the window */
     uint64_t client_cpu_ns; /* within the window */

@@ -118,4 +118,6 @@ void target_sample(const struct target *t, struct target_sample *s)
         return;
     s->rss_bytes = resident * (uint64_t)sysconf(_SC_PAGESIZE);
     s->ok = cpu_from_schedstat(t->pid, &s->cpu_ns) || cpu_from_stat(t->pid, &s->cpu_ns);
+    (void)snprintf(path, sizeof path, "/proc/%lld/schedstat", (long long)t->pid);
+    s->main_cpu_ns = read_small(path, text, sizeof text) ? strtoull(text, NULL, 10) : 0;
 }

@@ -16,7 +16,8 @@ struct target {
 
 struct target_sample {
     bool ok;
-    uint64_t cpu_ns; /* of all threads, user and system */
+    uint64_t cpu_ns;      /* of all threads, user and system */
+    uint64_t main_cpu_ns; /* of the first thread; 0 if that is unknown */
     uint64_t rss_bytes;
 };
 
