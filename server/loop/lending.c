@@ -12,7 +12,7 @@ enum {
     MARGIN = 10, /* by which the loads of two threads must differ before clients move between them */
 
     FIRST_PERIODS = 3,  /* of saturation before the first step, so that one slow command starts no thread */
-    RECALL_PERIODS = 2, /* of a relaxed loop before a recall, without regrets */
+    RECALL_PERIODS = 2, /* for which a recall must be wanted, without regrets */
     REGRET_PERIODS = 10,
     REGRETS_MAX = 6,
 
@@ -84,28 +84,42 @@ static struct lending_step shrink(const struct lending_period *p, const struct t
 static struct lending_step when_saturated(struct lending *s, const struct lending_period *p,
                                           const struct thread_load *lent)
 {
-    s->relaxed = 0;
-    s->saturated++;
-    s->regrets += s->since_recall && s->regrets < REGRETS_MAX;
-    s->since_recall = 0;
-    if (lent->active == 0 && s->saturated < FIRST_PERIODS)
+    if (++s->saturated < FIRST_PERIODS && lent->active == 0)
         return move(LENDING_STAY, 0, 0);
     unsigned part = lent->active ? STEP : FIRST_STEP;
     struct lending_step step = lend(p, (p->loop.active + part - 1) / part);
     return step.move == LENDING_STAY ? relieve(p) : step;
 }
 
-/* A dominant client can saturate the loop when it is at home, and leave it relaxed when it is lent. The regrets keep it
- * from moving all the time. */
-static struct lending_step when_relaxed(struct lending *s, const struct lending_period *p,
-                                        const struct thread_load *lent, bool recalls_all)
+static struct lending_step when_not_saturated(const struct lending_period *p, const struct thread_load *lent,
+                                              bool could_use)
 {
-    if (++s->relaxed < (unsigned)RECALL_PERIODS << s->regrets)
-        return relieve(p);
-    s->relaxed = 0;
-    struct lending_step step = recalls_all ? (struct lending_step){ .move = LENDING_RECALL_ALL } : shrink(p, lent);
-    if (step.move != LENDING_STAY && lent->active)
-        s->since_recall = REGRET_PERIODS;
+    if (!could_use || all_would_fit(p, lent))
+        return (struct lending_step){ .move = LENDING_RECALL_ALL };
+    struct lending_step step = relieve(p);
+    return step.move == LENDING_STAY && p->loop.percent < RELAXED ? shrink(p, lent) : step;
+}
+
+/* A dominant client can saturate whichever thread has it. So a recall must be wanted for some periods in a row, and for
+ * twice as many each time that the loop soon had to lend to the same lane again. */
+static struct lending_step damp(struct lending *s, struct lending_step step, bool has_lent)
+{
+    if (step.move == LENDING_LEND && s->since_recall && step.lane == s->recalled_from) {
+        s->regrets += s->regrets < REGRETS_MAX;
+        s->since_recall = 0;
+    } else if (s->since_recall && --s->since_recall == 0) {
+        s->regrets -= s->regrets > 0;
+    }
+    bool recalls = step.move == LENDING_RECALL || step.move == LENDING_RECALL_ALL;
+    s->wanted = recalls ? s->wanted + 1 : 0;
+    if (!recalls)
+        return step;
+    if (s->wanted < (unsigned)RECALL_PERIODS << s->regrets)
+        return move(LENDING_STAY, 0, 0);
+    s->wanted = 0;
+    s->recalled_from = step.lane;
+    s->since_recall = has_lent ? REGRET_PERIODS : 0;
+    s->regrets = has_lent ? s->regrets : 0;
     return step;
 }
 
@@ -121,16 +135,9 @@ struct lending_step lending_decide(struct lending *s, const struct lending_perio
     const struct thread_load lent = sum_of_lanes(p);
     const bool could_use = could_use_lanes(p, &lent);
     if (could_use && p->loop.percent >= SATURATED)
-        return when_saturated(s, p, &lent);
+        return damp(s, when_saturated(s, p, &lent), lent.active > 0);
     s->saturated = 0;
-    bool was_right = s->since_recall && --s->since_recall == 0;
-    if (s->regrets && (was_right || p->loop.percent + lent.percent < IDLE))
-        s->regrets--;
-    bool recalls_all = !could_use || all_would_fit(p, &lent);
-    if (recalls_all || p->loop.percent < RELAXED)
-        return when_relaxed(s, p, &lent, recalls_all);
-    s->relaxed = 0;
-    return relieve(p);
+    return damp(s, when_not_saturated(p, &lent, could_use), lent.active > 0);
 }
 
 int lending_utilization(const struct lending_period *p, int kernel_percent)

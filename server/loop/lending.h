@@ -37,9 +37,10 @@ struct lending_step {
 
 /* It starts zeroed. */
 struct lending {
-    unsigned saturated, relaxed; /* periods in a row */
-    unsigned since_recall;       /* counts down the periods in which a saturation is blamed on the last recall */
-    unsigned regrets;            /* Each one doubles the wait before a recall. */
+    unsigned saturated, wanted; /* periods in a row with a saturated loop, and with a reason for a recall */
+    unsigned recalled_from;     /* the lane of the last recall */
+    unsigned since_recall;      /* counts down the periods in which lending to that lane undoes it */
+    unsigned regrets;           /* Each one doubles the wait before a recall. */
 };
 
 struct lending_step lending_decide(struct lending *, const struct lending_period *);

@@ -1,8 +1,8 @@
 loop_harness = static_library('loop_harness', 'harness.c', dependencies: [loop_dep, criterion_headers])
 old_uring = sanitized ? [] : shared_module('old_uring', meson.project_source_root() / 'tests/e2e/old_uring.c')
 # One executable a file, so that a crash names its module.
-foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'large', 'loop', 'out', 'pause', 'probe',
-                'process', 'symbols', 'system']
+foreach name : ['batch', 'conn', 'crash_memory', 'files', 'jobs', 'large', 'lending', 'loop', 'out', 'pause',
+                'probe', 'process', 'symbols', 'system']
     program = executable('server_loop_' + name + '_test', name + '_test.c', link_whole: loop_harness,
         dependencies: [loop_dep, criterion_dep, dependency('threads')], link_depends: old_uring)
     test('server/loop/' + name, program, suite: 'loop', args: ['--short-filename', '-j1'], timeout: 120)
