@@ -11,7 +11,7 @@ groups:
           summary: "{{ $labels.instance }} is down or unreachable"
 
       - alert: OuroBusy
-        expr: rate(redis_active_time_main_thread_seconds_total[5m]) > 0.8
+        expr: (rate(ouro_capacity_used_seconds_total[5m]) or rate(redis_active_time_main_thread_seconds_total[5m])) > 0.8
         for: 10m
         labels: { severity: warning }
         annotations:

@@ -59,6 +59,7 @@ struct process_system {
     bool clock_is_call;        /* ... since it is a system call */
     int64_t memory_limit;      /* of the container, bytes; 0: none */
     int64_t cpu_periods, cpu_throttled, cpu_throttled_us; /* of its CPU limit, since its start; periods 0: no limit */
+    int cpus;                  /* that I/O threads could use, which is 1 under `ouro-slots serve`; 0: not read */
     int64_t listen_overflows;  /* connections that were dropped before they were accepted */
     int64_t swapped, resident; /* bytes of this process */
     int64_t huge_bytes;        /* ... in huge pages that nobody asked for */

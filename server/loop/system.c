@@ -21,6 +21,7 @@
 #include "common/memory/alloc.h"
 #include "common/sizes.h"
 #include "server/loop/process.h"
+#include "server/loop/supervisor.h"
 
 enum { TEXT_BYTES = 16384 };
 
@@ -192,6 +193,7 @@ void process_read_system(const char *root, const char *snapshot, struct process_
     process_time_clock(s);
     cgroup_each(root, "memory", take_memory_limit, &s->memory_limit);
     cgroup_each(root, "cpu", take_throttling, s);
+    s->cpus = supervisor_state() ? 1 : cgroup_usable_cpus(root);
     s->listen_overflows = listen_overflows(root);
     read_memory(root, s);
     read_disk(snapshot, s);

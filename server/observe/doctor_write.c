@@ -79,8 +79,30 @@ const char *doctor_load_advice(const struct doctor_facts *f)
                       : "use ouro-slots serve --gateways N, or read from replicas\ncluster clients: add shards";
 }
 
-/* Reports whether one node is enough, from the utilization of the thread that runs commands. Under CPU contention, the
- * capacity is unknown. */
+/* Returns a value of io-threads that would relieve a saturated node, or 0. The threads take over only the work for
+ * sockets, and only if many clients are active. */
+static int helpful_threads(const struct doctor_facts *f)
+{
+    enum { THREADS_MAX = 8, CLIENTS_MIN = 8 };
+    const double commands_max = 0.4; /* With more time in commands, the main thread remains the limit. */
+    double in_commands = (double)f->last[SERIES_COMMANDS] * (double)f->last[SERIES_COMMAND_MEAN];
+    int threads = f->system.cpus < THREADS_MAX ? f->system.cpus : THREADS_MAX;
+    if (!f->options || f->clients < CLIENTS_MIN || in_commands > commands_max)
+        return 0;
+    return threads > f->options->net.io_threads ? threads : 0;
+}
+
+static void write_saturated(struct buf *b, const struct doctor_facts *f)
+{
+    int threads = helpful_threads(f);
+    buf_append_str(b, "; the node is saturated\n");
+    if (threads > 1)
+        buf_printf(b, "if the host has idle CPUs, first try: CONFIG SET io-threads %d\n", threads);
+    buf_printf(b, "plain clients: %s", doctor_load_advice(f));
+}
+
+/* Reports whether one node is enough, from the utilization of its threads (io_capacity_used_s). Under CPU contention,
+ * the capacity is unknown. */
 static void write_load(struct buf *b, const struct doctor_facts *f)
 {
     const double full = 0.8, crowded = 0.1;
@@ -98,7 +120,7 @@ static void write_load(struct buf *b, const struct doctor_facts *f)
     else if (busy < full)
         buf_append_str(b, "; one node is enough");
     else
-        buf_printf(b, "; the node is saturated\nplain clients: %s", doctor_load_advice(f));
+        write_saturated(b, f);
     buf_append_str(b, "\n");
     if (f->is_gateway)
         buf_append_str(b, "this node is a gateway without data; ouro-slots status also checks the master\n");

@@ -1,10 +1,12 @@
 /* Reading machine and container limits from synthetic kernel files. */
 #include <criterion/criterion.h>
+#include <sched.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 
+#include "common/cgroup.h"
 #include "server/loop/process.h"
 
 static char root[64];
@@ -152,4 +154,25 @@ Test(system, the_available_memory_is_the_lowest_limit_or_the_physical_memory)
     put("/sys/fs/cgroup/memory/a/b/memory.limit_in_bytes", "52428800\n");
     put("/sys/fs/cgroup/memory/a/memory.limit_in_bytes", "9223372036854771712\n");
     cr_expect_eq(process_memory_available(root), 52428800);
+}
+
+Test(system, the_usable_cpus_are_the_whole_ones_in_the_lowest_quota)
+{
+    cpu_set_t set;
+    cr_assert_eq(sched_getaffinity(0, sizeof(set), &set), 0);
+    const int all = CPU_COUNT(&set);
+    put("/proc/self/cgroup", "0::/pod/app\n");
+    put("/sys/fs/cgroup/pod/app/cpu.max", "max 100000\n");
+    cr_expect_eq(cgroup_usable_cpus(root), all);
+    put("/sys/fs/cgroup/pod/app/cpu.max", "900000000 100000\n");
+    cr_expect_eq(cgroup_usable_cpus(root), all);
+    put("/sys/fs/cgroup/pod/cpu.max", "95000 50000\n");
+    cr_expect_eq(cgroup_usable_cpus(root), 1);
+
+    put("/proc/self/cgroup", "3:cpu,cpuacct:/app\n");
+    put("/sys/fs/cgroup/cpu/app/cpu.cfs_period_us", "100000\n");
+    put("/sys/fs/cgroup/cpu/app/cpu.cfs_quota_us", "-1\n");
+    cr_expect_eq(cgroup_usable_cpus(root), all);
+    put("/sys/fs/cgroup/cpu/app/cpu.cfs_quota_us", "50000\n");
+    cr_expect_eq(cgroup_usable_cpus(root), 1);
 }
