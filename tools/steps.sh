@@ -29,9 +29,12 @@ build_debug() {
     mapfile -t targets < <(
         ! selected unit || debug_units | cut -d' ' -f2
         ! selected quick || programs_of "$dir" | grep '^ouro-'
+        ! selected tsan || programs_of "$dir" | grep '^ouro-' | grep -v -- '-sim$'
     )
     build_targets "$dir" "${targets[@]}"
 }
+
+build_tsan() { built debug && "$root/tests/tsan/build" "$root/build-debug" "$root/build-tsan"; }
 
 programs_of() { ninja -C "$1" -t targets rule c_LINKER; }
 
@@ -187,6 +190,24 @@ step_sim_large() { server_built && simulate ouro-cluster-sim --quick --timeout 3
 step_e2e_uring() { server_built && built releases && e2e_due build io_uring $((cores + 5)); }
 step_e2e_epoll() { server_built && built releases && e2e_due build epoll $((cores + 5)); }
 step_rest_epoll() { step_e2e_epoll; }
+# OURO_LANES makes every server lend its clients to I/O threads. Moving a client is harder with io_uring.
+step_lanes_always() { OURO_LANES=always step_e2e_epoll; }
+step_lanes_churn() { OURO_LANES=churn step_e2e_uring; }
+step_sample_lanes() {
+    server_built && OURO_LANES=churn e2e build io_uring $((cores + 2)) -m 'not slow' tests/e2e/test_{client_cmd,protocol,pubsub,tls}.py
+}
+# The sanitizer does not end the server, so that one run shows all races.
+step_tsan() {
+    local backend status=0
+    local -x OURO_LANES=churn TSAN_OPTIONS="log_path=$logs/tsan-report exitcode=0 report_signal_unsafe=0 die_after_fork=0"
+    built tsan || return
+    rm -f "$logs"/tsan-report.*
+    for backend in io_uring epoll; do
+        e2e build-tsan $backend $((cores + 1)) -m 'not slow and not plain_build and not crashes' \
+            tests/e2e/test_{io_threads,protocol,pubsub}.py || status=1
+    done
+    ! cat "$logs"/tsan-report.* 2>/dev/null && return $status
+}
 step_seccomp() { server_built && OURO_SERVER=$root/build/ouro-server "$py" -m pytest -q -p no:cacheprovider "$root/tests/seccomp"; }
 step_drill() { server_built && built releases && "$root/tests/drill/short" "$root/build"; }
 step_sample_compare() { "$py" -B "$root/tests/compare/test_rules.py" && compare --sample; }
@@ -228,12 +249,12 @@ step_package() { built images && built package && "$root/tests/package/run"; }
 sim_steps=(sim-scenarios sim-replication sim-bus sim-clusters sim-sentinel sim-strong sim-gateway sim-seats sim-stress)
 
 schedule() {
-    [ "$ci" = 0 ] && ! selected sim e2e rest-epoll seccomp drill sample-compare compare differential || server_built || return 0
+    [ "$ci" = 0 ] && ! selected sim e2e rest-epoll lanes sample-lanes seccomp drill sample-compare compare differential || server_built || return 0
     wait
     start_job at_idle_priority build_ahead
     ! selected compose package || start_job prepare_containers
     start_job at_idle_priority run_steps "${sim_steps[@]}" patches lint fuzz chart models
-    run_steps e2e-uring e2e-epoll rest-epoll seccomp drill quick sanitizer-e2e rest-sanitizer
+    run_steps e2e-uring e2e-epoll rest-epoll sample-lanes lanes-always lanes-churn seccomp drill quick sanitizer-e2e rest-sanitizer tsan
     start_job run_steps compose sample-compare
     start_job run_steps package bare-systems debian13 unstable
     # sim-large needs six times as much CPU time in the background, where it is interrupted often.
@@ -245,7 +266,7 @@ schedule() {
 
 # Makes the builds that later steps need, in the order of need. A failed build is reported as a step of its own.
 build_ahead() {
-    ! selected unit quick || built debug || true
+    ! selected unit quick tsan || built debug || true
     ! selected sanitizer rest-sanitizer fuzz || built asan || true
     ! selected arm64 || built arm64 || true
 }
@@ -265,7 +286,7 @@ install_packages() {
     ! selected arm64 bare-systems || packages+=" $packages_arm64"
     ! selected drill sample-compare compare || packages+=" $packages_drill"
     ! selected lint || packages+=" $packages_lint"
-    ! selected e2e sanitizer-e2e rest compatibility mutants || packages+=" $packages_page $packages_applications $packages_lint $packages_drill"
+    ! selected e2e sanitizer-e2e rest lanes compatibility mutants || packages+=" $packages_page $packages_applications $packages_lint $packages_drill"
     ! selected models || packages+=" spin"
     ! selected chart || packages+=" $packages_chart"
     ! selected benchmarks || packages+=" nutcracker"

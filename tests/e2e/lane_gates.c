@@ -3,8 +3,12 @@
  *   stall       The first I/O thread does not return from its wait.
  *   head-start  The main thread pauses after it has woken an I/O thread, which then runs first.
  *   sync        fdatasync does not return.
- *   saturated   The CPU time of the main thread advances like the real time, however busy the host is. */
+ *   saturated   The CPU time of the main thread advances like the real time, however busy the host is.
+ *
+ * The server also never learns that it has waited for a CPU. */
+#include <fcntl.h>
 #include <limits.h>
+#include <stdarg.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -16,10 +20,19 @@
 #include <time.h>
 #include <unistd.h>
 
+static char folder[PATH_MAX / 2];
+
+/* The server moves its environment when it sets its title, and a thread may already be running by then. */
+static __attribute__((constructor)) void remember_folder(void)
+{
+    const char *value = getenv("LANE_GATES");
+    (void)snprintf(folder, sizeof(folder), "%s", value ? value : "");
+}
+
 static bool exists(const char *name)
 {
     char path[PATH_MAX];
-    (void)snprintf(path, sizeof(path), "%s/%s", getenv("LANE_GATES"), name);
+    (void)snprintf(path, sizeof(path), "%s/%s", folder, name);
     return access(path, F_OK) == 0;
 }
 
@@ -70,4 +83,13 @@ int clock_gettime(clockid_t clock, struct timespec *ret_time)
     last_cpu = cpu;
     *ret_time = (struct timespec){ shown / 1000000000, shown % 1000000000 };
     return 0;
+}
+
+int open64(const char *path, int flags, ...)
+{
+    va_list arguments;
+    va_start(arguments, flags);
+    int mode = flags & (O_CREAT | O_TMPFILE) ? va_arg(arguments, int) : 0;
+    va_end(arguments);
+    return openat(AT_FDCWD, strstr(path, "schedstat") ? "" : path, flags, mode);
 }

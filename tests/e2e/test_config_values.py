@@ -49,6 +49,7 @@ SPECIAL = {
 }
 # The last since Redis 7.0 may hang in a very large one.
 LEFT_OUT = {"activedefrag",     # Debian builds its server without it
+            "io-threads",       # It can be changed at run time, as in Valkey 9.1.
             "requirepass", "tls-port", "bind", "port", "dir", "maxclients"}
 
 # Directive and value of known differences. Ours forgives blanks where they refuse them.
@@ -75,6 +76,7 @@ OURS_ALONE = {"announce-redis-version", "aof-load-skip-failed", "auto-compaction
               "gateway-replica-port", "gateway-replica-tls-port", "gateway-sync-transactions",
               "snapshot-method", "strong", "strong-bootstrap", "strong-timeout", "strong-config-file", "strong-resume-after"}
 SINCE_7_2 = {"set-max-listpack-entries", "set-max-listpack-value", "cluster-announce-human-nodename", "locale-collate",
+             "io-threads-always-active",
              "availability-zone", "cluster-databases", "commandlog-request-larger-than", "commandlog-large-request-max-len",
              "commandlog-reply-larger-than", "commandlog-large-reply-max-len", "commandlog-execution-slower-than",
              "commandlog-slow-execution-max-len", "primaryauth", "primaryuser", "hide-user-data-from-log",

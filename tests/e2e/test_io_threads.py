@@ -5,6 +5,7 @@ import contextlib
 import os
 import pathlib
 import random
+import re
 import resource
 import select
 import socket
@@ -59,15 +60,22 @@ class Node:
 
     def pair(self, tls=False):
         """Returns a client of the thread that the gate `stall` stops, and a client of the other thread."""
-        clients = [self.connect(tls), self.connect(tls)]
-        for c in clients:
+        clients = {}
+        while len(clients) < 2:
+            c = self.connect(tls)
             wait_lent(c)
-        with self.gate("stall"):
-            for c in clients:
-                c.send(b"PING\r\n")
-            answered = select.select([c.socket for c in clients], [], [], 20)[0]
-        assert [c.read() for c in clients] == [b"PONG"] * 2 and len(answered) == 1
-        return clients if answered[0] is clients[1].socket else clients[::-1]
+            if clients.setdefault(self.epoll_set_of(c), c) is not c:
+                c.close()
+        return [c for _, c in sorted(clients.items())]
+
+    def epoll_set_of(self, c):
+        """The threads have created their descriptors in order."""
+        line = re.compile(r"(?m)^tfd: +%s " % descriptor_of(c))
+        for path in pathlib.Path("/proc/%d/fdinfo" % self.server.pid).iterdir():
+            with contextlib.suppress(OSError):
+                if line.search(path.read_text("ascii")):
+                    return int(path.name)
+        raise AssertionError("no thread has this client")
 
 
 @pytest.fixture
@@ -88,6 +96,10 @@ def info(c, *fields):
 def wait_lent(c):
     """Returns when a thread reads the requests of this client. No other client may send meanwhile."""
     wait_until(lambda: info(c, "io_threaded_reads_processed") < info(c, "io_threaded_reads_processed"), step=0)
+
+
+def descriptor_of(c):
+    return re.search(r" fd=(\d+)", c.cmd("CLIENT", "INFO").decode())[1]
 
 
 def lanes_of(server):
@@ -175,7 +187,7 @@ def test_a_connection_ends_although_its_reply_is_held_forever(start, ending):
     c, killer = master.raw(), master.raw()
     identity = c.cmd("CLIENT", "ID")
     wait_lent(c)
-    link = "/proc/%d/fd/%s" % (master.pid, c.cmd("CLIENT", "INFO").decode().split(" fd=")[1].split()[0])
+    link = "/proc/%d/fd/%s" % (master.pid, descriptor_of(c))
     its_socket = os.readlink(link)
     with stopped(replica):
         c.send(encode(["SET", "k", "v"]))
@@ -237,6 +249,7 @@ def test_a_short_send_continues_at_home(node, tls):
         assert c.cmd("SET", "k", value) == b"OK"
         wait_lent(c)
         wait_lent(admin)
+        wait_until(lambda: info(admin, "io_threaded_clients") == 2)
         sent = 0
         while info(admin, "io_threaded_clients") == 2:
             c.send(encode(["GET", "k"]) * 4)
@@ -435,6 +448,16 @@ def test_no_thread_starts_below_saturation_or_for_few_clients(node):
             assert lent_share(c) == 0
             pass_time(0.2)
         assert info(c, "io_threaded_handovers") == 0 and not lanes_of(n.server)
+
+
+@pytest.mark.parametrize("clients", [2, 8])
+def test_doctor_suggests_threads_to_a_saturated_node_with_many_clients(node, clients):
+    n = with_spare_cpus(node)
+    n.server.config_set("io-threads", 1)
+    c, *_others = [n.connect() for _ in range(clients)]
+    advice = r"saturated\nplain clients" if clients < 8 else r"saturated\n.* CONFIG SET io-threads [2-8]\n"
+    with n.gate("saturated"):
+        wait_until(lambda: re.search(advice, c.cmd("DOCTOR").decode()), 60, step=0.3)
 
 
 def test_idle_threads_sleep(node):

@@ -144,6 +144,23 @@ def test_tls_with_its_threads(start, unit, backend):
         assert c.cmd("SET", "k", "v") == b"OK" and c.cmd("WAIT", 1, 30000) == 1
 
 
+@pytest.mark.ouro_only
+def test_io_threads_start_serve_and_end(start, unit, backend):
+    port = free_port()
+    s = start([*backend, *tls_args(port), "--io-threads", 3], launcher=unit)
+    s.config_set("io-threads-always-active", "yes")
+    with s.raw() as plain, TlsRaw(port, timeout=60) as secure:
+        for _ in range(100):
+            assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"
+        assert int(s.info("stats")["io_threaded_writes_processed"]) > 100
+        s.config_set("io-threads", 1)
+        wait_until(lambda: s.info("server")["io_threads_active"] == "0")
+        assert plain.cmd("PING") == secure.cmd("PING") == b"PONG"
+    s.may_die = True
+    s.stop()
+    assert s.process.returncode == 0, s.output()
+
+
 @pytest.mark.crashes
 def test_a_crash_is_reported_whole(start, unit, backend):
     s = start(backend, launcher=unit)

@@ -49,6 +49,47 @@ BOTH(pause, held_output_waits_for_the_release)
     world_run(w, script_hold);
 }
 
+static void become_client(struct peer *p)
+{
+    conn_set_client(p->conn, true);
+}
+
+static void hold_once_lent(struct peer *p, struct bytes b)
+{
+    writer_append(conn_writer(p->conn, 2), b);
+    if (b.n != 4)
+        return;
+    CHECK(p->w, io_thread_stats(p->w->io).clients == 1 && io_stats(p->w->io)->threaded_reads > 0);
+    io_fence_suspend(p->w->io);
+    atomic_store(&p->w->step, 10);
+}
+
+static void script_hold_lent(struct world *w)
+{
+    char got[8];
+    int fd = dial(w);
+    for (int i = 0; i < 100; i++) { /* A connection stays at home for a while if its handshake was still sending. */
+        send_all(w, fd, "x", 1);
+        CHECK(w, recv_n(fd, got, 1) == 1);
+    }
+    send_all(w, fd, "held", 4);
+    CHECK(w, wait_for(&w->step, 10));
+    CHECK(w, !readable(fd, 50));
+    atomic_store(&w->step, 1);
+    io_wake(w->io);
+    CHECK(w, recv_n(fd, got, 4) == 4 && memcmp(got, "held", 4) == 0);
+    close(fd);
+}
+
+BOTH(pause, an_io_thread_gets_no_held_output)
+{
+    cr_assert_eq(io_set_threads(w->io, 2, true), 2);
+    w->on_opened = become_client;
+    w->on_bytes = hold_once_lent;
+    w->on_turn = release_at_step_1;
+    world_run(w, script_hold_lent);
+}
+
 static void all_is_committed(void *ctx, struct fence_state *ret)
 {
     *ret = (struct fence_state){ .lease_until = INT64_MAX };
