@@ -15,7 +15,8 @@
 
 enum {
     TEST_LANES = 2, /* for OURO_LANES, if no threads are configured */
-    START_RETRY_US = 60 * 1000 * 1000,
+    SECOND_US = 1000 * 1000,
+    START_RETRY_US = 60 * SECOND_US,
     SWEEP_SEATS = 256,  /* of one lane in one period */
     IDLE_PERIODS = 100, /* after which a guest gives up its seat */
     FREED_PART = 16,    /* of the notes that are freed at once, because each store takes a cache line from the lane */
@@ -41,6 +42,12 @@ static usec_t thread_cpu_us(const struct dock *d)
     return ((usec_t)t.tv_sec * 1000000) + (t.tv_nsec / 1000);
 }
 
+static size_t visits_bytes(const struct lane *l)
+{
+    const size_t page = mem_page_bytes();
+    return ((l->seats * sizeof(struct visit)) + page - 1) / page * page;
+}
+
 static int start_lane(struct io *io, struct dock *d)
 {
     struct lane *l;
@@ -49,11 +56,11 @@ static int start_lane(struct io *io, struct dock *d)
         return r;
     char name[32];
     (void)snprintf(name, sizeof(name), "io_thread_%d", (int)(d - io->lanes->docks) + 1);
-    struct visit *visits = mem_try_map_aligned(l->seats * sizeof(*visits), mem_page_bytes());
+    struct visit *visits = mem_try_map_aligned(visits_bytes(l), mem_page_bytes());
     pthread_t thread;
     if (!visits || !thread_start_peer(name, lane_run, l, &thread)) {
         if (visits)
-            mem_unmap(visits, l->seats * sizeof(*visits));
+            mem_unmap(visits, visits_bytes(l));
         lane_free(l);
         return -EAGAIN;
     }
@@ -87,7 +94,7 @@ static void ask_to_stop(struct dock *d)
 static void free_lane(struct io *io, struct dock *d)
 {
     io->stats.buffer_bytes -= d->lane->mapped;
-    mem_unmap(d->visits, d->lane->seats * sizeof(*d->visits));
+    mem_unmap(d->visits, visits_bytes(d->lane));
     lane_free(d->lane);
     *d = (struct dock){ .earlier_cpu_us = d->earlier_cpu_us + d->cpu_us };
 }
@@ -254,9 +261,8 @@ static struct thread_load measure_loop(struct io *io, usec_t elapsed, bool has_l
 /* The kernel divides the CPU time by sampling, so the share needs many periods. */
 static int kernel_percent(struct io *io)
 {
-    enum { FRESH_US = 1000 * 1000 };
     struct lanes *all = io->lanes;
-    if (io->now_monotonic - all->kernel.at < FRESH_US)
+    if (io->now_monotonic - all->kernel.at < SECOND_US)
         return all->kernel.percent;
     struct process_usage u;
     process_usage_get(&u);
