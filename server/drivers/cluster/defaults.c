@@ -33,7 +33,7 @@ static const struct config_row *row_named(struct node *n, const char *name)
 
 static bool is_explicit(struct node *n, const char *name)
 {
-    return row_named(n, name) && config_is_explicit(node_config(n), row_named(n, name));
+    return config_is_explicit(node_config(n), row_named(n, name));
 }
 
 static bool is_kept(const struct node_defaults *d, const struct implication *i)
@@ -46,7 +46,7 @@ static bool imply_all(const struct node_defaults *d, struct node *n, unsigned re
 {
     for (const struct implication *i = implications; i < implications + IMPLICATIONS; i++) {
         const struct config_row *row = row_named(n, i->directive);
-        if (row && config_imply(node_config(n), row, record & i->by || is_kept(d, i) ? i->value : row->def, error) < 0)
+        if (config_imply(node_config(n), row, record & i->by || is_kept(d, i) ? i->value : row->def, error) < 0)
             return false;
     }
     return true;
