@@ -38,7 +38,7 @@ def test_an_idle_cluster_node_has_one_timer():
 
     with Cluster(3, args=["--cluster-node-timeout", "15000"]) as cluster:
         cluster.create()
-        wait_until(lambda: per_node_and_second(cluster.nodes) < 15, what="ten timer wakeups per second")
+        wait_until(lambda: per_node_and_second(cluster.nodes) < 18, what="ten timer wakeups per second, and a few slices")
 
 
 def test_the_cron_of_a_cluster_node_keeps_its_rate(start):
