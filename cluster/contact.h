@@ -20,6 +20,11 @@ bool cluster_node_has_exited(const struct cluster_node *); /* Its host has refus
 uint64_t cluster_message_gaps(const struct cluster *);
 /* Whether another node has published messages that have not arrived. They either arrive or become a gap. */
 bool cluster_awaits_messages(const struct cluster *);
+const char *cluster_message_sender(const struct cluster_action *); /* of CLUSTER_PUBLISH; a node ID */
+/* A shard message on the channel with this prefix and a node's ID is sent only to that node, whatever its shard. It
+ * travels in order with the messages of PUBLISH. Other servers deliver it to no subscriber. */
+#define CLUSTER_BARRIER_PREFIX "\001ouro-barrier:"
+const char *cluster_barrier_receiver(struct bytes channel); /* CLUSTER_NAME bytes, or NULL for any other channel */
 /* Whether this replica's master has failed or reports that it is cut off, so that a running full sync may never end. */
 bool cluster_master_is_out_of_reach(const struct cluster *);
 /* Whether this replica may answer reads of any slot from its own data. That includes the time of an election. */

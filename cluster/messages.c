@@ -3,6 +3,7 @@
  * A PING that waits behind messages looks like a failure. So only the first few kilobytes of messages on a link stay in
  * line with its other frames. All later ones are *bulk frames*, which the driver queues separately and sends on a
  * second connection if the peer supports that. Nodes that publish little thus need no further connections. */
+#include "cluster/contact.h"
 #include "cluster/machine.h"
 
 enum { IN_LINE_BYTES = 16 * 1024 };
@@ -70,6 +71,13 @@ static void publish_to(struct cluster *c, struct cluster_node *n, const struct c
     link_send(c, l, frames[is_short], type);
 }
 
+const char *cluster_barrier_receiver(struct bytes channel)
+{
+    const struct bytes prefix = BYTES(CLUSTER_BARRIER_PREFIX);
+    bool matches = channel.n == prefix.n + CLUSTER_NAME && memcmp(channel.p, prefix.p, prefix.n) == 0;
+    return matches ? channel.p + prefix.n : NULL;
+}
+
 void messages_publish(struct cluster *c, const struct cluster_event *ev)
 {
     struct bytes frames[2] = { 0 };
@@ -77,6 +85,12 @@ void messages_publish(struct cluster *c, const struct cluster_event *ev)
         for (size_t i = 0; i < c->n_nodes; i++)
             publish_to(c, c->nodes[i], ev, frames);
         message_counts_published(c);
+        return;
+    }
+    const char *receiver = cluster_barrier_receiver(ev->publish.channel);
+    if (receiver) {
+        if (node_find(c, receiver))
+            publish_to(c, node_find(c, receiver), ev, frames);
         return;
     }
     struct cluster_node *m = c->me->master ? c->me->master : c->me;
@@ -87,10 +101,23 @@ void messages_publish(struct cluster *c, const struct cluster_event *ev)
 
 /* ---- receiving ---- */
 
+struct origin {
+    char sender[CLUSTER_NAME + 1];
+    char channel[];
+};
+
+const char *cluster_message_sender(const struct cluster_action *a)
+{
+    return a->publish.channel.p - offsetof(struct origin, channel);
+}
+
 static void deliver(struct cluster *c, const struct frame *f, bool is_late)
 {
     struct cluster_action *a = act(c, CLUSTER_PUBLISH);
-    a->publish.channel = arena_copy(&c->out->arena, f->publish.channel);
+    struct origin *o = arena_alloc(&c->out->arena, sizeof(*o) + f->publish.channel.n);
+    memcpy(o->sender, f->sender, CLUSTER_NAME);
+    o->sender[CLUSTER_NAME] = '\0';
+    a->publish.channel = bytes_of(memcpy(o->channel, f->publish.channel.p, f->publish.channel.n), f->publish.channel.n);
     a->publish.message = arena_copy(&c->out->arena, f->publish.message);
     a->publish.sharded = f->type == WIRE_PUBLISHSHARD;
     a->publish.is_late = is_late;

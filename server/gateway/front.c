@@ -484,6 +484,8 @@ struct gateway_plan front_intercept(struct client *c, const struct gateway_reque
         if (reject || c->wait)
             return (struct gateway_plan){ GATEWAY_ELSEWHERE, reject };
     }
+    if (__builtin_expect(node_gateway(c->node)->watches_counts, 0) && gateway_awaits_counts(c, r->cmd))
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (direct_is_whole(node_gateway(c->node)) && direct_takes_request(c, r))
         return plan_direct(c);
     if ((c->flags & CLIENT_REPLICA_PORT) && replica_port_reads_here(c, r))

@@ -77,6 +77,7 @@ struct gateway {
     bool serves_all; /* cluster_served has all slots. */
     bool has_copy;   /* The node has a replica port, and cluster_has_copy_of_all. */
     bool draining;   /* The node is shutting down, so the writes of its own clients are not sent. */
+    bool watches_counts; /* see gateway_awaits_counts */
     struct node *node;
     const struct cluster *cluster;
     struct gateway_stats stats;

@@ -368,6 +368,8 @@ struct gateway_plan session_intercept(struct client *c, const struct gateway_req
         session_run_bundle(s);
         return (struct gateway_plan){ GATEWAY_TAKEN, NULL };
     }
+    if (__builtin_expect(node_gateway(c->node)->watches_counts, 0) && gateway_awaits_counts(c, r->cmd))
+        return (struct gateway_plan){ GATEWAY_HERE, NULL };
     if (session_has_room(s) &&
         (s->refusing || s->invalid || s->flags || r->slot < 0 || (node_gates(c->node) & (GATE_LOADING | GATE_STRONG)) ||
          !cluster_serves(node_served(c->node), (unsigned)r->slot)))

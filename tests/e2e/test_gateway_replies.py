@@ -13,7 +13,7 @@ import time
 import pytest
 
 import releases
-from gateway_harness import GatewayCluster, GatewayNode, frozen, gateway_cluster
+from gateway_harness import GatewayCluster, GatewayNode, frozen, gateway_cluster, wait_strong
 from harness import Closed, Error, encode, wait_until
 from migration_harness import form
 
@@ -24,6 +24,7 @@ ARGS = ["--cluster-node-timeout", HOUR, "--gateway-timeout", HOUR, "--cluster-da
         "--notify-keyspace-events", "K$", "--repl-diskless-sync-delay", 0]
 REPLICAS = [pytest.param(None, id="current"), releases.server(releases.LATEST)]
 MANY = 200
+PUBLISH = "return redis.call('PUBLISH', ARGV[1], ARGV[2])"
 
 
 @contextlib.contextmanager
@@ -36,9 +37,32 @@ def one_shard(replica_program=None, args=()):
         yield list(form(cluster, 1).nodes)
 
 
+@contextlib.contextmanager
+def three_nodes(shards, args=()):
+    """The nodes without slots are replicas of the first."""
+    with GatewayCluster([*ARGS, *args]) as cluster:
+        first, _ = others = [cluster.add(), cluster.add()]
+        form(cluster, shards)
+        last = cluster.add()
+        for node in others:
+            assert last.cmd("CLUSTER", "MEET", "127.0.0.1", node.port, node.bus_port) == b"OK"
+        cluster.wait_ok()
+        assert last.cmd("CLUSTER", "REPLICATE", first.id()) == b"OK"
+        wait_until(last.in_sync, 30)
+        cluster.wait_ok()
+        cluster.wait_map()
+        yield list(cluster.nodes)
+
+
 @pytest.fixture(scope="module", params=REPLICAS)
 def nodes(request):
     with one_shard(request.param) as made:
+        yield made
+
+
+@pytest.fixture(scope="module")
+def current():
+    with one_shard() as made:
         yield made
 
 
@@ -138,41 +162,96 @@ def test_a_subscription_works_while_a_replica_is_frozen(nodes, connect, subscrib
         assert [subscriber.read()[-1] for _ in range(20)] == [b"set"] * 20
 
 
+def rarely_reach(node, c, requests):
+    before = reads_of(node)
+    assert not any(map(has_failed, pipeline(c, requests * MANY)))
+    return reads_of(node) - before < MANY / 2
+
+
+CHURN = [["SUBSCRIBE", "churn"], ["UNSUBSCRIBE", "churn"]]
+
+
 @pytest.mark.parametrize("requests", [
-    [["INFO", "clients"]], [["SCRIPT", "LOAD", "return 2"]], [["PUBSUB", "NUMSUB", "c"]],
-    [["SCRIPT", "EXISTS", sha("other")]], [["EVALSHA", sha("other"), 0]],
-    [["SUBSCRIBE", "c"], ["UNSUBSCRIBE"]], [["SSUBSCRIBE", "c"], ["SUNSUBSCRIBE"]],
+    [["INFO", "clients"]], [["SCRIPT", "LOAD", "return 2"]], CHURN, [["SSUBSCRIBE", "c"], ["SUNSUBSCRIBE"]],
     [["CLIENT", "TRACKING", "ON"], ["CLIENT", "TRACKING", "OFF"]]], ids=lambda requests: " ".join(requests[0][:2])[:20])
-def test_frequent_requests_rarely_reach_the_replica(nodes, connect, requests):
+def test_frequent_requests_rarely_reach_the_replica(current, connect, requests):
+    master, replica = current
+    c = connect(master)
+    wait_until(lambda: rarely_reach(replica, c, requests), 30)  # They are not frequent while the host is overloaded.
+
+
+@pytest.mark.parametrize("requests", [[["SCRIPT", "LOAD", "return 3"]], CHURN], ids=["SCRIPT LOAD", "SUBSCRIBE"])
+def test_frequent_requests_of_a_replica_rarely_reach_the_master(current, connect, requests):
+    master, replica = current
+    c = connect(replica)
+    wait_until(lambda: rarely_reach(master, c, requests), 30)
+
+
+def eventually_exact(attempt):
+    """A node that takes over 50 ms is not waited for, so an overloaded host can spoil an attempt, but not all."""
+    assert any(attempt(n) for n in range(5))
+
+
+def test_frequent_misses_hide_no_script_that_only_a_replica_has(nodes, connect):
     master, replica = nodes
     c = connect(master)
 
-    def reaches_it_rarely():
-        before = reads_of(replica)
-        assert not any(map(has_failed, pipeline(c, requests * MANY)))
-        return reads_of(replica) - before < MANY / 2
-    wait_until(reaches_it_rarely, 30)   # The requests are not frequent while the host is overloaded.
+    def finds_it(n):
+        digest = replica.cmd("SCRIPT", "LOAD", f"return {n} + 0")
+        misses = [["SCRIPT", "EXISTS", sha("other")], ["EVALSHA", sha("other"), 0]] * 60
+        return pipeline(c, [*misses, ["SCRIPT", "EXISTS", digest], ["EVALSHA", digest, 0]])[-2:] == [[1], n]
+    eventually_exact(finds_it)
 
 
-def test_a_master_fetches_any_number_of_scripts_that_only_its_replica_has(nodes, connect):
+def test_frequent_requests_see_a_new_client_of_a_replica_at_once(connect):
+    with one_shard() as (master, replica):
+        c = connect(master)
+
+        def sees_them(n):
+            pipeline(c, [["CLIENT", "LIST"], ["PUBSUB", "NUMSUB", n]] * 50)
+            with replica.gateway() as worker, replica.raw() as subscriber:
+                assert worker.cmd("CLIENT", "SETNAME", f"worker{n}") == b"OK" and subscriber.cmd("SUBSCRIBE", n)[2] == 1
+                clients, count = pipeline(c, [["CLIENT", "LIST"], ["PUBSUB", "NUMSUB", n]])
+            wait_until(lambda: b"name=worker" not in c.cmd("CLIENT", "LIST"))
+            return b"name=worker%d " % n in clients and count[1] == 1
+        eventually_exact(sees_them)
+
+
+def test_frequent_info_requests_still_see_the_clients_of_a_replica(nodes, connect):
     master, replica = nodes
     c = connect(master)
-    first, *others = (replica.cmd("SCRIPT", "LOAD", f"return {i} + 0") for i in range(100))
-    wait_until(lambda: c.cmd("EVALSHA", first, 0) == 0)     # Earlier tests have made the master stop asking.
-    assert pipeline(c, [["EVALSHA", digest, 0] for digest in others]) == list(range(1, 100))
-
-
-def test_frequent_requests_still_see_the_clients_of_a_replica(nodes, connect):
-    master, replica = nodes
-    c = connect(master)
-    pipeline(c, [["PUBSUB", "NUMSUB", "seen"]] * 100)
     assert connect(replica).cmd("SUBSCRIBE", "seen")[2] == 1
-    wait_until(lambda: pipeline(c, [["PUBSUB", "NUMSUB", "seen"]] * 100) == [[b"seen", 1]] * 100)
     wait_until(lambda: all(b"\npubsub_clients:1\r" in reply for reply in pipeline(c, [["INFO", "clients"]] * 40)))
-    wait_until(lambda: all(reply.count(b" sub=1 ") == 1 for reply in pipeline(c, [["CLIENT", "LIST"]] * 40)))
 
 
-def test_a_subscriber_of_the_master_gets_and_counts_for_each_message_of_a_replica(nodes, connect):
+@pytest.mark.parametrize("publisher_node, way", [
+    (1, "PUBLISH"), (0, "PUBLISH"), (0, "EVAL"), (0, "EXEC")], ids=["replica", "master", "script", "transaction"])
+def test_a_message_counts_the_newest_of_frequently_changing_subscriptions(current, connect, publisher_node, way):
+    node, subscriber = current[publisher_node], connect(current[1 - publisher_node])
+    publisher = connect(node)
+
+    def counts_it(n):
+        wait_until(lambda: rarely_reach(node, subscriber, CHURN), 30)
+        assert pipeline(subscriber, [*CHURN * 20, ["SUBSCRIBE", n]])[-1][2] == 1
+        if way == "EXEC":
+            count, = publisher.atomically(["PUBLISH", n, "m"])
+        else:
+            count = publisher.cmd(*(["PUBLISH", n, "m"] if way == "PUBLISH" else ["EVAL", PUBLISH, 0, n, "m"]))
+        assert subscriber.read()[2] == b"m" and subscriber.cmd("UNSUBSCRIBE")[2] == 0
+        return count == 1
+    assert counts_it(0) or (counts_it(1) and counts_it(2))     # On an overloaded host, one answer can be too late.
+
+
+def test_a_master_publishes_although_a_replica_has_frozen_with_deferred_subscriptions(current, connect):
+    master, replica = current
+    subscriber, c = connect(replica), connect(master)
+    wait_until(lambda: rarely_reach(master, subscriber, CHURN), 30)
+    subscriber.send(b"".join(map(encode, CHURN * 2000)))
+    with frozen(replica):
+        assert pipeline(c, [["PUBLISH", "c", "m"], ["EVAL", PUBLISH, 0, "c", "m"]] * 100) == [0] * 200
+
+
+def test_a_subscriber_of_the_master_gets_each_message_of_a_replica(nodes, connect):
     master, replica = nodes
     subscriber, publisher = connect(master), connect(replica)
     counted = 0
@@ -181,6 +260,66 @@ def test_a_subscriber_of_the_master_gets_and_counts_for_each_message_of_a_replic
         counted += publisher.cmd("PUBLISH", f"c{i}", i)
         assert subscriber.read() == [b"message", b"c%d" % i, b"%d" % i] and subscriber.cmd("UNSUBSCRIBE")[2] == 0
     assert counted > 150    # The master does not wait for a replica that has just been slow.
+
+
+def publish_on_all_paths(c, numbers):
+    for n in numbers:
+        if n % 4 == 3:
+            replies = c.atomically(["SPUBLISH", "shard", f"{n}"], ["PUBLISH", "plain", f"{n}.5"], ["INCR", "k"])
+        else:
+            replies = [c.cmd(*[["PUBLISH", "plain"], ["EVAL", PUBLISH, 0, "plain"], ["SPUBLISH", "shard"]][n % 4], n)]
+        assert all(isinstance(reply, int) for reply in replies), replies
+
+
+def listen_on_all_paths(c):
+    assert c.cmd("SUBSCRIBE", "plain")[0] == b"subscribe" and c.cmd("SSUBSCRIBE", "shard")[0] == b"ssubscribe"
+    return c
+
+
+def expect_in_order(subscriber, numbers):
+    expected = [m for n in numbers for m in ([n, n + 0.5] if n % 4 == 3 else [n])]
+    assert [float(subscriber.read()[2]) for _ in expected] == expected
+
+
+@pytest.mark.parametrize("shards, publisher_node", [(1, 0), (1, 1), (2, 0), (2, 1)],
+                         ids=["master", "other replica", "first shard", "second shard"])
+def test_the_subscribers_of_a_stalled_replica_get_the_messages_of_a_publisher_in_order(connect, shards, publisher_node):
+    with three_nodes(shards) as nodes:
+        stalled, publisher = nodes[2], connect(nodes[publisher_node])
+        subscribers = [listen_on_all_paths(connect(node)) for node in nodes]
+        wait_until(lambda: publisher.cmd("PUBSUB", "SHARDNUMSUB", "shard")[1] == 3)
+        for numbers in range(40), range(40, 80):
+            with frozen(stalled):
+                publish_on_all_paths(publisher, numbers)
+            for subscriber in subscribers:
+                expect_in_order(subscriber, numbers)
+
+
+def test_a_slow_command_and_a_handover_keep_the_order_and_the_subscribers_in_strong_mode(connect):
+    with three_nodes(1, ["--strong", "yes", "--strong-timeout", 60000, "--cluster-voter", "yes",
+                         "--cluster-node-timeout", 60000, "--enable-debug-command", "yes"]) as nodes:
+        _, successor, slow = nodes
+        wait_strong(*nodes)
+        publisher, subscribers = connect(successor), [listen_on_all_paths(connect(node)) for node in nodes]
+        with slow.raw() as sleeper:
+            sleeper.send(encode(["DEBUG", "SLEEP", 1.5]))
+            publish_on_all_paths(publisher, range(20))
+            assert successor.cmd("CLUSTER", "FAILOVER") == b"OK"
+            publish_on_all_paths(publisher, range(20, 40))
+            assert sleeper.read() == b"OK"
+        wait_until(successor.is_master, 30)
+        publish_on_all_paths(publisher, range(40, 60))
+        for subscriber in subscribers:
+            expect_in_order(subscriber, range(60))
+
+
+def test_a_client_cannot_forge_a_barrier(current, connect):
+    master, replica = current
+    subscriber, c = listen_on_all_paths(connect(replica)), connect(master)
+    forged = b":1\r\n$40\r\n%s\r\n:1000000\r\n" % master.id().encode()
+    assert c.cmd("SPUBLISH", "\1ouro-barrier:" + replica.id(), forged) == 0
+    publish_on_all_paths(c, range(8))
+    expect_in_order(subscriber, range(8))
 
 
 def test_the_first_message_of_a_replica_counts_a_burst_of_subscriptions(connect):
@@ -266,3 +405,14 @@ def test_small_databases_take_little_memory(nodes, connect):
         assert c.cmd("MSET", *(word for n in range(100) for word in (f"key:{n}", "v"))) == b"OK"
     assert field(c, "used_memory") - before < 3e6
     assert len(c.cmd("KEYS", "*")) == 100 and c.cmd("FLUSHALL") == b"OK"
+
+
+@pytest.mark.parametrize("db", [0, 3])
+def test_a_database_that_grows_near_maxmemory_keeps_most_of_its_keys(connect, db):
+    with one_shard(args=["--maxmemory-policy", "allkeys-lru"]) as (master, _):
+        c = connect(master)
+        assert c.cmd("SELECT", db) == b"OK"
+        assert master.cmd("CONFIG", "SET", "maxmemory", field(c, "used_memory") + 2000000) == b"OK"
+        for batch in range(200):
+            assert pipeline(c, [["SET", f"key:{batch}:{n}", "v"] for n in range(100)]) == [b"OK"] * 100
+        assert c.cmd("DBSIZE") > 3000

@@ -12,6 +12,7 @@
 #include <string.h>
 
 #include "common/memory/alloc.h"
+#include "cluster/contact.h"
 #include "cluster/forget.h"
 #include "cluster/migration/migration.h"
 #include "cluster/reached.h"
@@ -368,10 +369,7 @@ static void perform(struct cluster_driver *d, const struct cluster_action *a)
         if (!a->state.ok)
             cluster_clients_slots_changed(d->node);
         break;
-    case CLUSTER_PUBLISH:
-        pubsub_relay(node_pubsub(d->node), a->publish.channel, a->publish.message, a->publish.sharded,
-                     a->publish.is_late);
-        break;
+    case CLUSTER_PUBLISH: break; /* The gateway delivers it, in order with the messages on its own links. */
     case CLUSTER_TRACE: do_trace(a); break;
     case CLUSTER_NOTE: do_note(d, a); break;
     case CLUSTER_COMMITTED: do_committed(d, a->error); break;
@@ -822,11 +820,25 @@ bool cluster_driver_migration(struct cluster_driver *d, const struct migration_e
     return ok;
 }
 
-void cluster_driver_published(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
+static void send_when_committed(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
 {
     if (!strong_driver_hold_message(node_strong(d->node), channel, message, sharded))
         send_message(d, channel, message, sharded);
+}
+
+void cluster_driver_published(struct cluster_driver *d, struct bytes channel, struct bytes message, bool sharded)
+{
+    if (sharded && cluster_barrier_receiver(channel))
+        return;
+    send_when_committed(d, channel, message, sharded);
     publishers_charge(node_dispatch(d->node), channel.n + message.n);
+}
+
+void cluster_driver_send_barrier(struct cluster_driver *d, const char *receiver, struct bytes barrier)
+{
+    char channel[sizeof(CLUSTER_BARRIER_PREFIX) + CLUSTER_NAME];
+    (void)snprintf(channel, sizeof(channel), CLUSTER_BARRIER_PREFIX "%s", receiver);
+    send_when_committed(d, bytes_of_str(channel), barrier, true);
 }
 
 void cluster_driver_measured(struct cluster_driver *d, const struct cluster_figures *f)

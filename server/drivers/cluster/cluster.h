@@ -64,6 +64,7 @@ void cluster_driver_fail_over(struct cluster_driver *); /* likewise for CLUSTER 
 /* Returns false if the machine answers with an error. The answer is appended to `ret_reply` unless it is NULL. */
 bool cluster_driver_migration(struct cluster_driver *, const struct migration_event *, struct buf *ret_reply);
 void cluster_driver_published(struct cluster_driver *, struct bytes channel, struct bytes message, bool sharded);
+void cluster_driver_send_barrier(struct cluster_driver *, const char *receiver, struct bytes); /* see contact.h */
 void cluster_driver_nominate(struct cluster_driver *, const struct cluster_node *successor); /* see CLUSTER_NOMINATED */
 void cluster_driver_drop_packets(struct cluster_driver *, int message_type); /* DEBUG DROP-CLUSTER-PACKET-FILTER */
 void cluster_driver_close_on_drop(struct cluster_driver *, bool); /* DEBUG CLOSE-CLUSTER-LINK-ON-PACKET-DROP */

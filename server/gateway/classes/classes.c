@@ -21,8 +21,10 @@
 
 static void on_cluster_action(struct node *node, const struct cluster_action *a)
 {
-    if (a->kind == CLUSTER_PUBLISH)
+    if (a->kind == CLUSTER_PUBLISH) {
+        barriers_take_message(node_classes(node), a);
         mirror_sessions_received(node_classes(node));
+    }
     if (a->kind != CLUSTER_SLOTS_CHANGED)
         return;
     node_classes(node)->slots_changed = true;
@@ -47,6 +49,7 @@ struct gateway_classes *classes_new(struct node *node)
     all->node = node;
     list_init(&all->fanouts);
     list_init(&all->deliveries);
+    list_init(&all->spares);
     list_init(&all->reports);
     list_init(&all->awaiting_reports);
     list_init(&all->blocked);
@@ -55,6 +58,9 @@ struct gateway_classes *classes_new(struct node *node)
     list_init(&all->mirrors);
     list_init(&all->awaiting);
     list_init(&all->early);
+    list_init(&all->deferring);
+    list_init(&all->awaiting_counts);
+    list_init(&all->blocked_paths);
     list_init(&all->withheld);
     list_init(&all->receiving);
     list_init(&all->outboxes);
@@ -86,6 +92,7 @@ void classes_free(struct gateway_classes *all)
     tracking_set_gateways(node_tracking(all->node), NULL);
     pubsub_before_delivery(node_pubsub(all->node), NULL);
     outboxes_free(all);
+    barriers_free(all);
     relation_done(&all->waiters);
     relation_unlink_side(&all->arrivals, &all->arrived);
     relation_done(&all->arrivals);
@@ -107,7 +114,8 @@ usec_t classes_deadline(const struct gateway_classes *all)
         return 0;
     if (blocked_any_ready(all->node) || may_pass_turns(all->node))
         return 0;
-    bool has_requests = !list_empty(&all->fanouts) || all->deliveries_n || all->reports_in_flight;
+    bool has_requests = !list_empty(&all->fanouts) || all->deliveries_n || all->reports_in_flight ||
+                        !list_empty(&all->spares) || !list_empty(&all->awaiting_counts) || all->queued_bytes;
     return has_requests || blocked_turn_guard(all->node) || all->mirror_client ? all->tick_at : INT64_MAX;
 }
 
@@ -119,15 +127,10 @@ usec_t classes_running_us(const struct gateway_classes *all)
 
 enum { ALLOWANCE_INTERVAL_US = 20 * 1000, ALLOWANCE_BURST_US = 16 * ALLOWANCE_INTERVAL_US };
 
-bool allowance_is_left(const struct allowance *a, struct node *node)
-{
-    return a->used_until < classes_now(node) + ALLOWANCE_BURST_US;
-}
-
 bool allowance_take(struct allowance *a, struct node *node)
 {
     usec_t now = classes_now(node);
-    if (!allowance_is_left(a, node))
+    if (a->used_until >= now + ALLOWANCE_BURST_US)
         return false;
     a->used_until = (a->used_until > now ? a->used_until : now) + ALLOWANCE_INTERVAL_US;
     return true;
@@ -148,11 +151,15 @@ static void tick(struct gateway_classes *all)
         blocking_slots_changed(all);
         waiters_slots_changed(all);
         mirrors_slots_changed(all);
+        memset(all->sent_scripts, 0, sizeof(all->sent_scripts));
     }
     replicas_wait_check_role(all);
     fanouts_tick(all);
     reports_tick(all);
+    spares_tick(all);
     mirrors_tick(all);
+    deferrals_tick(all);
+    barriers_tick(all);
     waiters_tick(all);
 }
 
@@ -181,6 +188,7 @@ struct class_state *class_state(struct client *c)
         relation_side_init(&s->interests);
         relation_side_init(&s->mirror);
         relation_side_init(&s->backlog);
+        list_init(&s->spares);
         s->client = c;
     }
     return *place;
@@ -198,6 +206,7 @@ void gateway_class_forget(struct client *c, bool closed)
     waiters_forget(c);
     mirror_session_forget(c);
     fanout_free(s->fanout);
+    spares_forget(c);
     mem_free(s);
     *gateway_class_state(c) = NULL;
 }

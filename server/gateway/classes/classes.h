@@ -45,6 +45,9 @@ bool gateway_mirrors_master(struct client *session); /* one with slots */
 bool gateway_mirrors_master_with_lower_id(struct client *session);
 /* Sends the message of any PUBLISH or SPUBLISH in a cluster, and returns the number of its receivers. */
 uint64_t gateway_publish(struct call *, bool shard);
+/* Call this before a request while gateway.watches_counts is set. If it returns true, the client is held until this
+ * node knows the subscribers of all gateways. */
+bool gateway_awaits_counts(struct client *, const struct command_entry *);
 /* Call this before a request is forwarded, and before a session sends its reply. If it returns true, the client is held
  * until its earlier messages have been delivered. A session then gets client_end_of_request again. */
 bool gateway_awaits_messages(struct client *, const struct command_entry *);

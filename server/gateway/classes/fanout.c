@@ -143,6 +143,10 @@ static void on_answer(void *ctx, const struct gateway_answer *a)
     if (r->request.note == NOTE_RUN_WITH_SLOTS)
         take_slots(r, &reply);
     p->replied = a->outcome == GATEWAY_REPLIED;
+    if (p->replied && !p->stand_in) {
+        spare_give(r->client, p->node, p->channel);
+        p->channel = NULL;
+    }
     bool enough = r->request.one_is_enough && p->replied && !token_is_error(reply);
     end_part(p, reply);
     if (enough || is_complete(r))
@@ -181,7 +185,7 @@ static void add_part(struct fanout *r, const struct cluster_node *node)
     snprintf(p->node, sizeof(p->node), "%s", v.name);
     if (is_optional && r->request.need == FANOUT_CHANGE)
         p->stand_in = classes_new_stand_in(r->client);
-    p->channel = gateway_channel_new(p->stand_in ? p->stand_in : r->client, NULL, NULL);
+    p->channel = p->stand_in ? gateway_channel_new(p->stand_in, NULL, NULL) : spare_take(r->client, p->node);
     r->open++;
     const char note = (char)r->request.note;
     struct gateway_ask ask = { .node = p->node,

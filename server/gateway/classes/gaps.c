@@ -32,8 +32,10 @@ void gateway_watch_gaps(struct node *node)
     if (!all)
         return;
     const struct cluster *cluster = classes_cluster(node);
-    if (all->message_gaps != cluster_message_gaps(cluster))
+    if (all->message_gaps != cluster_message_gaps(cluster)) {
         gateway_disconnect_subscribers(node, false);
+        barriers_release(all);
+    }
     all->message_gaps = cluster_message_gaps(cluster);
     bool awaits = cluster_awaits_messages(cluster) || all->awaits_last_events;
     if (awaits == all->awaits_messages)

@@ -7,6 +7,7 @@
 #include "server/base/options.h"
 #include "server/clients/monitor.h"
 #include "server/clients/tracking.h"
+#include "server/gateway/inner.h"
 #include "server/request/dispatch.h"
 
 /* A session is filed under the prefix of all client IDs of its gateway. Two gateways can have the same prefix, and an
@@ -35,36 +36,64 @@ static struct writer *begin_push(struct client *session, const char *type, int64
     return w;
 }
 
-bool mirror_sessions_mark(struct node *node, const char *gateway, uint64_t number)
+/* A replica that is not a member in strong mode closes a link with fenced output, and these pushes reveal no data. */
+static void push_unfenced(struct client *session, const char *type, int64_t n, struct bytes values)
 {
-    bool subscribes = false;
-    struct relation_name *name = sessions_under(node, classes_id_prefix(bytes_of_str(gateway)));
-    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at)) {
-        if (!(session_at(at)->flags & CLIENT_PUBSUB))
-            continue;
-        resp_int(begin_push(session_at(at), MIRROR_PUSH_MARK, 1), (int64_t)number);
-        subscribes = true;
+    struct session *s = client_extra(session);
+    struct buf push = BUF_INIT(BUF_UNLIMITED);
+    token_put(&push, '*', 1 + n);
+    token_put_bulk(&push, bytes_of_str(type));
+    (void)buf_append(&push, values);
+    session_send_pushes(s);
+    if (s->inbound && s->inbound->conn && !client_is_closing(session)) { /* This node needs none from itself. */
+        s->unacknowledged += push.n;
+        inbound_send(s->inbound, &(struct link_frame){ FRAME_PUSH, 0, s->number, buf_bytes(&push) }, true);
     }
-    return subscribes;
+    buf_done(&push);
+    dispatch_retarget(node_dispatch(session->node));
+}
+
+void mirror_session_push(struct client *session, const char *type, uint64_t number)
+{
+    struct buf value = BUF_INIT(BUF_UNLIMITED);
+    token_put(&value, ':', (int64_t)number);
+    push_unfenced(session, type, 1, buf_bytes(&value));
+    buf_done(&value);
+}
+
+#define EACH_SESSION(name, at)                                                                                         \
+    for (struct list_node * (at) = (name) ? list_first(&(name)->links) : NULL; (at);                                   \
+         (at) = list_next(&(name)->links, (at)))
+
+static struct relation_name *sessions_of(struct node *node, const char *gateway)
+{
+    return sessions_under(node, classes_id_prefix(bytes_of_str(gateway)));
+}
+
+bool mirror_sessions_subscribe(struct node *node, const char *gateway)
+{
+    struct relation_name *name = sessions_of(node, gateway);
+    EACH_SESSION(name, at)
+        if (session_at(at)->flags & CLIENT_PUBSUB)
+            return true;
+    return false;
+}
+
+void mirror_sessions_mark(struct node *node, const char *gateway, uint64_t number)
+{
+    struct relation_name *name = sessions_of(node, gateway);
+    EACH_SESSION(name, at)
+        mirror_session_push(session_at(at), MIRROR_PUSH_MARK, number);
+}
+
+void mirror_sessions_push_barrier(struct node *node, const char *gateway, struct bytes values)
+{
+    struct relation_name *name = sessions_of(node, gateway);
+    EACH_SESSION(name, at)
+        push_unfenced(session_at(at), MIRROR_PUSH_MARK, 3, values);
 }
 
 /* ---- PUBSUB ---- */
-
-static void note_subscribers(void *any, void *name)
-{
-    LIST_EACH(&((struct relation_name *)name)->links, at)
-        *(bool *)any |= (session_at(at)->flags & CLIENT_PUBSUB) != 0;
-}
-
-bool mirror_sessions_subscribe(struct node *node)
-{
-    bool any = false;
-    uint64_t cursor = 0;
-    do
-        cursor = table_scan(&node_classes(node)->mirror_sessions.names, cursor, note_subscribers, &any);
-    while (cursor && !any);
-    return any;
-}
 
 bool gateway_asks_all_masters(const struct call *c)
 {
@@ -132,7 +161,7 @@ static struct client *stand_in(struct node *node, uint64_t origin)
 {
     struct relation_name *name = sessions_under(node, origin >> 32);
     struct client *newest = NULL;
-    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at))
+    EACH_SESSION(name, at)
         newest = session_at(at)->tracking ? session_at(at) : newest;
     return newest;
 }
@@ -140,7 +169,7 @@ static struct client *stand_in(struct node *node, uint64_t origin)
 static void invalidate_key(struct node *node, uint64_t reader, uint64_t writer, struct bytes key)
 {
     struct relation_name *name = sessions_under(node, reader >> 32);
-    for (struct list_node *at = name ? list_first(&name->links) : NULL; at; at = list_next(&name->links, at)) {
+    EACH_SESSION(name, at) {
         struct writer *w = begin_push(session_at(at), TRACKING_PUSH_KEY, 3);
         resp_int(w, (int64_t)reader);
         resp_int(w, (int64_t)writer);
@@ -155,8 +184,10 @@ void mirror_session_forget(struct client *session)
     struct class_state *s = class_state(session);
     relation_unlink_side(&node_classes(session->node)->mirror_sessions, &s->mirror);
     relation_unlink_side(&node_classes(session->node)->backlogs, &s->backlog);
-    if (s->is_shared)
-        tracking_forget_abandoned(node_tracking(session->node));
+    if (!s->is_shared)
+        return;
+    tracking_forget_abandoned(node_tracking(session->node));
+    deferral_end(session);
 }
 
 /* ---- MIRROR_CONFIRM: waiting for the messages that the gateway's node has sent ---- */
@@ -170,7 +201,8 @@ struct receiving {
 static bool has_received(struct node *node, const struct receiving *r)
 {
     return classes_view(node, r->sender).messages_received >= r->messages &&
-           !mirror_awaits_mark(node_classes(node), r->sender, r->mark);
+           !mirror_awaits_mark(node_classes(node), r->sender, PATH_MIRROR, r->mark) &&
+           !barriers_hold_messages(node_classes(node), r->sender);
 }
 
 /* The gateway may not know yet that this node has been promoted, and has had events before the changes arrived. */
@@ -195,6 +227,15 @@ void mirror_sessions_received(struct gateway_classes *all)
 }
 
 /* ---- operations ---- */
+
+static void pass_barrier_on(struct node *node, uint64_t number, struct bytes names)
+{
+    char gateway[NODE_ID_SIZE];
+    if (names.n != (size_t)2 * CLUSTER_NAME)
+        return;
+    (void)snprintf(gateway, sizeof(gateway), "%.*s", CLUSTER_NAME, names.p);
+    barrier_send(node_classes(node), gateway, bytes_of(names.p + CLUSTER_NAME, CLUSTER_NAME), number);
+}
 
 static void apply(struct client *session, int op, uint64_t number, struct bytes name)
 {
@@ -223,10 +264,17 @@ static void apply(struct client *session, int op, uint64_t number, struct bytes 
         tracking_forget_remote(tracking, number);
     } else if (op == MIRROR_SLOW_DOWN) {
         pubsub_note_remote_lag(node_pubsub(node), classes_now(node) + ((usec_t)least(number, PATIENCE_MS) * 1000));
+    } else if (op == MIRROR_DEFER && number) {
+        deferral_grant(session, number);
+    } else if (op == MIRROR_DEFER) {
+        deferral_end(session);
+    } else if (op == MIRROR_BARRIER) {
+        pass_barrier_on(node, number, name);
     } else if (op == MIRROR_SHARE) {
         s->is_shared = true;
         session->flags |= CLIENT_NO_EVICT; /* Its clients are evicted on their gateway. */
         file_under(session, classes_id_prefix(name));
+        mirror_session_push(session, MIRROR_PUSH_MARK, node_classes(node)->messages); /* see mirror_take_mark */
     }
 }
 
@@ -310,5 +358,5 @@ void mirror_serve(struct call *c)
     awaited.wait = r->wait;
     *r = awaited;
     list_push_back(&node_classes(c->node)->receiving, &r->wait.in_queue);
-    wait_set_deadline(&r->wait, classes_now(c->node) + PATIENCE_MS * 1000 / 2); /* The bus may have lost them. */
+    wait_set_deadline(&r->wait, classes_now(c->node) + CONFIRM_TIMEOUT_US);
 }

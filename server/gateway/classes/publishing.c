@@ -4,7 +4,8 @@
  * coordinator of its transaction or script. A shard message travels through the mirrors of the channel's owner, or of
  * that coordinator. Messages on different paths could overtake each other, so before a client may use another path, the
  * gateways with subscribers confirm that they have received its earlier messages. Between requests, the client waits
- * for that. A transaction or script cannot wait, so its further messages go into an *outbox*, and its reply waits. */
+ * for that. A transaction or script cannot wait, so its further messages go into an *outbox*, and its reply waits.
+ * A gateway that does not confirm in time gets barriers instead, with which it restores the order (barriers.c). */
 #include "server/gateway/classes/inner.h"
 
 #include "common/memory/alloc.h"
@@ -57,8 +58,9 @@ static uint64_t request_confirmation(struct gateway_classes *all)
     struct cluster_node_view v;
     mirrors_connect(all);
     for (size_t i = 0; classes_view_at(all->node, i, &v); i++) {
-        if (!classes_is_reachable(&v) || !mirror_sessions_mark(all->node, v.name, all->messages))
+        if (!classes_is_reachable(&v) || !mirror_sessions_subscribe(all->node, v.name))
             continue;
+        mirror_sessions_mark(all->node, v.name, all->messages);
         mirrors_send(all, v.name, mirror_op(MIRROR_CONFIRM, v.messages_sent + held), myself);
         mirrors_send(all, v.name, mirror_op(MIRROR_CONFIRM_MARK, all->messages), BYTES(""));
     }
@@ -150,7 +152,8 @@ void outboxes_continue(struct gateway_classes *all, uint64_t oldest_missing)
         struct outbox *o = LIST_ITEM(at, struct outbox, in_all);
         if (o->awaited >= oldest_missing)
             continue;
-        all->confirmed = o->confirms > all->confirmed ? o->confirms : all->confirmed;
+        if (o->confirms && !barriers_cover_late(all, o->awaited))
+            all->confirmed = o->confirms > all->confirmed ? o->confirms : all->confirmed;
         if (list_empty(&o->messages)) {
             outbox_free(o);
             continue;
@@ -171,6 +174,13 @@ void outboxes_free(struct gateway_classes *all)
 
 /* ---- between requests ---- */
 
+/* A client's own gateway delivers its next PUBLISH at once, so it is always waited for. The reply needs it anyway. */
+static bool own_gateway_lacks(struct client *c, uint64_t change)
+{
+    const char *gateway = client_is_session(c) ? gateway_node_of_client(c->node, gateway_origin(c)) : NULL;
+    return gateway && mirror_will_have(node_classes(c->node), gateway, change);
+}
+
 static void on_confirmed(struct client *c)
 {
     struct gateway_classes *all = node_classes(c->node);
@@ -182,7 +192,15 @@ static void on_confirmed(struct client *c)
         o->has_progressed = false;
         return;
     }
+    if (own_gateway_lacks(c, s->awaited))
+        return;
     list_remove(&s->in_awaiting);
+    s->awaits_barriers =
+        !s->awaits_barriers && (barriers_cover_late(all, s->awaited) || all->last_barrier > s->awaited);
+    if (s->awaits_barriers) {
+        mirrors_await(c, on_confirmed);
+        return;
+    }
     all->confirmed = s->confirms > all->confirmed ? s->confirms : all->confirmed;
     wait_end(c);
     if (client_is_session(c))
@@ -210,9 +228,12 @@ bool gateway_awaits_messages(struct client *c, const struct command_entry *cmd)
     s->confirms = 0;
     s->sent_shard_message = false;
     uint64_t origin = gateway_origin(c);
-    if (has_waited || c->wait ||
-        !(is_unconfirmed(all, origin, false) || is_unconfirmed(all, origin, true) || outbox_find(all, origin)))
+    if (has_waited || c->wait)
         return false;
+    if (!is_unconfirmed(all, origin, false) && !is_unconfirmed(all, origin, true) && !outbox_find(all, origin) &&
+        !(all->last_barrier && own_gateway_lacks(c, all->last_barrier)))
+        return false;
+    s->awaits_barriers = false;
     s->confirms = request_confirmation(all);
     wait_hold(c);
     mirrors_await(c, on_confirmed);

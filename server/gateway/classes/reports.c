@@ -7,10 +7,7 @@
 #include "server/gateway/identity.h"
 #include "server/gateway/merge.h"
 
-enum {
-    CURRENT_US = 100 * 1000,    /* A report of this age can stand for the node's answer to a frequent request. */
-    KEPT_US = 10 * 1000 * 1000, /* INFO uses a report of this age if the node is slow. */
-};
+enum { KEPT_US = 10 * 1000 * 1000 }; /* INFO uses a report of this age if the node is slow. */
 
 struct report {
     struct list_node in_all;
@@ -22,7 +19,6 @@ struct report {
     usec_t answered_at;              /* monotonic */
     bool with_users;
     bool was_slow;
-    bool has_none[REPORT_SUBJECTS];
     struct buf reply; /* empty if the request has failed */
 };
 
@@ -69,22 +65,14 @@ static void end_request(struct report *r)
     r->asker = NULL;
 }
 
-static bool has_line(struct bytes reply, const char *line)
-{
-    return memmem(reply.p, reply.n, line, strlen(line)) != NULL;
-}
-
 static void on_answer(void *ctx, const struct gateway_answer *a)
 {
     struct report *r = ctx;
     struct gateway_classes *all = r->all;
     bool is_valid = a->outcome == GATEWAY_REPLIED && !token_is_error(a->reply);
     buf_clear(&r->reply);
-    if (is_valid) {
+    if (is_valid)
         (void)buf_append(&r->reply, a->reply);
-        r->has_none[REPORT_CLIENTS] = has_line(a->reply, "\nconnected_clients:0\r");
-        r->has_none[REPORT_SUBSCRIBERS] = has_line(a->reply, "\npubsub_clients:0\r");
-    }
     r->answered_at = classes_now(all->node);
     r->was_slow = classes_running_us(all) - r->asked_at > (usec_t)PROMPT_MS * 1000;
     end_request(r);
@@ -170,21 +158,6 @@ size_t reports_collect(const struct gateway_classes *all, bool with_users, struc
             ret_replies[n++] = buf_bytes(&r->reply);
     }
     return n;
-}
-
-bool reports_show_none(struct client *c, enum report_subject subject)
-{
-    bool shows_none = true;
-    struct cluster_node_view v;
-    for (size_t i = 0; classes_view_at(c->node, i, &v); i++) {
-        if (!has_report(c->node, &v))
-            continue;
-        const struct report *r = find(node_classes(c->node), v.name, false);
-        if (!r || classes_now(c->node) - r->answered_at >= CURRENT_US / 2)
-            r = ask(c, v.name, false);
-        shows_none &= is_overdue(r) || (is_younger(r, CURRENT_US) && r->has_none[subject]);
-    }
-    return shows_none;
 }
 
 /* ---- their end ---- */

@@ -18,10 +18,6 @@ bool reports_are_expected(const struct gateway_classes *);
 /* Writes the recent reports, which are at most as many as the nodes, and returns their number. They are borrowed. */
 size_t reports_collect(const struct gateway_classes *, bool with_users, struct bytes *ret_replies);
 
-enum report_subject { REPORT_CLIENTS, REPORT_SUBSCRIBERS, REPORT_SUBJECTS };
-/* Whether all nodes without slots have said in the last 100 ms that they have none of these. Otherwise it asks them. */
-bool reports_show_none(struct client *, enum report_subject);
-
 void reports_expire(struct gateway_classes *); /* after the nodes have reset their statistics */
 void reports_tick(struct gateway_classes *);
 void reports_free(struct gateway_classes *);

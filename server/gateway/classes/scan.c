@@ -10,12 +10,12 @@
 #include "common/keyslot.h"
 #include "common/num.h"
 #include "server/gateway/classes/upcalls.h"
+#include "server/gateway/direct.h"
 
 enum { RANGES_PER_CALL = 64 };
 
 struct scan {
     struct wait wait;
-    struct gateway_channel *channel;
     struct gateway_scan left;
     unsigned ranges;
     bool at_target;
@@ -31,6 +31,8 @@ static unsigned slot_of(uint64_t cursor)
 /* A range has the cursor's slot and the following ones of this node, but not many more than `count` can reach. */
 static unsigned end_of_range(const struct call *c, const struct gateway_scan *s, unsigned limit)
 {
+    if (limit && direct_is_whole(node_gateway(c->node)))
+        return limit;
     unsigned end = slot_of(s->cursor) + 1;
     for (uint64_t keys = 0; keys <= s->count && end < limit && classes_owns(c->node, end) &&
                             !cluster_migrating_to(classes_cluster(c->node), end - 1);)
@@ -76,7 +78,7 @@ static void ask(struct scan *s, const char *target, struct gateway_scan range)
                              .note = buf_bytes(&note),
                              .done = on_answer,
                              .ctx = s };
-    gateway_ask(s->channel, &a);
+    gateway_ask(gateway_channel_of(s->wait.client), &a);
     buf_done(&note);
 }
 
@@ -128,7 +130,7 @@ static void on_answer(void *ctx, const struct gateway_answer *a)
 static void on_release(struct wait *w)
 {
     struct scan *s = (struct scan *)w;
-    gateway_channel_free(s->channel);
+    front_cancel_asks(w);
     buf_done(&s->keys);
 }
 
@@ -147,7 +149,6 @@ void cursor_begin(struct call *c)
         return;
     }
     struct scan *s = wait_in_call(c, &for_keys);
-    s->channel = gateway_channel_new(c->client, NULL, NULL);
     s->keys = BUF_INIT(BUF_UNLIMITED);
     s->left = all;
     ask(s, NULL, all);

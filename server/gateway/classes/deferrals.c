@@ -1,0 +1,63 @@
+/* Lets other gateways defer the changes of their mirrors on this node (see mirrors.c).
+ *
+ * This node counts the subscribers of other gateways with their mirrors. While no request here needs such a count, a
+ * gateway whose subscriptions change frequently may send them in batches. The first request that may need one recalls
+ * these permissions, and waits until the gateways have sent their batches. */
+#include "server/gateway/classes/inner.h"
+
+#include "server/clients/multi.h"
+#include "server/gateway/inner.h"
+#include "server/request/dispatch.h"
+
+void deferral_grant(struct client *session, uint64_t request)
+{
+    struct gateway_classes *all = node_classes(session->node);
+    struct class_state *s = class_state(session);
+    if (classes_now(all->node) < all->counts_until || !list_empty(&all->awaiting_counts))
+        return;
+    list_remove(&s->in_deferring);
+    list_push_back(&all->deferring, &s->in_deferring);
+    node_gateway(all->node)->watches_counts = true;
+    mirror_session_push(session, MIRROR_PUSH_DEFER, request);
+}
+
+void deferral_end(struct client *session)
+{
+    struct gateway_classes *all = node_classes(session->node);
+    list_remove(&class_state(session)->in_deferring);
+    if (list_empty(&all->deferring))
+        wait_end_queue(&all->awaiting_counts);
+}
+
+static bool may_count(void *unused, const struct command_entry *cmd, int argc, const struct bytes *argv)
+{
+    return (cmd->row->flags & CMD_SCRIPT) || (cmd->row->flags & (CMD_PUBSUB | CMD_NOSCRIPT)) == CMD_PUBSUB;
+}
+
+bool gateway_awaits_counts(struct client *c, const struct command_entry *cmd)
+{
+    struct gateway_classes *all = node_classes(c->node);
+    if (!cmd || !(command_is_exec(cmd) ? multi_any(c, may_count, NULL) : may_count(NULL, cmd, 0, NULL)))
+        return false;
+    all->counts_until = classes_now(all->node) + DEFERRAL_PAUSE_US;
+    if (list_empty(&all->deferring) || dispatch_is_busy(node_dispatch(all->node)))
+        return false;
+    if (list_empty(&all->awaiting_counts)) {
+        all->recalled_at = classes_running_us(all);
+        LIST_EACH(&all->deferring, at)
+            mirror_session_push(LIST_ITEM(at, struct class_state, in_deferring)->client, MIRROR_PUSH_DEFER, 0);
+    }
+    wait_yield(c, &all->awaiting_counts);
+    return true;
+}
+
+void deferrals_tick(struct gateway_classes *all)
+{
+    if (!list_empty(&all->awaiting_counts) &&
+        classes_running_us(all) - all->recalled_at >= (usec_t)REPLICA_PATIENCE_MS * 1000) {
+        LIST_EACH_SAFE(&all->deferring, at)
+            deferral_end(LIST_ITEM(at, struct class_state, in_deferring)->client);
+    }
+    node_gateway(all->node)->watches_counts =
+        !list_empty(&all->deferring) || classes_now(all->node) < all->counts_until;
+}
