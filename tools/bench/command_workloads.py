@@ -22,7 +22,7 @@ SCRIPT LOAD "{SCRIPT}"
 FLUSHES = ["SET k{i} v; FLUSHDB", "SET k{i} v; FLUSHDB ASYNC",
            "MSET" + "".join(f" k{n} v" for n in range(100)) + "; FLUSHDB"]
 
-# The most that each may cost on the master's port, relative to Valkey.
+# The most that each may cost on either port, relative to Valkey.
 TARGETS = {
     **dict.fromkeys(FLUSHES, 2),
     **dict.fromkeys(["INFO", "INFO clients", "INFO replication", "INFO everything"], 3),
