@@ -50,7 +50,7 @@ bool fitness_could_take_over(struct member *m)
 
 enum need {
     NEED_FEATURE, /* It must be on if the master's is. */
-    NEED_MODE,    /* The same, but a rollout must stop at a node that changes it. */
+    NEED_MODE,    /* The same, but a rollout must stop at a node that sets another value. */
     NEED_LIMIT,   /* It must be at least the master's. 0 is no limit. */
     NEED_LOGIN,   /* It is needed if the node has no password for masters. */
 };
@@ -71,7 +71,7 @@ static uint64_t limit_of(struct bytes text)
     return num_parse_u64(text, &limit) && limit > 0 ? limit : UINT64_MAX;
 }
 
-static bool lacks(const struct member *m, const struct keyset *own, const struct keyset_item *wanted, enum need need)
+static bool lacks(struct member *m, const struct keyset *own, const struct keyset_item *wanted, enum need need)
 {
     const struct keyset_item *has = keyset_find(own, 0, wanted->key);
     if (!has)
@@ -80,7 +80,7 @@ static bool lacks(const struct member *m, const struct keyset *own, const struct
         return limit_of(has->text) < limit_of(wanted->text);
     if (need == NEED_LOGIN)
         return wanted->text.n && !has->text.n && !settings_value(own, "masterauth").n;
-    if (need == NEED_MODE && (m->fleet->o->node || m->fleet->o->allow_weaker))
+    if (need == NEED_MODE && (m->fleet->o->allow_weaker || (m->fleet->o->node && !durability_has_no_mode(m))))
         return false;
     return bytes_is(wanted->text, "yes") && bytes_is(has->text, "no");
 }

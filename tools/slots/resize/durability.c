@@ -3,6 +3,7 @@
 #include "durability.h"
 
 #include <stdarg.h>
+#include <stdlib.h>
 
 #include "cluster/defaults.h"
 #include "common/memory/alloc.h"
@@ -152,6 +153,9 @@ static bool all_append(struct facts *k, unsigned record)
 
 static bool none_has_chosen(struct facts *k)
 {
+    /* This is no option, because the Helm chart also runs the tool of 0.6.0, which would reject it. */
+    if (!k->is_new && getenv("OURO_KEEP_MODE"))
+        return refuse(k, "OURO_KEEP_MODE is set");
     for (int i = 0; i < k->f->n; i++)
         if (is_chosen(k->nodes[i].sources, "strong"))
             return refuse(k, "%s has 'strong %s'", k->f->members[i]->address,
@@ -349,6 +353,14 @@ bool durability_apply(struct fleet *f, struct durability d)
         if (has_slots && d.record & DEFAULTS_STRONG && m->replica && !fleet_wait_for_replica(m))
             return false;
     return true;
+}
+
+bool durability_has_no_mode(struct member *m)
+{
+    struct reply *sources = info_find(m->info, "ouro_version") ? member_ask(m, "CLUSTER DEFAULTS") : NULL;
+    bool has_none = sources && has_source(sources, "strong", "builtin");
+    reply_free(sources);
+    return has_none;
 }
 
 bool durability_is_inherited(struct member *joining, struct member *source, struct bytes directive)

@@ -15,6 +15,8 @@ struct durability {
 struct durability durability_plan(struct fleet *, const struct seat *seats);
 /* Gives the record to all nodes. In a cluster with slots, it then waits until strong mode protects them. */
 bool durability_apply(struct fleet *, struct durability);
+/* Returns true if nothing has chosen the node's value of `strong`, and false if that is unknown. */
+bool durability_has_no_mode(struct member *);
 /* Returns true if a joining node will get the source's value of this directive from the record, or keep the built-in
  * one. Copying such a value would put a line into the node's files, which would then override the cluster. */
 bool durability_is_inherited(struct member *joining, struct member *source, struct bytes directive);
