@@ -14,13 +14,25 @@ import pytest
 
 from harness import die_with_parent, wait_until
 from network import private_network
-from pods import PORT, Pods
+from pods import GATEWAY, PORT, Pods
 from slots_tool import TOOL
 
 pytestmark = pytest.mark.ouro_only
 
 SCRIPTS = pathlib.Path(__file__).resolve().parents[2] / "tools/chart/files"
 FIXED = "mode=cluster, tls=false"
+CONFIG = f"""dir /data
+port {PORT}
+gateway-port {GATEWAY}
+save ""
+appendonly yes
+maxmemory 50%
+cluster-enabled yes
+cluster-node-timeout 5000
+cluster-auto-placement no
+repl-diskless-sync-delay 0
+shutdown-on-sigterm failover
+"""
 
 
 class Chart:
@@ -28,10 +40,13 @@ class Chart:
         self.pods, self.stack, self.nodes = pods, stack, ""
         self.config = "cluster-auto-placement yes\n"
 
-    def install(self, shards, size):
+    def list(self, shards, size):
         listed = [[f"o-{shard}-{pod}" for pod in range(size)] for shard in range(shards)]
         self.nodes = "".join(",".join(f"{name}:{PORT}" for name in shard) + "\n" for shard in listed)
-        new = [name for shard in listed for name in shard if name not in self.pods.processes]
+        return [name for shard in listed for name in shard]
+
+    def install(self, shards, size):
+        new = [name for name in self.list(shards, size) if name not in self.pods.processes]
         self.pods.start(*new)
         return new
 
@@ -113,8 +128,10 @@ def test_the_hook_switches_strong_mode_and_refuses_what_would_do_harm(chart):
     names = chart.install(1, 3)
     chart.form()
     assert "resources.limits.memory above" in chart.run("drain", FIXED, 1, 3, MAXMEMORY="100000", code=3)
+    chart.run("drain", FIXED, 1, 3, STRONG="no")
+    assert not any(chart.reports(name, "strong_serving") for name in names)
     chart.run("drain", FIXED, 1, 3, MAXMEMORY="50000000", STRONG="yes")
-    wait_until(lambda: chart.reports("o-0-0", "strong_members:3"), 60)
+    wait_until(lambda: any(chart.reports(name, "strong_members:3") for name in names), 60)
     chart.run("drain", FIXED, 1, 3, STRONG="no")
     assert not any(chart.reports(name, "strong_serving") for name in names)
     chart.pods.stop(names.pop())

@@ -14,7 +14,7 @@ import pytest
 import test_chart_scripts
 from harness import Error, Raw, die_with_parent, wait_until
 from pods import GATEWAY, PORT
-from test_chart_scripts import FIXED, environment
+from test_chart_scripts import CONFIG, FIXED, environment
 
 pytestmark = pytest.mark.ouro_only
 chart = test_chart_scripts.chart    # the fixture
@@ -22,18 +22,6 @@ chart = test_chart_scripts.chart    # the fixture
 NAMES = FIRST, SECOND, THIRD = "o-0-0", "o-0-1", "o-0-2"
 OLD, NEW = "the old 'one' $(x)\n", "the new one"
 SECRET, NEXT_SECRET = "0123456789abcdef", "fedcba9876543210"
-CONFIG = f"""dir /data
-port {PORT}
-gateway-port {GATEWAY}
-save ""
-appendonly yes
-maxmemory 50%
-cluster-enabled yes
-cluster-node-timeout 5000
-cluster-auto-placement no
-repl-diskless-sync-delay 0
-shutdown-on-sigterm failover
-"""
 
 
 def replace(path, text):
@@ -45,7 +33,8 @@ def replace(path, text):
 class Release:
     def __init__(self, chart, secret=None, names=NAMES):
         self.chart, self.pods, self.password, self.roots, self.writes = chart, chart.pods, OLD, {}, 0
-        chart.config, chart.nodes = CONFIG, ",".join(f"{name}:{PORT}" for name in NAMES) + "\n"
+        chart.config = CONFIG
+        chart.list(1, len(NAMES))
         for name in names:
             self.create(name, secret=secret)
         if names:

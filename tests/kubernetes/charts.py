@@ -10,6 +10,7 @@ import pytest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 CHART = ROOT / "tools/chart"
 LATEST_COMMIT, LATEST_VERSION = (ROOT / "tests/releases.txt").read_text().split()[-2:]
+LAST_WITH_STRONG_FALSE = "477a0165"     # The chart 0.6.0, in which "strong: false" is a default
 
 
 def old_chart(directory, commit):
@@ -20,8 +21,8 @@ def old_chart(directory, commit):
     return directory / "tools/chart"
 
 
-def parent_chart(directory, aliases):
-    shutil.copytree(CHART, directory / "parent/charts/ouro", dirs_exist_ok=True)
+def parent_chart(directory, aliases, chart=CHART):
+    shutil.copytree(chart, directory / "parent/charts/ouro", dirs_exist_ok=True)
     (directory / "parent/Chart.yaml").write_text(json.dumps({
         "apiVersion": "v2", "name": "parent", "version": "1.0.0",
         "dependencies": [{"name": "ouro", "version": "*", "alias": alias} for alias in aliases]}))

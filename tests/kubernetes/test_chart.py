@@ -7,19 +7,22 @@ import contextlib
 import http.client
 import json
 import os
+import pathlib
 import subprocess
 import time
 import urllib.request
+import uuid
 
 import pytest
 import redis
 
-from charts import LATEST_COMMIT, LATEST_VERSION, ROOT, old_chart, parent_chart
+from charts import LAST_WITH_STRONG_FALSE, LATEST_COMMIT, LATEST_VERSION, ROOT, old_chart, parent_chart
 from release import SHORT_DNS, Release, is_ready, manual, objects, sh, wait_until
 
 pytestmark = pytest.mark.usefixtures("namespace", "no_crashes")
 
 PAGE, REFERENCE = "docs/kubernetes.md", "docs/reference/chart.md"
+QUESTION = "--set strong=yes or --set strong=no"
 POD_NETWORK = "10.78.0.0/16"    # as in `cluster`
 CERTIFICATE = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout tls.key -out tls.crt -subj /CN=ouro"
 
@@ -46,6 +49,49 @@ def add_megabytes(client, n):
     for key in keys:
         client.set(key, os.urandom(200_000))
     return keys
+
+
+def modes(release):
+    return {release.connect(pod).config_get("strong")["strong"] for pod in release.pods().values()}
+
+
+def replication(release, shard):
+    """Returns INFO of each pod of the shard that answers."""
+    found = {}
+    for name, pod in release.pods().items():
+        with contextlib.suppress(KeyError, redis.RedisError):
+            if name.startswith(f"{release.name}-{shard}-"):
+                found[name] = release.connect(pod).info("replication")
+    return found
+
+
+def await_members(release, shard, n):
+    """Returns the name of the master."""
+    return wait_until(lambda: [name for name, info in replication(release, shard).items()
+                               if (info["strong_state"], info.get("strong_members")) == ("master", n)], f"{n} members")[0]
+
+
+def await_resumption(release, shard, since):
+    wait_until(lambda: any(info.get("strong_resumed_time", 0) >= int(since) for info in replication(release, shard).values()),
+               "the shard resumes and reports it")
+
+
+def volume(name):
+    number = objects("pvc", f"data-{name}")["spec"]["volumeName"].removeprefix("volume-")
+    return pathlib.Path(os.environ["CLUSTER_FILES"], "volumes", number)
+
+
+def signal_servers(pods, signal):
+    """One command signals them all, so that they stop at nearly the same time."""
+    ids = [status["containerID"].rpartition("/")[2] for pod in pods for status in pod["status"]["containerStatuses"]
+           if status["name"] == "server"]
+    pids = []
+    for process in pathlib.Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            if (process / "comm").read_text() == "ouro-server\n" and any(id in (process / "cgroup").read_text() for id in ids):
+                pids.append(process.name)
+    assert len(pids) >= len(pods)
+    sh(f"kill -{signal} {' '.join(pids)}")
 
 
 def await_secret(release, mode, count=None):
@@ -121,6 +167,7 @@ class TestOneShard:
     def test_connect(self, ouro):
         ouro.settle(3)
         await_secret(ouro, "required")
+        assert modes(ouro) == {"yes"}
         assert ouro.connect().ping() and sh(*manual(PAGE, "Connect")) == ouro.password.decode() + "OK\n"
         assert sh("kubectl exec ouro-0-0 -- /chart/cli -c -h ouro-nodes -p 7000 GET greeting") == "hello\n"
         status = sh("kubectl exec ouro-0-0 -- sh -c 'cat /proc/1/status; ! ls /var/run/secrets'")
@@ -207,6 +254,87 @@ class TestOneShard:
             ouro.connect().execute_command("AUTH", old)
 
 
+class TestDefaultMode:
+    NAMESPACE = "default-mode"
+
+    @pytest.fixture(scope="class")
+    def ouro(self):
+        release = Release("ouro")
+        release.install("--set shards=2")
+        return release
+
+    def test_a_power_failure_in_which_the_masters_lose_their_last_writes(self, ouro, record):
+        def written_file(name):
+            wait_until(lambda: not any(map(ouro.info(pods[name]).get, ["aof_buffer_length", "aof_rewrite_in_progress"])), "the file")
+            return max(volume(name).glob("appendonlydir/*.incr.aof"), key=lambda path: int(path.name.split(".")[2]))
+
+        ouro.settle(4)
+        pods, masters = ouro.pods(), [await_members(ouro, shard, 2) for shard in (0, 1)]
+        synced = {path: path.stat().st_size for path in map(written_file, masters)}
+        with ouro.writing(record):
+            pass
+        for name in pods:
+            written_file(name)
+            (volume(name) / "boot_id").write_text(f"{uuid.uuid4()}\n")      # See `node`.
+        since = time.time()
+        signal_servers(pods.values(), "STOP")
+        for path, size in synced.items():
+            os.truncate(path, size)
+        signal_servers(pods.values(), "KILL")
+        for shard in 0, 1:
+            await_resumption(ouro, shard, since)
+        ouro.settle(4)
+        with ouro.writing(record):
+            pass
+
+    def test_a_master_is_lost_while_its_only_replica_restarts(self, ouro, record):
+        master = await_members(ouro, 1, 2)
+        replica, = {"ouro-1-0", "ouro-1-1"} - {master}
+        sh(f"kubectl set image pod/{replica} server=sandbox:test")
+        assert await_members(ouro, 1, 1) == master
+        since = time.time()
+        sh(f"kubectl set image pod/{master} server=sandbox:test")
+        wait_until(lambda: not replication(ouro, 1), "both servers have stopped")
+        sh(f"kubectl delete pod {replica} --grace-period 1")
+        await_resumption(ouro, 1, since)
+        wait_until(lambda: is_ready(ouro.pods()[replica]), "the replica is ready")
+        with ouro.writing(record):
+            sh(f"kubectl delete pod {master} --grace-period 1")
+            ouro.settle(4)
+        await_members(ouro, 1, 2)
+
+    def test_scaling_keeps_the_mode_without_a_question(self, ouro, record):
+        assert "needs replicas" in ouro.upgrade("--set replicas=0", fails=True)
+        with ouro.writing(record):
+            ouro.upgrade("--set shards=1,replicas=1,allowNoFailover=true")
+            sh("helm rollback ouro 1 --wait")
+            ouro.settle(4)
+        assert modes(ouro) == {"yes"} and shards_with_keys(ouro, 2) == 2
+
+
+class TestInheritedValues:
+    """A parent chart is the harder case, because its subchart gets both the old and the new defaults."""
+    NAMESPACE = "inherited"
+
+    @pytest.mark.parametrize("prefix", ["", "store."])
+    def test_a_release_of_0_6_0_is_asked_before_its_second_shard(self, new_release, record, tmp_path, prefix):
+        def run(command, values, fails=False):
+            return sh(f"helm {command} --wait --set " + ",".join(prefix + value for value in values.split(",")), fails)
+
+        ouro, old, new = new_release("sub-ouro" if prefix else "top-ouro"), old_chart(tmp_path, LAST_WITH_STRONG_FALSE), "tools/chart"
+        if prefix:
+            old, new = parent_chart(tmp_path / "old", ["store"], old), parent_chart(tmp_path / "new", ["store"])
+        run(f"install {ouro.name} {old}", "image=$IMAGE,shards=1,allowNoFailover=true,dnsCacheSeconds=3")
+        upgrade = f"upgrade {ouro.name} {new}"
+        assert QUESTION in run(upgrade + " --reset-then-reuse-values", "shards=2", fails=True)
+        with ouro.writing(record):
+            run(upgrade + " --reuse-values", "shards=1")
+            assert QUESTION in run(upgrade + " --reuse-values", "shards=2", fails=True)
+            run(upgrade + " --reuse-values", "shards=2,strong=no")
+            ouro.settle(4)
+        assert modes(ouro) == {"no"} and shards_with_keys(ouro, 2) == 2
+
+
 class TestFromTheLatestRelease:
     """Two shards get a voter without slots."""
     NAMESPACE = "usual-dns"
@@ -221,6 +349,7 @@ class TestFromTheLatestRelease:
         with ouro.writing(record), ouro.writing(record, "cluster"):
             sh(manual(PAGE, "Upgrade")[0].replace("--wait", "--wait --set backup.enabled=true"))
         wait_until(lambda: ouro.info(ouro.master(0))["cluster_voters"] == "3", "a replica votes")
+        assert modes(ouro) == {"no"}
 
     def test_a_rollout_leaves_no_gap_in_the_backup(self, ouro, record):
         def gaps():
@@ -430,6 +559,8 @@ class TestGrowth:
         assert all(ouro.info(pod)["db9"]["keys"] == 1 for pod in ouro.pods().values())
 
     def test_scaling_out(self, ouro, record):
+        assert modes(ouro) == {"no"} and QUESTION in ouro.upgrade("--set shards=4,replicas=1", fails=True)
+        ouro.upgrade("--set strong=false")
         before = pod_ids(ouro)
         with ouro.writing(record), ouro.writing(record, "cluster"):
             ouro.upgrade("--set shards=4,replicas=1")

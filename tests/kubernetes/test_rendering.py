@@ -10,7 +10,7 @@ import subprocess
 import pytest
 import yaml
 
-from charts import CHART, ROOT, old_chart, parent_chart
+from charts import CHART, LAST_WITH_STRONG_FALSE, ROOT, old_chart, parent_chart
 from crashes import crashed_containers
 
 EVERYTHING = "strong=true,tls.secret=t,backup.enabled=true,metrics.secret=m,auth.secret=a,auth.alsoAccept=b,tls.caSecret=c," \
@@ -166,7 +166,8 @@ def test_every_long_running_container_sees_changes_of_the_password():
     ("auth.enabled=false,auth.password=a", "leave auth.password"), ("nameOverride=A", "nameOverride"),
     ("shards=1", "replicas=2"), ("shards=0", "shards"), ("shard=4", "shard"), ("mode=sentinel", "mode"),
     ("clusterSecret=Not_A_Name", "clusterSecret"), ("clusterSecret=true,config=cluster-secret a", "remove cluster-secret"),
-    ("strong=true,persistence.enabled=false", "Strong mode needs"), ("strong=true,mode=standalone", "Strong mode needs")])
+    ("strong=true,persistence.enabled=false", "Strong mode needs"), ("strong=yes,mode=standalone", "Strong mode needs"),
+    ("strong=maybe", "strong")])
 def test_bad_values_are_refused(values, message):
     done = helm("template", "ouro", CHART, "--set", values)
     assert done.returncode != 0 and message in done.stderr
@@ -212,12 +213,63 @@ def test_the_names_and_values_of_0_3_0_still_apply(tmp_path, values):
     old = old_chart(tmp_path, "6a49b3b9")
     reused = shutil.copytree(CHART, tmp_path / "reused")
     shutil.copy(old / "values.yaml", reused)     # --reuse-values replaces the defaults like this.
-    before, after, fresh = (render(values + ",auth.secret=a", chart=chart, release="shop") for chart in (old, reused, CHART))
+    before, after = (render(values + ",auth.secret=a", chart=chart, release="shop") for chart in (old, reused))
+    fresh = render(values + ",auth.secret=a,strong=false,allowNoFailover=false", release="shop")
     assert after == fresh and before.keys() == after.keys()
     for key, item in before.items():
         for field in "selector", "serviceName", "volumeClaimTemplates", "replicas", "ports":
             assert item.get("spec", {}).get(field) == after[key].get("spec", {}).get(field)
         assert item.get("data", {}).get("fixed") == after[key].get("data", {}).get("fixed")
+
+
+def run_first_hook(root, installed, new):
+    """Takes the objects of both revisions. No pod answers, so none is in strong mode."""
+    layout = installed.get(("ConfigMap", "ouro-layout"), {"data": {}})["data"]
+    hook, = new["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
+    variables = {v["name"]: v.get("value", layout.get(v["name"].removeprefix("OLD_").lower(), "")) for v in hook["env"]}
+    del variables["CONFIG"]     # test_chart_scripts.py checks it with a real server.
+    return run_script("drain", root, *hook["args"], **variables)
+
+
+def strong_lines(found):
+    return re.findall(r"^strong .*", found["ConfigMap", "ouro"]["data"]["ouro.conf"], re.M)
+
+
+@pytest.mark.parametrize("values, lines", [
+    ("shards=3", []), ("strong=null", []), ("strong=true", ["strong yes"]), ("strong=yes", ["strong yes"]),
+    ("strong=false", ["strong no"]), ("strong=no,replicas=0", ["strong no"]), ("persistence.enabled=false", []),
+    ("persistence.enabled=false,strong=false", []), ("mode=standalone,strong=false", [])])
+def test_only_a_chosen_mode_is_in_the_configuration(values, lines):
+    assert strong_lines(render(values)) == lines
+
+
+@pytest.mark.parametrize("values, is_announced", [
+    ("shards=3", True), ("shards=1,replicas=2", True), ("shards=1,allowNoFailover=true", False), ("replicas=0", False),
+    ("strong=false", False), ("config=strong no", False), ("persistence.enabled=false", False), ("mode=standalone", False)])
+def test_an_installation_announces_the_default_mode(values, is_announced):
+    done = helm("install", "ouro", CHART, "--dry-run=client", "--set", values)
+    assert done.returncode == 0 and ("starts in strong mode" in done.stdout.partition("\nNOTES:")[2]) == is_announced
+
+
+@pytest.mark.parametrize("is_subchart", [False, True])
+@pytest.mark.parametrize("inherits, values, is_asked, lines", [
+    (False, "shards=2", True, []), (False, "shards=2,strong=false", False, ["strong no"]),
+    (False, "shards=2,config=strong no", False, ["strong no"]), (False, "shards=2,replicas=0", False, []),
+    (False, "shards=2,persistence.enabled=false", False, []), (True, "shards=2,persistence.enabled=false", False, []),
+    (True, "shards=1", False, ["strong no"]), (True, "shards=2", True, ["strong no"]),
+    (True, "shards=2,allowNoFailover=true", True, ["strong no"]), (True, "shards=2,strong=no", False, ["strong no"]),
+    (True, "shards=2,strong=true", False, ["strong yes"]), (True, "shards=2,config=strong yes", False, ["strong no", "strong yes"])])
+def test_a_second_shard_needs_a_chosen_mode(tmp_path, is_subchart, inherits, values, is_asked, lines):
+    """With --reuse-values, the old defaults replace those of the top chart, while a subchart also has its new ones."""
+    old = old_chart(tmp_path, LAST_WITH_STRONG_FALSE)
+    defaults = yaml.safe_load((old / "values.yaml").read_text())
+    new = parent_chart(tmp_path, ["store"]) if is_subchart else shutil.copytree(CHART, tmp_path / "new")
+    if inherits:
+        (new / "values.yaml").write_text(yaml.safe_dump({"store": defaults} if is_subchart else defaults))
+    kept = "shards=1,replicas=2" + ",persistence.enabled=false" * ("persistence" in values)
+    upgraded = render(",".join("store." * is_subchart + value for value in f"{kept},{values}".split(",")), chart=new)
+    status, output = run_first_hook(tmp_path, render(kept, chart=old), upgraded)
+    assert (status, "--set strong=no" in output, strong_lines(upgraded)) == (3 * is_asked, is_asked, lines)
 
 
 @pytest.mark.parametrize("old, new, code, expected", [
@@ -228,11 +280,7 @@ def test_the_names_and_values_of_0_3_0_still_apply(tmp_path, values):
     ("shards=3", "shards=2,persistence.size=9Gi", 3, "separate upgrades"), ("shards=3", "auth.enabled=false", 3, "uninstall"),
     *[("shards=3", new, 3, "cannot change") for new in ("persistence.enabled=false", "tls.secret=t", "clusterDomain=x")]])
 def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
-    layout = render(old)["ConfigMap", "ouro-layout"]["data"] if old else {}
-    hook, = render(new)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
-    variables = {v["name"]: v.get("value", layout.get(v["name"].removeprefix("OLD_").lower(), "")) for v in hook["env"]}
-    del variables["CONFIG"]     # test_chart_scripts.py checks it with a real server.
-    status, output = run_script("drain", tmp_path, *hook["args"], **variables)
+    status, output = run_first_hook(tmp_path, render(old) if old else {}, render(new))
     assert status == code and bool(output) == bool(expected) and expected in re.sub(r"\.ouro-nodes.*?:7000", "", output)
 
 
@@ -240,7 +288,8 @@ def test_the_first_hook_drains_or_refuses(tmp_path, old, new, code, expected):
     ("resources.limits.memory=1.5Gi", "MAXMEMORY", str(768 << 20)), ("resources.limits.memory=96M", "MAXMEMORY", "48000000"),
     ("config=maxmemory 1gb", "MAXMEMORY", str(1 << 30)), ("persistence.enabled=false", "MAXMEMORY", None),
     ("clusterSecret=s", "CLUSTER_SECRET_NAME", "s"),
-    ("config=strong yes", "STRONG", "yes"), ("config=strong-timeout 500", "STRONG", "no")])
+    ("config=strong yes", "STRONG", "yes"), ("config=strong-timeout 500", "STRONG", ""),
+    ("strong=false", "STRONG", "no"), ("persistence.enabled=false", "STRONG", "no")])
 def test_the_first_hook_knows_the_new_directives(values, name, expected):
     hook, = render(values)["Job", "ouro-drain"]["spec"]["template"]["spec"]["containers"]
     assert {v["name"]: v.get("value") for v in hook["env"]}.get(name) == expected

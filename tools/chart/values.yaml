@@ -22,9 +22,11 @@ shards: 3
 # The number of replicas of each master.
 replicas: 1
 # A failover needs three pods. Set this to install one shard with one replica anyway.
-allowNoFailover: false
-# Strong mode acknowledges a write only when a failover cannot lose it. It needs replicas and volumes.
-strong: false
+# allowNoFailover: true
+# Strong mode acknowledges a write only when a failover cannot lose it. It needs replicas and volumes. Without this value,
+# a new cluster uses it if it has several shards or two replicas, and an existing one keeps its mode. false or "no" turns
+# it off. true or "yes" turns it on, but a shard then waits for an operator if it may have lost writes.
+# strong: false
 # Sentinel clients can find the master "mymaster" on port 26379 of each pod, and of the Service if its type is ClusterIP.
 discovery: false
 # Port 6380 of the Service and of each pod rejects writes. With one shard, replicas answer its reads themselves.

@@ -8,6 +8,17 @@ newer than 0.3.0 may be missing. */}}
 {{- define "ouro.port" }}{{ ternary 7000 6379 (eq .Values.mode "cluster") }}{{ end }}
 {{- define "ouro.auth" }}{{ if ne (toString .Values.auth.enabled) "false" }}true{{ end }}{{ end }}
 
+{{- /* The value "strong" as "yes" or "no", or empty if it is not set. */}}
+{{- define "ouro.strong" }}{{ get (dict "true" "yes" "yes" "yes" "false" "no" "no" "no") (toString .Values.strong) }}{{ end }}
+
+{{- /* "true" if "strong: false" may be the default of the chart 0.6.0 instead of a choice. --reuse-values passes on all
+defaults of that chart, in a parent chart too, and allowNoFailover is one that values.yaml must therefore never have again.
+A key that only this chart has would not do, because a subchart gets its new defaults as well. */}}
+{{- define "ouro.strongMayBeInherited" -}}
+{{- $isInConfig := include "ouro.directive" (list "strong" (toString .Values.config)) }}
+{{- if and (eq (toString .Values.strong) "false") (hasKey .Values "allowNoFailover") (not $isInConfig) }}true{{ end }}
+{{- end }}
+
 {{- /* Old and new pods could not work together, or would lose their data, if a rollout changed one of these. */}}
 {{- define "ouro.fixed" -}}
 mode={{ .Values.mode }}, persistence={{ .Values.persistence.enabled }}, tls={{ ne .Values.tls.secret "" -}}
@@ -204,8 +215,8 @@ shutdown-on-sigterm failover
 {{- if not (include "ouro.auth" .) }}
 protected-mode no
 {{- end }}
-{{- if .Values.strong }}
-strong yes
+{{- if and $cluster .Values.persistence.enabled (include "ouro.strong" .) }}
+strong {{ include "ouro.strong" . }}
 {{- end }}
 {{- if .Values.backup.enabled }}
 backup-max-age 300

@@ -38,7 +38,12 @@
             - {name: CONFIG, value: {{ b64enc $config | quote }}}
             - {name: MEMORY, value: {{ include "ouro.maxmemory" $root | quote }}}
             - {name: VOLUMES, value: {{ include "ouro.volumeValues" $root | quote }}}
-            - {name: STRONG, value: {{ include "ouro.directive" (list "strong" $config) | default "no" | quote }}}
+            {{- /* A cache has no volume that could keep its mode. */}}
+            {{- $unset := ternary "" "no" $root.Values.persistence.enabled }}
+            - {name: STRONG, value: {{ include "ouro.directive" (list "strong" $config) | default $unset | quote }}}
+            {{- if and (include "ouro.cluster" $root) $root.Values.persistence.enabled (include "ouro.strongMayBeInherited" $root) }}
+            - {name: STRONG_MAY_BE_INHERITED, value: "true"}
+            {{- end }}
             - {name: CACHE, value: {{ ternary "" "true" $root.Values.persistence.enabled | quote }}}
             {{- $evicts := include "ouro.directive" (list "maxmemory-policy" $config) | hasPrefix "allkeys" }}
             {{- if and (not $evicts) (ne (include "ouro.maxmemory" $root) "0") }}

@@ -6,7 +6,7 @@
 {{- if and (eq $pods 2) (eq (int .Values.shards) 1) (not .Values.allowNoFailover) }}
 {{- fail "A failover needs three pods. Set replicas=2, or allowNoFailover=true." }}
 {{- end }}
-{{- if and .Values.strong (or (eq $pods 1) (not .Values.persistence.enabled)) }}
+{{- if and (eq (include "ouro.strong" .) "yes") (or (eq $pods 1) (not .Values.persistence.enabled)) }}
 {{- fail "Strong mode needs cluster mode, replicas and persistence." }}
 {{- end }}
 {{- if and (or .Values.discovery .Values.replicaReads) (not (include "ouro.cluster" .)) }}
