@@ -1,5 +1,5 @@
-# The cluster of docker-compose.yml in strong mode (docs/strong.md): no failover loses an acknowledged write, and reads
-# from replicas are never stale. It can be combined with docker-compose.tls.yml.
+# The cluster of docker-compose.yml with a sync for every write, so that even a power failure loses no acknowledged one. A
+# shard stops instead of resuming with a possible loss (docs/strong.md). It can be combined with docker-compose.tls.yml.
 #
 #   docker compose -f docker-compose.yml -f docker-compose.strong.yml up -d --build
 #   docker compose -f docker-compose.yml -f docker-compose.strong.yml down -v

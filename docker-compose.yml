@@ -8,6 +8,9 @@
 #   docker compose restart            Restarts the cluster with its data.
 #   docker compose down -v            Removes the cluster and its data.
 #
+# A new cluster has append-only files and runs in strong mode (docs/strong.md). Its volumes record that, so no setting here
+# names it, and the volumes of an existing cluster keep their mode and their persistence.
+#
 # The nodes know each other by their service names, so the cluster survives a change of its IP addresses. The addresses
 # are fixed only for volumes whose nodes.conf does not have the names yet. Clients are redirected to OURO_ANNOUNCE
 # (127.0.0.1) and the node's port, which is published under the same number. For clients on other machines, set
