@@ -151,6 +151,17 @@ bool cluster_suspends_script(const struct cluster *c)
            c->now - f->ready_since < c->config.node_timeout_ms + VALID_MS + save_times_commit_ms(c);
 }
 
+/* In strong mode, a replica that is not a member cannot stand, but may resume the shard later. */
+static bool may_be_replaced(const struct cluster *c)
+{
+    LIST_EACH(&c->me->replicas, r) {
+        const struct cluster_node *n = LIST_ITEM(r, struct cluster_node, in_master);
+        if (c->repl.strong.on && n->is_strong && !node_is(n, CLUSTER_NODE_PFAIL | CLUSTER_NODE_FAIL))
+            return true;
+    }
+    return failure_has_successor(c->me);
+}
+
 static uint8_t examine_master(struct cluster *c)
 {
     const char *text;
@@ -161,8 +172,7 @@ static uint8_t examine_master(struct cluster *c)
     }
     c->fitness.problem = text;
     pause_for_candidate(c, problem);
-    bool doubts_port = c->config.voter != CLUSTER_VOTER_NO && c->repl.replicas_are_silent &&
-                       failure_has_successor(c->me);
+    bool doubts_port = c->config.voter != CLUSTER_VOTER_NO && c->repl.replicas_are_silent && may_be_replaced(c);
     return problem | (doubts_port ? FITNESS_CHECK_PORT : 0);
 }
 

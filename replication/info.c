@@ -41,7 +41,8 @@ int64_t repl_offset(const struct repl *r)
 bool repl_awaits_snapshot(const struct repl *r)
 {
     const struct link *l = &r->link;
-    if (!r->replica || r->strong.on)
+    bool may_resume_shard = r->config.strong_resume_ms && !r->strong.id;
+    if (!r->replica || (r->strong.on && !may_resume_shard))
         return false;
     if (l->state == REPL_LINK_TRANSFER)
         return !l->load_begun || l->load_mode != REPL_LOAD_ON_EMPTY;

@@ -67,6 +67,12 @@ static bool has_better_data(const struct cluster *c, const struct cluster_node *
     return memcmp(n->name, c->me->name, CLUSTER_NAME) < 0;
 }
 
+/* The only member may be alive behind a closed port, where neither the clients nor a replica can reach it. */
+static bool is_cut_off_master(const struct cluster *c, const struct cluster_node *n)
+{
+    return n == c->me->master && fitness_master_is_cut_off(c);
+}
+
 struct siblings {
     bool one_serves, one_loads;
     unsigned better;
@@ -77,7 +83,7 @@ static struct siblings survey(const struct cluster *c)
     struct siblings s = { 0 };
     for (size_t i = 0; i < c->n_nodes; i++) {
         const struct cluster_node *n = c->nodes[i];
-        if (!is_sibling(c, n) || !is_reachable(c, n))
+        if (!is_sibling(c, n) || !is_reachable(c, n) || is_cut_off_master(c, n))
             continue;
         s.one_serves |= !n->master && (n->serves_strongly || !n->is_strong) && !data_is_loading(n);
         s.one_loads |= data_is_loading(n);
@@ -106,7 +112,7 @@ static bool master_is_replaceable(const struct cluster *c)
     const struct cluster_node *m = c->me->master;
     if (!is_reachable(c, m))
         return node_is(m, CLUSTER_NODE_FAIL);
-    return m->needs_successor || data_is_loading(m) || !has_better_data(c, m);
+    return m->needs_successor || data_is_loading(m) || is_cut_off_master(c, m) || !has_better_data(c, m);
 }
 
 static bool may_be_stopped(const struct cluster *c)

@@ -254,6 +254,41 @@ def test_a_master_behind_a_firewall_is_replaced(firewall, strong, third, fault):
             is_replaced(master, replicas)
 
 
+@contextlib.contextmanager
+def only_member(*args):
+    """Yields the master and its only replica, which has left the shard and is stopped, and the voter."""
+    with three_hosts(*AOF, "--strong-resume-after", 2, *args, strong=True, third="only") as (master, (replica,), nodes):
+        wait_marked(replica)
+        replica.stop()
+        wait_until(lambda: master.info("replication")["strong_members"] == "1", 30)
+        yield master, replica, nodes[2]
+
+
+@pytest.mark.parametrize("has_clients", [False, True])
+def test_the_only_member_behind_a_firewall_is_given_up_unless_its_own_clients_keep_writing(firewall, has_clients):
+    with only_member() as (master, replica, voter):
+        firewall([replica, voter], [master.port])
+        with Writer([master]) if has_clients else contextlib.nullcontext():
+            pass_time(3 * TIMEOUT_S if has_clients else 0)
+            restart(replica)
+            if has_clients:
+                replica.wait_log("tries to resume it with its own data", timeout=60)
+                keeps_its_role(master)
+            else:
+                is_replaced(master, [replica])
+                assert "Later writes may be lost" in replica.log()
+
+
+def test_a_full_sync_from_a_silent_master_does_not_delay_a_resumption():
+    with only_member("--repl-timeout", 600, "--enable-debug-command", "yes") as (master, replica, _):
+        assert master.cmd("DEBUG", "CHANGE-REPL-ID") == b"OK"
+        master.config_set("rdb-key-save-delay", 60 * 1000 * 1000)
+        restart(replica)
+        replica.wait_log("Full resync from master", timeout=60)
+        with stopped(master):
+            assert writable([replica]).cmd("GET", "key") == b"kept"
+
+
 def test_a_master_does_not_give_way_to_replicas_that_cannot_be_elected(firewall):
     with three_hosts(*AOF) as (master, replicas, nodes):
         firewall(replicas, [master.port])

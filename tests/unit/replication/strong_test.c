@@ -1266,8 +1266,9 @@ Test(restart, a_doubt_survives_a_clean_restart)
     struct disk all = write_and_sync();
     crash(a), crash(b);
     boot(a, NULL, &all, FILES_ID);
-    (void)shut_down(a);
-    boot(a, NULL, &all, FILES_ID);
+    struct repl_event files = shut_down(a);
+    files.started.file_id = FILES_ID;
+    start_with(a, NULL, files);
     cr_assert(view(a).in_doubt);
 }
 
