@@ -215,7 +215,7 @@ step_compare() { compare --strict --downtime; }
 step_compatibility() { server_built && built releases && "$root/tests/compatibility/run" --build "$root/build"; }
 step_differential() { server_built && differential build rest; } # The sanitizer build runs the first third of the seeds.
 # Criterion passes a test whose process reports a leak at exit, so the leak check would only cost time.
-step_sanitizer_unit() { built asan && ASAN_OPTIONS=detect_leaks=0:$ASAN_OPTIONS unit build-asan; }
+step_sanitizer_unit() { built asan && ASAN_OPTIONS=detect_leaks=0:${ASAN_OPTIONS:-} unit build-asan; }
 step_sanitizer_e2e() { built asan && built releases && e2e_due build-asan io_uring $((cores + 2)); }
 step_rest_sanitizer() { step_sanitizer_e2e; }
 step_sanitizer_differential() { built asan && OURO_USE_MALLOC=1 differential build-asan small; }
