@@ -59,6 +59,17 @@ bool ks_key_is_locked(const struct keyspace *ks, struct bytes key)
     return ks->locked_n && slot_in(ks->locked, key_slot(key));
 }
 
+void ks_set_reserved(struct keyspace *ks, ks_reserved_fn *is_reserved, void *ctx)
+{
+    ks->is_reserved = is_reserved;
+    ks->reserved_ctx = ctx;
+}
+
+bool ks_key_is_held(const struct keyspace *ks, struct bytes key)
+{
+    return ks_key_is_locked(ks, key) && (!ks->is_reserved || ks->is_reserved(ks->reserved_ctx, key_slot(key), key));
+}
+
 void ks_set_in_step(struct keyspace *ks, bool on)
 {
     ks->in_step = on;

@@ -172,6 +172,8 @@ struct keyspace {
     uint8_t *hidden; /* a bitmap of slots (hidden.c); NULL if there are none */
     unsigned locked_n;
     bool in_step;
+    ks_reserved_fn *is_reserved;
+    void *reserved_ctx;
     ks_event_fn *diverted_events;
     void *diverted_ctx;
     uint8_t locked[KEY_SLOTS / 8], hidden_or_locked[KEY_SLOTS / 8]; /* see locks.h */
@@ -394,7 +396,7 @@ static inline bool ks_key_is_spared(const struct keyspace *ks, struct bytes key)
 /* A command such as SCAN has reached a locked key, which it must not delete. */
 static inline bool ks_key_is_reserved(const struct keyspace *ks, struct bytes key)
 {
-    return ks->locked_n && !ks->in_step && slot_in(ks->locked, key_slot(key));
+    return ks->locked_n && !ks->in_step && ks_key_is_held(ks, key);
 }
 
 /* A random slot of a database that has keys; NULL if all of them are hidden. */

@@ -128,16 +128,30 @@ struct survey {
     bool locked, remote;
 };
 
-static void survey_slot(struct survey *s, unsigned slot)
+/* Blocked clients are served only once the slot is free, and the request must not overtake one that has been woken. */
+static bool may_share(const struct slot_locks *l, unsigned slot, struct bytes key)
 {
-    s->locked |= ks_slot_is_locked(node_keyspace(s->locks->node), slot);
+    return !ks_key_is_held(node_keyspace(l->node), key) && cluster_serves(cluster_served(l->cluster), slot) &&
+           !blocked_awaits_slot(node_blocked(l->node), slot);
+}
+
+static void survey_key(struct survey *s, unsigned slot, struct bytes key, bool needs_whole_slot)
+{
+    if (ks_slot_is_locked(node_keyspace(s->locks->node), slot))
+        s->locked |= needs_whole_slot || !may_share(s->locks, slot, key);
     if (s->marks)
         put_bit(s->locks->wanted, slot, true);
 }
 
 static void survey_watched(void *ctx, struct bytes key)
 {
-    survey_slot(ctx, key_slot(key));
+    survey_key(ctx, key_slot(key), key, false);
+}
+
+static bool may_use_other_keys(const struct command_entry *cmd)
+{
+    return (cmd->row->flags & CMD_SCRIPT) || cmd->row->routing == ROUTING_MIGRATE || command_is(cmd, "sort") ||
+           command_is(cmd, "sort_ro");
 }
 
 static bool survey_command(void *ctx, const struct command_entry *cmd, int argc, const struct bytes *argv)
@@ -153,7 +167,7 @@ static bool survey_command(void *ctx, const struct command_entry *cmd, int argc,
     for (int i = 0; i < keys.n; i++) {
         unsigned slot = key_slot(argv[keys.refs[i].index]);
         s->remote |= s->refused || cluster_owner(s->locks->cluster, slot) != cluster_myself(s->locks->cluster);
-        survey_slot(s, slot);
+        survey_key(s, slot, argv[keys.refs[i].index], may_use_other_keys(cmd));
     }
     key_refs_done(&keys);
     return false;

@@ -3,6 +3,7 @@
 import contextlib
 import pathlib
 import random
+import select
 import signal
 import subprocess
 import threading
@@ -11,8 +12,8 @@ import uuid
 import pytest
 
 from aof_harness import lose_power
-from gateway_harness import GatewayCluster, gateway_cluster, key_on, wait_strong
-from harness import Closed, Error, encode, wait_until
+from gateway_harness import GatewayCluster, frozen, gateway_cluster, key_on, wait_strong
+from harness import Closed, Error, encode, pass_time, wait_until
 from migration_harness import form
 from stalled_disk import stalled_disk
 from strong_harness import kill
@@ -234,6 +235,52 @@ def test_a_write_across_shards_waits_even_in_a_pipeline(cluster):
     assert total(cluster, "gateway_sync_waits") > before
 
 
+@contextlib.contextmanager
+def locked_at_participant(cluster, c, *request):
+    """Freezes the coordinator, which is node 0, while node 1 holds the locks of the request."""
+    coordinator, participant = cluster.nodes[:2]
+    participant.disk.holds_fsync = True
+    for _ in range(20):
+        c.send(encode(request))
+        wait_until(lambda: participant.info("gateway")["gateway_locked_slots"] != "0" or has_reply(c))
+        with frozen(coordinator):
+            # The second answer follows all messages that the coordinator has sent.
+            is_locked = all([participant.info("gateway")["gateway_locked_slots"] != "0" for _ in range(3)])
+            if is_locked:
+                yield
+        assert not isinstance(c.read(), Error)
+        if is_locked:
+            return
+        participant.disk.holds_fsync = False
+        wait_settled(cluster)
+        participant.disk.holds_fsync = True
+    pytest.fail("the transaction always ended too early")
+
+
+def has_reply(c):
+    return bool(select.select([c.socket], [], [], 0)[0])
+
+
+@pytest.mark.parametrize("kind", ["mset", "script"])
+def test_only_requests_for_its_own_keys_wait_for_a_transaction(cluster, kind):
+    here, tag = key_on(0), "{%s}" % key_on(1)
+    mine, other, elsewhere = tag + "mine", tag + kind, key_on(1, "elsewhere" + kind)
+    request = ["MSET", here, 1, mine, 1] if kind == "mset" else ["EVAL", TRANSFER, 2, here, mine, 1]
+    node = cluster.nodes[1]
+    with cluster.nodes[0].gateway() as c, node.gateway() as neighbor, node.raw() as direct, node.gateway() as rival:
+        assert neighbor.cmd("SET", mine, 0) == c.cmd("SET", here, 0) == b"OK"
+        with locked_at_participant(cluster, c, *request):
+            assert neighbor.cmd("SET", other, 7, "PXAT", 1) == b"OK"
+            assert [neighbor.cmd("INCR", other), direct.cmd("INCR", other), neighbor.cmd("TTL", other)] == [1, 2, -1]
+            assert neighbor.cmd("PEXPIRE", other, 1) == 1
+            wait_until(lambda: neighbor.cmd("GET", other) is None)
+            assert neighbor.atomically(["INCR", other], ["INCR", elsewhere]) == [1, 1]
+            assert neighbor.cmd("EVAL", TRANSFER, 2, other, elsewhere, 1) == 2
+            rival.send(encode(["GET", mine]))
+            assert neighbor.cmd("GET", other) == b"0" and not has_reply(rival)
+        assert rival.read() is not None
+
+
 def test_doctor_reports_a_failover_that_may_have_lost_writes_but_not_a_handover():
     with gateway_cluster(replicas=True, args=["--cluster-node-timeout", 2000]) as cluster:
         master, replica = cluster.nodes[1], hurry(cluster.nodes[SHARDS + 1])
@@ -256,8 +303,14 @@ def found_within(node, seconds):
 def test_doctor_reports_a_crash_without_an_append_only_file():
     with gateway_cluster() as cluster:
         node = cluster.nodes[1]
-        assert node.cmd("DEBUG", "HISTORY-FILE") == b"OK"
-        wait_until(lambda: list(pathlib.Path(node.dir).glob("*.ouro")))
-        kill(node)
-        node.may_die = False
-        assert "appendonly yes" in found_within(hurry(node.start()), 30)["do"]
+
+        def knows_of_a_crash():
+            """The evidence is in the history file, which is written in the background."""
+            assert node.cmd("DEBUG", "HISTORY-FILE") == b"OK"
+            wait_until(lambda: any(path.stat().st_size for path in pathlib.Path(node.dir).glob("*.ouro")))
+            pass_time(1)
+            kill(node)
+            node.may_die = False
+            return "killed or crashed" in str(node.start().cmd("HISTORY", "EVENTS"))
+        wait_until(knows_of_a_crash, 60)
+        assert "appendonly yes" in found_within(hurry(node), 30)["do"]

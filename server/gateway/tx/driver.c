@@ -149,6 +149,11 @@ static bool is_awaited(void *ctx, unsigned slot)
     return slot_locks_is_awaited(d->locks, slot);
 }
 
+static bool is_reserved(void *machine, unsigned slot, struct bytes key)
+{
+    return tx_key_is_locked(machine, slot, key);
+}
+
 static void finish_migration(void *ctx, unsigned slot)
 {
     const struct tx_driver *d = ctx;
@@ -254,6 +259,7 @@ void tx_driver_start(struct node *node, const struct tx_hooks *hooks)
     d->text = BUF_INIT(BUF_UNLIMITED);
     d->locks = slot_locks_new(node);
     node_published(node)->ledger = d->machine = tx_machine_new(&host, hooks, seed);
+    ks_set_reserved(node_keyspace(node), is_reserved, d->machine);
     drivers_observe(node, &observer);
     gateway_listen(node, &events);
 }
