@@ -213,7 +213,7 @@ def master_disk_hangs(w):
     w.crash(w.m1)
 
 
-@scenario(Shard, only="aof small default", writer_timeout=5)
+@scenario(Shard, only="aof small default")
 def switchover_from_slow_disk(w):
     """The operator replaces the master, because each fsync takes 1.5 seconds on its host alone."""
     w.slow_disk(1.5, w.m1)
@@ -222,7 +222,7 @@ def switchover_from_slow_disk(w):
     w.wait(15)
 
 
-@scenario(Shard, only="aof small default", writer_timeout=5)
+@scenario(Shard, only="aof small default")
 def master_rewrites_on_slow_disk(w):
     """The master rewrites its append-only file while each fsync takes 3 seconds on its host alone."""
     w.slow_disk(3, w.m1)
