@@ -89,15 +89,21 @@ class Release:
 
 
 def test_a_new_release_resumes_with_its_best_disks_after_a_power_failure(chart):
+    def unsynced_writes():
+        """A master syncs its file when its members change, and then no power failure could undo these writes."""
+        masters = release.await_masters(2, members=2)
+        rosters = [release.info(name, "strong_roster") for name in masters]
+        sizes = {path: path.stat().st_size for path in map(release.written_file, masters)}
+        release.write()
+        for name in names:
+            release.written_file(name)
+        return [release.info(name, "strong_roster") for name in masters] == rosters and sizes
+
     release = Release(chart, 2, 2)
-    assert all(b"strong" in chart.pods.cmd(name, "CLUSTER", "DEFAULTS")[1].split() for name in release.joins)
-    release.await_masters(2, members=2)
-    release.write()
-    synced = {path: path.stat().st_size for path in map(release.written_file, release.await_masters(2, members=2))}
-    release.write()
     names = list(release.joins)
-    for name in names:
-        release.written_file(name)
+    assert all(b"strong" in chart.pods.cmd(name, "CLUSTER", "DEFAULTS")[1].split() for name in release.joins)
+    release.write()
+    synced = wait_until(unsynced_writes, 120)
     for name in names:
         chart.pods.processes[name].send_signal(signal.SIGSTOP)      # No node may see another one fail.
     release.stop(*names, kill=True)

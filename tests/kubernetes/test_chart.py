@@ -5,6 +5,7 @@ The classes run in parallel. The cases of a class run in order, and those that t
 import collections
 import contextlib
 import http.client
+import itertools
 import json
 import os
 import pathlib
@@ -266,17 +267,28 @@ class TestDefaultMode:
     def test_a_power_failure_in_which_the_masters_lose_their_last_writes(self, ouro, record):
         def written_file(name):
             wait_until(lambda: not any(map(ouro.info(pods[name]).get, ["aof_buffer_length", "aof_rewrite_in_progress"])), "the file")
-            return max(volume(name).glob("appendonlydir/*.incr.aof"), key=lambda path: int(path.name.split(".")[2]))
+            return max(volumes[name].glob("appendonlydir/*.incr.aof"), key=lambda path: int(path.name.split(".")[2]))
+
+        def unsynced_writes():
+            """A master syncs its file when its members change, and then no power failure could undo these writes."""
+            masters = [await_members(ouro, shard, 2) for shard in (0, 1)]
+            rosters = [ouro.info(pods[name])["strong_roster"] for name in masters]
+            sizes = {path: path.stat().st_size for path in map(written_file, masters)}
+            with contextlib.suppress(redis.RedisError):
+                for key in itertools.islice(ouro.keys, 20):
+                    client.set(f"key:{key}", key)
+                    ouro.acknowledged.append(key)
+                for name in pods:
+                    written_file(name)
+                return all(ouro.info(pod)["strong_roster"] == rosters[int(name.split("-")[1])] and ouro.info(pod)["strong_serving"]
+                           for name, pod in pods.items()) and sizes
 
         ouro.settle(4)
-        pods, masters = ouro.pods(), [await_members(ouro, shard, 2) for shard in (0, 1)]
-        synced = {path: path.stat().st_size for path in map(written_file, masters)}
-        with ouro.writing(record):
-            pass
-        for name in pods:
-            written_file(name)
-            (volume(name) / "boot_id").write_text(f"{uuid.uuid4()}\n")      # See `node`.
-        since = time.time()
+        pods, client = ouro.pods(), ouro.connect()
+        volumes = {name: volume(name) for name in pods}
+        for path in volumes.values():
+            (path / "boot_id").write_text(f"{uuid.uuid4()}\n")      # See `node`.
+        synced, since = wait_until(unsynced_writes, "writes without a change of the members"), time.time()
         signal_servers(pods.values(), "STOP")
         for path, size in synced.items():
             os.truncate(path, size)
