@@ -63,10 +63,10 @@ redis.call('PEXPIREAT', 'hash', 9000000000000)"""
 
 def test_huge_values_survive_each_kind_of_load(start):
     def digest(server):
-        with server.raw() as c:
+        with server.raw(timeout=60) as c:
             return c.cmd("DEBUG", "DIGEST"), c.cmd("PEXPIRETIME", "hash"), c.cmd("ZRANGE", "zset", 50000, 50009)
     master = start([*FAST, "--aof-use-rdb-preamble", "no"])
-    master.redis().eval(ADD, 0)
+    master.redis(socket_timeout=60).eval(ADD, 0)
     expected = digest(master)
     for mode in ("disabled", "swapdb"):
         replica = start([*of_master(master.port), "--repl-diskless-load", mode])
