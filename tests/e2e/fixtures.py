@@ -9,6 +9,7 @@ as --io-backend.
 
 import os
 import re
+import socket
 import tempfile
 
 import pytest
@@ -154,8 +155,15 @@ def shared(_module_server):
         server = harness.Server().start()
         _module_server.append(server)
     with server.raw() as c:
+        # An I/O thread may notice a disconnect only after the next test has begun to count clients.
+        has_threads = os.environ.get("OURO_LANES")
+        for kind in ("normal", "pubsub") if has_threads else ():
+            c.cmd("CLIENT", "KILL", "TYPE", kind)
         assert c.cmd("FLUSHALL") == b"OK"
         c.cmd("CONFIG", "RESETSTAT")
+        if has_threads:
+            c.socket.shutdown(socket.SHUT_WR)
+            c.read_all()
     yield server
     assert server.alive(), "the server died:\n" + server.output()[-4000:]
 

@@ -92,6 +92,7 @@ class TestListAndInfo:
                         if k in ("rbs", "rbp", "obl", "oll", "omem", "tot-mem", "qbuf", "qbuf-free")}
             assert raw.cmd("DEBUG", "REPLYBUFFER", "PEAK-RESET-TIME", "never") == b"OK"
             assert len(c.cmd("GET", "k")) == 1000
+            wait_until(lambda: line()["obl"] == 0, what="an I/O thread has reported its send")
             plain = line()
             assert (plain["rbs"], plain["obl"]) == (0, 0) and 1000 < plain["rbp"] < 4096, "idle: no buffer"
             c.send(encode(["GET", "k"]) * 20000)

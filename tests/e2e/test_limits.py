@@ -413,6 +413,8 @@ def test_very_many_blocked_clients_cost_nothing_while_they_wait(start):
             c.connect(os.path.join(s.dir, "u.sock"))
             c.sendall(encode(["BLPOP", "k%d" % (i % 1000), "all", "0" if i % 2 else "%d" % (500 + i)]))
             conns.append(c)
+            if i < 8:   # These are served below, so their order matters.
+                wait_until(lambda: int(s.info("clients")["blocked_clients"]) == len(conns))
         wait_until(lambda: int(s.info("clients")["blocked_clients"]) == count, 30, what="all are blocked")
         memory = int(s.info("memory")["used_memory"])
         assert memory / count < 4096, "bytes of a blocked client: %d" % (memory // count)

@@ -184,7 +184,7 @@ def test_a_million_arguments_announced_and_never_sent(shared):
 
 @pytest.mark.ouro_only
 def test_a_large_value_and_the_requests_behind_it_get_their_replies_in_one_send(start):
-    s = start()
+    s = start(env={"OURO_LANES": "off"})  # The send of an I/O thread can be counted after its reply has arrived.
     request = encode(["SET", "k", "v" * 40000]) + encode(["STRLEN", "k"])
     with s.raw() as c, s.raw() as other:
         def sends():

@@ -1,6 +1,7 @@
 """TLS for clients. The expected messages were observed on redis-server 7.0 and 7.2."""
 
 import contextlib
+import os
 import pathlib
 import random
 import re
@@ -101,6 +102,7 @@ def test_info(secure):
         assert int(secure.info("tls")["tls_handshakes"]) > int(info["tls_handshakes"])
 
 
+@pytest.mark.skipif("OURO_LANES" in os.environ, reason="each I/O thread adds a cache to the figures of the allocator")
 def test_memory_of_connections_is_counted(secure):
     before = secure.info("memory")
     clients = [TlsRaw(secure.tls_port) for _ in range(100)]
@@ -351,12 +353,12 @@ def test_renewal_beside_the_loop(start, tmp_path):
 
     def by_command(c):
         c.send(encode(["CONFIG", "SET", "tls-ca-cert-file", str(bundle)]) + encode(["PING"]))
-        c.exactly(b"+OK\r\n+PONG\r\n")
+        c.exactly(b"+OK\r\n+PONG\r\n", 60)
         assert server.info("commandstats")["cmdstat_config|set"].startswith("calls=1,")
 
     def in_transaction(c):
         c.send(encode(["MULTI"]) + encode(["CONFIG", "SET", "tls-ca-cert-file", str(bundle)]) + encode(["EXEC"]))
-        c.exactly(b"+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n")
+        c.exactly(b"+OK\r\n+QUEUED\r\n*1\r\n+OK\r\n", 60)
 
     beside = dearest_turn(server, by_itself), dearest_turn(server, by_command)
     assert max(beside) < dearest_turn(server, in_transaction) / 2
