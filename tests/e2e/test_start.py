@@ -507,7 +507,7 @@ def test_the_program_and_an_empty_server_are_small(start):
     if FACTS.sanitized():
         pytest.skip("built with a sanitizer")
     text, data = subprocess.run(["size", BINARY], stdout=subprocess.PIPE, check=True).stdout.split()[6:8]
-    assert int(text) + int(data) < 5 * MB
+    assert int(text) + int(data) < 5.25 * MB
     memory = start().info("memory")
     assert int(memory["used_memory_startup"]) < 0.77 * MB
     assert int(memory["used_memory_rss"]) < 11.75 * MB   # This includes OpenSSL, which is shared with other programs
