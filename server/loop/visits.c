@@ -192,7 +192,8 @@ static bool attend_at_home(struct conn *c)
 {
     struct lanes *all = c->io->lanes;
     if (!can_leave(c)) {
-        c->calm = LANES_UNSETTLED;
+        if (c->bytes_sent) /* A TLS handshake says nothing about the requests that follow it. */
+            c->calm = LANES_UNSETTLED;
         return false;
     }
     all->active += is_new_in_period(c);

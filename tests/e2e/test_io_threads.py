@@ -308,6 +308,7 @@ def test_a_departed_client_gets_no_job(node, tls):
     n = node(threads=["--io-threads", 2, "--io-threads-always-active", "yes"])
     worker, producer = n.connect(tls), n.connect(tls)
     wait_lent(worker)
+    wait_lent(producer)
     worker.send(encode(["BLPOP", "jobs", 0]))
     wait_until(lambda: info(producer, "blocked_clients") == 1)
     with stopped(n.server):
@@ -315,6 +316,12 @@ def test_a_departed_client_gets_no_job(node, tls):
         producer.send(b"PING\r\n")
     assert producer.read() == b"PONG"
     assert producer.cmd("RPUSH", "jobs", "one") == 1 and producer.cmd("LLEN", "jobs") == 1
+
+
+def test_a_handshake_does_not_keep_a_client_at_home(node):
+    with node().connect(tls=True) as c:
+        reads = [info(c, "io_threaded_reads_processed") for _ in range(30)]
+        assert reads[-1] - reads[-6] == 5
 
 
 def test_tls_messages_and_errors_are_handled_at_home(node):
