@@ -33,6 +33,19 @@ void doctor_copy_name(char ret_name[static DOCTOR_NAME], struct bytes text)
     ret_name[n] = '\0';
 }
 
+static void collect_io_threads(struct doctor_collector *l, struct doctor_facts *f)
+{
+    const struct io *io = node_io(l->node);
+    const int n = io_thread_stats(io).threads - 1;
+    const usec_t now = io_now_monotonic(io), elapsed = now - l->io_threads.at;
+    double active_s = 0;
+    for (int i = 1; i <= n; i++)
+        active_s += io_thread_active_s(io, i);
+    f->io_threads_busy = n && elapsed ? (active_s - l->io_threads.active_s) * SECOND / (double)elapsed / n : 0;
+    l->io_threads.active_s = active_s;
+    l->io_threads.at = now;
+}
+
 void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now)
 {
     struct node *n = l->node;
@@ -52,6 +65,7 @@ void collect_node(struct doctor_collector *l, struct doctor_facts *f, usec_t now
     discarded_list(n, &f->discarded);
     f->uring = strcmp(io_backend_name(io), "io_uring") == 0;
     f->uring_reason = io_backend_reason(io);
+    collect_io_threads(l, f);
     f->maxclients = (uint64_t)f->options->net.maxclients;
     f->maxclients_wanted = (uint64_t)f->options->net.maxclients_wanted;
     if (f->memory_total == 0) {

@@ -95,6 +95,10 @@ struct doctor_collector {
         uint64_t rejected;
         usec_t rejected_at; /* when that counter last grew */
     } discovery;
+    struct {
+        double active_s; /* of all of them */
+        usec_t at;
+    } io_threads;
     struct slow_command before;
 };
 

@@ -44,6 +44,7 @@ struct doctor_facts { /* NOLINT(clang-analyzer-optin.performance.Padding) */
     bool is_gateway; /* This node is one of them. */
     bool uring; /* the event loop uses io_uring; otherwise uring_reason says why not */
     const char *uring_reason;
+    double io_threads_busy; /* the mean CPU utilization of the I/O threads since the previous round */
 
     /* ---- the history ---- */
     bool rows;                    /* the history has samples from this run */
@@ -324,6 +325,7 @@ bool doctor_tools_use_tls(const struct options *);
 struct doctor_argument doctor_tool_options(const struct options *); /* " --tls --cacert ...", or "" */
 
 const char *doctor_load_advice(const struct doctor_facts *); /* what would relieve this node if it is saturated */
+int doctor_helpful_threads(const struct doctor_facts *); /* a value of io-threads for a saturated node, or 0 */
 
 #define DOCTOR_NUMBER 24
 struct doctor_text {

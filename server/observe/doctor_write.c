@@ -79,22 +79,24 @@ const char *doctor_load_advice(const struct doctor_facts *f)
                       : "use ouro-slots serve --gateways N, or read from replicas\ncluster clients: add shards";
 }
 
-/* Returns a value of io-threads that would relieve a saturated node, or 0. The threads take over only the work for
- * sockets, and only if many clients are active. */
-static int helpful_threads(const struct doctor_facts *f)
+/* The threads take over only the work for sockets, and only if many clients are active. */
+int doctor_helpful_threads(const struct doctor_facts *f)
 {
     enum { THREADS_MAX = 8, CLIENTS_MIN = 8 };
     const double commands_max = 0.4; /* With more time in commands, the main thread remains the limit. */
+    const double threads_min = 0.6;  /* The same is true while the existing threads are less busy than this. */
     double in_commands = (double)f->last[SERIES_COMMANDS] * (double)f->last[SERIES_COMMAND_MEAN];
     int threads = f->system.cpus < THREADS_MAX ? f->system.cpus : THREADS_MAX;
     if (!f->options || f->clients < CLIENTS_MIN || in_commands > commands_max)
+        return 0;
+    if (f->options->net.io_threads > 1 && f->io_threads_busy < threads_min)
         return 0;
     return threads > f->options->net.io_threads ? threads : 0;
 }
 
 static void write_saturated(struct buf *b, const struct doctor_facts *f)
 {
-    int threads = helpful_threads(f);
+    int threads = doctor_helpful_threads(f);
     buf_append_str(b, "; the node is saturated\n");
     if (threads > 1)
         buf_printf(b, "if the host has idle CPUs, first try: CONFIG SET io-threads %d\n", threads);

@@ -849,6 +849,21 @@ Test(doctor, a_saturated_node_gets_advice_for_its_deployment)
     }
 }
 
+Test(doctor, more_threads_are_suggested_only_if_the_existing_ones_are_busy)
+{
+    struct doctor_facts f = healthy();
+    f.system.cpus = 4;
+    options.net.io_threads = 1;
+    cr_expect_eq(doctor_helpful_threads(&f), 4);
+    options.net.io_threads = 2;
+    f.io_threads_busy = 0.3;
+    cr_expect_eq(doctor_helpful_threads(&f), 0);
+    f.io_threads_busy = 0.9;
+    cr_expect_eq(doctor_helpful_threads(&f), 4);
+    options.net.io_threads = 4;
+    cr_expect_eq(doctor_helpful_threads(&f), 0);
+}
+
 Test(doctor, fixes_are_safe_to_paste)
 {
     static const struct {
