@@ -71,10 +71,25 @@ static uint64_t changes_of(const struct aof *a)
     return ks_stats(node_keyspace(a->node))->dirty;
 }
 
-static bool is_configured(const struct aof *a)
+static struct config_origin origin_of_appendonly(const struct aof *a)
 {
     const struct config *config = node_config(a->node);
-    return bytes_is(config_origin(config, config_find(config, BYTES("appendonly"))).value, "yes");
+    return config_origin(config, config_find(config, BYTES("appendonly")));
+}
+
+/* The log is on only by the cluster's record of defaults, which is lost with nodes.conf. */
+static bool is_implied(const struct aof *a)
+{
+    struct config_origin origin = origin_of_appendonly(a);
+    return !origin.is_given && bytes_is(origin.value, "yes");
+}
+
+static struct aof_note note_of_current_log(const struct aof *a, bool is_unconfigured)
+{
+    if (!is_implied(a) && (!is_unconfigured || bytes_is(origin_of_appendonly(a).value, "yes")))
+        return (struct aof_note){ 0 };
+    uint64_t snapshot = file_fingerprint(snapshot_path(a));
+    return (struct aof_note){ .flags = AOF_UNCONFIGURED, .snapshot = snapshot, .name = snapshot_name(a) };
 }
 
 /* A crash can come between the rename of a snapshot and the comment with its checksum. */
@@ -146,8 +161,8 @@ static bool choose(struct aof *a, bool is_superseded, bool has_same_snapshot)
     if (!(note->flags & AOF_UNCONFIGURED) || !(has_same_snapshot || was_being_saved(a)) ||
         !aof_files_are_complete(&a->files))
         return false;
-    log_warning("Loading the append-only file that CONFIG SET started, because %s is not newer. Add 'appendonly yes' "
-                "to the configuration to keep writing it, or remove %s to start without it.",
+    log_warning("Loading the append-only file that CONFIG SET or a cluster started, because %s is not newer. Add "
+                "'appendonly yes' to the configuration to keep writing it, or remove %s to start without it.",
                 snapshot_path(a), a->config->appenddirname);
     return true;
 }
@@ -167,8 +182,8 @@ bool aof_choice_loads_log(struct aof *a)
     c->has_own_writes = !loads && (!is_superseded || (c->note.flags & AOF_HAS_OWN_WRITES));
     if (loads && has_newer_snapshot)
         set_snapshot_aside(a);
-    if (loads && a->config->appendonly && a->files.comment[0])
-        save_note(a, (struct aof_note){ 0 });
+    if (loads && a->config->appendonly && (a->files.comment[0] || (is_implied(a) && !aof_files_empty(&a->files))))
+        save_note(a, note_of_current_log(a, false));
     return loads;
 }
 
@@ -247,14 +262,6 @@ void aof_choice_before_import(struct aof *a)
 {
     if (a->state == AOF_OFF && !aof_files_empty(&a->files))
         note_behind(a);
-}
-
-static struct aof_note note_of_current_log(const struct aof *a, bool is_unconfigured)
-{
-    if (!is_unconfigured || is_configured(a))
-        return (struct aof_note){ 0 };
-    uint64_t snapshot = file_fingerprint(snapshot_path(a));
-    return (struct aof_note){ .flags = AOF_UNCONFIGURED, .snapshot = snapshot, .name = snapshot_name(a) };
 }
 
 void aof_choice_after_snapshot(struct aof *a)

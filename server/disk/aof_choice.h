@@ -5,7 +5,7 @@
  * cases in which it would then choose the older file:
  *
  *  - The log is *behind*: the server has accepted writes without it, and has begun a snapshot or a slot file since.
- *  - The log is *unconfigured*: CONFIG SET has started it, while the configuration still says `appendonly no`.
+ *  - The log is *unconfigured*: CONFIG SET or a cluster's defaults turned it on, and no file has `appendonly yes`.
  *
  * The comment also has a checksum of the snapshot that is not newer than the log. Any other snapshot was either saved
  * after the log had ended or restored by an operator, and wins in both cases. The comment is in the manifest because it
