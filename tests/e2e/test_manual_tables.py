@@ -47,7 +47,7 @@ def test_directives(shared):
     assert redis <= there
     defaults = re.findall(r"(?m)^\| `(\S+)` \| `(\S+)` \|", section("configuration", "Additional directives"))
     lines = text("redis.conf.sample").split("\n")      # which tests/unit/server/options_test.c holds
-    assert [d for d in defaults if " ".join(d) not in lines] == [] and len(defaults) == len(ours)
+    assert [d for d in defaults if " ".join(d) not in lines and "#" + " ".join(d) not in lines] == [] and len(defaults) == len(ours)
 
 
 def test_commands(shared):

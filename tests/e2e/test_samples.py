@@ -14,7 +14,7 @@ FILE_ONLY = {"include", "rename-command", "user", "sentinel"}
 
 def sample(name):
     with open(os.path.join(ROOT, name), encoding="utf-8") as f:
-        return f.read().split("\n")
+        return re.sub(r"(?m)^#(?=[a-z])", "", f.read()).split("\n")     # "#name value" shows a default.
 
 
 def switched_off(lines, names):

@@ -23,13 +23,13 @@ static bool is_unset(const struct config_row *row)
     return row->type == CONFIG_STRING_OR_NULL || (row->type == CONFIG_SECRET && !row->def);
 }
 
-/* Whether the sample has the directive: as a line or, without a default to show, as "# name value".
- */
+/* Whether the sample has the directive: as a line or "#name value", or without a default to show as "# name value". */
 static bool documents(const char *sample, const char *name, bool has_default)
 {
-    char line[80];
-    (void)snprintf(line, sizeof(line), has_default ? "\n%s " : "\n# %s ", name);
-    return strstr(sample, line);
+    char line[80], comment[80];
+    (void)snprintf(line, sizeof(line), "\n%s ", name);
+    (void)snprintf(comment, sizeof(comment), has_default ? "\n#%s " : "\n# %s ", name);
+    return strstr(sample, comment) || (has_default && strstr(sample, line));
 }
 
 Test(options, the_sample_documents_every_directive_and_shows_its_default)
