@@ -9,11 +9,12 @@ import subprocess
 import pytest
 
 import releases
+from aof_harness import kill_once_written
 from cluster import Cluster, key_slot
 from gateway_harness import GatewayCluster
-from harness import Closed, Error, pass_time, wait_until
+from harness import ROOT, Closed, Error, pass_time, wait_until
 from slots_tool import TOOL, slots
-from strong_harness import accepts_write, kill, wait_serving
+from strong_harness import accepts_write, force, kill, wait_serving
 from test_doctor import findings, hurry
 
 pytestmark = pytest.mark.ouro_only
@@ -86,6 +87,11 @@ def replace_host(node, program=None):
             shutil.rmtree(path) if path.is_dir() else path.unlink()
     node.program, node.starts = program, 0
     restart(node)
+
+
+def is_logging(node):
+    info = node.info("persistence")
+    return (info["aof_enabled"], info["aof_rewrite_in_progress"], info["aof_rewrite_scheduled"]) == ("1", "0", "0")
 
 
 def conf_of(node):
@@ -183,7 +189,31 @@ def test_shards_without_replicas_get_persistence_and_synced_transactions():
         assert {node.config(name) for node in cluster.nodes for name in ("appendonly", "gateway-sync-transactions")} == {"yes"}
 
 
+def test_a_copy_of_the_sample_configuration_overrides_no_default():
+    with Cluster(0) as cluster:
+        sample = pathlib.Path(ROOT, "redis.conf.sample").read_text()
+        node = cluster.add(None, ["--bind", "127.0.0.1"], conf=sample.replace("{", "{{").replace("}", "}}"))
+        assert set(defaults(node).values()) == {"", "builtin"}
+
+
 # ---- The life of a cluster ----
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_node_that_loses_its_record_does_not_start_from_an_older_snapshot(restarts):
+    with started(1, SAVES) as cluster:
+        node, = cluster.nodes
+        assert node.cmd("CLUSTER", "ADDSLOTSRANGE", 0, 16383) == node.cmd("CLUSTER", "DEFAULTS", "SET", "appendonly") == b"OK"
+        wait_until(lambda: accepts_write(node, "saved") and is_logging(node), 30)
+        assert node.cmd("SAVE") == b"OK"
+        if restarts:
+            restart(node)
+            assert node.cmd("BGREWRITEAOF").startswith(b"Background")
+        wait_until(lambda: accepts_write(node, "logged") and is_logging(node), 30)
+        kill_once_written(node)
+        pathlib.Path(node.dir, "nodes.conf").unlink()
+        restart(node)
+        assert node.config("appendonly") == "no" and node.cmd("DBSIZE") == 2
+
 
 def test_a_new_or_replaced_node_takes_the_mode_and_a_reset_one_drops_it():
     with started(3) as cluster:
@@ -211,7 +241,7 @@ def test_a_new_cluster_takes_an_import_and_a_restore(start, tmp_path):
         nodes = list(cluster.nodes)
         voter = cluster.add(None, ["--cluster-voter", "only"])
         assert "Turn on strong mode" in ensure(cluster.nodes)
-        slots("import", f"127.0.0.1:{source.port}", nodes[0].address)
+        assert "strong is" not in slots("import", f"127.0.0.1:{source.port}", nodes[0].address)
         slots("backup", nodes[0].address, tmp_path / "backup")
         assert wait_shard(nodes)[0].cmd("FLUSHALL") == b"OK"
         slots("restore", tmp_path / "backup", nodes[0].address)
@@ -245,6 +275,18 @@ def test_a_shard_without_a_replica_can_be_added():
         restart(single)
         wait_shard([single])
         assert single.me()["slots"] and single.cmd("DBSIZE") + wait_shard(nodes)[0].cmd("DBSIZE") == 2
+
+
+def test_with_an_explicit_strong_yes_a_shard_without_a_replica_needs_the_printed_command():
+    with started(4, [*DURABLE, "--strong", "yes"]) as cluster:
+        *nodes, single = cluster.nodes
+        ensure(nodes)
+        wait_shard(nodes)
+        said = slots("add", nodes[0].address, single.address, code=1)
+        assert re.search(f"{single.address} is in strong mode and has no replica.* REPLICATION FORCE", said), said
+        force(single)
+        slots("add", nodes[0].address, single.address)
+        assert single.me()["slots"]
 
 
 def test_a_node_with_a_record_does_not_change_the_cluster_that_it_joins():

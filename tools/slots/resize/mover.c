@@ -293,7 +293,9 @@ static bool found_if_alone(struct member *m)
     bool is_default = sources && strcmp(reply_text(sources, "strong"), "record") == 0;
     reply_free(sources);
     if (!is_default)
-        return true;
+        return fleet_fail(m->fleet, "%s is in strong mode and has no replica, so it cannot take slots. Add a replica "
+                                    "to it, or accept a single copy with REPLICATION FORCE on it. Then run this "
+                                    "command again", m->address);
     progress_warn("%s has no replica, so its keys have a single copy, although the cluster is in strong mode",
                   m->address);
     return member_do(m, "REPLICATION FORCE");

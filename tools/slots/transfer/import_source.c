@@ -280,6 +280,8 @@ static bool has_equal_effect(const char *name, const char *a, const char *b)
 {
     if (strcmp(name, "maxmemory") == 0) /* The sizes depend on the hosts, but without a limit nothing is evicted. */
         return strcmp(a, "0") == 0 || strcmp(b, "0") != 0;
+    if (strcmp(name, "strong") == 0) /* It is the default of new clusters, and only its loss matters. */
+        return strcmp(a, "no") == 0 || strcmp(b, "yes") == 0;
     if (strcmp(name, "notify-keyspace-events") == 0) /* The order of the flags varies. */
         return !a[strspn(a, b)] && !b[strspn(b, a)];
     return strcmp(a, b) == 0;
