@@ -9,11 +9,12 @@ import threading
 
 import pytest
 
-from aof_harness import lose_power, wait_marked
+from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import Cluster, key_slot
 from harness import ROOT, Closed, Error, Raw, free_port, wait_until
 from network import private_network
 from slots_tool import HostNode
+from stalled_disk import stalled_disk
 from strong_harness import kill
 from test_strong_default import ensure, replace_host, restart, status, wait_shard
 from test_strong_resuming import reboot_with
@@ -37,12 +38,18 @@ class Host(HostNode):
 
 
 @contextlib.contextmanager
-def hosts(count):
+def hosts(count, disks=None):
+    """With a directory in `disks`, each node has the controls of its disk in `disk`."""
     with private_network() as network, Cluster(0) as cluster:
         try:
             for number in range(count):
-                cluster.nodes.append(Host(number))
-                cluster.nodes[-1].start()
+                node = Host(number)
+                cluster.nodes.append(node)
+                if disks:
+                    (disks / str(number)).mkdir()
+                    node.disk, env = stalled_disk(disks / str(number))
+                    node.env.update(env)
+                node.start()
             yield network, cluster.nodes
         finally:
             for node in cluster.alive():
@@ -159,3 +166,26 @@ def test_after_a_power_failure_the_cluster_resumes_and_reports_it(tmp_path):
         wait_shard(nodes)
         check(nodes[0])
         wait_until(lambda: re.search("strong-resumed.*Later writes may be lost", status(nodes[0])), 30, 0.3)
+
+
+def test_no_transfer_across_shards_is_half_applied_by_a_power_failure(tmp_path):
+    with hosts(5, tmp_path) as (_, nodes):
+        shards = nodes[:3], nodes[3:]
+        assert "Turn on strong mode" in ensure(*shards)
+        for shard in shards:
+            wait_healthy(shard)
+        with Clients(nodes) as clients:
+            clients.wait_progress()
+            wait_until(lambda: all(node.disk.synced_size for node in nodes), 60)
+            clients.wait_progress()
+            reboot_with(nodes, tmp_path)
+            for node in nodes:
+                kill(node)
+            if any("without it after 500 ms" in node.output() for node in nodes):
+                pytest.skip("an overdue sync suspends the promise")
+            for node in nodes:
+                lose_power(node, min(node.disk.synced_size, incremental_file(node).stat().st_size))
+            restart(*nodes)
+            clients.wait_progress()
+        check(nodes[0])
+        assert any("writes may be lost" in node.output() for node in nodes)
