@@ -4,6 +4,7 @@ import contextlib
 import pathlib
 import re
 import shutil
+import signal
 import subprocess
 
 import pytest
@@ -231,6 +232,52 @@ def test_a_new_or_replaced_node_takes_the_mode_and_a_reset_one_drops_it():
         slots("remove", nodes[1].address, extra.address)
         wait_until(lambda: extra.config("strong") == "no")
         assert defaults(extra)["record"] == "" and extra.config("strong-resume-after") == "never"
+
+
+def replace_together(nodes):
+    for node in nodes:
+        node.send_signal(signal.SIGSTOP)    # No node may see another one fail.
+    for node in nodes:
+        replace_host(node)
+
+
+@pytest.mark.parametrize("args", [[], ["--strong", "yes"]], ids=["default", "explicit"])
+def test_a_master_whose_replicas_were_both_replaced_continues_by_ensure_or_the_printed_command(args):
+    with started(3, [*DURABLE, *args]) as cluster:
+        ensure(cluster.nodes)
+        master, *replicas = wait_shard(cluster.nodes)
+        wait_until(lambda: master.info("replication")["strong_witnesses"] == "3/3" and accepts_write(master, "a"), 60)
+        replace_together(replicas)
+        if args:
+            def is_forgotten_in_vain():
+                slots("ensure", ",".join(node.address for node in cluster.nodes), "--wait", 1, code=1)
+                return "no node of the shard can prove" in status(master)
+            wait_until(is_forgotten_in_vain, 90, 0.3)
+            assert f"-p {master.port} REPLICATION FORCE" in status(master)
+            force(master)
+        assert ("continue with the only remaining copy" in ensure(cluster.nodes)) == (not args)
+        assert wait_shard(cluster.nodes)[0].cmd("GET", "a") == b"1"
+        wait_until(lambda: accepts_write(master, "b") and status(master).startswith("CLUSTER OK"), 60, 0.3)
+
+
+def test_ensure_does_not_force_a_master_while_a_member_is_only_silent():
+    with started(3) as cluster:
+        ensure(cluster.nodes)
+        master, *replicas = wait_shard(cluster.nodes)
+        wait_until(lambda: master.info("replication")["strong_witnesses"] == "3/3", 60)
+        replicas[0].send_signal(signal.SIGSTOP)
+        replace_together(replicas[1:])
+        kill(replicas[0])
+        wait_until(lambda: master.info("replication")["strong_serving"] == "0", 60)
+        listed = ",".join(node.address for node in cluster.nodes)
+
+        def forgets():
+            said = subprocess.run([TOOL, "ensure", listed, "--skip-unreachable", "--wait", "3"], capture_output=True, text=True,
+                                  timeout=180, check=False).stdout
+            assert "only remaining copy" not in said
+            return "Forget the replaced node" in said
+        wait_until(forgets, 90, 0.3)
+        assert master.info("replication")["strong_serving"] == "0"
 
 
 def test_a_new_cluster_takes_an_import_and_a_restore(start, tmp_path):

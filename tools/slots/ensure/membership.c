@@ -370,6 +370,8 @@ static bool act(const struct work *w)
             return false;
     for (int i = 0; i < w->forgotten_n; i++)
         w->forgotten[i]->outside = true;
+    if (w->forgotten_n && !takeover_resume_survivor(f))
+        return false;
     if (!f->o->dry_run && !casualties_dismiss(f))
         return false;
     for (int shard = 0; shard < w->r->shards; shard++) {

@@ -26,6 +26,9 @@ bool takeover_offer(struct fleet *);
 bool takeover_run(struct fleet *);
 /* Whether a takeover cannot be committed until the lost shards, which are at least half, return or are forgotten. */
 bool takeover_is_blocked(struct fleet *);
+/* An asynchronous master continues once it has forgotten both other voters. This makes one with strong-resume-after do
+ * the same. Call it before the replaced nodes, which are marked as `outside`, are forgotten. */
+bool takeover_resume_survivor(struct fleet *);
 
 /* ---- replicas.c ---- */
 

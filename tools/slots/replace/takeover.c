@@ -120,6 +120,40 @@ static bool can_be_forced(struct fleet *f, void *context)
            fleet_pending(f, "%s has not stopped its shard yet", m->address);
 }
 
+static bool may_have_other_writes(const struct member *m, const struct member *master)
+{
+    if (!m->reachable)
+        return !m->outside && member_knows(master, m);
+    return m != master && info_keys(m->info) > 0 &&
+           !(m->master == master && info_is(m->info, "master_link_status", "up"));
+}
+
+static bool resumes_by_itself(struct member *m)
+{
+    struct reply *r = member_ask(m, "CONFIG GET strong-resume-after");
+    bool resumes = r && r->elements && strcmp(reply_text(r, "strong-resume-after"), "never") != 0;
+    reply_free(r);
+    return resumes;
+}
+
+bool takeover_resume_survivor(struct fleet *f)
+{
+    struct member *master = deserted_master(f);
+    if (!master || !is_strong(master))
+        return true;
+    EACH_MEMBER(f, m)
+        if (may_have_other_writes(m, master))
+            return true;
+    if (!resumes_by_itself(master))
+        return true;
+    progress_step("Let %s continue with the only remaining copy. Writes that only the replaced nodes had are lost",
+                  master->address);
+    if (f->o->dry_run)
+        return true;
+    return fleet_wait(f, fleet_patience(f), can_be_forced, NULL) &&
+           (!is_stopped(master) || member_do(master, "REPLICATION FORCE"));
+}
+
 static const char *obstacle(struct fleet *f)
 {
     if (fleet_has_majority(f))
