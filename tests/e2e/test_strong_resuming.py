@@ -16,7 +16,7 @@ from aof_harness import incremental_file, lose_power, wait_marked
 from cluster import Cluster
 from harness import pass_time, wait_until
 from slots_tool import slots, start_on
-from strong_harness import accepts_write, kill, state, stopped, wait_serving
+from strong_harness import accepts_write, force, kill, state, stopped, wait_serving
 from test_doctor import found, hurry
 
 pytestmark = [pytest.mark.ouro_only, pytest.mark.slow]
@@ -161,6 +161,36 @@ def test_a_shard_that_was_restored_from_copies_resumes_or_names_the_command(resu
             assert shlex.split(command)[4] == str(nodes[0].port)
             wait_until(lambda: nodes[0].cmd("REPLICATION", "FORCE") == b"OK")
         assert wait_resumed(nodes).cmd("DBSIZE") == WRITES + 2
+
+
+def test_status_names_the_node_with_the_most_keys_if_offsets_cannot_be_compared(tmp_path):
+    with shard("never") as nodes:
+        write(nodes)
+        power_failure(nodes, [15, 5, 10], tmp_path)
+        replace_with_copies(nodes[1:2])
+        restart(*nodes)
+        advice = f"offsets cannot be compared.* most keys, run: redis-cli .* -p {nodes[0].port} REPLICATION FORCE"
+        wait_until(lambda: re.search(advice, status(nodes[1])), 60, 0.5)
+        force(nodes[0])
+        assert wait_resumed(nodes).cmd("DBSIZE") == 15 + 1
+
+
+def test_status_names_the_directory_in_which_a_stopped_master_cannot_save():
+    with shard("never", "--cluster-replica-no-failover", "yes") as nodes:
+        obstacle = pathlib.Path(nodes[0].dir, "strong.conf")
+
+        def is_obstructed():
+            obstacle.unlink(missing_ok=True)
+            with contextlib.suppress(FileExistsError):      # The master may save it in between.
+                obstacle.mkdir()
+            return obstacle.is_dir()
+        wait_until(is_obstructed)
+        kill(nodes[2])
+        wait_until(lambda: "can't save" in nodes[0].info("replication").get("strong_reason", "") and
+                   nodes[0].info("replication")["strong_serving"] == "0", 60, 0.1)
+        assert f"free up space in the data directory of {nodes[0].address}" in status(nodes[0])
+        obstacle.rmdir()
+        wait_resumed(nodes[:2])
 
 
 def write_late(c, slow):
