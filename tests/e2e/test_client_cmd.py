@@ -246,7 +246,7 @@ class TestPause:
             b.quiet(0.1)
             c.send(encode(["PUBLISH", "x", "y"]))
             c.quiet(0.05)
-            assert server.info("clients")["blocked_clients"] == "2", "who waits for the end counts as blocked"
+            wait_until(lambda: server.info("clients")["blocked_clients"] == "2", what="the paused clients count as blocked")
             waiting = [fields(line) for line in a.cmd("CLIENT", "LIST").decode().splitlines() if " flags=b " in line]
             assert sorted(f["cmd"] for f in waiting) == ["publish", "set"]
             assert a.cmd("CLIENT", "UNPAUSE") == b"OK"
