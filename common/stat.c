@@ -30,10 +30,15 @@ bool stat_select(struct stat_out *out, const struct stat_row *row)
 
 static void put_line(struct stat_out *out, struct bytes separator, struct bytes value)
 {
-    (void)buf_append_str(out->text, out->row->name);
-    (void)buf_append(out->text, separator);
-    (void)buf_append(out->text, value);
-    (void)buf_append(out->text, BYTES("\r\n"));
+    struct bytes name = bytes_of_str(out->row->name);
+    size_t length = name.n + separator.n + value.n + 2;
+    if (buf_reserve(out->text, length) < 0)
+        return;
+    char *at = mempcpy(out->text->p + out->text->n, name.p, name.n);
+    at = mempcpy(mempcpy(at, separator.p, separator.n), value.p, value.n);
+    at[0] = '\r';
+    at[1] = '\n';
+    out->text->n += length;
 }
 
 static void put_metric(struct stat_out *out, double value)

@@ -479,11 +479,31 @@ static void choose_nodes(struct section *s, struct bytes *unread, struct bytes n
     }
 }
 
+/* These sections have no special fields and none with STAT_ZERO, so the lines of a single master need no changes. */
+static bool is_verbatim(const struct section *s, struct bytes name)
+{
+    static const char *const names[] = { "Memory", "Persistence", "CPU", "Commandstats", "Latencystats", "Keyspace" };
+    for (size_t i = 0; s->all == 1 && i < sizeof(names) / sizeof(*names); i++)
+        if (bytes_is(name, names[i]))
+            return true;
+    return false;
+}
+
+static struct bytes without_empty_line(struct bytes lines)
+{
+    bool has_one = lines.n >= 2 && lines.p[lines.n - 2] == '\r' && (lines.n == 2 || lines.p[lines.n - 3] == '\n');
+    return bytes_of(lines.p, lines.n - (has_one ? 2 : 0));
+}
+
 static void put_section(struct section *s, struct bytes name)
 {
     (void)buf_append(s->out, s->out->n ? BYTES("\r\n# ") : BYTES("# "));
     (void)buf_append(s->out, name);
     (void)buf_append(s->out, BYTES("\r\n"));
+    if (is_verbatim(s, name)) {
+        (void)buf_append(s->out, without_empty_line(s->texts[0]));
+        return;
+    }
     if (s->scope == OF_DATABASES)
         put_databases(s);
     for (size_t i = 0; i < s->masters; i++)
@@ -501,6 +521,7 @@ void merge_info(const struct merge_info *m, struct buf *out)
     s.parts = unread + (4 * n);
     for (size_t i = 0; i < n; i++)
         unread[i] = merge_text_of(m->replies[i]);
+    (void)buf_reserve(&text, unread[0].n + (unread[0].n / 4));
     for (struct bytes own = unread[0], name; own.n;) {
         (void)cut_section(&own, &name);
         choose_nodes(&s, unread, name);
